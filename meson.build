@@ -28,14 +28,16 @@ openssl = dependency('openssl', version: '>=3.0')
 cmocka = dependency('cmocka')
 jansson = dependency('jansson')
 blkid = dependency('blkid')
-curl = dependency('libcurl').partial_dependency(compile_args: true, includes: true) # cmd/seeds_url.c loads it
+curl = dependency('libcurl').partial_dependency(compile_args: true, includes: true) # env/linux/linux_http.c loads it
 resolv = meson.get_compiler('c').find_library('resolv') # of the C library
 xxhash = dependency('libxxhash')
+lz4 = dependency('liblz4')
+zstd = dependency('libzstd')
 
 inc = include_directories('src', 'include')
 
 # One static library per layer, in the order of src/layers.txt: each may use only those above it here.
-foreach layer : ['base', 'format', 'env', 'net', 'store', 'raft', 'map', 'group', 'data', 'meta',
+foreach layer : ['base', 'format', 'pack', 'env', 'object', 'net', 'store', 'raft', 'map', 'group', 'data', 'meta', 'backup',
                  'client', 'node', 'front/fuse', 'cmd']
   subdir('src' / layer)
 endforeach
@@ -44,4 +46,5 @@ install_man('docs/man/claudefs.1', 'docs/man/claudefsd.8', 'docs/man/mount.claud
 subdir('test/sim')
 subdir('test/crash')
 subdir('test/twin')
+subdir('test/s3')
 subdir('test/fuzz')

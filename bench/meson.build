@@ -4,3 +4,4 @@ executable('store_bench', files('store_bench.c', 'store_bench_data.c', 'store_be
   include_directories: inc, link_with: [store_lib, env_lib, format_lib, base_lib])
 executable('wire_bench', files('wire_bench.c'), include_directories: inc,
   link_with: [env_lib, format_lib, base_lib])
+executable('pack_bench', files('pack_bench.c'), include_directories: inc, link_with: [pack_lib, base_lib])

@@ -21,25 +21,30 @@ from bench import FSBENCH, Target
 from cluster import Cluster
 
 FLUSHED_S = 5.1  # so long mounts write through after a snapshot (SNAPSHOT_FLUSHED_NS)
-PHASES = (("create", 0, 0), ("create", 4096, 0), ("randwrite", 64 << 20, 2000), ("unlink", 0, 0))
+FOLDERS, COUNT = 10, 200  # each folder is served by another group: some are nearer than others
+PHASES = (("create", 0), ("create", 4096), ("randwrite", 16 << 20), ("unlink", 0))
 
 
 def ratios(demo, arguments):
     targets = [Target(name, f"{demo.mnt}/{name}", demo.pids()) for name in ("plain", "many")]
     found = {}
     for target in targets:
-        target.phase("data", "seqwrite", 64)
+        for k in range(FOLDERS):
+            target.phase(f"data{k}", "seqwrite", 16)
     for i in range(arguments.rounds):
         demo.claudefs("snapshot", "create", "/many", f"round{i}")
         time.sleep(FLUSHED_S)
-        for phase, size, count in PHASES:
-            folder = "data" if count else f"r{i}-{size}"
-            # the one that begins is another one each time
-            line = {target.name: target.phase(folder, phase, count or 1000, 1, size)
-                    for target in targets[::1 if i % 2 else -1]}
-            name = f"{phase} {size if not count else 4096} B"
-            found.setdefault(name, []).append([line["many"]["seconds"] / line["plain"]["seconds"],
-                                               line["many"]["cpu_us"] / line["plain"]["cpu_us"]])
+        for phase, size in PHASES:
+            used = {target.name: [0.0, 0.0] for target in targets}
+            for k in range(FOLDERS):
+                folder = f"data{k}" if phase == "randwrite" else f"r{i}-{k}-{size}"
+                # the one that begins is another one each time
+                for target in targets[::1 if (i + k) % 2 else -1]:
+                    done = target.phase(folder, phase, COUNT, 1, size)
+                    used[target.name][0] += done["seconds"]
+                    used[target.name][1] += done["cpu_us"]
+            name = f"{phase} {min(size, 4096)} B"
+            found.setdefault(name, []).append([many / plain for many, plain in zip(used["many"], used["plain"])])
     for name, rounds in found.items():
         times, cpus = zip(*rounds)
         print(f"{name:<20} time {statistics.median(times):.2f}  CPU {statistics.median(cpus):.2f}  times as much")
@@ -48,11 +53,8 @@ def ratios(demo, arguments):
 def pauses(demo, arguments):
     top, stop, longest = f"{demo.mnt}/large", threading.Event(), [0.0]
     for i in range(0, arguments.files, 1000):
-        subprocess.run([FSBENCH, top, "create", "1000", "1", "0", "shared"], check=True, capture_output=True)
         os.mkdir(f"{top}/d{i}")
-        for name in os.listdir(top):
-            if not name.startswith("d"):
-                os.rename(f"{top}/{name}", f"{top}/d{i}/{name}")
+        subprocess.run([FSBENCH, f"{top}/d{i}", "create", "1000", "1", "0", "shared"], check=True, capture_output=True)
 
     def create():
         number = 0

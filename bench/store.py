@@ -13,6 +13,7 @@ usage: ./dev bench store [--path DIR] [--quick] [--repeat N] [--json FILE] [--gr
   data      1 MiB appends and reads, 4 KiB random reads
   full      random overwrites of 16 KiB with 90 % of the space in use, in proportion to a fresh
             store, and the write amplification
+  cipher    rows of tx and data on an encrypted device, in proportion to the same on a plain one
   growth    files created with a budget of memory far below their metadata, in proportion to the
             same with all of it in the cache; the longest pause
 
@@ -158,6 +159,18 @@ def amplification(row):
     return written / (row["ops"] * row["op_bytes"])
 
 
+def cipher(device):
+    """By turns, so that both meet the same machine."""
+    for group in ("tx durable x64", "data"):
+        plain, _ = device.store(group)
+        ours, _ = device.store(group, "--encrypt")
+        for name, row in ours.items():
+            other = plain[name]
+            yield "cipher " + name.removeprefix("data "), row, {
+                "ratio": row["ops_per_s"] / other["ops_per_s"],
+                "note": f"CPU time x {other['ops_per_cpu_s'] / row['ops_per_cpu_s']:.2f}"}
+
+
 def growth(device, files):
     """The same files with room for all of their metadata, and with a tenth of that."""
     need = files * 400 // MIB
@@ -196,13 +209,13 @@ def main():
                              "(/dev/shm and the build directory)")
     parser.add_argument("--quick", action="store_true", help="rows of one second")
     parser.add_argument("--repeat", type=int, default=1, metavar="N", help="show the median of N")
-    parser.add_argument("--only", metavar="GROUP", help="tx, flush, pause, data, full or growth")
+    parser.add_argument("--only", metavar="GROUP", help="tx, flush, pause, data, full, cipher or growth")
     parser.add_argument("--growth", type=int, default=1000000, metavar="FILES",
                         help="files of the group growth (1000000)")
     parser.add_argument("--json", metavar="FILE", help="also write the figures there")
     arguments = parser.parse_args()
     groups = {"tx": transactions, "flush": flushes, "pause": pauses, "data": data, "full": full,
-              "growth": lambda device: growth(device, arguments.growth)}
+              "cipher": cipher, "growth": lambda device: growth(device, arguments.growth)}
     if arguments.only and arguments.only not in groups:
         parser.error(f"--only {arguments.only}: not one of {', '.join(groups)}")
     if not shutil.which("fio"):

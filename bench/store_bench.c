@@ -129,12 +129,42 @@ void bench_run(struct bench *bench, const struct bench_row *row)
               &before);
 }
 
+static int key_find(void *context, const struct format_uuid *cluster,
+                    uint8_t ret_key[DISK_KEY_BYTES])
+{
+    const struct bench *bench = context;
+    memcpy(ret_key, bench->disk_key, DISK_KEY_BYTES);
+    return 0;
+}
+
+static int key_keep(void *context, const struct format_uuid *cluster,
+                    const uint8_t key[DISK_KEY_BYTES])
+{
+    struct bench *bench = context;
+    memcpy(bench->disk_key, key, DISK_KEY_BYTES);
+    return 0;
+}
+
+/* What an earlier run has left there is no device of ours: its key is gone. */
+static void encrypt(struct bench *bench)
+{
+    const struct disk_keyring keyring = {key_find, key_keep, bench};
+    const struct format_uuid cluster = {{1}};
+    disk_use_keyring(&keyring);
+    bench_check(disk_cipher_erase(bench->disk), "erase");
+    bench_check(disk_cipher_new(bench->disk, &cluster, "authority"), "encrypt");
+    bench_check(disk_cipher_open(bench->disk), "cipher");
+    disk_use_keyring(NULL);
+}
+
 void bench_open(struct bench *bench)
 {
     static const struct store_log_ops no_log;
     const struct store_options options = {.memory_bytes = bench->memory_bytes, .log_ops = &no_log};
     const struct store_identity identity = {.node = 1};
     bench_check(disk_open(bench->path, bench->size_bytes, DISK_CREATE, &bench->disk), "open");
+    if (bench->encrypt)
+        encrypt(bench);
     bench_check(store_format(bench->disk, &identity, true), "format");
     bench_check(store_open(bench->disk, &options, &bench->store), "store_open");
 }
@@ -165,14 +195,18 @@ static const char usage[] =
     "  --memory MIB     the store's budget (256)\n"
     "  --seconds S      the longest a row runs (3)\n"
     "  --only TEXT      rows whose name has it\n"
+    "  --encrypt        the device first\n"
     "  --growth FILES   files that row growth creates (1000000); it ends when they are there\n";
 
 static int options(struct bench *bench, int argc, char **argv)
 {
-    static const struct option table[] = {
-        {"size", required_argument, NULL, 's'},    {"memory", required_argument, NULL, 'm'},
-        {"seconds", required_argument, NULL, 't'}, {"only", required_argument, NULL, 'o'},
-        {"growth", required_argument, NULL, 'g'},  {NULL, 0, NULL, 0}};
+    static const struct option table[] = {{"size", required_argument, NULL, 's'},
+                                          {"memory", required_argument, NULL, 'm'},
+                                          {"seconds", required_argument, NULL, 't'},
+                                          {"only", required_argument, NULL, 'o'},
+                                          {"growth", required_argument, NULL, 'g'},
+                                          {"encrypt", no_argument, NULL, 'e'},
+                                          {NULL, 0, NULL, 0}};
     int option;
     while ((option = getopt_long(argc, argv, "", table, NULL)) >= 0) {
         if (option == 's')
@@ -183,6 +217,8 @@ static int options(struct bench *bench, int argc, char **argv)
             bench->row_ns = strtoull(optarg, NULL, 10) * NS_PER_S;
         else if (option == 'o')
             bench->only = optarg;
+        else if (option == 'e')
+            bench->encrypt = true;
         else if (option == 'g')
             bench->growth_files = strtoull(optarg, NULL, 10);
         else

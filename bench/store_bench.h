@@ -6,6 +6,7 @@
 
 #include "base/buf.h"
 #include "base/random.h"
+#include "env/disk_cipher.h"
 #include "env/linux.h"
 #include "store/store.h"
 
@@ -17,6 +18,8 @@ struct bench {
     uint64_t memory_bytes;
     uint64_t row_ns;       /* how long a row may take */
     uint64_t growth_files; /* of the row "growth" */
+    bool encrypt;
+    uint8_t disk_key[DISK_KEY_BYTES];
     struct disk *disk;
     struct store *store;
     struct random random;

@@ -22,6 +22,7 @@ LABEL = re.compile(r"^([\w.]+):")
 GOTO = re.compile(r"label %([\w.]+)")
 ASSIGN = re.compile(r"^  %([\w.]+) = (\w+) (.*)$")
 CALL = re.compile(r"\bcall .*? ([@%][\w.]+)\((.*)\)")
+MOVES = re.compile(r"^  (?:%[\w.]+ = (?:load|getelementptr|bitcast|phi|select)|store|ret) .*\*")
 FIELD = re.compile(r"^(?:inbounds )?\(?%((?:struct|union)\.[\w.]+), .*?[ ]([%@][\w.]+), "
                    r"i(?:32|64) [^,]+, i32 (\d+)")
 OPERAND = re.compile(r"[%@][\w.]+$")
@@ -57,6 +58,7 @@ class Function:
         self.calls = []       # (block, the functions and places that may be called), in order
         self.flows = []       # (place, function or place whose value it gets)
         self.blocks = {}      # label -> labels that can follow
+        self.code = {}        # label -> (line, what it may call or None) of what moves pointers
         self.steps = set()    # the for.inc blocks of walks over a list or hash table
 
     def reach(self, block, barrier):
@@ -98,6 +100,7 @@ class Body:
         self.defined = {}  # register -> (operation, rest of the line)
         self.stores = {}   # register of a local variable -> operands stored there
         self.calls = []    # (block, callee, arguments)
+        self.lines = []    # (block, line, index in calls or None)
         self.kept = []     # (operand, pointer) of stores to anything else
         self.block = "entry"
         function.blocks["entry"] = set()
@@ -110,15 +113,16 @@ class Body:
             return
         if "label %" in line:
             self.function.blocks[self.block].update(GOTO.findall(line))
+        call = CALL.search(line) if "call " in line else None
+        if call or MOVES.match(line):
+            self.lines.append((self.block, line, len(self.calls) if call else None))
         assign = ASSIGN.match(line)
         if assign:
             self.defined[assign.group(1)] = assign.group(2, 3)
-        if "call " in line:
-            call = CALL.search(line)
-            if call:
-                self.calls.append((self.block, call.group(1), call.group(2)))
-                if call.group(1) in ("@htable_walk", "@htable_next"):
-                    self.step()
+        if call:
+            self.calls.append((self.block, call.group(1), call.group(2)))
+            if call.group(1) in ("@htable_walk", "@htable_next"):
+                self.step()
         elif line.startswith("  store "):
             value, pointer = split(line[8:])[:2]
             self.kept.append((value, pointer))
@@ -204,6 +208,9 @@ class Body:
                 for source in self.values(argument):
                     self.function.flows += [(("param", target, index), source)
                                             for target in targets if target[0] == "function"]
+        for block, line, call in self.lines:
+            places = None if call is None else self.function.calls[call][1]
+            self.function.code.setdefault(block, []).append((line, places))
 
 
 class Unit:

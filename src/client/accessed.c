@@ -85,8 +85,8 @@ bool client_access_counts(struct client *client, const struct wire_attr *attr)
     const struct client_options *options = &client->options;
     struct wire_attr shown = *attr;
     client_access_show(client, &shown);
-    return !options->noatime && !client_is_past(attr->ino) && !client_rights(client)->read_only &&
-           !(options->nodiratime && S_ISDIR(attr->mode)) &&
+    return !options->noatime && !client_is_past(attr->ino) && !client_is_fixed(client, attr) &&
+           !client_rights(client)->read_only && !(options->nodiratime && S_ISDIR(attr->mode)) &&
            wire_read_counts(&shown, client_now(client));
 }
 

@@ -22,6 +22,8 @@
  *     reads of the same bytes. Sizes and times are shown as if all were sent (behind_show).
  * B3. Bytes of one place reach the servers in the order of their writes: runs do not overlap, and a
  *     batch begins after the last one has ended.
+ * B5. Where there are quotas, bytes are taken only as far as a server has said that there is room
+ *     (held_take_room). So programs hear of EDQUOT from the write itself.
  * B4. A lost write is told once to each open file: by its next write, fsync or close.
  *
  * Failures. The client is silent for so long that servers fence it: others may have changed the
@@ -141,6 +143,7 @@ static struct behind_run *run_new(struct client_inode *inode, uint64_t offset, b
     assert(run); /* behind_take has waited for it */
     run->kept->offset = offset;
     run->kept->bytes = 0;
+    run->since_ns = env_now_ns();
     run->kept->order = ++client->behind_room.order;
     run->kept->version = map_client_acting_version(client->map);
     run->kept->change = inode->attr.change;
@@ -154,6 +157,7 @@ static struct behind_run *run_enlarge(struct client_inode *inode, struct behind_
 {
     struct behind_run *run = run_new(inode, small->kept->offset, true);
     run_put(run, small->kept->offset, small->buf->data, small->kept->bytes);
+    run->since_ns = small->since_ns;
     run->kept->appended = small->kept->appended;
     run->kept->mtime = small->kept->mtime;
     __atomic_store_n(&run->kept->ino, inode->ino, __ATOMIC_RELEASE);
@@ -253,7 +257,7 @@ static bool may_take(const struct client_inode *inode)
     return env_now_ns() >= inode->client->flushed_until_ns && behind->stops == 0 &&
            !behind->fenced && !behind->left && !known_outlived(inode) &&
            held_alone(inode) && /* B1 */
-           !(inode->attr.flags & ATTR_IMMUTABLE);
+           !client_is_fixed(inode->client, &inode->attr);
 }
 
 static may_yield bool wait_for_room(struct client_inode *inode)
@@ -264,7 +268,8 @@ static may_yield bool wait_for_room(struct client_inode *inode)
         bool full = behind->count >= RUNS_MAX;
         if (!full && room->large_count >= 2 && !list_empty(&room->free_small))
             return true;
-        behind_hurry(inode);
+        if (full || list_empty(&behind->batch)) /* else room is about to come back */
+            behind_hurry(inode);
         (void)waitq_wait(full ? &behind->done : &room->wait, env_now_ns() + BEHIND_SHIP_NS);
     }
     return false;
@@ -279,7 +284,7 @@ bool behind_take(struct client_inode *inode, uint64_t offset, struct buf_slice d
         return false;
     if (appends)
         offset = MAX(inode->attr.size, behind->end);
-    if (data.bytes > META_FILE_SIZE_MAX - offset ||
+    if (data.bytes > META_FILE_SIZE_MAX - offset || !held_has_room(inode, offset + data.bytes) ||
         !find_run(behind, offset, offset + data.bytes, &run))
         return false;
     if (list_empty(&behind->runs)) {
@@ -295,7 +300,9 @@ bool behind_take(struct client_inode *inode, uint64_t offset, struct buf_slice d
         behind->ships = true;
         held_use(inode); /* B1 */
         fiber_spawn("client-ship", behind_ship_fiber, client_inode_get(inode));
-    } else if (behind->bytes >= SHIP_BYTES || behind->count >= RUNS_MAX / 2) {
+    } else if (behind->bytes >= SHIP_BYTES) {
+        waitq_wake_all(&behind->kick);
+    } else if (behind->count >= RUNS_MAX / 2) {
         behind_hurry(inode);
     }
     return true;
@@ -318,7 +325,9 @@ int behind_settle(struct client_inode *inode)
         if (client_patience_over(end_ns))
             return -EIO;
         behind_hurry(inode);
-        (void)waitq_wait(&behind->done, env_now_ns() + BEHIND_SHIP_NS);
+        const uint64_t now_ns = env_now_ns();
+        (void)waitq_wait(&behind->done, now_ns + BEHIND_SHIP_NS);
+        client_patience_excuse(inode->client, now_ns, &end_ns);
     }
     return 0;
 }

@@ -21,6 +21,7 @@ struct behind_run {
     struct buf *buf;
     struct buf own; /* buf, if the bytes outlive this process */
     struct client *client;
+    uint64_t since_ns; /* when its first byte came */
 };
 
 /* What a client has room for. */
@@ -28,8 +29,9 @@ struct behind_room {
     struct behind_run runs[KEPT_RUNS];
     struct kept_run *kept;
     struct list free_large, free_small;
-    uint32_t large_count; /* in free_large */
-    struct waitq wait;    /* for more */
+    uint32_t large_count;      /* in free_large */
+    struct waitq wait;         /* for more */
+    struct squeezer *squeezer; /* for streams; made on first use */
     uint64_t order;
     uint64_t asked_ns;   /* when we asked how much the servers have left; 0: never */
     uint64_t free_bytes; /* what they said */
@@ -45,6 +47,7 @@ struct client_behind {
     uint32_t bytes;              /* and in them */
     uint64_t end;                /* of the last byte in both lists; 0: they are empty */
     uint64_t since_ns;           /* when the first of runs came */
+    uint64_t wished_ns;          /* until when servers would like pieces compressed */
     uint64_t taken;              /* writes, ever, */
     uint64_t settled;            /* and those of them that are sent, or lost */
     uint32_t stops;              /* nothing is taken meanwhile */

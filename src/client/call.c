@@ -7,6 +7,11 @@
 #include "base/assert.h"
 #include "base/log.h"
 
+/* A server that waits for the tier (data/tier.c) is alive, and a store's outage often lasts for
+ * minutes. So such a call waits TIER_TIMEOUTS times as long as one that reaches no server. */
+enum { TIER_TIMEOUTS = 5 };
+#define TIER_PAUSE_NS (200 * NS_PER_MS)
+
 static int give_up(struct client *client, const struct map_ask *ask)
 {
     client->stats.timeouts++;
@@ -57,13 +62,58 @@ uint64_t client_duty_end_ns(const struct client *client)
     return deadline_ns ? MAX(deadline_ns, now_ns + CLIENT_DUTY_NS) : 0;
 }
 
+static bool waits_for_tier(const struct client *client)
+{
+    return client->tier_ns != 0 && env_now_ns() < client->tier_ns + MAP_ASK_TRY_NS;
+}
+
+void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns)
+{
+    struct client_patience *patience = patience_now();
+    if (*deadline_ns == 0 || !waits_for_tier(client))
+        return;
+    *deadline_ns += env_now_ns() - since_ns;
+    if (patience && patience->until_ns != 0)
+        patience->until_ns = MAX(patience->until_ns, *deadline_ns);
+}
+
+/* map_ask, repeated while the answer is that the tier needs time. */
+static may_yield int ask_patiently(struct client *client, struct map_ask *ask)
+{
+    const uint64_t began_ns = env_now_ns();
+    const uint64_t time_ns = ask->deadline_ns - MIN(ask->deadline_ns, began_ns);
+    const uint64_t end_ns = ask->deadline_ns ? began_ns + TIER_TIMEOUTS * time_ns : UINT64_MAX;
+    for (;;) {
+        const uint64_t asked_ns = env_now_ns();
+        int result = map_ask(&client->asker, ask);
+        if (result != -ERR_FLASH_FULL && result != -ERR_NO_BUCKET)
+            return result;
+        const bool over = env_now_ns() >= end_ns;
+        if (over || !waits_for_tier(client))
+            log_warn("client-tier",
+                     "request=%s why=\"%s\" effect=\"%s\" fix=\"see claudefs status\"",
+                     rpc_row(ask->type)->name, error_text(result),
+                     over ? "the call fails" : "programs wait");
+        client->tier_ns = env_now_ns();
+        if (over && patience_now())
+            patience_now()->in_vain = true;
+        if (over)
+            return result == -ERR_FLASH_FULL ? -ERR_NO_SPACE : -EIO;
+        map_ask_fini(ask);
+        fiber_sleep(TIER_PAUSE_NS);
+        client_patience_excuse(client, asked_ns, &ask->deadline_ns);
+        if (ask->retry_flags)
+            *ask->retry_flags |= ask->retry_flag;
+    }
+}
+
 int client_call(struct client *client, struct map_ask *ask)
 {
     struct client_patience *patience = patience_now();
     if (!ask->deadline_ns)
         ask->deadline_ns = client_deadline_ns(client, env_now_ns());
     ask->dropped = patience ? &patience->dropped : NULL;
-    int result = map_ask(&client->asker, ask);
+    int result = ask_patiently(client, ask);
     client->stats.calls += ask->attempts;
     client->stats.repeats += MAX(ask->attempts, 1u) - 1;
     if (ask->rpc.reply)

@@ -184,7 +184,8 @@ static struct client_inode *writer_find(struct client *client)
     for (node = htable_walk(&client->inodes, NULL); node;
          node = htable_walk(&client->inodes, node)) {
         struct client_inode *inode = container_of(node, struct client_inode, node);
-        if (inode->held.writer == CLIENT_WRITES_ALONE)
+        /* Where writes are on their way, servers have to look at the file first. */
+        if (inode->held.writer == CLIENT_WRITES_ALONE && inode->held.users == 0)
             return inode;
     }
     return NULL;
@@ -253,6 +254,34 @@ void client_flush_all(struct client *client)
     }
     client_accesses_send(client);
     client_closed_drain(client, deadline_ns);
+}
+
+struct leaving {
+    struct client *client;
+    uint64_t deadline_ns; /* of all together: servers may be dead */
+};
+
+static may_yield int leave_group(void *context, uint32_t group)
+{
+    const struct leaving *leaving = context;
+    struct client *client = leaving->client;
+    struct meta_call meta = {
+        .type = RPC_RELEASE,
+        .req = {.ino = client->lessors[group], .flags = META_LEAVES},
+        .deadline_ns = leaving->deadline_ns,
+    };
+    const bool tells = meta.req.ino != 0 && env_now_ns() < leaving->deadline_ns;
+    int result = tells ? meta_call_plain(client, NULL, &meta) : 0;
+    if (result < 0)
+        log_debug("client-leave", "group=%u error=%s", group, error_name(result));
+    return 0; /* the others are told in any case */
+}
+
+void client_leave(struct client *client)
+{
+    struct leaving leaving = {client, env_now_ns() + CLIENT_LEAVE_NS};
+    (void)gather_each(MAP_GROUPS_MAX + 1, (struct gather_width){"client-leave", GIVERS},
+                      leave_group, &leaving); /* it has no errors */
 }
 
 void client_stats(const struct client *client, struct client_stats *ret_stats)

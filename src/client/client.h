@@ -29,6 +29,7 @@ struct client_options {
     /* 0: what is used is true, by leases. Else answers are believed for so long, whatever other
      * clients do; an open still sees what was closed before. */
     uint64_t believe_ns;
+    bool brief;      /* a command: it takes no leases, for which others would have to wait */
     bool noatime;    /* reads change no time of access, */
     bool nodiratime; /* or not that of directories */
     /* What the next process needs to continue the session of this one (kept.h); NULL: there will be
@@ -45,6 +46,8 @@ const struct map_rights *client_rights(const struct client *client);
 /* Send what the client has kept back (modification times, closed files). Call it before an orderly
  * end. Takes at most two seconds, even if servers do not answer. */
 may_yield void client_flush_all(struct client *client);
+/* The last call: nobody goes on with the session, so servers need not wait for it. */
+may_yield void client_leave(struct client *client);
 
 /* Who asks, and for what. checked: the kernel has checked permissions already
  * (default_permissions). The server still checks whether a file may be opened, because the kernel
@@ -75,6 +78,7 @@ struct client_stats {
     uint64_t timeouts;
     uint64_t checksum_errors;
     uint64_t read_bytes;
+    uint64_t direct_bytes; /* of these, from the hosts that keep cells of packs */
     uint64_t write_bytes;
     uint32_t open_files;
 };
@@ -82,7 +86,6 @@ void client_stats(const struct client *client, struct client_stats *ret_stats);
 /* The options in force, defaults filled in, and the session's number. */
 const struct client_options *client_options_of(const struct client *client);
 uint64_t client_session(const struct client *client);
-
 struct map_client *client_map(const struct client *client);
 /* Where paths begin: the root of the cluster, unless another directory is set. */
 uint64_t client_root(const struct client *client);

@@ -51,6 +51,8 @@ may_yield must_check int client_pages_take(struct client_file *file, uint64_t of
                                            uint32_t bytes, struct client_inode **ret_pages);
 struct client_inode *client_pages_use(struct client_file *file);
 bool client_pages_last(const struct client_inode *pages);
+/* Who recalls pages does not wait longer for a read. */
+#define CLIENT_PAGES_NS (900 * NS_PER_MS)
 void client_pages_give(struct client_inode *pages);
 /* What a file was opened for, by an adapter that says so; counted until it is released. */
 enum client_use {

@@ -14,7 +14,6 @@
 #include "client/known.h"
 #include "client/past.h"
 #include "env/gather.h"
-#include "format/split.h"
 
 enum {
     CLIENT_SLOTS = META_SLOTS_PER_SESSION, /* of a kind */
@@ -35,6 +34,7 @@ enum {
 #define CLIENT_SILENT_NS      (50 * NS_PER_MS)  /* and of both if no server answers */
 #define CLIENT_DUTY_NS        (30 * NS_PER_S)
 #define CLIENT_END_NS         (2 * NS_PER_S) /* client_flush_all */
+#define CLIENT_LEAVE_NS       NS_PER_S       /* client_leave */
 
 /* Slots for requests that must not happen twice. */
 struct client_slot {
@@ -105,14 +105,15 @@ struct client {
     struct wire_statfs statfs;
     bool statfs_valid;
     uint64_t inode_counts[MAP_GROUPS_MAX + 1]; /* by group, as last heard */
+    uint64_t lessors[MAP_GROUPS_MAX + 1];      /* by group: an inode, if it may have given leases */
     uint64_t root_ino;
     struct wire_attr root; /* as last heard; ino 0: never */
     bool silent;           /* the root's server did not answer, and none has since */
+    uint64_t tier_ns;      /* when a server last said that a call has to wait for the tier */
     struct client_stats stats;
 };
 
 /* ---- calls (call.c) ------------------------------------------------------------------------ */
-
 /* The deadline of a request that begins now; 0: none. */
 uint64_t client_deadline_ns(const struct client *client, uint64_t now_ns);
 /* Has the deadline passed, or does nobody want the result of this fiber any more? */
@@ -128,8 +129,7 @@ may_yield must_check int client_call(struct client *client, struct map_ask *ask)
 /* ---- slots (slot.c) -------------------------------------------------------------------------- */
 
 void slots_init(struct client_slots *slots);
-/* Take a free slot, which holds the number of its next request. NULL: none until the deadline (0:
- * there is none). */
+/* Take a free slot, with the number of its next request. NULL: none until the deadline, if any. */
 may_yield struct client_slot *slot_take(struct client_slots *slots, uint64_t deadline_ns);
 void slot_give(struct client_slots *slots, struct client_slot *slot);
 /* A metadata slot by its number, which it keeps. */
@@ -242,8 +242,8 @@ void client_inode_lazy_mtime(struct client_inode *inode, struct file_time mtime)
 may_yield must_check int client_inode_flush(struct client_inode *inode);
 /* Does a program have it open for writing, or wait bytes of one here that closes it? */
 bool client_inode_is_written(const struct client_inode *inode);
-/* Ask for the write lease; and give it back, with the lazy modification time. */
-may_yield must_check int client_inode_ask_writer(struct client_inode *inode, bool alone);
+/* Ask for the write lease, and to write up to end, or 0; and give it back, with the lazy time. */
+may_yield must_check int client_inode_ask_writer(struct client_inode *inode, bool alone, uint64_t);
 may_yield must_check int client_inode_end_writer(struct client_inode *inode);
 /* GROW, with size, change and flags as in wire_meta.h. */
 may_yield must_check int client_inode_grow(struct client_inode *inode, uint64_t size,

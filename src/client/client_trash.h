@@ -6,11 +6,16 @@
 
 #include "client/client.h"
 
-struct client_trashed {
+/* A name that something had. */
+struct client_trash_id {
     uint64_t ino;
-    uint64_t dir; /* where it had its last name */
-    uint64_t size;
+    uint64_t link; /* 0: it was the last one */
     struct file_time since;
+};
+struct client_trashed {
+    struct client_trash_id id;
+    uint64_t dir; /* where it had that name */
+    uint64_t size;
     uint32_t mode;
     uint32_t uid; /* the owner's, */
     uint32_t by;  /* and of who removed it */
@@ -25,6 +30,7 @@ struct client_trash_place {
     uint32_t group;
     uint64_t cookie;
     uint64_t ino;
+    uint64_t link;
 };
 
 /* The next page of what the caller can restore in the whole cluster, in no order. 1, 0: that was
@@ -42,9 +48,10 @@ void client_trash_page_fini(struct client_trash_page *page);
 
 /* Give something in the trash a name again. A directory is empty then. -EEXIST, -ENOENT (the
  * directory of the name was removed), -EACCES, -EPERM: it is another user's, -EXDEV: it is of
- * another volume, -ESTALE: it is not in the trash any more. */
+ * another volume, -ESTALE: it is not in the trash any more, -EMLINK. */
 may_yield must_check int client_restore(struct client *client, const struct client_cred *cred,
-                                        uint64_t ino, const struct client_place *place,
+                                        const struct client_trash_id *id,
+                                        const struct client_place *place,
                                         struct wire_attr *ret_attr);
 
 #endif

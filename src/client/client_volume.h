@@ -12,6 +12,14 @@
 may_yield must_check int client_set_volume(struct client *client, const struct client_cred *cred,
                                            uint64_t ino, bool begins);
 
+/* An empty directory begins a volume that is a clone: origin is the directory of another volume as
+ * a snapshot sees it. Names and bytes come when somebody looks. -EINVAL: origin is no such
+ * directory;
+ * -ESTALE: the snapshot is not there any more; -ENOTEMPTY, -ENOSPC: too many volumes; -EPERM. */
+may_yield must_check int client_clone(struct client *client, const struct client_cred *cred,
+                                      const struct wire_attr *dir, uint64_t origin,
+                                      uint64_t deadline_ns);
+
 /* Take a snapshot of the volume that begins at the directory, or remove the one of that name. Its
  * files are in dir/.snapshots/name. *ret_silent: how many mounts did not say in time that they have
  * sent what they kept back. -EEXIST, -ENOENT, -EINVAL: no volume begins there; -EAGAIN: servers did
@@ -19,6 +27,11 @@ may_yield must_check int client_set_volume(struct client *client, const struct c
 may_yield must_check int client_snapshot(struct client *client, const struct client_cred *cred,
                                          const struct client_place *place, bool take,
                                          uint32_t *ret_silent);
+
+/* Have all mounts send what they keep back, and keep nothing back for SNAPSHOT_FLUSHED_NS. ino: a
+ * directory at which a volume begins. *ret_silent, errors: as client_snapshot. */
+may_yield must_check int client_flush_mounts(struct client *client, const struct client_cred *cred,
+                                             uint64_t ino, uint32_t *ret_silent);
 
 /* How many snapshots the volume that begins at ino keeps of each period. set: those that it is to
  * keep from now on; NULL: leave that. -EINVAL: no volume begins there; -EPERM. */
@@ -39,5 +52,7 @@ struct client_changes {
 may_yield must_check int client_changed(struct client *client, uint64_t older, uint64_t newer,
                                         struct client_changes *ret_changes);
 void client_changes_fini(struct client_changes *changes);
+/* For an administrator's other requests to primaries. It lives as long as the client. */
+struct map_asker *client_asker(struct client *client);
 
 #endif

@@ -5,22 +5,32 @@
 
 #include "base/assert.h"
 #include "base/log.h"
+#include "pack/bundle.h"
 
-static int read_verify(struct client_inode *inode, const struct split_piece *piece,
-                       const struct rpc_call *rpc)
+#define WISH_NS NS_PER_S /* after that, servers may have time again */
+enum { READ_MISLED = 1 };
+
+/* Take the blocks out of the answer, or get them from where it leads. READ_MISLED: they are not to
+ * be had there (G2 in data/direct.c). */
+static may_yield int read_take(struct client_inode *inode, const struct split_piece *piece,
+                               const struct rpc_call *rpc, struct buf_slice *ret_payload)
 {
     struct wire_obj_rep rep;
-    struct slice crcs;
+    struct slice tail;
     const struct msg *msg = rpc->reply;
-    if (!rpc_reply_body(rpc, &rep, sizeof rep, &crcs))
+    if (!rpc_reply_body(rpc, &rep, sizeof rep, &tail) || rep.bytes > piece->bytes)
         return -ERR_CORRUPT_WIRE;
+    if (rep.leads > 0)
+        return client_read_direct(inode->client, &rep, tail, ret_payload) ? READ_MISLED : 0;
     uint32_t bytes = msg->payload_bytes;
     uint32_t blocks = bytes / DATA_BLOCK_BYTES;
-    if (bytes > piece->bytes || bytes % DATA_BLOCK_BYTES || crcs.bytes < blocks * sizeof(uint32_t))
+    if (bytes > piece->bytes || bytes % DATA_BLOCK_BYTES || tail.bytes < blocks * sizeof(uint32_t))
         return -ERR_CORRUPT_WIRE;
-    uint32_t good = split_verify(msg->payload, blocks, crcs.data);
-    if (good == blocks)
+    uint32_t good = bytes ? split_verify(msg->payload->data, blocks, tail.data) : 0;
+    if (good == blocks) {
+        *ret_payload = (struct buf_slice){bytes ? buf_get(msg->payload) : NULL, 0, bytes};
         return 0;
+    }
     inode->client->stats.checksum_errors++;
     log_warn("client-checksum", "ino=%llx object=%u offset=%u effect=\"read again\"",
              (unsigned long long)inode->ino, piece->index, piece->offset + good * DATA_BLOCK_BYTES);
@@ -39,11 +49,13 @@ int client_read_piece(struct client_inode *inode, const struct split_piece *piec
         .offset = piece->offset,
         .bytes = piece->bytes,
         .change = change,
+        .flags = OBJ_DIRECT,
         .cap = inode->reads,
     };
     int result = -ERR_CORRUPT_DATA;
-    for (uint32_t tries = 0; result == -ERR_CORRUPT_DATA && tries < CLIENT_CHECKSUM_TRIES;
-         tries++) {
+    for (uint32_t tries = 0;
+         result == READ_MISLED || (result == -ERR_CORRUPT_DATA && tries < CLIENT_CHECKSUM_TRIES);
+         tries += result != READ_MISLED) {
         struct map_ask call = {
             .type = RPC_OBJ_READ,
             .route = MAP_ROUTE_OBJECT,
@@ -53,14 +65,8 @@ int client_read_piece(struct client_inode *inode, const struct split_piece *piec
         };
         result = client_call(client, &call);
         if (result >= 0)
-            result = read_verify(inode, piece, &call.rpc);
-        if (result == 0) {
-            struct msg *msg = call.rpc.reply;
-            *ret_payload = (struct buf_slice){
-                .buf = msg->payload_bytes ? buf_get(msg->payload) : NULL,
-                .bytes = msg->payload_bytes,
-            };
-        }
+            result = read_take(inode, piece, &call.rpc, ret_payload);
+        req.flags = 0; /* from now on the file's server itself reads */
         map_ask_fini(&call);
     }
     return result;
@@ -71,6 +77,8 @@ static void note_change(struct client_inode *inode, const struct map_ask *call)
     struct wire_obj_rep rep;
     if (!rpc_reply_body(&call->rpc, &rep, sizeof rep, NULL))
         rep.end = CLIENT_END_UNKNOWN;
+    else if (call->type == RPC_OBJ_WRITE && rep.wish == PACK_ZSTD)
+        inode->behind.wished_ns = env_now_ns() + WISH_NS;
     client_dirty_note(inode, call, &rep.end);
 }
 
@@ -95,13 +103,26 @@ static may_yield int send_change(struct client_inode *inode, struct map_ask *cal
             result = 0;
         if (result < 0)
             return result;
-        if (client_inode_object(inode, req->index).copies != req->file.copies)
+        const struct file_id now = client_inode_object(inode, req->index);
+        if (now.copies != req->file.copies || now.spread != req->file.spread)
             return -EIO; /* the object has moved, and nobody there knows what was done before */
         map_ask_fini(call);
         req->flags |= OBJ_RETRY;
         if (!appends)
             call->leans_on = map_client_acting_version(client->map);
     }
+}
+
+/* Writes that wait for the tier may hold all slots. NULL: the deadline has passed. */
+static may_yield struct client_slot *take_slot(struct client *client, uint64_t *deadline_ns)
+{
+    struct client_slot *slot;
+    do {
+        const uint64_t now_ns = env_now_ns();
+        slot = slot_take(&client->data_slots, *deadline_ns);
+        client_patience_excuse(client, now_ns, deadline_ns);
+    } while (!slot && !client_patience_over(*deadline_ns));
+    return slot;
 }
 
 /* Change an object, exactly once: this function puts in session and slot. */
@@ -132,7 +153,7 @@ static may_yield int change_piece(struct client_inode *inode, enum rpc_type type
         *req = kept->req.obj;
         req->flags |= OBJ_RETRY;
     } else {
-        slot = slot_take(&client->data_slots, call.deadline_ns);
+        slot = take_slot(client, &call.deadline_ns);
         if (!slot)
             return -EIO;
         req->session = client->session;
@@ -151,12 +172,34 @@ static may_yield int change_piece(struct client_inode *inode, enum rpc_type type
     return result;
 }
 
+/* Compress a piece of a stream, if its servers are busy and we are not (data/job.c). */
+static may_yield bool compress(struct client_inode *inode, const struct split_piece *piece,
+                               struct buf_slice data, struct bundle *bundle)
+{
+    struct behind_room *room = &inode->client->behind_room;
+    if (piece->bytes != DATA_IO_MAX || piece->offset % DATA_BLOCK_BYTES != 0 ||
+        env_now_ns() >= inode->behind.wished_ns || env_load_percent() >= BUNDLE_BUSY_PERCENT)
+        return false;
+    if (!room->squeezer)
+        room->squeezer = squeezer_new();
+    bundle_init(bundle, PACK_ZSTD, data);
+    while (bundle_step(bundle, room->squeezer, data))
+        fiber_yield();
+    return bundle->shape.method != PACK_RAW;
+}
+
 int client_write_piece(struct client_inode *inode, const struct split_piece *piece,
                        struct buf_slice data, const struct client_end *begun)
 {
     assert(data.bytes == piece->bytes && piece->offset + piece->bytes <= OBJECT_BYTES);
-    uint32_t crcs[SPLIT_CRCS_MAX];
-    uint32_t count = split_checksums(piece->offset, buf_slice_data(&data), data.bytes, crcs);
+    struct bundle bundle = {0};
+    uint32_t tail[SPLIT_CRCS_MAX + sizeof bundle.shape / sizeof(uint32_t)];
+    uint32_t count = split_checksums(piece->offset, buf_slice_data(&data), data.bytes, tail);
+    if (compress(inode, piece, data, &bundle)) {
+        memcpy(&tail[count], &bundle.shape, sizeof bundle.shape);
+        count += sizeof bundle.shape / sizeof tail[0];
+        data = bundle.data;
+    }
     struct wire_obj_req req = {
         .file = client_inode_object(inode, piece->index),
         .index = piece->index,
@@ -164,8 +207,10 @@ int client_write_piece(struct client_inode *inode, const struct split_piece *pie
         .bytes = piece->bytes,
         .change = begun->change,
     };
-    return change_piece(inode, RPC_OBJ_WRITE, &req, slice_of(crcs, count * sizeof crcs[0]), data,
-                        begun->version);
+    int result = change_piece(inode, RPC_OBJ_WRITE, &req, slice_of(tail, count * sizeof tail[0]),
+                              data, begun->version);
+    bundle_fini(&bundle);
+    return result;
 }
 
 int client_copy_piece(struct client_inode *inode, const struct split_piece *piece,

@@ -7,6 +7,7 @@
 #include "base/buf.h"
 #include "format/split.h"
 
+struct client;
 struct client_inode;
 
 /* change: the change number that the known size belongs to; 0: read in any case. -ERR_TRUNCATED:
@@ -14,6 +15,9 @@ struct client_inode;
 may_yield must_check int client_read_piece(struct client_inode *inode,
                                            const struct split_piece *piece, uint64_t change,
                                            struct buf_slice *ret_payload);
+/* The blocks to which an OBJ_READ has led; rep->leads > 0. Any error: ask its server for them. */
+may_yield must_check int client_read_direct(struct client *client, const struct wire_obj_rep *rep,
+                                            struct slice tail, struct buf_slice *ret_payload);
 /* The end of a file, as the holder of its write lease knew it. */
 struct client_end {
     uint64_t change;        /* of the inode then */

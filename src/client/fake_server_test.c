@@ -473,6 +473,9 @@ static int on_inode(const struct question *q, struct answer *a)
     case RPC_PROTECT:
         attr->flags = (attr->flags & ~(uint32_t)ATTR_FIXED) | q->req->mode;
         return 0;
+    case RPC_PROJECT:
+        fake.project = q->req->rdev;
+        return 0;
     case RPC_TRUNCATE:
     case RPC_GROW:
         return set_size(q, attr);
@@ -578,6 +581,7 @@ static void serve_meta(void *service, struct rpc_request *request)
     if (answer->attr) {
         answer->rep.attr = *answer->attr;
         answer->rep.attr_valid = 1;
+        answer->rep.project = fake.project;
     }
     answer->rep.tail_bytes = (uint32_t)writer_bytes(&answer->writer);
     answer->rep.end = (struct log_position){.seq = ++fake.log_seq, .epoch = 1};
@@ -672,6 +676,7 @@ static void server_main(void *arg)
         rpc_register(rpc, (enum rpc_type)type, serve_meta, arg);
     for (uint32_t type = RPC_LOCK; type <= RPC_PROTECT; type++)
         rpc_register(rpc, (enum rpc_type)type, serve_meta, arg);
+    rpc_register(rpc, RPC_PROJECT, serve_meta, arg);
     for (uint32_t type = RPC_OBJ_READ; type <= RPC_OBJ_ALLOCATE; type++)
         rpc_register(rpc, (enum rpc_type)type, serve_object, arg);
     struct net_addr addr;

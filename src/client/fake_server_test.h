@@ -44,6 +44,7 @@ struct fake {
     char targets[FAKE_INODES + 1][256];
     uint8_t *data[FAKE_INODES + 1]; /* FAKE_DATA_BYTES each, or NULL */
     uint32_t files;
+    uint32_t project;    /* of all inodes */
     uint64_t free_bytes; /* 0: writes wait for their answers (client/behind.c) */
     struct {
         uint64_t seq;

@@ -55,8 +55,8 @@
  *     request that the kernel has sent it still locks pages. So until the adapter has dropped all
  *     pages, we ask whether the lease is still ours, which does not wait for that recall.
  *
- * Limits. A recall of pages answers after PAGES_NS at the latest; one of the write lease says after
- * BUSY_NS that it is still at work. */
+ * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
+ * says after BUSY_NS that it is still at work. */
 #include "client/client_internal.h"
 
 #include "base/assert.h"
@@ -64,7 +64,6 @@
 #include "base/plant.h"
 
 #define BUSY_NS  (400 * NS_PER_MS)
-#define PAGES_NS (900 * NS_PER_MS)
 #define PART_NS  (50 * NS_PER_MS) /* the next part of an append comes within this time */
 #define GRANT_NS (20 * NS_PER_MS)
 
@@ -89,6 +88,8 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
     if (held->writer == CLIENT_READS_ONLY && !grants)
         return; /* H6 */
     held->writer_ns = asked_ns;
+    const bool anew = held->writer == CLIENT_READS_ONLY || meta->type == RPC_TRUNCATE;
+    held->ahead = anew ? meta->rep.ahead : MAX(held->ahead, meta->rep.ahead);
     if (attr->flags & ATTR_WRITER)
         held->writer = CLIENT_WRITES_ALONE;
     else if (attr->flags & ATTR_WRITERS)
@@ -123,9 +124,30 @@ static bool has_writer(const struct client_inode *inode, bool alone)
     return good && (held->recalls > 0 || env_now_ns() < held->writer_ns + META_LEASE_NS);
 }
 
+bool client_is_fixed(const struct client *client, const struct wire_attr *attr)
+{
+    const struct map_view *view = map_client_view(client->map);
+    return (attr->flags & ATTR_IMMUTABLE) || (view && map_view_retains(view, attr->volume));
+}
+
 bool held_alone(const struct client_inode *inode)
 {
     return inode->held.recalls == 0 && has_writer(inode, true);
+}
+
+bool held_has_room(const struct client_inode *inode, uint64_t end)
+{
+    const struct map_view *view = map_client_view(inode->client->map);
+    const struct map_volume *volume = view ? map_view_volume(view, inode->attr.volume) : NULL;
+    return !volume || volume->limits == 0 || end <= MAX(inode->attr.size, inode->held.ahead) ||
+           PLANT(CLIENT_QUOTA_UNASKED);
+}
+
+int held_take_room(struct client_inode *inode, uint64_t end)
+{
+    const bool alone = inode->held.writer == CLIENT_WRITES_ALONE;
+    assert(inode->held.users > 0);
+    return held_has_room(inode, end) ? 0 : client_inode_ask_writer(inode, alone, end);
 }
 
 bool held_size(const struct client_inode *inode)
@@ -230,7 +252,7 @@ static may_yield int get_writer(struct client_inode *inode, bool alone)
     while (!has_writer(inode, alone)) {
         if (env_now_ns() >= end_ns)
             return -EIO;
-        int result = client_inode_ask_writer(inode, alone);
+        int result = client_inode_ask_writer(inode, alone, 0);
         if (result < 0)
             return result;
         if (inode->behind.fenced || held->agains > 0)
@@ -248,7 +270,7 @@ static may_yield int ask_writer(struct client_inode *inode, bool alone)
     struct client_held *held = &inode->held;
     held->asks++;
     int result = get_writer(inode, alone);
-    if (result == 0 && (inode->attr.flags & ATTR_IMMUTABLE))
+    if (result == 0 && client_is_fixed(inode->client, &inode->attr))
         result = -EPERM;
     held->asks--;
     held->users += result == 0;
@@ -344,7 +366,7 @@ int held_take_pages(struct client_file *file, uint64_t offset, uint64_t end)
         if (env_now_ns() >= end_ns)
             return -EIO;
         int result =
-            stores_unseen(inode) ? client_inode_ask_writer(inode, true) : ask_for_pages(file);
+            stores_unseen(inode) ? client_inode_ask_writer(inode, true, 0) : ask_for_pages(file);
         if (result < 0)
             return result;
     }
@@ -416,7 +438,7 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
     if (writer)
         await_grant(inode, req->change);
     known_recalled(client, inode->ino, req->change);
-    uint64_t deadline_ns = env_now_ns() + (writer ? BUSY_NS : PAGES_NS);
+    uint64_t deadline_ns = env_now_ns() + (writer ? BUSY_NS : CLIENT_PAGES_NS);
     held->recalls++;
     behind_hurry(inode);
     if (client->forget && has_pages(inode, writer))

@@ -16,6 +16,7 @@ enum client_writer { CLIENT_READS_ONLY, CLIENT_SHARES_WRITES, CLIENT_WRITES_ALON
 struct client_held {
     enum client_writer writer;
     uint64_t writer_ns; /* when the server said so last: it is good for META_LEASE_NS */
+    uint64_t ahead;     /* where there are quotas: we may write so far without asking */
     bool pages;         /* what an adapter caches is true */
     uint32_t recalls;   /* being served; */
     uint32_t drains;    /* of them, those that let nobody begin to use it, */
@@ -51,8 +52,14 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
 may_yield must_check int held_take_writer(struct client_inode *inode, bool alone);
 /* The write lease was taken from us while we use it: get it again. The same results. */
 may_yield must_check int held_again(struct client_inode *inode, bool alone);
+/* Is there room for a write up to end, or does nobody count? Who has the write lease asks first if
+ * there may be none: 0, -EDQUOT, errors of client_call. */
+bool held_has_room(const struct client_inode *inode, uint64_t end);
+may_yield must_check int held_take_room(struct client_inode *inode, uint64_t end);
 /* Do we have the write lease alone, and does nobody want it? */
 bool held_alone(const struct client_inode *inode);
+/* Will servers refuse all changes of the file: is it immutable, or retained (map/retain.c)? */
+bool client_is_fixed(const struct client *client, const struct wire_attr *attr);
 /* Is the file at least as long as we know? Those who share the write lease only make it longer. */
 bool held_size(const struct client_inode *inode);
 /* Before an adapter is given bytes of [offset, end) that it may cache. The same results. */

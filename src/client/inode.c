@@ -139,13 +139,15 @@ int client_inode_flush(struct client_inode *inode)
     return result;
 }
 
-int client_inode_ask_writer(struct client_inode *inode, bool alone)
+int client_inode_ask_writer(struct client_inode *inode, bool alone, uint64_t end)
 {
     const struct client_held *held = &inode->held;
     struct wire_attr attr;
     struct meta_call meta = {
         .type = RPC_GROW,
-        .req = {.ino = inode->ino, .flags = META_WRITER | (alone ? META_ALONE : 0)},
+        .req = {.ino = inode->ino,
+                .size = end,
+                .flags = META_WRITER | (alone ? META_ALONE : 0) | (end ? META_AHEAD : 0)},
     };
     fiber_mutex_lock(&inode->writer_lock);
     bool is_recalled = held->recalls > 0 && (inode->behind.fenced || held->agains > 0);

@@ -31,7 +31,9 @@
  *     answer to a question that was sent before it grants nothing, unless it knows of a later
  *     change of the inode than the recall.
  *
- * With believe_ns (relaxed mounts) there are no leases: answers are used for that long.
+ * With believe_ns (relaxed mounts) there are no leases: answers are used for that long. Commands
+ * take none, either (client_options.brief): servers name those who have leases in their tables,
+ * and would wait for a command long after its end, when one of them has died.
  *
  * Limits. Tables of fixed size: a row that was displaced is not known. Two inodes that share a
  * place in the table of recalls count as recalled together.
@@ -102,6 +104,8 @@ static uint64_t until_ns(const struct client *client, uint64_t ino, bool leased,
 {
     if (client->options.believe_ns)
         return asked_ns + client->options.believe_ns / part;
+    if (client->options.brief)
+        return 0;
     bool recalled = known_is_recalled(client, ino, asked_ns, 0); /* K6 */
     return leased && !recalled ? asked_ns + META_LEASE_NS / part : 0;
 }

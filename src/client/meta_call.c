@@ -189,7 +189,7 @@ static may_yield int call_servers(struct client *client, const struct client_cre
     struct kept_call *kept = NULL;
     meta->asked_ns = asked_ns;
     meta->req.session = client->session;
-    if (!client->options.believe_ns)
+    if (!client->options.believe_ns && !client->options.brief)
         meta->req.flags |= META_LEASE;
     if ((meta->req.flags & META_OPEN) && !meta->req.open_id)
         meta->req.open_id = kept_open_id(client);
@@ -224,6 +224,8 @@ static may_yield int call_servers(struct client *client, const struct client_cre
     bool acknowledged = result >= 0;
     if (acknowledged)
         result = unpack_reply(meta);
+    if (result == 0 && (meta->req.flags & META_LEASE))
+        client->lessors[meta->call.answered_by_group] = meta->req.ino;
     if (result == 0 && meta->rep.flush_ms > 0)
         client_flush_ahead(client, meta->rep.flush_ms * NS_PER_MS);
     if (slot) {

@@ -13,6 +13,11 @@ static may_yield int append_inode(struct client_inode *inode, struct buf_slice d
     int result = held_take_writer(inode, true);
     if (result < 0)
         return result;
+    result = held_take_room(inode, MAX(inode->attr.size, inode->behind.end) + data.bytes);
+    if (result < 0) {
+        held_give(inode);
+        return result;
+    }
     if (behind_take(inode, BEHIND_AT_END, data)) {
         held_more(inode, more);
         held_give(inode);

@@ -8,6 +8,10 @@
  *
  * To the target this is a write: with its write lease, and the new size after the bytes.
  *
+ * A copy from one place to the same place of another file shares its blocks, if the objects of both
+ * are in the same groups (data/share.c). So an empty file that gets many bytes like that, as
+ * from cp, is first told to have its objects where those of the source are.
+ *
  * Small files have their bytes in the metadata. They, and what fits there, go through the client.
  * So do a few MiB if the servers do not reach each other.
  *
@@ -19,7 +23,9 @@
 #include "base/log.h"
 
 enum { COPY_OBJECTS = 6 };
+/* What says where the objects are comes before all of them. It may happen again. */
 _Static_assert(COPY_OBJECTS + 2 <= KEPT_CALLS, "beside them, what moves small bytes out and GROW");
+#define SHARE_BYTES_MIN (256ull << 10) /* less is copied in the time of one more question */
 
 struct copy {
     struct client_file *from_file;
@@ -148,6 +154,28 @@ static may_yield int copy_below(void *context, uint64_t end, uint64_t change)
     }
 }
 
+/* Can the target share blocks with the source, if its objects are put where those are? The server
+ * looks whether it has none yet. */
+static bool may_spread(const struct copy *copy)
+{
+    const struct wire_attr *from = &copy->from->attr, *to = &copy->to->attr;
+    return copy->offset == copy->from_offset && copy->stop - copy->offset >= SHARE_BYTES_MIN &&
+           from->size >= SHARE_BYTES_MIN && to->size == 0 && to->place.spread == 0 &&
+           to->place.copies == from->place.copies && copy->to->server_ino != copy->from->server_ino;
+}
+
+static may_yield int spread(const struct copy *copy)
+{
+    struct meta_call meta = {
+        .type = RPC_GROW,
+        .req = {.ino = copy->to->ino,
+                .ino2 = file_spread(copy->from->server_ino, &copy->from->attr.place),
+                .flags = META_SPREAD},
+    };
+    struct wire_attr attr;
+    return meta_call_attr(copy->to->client, NULL, &meta, &attr);
+}
+
 static may_yield int copy_range(struct copy *copy)
 {
     int result = known_size(copy->from) ? 0 : client_inode_refresh(copy->from);
@@ -160,6 +188,10 @@ static may_yield int copy_range(struct copy *copy)
         place->copies != place->before || /* servers see no place */
         (client_inode_inline(copy->to) && copy->stop <= META_INLINE_MAX))
         return copy_by_hand(copy);
+    if (may_spread(copy))
+        result = spread(copy);
+    if (result < 0)
+        return result;
     uint64_t end = copy->from_offset + (copy->stop - copy->offset);
     return client_below_end(copy->from, copy->from_offset, end, copy_below, copy);
 }

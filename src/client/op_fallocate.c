@@ -63,7 +63,8 @@ static may_yield int punch(struct client_inode *inode, uint64_t offset, uint64_t
                            bool keeps_room)
 {
     int result = PLANT(CLIENT_PUNCH_OLD) ? 0 : client_inode_refresh(inode);
-    if (result == 0 && (inode->attr.flags & ATTR_FIXED))
+    if (result == 0 &&
+        ((inode->attr.flags & ATTR_FIXED) || client_is_fixed(inode->client, &inode->attr)))
         result = -EPERM;
     if (result < 0)
         return result;
@@ -124,7 +125,7 @@ static may_yield int allocate_objects(struct client_inode *inode, uint64_t offse
 static may_yield int allocate(struct client_inode *inode, uint64_t offset, uint64_t end)
 {
     int result = client_inode_refresh(inode);
-    if (result == 0 && (inode->attr.flags & ATTR_IMMUTABLE))
+    if (result == 0 && client_is_fixed(inode->client, &inode->attr))
         result = -EPERM;
     bool has_holes = (inode->attr.flags & ATTR_SPARSE) || client_inode_inline(inode);
     if (result < 0 || (!has_holes && end <= inode->attr.size))

@@ -91,7 +91,7 @@ static may_yield int setattr_locked(struct client *client, const struct client_c
         result = set_plain(client, cred, ino, set, ret_attr);
     if (result == 0 && !(set->valid & (SET_PLAIN | META_SET_SIZE)))
         result = client_getattr_plain(client, cred, ino, ret_attr);
-    if (result == 0 && (ret_attr->flags & ATTR_IMMUTABLE))
+    if (result == 0 && client_is_fixed(client, ret_attr))
         result = -EPERM; /* the server was not asked for a change */
     return result;
 }

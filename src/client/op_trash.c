@@ -38,14 +38,14 @@ int client_trash_list(struct client *client, const struct client_cred *cred,
         return 0;
     struct meta_call meta = {
         .type = RPC_TRASH,
-        .req = {.ino = ino, .ino2 = place->ino, .offset = place->cookie},
+        .req = {.ino = ino, .ino2 = place->ino, .offset = place->cookie, .size = place->link},
     };
     int result = ask(client, cred, &meta, ret_page);
     if (result < 0)
         return result;
-    *place = meta.rep.eof
-                 ? (struct client_trash_place){.group = place->group + 1}
-                 : (struct client_trash_place){place->group, meta.rep.cookie, meta.rep.open_id};
+    *place = meta.rep.eof ? (struct client_trash_place){.group = place->group + 1}
+                          : (struct client_trash_place){place->group, meta.rep.cookie,
+                                                        meta.rep.open_id, meta.rep.ahead};
     return 1;
 }
 
@@ -68,10 +68,9 @@ int client_trash_next(struct client_trash_page *page, struct client_trashed *ret
     if (!reader_ok(&page->reader))
         return -ERR_CORRUPT_WIRE;
     *ret_entry = (struct client_trashed){
-        .ino = head.ino,
+        .id = {head.ino, head.link, head.since},
         .dir = head.dir,
         .size = head.size,
-        .since = head.since,
         .mode = head.mode,
         .uid = head.uid,
         .by = head.by,
@@ -87,15 +86,16 @@ void client_trash_page_fini(struct client_trash_page *page)
     page->reply = NULL;
 }
 
-int client_restore(struct client *client, const struct client_cred *cred, uint64_t ino,
-                   const struct client_place *place, struct wire_attr *ret_attr)
+int client_restore(struct client *client, const struct client_cred *cred,
+                   const struct client_trash_id *id, const struct client_place *place,
+                   struct wire_attr *ret_attr)
 {
     int result = name_check(place->name);
     if (result < 0)
         return result;
     struct meta_call meta = {
         .type = RPC_RESTORE,
-        .req = {.ino = place->dir, .ino2 = ino},
+        .req = {.ino = place->dir, .ino2 = id->ino, .offset = id->link, .mtime = id->since},
         .name = place->name,
     };
     result = meta_call_attr(client, cred, &meta, ret_attr);

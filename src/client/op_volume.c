@@ -5,19 +5,34 @@
 
 #include "base/mem.h"
 #include "client/client_internal.h"
+#include "map/admin.h"
 
-int client_snapshot(struct client *client, const struct client_cred *cred,
-                    const struct client_place *place, bool take, uint32_t *ret_silent)
+static may_yield int ask_snapshot(struct client *client, const struct client_cred *cred,
+                                  const struct client_place *place, uint32_t mode,
+                                  uint32_t *ret_silent)
 {
     struct meta_call meta = {
         .type = RPC_SNAPSHOT,
-        .req = {.ino = place->dir, .mode = take, .change = env_entropy_u64() | 1},
+        .req = {.ino = place->dir, .mode = mode, .change = env_entropy_u64() | 1},
         .name = place->name,
     };
     int result = meta_call(client, cred, &meta);
     *ret_silent = result == 0 ? (uint32_t)meta.rep.open_id : 0;
     meta_call_fini(&meta);
     return result;
+}
+
+int client_snapshot(struct client *client, const struct client_cred *cred,
+                    const struct client_place *place, bool take, uint32_t *ret_silent)
+{
+    return ask_snapshot(client, cred, place, take ? 1 : 0, ret_silent);
+}
+
+int client_flush_mounts(struct client *client, const struct client_cred *cred, uint64_t ino,
+                        uint32_t *ret_silent)
+{
+    const struct client_place place = {ino, slice_of("-", 1)}; /* of no snapshot */
+    return ask_snapshot(client, cred, &place, 2, ret_silent);
 }
 
 int client_set_volume(struct client *client, const struct client_cred *cred, uint64_t ino,
@@ -29,6 +44,24 @@ int client_set_volume(struct client *client, const struct client_cred *cred, uin
     int result = meta_call_attr(client, cred, &meta, &attr);
     known_change_ends(client, ino);
     return result;
+}
+
+int client_clone(struct client *client, const struct client_cred *cred, const struct wire_attr *dir,
+                 uint64_t origin, uint64_t deadline_ns)
+{
+    const struct map_view *view = map_client_view(client->map);
+    const struct map_volume *from = NULL;
+    struct past_id id = {0};
+    if (client_is_past(origin) && client_past_find(client, origin, &id))
+        from = map_view_volume_at(view, id.ino);
+    if (!from || from->id != id.volume || id.snapshot == META_SNAPSHOTS)
+        return -EINVAL;
+    const struct map_volume volume = {.root = dir->ino,
+                                      .parent = dir->volume,
+                                      .origin = id.volume,
+                                      .origin_snapshot = id.snapshot};
+    int result = map_client_add_volume(client->map, &volume, deadline_ns);
+    return result < 0 ? result : client_set_volume(client, cred, dir->ino, true);
 }
 
 int client_schedule(struct client *client, const struct client_cred *cred, uint64_t ino,
@@ -128,4 +161,9 @@ void client_changes_fini(struct client_changes *changes)
 {
     mem_free(changes->all);
     *changes = (struct client_changes){0};
+}
+
+struct map_asker *client_asker(struct client *client)
+{
+    return &client->asker;
 }

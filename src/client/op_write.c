@@ -97,8 +97,8 @@ int client_put_objects(struct client_inode *inode, const struct client_put *put,
     uint32_t holes = put->sparse || put->offset > inode->attr.size ? META_HOLES : 0;
     bool is_news = put->sparse && !(inode->attr.flags & ATTR_SPARSE);
     uint32_t renewals = inode->held.renewals, cuts = inode->cuts;
-    int result = 0;
-    if (grows && PLANT(CLIENT_SIZE_FIRST))
+    int result = end ? 0 : held_take_room(inode, stop);
+    if (result == 0 && grows && PLANT(CLIENT_SIZE_FIRST))
         result = client_inode_grow(inode, stop, change, 0);
     if (result == 0)
         result = put->fn(put->context, &begun);
@@ -206,10 +206,11 @@ static may_yield int write_behind(struct client_inode *inode, uint64_t offset,
         int result = held_take_writer(inode, inode->mixed_files > 0);
         if (result < 0)
             return result;
-        bool taken = behind_take(inode, offset, data);
+        result = held_take_room(inode, offset + data.bytes);
+        bool taken = result == 0 && behind_take(inode, offset, data);
         held_give(inode);
-        if (taken)
-            return 0;
+        if (taken || result < 0)
+            return result;
     }
     int result = behind_settle(inode);
     return result < 0 ? result : client_write_inode(inode, offset, data, NULL);

@@ -19,6 +19,9 @@ void client_patience_end(struct client_patience *patience);
 /* From now on, the calls of this fiber wait so long. It is at work (client_work_begin). NULL: as
  * long as the client's options say. */
 void client_patience_use(struct client_patience *patience);
+/* If calls have been waiting for the tier, the time since since_ns does not count: *deadline_ns and
+ * this fiber's patience are extended by it. */
+void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns);
 /* The calls that use it end soon, with -EIO. */
 void client_patience_drop(struct client *client, struct client_patience *patience);
 

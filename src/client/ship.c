@@ -181,14 +181,37 @@ static may_yield int take_again(struct batch *batch)
 
 /* ---- the fiber --------------------------------------------------------------------------- */
 
+/* The last run, if a stream is still filling it and nobody waits for it; else NULL. It stays for
+ * the next batch: servers pack only whole runs at once (data/stream.c). An append is never cut in
+ * two. */
+static const struct behind_run *unfinished_run(const struct client_behind *behind)
+{
+    if (behind->since_ns == 0 || behind->left || behind->fenced || behind->count < 2)
+        return NULL;
+    const struct behind_run *last = list_entry(behind->runs.prev, struct behind_run, link);
+    const struct behind_run *before = list_entry(last->link.prev, struct behind_run, link);
+    const bool follows = before->kept->offset + before->kept->bytes == last->kept->offset &&
+                         last->kept->offset % KEPT_LARGE_BYTES == 0;
+    const bool may_wait = last->kept->bytes < KEPT_LARGE_BYTES && !last->kept->appended &&
+                          env_now_ns() < last->since_ns + BEHIND_SHIP_NS;
+    return follows && may_wait && behind->bytes >= KEPT_LARGE_BYTES ? last : NULL;
+}
+
 static void batch_begin(struct client_inode *inode, struct batch *batch)
 {
+    struct client_behind *behind = &inode->behind;
+    const struct behind_run *stays = unfinished_run(behind);
     batch->inode = inode;
     batch->count = 0;
     batch->held.mtime = (struct file_time){0};
     batch->sent = 0;
     batch->end = 0;
-    batch_add(batch, inode->behind.left ? 1 : UINT32_MAX);
+    batch_add(batch, behind->left ? 1 : behind->count - (stays != NULL));
+    if (stays) {
+        batch->taken = behind->settled; /* any of the writes may have bytes in it */
+        behind->bytes = stays->kept->bytes;
+        behind->since_ns = stays->since_ns;
+    }
 }
 
 static void batch_end(struct batch *batch)

@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "cmd/command.h"
+#include "cmd/copies_admin.h"
 #include "cmd/demo.h"
 #include "cmd/device.h"
 #include "cmd/files.h"
@@ -16,11 +17,14 @@
 #include "cmd/key_rights.h"
 #include "cmd/mount.h"
 #include "cmd/node_admin.h"
+#include "cmd/object_options.h"
+#include "cmd/quota_admin.h"
 #include "cmd/report.h"
 #include "cmd/serve.h"
 #include "cmd/session.h"
 #include "cmd/snapshot_admin.h"
 #include "cmd/status.h"
+#include "cmd/tier_admin.h"
 #include "cmd/trash_admin.h"
 #include "cmd/volume_admin.h"
 
@@ -36,11 +40,12 @@
 
 static const struct command_option demo_up_options[] = {
     {"nodes", 0, "N", "how many servers, 1 to 16 (default 3)"},
-    {"copies", 0, "N", "copies of everything, 1 to 3 (default 2)"},
+    {"copies", 0, "N", "copies of everything, 1 to 5 (default 3)"},
     {"reactors", 0, "N",
      "threads of each server, each with its part of the disk, at least 1G (default: this machine's "
      "cores shared by the servers)"},
     {"size", 0, "SIZE", "size of each server's disk, a sparse file (default 8G, at least 1G)"},
+    {"encrypt", 0, NULL, "encrypt all that the disks hold"},
     DEMO_DIR,
     {"mount", 0, "PATH", "where to mount (default where it was before, or DIR/mnt)"},
     {"no-mount", 0, NULL, "do not mount: for machines without FUSE"},
@@ -66,12 +71,18 @@ static const struct command_option fsck_options[] = {
             "file data is not encrypted on the network, only protected against changes: faster, "  \
             "for networks where nobody listens"                                                    \
     }
+#define ENCRYPT                                                                                    \
+    {                                                                                              \
+        "encrypt", 0, NULL,                                                                        \
+            "encrypt all that the disk holds; so do the servers that join later. The disk "        \
+            "cannot be read without a file that is named then: keep a copy of it"                  \
+    }
 static const struct command_option device_format_options[] = {
     {"authority", 0, "FILE",
      "the new cluster's authority, the same on every node (made by claudefs key authority)"},
     {"node", 0, "N", "which node this device is for, from 1"},
     {"nodes", 0, "ADDR,...", "HOST:PORT of all nodes, in the same order everywhere"},
-    {"copies", 0, "N", "copies of everything, 1 to 3 (default 2)"},
+    {"copies", 0, "N", "copies of everything, 1 to 5 (default 3)"},
     {"grow-to", 0, "N",
      "how many nodes the cluster is to have one day, if more than sixteen times as many as it "
      "starts with; at most 64 times"},
@@ -79,6 +90,7 @@ static const struct command_option device_format_options[] = {
      "how many share the device, each with a part (default: by cores and size)"},
     {"size", 0, "SIZE", "make a file of this size where there is none"},
     {"force", 0, NULL, "overwrite what is on it"},
+    ENCRYPT,
     READABLE_DATA,
     OPTIONS_END,
 };
@@ -92,6 +104,10 @@ static const struct command_option device_dump_options[] = {
     {"memory", 0, "SIZE", "memory to use (default 256M); the journal's replay comes on top"},
     OPTIONS_END,
 };
+static const struct command_option snapshot_restore_options[] = {
+    {"dry-run", 0, NULL, "change nothing; show what has changed since, as snapshot diff does"},
+    SESSION_OPTIONS,
+    OPTIONS_END};
 static const struct command_option mount_options[] = {
     {"options", 'o', "LIST", "mount options, separated by commas"},
     {"show", 0, "PATH", "mount nothing; print what is in force at the mount that PATH lies in"},
@@ -109,13 +125,27 @@ static const struct command_option ls_options[] = {
     {"long", 'l', NULL, "mode, links, owner, size and time too"}, SESSION_OPTIONS, OPTIONS_END};
 static const struct command_option recursive_options[] = {
     {"recursive", 'r', NULL, "directories with all they hold"}, SESSION_OPTIONS, OPTIONS_END};
+static const struct command_option import_options[] = {
+    {"jobs", 'j', "N", "files, or pieces of large files, at the same time (default 16)"},
+    {"delete", 0, NULL, "remove from PATH what the source does not have"},
+    OBJECT_OPTIONS,
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
 static const struct command_option mkdir_options[] = {
     {"parents", 'p', NULL, "make missing parents too; no error if it exists"},
     SESSION_OPTIONS,
     OPTIONS_END,
 };
 static const struct command_option session_options[] = {SESSION_OPTIONS, OPTIONS_END};
+static const struct command_option quota_options[] = {QUOTA_OPTIONS, SESSION_OPTIONS, OPTIONS_END};
 
+#define CLASS_OPTION                                                                               \
+    {                                                                                              \
+        "class", 0, "CLASS",                                                                       \
+            "fast (default), or dense: the device is large and slow. Metadata and what programs "  \
+            "change stay on fast ones, packed files go to dense ones"                              \
+    }
 #define SERVE_OPTIONS                                                                              \
     {"dir", 0, "DIR", "what the server keeps (default /var/lib/claudefs, or ~/.claudefs/server)"}, \
         {"size", 0, "SIZE",                                                                        \
@@ -126,8 +156,46 @@ static const struct command_option session_options[] = {SESSION_OPTIONS, OPTIONS
     {                                                                                              \
         "force", 0, NULL, "overwrite what is on the device"                                        \
     }
-static const struct command_option init_options[] = {SERVE_OPTIONS, READABLE_DATA, OPTIONS_END};
-static const struct command_option join_options[] = {SERVE_OPTIONS, OPTIONS_END};
+static const struct command_option init_options[] = {SERVE_OPTIONS, CLASS_OPTION, ENCRYPT,
+                                                     READABLE_DATA, OPTIONS_END};
+static const struct command_option join_options[] = {
+    SERVE_OPTIONS,
+    CLASS_OPTION,
+    {"encrypt", 0, NULL, "encrypt all that the disk holds, also if the others do not"},
+    OPTIONS_END,
+};
+
+static const struct command_option bucket_add_options[] = {
+    {"bucket", 0, "BUCKET", "the bucket's name in the store (default: NAME)"},
+    {"backup", 0, "TIME",
+     "how often all metadata go there, or off (default: 5m). Only the first such bucket gets them"},
+    OBJECT_OPTIONS,
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
+
+static const struct command_option bucket_restore_options[] = {
+    {"bucket", 0, "BUCKET", "the bucket's name in the store"},
+    {"key", 0, "FILE", "has what claudefs bucket key has printed; mode 0600"},
+    OBJECT_OPTIONS,
+    {"claim", 0, NULL, "the old cluster is gone for good: write to its buckets at once"},
+    {"copies", 0, "N", "of a demo: copies of everything (default: as before)"},
+    SERVE_OPTIONS,
+    CLASS_OPTION,
+    ENCRYPT,
+    READABLE_DATA,
+    {"nodes", 0, "N", "of a demo: how many servers (default 3)"},
+    {"reactors", 0, "N", "of a demo: threads of each server"},
+    {"mount", 0, "PATH", "of a demo: where to mount (default DIR/mnt)"},
+    {"no-mount", 0, NULL, "of a demo: do not mount"},
+    OPTIONS_END,
+};
+
+static const struct command_option warmup_options[] = {
+    {"from-file", 0, "LIST", "a local file with more paths, one on each line"},
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
 
 static const struct command_option key_add_options[] = {
     {"admin", 0, NULL, "its owner may change the cluster, too"},
@@ -142,6 +210,12 @@ static const struct command_option node_drain_options[] = {
     SESSION_OPTIONS,
     OPTIONS_END,
 };
+
+/* file_path.c */
+#define PATH_MEANS                                                                                 \
+    "PATH is a path on a mount, as /mnt/cfs/home, or in the cluster, as /home. What lies on a "    \
+    "mount\n"                                                                                      \
+    "means what is there. cfs:/home is always in the cluster."
 
 static const struct command commands[] = {
     {"demo up", "", "Start a cluster on this machine, mount it, say what to try",
@@ -173,12 +247,21 @@ static const struct command commands[] = {
      session_options, 0, 0, command_node_add},
     {"node drain", "N", "Move everything off a node, under load",
      "N is an id or a name of claudefs node list. Each copy is dropped only when its successor is\n"
-     "complete. A drained node can be stopped, and removed.",
+     "complete. A drained node can be stopped, and removed. HOST:PORT instead of N is for one of\n"
+     "its further devices alone (claudefs device add).",
      "claudefs node drain 2 --wait", node_drain_options, 1, 1, command_node_drain},
     {"node remove", "N", "Take a node out of the cluster for good",
      "One that is drained, or dead: its copies are then made elsewhere at once. It cannot come\n"
-     "back; its disk can join again as a new node.",
+     "back; its disk can join again as a new node. HOST:PORT instead of N is for one of its\n"
+     "further devices alone.",
      "claudefs node remove 2", session_options, 1, 1, command_node_remove},
+    {"copies raise", "N", "Give the cluster more copies of everything",
+     "N is up to 5, and so many servers must be up. It holds for all metadata, and for the files\n"
+     "of volumes without a redundancy of their own: these take more room, and each write waits\n"
+     "for N servers. With 4 or 5 copies, up to 7 or 9 servers keep the map. The copies are made "
+     "in\n"
+     "the background. The number cannot be lowered again.",
+     "claudefs copies raise 5", session_options, 1, 1, command_copies_raise},
     {"group skip", "GROUP RECORD", "Let a halted group go on without a record",
      "A group halts where none of its copies can apply the next record; claudefs status names "
      "both.\n"
@@ -209,23 +292,133 @@ static const struct command commands[] = {
      "Servers close the connections of its owner within a second or so. Every key has a number:\n"
      "openssl x509 -noout -subject -in FILE.key shows it.",
      "claudefs key revoke lab", session_options, 1, 1, command_key_revoke},
+    {"bucket add", "NAME", "Add a bucket of an S3 store, for data that flash has no room for",
+     "The bucket must exist. The command tries it with a small object. Only servers can read the\n"
+     "credentials afterwards. To change credentials or limits, repeat the command with new ones.\n"
+     "The limits hold for each reactor's background work, not for the reads of programs.\n"
+     "A volume uses the bucket after: claudefs volume set PATH tier=NAME",
+     "claudefs bucket add cold --endpoint https://s3.example.com --bucket cfs --credentials s3.ini",
+     bucket_add_options, 1, 1, command_bucket_add},
+    {"bucket ls", "", "Show the buckets", NULL, "claudefs bucket ls", session_options, 0, 0,
+     command_bucket_list},
+    {"bucket key", "NAME", "Print the key that encrypts a bucket's blobs",
+     "Nobody can read the blobs without it. It takes an admin's key.", "claudefs bucket key cold",
+     session_options, 1, 1, command_bucket_key},
+    {"bucket claim", "", "Let a restored cluster write to its buckets",
+     "The old cluster must never run again: each would delete blobs that the other one needs.",
+     "claudefs bucket claim", session_options, 0, 0, command_bucket_claim},
+    {"restore", "[DEVICE]", "Make a new cluster from the backup in a bucket",
+     "This machine becomes the first server, as with claudefs init; others join afterwards.\n"
+     "With --dir alone, without DEVICE and --listen, it makes a demo cluster there.\n"
+     "All names, snapshots and volumes come back. Data are fetched as they are read.\n"
+     "The command says how old the state is, and names files whose data had not been uploaded.\n"
+     "It changes nothing in the bucket, so you can try it beside a cluster that lives.",
+     "claudefs restore --endpoint https://s3.example.com --bucket cfs --credentials s3.ini --key "
+     "cold.key",
+     bucket_restore_options, 0, 1, command_restore},
+    {"tier backup", "", "Send all metadata to the bucket now",
+     "The servers do that every few minutes by themselves. The command waits for it.",
+     "claudefs tier backup", session_options, 0, 0, command_tier_backup},
+    {"tier check", "", "Check that the buckets have all blobs that the cluster needs",
+     "Servers read and verify the end of each blob. The exit code is 65 if one is missing or "
+     "damaged.",
+     "claudefs tier check", session_options, 0, 0, command_tier_check},
+    {"warmup", "[PATH...]", "Bring files and directories back from the bucket to flash",
+     "The command waits for that. They leave again by their volume's evict= rule, as the newest "
+     "data.\n"
+     "It takes an admin's key.",
+     "claudefs warmup /data/run7", warmup_options, 0, -1, command_warmup},
     {"volume create", "PATH", "Make a volume: a directory with policies and keys of its own",
-     "PATH is a path in the cluster. The directory is made, or is there and empty. Files are not\n"
-     "linked or moved across its border, but copied, as between two disks.",
+     PATH_MEANS "\n"
+                "The directory is made, or is there and empty. Files are not\n"
+                "linked or moved across its border, but copied, as between two disks.",
      "claudefs volume create /home", session_options, 1, 1, command_volume_create},
-    {"volume set", "PATH copies=N|inherit|trash=TIME|off", "Change a setting of a volume",
-     "copies: how many copies its files' data have. Volumes inside it have as many, unless "
-     "something\n"
-     "else was set for them. Files move in the background, while programs use them.\n"
-     "trash: for how long removed files can be restored, as 24h or 7d. The oldest go earlier when\n"
-     "room is short. Volumes inside it have a setting of their own.",
-     "claudefs volume set /home trash=24h", session_options, 2, 2, command_volume_set},
-    {"volume ls", "", "Show the volumes", NULL, "claudefs volume ls", session_options, 0, 0,
-     command_volume_list},
-    {"volume rm", "PATH", "Remove a volume, which must be empty", NULL, "claudefs volume rm /home",
-     session_options, 1, 1, command_volume_remove},
+    {"volume set", "PATH SETTING...", "Change settings of a volume",
+     "redundancy=K+M: packed files lie in K parts with data and M with parity, each on another "
+     "server. 4+2\n"
+     "takes half as much again as the files have, and any two servers can be lost. What is not "
+     "packed has M+1\n"
+     "copies, and survives as much. K is 2 to 32, M is 1 to 4. There must be K+M servers, and one "
+     "more leaves\n"
+     "a place to rebuild what a lost one had: 4+2 from 7 servers on, 8+2 from 11.\n"
+     "redundancy=mirror:N: N copies of everything, packed or not. Files move in the background, "
+     "while programs\n"
+     "use them.\n"
+     "M of 3 or 4, and mirror:4 or 5, need a cluster with M+1 copies (claudefs copies raise)\n"
+     "and 2M+1 servers: the names of files and the map must survive as many losses.\n"
+     "pack_after=TIME: files that have not changed for so long are packed: after a day (1d) if "
+     "nothing was said.\n"
+     "pack_after=never: none are from now on, and those that are stay so until they are written "
+     "to.\n"
+     "compress=lz4, zstd or off: how packed files are compressed; off if nothing was said.\n"
+     "compress=auto: lz4 while they are warm, and zstd after 7 times pack_after more.\n"
+     "dedup=on: packed files with equal bytes are kept once, also those of other volumes that have "
+     "it on. It\n"
+     "costs a hash of all that is packed. Who may write to such a volume can find out, by what his "
+     "files take,\n"
+     "whether somebody has the same bytes there.\n"
+     "tier=NAME: packed files also go to that bucket, encrypted, and by default compressed by "
+     "zstd.\n"
+     "tier=off brings them back, as far as flash has room.\n"
+     "upload=now or after:TIME: when files go there after their last change (default: after:1d).\n"
+     "evict=space:N% or after:TIME: uploaded files leave flash when it is that full (default:\n"
+     "space:80%), or so long after they were packed. Both happen earlier if flash is nearly full.\n"
+     "These seven hold in volumes inside it, too, unless something else was set for them; =inherit "
+     "ends that.\n"
+     "If nobody has chosen a redundancy, files have as many copies as the cluster, and are packed "
+     "as "
+     "4+2 from 7\n"
+     "servers on, as 8+2 from 11. With 2 copies it is 4+1 from 6 on, and 8+1 from 10.\n"
+     "trash=TIME or trash=off: for how long removed files can be restored, as 24h or 7d. The "
+     "oldest go earlier when\n"
+     "room is short. Volumes inside it have a setting of their own.\n"
+     "retain=DATE or retain=TIME: before that day (2027-06-30), or for so long (90d), nothing in "
+     "the\n"
+     "volume can be changed or removed by anybody, root included. Nor can its snapshots be "
+     "removed. "
+     "The\n"
+     "date can only be set to a later one. It can be 30 years ahead.",
+     "claudefs volume set /home redundancy=4+2 pack_after=10m compress=zstd", session_options, 2,
+     10, command_volume_set},
+    {"volume ls", "", "Show the volumes",
+     "PACKED: after which time files are packed, how they are compressed, and whether equal ones "
+     "are "
+     "kept once.",
+     "claudefs volume ls", status_options, 0, 0, command_volume_list},
+    {"volume rm", "PATH", "Remove a volume, which must be empty",
+     "Remove its files first, and then its snapshots, also those that its schedule or a restore "
+     "has\n"
+     "taken. A snapshot from which a clone was made goes after the clone.",
+     "claudefs volume rm /home", session_options, 1, 1, command_volume_remove},
+    {"quota ls", "PATH", "Show what everybody has in a volume, and may have",
+     PATH_MEANS
+     "\n"
+     "Any path in the volume will do. Root sees all, others what is theirs. Bytes are counted in "
+     "whole\n"
+     "blocks, holes included. Files that are open for writing count a little more.",
+     "claudefs quota ls /home", session_options, 1, 1, command_quota_list},
+    {"quota set", "PATH [bytes=SIZE|none] [files=N|none] | PATH default",
+     "Limit what a volume, a user, a group or a project may have",
+     "PATH is any path in the volume. Without --user, --group or --project, the limit is for all "
+     "that\n"
+     "is in it. Who exceeds a limit gets the error \"Disk quota exceeded\". default: what is set "
+     "for\n"
+     "all others holds, or nothing.",
+     "claudefs quota set /home --user all bytes=10G files=100k", quota_options, 2, 3,
+     command_quota_set},
+    {"quota project", "PATH N", "Count a directory and all below it as a project",
+     "What is made there later is of the project, too. Files of other projects are copied there, "
+     "and not\n"
+     "moved. N is any number; 0: none.",
+     "claudefs quota project /home/shared 7", session_options, 2, 2, command_quota_project},
+    {"quota", "PATH", "Show what you have in a volume, and may have",
+     "The volume, the project of PATH, you and your group; or whom an option names.",
+     "claudefs quota /home", quota_options, 1, 1, command_quota},
     {"trash ls", "PATH", "Show what was removed in a directory or below it",
-     "PATH may have been removed itself. When, by which user, how many bytes, and the path. You "
+     PATH_MEANS
+     "\n"
+     "It may have been removed itself. Shown are when, by which user, how many bytes, and the "
+     "path. You "
      "see\n"
      "your own files, root sees all. Volumes have a trash after: claudefs volume set PATH "
      "trash=24h",
@@ -239,7 +432,9 @@ static const struct command commands[] = {
      "claudefs trash restore /home/anna/thesis", session_options, 1, 2, command_trash_restore},
     {"snapshot create", "PATH NAME",
      "Keep a volume as it is now, to be read in PATH/.snapshots/NAME",
-     "PATH is the path of a volume in the cluster, or / for all that is in no other one. It takes "
+     PATH_MEANS
+     "\n"
+     "A volume begins there, or it is /, for all that is in no other one. It takes "
      "a\n"
      "moment, whatever the volume's size, and then as much space as is overwritten or removed. "
      "All\n"
@@ -254,6 +449,18 @@ static const struct command commands[] = {
      "long\n"
      "as there are changes, whatever the volume's size.",
      "claudefs snapshot diff /home monday", session_options, 2, 3, command_snapshot_diff},
+    {"snapshot restore", "PATH NAME",
+     "Make a volume, or something in it, what it was in a snapshot",
+     "PATH is a volume, or a directory or file in one. Names, bytes and attributes become what "
+     "they\n"
+     "were, and what was made since goes. Files that are still there stay the same inodes, so "
+     "programs\n"
+     "that have them open go on. For a whole volume it takes as long as there are changes.\n"
+     "Before that it takes a snapshot, before-restore-DATE, by which the restore can be undone. If "
+     "it\n"
+     "is stopped, repeat it. Programs see one change after the other: stop those that would mind.",
+     "claudefs snapshot restore /home monday", snapshot_restore_options, 2, 2,
+     command_snapshot_restore},
     {"snapshot schedule", "PATH [SCHEDULE]", "Have snapshots taken by themselves",
      "SCHEDULE says how many to keep of each period: hourly=24,daily=7,weekly=4,monthly=12, or "
      "less\n"
@@ -264,6 +471,14 @@ static const struct command commands[] = {
      "Snapshots that were taken by hand stay.",
      "claudefs snapshot schedule /home hourly=24,daily=7", session_options, 1, 2,
      command_snapshot_schedule},
+    {"snapshot clone", "PATH NAME NEWPATH", "Make a volume that begins as a snapshot",
+     "NEWPATH is a new directory, or an empty one. The clone is there at once, whatever the "
+     "volume's\n"
+     "size, and can be changed. What is done in it does not touch the volume, nor the other way\n"
+     "round. Directories and files are filled when somebody first looks into them. The snapshot\n"
+     "cannot be removed before the clone.",
+     "claudefs snapshot clone /home monday /home-test", session_options, 3, 3,
+     command_snapshot_clone},
     {"snapshot rm", "PATH NAME", "Remove a snapshot of a volume", NULL,
      "claudefs snapshot rm /home monday", session_options, 2, 2, command_snapshot_remove},
     {"device list", "", "Show the disks of this machine, what they can and what is on them", NULL,
@@ -277,6 +492,11 @@ static const struct command commands[] = {
      "claudefs device format /dev/ng0n1 --authority cluster.authority --node 1 --nodes "
      "10.0.0.1:7000,10.0.0.2:7000",
      device_format_options, 1, 1, command_device_format},
+    {"device add", "[DEVICE]", "Give a server of this machine one more device",
+     "It gets a process of its own, which runs in the background. DEVICE is chosen as by init.\n"
+     "With --class dense, packed files move there (claudefs volume set PATH pack_after=TIME).\n"
+     "claudefs node drain HOST:PORT, and then node remove HOST:PORT, take it out again.",
+     "claudefs device add /dev/sdb --class dense", join_options, 0, 1, command_device_add},
     {"device check", "DEVICE...", "Verify the store on a device on which no node runs",
      "Tree, accounts, and the checksums of all data, in bounded memory. Nothing is written. What\n"
      "only all disks of a cluster can show is the business of claudefs fsck. The exit code is 0\n"
@@ -345,6 +565,20 @@ static const struct command commands[] = {
      "Paths in the cluster are written cfs:/path, others are local. Modes and times are kept.\n"
      "Shows progress on a terminal.",
      "claudefs cp -r /usr/include cfs:/", recursive_options, 2, -1, command_cp},
+    {"import", "s3://BUCKET/PREFIX|DIRECTORY PATH", "Copy a large tree in while it is in use",
+     "PATH becomes a copy of the source; files of the same name are replaced. DIRECTORY may be a\n"
+     "mount of any file system. Modes, times, links, special files, extended attributes, ACLs and\n"
+     "holes are kept, and owners too if root runs it. Objects become files of the caller.\n"
+     "\n"
+     "A file with the source's size and time is not copied again. So the same command resumes an\n"
+     "import, or catches up later. It makes up to three passes, until one finds no change. Exit\n"
+     "code 75 says that the source is still changing. A name that cannot be imported, such as a\n"
+     "key with '..', is reported and makes the command fail after all others are imported.\n"
+     "\n"
+     "Without --credentials, the keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, else\n"
+     "from ~/.aws/credentials, else from the machine's instance role.",
+     "claudefs import /mnt/lustre/projects /mnt/cfs/projects", import_options, 2, 2,
+     command_import},
     {"mv", "cfs:/SOURCE... cfs:/TARGET", "Rename", NULL, "claudefs mv cfs:/a cfs:/b",
      session_options, 2, -1, command_mv},
     {"rm", "cfs:/PATH...", "Remove files, with -r directories", NULL, "claudefs rm -r cfs:/include",
@@ -357,7 +591,7 @@ static void print_overview(FILE *out)
 {
     fprintf(out, "usage: claudefs COMMAND [OPTIONS] [ARGUMENTS]\n\n");
     for (size_t i = 0; i < ARRAY_COUNT(commands); i++)
-        fprintf(out, "  %-14s %s\n", commands[i].name, commands[i].summary);
+        fprintf(out, "  %-17s  %s\n", commands[i].name, commands[i].summary);
     fprintf(out, "\n\"claudefs COMMAND --help\" says more. First time here: claudefs demo up\n");
 }
 

@@ -19,6 +19,7 @@
 #include "cmd/demo_dir.h"
 #include "cmd/format.h"
 #include "cmd/join.h"
+#include "cmd/keys.h"
 #include "cmd/process.h"
 #include "cmd/program_log.h"
 #include "cmd/report.h"
@@ -33,7 +34,7 @@ enum { RESTART_ARGUMENTS_MAX = 12, READY_TEXT_MAX = 200 };
 struct server {
     struct reactor *reactor;
     struct node_options options; /* of target 0 */
-    uint64_t memory_bytes;       /* for all */
+    uint64_t memory_bytes;       /* for all; 0: by the disk */
     uint32_t reactors;           /* that the disk has to be formatted for; 0: any number */
     struct disk *device;         /* if it is in slices: open for its lock */
     struct node *node;
@@ -146,6 +147,9 @@ static may_yield int open_device(struct server *server)
     }
     server->options.slice = (struct node_slice){0, identity.slice_count, identity.slice_bytes};
     server->options.incarnation = env_entropy_u64() | 1;
+    if (server->memory_bytes == 0)
+        server->memory_bytes = cluster_default_memory(
+            reactors, there, (uint64_t)sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
     server->options.memory_bytes = server->memory_bytes / reactors;
     server->options.scrub_rate = div_up(server->options.scrub_rate, reactors);
     if (server->options.memory_bytes >= NODE_MEMORY_MIN)
@@ -182,6 +186,7 @@ static may_yield int start_targets(struct server *server)
 static may_yield void start_fiber(void *arg)
 {
     struct server *server = arg;
+    disk_use_keyring(&keys_of_disks);
     int result = start_targets(server);
     if (result == 0) {
         process_ready_say(server->ready_fd, "ok");
@@ -223,16 +228,19 @@ static int join(const struct command_line *line, struct server *server)
     struct join_token token;
     struct join_disk disk = {.path = server->options.disk_path,
                              .force = command_flag(line, "force"),
+                             .encrypt = command_flag(line, "encrypt"),
                              .addrs = command_value(line, "listen"),
                              .name = "",
-                             .rack = ""};
+                             .rack = "",
+                             .host = server->options.host};
     uint32_t node;
     if (join_token_parse(command_value(line, "join"), &token) < 0)
         return report_error(
             EX_USAGE, &(struct report){.what = "--join has no token",
                                        .effect = "nothing was written",
                                        .fix = "claudefs node add, on the cluster, prints one"});
-    if (!command_size(line, "size", 512 * MIB, 1024 * TIB, &disk.size_bytes))
+    if (!command_size(line, "size", 512 * MIB, 1024 * TIB, &disk.size_bytes) ||
+        !join_class(line, &disk.dense))
         return EX_USAGE;
     if (command_value(line, "name"))
         disk.name = command_value(line, "name");
@@ -292,7 +300,6 @@ static int run(const struct command_line *line)
     if (command_flag(line, "format"))
         return cluster_format_command(line, server.options.disk_path);
     uint64_t reactors = 0;
-    server.memory_bytes = NODE_MEMORY_DEFAULT;
     if (!command_size(line, "memory", 64 * MIB, 1 * TIB, &server.memory_bytes) ||
         !command_number(line, "reactors", 1, DISK_NODE_CONFIG_NODES_MAX, &reactors) ||
         !scrub_options(line, &server.options))
@@ -300,7 +307,7 @@ static int run(const struct command_line *line)
     server.reactors = (uint32_t)reactors;
     const char *cluster = command_value(line, "cluster");
     uint64_t node_number = 0;
-    if (!command_number(line, "node", 1, DISK_NODE_CONFIG_NODES_MAX, &node_number))
+    if (!command_number(line, "node", 1, MAP_NODES_MAX, &node_number))
         return EX_USAGE;
     server.options.host = (uint32_t)node_number;
     server.has_cluster = cluster != NULL;
@@ -323,7 +330,9 @@ static int run(const struct command_line *line)
 
 static const struct command_option options[] = {
     {"disk", 0, "PATH", "block device or file that holds this node's store"},
-    {"memory", 0, "SIZE", "memory budget of the process (default 256M), shared by its reactors"},
+    {"memory", 0, "SIZE",
+     "memory budget of the process, shared by its reactors (default: 1/128 of the disk; at least "
+     "256M, at most 1G a reactor and an eighth of the machine)"},
     {"reactors", 0, "N",
      "with --format: threads that each serve a part of the disk, at least 1 GiB (default: one per "
      "core, of 4 GiB or more each); the same number on every node. Else: refuse a disk that was "
@@ -337,19 +346,23 @@ static const struct command_option options[] = {
      "log)"},
     {"ready-fd", 0, "FD", "write \"ok\" to this pipe once the node serves, or what is wrong"},
     {"format", 0, NULL, "prepare the disk for a new cluster instead of serving"},
-    {"node", 0, "N", "which node this is, from 1; a disk of another one is refused"},
+    {"node", 0, "N",
+     "which node this is, from 1; a disk of another one is refused. With --join: the node whose "
+     "further disk this is"},
     {"nodes", 0, "ADDR,...",
      "with --format: HOST:PORT of all nodes, in the same order everywhere; reactors after the "
      "first "
      "listen at the ports that follow"},
     {"cluster", 0, "UUID", "the cluster's id; a disk of another cluster is refused"},
     {"authority", 0, "FILE", "with --format: the new cluster's (claudefs key authority)"},
-    {"copies", 0, "N", "with --format: copies of everything, 1 to 3 (default 2)"},
+    {"copies", 0, "N", "with --format: copies of everything, 1 to 5 (default 3)"},
     {"grow-to", 0, "N",
      "with --format: how many nodes the cluster is to have one day, if more than sixteen times as "
      "many as it starts with; at most 64 times"},
     {"size", 0, "SIZE", "with --format or --join: make the disk a file of this size"},
     {"force", 0, NULL, "with --format or --join: overwrite what is on the disk"},
+    {"encrypt", 0, NULL,
+     "with --format (the same on every node) or --join: encrypt all that is on the disk"},
     {"readable-data", 0, NULL,
      "with --format: file data is not encrypted on the network, only protected against changes "
      "(the same on every node)"},
@@ -359,6 +372,8 @@ static const struct command_option options[] = {
      "with --join: HOST:PORT to serve at (default: chosen); with a second link: "
      "HOST:PORT,HOST:PORT"},
     {"name", 0, "NAME", "with --join: the node's name (default: node and its id)"},
+    {"class", 0, "CLASS",
+     "with --join: fast (default), or dense: the disk is large and slow, and is for packed files"},
     {"rack", 0, "NAME", "with --join: failure domain; copies go to different ones"},
     {NULL, 0, NULL, NULL},
 };

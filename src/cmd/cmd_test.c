@@ -23,10 +23,12 @@
 #include "cmd/demo_dir.h"
 #include "cmd/device_find.h"
 #include "cmd/key_rights.h"
+#include "cmd/format.h"
 #include "cmd/mount_options.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
 #include "cmd/session.h"
+#include "cmd/volume_setting.h"
 
 /* ---- command lines -------------------------------------------------------------------------- */
 
@@ -302,6 +304,90 @@ static void test_texts(void **state)
     assert_int_equal(session_parse_seeds("127.0.0.1:1,", &seeds, &why), -EINVAL);
 }
 
+/* ---- settings of volumes -------------------------------------------------------------------- */
+
+static bool parse_setting(const char *text, struct volume_setting *ret_setting)
+{
+    const struct map_header header = {.bucket_count = 1};
+    const struct map_bucket bucket = {.place.name = "cold"};
+    const struct map_view view = {.header = &header, .buckets = &bucket};
+    return volume_setting_parse(&view, text, ret_setting);
+}
+
+static void test_volume_settings(void **state)
+{
+    static const struct {
+        const char *text;
+        enum map_volume_setting which;
+        uint64_t value;
+    } good[] = {
+        {"redundancy=4+2", MAP_VOLUME_REDUNDANCY, 4 << 16 | 2},
+        {"redundancy=32+1", MAP_VOLUME_REDUNDANCY, 32 << 16 | 1},
+        {"redundancy=mirror:1", MAP_VOLUME_REDUNDANCY, 1 << 16},
+        {"redundancy=mirror:3", MAP_VOLUME_REDUNDANCY, 1 << 16 | 2},
+        {"redundancy=inherit", MAP_VOLUME_REDUNDANCY, 0},
+        {"pack_after=10m", MAP_VOLUME_PACK_AFTER, 600},
+        {"pack_after=never", MAP_VOLUME_PACK_AFTER, MAP_PACK_NEVER},
+        {"pack_after=inherit", MAP_VOLUME_PACK_AFTER, 0},
+        {"compress=off", MAP_VOLUME_SQUEEZE, MAP_SQUEEZE_OFF + 1},
+        {"compress=zstd", MAP_VOLUME_SQUEEZE, MAP_SQUEEZE_ZSTD + 1},
+        {"compress=inherit", MAP_VOLUME_SQUEEZE, 0},
+        {"tier=cold", MAP_VOLUME_TIER, 1},
+        {"tier=off", MAP_VOLUME_TIER, MAP_TIER_OFF},
+        {"upload=now", MAP_VOLUME_UPLOAD, MAP_UPLOAD_NOW_S},
+        {"upload=after:7d", MAP_VOLUME_UPLOAD, 7 * 86400},
+        {"evict=space:80%", MAP_VOLUME_EVICT_SPACE, 80},
+        {"evict=after:30d", MAP_VOLUME_EVICT_AFTER, 30 * 86400},
+        {"evict=inherit", MAP_VOLUME_EVICT_SPACE, 0},
+        {"trash=24h", MAP_VOLUME_TRASH, 86400},
+        {"trash=off", MAP_VOLUME_TRASH, 0},
+    };
+    static const char *const bad[] = {"redundancy=4+5",
+                                      "redundancy=4+0",
+                                      "redundancy=1+1",
+                                      "redundancy=33+1",
+                                      "redundancy=mirror:0",
+                                      "redundancy=mirror:6",
+                                      "redundancy=mirror:",
+                                      "redundancy=4+2x",
+                                      "redundancy=4",
+                                      "redundancy=+2",
+                                      "redundancy=4294967300+2",
+                                      "redundancy=",
+                                      "redundancy",
+                                      "pack_after=0s",
+                                      "pack_after=off",
+                                      "pack_after=9999999d",
+                                      "compress=gzip",
+                                      "compress=",
+                                      "trash=never",
+                                      "tier=warm",
+                                      "upload=7d",
+
+                                      "evict=space:0%",
+                                      "evict=space:99%",
+
+                                      "retain=2001-01-01",
+                                      "retain=2099-02-30",
+                                      "copies=3",
+                                      "red=4+2",
+                                      "=",
+                                      ""};
+    struct volume_setting setting;
+    (void)state;
+    for (uint32_t i = 0; i < ARRAY_COUNT(good); i++) {
+        assert_true(parse_setting(good[i].text, &setting));
+        assert_int_equal(setting.which, good[i].which);
+        assert_int_equal(setting.value, good[i].value);
+    }
+    for (uint32_t i = 0; i < ARRAY_COUNT(bad); i++)
+        assert_false(parse_setting(bad[i], &setting));
+    assert_string_equal(volume_redundancy_text(4, 2), "4+2");
+    assert_string_equal(volume_redundancy_text(1, 2), "3 copies");
+    assert_string_equal(volume_redundancy_text(1, 0), "1 copy");
+    assert_string_equal(volume_time_text(5400), "90m");
+}
+
 /* ---- devices -------------------------------------------------------------------------------- */
 
 /* As in /sys/block. */
@@ -337,13 +423,22 @@ static void test_devices(void **state)
     assert_int_equal(system(report_text("rm -r %s", sys)), 0);
 }
 
+static void test_default_memory(void **state)
+{
+    assert_int_equal(cluster_default_memory(1, 8 * GIB, 16 * GIB), 256 * MIB);
+    assert_int_equal(cluster_default_memory(16, 64 * GIB, 2 * GIB), 512 * MIB); /* or none starts */
+    assert_int_equal(cluster_default_memory(16, 4 * TIB, 256 * GIB), 16 * GIB);
+    assert_int_equal(cluster_default_memory(16, 4 * TIB, 32 * GIB), 4 * GIB);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_command_lines), cmocka_unit_test(test_mount_options),
-        cmocka_unit_test(test_demo_dir),      cmocka_unit_test(test_uuid),
-        cmocka_unit_test(test_process),       cmocka_unit_test(test_texts),
-        cmocka_unit_test(test_devices),       cmocka_unit_test(test_rights),
+        cmocka_unit_test(test_default_memory), cmocka_unit_test(test_command_lines),
+        cmocka_unit_test(test_mount_options),  cmocka_unit_test(test_demo_dir),
+        cmocka_unit_test(test_uuid),           cmocka_unit_test(test_process),
+        cmocka_unit_test(test_texts),          cmocka_unit_test(test_devices),
+        cmocka_unit_test(test_rights),         cmocka_unit_test(test_volume_settings),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

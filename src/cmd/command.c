@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sysexits.h>
+#include <time.h>
 
 #include "base/assert.h"
 #include "cmd/report.h"
@@ -136,6 +137,11 @@ int command_run(const char *program, const struct command *command, int argc, ch
     return command->run(&line);
 }
 
+bool command_takes_path(const struct command_line *line, int place)
+{
+    return strstr(argument_name(line->command, place), "PATH") != NULL;
+}
+
 const char *command_value(const struct command_line *line, const char *name)
 {
     const struct command_option *rows = rows_of(line->command);
@@ -222,4 +228,22 @@ bool command_parse_time(const char *text, uint64_t *ret_ns)
         }
     }
     return false;
+}
+
+bool command_parse_date(const char *text, uint64_t *ret_s)
+{
+    uint64_t now_s = (uint64_t)time(NULL), at_s = 0, in_ns;
+    struct tm day = {0};
+    const char *end = strptime(text, "%Y-%m-%d", &day);
+    const int month_day = day.tm_mday;
+    if (end && *end == '\0')
+        at_s = (uint64_t)MAX(timegm(&day), (time_t)0);
+    if (day.tm_mday != month_day) /* there is no 30th of February */
+        return false;
+    else if (command_parse_time(text, &in_ns))
+        at_s = now_s + div_up(in_ns, NS_PER_S);
+    if (at_s <= now_s)
+        return false;
+    *ret_s = at_s;
+    return true;
 }

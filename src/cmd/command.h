@@ -42,6 +42,8 @@ struct command_line {
 int command_run(const char *program, const struct command *command, int argc, char **argv);
 void command_help(const char *program, const struct command *command);
 
+/* Is the argument at this place, from 0, a path by the command's table? */
+bool command_takes_path(const struct command_line *line, int place);
 /* The value of an option: NULL if it was not given, "" for a flag. */
 const char *command_value(const struct command_line *line, const char *name);
 bool command_flag(const struct command_line *line, const char *name);
@@ -53,5 +55,7 @@ must_check bool command_size(const struct command_line *line, const char *name, 
                              uint64_t max, uint64_t *ret_bytes);
 /* "500ms", "30s", "2m", "1h", "30d"; a bare number is seconds. */
 must_check bool command_parse_time(const char *text, uint64_t *ret_ns);
+/* A second to come: "30d" from now, or "2027-01-31", when that day begins (UTC). */
+must_check bool command_parse_date(const char *text, uint64_t *ret_s);
 
 #endif

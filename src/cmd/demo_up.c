@@ -7,6 +7,7 @@
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "backup/backup.h"
 #include "base/errors.h"
 #include "client/client.h"
 #include "cmd/demo.h"
@@ -36,9 +37,12 @@ static void choose_addresses(struct demo *demo)
     }
 }
 
-static int format_disks(struct demo *demo)
+static int format_disks(struct demo *demo, bool encrypt, struct backup_restore *restore)
 {
-    struct cluster_plan plan = {.copies_wanted = demo->copies, .reactors = demo->reactors};
+    struct cluster_plan plan = {.copies_wanted = demo->copies,
+                                .reactors = demo->reactors,
+                                .encrypted_disks = encrypt,
+                                .restore = restore};
     int begun = cluster_plan_begin(&plan);
     if (begun < 0)
         return begun;
@@ -64,7 +68,8 @@ static int format_disks(struct demo *demo)
     return 0;
 }
 
-static const char *why_not(const struct demo *demo, int result)
+static const char *why_not(const struct demo *demo, const struct backup_restore *restore,
+                           int result)
 {
     if (result == -E2BIG)
         return report_text("%u nodes with %u reactors each are too many", demo->node_count,
@@ -72,17 +77,18 @@ static const char *why_not(const struct demo *demo, int result)
     if (result == -ENOSPC)
         return report_text("no space, or --size is too small for %u reactors of 1 GiB",
                            demo->reactors);
-    return error_text(result);
+    return cluster_format_why(restore, result);
 }
 
-static int create(const struct command_line *line, struct demo *demo)
+static int create(const struct command_line *line, struct demo *demo,
+                  struct backup_restore *restore)
 {
     uint64_t nodes = 3;
-    uint64_t copies = 2;
+    uint64_t copies = restore ? restore->header->copies_wanted : MAP_COPIES_USUAL;
     uint64_t reactors = 0;
     demo->size_bytes = 8 * GIB;
     if (!command_number(line, "nodes", 1, DEMO_NODES_MAX, &nodes) ||
-        !command_number(line, "copies", 1, 3, &copies) ||
+        !command_number(line, "copies", 1, MAP_COPIES_MAX, &copies) ||
         !command_number(line, "reactors", 1, REACTORS_MAX, &reactors) ||
         !command_size(line, "size", SIZE_MIN, 64 * TIB, &demo->size_bytes))
         return EX_USAGE;
@@ -96,7 +102,7 @@ static int create(const struct command_line *line, struct demo *demo)
     choose_addresses(demo);
     int result = demo_make_dirs(demo->dir);
     if (result == 0)
-        result = format_disks(demo);
+        result = format_disks(demo, command_flag(line, "encrypt"), restore);
     if (result == 0)
         result = demo_dir_save(demo);
     if (result < 0)
@@ -104,36 +110,44 @@ static int create(const struct command_line *line, struct demo *demo)
             report_exit_code(result),
             &(struct report){.what = "cannot make a demo cluster",
                              .where = demo->dir,
-                             .why = why_not(demo, result),
+                             .why = why_not(demo, restore, result),
                              .effect = "nothing was started",
                              .fix = "choose other options, or another directory with --dir"});
     return EX_OK;
 }
 
-static int load_or_create(const struct command_line *line, struct demo *demo)
+static int load_or_create(const struct command_line *line, struct demo *demo,
+                          struct backup_restore *restore)
 {
     char path[DEMO_PATH_MAX];
     const char *why;
     int result = demo_dir_resolve(command_value(line, "dir"), path);
     if (result == 0)
         result = demo_dir_load(path, demo, &why);
+    if (result == 0 && restore)
+        return report_error(EX_CANTCREAT,
+                            &(struct report){.what = "there is a demo cluster already",
+                                             .where = path,
+                                             .effect = "nothing was restored",
+                                             .fix = "choose another directory with --dir"});
     if (result != -ENOENT) {
         int exit_code = demo_dir_require(command_value(line, "dir"), demo);
         if (exit_code == EX_OK && (command_flag(line, "nodes") || command_flag(line, "copies") ||
-                                   command_flag(line, "size") || command_flag(line, "reactors")))
+                                   command_flag(line, "size") || command_flag(line, "reactors") ||
+                                   command_flag(line, "encrypt")))
             return report_error(
                 EX_USAGE,
                 &(struct report){.what = "there is a demo cluster already, made with other options",
                                  .where = demo->dir,
                                  .effect = "nothing was started or changed",
                                  .fix = report_text("start it without --nodes, --copies, --size, "
-                                                    "--reactors; or remove it with: %s",
+                                                    "--reactors, --encrypt; or remove it with: %s",
                                                     demo_command(demo, "demo down --wipe"))});
         return exit_code;
     }
     *demo = (struct demo){0};
     memcpy(demo->dir, path, sizeof demo->dir);
-    return create(line, demo);
+    return create(line, demo, restore);
 }
 
 /* ---- the root directory --------------------------------------------------------------------- */
@@ -221,9 +235,14 @@ static void print_next(const struct demo *demo)
 
 int command_demo_up(const struct command_line *line)
 {
+    return demo_begin(line, NULL);
+}
+
+int demo_begin(const struct command_line *line, struct backup_restore *restore)
+{
     struct demo demo;
     uint64_t begin_ms = process_now_ms();
-    int exit_code = load_or_create(line, &demo);
+    int exit_code = load_or_create(line, &demo, restore);
     if (exit_code != EX_OK)
         return exit_code;
     exit_code = demo_nodes_start(&demo, NULL, NULL);
@@ -252,6 +271,7 @@ int command_demo_up(const struct command_line *line)
     if (demo.mount[0] && mount_present(demo.mount))
         printf(", mounted at %s", demo.mount);
     printf("\n");
-    print_next(&demo);
+    if (!restore)
+        print_next(&demo);
     return exit_code == 2 ? EX_UNAVAILABLE : EX_OK;
 }

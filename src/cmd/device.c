@@ -22,7 +22,10 @@ static const char *what_is_on(const struct device_probe *probe)
     if (probe->result < 0)
         return error_text(probe->result);
     if (probe->ours)
-        return report_text("store of node %u", probe->identity.node);
+        return report_text("store of node %u%s", probe->identity.node,
+                           probe->encrypted ? ", encrypted" : "");
+    if (probe->encrypted)
+        return "encrypted store, whose key is not here";
     if (probe->signature[0])
         return probe->signature;
     return probe->empty ? "empty" : "no known signature, but not zeroes";
@@ -132,12 +135,13 @@ static void print_info(const char *path, const struct device_probe *probe)
         printf("  streams   %u placement handles: what dies at different times is kept apart\n",
                info->streams);
     printf("  holds     %s\n", what_is_on(probe));
-    if (probe->ours) {
-        char cluster[37], store[37];
-        uuid_print(&probe->identity.cluster, cluster);
-        uuid_print(&probe->identity.store, store);
-        printf("  cluster   %s\n  store     %s\n", cluster, store);
-    }
+    char text[37];
+    uuid_print(&probe->identity.cluster, text);
+    if (probe->ours || probe->encrypted)
+        printf("  cluster   %s\n", text);
+    uuid_print(&probe->identity.store, text);
+    if (probe->ours)
+        printf("  store     %s\n", text);
 }
 
 int command_device_info(const struct command_line *line)

@@ -24,6 +24,7 @@
 #include "cmd/demo_dir.h"
 #include "cmd/report.h"
 #include "cmd/session.h"
+#include "env/disk_cipher.h"
 
 enum { LOOK_BYTES = 1 << 20, LOOKS = 16 };
 
@@ -142,8 +143,10 @@ void device_probe(const char *path, struct device_probe *ret_probe)
     }
     ret_probe->info = *disk_info(disk);
     find_signature(path, ret_probe->signature);
-    ret_probe->ours = store_identify(disk, &ret_probe->identity) == 0;
     ret_probe->result = look_for_data(disk, &ret_probe->empty);
+    ret_probe->encrypted = disk_cipher_look(disk, &ret_probe->identity.cluster) > 0;
+    ret_probe->ours =
+        disk_cipher_open(disk) == 0 && store_identify(disk, &ret_probe->identity) == 0;
     disk_close(disk);
 }
 
@@ -220,6 +223,12 @@ int device_refuse(const char *path, bool force, uint64_t size_bytes)
         return refuse(path,
                       report_text("it holds the store of node %u of cluster %s",
                                   probe.identity.node, cluster),
+                      "if it is really to be overwritten, add --force");
+    }
+    if (probe.encrypted) {
+        char cluster[37];
+        uuid_print(&probe.identity.cluster, cluster);
+        return refuse(path, report_text("it holds an encrypted store of cluster %s", cluster),
                       "if it is really to be overwritten, add --force");
     }
     if (probe.signature[0])

@@ -14,7 +14,8 @@ enum { PROBE_TEXT_MAX = 160 };
 struct device_probe {
     int result; /* of opening it; the rest is known only if 0 */
     struct disk_info info;
-    bool ours; /* a ClaudeFS store, as identity says */
+    bool ours;      /* a ClaudeFS store, as identity says */
+    bool encrypted; /* with a key of identity.cluster. ours: it is here */
     struct store_identity identity;
     char signature[PROBE_TEXT_MAX]; /* "ext4 file system", "partition table (gpt)"; "": unknown */
     char user[PROBE_TEXT_MAX];      /* "mounted at /", "in use by ..."; "": nobody */

@@ -22,8 +22,13 @@ static may_yield int move_one(struct file_job *job, const char *source, const ch
         result = client_walk_parent(job->client, &job->cred, target, &to.dir, &to.name);
     if (result == 0)
         result = client_rename(job->client, &job->cred, &from, &to, 0);
-    return result < 0 ? file_failed("rename", report_text("%s to %s", source, target), result)
-                      : EX_OK;
+    if (result == 0)
+        return EX_OK;
+    const char *why = file_why(job, source, result);
+    return report_error(
+        report_exit_code(result),
+        &(struct report){.what = report_text("cannot rename %s to %s", source, target),
+                         .why = why == error_text(result) ? file_why(job, target, result) : why});
 }
 
 static may_yield int run_mv(struct file_job *job)
@@ -36,7 +41,7 @@ static may_yield int run_mv(struct file_job *job)
     bool into =
         client_walk(job->client, &job->cred, target, true, &attr) == 0 && S_ISDIR(attr.mode);
     if (last > 1 && !into)
-        return file_failed("rename into", target, -ENOTDIR);
+        return file_failed(job, "rename into", target, -ENOTDIR);
     int exit_code = EX_OK;
     for (int i = 0; i < last; i++) {
         const char *source = file_require_remote(job->line->arguments[i]);
@@ -76,13 +81,28 @@ static may_yield int rm_entry(struct file_job *job, uint64_t dir, const char *na
     return *ret_is_dir ? 0 : client_unlink(job->client, &job->cred, dir, slice);
 }
 
-/* Depth first with an own stack. The first failure is reported and ends it. */
-static may_yield int rm_tree(struct file_job *job, uint64_t parent, const char *name,
-                             const char *path, uint64_t ino)
+/* The same, whatever chattr says of the two. */
+static may_yield int rm_forced(struct file_job *job, uint64_t dir, const char *name,
+                               bool *ret_is_dir, struct wire_attr *ret_attr)
 {
+    int result = rm_entry(job, dir, name, ret_is_dir, ret_attr);
+    bool goes = result == 0 && *ret_is_dir && (ret_attr->flags & ATTR_FIXED);
+    if (result != -EPERM && !goes)
+        return result;
+    result = client_protect(job->client, &job->cred, dir, 0);
+    if (result == 0)
+        result = client_protect(job->client, &job->cred, ret_attr->ino, 0);
+    return result < 0 ? result : rm_entry(job, dir, name, ret_is_dir, ret_attr);
+}
+
+/* Depth first with an own stack. The first failure is reported and ends it. */
+int file_remove_tree(struct file_job *job, const struct client_place *place, const char *path,
+                     uint64_t ino, bool forces)
+{
+    const char *name = report_text("%.*s", (int)place->name.bytes, (const char *)place->name.data);
     struct rm_level *levels = mem_zalloc(DEPTH_MAX * sizeof *levels);
     uint32_t depth = 1;
-    levels[0] = (struct rm_level){.parent = parent, .ino = ino, .path = path, .name = name};
+    levels[0] = (struct rm_level){.parent = place->dir, .ino = ino, .path = path, .name = name};
     int result = file_list(job, ino, &levels[0].list);
     while (result == 0 && depth > 0) {
         struct rm_level *level = &levels[depth - 1];
@@ -97,10 +117,13 @@ static may_yield int rm_tree(struct file_job *job, uint64_t parent, const char *
             continue;
         }
         const char *child = level->list.names[level->next++];
-        result = rm_entry(job, level->ino, child, &is_dir, &attr);
+        result = forces ? rm_forced(job, level->ino, child, &is_dir, &attr)
+                        : rm_entry(job, level->ino, child, &is_dir, &attr);
         path = file_join(level->path, child);
         if (result == 0 && is_dir) {
-            result = depth == DEPTH_MAX ? -ENAMETOOLONG : 0;
+            result = depth == DEPTH_MAX                  ? -ENAMETOOLONG
+                     : file_begins_volume(job, attr.ino) ? -EBUSY /* claudefs volume rm */
+                                                         : 0;
             if (result == 0) {
                 levels[depth] = (struct rm_level){
                     .parent = level->ino, .ino = attr.ino, .path = path, .name = child};
@@ -112,7 +135,7 @@ static may_yield int rm_tree(struct file_job *job, uint64_t parent, const char *
     while (depth > 0)
         file_names_fini(&levels[--depth].list);
     mem_free(levels);
-    return result < 0 ? file_failed("remove", path, result) : EX_OK;
+    return result < 0 ? file_failed(job, "remove", path, result) : EX_OK;
 }
 
 static may_yield int rm_one(struct file_job *job, const char *path)
@@ -123,7 +146,7 @@ static may_yield int rm_one(struct file_job *job, const char *path)
     bool is_dir;
     int result = client_walk_parent(job->client, &job->cred, path, &dir, &slice);
     if (result < 0)
-        return file_failed("remove", path, result);
+        return file_failed(job, "remove", path, result);
     const char *name = report_text("%.*s", (int)slice.bytes, (const char *)slice.data);
     result = rm_entry(job, dir, name, &is_dir, &attr);
     if (result == 0 && is_dir && !command_flag(job->line, "recursive"))
@@ -132,8 +155,9 @@ static may_yield int rm_one(struct file_job *job, const char *path)
                                        .why = "it is a directory",
                                        .fix = "rm -r removes directories with all they hold"});
     if (result < 0)
-        return file_failed("remove", path, result);
-    return is_dir ? rm_tree(job, dir, name, path, attr.ino) : EX_OK;
+        return file_failed(job, "remove", path, result);
+    const struct client_place place = {dir, slice};
+    return is_dir ? file_remove_tree(job, &place, path, attr.ino, false) : EX_OK;
 }
 
 static may_yield int run_rm(struct file_job *job)
@@ -168,13 +192,13 @@ static may_yield int mkdir_one(struct file_job *job, const char *path)
             continue;
         result = make_dir(job, report_text("%.*s", (int)end, path));
         if (result < 0 && result != -EEXIST)
-            return file_failed("make", report_text("%.*s", (int)end, path), result);
+            return file_failed(job, "make", report_text("%.*s", (int)end, path), result);
     }
     result = make_dir(job, path);
     if (result == -EEXIST && parents &&
         client_walk(job->client, &job->cred, path, true, &attr) == 0 && S_ISDIR(attr.mode))
         result = 0;
-    return result < 0 ? file_failed("make", path, result) : EX_OK;
+    return result < 0 ? file_failed(job, "make", path, result) : EX_OK;
 }
 
 static may_yield int run_mkdir(struct file_job *job)

@@ -14,10 +14,9 @@
 
 #include "base/mem.h"
 #include "cmd/files_internal.h"
-#include "cmd/process.h"
 #include "cmd/report.h"
 
-enum { COPY_BYTES = 1 << 20, PROGRESS_MS = 200 };
+enum { COPY_BYTES = 1 << 20 };
 
 /* A place on either side. */
 struct place {
@@ -38,36 +37,22 @@ struct copy {
     uint32_t dir_count;
     uint32_t dir_room;
     uint32_t next;
-    uint64_t files;
-    uint64_t bytes;
-    uint64_t begin_ms;
-    uint64_t shown_ms;
-    bool show;
+    struct file_progress progress;
     int exit_code;
 };
-
-static void show_progress(struct copy *copy, bool last)
-{
-    uint64_t now_ms = process_now_ms();
-    if (!copy->show || (!last && now_ms - copy->shown_ms < PROGRESS_MS))
-        return;
-    copy->shown_ms = now_ms;
-    uint64_t spent_ms = MAX(now_ms - copy->begin_ms, (uint64_t)1);
-    fprintf(stderr, "\r%llu files  %s  %s/s  %s   ", (unsigned long long)copy->files,
-            report_bytes(copy->bytes), report_bytes(copy->bytes * 1000 / spent_ms),
-            report_duration(spent_ms));
-    if (last)
-        fputc('\n', stderr);
-}
 
 static const char *place_text(const struct place *place)
 {
     return report_text("%s%s", place->remote ? "cfs:" : "", place->path);
 }
 
-static void failed(struct copy *copy, const char *verb, const struct place *place, int result)
+static may_yield void failed(struct copy *copy, const char *verb, const struct place *place,
+                             int result)
 {
-    int exit_code = file_failed(verb, place_text(place), result);
+    const char *why = place->remote ? file_why(copy->job, place->path, result) : error_text(result);
+    int exit_code = report_error(
+        report_exit_code(result),
+        &(struct report){.what = report_text("cannot %s %s", verb, place_text(place)), .why = why});
     if (copy->exit_code == EX_OK)
         copy->exit_code = exit_code;
 }
@@ -88,13 +73,7 @@ static may_yield int look(struct copy *copy, const struct place *place, bool fol
     struct stat status;
     if ((follow ? stat : lstat)(place->path, &status) < 0)
         return -errno;
-    *attr = (struct wire_attr){
-        .mode = status.st_mode,
-        .size = (uint64_t)status.st_size,
-        .rdev = (uint32_t)status.st_rdev,
-        .atime = file_time_of(status.st_atim),
-        .mtime = file_time_of(status.st_mtim),
-    };
+    *attr = file_attr_of(&status);
     return 0;
 }
 
@@ -277,8 +256,8 @@ static may_yield int copy_bytes(struct copy *copy, struct stream *from, struct s
         result = stream_write(to, copy->buf);
         if (result < 0)
             return result;
-        copy->bytes += copy->buf->bytes;
-        show_progress(copy, false);
+        copy->progress.bytes += copy->buf->bytes;
+        file_progress_show(&copy->progress, false);
     }
 }
 
@@ -304,7 +283,7 @@ static may_yield void copy_file(struct copy *copy, const struct place *from, con
     if (result < 0)
         failed(copy, "copy to", to, result);
     else
-        copy->files++;
+        copy->progress.files++;
 }
 
 /* ---- trees ---------------------------------------------------------------------------------- */
@@ -331,7 +310,7 @@ static may_yield void copy_link(struct copy *copy, const struct place *from, con
     if (result < 0)
         failed(copy, "copy", from, result);
     else
-        copy->files++;
+        copy->progress.files++;
 }
 
 static may_yield void copy_entry(struct copy *copy, const struct place *from,
@@ -376,7 +355,7 @@ static may_yield void copy_dirs(struct copy *copy)
             const struct place from = inside(&dir.from, list.names[i]);
             const struct place to = inside(&dir.to, list.names[i]);
             copy_entry(copy, &from, &to, false);
-            show_progress(copy, false);
+            file_progress_show(&copy->progress, false);
         }
         file_names_fini(&list);
     }
@@ -397,10 +376,8 @@ static struct place place_of(const char *argument)
 static may_yield int run_cp(struct file_job *job)
 {
     int last = job->line->count - 1;
-    struct copy copy = {.job = job,
-                        .buf = buf_new(COPY_BYTES),
-                        .begin_ms = process_now_ms(),
-                        .show = isatty(STDERR_FILENO) != 0};
+    struct copy copy = {.job = job, .buf = buf_new(COPY_BYTES)};
+    file_progress_init(&copy.progress);
     struct place target = place_of(job->line->arguments[last]);
     struct wire_attr attr;
     bool into = look(&copy, &target, true, &attr) == 0 && S_ISDIR(attr.mode);
@@ -414,7 +391,7 @@ static may_yield int run_cp(struct file_job *job)
         copy.dir_count = 0;
         copy.next = 0;
     }
-    show_progress(&copy, true);
+    file_progress_show(&copy.progress, true);
     buf_put(copy.buf);
     mem_free(copy.dirs);
     return copy.exit_code;

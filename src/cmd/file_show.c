@@ -61,7 +61,7 @@ static may_yield int print_entry(struct file_job *job, const char *path, const c
     if (S_ISLNK(attr->mode)) {
         int result = client_readlink(job->client, &job->cred, attr->ino, target, &bytes);
         if (result < 0)
-            return file_failed("read link", path, result);
+            return file_failed(job, "read link", path, result);
     }
     mode_text(attr->mode, mode);
     printf("%s %3u %5u %5u %12llu %s %s%s%s\n", mode, attr->nlink, attr->uid, attr->gid,
@@ -76,7 +76,7 @@ static may_yield int list_dir(struct file_job *job, const char *path, uint64_t i
     int exit_code = EX_OK;
     int result = file_list(job, ino, &list);
     if (result < 0)
-        return file_failed("list", path, result);
+        return file_failed(job, "list", path, result);
     for (uint32_t i = 0; i < list.count; i++) {
         struct wire_attr attr = {0};
         const char *name = list.names[i];
@@ -86,7 +86,7 @@ static may_yield int list_dir(struct file_job *job, const char *path, uint64_t i
             if (result == -ENOENT)
                 continue; /* removed since the listing */
             if (result < 0) {
-                exit_code = file_failed("look at", file_join(path, name), result);
+                exit_code = file_failed(job, "look at", file_join(path, name), result);
                 continue;
             }
         }
@@ -102,7 +102,7 @@ static may_yield int ls_one(struct file_job *job, const char *path)
     struct wire_attr attr;
     int result = client_walk(job->client, &job->cred, path, true, &attr);
     if (result < 0)
-        return file_failed("list", path, result);
+        return file_failed(job, "list", path, result);
     if (!S_ISDIR(attr.mode))
         return print_entry(job, path, path, &attr);
     if (job->line->count > 1)
@@ -126,7 +126,7 @@ static may_yield int stat_one(struct file_job *job, const char *path)
     char mode[11];
     int result = client_walk(job->client, &job->cred, path, false, &attr);
     if (result < 0)
-        return file_failed("look at", path, result);
+        return file_failed(job, "look at", path, result);
     mode_text(attr.mode, mode);
     printf("path    %s\nino     %#llx (slot %u)\nmode    %s (%04o)\nlinks   %u\nowner   %u:%u\n"
            "size    %llu%s\nrdev    %u:%u\nmodify  %s\nchange  %s\naccess  %s\nbirth   %s\n",
@@ -174,10 +174,10 @@ static may_yield int cat_one(struct file_job *job, const char *path)
     struct client_file *file;
     int result = file_open(job, path, &file);
     if (result < 0)
-        return file_failed("read", path, result);
+        return file_failed(job, "read", path, result);
     result = cat_file(file);
     (void)client_release(file); /* only read */
-    return result < 0 ? file_failed("read", path, result) : EX_OK;
+    return result < 0 ? file_failed(job, "read", path, result) : EX_OK;
 }
 
 static may_yield int run_cat(struct file_job *job)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* What the file commands share: paths, the connected client, lists of names. */
+/* What the file commands share: the connected client, lists of names. */
 #include "cmd/files_internal.h"
 
 #include <stdio.h>
@@ -11,48 +11,61 @@
 
 #include "base/errors.h"
 #include "base/mem.h"
+#include "cmd/process.h"
 #include "cmd/report.h"
 
-enum { OPEN_TRIES = 16 };
+enum { OPEN_TRIES = 16, PROGRESS_MS = 200 };
 #define CONNECT_TIMEOUT_NS (5 * NS_PER_S)
 
 static may_yield int job_fiber(void *context)
 {
     struct file_job *job = context;
-    const struct client_options options = {.io_timeout_ns = 0};
+    const struct client_options options = {.brief = true};
     int result =
         session_client(&job->seeds, "claudefs", CONNECT_TIMEOUT_NS, &options, &job->client);
     if (result < 0)
         return result;
-    job->exit_code = job->run(job);
+    job->exit_code = job->mount.place ? file_enter_mount(job) : EX_OK;
+    if (job->exit_code == EX_OK)
+        job->exit_code = job->run(job);
     client_flush_all(job->client);
     return 0;
+}
+
+static int start(struct file_job *job)
+{
+    gid_t groups[META_GROUPS_MAX];
+    int count = getgroups(META_GROUPS_MAX, groups);
+    for (int i = 0; i < count; i++)
+        job->groups[i] = groups[i];
+    job->cred = (struct client_cred){.uid = geteuid(),
+                                     .gid = getegid(),
+                                     .groups = job->groups,
+                                     .group_count = count > 0 ? (uint32_t)count : 0};
+    int result = session_run("files", job_fiber, job);
+    return result < 0 ? session_refused(&job->seeds, result) : job->exit_code;
 }
 
 int file_job_run(const struct command_line *line, may_yield int (*run)(struct file_job *job))
 {
     struct file_job job = {.line = line, .run = run};
     int exit_code = session_find_seeds(line, &job.seeds);
-    if (exit_code != EX_OK)
-        return exit_code;
-    gid_t groups[META_GROUPS_MAX];
-    int count = getgroups(META_GROUPS_MAX, groups);
-    for (int i = 0; i < count; i++)
-        job.groups[i] = groups[i];
-    job.cred = (struct client_cred){.uid = geteuid(),
-                                    .gid = getegid(),
-                                    .groups = job.groups,
-                                    .group_count = count > 0 ? (uint32_t)count : 0};
-    int result = session_run("files", job_fiber, &job);
-    if (result < 0)
-        return report_error(
-            EX_UNAVAILABLE,
-            &(struct report){.what = "cannot reach the cluster",
-                             .where = job.seeds.text,
-                             .why = error_text(result),
-                             .effect = "nothing was done",
-                             .fix = "is it running? claudefs status, claudefs demo up"});
-    return job.exit_code;
+    return exit_code == EX_OK ? start(&job) : exit_code;
+}
+
+int file_path_run(const struct command_line *line, may_yield int (*run)(struct file_job *job))
+{
+    struct file_job job = {.line = line, .run = run};
+    const bool named = command_value(line, "cluster") || command_value(line, "dir");
+    int exit_code = EX_OK;
+    for (int i = 0; i < line->count && exit_code == EX_OK && !job.mount.place; i++) {
+        if (command_takes_path(line, i))
+            exit_code = file_find_mount(line->arguments[i], &job.mount);
+    }
+    if (exit_code == EX_OK)
+        exit_code = job.mount.place && !named ? session_seeds_at(job.mount.addresses, &job.seeds)
+                                              : session_find_seeds(line, &job.seeds);
+    return exit_code == EX_OK ? start(&job) : exit_code;
 }
 
 int file_job_each(struct file_job *job,
@@ -84,51 +97,39 @@ int file_open(struct file_job *job, const char *path, struct client_file **ret_f
     return result;
 }
 
-const char *file_remote(const char *argument)
+struct wire_attr file_attr_of(const struct stat *status)
 {
-    if (strncmp(argument, "cfs:", 4) != 0)
-        return NULL;
-    return argument[4] == '/' ? argument + 4 : report_text("/%s", argument + 4);
+    return (struct wire_attr){
+        .ino = status->st_ino,
+        .size = (uint64_t)status->st_size,
+        .atime = file_time_of(status->st_atim),
+        .mtime = file_time_of(status->st_mtim),
+        .ctime = file_time_of(status->st_ctim),
+        .mode = status->st_mode,
+        .nlink = (uint32_t)status->st_nlink,
+        .uid = status->st_uid,
+        .gid = status->st_gid,
+        .rdev = (uint32_t)status->st_rdev,
+    };
 }
 
-const char *file_first_path(const struct file_job *job)
+void file_progress_init(struct file_progress *progress)
 {
-    const char *path = file_remote(job->line->arguments[0]);
-    return path ? path : job->line->arguments[0];
+    *progress = (struct file_progress){.begin_ms = process_now_ms(), .show = isatty(STDERR_FILENO)};
 }
 
-const char *file_require_remote(const char *argument)
+void file_progress_show(struct file_progress *progress, bool last)
 {
-    const char *path = file_remote(argument);
-    if (!path)
-        (void)report_error(EX_USAGE, /* the caller says so by NULL */
-                           &(struct report){.what = report_text("not in the cluster: %s", argument),
-                                            .fix = "write cfs:/path"});
-    return path;
-}
-
-const char *file_join(const char *dir, const char *name)
-{
-    size_t bytes = strlen(dir);
-    return report_text("%s%s%s", dir, bytes > 0 && dir[bytes - 1] == '/' ? "" : "/", name);
-}
-
-const char *file_base(const char *path)
-{
-    size_t end = strlen(path);
-    while (end > 0 && path[end - 1] == '/')
-        end--;
-    size_t begin = end;
-    while (begin > 0 && path[begin - 1] != '/')
-        begin--;
-    return report_text("%.*s", (int)(end - begin), path + begin);
-}
-
-int file_failed(const char *verb, const char *path, int result)
-{
-    return report_error(report_exit_code(result),
-                        &(struct report){.what = report_text("cannot %s %s", verb, path),
-                                         .why = error_text(result)});
+    uint64_t now_ms = process_now_ms();
+    if (!progress->show || (!last && now_ms - progress->shown_ms < PROGRESS_MS))
+        return;
+    progress->shown_ms = now_ms;
+    uint64_t spent_ms = MAX(now_ms - progress->begin_ms, (uint64_t)1);
+    fprintf(stderr, "\r%llu files  %s  %s/s  %s   ", (unsigned long long)progress->files,
+            report_bytes(progress->bytes), report_bytes(progress->bytes * 1000 / spent_ms),
+            report_duration(spent_ms));
+    if (last)
+        fputc('\n', stderr);
 }
 
 void file_names_add(struct file_names *list, const char *name, size_t bytes)
@@ -187,4 +188,9 @@ int file_list(struct file_job *job, uint64_t dir, struct file_names *ret_list)
     file_names_sort(&list);
     *ret_list = list;
     return 0;
+}
+
+bool file_begins_volume(const struct file_job *job, uint64_t ino)
+{
+    return map_view_volume_at(map_client_view(client_map(job->client)), ino) != NULL;
 }

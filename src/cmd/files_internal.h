@@ -6,9 +6,19 @@
 #include "cmd/files.h"
 #include "cmd/session.h"
 
+/* Where the user has the cluster mounted, if he names files as they are there (file_path.c). */
+struct file_mount {
+    const char *place;   /* NULL: he names them as the cluster does */
+    const char *path;    /* what is mounted there: "", or the path of a directory in the cluster, */
+    uint64_t ino;        /* and its inode */
+    const char *cluster; /* an id, as text */
+    const char *addresses; /* of its servers */
+};
+
 /* A file command under way, in a fiber, with a client. */
 struct file_job {
     const struct command_line *line;
+    struct file_mount mount;
     struct session_seeds seeds;
     struct client *client;
     struct client_cred cred;
@@ -19,7 +29,10 @@ struct file_job {
 
 /* Connect and run; returns the exit code. */
 int file_job_run(const struct command_line *line, may_yield int (*run)(struct file_job *job));
-/* The same for each argument by itself; the exit code is that of the first failure. */
+/* The same for a command whose arguments are paths in the cluster, or on a mount of it. */
+int file_path_run(const struct command_line *line, may_yield int (*run)(struct file_job *job));
+/* The same as file_job_run for each argument by itself; the exit code is that of the first
+ * failure. */
 may_yield int file_job_each(struct file_job *job,
                             may_yield int (*each)(struct file_job *job, const char *path));
 
@@ -29,16 +42,47 @@ may_yield must_check int file_open(struct file_job *job, const char *path,
 
 /* The path of "cfs:/path"; NULL for a local path. */
 const char *file_remote(const char *argument);
-/* The first argument of a command that only knows paths of the cluster: "/path" or "cfs:/path". */
+/* An argument that is a path in the cluster, "/path" or "cfs:/path", or one on the mount: as the
+ * cluster has it, with single slashes. */
+const char *file_path(const struct file_job *job, const char *argument);
 const char *file_first_path(const struct file_job *job);
+/* The same path as the user would write it. */
+const char *file_shown(const struct file_job *job, const char *path);
+/* Does the path lie on a mount? If not, ret_mount->place is NULL. An exit code, after a report. */
+must_check int file_find_mount(const char *argument, struct file_mount *ret_mount);
+/* Once there is a client: find job->mount.path. An exit code, after a report. */
+may_yield must_check int file_enter_mount(struct file_job *job);
 /* As file_remote, where a local path is a mistake: NULL after a report. */
 const char *file_require_remote(const char *argument);
 /* "DIR/NAME" with one slash. */
 const char *file_join(const char *dir, const char *name);
 /* The last component; "" for the root. */
 const char *file_base(const char *path);
+/* Why something at that path of the cluster, or in its directory, was refused. */
+may_yield const char *file_why(struct file_job *job, const char *path, int result);
 /* Report a failed operation: "cannot VERB PATH", and return its exit code. */
-int file_failed(const char *verb, const char *path, int result);
+may_yield int file_failed(struct file_job *job, const char *verb, const char *path, int result);
+/* Is the inode the directory of a volume? */
+bool file_begins_volume(const struct file_job *job, uint64_t ino);
+
+/* Remove a directory with all that it holds, but no volume; path: for reports. forces: also what
+ * chattr has made immutable. An exit code, after a report. */
+may_yield int file_remove_tree(struct file_job *job, const struct client_place *place,
+                               const char *path, uint64_t ino, bool forces);
+
+/* The attributes of a local file. */
+struct stat;
+struct wire_attr file_attr_of(const struct stat *status);
+
+/* A line that shows how far a copy is, if standard error is a terminal. */
+struct file_progress {
+    uint64_t files, bytes; /* the caller counts them */
+    uint64_t begin_ms, shown_ms;
+    bool show;
+};
+void file_progress_init(struct file_progress *progress);
+/* Call it as often as you like. last: end the line. */
+void file_progress_show(struct file_progress *progress, bool last);
 
 /* All entries of a directory: names are sorted, memory belongs to the list. */
 struct file_names {

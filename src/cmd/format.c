@@ -12,9 +12,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "backup/backup.h"
 #include "base/assert.h"
 #include "cmd/keys.h"
 #include "cmd/session.h"
+#include "env/disk_cipher.h"
 #include "format/wire_meta.h"
 #include "map/map.h"
 #include "node/node.h"
@@ -42,6 +44,8 @@ static int begin_fiber(void *context)
 
 int cluster_plan_begin(struct cluster_plan *plan)
 {
+    if (plan->restore)
+        plan->encrypted_disks |= plan->restore->header->encrypted_disks;
     return session_run("begin", begin_fiber, plan);
 }
 
@@ -80,9 +84,10 @@ int cluster_plan_add(struct cluster_plan *plan, const char *addrs, uint64_t size
         *node = (struct map_node){
             .id = plan->node_count,
             .host = plan->host_count,
-            .target = i,
+            .target = (uint16_t)i,
             .state = MAP_NODE_NEW,
             .size_bytes = size_bytes / plan->reactors,
+            .dense = plan->dense,
         };
         map_node_set_addrs(node, &at);
         node->port = (uint16_t)(node->port + i);
@@ -97,6 +102,16 @@ uint32_t cluster_default_reactors(uint32_t cores, uint32_t host_count, uint64_t 
     if (disk_bytes > 0)
         most = MIN(most, disk_bytes / SLICE_DEFAULT_BYTES);
     return (uint32_t)MAX(MIN((uint64_t)cores, most), 1ull);
+}
+
+/* With 1 GiB, a reactor makes packs of the largest size. */
+uint64_t cluster_default_memory(uint32_t reactors, uint64_t disk_bytes, uint64_t machine_bytes)
+{
+    enum { DISK_SHARE = 128, MACHINE_SHARE = 8 };
+    const uint64_t least = MAX(NODE_MEMORY_DEFAULT, reactors * NODE_MEMORY_MIN);
+    const uint64_t most = MIN(reactors * GIB, machine_bytes / MACHINE_SHARE);
+    const uint64_t wanted = MIN(disk_bytes / DISK_SHARE, most);
+    return MAX(wanted, least);
 }
 
 void cluster_plan_finish(struct cluster_plan *plan)
@@ -135,8 +150,7 @@ uint64_t cluster_disk_bytes(const struct cluster_disk *disk)
 static may_yield int format_slices(struct node_format_options *options, uint32_t reactors)
 {
     struct disk *device;
-    int result =
-        disk_open(options->disk_path, options->size_bytes, DISK_CREATE, &device); /* and lock */
+    int result = node_device_new(options, &device); /* and lock */
     if (result < 0)
         return result;
     uint64_t bytes = round_down(disk_info(device)->size_bytes / reactors, STORE_SEGMENT_BYTES);
@@ -150,6 +164,24 @@ static may_yield int format_slices(struct node_format_options *options, uint32_t
     }
     disk_close(device);
     return result;
+}
+
+/* What its store or stores will have. */
+static uint64_t usable_bytes(const struct cluster_plan *plan, const struct cluster_disk *disk)
+{
+    struct stat there;
+    uint64_t bytes = cluster_disk_bytes(disk);
+    bool made = stat(disk->path, &there) < 0 || (S_ISREG(there.st_mode) && there.st_size == 0);
+    if (made || !plan->encrypted_disks) /* a file is made larger */
+        return bytes;
+    return bytes - MIN(bytes, (uint64_t)DISK_CIPHER_AREA);
+}
+
+const char *cluster_format_why(const struct backup_restore *restore, int result)
+{
+    if (restore && result == -ERR_NO_SPACE)
+        return "the first reactor's part of the disk is too small for all metadata";
+    return restore && restore->why[0] ? restore->why : error_text(result);
 }
 
 struct format_job {
@@ -184,14 +216,17 @@ int cluster_format_disk(const struct cluster_plan *plan, uint32_t host,
                         .min_in_sync = 1,
                         .inline_bytes_max = META_INLINE_MAX,
                         .readable_data = plan->readable_data,
+                        .encrypted_disks = plan->encrypted_disks,
                     },
                 .nodes = plan->nodes,
                 .node_count = plan->node_count,
                 .authority = plan->authority,
+                .restore = plan->restore,
+                .encrypt = plan->encrypted_disks,
             },
     };
     assert(host >= 1 && host <= plan->host_count);
-    uint64_t bytes = cluster_disk_bytes(disk);
+    uint64_t bytes = usable_bytes(plan, disk);
     if (plan->reactors > 1 && bytes > 0 && bytes / plan->reactors < SLICE_MIN_BYTES)
         return -ENOSPC; /* before a file is made */
     map_group_counts(plan->node_count, plan->grow_to * plan->reactors, &job.options.meta_groups,

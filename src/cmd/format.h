@@ -18,8 +18,11 @@ struct cluster_plan {
     uint32_t reactors;   /* of each host: so many nodes of the map */
     uint32_t host_count; /* what people call nodes */
     uint32_t node_count;
-    bool readable_data; /* on the network */
-    uint32_t grow_to;   /* hosts that the cluster is to have one day; 0: not said */
+    bool readable_data;             /* on the network */
+    bool encrypted_disks;           /* also of nodes that join later */
+    bool dense;                     /* what is added next has dense devices */
+    uint32_t grow_to;               /* hosts that the cluster is to have one day; 0: not said */
+    struct backup_restore *restore; /* NULL, or the cut that it begins with */
     struct map_node nodes[DISK_NODE_CONFIG_NODES_MAX];
 };
 
@@ -29,6 +32,8 @@ must_check int cluster_plan_add(struct cluster_plan *plan, const char *addrs, ui
 /* How many reactors a node is to have by default: one for each of its cores, as far as each gets
  * 4 GiB of the disk and the plan holds them. disk_bytes 0: not known. */
 uint32_t cluster_default_reactors(uint32_t cores, uint32_t host_count, uint64_t disk_bytes);
+/* The memory budget of a server by default. It is enough for its reactors to start. */
+uint64_t cluster_default_memory(uint32_t reactors, uint64_t disk_bytes, uint64_t machine_bytes);
 /* Decide what follows from the number of nodes: voters. */
 void cluster_plan_finish(struct cluster_plan *plan);
 
@@ -43,6 +48,8 @@ uint64_t cluster_disk_bytes(const struct cluster_disk *disk);
  * of reactors); runs a reactor of its own. */
 must_check int cluster_format_disk(const struct cluster_plan *plan, uint32_t host,
                                    const struct cluster_disk *disk);
+/* Why that has failed. restore: the plan's. */
+const char *cluster_format_why(const struct backup_restore *restore, int result);
 /* claudefs key authority FILE: what the nodes of a new cluster are formatted by. The exit code. */
 int command_key_authority(const struct command_line *line);
 /* Format by the options of a command, after a look at what is on the disk. The exit code. */

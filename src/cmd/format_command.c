@@ -45,34 +45,47 @@ static int add_nodes(struct cluster_plan *plan, const char *nodes, uint32_t coun
     return EX_OK;
 }
 
+/* The exit code. */
+static int take_authority(struct cluster_plan *plan, const char *path)
+{
+    char text[KEY_TEXT_MAX];
+    int known = keys_read(path, text, sizeof text);
+    if (known == 0)
+        known = cluster_plan_take(plan, text);
+    if (known == 0)
+        return EX_OK;
+    return bad_plan(report_text("%s: %s", path,
+                                known == -EACCES   ? "others can read it, or you cannot"
+                                : known == -EINVAL ? "it holds no authority"
+                                                   : error_text(known)));
+}
+
 int cluster_format_command(const struct command_line *line, const char *disk_path)
 {
     struct cluster_plan plan = {
-        .copies_wanted = 2, .reactors = 1, .readable_data = command_flag(line, "readable-data")};
+        .copies_wanted = MAP_COPIES_USUAL,
+        .reactors = 1,
+        .readable_data = command_flag(line, "readable-data"),
+        .encrypted_disks = command_flag(line, "encrypt"),
+    };
     struct cluster_disk disk = {.path = disk_path, .force = command_flag(line, "force")};
     uint64_t node = 0;
-    uint64_t copies = 2;
+    uint64_t copies = MAP_COPIES_USUAL;
     uint64_t reactors = 0;
     uint64_t grow_to = 0;
     const char *nodes = command_value(line, "nodes");
     const char *authority = command_value(line, "authority");
-    char text[KEY_TEXT_MAX];
     if (!command_number(line, "node", 1, DISK_NODE_CONFIG_NODES_MAX, &node) ||
-        !command_number(line, "copies", 1, 3, &copies) ||
+        !command_number(line, "copies", 1, MAP_COPIES_MAX, &copies) ||
         !command_number(line, "reactors", 1, DISK_NODE_CONFIG_NODES_MAX, &reactors) ||
         !command_number(line, "grow-to", 1, MAP_NODES_MAX, &grow_to) ||
         !command_size(line, "size", 512 * MIB, 1024 * TIB, &disk.size_bytes))
         return EX_USAGE;
     if (!nodes || !authority || !node)
         return bad_plan("an option is missing");
-    int known = keys_read(authority, text, sizeof text);
-    if (known == 0)
-        known = cluster_plan_take(&plan, text);
-    if (known < 0)
-        return bad_plan(report_text("%s: %s", authority,
-                                    known == -EACCES   ? "others can read it, or you cannot"
-                                    : known == -EINVAL ? "it holds no authority"
-                                                       : error_text(known)));
+    int exit_code = take_authority(&plan, authority);
+    if (exit_code != EX_OK)
+        return exit_code;
     plan.copies_wanted = (uint32_t)copies;
     plan.grow_to = (uint32_t)grow_to;
     uint32_t node_count = 1;
@@ -84,7 +97,7 @@ int cluster_format_command(const struct command_line *line, const char *disk_pat
     else if (reactors == 0)
         plan.reactors =
             cluster_default_reactors(linux_core_count(), node_count, cluster_disk_bytes(&disk));
-    int exit_code = add_nodes(&plan, nodes, node_count, disk.size_bytes);
+    exit_code = add_nodes(&plan, nodes, node_count, disk.size_bytes);
     if (exit_code != EX_OK)
         return exit_code;
     if (grow_to > (uint64_t)GROW_MAX * plan.host_count)
@@ -113,6 +126,8 @@ int cluster_format_command(const struct command_line *line, const char *disk_pat
                                            : NULL});
     printf("%s is formatted for node %u of %u, %u reactor%s\n", disk_path, (unsigned)node,
            plan.host_count, plan.reactors, plan.reactors == 1 ? "" : "s");
+    if (plan.encrypted_disks)
+        printf("encrypted: " KEYS_DISK_ADVICE "\n", keys_disk_path(&plan.cluster));
     return EX_OK;
 }
 

@@ -75,9 +75,9 @@ static void print_text(const struct fsck_run *run)
         if (run->kinds[i].count > 0)
             print_kind(i, &run->kinds[i]);
     printf("%u disks, %" PRIu64 " inodes, %" PRIu64 " names, %" PRIu64 " orphans, %" PRIu64
-           " in the trash, %s of data\n",
+           " in the trash, %s of data, %s packed\n",
            run->options.disk_count, counts->inodes, counts->names, counts->orphans, counts->trashed,
-           report_bytes(counts->data_bytes));
+           report_bytes(counts->data_bytes), report_bytes(counts->packed_bytes));
     printf("%" PRIu64 " problems, %" PRIu64 " notes, %" PRIu64 " parts not checked\n",
            count_level(run, FSCK_PROBLEM), count_level(run, FSCK_NOTE),
            count_level(run, FSCK_CANNOT));
@@ -103,13 +103,14 @@ static void print_json(const struct fsck_run *run)
                                         (json_int_t)list->count, "where", places));
     }
     json_t *root = json_pack(
-        "{s:I, s:I, s:I, s:i, s:I, s:I, s:I, s:I, s:I, s:I, s:o}", "problems",
+        "{s:I, s:I, s:I, s:i, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:o}", "problems",
         (json_int_t)count_level(run, FSCK_PROBLEM), "notes",
         (json_int_t)count_level(run, FSCK_NOTE), "unchecked",
         (json_int_t)count_level(run, FSCK_CANNOT), "disks", (int)run->options.disk_count, "inodes",
         (json_int_t)counts->inodes, "names", (json_int_t)counts->names, "orphans",
         (json_int_t)counts->orphans, "trashed", (json_int_t)counts->trashed, "data_bytes",
-        (json_int_t)counts->data_bytes, "passes", (json_int_t)counts->passes, "findings", findings);
+        (json_int_t)counts->data_bytes, "packed_bytes", (json_int_t)counts->packed_bytes, "passes",
+        (json_int_t)counts->passes, "findings", findings);
     json_dumpf(root, stdout, JSON_INDENT(2));
     printf("\n");
     json_decref(root);

@@ -112,6 +112,19 @@ int join_own_addr(const struct net_addr *seed, struct net_addr *ret_addr)
     return -EADDRINUSE;
 }
 
+bool join_class(const struct command_line *line, bool *ret_dense)
+{
+    const char *text = command_value(line, "class");
+    *ret_dense = text && strcmp(text, "dense") == 0;
+    if (!text || *ret_dense || strcmp(text, "fast") == 0)
+        return true;
+    (void)report_error(EX_USAGE, &(struct report){.what = "there is no such class of devices",
+                                                  .where = text,
+                                                  .effect = "nothing was changed",
+                                                  .fix = "--class fast, or --class dense"});
+    return false;
+}
+
 /* ---- joining --------------------------------------------------------------------------------- */
 
 struct joining {
@@ -173,6 +186,9 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
         report.where = disk->path;
         report.why = "there is a store on it";
         report.fix = "look at it; --force overwrites it";
+    } else if (result == -EINVAL && disk->host != 0) {
+        report.why = report_text("the cluster has no node %u", disk->host);
+        report.fix = "claudefs node list shows all";
     } else if (result == -ENOSPC) {
         report.why = "the disk is too small or full, or the cluster has given out all node ids";
     }
@@ -184,13 +200,16 @@ int join_cluster(const struct join_token *token, const struct join_disk *disk, u
     struct joining joining = {.options = {.disk_path = disk->path,
                                           .size_bytes = disk->size_bytes,
                                           .force = disk->force,
+                                          .encrypt = disk->encrypt,
                                           .cluster = token->cluster,
                                           .invitation = token->number,
                                           .secret = token->secret,
                                           .seeds = token->seeds.addrs,
                                           .seed_count = token->seeds.count,
                                           .name = disk->name,
-                                          .rack = disk->rack}};
+                                          .rack = disk->rack,
+                                          .host = disk->host,
+                                          .dense = disk->dense}};
     memcpy(joining.options.print, token->print, sizeof token->print);
     struct net_addrs *own = &joining.options.addrs;
     int result = disk->addrs ? net_addrs_parse(disk->addrs, own)
@@ -227,7 +246,9 @@ static may_yield int look_fiber(void *context)
     int result = disk_open(look->path, 0, 0, &disk);
     if (result < 0)
         return result;
-    result = store_identify(disk, &identity);
+    result = disk_cipher_open(disk);
+    if (result == 0)
+        result = store_identify(disk, &identity);
     disk_close(disk);
     if (result < 0)
         return result;

@@ -27,10 +27,15 @@ struct join_disk {
     const char *path;
     uint64_t size_bytes; /* of a file to make */
     bool force;
+    bool encrypt;      /* also if the cluster was made without */
     const char *addrs; /* HOST:PORT,... to serve at; NULL: where the cluster reaches this machine */
     const char *name;  /* "": made from the id */
     const char *rack;  /* "": a failure domain of its own */
+    uint32_t host;     /* the node whose further disk it is; 0: a new node */
+    bool dense;        /* as in struct map_node */
 };
+/* The value of --class. False after having told the user what is wrong with it. */
+must_check bool join_class(const struct command_line *line, bool *ret_dense);
 /* Register with the cluster and format the disk; runs a reactor of its own. EX_OK and the node's
  * id, or an exit code after a report. */
 must_check int join_cluster(const struct join_token *token, const struct join_disk *disk,

@@ -38,7 +38,10 @@ static int run_order(const struct command_line *line,
     struct session_seeds seeds;
     int exit_code = session_find_seeds(line, &seeds);
     order->seeds = &seeds;
-    return exit_code == EX_OK ? session_map(&seeds, act, order) : exit_code;
+    if (exit_code == EX_OK)
+        exit_code = session_map(&seeds, act, order);
+    order->seeds = NULL;
+    return exit_code;
 }
 
 static const char *why_not(int result)

@@ -64,17 +64,13 @@ static bool parse_ids(const char *text, struct map_rights *rights)
     return rights->ids[0].kinds != 0;
 }
 
-/* From now, or the beginning of a day. */
 static bool parse_end(const char *text, struct map_rights *rights)
 {
-    uint64_t now_ns = (uint64_t)time(NULL) * NS_PER_S, in_ns;
-    struct tm day = {0};
-    const char *end = strptime(text, "%Y-%m-%d", &day);
-    if (end && *end == '\0')
-        rights->ends_ns = (uint64_t)MAX(timegm(&day), (time_t)0) * NS_PER_S;
-    else if (command_parse_time(text, &in_ns))
-        rights->ends_ns = now_ns + in_ns;
-    return rights->ends_ns > now_ns;
+    uint64_t end_s;
+    if (!command_parse_date(text, &end_s))
+        return false;
+    rights->ends_ns = end_s * NS_PER_S;
+    return true;
 }
 
 struct option_parser {

@@ -19,10 +19,24 @@
 #include "env/key.h"
 
 enum { KEYS_MAX = 64 };
-#define SUFFIX  ".key"
-#define MACHINE "/etc/claudefs/keys"
+#define SUFFIX       ".key"
+#define MACHINE_TOP  "/etc/claudefs"
+#define MACHINE      MACHINE_TOP "/keys"
+#define DISKS_SUFFIX ".disks"
 
 /* ---- files ----------------------------------------------------------------------------------- */
+
+/* The name of a new file is durable when its directory is. */
+static int sync_folder(const char *path)
+{
+    const char *name = strrchr(path, '/');
+    const char *parent = name ? report_text("%.*s/", (int)(name - path), path) : ".";
+    int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int result = fd < 0 || fsync(fd) < 0 ? -errno : 0;
+    if (fd >= 0)
+        close(fd);
+    return result;
+}
 
 int keys_write(const char *path, const char *text)
 {
@@ -36,6 +50,8 @@ int keys_write(const char *path, const char *text)
     close(fd);
     if (result == 0 && rename(part, path) < 0)
         result = -errno;
+    if (result == 0)
+        result = sync_folder(path);
     if (result < 0)
         (void)unlink(part);
     return result;
@@ -76,6 +92,19 @@ const char *keys_path(const struct format_uuid *cluster)
     return report_text("%s/%s" SUFFIX, folder(), id);
 }
 
+/* A server that is started at boot has no home: root's disk keys are the machine's. */
+static const char *disks_folder(void)
+{
+    return geteuid() == 0 && !getenv("XDG_STATE_HOME") ? MACHINE : folder();
+}
+
+static const char *disk_key_path(const char *where, const struct format_uuid *cluster)
+{
+    char id[37];
+    uuid_print(cluster, id);
+    return report_text("%s/%s" DISKS_SUFFIX, where, id);
+}
+
 int keys_keep(const struct format_uuid *cluster, const char *text)
 {
     int result = demo_make_dirs(folder());
@@ -85,8 +114,75 @@ int keys_keep(const struct format_uuid *cluster, const char *text)
 void keys_forget(const struct format_uuid *cluster)
 {
     (void)unlink(keys_path(cluster)); /* it may be gone already */
-    (void)rmdir(folder());            /* if it was the last one */
+    (void)unlink(disk_key_path(disks_folder(), cluster));
+    (void)rmdir(folder()); /* if it was the last one */
+    if (rmdir(disks_folder()) == 0 && strcmp(disks_folder(), MACHINE) == 0)
+        (void)rmdir(MACHINE_TOP);
 }
+
+/* ---- of disks -------------------------------------------------------------------------------- */
+
+enum { DISK_KEY_TEXT = 2 * DISK_KEY_BYTES + 2 }; /* digits, end of line, end */
+
+const char *keys_disk_path(const struct format_uuid *cluster)
+{
+    const char *path = disk_key_path(disks_folder(), cluster);
+    return access(path, F_OK) == 0 ? path : NULL;
+}
+
+static int disk_key_read(const char *path, uint8_t ret_key[DISK_KEY_BYTES])
+{
+    char text[DISK_KEY_TEXT];
+    int result = keys_read(path, text, sizeof text);
+    for (uint32_t i = 0; i < DISK_KEY_BYTES && result == 0; i++) {
+        if (sscanf(text + (size_t)2 * i, "%2hhx", &ret_key[i]) != 1)
+            result = -EINVAL;
+    }
+    return result;
+}
+
+static int disk_key_find(void *context, const struct format_uuid *cluster,
+                         uint8_t ret_key[DISK_KEY_BYTES])
+{
+    const char *path = disk_key_path(disks_folder(), cluster);
+    int result = disk_key_read(path, ret_key);
+    if (result == -ENOENT)
+        result = disk_key_read(disk_key_path(MACHINE, cluster), ret_key);
+    if (result == 0)
+        return 0;
+    log_warn("disk-key",
+             "file=%s why=\"%s\" effect=\"disks of this cluster cannot be read here\" "
+             "fix=\"copy the file from another of its servers, or from where you keep it\"",
+             path,
+             result == -EACCES   ? "others can read it, or you cannot: chmod 600"
+             : result == -EINVAL ? "it holds no key"
+                                 : error_text(result));
+    return -ERR_NO_DISK_KEY;
+}
+
+static int disk_key_keep(void *context, const struct format_uuid *cluster,
+                         const uint8_t key[DISK_KEY_BYTES])
+{
+    char text[DISK_KEY_TEXT];
+    const char *path = disk_key_path(disks_folder(), cluster);
+    uint8_t known[DISK_KEY_BYTES];
+    if (disk_key_read(path, known) == 0 && memcmp(known, key, sizeof known) == 0)
+        return 0; /* it may be a link to a safer place */
+    for (uint32_t i = 0; i < DISK_KEY_BYTES; i++)
+        (void)snprintf(text + (size_t)2 * i, 3, "%02x", key[i]);
+    text[DISK_KEY_TEXT - 2] = '\n';
+    text[DISK_KEY_TEXT - 1] = '\0';
+    int result = demo_make_dirs(disks_folder());
+    if (result == 0)
+        result = keys_write(path, text);
+    if (result == 0)
+        return 0;
+    log_error("disk-key", "file=%s error=\"%s\" effect=\"the disk is not formatted\"", path,
+              error_text(result));
+    return -EIO;
+}
+
+const struct disk_keyring keys_of_disks = {.find = disk_key_find, .keep = disk_key_keep};
 
 /* ---- use ------------------------------------------------------------------------------------- */
 

@@ -7,9 +7,12 @@
  *     $XDG_STATE_HOME/claudefs/keys/CLUSTER.key, or ~/.claudefs/keys/CLUSTER.key
  *     /etc/claudefs/keys/CLUSTER.key               of the machine
  *
- * or only the file that CLAUDEFS_KEY names. Nobody else may read such a file. */
+ * or only the file that CLAUDEFS_KEY names. Nobody else may read such a file. On servers, the key
+ * of a cluster's encrypted disks is beside them, CLUSTER.disks: beside the machine's, if root runs
+ * the server and XDG_STATE_HOME is not set. */
 
 #include "base/defs.h"
+#include "env/disk_cipher.h"
 #include "format/format.h"
 
 /* Make a file for a secret text; what is there is replaced. 0 or -errno. */
@@ -24,6 +27,12 @@ void keys_forget(const struct format_uuid *cluster);
 const char *keys_path(const struct format_uuid *cluster);
 /* Have the running reactor use this user's keys. -ENOKEY: there is none. */
 must_check int keys_use(void);
+/* For reactors that open disks. */
+extern const struct disk_keyring keys_of_disks;
+/* The file with the disk key of a cluster that this user has made or joined; NULL: there is none.
+ */
+const char *keys_disk_path(const struct format_uuid *cluster);
+#define KEYS_DISK_ADVICE "nobody can read it without %s. Keep a copy elsewhere"
 /* What to tell somebody whose key is missing, or is refused. */
 const char *keys_advice(void);
 

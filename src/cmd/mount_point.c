@@ -99,9 +99,19 @@ static bool mount_around(const char *path, char ret_place[PATH_MAX])
     return found;
 }
 
-/* Follow path until it enters a ClaudeFS, and no further: servers would be asked for names in it.
- * 0, -EINVAL (it does not), or why it cannot be followed. */
-static int find_mount(const char *path, char ret_place[PATH_MAX])
+/* real, which lies in the mount at ret_at->place, and what follows it. */
+static int note_below(struct mount_at *at, const char *real, const char *rest)
+{
+    const char *inside = real + (strcmp(at->place, "/") == 0 ? 0 : strlen(at->place));
+    inside += strspn(inside, "/");
+    rest += strspn(rest, "/");
+    int bytes =
+        snprintf(at->below, sizeof at->below, "%s%s%s", inside, *inside && *rest ? "/" : "", rest);
+    return bytes < (int)sizeof at->below ? 0 : -ENAMETOOLONG;
+}
+
+/* Follow path until it enters a ClaudeFS, and no further: servers would have to look names up. */
+int mount_find(const char *path, struct mount_at *ret_at)
 {
     char part[PATH_MAX], real[PATH_MAX];
     size_t bytes = 0;
@@ -109,11 +119,15 @@ static int find_mount(const char *path, char ret_place[PATH_MAX])
         return -ENAMETOOLONG;
     if (path[0] == '\0')
         return -ENOENT;
+    if (mount_present(path)) { /* as given: one may lie in another */
+        memcpy(ret_at->place, path, strlen(path) + 1);
+        return note_below(ret_at, path, "");
+    }
     for (const char *up = path; (up = strstr(up, "..")); up += 2)
         bytes = (size_t)(up - path); /* what comes before may lead in and out again */
     bool from_here = path[0] != '/' && bytes == 0 && strncmp(path, "..", 2) != 0;
-    if (from_here && getcwd(real, sizeof real) && mount_around(real, ret_place))
-        return 0;
+    if (from_here && getcwd(real, sizeof real) && mount_around(real, ret_at->place))
+        return note_below(ret_at, real, path);
     while (path[bytes] != '\0') {
         bytes += strspn(path + bytes, "/");
         bytes += strcspn(path + bytes, "/");
@@ -121,8 +135,8 @@ static int find_mount(const char *path, char ret_place[PATH_MAX])
         part[bytes] = '\0';
         if (!realpath(part, real))
             return -errno;
-        if (mount_around(real, ret_place))
-            return 0;
+        if (mount_around(real, ret_at->place))
+            return note_below(ret_at, real, path + bytes);
     }
     return -EINVAL;
 }
@@ -130,12 +144,11 @@ static int find_mount(const char *path, char ret_place[PATH_MAX])
 /* Takes as long as the mount's process likes. */
 static int ask(const char *path, char *text, size_t text_bytes)
 {
-    char found[PATH_MAX];
-    const char *place = mount_present(path) ? path : found; /* as given: one may lie in another */
-    int result = place == found ? find_mount(path, found) : 0;
+    struct mount_at at;
+    int result = mount_find(path, &at);
     if (result < 0)
         return result;
-    ssize_t bytes = getxattr(place, FUSE_DESCRIPTION, text, text_bytes - 1);
+    ssize_t bytes = getxattr(at.place, FUSE_DESCRIPTION, text, text_bytes - 1);
     if (bytes < 0)
         return -errno;
     text[bytes] = '\0';

@@ -4,6 +4,8 @@
 
 /* What is mounted at a place, and how it ends. Paths are absolute, as the kernel lists them. */
 
+#include <limits.h>
+
 #include "base/defs.h"
 
 enum mount_state {
@@ -14,6 +16,14 @@ enum mount_state {
 
 /* Is a ClaudeFS mounted there? Does not touch the mount itself. */
 bool mount_present(const char *path);
+/* Where a path enters a ClaudeFS. */
+struct mount_at {
+    char place[PATH_MAX]; /* of the mount */
+    char below[PATH_MAX]; /* the path from there on, as it was given: "", "a/b" */
+};
+/* 0; -EINVAL: it does not, or why path cannot be followed. Looks at other file systems only, unless
+ * path has ".." in it. */
+must_check int mount_find(const char *path, struct mount_at *ret_at);
 /* Ask the process of the mount in which path lies for the text of claudefs mount --show. 0;
  * -EINVAL: path is not on ClaudeFS; -ENOTCONN or -ECONNABORTED: the process has ended; -ETIMEDOUT:
  * it does not answer; or why path cannot be looked at. Takes some seconds at most. */

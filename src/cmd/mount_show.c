@@ -4,13 +4,20 @@
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "cmd/demo_dir.h"
 #include "cmd/key_rights.h"
 #include "cmd/mount_point.h"
 #include "cmd/report.h"
+
+/* Lines that commands read, too. */
+#define CLUSTER   "cluster"
+#define ADDRESSES "servers"
+#define INODE     "inode"
 
 /* ---- in the mount's process ----------------------------------------------------------------- */
 
@@ -52,11 +59,16 @@ void mount_describe(const struct mount_serve *serve, const struct client *client
                     const struct fuse_load *load, char *text)
 {
     struct client_stats stats;
-    char limits[KEY_RIGHTS_TEXT];
+    char limits[KEY_RIGHTS_TEXT], cluster[37] = "";
+    const struct map_view *view = map_client_view(client_map(client));
     client_stats(client, &stats);
+    if (view)
+        uuid_print(&view->header->cluster, cluster);
     text[0] = '\0';
     add(text, "mounted at", "%s", serve->path);
-    add(text, "cluster", "%s", serve->addresses);
+    add(text, CLUSTER, "%s", cluster);
+    add(text, ADDRESSES, "%s", serve->addresses);
+    add(text, INODE, "%llu", (unsigned long long)load->ino);
     add_options(text, client_options_of(client));
     add(text, "options", "%s", serve->options ? serve->options : "none were given");
     key_rights_print(client_rights(client), limits);
@@ -76,33 +88,61 @@ void mount_describe(const struct mount_serve *serve, const struct client *client
 
 /* ---- in the command ------------------------------------------------------------------------- */
 
-static int not_shown(int exit_code, const char *path, const char *why, const char *fix)
+/* The value of a line of the text; "" if there is none. */
+static const char *value_of(const char *text, const char *name)
 {
-    return report_error(exit_code, &(struct report){.what = "cannot say what is in force",
-                                                    .where = path,
-                                                    .why = why,
-                                                    .fix = fix});
+    const size_t bytes = strlen(name);
+    for (const char *line = text, *end; (end = strchr(line, '\n')); line = end + 1) {
+        if (strncmp(line, name, bytes) != 0 || line[bytes] != ' ')
+            continue;
+        const char *value = line + bytes + strspn(line + bytes, " ");
+        return report_text("%.*s", (int)(end - value), value);
+    }
+    return "";
+}
+
+int mount_hear(const char *path, struct mount_told *ret_told)
+{
+    char text[FUSE_DESCRIPTION_MAX];
+    int result = mount_ask(path, text, sizeof text);
+    if (result < 0)
+        return result;
+    ret_told->cluster = value_of(text, CLUSTER);
+    ret_told->addresses = value_of(text, ADDRESSES);
+    ret_told->ino = strtoull(value_of(text, INODE), NULL, 10);
+    return 0;
+}
+
+int mount_silent(const char *what, const char *path, int result)
+{
+    const bool hangs = result == -ETIMEDOUT;
+    return report_error(
+        EX_UNAVAILABLE,
+        &(struct report){.what = what,
+                         .where = path,
+                         .why = hangs ? "the process of this mount does not answer"
+                                      : "the process of this mount has ended",
+                         .fix = hangs
+                                    ? "is it stopped? ps -C claudefs -o pid,stat,args"
+                                    : "mount it again: claudefs mount removes what is left of it"});
 }
 
 int mount_show(const char *path)
 {
+    static const char what[] = "cannot say what is in force";
     char text[FUSE_DESCRIPTION_MAX];
     int result = mount_ask(path, text, sizeof text);
-    switch (result) {
-    case 0:
+    if (result == 0) {
         fputs(text, stdout);
         return fflush(stdout) == 0 ? EX_OK : EX_IOERR;
-    case -EINVAL:
-        return not_shown(EX_NOINPUT, path, "it is not on ClaudeFS",
-                         "findmnt -t fuse.claudefs lists the mounts");
-    case -ENOTCONN:
-    case -ECONNABORTED:
-        return not_shown(EX_UNAVAILABLE, path, "the process of this mount has ended",
-                         "mount it again: claudefs mount removes what is left of it");
-    case -ETIMEDOUT:
-        return not_shown(EX_UNAVAILABLE, path, "the process of this mount does not answer",
-                         "is it stopped? ps -C claudefs -o pid,stat,args");
-    default:
-        return not_shown(report_exit_code(result), path, strerror(-result), NULL);
     }
+    if (result == -ENOTCONN || result == -ECONNABORTED || result == -ETIMEDOUT)
+        return mount_silent(what, path, result);
+    const bool other = result == -EINVAL;
+    return report_error(
+        other ? EX_NOINPUT : report_exit_code(result),
+        &(struct report){.what = what,
+                         .where = path,
+                         .why = other ? "it is not on ClaudeFS" : strerror(-result),
+                         .fix = other ? "findmnt -t fuse.claudefs lists the mounts" : NULL});
 }

@@ -12,6 +12,18 @@
 void mount_describe(const struct mount_serve *serve, const struct client *client,
                     const struct fuse_load *load, char *text);
 
+/* What commands have to know of the mount in which path lies. Texts live as long as the program. */
+struct mount_told {
+    const char *cluster;   /* its id, as text, */
+    const char *addresses; /* servers of it, */
+    uint64_t ino;          /* and the inode at the place of the mount */
+};
+/* 0, or as mount_ask. */
+must_check int mount_hear(const char *path, struct mount_told *ret_told);
+/* Report that its process does not answer, which is why `what` failed. result: -ENOTCONN,
+ * -ECONNABORTED or -ETIMEDOUT. An exit code. */
+int mount_silent(const char *what, const char *path, int result);
+
 /* Print that of the mount in which path lies, or a report. Returns an exit code, within some
  * seconds in any case. */
 int mount_show(const char *path);

@@ -12,8 +12,9 @@
 
 #include "base/errors.h"
 #include "cmd/demo_nodes.h"
-#include "cmd/join.h"
 #include "cmd/report.h"
+#include "cmd/status.h"
+#include "cmd/volume_setting.h"
 #include "format/wire_map.h"
 #include "map/admin.h"
 
@@ -28,8 +29,9 @@ struct talk {
     enum map_node_intent intent;
     bool wait;
     may_yield int (*act)(struct talk *talk, struct map_client *map);
-    uint32_t node; /* first target of the host */
+    uint32_t node; /* first target of the host, or the device that was named */
     uint32_t host;
+    bool alone; /* it is about that device, and not about its node */
     struct join_token token;
     uint32_t next_node;
 };
@@ -51,11 +53,14 @@ static int talk_run(const struct command_line *line, struct talk *talk)
     return exit_code == EX_OK ? talk_go(talk) : exit_code;
 }
 
-/* By host number, or by name: its first target. */
+/* By host number, or by name: its first target. By address: the target that has it. */
 static const struct map_node *find_node(const struct map_view *view, const char *text)
 {
     char *end;
     unsigned long id = strtoul(text, &end, 10);
+    struct net_addr addr;
+    if (net_addr_parse(text, &addr) == 0)
+        return map_node_at(view->nodes, view->header->node_count, &addr);
     for (uint32_t i = 0; i < view->header->node_count; i++) {
         const struct map_node *node = &view->nodes[i];
         if ((end != text && *end == '\0' && node->host == id) || strcmp(node->name, text) == 0)
@@ -85,17 +90,31 @@ static uint32_t replicas_of(const struct map_view *view, uint32_t node, uint32_t
     return count;
 }
 
-static const char *state_text(const struct map_view *view, const struct map_node *node)
+/* Parts of packed files that a node still has, when the map says that it is drained. */
+static may_yield uint64_t cells_left(const struct talk *talk, const struct map_view *view,
+                                     uint32_t host)
+{
+    struct status_left left;
+    status_packs_left(&talk->seeds, host, talk->alone ? talk->node : 0, view->header->version,
+                      &left);
+    return left.cells;
+}
+
+static may_yield const char *state_text(const struct talk *talk, const struct map_view *view,
+                                        const struct map_node *node)
 {
     if (node->intent == MAP_NODE_REMOVE)
         return "removing";
     if (node->intent == MAP_NODE_DRAIN)
-        return map_node_is_drained(view, node->id) ? "drained" : "draining";
+        return map_node_is_drained(view, node->id) && cells_left(talk, view, node->host) == 0
+                   ? "drained"
+                   : "draining";
     return node->state == MAP_NODE_UP ? "up" : node->state == MAP_NODE_NEW ? "new" : "down";
 }
 
 /* All targets of a host in one line. */
-static void print_host(const struct map_view *view, const struct map_node *first)
+static may_yield void print_host(const struct talk *talk, const struct map_view *view,
+                                 const struct map_node *first)
 {
     struct net_addrs addrs;
     char text[NET_ADDRS_TEXT_MAX];
@@ -116,22 +135,22 @@ static void print_host(const struct map_view *view, const struct map_node *first
     map_node_addrs(first, &addrs);
     net_addrs_print(&addrs, text);
     printf("%4u  %-16.16s %-9s %-5s  %8u  %5u  %10s  %s\n", first->host, first->name,
-           state_text(view, first), voter ? "yes" : "no", replicas, leads, report_bytes(size_bytes),
-           text);
+           state_text(talk, view, first), voter ? "yes" : "no", replicas, leads,
+           report_bytes(size_bytes), text);
 }
 
-static int act_list(struct talk *talk, struct map_client *map)
+static may_yield int act_list(struct talk *talk, struct map_client *map)
 {
-    const struct map_view *view = map_client_view(map);
-    (void)talk;
+    struct map_view *view = map_view_get(map_client_view(map));
     printf("  ID  NAME             STATE     VOTER  REPLICAS  LEADS        SIZE  ADDR\n");
     for (uint32_t i = 0; i < view->header->node_count; i++) {
         bool seen = false;
         for (uint32_t j = 0; j < i; j++)
             seen |= view->nodes[j].host == view->nodes[i].host;
         if (!seen)
-            print_host(view, &view->nodes[i]);
+            print_host(talk, view, &view->nodes[i]);
     }
+    map_view_put(view);
     return EX_OK;
 }
 
@@ -173,6 +192,34 @@ static may_yield int act_token(struct talk *talk, struct map_client *map)
     seeds->text = talk->seeds.text;
     talk->next_node = view->header->last_node + 1;
     return EX_OK;
+}
+
+static may_yield int act_token_device(struct talk *talk, struct map_client *map)
+{
+    const struct map_view *view = map_client_view(map);
+    const struct map_node *node =
+        map_node_at(view->nodes, view->header->node_count, &talk->seeds.addrs[0]);
+    if (!node)
+        return report_error(EX_UNAVAILABLE,
+                            &(struct report){.what = "the cluster has no node at this address",
+                                             .where = talk->seeds.text,
+                                             .effect = "nothing was changed"});
+    talk->host = node->host;
+    return act_token(talk, map);
+}
+
+int node_invite_device(const char *addrs, struct join_token *ret_token, uint32_t *ret_host)
+{
+    struct talk talk = {.act = act_token_device};
+    const char *why = NULL;
+    if (session_parse_seeds(addrs, &talk.seeds, &why) < 0)
+        return report_error(EX_CONFIG, &(struct report){.what = "cannot read the server's address",
+                                                        .where = addrs,
+                                                        .why = why});
+    int exit_code = talk_go(&talk);
+    *ret_token = talk.token;
+    *ret_host = talk.host;
+    return exit_code;
 }
 
 int command_node_add(const struct command_line *line)
@@ -217,6 +264,9 @@ static int not_changed(const struct talk *talk, int result)
     if (result == -EBUSY) {
         report.why = "it is up and holds replicas, or is being removed already";
         report.fix = report_text("claudefs node drain %s --wait", talk->node_text);
+    } else if (result == -EINVAL && talk->alone) {
+        report.why = "it is the first device of its node, or a part of it";
+        report.fix = "name the node, as in claudefs node list: all its devices go with it";
     } else if (result == -ERR_NO_QUORUM) {
         report.why = "a group without a primary waits for what only this node may hold";
         report.fix = "bring its disk back; or wait some seconds, if it died just now";
@@ -228,42 +278,76 @@ static int not_changed(const struct talk *talk, int result)
     return report_error(later ? EX_TEMPFAIL : report_exit_code(result), &report);
 }
 
-static uint32_t host_replicas(const struct map_view *view, uint32_t host)
+static uint32_t replicas_left(const struct talk *talk, const struct map_view *view)
 {
     uint32_t count = 0;
     uint32_t leads;
     for (uint32_t i = 0; i < view->header->node_count; i++) {
-        if (view->nodes[i].host == host)
+        if (talk->alone ? view->nodes[i].id == talk->node : view->nodes[i].host == talk->host)
             count += replicas_of(view, view->nodes[i].id, &leads);
     }
     return count;
 }
 
-/* Until it is drained, or gone. */
+/* Until it is drained, or gone. Parts of packed files are not in the map. */
 static may_yield void watch(struct talk *talk, struct map_client *map)
 {
-    uint32_t before = UINT32_MAX;
+    uint64_t before = UINT64_MAX;
     for (;;) {
         const struct map_view *view = map_client_view(map);
         const struct map_node *node = map_view_node(view, talk->node);
-        if (!node || (talk->intent == MAP_NODE_DRAIN && map_node_is_drained(view, talk->node)))
+        if (!node)
             return;
-        uint32_t left = host_replicas(view, node->host);
+        const bool moved = talk->intent == MAP_NODE_DRAIN && map_node_is_drained(view, talk->node);
+        uint64_t left = moved ? 0 : replicas_left(talk, view);
+        const uint64_t cells = moved ? cells_left(talk, view, talk->host) : 0;
+        if (moved && cells == 0)
+            return;
+        left += cells;
         if (left != before)
-            fprintf(stderr, "%u replicas left\n", left);
+            fprintf(stderr, "%llu %s left\n", (unsigned long long)left,
+                    moved ? "parts of packed files" : "replicas");
         before = left;
         fiber_sleep(WATCH_PERIOD_NS);
     }
 }
 
-/* That any files are to have. */
-static uint32_t most_copies(const struct map_view *view)
+/* How many nodes are needed, and what for: "3 copies", "4+2". */
+static uint32_t most_needed(const struct map_view *view, const char **ret_what)
 {
-    uint32_t wanted[MAP_COPIES_MAX + 1], most = 0;
+    uint32_t wanted[MAP_COPIES_MAX + 1], most = 0, servers;
+    const struct map_volume *volume = volume_widest(view, &servers);
     map_view_copies(view, wanted);
     for (uint32_t i = 0; i <= MAP_COPIES_MAX; i++)
         most = MAX(most, wanted[i]);
-    return most;
+    bool has_more = volume && servers > most;
+    *ret_what = has_more ? volume_redundancy_text(volume->pack_k, volume->pack_m)
+                         : volume_redundancy_text(1, most - 1);
+    return has_more ? servers : most;
+}
+
+/* Would the removal take away what packed files need? EX_OK, or the exit code after a report. */
+static may_yield int check_packs(const struct talk *talk, const struct map_view *view)
+{
+    struct status_left left;
+    if (talk->intent != MAP_NODE_REMOVE)
+        return EX_OK;
+    status_packs_left(&talk->seeds, talk->host, talk->alone ? talk->node : 0, view->header->version,
+                      &left);
+    struct report report = {.what = report_text("cannot remove node %s", talk->node_text),
+                            .effect = "nothing was changed"};
+    if (left.cells > 0) {
+        report.why = "it still has parts of packed files";
+        report.fix = report_text("claudefs node drain %s --wait", talk->node_text);
+    } else if (left.silent && left.away_bytes > 0) {
+        report.why = report_text("%s of packed files may need it: too many nodes are away",
+                                 report_bytes(left.away_bytes));
+        report.fix = "start the nodes that are down; if their disks are lost for good, remove the "
+                     "files that claudefs status names, and try again";
+    } else {
+        return EX_OK;
+    }
+    return report_error(EX_TEMPFAIL, &report);
 }
 
 static may_yield int act_change(struct talk *talk, struct map_client *map)
@@ -272,19 +356,26 @@ static may_yield int act_change(struct talk *talk, struct map_client *map)
     if (!node)
         return no_such_node(talk->node_text);
     talk->node = node->id;
+    struct net_addr addr;
     talk->host = node->host;
-    const char *name = report_text("%s", node->name);
-    uint32_t left = hosts_left(map_client_view(map), node->host);
-    uint32_t copies = most_copies(map_client_view(map));
-    int result =
-        map_client_change_node(map, talk->node, talk->intent, env_now_ns() + CHANGE_TIMEOUT_NS);
+    talk->alone = net_addr_parse(talk->node_text, &addr) == 0;
+    const char *name = talk->alone ? report_text("%s of %s", talk->node_text, node->name)
+                                   : report_text("%s", node->name);
+    int exit_code = check_packs(talk, map_client_view(map));
+    if (exit_code != EX_OK)
+        return exit_code;
+    uint32_t left = hosts_left(map_client_view(map), talk->alone ? 0 : talk->host);
+    const char *what;
+    uint32_t needed = most_needed(map_client_view(map), &what);
+    int result = map_client_change_node(map, talk->node, talk->intent, talk->alone,
+                                        env_now_ns() + CHANGE_TIMEOUT_NS);
     if (result < 0)
         return not_changed(talk, result);
-    if (talk->intent != MAP_NODE_KEEP && left < copies)
+    if (talk->intent != MAP_NODE_KEEP && left < needed)
         fprintf(stderr,
-                "claudefs: %u copies need %u nodes, and %u would be left: what is here stays "
+                "claudefs: %u nodes are needed for %s, and %u would be left: what is here stays "
                 "until a node is added\n",
-                copies, copies, left);
+                needed, what, left);
     if (talk->wait)
         watch(talk, map);
     static const char *const done[] = {"is used again", "is drained", "is removed"};
@@ -310,7 +401,7 @@ int command_node_remove(const struct command_line *line)
                         .wait = true};
     int exit_code = talk_run(line, &talk);
     struct demo demo;
-    if (exit_code != EX_OK || command_value(line, "cluster"))
+    if (exit_code != EX_OK || talk.alone || command_value(line, "cluster"))
         return exit_code;
     exit_code = demo_dir_require(command_value(line, "dir"), &demo);
     return exit_code == EX_OK ? demo_node_forget(&demo, talk.host) : exit_code;

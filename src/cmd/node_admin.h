@@ -5,11 +5,15 @@
 /* claudefs node: nodes that come and go; claudefs demo add. */
 
 #include "cmd/command.h"
+#include "cmd/join.h"
 
 int command_node_list(const struct command_line *line);
 int command_node_add(const struct command_line *line);
 int command_node_drain(const struct command_line *line);
 int command_node_remove(const struct command_line *line);
 int command_demo_add(const struct command_line *line);
+/* A token for one more device of the node with these addresses, and its number. The exit code. */
+must_check int node_invite_device(const char *addrs, struct join_token *ret_token,
+                                  uint32_t *ret_host);
 
 #endif

@@ -9,6 +9,7 @@
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "backup/backup.h"
 #include "base/errors.h"
 #include "cmd/demo_nodes.h"
 #include "cmd/device_find.h"
@@ -16,6 +17,7 @@
 #include "cmd/format.h"
 #include "cmd/join.h"
 #include "cmd/keys.h"
+#include "cmd/node_admin.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
 #include "env/linux.h"
@@ -28,6 +30,13 @@ struct server {
     uint64_t size_bytes; /* of a file to make */
     const char *addrs;   /* NULL: chosen */
     bool force;
+    bool dense;
+};
+
+/* Where to serve, and to keep what is to be kept. */
+struct place {
+    const char *dir;
+    const char *addrs; /* NULL: to be chosen */
 };
 
 /* ---- what and where -------------------------------------------------------------------------- */
@@ -121,20 +130,26 @@ static int choose_address(struct server *server, const struct net_addr *seed)
     return EX_OK;
 }
 
-static int server_plan(const struct command_line *line, const char *device,
-                       const struct net_addr *seed, struct server *server)
+static struct place wanted_place(const struct command_line *line)
 {
-    const char *dir = command_value(line, "dir") ? command_value(line, "dir") : default_dir();
+    const char *dir = command_value(line, "dir");
+    return (struct place){dir ? dir : default_dir(), command_value(line, "listen")};
+}
+
+static int server_plan(const struct command_line *line, const char *device,
+                       const struct place *place, const struct net_addr *seed,
+                       struct server *server)
+{
     struct process process;
-    *server = (struct server){.addrs = command_value(line, "listen"),
-                              .force = command_flag(line, "force")};
-    if (!command_size(line, "size", SIZE_MIN, 1024 * TIB, &server->size_bytes))
+    *server = (struct server){.addrs = place->addrs, .force = command_flag(line, "force")};
+    if (!command_size(line, "size", SIZE_MIN, 1024 * TIB, &server->size_bytes) ||
+        !join_class(line, &server->dense))
         return EX_USAGE;
-    int result = demo_dir_resolve(dir, server->dir);
+    int result = demo_dir_resolve(place->dir, server->dir);
     if (result == 0)
         result = demo_make_dirs(server->dir);
     if (result < 0)
-        return cannot("cannot use the directory of the server", dir, result);
+        return cannot("cannot use the directory of the server", place->dir, result);
     process_read(report_text("%s/pid", server->dir), &process);
     if (process.state != PROCESS_GONE)
         return report_error(
@@ -200,12 +215,15 @@ static int server_start(const struct server *server)
                                                          .fix = report_text("read %s", log)});
 }
 
-static void print_server(const struct server *server)
+static void print_server(const struct server *server, const struct format_uuid *cluster)
 {
+    const char *key = keys_disk_path(cluster);
     printf("  disk     %s\n"
            "  address  %s\n"
            "  process  %s/pid, log, audit; after a restart of the machine: claudefsd --disk %s\n",
            server->disk, server->addrs, server->dir, server->disk);
+    if (key)
+        printf("  key      the disk is encrypted: " KEYS_DISK_ADVICE "\n", key);
 }
 
 /* ---- init ------------------------------------------------------------------------------------ */
@@ -215,9 +233,11 @@ static int format(const struct command_line *line, const struct server *server,
 {
     const struct cluster_disk disk = {server->disk, server->size_bytes, server->force};
     uint64_t bytes = cluster_disk_bytes(&disk);
-    plan->copies_wanted = 2;
+    plan->copies_wanted = plan->restore ? plan->restore->header->copies_wanted : MAP_COPIES_USUAL;
     plan->grow_to = GROW_TO;
     plan->readable_data = command_flag(line, "readable-data");
+    plan->encrypted_disks = command_flag(line, "encrypt");
+    plan->dense = server->dense;
     plan->reactors =
         device_is_zoned(server->disk) ? 1 : cluster_default_reactors(linux_core_count(), 1, bytes);
     int result = cluster_plan_begin(plan);
@@ -231,15 +251,27 @@ static int format(const struct command_line *line, const struct server *server,
 
 int command_init(const struct command_line *line)
 {
+    return serve_begin(line, NULL);
+}
+
+int serve_begin(const struct command_line *line, struct backup_restore *restore)
+{
     struct server server;
     struct cluster_plan *plan = calloc(1, sizeof *plan); /* lives as long as the program */
-    int exit_code = server_plan(line, line->count ? line->arguments[0] : NULL, NULL, &server);
+    const struct place place = wanted_place(line);
+    int exit_code =
+        server_plan(line, line->count ? line->arguments[0] : NULL, &place, NULL, &server);
     if (exit_code != EX_OK || !plan)
         return exit_code;
+    plan->restore = restore;
     int result = format(line, &server, plan);
     if (result < 0) {
         keys_forget(&plan->cluster);
-        return cannot("cannot make a cluster", server.disk, result);
+        return report_error(report_exit_code(result),
+                            &(struct report){.what = "cannot make a cluster",
+                                             .where = server.disk,
+                                             .why = cluster_format_why(restore, result),
+                                             .effect = "nothing was started"});
     }
     exit_code = server_start(&server);
     if (exit_code != EX_OK)
@@ -248,8 +280,8 @@ int command_init(const struct command_line *line)
     char id[37];
     uuid_print(&plan->cluster, id);
     printf("a new cluster, %s, with one server\n", id);
-    print_server(&server);
-    printf("  copies   one, until a second server joins: then two of everything\n"
+    print_server(&server, &plan->cluster);
+    printf("  copies   one now; each server that joins adds one, up to three\n"
            "\n"
            "add a server:  claudefs node add      prints what to type there\n"
            "mount it:      claudefs mount %s /mnt/cfs\n"
@@ -260,33 +292,110 @@ int command_init(const struct command_line *line)
 
 /* ---- join ------------------------------------------------------------------------------------ */
 
+/* With a disk that is prepared for it. host: the node whose further disk it is; 0: a new node. */
+static int server_join(const struct command_line *line, const struct server *server,
+                       const struct join_token *token, uint32_t host, uint32_t *ret_node)
+{
+    const struct join_disk disk = {.path = server->disk,
+                                   .size_bytes = server->size_bytes,
+                                   .force = server->force,
+                                   .encrypt = command_flag(line, "encrypt"),
+                                   .addrs = server->addrs,
+                                   .name = "",
+                                   .rack = "",
+                                   .host = host,
+                                   .dense = server->dense};
+    int exit_code = join_cluster(token, &disk, ret_node);
+    if (exit_code == EX_OK)
+        exit_code = server_start(server);
+    if (exit_code == EX_OK)
+        note_address(server);
+    return exit_code;
+}
+
 int command_join(const struct command_line *line)
 {
     struct server server;
     struct join_token token;
+    const struct place place = wanted_place(line);
     uint32_t node;
     if (join_token_parse(line->arguments[0], &token) < 0)
         return report_error(
             EX_USAGE, &(struct report){.what = "this is no token",
                                        .effect = "nothing was changed",
                                        .fix = "claudefs node add, on the cluster, prints one"});
-    int exit_code = server_plan(line, line->count > 1 ? line->arguments[1] : NULL,
+    int exit_code = server_plan(line, line->count > 1 ? line->arguments[1] : NULL, &place,
                                 &token.seeds.addrs[0], &server);
-    if (exit_code != EX_OK)
-        return exit_code;
-    const struct join_disk disk = {.path = server.disk,
-                                   .size_bytes = server.size_bytes,
-                                   .force = server.force,
-                                   .addrs = server.addrs,
-                                   .name = "",
-                                   .rack = ""};
-    exit_code = join_cluster(&token, &disk, &node);
     if (exit_code == EX_OK)
-        exit_code = server_start(&server);
+        exit_code = server_join(line, &server, &token, 0, &node);
     if (exit_code != EX_OK)
         return exit_code;
-    note_address(&server);
     printf("this machine is node%u of the cluster; its share of the data moves here\n", node);
-    print_server(&server);
+    print_server(&server, &token.cluster);
+    return EX_OK;
+}
+
+/* ---- one more device ------------------------------------------------------------------------- */
+
+/* What its process keeps is below what the server keeps. */
+static const char *further_dir(const char *dir)
+{
+    uint32_t number = 2;
+    while (serve_address(report_text("%s/device%u", dir, number)))
+        number++;
+    return report_text("%s/device%u", dir, number);
+}
+
+/* The server's own addresses, with the next port that is free. NULL: there is none. */
+static const char *further_addrs(const char *first)
+{
+    struct net_addrs addrs;
+    char text[NET_ADDRS_TEXT_MAX];
+    int result = net_addrs_parse(first, &addrs);
+    while (result == 0 && addrs.at[0].port < UINT16_MAX) {
+        int free = 0;
+        for (uint32_t i = 0; i < addrs.count && free == 0; i++) {
+            addrs.at[i].port++;
+            free = join_addr_try(&addrs.at[i]);
+        }
+        for (uint32_t i = 1; i < addrs.count; i++)
+            addrs.at[i].port = addrs.at[0].port;
+        if (free == 0) {
+            net_addrs_print(&addrs, text);
+            return report_text("%s", text);
+        }
+    }
+    return NULL;
+}
+
+int command_device_add(const struct command_line *line)
+{
+    struct server server;
+    struct join_token token;
+    struct place place = wanted_place(line);
+    const char *there = serve_address(place.dir);
+    uint32_t host, node;
+    if (!there)
+        return report_error(
+            EX_UNAVAILABLE,
+            &(struct report){.what = "there is no server that could have one more device",
+                             .where = place.dir,
+                             .effect = "nothing was changed",
+                             .fix = "claudefs join makes this machine one; or name its --dir DIR"});
+    const char *first = report_text("%s", there);
+    int exit_code = node_invite_device(first, &token, &host);
+    if (exit_code != EX_OK)
+        return exit_code;
+    place.dir = further_dir(place.dir);
+    place.addrs = place.addrs ? place.addrs : further_addrs(first);
+    exit_code = server_plan(line, line->count > 0 ? line->arguments[0] : NULL, &place,
+                            &token.seeds.addrs[0], &server);
+    if (exit_code == EX_OK)
+        exit_code = server_join(line, &server, &token, host, &node);
+    if (exit_code != EX_OK)
+        return exit_code;
+    printf("node %u has one more device; %s there\n", host,
+           server.dense ? "packed files move" : "its share of the data moves");
+    print_server(&server, &token.cluster);
     return EX_OK;
 }

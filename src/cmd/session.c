@@ -12,6 +12,7 @@
 #include "client/kept.h"
 #include "cmd/demo_dir.h"
 #include "cmd/keys.h"
+#include "cmd/mount_show.h"
 #include "cmd/report.h"
 #include "cmd/serve.h"
 #include "env/linux.h"
@@ -31,6 +32,7 @@ struct run {
 static may_yield void run_fiber(void *arg)
 {
     struct run *run = arg;
+    disk_use_keyring(&keys_of_disks);
     run->result = run->fn(run->context);
     linux_reactor_stop(run->reactor);
 }
@@ -63,11 +65,16 @@ int session_addresses(const struct command_line *line, struct demo *ret_demo,
         *ret_addresses = serve_address(dir);
     if (*ret_addresses)
         return EX_OK;
+    struct mount_told told;
+    if (result == -ENOENT && !dir && mount_hear(".", &told) == 0) {
+        *ret_addresses = told.addresses;
+        return EX_OK;
+    }
     if (result == -ENOENT && !dir)
         return report_error(EX_NOINPUT,
                             &(struct report){.what = "no cluster is named, and this user has none",
-                                             .fix = "add --cluster HOST:PORT; or try one out: "
-                                                    "claudefs demo up"});
+                                             .fix = "add --cluster HOST:PORT, or go to where it is "
+                                                    "mounted; or try one out: claudefs demo up"});
     int exit_code = demo_dir_require(dir, ret_demo);
     if (exit_code == EX_OK)
         *ret_addresses = demo_addresses(ret_demo);
@@ -79,8 +86,11 @@ int session_find_seeds(const struct command_line *line, struct session_seeds *re
     struct demo demo;
     const char *addresses;
     int exit_code = session_addresses(line, &demo, &addresses);
-    if (exit_code != EX_OK)
-        return exit_code;
+    return exit_code == EX_OK ? session_seeds_at(addresses, ret_seeds) : exit_code;
+}
+
+int session_seeds_at(const char *addresses, struct session_seeds *ret_seeds)
+{
     const char *why;
     if (session_parse_seeds(addresses, ret_seeds, &why) == 0)
         return EX_OK;
@@ -97,6 +107,27 @@ int session_rpc(uint64_t session, struct rpc **ret_rpc)
     if (result == 0)
         *ret_rpc = rpc_new(&identity);
     return result;
+}
+
+static bool lacks_key(int result)
+{
+    return result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM;
+}
+
+int session_refused(const struct session_seeds *seeds, int result)
+{
+    const char *why = result == -ERR_TIMED_OUT  ? "no server answers"
+                      : result == -EKEYREJECTED ? "your key for it does not count any more"
+                      : lacks_key(result)       ? "you have no key for it"
+                                                : error_text(result);
+    return report_error(EX_UNAVAILABLE,
+                        &(struct report){.what = "cannot reach the cluster",
+                                         .where = seeds->text,
+                                         .why = why,
+                                         .effect = "nothing was done",
+                                         .fix = lacks_key(result)
+                                                    ? keys_advice()
+                                                    : "is it running? claudefs status"});
 }
 
 struct order {
@@ -118,16 +149,7 @@ static may_yield int order_fiber(void *context)
     }
     if (result == 0)
         return order->act(order->context, map);
-    bool late = result == -ERR_TIMED_OUT;
-    return report_error(EX_UNAVAILABLE,
-                        &(struct report){.what = "cannot reach the cluster",
-                                         .where = seeds->text,
-                                         .why = late ? "no node answers"
-                                                : result == -EKEYREJECTED
-                                                    ? "your key for it does not count any more"
-                                                    : "you have no key for it",
-                                         .effect = "nothing was changed",
-                                         .fix = late ? "see: claudefs status" : keys_advice()});
+    return session_refused(seeds, result);
 }
 
 int session_map(const struct session_seeds *seeds,
@@ -135,10 +157,7 @@ int session_map(const struct session_seeds *seeds,
 {
     struct order order = {seeds, act, context};
     int exit_code = session_run("order", order_fiber, &order);
-    return exit_code >= 0 ? exit_code
-                          : report_error(report_exit_code(exit_code),
-                                         &(struct report){.what = "cannot ask the cluster",
-                                                          .why = error_text(exit_code)});
+    return exit_code >= 0 ? exit_code : session_refused(seeds, exit_code);
 }
 
 int session_client(const struct session_seeds *seeds, const char *name, uint64_t timeout_ns,

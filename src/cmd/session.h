@@ -27,12 +27,18 @@ must_check int session_parse_seeds(const char *text, struct session_seeds *ret_s
     "write HOST:PORT[,HOST:PORT...], a name with SRV records, or the https address of a list"
 struct demo;
 /* Which cluster a command is about: --cluster ADDR,..., or --dir DIR of a demo or of a server, or
- * else the demo of this user, or the server of this machine. EX_OK or an exit code after a report.
+ * else the demo of this user, or the server of this machine, or else that of the mount that the
+ * working directory lies on. EX_OK or an exit code after a report.
  * ret_demo has no nodes if it is not a demo. */
 must_check int session_addresses(const struct command_line *line, struct demo *ret_demo,
                                  const char **ret_addresses);
 /* The same, as addresses. */
 must_check int session_find_seeds(const struct command_line *line, struct session_seeds *ret_seeds);
+/* Those of a text that names them. */
+must_check int session_seeds_at(const char *addresses, struct session_seeds *ret_seeds);
+/* Report why the cluster cannot be reached, after an error of session_run or session_client. An
+ * exit code. */
+int session_refused(const struct session_seeds *seeds, int result);
 
 /* The rows that go with it. */
 #define SESSION_OPTIONS                                                                            \

@@ -13,8 +13,13 @@
 #include "cmd/files_internal.h"
 #include "cmd/report.h"
 
-static const char *why_not(int result)
+enum { PATH_ROOM = 4096 };
+
+static may_yield const char *why_not(struct file_job *job, const char *where, int result)
 {
+    const char *why = file_why(job, where, result);
+    if (why != error_text(result))
+        return why;
     switch (error_to_errno(result)) {
     case EINVAL:
         return "no volume begins there";
@@ -26,23 +31,40 @@ static const char *why_not(int result)
         return "servers did not answer in time";
     case EPERM:
         return "your key is not an admin's";
+    case EBUSY:
+        return "a clone began with it";
     default:
-        return error_text(result);
+        return why;
     }
 }
 
-int snapshot_failed(const char *what, const char *where, int result)
+/* Snapshots are of whole volumes. */
+static may_yield const char *name_volume(struct file_job *job, const char *path)
+{
+    char root[PATH_ROOM];
+    struct wire_attr attr;
+    int result = client_walk(job->client, &job->cred, path, true, &attr);
+    const struct map_volume *volume =
+        result == 0 ? map_view_volume(map_client_view(client_map(job->client)), attr.volume) : NULL;
+    if (!volume || client_path(job->client, &job->cred, volume->root, root, sizeof root) < 0)
+        return "claudefs volume ls shows all volumes; / is one, too";
+    return report_text("it is in the volume %s: name that one", file_shown(job, root));
+}
+
+int snapshot_failed(struct file_job *job, const char *what, const char *where, int result)
 {
     int error = error_to_errno(result);
-    const char *fix = error == EINVAL   ? "claudefs volume ls shows all volumes; / is one, too"
+    const char *fix = error == EINVAL   ? name_volume(job, where)
                       : error == EAGAIN ? "claudefs status says which are ill; then try again"
                       : error == ENOENT ? "claudefs snapshot ls PATH shows all"
+                      : error == EBUSY  ? "claudefs volume ls shows clones; remove them first"
                                         : NULL;
-    return report_error(report_exit_code(result), &(struct report){.what = what,
-                                                                   .where = where,
-                                                                   .why = why_not(result),
-                                                                   .effect = "all is as it was",
-                                                                   .fix = fix});
+    return report_error(report_exit_code(result),
+                        &(struct report){.what = what,
+                                         .where = file_shown(job, where),
+                                         .why = why_not(job, where, result),
+                                         .effect = "all is as it was",
+                                         .fix = fix});
 }
 
 /* The directory and the name of the snapshot; the result is that of the walk. */
@@ -66,11 +88,11 @@ static may_yield int act_create(struct file_job *job)
                                                        .fix = "it is the name of a directory"});
     int result = find_place(job, &place);
     if (result < 0)
-        return file_failed("find", path, result);
+        return file_failed(job, "find", path, result);
     result = client_snapshot(job->client, &job->cred, &place, true, &silent);
     if (result < 0)
-        return snapshot_failed("cannot take a snapshot", path, result);
-    printf("%s: in %s/%s\n", name, file_join(path, META_SNAPSHOTS_NAME), name);
+        return snapshot_failed(job, "cannot take a snapshot", path, result);
+    printf("%s: in %s/%s\n", name, file_join(file_shown(job, path), META_SNAPSHOTS_NAME), name);
     if (silent > 0)
         printf("%u mounts did not answer: what their programs wrote last may be missing\n", silent);
     return EX_OK;
@@ -78,41 +100,64 @@ static may_yield int act_create(struct file_job *job)
 
 int command_snapshot_create(const struct command_line *line)
 {
-    return file_job_run(line, act_create);
+    return file_path_run(line, act_create);
 }
 
 static may_yield int act_remove(struct file_job *job)
 {
-    const char *name = job->line->arguments[1];
+    const char *path = file_first_path(job), *name = job->line->arguments[1];
     struct client_place place;
     uint32_t silent;
     int result = find_place(job, &place);
     if (result < 0)
-        return file_failed("find", file_first_path(job), result);
+        return file_failed(job, "find", path, result);
     result = client_snapshot(job->client, &job->cred, &place, false, &silent);
     if (result < 0)
-        return snapshot_failed("cannot remove the snapshot", name, result);
+        return snapshot_failed(job, "cannot remove the snapshot",
+                               file_join(file_join(path, META_SNAPSHOTS_NAME), name), result);
     printf("%s: removed. Its space is given back in the background\n", name);
     return EX_OK;
 }
 
 int command_snapshot_remove(const struct command_line *line)
 {
-    return file_job_run(line, act_remove);
+    return file_path_run(line, act_remove);
+}
+
+/* A restore has a directory there for a moment. Later, it was killed. */
+static may_yield void tell_unfinished(struct file_job *job)
+{
+    const char *path = file_first_path(job);
+    struct file_names names = {0};
+    struct wire_attr attr;
+    if (client_walk(job->client, &job->cred, path, true, &attr) == 0 &&
+        file_list(job, attr.ino, &names) < 0)
+        return; /* who may not read there sees no names */
+    for (uint32_t i = 0; i < names.count; i++) {
+        if (strncmp(names.names[i], RESTORE_YARD, strlen(RESTORE_YARD)) == 0)
+            printf(
+                "a restore was killed, or is under way: %s has what it had taken away. Repeat the "
+                "restore\n",
+                file_shown(job, file_join(path, names.names[i])));
+    }
+    file_names_fini(&names);
 }
 
 static may_yield int act_list(struct file_job *job)
 {
-    const char *list = file_join(file_first_path(job), META_SNAPSHOTS_NAME);
+    const char *path = file_first_path(job), *list = file_join(path, META_SNAPSHOTS_NAME);
     struct file_names names;
     struct wire_attr dir, attr;
-    int result = client_walk(job->client, &job->cred, list, true, &dir);
+    int result = client_walk(job->client, &job->cred, path, true, &dir);
+    if (result < 0)
+        return file_failed(job, "find", path, result);
+    result = client_walk(job->client, &job->cred, list, true, &dir);
     if (result == -ENOENT)
-        return snapshot_failed("cannot list snapshots", file_first_path(job), -EINVAL);
+        return snapshot_failed(job, "cannot list snapshots", path, -EINVAL);
     if (result == 0)
         result = file_list(job, dir.ino, &names);
     if (result < 0)
-        return file_failed("list", list, result);
+        return file_failed(job, "list", list, result);
     if (names.count > 0)
         printf("TAKEN                NAME\n");
     for (uint32_t i = 0; i < names.count; i++) {
@@ -126,12 +171,13 @@ static may_yield int act_list(struct file_job *job)
         printf("%-19s  %s\n", text, names.names[i]);
     }
     file_names_fini(&names);
+    tell_unfinished(job);
     return EX_OK;
 }
 
 int command_snapshot_list(const struct command_line *line)
 {
-    return file_job_run(line, act_list);
+    return file_path_run(line, act_list);
 }
 
 /* ---- schedules ------------------------------------------------------------------------------- */
@@ -188,15 +234,15 @@ static may_yield int act_schedule(struct file_job *job)
                                                               "monthly=12, or less of it, or off"});
     int result = client_walk(job->client, &job->cred, path, true, &attr);
     if (result < 0)
-        return file_failed("find", path, result);
+        return file_failed(job, "find", path, result);
     result = client_schedule(job->client, &job->cred, attr.ino, text ? &schedule : NULL, &schedule);
     if (result < 0)
-        return snapshot_failed("cannot schedule snapshots", path, result);
-    show_schedule(path, &schedule);
+        return snapshot_failed(job, "cannot schedule snapshots", path, result);
+    show_schedule(file_shown(job, path), &schedule);
     return EX_OK;
 }
 
 int command_snapshot_schedule(const struct command_line *line)
 {
-    return file_job_run(line, act_schedule);
+    return file_path_run(line, act_schedule);
 }

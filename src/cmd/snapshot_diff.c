@@ -8,6 +8,11 @@
  * Directories that are new are walked through. So the work is that of the directories in which
  * something has changed.
  *
+ * What somebody has changed and changed back is no change, nor is a file that was made again with
+ * all that it had: so after a restore there is nothing to tell. Servers say of most inodes whether
+ * they are others. Of the rest, whose attributes are the same, extended attributes and bytes are
+ * compared.
+ *
  * Limits. Of a file with several names that was changed, only the place is looked at where it was
  * made, or moved to last. */
 #include "cmd/snapshot_admin.h"
@@ -25,10 +30,11 @@
 #include "base/mem.h"
 #include "client/client_volume.h"
 #include "client/past.h"
-#include "cmd/files_internal.h"
+#include "cmd/dir_names.h"
 #include "cmd/report.h"
+#include "cmd/restore_inode.h"
 
-enum { PAGE_BYTES = 64 << 10, DEPTH_MAX = 4096 };
+enum { DEPTH_MAX = 4096 };
 
 /* Where a directory has its name. Inode numbers here are those of the servers. */
 struct dir_place {
@@ -45,47 +51,15 @@ struct tree {
     struct htable places; /* struct dir_place: those that were seen so far */
 };
 
-struct name {
-    char *text;
-    uint64_t ino;
-    bool is_dir;
-};
-struct names {
-    struct name *all;
-    uint32_t count, room;
-};
-
 struct diff {
     struct tree older, newer;
     struct names gone, come; /* with whole paths */
     struct names lines;      /* "M path" and so on */
     uint32_t deep;           /* directories that are too deep to have a path here */
+    bool restores;           /* volumes that were made since are no change: they stay */
 };
 
 /* ---- lists ----------------------------------------------------------------------------------- */
-
-/* text belongs to the list from now on. */
-static void names_add(struct names *names, char *text, uint64_t ino, bool is_dir)
-{
-    if (names->count == names->room) {
-        names->room = MAX(2 * names->room, 64u);
-        names->all = mem_realloc(names->all, names->room * sizeof names->all[0]);
-    }
-    names->all[names->count++] = (struct name){text, ino, is_dir};
-}
-
-static void names_fini(struct names *names)
-{
-    for (uint32_t i = 0; i < names->count; i++)
-        mem_free(names->all[i].text);
-    mem_free(names->all);
-    *names = (struct names){0};
-}
-
-static int by_text(const void *a, const void *b)
-{
-    return strcmp(((const struct name *)a)->text, ((const struct name *)b)->text);
-}
 
 /* Lines: by path, then by what happened. */
 static int by_path(const void *a, const void *b)
@@ -93,20 +67,6 @@ static int by_path(const void *a, const void *b)
     const char *left = ((const struct name *)a)->text, *right = ((const struct name *)b)->text;
     int order = strcmp(left + 2, right + 2);
     return order ? order : strcmp(left, right);
-}
-
-static int by_ino(const void *a, const void *b)
-{
-    const struct name *left = a, *right = b;
-    if (left->ino != right->ino)
-        return left->ino < right->ino ? -1 : 1;
-    return strcmp(left->text, right->text);
-}
-
-static void names_sort(struct names *names, int (*order)(const void *, const void *))
-{
-    if (names->count > 0)
-        qsort(names->all, names->count, sizeof names->all[0], order);
 }
 
 static char *text_of(const char *a, const char *b, const char *c)
@@ -148,36 +108,13 @@ static void learn_place(struct tree *tree, uint64_t dir, const struct name *name
     htable_insert(&tree->places, &place->node, hash_u64(place->ino));
 }
 
-/* Names of a directory, sorted. 0, or an error of client_readdir: the list is empty. */
+/* names_list, and note where directories are. */
 static may_yield int list_dir(struct tree *tree, uint64_t dir, struct names *ret_names)
 {
-    struct client_readdir what = {.dir = number_of(tree, dir), .bytes = PAGE_BYTES};
-    struct client *client = tree->job->client;
-    struct client_dir_page page = {0};
-    struct client_dirent entry;
-    int result = 0;
-    *ret_names = (struct names){0};
-    while (result == 0 && !page.eof) {
-        result = client_readdir(client, &tree->job->cred, &what, &page);
-        if (result < 0)
-            break;
-        while ((result = client_dir_next(&page, &entry)) == 1) {
-            char *text = mem_alloc(entry.name.bytes + 1);
-            memcpy(text, entry.name.data, entry.name.bytes);
-            text[entry.name.bytes] = 0;
-            names_add(ret_names, text, client_past_ino(client, entry.ino), S_ISDIR(entry.mode));
-        }
-        what.cookie = page.cookie;
-        client_dir_page_fini(&page);
-    }
-    if (result < 0) {
-        names_fini(ret_names);
-        return result;
-    }
+    int result = names_list(tree->job, number_of(tree, dir), ret_names);
     for (uint32_t i = 0; i < ret_names->count; i++)
         learn_place(tree, dir, &ret_names->all[i]);
-    names_sort(ret_names, by_text);
-    return 0;
+    return result;
 }
 
 /* Find out where a directory has its name. -ENOENT: nowhere any more. */
@@ -252,6 +189,30 @@ static void add_at(struct names *names, const char *path, const struct name *nam
     names_add(names, text_of(path, name->text, name->is_dir ? "/" : ""), name->ino, name->is_dir);
 }
 
+/* Is an inode now another one than it was, or than the one that had its place? Who may not look is
+ * told that it is. 1; 0 */
+static may_yield int is_other(const struct diff *diff, uint64_t then, uint64_t now, bool bytes)
+{
+    int same = restore_is_same(diff->older.job, number_of(&diff->older, then),
+                               number_of(&diff->newer, now), bytes);
+    return same < 0 && same != -EACCES ? ignore_gone(same) : same != 1;
+}
+
+static may_yield int has_changed(const struct diff *diff, const struct wire_changed *inode)
+{
+    if (inode->flags & CHANGED_ITSELF)
+        return 1;
+    if (!(inode->flags & (CHANGED_XATTRS | CHANGED_BYTES)))
+        return 0;
+    return is_other(diff, inode->ino, inode->ino, inode->flags & CHANGED_BYTES);
+}
+
+/* Another volume begins there, and has snapshots of its own. */
+static bool is_border(const struct diff *diff, uint64_t ino)
+{
+    return ino != diff->newer.root.ino && file_begins_volume(diff->newer.job, ino);
+}
+
 /* A directory that was there before: which names have gone and come? */
 static may_yield int compare_dir(struct diff *diff, const struct wire_changed *dir)
 {
@@ -272,25 +233,27 @@ static may_yield int compare_dir(struct diff *diff, const struct wire_changed *d
         bool same = order == 0 && then.all[i].ino == now.all[k].ino;
         if (order <= 0 && !same)
             add_at(&diff->gone, old_path, &then.all[i]);
-        if (order >= 0 && !same)
+        if (order >= 0 && !same && !(diff->restores && is_border(diff, now.all[k].ino)))
             add_at(&diff->come, new_path, &now.all[k]);
         i += order <= 0;
         k += order >= 0;
     }
-    if (result == 0 && new_path && (dir->flags & CHANGED_ITSELF))
+    if (result == 0 && new_path)
+        result = has_changed(diff, dir);
+    if (result > 0)
         names_add(&diff->lines, text_of("M ", *new_path ? new_path : "./", ""), 0, true);
     mem_free(old_path);
     mem_free(new_path);
     names_fini(&then);
     names_fini(&now);
-    return result;
+    return MIN(result, 0);
 }
 
 /* What is in directories that were made since. */
 static may_yield int walk_new(struct diff *diff)
 {
     struct names inside;
-    names_sort(&diff->gone, by_ino);
+    names_sort(&diff->gone, names_by_ino);
     for (uint32_t i = 0; i < diff->come.count; i++) {
         const struct name dir = diff->come.all[i];
         uint32_t low = 0, high = diff->gone.count;
@@ -302,7 +265,8 @@ static may_yield int walk_new(struct diff *diff)
                 high = middle;
         }
         bool was_there = low < diff->gone.count && diff->gone.all[low].ino == dir.ino;
-        int result = dir.is_dir && !was_there ? list_dir(&diff->newer, dir.ino, &inside) : 1;
+        bool looks = dir.is_dir && !was_there && !is_border(diff, dir.ino);
+        int result = looks ? list_dir(&diff->newer, dir.ino, &inside) : 1;
         if (result < 0 && ignore_gone(result) < 0)
             return result;
         if (result != 0)
@@ -311,30 +275,86 @@ static may_yield int walk_new(struct diff *diff)
             add_at(&diff->come, dir.text, &inside.all[k]);
         names_fini(&inside);
     }
-    names_sort(&diff->come, by_ino);
     return 0;
 }
 
-static void match_moved(struct diff *diff)
+typedef may_yield int (*pair_fn)(struct diff *diff, const struct name *then,
+                                 const struct name *now);
+
+/* Take out of both lists what is equal by that order, and call fn for each pair. */
+static may_yield int pair_up(struct diff *diff, int (*order)(const void *, const void *),
+                             pair_fn fn)
 {
-    const struct names *gone = &diff->gone, *come = &diff->come;
+    struct names *gone = &diff->gone, *come = &diff->come;
+    uint32_t gone_left = 0, come_left = 0;
+    int result = 0;
+    names_sort(gone, order);
+    names_sort(come, order);
     for (uint32_t i = 0, k = 0; i < gone->count || k < come->count;) {
-        const struct name *then = i < gone->count ? &gone->all[i] : NULL;
-        const struct name *now = k < come->count ? &come->all[k] : NULL;
-        if (then && now && then->ino == now->ino) {
-            char *from = text_of("R ", then->text, " -> ");
-            names_add(&diff->lines, text_of(from, now->text, ""), 0, false);
-            mem_free(from);
-            i++;
-            k++;
-        } else if (!now || (then && then->ino < now->ino)) {
-            names_add(&diff->lines, text_of("- ", then->text, ""), 0, false);
-            i++;
+        int which = i == gone->count   ? 1
+                    : k == come->count ? -1
+                                       : order(&gone->all[i], &come->all[k]);
+        if (which < 0) {
+            gone->all[gone_left++] = gone->all[i++];
+        } else if (which > 0) {
+            come->all[come_left++] = come->all[k++];
         } else {
-            names_add(&diff->lines, text_of("+ ", now->text, ""), 0, false);
-            k++;
+            if (result == 0)
+                result = fn(diff, &gone->all[i], &come->all[k]);
+            mem_free(gone->all[i++].text);
+            mem_free(come->all[k++].text);
         }
     }
+    gone->count = gone_left;
+    come->count = come_left;
+    return result;
+}
+
+/* The same name of the same inode, in a directory that was made again. */
+static int tell_nothing(struct diff *diff, const struct name *then, const struct name *now)
+{
+    (void)diff;
+    (void)then;
+    (void)now;
+    return 0;
+}
+
+static int tell_moved(struct diff *diff, const struct name *then, const struct name *now)
+{
+    char *from = text_of("R ", then->text, " -> ");
+    names_add(&diff->lines, text_of(from, now->text, ""), 0, false);
+    mem_free(from);
+    return 0;
+}
+
+/* Another inode has the place of one that is gone. */
+static may_yield int tell_replaced(struct diff *diff, const struct name *then,
+                                   const struct name *now)
+{
+    int result = is_other(diff, then->ino, now->ino, true);
+    if (result > 0)
+        names_add(&diff->lines, text_of("M ", now->text, ""), 0, false);
+    return MIN(result, 0);
+}
+
+static int by_ino(const void *a, const void *b)
+{
+    const uint64_t left = ((const struct name *)a)->ino, right = ((const struct name *)b)->ino;
+    return left < right ? -1 : left > right;
+}
+
+static may_yield int match(struct diff *diff)
+{
+    int result = pair_up(diff, names_by_ino, tell_nothing);
+    if (result == 0)
+        result = pair_up(diff, by_ino, tell_moved);
+    if (result == 0)
+        result = pair_up(diff, names_by_text, tell_replaced);
+    for (uint32_t i = 0; i < diff->gone.count; i++)
+        names_add(&diff->lines, text_of("- ", diff->gone.all[i].text, ""), 0, false);
+    for (uint32_t i = 0; i < diff->come.count; i++)
+        names_add(&diff->lines, text_of("+ ", diff->come.all[i].text, ""), 0, false);
+    return result;
 }
 
 static int by_parent(const void *a, const void *b)
@@ -355,7 +375,7 @@ static may_yield int name_changed(struct diff *diff, const struct wire_changed *
     if (result == 0)
         result = list_dir(&diff->newer, files->parent, &names);
     if (result == 0)
-        names_sort(&names, by_ino);
+        names_sort(&names, names_by_ino);
     for (uint32_t i = 0, k = 0; result == 0 && i < names.count && k < count;) {
         if (names.all[i].ino == files[k].ino)
             names_add(&diff->lines, text_of("M ", path, names.all[i].text), 0, false);
@@ -382,15 +402,20 @@ static may_yield int compare(struct diff *diff, struct client_changes *changes)
             continue; /* it has changed in several snapshots */
         if (!(all[i].flags & CHANGED_WAS))
             continue;
+        if (is_border(diff, all[i].ino))
+            continue;
         if (S_ISDIR(all[i].mode))
             result = ignore_deep(diff, compare_dir(diff, &all[i]));
-        else if (all[i].flags & CHANGED_ITSELF)
+        else
+            result = has_changed(diff, &all[i]);
+        if (result > 0)
             all[files++] = all[i];
+        result = MIN(result, 0);
     }
     if (result == 0)
         result = walk_new(diff);
     if (result == 0)
-        match_moved(diff);
+        result = match(diff);
     for (uint32_t i = 0, end; i < files && result == 0; i = end) {
         for (end = i + 1; end < files && all[end].parent == all[i].parent;)
             end++;
@@ -434,28 +459,44 @@ static void show_line(const char *text)
     putchar('\n');
 }
 
-static may_yield int act_diff(struct file_job *job)
+/* Is it, or was it, that path or below it? */
+static bool is_about(const char *line, const char *below)
 {
-    char **arguments = job->line->arguments;
-    const char *path = file_first_path(job);
-    const char *later = job->line->count > 2 ? arguments[2] : NULL;
+    const char *moved = line[0] == 'R' ? strstr(line, " -> ") : NULL;
+    size_t bytes = strlen(below);
+    const char *paths[] = {line + 2, moved ? moved + 4 : NULL};
+    bool found = bytes == 0;
+    for (uint32_t i = 0; i < 2 && paths[i] && !found; i++)
+        found = strncmp(paths[i], below, bytes) == 0 && strchr("/ ", paths[i][bytes]);
+    return found;
+}
+
+int snapshot_show_changes(struct file_job *job, const char *path, const char *snapshot,
+                          const char *later, const char *below)
+{
     struct client_changes changes = {0};
-    struct diff diff = {0};
+    struct diff diff = {.restores = below != NULL};
     uint64_t older, newer;
-    int result = find_tree(job, path, arguments[1], &diff.older, &older);
+    int result = find_tree(job, path, snapshot, &diff.older, &older);
     if (result == 0)
         result = find_tree(job, path, later, &diff.newer, &newer);
     if (result == 0)
         result = client_changed(job->client, older, newer, &changes);
     if (result == -EINVAL)
         return report_error(EX_USAGE, &(struct report){.what = "cannot compare",
-                                                       .where = path,
+                                                       .where = file_shown(job, path),
                                                        .why = "the first snapshot is the newer one",
                                                        .fix = "name the older one first"});
     if (result == 0)
         result = compare(&diff, &changes);
-    for (uint32_t i = 0; i < diff.lines.count && result == 0; i++)
-        show_line(diff.lines.all[i].text);
+    for (uint32_t i = 0; i < diff.lines.count && result == 0; i++) {
+        const char *line = diff.lines.all[i].text;
+        if (i > 0 && line[0] == 'M' && diff.lines.all[i - 1].text[0] == '+' &&
+            strcmp(line + 1, diff.lines.all[i - 1].text + 1) == 0)
+            continue; /* a new name of a file that has changed, too */
+        if (!below || is_about(diff.lines.all[i].text, below))
+            show_line(diff.lines.all[i].text);
+    }
     if (diff.deep > 0 && result == 0)
         fprintf(stderr, "%u directories are more than %d levels deep, and not compared\n",
                 diff.deep, DEPTH_MAX);
@@ -467,10 +508,17 @@ static may_yield int act_diff(struct file_job *job)
     tree_fini(&diff.newer);
     if (result == 0)
         return EX_OK;
-    return snapshot_failed("cannot compare", path, result);
+    return snapshot_failed(job, "cannot compare", path, result);
+}
+
+static may_yield int act_diff(struct file_job *job)
+{
+    char **arguments = job->line->arguments;
+    return snapshot_show_changes(job, file_first_path(job), arguments[1],
+                                 job->line->count > 2 ? arguments[2] : NULL, NULL);
 }
 
 int command_snapshot_diff(const struct command_line *line)
 {
-    return file_job_run(line, act_diff);
+    return file_path_run(line, act_diff);
 }

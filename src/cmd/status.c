@@ -19,6 +19,7 @@
 #include "cmd/keys.h"
 #include "cmd/report.h"
 #include "cmd/status_internal.h"
+#include "cmd/volume_setting.h"
 #include "env/gather.h"
 #include "map/map.h"
 #include "net/rpc.h"
@@ -54,7 +55,7 @@ static may_yield void ask_all(struct rpc *rpc, struct question *all, uint32_t co
     (void)gather_each(count, (struct gather_width){"status-ask", MAP_NODES_MAX}, ask, &questions);
 }
 
-static void add_reason(struct status_view *view, enum status_health health, const char *text)
+void status_add_reason(struct status_view *view, enum status_health health, const char *text)
 {
     view->health = MAX(view->health, health);
     if (view->reason_count < STATUS_REASONS_MAX)
@@ -136,14 +137,12 @@ static void take_groups(struct status_view *view, struct status_target *node,
 }
 
 static void take_clients(struct status_view *view, const struct status_target *node,
-                         struct slice tail)
+                         struct reader *tail)
 {
-    struct reader reader;
-    reader_init(&reader, tail.data, tail.bytes);
     for (uint32_t i = 0; i < node->reply.client_count; i++) {
         struct wire_status_client client;
-        reader_copy(&reader, &client, sizeof client);
-        if (!reader_ok(&reader))
+        reader_copy(tail, &client, sizeof client);
+        if (!reader_ok(tail))
             return;
         client.name[sizeof client.name - 1] = '\0';
         bool known = false;
@@ -159,7 +158,8 @@ static const char *state_of(const struct map_view *map, const struct map_node *e
 {
     if (entry->intent == MAP_NODE_REMOVE)
         return "removed"; /* soon */
-    if (entry->intent == MAP_NODE_DRAIN && map_node_is_drained(map, entry->id))
+    if (entry->intent == MAP_NODE_DRAIN && map_node_is_drained(map, entry->id) &&
+        node->reply.cells_left == 0)
         return "drained";
     if (entry->intent == MAP_NODE_DRAIN && entry->state == MAP_NODE_UP && node->answered)
         return "drains";
@@ -175,6 +175,15 @@ static const char *state_of(const struct map_view *map, const struct map_node *e
     }
 }
 
+/* If there are none, dense ones are like any others. */
+static bool has_fast(const struct map_view *map)
+{
+    bool fast = false;
+    for (uint32_t i = 0; i < map->header->node_count; i++)
+        fast |= !map->nodes[i].dense && map->nodes[i].intent == MAP_NODE_KEEP;
+    return fast;
+}
+
 static may_yield void gather_targets(struct rpc *rpc, struct map_view *map,
                                      struct status_view *view, uint64_t *group_bytes)
 {
@@ -182,6 +191,7 @@ static may_yield void gather_targets(struct rpc *rpc, struct map_view *map,
     uint32_t count = map->header->node_count;
     map_view_guide(map, rpc);
     struct question *questions = mem_zalloc(count * sizeof *questions);
+    const bool fast = has_fast(map);
     for (uint32_t i = 0; i < count; i++) {
         map_node_addr(&map->nodes[i], &questions[i].addr);
         questions[i].call = (struct rpc_call){.type = RPC_STATUS, .body = &request};
@@ -194,14 +204,20 @@ static may_yield void gather_targets(struct rpc *rpc, struct map_view *map,
         struct rpc_call *call = &questions[i].call;
         *target = (struct status_target){.id = entry->id,
                                          .host = entry->host,
+                                         .up = entry->state == MAP_NODE_UP,
                                          .voter = entry->voter == MAP_VOTER_FULL,
-                                         .leaving = entry->intent != MAP_NODE_KEEP};
+                                         .leaving = entry->intent != MAP_NODE_KEEP,
+                                         .dense = entry->dense && fast};
         net_addr_print(&questions[i].addr, target->addr);
         target->answered = questions[i].result >= 0 &&
                            rpc_reply_body(call, &target->reply, sizeof target->reply, &tail);
         if (target->answered) {
             take_groups(view, target, call->reply, group_bytes);
-            take_clients(view, target, tail);
+            struct reader reader;
+            reader_init(&reader, tail.data, tail.bytes);
+            status_packs_add(view, target, &reader);
+            status_tier_add(view, &reader);
+            take_clients(view, target, &reader);
         } else {
             target->reply = (struct wire_status_rep){.size_bytes = entry->size_bytes};
         }
@@ -213,8 +229,8 @@ static may_yield void gather_targets(struct rpc *rpc, struct map_view *map,
 
 static uint32_t badness(const char *state)
 {
-    static const char *const order[] = {"up",      "joining", "new",  "drains",
-                                        "drained", "silent",  "down", "removed"};
+    static const char *const order[] = {"up",     "joining", "new",  "drained",
+                                        "drains", "silent",  "down", "removed"};
     uint32_t rank = 0;
     while (rank < ARRAY_COUNT(order) && strcmp(order[rank], state) != 0)
         rank++;
@@ -230,7 +246,8 @@ static void add_target(struct status_node *node, const struct status_target *tar
     node->leaving |= target->leaving;
     if (!node->state || badness(target->state) > badness(node->state))
         node->state = target->state;
-    sum->pid = reply->pid ? reply->pid : sum->pid;
+    sum->pid = sum->pid ? sum->pid : reply->pid; /* further devices have processes of their own */
+    sum->encrypted |= reply->encrypted != 0;
     sum->uptime_ms = MAX(sum->uptime_ms, reply->uptime_ms);
     sum->used_bytes += reply->used_bytes;
     sum->size_bytes += reply->size_bytes;
@@ -297,11 +314,12 @@ static void judge_leader(struct status_view *view)
     uint32_t majority = voters / 2 + 1;
     if (answered < majority) {
         view->leader = 0;
-        add_reason(view, STATUS_ERROR,
-                   report_text("no map leader: a majority is needed; start %u of these nodes: %s",
-                               majority - answered, silent));
+        status_add_reason(
+            view, STATUS_ERROR,
+            report_text("no map leader: a majority is needed; start %u of these nodes: %s",
+                        majority - answered, silent));
     } else if (!view->leader) {
-        add_reason(view, STATUS_ERROR, "no map leader: the nodes elect one within seconds");
+        status_add_reason(view, STATUS_ERROR, "no map leader: the nodes elect one within seconds");
     }
 }
 
@@ -341,13 +359,13 @@ static void judge_groups(struct status_view *view, const struct map_view *map,
         }
     }
     if (protect->lost_groups)
-        add_reason(view, STATUS_ERROR,
-                   report_text("%u of %u groups have no copy that can serve", protect->lost_groups,
-                               map->header->group_count));
+        status_add_reason(view, STATUS_ERROR,
+                          report_text("%u of %u groups have no copy that can serve",
+                                      protect->lost_groups, map->header->group_count));
     if (protect->degraded_groups)
-        add_reason(view, STATUS_WARN,
-                   report_text("%u of %u groups have fewer copies than they should",
-                               protect->degraded_groups, map->header->group_count));
+        status_add_reason(view, STATUS_WARN,
+                          report_text("%u of %u groups have fewer copies than they should",
+                                      protect->degraded_groups, map->header->group_count));
 }
 
 /* Where the primary has halted, the group serves nobody; a member is copied anew by itself. */
@@ -356,9 +374,9 @@ static void judge_halts(struct status_view *view)
     for (uint32_t i = 0; i < view->halt_count; i++) {
         const struct wire_status_group *group = &view->halts[i].group;
         if (group->role == 1)
-            add_reason(view, STATUS_ERROR,
-                       report_text("group %u has halted: no copy can apply record %llu",
-                                   group->group, (unsigned long long)group->halted_seq));
+            status_add_reason(view, STATUS_ERROR,
+                              report_text("group %u has halted: no copy can apply record %llu",
+                                          group->group, (unsigned long long)group->halted_seq));
     }
 }
 
@@ -367,11 +385,63 @@ static void judge_space(struct status_view *view)
 {
     for (uint32_t i = 0; i < view->target_count; i++) {
         const struct status_target *target = &view->targets[i];
-        if (target->answered && target->reply.free_bytes == 0)
-            add_reason(view, STATUS_WARN,
-                       report_text("%s has no room for new data: delete files, or add a node",
-                                   target->addr));
+        if (target->answered && target->reply.free_bytes == 0 && !view->tier.writers_wait)
+            status_add_reason(
+                view, STATUS_WARN,
+                report_text(target->dense
+                                ? "%s is full: packed files stay on fast devices; add a dense one"
+                                : "%s has no room for new data: delete files, or add a node",
+                            target->addr));
     }
+}
+
+/* Packs need more servers than copies do (W5 in map/machine_volume.c). */
+static void judge_volumes(struct status_view *view, const struct map_view *map)
+{
+    uint32_t servers, there = 0;
+    const struct map_volume *volume = volume_widest(map, &servers);
+    for (uint32_t i = 0; i < view->node_count; i++)
+        there += view->nodes[i].answered && !view->nodes[i].leaving;
+    if (volume && servers > there)
+        status_add_reason(
+            view, STATUS_WARN,
+            report_text("volume %u: %s needs %u servers, %u are there: start or add %u, or "
+                        "change it (claudefs volume set)",
+                        volume->id, volume_redundancy_text(volume->pack_k, volume->pack_m), servers,
+                        there, servers - there));
+}
+
+/* The map group grows a moment after the cluster's copies, and shrinks when servers go (W6). */
+static void judge_voters(struct status_view *view, const struct map_view *map)
+{
+    uint32_t voters = 0, losses = 0;
+    for (uint32_t i = 0; i < view->node_count; i++)
+        voters += view->nodes[i].voter;
+    for (uint32_t i = 0; i < map->header->volume_count; i++)
+        losses = MAX(losses, map->volumes[i].root ? map->volumes[i].pack_m : 0u);
+    if (losses >= MAP_COPIES_USUAL && voters < map_voters_for(losses))
+        status_add_reason(view, STATUS_WARN,
+                          report_text("the map needs %u voters to survive %u losses, and has %u: "
+                                      "servers that are up become voters by themselves",
+                                      map_voters_for(losses), losses, voters));
+}
+
+/* What is wrong with a node that is not up: a device of it, if others are up. */
+static const char *trouble(const struct status_view *view, const struct status_node *node)
+{
+    const struct status_target *worst = NULL;
+    bool any_up = false;
+    for (uint32_t i = 0; i < view->target_count; i++) {
+        const struct status_target *target = &view->targets[i];
+        if (target->host != node->id)
+            continue;
+        any_up |= strcmp(target->state, "up") == 0;
+        if (strcmp(target->state, node->state) == 0)
+            worst = target;
+    }
+    return any_up && worst
+               ? report_text("%s: its device at %s is %s", node->name, worst->addr, worst->state)
+               : report_text("%s is %s", node->name, node->state);
 }
 
 static void judge_nodes(struct status_view *view)
@@ -380,26 +450,28 @@ static void judge_nodes(struct status_view *view)
         const struct status_node *node = &view->nodes[i];
         const struct wire_status_rep *reply = &node->reply;
         if (strcmp(node->state, "up") != 0 && !node->leaving)
-            add_reason(view, STATUS_WARN, report_text("%s is %s", node->name, node->state));
+            status_add_reason(view, STATUS_WARN, trouble(view, node));
         if (reply->data_losses) {
             view->protect.lost_bytes += reply->data_losses * BLOCK_BYTES;
-            add_reason(view, STATUS_ERROR,
-                       report_text("%s: %llu blocks have no good copy (its log names the files)",
-                                   node->name, (unsigned long long)reply->data_losses));
+            status_add_reason(
+                view, STATUS_ERROR,
+                report_text("%s: %llu blocks have no good copy (its log names the files)",
+                            node->name, (unsigned long long)reply->data_losses));
         }
         if (reply->clock_ahead_ms) {
             bool ahead = reply->clock_ahead_ms > 0;
             int64_t off_ms = ahead ? reply->clock_ahead_ms : -reply->clock_ahead_ms;
-            add_reason(view, STATUS_WARN,
-                       report_text("%s: its clock is %s %s those of the other servers: set it "
-                                   "(timedatectl set-ntp true)",
-                                   node->name, report_duration((uint64_t)off_ms),
-                                   ahead ? "ahead of" : "behind"));
+            status_add_reason(
+                view, STATUS_WARN,
+                report_text("%s: its clock is %s %s those of the other servers: set it "
+                            "(timedatectl set-ntp true)",
+                            node->name, report_duration((uint64_t)off_ms),
+                            ahead ? "ahead of" : "behind"));
         }
         if (reply->data_errors > reply->data_repairs + reply->data_losses ||
             reply->node_errors > reply->node_repairs)
-            add_reason(view, STATUS_WARN,
-                       report_text("%s: damage found that is not repaired yet", node->name));
+            status_add_reason(view, STATUS_WARN,
+                              report_text("%s: damage found that is not repaired yet", node->name));
     }
 }
 
@@ -420,15 +492,20 @@ void status_gather(const struct session_seeds *seeds, struct status_view *ret_vi
         judge_leader(ret_view); /* first: the others may follow from it */
         judge_halts(ret_view);
         judge_groups(ret_view, map, group_bytes);
+        status_packs_judge(ret_view);
+        status_tier_judge(ret_view, map);
         judge_nodes(ret_view);
+        judge_volumes(ret_view, map);
+        judge_voters(ret_view, map);
         judge_space(ret_view);
         rpc_set_guide(rpc, &(struct rpc_guide){0});
         map_view_put(map);
     } else {
         nodes_from_seeds(ret_view, seeds);
-        add_reason(ret_view, STATUS_ERROR,
-                   refused < 0 ? report_text("you have no key for this cluster: %s", keys_advice())
-                               : "no node answers: none is running, or the network is cut");
+        status_add_reason(ret_view, STATUS_ERROR,
+                          refused < 0
+                              ? report_text("you have no key for this cluster: %s", keys_advice())
+                              : "no node answers: none is running, or the network is cut");
     }
     mem_free(group_bytes);
 }

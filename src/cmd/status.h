@@ -12,6 +12,17 @@ enum status_health { STATUS_OK = 0, STATUS_WARN = 1, STATUS_ERROR = 2 }; /* also
 int command_status(const struct command_line *line);
 /* Print the status. demo, which may be NULL, adds what its directory knows. */
 int status_show(const char *addresses, const struct demo *demo);
+/* What is left of packed files on a node that the map calls drained. */
+struct session_seeds;
+struct status_left {
+    bool silent;    /* the node, or one of its devices, does not answer */
+    uint64_t cells; /* parts of files that it has to give away, at least */
+    uint64_t
+        away_bytes; /* of files that cannot be read until more nodes are back, this one maybe */
+};
+/* host: as in the map. device: one of its targets; 0: all. version: of the map that says so. */
+may_yield void status_packs_left(const struct session_seeds *seeds, uint32_t host, uint32_t device,
+                                 uint64_t version, struct status_left *ret_left);
 /* Wait until every group has a primary and all copies. 0, or an exit code after a report. */
 must_check int status_wait_usable(const char *addresses, uint64_t timeout_ms);
 

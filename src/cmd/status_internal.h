@@ -8,6 +8,8 @@
 #include "format/wire_map.h"
 #include "format/wire_status.h"
 
+struct json_t;
+
 enum { STATUS_NODES_MAX = MAP_NODES_MAX, STATUS_REASONS_MAX = 16, STATUS_ROWS_MAX = 1024 };
 
 /* One reactor of a node: what the map calls a node. */
@@ -17,8 +19,10 @@ struct status_target {
     char addr[NET_ADDR_TEXT_MAX];
     const char *state; /* as below */
     bool answered;
+    bool up; /* the map says so */
     bool voter;
     bool leaving; /* as the operator wants */
+    bool dense;   /* for packed files alone */
     uint32_t groups;
     uint32_t primaries;
     struct wire_status_rep reply; /* only size_bytes if it did not answer */
@@ -59,6 +63,22 @@ struct status_protect {
     uint32_t lost_groups;
 };
 
+/* Files that rested for a while, on all nodes. */
+struct status_packs {
+    uint64_t packs;
+    uint64_t packed_bytes; /* of files, and */
+    uint64_t cell_bytes;   /* what they take on disks */
+    uint64_t equal_bytes;  /* of packed_bytes: they take nothing, since others are the same */
+    uint64_t missing;      /* cells, */
+    uint64_t homeless;     /* and those of them for which too few nodes are up: */
+    uint32_t hosts_needed; /* so many would do */
+    uint64_t uncounted;    /* groups whose packs these numbers lack: new primaries look soon */
+    uint64_t away;         /* packs that cannot be read now */
+    uint64_t away_bytes;   /* of files, in these */
+    const char *files[16]; /* some of these */
+    uint32_t file_count;
+};
+
 /* All that is known at one moment. */
 struct status_view {
     const char *addresses;
@@ -77,6 +97,8 @@ struct status_view {
     struct wire_status_client clients[STATUS_ROWS_MAX];
     uint32_t client_count;
     struct status_protect protect;
+    struct status_packs packs;
+    struct wire_status_tier tier; /* of all targets, with the newest error */
     enum status_health health;
     const char *reasons[STATUS_REASONS_MAX];
     uint32_t reason_count;
@@ -84,6 +106,22 @@ struct status_view {
 
 /* Ask all nodes. Always fills ret_view; a cluster that does not answer is a status too. */
 may_yield void status_gather(const struct session_seeds *seeds, struct status_view *ret_view);
+void status_add_reason(struct status_view *view, enum status_health health, const char *text);
+/* Take what a target says of packs. tail: of its answer, from the start. */
+void status_packs_add(struct status_view *view, const struct status_target *target,
+                      struct reader *tail);
+void status_packs_judge(struct status_view *view);
+/* The same for the tier, whose part of the tail follows. */
+void status_tier_add(struct status_view *view, struct reader *tail);
+struct map_view;
+void status_tier_judge(struct status_view *view, const struct map_view *map);
+void status_tier_print(const struct status_view *view);
+struct json_t *status_tier_json(const struct status_view *view);
+/* What a line about a job begins with. *any: there was one before. */
+const char *status_job_head(bool *any);
+/* What is being done about packs: lines of the text, and elements of the list of jobs. */
+void status_packs_print_jobs(const struct status_view *view, bool *any);
+void status_packs_json_jobs(const struct status_view *view, struct json_t *list);
 /* Add what the pid files of a demo know. */
 void status_add_demo(struct status_view *view, const struct demo *demo);
 void status_print_text(const struct status_view *view);

@@ -28,10 +28,16 @@ static const char *node_name(const struct status_view *view, uint32_t id)
     return node ? node->name : "?";
 }
 
-struct totals {
+/* Of devices of one class. */
+struct room {
     uint64_t size_bytes;
     uint64_t used_bytes;
     uint64_t free_bytes;
+};
+
+struct totals {
+    struct room fast; /* all, if there are no others */
+    struct room dense;
     uint64_t data_errors;
     uint64_t data_repairs;
     uint64_t data_losses;
@@ -41,6 +47,7 @@ struct totals {
     uint32_t up;
     uint32_t voters;
     uint32_t voters_up;
+    uint32_t encrypted;
 };
 
 static struct totals totals_of(const struct status_view *view)
@@ -49,9 +56,6 @@ static struct totals totals_of(const struct status_view *view)
     for (uint32_t i = 0; i < view->node_count; i++) {
         const struct wire_status_rep *reply = &view->nodes[i].reply;
         bool up = strcmp(view->nodes[i].state, "up") == 0;
-        totals.size_bytes += reply->size_bytes;
-        totals.used_bytes += reply->used_bytes;
-        totals.free_bytes += reply->free_bytes;
         totals.data_errors += reply->data_errors;
         totals.data_repairs += reply->data_repairs;
         totals.data_losses += reply->data_losses;
@@ -61,6 +65,14 @@ static struct totals totals_of(const struct status_view *view)
         totals.up += up;
         totals.voters += view->nodes[i].voter;
         totals.voters_up += view->nodes[i].voter && up;
+        totals.encrypted += reply->encrypted;
+    }
+    for (uint32_t i = 0; i < view->target_count; i++) {
+        const struct wire_status_rep *reply = &view->targets[i].reply;
+        struct room *room = view->targets[i].dense ? &totals.dense : &totals.fast;
+        room->size_bytes += reply->size_bytes;
+        room->used_bytes += reply->used_bytes;
+        room->free_bytes += reply->free_bytes;
     }
     return totals;
 }
@@ -83,6 +95,11 @@ static void print_head(const struct status_view *view)
         printf("            and %u more (--json has all)\n", view->reason_count - REASONS_SHOWN);
 }
 
+static const char *encrypted_text(const struct status_view *view, uint32_t count)
+{
+    return count == view->node_count ? ", encrypted" : report_text(", %u encrypted", count);
+}
+
 static void print_protect(const struct status_view *view)
 {
     const struct status_protect *protect = &view->protect;
@@ -98,6 +115,22 @@ static void print_protect(const struct status_view *view)
     printf("  protect   %.2f %% full (%s)   %s degraded   %s lost\n", percent,
            report_bytes(protect->full_bytes), report_bytes(protect->degraded_bytes),
            report_bytes(protect->lost_bytes));
+}
+
+static double packs_ratio(const struct status_packs *packs)
+{
+    return packs->packed_bytes ? (double)packs->cell_bytes / (double)packs->packed_bytes : 0.0;
+}
+
+static void print_packs(const struct status_packs *packs)
+{
+    const char *equal = packs->equal_bytes
+                            ? report_text("%s equal to others   ", report_bytes(packs->equal_bytes))
+                            : "";
+    if (packs->packs > 0)
+        printf("  packed    %s of files take %s (%.2f)   %s%" PRIu64 " parts missing\n",
+               report_bytes(packs->packed_bytes), report_bytes(packs->cell_bytes),
+               packs_ratio(packs), equal, packs->missing);
 }
 
 /* What an operator can do is said once for each group. */
@@ -117,21 +150,26 @@ static void print_halts(const struct status_view *view)
     }
 }
 
-static void print_jobs(const struct status_view *view)
+const char *status_job_head(bool *any)
+{
+    const char *head = *any ? "            " : "  jobs      ";
+    *any = true;
+    return head;
+}
+
+static void print_catch_up(const struct status_view *view, bool *any)
 {
     uint64_t done = 0;
     uint64_t total = 0;
     uint64_t rate = 0;
-    if (view->job_count == 0) {
-        printf("  jobs      none\n");
+    if (view->job_count == 0)
         return;
-    }
     for (uint32_t i = 0; i < view->job_count; i++) {
         done += view->jobs[i].group.catch_up_done_bytes;
         total += view->jobs[i].group.catch_up_total_bytes;
         rate += view->jobs[i].group.catch_up_rate;
     }
-    printf("  jobs      catch-up of %u groups", view->job_count);
+    printf("%scatch-up of %u groups", status_job_head(any), view->job_count);
     if (total > 0)
         printf("   %.0f %%   %s of %s", 100.0 * (double)done / (double)total, report_bytes(done),
                report_bytes(total));
@@ -142,7 +180,7 @@ static void print_jobs(const struct status_view *view)
     printf("\n");
 }
 
-static void print_scrubs(const struct status_view *view)
+static void print_scrubs(const struct status_view *view, bool *any)
 {
     uint64_t done = 0, total = 0, rate = 0;
     uint32_t count = 0;
@@ -155,9 +193,34 @@ static void print_scrubs(const struct status_view *view)
     }
     if (count == 0)
         return;
-    printf("            scrub of %u target%s   %.0f %%   %s of %s   %s/s\n", count,
+    printf("%sscrub of %u target%s   %.0f %%   %s of %s   %s/s\n", status_job_head(any), count,
            count == 1 ? "" : "s", 100.0 * (double)done / (double)total, report_bytes(done),
            report_bytes(total), report_bytes(rate));
+}
+
+static void print_jobs(const struct status_view *view)
+{
+    bool any = false;
+    print_catch_up(view, &any);
+    print_scrubs(view, &any);
+    status_packs_print_jobs(view, &any);
+    if (!any)
+        printf("%snone\n", status_job_head(&any));
+}
+
+/* The dense devices of a node, which are in its own line, too. */
+static void print_dense(const struct status_view *view, uint32_t host)
+{
+    for (uint32_t i = 0; i < view->target_count; i++) {
+        const struct status_target *target = &view->targets[i];
+        const struct wire_status_rep *reply = &target->reply;
+        if (!target->dense || target->host != host)
+            continue;
+        printf("  dense  %-7.7s %5.7s  %-20.21s %10s %10s\n", target->state,
+               reply->pid ? report_text("%u", reply->pid) : "-", target->addr,
+               target->answered ? report_bytes(reply->used_bytes) : "-",
+               report_bytes(reply->size_bytes));
+    }
 }
 
 static void print_nodes(const struct status_view *view)
@@ -173,6 +236,7 @@ static void print_nodes(const struct status_view *view)
                node->answered ? report_bytes(reply->memory_bytes) : "-");
         if (node->other_addr[0])
             printf("%23s%s\n", "", node->other_addr);
+        print_dense(view, node->id);
         if (node->note)
             printf("         %s\n", node->note);
     }
@@ -183,10 +247,18 @@ void status_print_text(const struct status_view *view)
     struct totals totals = totals_of(view);
     print_head(view);
     if (view->has_map) {
-        printf("  data      %s raw   %s used   %s free   %u %s\n", report_bytes(totals.size_bytes),
-               report_bytes(totals.used_bytes), report_bytes(totals.free_bytes),
-               view->wanted_copies, view->wanted_copies == 1 ? "copy" : "copies");
+        printf("  data      %s raw   %s used   %s free   %u %s%s\n",
+               report_bytes(totals.fast.size_bytes), report_bytes(totals.fast.used_bytes),
+               report_bytes(totals.fast.free_bytes), view->wanted_copies,
+               view->wanted_copies == 1 ? "copy" : "copies",
+               totals.encrypted ? encrypted_text(view, totals.encrypted) : "");
+        if (totals.dense.size_bytes)
+            printf("  dense     %s raw   %s used   %s free, for packed files\n",
+                   report_bytes(totals.dense.size_bytes), report_bytes(totals.dense.used_bytes),
+                   report_bytes(totals.dense.free_bytes));
         print_protect(view);
+        print_packs(&view->packs);
+        status_tier_print(view);
         print_halts(view);
         printf("  nodes     %u of %u up   map leader %s   %u of %u voters up\n", totals.up,
                view->node_count, view->leader ? node_name(view, view->leader) : "none",
@@ -198,7 +270,6 @@ void status_print_text(const struct status_view *view)
                totals.data_errors, totals.node_errors, totals.data_repairs, totals.node_repairs,
                totals.data_losses);
         print_jobs(view);
-        print_scrubs(view);
     }
     print_nodes(view);
 }
@@ -230,13 +301,14 @@ static json_t *json_targets(const struct status_view *view, uint32_t host)
         const struct status_target *target = &view->targets[i];
         if (target->host != host)
             continue;
-        json_array_append_new(
-            list,
-            json_pack("{s:i, s:s, s:s, s:o, s:o, s:i, s:i, s:o}", "id", (int)target->id, "addr",
-                      target->addr, "state", target->state, "used_bytes",
-                      json_u64(target->reply.used_bytes), "size_bytes",
-                      json_u64(target->reply.size_bytes), "groups", (int)target->groups,
-                      "primaries", (int)target->primaries, "device", json_device(&target->reply)));
+        json_array_append_new(list,
+                              json_pack("{s:i, s:s, s:s, s:s, s:o, s:o, s:i, s:i, s:o}", "id",
+                                        (int)target->id, "addr", target->addr, "state",
+                                        target->state, "class", target->dense ? "dense" : "fast",
+                                        "used_bytes", json_u64(target->reply.used_bytes),
+                                        "size_bytes", json_u64(target->reply.size_bytes), "groups",
+                                        (int)target->groups, "primaries", (int)target->primaries,
+                                        "device", json_device(&target->reply)));
     }
     return list;
 }
@@ -250,7 +322,7 @@ static json_t *json_nodes(const struct status_view *view)
         json_array_append_new(
             list,
             json_pack(
-                "{s:s, s:i, s:s, s:i, s:s, s:s*, s:o, s:o, s:o, s:o, s:o, s:I, s:b, s:b, s:o}",
+                "{s:s, s:i, s:s, s:i, s:s, s:s*, s:o, s:o, s:o, s:o, s:o, s:I, s:b, s:b, s:b, s:o}",
                 "name", node->name, "id", (int)node->id, "state", node->state, "pid",
                 (int)reply->pid, "addr", node->addr, "other_addr",
                 node->other_addr[0] ? node->other_addr : NULL, "used_bytes",
@@ -258,7 +330,8 @@ static json_t *json_nodes(const struct status_view *view)
                 "free_bytes", json_u64(reply->free_bytes), "memory_bytes",
                 json_u64(reply->memory_bytes), "uptime_ms", json_u64(reply->uptime_ms),
                 "clock_ahead_ms", (json_int_t)reply->clock_ahead_ms, "voter", (int)node->voter,
-                "leader", view->leader == node->id, "targets", json_targets(view, node->id)));
+                "leader", view->leader == node->id, "encrypted", (int)reply->encrypted, "targets",
+                json_targets(view, node->id)));
     }
     return list;
 }
@@ -298,6 +371,7 @@ static json_t *json_jobs(const struct status_view *view)
                       group->catch_up_rate ? json_u64(left / group->catch_up_rate) : json_null()));
     }
     json_scrubs(view, list);
+    status_packs_json_jobs(view, list);
     return list;
 }
 
@@ -324,6 +398,21 @@ static json_t *json_clients(const struct status_view *view)
                                               "session", json_u64(view->clients[i].session),
                                               "idle_ms", json_u64(view->clients[i].idle_ms)));
     return list;
+}
+
+static json_t *json_packs(const struct status_packs *packs)
+{
+    json_t *files = json_array();
+    for (uint32_t i = 0; i < packs->file_count; i++)
+        json_array_append_new(files, json_string(packs->files[i]));
+    return json_pack(
+        "{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "packs", json_u64(packs->packs),
+        "packed_bytes", json_u64(packs->packed_bytes), "equal_bytes", json_u64(packs->equal_bytes),
+        "disk_bytes", json_u64(packs->cell_bytes), "ratio",
+        packs->packed_bytes ? json_real(packs_ratio(packs)) : json_null(), "missing_parts",
+        json_u64(packs->missing), "parts_without_node", json_u64(packs->homeless),
+        "uncounted_groups", json_u64(packs->uncounted), "unreadable_packs", json_u64(packs->away),
+        "unreadable_bytes", json_u64(packs->away_bytes), "unreadable_files", files);
 }
 
 static json_t *json_reasons(const struct status_view *view)
@@ -360,6 +449,8 @@ void status_print_json(const struct status_view *view)
                   json_u64(totals.data_losses), "metadata_errors", json_u64(totals.node_errors),
                   "metadata_repairs", json_u64(totals.node_repairs), "wire_refused",
                   json_u64(totals.wire_refused)));
+    json_object_set_new(root, "packed", json_packs(&view->packs));
+    json_object_set_new(root, "tier", status_tier_json(view));
     json_object_set_new(root, "halted", json_halts(view));
     json_object_set_new(root, "jobs", json_jobs(view));
     json_object_set_new(root, "clients", json_clients(view));

@@ -30,6 +30,7 @@
 #include "base/errors.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "cmd/keys.h"
 #include "cmd/program_log.h"
 #include "env/linux.h"
 
@@ -80,6 +81,7 @@ static may_yield void target_fiber(void *arg)
     const struct target *target = run->target;
     struct node *node;
     char order;
+    disk_use_keyring(&keys_of_disks);
     int result = node_start(&target->options, &node);
     report(target, REPORT_STARTED, result);
     if (result == 0) {

@@ -33,9 +33,8 @@ struct dir {
 };
 
 struct removed {
-    uint64_t ino;
+    struct client_trash_id id;
     uint64_t dir;
-    struct file_time since;
     const char *name;
     bool is_dir;
     bool is_back;
@@ -48,8 +47,9 @@ struct search {
     struct removed *list; /* below top, for restore */
     uint32_t count;
     uint32_t room;
-    struct removed newest;   /* what was top itself; ino 0: nothing */
+    struct removed newest;   /* what was top itself; id.ino 0: nothing */
     struct removed **wanted; /* to be restored next */
+    bool links;              /* restored next: names of files that have others */
     uint32_t restored;
     uint32_t taken; /* names that something else has now */
     int error;
@@ -57,23 +57,6 @@ struct search {
 };
 
 /* ---- paths ----------------------------------------------------------------------------------- */
-
-/* The argument with single slashes, and none at the end. */
-static const char *plain_path(const char *argument)
-{
-    const char *remote = file_remote(argument);
-    const char *from = remote ? remote : argument;
-    char *path = mem_alloc(strlen(from) + 2); /* lives as long as the program */
-    size_t at = 0;
-    path[at++] = '/';
-    for (; *from; from++) {
-        if (*from != '/' || path[at - 1] != '/')
-            path[at++] = *from;
-    }
-    at -= at > 1 && path[at - 1] == '/';
-    path[at] = 0;
-    return path;
-}
 
 static bool is_below(const char *path, const char *top)
 {
@@ -182,7 +165,7 @@ static may_yield int each_removed(struct search *search, removed_fn fn)
 
 static void search_init(struct search *search, struct file_job *job)
 {
-    *search = (struct search){.job = job, .top = plain_path(job->line->arguments[0])};
+    *search = (struct search){.job = job, .top = file_first_path(job)};
     htable_init(&search->dirs);
 }
 
@@ -200,15 +183,15 @@ static void search_fini(struct search *search)
 
 static void show(struct search *search, const struct client_trashed *entry, const char *dir)
 {
-    time_t since = file_time_split(entry->since).tv_sec;
+    time_t since = file_time_split(entry->id.since).tv_sec;
     char text[32];
     struct tm parts;
     if (search->count++ == 0)
         printf("REMOVED                 BY         BYTES  PATH\n");
     (void)strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S", localtime_r(&since, &parts));
-    printf("%s  %5u  %12llu  %s%s%.*s%s\n", text, entry->by, (unsigned long long)entry->size, dir,
-           strcmp(dir, "/") == 0 ? "" : "/", (int)entry->name.bytes, (const char *)entry->name.data,
-           S_ISDIR(entry->mode) ? "/" : "");
+    const char *name = report_text("%.*s", (int)entry->name.bytes, (const char *)entry->name.data);
+    printf("%s  %5u  %12llu  %s%s\n", text, entry->by, (unsigned long long)entry->size,
+           file_shown(search->job, file_join(dir, name)), S_ISDIR(entry->mode) ? "/" : "");
 }
 
 static may_yield int act_list(struct file_job *job)
@@ -217,12 +200,12 @@ static may_yield int act_list(struct file_job *job)
     search_init(&search, job);
     int result = each_removed(&search, show);
     search_fini(&search);
-    return result < 0 ? file_failed("list the trash of", search.top, result) : EX_OK;
+    return result < 0 ? file_failed(job, "list the trash of", search.top, result) : EX_OK;
 }
 
 int command_trash_list(const struct command_line *line)
 {
-    return file_job_run(line, act_list);
+    return file_path_run(line, act_list);
 }
 
 /* ---- restore --------------------------------------------------------------------------------- */
@@ -230,14 +213,13 @@ int command_trash_list(const struct command_line *line)
 static void note(struct search *search, const struct client_trashed *entry, const char *dir)
 {
     const struct removed removed = {
-        .ino = entry->ino,
+        .id = entry->id,
         .dir = entry->dir,
-        .since = entry->since,
         .name = report_text("%.*s", (int)entry->name.bytes, (const char *)entry->name.data),
         .is_dir = S_ISDIR(entry->mode),
     };
     if (is_at(dir, entry->name, search->top)) {
-        if (search->newest.ino == 0 || removed.since.ns > search->newest.since.ns)
+        if (search->newest.id.ino == 0 || removed.id.since.ns > search->newest.id.since.ns)
             search->newest = removed;
         return;
     }
@@ -257,7 +239,7 @@ static int by_place(const void *a, const void *b)
     int names = strcmp(left->name, right->name);
     if (names != 0)
         return names;
-    return left->since.ns > right->since.ns ? -1 : left->since.ns < right->since.ns;
+    return left->id.since.ns > right->id.since.ns ? -1 : left->id.since.ns < right->id.since.ns;
 }
 
 static may_yield int restore_one(void *context, uint32_t index)
@@ -268,7 +250,7 @@ static may_yield int restore_one(void *context, uint32_t index)
                                        slice_of(removed->name, strlen(removed->name))};
     struct wire_attr attr;
     int result =
-        client_restore(search->job->client, &search->job->cred, removed->ino, &place, &attr);
+        client_restore(search->job->client, &search->job->cred, &removed->id, &place, &attr);
     removed->is_back = result == 0;
     search->restored += result == 0;
     search->taken += result == -EEXIST;
@@ -279,7 +261,8 @@ static may_yield int restore_one(void *context, uint32_t index)
     return 0; /* the others are restored in any case */
 }
 
-/* The newest of each name that was in the directory. Returns how many are in search->wanted. */
+/* The newest of each name that was in the directory, if it is restored now. Returns how many are in
+ * search->wanted. */
 static uint32_t choose(struct search *search, uint64_t dir)
 {
     uint32_t first = 0, end = search->count, count = 0;
@@ -291,13 +274,16 @@ static uint32_t choose(struct search *search, uint64_t dir)
             end = middle;
     }
     for (uint32_t i = first; i < search->count && search->list[i].dir == dir; i++) {
-        if (i == first || strcmp(search->list[i].name, search->list[i - 1].name) != 0)
+        const struct removed *removed = &search->list[i];
+        bool newest = i == first || strcmp(removed->name, removed[-1].name) != 0;
+        if (newest && (removed->id.link != 0) == search->links)
             search->wanted[count++] = &search->list[i];
     }
     return count;
 }
 
-/* All that was below a directory which is there (again). */
+/* All that was below a directory which is there (again). A file comes by its last name, and gets
+ * the others in a second turn. */
 static may_yield void restore_below(struct search *search, uint64_t top)
 {
     uint64_t *dirs = mem_alloc((search->count + 1) * sizeof *dirs);
@@ -306,34 +292,39 @@ static may_yield void restore_below(struct search *search, uint64_t top)
     search->wanted = mem_alloc((search->count + 1) * sizeof search->wanted[0]);
     qsort(search->list, search->count, sizeof search->list[0], by_place);
     dirs[0] = top;
-    for (uint32_t i = 0; i < dir_count; i++) {
-        uint32_t count = choose(search, dirs[i]);
-        (void)gather_each(count, width, restore_one, search); /* it notes what fails */
-        for (uint32_t j = 0; j < count; j++) {
-            if (search->wanted[j]->is_dir && search->wanted[j]->is_back)
-                dirs[dir_count++] = search->wanted[j]->ino;
+    for (uint32_t turn = 0; turn < 2; turn++) {
+        search->links = turn == 1;
+        for (uint32_t i = 0; i < dir_count; i++) {
+            uint32_t count = choose(search, dirs[i]);
+            (void)gather_each(count, width, restore_one, search); /* it notes what fails */
+            for (uint32_t j = 0; j < count; j++) {
+                if (search->wanted[j]->is_dir && search->wanted[j]->is_back)
+                    dirs[dir_count++] = search->wanted[j]->id.ino;
+            }
         }
     }
     mem_free(dirs);
 }
 
-static int refuse(const struct search *search, const char *target, int result)
+static may_yield int refuse(const struct search *search, const char *target, int result)
 {
-    const char *why = error_text(result), *fix = NULL;
+    const char *why = file_why(search->job, target, result), *fix = NULL;
     switch (error_to_errno(result)) {
     case EEXIST:
         why = "something has this name now";
-        fix = report_text("move it away, or: claudefs trash restore %s NEWPATH", search->top);
+        fix = report_text("move it away, or: claudefs trash restore %s NEWPATH",
+                          file_shown(search->job, search->top));
         break;
     case ENOENT:
-        why = search->newest.ino ? "there is no such directory" : "it is not in the trash";
-        fix = search->newest.ino ? "restore the directory first, or name another path behind this"
-                                 : "claudefs trash ls DIR shows what is; claudefs volume ls shows "
-                                   "which volumes have a trash";
+        why = search->newest.id.ino ? "there is no such directory" : "it is not in the trash";
+        fix = search->newest.id.ino
+                  ? "restore the directory first, or name another path behind this"
+                  : "claudefs trash ls DIR shows what is; claudefs volume ls shows "
+                    "which volumes have a trash";
         break;
     case EXDEV:
-        why = "it was in another volume";
-        fix = "name a path in that volume, and copy it from there";
+        why = "it was in another volume, or the directory has become one of a project";
+        fix = "name a path where it may be, and copy it from there";
         break;
     case ESTALE:
         why = "it has just been restored or deleted";
@@ -341,11 +332,14 @@ static int refuse(const struct search *search, const char *target, int result)
     default:
         break;
     }
-    return report_error(report_exit_code(result), &(struct report){.what = "cannot restore",
-                                                                   .where = target,
-                                                                   .why = why,
-                                                                   .effect = "all is as it was",
-                                                                   .fix = fix});
+    return report_error(
+        report_exit_code(result),
+        &(struct report){.what = "cannot restore",
+                         .where =
+                             file_shown(search->job, search->newest.id.ino ? target : search->top),
+                         .why = why,
+                         .effect = "all is as it was",
+                         .fix = fix});
 }
 
 /* The file or directory itself. Without one in the trash, a directory that is there will do. */
@@ -355,21 +349,21 @@ static may_yield int restore_top(struct search *search, const char *target,
     struct client *client = search->job->client;
     const struct client_cred *cred = &search->job->cred;
     struct client_place place;
-    if (search->newest.ino == 0) {
+    if (search->newest.id.ino == 0) {
         int result =
             target == search->top ? client_walk(client, cred, target, true, ret_attr) : -ENOENT;
         return result == 0 && !S_ISDIR(ret_attr->mode) ? -ENOENT : result;
     }
     int result = client_walk_parent(client, cred, target, &place.dir, &place.name);
     if (result == 0)
-        result = client_restore(client, cred, search->newest.ino, &place, ret_attr);
+        result = client_restore(client, cred, &search->newest.id, &place, ret_attr);
     return result;
 }
 
 static may_yield int restore(struct search *search)
 {
     const struct command_line *line = search->job->line;
-    const char *target = line->count > 1 ? plain_path(line->arguments[1]) : search->top;
+    const char *target = line->count > 1 ? file_path(search->job, line->arguments[1]) : search->top;
     struct wire_attr attr;
     int result = each_removed(search, note);
     if (result == 0)
@@ -379,13 +373,18 @@ static may_yield int restore(struct search *search)
     if (S_ISDIR(attr.mode))
         restore_below(search, attr.ino);
     if (search->error < 0)
-        return report_error(report_exit_code(search->error),
-                            &(struct report){.what = "cannot restore all",
-                                             .where = file_join(target, search->failed),
-                                             .why = error_text(search->error),
-                                             .effect = "the rest is there",
-                                             .fix = "try again: it goes on with what is missing"});
-    printf("%s: restored", target);
+        return report_error(
+            report_exit_code(search->error),
+            &(struct report){.what = "cannot restore all",
+                             .where = file_shown(search->job, file_join(target, search->failed)),
+                             .why = file_why(search->job, target, search->error),
+                             .effect = "the rest is there",
+                             .fix = "try again: it goes on with what is missing"});
+    if (search->newest.id.ino == 0 && search->restored + search->taken == 0) {
+        printf("%s: nothing of it is in the trash\n", file_shown(search->job, target));
+        return EX_OK;
+    }
+    printf("%s: restored", file_shown(search->job, target));
     if (S_ISDIR(attr.mode))
         printf(", with %u files and directories", search->restored);
     printf("\n");
@@ -405,5 +404,5 @@ static may_yield int act_restore(struct file_job *job)
 
 int command_trash_restore(const struct command_line *line)
 {
-    return file_job_run(line, act_restore);
+    return file_path_run(line, act_restore);
 }

@@ -3,25 +3,30 @@
 #include "cmd/volume_admin.h"
 
 #include <errno.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sysexits.h>
+#include <time.h>
 
+#include "base/assert.h"
 #include "base/errors.h"
 #include "client/client_volume.h"
 #include "cmd/files_internal.h"
 #include "cmd/report.h"
+#include "cmd/volume_setting.h"
 #include "map/admin.h"
 
 #define ORDER_TIMEOUT_NS (15 * NS_PER_S)
-#define TRASH_MAX_NS     (3650 * 86400 * NS_PER_S)
-enum { PATH_ROOM = 4096 };
+#define RETAIN_TRY_NS    (4 * NS_PER_S) /* below SNAPSHOT_FLUSHED_NS: mounts keep nothing back */
+enum { PATH_ROOM = 4096, SETTINGS_MAX = 9 };
 
-static const char *why_not(int result)
+static may_yield const char *why_not(struct file_job *job, const char *path, int result)
 {
-    if (result == -ERR_NO_QUORUM)
-        return "each copy is on another server, and there are not so many";
+    const char *why = file_why(job, path, result);
+    if (why != error_text(result))
+        return why;
     if (result == -EPERM)
         return "your key is not an admin's, or the directory is not yours";
     if (result == -ENOTEMPTY)
@@ -30,16 +35,26 @@ static const char *why_not(int result)
         return "it has snapshots";
     if (result == -ENOSPC)
         return "the cluster has had as many volumes as it can list";
-    return error_text(result);
+    return why;
 }
 
-static int failed(const char *what, const char *path, int result, const char *fix)
+static may_yield int failed(struct file_job *job, const char *what, const char *path, int result,
+                            const char *fix)
 {
-    return report_error(report_exit_code(result), &(struct report){.what = what,
-                                                                   .where = path,
-                                                                   .why = why_not(result),
-                                                                   .effect = "it is as it was",
-                                                                   .fix = fix});
+    return report_error(report_exit_code(result),
+                        &(struct report){.what = what,
+                                         .where = file_shown(job, path),
+                                         .why = why_not(job, path, result),
+                                         .effect = "it is as it was",
+                                         .fix = fix});
+}
+
+int volume_failed(struct file_job *job, const char *what, const char *path, int result)
+{
+    return failed(job, what, path, result,
+                  result == -ENOTEMPTY
+                      ? "make the volume under another name, and move the files there"
+                      : NULL);
 }
 
 static const struct map_volume *volume_at(const struct file_job *job, uint64_t ino)
@@ -57,8 +72,7 @@ static int not_a_volume(const char *what, const char *path)
 
 /* ---- create ---------------------------------------------------------------------------------- */
 
-/* A new directory, or one that is there and empty. */
-static may_yield int make_dir(struct file_job *job, const char *path, struct wire_attr *ret_attr)
+int volume_make_dir(struct file_job *job, const char *path, struct wire_attr *ret_attr)
 {
     struct client_place place;
     struct file_names names;
@@ -85,130 +99,297 @@ static may_yield int act_create(struct file_job *job)
     const char *path = file_first_path(job);
     uint64_t deadline_ns = env_now_ns() + ORDER_TIMEOUT_NS;
     struct wire_attr attr;
-    int result = make_dir(job, path, &attr);
+    int result = volume_make_dir(job, path, &attr);
     const struct map_volume *known =
         result == 0 || result == -ENOTEMPTY ? volume_at(job, attr.ino) : NULL;
     if (known && known->id == attr.volume)
         return report_error(EX_CANTCREAT, &(struct report){.what = "cannot make a volume",
-                                                           .where = path,
+                                                           .where = file_shown(job, path),
                                                            .why = "it is one already",
                                                            .effect = "it is as it was"});
     if (result == 0)
-        result = map_client_add_volume(map, attr.ino, attr.volume, deadline_ns);
+        result = map_client_add_volume(
+            map, &(struct map_volume){.root = attr.ino, .parent = attr.volume}, deadline_ns);
     if (result == 0)
         result = client_set_volume(job->client, &job->cred, attr.ino, true);
     known = result < 0 ? NULL : volume_at(job, attr.ino);
     if (!known)
-        return failed("cannot make a volume", path, result,
-                      result == -ENOTEMPTY ? "make the volume under another name, and move the "
-                                             "files there"
-                                           : NULL);
-    printf("%s is volume %u\n", path, known->id);
+        return volume_failed(job, "cannot make a volume", path, result);
+    printf("%s is volume %u\n", file_shown(job, path), known->id);
     return EX_OK;
 }
 
 int command_volume_create(const struct command_line *line)
 {
-    return file_job_run(line, act_create);
+    return file_path_run(line, act_create);
 }
 
 /* ---- set ------------------------------------------------------------------------------------- */
 
-struct setting {
-    enum map_volume_setting which;
-    uint32_t value;
-};
-
-/* "3"; "inherit": as the volume around it. */
-static bool parse_copies(const char *text, struct setting *ret_setting)
+/* Theory in map/retain.c. */
+static may_yield int retain(struct file_job *job, const struct map_volume *volume, uint64_t until_s)
 {
-    bool inherits = strcmp(text, "inherit") == 0;
-    bool is_number = text[0] >= '1' && text[0] <= '0' + MAP_COPIES_MAX && text[1] == '\0';
-    *ret_setting = (struct setting){MAP_VOLUME_COPIES, is_number ? (uint32_t)(text[0] - '0') : 0};
-    return inherits || is_number;
-}
-
-/* "24h", "off". */
-static bool parse_trash(const char *text, struct setting *ret_setting)
-{
-    uint64_t ns = 0;
-    bool is_off = strcmp(text, "off") == 0;
-    if (!is_off && (!command_parse_time(text, &ns) || ns < NS_PER_S || ns > TRASH_MAX_NS))
-        return false;
-    *ret_setting = (struct setting){MAP_VOLUME_TRASH, (uint32_t)(ns / NS_PER_S)};
-    return true;
-}
-
-static bool parse_setting(const char *text, struct setting *ret_setting)
-{
-    if (strncmp(text, "copies=", 7) == 0)
-        return parse_copies(text + 7, ret_setting);
-    return strncmp(text, "trash=", 6) == 0 && parse_trash(text + 6, ret_setting);
-}
-
-static may_yield int act_set(struct file_job *job)
-{
-    const char *path = file_first_path(job), *setting = job->line->arguments[1];
-    struct wire_attr attr;
-    struct setting parsed;
-    if (!parse_setting(setting, &parsed))
-        return report_error(EX_USAGE, &(struct report){.what = "no such setting",
-                                                       .where = setting,
-                                                       .fix = "write copies=1 to copies=3, "
-                                                              "copies=inherit, trash=24h or "
-                                                              "trash=off"});
-    int result = client_walk(job->client, &job->cred, path, true, &attr);
-    const struct map_volume *volume = result == 0 ? volume_at(job, attr.ino) : NULL;
-    if (result == 0 && !volume)
-        return not_a_volume("cannot change the volume", path);
-    if (result == 0)
-        result = map_client_set_volume(client_map(job->client), volume->id, parsed.which,
-                                       parsed.value, env_now_ns() + ORDER_TIMEOUT_NS);
+    const char *path = file_first_path(job);
+    const uint64_t deadline_ns = env_now_ns() + ORDER_TIMEOUT_NS, old_s = volume->retain_s;
+    const uint64_t root = volume->root;
+    const uint32_t id = volume->id;
+    uint32_t silent = 0;
+    int result = -ERR_TIMED_OUT;
+    while (result == -ERR_TIMED_OUT && env_now_ns() < deadline_ns) {
+        result = client_flush_mounts(job->client, &job->cred, root, &silent);
+        if (result == 0)
+            result = map_client_set_volume(client_map(job->client), id, MAP_VOLUME_RETAIN, until_s,
+                                           env_now_ns() + RETAIN_TRY_NS);
+    }
+    if (result == -ERR_TIMED_OUT)
+        return report_error(
+            EX_TEMPFAIL, &(struct report){.what = "cannot say whether the volume is protected",
+                                          .where = file_shown(job, path),
+                                          .why = "servers did not answer in time",
+                                          .effect = "it may be",
+                                          .fix = "claudefs volume ls shows it; then repeat this"});
+    if (result == -EPERM && old_s > until_s)
+        return report_error(
+            EX_NOPERM, &(struct report){.what = "cannot let the volume go earlier",
+                                        .where = file_shown(job, path),
+                                        .why = "nobody can, before the date that it has",
+                                        .effect = report_text("nothing in it changes before %s",
+                                                              volume_date_text(old_s))});
     if (result < 0)
-        return failed("cannot change the volume", path, result, NULL);
-    printf("%s: %s%s\n", path, setting,
-           parsed.which == MAP_VOLUME_COPIES
+        return failed(job, "cannot protect the volume", path, result, NULL);
+    printf("%s: nothing in it changes before %s, whoever asks\n", file_shown(job, path),
+           volume_date_text(until_s));
+    if (silent > 0)
+        printf("%u mounts did not answer: what their programs wrote last may be refused\n", silent);
+    return EX_OK;
+}
+
+/* The nearest redundancy that the cluster can keep as it is. */
+static const char *lesser_text(const struct map_view *view, uint32_t k, uint32_t m)
+{
+    const uint32_t hosts = MAX(view->hosts, 1u);
+    while (map_redundancy_hosts(1, m) > hosts || map_redundancy_copies(m) > view->header->copies)
+        m--;
+    k = MIN(k, hosts - m);
+    return k > 1 ? report_text("redundancy=%u+%u", k, m)
+                 : report_text("redundancy=mirror:%u", m + 1);
+}
+
+/* W5 and W6 in map/machine_volume.c */
+static int cannot_keep(const struct map_view *view, const char *path, uint64_t redundancy)
+{
+    const uint32_t k = map_redundancy_k(redundancy), m = map_redundancy_m(redundancy);
+    const uint32_t hosts = map_redundancy_hosts(k, m), copies = map_redundancy_copies(m);
+    const bool has_copies = view->header->copies >= copies;
+    const char *why = "", *fix = "";
+    if (view->hosts < hosts || has_copies) {
+        why = report_text(
+            "it needs %u servers%s, and there are %u (those that are drained do not count)%s",
+            hosts, hosts > k + m ? " so that a majority is left for the map" : "", view->hosts,
+            has_copies ? "" : "; ");
+        fix = report_text("add servers (claudefs node add)%s", has_copies ? "" : " and ");
+    }
+    if (!has_copies) {
+        why = report_text("%sthe names of files need %u copies to survive %u losses, and have %u",
+                          why, copies, m, view->header->copies);
+        fix = report_text("%srun claudefs copies raise %u", fix, copies);
+    }
+    return report_error(
+        EX_UNAVAILABLE,
+        &(struct report){
+            .what = report_text("the servers cannot keep %s", volume_redundancy_text(k, m)),
+            .where = path,
+            .why = why,
+            .effect = "it is as it was",
+            .fix = report_text("%s, or set %s", fix, lesser_text(view, k, m))});
+}
+
+/* Are files packed or compressed one day? */
+static bool volume_packs(const struct map_view *view, const struct map_volume *volume,
+                         struct map_pack_policy *ret_policy)
+{
+    return map_view_volume_packs(view, volume->id, ret_policy) &&
+           (ret_policy->k > 1 || ret_policy->squeeze != MAP_SQUEEZE_OFF || ret_policy->tier);
+}
+
+static const char *packed_text(const struct map_pack_policy *policy)
+{
+    const char *shape =
+        policy->k > 1 ? report_text("are packed as %u+%u", policy->k, policy->m) : "keep that many";
+    return report_text(", and %s, %s, when they have not changed for %s", shape,
+                       policy->squeeze == MAP_SQUEEZE_OFF ? "not compressed"
+                       : policy->cools
+                           ? "compressed by lz4 and later by zstd"
+                           : report_text("compressed by %s", volume_squeeze_text(policy)),
+                       volume_time_text(policy->after_s));
+}
+
+static may_yield int set_one(struct file_job *job, uint64_t ino, const char *text,
+                             const struct volume_setting *setting)
+{
+    struct map_client *map = client_map(job->client);
+    const char *path = file_first_path(job);
+    const struct map_volume *volume = volume_at(job, ino);
+    if (!volume)
+        return not_a_volume("cannot change the volume", file_shown(job, path));
+    if (setting->which == MAP_VOLUME_RETAIN)
+        return retain(job, volume, setting->value);
+    int result = map_client_set_volume(map, volume->id, setting->which, setting->value,
+                                       env_now_ns() + ORDER_TIMEOUT_NS);
+    if (result == -ERR_NO_QUORUM)
+        return cannot_keep(map_client_view(map), file_shown(job, path), setting->value);
+    if (result < 0)
+        return failed(job, report_text("cannot set %s", text), path, result, NULL);
+    printf("%s: %s%s\n", file_shown(job, path), text,
+           setting->which == MAP_VOLUME_REDUNDANCY
                ? ". Files that are there are moved; claudefs volume ls says when all are"
                : "");
     return EX_OK;
 }
 
+/* What becomes of the files now, and why; then what may not have been meant. */
+static void tell_packs(const struct map_view *view, const struct map_volume *volume,
+                       const char *path)
+{
+    struct map_pack_policy policy;
+    const bool packs = volume_packs(view, volume, &policy);
+    const uint32_t needed = policy.k + policy.m, hosts = view->hosts;
+    printf("%s: files have %s%s%s\n", path, volume_redundancy_text(1, policy.m),
+           packs ? packed_text(&policy) : "",
+           policy.by_hosts ? report_text(". That is so by default, with %u servers", hosts) : "");
+    if (policy.tier)
+        printf("%s: packed files go to a bucket: %s\n", path, volume_tier_text(view, volume->id));
+    if (policy.tier && volume->since)
+        printf("warning: its files are being written anew with that many copies. A restore from "
+               "the bucket lacks them until they were uploaded again\n");
+    if (policy.m > 0 && hosts <= needed && !policy.by_hosts)
+        printf("warning: %s needs %u servers, and there are %u: there is no place to rebuild what "
+               "a lost one had. Add one (claudefs node add)\n",
+               volume_redundancy_text(policy.k, policy.m), needed, hosts);
+    if (!packs && (policy.k > 1 || policy.squeeze != MAP_SQUEEZE_OFF))
+        printf("warning: its files are not packed, and not compressed, because of "
+               "pack_after=never\n");
+}
+
+static may_yield int act_set(struct file_job *job)
+{
+    const struct command_line *line = job->line;
+    struct volume_setting settings[SETTINGS_MAX];
+    struct wire_attr attr;
+    bool about_packs = false;
+    assert(line->count <= 1 + SETTINGS_MAX); /* by the command's table */
+    for (int i = 1; i < line->count; i++) {
+        struct volume_setting *setting = &settings[i - 1];
+        if (!volume_setting_parse(map_client_view(client_map(job->client)), line->arguments[i],
+                                  setting))
+            return EX_USAGE;
+        about_packs |= setting->which == MAP_VOLUME_REDUNDANCY ||
+                       setting->which == MAP_VOLUME_PACK_AFTER ||
+                       setting->which == MAP_VOLUME_SQUEEZE || setting->which >= MAP_VOLUME_DEDUP;
+    }
+    int result = client_walk(job->client, &job->cred, file_first_path(job), true, &attr);
+    if (result < 0)
+        return failed(job, "cannot change the volume", file_first_path(job), result, NULL);
+    for (int i = 1; i < line->count; i++) {
+        int exit_code = set_one(job, attr.ino, line->arguments[i], &settings[i - 1]);
+        if (exit_code != EX_OK)
+            return exit_code;
+    }
+    const struct map_volume *volume = volume_at(job, attr.ino);
+    if (about_packs && volume)
+        tell_packs(map_client_view(client_map(job->client)), volume,
+                   file_shown(job, file_first_path(job)));
+    return EX_OK;
+}
+
 int command_volume_set(const struct command_line *line)
 {
-    return file_job_run(line, act_set);
+    return file_path_run(line, act_set);
 }
 
 /* ---- list ------------------------------------------------------------------------------------ */
 
-/* As `volume set` takes it. */
-static const char *trash_text(uint32_t seconds)
+/* "10m zstd dedup", "-": they are not packed. */
+static const char *packs_text(bool packs, const struct map_pack_policy *policy)
 {
-    static const struct {
-        uint32_t seconds;
-        char letter;
-    } units[] = {{86400, 'd'}, {3600, 'h'}, {60, 'm'}, {1, 's'}};
-    uint32_t unit = 0;
-    while (seconds % units[unit].seconds != 0)
-        unit++;
-    return seconds ? report_text("%u%c", seconds / units[unit].seconds, units[unit].letter) : "off";
+    if (!packs)
+        return "-";
+    const char *after = volume_time_text(policy->after_s);
+    const char *squeeze =
+        policy->squeeze == MAP_SQUEEZE_OFF ? "" : report_text(" %s", volume_squeeze_text(policy));
+    return report_text("%s%s%s", after, squeeze, policy->dedup ? " dedup" : "");
+}
+
+/* Who has chosen the redundancy. */
+static const char *chosen_text(const struct map_view *view, const struct map_volume *volume)
+{
+    const struct map_volume *from = volume;
+    while (from->pack_k == 0 && from->id != 0)
+        from = map_view_volume(view, from->parent); /* less than before */
+    return from->pack_k == 0 ? "default"
+           : from == volume  ? "itself"
+                             : report_text("volume %u", from->id);
+}
+
+/* path: NULL if it has none. */
+static json_t *json_volume(const struct map_view *view, const struct map_volume *volume,
+                           const char *path)
+{
+    struct map_pack_policy policy;
+    const bool packs = volume_packs(view, volume, &policy);
+    return json_pack(
+        "{s:i, s:s?, s:s, s:s, s:i, s:o, s:s, s:b, s:b, s:i, s:o, s:o, s:s?}", "volume",
+        (int)volume->id, "path", path, "redundancy", volume_redundancy_text(policy.k, policy.m),
+        "redundancy_from", chosen_text(view, volume), "copies", (int)policy.m + 1, "pack_after_s",
+        packs ? json_integer(policy.after_s) : json_null(), "compress",
+        volume_squeeze_text(&policy), "dedup", (int)policy.dedup, "moving", volume->since != 0,
+        "trash_s", (int)volume->trash_s, "origin",
+        volume->origin_snapshot ? json_integer(volume->origin) : json_null(), "retained_until_s",
+        volume->retain_s ? json_integer((json_int_t)volume->retain_s) : json_null(), "tier",
+        volume_tier_text(view, volume->id));
+}
+
+static void print_volume(const struct map_view *view, const struct map_volume *volume,
+                         const char *path)
+{
+    struct map_pack_policy policy;
+    const bool packs = volume_packs(view, volume, &policy);
+    const char *origin =
+        volume->origin_snapshot ? report_text("%u", volume->origin) : "-"; /* of a clone */
+    printf("%6u  %-10s  %-9s  %-14s  %-7s  %-5s  %-6s  %-20s  %s\n", volume->id,
+           volume_redundancy_text(policy.k, policy.m), chosen_text(view, volume),
+           packs_text(packs, &policy), volume->since ? "moving" : "settled",
+           volume_time_text(volume->trash_s), origin, volume_date_text(volume->retain_s), path);
+    if (policy.tier)
+        printf("%8s%s\n", "", volume_tier_text(view, volume->id));
 }
 
 static may_yield int act_list(struct file_job *job)
 {
     struct map_view *view = map_view_get(map_client_view(client_map(job->client)));
+    json_t *list = command_flag(job->line, "json") ? json_array() : NULL;
     char path[PATH_ROOM];
-    printf("VOLUME  COPIES  FILES    TRASH  PATH\n");
+    if (!list)
+        printf("VOLUME  REDUNDANCY  CHOSEN BY  PACKED          FILES    TRASH  ORIGIN  "
+               "RETAINED UNTIL        PATH\n");
     for (uint32_t i = 0; i < view->header->volume_count; i++) {
         const struct map_volume *volume = &view->volumes[i];
         if (volume->root == 0)
             continue;
         int result = client_path(job->client, &job->cred, volume->root, path, sizeof path);
-        uint32_t copies = map_view_volume_copies(view, volume->id);
-        printf("%6u  %6u  %-7s  %-5s  %s\n", volume->id, copies ? copies : view->header->copies,
-               volume->since ? "moving" : "settled", trash_text(volume->trash_s),
-               result == 0 ? path : report_text("(no path: %s)", error_text(result)));
+        if (list)
+            json_array_append_new(list, json_volume(view, volume, result == 0 ? path : NULL));
+        else
+            print_volume(view, volume,
+                         result == 0 ? path : report_text("(no path: %s)", error_text(result)));
     }
     map_view_put(view);
+    if (list) {
+        json_t *root = json_pack("{s:o}", "volumes", list);
+        json_dumpf(root, stdout, JSON_INDENT(2));
+        printf("\n");
+        json_decref(root);
+    }
     return EX_OK;
 }
 
@@ -230,7 +411,7 @@ static may_yield int act_remove(struct file_job *job)
     const struct map_volume *volume = result == 0 ? volume_at(job, attr.ino) : NULL;
     uint32_t id = volume ? volume->id : 0;
     if (result == 0 && !volume)
-        return not_a_volume("cannot remove the volume", path);
+        return not_a_volume("cannot remove the volume", file_shown(job, path));
     if (result == 0)
         result = client_set_volume(job->client, &job->cred, attr.ino, false);
     if (result == 0)
@@ -239,15 +420,15 @@ static may_yield int act_remove(struct file_job *job)
     if (result == 0)
         result = client_rmdir(job->client, &job->cred, place.dir, place.name);
     if (result < 0)
-        return failed("cannot remove the volume", path, result,
+        return failed(job, "cannot remove the volume", path, result,
                       result == -ENOTEMPTY ? "remove its files first"
                       : result == -EBUSY   ? "claudefs snapshot ls shows them; remove them first"
                                            : NULL);
-    printf("%s: removed\n", path);
+    printf("%s: removed\n", file_shown(job, path));
     return EX_OK;
 }
 
 int command_volume_remove(const struct command_line *line)
 {
-    return file_job_run(line, act_remove);
+    return file_path_run(line, act_remove);
 }

@@ -11,7 +11,9 @@
  * members' reserve is for that (I10 of group/host.c). */
 #include "data/data_internal.h"
 
-static may_yield int check_room(const struct data_change *change, uint64_t first, uint64_t end)
+/* Is there room to promise a range that the change has locked? The caller holds allocate_mutex
+ * until it is promised. */
+int data_check_room(const struct data_change *change, uint64_t first, uint64_t end)
 {
     uint64_t bytes = (end - first) * DATA_BLOCK_BYTES;
     int result = -ERR_NO_SPACE;
@@ -35,7 +37,7 @@ static may_yield int allocate_blocks(struct data_service *service,
     if (result != 0)
         return MIN(result, 0);
     fiber_mutex_lock(&service->allocate_mutex);
-    result = check_room(&change, first, end);
+    result = data_check_room(&change, first, end);
     if (result == 0)
         result = data_append_range(&change, DISK_DATA_ALLOCATE, first, end, DATA_PROGRESS_DONE);
     fiber_mutex_unlock(&service->allocate_mutex);

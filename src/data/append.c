@@ -3,6 +3,9 @@
  * service.c). */
 #include "data/data_internal.h"
 
+#include "base/plant.h"
+#include "data/tier.h"
+
 int data_change_begin(struct data_service *service, const struct rpc_request *request,
                       uint64_t first, uint64_t end, struct data_change *change)
 {
@@ -14,12 +17,19 @@ int data_change_begin(struct data_service *service, const struct rpc_request *re
         return result;
     change->service = service;
     change->dg = data_group_of(service, group_number);
-    change->file = body->file;
-    change->file.copies = 0; /* members need not know */
+    change->file = (struct file_id){.ino = body->file.ino, .volume = body->file.volume};
     change->truncated = 0;
+    change->ended = 0;
+    change->source = (struct snapshot_id){0};
+    change->end = 0;
+    change->cold = false;
     bool writes = request->header->type == RPC_OBJ_WRITE || request->header->type == RPC_OBJ_COPY;
     change->use = writes ? STORE_GROWS : STORE_FREES;
     change->sender = map_sender_of(request);
+    change->sender.changes = true;
+    change->sender.volume = body->file.volume;
+    change->is_old =
+        (body->flags & OBJ_OLD) && change->sender.is_server && !PLANT(DATA_CLONE_YOUNG);
     change->request = (struct disk_data_request){body->session, body->slot, body->slot_seq, 0};
     /* Before anything else that may yield: changes that overlap happen in the order of arrival. */
     data_lock_take(change->dg, &change->lock, body->file.ino, first, end);
@@ -38,6 +48,16 @@ int data_change_begin(struct data_service *service, const struct rpc_request *re
     }
     change->epoch = group_epoch(change->group);
     return 0;
+}
+
+struct data_change data_change_own(struct data_service *service, struct group *group,
+                                   uint32_t epoch)
+{
+    return (struct data_change){.service = service,
+                                .group = group,
+                                .dg = data_group_of(service, group_id(group)),
+                                .epoch = epoch,
+                                .sender = {.is_server = true}};
 }
 
 void data_change_end(struct data_change *change)
@@ -67,7 +87,7 @@ static may_yield int await_room(struct data_change *change)
 static uint32_t newest_snapshot(const struct data_change *change)
 {
     const struct data_group *dg = data_group_of(change->service, group_id(change->group));
-    return snapshots_newest(&dg->snapshots, change->file.volume);
+    return change->is_old ? 0 : snapshots_newest(&dg->snapshots, change->file.volume);
 }
 
 /* In a record that is appended before anybody else runs (N1 of past.c). */
@@ -87,6 +107,8 @@ static may_yield int await_space(struct data_change *change, uint64_t first, uin
     uint64_t bytes = (end - first) * DATA_BLOCK_BYTES;
     int result = 0;
     if (change->use == STORE_GROWS) {
+        if (!change->sender.is_server && data_tier_needs_room(change->service, change->file.volume))
+            return -ERR_FLASH_FULL;
         result = store_reserve(store, bytes, STORE_GROWS);
         if (result == 0)
             result = group_wait_space(change->group, true);
@@ -100,9 +122,8 @@ static may_yield int await_space(struct data_change *change, uint64_t first, uin
     return change->use == STORE_REPLACES ? store_reserve(store, bytes, STORE_REPLACES) : result;
 }
 
-/* Returns the number of extents. -ERR_BUSY: others were faster, and there will be room. */
-static int place_extents(const struct data_change *change, struct buf_slice data,
-                         struct store_extent *extents)
+int data_place_extents(const struct data_change *change, struct buf_slice data,
+                       struct store_extent extents[GROUP_EXTENTS_MAX])
 {
     struct store *store = change->service->store;
     uint32_t count = 0;
@@ -110,8 +131,9 @@ static int place_extents(const struct data_change *change, struct buf_slice data
         struct buf_slice part = data;
         part.bytes = MIN(data.bytes, EXTENT_BYTES_MAX);
         assert(count < GROUP_EXTENTS_MAX);
-        int result =
-            store_extent_write(store, part, part.bytes / DATA_BLOCK_BYTES, &extents[count]);
+        const uint32_t blocks = part.bytes / DATA_BLOCK_BYTES;
+        int result = change->cold ? store_extent_write_cold(store, part, blocks, &extents[count])
+                                  : store_extent_write(store, part, blocks, &extents[count]);
         if (result < 0) {
             while (count > 0)
                 store_extent_drop(store, extents[--count]);
@@ -153,7 +175,7 @@ int data_append_write(struct data_change *change, uint64_t first, struct buf_sli
         if (result == 0)
             result = await_room(change);
         if (result == 0)
-            result = place_extents(change, data, extents);
+            result = data_place_extents(change, data, extents);
         if (result < 0)
             return result;
         if (change->use == STORE_REPLACES && newest != newest_snapshot(change)) {
@@ -177,21 +199,27 @@ int data_append_write(struct data_change *change, uint64_t first, struct buf_sli
     return result < 0 ? result : group_wait(change->group, seq);
 }
 
-/* Append a record without data, which begins with a struct disk_data_record. */
-static may_yield int append_plain(struct data_change *change, uint8_t *payload, size_t bytes)
+may_yield int data_append_plain(struct data_change *change, uint8_t *payload, size_t bytes)
 {
+    const struct data_group *dg = data_group_of(change->service, group_id(change->group));
     const struct group_append append = {.kind = GROUP_RECORD_CONTENT,
                                         .payload = slice_of(payload, bytes),
                                         .sender = &change->sender};
-    uint64_t seq;
+    uint64_t seq = 0;
     int result;
     do {
         result = await_room(change);
+        if (result == 0 && change->source.number != 0 &&
+            !snapshots_have(&dg->snapshots, change->source))
+            result = -ESTALE;
+        if (result == 0 && change->end != 0 && group_end(change->group).seq != change->end)
+            result = -ESTALE;
         if (result < 0)
             return result;
         set_newest(change, payload);
         result = group_append(change->group, &append, &seq);
     } while (result == -ERR_BUSY);
+    change->seq = seq;
     return result < 0 ? result : group_wait(change->group, seq);
 }
 
@@ -203,12 +231,13 @@ int data_append_range(struct data_change *change, enum disk_data_kind kind, uint
                                     .first = first,
                                     .end = end,
                                     .request = change->request,
-                                    .truncated = change->truncated};
+                                    .truncated = change->truncated,
+                                    .ended = change->ended};
     head.request.progress = progress;
     assert(first >= change->lock.first && end <= change->lock.end);
     uint8_t payload[sizeof head];
     memcpy(payload, &head, sizeof head);
-    return append_plain(change, payload, sizeof payload);
+    return data_append_plain(change, payload, sizeof payload);
 }
 
 int data_append_rows(struct data_service *service, uint32_t group, enum disk_data_kind kind,
@@ -226,5 +255,5 @@ int data_append_rows(struct data_service *service, uint32_t group, enum disk_dat
     if (result < 0)
         return result;
     change.epoch = group_epoch(change.group);
-    return append_plain(&change, payload, sizeof head + rows.bytes);
+    return data_append_plain(&change, payload, sizeof head + rows.bytes);
 }

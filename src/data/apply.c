@@ -8,92 +8,104 @@
  * Promised blocks (fallocate) are rows like others, without a place on the device. They are made
  * where there were holes, or in the place of what is zeroed. A write takes their place.
  *
- * What the newest snapshot sees does not go, but to the table PAST (past.c). */
+ * What the newest snapshot sees does not go, but to the table PAST (past.c). Several rows may refer
+ * to the same blocks: share.c. */
+#include "data/packed.h"
 #include "data/past.h"
 
+#include "base/mem.h"
 #include "base/plant.h"
 
 /* Promise blocks of one object that have no rows. */
-static void promise(struct store_batch *batch, uint32_t group, struct file_id file, uint64_t first,
+static void promise(const struct data_effect *effect, struct file_id file, uint64_t first,
                     uint64_t end)
 {
     while (first < end) {
         struct data_row row = {.file = file, .first = first};
         row.extent.blocks = (uint32_t)MIN(end - first, (uint64_t)DATA_EXTENT_BLOCKS_MAX);
         row.end = first + row.extent.blocks;
-        data_row_put(batch, group, &row);
+        data_row_put(effect->batch, effect->group, &row);
         first = row.end;
     }
 }
 
-/* Keep the part [first, end) of a row; ended: for snapshots up to that one, if not 0. */
-static void keep_part(struct store_batch *batch, uint32_t group, const struct data_row *row,
-                      uint64_t first, uint64_t end, uint32_t ended)
+/* What is promised instead of the blocks [first, end), which had rows. */
+static void promise_cleared(const struct data_effect *effect, struct file_id file, uint64_t first,
+                            uint64_t end)
 {
-    uint32_t skip = (uint32_t)(first - row->first);
-    assert(first >= row->first && end <= row->end && first < end);
-    if (row->extent.block == 0) {
-        if (ended == 0)
-            promise(batch, group, row->file, first, end);
+    const struct data_record *record = effect->record;
+    if (record->head.kind == DISK_DATA_CLEAR)
+        promise(effect, file, first, end);
+    if (record->head.kind != DISK_DATA_SHARE)
         return;
+    for (uint32_t i = 0; i < record->head.blocks; i++) {
+        const struct disk_data_share run = data_record_share(record, i);
+        promise(effect, file, first, MIN(run.first, end));
+        first = MAX(first, run.first + run.blocks);
     }
-    struct data_row part = {
-        .file = row->file,
-        .first = first,
-        .end = end,
-        .extent = {row->extent.block + skip, (uint32_t)(end - first), 0},
-        .born = row->born,
-        .ended = ended,
-        .crcs = row->crcs + 4 * (size_t)skip,
-    };
-    data_row_put(batch, group, &part);
+    promise(effect, file, first, end);
 }
 
 /* A member that is being scanned may still have a row of its old copy under that key: its extent
  * goes with it. */
-static may_yield int drop_stale(struct store *store, struct store_batch *batch,
-                                const struct data_key *key)
+static may_yield int drop_stale(const struct data_effect *effect, const struct data_key *key)
 {
     uint8_t value[DATA_VALUE_BYTES_MAX];
     struct data_row row;
-    int bytes = store_get(store, data_key_slice(key), value, sizeof value);
+    int bytes = store_get(effect->store, data_key_slice(key), value, sizeof value);
     if (bytes < 0)
         return bytes == -ENOENT ? 0 : bytes;
     int result = data_row_parse(data_key_slice(key), slice_of(value, (size_t)bytes), &row);
     if (result == 0)
-        store_batch_extent_del(batch, row.extent);
+        data_row_free(effect->batch, &row);
     return result;
 }
 
-static may_yield int cut_row(struct store *store, struct store_batch *batch, uint32_t group,
-                             struct slice key, const struct data_row *row,
-                             const struct disk_data_record *head)
+/* The part [first, end) of a row is for snapshots only, from now on. */
+static may_yield int end_part(struct data_effect *effect, const struct data_row *row,
+                              uint64_t first, uint64_t end)
 {
+    const uint32_t newest = effect->record->head.newest;
+    struct data_row part = data_row_part(row, first, end);
+    part.ended = newest;
+    data_row_put(effect->batch, effect->group, &part);
+    for (uint64_t at = first; at < end && effect->record->head.kind == DISK_DATA_SHARE; at++)
+        effect->ended[at % DATA_OBJECT_BLOCKS] = true;
+    struct data_key past = data_past_key(effect->group, row->file, end - 1, newest);
+    return drop_stale(effect, &past);
+}
+
+static may_yield int cut_row(struct data_effect *effect, struct slice key,
+                             const struct data_row *row)
+{
+    const struct disk_data_record *head = &effect->record->head;
     assert(row->end > head->first && row->first < head->end);
     if (!PLANT(DATA_OVERWRITE_KEEPS))
-        store_batch_extent_del(batch, row->extent);
-    store_batch_del(batch, key);
+        data_row_free(effect->batch, row);
+    store_batch_del(effect->batch, key);
     uint64_t first = MAX(row->first, head->first), end = MIN(row->end, head->end);
-    if (row->first < first)
-        keep_part(batch, group, row, row->first, first, 0);
-    if (row->end > end)
-        keep_part(batch, group, row, end, row->end, 0);
-    if (head->kind == DISK_DATA_CLEAR)
-        promise(batch, group, row->file, first, end);
-    if (row->born >= head->newest || row->extent.block == 0 || PLANT(DATA_PAST_FREED))
-        return 0;
-    keep_part(batch, group, row, first, end, head->newest);
-    struct data_key past = data_past_key(group, row->file, end - 1, head->newest);
-    return drop_stale(store, batch, &past);
+    if (row->first < first) {
+        const struct data_row before = data_row_part(row, row->first, first);
+        data_row_put(effect->batch, effect->group, &before);
+    }
+    if (row->end > end) {
+        const struct data_row behind = data_row_part(row, end, row->end);
+        data_row_put(effect->batch, effect->group, &behind);
+    }
+    promise_cleared(effect, row->file, first, end);
+    if (row->born < head->newest && row->extent.block != 0 && !PLANT(DATA_PAST_FREED))
+        return end_part(effect, row, first, end);
+    data_use_note(effect, row, first, end, -1);
+    return 0;
 }
 
 /* Clear the rows of the range, or promise the blocks between them. */
-static may_yield int change_range(struct data_service *service, struct store *store, uint32_t group,
-                                  const struct disk_data_record *head, struct store_batch *batch)
+static may_yield int change_range(struct data_effect *effect)
 {
-    struct data_key from = data_key_make(group, head->file, head->first);
-    struct data_key end = data_key_end(group, head->file);
-    struct store_iter *iter = data_iter_take(service, store);
+    const struct disk_data_record *head = &effect->record->head;
+    struct data_key from = data_key_make(effect->group, head->file, head->first);
+    struct data_key end = data_key_end(effect->group, head->file);
+    struct store_iter *iter = data_iter_take(effect->service, effect->store);
     bool fills = head->kind == DISK_DATA_ALLOCATE;
     struct slice key, value;
     uint64_t at = head->first;
@@ -105,23 +117,23 @@ static may_yield int change_range(struct data_service *service, struct store *st
         if (result < 0 || row.first >= head->end)
             break;
         if (fills)
-            promise(batch, group, head->file, at, row.first);
+            promise(effect, head->file, at, row.first);
         else
-            result = cut_row(store, batch, group, key, &row, head);
+            result = cut_row(effect, key, &row);
         at = row.end;
         if (result < 0)
             break;
     }
-    data_iter_give(service, iter);
+    data_iter_give(effect->service, iter);
     if (fills && result >= 0)
-        promise(batch, group, head->file, at, head->end);
+        promise(effect, head->file, at, head->end);
     return MIN(result, 0);
 }
 
 /* The rows for a record's blocks: one per extent, as the local store has placed them. */
-static void put_rows(uint32_t group, const struct data_record *data,
-                     const struct store_log_record *record, struct store_batch *batch)
+static void put_rows(const struct data_effect *effect, const struct store_log_record *record)
 {
+    const struct data_record *data = effect->record;
     uint64_t first = data->head.first;
     for (uint32_t i = 0; i < record->extent_count; i++) {
         struct data_row row = {
@@ -132,10 +144,54 @@ static void put_rows(uint32_t group, const struct data_record *data,
             .born = data->head.newest,
             .crcs = data->tail + 4 * (size_t)(first - data->head.first),
         };
-        data_row_put(batch, group, &row);
+        data_row_put(effect->batch, effect->group, &row);
         first = row.end;
     }
     assert(first == data->head.end); /* data_record_parse saw to it */
+}
+
+/* A record that changes which blocks have rows. */
+static may_yield int take_effect(struct data_effect *effect, const struct store_log_record *record)
+{
+    const enum disk_data_kind kind = effect->record->head.kind;
+    int result = kind == DISK_DATA_PURGE    ? data_past_purge(effect)
+                 : kind == DISK_DATA_FREEZE ? data_freeze_apply(effect)
+                 : kind == DISK_DATA_PACK   ? data_pack_apply(effect)
+                 : kind == DISK_DATA_BLOB   ? data_pack_apply(effect)
+                 : kind == DISK_DATA_FILL   ? data_fill_apply(effect)
+                                            : change_range(effect);
+    if (result == 0 && kind == DISK_DATA_WRITE)
+        put_rows(effect, record);
+    if (result == 0 && kind == DISK_DATA_SHARE)
+        result = data_share_apply(effect);
+    if (result == 0 && kind == DISK_DATA_STREAM)
+        result = data_stream_apply(effect);
+    if (result == 0)
+        result = data_use_settle(effect);
+    if (result == 0)
+        result = data_pack_settle(effect);
+    mem_free(effect->uses);
+    mem_free(effect->packs);
+    return result;
+}
+
+int data_record_effect(struct data_service *service, struct store *store,
+                       const struct store_log_record *record, const struct data_record *data,
+                       struct store_batch *batch)
+{
+    struct data_group *dg = data_group_of(service, record->group);
+    struct data_effect effect = {.service = service,
+                                 .store = store,
+                                 .batch = batch,
+                                 .group = record->group,
+                                 .seq = record->seq,
+                                 .record = data};
+    data_group_hold(dg); /* D3 */
+    int result = take_effect(&effect, record);
+    if (result == 0)
+        data_replay_put(service, record->group, &data->head.request, batch);
+    data_group_release(dg); /* D4: the caller commits the batch before anybody else runs */
+    return result;
 }
 
 int data_apply(void *context, struct group *group, const struct store_log_record *record,
@@ -155,15 +211,5 @@ int data_apply(void *context, struct group *group, const struct store_log_record
     }
     if (data.head.truncated && !PLANT(DATA_CUT_UNSHARED))
         data_cut_note(service, record->group, data.head.file, data.head.truncated);
-    data_group_hold(dg); /* D3 */
-    if (data.head.kind == DISK_DATA_PURGE)
-        result = data_past_purge(group_store(group), record->group, &data, batch);
-    else
-        result = change_range(service, group_store(group), record->group, &data.head, batch);
-    if (result == 0 && data.head.kind == DISK_DATA_WRITE)
-        put_rows(record->group, &data, record, batch);
-    if (result == 0)
-        data_replay_put(service, record->group, &data.head.request, batch);
-    data_group_release(dg); /* D4: the caller commits the batch before anybody else runs */
-    return result;
+    return data_record_effect(service, group_store(group), record, &data, batch);
 }

@@ -18,6 +18,10 @@
  *     after a chmod. What else stops a client (his key is taken back, he is fenced) closes his
  *     connections, or refuses what he sends.
  *
+ * B3. Where the objects of a copied file are (struct file_place), is signed, too. So no client can
+ *     leave data where nobody looks for them. All clients get that with the attributes, because it
+ *     changes once while others may have the file open.
+ *
  * Cost. 16 bytes in a request, and some 20 ns.
  *
  * Not here. Whether a file may be opened: meta/op_open.c. Nodes ask each other without. */
@@ -57,6 +61,20 @@ struct wire_cap cap_make(const struct siphash_key *secret, uint64_t session, str
     struct wire_cap cap = {.rights = rights};
     cap_sign(secret, session, file, &cap);
     return cap;
+}
+
+uint64_t cap_spread_proof(const struct siphash_key *secret, struct file_id file)
+{
+    const uint64_t words[] = {file.ino, file.volume, file.spread};
+    return file.spread ? siphash(secret, words, ARRAY_COUNT(words)) : 0;
+}
+
+uint64_t cap_lead(const struct siphash_key *secret, uint64_t session, const struct wire_lead *lead)
+{
+    const uint64_t words[] = {session, lead->cell.pack,
+                              (uint64_t)lead->cell.group << 32 | lead->cell.cell,
+                              (uint64_t)lead->first << 32 | lead->blocks, lead->target};
+    return siphash(secret, words, ARRAY_COUNT(words));
 }
 
 bool cap_allows(const struct siphash_key *secret, uint64_t session, const struct file_id *file,

@@ -3,6 +3,7 @@
 #define CFS_DATA_CAP_H
 
 #include "base/siphash.h"
+#include "format/wire_cell.h"
 #include "format/wire_data.h"
 
 /* Of the cluster: known to all nodes, and to nobody else. authority: its text (env/key.h). */
@@ -16,5 +17,9 @@ void cap_sign(const struct siphash_key *secret, uint64_t session, struct file_id
 /* Does it give the session that right (or none: 0) to the file? */
 bool cap_allows(const struct siphash_key *secret, uint64_t session, const struct file_id *file,
                 const struct wire_cap *cap, uint32_t right);
+/* For the mac of a lead (data/direct.c), which is not looked at. */
+uint64_t cap_lead(const struct siphash_key *secret, uint64_t session, const struct wire_lead *lead);
+/* For file_id.spread_proof; 0 if it has the places of its own number. */
+uint64_t cap_spread_proof(const struct siphash_key *secret, struct file_id file);
 
 #endif

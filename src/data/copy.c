@@ -13,6 +13,9 @@
  * Where both places lie alike in their blocks, blocks keep the checksums that a client has made.
  * Else the blocks are cut anew, and get new ones once the old ones were checked.
  *
+ * Nothing is read, and nothing written but rows, where both places are the same place of their
+ * objects, and these are in the same group: then whole blocks are shared (share.c).
+ *
  * If the file has holes, blocks of zeroes become holes here. That costs no question where the holes
  * are, and gives the same bytes. Blocks that were there before keep their room.
  *
@@ -28,7 +31,8 @@
  *
  * Limits. While somebody else writes to the old bytes, each block is copied as it was at some
  * moment of the call. */
-#include "data/data_internal.h"
+#include "data/share.h"
+#include "data/write.h"
 
 #include "base/crc32c.h"
 #include "base/plant.h"
@@ -48,7 +52,7 @@ static int take_piece(struct data_put *put, uint32_t at, const struct split_piec
     if (!rpc_reply_body(rpc, &rep, sizeof rep, &crcs) || bytes > asked.bytes ||
         bytes % DATA_BLOCK_BYTES || crcs.bytes < blocks * sizeof put->crcs[0])
         return -ERR_CORRUPT_WIRE;
-    if (split_verify(msg->payload, blocks, crcs.data) < blocks)
+    if (split_verify(msg->payload ? msg->payload->data : NULL, blocks, crcs.data) < blocks)
         return -ERR_CORRUPT_DATA;
     uint32_t skip = piece->offset - asked.offset;
     if (bytes <= skip)
@@ -159,25 +163,62 @@ static may_yield int copy_part(struct data_change *change, const struct wire_obj
     return result;
 }
 
+/* Copy to [at, end) of the object: whole blocks are shared, if they can be. */
+static may_yield int copy_range(struct data_change *change, const struct data_share *share,
+                                uint32_t at, uint32_t end)
+{
+    const uint64_t object = data_position(share->body->index, 0);
+    const uint64_t whole = object + end / DATA_BLOCK_BYTES;
+    int result = 0;
+    while (result >= 0 && at < end) {
+        uint32_t stop = MIN((uint32_t)round_down(at, DATA_IO_MAX) + DATA_IO_MAX, end);
+        uint64_t from = object + at / DATA_BLOCK_BYTES, reached;
+        result = 0;
+        if (share->possible && at % DATA_BLOCK_BYTES != 0)
+            stop = MIN((uint32_t)round_up(at, DATA_BLOCK_BYTES), end);
+        else if (from < whole)
+            result = data_share_some(change, share, from, whole, &reached);
+        if (result == 1)
+            stop = (uint32_t)(reached - object) * DATA_BLOCK_BYTES;
+        else if (result == 0)
+            result = copy_part(change, share->body, at, stop);
+        at = stop;
+    }
+    return MIN(result, 0);
+}
+
+/* Are both places the same place of objects in this group? */
+static bool may_share(const struct data_service *service, const struct rpc_request *request)
+{
+    const struct wire_obj_req *body = request->body;
+    return body->from_offset == (uint64_t)body->index * OBJECT_BYTES + body->offset &&
+           body->from.copies == body->file.copies &&
+           group_check_object(service->host, request->header->group, body->from, body->index) == 0;
+}
+
 static may_yield int copy_object(struct data_service *service, const struct rpc_request *request)
 {
     const struct wire_obj_req *body = request->body;
     const uint64_t object = data_position(body->index, 0);
     uint32_t at = body->offset, end = at + body->bytes;
+    struct data_group *dg = data_group_of(service, request->header->group);
+    struct data_share share = {.body = body, .possible = may_share(service, request)};
     struct data_change change;
     int result = data_change_begin(service, request, object + at / DATA_BLOCK_BYTES,
                                    object + div_up(end, DATA_BLOCK_BYTES), &change);
-    if (result != 0)
-        return MIN(result, 0);
-    if (change.request.progress > object && !PLANT(DATA_COPY_ANEW))
-        at = (uint32_t)(change.request.progress - object) * DATA_BLOCK_BYTES; /* C1 */
-    while (result == 0 && at < end) {
-        uint32_t stop = MIN((uint32_t)round_down(at, DATA_IO_MAX) + DATA_IO_MAX, end);
-        result = copy_part(&change, body, at, stop);
-        at = stop;
+    if (result == 0) {
+        const uint64_t done = change.request.progress;
+        data_share_lock(&share, dg);
+        if (done != 0 && (done <= change.lock.first || done > change.lock.end))
+            result = -ERR_CORRUPT_WIRE; /* of another request */
+        else if (done != 0 && !PLANT(DATA_COPY_ANEW))
+            at = (uint32_t)(done - object) * DATA_BLOCK_BYTES; /* C1 */
+        if (result == 0)
+            result = copy_range(&change, &share, at, end);
+        data_change_end(&change);
     }
-    data_change_end(&change);
-    return result;
+    data_share_end(&share, dg);
+    return MIN(result, 0);
 }
 
 void data_serve_copy(struct data_service *service, struct rpc_request *request)

@@ -20,9 +20,12 @@
  * primary knows. Writes are not looked at: who truncates has the write lease, or had it recalled
  * (I8 in client/client.c).
  *
+ * The block at the new end may lie in a bucket that is away. So it is read before anything is cut,
+ * and its group is asked before the others (route.c).
+ *
  * Limits. All this is in memory: a member that has restarted or was copied since knows only the
  * truncations after that. */
-#include "data/data_internal.h"
+#include "data/packed.h"
 
 #include "base/crc32c.h"
 #include "base/hash.h"
@@ -31,8 +34,19 @@
 
 enum { CUT_ROWS_MAX = 512, EDGE_ATTEMPTS = 20 };
 #define EDGE_PAUSE_NS  (20 * NS_PER_MS)
+#define EDGE_SLOW_NS   (2 * NS_PER_S)
 #define PUNCHED_BLOCKS DATA_POSITION_END
 #define PUNCHED_HEAD   (DATA_POSITION_END + 1)
+
+/* The last truncation of an inode in a group that is done. */
+struct data_cut {
+    struct htable_node node; /* in data_service.cuts, by inode */
+    struct list link;        /* in data_service.cuts_by_age */
+    struct file_id file;
+    uint64_t order;
+    uint64_t change; /* of the inode after the last one that has begun */
+    uint32_t group;
+};
 
 /* Part of a block that is to become zeroes, and the progress that this is. */
 struct edge {
@@ -61,37 +75,44 @@ static may_yield int pass(struct data_change *change, uint64_t first, uint64_t e
                : 0;
 }
 
-/* Zero it, unless it is a hole. */
-static may_yield int zero_part(struct data_change *change, struct data_io *io,
-                               const struct edge *edge)
+/* Read the edge's block. 1, or 0: it is a hole. */
+static may_yield int read_edge(const struct data_change *change, struct data_io *io,
+                               const struct edge *edge, struct buf *block)
 {
-    assert(edge->from < edge->to && edge->to <= DATA_BLOCK_BYTES);
     io_set(io, change, edge->position);
-    struct buf *buf = buf_new(DATA_BLOCK_BYTES);
-    io->data = buf->data;
+    io->data = block->data;
     int result = data_read(change->service, io);
-    if (result == 0 && data_io_used(io) == 0) {
-        result = pass(change, edge->position, edge->position + 1, edge->progress); /* a hole */
-    } else if (result == 0) {
-        memset(buf->data + edge->from, 0, edge->to - edge->from);
-        uint32_t crc = crc32c(0, buf->data, DATA_BLOCK_BYTES);
-        const struct buf_slice block = {buf, 0, DATA_BLOCK_BYTES};
-        result = data_append_write(change, edge->position, block, &crc, edge->progress);
-    }
-    buf_put(buf);
-    return result;
+    return result < 0 ? result : data_io_used(io) > 0;
 }
 
-/* The same on a full store: what was cut just before becomes usable in a moment. */
-static may_yield int zero_edge(struct data_change *change, struct data_io *io,
-                               const struct edge *edge)
+/* Write it with its zeroes. On a full store, what was cut just before becomes usable in a
+ * moment. */
+static may_yield int write_edge(struct data_change *change, const struct edge *edge,
+                                struct buf *block)
 {
+    assert(edge->from <= edge->to && edge->to <= DATA_BLOCK_BYTES);
+    memset(block->data + edge->from, 0, edge->to - edge->from);
+    const uint32_t crc = crc32c(0, block->data, DATA_BLOCK_BYTES);
+    const struct buf_slice data = {block, 0, DATA_BLOCK_BYTES};
     for (uint32_t attempt = 1;; attempt++) {
-        int result = zero_part(change, io, edge);
+        int result = data_append_write(change, edge->position, data, &crc, edge->progress);
         if (result != -ERR_NO_SPACE || attempt == EDGE_ATTEMPTS)
             return result;
         fiber_sleep(EDGE_PAUSE_NS);
     }
+}
+
+static may_yield int zero_edge(struct data_change *change, struct data_io *io,
+                               const struct edge *edge)
+{
+    struct buf *block = buf_new(DATA_BLOCK_BYTES);
+    int result = read_edge(change, io, edge, block);
+    if (result == 1)
+        result = write_edge(change, edge, block);
+    else if (result == 0)
+        result = pass(change, edge->position, edge->position + 1, edge->progress);
+    buf_put(block);
+    return result;
 }
 
 /* kind: CUT or CLEAR. progress: when it has reached the end. */
@@ -180,12 +201,36 @@ static void cut_done(struct data_service *service, uint32_t group, const struct 
         cut_take(service, group, body->file)->order = body->order;
 }
 
+/* The block at a file's new end. 1; 0: it has no bytes that could ever show (restore.c). If it
+ * comes from a bucket and that took long, the sender may have told its program of a failure. So
+ * nothing is cut: the block goes to flash as it is, for a repetition. */
+static may_yield int read_end(struct data_change *change, struct data_io *io,
+                              const struct edge *edge, struct buf *block, uint64_t came_ns)
+{
+    struct disk_data_pack pack;
+    const int result = read_edge(change, io, edge, block);
+    if (result == 0 || (result < 0 && result != -ERR_CORRUPT_DATA))
+        return result;
+    const uint64_t place = io->run_count > 0 ? io->runs[0].extent.block : 0;
+    const bool packed = (place & DATA_PACKED) && data_pack_look(change->service, io->group,
+                                                                place & ~DATA_PACKED, &pack) == 1;
+    if (result < 0)
+        return packed && data_pack_is_lost(&pack) ? 0 : result;
+    if (env_now_ns() < came_ns + EDGE_SLOW_NS ||
+        map_client_view(change->service->asker.map)->header->bucket_count == 0)
+        return 1;
+    if (packed)
+        (void)write_edge(change, &(struct edge){.position = edge->position}, block); /* or again */
+    return -ERR_BUSY;
+}
+
 static may_yield int truncate_object(struct data_service *service,
                                      const struct rpc_request *request)
 {
     const struct wire_obj_req *body = request->body;
     uint64_t first = data_position(body->index, body->offset / DATA_BLOCK_BYTES);
     uint32_t edge = body->offset % DATA_BLOCK_BYTES;
+    const uint64_t came_ns = env_now_ns();
     if (first >= DATA_POSITION_END)
         return 0;
     struct data_change change;
@@ -196,19 +241,24 @@ static may_yield int truncate_object(struct data_service *service,
         data_change_end(&change);
         return 0;
     }
-    if (body->order != 0) {
+    struct data_io *io = data_io_take(service);
+    struct buf *block = buf_new(DATA_BLOCK_BYTES);
+    const struct edge rest = {first, edge, DATA_BLOCK_BYTES, DATA_PROGRESS_DONE};
+    const uint64_t whole = first + (edge != 0), kept = MIN(body->room, DATA_POSITION_END);
+    const int has_edge = edge != 0 ? read_end(&change, io, &rest, block, came_ns) : 0;
+    if (has_edge >= 0 && body->order != 0) {
         data_cut_note(service, request->header->group, body->file, body->change);
         change.truncated = body->change;
     }
-    struct data_io *io = data_io_take(service);
-    const struct edge rest = {first, edge, DATA_BLOCK_BYTES, DATA_PROGRESS_DONE};
-    const uint64_t whole = first + (edge != 0), kept = MIN(body->room, DATA_POSITION_END);
-    result = cut_blocks(&change, io, DISK_DATA_CLEAR, whole, kept, DATA_PROGRESS_DONE);
+    result = has_edge < 0
+                 ? has_edge
+                 : cut_blocks(&change, io, DISK_DATA_CLEAR, whole, kept, DATA_PROGRESS_DONE);
     if (result == 0)
         result = cut_blocks(&change, io, DISK_DATA_CUT, MAX(whole, kept), DATA_POSITION_END,
                             DATA_PROGRESS_DONE);
-    if (result == 0 && edge != 0 && !PLANT(DATA_EDGE_KEPT))
-        result = zero_edge(&change, io, &rest);
+    if (result == 0 && has_edge && !PLANT(DATA_EDGE_KEPT))
+        result = write_edge(&change, &rest, block);
+    buf_put(block);
     data_io_give(service, io);
     if (result == 0)
         cut_done(service, request->header->group, body);
@@ -254,7 +304,15 @@ static may_yield int punch_object(struct data_service *service, const struct rpc
     if (result != 0)
         return MIN(result, 0);
     struct data_io *io = data_io_take(service);
-    result = punch_range(&change, io, body);
+    const bool promises = body->flags & OBJ_ROOM; /* what is shared keeps its room as well */
+    if (promises)
+        fiber_mutex_lock(&service->allocate_mutex);
+    if (promises)
+        result = data_check_room(&change, change.lock.first, change.lock.end);
+    if (result == 0)
+        result = punch_range(&change, io, body);
+    if (promises)
+        fiber_mutex_unlock(&service->allocate_mutex);
     data_io_give(service, io);
     data_change_end(&change);
     return result;

@@ -6,6 +6,7 @@
  * the OBJ_ RPCs of format/wire_data.h. */
 
 #include "format/wire_data.h"
+#include "format/wire_status.h"
 #include "group/group.h"
 #include "net/rpc.h"
 
@@ -18,6 +19,11 @@ struct data_counters {
     uint64_t scrubbed_bytes;  /* read and verified by scrubs */
     uint64_t scrubs;          /* completed */
     uint64_t scrub_found;     /* extents that scrubs found damaged */
+    uint64_t streamed_bytes;  /* of writes that went into packs at once */
+    uint64_t bundled_bytes;   /* of these, compressed by their clients */
+    uint64_t helped_bytes;    /* that other targets have compressed for this one */
+    uint64_t helped_parities; /* packs for which they made the parity, */
+    uint64_t helped_blobs;    /* and which they encrypted and uploaded */
 };
 
 /* Create the service before the group host (which takes the ops). data_service_start binds it to
@@ -33,10 +39,52 @@ void data_service_set_namer(struct data_service *service, data_name_fn fn, void 
 /* Whose capabilities count (data/cap.h). Call before data_service_start. */
 struct siphash_key;
 void data_service_set_secret(struct data_service *service, const struct siphash_key *secret);
+/* The cluster's authority opens the secrets of buckets. Borrowed. Call before
+ * data_service_start. */
+void data_service_set_authority(struct data_service *service, const char *authority);
 /* Set how scrubs run by themselves: at most rate_bytes_per_s (0: never), every_ns after the end of
  * the last one. Call before data_service_start. */
 void data_service_set_scrub(struct data_service *service, uint64_t rate_bytes_per_s,
                             uint64_t every_ns);
+/* The node's memory: packs are smaller if it has little. Call before data_service_start. */
+void data_service_set_memory(struct data_service *service, uint64_t bytes);
+/* Packs of the groups that this target leads. */
+struct data_packs {
+    uint64_t packs;
+    uint64_t packed_bytes;    /* of files, and */
+    uint64_t cell_bytes;      /* what they take in packs, with parity */
+    uint64_t far_bytes;       /* of packed_bytes: those that other groups have anyway */
+    uint64_t missing;         /* cells that are damaged, or whose hosts are away */
+    uint32_t uncounted;       /* groups whose packs this target has not looked at yet */
+    uint32_t homeless;        /* of the missing cells: too few hosts are up for them, */
+    uint32_t hosts_needed;    /* of which so many would do */
+    uint64_t pack_left_bytes; /* of files, that are to come into packs, or into others */
+    uint64_t mend_left_bytes; /* of cells that are to be made elsewhere or anew */
+    uint64_t pack_rate;       /* bytes per second, of the whole target */
+    uint64_t mend_rate;
+};
+void data_service_packs(const struct data_service *service, struct data_packs *ret_packs);
+/* Those that cannot be read until more hosts are back (theory in away.c). */
+struct data_away {
+    uint64_t packs;
+    uint64_t bytes; /* of files, in them */
+    uint32_t file_count;
+    struct wire_status_file files[STATUS_FILES_MAX]; /* some of these files */
+};
+const struct data_away *data_service_away(const struct data_service *service);
+/* Blobs of the groups that this target leads (theory in tier.c). */
+void data_service_tier(const struct data_service *service, struct wire_status_tier *ret_status);
+/* How servers reach a bucket, without its limits. */
+struct object_config;
+void data_bucket_config(const struct map_bucket_place *place,
+                        const struct map_bucket_secrets *secrets, struct object_config *ret_config);
+/* The other way round, with the limits. All other fields stay. */
+void data_bucket_from_config(const struct object_config *config, struct map_bucket_place *place,
+                             struct map_bucket_secrets *secrets);
+/* Cells that this target still has to give away, since it is drained. 0 also if it is to stay. */
+uint64_t data_service_cells_left(const struct data_service *service);
+/* By a map of that version or a later one, was no cell of the group's packs missing? */
+bool data_packs_kept(const struct data_service *service, uint32_t group, uint64_t version);
 /* Read and verify everything on this node's device, in physical order, at most rate_bytes_per_s (0:
  * no limit), and repair what is damaged. Scrubs also run by themselves; this call starts one now.
  * 0, -ERR_BUSY (one is at work), or an error of the store. */
@@ -51,10 +99,12 @@ struct data_request {
     struct file_id file;
     uint32_t offset;
     uint32_t bytes;
-    struct file_id from;  /* OBJ_COPY: the same place of that file; holes stay holes, */
-    uint64_t from_change; /* and its change number; 0: copy also what a truncation is cutting */
-    uint64_t order;       /* OBJ_WRITE: of the inode's truncations, too; 0: none */
-    bool durable;         /* when the call returns 0 */
+    struct file_id from;    /* OBJ_COPY: the same place of that file; holes stay holes, */
+    uint64_t from_change;   /* and its change number; 0: copy also what a truncation is cutting */
+    uint32_t from_snapshot; /* as it sees them; 0: as they are */
+    bool old;               /* OBJ_COPY: with OBJ_OLD */
+    uint64_t order;         /* OBJ_WRITE: of the inode's truncations, too; 0: none */
+    bool durable;           /* when the call returns 0 */
 };
 /* One OBJ_ call to the group of the object, with routing by the map, retried until deadline_ns.
  * payload may be empty; for OBJ_WRITE it has request.bytes, and the CRCs are computed here.

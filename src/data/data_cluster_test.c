@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: file data survives what happens to nodes: what a writer was told is what readers get, while
- * nodes die, lose power, come back and catch up, and when devices rot. Method: three nodes with
- * everything but metadata (map, groups of two copies, stores) in the simulated world; a caller on a
- * fourth host writes, truncates and reads one file at random and compares it with a flat array. */
+ * nodes die, lose power, come back and catch up, and when devices rot. Cells of packs survive the
+ * loss of power, too. Method: three nodes with everything but metadata (map, groups of two copies,
+ * stores) in the simulated world; a caller on a fourth host writes, truncates and reads one file at
+ * random and compares it with a flat array. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,7 +16,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/random.h"
-#include "data/data_internal.h"
+#include "data/cell.h"
+#include "data/fsck.h"
 #include "env/sim.h"
 #include "format/wire_map.h"
 
@@ -625,6 +627,91 @@ static void test_rot(void **state)
     assert_int_equal(sum.losses, 0);
 }
 
+/* ---- cells of packs -------------------------------------------------------------------------- */
+
+enum { CELLS = 12, CELL_BLOCKS = 150, CUT_OFF = 2 /* the target that loses power */ };
+
+static uint32_t cell_target(uint32_t cell)
+{
+    return cell < NODES ? cell + 1 : CUT_OFF;
+}
+
+/* It may be away for a while. */
+static int get_cell(struct world *world, const struct cell_id *id, uint8_t *data)
+{
+    uint64_t end_ns = env_now_ns() + 30 * NS_PER_S;
+    int result;
+    do {
+        fiber_sleep(50 * NS_PER_MS);
+        result = cell_get(world->members[0].data, cell_target(id->cell), id, 0, CELL_BLOCKS, data);
+    } while (result < 0 && error_retry_class(result) != RETRY_NEVER && env_now_ns() < end_ns);
+    return result;
+}
+
+static void fsck_found(void *context, enum fsck_kind kind, const char *where)
+{
+    print_error("%s: %s\n", fsck_name(kind), where);
+    check(context, -ERR_CORRUPT_DISK, "fsck");
+}
+
+/* On the first node, which stays: what was acknowledged is there after the target lost power. */
+static void cells_fiber(void *arg)
+{
+    struct world *world = arg;
+    const struct member *member = &world->members[0];
+    struct cell_id id = {.pack = 4, .group = 2};
+    struct buf *buf = buf_new(CELL_BLOCKS * DATA_BLOCK_BYTES);
+    while (!map_client_view(member->map) || !map_lease_valid(member->lease))
+        fiber_sleep(50 * NS_PER_MS);
+    for (id.cell = 0; id.cell < CELLS; id.cell++) {
+        memset(buf->data, 1 + (int)id.cell, buf->bytes);
+        check(world,
+              cell_put(member->data, cell_target(id.cell), &id, 0,
+                       (struct buf_slice){buf, 0, buf->bytes}, NULL),
+              "put");
+    }
+    world->round = 1; /* power is lost now */
+    while (world->round == 1)
+        fiber_sleep(50 * NS_PER_MS);
+    for (id.cell = 0; id.cell < CELLS; id.cell++) {
+        check(world, get_cell(world, &id, buf->data), "get");
+        for (uint32_t i = 0; i < buf->bytes; i++)
+            check(world, buf->data[i] == 1 + id.cell ? 0 : -EBADMSG, "content");
+    }
+    struct map_view *view = map_view_get(map_client_view(member->map));
+    struct fsck fsck = {.view = view, .read_data = true, .fn = fsck_found, .context = world};
+    data_fsck_store(&fsck, member->store, member->id);
+    map_view_put(view);
+    for (id.cell = 0; id.cell < CELLS; id.cell++) {
+        check(world, cell_drop(member->data, cell_target(id.cell), &id), "drop");
+        check(world, get_cell(world, &id, buf->data) == -ENOENT ? 0 : -EEXIST, "dropped");
+    }
+    buf_put(buf);
+    world->done = true;
+}
+
+static void idle_fiber(void *arg)
+{
+    (void)arg;
+}
+
+static void test_cells(void **state)
+{
+    struct world world;
+    world_init(&world, 3, idle_fiber);
+    struct member *member = &world.members[CUT_OFF - 1];
+    sim_run_for(world.sim, 5 * NS_PER_S);
+    reactor_spawn(sim_node_reactor(world.members[0].sim_node), "cells", cells_fiber, &world);
+    assert_true(sim_run_until(world.sim, wants_rot, &world, 60 * NS_PER_S));
+    sim_node_power_off(member->sim_node);
+    sim_run_for(world.sim, NS_PER_S);
+    restart(member);
+    world.round = 2;
+    (void)sim_run_until(world.sim, is_done, &world, sim_now_ns(world.sim) + 300 * NS_PER_S);
+    assert_null(group_find(member->host, DATA_GROUP_CELLS));
+    world_end(&world);
+}
+
 /* Buffers that a killed node held are nobody's afterwards. */
 __attribute__((visibility("default"))) const char *__asan_default_options(void);
 const char *__asan_default_options(void)
@@ -637,6 +724,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_rot),
         cmocka_unit_test(test_churn),
+        cmocka_unit_test(test_cells),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -13,6 +13,7 @@ enum { FAKE_GROUP = 7, FAKE_EPOCH = 3, FAKE_YIELD_PERCENT = 30 };
 
 struct group {
     struct group_host *host;
+    uint64_t last_seq; /* appended */
     uint64_t applied_seq;
     struct waitq applied;
 };
@@ -31,12 +32,15 @@ struct group_host {
     uint32_t epoch;      /* as this host, and whoever sends it a request, knows it */
     bool fenced;         /* clients are refused */
     uint32_t fails_in;   /* the append after so many fails; 0: none */
+    uint64_t room_ns;    /* group_wait_room takes up to so long */
     struct list records; /* appended, not applied */
     struct waitq appended;
 };
 
 struct rpc {
+    struct rpc_identity identity; /* node: from 1 */
     rpc_handler_fn handlers[RPC_TYPE_MAX + 1];
+    void *contexts[RPC_TYPE_MAX + 1];
     struct group_host *peer; /* where calls go */
 };
 
@@ -50,7 +54,11 @@ struct fake_reply {
     uint8_t *data; /* room given by the caller */
     uint32_t crcs[DATA_WRITE_BLOCKS_MAX];
     uint32_t crc_count;
+    uint32_t tail_bytes; /* the tail is in crcs, whatever it is */
 };
+/* A request with any body, tail and payload. */
+may_yield int fake_ask(struct group_host *host, const struct rpc_call *call,
+                       struct fake_reply *reply);
 may_yield int fake_serve(struct group_host *host, enum rpc_type type,
                          const struct wire_obj_req *body, struct slice bytes,
                          struct fake_reply *reply);

@@ -3,6 +3,8 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "map/bucket.h"
+#include "map/placement.h"
 #include "map/rights.h"
 
 static void maybe_yield(struct group_host *host)
@@ -18,7 +20,7 @@ struct record {
     uint64_t seq;
     uint32_t payload_bytes;
     uint32_t extent_count;
-    uint8_t payload[2048];
+    uint8_t payload[8192];
     struct store_extent extents[DATA_WRITE_BLOCKS_MAX];
 };
 
@@ -37,6 +39,10 @@ uint32_t group_id(const struct group *group)
 enum map_group_kind group_kind(const struct group *group)
 {
     return MAP_GROUP_DATA;
+}
+uint64_t group_wall_ns(const struct group *group)
+{
+    return env_wall_ns();
 }
 uint32_t group_epoch(const struct group *group)
 {
@@ -67,7 +73,7 @@ struct group *group_find(struct group_host *host, uint32_t group)
 }
 struct log_position group_end(const struct group *group)
 {
-    return (struct log_position){.seq = group->applied_seq, .epoch = group->host->epoch};
+    return (struct log_position){.seq = group->last_seq, .epoch = group->host->epoch};
 }
 uint32_t group_peers(const struct group *group, struct net_addr *peers, uint32_t max)
 {
@@ -79,7 +85,7 @@ static void record_add(struct group_host *host, const struct group_append *appen
 {
     struct record *record = mem_zalloc(sizeof *record);
     assert(append->payload.bytes <= sizeof record->payload);
-    record->seq = seq;
+    record->seq = host->group.last_seq = seq;
     record->payload_bytes = append->payload.bytes;
     memcpy(record->payload, append->payload.data, append->payload.bytes);
     if (host->primary && append->extent_count > 0) {
@@ -117,6 +123,11 @@ int group_append(struct group *group, const struct group_append *append, uint64_
     record_add(host->other, append, seq);
     return 0;
 }
+uint64_t group_host_free_bytes(const struct group_host *host, const struct map_node *node)
+{
+    (void)host;
+    return node->size_bytes;
+}
 uint64_t group_free_bytes(const struct store *store)
 {
     struct store_space space;
@@ -140,6 +151,8 @@ int group_wait_space(struct group *group, bool data)
 int group_wait_room(struct group *group)
 {
     maybe_yield(group->host);
+    if (group->host->room_ns > 0)
+        fiber_sleep(random_below(&group->host->random, group->host->room_ns));
     /* A member that has no segment for the record is sent it again. */
     int result;
     do
@@ -191,6 +204,11 @@ static void apply_fiber(void *arg)
 void rpc_register(struct rpc *rpc, enum rpc_type type, rpc_handler_fn handler, void *service)
 {
     rpc->handlers[type] = handler;
+    rpc->contexts[type] = service;
+}
+const struct rpc_identity *rpc_identity(const struct rpc *rpc)
+{
+    return &rpc->identity;
 }
 void rpc_reply(struct rpc_request *request, int status, const void *body, struct slice tail,
                struct buf_slice payload)
@@ -204,6 +222,7 @@ void rpc_reply(struct rpc_request *request, int status, const void *body, struct
     if (tail.bytes)
         memcpy(reply->crcs, tail.data, tail.bytes);
     reply->crc_count = tail.bytes / 4;
+    reply->tail_bytes = tail.bytes;
     assert(status >= 0 || !body);
 }
 void rpc_reply_status(struct rpc_request *request, int status)
@@ -216,24 +235,34 @@ void rpc_refuse(struct rpc_request *request, int error)
     rpc_reply_status(request, error);
 }
 
-int fake_serve(struct group_host *host, enum rpc_type type, const struct wire_obj_req *body,
-               struct slice bytes, struct fake_reply *reply)
+int fake_ask(struct group_host *host, const struct rpc_call *call, struct fake_reply *reply)
 {
-    struct wire_header header = {.type = (uint16_t)type, .group = FAKE_GROUP, .epoch = host->epoch};
-    uint32_t crcs[DATA_WRITE_BLOCKS_MAX];
-    uint32_t count = 0;
+    const struct wire_header header = {
+        .type = (uint16_t)call->type, .group = FAKE_GROUP, .epoch = host->epoch};
     struct rpc_request request = {
         .rpc = host->rpc,
         .header = &header,
-        .body = body,
+        .body = call->body,
+        .tail = call->tail[0],
+        .payload = call->payload,
         .msg = (struct msg *)(void *)reply,
         .peer_node = 1,
     };
-    struct buf *buf = NULL;
+    reply->status = 1;
+    host->rpc->handlers[call->type](host->rpc->contexts[call->type], &request);
+    assert(reply->status <= 0); /* answered before the handler returns */
+    return reply->status;
+}
+
+int fake_serve(struct group_host *host, enum rpc_type type, const struct wire_obj_req *body,
+               struct slice bytes, struct fake_reply *reply)
+{
+    struct rpc_call call = {.type = type, .body = body};
+    uint32_t crcs[DATA_WRITE_BLOCKS_MAX];
+    uint32_t count = 0;
     if (bytes.bytes) {
-        buf = buf_new(bytes.bytes);
-        memcpy(buf->data, bytes.data, bytes.bytes);
-        request.payload = (struct buf_slice){buf, 0, bytes.bytes};
+        call.payload = (struct buf_slice){buf_new(bytes.bytes), 0, bytes.bytes};
+        memcpy(call.payload.buf->data, bytes.data, bytes.bytes);
     }
     for (uint32_t at = 0; at < bytes.bytes;) {
         uint32_t part =
@@ -241,29 +270,35 @@ int fake_serve(struct group_host *host, enum rpc_type type, const struct wire_ob
         crcs[count++] = crc32c(0, (const uint8_t *)bytes.data + at, part);
         at += part;
     }
-    request.tail = slice_of(crcs, count * 4);
-    reply->status = 1;
-    host->rpc->handlers[type](host->service, &request);
-    assert(reply->status <= 0); /* answered before the handler returns */
-    buf_put(buf);
-    return reply->status;
+    call.tail[0] = slice_of(crcs, count * 4);
+    int result = fake_ask(host, &call, reply);
+    buf_put(call.payload.buf);
+    return result;
+}
+
+/* The reply is the message's body. */
+static int answer(struct group_host *host, struct rpc_call *call)
+{
+    struct fake_reply *reply = mem_zalloc(sizeof *reply);
+    struct msg *msg = mem_zalloc(sizeof *msg);
+    msg->payload = buf_new(DATA_IO_MAX);
+    reply->data = msg->payload->data;
+    call->status = fake_ask(host, call, reply);
+    msg->payload_bytes = call->status < 0 ? 0 : reply->bytes;
+    msg->body = (uint8_t *)reply;
+    call->reply = msg;
+    return call->status;
 }
 
 int rpc_call(struct rpc *rpc, const struct net_addr *to, struct rpc_call *call)
 {
-    struct wire_obj_req body;
-    struct fake_reply reply;
-    memcpy(&body, call->body, sizeof body);
-    struct msg *msg = mem_zalloc(sizeof *msg);
-    msg->payload = buf_new(MAX(body.bytes, 1u));
-    reply.data = msg->payload->data;
-    call->status = fake_serve(rpc->peer, call->type, &body, (struct slice){0}, &reply);
-    msg->payload_bytes = call->status < 0 ? 0 : reply.bytes;
-    call->reply = msg;
-    return call->status;
+    return answer(rpc->peer, call);
 }
 void rpc_call_fini(struct rpc_call *call)
 {
+    if (!call->reply)
+        return;
+    mem_free(call->reply->body);
     buf_put(call->reply->payload);
     mem_free(call->reply);
 }
@@ -272,10 +307,26 @@ void rpc_call_fini(struct rpc_call *call)
 
 struct map_view *map_client_view(struct map_client *client)
 {
-    return NULL; /* servers ask, and have no limits */
+    static const struct map_header header; /* servers ask, and have no limits */
+    static struct map_view view = {.header = &header};
+    return &view;
+}
+const struct map_node *map_view_node(const struct map_view *view, uint32_t node)
+{
+    static const struct map_node nodes[2] = {{.id = 1, .state = MAP_NODE_UP},
+                                             {.id = 2, .state = MAP_NODE_UP}};
+    return node == 1 || node == 2 ? &nodes[node - 1] : NULL;
+}
+void map_node_addr(const struct map_node *node, struct net_addr *ret_addr)
+{
+    memset(ret_addr, 0, sizeof *ret_addr);
 }
 const struct map_rights *map_view_rights(const struct map_view *view,
                                          const struct rpc_caller *caller)
+{
+    WRONG("asked for a client only");
+}
+bool map_view_retains(const struct map_view *view, uint32_t volume)
 {
     WRONG("asked for a client only");
 }
@@ -284,7 +335,54 @@ bool map_view_volume_inside(const struct map_view *view, uint32_t volume, uint32
     WRONG("asked for a client only");
 }
 
-/* There is no map, so nobody looks for lost files. */
+/* There are no groups of metadata, so nobody looks for lost files. */
+bool map_view_volume_packs(const struct map_view *view, uint32_t volume,
+                           struct map_pack_policy *ret_policy)
+{
+    return false;
+}
+/* There are no buckets. */
+struct map_tier_policy map_view_volume_tier(const struct map_view *view, uint32_t volume)
+{
+    return (struct map_tier_policy){0};
+}
+bool map_bucket_open(const struct map_bucket *bucket, const char *authority,
+                     struct map_bucket_secrets *ret_secrets)
+{
+    WRONG("there are no buckets");
+}
+bool group_host_refuses(const struct group_host *host)
+{
+    WRONG("there are no buckets");
+}
+/* All groups have two members. */
+const struct map_group *map_view_group(const struct map_view *view, uint32_t group)
+{
+    static const struct map_group row = {.kind = MAP_GROUP_DATA, .copies = 2};
+    return &row;
+}
+uint64_t placement_score(uint64_t key, uint32_t node, uint64_t weight)
+{
+    WRONG("nothing is packed");
+}
+/* There is no other one. */
+int map_client_wait_newer(struct map_client *client, uint64_t version, uint64_t deadline_ns)
+{
+    struct waitq never;
+    waitq_init(&never);
+    return waitq_wait(&never, deadline_ns);
+}
+void placement_node_init(struct placement_node *ret_node, const struct map_node *node,
+                         uint64_t weight)
+{
+    WRONG("nothing is packed");
+}
+int32_t placement_choose(const struct placement_node *nodes, uint32_t count, uint64_t key,
+                         const uint32_t *taken, uint32_t taken_count)
+{
+    WRONG("nothing is packed");
+}
+
 struct map_view *map_view_get(struct map_view *view)
 {
     return view;
@@ -299,7 +397,7 @@ const struct map_group *map_view_of_ino(const struct map_view *view, uint64_t in
 {
     (void)view;
     (void)ino;
-    WRONG("there is no map");
+    WRONG("there are no groups of metadata");
 }
 
 void map_asker_start(struct map_asker *asker, struct rpc *rpc, struct map_client *map)
@@ -309,22 +407,18 @@ void map_asker_start(struct map_asker *asker, struct rpc *rpc, struct map_client
 
 int map_ask(struct map_asker *asker, struct map_ask *ask)
 {
-    const struct wire_obj_req *body = ask->body;
-    struct fake_reply *reply = mem_zalloc(sizeof *reply);
-    struct msg *msg = mem_zalloc(sizeof *msg);
-    assert(ask->type == RPC_OBJ_READ && ask->route == MAP_ROUTE_OBJECT && ask->deadline_ns > 0);
-    msg->payload = buf_new(body->bytes);
-    reply->data = msg->payload->data;
-    int result = fake_serve(asker->rpc->peer->other, ask->type, body, (struct slice){0}, reply);
-    msg->payload_bytes = reply->bytes;
-    msg->body = (uint8_t *)reply;
-    ask->rpc.reply = msg;
-    return result;
+    struct group_host *peer = asker->rpc->peer;
+    const bool copies = ask->type == RPC_OBJ_READ && ask->route == MAP_ROUTE_OBJECT;
+    assert(copies || (ask->type == RPC_CELLS && ask->route == MAP_ROUTE_GROUP));
+    assert(ask->deadline_ns > 0);
+    ask->rpc.type = ask->type;
+    ask->rpc.body = ask->body;
+    ask->rpc.tail[0] = ask->tail[0];
+    return answer(peer->primary ? peer : peer->other, &ask->rpc);
 }
 
 void map_ask_fini(struct map_ask *ask)
 {
-    mem_free(ask->rpc.reply->body);
     rpc_call_fini(&ask->rpc);
 }
 
@@ -332,7 +426,7 @@ bool rpc_reply_body(const struct rpc_call *call, void *out, uint32_t bytes, stru
 {
     const struct fake_reply *reply = (const struct fake_reply *)(void *)call->reply->body;
     memset(out, 0, bytes);
-    *ret_tail = slice_of(reply->crcs, reply->crc_count * sizeof reply->crcs[0]);
+    *ret_tail = slice_of(reply->crcs, reply->tail_bytes);
     return true;
 }
 
@@ -357,6 +451,7 @@ void fake_pair_init(struct group_host hosts[2], struct rpc rpcs[2], struct store
         waitq_init(&host->appended);
         host->rpc = &rpcs[i];
         rpcs[i].peer = &hosts[1 - i];
+        rpcs[i].identity.node = i + 1;
         host->service = data_service_new();
         data_service_start(host->service, host->rpc, host, NULL);
         fiber_spawn("fake-apply", apply_fiber, host);

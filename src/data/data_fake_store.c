@@ -114,6 +114,11 @@ static void change_owner(struct store *store, struct store_extent extent, bool l
     }
 }
 
+int store_wait_durable(struct store *store, uint64_t lsn)
+{
+    maybe_yield(store);
+    return 0;
+}
 uint64_t store_commit(struct store *store, const struct store_batch *batch)
 {
     const struct change *changes = (const struct change *)(const void *)batch->bytes;
@@ -220,6 +225,11 @@ static bool run_is_free(const struct store *store, uint32_t at, uint32_t blocks)
     return true;
 }
 
+int store_extent_write_cold(struct store *store, struct buf_slice data, uint32_t blocks,
+                            struct store_extent *ret_extent)
+{
+    return store_extent_write(store, data, blocks, ret_extent);
+}
 int store_extent_write(struct store *store, struct buf_slice data, uint32_t blocks,
                        struct store_extent *ret_extent)
 {
@@ -267,7 +277,7 @@ void fake_clean_one(struct store *store)
         return;
     int result = data_row_parse(key, slice_of(row.value, row.value_bytes), &parsed);
     assert(result == 0);
-    if (parsed.extent.block == 0)
+    if (!parsed.crcs)
         return;
     uint32_t bytes = parsed.extent.blocks * DATA_BLOCK_BYTES;
     struct buf *buf = buf_new(bytes);
@@ -296,7 +306,7 @@ int store_scrub(struct store *store, uint64_t rate_bytes_per_s, store_scrub_fn f
             continue;
         int result = data_row_parse(key, slice_of(row.value, row.value_bytes), &parsed);
         assert(result == 0);
-        if (parsed.extent.block == 0)
+        if (!parsed.crcs)
             continue;
         result =
             fn(context, key, parsed.extent, store->device + parsed.extent.block * DATA_BLOCK_BYTES);
@@ -310,6 +320,41 @@ bool store_scrub_interrupted(struct store *store)
     return false;
 }
 
+static struct data_row row_of(const struct fake_row *row)
+{
+    struct data_row parsed;
+    int result = data_row_parse(slice_of(row->key, DATA_KEY_BYTES),
+                                slice_of(row->value, row->value_bytes), &parsed);
+    assert(result == 0);
+    return parsed;
+}
+
+/* As many rows refer to each shared block as it says, and to no others. */
+static void check_shared(const struct store *store)
+{
+    uint64_t uses = 0, counted = 0;
+    for (uint32_t i = 0; i < store->row_count; i++) {
+        if (!data_key_is(slice_of(store->rows[i].key, DATA_KEY_BYTES)))
+            continue;
+        const struct data_row shared = row_of(&store->rows[i]);
+        uses += data_row_shared(&shared) ? shared.extent.blocks : 0;
+        if (shared.file.volume != DATA_VOLUME_SHARED)
+            continue;
+        uint64_t found = 0;
+        for (uint32_t k = 0; k < store->row_count; k++) {
+            if (!data_key_is(slice_of(store->rows[k].key, DATA_KEY_BYTES)))
+                continue;
+            const struct data_row user = row_of(&store->rows[k]);
+            uint64_t first = MAX(user.first, shared.first), end = MIN(user.end, shared.end);
+            if (data_row_shared(&user) == shared.file.ino && first < end)
+                found += end - first;
+        }
+        assert(found == (uint64_t)shared.born * shared.extent.blocks);
+        counted += found;
+    }
+    assert(uses == counted);
+}
+
 uint32_t fake_store_check(const struct store *store)
 {
     uint32_t live = store->promised, referred = 0;
@@ -317,20 +362,19 @@ uint32_t fake_store_check(const struct store *store)
     for (uint32_t i = 0; i < FAKE_BLOCKS; i++)
         live += store->owner[i] == FAKE_LIVE;
     for (uint32_t i = 0; i < store->row_count; i++) {
-        const struct fake_row *row = &store->rows[i];
-        struct data_row now;
-        if (!data_key_is(slice_of(row->key, DATA_KEY_BYTES)))
+        if (!data_key_is(slice_of(store->rows[i].key, DATA_KEY_BYTES)))
             continue;
-        int result = data_row_parse(slice_of(row->key, DATA_KEY_BYTES),
-                                    slice_of(row->value, row->value_bytes), &now);
-        assert(result == 0);
+        const struct data_row now = row_of(&store->rows[i]);
         assert(i == 0 || before.file.ino != now.file.ino || before.end <= now.first); /* D1 */
+        before = now;
+        if (data_row_shared(&now))
+            continue;
         for (uint64_t b = now.extent.block; b && b < now.extent.block + now.extent.blocks; b++)
             assert(store->owner[b] == FAKE_LIVE);
         referred += now.extent.blocks;
-        before = now;
     }
     assert(live == referred);
+    check_shared(store);
     return live;
 }
 

@@ -8,6 +8,8 @@
 #include "data/cap.h"
 #include "data/data.h"
 #include "data/extent.h"
+#include "data/keeping.h"
+#include "data/lock.h"
 #include "data/snapshots.h"
 
 /* This layer's state for one replica of a data group. Never freed. */
@@ -22,21 +24,12 @@ struct data_group {
     struct snapshots snapshots; /* while primary: all that the group knows */
     struct snapshot_hold hold;  /* changes wait */
     uint64_t losses_seen;       /* of metadata, when lost files were last looked for (lost.c) */
-    bool sweeping;              /* a fiber removes what no snapshot sees, */
-    bool sweeps_again;          /* and there is more */
+    struct data_keeping keeping; /* while primary: its packs */
+    bool sweeping;               /* a fiber removes what no snapshot sees, */
+    bool sweeps_again;           /* and there is more */
 };
 
 enum { DATA_REPAIR_QUEUE_MAX = 256, DATA_LOST_MEMORY = 64, DATA_CUTS_MAX = 16384 };
-
-/* The last truncation of an inode in a group that is done (cut.c). */
-struct data_cut {
-    struct htable_node node; /* in data_service.cuts, by inode */
-    struct list link;        /* in data_service.cuts_by_age */
-    struct file_id file;
-    uint64_t order;
-    uint64_t change; /* of the inode after the last one that has begun */
-    uint32_t group;
-};
 
 struct data_service {
     struct rpc *rpc;
@@ -54,7 +47,6 @@ struct data_service {
     struct htable cuts;
     struct list cuts_by_age; /* the oldest first */
     uint32_t cut_count;
-
     struct fiber_mutex allocate_mutex;
     struct fiber_mutex repair_mutex;
     struct data_key queue[DATA_REPAIR_QUEUE_MAX]; /* rows that somebody found damaged */
@@ -62,41 +54,45 @@ struct data_service {
     struct waitq queue_filled;
     uint64_t lost[DATA_LOST_MEMORY]; /* hashes of rows whose loss has been reported */
     uint32_t lost_next;
-    uint64_t scrub_rate; /* bytes per second; 0: never by itself */
+    uint64_t memory_bytes;     /* of the node */
+    struct squeezer *squeezer; /* made on first use */
+    struct buf *pack_room;     /* of the pack in the making (packer.c), or NULL */
+    bool packs;                /* there may be some */
+    uint64_t used_ns;          /* when a mount has asked for something last */
+    uint64_t streams_ns;       /* no stream is packed at once before (stream.c) */
+    uint64_t helpers_ns;       /* no other target is asked for help before (job.c) */
+    uint32_t parity_jobs;      /* that this target does for others now */
+    struct data_wishes wishes;
+    struct data_pace packs_made;         /* bytes of files, */
+    struct data_pace cells_made;         /* and of cells that were made anew */
+    uint64_t down_ns[MAP_NODES_MAX + 1]; /* targets: since when; 0: they are up */
+    uint64_t room[MAP_NODES_MAX + 1];    /* of targets: as last told (cell_place.c) */
+    uint16_t better[MAP_NODES_MAX + 1];  /* who is to have a target's cells; 0: itself */
+    uint64_t scrub_rate;                 /* bytes per second; 0: never by itself */
     uint64_t scrub_every_ns;
+    struct cells *cells;        /* cell.h */
+    struct print_claim *claims; /* prints.c */
+    struct data_away away;
+    struct data_tier *tier;
+    const char *authority;
 };
 
+struct data_group *data_group_find(const struct data_service *service, uint32_t id); /* or NULL */
 /* Made on first use. */
 struct data_group *data_group_of(struct data_service *service, uint32_t id);
 void data_group_hold(struct data_group *dg);
 void data_group_release(struct data_group *dg);
 
-/* ---- lock.c: exclusive ranges of a file's blocks, first come first served -------------------- */
-
-struct data_lock_queue;
-struct data_lock {
-    struct list link; /* in the queue, in order of arrival */
-    struct data_lock_queue *queue;
-    uint64_t first; /* positions [first, end) */
-    uint64_t end;
-    bool granted;
-    struct waitq wait;
-};
-/* lock: the caller's memory until given back. */
-may_yield void data_lock_take(struct data_group *dg, struct data_lock *lock, uint64_t ino,
-                              uint64_t first, uint64_t end);
-void data_lock_give(struct data_group *dg, struct data_lock *lock);
-
 /* ---- look.c: rows of positions -----------------------------------------------------------------
-
  * All of these see applied state, as it was at one moment of the call (D4). Errors:
  * -ERR_CORRUPT_DISK (a row or tree node is malformed), -EIO. */
 
 /* A run of a look-up's blocks that lies in one piece on the device. */
 struct data_run {
-    uint32_t first; /* index within the look-up */
-    int result;     /* of reading it */
-    struct store_extent extent;
+    uint32_t first;                 /* index within the look-up */
+    int result;                     /* of reading it */
+    struct store_extent extent;     /* with DATA_PACKED, `block` is the number of a pack, */
+    struct disk_data_packed packed; /* and this the place in it */
 };
 
 /* One range of blocks of an object: where they are, what they should contain, and the bytes. */
@@ -106,6 +102,7 @@ struct data_io {
     struct file_id file;
     uint64_t first;    /* position */
     uint32_t snapshot; /* as it sees them; 0: as they are */
+    bool looked;       /* runs and crcs are filled: data_read need not look first */
     uint8_t *data;     /* blocks * 4 KiB, block-aligned; the caller's */
     uint32_t run_count;
     uint32_t bad_count;
@@ -124,6 +121,8 @@ uint32_t data_io_used(const struct data_io *io);
 struct store_iter *data_iter_take(struct data_service *service, struct store *store);
 void data_iter_give(struct data_service *service, struct store_iter *iter);
 
+/* Add a run of io's blocks, from `at` on. block: as in struct disk_data_extent. */
+void data_run_add(struct data_io *io, uint32_t at, uint32_t count, uint64_t block);
 /* Fill runs and crcs for the range that io names. */
 may_yield must_check int data_look_range(struct data_service *service, struct data_io *io);
 
@@ -149,6 +148,11 @@ may_yield must_check int data_look_stable(struct data_service *service, struct s
 may_yield must_check int data_look_cut(struct data_service *service, const struct data_io *io,
                                        uint64_t end, uint32_t rows_max, uint64_t *ret_end);
 
+/* The next files, at most max, of which a group has data: from *from on, which goes behind them.
+ * Returns how many; 0: there are no more. From a hold on (hold.c), holds. */
+may_yield must_check int data_look_files(struct data_service *service, struct data_key *from,
+                                         struct file_id *files, uint32_t max);
+
 /* The inode's blocks from a position on and below stop, as OBJ_MAP has them. Returns the number of
  * runs, at most OBJ_RUNS_MAX. While others write, each block is told as it was at some moment. */
 may_yield must_check int data_look_map(struct data_service *service, const struct data_io *io,
@@ -171,12 +175,10 @@ may_yield must_check int data_repair_block(struct data_service *service, struct 
 /* Queue the row for repair. Never yields. A full queue drops the row, which will be found again. */
 void data_repair_queue(struct data_service *service, struct slice key);
 may_yield void data_repair_fiber(void *arg);
-
-/* ---- scrub.c --------------------------------------------------------------------------------- */
-
+/* scrub.c, lost.c, away.c */
 may_yield void data_scrub_fiber(void *arg);
-/* lost.c: has data of files that are not there deleted. */
 may_yield void data_lost_fiber(void *arg);
+may_yield void data_away_fiber(void *arg);
 
 /* ---- apply.c, move.c: members of data_content_ops, and the mover ----------------------------- */
 
@@ -188,6 +190,8 @@ void data_rebase(void *context, struct slice key, void *value, uint32_t value_by
                  struct store_extent extent);
 may_yield int data_read_row(void *context, struct slice key, struct slice value, void *data);
 void data_hold(void *context, struct group *group, bool on);
+may_yield int data_trim(void *context, struct group *group, struct slice last,
+                        struct store_batch *batch);
 may_yield int data_move(void *context, struct slice owner_key, struct store_extent from,
                         struct store_extent to, const void *data, struct store_batch *batch);
 
@@ -196,6 +200,7 @@ may_yield int data_move(void *context, struct slice owner_key, struct store_exte
 /* A request that changes an object, on its way. */
 struct data_change {
     enum store_use use; /* of the data that it writes */
+    bool cold;          /* they will not change */
     struct data_service *service;
     struct group *group;
     struct data_group *dg;
@@ -203,8 +208,13 @@ struct data_change {
     struct file_id file;
     struct map_sender sender;         /* of the request */
     uint64_t truncated;               /* as in struct disk_data_record */
+    bool is_old;                      /* OBJ_OLD */
+    uint32_t ended;                   /* as in struct disk_data_record */
     struct disk_data_request request; /* progress: what was done of it before */
+    struct snapshot_id source;        /* whose data it shares (share.c); number 0: none */
+    uint64_t end; /* a plain record is only good behind this one; 0: behind any */
     struct data_lock lock;
+    uint64_t seq; /* of the last plain record */
 };
 /* Find the serving group, lock the positions, read what earlier copies of the request have done. 0:
  * call data_change_end later; 1: the request has been done; -ERR_CANCELED: a later one has; errors
@@ -212,10 +222,19 @@ struct data_change {
 may_yield must_check int data_change_begin(struct data_service *service,
                                            const struct rpc_request *request, uint64_t first,
                                            uint64_t end, struct data_change *change);
+/* A change that the primary makes by itself, by what it has read in that epoch. It has no lock. */
+struct data_change data_change_own(struct data_service *service, struct group *group,
+                                   uint32_t epoch);
 void data_change_end(struct data_change *change);
 /* Has every block of a range that the change has locked a row, with data or promised? 1 or 0. */
 may_yield must_check int data_look_full(const struct data_change *change, uint64_t first,
                                         uint64_t end);
+may_yield must_check int data_check_room(const struct data_change *change, uint64_t first,
+                                         uint64_t end); /* allocate.c */
+/* Write the data to the store, after store_reserve. Returns the number of extents. -ERR_BUSY:
+ * others were faster, and there will be room. */
+must_check int data_place_extents(const struct data_change *change, struct buf_slice data,
+                                  struct store_extent extents[GROUP_EXTENTS_MAX]);
 /* Log the blocks as the new content from position first on, and wait until the record has been
  * applied. data: whole blocks. progress: how much of the request is done with that (R1). */
 may_yield must_check int data_append_write(struct data_change *change, uint64_t first,
@@ -224,21 +243,10 @@ may_yield must_check int data_append_write(struct data_change *change, uint64_t 
 /* The same for a record without data: CUT, CLEAR, ALLOCATE. */
 may_yield must_check int data_append_range(struct data_change *change, enum disk_data_kind kind,
                                            uint64_t first, uint64_t end, uint64_t progress);
-/* Bytes that become part of an object (write.c): whole blocks, once those at the edges are merged.
- */
-struct data_put {
-    uint64_t first;        /* position of the first block touched */
-    uint32_t blocks;       /* touched */
-    uint32_t head_skip;    /* bytes of the first block before the range */
-    uint32_t end_bytes;    /* bytes of the last block within the range, if not all */
-    struct buf_slice data; /* the whole blocks; holds a reference */
-    uint32_t crcs[DATA_WRITE_BLOCKS_MAX];
-};
-/* All but data and crcs. The range lies in one object. */
-void data_put_init(struct data_put *put, uint32_t index, uint32_t offset, uint32_t bytes);
-/* Complete the blocks of which only a part is put, with their present bytes. The change holds the
- * lock. Errors of data_read. */
-may_yield must_check int data_put_merge(struct data_change *change, struct data_put *put);
+/* Log a record without data; payload begins with a struct disk_data_record. -ESTALE: the snapshot
+ * change->source is not there any more, or the log has another end than change->end. */
+may_yield must_check int data_append_plain(struct data_change *change, uint8_t *payload,
+                                           size_t bytes);
 /* Log that these rows are to be deleted: FORGET, if they have not changed, or PURGE. */
 may_yield must_check int data_append_rows(struct data_service *service, uint32_t group,
                                           enum disk_data_kind kind, struct slice rows,
@@ -272,6 +280,9 @@ must_check int data_check_request(const struct data_service *service,
                                   const struct rpc_request *request);
 /* May who asks do that with the file (cap.c)? */
 bool data_may_ask(const struct data_service *service, const struct rpc_request *request);
+/* Has the file's volume a date before which no client changes it (map/retain.c)? 0, -EPERM. */
+must_check int data_check_date(const struct data_service *service,
+                               const struct rpc_request *request);
 /* Answer a request that changed an object, or should have. */
 void data_reply_changed(struct data_service *service, struct rpc_request *request, int result);
 may_yield void data_serve_write(struct data_service *service, struct rpc_request *request);

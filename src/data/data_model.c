@@ -16,6 +16,7 @@ void world_init(struct world *world, struct store *stores[2], uint64_t seed)
     world->hosts = mem_alloc(2 * sizeof *world->hosts);
     world->rpcs = mem_alloc(2 * sizeof *world->rpcs);
     world->model = mem_zalloc(MODEL_BYTES);
+    world->twin = mem_zalloc(MODEL_BYTES);
     world->bytes = mem_alloc(MODEL_BYTES);
     random_init(&world->random, seed);
     for (uint32_t i = 0; i < MODEL_BYTES; i++)
@@ -23,16 +24,28 @@ void world_init(struct world *world, struct store *stores[2], uint64_t seed)
     fake_pair_init(world->hosts, world->rpcs, stores, seed);
 }
 
+/* What the bytes at an offset must be. */
+static uint8_t *model_at(const struct world *world, uint64_t at)
+{
+    return at >= TWIN ? world->twin + (at - TWIN) : world->model + at;
+}
+
+static struct wire_obj_req request_at(uint64_t at, uint32_t count)
+{
+    const uint64_t offset = at % TWIN;
+    return (struct wire_obj_req){.file.ino = at >= TWIN ? INO + 1 : INO,
+                                 .index = (uint32_t)(offset / OBJECT_BYTES),
+                                 .offset = (uint32_t)(offset % OBJECT_BYTES),
+                                 .bytes = count};
+}
+
 int model_call(struct world *world, enum rpc_type type, uint64_t at, uint32_t count,
                const uint8_t *bytes)
 {
     struct fake_reply *reply = mem_zalloc(sizeof *reply);
     bool keeps_room = type == RPC_OBJ_PUNCH && random_chance(&world->random, 1, 2);
-    const struct wire_obj_req body = {.file.ino = INO,
-                                      .index = (uint32_t)(at / OBJECT_BYTES),
-                                      .offset = (uint32_t)(at % OBJECT_BYTES),
-                                      .bytes = count,
-                                      .flags = keeps_room ? OBJ_ROOM : 0};
+    struct wire_obj_req body = request_at(at, count);
+    body.flags = keeps_room ? OBJ_ROOM : 0;
     int result =
         fake_serve(&world->hosts[0], type, &body, slice_of(bytes, bytes ? count : 0), reply);
     mem_free(reply);
@@ -44,10 +57,7 @@ int model_check_range(struct world *world, uint32_t member, uint64_t at, uint32_
 {
     uint64_t first = round_down(at, DATA_BLOCK_BYTES);
     uint64_t end = round_up(at + count, DATA_BLOCK_BYTES);
-    const struct wire_obj_req body = {.file.ino = INO,
-                                      .index = (uint32_t)(first / OBJECT_BYTES),
-                                      .offset = (uint32_t)(first % OBJECT_BYTES),
-                                      .bytes = (uint32_t)(end - first)};
+    const struct wire_obj_req body = request_at(first, (uint32_t)(end - first));
     struct fake_reply *reply = mem_zalloc(sizeof *reply);
     reply->data = mem_zalloc(end - first);
     int result = fake_serve(&world->hosts[member], member == 0 ? RPC_OBJ_READ : RPC_OBJ_FETCH,
@@ -57,7 +67,7 @@ int model_check_range(struct world *world, uint32_t member, uint64_t at, uint32_
         for (uint32_t i = 0; i < reply->crc_count; i++)
             REQUIRE(world, reply->crcs[i] ==
                                crc32c(0, reply->data + i * DATA_BLOCK_BYTES, DATA_BLOCK_BYTES));
-        REQUIRE(world, memcmp(reply->data + (at - first), world->model + at, count) == 0);
+        REQUIRE(world, memcmp(reply->data + (at - first), model_at(world, at), count) == 0);
     }
     mem_free(reply->data);
     mem_free(reply);
@@ -67,8 +77,10 @@ int model_check_range(struct world *world, uint32_t member, uint64_t at, uint32_
 void model_check(struct world *world)
 {
     for (uint32_t member = 0; member < 2; member++) {
-        for (uint64_t at = 0; at < MODEL_BYTES; at += DATA_IO_MAX)
+        for (uint64_t at = 0; at < MODEL_BYTES; at += DATA_IO_MAX) {
             REQUIRE(world, model_check_range(world, member, at, DATA_IO_MAX) == 0);
+            REQUIRE(world, model_check_range(world, member, TWIN + at, DATA_IO_MAX) == 0);
+        }
     }
 }
 
@@ -100,19 +112,14 @@ static void pick(struct world *world, uint64_t from, uint64_t to, uint64_t *ret_
 /* Copy the range from another place, which it does not overlap. */
 static void step_copy(struct world *world, uint64_t other, uint64_t at, uint32_t count)
 {
-    const struct wire_obj_req body = {
-        .file.ino = INO,
-        .index = (uint32_t)(at / OBJECT_BYTES),
-        .offset = (uint32_t)(at % OBJECT_BYTES),
-        .bytes = count,
-        .flags = random_chance(&world->random, 1, 2) ? OBJ_SPARSE : 0,
-        .from.ino = INO,
-        .from_offset = other,
-    };
+    struct wire_obj_req body = request_at(at, count);
+    body.flags = random_chance(&world->random, 1, 2) ? OBJ_SPARSE : 0;
+    body.from.ino = request_at(other, 0).file.ino;
+    body.from_offset = other % TWIN;
     if (other < at + count && at < other + count)
         return;
     struct fake_reply *reply = mem_zalloc(sizeof *reply);
-    memcpy(world->model + at, world->model + other, count);
+    memcpy(model_at(world, at), model_at(world, other), count);
     REQUIRE(world,
             fake_serve(&world->hosts[0], RPC_OBJ_COPY, &body, (struct slice){0}, reply) == 0);
     mem_free(reply);
@@ -123,23 +130,34 @@ void model_step(struct world *world, uint64_t from, uint64_t to)
     uint64_t at;
     uint32_t count;
     pick(world, from, to, &at, &count);
-    switch (random_below(&world->random, 9)) {
+    const uint64_t file = random_chance(&world->random, 1, 2) ? TWIN : 0;
+    at += file;
+    switch (random_below(&world->random, 12)) {
     case 0:
     case 1:
     case 2:
     case 3: {
         const uint8_t *bytes = world->bytes + random_below(&world->random, DATA_IO_MAX);
-        memcpy(world->model + at, bytes, count);
+        memcpy(model_at(world, at), bytes, count);
         REQUIRE(world, model_call(world, RPC_OBJ_WRITE, at, count, bytes) == 0);
         break;
     }
     case 4:
-        memset(world->model + at, 0, count);
+        memset(model_at(world, at), 0, count);
         REQUIRE(world, model_call(world, RPC_OBJ_PUNCH, at, count, NULL) == 0);
         break;
     case 5:
-        step_copy(world, from + random_below(&world->random, to - from - count + 1), at, count);
+        step_copy(world, file + from + random_below(&world->random, to - from - count + 1), at,
+                  count);
         REQUIRE(world, model_call(world, RPC_OBJ_ALLOCATE, at, count, NULL) == 0);
+        break;
+    case 6:
+    case 7:
+        step_copy(world, at ^ TWIN, at, count); /* the same place: blocks are shared */
+        break;
+    case 8:
+        count = (uint32_t)(MIN(to, round_up(from + 1, (uint64_t)OBJECT_BYTES)) - from);
+        step_copy(world, from + TWIN - file, from + file, count); /* all that is ours */
         break;
     default:
         REQUIRE(world, model_check_range(world, 0, at, count) == 0);
@@ -150,6 +168,8 @@ void model_truncate(struct world *world, uint64_t at)
 {
     memset(world->model + at, 0, MODEL_BYTES - at);
     REQUIRE(world, model_call(world, RPC_OBJ_TRUNCATE, at, 0, NULL) == 0);
+    memset(world->twin + at, 0, MODEL_BYTES - at);
+    REQUIRE(world, model_call(world, RPC_OBJ_TRUNCATE, TWIN + at, 0, NULL) == 0);
 }
 
 static bool is_done(void *context)

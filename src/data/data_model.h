@@ -2,11 +2,14 @@
 #ifndef CFS_DATA_DATA_MODEL_H
 #define CFS_DATA_DATA_MODEL_H
 
-/* Two members and a flat array of bytes that one file must equal. */
+/* Two members, and flat arrays of bytes that two files must equal. Offsets from TWIN on are
+ * those of the second one, which gets its bytes from the first one, and gives it some. */
 
 #include "data/data_fake.h"
 
 enum { INO = 0x123456, MODEL_BYTES = 2 * OBJECT_BYTES };
+
+#define TWIN (1ull << 40)
 
 struct sim;
 
@@ -15,7 +18,8 @@ struct world {
     struct group_host *hosts;
     struct rpc *rpcs;
     struct random random;
-    uint8_t *model;
+    uint8_t *model; /* of the first file */
+    uint8_t *twin;
     uint8_t *bytes; /* scratch */
     const char *wrong;
     uint32_t running;

@@ -49,6 +49,47 @@ static void sequential_fiber(void *arg)
     world->done = true;
 }
 
+/* A copy of whole blocks at the same place takes no room, and leaves what it was made from as it
+ * is. */
+static void share_fiber(void *arg)
+{
+    enum { BLOCKS = 300, EDGE = 77 };
+    struct world *world = arg;
+    const struct store *store;
+    const uint32_t bytes = BLOCKS * DATA_BLOCK_BYTES + EDGE;
+    struct wire_obj_req copy = {.file.ino = INO + 1, .bytes = bytes, .from.ino = INO};
+    struct fake_reply *reply = mem_zalloc(sizeof *reply);
+    init(world, 9);
+    store = world->hosts[0].store;
+    for (uint32_t at = 0, part; at < bytes; at += part) {
+        part = MIN(bytes - at, (uint32_t)DATA_IO_MAX);
+        REQUIRE(world, model_call(world, RPC_OBJ_WRITE, at, part, world->bytes + at) == 0);
+    }
+    memcpy(world->model, world->bytes, bytes);
+    memcpy(world->twin, world->bytes, bytes);
+    REQUIRE(world,
+            fake_serve(&world->hosts[0], RPC_OBJ_COPY, &copy, (struct slice){0}, reply) == 0);
+    REQUIRE(world, fake_store_check(store) == BLOCKS + 2); /* the last one is not whole */
+    model_quiesce(world);
+    model_check(world);
+    REQUIRE(world, model_call(world, RPC_OBJ_WRITE, TWIN, DATA_BLOCK_BYTES, world->bytes + 9) == 0);
+    memcpy(world->twin, world->bytes + 9, DATA_BLOCK_BYTES);
+    REQUIRE(world, fake_store_check(store) == BLOCKS + 3);
+    REQUIRE(world, model_call(world, RPC_OBJ_TRUNCATE, 0, 0, NULL) == 0);
+    memset(world->model, 0, bytes);
+    REQUIRE(world, fake_store_check(store) == BLOCKS + 1);
+    model_quiesce(world);
+    model_check(world);
+    mem_free(reply);
+    world->done = true;
+}
+
+static void test_share(void **state)
+{
+    struct world world = {0};
+    model_run(share_fiber, &world);
+}
+
 static void test_model(void **state)
 {
     struct world world = {0};
@@ -201,8 +242,10 @@ static void repair_fiber(void *arg)
     fiber_sleep(NS_PER_S);
     data_service_counters(world->hosts[1].service, &counters);
     REQUIRE(world, counters.repairs == bad && counters.losses == 0 && counters.scrubs == 1);
-    REQUIRE(world, counters.scrubbed_bytes ==
-                       (uint64_t)fake_store_check(world->hosts[1].store) * DATA_BLOCK_BYTES);
+    const struct store *scrubbed = world->hosts[1].store;
+    REQUIRE(world,
+            counters.scrubbed_bytes ==
+                (uint64_t)(fake_store_check(scrubbed) - scrubbed->promised) * DATA_BLOCK_BYTES);
     model_check(world);
 
     /* both copies bad: the read fails, other blocks are still read, and it is counted once */
@@ -560,7 +603,7 @@ int main(void)
         cmocka_unit_test(test_repair),         cmocka_unit_test(test_concurrent),
         cmocka_unit_test(test_steady),         cmocka_unit_test(test_late_truncation),
         cmocka_unit_test(test_overtaken_read), cmocka_unit_test(test_successor),
-        cmocka_unit_test(test_swept),
+        cmocka_unit_test(test_swept),          cmocka_unit_test(test_share),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -55,12 +55,28 @@ int data_check_request(const struct data_service *service, const struct rpc_requ
     default:
         WRONG("registered for requests for data only");
     }
-    if (!fits || !is_file(&body->file) || body->index >= DATA_OBJECTS_MAX)
+    const bool shared = body->file.volume == DATA_VOLUME_SHARED; /* a member repairs its copy */
+    if (!fits || !is_file(&body->file) || body->index >= DATA_OBJECTS_MAX ||
+        (body->file.volume >= DATA_VOLUME_HOLDS &&
+         (!shared || request->header->type != RPC_OBJ_FETCH)))
         return -EINVAL;
     if (request->header->type == RPC_OBJ_TRUNCATE || request->header->type == RPC_OBJ_MAP ||
-        PLANT(DATA_PLACE_IGNORED))
+        shared || PLANT(DATA_PLACE_IGNORED))
         return 0; /* they are about all objects that the group has of the file */
     return group_check_object(service->host, request->header->group, body->file, body->index);
+}
+
+int data_check_date(const struct data_service *service, const struct rpc_request *request)
+{
+    const struct wire_obj_req *body = request->body;
+    const struct map_view *view = service->asker.map ? map_client_view(service->asker.map) : NULL;
+    uint32_t type = request->header->type;
+    bool reads = type == RPC_OBJ_READ || type == RPC_OBJ_FETCH || type == RPC_OBJ_MAP ||
+                 type == RPC_OBJ_SYNC;
+    return !reads && !request->peer_node && view && map_view_retains(view, body->file.volume) &&
+                   !PLANT(DATA_DATE_UNSEEN)
+               ? -EPERM
+               : 0;
 }
 
 bool data_may_ask(const struct data_service *service, const struct rpc_request *request)
@@ -70,6 +86,8 @@ bool data_may_ask(const struct data_service *service, const struct rpc_request *
     uint32_t type = request->header->type;
     if (request->peer_node || type == RPC_OBJ_SYNC || PLANT(DATA_CAP_UNSEEN))
         return true;
+    if (body->file.spread_proof != cap_spread_proof(secret, body->file))
+        return false;
     if (type == RPC_OBJ_MAP && (body->flags & OBJ_COUNT)) {
         const struct map_view *view = map_client_view(service->asker.map);
         return map_rights_see(map_view_rights(view, &request->caller), view, body->file.volume);

@@ -4,6 +4,9 @@
 #include "data/snapshots.h"
 
 #include "base/crc32c.h"
+#include "format/disk_pack.h"
+#include "format/map_format.h"
+#include "pack/bundle.h"
 
 _Static_assert((int)DATA_EXTENT_BLOCKS_MAX == (int)STORE_EXTENT_BLOCKS_MAX,
                "a row describes one extent");
@@ -14,7 +17,7 @@ _Static_assert((int)DATA_TABLE_EXTENT < (int)STORE_TABLE_RESERVED,
 
 enum { KEY_TABLE_AT = 4, KEY_VOLUME_AT = 5, KEY_INO_AT = 9, KEY_INDEX_AT = 17, KEY_LAST_AT = 21 };
 enum { KEY_SESSION_AT = 9, KEY_SLOT_AT = 17 }; /* of a request */
-enum { KEY_NUMBER_AT = 9 };                    /* of a snapshot */
+enum { KEY_NUMBER_AT = 9 };                    /* of a snapshot, or a pack */
 enum { PLACE_ENDED_AT = 10, PLACE_INDEX_AT = 42 };
 _Static_assert(DATA_OBJECT_BLOCKS == 1 << PLACE_ENDED_AT &&
                    DATA_OBJECTS_MAX == 1 << (64 - PLACE_INDEX_AT),
@@ -26,7 +29,8 @@ struct data_key data_key_make(uint32_t group, struct file_id file, uint64_t last
     assert(group != STORE_GROUP_LOCAL);
     assert(last < DATA_POSITION_END);
     be32_store(key.bytes, group);
-    key.bytes[KEY_TABLE_AT] = DATA_TABLE_EXTENT;
+    key.bytes[KEY_TABLE_AT] =
+        file.volume == DATA_VOLUME_SHARED ? DATA_TABLE_SHARED : DATA_TABLE_EXTENT;
     be32_store(key.bytes + KEY_VOLUME_AT, file.volume);
     be64_store(key.bytes + KEY_INO_AT, file.ino);
     be32_store(key.bytes + KEY_INDEX_AT, (uint32_t)(last / DATA_OBJECT_BLOCKS));
@@ -105,7 +109,8 @@ bool data_key_is(struct slice key)
         return false;
     if (is_past(bytes))
         return (uint32_t)(be64_load(bytes + KEY_INDEX_AT) >> PLACE_ENDED_AT) != 0;
-    return bytes[KEY_TABLE_AT] == DATA_TABLE_EXTENT &&
+    bool shared = be32_load(bytes + KEY_VOLUME_AT) == DATA_VOLUME_SHARED;
+    return bytes[KEY_TABLE_AT] == (shared ? DATA_TABLE_SHARED : DATA_TABLE_EXTENT) &&
            be32_load(bytes + KEY_LAST_AT) < DATA_OBJECT_BLOCKS;
 }
 
@@ -133,9 +138,30 @@ uint64_t data_key_last(struct slice key)
                : data_position(be32_load(bytes + KEY_INDEX_AT), be32_load(bytes + KEY_LAST_AT));
 }
 
+static bool base_is_valid(const struct disk_data_packed *packed)
+{
+    if (packed->base_back == 0)
+        return packed->base_bytes == 0;
+    return packed->method == PACK_ZSTD && packed->base_back <= packed->offset &&
+           packed->base_bytes > 0 && packed->base_bytes <= packed->base_back;
+}
+
+static bool packed_is_valid(const struct disk_data_packed *packed, uint32_t blocks)
+{
+    return packed->blocks > 0 && packed->blocks <= DATA_EXTENT_BLOCKS_MAX && blocks > 0 &&
+           packed->skip + blocks <= packed->blocks && packed->bytes > 0 &&
+           packed->bytes <= packed->blocks * (uint32_t)DATA_BLOCK_BYTES &&
+           packed->offset <= PACK_BYTES_MAX - packed->bytes && base_is_valid(packed);
+}
+
 static uint32_t crc_bytes(uint64_t block, uint32_t blocks)
 {
-    return block == 0 ? 0 : blocks * (uint32_t)sizeof(uint32_t);
+    return block == 0 || (block & DATA_SHARED) ? 0 : blocks * (uint32_t)sizeof(uint32_t);
+}
+
+static uint32_t blocks_max(uint64_t block)
+{
+    return block & DATA_SHARED ? DATA_OBJECT_BLOCKS : DATA_EXTENT_BLOCKS_MAX;
 }
 
 int data_row_parse(struct slice key, struct slice value, struct data_row *ret_row)
@@ -144,22 +170,59 @@ int data_row_parse(struct slice key, struct slice value, struct data_row *ret_ro
     if (!data_key_is(key) || value.bytes < sizeof head)
         return -ERR_CORRUPT_DISK;
     memcpy(&head, value.data, sizeof head);
-    uint64_t last = data_key_last(key);
-    if (head.blocks == 0 || head.blocks > DATA_EXTENT_BLOCKS_MAX ||
-        value.bytes != sizeof head + crc_bytes(head.block, head.blocks))
+    const uint64_t last = data_key_last(key);
+    const struct file_id file = data_key_file(key);
+    const uint8_t *bytes = value.data;
+    struct disk_data_shared tail = {0};
+    struct disk_data_packed packed = {0};
+    const bool is_shared = file.volume == DATA_VOLUME_SHARED;
+    const bool is_packed = !(head.block & DATA_SHARED) && (head.block & DATA_PACKED);
+    const size_t crcs_at = sizeof head + (is_packed ? sizeof packed : 0);
+    if (head.blocks == 0 || head.blocks > blocks_max(head.block) ||
+        value.bytes != crcs_at + crc_bytes(head.block, head.blocks) + (is_shared ? sizeof tail : 0))
+        return -ERR_CORRUPT_DISK;
+    if (is_shared ? head.block == 0 || (head.block & DATA_SHARED) || head.born == 0 : is_packed)
+        return -ERR_CORRUPT_DISK;
+    if (head.block == DATA_SHARED || head.block == DATA_PACKED)
+        return -ERR_CORRUPT_DISK;
+    if (is_shared)
+        memcpy(&tail, bytes + value.bytes - sizeof tail, sizeof tail);
+    if (is_packed)
+        memcpy(&packed, bytes + sizeof head, sizeof packed);
+    if (is_packed && !packed_is_valid(&packed, head.blocks))
         return -ERR_CORRUPT_DISK;
     if (last % DATA_OBJECT_BLOCKS + 1 < head.blocks)
         return -ERR_CORRUPT_DISK;
     *ret_row = (struct data_row){
-        .file = data_key_file(key),
+        .file = file,
         .first = last + 1 - head.blocks,
         .end = last + 1,
         .extent = {head.block, head.blocks, 0},
         .born = head.born,
         .ended = data_key_ended(key),
-        .crcs = (const uint8_t *)value.data + sizeof head,
+        .changed = tail.changed,
+        .volume = tail.volume,
+        .packed = packed,
+        .crcs = crc_bytes(head.block, 1) ? bytes + crcs_at : NULL,
     };
     return 0;
+}
+
+struct data_row data_row_part(const struct data_row *row, uint64_t first, uint64_t end)
+{
+    struct data_row part = *row;
+    const uint64_t skip = first - row->first;
+    assert(first >= row->first && end <= row->end && first < end);
+    part.first = first;
+    part.end = end;
+    part.extent.blocks = (uint32_t)(end - first);
+    if (row->crcs) /* else it has no place */
+        part.crcs += 4 * skip;
+    if (data_row_pack(row))
+        part.packed.skip = (uint8_t)(part.packed.skip + skip);
+    else if (row->crcs)
+        part.extent.block += skip;
+    return part;
 }
 
 uint32_t data_row_bad_blocks(const struct data_row *row, const uint8_t *data)
@@ -175,18 +238,36 @@ uint32_t data_row_bad_blocks(const struct data_row *row, const uint8_t *data)
 void data_row_put(struct store_batch *batch, uint32_t group, const struct data_row *row)
 {
     uint8_t value[DATA_VALUE_BYTES_MAX];
-    uint32_t blocks = row->extent.blocks, bytes = crc_bytes(row->extent.block, blocks);
-    struct disk_data_extent head = {row->extent.block, blocks, row->born};
-    assert(blocks > 0 && blocks <= DATA_EXTENT_BLOCKS_MAX);
+    uint32_t blocks = row->extent.blocks, bytes = sizeof(struct disk_data_extent);
+    const uint32_t crcs = crc_bytes(row->extent.block, blocks);
+    const struct disk_data_extent head = {row->extent.block, blocks, row->born};
+    const struct disk_data_shared tail = {.changed = row->changed, .volume = row->volume};
+    assert(blocks > 0 && blocks <= blocks_max(row->extent.block));
     assert(row->end - row->first == blocks);
     assert(row->first / DATA_OBJECT_BLOCKS == (row->end - 1) / DATA_OBJECT_BLOCKS);
     memcpy(value, &head, sizeof head);
-    if (bytes > 0)
-        memcpy(value + sizeof head, row->crcs, bytes);
+    if (data_row_pack(row)) {
+        memcpy(value + bytes, &row->packed, sizeof row->packed);
+        bytes += sizeof row->packed;
+    }
+    if (crcs > 0)
+        memcpy(value + bytes, row->crcs, crcs);
+    bytes += crcs;
+    if (row->file.volume == DATA_VOLUME_SHARED) {
+        memcpy(value + bytes, &tail, sizeof tail);
+        bytes += sizeof tail;
+    }
     struct data_key key = row->ended ? data_past_key(group, row->file, row->end - 1, row->ended)
                                      : data_key_make(group, row->file, row->end - 1);
-    store_batch_put(batch, data_key_slice(&key), slice_of(value, sizeof head + bytes));
-    store_batch_extent_add(batch, row->extent, data_key_slice(&key));
+    store_batch_put(batch, data_key_slice(&key), slice_of(value, bytes));
+    if (data_row_has_extent(row))
+        store_batch_extent_add(batch, row->extent, data_key_slice(&key));
+}
+
+void data_row_free(struct store_batch *batch, const struct data_row *row)
+{
+    if (data_row_has_extent(row))
+        store_batch_extent_del(batch, row->extent);
 }
 
 struct data_key data_request_key(uint32_t group, uint64_t session, uint64_t slot)
@@ -224,6 +305,66 @@ int data_snapshot_parse(struct slice key, struct snapshot_id *ret_id)
     return 0;
 }
 
+struct data_key data_pack_key(uint32_t group, uint64_t pack)
+{
+    struct data_key key = {{0}};
+    assert(group != STORE_GROUP_LOCAL);
+    be32_store(key.bytes, group);
+    key.bytes[KEY_TABLE_AT] = DATA_TABLE_PACK;
+    be64_store(key.bytes + KEY_NUMBER_AT, pack);
+    return key;
+}
+
+uint64_t data_key_pack(struct slice key)
+{
+    const uint8_t *bytes = key.data;
+    const bool is_pack = key.bytes == DATA_KEY_BYTES && bytes[KEY_TABLE_AT] == DATA_TABLE_PACK;
+    return is_pack ? be64_load(bytes + KEY_NUMBER_AT) : 0;
+}
+
+static bool far_is_valid(const struct disk_data_pack *pack)
+{
+    const struct disk_data_far *far = &pack->far;
+    return pack->parity == 0 && pack->blob.state == BLOB_NONE && far->group != 0 &&
+           far->group < DATA_VOLUME_HOLDS && far->blocks > 0 &&
+           far->blocks <= DATA_EXTENT_BLOCKS_MAX && far->first <= DATA_POSITION_END - far->blocks &&
+           pack->bytes == far->blocks * DATA_BLOCK_BYTES;
+}
+
+static bool blob_is_valid(const struct disk_blob *blob)
+{
+    return blob->state <= BLOB_DELETED && blob->bucket <= MAP_BUCKETS_MAX &&
+           blob->kept <= blob->sent && (blob->sent == 0) == (blob->bucket == 0) &&
+           (blob->state != BLOB_NONE || blob->sent == 0);
+}
+
+bool data_pack_is_valid(const struct disk_data_pack *pack)
+{
+    const uint32_t cells = pack->data + pack->parity;
+    if (!blob_is_valid(&pack->blob))
+        return false;
+    if (data_pack_is_far(pack))
+        return far_is_valid(pack);
+    if (pack->data == 0 || pack->data > PACK_CELLS_MAX - PACK_PARITY_MAX ||
+        pack->parity > PACK_PARITY_MAX || pack->bytes == 0 || pack->bytes > PACK_BYTES_MAX)
+        return false;
+    for (uint32_t i = 0; i < cells; i++) {
+        if (pack->targets[i] == 0 || pack->targets[i] > MAP_NODES_MAX)
+            return false;
+    }
+    return true;
+}
+
+int data_pack_parse(struct slice key, struct slice value, uint64_t *ret_number,
+                    struct disk_data_pack *ret_pack)
+{
+    *ret_number = data_key_pack(key);
+    if (*ret_number == 0 || value.bytes != sizeof *ret_pack)
+        return -ERR_CORRUPT_DISK;
+    memcpy(ret_pack, value.data, sizeof *ret_pack);
+    return data_pack_is_valid(ret_pack) ? 0 : -ERR_CORRUPT_DISK;
+}
+
 int data_request_parse(struct slice key, struct slice value, struct disk_data_request *ret_request)
 {
     const uint8_t *bytes = key.data;
@@ -240,15 +381,31 @@ int data_request_parse(struct slice key, struct slice value, struct disk_data_re
     return 0;
 }
 
+/* Are the record's blocks those of its range, and of one object? */
+static bool fills_range(const struct disk_data_record *head)
+{
+    return head->end == head->first + head->blocks &&
+           head->first / DATA_OBJECT_BLOCKS == (head->end - 1) / DATA_OBJECT_BLOCKS &&
+           head->first / DATA_OBJECT_BLOCKS < DATA_OBJECTS_MAX;
+}
+
+static bool stream_is_valid(const struct disk_data_record *head,
+                            const struct store_log_record *record)
+{
+    struct disk_data_stream stream;
+    if (!fills_range(head) || record->extent_count != 0 ||
+        record->payload.bytes != sizeof *head + sizeof stream)
+        return false;
+    memcpy(&stream, (const uint8_t *)record->payload.data + sizeof *head, sizeof stream);
+    return stream.pack != 0 && stream.pack < DATA_PACKED && bundle_is_valid(&stream.shape) &&
+           stream.shape.blocks == head->blocks && stream.offset <= PACK_BYTES_MAX - DATA_IO_MAX;
+}
+
 static bool write_is_valid(const struct disk_data_record *head,
                            const struct store_log_record *record)
 {
-    if (head->blocks == 0 || head->blocks > DATA_WRITE_BLOCKS_MAX ||
-        head->end != head->first + head->blocks ||
+    if (!fills_range(head) || head->blocks > DATA_WRITE_BLOCKS_MAX ||
         record->payload.bytes != sizeof *head + head->blocks * sizeof(uint32_t))
-        return false;
-    if (head->first / DATA_OBJECT_BLOCKS != (head->end - 1) / DATA_OBJECT_BLOCKS ||
-        head->first / DATA_OBJECT_BLOCKS >= DATA_OBJECTS_MAX)
         return false;
     uint64_t blocks = 0;
     for (uint32_t i = 0; i < record->extent_count; i++) {
@@ -290,14 +447,104 @@ static bool purge_is_valid(const struct disk_data_record *head,
     return true;
 }
 
-/* CUT, CLEAR, ALLOCATE */
+struct disk_data_source data_record_source(const struct data_record *record)
+{
+    struct disk_data_source source;
+    assert(record->head.kind == DISK_DATA_SHARE);
+    memcpy(&source, record->tail, sizeof source);
+    return source;
+}
+
+struct disk_data_share data_record_share(const struct data_record *record, uint32_t index)
+{
+    struct disk_data_share run;
+    assert(record->head.kind == DISK_DATA_SHARE && index < record->head.blocks);
+    memcpy(&run, record->tail + sizeof(struct disk_data_source) + index * sizeof run, sizeof run);
+    return run;
+}
+
+static bool share_is_valid(const struct disk_data_record *head,
+                           const struct store_log_record *record)
+{
+    const struct data_record data = {*head, (const uint8_t *)record->payload.data + sizeof *head};
+    uint64_t at = head->first;
+    if (head->blocks > DATA_SHARE_MAX || record->extent_count != 0 ||
+        record->payload.bytes != sizeof *head + sizeof(struct disk_data_source) +
+                                     head->blocks * sizeof(struct disk_data_share) ||
+        head->first / DATA_OBJECT_BLOCKS != (head->end - 1) / DATA_OBJECT_BLOCKS)
+        return false;
+    const struct disk_data_source source = data_record_source(&data);
+    const uint64_t held = source.volume == DATA_VOLUME_SHARED ? source.ino : 0;
+    for (uint32_t i = 0; i < head->blocks; i++) {
+        const struct disk_data_share run = data_record_share(&data, i);
+        if (run.first < at || run.first >= head->end || run.blocks == 0 ||
+            run.blocks > head->end - run.first || (run.shared & DATA_SHARED) ||
+            (held && run.shared != held))
+            return false;
+        at = run.first + run.blocks;
+    }
+    return source.ino != 0;
+}
+
+struct disk_data_frame data_record_frame(const struct data_record *record, uint32_t index)
+{
+    struct disk_data_frame frame;
+    assert(record->head.kind == DISK_DATA_FILL && index < record->head.blocks);
+    memcpy(&frame, record->tail + index * sizeof frame, sizeof frame);
+    return frame;
+}
+
+struct disk_data_pack data_record_pack(const struct data_record *record)
+{
+    struct disk_data_pack pack;
+    assert(record->head.kind == DISK_DATA_PACK || record->head.kind == DISK_DATA_BLOB);
+    memcpy(&pack, record->tail, sizeof pack);
+    return pack;
+}
+
+static bool pack_is_valid(const struct disk_data_record *head,
+                          const struct store_log_record *record)
+{
+    struct disk_data_pack pack;
+    if (record->payload.bytes != sizeof *head + sizeof pack || record->extent_count != 0)
+        return false;
+    memcpy(&pack, (const uint8_t *)record->payload.data + sizeof *head, sizeof pack);
+    return data_pack_is_valid(&pack) || (pack.data == 0 && head->first != 0);
+}
+
+static bool fill_is_valid(const struct disk_data_record *head,
+                          const struct store_log_record *record)
+{
+    const struct data_record data = {*head, (const uint8_t *)record->payload.data + sizeof *head};
+    struct disk_data_frame last = {0};
+    if (head->blocks == 0 || head->blocks > DATA_FRAMES_MAX || head->first == 0 ||
+        record->extent_count != 0 ||
+        record->payload.bytes != sizeof *head + head->blocks * sizeof last)
+        return false;
+    for (uint32_t i = 0; i < head->blocks; i++) {
+        const struct disk_data_frame frame = data_record_frame(&data, i);
+        const bool follows =
+            frame.shared > last.shared ||
+            (frame.shared == last.shared && frame.first >= last.first + last.packed.blocks);
+        if (frame.shared == 0 || !follows || frame.first >= DATA_POSITION_END ||
+            frame.packed.skip != 0 || !packed_is_valid(&frame.packed, frame.packed.blocks) ||
+            frame.first % DATA_OBJECT_BLOCKS + frame.packed.blocks > DATA_OBJECT_BLOCKS)
+            return false;
+        last = frame;
+    }
+    return true;
+}
+
+/* CUT, CLEAR, ALLOCATE, FREEZE */
 static bool plain_is_valid(const struct disk_data_record *head,
                            const struct store_log_record *record)
 {
-    if (head->kind == DISK_DATA_ALLOCATE &&
+    if ((head->kind == DISK_DATA_ALLOCATE || head->kind == DISK_DATA_FREEZE) &&
         head->first / DATA_OBJECT_BLOCKS != (head->end - 1) / DATA_OBJECT_BLOCKS)
         return false;
-    return head->blocks == 0 && record->extent_count == 0 && record->payload.bytes == sizeof *head;
+    return head->blocks == 0 && record->extent_count == 0 &&
+           record->payload.bytes == sizeof *head &&
+           (head->ended == 0 || head->kind == DISK_DATA_FREEZE);
 }
 
 static bool forget_is_valid(const struct disk_data_record *head,
@@ -321,21 +568,30 @@ int data_record_parse(const struct store_log_record *record, struct data_record 
     if (record->payload.bytes < sizeof head)
         return -ERR_CORRUPT_WIRE;
     memcpy(&head, record->payload.data, sizeof head);
-    bool in_file = head.file.ino != 0 && head.file.copies == 0 && head.first < head.end &&
-                   head.end <= DATA_POSITION_END;
+    bool in_file = head.file.ino != 0 && head.file.volume != DATA_VOLUME_SHARED &&
+                   head.file.copies == 0 && head.file.spread == 0 && head.file.spread_proof == 0 &&
+                   head.first < head.end && head.end <= DATA_POSITION_END;
     bool valid = false;
     if (head.kind == DISK_DATA_WRITE)
         valid = in_file && write_is_valid(&head, record);
+    else if (head.kind == DISK_DATA_STREAM)
+        valid = in_file && stream_is_valid(&head, record);
     else if (head.kind == DISK_DATA_FORGET)
         valid = forget_is_valid(&head, record);
     else if (head.kind == DISK_DATA_PURGE)
         valid = purge_is_valid(&head, record);
     else if (head.kind == DISK_DATA_SNAPSHOT || head.kind == DISK_DATA_FORGOTTEN)
         valid = snapshot_is_valid(&head, record);
+    else if (head.kind == DISK_DATA_SHARE)
+        valid = in_file && share_is_valid(&head, record);
+    else if (head.kind == DISK_DATA_PACK || (head.kind == DISK_DATA_BLOB && head.first != 0))
+        valid = pack_is_valid(&head, record);
+    else if (head.kind == DISK_DATA_FILL)
+        valid = fill_is_valid(&head, record);
     else if (head.kind == DISK_DATA_CUT || head.kind == DISK_DATA_CLEAR ||
-             head.kind == DISK_DATA_ALLOCATE)
+             head.kind == DISK_DATA_ALLOCATE || head.kind == DISK_DATA_FREEZE)
         valid = in_file && plain_is_valid(&head, record);
-    if (!valid)
+    if (!valid || (head.truncated && !in_file))
         return -ERR_CORRUPT_WIRE;
     *ret_record = (struct data_record){head, (const uint8_t *)record->payload.data + sizeof head};
     return 0;

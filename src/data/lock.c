@@ -46,25 +46,9 @@ static bool is_clear(const struct data_lock *lock)
     WRONG("a lock is in its own queue");
 }
 
-void data_lock_take(struct data_group *dg, struct data_lock *lock, uint64_t ino, uint64_t first,
-                    uint64_t end)
-{
-    assert(first < end);
-    lock->queue = queue_of(dg, ino);
-    lock->first = first;
-    lock->end = end;
-    waitq_init(&lock->wait);
-    list_init(&lock->link);
-    list_push_back(&lock->queue->locks, &lock->link);
-    lock->granted = is_clear(lock);
-    while (!lock->granted)
-        (void)waitq_wait(&lock->wait, 0); /* whoever holds it gives it back: no deadline */
-}
-
-void data_lock_give(struct data_group *dg, struct data_lock *lock)
+static void leave(struct data_group *dg, struct data_lock *lock)
 {
     struct data_lock_queue *queue = lock->queue;
-    assert(lock->granted);
     assert(waitq_empty(&lock->wait));
     list_remove(&lock->link);
     if (list_empty(&queue->locks)) {
@@ -80,4 +64,41 @@ void data_lock_give(struct data_group *dg, struct data_lock *lock)
             waitq_wake_one(&other->wait);
         }
     }
+}
+
+bool data_lock_try(struct data_group *dg, struct data_lock *lock, const struct data_range *what,
+                   uint64_t deadline_ns)
+{
+    assert(what->first < what->end);
+    lock->queue = queue_of(dg, what->ino);
+    lock->first = what->first;
+    lock->end = what->end;
+    waitq_init(&lock->wait);
+    list_init(&lock->link);
+    list_push_back(&lock->queue->locks, &lock->link);
+    lock->granted = is_clear(lock);
+    while (!lock->granted && (deadline_ns == 0 || env_now_ns() < deadline_ns))
+        (void)waitq_wait(&lock->wait, deadline_ns);
+    if (!lock->granted)
+        leave(dg, lock);
+    return lock->granted;
+}
+
+void data_lock_take(struct data_group *dg, struct data_lock *lock, uint64_t ino, uint64_t first,
+                    uint64_t end)
+{
+    const struct data_range what = {ino, first, end};
+    bool granted = data_lock_try(dg, lock, &what, 0); /* whoever holds it gives it back */
+    assert(granted);
+}
+
+void data_lock_give(struct data_group *dg, struct data_lock *lock)
+{
+    assert(lock->granted);
+    leave(dg, lock);
+}
+
+bool data_lock_is_taken(const struct data_group *dg, uint64_t ino)
+{
+    return htable_first(&dg->locks, hash_u64(ino)) != NULL; /* a bijection */
 }

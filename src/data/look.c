@@ -3,12 +3,14 @@
 #include "data/past.h"
 
 #include "base/mem.h"
+#include "format/disk_pack.h"
 
 struct data_io *data_io_take(struct data_service *service)
 {
     struct data_io *io = service->spare_io ? service->spare_io : mem_alloc(sizeof *io);
     service->spare_io = NULL;
     io->snapshot = 0;
+    io->looked = false;
     return io;
 }
 
@@ -47,34 +49,63 @@ uint32_t data_io_used(const struct data_io *io)
     return last->first + last->extent.blocks;
 }
 
+void data_run_add(struct data_io *io, uint32_t at, uint32_t count, uint64_t block)
+{
+    struct data_run *last = io->run_count ? &io->runs[io->run_count - 1] : NULL;
+    const bool shared = block & DATA_SHARED;
+    if (last && last->first + last->extent.blocks == at &&
+        last->extent.block + (shared ? 0 : last->extent.blocks) == block &&
+        (shared || last->extent.blocks + count <= STORE_EXTENT_BLOCKS_MAX))
+        last->extent.blocks += count; /* one read instead of two */
+    else
+        io->runs[io->run_count++] = (struct data_run){.first = at, .extent = {block, count, 0}};
+}
+
+/* The same for blocks in a pack. Frames that are not compressed follow one another there, so that
+ * several are read as one. */
+static void packed_run_add(struct data_io *io, uint32_t at, const struct data_row *part)
+{
+    const uint32_t bytes = part->extent.blocks * DATA_BLOCK_BYTES;
+    struct data_run *last = io->run_count ? &io->runs[io->run_count - 1] : NULL;
+    struct data_run run = {at, 0, part->extent, part->packed};
+    if (run.packed.method == PACK_RAW) {
+        run.packed.offset += run.packed.skip * (uint32_t)DATA_BLOCK_BYTES;
+        run.packed.bytes = bytes;
+        run.packed.skip = 0;
+    }
+    if (last && run.packed.method == PACK_RAW && last->packed.method == PACK_RAW &&
+        last->extent.block == run.extent.block && last->first + last->extent.blocks == at &&
+        last->packed.offset + last->packed.bytes == run.packed.offset) {
+        last->extent.blocks += run.extent.blocks;
+        last->packed.bytes += bytes;
+    } else {
+        io->runs[io->run_count++] = run;
+    }
+}
+
 /* Add the part [first, end) of the row, which lies in io's range. */
 static void range_add(struct data_io *io, const struct data_row *row, uint64_t first, uint64_t end)
 {
-    assert(first < end);
-    uint32_t at = (uint32_t)(first - io->first);
-    uint32_t skip = (uint32_t)(first - row->first);
-    uint32_t count = (uint32_t)(end - first);
-    struct store_extent extent = {row->extent.block + skip, count, 0};
-    struct data_run *last = io->run_count ? &io->runs[io->run_count - 1] : NULL;
-    memcpy(&io->crcs[at], row->crcs + 4 * (size_t)skip, 4 * (size_t)count);
-    if (last && last->first + last->extent.blocks == at &&
-        last->extent.block + last->extent.blocks == extent.block &&
-        last->extent.blocks + count <= STORE_EXTENT_BLOCKS_MAX) {
-        last->extent.blocks += count; /* one read instead of two */
-        return;
-    }
-    io->runs[io->run_count++] = (struct data_run){at, 0, extent};
+    const struct data_row part = data_row_part(row, first, end);
+    const uint32_t at = (uint32_t)(first - io->first), count = part.extent.blocks;
+    if (part.crcs)
+        memcpy(&io->crcs[at], part.crcs, 4 * (size_t)count);
+    if (data_row_pack(&part))
+        packed_run_add(io, at, &part);
+    else
+        data_run_add(io, at, count, part.extent.block);
 }
 
-/* One walk. 1: it showed a row for every block; 0: there are holes. */
-static may_yield int range_walk(struct store_iter *iter, struct data_io *io)
+/* One walk over rows of a file, for the blocks [from, stop) of io's range. 1: it showed a row for
+ * every block; 0: there are holes. */
+static may_yield int range_walk(struct store_iter *iter, struct data_io *io, struct file_id file,
+                                uint64_t begin, uint64_t stop)
 {
-    struct data_key from = data_key_make(io->group, io->file, io->first);
-    struct data_key end = data_key_end(io->group, io->file);
+    struct data_key from = data_key_make(io->group, file, begin);
+    struct data_key end = data_key_end(io->group, file);
     struct slice key, value;
-    uint64_t at = io->first, stop = io->first + io->blocks;
+    uint64_t at = begin;
     bool has_holes = false;
-    io->run_count = 0;
     store_iter_seek(iter, data_key_slice(&from));
     while (at < stop) {
         int result = store_iter_next(iter, data_key_slice(&end), &key, &value);
@@ -86,7 +117,7 @@ static may_yield int range_walk(struct store_iter *iter, struct data_io *io)
             return result;
         if (row.first >= stop)
             return 0;
-        uint64_t first = MAX(row.first, io->first);
+        uint64_t first = MAX(row.first, begin);
         if (first < at) /* it overlaps the last one: the two were read at different moments */
             return -ERR_CORRUPT_DISK;
         has_holes |= first > at;
@@ -97,22 +128,50 @@ static may_yield int range_walk(struct store_iter *iter, struct data_io *io)
     return !has_holes;
 }
 
+/* Put the places of shared blocks where io's runs only name them. 0: some are gone, since the rows
+ * that named them are. */
+static may_yield int find_shared(struct store_iter *iter, struct data_io *io)
+{
+    const uint32_t count = io->run_count;
+    bool shared = false;
+    for (uint32_t i = 0; i < count; i++)
+        shared |= (io->runs[i].extent.block & DATA_SHARED) != 0;
+    if (!shared)
+        return 1;
+    struct data_run *runs = mem_alloc(count * sizeof *runs);
+    int result = 1;
+    memcpy(runs, io->runs, count * sizeof *runs);
+    io->run_count = 0;
+    for (uint32_t i = 0; i < count && result == 1; i++) {
+        const struct store_extent extent = runs[i].extent;
+        const uint64_t first = io->first + runs[i].first;
+        if (extent.block & DATA_SHARED)
+            result = range_walk(iter, io, data_shared_file(extent.block & ~DATA_SHARED), first,
+                                first + extent.blocks);
+        else
+            io->runs[io->run_count++] = runs[i];
+    }
+    mem_free(runs);
+    return result;
+}
+
 int data_look_range(struct data_service *service, struct data_io *io)
 {
     const struct data_group *dg = data_group_of(service, io->group);
     assert(io->blocks > 0 && io->blocks <= DATA_WRITE_BLOCKS_MAX);
     assert(io->first + io->blocks <= DATA_POSITION_END);
-    if (io->snapshot)
-        return data_past_range(service, io);
     struct store_iter *iter = data_iter_take(service, service->store);
     uint64_t changes;
-    int result;
+    int result, found;
     do {
         changes = dg->changes; /* D4 */
-        result = range_walk(iter, io);
-    } while (result != 1 && changes != dg->changes);
+        io->run_count = 0;
+        result = io->snapshot ? data_past_range(service, io)
+                              : range_walk(iter, io, io->file, io->first, io->first + io->blocks);
+        found = result < 0 ? result : find_shared(iter, io);
+    } while ((result != 1 || found != 1) && changes != dg->changes);
     data_iter_give(service, iter);
-    return result < 0 ? result : 0;
+    return found == 0 ? -ERR_CORRUPT_DISK : MIN(found, 0);
 }
 
 int data_found_set(struct data_found *found, struct slice key, struct slice value)
@@ -170,7 +229,8 @@ int data_look_stable(struct data_service *service, struct slice key, struct data
     return result < 0 ? result : 1;
 }
 
-/* One walk of data_look_full. What a snapshot sees makes no room for what replaces it. */
+/* One walk of data_look_full. What a snapshot sees, or another file may share, makes no room for
+ * what replaces it. */
 static may_yield int full_walk(struct store_iter *iter, const struct data_change *change,
                                uint64_t first, uint64_t end)
 {
@@ -188,7 +248,7 @@ static may_yield int full_walk(struct store_iter *iter, const struct data_change
             result = data_row_parse(key, value, &row);
         if (result < 0)
             return result;
-        if (row.first > at || (row.extent.block != 0 && row.born < newest))
+        if (row.first > at || data_row_shared(&row) || (row.extent.block != 0 && row.born < newest))
             return 0;
         at = row.end;
     }
@@ -232,11 +292,11 @@ static may_yield int cut_walk(struct store_iter *iter, const struct data_io *io,
             return result;
         if (row.first >= end)
             return (int)rows;
-        if (rows == rows_max) {
+        if (rows >= rows_max) {
             *reached = row.first;
             return (int)rows;
         }
-        rows++;
+        rows += data_row_weight(&row);
     }
 }
 
@@ -257,6 +317,31 @@ int data_look_cut(struct data_service *service, const struct data_io *io, uint64
     if (result >= 0)
         *ret_end = reached;
     return result;
+}
+
+int data_look_files(struct data_service *service, struct data_key *from, struct file_id *files,
+                    uint32_t max)
+{
+    const uint32_t group = data_key_group(data_key_slice(from));
+    const struct data_key holds =
+        data_key_make(group, (struct file_id){.volume = DATA_VOLUME_HOLDS}, 0);
+    const struct file_id last = {.ino = UINT64_MAX, .volume = DATA_VOLUME_SHARED - 1};
+    const bool are_holds = memcmp(from, &holds, sizeof holds) >= 0;
+    struct data_key end = are_holds ? data_key_end(group, last) : holds;
+    struct store_iter *iter = data_iter_take(service, service->store);
+    struct slice key, value;
+    uint32_t count = 0;
+    int result = 0;
+    while (count < max) {
+        store_iter_seek(iter, data_key_slice(from));
+        result = store_iter_next(iter, data_key_slice(&end), &key, &value);
+        if (result <= 0)
+            break;
+        files[count] = data_key_file(key);
+        *from = data_key_end(group, files[count++]);
+    }
+    data_iter_give(service, iter);
+    return result < 0 ? result : (int)count;
 }
 
 /* Add a row's blocks. 1; 0: there is no room for them. */

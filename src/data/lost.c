@@ -7,7 +7,8 @@
  *
  * Way. After a group of metadata has lost its memory, each primary of data goes through the files
  * of which its group has data, once, and names them to the groups of their inodes. These delete
- * what belongs to no inode (meta/lost.c).
+ * what belongs to no inode (meta/lost.c). They do so once a day in any case: a client that does not
+ * keep to the rules may have left data that no size tells of.
  *
  * Why that deletes nothing else. An inode number is used once. Data are written only after the
  * inode was made and acknowledged. So if an inode is not there, it has been deleted or lost, and
@@ -17,10 +18,10 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
-#include "data/data_internal.h"
-#include "format/wire_files.h"
+#include "data/lost.h"
 
 #define LOOK_NS     (30 * NS_PER_S)
+#define DAY_NS      (86400 * NS_PER_S)
 #define PATIENCE_NS (20 * NS_PER_S)
 #define REST_NS     (5 * NS_PER_MS) /* after each question: programs come first */
 
@@ -35,31 +36,9 @@ static uint64_t count_losses(const struct map_view *view)
     return losses;
 }
 
-/* The next files of which the group has data, and *from behind them. Returns how many; 0: there are
- * no more. */
-static may_yield int next_files(struct data_service *service, const struct data_group *dg,
-                                struct data_key *from, struct file_id files[FILES_ASKED_MAX])
-{
-    const struct file_id last = {UINT64_MAX, UINT32_MAX, 0};
-    struct data_key end = data_key_end(dg->id, last);
-    struct store_iter *iter = data_iter_take(service, service->store);
-    struct slice key, value;
-    int count = 0, result = 0;
-    while (count < FILES_ASKED_MAX) {
-        store_iter_seek(iter, data_key_slice(from));
-        result = store_iter_next(iter, data_key_slice(&end), &key, &value);
-        if (result <= 0)
-            break;
-        files[count] = data_key_file(key);
-        *from = data_key_end(dg->id, files[count++]);
-    }
-    data_iter_give(service, iter);
-    return result < 0 ? result : count;
-}
-
 /* Name those of them to the group whose inodes are there. */
 static may_yield int ask(struct data_service *service, uint32_t group, const struct file_id *files,
-                         uint32_t count)
+                         uint32_t count, uint32_t *ret_rests)
 {
     const struct wire_files_req body = {0};
     struct wire_files_rep reply = {0};
@@ -71,9 +50,13 @@ static may_yield int ask(struct data_service *service, uint32_t group, const str
         .tail = {slice_of(files, count * sizeof files[0])},
         .deadline_ns = env_now_ns() + PATIENCE_NS,
     };
+    struct slice rests;
     int result = map_ask(&service->asker, &ask);
-    if (result >= 0 && !rpc_reply_body(&ask.rpc, &reply, sizeof reply, NULL))
+    if (result >= 0 && (!rpc_reply_body(&ask.rpc, &reply, sizeof reply, &rests) ||
+                        rests.bytes != count * sizeof ret_rests[0]))
         result = -ERR_CORRUPT_WIRE;
+    if (result >= 0)
+        memcpy(ret_rests, rests.data, rests.bytes);
     map_ask_fini(&ask);
     if (reply.lost > 0)
         log_info("data-lost-files", "files=%u meta_group=%u effect=\"their data are deleted\"",
@@ -88,7 +71,8 @@ static int by_ino(const void *a, const void *b)
 }
 
 /* The groups of inodes are those of ranges of numbers. */
-static may_yield int ask_all(struct data_service *service, struct file_id *files, uint32_t count)
+int data_files_ask(struct data_service *service, struct file_id *files, uint32_t count,
+                   uint32_t *ret_rests)
 {
     struct map_view *view = map_view_get(map_client_view(service->asker.map));
     int result = 0;
@@ -97,7 +81,7 @@ static may_yield int ask_all(struct data_service *service, struct file_id *files
         uint32_t group = map_view_of_ino(view, files[i].ino)->id;
         for (end = i + 1; end < count && map_view_of_ino(view, files[end].ino)->id == group;)
             end++;
-        result = ask(service, group, files + i, end - i);
+        result = ask(service, group, files + i, end - i, ret_rests + i);
     }
     map_view_put(view);
     return result;
@@ -107,10 +91,11 @@ static may_yield int look(struct data_service *service, const struct data_group 
                           struct file_id files[FILES_ASKED_MAX])
 {
     struct data_key from = data_key_make(dg->id, (struct file_id){0}, 0);
+    uint32_t rests[FILES_ASKED_MAX];
     struct group *group;
     int result;
-    while ((result = next_files(service, dg, &from, files)) > 0) {
-        result = ask_all(service, files, (uint32_t)result);
+    while ((result = data_look_files(service, &from, files, FILES_ASKED_MAX)) > 0) {
+        result = data_files_ask(service, files, (uint32_t)result, rests);
         if (result == 0)
             result = group_find_serving(service->host, MAP_GROUP_DATA, dg->id, 0, false, &group);
         if (result < 0)
@@ -148,7 +133,7 @@ void data_lost_fiber(void *arg)
     struct data_service *service = arg;
     for (;;) {
         fiber_sleep(LOOK_NS);
-        uint64_t losses = count_losses(map_client_view(service->asker.map));
+        uint64_t losses = count_losses(map_client_view(service->asker.map)) + env_now_ns() / DAY_NS;
         if (losses > 0 && !PLANT(DATA_LOST_KEPT))
             look_at_all(service, losses);
     }

@@ -35,7 +35,7 @@ bool data_extent_of(void *context, struct slice key, struct slice value,
 {
     struct data_row row;
     (void)context;
-    if (data_row_parse(key, value, &row) < 0)
+    if (data_row_parse(key, value, &row) < 0 || !data_row_has_extent(&row))
         return false;
     *ret_extent = row.extent;
     return true;
@@ -52,6 +52,34 @@ void data_rebase(void *context, struct slice key, void *value, uint32_t value_by
     assert(head.blocks == extent.blocks);
     head.block = extent.block;
     memcpy(value, &head, sizeof head);
+}
+
+/* A row of the same file behind the last one, and of the same time if it has ended, may tell of the
+ * same blocks: the primary has cut it since, and the record that says so comes again. */
+int data_trim(void *context, struct group *group, struct slice last, struct store_batch *batch)
+{
+    struct data_service *service = context;
+    struct data_found found;
+    struct slice key, value;
+    if (!data_key_is(last))
+        return 0;
+    const uint64_t end = data_key_last(last) + 1;
+    const struct file_id file = data_key_file(last);
+    struct store_iter *iter = data_iter_take(service, group_store(group));
+    uint8_t from[DATA_KEY_BYTES + 1] = {0};
+    memcpy(from, last.data, DATA_KEY_BYTES);
+    store_iter_seek(iter, slice_of(from, sizeof from));
+    int result = store_iter_next(iter, (struct slice){0}, &key, &value);
+    if (result == 1 && data_key_is(key) && memcmp(key.data, last.data, 5) == 0) /* group, table */
+        result = data_found_set(&found, key, value) < 0 ? -ERR_CORRUPT_DISK : 2;
+    data_iter_give(service, iter);
+    if (result != 2 || found.row.file.ino != file.ino || found.row.file.volume != file.volume ||
+        found.row.ended != data_key_ended(last) || found.row.first >= end || found.row.end <= end)
+        return MIN(result, 0);
+    const struct data_row rest = data_row_part(&found.row, end, found.row.end);
+    data_row_free(batch, &found.row);
+    data_row_put(batch, group_id(group), &rest);
+    return 0;
 }
 
 /* Read it through the row as it is now. If it has been written meanwhile, what we find does not

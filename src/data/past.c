@@ -12,7 +12,7 @@
  *     a born 0               a PAST 0..4, b born 4               b PAST 4..5, c born 5
  *
  * So each block on the device still belongs to one row, and space, cleaner, scrub and repair need
- * not know of snapshots.
+ * not know of snapshots. A row may refer to shared blocks (share.c), and moves like others.
  *
  * Invariants.
  * N1. A record says which snapshot was the newest one of the volume when it was appended. So all
@@ -30,6 +30,7 @@
  *
  * Limits. On a full store, blocks that a snapshot sees cannot be overwritten. */
 #include "data/past.h"
+#include "data/share.h"
 
 #include "base/log.h"
 #include "base/mem.h"
@@ -37,115 +38,108 @@
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-/* What is known of a range so far. */
-struct past_look {
-    struct data_io *io;
-    uint32_t missing;                   /* blocks */
-    uint64_t at[DATA_WRITE_BLOCKS_MAX]; /* of each: where it is on the device; 0: not found */
-};
-
-static void take_blocks(struct past_look *look, const struct data_row *row)
+static void take_blocks(struct data_sight *sight, const struct data_row *row)
 {
-    struct data_io *io = look->io;
-    uint64_t first = MAX(row->first, io->first), end = MIN(row->end, io->first + io->blocks);
-    if (row->extent.block == 0 || !data_row_seen(row, io->snapshot))
+    uint64_t first = MAX(row->first, sight->first);
+    uint64_t end = MIN(row->end, sight->first + sight->blocks);
+    if (row->extent.block == 0 || (sight->snapshot && !data_row_seen(row, sight->snapshot)))
         return;
     for (uint64_t position = first; position < end; position++) {
-        uint32_t to = (uint32_t)(position - io->first), from = (uint32_t)(position - row->first);
-        if (look->at[to] != 0)
+        struct data_seen *seen = &sight->seen[position - sight->first];
+        const uint32_t from = (uint32_t)(position - row->first);
+        if (seen->block != 0)
             continue;
-        look->at[to] = row->extent.block + from;
-        io->crcs[to] = data_row_crc(row, from);
-        look->missing--;
+        seen->block = row->extent.block + (row->crcs ? from : 0);
+        seen->ended = row->ended;
+        seen->crc = row->crcs ? data_row_crc(row, from) : 0;
+        sight->missing--;
     }
 }
 
 /* Present rows that the snapshot sees, too. */
-static may_yield int walk_present(struct store_iter *iter, struct past_look *look)
+static may_yield int walk_present(struct store_iter *iter, struct data_sight *sight)
 {
-    const struct data_io *io = look->io;
-    struct data_key from = data_key_make(io->group, io->file, io->first);
-    struct data_key end = data_key_end(io->group, io->file);
+    struct data_key from = data_key_make(sight->group, sight->file, sight->first);
+    struct data_key end = data_key_end(sight->group, sight->file);
     struct slice key, value;
     struct data_row row;
     int result;
     store_iter_seek(iter, data_key_slice(&from));
     while ((result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
         result = data_row_parse(key, value, &row);
-        if (result < 0 || row.first >= io->first + io->blocks)
+        if (result < 0 || row.first >= sight->first + sight->blocks)
             break;
-        take_blocks(look, &row);
+        take_blocks(sight, &row);
     }
     return MIN(result, 0);
 }
 
 /* Rows of the object that have ended. They are ordered by the last snapshot that sees them, and
  * then by place. */
-static may_yield int walk_past(struct store_iter *iter, struct past_look *look)
+static may_yield int walk_past(struct store_iter *iter, struct data_sight *sight)
 {
-    const struct data_io *io = look->io;
-    const uint64_t object = round_down(io->first, (uint64_t)DATA_OBJECT_BLOCKS);
-    struct data_key from = data_past_key(io->group, io->file, io->first, io->snapshot);
+    const uint64_t object = round_down(sight->first, (uint64_t)DATA_OBJECT_BLOCKS);
+    struct data_key from = data_past_key(sight->group, sight->file, sight->first, sight->snapshot);
     struct data_key end =
-        data_past_key(io->group, io->file, object + DATA_OBJECT_BLOCKS - 1, UINT32_MAX);
+        data_past_key(sight->group, sight->file, object + DATA_OBJECT_BLOCKS - 1, UINT32_MAX);
     struct slice key, value;
     struct data_row row;
     store_iter_seek(iter, data_key_slice(&from));
-    while (look->missing > 0) {
+    while (sight->missing > 0) {
         int result = store_iter_next(iter, data_key_slice(&end), &key, &value);
         if (result == 1)
             result = data_row_parse(key, value, &row) < 0 ? -ERR_CORRUPT_DISK : 1;
         if (result <= 0)
             return result;
-        if (row.end > io->first && row.first < io->first + io->blocks) {
-            take_blocks(look, &row);
+        if (row.end > sight->first && row.first < sight->first + sight->blocks) {
+            take_blocks(sight, &row);
             continue;
         }
-        uint32_t ended = row.ended + (row.first >= io->first); /* the next one, if we are behind */
+        uint32_t ended = row.ended + (row.first >= sight->first); /* the next, if we are behind */
         if (ended == 0)
             return 0;
-        from = data_past_key(io->group, io->file, io->first, ended);
+        from = data_past_key(sight->group, sight->file, sight->first, ended);
         store_iter_seek(iter, data_key_slice(&from));
     }
     return 0;
 }
 
-static void make_runs(const struct past_look *look)
+int data_past_look(struct data_service *service, struct data_sight *sight)
 {
-    struct data_io *io = look->io;
-    io->run_count = 0;
-    for (uint32_t i = 0; i < io->blocks; i++) {
-        struct data_run *last = io->run_count ? &io->runs[io->run_count - 1] : NULL;
-        if (look->at[i] == 0)
-            continue;
-        if (last && last->first + last->extent.blocks == i &&
-            last->extent.block + last->extent.blocks == look->at[i] &&
-            last->extent.blocks < STORE_EXTENT_BLOCKS_MAX)
-            last->extent.blocks++;
-        else
-            io->runs[io->run_count++] = (struct data_run){i, 0, {look->at[i], 1, 0}};
-    }
+    const struct data_group *dg = data_group_of(service, sight->group);
+    struct store_iter *iter = data_iter_take(service, service->store);
+    uint64_t changes;
+    int result;
+    do {
+        changes = dg->changes; /* D4: a hole may be false */
+        sight->missing = sight->blocks;
+        memset(sight->seen, 0, sight->blocks * sizeof sight->seen[0]);
+        result = walk_present(iter, sight); /* N3 */
+        if (result == 0 && sight->snapshot)
+            result = walk_past(iter, sight);
+    } while (result == 0 && sight->missing > 0 && changes != dg->changes);
+    data_iter_give(service, iter);
+    return result;
 }
 
 int data_past_range(struct data_service *service, struct data_io *io)
 {
-    const struct data_group *dg = data_group_of(service, io->group);
-    struct past_look *look = mem_alloc(sizeof *look);
-    struct store_iter *iter = data_iter_take(service, service->store);
-    uint64_t changes;
-    int result;
+    struct data_sight sight = {.group = io->group,
+                               .file = io->file,
+                               .first = io->first,
+                               .blocks = io->blocks,
+                               .snapshot = io->snapshot};
     assert(io->snapshot != 0);
-    do {
-        changes = dg->changes; /* D4: a hole may be false */
-        *look = (struct past_look){.io = io, .missing = io->blocks};
-        result = walk_present(iter, look); /* N3 */
-        if (result == 0)
-            result = walk_past(iter, look);
-    } while (result == 0 && look->missing > 0 && changes != dg->changes);
-    data_iter_give(service, iter);
-    make_runs(look);
-    mem_free(look);
-    return result;
+    sight.seen = mem_alloc(io->blocks * sizeof sight.seen[0]);
+    int result = data_past_look(service, &sight);
+    io->run_count = 0;
+    for (uint32_t i = 0; i < io->blocks && result == 0; i++) {
+        io->crcs[i] = sight.seen[i].crc;
+        if (sight.seen[i].block != 0)
+            data_run_add(io, i, 1, sight.seen[i].block);
+    }
+    mem_free(sight.seen);
+    return result < 0 ? result : 1;
 }
 
 /* Does the row have the position's data, as the snapshot sees it? */
@@ -197,16 +191,16 @@ int data_past_row(struct data_service *service, uint32_t group, struct file_id f
 
 /* ---- what no snapshot sees ------------------------------------------------------------------- */
 
-int data_past_purge(struct store *store, uint32_t group, const struct data_record *data,
-                    struct store_batch *batch)
+int data_past_purge(struct data_effect *effect)
 {
+    const struct data_record *data = effect->record;
     uint8_t value[DATA_VALUE_BYTES_MAX];
     for (uint32_t i = 0; i < data->head.blocks; i++) {
         struct disk_data_past past;
         struct data_row row;
         memcpy(&past, data->tail + i * sizeof past, sizeof past);
-        struct data_key key = data_past_key_of(group, &past);
-        int bytes = store_get(store, data_key_slice(&key), value, sizeof value);
+        struct data_key key = data_past_key_of(effect->group, &past);
+        int bytes = store_get(effect->store, data_key_slice(&key), value, sizeof value);
         if (bytes == -ENOENT)
             continue;
         int result =
@@ -214,8 +208,9 @@ int data_past_purge(struct store *store, uint32_t group, const struct data_recor
                       : data_row_parse(data_key_slice(&key), slice_of(value, (size_t)bytes), &row);
         if (result < 0)
             return result;
-        store_batch_extent_del(batch, row.extent);
-        store_batch_del(batch, data_key_slice(&key));
+        data_row_free(effect->batch, &row);
+        store_batch_del(effect->batch, data_key_slice(&key));
+        data_use_note(effect, &row, row.first, row.end, -1);
     }
     return 0;
 }
@@ -229,15 +224,18 @@ static may_yield int find_unseen(struct data_service *service, const struct data
     struct data_key end = data_past_end(dg->id);
     struct slice key, value;
     struct data_row row;
+    uint32_t weight = 0;
     int count = 0, result = 0;
     store_iter_seek(iter, data_key_slice(from));
-    while (count < DATA_FORGET_MAX &&
+    while (weight < DATA_FORGET_MAX &&
            (result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
         memcpy(from->bytes, key.data, sizeof from->bytes);
         if (data_row_parse(key, value, &row) < 0)
             continue; /* fsck tells */
-        if (!snapshots_see(&dg->snapshots, row.file.volume, row.born, row.ended))
-            rows[count++] = data_past_of(key);
+        if (snapshots_see(&dg->snapshots, row.file.volume, row.born, row.ended))
+            continue;
+        rows[count++] = data_past_of(key);
+        weight += data_row_weight(&row);
     }
     data_iter_give(service, iter);
     return result < 0 ? result : count;

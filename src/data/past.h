@@ -6,15 +6,33 @@
 
 #include "data/data_internal.h"
 
-/* data_look_range for an io that names a snapshot. */
+/* Where somebody sees the data of a block. */
+struct data_seen {
+    uint64_t block; /* as in struct disk_data_extent; 0: there are none */
+    uint32_t ended; /* the row is in the table PAST */
+    uint32_t crc;   /* of data that are not shared */
+};
+/* Blocks of an object, as a snapshot sees them, or as they are (0). */
+struct data_sight {
+    uint32_t group;
+    uint32_t blocks;
+    struct file_id file;
+    uint64_t first;
+    uint32_t snapshot;
+    uint32_t missing;
+    struct data_seen *seen; /* for each block; the caller's */
+};
+may_yield must_check int data_past_look(struct data_service *service, struct data_sight *sight);
+/* The runs and checksums for an io that names a snapshot, as data_run_add has them. 1, or an error.
+ */
 may_yield must_check int data_past_range(struct data_service *service, struct data_io *io);
 /* The row that has the data of a position, as the snapshot sees it. 1, or 0: it has none. */
 may_yield must_check int data_past_row(struct data_service *service, uint32_t group,
                                        struct file_id file, uint64_t position, uint32_t snapshot,
                                        struct data_found *found);
 /* Apply: a PURGE record. Errors of store_get. */
-may_yield must_check int data_past_purge(struct store *store, uint32_t group,
-                                         const struct data_record *data, struct store_batch *batch);
+struct data_effect;
+may_yield must_check int data_past_purge(struct data_effect *effect);
 /* Remove what no snapshot sees any more, in the background. */
 void data_past_sweep(struct data_service *service, struct data_group *dg);
 

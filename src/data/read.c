@@ -5,7 +5,7 @@
  * cleaner may move them, and something else may be written there. The checksum, which comes from
  * the row together with the address, shows that. So after a mismatch the row is looked up again.
  * Only a block that is wrong twice at the same address is damaged. */
-#include "data/data_internal.h"
+#include "data/packed.h"
 
 #include "base/crc32c.h"
 #include "base/plant.h"
@@ -22,6 +22,8 @@ static may_yield int read_run(void *context, uint32_t index)
 {
     struct run_reads *reads = context;
     struct data_run *run = &reads->io->runs[index];
+    if (run->extent.block & DATA_PACKED)
+        return 0; /* data_packed_read */
     run->result = store_extent_read(reads->store, run->extent, 0, run->extent.blocks,
                                     reads->io->data + (size_t)run->first * DATA_BLOCK_BYTES);
     return 0; /* the others are read in any case */
@@ -32,6 +34,7 @@ static may_yield void read_runs(struct data_service *service, struct data_io *io
     struct run_reads reads = {service->store, io};
     const struct gather_width width = {"data-read", READ_FIBERS_MAX};
     (void)gather_each(io->run_count, width, read_run, &reads); /* each run has its result */
+    data_packed_read(service, io);
 }
 
 static void fill_hole(struct data_service *service, struct data_io *io, uint32_t from, uint32_t to)
@@ -63,16 +66,31 @@ static void verify_runs(struct data_service *service, struct data_io *io)
     fill_hole(service, io, at, io->blocks);
 }
 
+/* No member has another copy of what is in packs. */
+static int packed_error(const struct data_io *io)
+{
+    for (uint32_t i = 0; i < io->run_count; i++) {
+        const struct data_run *run = &io->runs[i];
+        for (uint32_t k = 0; k < run->extent.blocks && (run->extent.block & DATA_PACKED); k++) {
+            if (io->bad[run->first + k])
+                return run->result < 0 ? run->result : -ERR_CORRUPT_DATA;
+        }
+    }
+    return 0;
+}
+
 int data_read_applied(struct data_service *service, struct data_io *io)
 {
     assert((uintptr_t)io->data % BUF_ALIGN == 0);
     for (uint32_t attempt = 0;; attempt++) {
-        int result = data_look_range(service, io);
+        int result = io->looked ? 0 : data_look_range(service, io);
+        io->looked = false;
         if (result < 0)
             return result;
         read_runs(service, io);
         verify_runs(service, io);
-        if (io->bad_count == 0 || attempt == 1)
+        if (io->bad_count == 0 || attempt == 1 || PLANT(DATA_PACK_GONE_READ) ||
+            packed_error(io) == -ERR_NO_BUCKET)
             return 0;
     }
 }
@@ -81,6 +99,9 @@ int data_read(struct data_service *service, struct data_io *io)
 {
     int result = data_read_applied(service, io);
     if (result < 0 || io->bad_count == 0)
+        return result;
+    result = packed_error(io);
+    if (result < 0)
         return result;
     for (uint32_t i = 0; i < io->blocks; i++) {
         if (!io->bad[i])

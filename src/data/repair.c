@@ -12,6 +12,7 @@
  * does it (D3). Repair never writes over a damaged place: the store decides whether to reuse it.
  *
  * One repair at a time: damage is rare, and a dying device must not fill memory with repairs. */
+#include "data/cell.h"
 #include "data/past.h"
 
 #include <inttypes.h>
@@ -29,7 +30,8 @@ _Static_assert(DATA_EXTENT_BLOCKS_MAX == 64, "one bit of a u64 for each block of
 /* One row being repaired. */
 struct repair {
     uint32_t group;
-    uint32_t snapshot; /* that sees it; 0: it is a present one */
+    uint32_t snapshot;   /* that sees it; 0: it is a present one */
+    struct file_id file; /* whose blocks were asked for; others may share them */
     struct data_found found;
     struct buf *buf;  /* its blocks */
     uint64_t good;    /* bit per block: buf has what the row says */
@@ -181,17 +183,37 @@ static bool is_known_loss(const struct data_service *service, const struct repai
     return false;
 }
 
+/* The row that owns the position's blocks. 1, or 0: there is none. */
+static may_yield int find_row(struct data_service *service, struct repair *repair,
+                              struct file_id file, uint64_t position)
+{
+    const struct data_group *dg = data_group_of(service, repair->group);
+    struct data_found *found = &repair->found;
+    uint64_t changes, shared;
+    int result;
+    do {
+        changes = dg->changes; /* D4 */
+        result = repair->snapshot ? data_past_row(service, repair->group, file, position,
+                                                  repair->snapshot, found)
+                                  : data_look_row(service, repair->group, file, position, found);
+        shared = result == 1 ? data_row_shared(&found->row) : 0;
+        if (shared)
+            result =
+                data_look_row(service, repair->group, data_shared_file(shared), position, found);
+    } while (result == 0 && changes != dg->changes);
+    return result;
+}
+
 /* 1: the row has been read, good says how well; 0: there is no row any more; or an error. */
 static may_yield int repair_row(struct data_service *service, struct repair *repair,
                                 struct file_id file, uint64_t position)
 {
     for (uint32_t attempt = 0;; attempt++) {
-        int result = repair->snapshot
-                         ? data_past_row(service, repair->group, file, position, repair->snapshot,
-                                         &repair->found)
-                         : data_look_row(service, repair->group, file, position, &repair->found);
+        int result = find_row(service, repair, file, position);
         if (result <= 0)
             return result;
+        if (data_row_pack(&repair->found.row))
+            return -ERR_BUSY; /* it has come there just now: the caller reads again */
         read_own(service, repair);
         if (repair->damaged == 0)
             return 1;
@@ -223,13 +245,13 @@ static may_yield void report_loss(struct data_service *service, const struct rep
     uint64_t count = (uint64_t)__builtin_popcountll(lost);
     service->counters.losses += count;
     char name[NAME_BYTES] = "(unknown)";
-    if (service->name_fn)
-        service->name_fn(service->name_context, row->file.ino, name, sizeof name);
+    if (service->name_fn && repair->file.volume < DATA_VOLUME_HOLDS)
+        service->name_fn(service->name_context, repair->file.ino, name, sizeof name);
     log_error("data-loss",
               "file=\"%s\" ino=%" PRIu64 " offset=%" PRIu64 " blocks=%" PRIu64
               " why=\"no member has a copy that matches its checksum\" "
               "effect=\"reads there fail\"",
-              name, row->file.ino,
+              name, repair->file.ino,
               (row->first + (uint64_t)__builtin_ctzll(lost)) * DATA_BLOCK_BYTES, count);
 }
 
@@ -254,6 +276,7 @@ static int take_blocks(const struct repair *repair, struct data_io *io, uint32_t
 static may_yield int repair_at(struct data_service *service, struct repair *repair,
                                struct file_id file, uint64_t position)
 {
+    repair->file = file;
     repair->buf = buf_new(DATA_EXTENT_BLOCKS_MAX * DATA_BLOCK_BYTES);
     fiber_mutex_lock(&service->repair_mutex);
     int result = repair_row(service, repair, file, position);
@@ -284,6 +307,10 @@ int data_repair_block(struct data_service *service, struct data_io *io, uint32_t
 void data_repair_queue(struct data_service *service, struct slice key)
 {
     assert(data_key_is(key));
+    if (data_key_group(key) == DATA_GROUP_CELLS) { /* no other node has the same */
+        cell_damaged(service, key);
+        return;
+    }
     for (uint32_t i = 0; i < service->queue_count; i++) {
         if (slice_equal(data_key_slice(&service->queue[i]), key))
             return;

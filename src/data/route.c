@@ -89,7 +89,8 @@ int data_call(struct map_asker *asker, const struct data_request *request, struc
     if (request->type == RPC_OBJ_COPY) {
         routed.body.from_offset = (uint64_t)request->index * OBJECT_BYTES + request->offset;
         routed.body.from_change = request->from_change;
-        routed.body.flags = OBJ_SPARSE;
+        routed.body.from_cap.snapshot = request->from_snapshot;
+        routed.body.flags = OBJ_SPARSE | (request->old ? OBJ_OLD : 0);
     }
     if (request->order) { /* replay.c: the inode as a session with one slot */
         routed.body.session = request->file.ino;
@@ -111,18 +112,24 @@ int data_call(struct map_asker *asker, const struct data_request *request, struc
 
 /* ---- removing a file's data ------------------------------------------------------------------ */
 
-/* The ids of the groups that hold objects [first, last]; freed by the caller. */
+/* The ids of the groups that hold objects [first, last]; freed by the caller. deletes: or that may
+ * hold some. A write that began while the file's own number said where they are may have come late.
+ */
 static uint32_t *groups_of(const struct map_view *view, struct file_id file, uint32_t first,
-                           uint32_t last, uint32_t *ret_count)
+                           uint32_t last, bool deletes, uint32_t *ret_count)
 {
+    const struct file_id own = {.ino = file.ino, .copies = file.copies};
     uint32_t total = view->header->group_count;
     bool all = last - first >= total; /* at least nearly */
     bool *marked = mem_zalloc(total * sizeof *marked);
     uint32_t *groups = mem_alloc(total * sizeof *groups);
     uint32_t count = 0;
     assert(first <= last);
-    for (uint32_t i = 0; !all && i <= last - first; i++)
+    for (uint32_t i = 0; !all && i <= last - first; i++) {
         marked[map_view_of_object(view, file, first + i) - view->groups] = true;
+        if (deletes)
+            marked[map_view_of_object(view, own, first + i) - view->groups] = true;
+    }
     for (uint32_t i = 0; i < total; i++) {
         bool fits = view->groups[i].kind == MAP_GROUP_DATA && view->groups[i].copies == file.copies;
         if (marked[i] || (all && fits))
@@ -138,6 +145,7 @@ static uint32_t *groups_of(const struct map_view *view, struct file_id file, uin
 struct cuts {
     struct routed routed; /* of all, but for the group */
     const uint32_t *groups;
+    uint32_t done; /* one of them, or 0 */
 };
 
 static may_yield int cut_group(void *context, uint32_t index)
@@ -145,7 +153,7 @@ static may_yield int cut_group(void *context, uint32_t index)
     const struct cuts *cuts = context;
     struct routed routed = cuts->routed;
     routed.group = cuts->groups[index];
-    return call(&routed);
+    return routed.group == cuts->done ? 0 : call(&routed);
 }
 
 int data_truncate_file(struct map_asker *asker, const struct data_truncation *truncation,
@@ -172,11 +180,15 @@ int data_truncate_file(struct map_asker *asker, const struct data_truncation *tr
                         }};
     int result =
         map_wait_object(asker->map, truncation->file, first, deadline_ns, &cuts.routed.group);
+    if (result == 0 && from_offset % DATA_BLOCK_BYTES != 0) { /* its last block may fail (cut.c) */
+        cuts.done = cuts.routed.group;
+        result = call(&cuts.routed);
+    }
     if (result < 0)
         return result;
     uint32_t count;
-    uint32_t *groups =
-        groups_of(map_client_view(asker->map), truncation->file, first, last, &count);
+    uint32_t *groups = groups_of(map_client_view(asker->map), truncation->file, first, last,
+                                 truncation->order == 0, &count);
     cuts.groups = groups;
     result =
         gather_each(count, (struct gather_width){"data-cut", CUT_FIBERS_MAX}, cut_group, &cuts);

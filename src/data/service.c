@@ -45,26 +45,37 @@
  *
  * Not here. Sizes and holes at the end of files (meta); routing and retries of clients (client);
  * replication (group). */
+#include "data/direct.h"
+#include "data/far.h"
+#include "data/packer.h"
+#include "data/stream.h"
 #include "data/past.h"
+#include "data/tier.h"
 
 #include "base/crc32c.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/plant.h"
 
+struct data_group *data_group_find(const struct data_service *service, uint32_t id)
+{
+    struct htable_node *node = htable_first(&service->groups, hash_u64(id)); /* a bijection */
+    return node ? container_of(node, struct data_group, node) : NULL;
+}
+
 struct data_group *data_group_of(struct data_service *service, uint32_t id)
 {
-    uint64_t hash = hash_u64(id);
-    struct htable_node *node = htable_first(&service->groups, hash); /* hash_u64 is a bijection */
-    if (node)
-        return container_of(node, struct data_group, node);
-    struct data_group *dg = mem_zalloc(sizeof *dg);
+    struct data_group *dg = data_group_find(service, id);
+    if (dg)
+        return dg;
+    dg = mem_zalloc(sizeof *dg);
     dg->id = id;
     waitq_init(&dg->idle);
     snapshot_hold_init(&dg->hold);
+    list_init(&dg->keeping.streams);
     htable_init(&dg->locks);
     htable_init(&dg->callers);
-    htable_insert(&service->groups, &dg->node, hash);
+    htable_insert(&service->groups, &dg->node, hash_u64(id));
     return dg;
 }
 
@@ -90,10 +101,11 @@ static bool knows_snapshot(struct data_service *service, const struct data_io *i
 }
 
 /* Answer a read of a client or of another member. A client's read also repairs, and only the
- * primary serves it. */
+ * primary serves it. leads: all zero. */
 static may_yield int read_object(struct data_service *service, const struct rpc_request *request,
-                                 struct data_io *io)
+                                 struct data_io *io, struct data_leads *leads)
 {
+    const struct wire_obj_req *body = request->body;
     const struct wire_header *header = request->header;
     struct group *group;
     if (header->type == RPC_OBJ_FETCH) {
@@ -107,9 +119,11 @@ static may_yield int read_object(struct data_service *service, const struct rpc_
                                     false, &group);
     if (result == 0 && io->snapshot && !knows_snapshot(service, io))
         return -ESTALE;
-    if (result == 0)
+    if (result == 0 && (body->flags & OBJ_DIRECT) && !request->peer_node)
+        result = data_lead(service, io, body->session, leads);
+    if (result == 0 && leads->count == 0)
         result = data_read(service, io);
-    if (result == 0 && io->snapshot == 0 && data_is_cut(service, header->group, request->body) &&
+    if (result == 0 && io->snapshot == 0 && data_is_cut(service, header->group, body) &&
         !PLANT(DATA_CUT_READ))
         result = -ERR_TRUNCATED;
     /* The answer counts only if we were still primary after the rows were read. */
@@ -129,9 +143,12 @@ static may_yield void serve_read(struct data_service *service, struct rpc_reques
     io->first = data_position(body->index, body->offset / DATA_BLOCK_BYTES);
     io->snapshot = body->cap.snapshot;
     io->data = buf->data;
-    int result = read_object(service, request, io);
+    struct data_leads leads = {0};
+    int result = read_object(service, request, io, &leads);
     if (result < 0) {
         rpc_reply_status(request, result);
+    } else if (leads.count > 0) {
+        data_lead_reply(request, io, &leads);
     } else {
         uint32_t blocks = data_io_used(io);
         const struct wire_obj_read_rep reply = {.obj = {.bytes = blocks * DATA_BLOCK_BYTES}};
@@ -146,10 +163,15 @@ static may_yield void serve_read(struct data_service *service, struct rpc_reques
 
 void data_reply_changed(struct data_service *service, struct rpc_request *request, int result)
 {
-    struct wire_obj_rep reply = {0};
+    const struct wire_obj_req *body = request->body;
+    const bool writes =
+        request->header->type == RPC_OBJ_WRITE || request->header->type == RPC_OBJ_COPY;
+    struct wire_obj_rep reply = {.wish = data_stream_wish(service, request)};
     const struct group *group = group_find(service->host, request->header->group);
     if (result == -ERR_NO_SPACE && group_host_makes_room(service->host))
         result = -ERR_BUSY;
+    if (result == -ERR_NO_SPACE && writes && data_tier_makes_room(service, body->file.volume))
+        result = -ERR_FLASH_FULL;
     if (group)
         reply.end = group_end(group);
     rpc_reply(request, result, result < 0 ? NULL : &reply, (struct slice){0},
@@ -226,11 +248,15 @@ static may_yield void serve(void *context, struct rpc_request *request)
         return;
     }
     if (result == 0)
+        result = data_check_date(service, request);
+    if (result == 0)
         result = group_admit(service->host, &sender);
     if (result < 0) {
         rpc_reply_status(request, result);
         return;
     }
+    if (!request->peer_node)
+        service->used_ns = env_now_ns();
     for (uint32_t i = 0; i < ARRAY_COUNT(verbs); i++) {
         if (verbs[i].type == (enum rpc_type)request->header->type) {
             verbs[i].serve(service, request);
@@ -253,6 +279,7 @@ struct data_service *data_service_new(void)
     fiber_mutex_init(&service->repair_mutex);
     waitq_init(&service->queue_filled);
     service->zero_crc = crc32c(0, zeroes, sizeof zeroes);
+    service->memory_bytes = UINT64_MAX;
     return service;
 }
 
@@ -264,13 +291,21 @@ static may_yield int data_serving(void *context, struct group *group)
     snapshot_hold_end(&dg->hold, dg->hold.attempt); /* others may have served meanwhile */
     int result = data_snapshots_load(context, dg);
     if (result == 0)
+        result = data_packs_load(context, dg);
+    dg->keeping.uncounted = true;
+    dg->keeping.holds_ns = 0;
+    if (result == 0)
         data_past_sweep(context, dg);
     return result;
 }
 
 static void data_ceased(void *context, struct group *group)
 {
-    data_replay_ceased(data_group_of(context, group_id(group)));
+    struct data_group *dg = data_group_of(context, group_id(group));
+    data_replay_ceased(dg);
+    dg->keeping.packs = (struct data_packs){0};
+    dg->keeping.uncounted = false;
+    dg->keeping.whole = dg->keeping.map = dg->keeping.seen = 0;
 }
 
 /* All records of data groups are content. */
@@ -296,6 +331,7 @@ const struct group_content_ops data_content_ops = {
     .extent_of = data_extent_of,
     .rebase = data_rebase,
     .read = data_read_row,
+    .trim = data_trim,
     .hold = data_hold,
 };
 
@@ -311,10 +347,17 @@ void data_service_start(struct data_service *service, struct rpc *rpc, struct gr
     for (uint32_t i = 0; i < ARRAY_COUNT(verbs); i++)
         rpc_register(rpc, verbs[i].type, serve, service);
     rpc_register(rpc, RPC_SNAPSHOT_DATA, data_serve_snapshot, service);
+    rpc_register(rpc, RPC_CELLS, data_serve_cells, service);
+    data_tier_start(service);
+    cell_start(service);
+    data_holds_start(service);
+    data_prints_start(service);
     fiber_spawn("data-repair", data_repair_fiber, service);
     fiber_spawn("data-scrub", data_scrub_fiber, service);
     fiber_spawn("data-lost", data_lost_fiber, service);
     fiber_spawn("data-replay", data_replay_fiber, service);
+    fiber_spawn("data-pack", data_pack_fiber, service);
+    fiber_spawn("data-away", data_away_fiber, service);
 }
 
 void data_service_counters(const struct data_service *service, struct data_counters *ret_counters)
@@ -322,9 +365,24 @@ void data_service_counters(const struct data_service *service, struct data_count
     *ret_counters = service->counters;
 }
 
+const struct data_away *data_service_away(const struct data_service *service)
+{
+    return &service->away;
+}
+
 void data_service_set_secret(struct data_service *service, const struct siphash_key *secret)
 {
     service->secret = *secret;
+}
+
+void data_service_set_authority(struct data_service *service, const char *authority)
+{
+    service->authority = authority;
+}
+
+void data_service_set_memory(struct data_service *service, uint64_t bytes)
+{
+    service->memory_bytes = bytes;
 }
 
 void data_service_set_namer(struct data_service *service, data_name_fn fn, void *context)

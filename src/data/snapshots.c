@@ -31,6 +31,15 @@ void snapshots_fini(struct snapshots *set)
     *set = (struct snapshots){0};
 }
 
+bool snapshots_are_gone(const struct snapshots *set, struct snapshot_id id)
+{
+    for (uint32_t i = 0; i < ARRAY_COUNT(set->gone); i++) {
+        if (rank(set->gone[i]) == rank(id))
+            return true;
+    }
+    return false;
+}
+
 bool snapshots_have(const struct snapshots *set, struct snapshot_id id)
 {
     uint32_t at = place_of(set, id);
@@ -55,6 +64,8 @@ void snapshots_add(struct snapshots *set, struct snapshot_id id)
 void snapshots_remove(struct snapshots *set, struct snapshot_id id)
 {
     uint32_t at = place_of(set, id);
+    if (!snapshots_are_gone(set, id))
+        set->gone[set->gone_next++ % ARRAY_COUNT(set->gone)] = id;
     if (!snapshots_have(set, id))
         return;
     set->count--;

@@ -17,11 +17,16 @@ struct snapshots {
     struct snapshot_id *all; /* ascending */
     uint32_t count;
     uint32_t room;
+    struct snapshot_id gone[64]; /* the last ones that were removed */
+    uint32_t gone_next;
 };
 void snapshots_fini(struct snapshots *set);
 /* Once, or not any more, however often it is called. */
 void snapshots_add(struct snapshots *set, struct snapshot_id id);
 void snapshots_remove(struct snapshots *set, struct snapshot_id id);
+/* Was it removed a moment ago? Then a late message that begins it must not be heard any more:
+ * nobody would ever remove it again. */
+bool snapshots_are_gone(const struct snapshots *set, struct snapshot_id id);
 bool snapshots_have(const struct snapshots *set, struct snapshot_id id);
 /* The volume's newest one; 0: it has none. */
 uint32_t snapshots_newest(const struct snapshots *set, uint32_t volume);

@@ -33,6 +33,8 @@ static void answers_like_a_list(void **state)
             snapshots_add(&set, id);
         else
             snapshots_remove(&set, id);
+        if (!there[volume][number])
+            assert_true(snapshots_are_gone(&set, id));
         for (uint32_t i = 1; i <= NUMBERS; i++) {
             assert_int_equal(snapshots_have(&set, (struct snapshot_id){volume, i}),
                              there[volume][i]);

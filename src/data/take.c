@@ -12,16 +12,21 @@ int data_snapshots_load(struct data_service *service, struct data_group *dg)
     struct data_key from = data_snapshot_key(dg->id, 0, 0);
     struct data_key end = data_snapshot_key(dg->id, UINT32_MAX, UINT32_MAX);
     struct store_iter *iter = data_iter_take(service, service->store);
+    struct snapshots found = {0}; /* a sweep may be under way: it never sees half a set */
     struct snapshot_id id;
     struct slice key, value;
     int result;
-    snapshots_fini(&dg->snapshots);
     store_iter_seek(iter, data_key_slice(&from));
     while ((result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
         if (data_snapshot_parse(key, &id) == 0) /* fsck tells */
-            snapshots_add(&dg->snapshots, id);
+            snapshots_add(&found, id);
     }
     data_iter_give(service, iter);
+    memcpy(found.gone, dg->snapshots.gone, sizeof found.gone); /* by records: members know them */
+    found.gone_next = dg->snapshots.gone_next;
+    snapshots_fini(result < 0 ? &found : &dg->snapshots);
+    if (result == 0)
+        dg->snapshots = found;
     return result;
 }
 
@@ -62,7 +67,8 @@ static may_yield int append_note(struct data_service *service, const struct rpc_
         if (result == 0)
             result = group_wait_room(group);
         if (result == 0 && kind == DISK_DATA_SNAPSHOT &&
-            ((snapshots_have(&dg->snapshots, id) && !snapshot_held_by(&dg->hold, step->attempt)) ||
+            (snapshots_are_gone(&dg->snapshots, id) ||
+             (snapshots_have(&dg->snapshots, id) && !snapshot_held_by(&dg->hold, step->attempt)) ||
              !snapshot_hold_begin(&dg->hold, step->attempt, step->hold_ms)))
             return -ERR_CANCELED;
         if (result == 0)

@@ -4,25 +4,38 @@
  * The payload arrives in a buffer of its own and goes from there to the device and to the members:
  * one pass over it for the checksums and no copy, if it begins at a block boundary. A fragment of a
  * block at either end is merged with the block as it is; the lock keeps that block unchanged until
- * our write has been applied. */
-#include "data/data_internal.h"
+ * our write has been applied. A piece of a large stream goes into a pack instead (stream.c). */
+#include "data/write.h"
 
 #include "base/crc32c.h"
+#include "data/packed.h"
+#include "data/stream.h"
 
-static int put_init(struct data_put *put, const struct rpc_request *request)
+/* The frames that a client has sent instead of blocks; none if the tail ends with the checksums.
+ * They are the request's. */
+static int put_init(struct data_put *put, const struct rpc_request *request,
+                    struct bundle *ret_sent)
 {
     const struct wire_obj_req *body = request->body;
-    if (request->payload.bytes != body->bytes)
-        return -EINVAL;
     data_put_init(put, body->index, body->offset, body->bytes);
-    return request->tail.bytes == put->blocks * sizeof(uint32_t) ? 0 : -EINVAL;
+    const size_t crcs = put->blocks * sizeof(uint32_t);
+    *ret_sent = (struct bundle){0};
+    if (request->tail.bytes == crcs)
+        return request->payload.bytes == body->bytes ? 0 : -EINVAL;
+    if (request->tail.bytes != crcs + sizeof ret_sent->shape || put->head_skip != 0 ||
+        request->payload.bytes == 0)
+        return -EINVAL;
+    memcpy(&ret_sent->shape, (const uint8_t *)request->tail.data + crcs, sizeof ret_sent->shape);
+    ret_sent->data = request->payload;
+    return 0;
 }
 
 /* Every fragment against its checksum; those of whole blocks are kept as they are. */
-static int verify_payload(struct data_put *put, const struct rpc_request *request)
+static int verify_payload(struct data_put *put, const struct buf_slice *payload,
+                          const uint8_t *tail)
 {
-    const uint8_t *bytes = buf_slice_data(&request->payload), *tail = request->tail.data;
-    uint32_t left = request->payload.bytes;
+    const uint8_t *bytes = buf_slice_data(payload);
+    uint32_t left = payload->bytes;
     uint32_t room = DATA_BLOCK_BYTES - put->head_skip;
     for (uint32_t i = 0; i < put->blocks; i++) {
         uint32_t count = MIN(left, room);
@@ -109,28 +122,39 @@ may_yield int data_put_merge(struct data_change *change, struct data_put *put)
 }
 
 static may_yield int put_blocks(struct data_change *change, struct data_put *put,
-                                const struct buf_slice *payload)
+                                const struct buf_slice *payload, const struct bundle *sent)
 {
     place_payload(put, payload);
     int result = data_put_merge(change, put);
     if (result == 0)
+        result = data_stream_write(change, put, sent);
+    if (result == 0)
         result = data_append_write(change, put->first, put->data, put->crcs, DATA_PROGRESS_DONE);
     buf_put(put->data.buf);
-    return result;
+    return MIN(result, 0);
 }
 
 static may_yield int write_object(struct data_service *service, const struct rpc_request *request)
 {
+    const struct wire_obj_req *body = request->body;
+    struct buf_slice payload = request->payload;
     struct data_put put;
     struct data_change change;
-    int result = put_init(&put, request);
+    struct bundle sent;
+    struct buf *expanded = NULL;
+    int result = put_init(&put, request, &sent);
     if (result == 0)
         result = data_change_begin(service, request, put.first, put.first + put.blocks, &change);
     if (result != 0)
         return MIN(result, 0);
-    result = verify_payload(&put, request);
+    if (sent.data.buf) { /* J1 in job.c */
+        expanded = bundle_expand(&sent, data_squeezer(service), body->bytes);
+        payload = (struct buf_slice){expanded, 0, body->bytes};
+    }
+    result = payload.buf ? verify_payload(&put, &payload, request->tail.data) : -ERR_CORRUPT_DATA;
     if (result == 0)
-        result = put_blocks(&change, &put, &request->payload);
+        result = put_blocks(&change, &put, &payload, &sent);
+    buf_put(expanded);
     data_change_end(&change);
     return result;
 }

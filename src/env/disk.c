@@ -15,7 +15,10 @@ must_check int disk_open(const char *path, uint64_t size_bytes, uint32_t flags,
     struct reactor *reactor = reactor_self();
     assert(flags == 0 || flags == DISK_CREATE || flags == DISK_READ_ONLY);
     assert(size_bytes % DISK_BLOCK_BYTES == 0);
-    return reactor->backend->disk_open(reactor, path, size_bytes, flags, ret_disk);
+    int result = reactor->backend->disk_open(reactor, path, size_bytes, flags, ret_disk);
+    if (result == 0)
+        (*ret_disk)->device_bytes = (*ret_disk)->info.size_bytes;
+    return result;
 }
 
 must_check int disk_open_part(const char *path, uint64_t offset, uint64_t bytes, uint32_t flags,
@@ -36,6 +39,7 @@ must_check int disk_open_part(const char *path, uint64_t offset, uint64_t bytes,
         disk_close(disk);
         return -ENXIO;
     }
+    disk->device_bytes = disk->info.size_bytes;
     disk->part_offset = offset;
     disk->info.size_bytes = bytes;
     *ret_disk = disk;
@@ -45,6 +49,7 @@ must_check int disk_open_part(const char *path, uint64_t offset, uint64_t bytes,
 void disk_close(struct disk *disk)
 {
     assert(disk->reactor == reactor_self());
+    disk_cipher_free(disk);
     disk->reactor->backend->disk_close(disk);
 }
 
@@ -69,6 +74,15 @@ bool disk_is_full(struct disk *disk)
     return full;
 }
 
+void disk_pass(struct disk *disk, struct disk_io *io)
+{
+    list_init(&io->link);
+    if (disk->zones)
+        disk_zones_submit(disk, io);
+    else
+        disk->reactor->backend->disk_submit(disk, io);
+}
+
 void disk_submit(struct disk *disk, struct disk_io *io)
 {
     assert(disk->reactor == reactor_self() && io->done);
@@ -82,11 +96,10 @@ void disk_submit(struct disk *disk, struct disk_io *io)
     io->offset += disk->part_offset;
     if (io->op == DISK_WRITE)
         disk->full_written += io->bytes;
-    list_init(&io->link);
-    if (disk->zones)
-        disk_zones_submit(disk, io);
+    if (disk->cipher)
+        disk_cipher_submit(disk, io);
     else
-        disk->reactor->backend->disk_submit(disk, io);
+        disk_pass(disk, io);
 }
 
 struct disk_wait {
@@ -102,17 +115,30 @@ static void wait_done(struct disk_io *io)
     fiber_resume(wait->fiber);
 }
 
-static may_yield int run_one(struct disk *disk, enum disk_op op, uint64_t offset, void *data,
-                             uint32_t bytes)
+typedef void (*submit_fn)(struct disk *disk, struct disk_io *io);
+
+static may_yield int run_by(submit_fn submit, struct disk *disk, enum disk_op op, uint64_t offset,
+                            void *data, uint32_t bytes)
 {
     struct disk_wait wait = {.fiber = fiber_running()};
     wait.io = (struct disk_io){
         .op = op, .offset = offset, .data = data, .bytes = bytes, .done = wait_done};
-    disk_submit(disk, &wait.io);
+    submit(disk, &wait.io);
     while (!wait.done)
         fiber_suspend();
     assert(wait.io.result <= 0);
     return wait.io.result;
+}
+
+static may_yield int run_one(struct disk *disk, enum disk_op op, uint64_t offset, void *data,
+                             uint32_t bytes)
+{
+    return run_by(disk_submit, disk, op, offset, data, bytes);
+}
+
+int disk_run_device(struct disk *disk, enum disk_op op, uint64_t offset, void *data, uint32_t bytes)
+{
+    return run_by(disk_pass, disk, op, offset, data, bytes);
 }
 
 static may_yield int run(struct disk *disk, enum disk_op op, uint64_t offset, void *data,

@@ -331,10 +331,16 @@ void disk_zones_free(struct disk *disk)
     disk->zones = NULL;
 }
 
+uint64_t disk_zone_holds(const struct disk *disk, uint64_t offset)
+{
+    assert(disk->zones && offset < disk->device_bytes);
+    return disk->zones->zone[offset / disk->info.zone_bytes].written;
+}
+
 uint64_t disk_zone_written(const struct disk *disk, uint64_t offset)
 {
-    assert(disk->zones && offset < disk->info.size_bytes);
-    return disk->zones->zone[offset / disk->info.zone_bytes].written;
+    assert(offset < disk->info.size_bytes);
+    return disk_zone_holds(disk, disk->part_offset + offset);
 }
 
 bool disk_appendable(const struct disk *disk, uint64_t offset)

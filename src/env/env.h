@@ -30,6 +30,9 @@ struct reactor *reactor_self(void);
 uint64_t env_now_ns(void);
 /* Wall-clock time, ns since 1970. May jump. */
 uint64_t env_wall_ns(void);
+/* How much of a core this reactor has used lately: 0 to 100. It is the mean between two calls that
+ * are at least 100 ms apart. */
+uint32_t env_load_percent(void);
 /* Random bytes that are good enough for ids (the simulator's come from the seed). */
 uint64_t env_entropy_u64(void);
 /* Process id, for status; in the simulator a number that tells nodes apart. */
@@ -115,6 +118,7 @@ struct disk_info {
     char kind[16]; /* "file", "block", "sim" */
     char path[240];
     bool read_only;
+    bool encrypted;            /* see disk_cipher.h */
     uint32_t block_bytes;      /* the device's own: what it can address */
     uint32_t atomic_bytes;     /* an aligned write of so much happens whole or not; 0: unknown */
     uint32_t zone_bytes;       /* 0: written in any order. Else see DISK_SEAL */

@@ -63,6 +63,7 @@ void reactor_init(struct reactor *reactor, const struct env_backend *backend, st
     list_init(&reactor->hooks);
     list_init(&reactor->fibers);
     list_init(&reactor->pool);
+    list_init(&reactor->ciphers);
 }
 
 void reactor_drop(struct reactor *reactor)
@@ -78,6 +79,7 @@ void reactor_drop(struct reactor *reactor)
     list_init(&reactor->run_queue);
     list_init(&reactor->next_queue);
     list_init(&reactor->hooks);
+    disk_ciphers_drop(reactor);
     reactor->timers = NULL; /* was in the reactor's heap */
     reactor->timer_count = 0;
     reactor->timer_room = 0;
@@ -178,6 +180,21 @@ uint64_t env_wall_ns(void)
 {
     struct reactor *reactor = reactor_self();
     return reactor->backend->wall_ns(reactor);
+}
+
+#define LOAD_WINDOW_NS (100 * NS_PER_MS)
+
+uint32_t env_load_percent(void)
+{
+    struct reactor *reactor = reactor_self();
+    const uint64_t past_ns = env_now_ns() - reactor->load_ns;
+    if (past_ns >= LOAD_WINDOW_NS) {
+        const uint64_t used_ns = reactor->backend->cpu_ns(reactor) - reactor->load_cpu_ns;
+        reactor->load_percent = (uint32_t)(MIN(used_ns, past_ns) / (past_ns / 100));
+        reactor->load_ns += past_ns;
+        reactor->load_cpu_ns += used_ns;
+    }
+    return reactor->load_percent;
 }
 
 uint64_t env_entropy_u64(void)

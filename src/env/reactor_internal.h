@@ -6,7 +6,8 @@
  * (env/linux, env/sim) share. Nobody outside env includes this. */
 
 #include "base/mem.h"
-#include "env/env.h"
+#include "env/disk_cipher.h"
+#include "env/http.h"
 #include "env/key.h"
 #include "format/wire_header.h"
 
@@ -70,15 +71,21 @@ struct reactor {
     void *asan_fake_stack; /* the scheduler's, while a fiber runs */
     const void *asan_bottom;
     size_t asan_bytes;
+    uint64_t load_ns;     /* when load_percent was measured, */
+    uint64_t load_cpu_ns; /* and cpu_ns then */
+    uint32_t load_percent;
     uint64_t switches;      /* fibers resumed, ever */
     uint64_t backlog_bytes; /* of all connections */
     bool readable_data;     /* net_encrypt_data */
+    const struct disk_keyring *keyring;
+    struct list ciphers; /* of open disks */
 };
 
 /* What an implementation supplies. All is called with the reactor current. */
 struct env_backend {
     uint64_t (*now_ns)(struct reactor *reactor);
     uint64_t (*wall_ns)(struct reactor *reactor);
+    uint64_t (*cpu_ns)(struct reactor *reactor); /* for how long it has computed */
     uint64_t (*entropy)(struct reactor *reactor);
     uint32_t (*pid)(struct reactor *reactor);
     /* A fiber was made runnable from outside the reactor (reactor_spawn). */
@@ -109,6 +116,12 @@ struct env_backend {
     void (*conn_close)(struct conn *conn); /* frees it, now or when its I/O has ended */
     void (*conn_resume)(struct conn *conn);
     void (*conn_progress)(struct conn *conn, struct conn_progress *ret_progress);
+
+    struct http *(*http_new)(void);
+    void (*http_cancel)(struct http *http);
+    void (*http_free)(struct http *http);
+    may_yield int (*http_perform)(struct http *http, const struct http_request *request,
+                                  struct http_answer *answer);
 };
 
 void reactor_init(struct reactor *reactor, const struct env_backend *backend,
@@ -157,12 +170,28 @@ enum { DISK_UNLOCKED = 1 << 8 }; /* beside disk_open_flags: of disk_open_part */
 struct disk {
     struct reactor *reactor;
     struct disk_info info;
-    struct disk_zones *zones; /* NULL: not zoned */
-    uint64_t part_offset;     /* where it begins on the device */
-    bool full;                /* as the backend said at full_asked_ns */
+    struct disk_zones *zones;   /* NULL: not zoned */
+    struct disk_cipher *cipher; /* NULL: not encrypted */
+    struct disk_cipher_header *header;
+    uint64_t part_offset;  /* where it begins on the device */
+    uint64_t device_bytes; /* the size of that */
+    bool full;             /* as the backend said at full_asked_ns */
     uint64_t full_asked_ns;
     uint64_t full_written; /* bytes since then */
 };
+
+/* Submit what has an offset on the device, and was encrypted if need be. */
+void disk_pass(struct disk *disk, struct disk_io *io);
+/* Run it on the device as it is, at an offset on the whole. */
+may_yield int disk_run_device(struct disk *disk, enum disk_op op, uint64_t offset, void *data,
+                              uint32_t bytes);
+
+/* disk_cipher.c: from now on, what is written to the disk is encrypted. */
+void disk_cipher_attach(struct disk *disk, const uint8_t key[DISK_CIPHER_KEY_BYTES]);
+void disk_cipher_submit(struct disk *disk, struct disk_io *io);
+void disk_cipher_free(struct disk *disk);
+/* What OpenSSL keeps for them is not on the reactor's heap. */
+void disk_ciphers_drop(struct reactor *reactor);
 
 /* disk_zone.c: order and limits of a zoned device. When a backend opens such a device, it sets info
  * and calls disk_zones_new and disk_zone_found; when it closes the device, disk_zones_free. The
@@ -172,7 +201,13 @@ struct disk_zones *disk_zones_new(struct disk *disk);
 /* The zone holds so much (finished: zone_bytes). partly: it counts as active. */
 void disk_zone_found(struct disk *disk, uint64_t zone, uint64_t written);
 void disk_zones_free(struct disk *disk);
+/* disk_zone_written, for an offset on the whole device. */
+uint64_t disk_zone_holds(const struct disk *disk, uint64_t offset);
 void disk_zones_submit(struct disk *disk, struct disk_io *io);
+
+struct http {
+    uint32_t running_count; /* calls of http_perform */
+};
 
 struct listener {
     struct reactor *reactor;

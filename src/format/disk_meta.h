@@ -19,7 +19,12 @@
  * DECIDED   u32 group, u32 epoch, u64 number      struct disk_decided, u32 group per participant
  * ALLOC     -                                     u64: file inode numbers below it may be in use
  * RENAME    -                                     never stored: the lock of directory moves
- * COUNT     -                                     u64: how many INODE rows there are
+ * USAGE     u32 volume, u32 uid, u32 gid, u32 project   struct disk_usage: what the INODE rows of
+ *                                                 that owner count (meta/usage.c)
+ * DUE       u64 dir                               struct disk_usage: what the directory has not
+ *                                                 heard yet of what is below it (meta/below.c)
+ * LIMIT     u32 volume, u32 kind, u32 id          struct quota_amount: in the group of the volume's
+ *                                                 directory (meta/quota.c)
  * LOCK      u64 ino, u64 session, u64 owner, u8 flock   struct range_lock[]: what he has locked
  * SHARER    u64 ino, u64 session                  empty: the session shares the write lease
  * PAST      u32 volume, u8 table, then as there   what a row of that table was (meta/past.c).
@@ -30,8 +35,13 @@
  *                                                 and has changed or gone before the next one
  * SNAPSHOT  u32 volume, u32 number                struct disk_snapshot, name: in the group of the
  *                                                 volume's directory; number 0: struct disk_series
- * TRASH     u32 volume, u32 second, u64 ino       struct disk_trash, the name that it had: it was
- *                                                 removed then, and can be restored */
+ * TRASH     u32 volume, u32 second, u64 ino, u64 link   struct disk_trash, the name that it had: it
+ *                                                 was removed then, and can be restored. link 0: it
+ *                                                 was the last name; else a hash of the name
+ * SHALLOW   u64 ino                               struct disk_origin: what a clone's inode lacks is
+ *                                                 there (meta/clone.c)
+ * CLONED    u32 volume, u64 ino                   u64: what the origin's inode has become in the
+ *                                                 volume, a clone */
 enum meta_table {
     META_TABLE_INODE = 0x10,
     META_TABLE_DENTRY = 0x11,
@@ -44,13 +54,17 @@ enum meta_table {
     META_TABLE_ALLOC = 0x18,
     META_TABLE_RENAME = 0x19,
     META_TABLE_LOCK = 0x1a,
-    META_TABLE_COUNT = 0x1b,
+    META_TABLE_USAGE = 0x1b,
     META_TABLE_SHARER = 0x1c,
     META_TABLE_PAST = 0x1d,
     META_TABLE_CHANGED = 0x1e,
     META_TABLE_KNOWN = 0x1f,
     META_TABLE_SNAPSHOT = 0x20,
     META_TABLE_TRASH = 0x21,
+    META_TABLE_SHALLOW = 0x22,
+    META_TABLE_CLONED = 0x23,
+    META_TABLE_LIMIT = 0x28,
+    META_TABLE_DUE = 0x29,
 };
 
 enum {
@@ -65,6 +79,21 @@ enum {
     META_INO_BITS = 51, /* below the slot; directories have the highest of them set */
 };
 #define META_INO_DIR (1ull << (META_INO_BITS - 1))
+
+/* Whose inodes are counted together. */
+struct usage_owner {
+    uint32_t volume;
+    uint32_t uid;
+    uint32_t gid;
+    uint32_t project;
+};
+FORMAT_SIZE(struct usage_owner, 16);
+struct disk_usage {
+    uint64_t bytes;
+    uint64_t inodes;
+    uint64_t dirs; /* of them */
+};
+FORMAT_SIZE(struct disk_usage, 24);
 
 struct disk_inode {
     uint64_t size;
@@ -90,16 +119,25 @@ struct disk_inode {
     uint32_t xattr_rows;
     uint32_t volume;
     uint64_t writer; /* the session with the write lease; 0: none; META_WRITERS: several share it */
-    uint64_t swept;  /* change, as of the last removal of objects' bytes behind the end */
-    uint64_t promised;  /* blocks before this offset may have been promised (OBJ_ALLOCATE) */
+    union {
+        struct {               /* of all but directories: */
+            uint64_t swept;    /* change, as of the last removal of objects' bytes behind the end */
+            uint64_t promised; /* blocks before this offset may have been promised (OBJ_ALLOCATE) */
+            uint64_t ahead;    /* writers may go so far without asking (meta/quota.c) */
+        };
+        struct disk_usage below; /* of directories: all that they have heard of (meta/below.c) */
+    };
     uint64_t atime_set; /* change, as of when somebody set atime */
     struct file_place place;
     uint32_t born; /* the volume's newest snapshot when this row was written; 0: there was none */
     /* The second since 1970 in which it was put into the trash, as in its row there. It may have
      * been given up since: then it is an orphan. 0: it was not. */
     uint32_t trashed;
+    uint64_t stamp;   /* of the transaction that wrote the row (net/stamp.c) */
+    uint32_t project; /* 0: none; a directory: also of what is made in it */
+    uint32_t zero;
 };
-FORMAT_SIZE(struct disk_inode, 168);
+FORMAT_SIZE(struct disk_inode, 200);
 #define META_WRITERS UINT64_MAX
 /* In flags: the file has had bytes in the metadata. A move of them to object 0 may have been begun
  * and given up, so there may be some. */
@@ -108,6 +146,21 @@ FORMAT_SIZE(struct disk_inode, 168);
 #define DISK_INODE_NAMELESS 0x40000000u
 /* In flags: this is the first row of the inode. Only the record that makes the inode has it. */
 #define DISK_INODE_NEW 0x20000000u
+/* In flags: the directory was only told what is below it. Only that record has it. */
+#define DISK_INODE_QUIET 0x08000000u
+/* In flags: the directory's names, or the file's objects, are still only in the clone's origin. */
+#define DISK_INODE_SHALLOW 0x10000000u
+/* In flags, in memory only: by the map, nobody changes the inode now (map/retain.c). */
+#define DISK_INODE_RETAINED 0x04000000u
+
+/* What an inode of a clone was made from. */
+struct disk_origin {
+    uint64_t ino;
+    uint32_t volume;
+    uint32_t snapshot;       /* of it, that sees the inode */
+    struct file_place place; /* of its objects then */
+};
+FORMAT_SIZE(struct disk_origin, 32);
 
 struct disk_orphan {
     struct file_time since; /* when its last name was taken */
@@ -116,7 +169,7 @@ struct disk_orphan {
 };
 FORMAT_SIZE(struct disk_orphan, 16);
 
-/* Followed by the last name. */
+/* Followed by the name. */
 struct disk_trash {
     uint64_t dir; /* where it had that name */
     struct file_time since;
@@ -130,8 +183,9 @@ struct disk_dentry {
     uint64_t ino;
     uint32_t mode; /* type bits */
     uint32_t born; /* as in struct disk_inode, of the directory's volume */
+    uint64_t stamp;
 };
-FORMAT_SIZE(struct disk_dentry, 16);
+FORMAT_SIZE(struct disk_dentry, 24);
 
 struct disk_snapshot {
     struct file_time taken;
@@ -167,12 +221,13 @@ struct disk_request {
     uint32_t attr_valid; /* 1: attr is what the reply carried */
     struct wire_attr attr;
 };
-FORMAT_SIZE(struct disk_request, 120);
+FORMAT_SIZE(struct disk_request, 136);
 
 struct disk_decided {
     uint32_t group_count;
     uint32_t zero;
+    uint64_t stamp; /* of all rows that the transaction writes */
 };
-FORMAT_SIZE(struct disk_decided, 8);
+FORMAT_SIZE(struct disk_decided, 16);
 
 #endif

@@ -29,9 +29,12 @@ enum map_command_type {
     MAP_COMMAND_KEY_REVOKE = 18,    /* tail: one struct map_key, whose number counts */
     MAP_COMMAND_VOLUME_ADD = 20,    /* tail: one struct map_volume */
     MAP_COMMAND_VOLUME_REMOVE = 21, /* tail: one struct map_volume, whose id counts */
-    MAP_COMMAND_VOLUME_SET = 22,    /* tail: one struct map_volume: id and copies */
+    MAP_COMMAND_VOLUME_SET = 22,    /* tail: one struct map_volume: id and the setting */
     MAP_COMMAND_VOLUMES_MOVED = 23, /* version: all files go by that map, or a newer one */
     MAP_COMMAND_FENCES_END = 16,    /* version: fences up to it go, and so do older requests */
+    MAP_COMMAND_DEVICE_INTENT = 24, /* node, op: what is wanted of it, and not of its host */
+    MAP_COMMAND_COPIES_RAISE = 25,  /* op: copies of everything, as an administrator wants them */
+    MAP_COMMAND_BUCKET_ADD = 26,    /* tail: one struct map_bucket */
 };
 
 /* Which targets NODE_DOWN declares dead. */

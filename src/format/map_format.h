@@ -3,11 +3,12 @@
 #define CFS_FORMAT_MAP_FORMAT_H
 
 #include "format/log_position.h"
+#include "format/map_bucket.h"
 
 /* The cluster map as it is stored, sent and used in place: this header, then node_count nodes,
  * then group_count groups (those of metadata first), then the slot table (MAP_META_SLOTS group
- * ids), then volume_count volumes, key_count keys and fence_count fences. An object belongs to one
- * of the data groups of its class by hash, without a table. */
+ * ids), then volume_count volumes, key_count keys, bucket_count buckets and fence_count fences. An
+ * object belongs to one of the data groups of its class by hash, without a table. */
 
 enum {
     MAP_MAGIC = 0x50414d43, /* "CMAP" */
@@ -16,13 +17,16 @@ enum {
     MAP_DATA_GROUPS_MAX = 65536,
     MAP_CLASS_GROUPS_MAX = 32768, /* that have the same number of copies */
     MAP_GROUPS_MAX = MAP_META_SLOTS + MAP_DATA_GROUPS_MAX,
-    MAP_COPIES_MAX = 3, /* that anything may have; the next member takes over from one of them */
+    MAP_COPIES_MAX = 5, /* that anything may have; the next member takes over from one of them */
     MAP_MEMBERS_MAX = MAP_COPIES_MAX + 1,
+    MAP_COPIES_USUAL = 3, /* a volume may have so many in any cluster (W6 in machine_volume.c) */
     MAP_NAME_BYTES = 32,
     MAP_FENCES_MAX = 1024,
     MAP_KEYS_MAX = 1024,
     MAP_ID_RANGES_MAX = 8, /* of a key */
     MAP_VOLUMES_MAX = 4096,
+    MAP_BUCKETS_MAX = 16,
+    MAP_PACK_K_MAX = 32, /* cells of data */
 };
 
 /* Groups of data that have the same number of copies. */
@@ -46,14 +50,16 @@ struct map_header {
     uint32_t meta_groups;    /* the first so many groups hold metadata, all others data */
     uint64_t oldest_version; /* requests of clients that act by an older map are refused */
     uint32_t fence_count;
-    uint32_t key_count;
+    uint16_t key_count;
+    uint16_t bucket_count;
     uint32_t copies_wanted; /* copies grow to it as hosts come, and never shrink */
     uint32_t volume_count;
-    uint32_t last_volume;   /* highest id ever given: ids are never given twice */
-    uint32_t readable_data; /* 1: file data is not encrypted on the network (env/env.h) */
+    uint32_t last_volume;     /* highest id ever given: ids are never given twice */
+    uint16_t readable_data;   /* 1: file data is not encrypted on the network (env/env.h) */
+    uint16_t encrypted_disks; /* 1: nodes that join encrypt their devices (env/disk_cipher.h) */
     struct map_class classes[MAP_COPIES_MAX + 1]; /* by number of copies; 0: as many as copies */
 };
-FORMAT_SIZE(struct map_header, 128);
+FORMAT_SIZE(struct map_header, 144);
 
 enum map_node_state {
     MAP_NODE_NEW = 0, /* known, has never reported */
@@ -75,8 +81,9 @@ enum map_node_voter {
 };
 
 /* A *target*: one reactor with its part of a device and an address of its own. Targets hold the
- * copies of groups, lead groups, and fail. All targets of one process (which people call a node)
- * have the same host and fail together; see docs/adr/0010. */
+ * copies of groups, lead groups, and fail. All targets of one server (which people call a node)
+ * have the same host. Those that share a device are one process and fail together (docs/adr/0010).
+ * Each further device has a process of its own (docs/adr/0033). */
 struct map_node {
     uint32_t id; /* 1 to MAP_NODES_MAX */
     uint32_t state;
@@ -88,8 +95,9 @@ struct map_node {
     uint16_t port;
     uint16_t voter;  /* enum map_node_voter */
     uint32_t intent; /* enum map_node_intent */
-    uint32_t host;   /* 1 to MAP_NODES_MAX: which process; holds at most one copy of a group */
-    uint32_t target; /* which one of its host's, from 0 */
+    uint32_t host;   /* 1 to MAP_NODES_MAX: which server; holds at most one copy of a group */
+    uint16_t target; /* which one of its host's, from 0 */
+    uint16_t dense;  /* 1: for packs, and for groups only where no others are (map/placement.c) */
     uint64_t size_bytes;
     char name[MAP_NAME_BYTES];
     char rack[MAP_NAME_BYTES];
@@ -124,7 +132,7 @@ struct map_group {
     struct log_position cold_end;
     struct map_member members[MAP_MEMBERS_MAX];
 };
-FORMAT_SIZE(struct map_group, 56);
+FORMAT_SIZE(struct map_group, 64);
 
 enum map_id_kind { MAP_ID_NEITHER = 0, MAP_ID_USER = 1, MAP_ID_GROUP = 2 };
 
@@ -151,22 +159,103 @@ struct map_rights {
 };
 FORMAT_SIZE(struct map_rights, 152);
 
+/* How the packs of a volume are compressed. */
+enum map_squeeze {
+    MAP_SQUEEZE_OFF = 0,
+    MAP_SQUEEZE_LZ4 = 1,
+    MAP_SQUEEZE_ZSTD = 2,
+    MAP_SQUEEZE_AUTO = 3, /* lz4 first, and zstd when the pack is cold (data/cool.c) */
+};
+
+/* Are equal packed files kept once? */
+enum map_dedup { MAP_DEDUP_OFF = 0, MAP_DEDUP_ON = 1 };
+
+#define MAP_PACK_NEVER   UINT32_MAX
+#define MAP_PACK_AFTER_S 86400 /* if nobody has said anything (ADR-0030) */
+
+#define MAP_TIER_OFF UINT16_MAX
+enum {
+    MAP_UPLOAD_NOW_S = 5,   /* "now" leaves a program the time to finish a file */
+    MAP_EVICT_PERCENT = 80, /* the default */
+    MAP_EVICT_PERCENT_MAX = 85,
+};
+
 /* A directory with all that is below it, up to other volumes. Its id stands in the rows of its
  * inodes and objects. Volume 0 is always there: it has the root of the cluster. */
 struct map_volume {
     uint32_t id;
-    uint32_t parent;  /* the volume in which its directory has a name; less than id */
-    uint64_t root;    /* that directory; 0: the volume was removed, and files may still be open */
-    uint32_t copies;  /* of its files' data; 0: as many as the parent has */
+    uint32_t parent; /* the volume in which its directory has a name; less than id */
+    uint64_t root;   /* that directory; 0: the volume was removed, and files may still be open */
+    /* Its redundancy. A pack has pack_k cells of data (1: it is mirrored) and pack_m of parity. All
+     * that is not packed has pack_m + 1 copies, so it survives as many losses. 0 and 0: as the
+     * parent's; volume 0 has as many copies as the cluster then, and packs by the number of hosts
+     * (map_view_volume_packs). */
+    uint16_t pack_k;
+    uint16_t pack_m;
     uint32_t trash_s; /* what is removed stays for so long (meta/trash.c); 0: it is deleted */
-    uint64_t since;   /* version of the map that changed copies; 0: all files have them by now */
+    uint64_t since; /* version of the map that changed its copies; 0: all files have them by now */
+    /* A clone began as this snapshot of that volume, and needs it (meta/clone.c). 0: it is none. */
+    uint32_t origin_snapshot;
+    uint32_t origin;
+    uint64_t retain_s; /* second of 1970 before which nobody changes its files; 0: they may */
+    uint64_t limits;   /* version since which it has its present limits (meta/quota.c); 0: none */
+    /* Files that have not changed for so long are packed; 0: as in the parent, and MAP_PACK_AFTER_S
+     * in volume 0. MAP_PACK_NEVER. */
+    uint32_t pack_after_s;
+    uint16_t squeeze; /* enum map_squeeze + 1; 0: as in the parent, and off in volume 0 */
+    uint16_t dedup;   /* enum map_dedup + 1; 0: the same */
+    /* The tier (data/tier.c). 0: as in the parent. One of the two rules for eviction is 0. */
+    uint16_t tier;          /* the number of a bucket, or MAP_TIER_OFF */
+    uint16_t evict_percent; /* packs leave devices that are fuller than this */
+    uint32_t evict_s;       /* packs leave flash after this time */
+    uint32_t upload_s;      /* files are uploaded when they have not changed for this time */
+    uint32_t zero;
 };
-FORMAT_SIZE(struct map_volume, 32);
+FORMAT_SIZE(struct map_volume, 80);
 /* What VOLUME_SET changes. All else stays. */
 enum map_volume_setting {
-    MAP_VOLUME_COPIES = 0,
+    MAP_VOLUME_REDUNDANCY = 0, /* value: map_redundancy */
     MAP_VOLUME_TRASH = 1,
+    MAP_VOLUME_RETAIN = 2, /* theory in map/retain.c */
+    MAP_VOLUME_FREE = 3,   /* that second is over: by the map's leader only */
+    MAP_VOLUME_LIMITS = 4, /* they have changed; value 0: there are none */
+    MAP_VOLUME_PACK_AFTER = 5,
+    MAP_VOLUME_SQUEEZE = 6,
+    MAP_VOLUME_DEDUP = 7,
+    MAP_VOLUME_TIER = 8,
+    MAP_VOLUME_UPLOAD = 9,
+    MAP_VOLUME_EVICT_SPACE = 10, /* either of these two clears the other */
+    MAP_VOLUME_EVICT_AFTER = 11,
 };
+/* pack_k and pack_m are one setting: hot data and packs survive as many losses at any time. */
+static inline uint64_t map_redundancy(uint32_t pack_k, uint32_t pack_m)
+{
+    return (uint64_t)pack_k << 16 | pack_m;
+}
+static inline uint32_t map_redundancy_k(uint64_t value)
+{
+    return (uint32_t)(value >> 16);
+}
+static inline uint32_t map_redundancy_m(uint64_t value)
+{
+    return (uint16_t)value;
+}
+/* Members of the map group with which it survives so many losses at once. */
+static inline uint32_t map_voters_for(uint32_t losses)
+{
+    return 2 * losses + 1;
+}
+/* Hosts that a redundancy needs (W5, W6 in map/machine_volume.c). */
+static inline uint32_t map_redundancy_hosts(uint32_t pack_k, uint32_t pack_m)
+{
+    const uint32_t voters = pack_m < MAP_COPIES_USUAL ? 0 : map_voters_for(pack_m);
+    return pack_k + pack_m > voters ? pack_k + pack_m : voters;
+}
+/* Copies that it needs the cluster to have (W6). */
+static inline uint32_t map_redundancy_copies(uint32_t pack_m)
+{
+    return pack_m < MAP_COPIES_USUAL ? 1 : pack_m + 1;
+}
 
 /* A key that was given out, or taken back (env/key.h). The keys of nodes, and the one that a
  * cluster was made with, are here only if they were taken back. */

@@ -1,13 +1,18 @@
 /* SPDX-License-Identifier: MIT */
 #include "format/rpc.h"
 
+#include "format/wire_backup.h"
+#include "format/wire_cell.h"
 #include "format/wire_data.h"
 #include "format/wire_files.h"
 #include "format/wire_group.h"
+#include "format/wire_hold.h"
 #include "format/wire_map.h"
 #include "format/wire_status.h"
 #include "format/wire_meta.h"
+#include "format/wire_quota.h"
 #include "format/wire_snapshot.h"
+#include "format/wire_tier.h"
 #include "format/wire_txn.h"
 #include "format/wire_net.h"
 
@@ -25,13 +30,14 @@
     ((number) == RPC_RAFT || (number) == RPC_NODE_BEAT || (number) == RPC_GROUP_CHANGE ||          \
      (number) == RPC_MOUNT_FENCE || ((number) >= RPC_PREPARE && (number) <= RPC_OBJ_FETCH) ||      \
      (number) == RPC_OBJ_TRUNCATE || (number) == RPC_RELOCATE || (number) == RPC_VOLUMES_MOVED ||  \
-     (number) == RPC_RECALL || (number) == RPC_LOCK_CALL ||                                        \
-     ((number) >= RPC_TXN_LOCK && (number) <= RPC_FILES))
+     (number) == RPC_CLONE || (number) == RPC_RECALL || (number) == RPC_LOCK_CALL ||               \
+     ((number) >= RPC_TXN_LOCK && (number) <= RPC_BACKUP_PART))
 #define IS_OF_ADMINS(number)                                                                       \
     ((number) == RPC_NODE_CHANGE || (number) == RPC_NODE_INVITE || (number) == RPC_GROUP_SKIP ||   \
      (number) == RPC_KEY_ADD || (number) == RPC_KEY_REVOKE || (number) == RPC_VOLUME_ADD ||        \
      (number) == RPC_VOLUME_REMOVE || (number) == RPC_VOLUME_SET || (number) == RPC_VOLUME ||      \
-     (number) == RPC_SNAPSHOT || (number) == RPC_SCHEDULE)
+     (number) == RPC_SNAPSHOT || (number) == RPC_SCHEDULE || (number) == RPC_LIMIT ||              \
+     (number) == RPC_COPIES_RAISE || ((number) >= RPC_BUCKET_ADD && (number) <= RPC_BACKUP_NOW))
 #define IS_OF_ALL(number) ((number) == RPC_HELLO || (number) == RPC_NODE_ADD)
 #define ROLE(number)                                                                               \
     (IS_OF_NODES(number)    ? KEY_NODE                                                             \
@@ -41,7 +47,7 @@
 
 /* All that share struct wire_meta_req or struct wire_obj_req, but what nodes ask each other. */
 #define IS_IN_SESSION(number)                                                                      \
-    (((number) >= 40 && (number) <= 74) || (number) == RPC_TRASH || (number) == RPC_RESTORE ||     \
+    (((number) >= 40 && (number) <= 74) || ((number) >= RPC_TRASH && (number) <= RPC_CLONE) ||     \
      (number) >= 100)
 FORMAT_OFFSET(struct wire_meta_req, session, RPC_SESSION_AT);
 FORMAT_OFFSET(struct wire_obj_req, session, RPC_SESSION_AT);
@@ -49,7 +55,9 @@ FORMAT_OFFSET(struct wire_obj_req, session, RPC_SESSION_AT);
 /* A cluster may be made to send this readable, so nothing else may be in it. */
 #define IS_FILE_DATA(number)                                                                       \
     ((number) == RPC_PREPARE || (number) == RPC_INSTALL || (number) == RPC_OBJ_FETCH ||            \
-     (number) == RPC_OBJ_READ || (number) == RPC_OBJ_WRITE)
+     (number) == RPC_OBJ_READ || (number) == RPC_OBJ_WRITE || (number) == RPC_CELL_PUT ||          \
+     (number) == RPC_CELL_GET || (number) == RPC_CELL_READ || (number) == RPC_HOLD_GET ||          \
+     (number) == RPC_JOB)
 
 static const struct rpc_row rows[RPC_TYPE_MAX + 1] = {
 #define X(NAME, name, number, mode)                                                                \
@@ -76,7 +84,7 @@ static const bool changes[RPC_TYPE_MAX + 1] = {
 #define VERB_CHANGE true
 #define META_VERB(NAME, name, number, does, flags)                                                 \
     [number] = (VERB_##does && (number) != RPC_LOCK) || (number) == RPC_SNAPSHOT ||                \
-               (number) == RPC_SCHEDULE,
+               (number) == RPC_SCHEDULE || (number) == RPC_LIMIT,
 #include "format/verb_table.h"
 #undef META_VERB
 #undef VERB_CHANGE

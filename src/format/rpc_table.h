@@ -44,6 +44,16 @@ X(VOLUME_REMOVE, volume_remove, 30, FIBER)
 X(VOLUME_SET, volume_set, 31, FIBER)
 X(VOLUMES_MOVED, volumes_moved, 32, FIBER) /* of nodes */
 
+/* the tier: administrator to map leader, and to data primary */
+X(BUCKET_ADD, bucket_add, 33, FIBER)
+X(BUCKET_KEY, bucket_key, 34, FIBER)
+X(TIER_CHECK, tier_check, 35, FIBER)
+X(TIER_WARM, tier_warm, 36, FIBER)
+X(BACKUP_NOW, backup_now, 37, FIBER) /* to the primary of the first group */
+
+/* the cluster's copies: administrator to map leader */
+X(COPIES_RAISE, copies_raise, 39, FIBER)
+
 /* metadata: client to primary */
 #define META_VERB(NAME, name, number, does, flags) X(NAME, name, number, FIBER)
 #include "format/verb_table.h"
@@ -64,6 +74,24 @@ X(SNAPSHOT_META, snapshot_meta, 84, FIBER)
 X(SNAPSHOT_DATA, snapshot_data, 85, FIBER)
 /* data primary to the primary of inodes */
 X(FILES, files, 86, FIBER)
+/* quotas: among the primaries of metadata */
+X(QUOTA_ASK, quota_ask, 87, FIBER)
+X(QUOTA_TELL, quota_tell, 88, FIBER)
+/* cells of packs: data primary to the target that has one, and back */
+X(CELL_PUT, cell_put, 89, FIBER)
+X(CELL_GET, cell_get, 90, FIBER)
+X(CELL_DROP, cell_drop, 91, FIBER)
+X(CELLS, cells, 92, FIBER)
+/* far packs: data primary to data primary, and to the target that keeps a print */
+X(HOLD_PUT, hold_put, 93, FIBER)
+X(HOLD_GET, hold_get, 94, FIBER)
+X(HOLD_DROP, hold_drop, 95, FIBER)
+X(PRINTS, prints, 96, FIBER)
+X(CELL_LOOK, cell_look, 97, FIBER)
+/* a busy data primary to any target */
+X(JOB, job, 98, FIBER)
+/* the coordinator of backups to each target */
+X(BACKUP_PART, backup_part, 99, FIBER)
 
 /* data: client (or meta primary) to data primary */
 X(OBJ_READ, obj_read, 100, FIBER)
@@ -74,3 +102,4 @@ X(OBJ_SYNC, obj_sync, 104, FIBER)
 X(OBJ_MAP, obj_map, 105, FIBER)
 X(OBJ_COPY, obj_copy, 106, FIBER)
 X(OBJ_ALLOCATE, obj_allocate, 107, FIBER)
+X(CELL_READ, cell_read, 108, FIBER) /* to the target that has a cell */

@@ -52,13 +52,13 @@ uint32_t split_checksums(uint32_t offset, const uint8_t *data, uint32_t bytes,
     return count;
 }
 
-uint32_t split_verify(const struct buf *blocks, uint32_t count, const uint8_t *crcs)
+uint32_t split_verify(const uint8_t *blocks, uint32_t count, const uint8_t *crcs)
 {
     uint32_t good = 0;
     while (good < count) {
         uint32_t crc;
         memcpy(&crc, crcs + good * sizeof crc, sizeof crc);
-        if (crc32c(0, blocks->data + (size_t)good * DATA_BLOCK_BYTES, DATA_BLOCK_BYTES) != crc)
+        if (crc32c(0, blocks + (size_t)good * DATA_BLOCK_BYTES, DATA_BLOCK_BYTES) != crc)
             break;
         good++;
     }

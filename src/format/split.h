@@ -28,6 +28,6 @@ uint32_t split_checksums(uint32_t offset, const uint8_t *data, uint32_t bytes,
                          uint32_t crcs[SPLIT_CRCS_MAX]);
 /* How many blocks, from the first on, have the checksum (u32) that came with them? blocks may be
  * NULL if count is 0. */
-uint32_t split_verify(const struct buf *blocks, uint32_t count, const uint8_t *crcs);
+uint32_t split_verify(const uint8_t *blocks, uint32_t count, const uint8_t *crcs);
 
 #endif

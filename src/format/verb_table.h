@@ -26,7 +26,8 @@ META_VERB(PROTECT, protect, 74, CHANGE, META_VERB_FREEING)
  * belongs to the volume of its parent. */
 META_VERB(VOLUME, volume, 65, CHANGE, META_VERB_FREEING)
 /* ino of a volume's directory, name, mode 1: take a snapshot of that name, change = a random
- * number; 0: remove it -> snapshot = its number, open_id = how many mounts did not answer. -EEXIST,
+ * number; 0: remove it; 2: only have all mounts send what they keep back, and keep nothing back for
+ * SNAPSHOT_FLUSHED_NS -> snapshot = its number, open_id = how many mounts did not answer. -EEXIST,
  * -EINVAL: no volume begins there, -EAGAIN: servers did not answer in time */
 META_VERB(SNAPSHOT, snapshot, 67, READ, META_VERB_NAME)
 /* ino of a volume's directory, value = struct wire_schedule: the one that holds from now on, or
@@ -37,12 +38,32 @@ META_VERB(SCHEDULE, schedule, 68, READ, 0)
  * of the group. -ESTALE: there is no such snapshot */
 META_VERB(CHANGED, changed, 69, READ, META_VERB_ANY_INO)
 /* What the caller can restore of what a group has in the trash. ino: any of the group; offset,
- * ino2: where to go on (0: start) -> tail: struct wire_trashed[]; cookie, open_id: where to go on,
- * eof. mode 1: only ino itself. -ENOENT: it is not in the trash, -EACCES: it is another user's */
+ * ino2, size: where to go on (0: start) -> tail: struct wire_trashed[]; cookie, open_id, ahead:
+ * where to go on, eof. mode 1: only ino itself. -ENOENT: it is not in the trash, -EACCES: it is
+ * another user's */
 META_VERB(TRASH, trash, 77, READ, META_VERB_ANY_INO)
-/* ino dir, name, ino2 = what is in the trash -> attr. -EEXIST: the name is taken, -EPERM: it is
+/* ino dir, name, ino2 = what is in the trash, mtime, offset = since and link of the name that it
+ * is to leave there -> attr. -EEXIST: the name is taken, -EPERM: it is
  * another user's, -ESTALE: it is not in the trash any more, -EXDEV: it is of another volume */
 META_VERB(RESTORE, restore, 78, CHANGE, META_VERB_NAME)
+/* What the inodes of a volume in one group count. Any ino, to any group; volume, mode = enum
+ * quota_kind, rdev = the first id, size 1: only that one -> tail: struct wire_usage[] of those who
+ * have something, ascending; eof. Other users' numbers are for root. */
+META_VERB(USAGE, usage, 110, READ, META_VERB_ANY_INO)
+/* ino of a volume's directory, mode = enum quota_kind, rdev = the first id -> tail: struct
+ * wire_limit[] that were set, ascending; eof. size 1: what that id may have, by which limit ever.
+ * -EINVAL: no volume begins there */
+META_VERB(LIMITS, limits, 111, READ, 0)
+/* ino of a volume's directory, value = struct wire_limit: that holds from now on; mode 1: it does
+ * not any more. Then the map has to be told. -EINVAL: no volume begins there */
+META_VERB(LIMIT, limit, 112, READ, 0)
+/* ino, rdev = project -> attr. -EPERM: only root */
+META_VERB(PROJECT, project, 113, CHANGE, META_VERB_FREEING)
+/* Only servers, among themselves. Any ino, to any group of metadata; volume, snapshot, value =
+ * u64[] of inodes that the snapshot sees, size: a clone of it, ino2: a directory there -> tail:
+ * u64[], what these are in the clone. They are made below that directory if they are not there
+ * yet. Without a snapshot: ino gets what it lacks (meta/clone.c). */
+META_VERB(CLONE, clone, 79, READ, META_VERB_ANY_INO)
 /* Only servers, of themselves: ino -> eof: nothing is left to do. The next part of the file's
  * objects goes to where the map wants them. */
 META_VERB(RELOCATE, relocate, 66, CHANGE, 0)
@@ -73,7 +94,7 @@ META_VERB(RENAME, rename, 51, CHANGE, META_VERB_NAME | META_VERB_NAME2 | META_VE
  * (op_check_open). */
 META_VERB(OPEN, open, 52, READ, 0)
 /* ino, value = struct wire_release[], all of its group -> nothing. What a client tells late,
- * because nobody waits for it. */
+ * because nobody waits for it. With META_LEAVES: that it ends. */
 META_VERB(RELEASE, release, 53, READ, 0)
 /* ino dir, offset = cookie (0: start), size = bytes -> attr of dir, struct wire_dirent[] in
  * the tail */

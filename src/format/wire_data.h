@@ -18,9 +18,11 @@ enum {
 /* OBJ_READ: whole blocks: offset and bytes are multiples of 4096, inside one object.
  * Reply: payload = the blocks; trailing blocks that were never written are left out (they read as
  * zeroes), so payload_bytes <= bytes, a multiple of 4096. Tail: one CRC-32C (u32) per block sent.
+ * With OBJ_DIRECT, the reply to a client may lead him to the bytes instead: see struct wire_lead.
  *
  * OBJ_WRITE: any range inside one object. Payload = the bytes. Tail: one CRC-32C per block
- * fragment: the range cut at multiples of 4096 of the object offset.
+ * fragment: the range cut at multiples of 4096 of the object offset. If a struct disk_bundle
+ * follows them, the range is whole blocks, and the payload is their frames (data/job.c).
  *
  * OBJ_FETCH: member to member. Like OBJ_READ, but any member answers, from the records that it has
  * applied. Of the capability, only the snapshot counts.
@@ -49,7 +51,8 @@ enum {
  * OBJ_COPY: any range inside one object, from another place of the same or another file
  * (data/copy.c). from_change is the change number of that file as the caller knows it: an OBJ_READ
  * for the copy carries it, and -ERR_TRUNCATED is passed on. -ERR_CONN_LOST: who has those bytes
- * did not answer. With OBJ_SPARSE, blocks of zeroes become holes.
+ * did not answer. With OBJ_SPARSE, blocks of zeroes become holes. With OBJ_OLD, which only
+ * nodes say, there was nothing before, and snapshots of the file's volume see the bytes, too.
  *
  * OBJ_MAP: of which blocks of the file does this group have data, from (index, offset) on, below
  * block `room` (0: to the end)? Tail: struct wire_obj_run[], ascending, with gaps between them;
@@ -62,10 +65,12 @@ enum {
  * again. With session 0 the group remembers nothing: the sender makes sure that a repetition does
  * no harm. */
 enum wire_obj_flags {
-    OBJ_RETRY = 1,  /* this may be a repetition: see what was done first */
-    OBJ_COUNT = 2,  /* OBJ_MAP */
-    OBJ_SPARSE = 4, /* OBJ_COPY */
-    OBJ_ROOM = 8,   /* OBJ_PUNCH, OBJ_MAP */
+    OBJ_RETRY = 1,   /* this may be a repetition: see what was done first */
+    OBJ_COUNT = 2,   /* OBJ_MAP */
+    OBJ_SPARSE = 4,  /* OBJ_COPY */
+    OBJ_ROOM = 8,    /* OBJ_PUNCH, OBJ_MAP */
+    OBJ_OLD = 16,    /* OBJ_COPY */
+    OBJ_DIRECT = 32, /* OBJ_READ: the caller can read cells of packs himself */
 };
 /* What the server that opened a file lets a session do with its bytes (data/cap.c). */
 enum wire_cap_rights { CAP_READS = 1, CAP_WRITES = 2 };
@@ -98,12 +103,15 @@ struct wire_obj_req {
     struct wire_cap cap;
     struct wire_cap from_cap; /* OBJ_COPY: for the other file */
 };
-FORMAT_SIZE(struct wire_obj_req, 152);
+FORMAT_SIZE(struct wire_obj_req, 184);
 
 struct wire_obj_rep {
     struct wire_body body;
     uint32_t bytes;
-    uint32_t zero;
+    union {
+        uint32_t leads; /* OBJ_READ: struct wire_lead[] in the tail; 0: the bytes are here */
+        uint32_t wish;  /* OBJ_WRITE: enum pack_method, for the next whole MiB of this file */
+    };
     struct log_position end; /* of a change: it is not behind it in the log */
 };
 FORMAT_SIZE(struct wire_obj_rep, 32);

@@ -87,7 +87,8 @@ FORMAT_SIZE(struct wire_catch_up_rep, 32);
 /* INSTALL: a run of the primary's table, for a member that joins by scan. Tail: from and to key
  * (u16 length + bytes each), then pairs (u16 key length, u16 value length, u32 data bytes, key,
  * value), data in the payload in the same order. The member first applies all records up to
- * as_of_seq, then replaces everything in [from, to). -ERR_GAP: it does not hold them yet. */
+ * as_of_seq, then replaces everything in [from, to). -ERR_GAP: it does not hold them yet, or has
+ * more to delete there; send it again. */
 struct wire_install_req {
     struct wire_body body;
     uint64_t as_of_seq; /* the run shows the state after this record */

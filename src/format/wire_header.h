@@ -20,7 +20,7 @@
  * |  32 | 8 | map_version   | of the sender |
  * |  40 | 4 | group         | addressed group, 0 if none |
  * |  44 | 4 | epoch         | the sender's epoch of that group |
- * |  48 | 8 | hlc           | hybrid logical clock of the sender, 0 until sites exist |
+ * |  48 | 8 | stamp         | what the sender's clock shows (net/stamp.c) |
  * |  56 | 4 | status        | reply: 0 or a negative error (base/errors_table.h) |
  * |  60 | 4 | reserved      | 0 |
  *
@@ -37,7 +37,7 @@ struct wire_header {
     uint64_t map_version;
     uint32_t group;
     uint32_t epoch;
-    uint64_t hlc;
+    uint64_t stamp;
     int32_t status;
     uint32_t reserved;
 };

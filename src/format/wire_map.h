@@ -43,7 +43,8 @@ FORMAT_SIZE(struct wire_map_get_rep, 32);
 struct wire_node_beat_req {
     struct wire_body body;
     uint32_t node;
-    uint32_t with_reports;
+    uint16_t with_reports;
+    uint16_t asks_room; /* 1: the answer is to tell the room of all */
     uint64_t incarnation;
     uint64_t map_version;
     uint64_t free_bytes; /* for new data */
@@ -56,12 +57,15 @@ struct wire_node_beat_req {
     uint64_t settled_version; /* what clients sent and this version refuses has ended here */
 };
 FORMAT_SIZE(struct wire_node_beat_req, 80);
+/* Tail, if it was asked for: for each node, from id 1 on, u16: the free part of its device, in
+ * MAP_ROOM_WHOLE. Of what is not known, all is free. */
+#define MAP_ROOM_WHOLE UINT16_MAX
 struct wire_node_beat_rep {
     struct wire_body body;
     uint64_t map_version;
     uint32_t lease_ms;     /* from the moment the request was sent */
     uint32_t fenced;       /* 1: this incarnation has been declared dead */
-    uint32_t want_reports; /* 1: the leader does not have this process's replica reports yet */
+    uint32_t want_reports; /* 1: the leader lacks this process's replica reports, or has old ones */
     uint32_t clocks;       /* hosts whose wall clocks were compared */
     uint64_t wall_ns;      /* the time by most of them */
     uint32_t room;         /* enum map_room */
@@ -70,7 +74,7 @@ struct wire_node_beat_rep {
 FORMAT_SIZE(struct wire_node_beat_rep, 48);
 /* Of all servers that are up (meta/trash.c). */
 enum map_room {
-    MAP_ROOM_SHORT = 1, /* one has less than an eighth left */
+    MAP_ROOM_SHORT = 1, /* a target that holds groups has less than an eighth left */
     MAP_ROOM_TRASH = 2, /* something is in the trash */
 };
 
@@ -120,7 +124,7 @@ struct wire_node_add_req {
     struct wire_body body;
     uint64_t secret; /* of NODE_INVITE */
     struct map_node
-        node; /* invitation, address, size, name, rack; host and target: 0 of a new host */
+        node; /* invitation, address, size, name, rack, dense; host: 0, or whose device it is */
 };
 FORMAT_SIZE(struct wire_node_add_req, 160);
 struct wire_node_add_rep {
@@ -166,7 +170,7 @@ struct wire_volume_add_req {
     struct wire_body body;
     struct map_volume volume;
 };
-FORMAT_SIZE(struct wire_volume_add_req, 40);
+FORMAT_SIZE(struct wire_volume_add_req, 88);
 struct wire_volume_add_rep {
     struct wire_map_changed changed;
 };
@@ -174,10 +178,9 @@ struct wire_volume_add_rep {
 /* VOLUME_SET: one of its settings. */
 struct wire_volume_set_req {
     struct wire_body body;
+    uint64_t value; /* as in struct map_volume */
     uint32_t volume;
     uint32_t setting; /* enum map_volume_setting */
-    uint32_t value;   /* as in struct map_volume */
-    uint32_t zero;
 };
 FORMAT_SIZE(struct wire_volume_set_req, 24);
 struct wire_volume_set_rep {
@@ -208,11 +211,47 @@ struct wire_volume_remove_rep {
     struct wire_map_changed changed;
 };
 
+/* BUCKET_ADD: a new bucket, or new credentials and limits for a known one. Tail: struct
+ * map_bucket_secrets, whose blob_key is ignored; none: they stay. */
+struct wire_bucket_add_req {
+    struct wire_body body;
+    struct map_bucket_place place;
+};
+FORMAT_SIZE(struct wire_bucket_add_req, 416);
+struct wire_bucket_add_rep {
+    struct wire_map_changed changed;
+};
+
+/* BUCKET_KEY: the key of a bucket's blobs. */
+struct wire_bucket_key_req {
+    struct wire_body body;
+    uint32_t bucket;
+    uint32_t zero;
+};
+FORMAT_SIZE(struct wire_bucket_key_req, 16);
+struct wire_bucket_key_rep {
+    struct wire_body body;
+    uint8_t key[MAP_BLOB_KEY_BYTES];
+};
+FORMAT_SIZE(struct wire_bucket_key_rep, 40);
+
+/* COPIES_RAISE: the cluster is to have so many copies of everything. */
+struct wire_copies_raise_req {
+    struct wire_body body;
+    uint32_t copies;
+    uint32_t zero;
+};
+FORMAT_SIZE(struct wire_copies_raise_req, 16);
+struct wire_copies_raise_rep {
+    struct wire_map_changed changed;
+};
+
 /* NODE_CHANGE: what the operator wants of a node. */
 struct wire_node_change_req {
     struct wire_body body;
     uint32_t node;
-    uint32_t intent; /* enum map_node_intent */
+    uint16_t intent; /* enum map_node_intent */
+    uint16_t alone;  /* 1: of this device, and not of its server */
 };
 FORMAT_SIZE(struct wire_node_change_req, 16);
 struct wire_node_change_rep {

@@ -60,6 +60,7 @@ enum wire_attr_flags {
 #define META_ACL_ACCESS  "system.posix_acl_access"
 #define META_ACL_DEFAULT "system.posix_acl_default"
 #define META_CAPABILITY  "security.capability"
+#define META_BELOW       "claudefs." /* with files, dirs, bytes: what is below a directory */
 #define META_LEASE_NS    (1000ull * 1000 * 1000)
 
 struct wire_attr {
@@ -79,12 +80,14 @@ struct wire_attr {
     uint32_t flags; /* enum wire_attr_flags */
     uint32_t volume;
     struct file_place place;
+    uint64_t spread_proof; /* of place.spread, as in struct file_id */
 };
-FORMAT_SIZE(struct wire_attr, 104);
+FORMAT_SIZE(struct wire_attr, 120);
 static inline struct file_id attr_object(const struct wire_attr *attr, uint32_t index)
 {
-    return (struct file_id){
-        .ino = attr->ino, .volume = attr->volume, .copies = file_place_copies(&attr->place, index)};
+    struct file_id file = file_object(attr->ino, attr->volume, &attr->place, index);
+    file.spread_proof = attr->spread_proof;
+    return file;
 }
 /* relatime: a read counts only if there was none since the last change, or for a day. */
 static inline bool wire_read_counts(const struct wire_attr *attr, struct file_time now)
@@ -109,6 +112,7 @@ enum wire_meta_flags {
     META_RENAME_NOREPLACE = 2, /* RENAME */
     META_HOLES = 2,            /* GROW: not all blocks below size have been written */
     META_APPENDS = 2,          /* CREATE, OPEN: with META_WRITES: only at the end */
+    META_LEAVES = 2,           /* RELEASE: the session ends, and uses no lease any more */
     META_RENAME_EXCHANGE = 4,
     META_IS_OPEN = 4, /* OPEN: by a program that has it open already */
     META_STRAYS = 4,  /* GROW: the caller failed to write, and may have left bytes behind the end */
@@ -116,6 +120,7 @@ enum wire_meta_flags {
     META_ROOM = 8,        /* GROW: size is how far room will be promised, and not a new size */
     META_OPEN = 16,       /* CREATE, OPEN: register an open file for the session */
     META_WANT_DATA = 32,  /* OPEN for reading: return inline data in the tail */
+    META_AHEAD = 32,      /* GROW: size is how far the caller is about to write */
     META_WANT_ATTR = 64,  /* READDIR: entries with attributes where at hand */
     META_XATTR_CREATE = 128,
     META_XATTR_REPLACE = 256,
@@ -127,6 +132,7 @@ enum wire_meta_flags {
     META_ALONE = 4096,     /* GROW: and does not share it */
     META_WRITTEN = 8192,   /* GROW: the bytes up to size are in objects */
     META_MOVE_OUT = 16384, /* GROW: move inline data to objects, and nothing else */
+    META_SPREAD = 32768, /* GROW: the file is empty; its objects shall be where those of ino2 are */
     /* What a file is opened for. */
     META_READS = 32768,
     META_WRITES = 65536,
@@ -218,8 +224,11 @@ struct wire_meta_rep {
     struct wire_cap cap;     /* OPEN, CREATE, TMPFILE: for the bytes of the file */
     uint32_t snapshot;       /* that attr is of; 0: the present */
     uint32_t flush_ms;       /* keep nothing back for so long: a snapshot is being taken */
+    uint64_t ahead;          /* who has the write lease may write so far without asking */
+    uint32_t project;        /* of the inode in attr, if it is here */
+    uint32_t zero;
 };
-FORMAT_SIZE(struct wire_meta_rep, 288);
+FORMAT_SIZE(struct wire_meta_rep, 336);
 
 /* One directory entry in the tail of READDIR; name follows, padded to 8 bytes. */
 struct wire_dirent {
@@ -241,8 +250,9 @@ struct wire_trashed {
     uint32_t uid; /* the owner's, */
     uint32_t by;  /* and of who removed it */
     uint32_t name_bytes;
+    uint64_t link; /* 0: it was the last name of the inode */
 };
-FORMAT_SIZE(struct wire_trashed, 48);
+FORMAT_SIZE(struct wire_trashed, 56);
 
 /* RELEASE: a registration that ends, if there is one; or, with open_id 0, a read that counts. */
 struct wire_release {

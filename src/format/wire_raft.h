@@ -10,8 +10,8 @@
  * stored with the same structs. */
 
 enum {
-    RAFT_VOTERS_MAX = 7,
-    RAFT_LEARNERS_MAX = 7,
+    RAFT_VOTERS_MAX = 9,
+    RAFT_LEARNERS_MAX = 9,
     RAFT_ENTRY_BYTES_MAX = 6016, /* data of one entry; fits a value of the store */
 };
 
@@ -25,7 +25,7 @@ struct wire_raft_config {
     uint32_t voters_old[RAFT_VOTERS_MAX];
     uint32_t learners[RAFT_LEARNERS_MAX];
 };
-FORMAT_SIZE(struct wire_raft_config, 96);
+FORMAT_SIZE(struct wire_raft_config, 120);
 
 enum wire_raft_flags {
     WIRE_RAFT_REJECT = 1, /* replies: no */
@@ -47,7 +47,7 @@ struct wire_raft_message {
     uint32_t entry_bytes;           /* of all that follows this struct */
     struct wire_raft_config config; /* snapshot: as of index */
 };
-FORMAT_SIZE(struct wire_raft_message, 160);
+FORMAT_SIZE(struct wire_raft_message, 184);
 
 struct wire_raft_entry {
     uint64_t term;
@@ -74,6 +74,6 @@ struct disk_raft_snapshot {
     uint32_t zero;
     struct wire_raft_config config;
 };
-FORMAT_SIZE(struct disk_raft_snapshot, 128);
+FORMAT_SIZE(struct disk_raft_snapshot, 152);
 
 #endif

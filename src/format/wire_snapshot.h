@@ -33,9 +33,14 @@ struct wire_changed {
 };
 FORMAT_SIZE(struct wire_changed, 32);
 enum wire_changed_flags {
-    CHANGED_WAS = 1,    /* it was there with the older one, */
-    CHANGED_IS = 2,     /* and with the newer one */
-    CHANGED_ITSELF = 4, /* not only the names in it, or when it was read */
+    CHANGED_WAS = 1, /* it was there with the older one, */
+    CHANGED_IS = 2,  /* and with the newer one */
+    /* Its mode, owner, size, or time of the last change: not only the names in it, or when it was
+     * read. */
+    CHANGED_ITSELF = 4,
+    /* None of that, but only who compares them can say whether these are others: */
+    CHANGED_XATTRS = 8,
+    CHANGED_BYTES = 16, /* somebody has set the time of the last change */
 };
 #define SNAPSHOT_FLUSHED_NS (5 * NS_PER_S)
 

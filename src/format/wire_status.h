@@ -5,8 +5,10 @@
 #include "format/rpc.h"
 
 /* STATUS: a node answers for itself; the asker puts the status of the cluster together. Payload of
- * the reply: struct wire_status_group[group_count]; tail: struct wire_status_client[client_count].
- */
+ * the reply: struct wire_status_group[group_count]. Tail: struct
+ * wire_status_file[STATUS_FILES_MAX], struct wire_status_tier, then struct
+ * wire_status_client[client_count]. */
+enum { STATUS_FILES_MAX = 4 };
 struct wire_status_req {
     struct wire_body body;
 };
@@ -41,11 +43,28 @@ struct wire_status_rep {
     uint64_t written_moved; /* by the cleaner */
     uint64_t written_meta;  /* journal and tree */
     uint32_t groups_crc;    /* CRC-32C of the payload */
-    uint32_t zero;
+    uint32_t encrypted;     /* 1: all that is on the device */
     uint64_t free_bytes;    /* what users can still write */
     int64_t clock_ahead_ms; /* of the other servers, if that is too much; else 0 */
+    /* Packs of the groups that this node leads: */
+    uint64_t packs;
+    uint64_t packed_bytes;    /* of files, and */
+    uint64_t cell_bytes;      /* what they take on all nodes */
+    uint64_t cells_missing;   /* damaged, or on nodes that are away */
+    uint64_t packs_away;      /* cannot be read until more nodes are back */
+    uint64_t away_bytes;      /* of files, in these */
+    uint64_t cells_left;      /* on this node, which is drained */
+    uint32_t file_count;      /* named in the tail, of those in packs_away */
+    uint32_t packs_uncounted; /* groups whose packs the numbers lack: it leads them since now */
+    uint64_t pack_left_bytes; /* of files, that are to come into packs, or into others */
+    uint64_t pack_rate;       /* bytes/s */
+    uint64_t mend_left_bytes; /* of cells that are to be made elsewhere or anew */
+    uint64_t mend_rate;
+    uint32_t cells_homeless; /* of the missing ones: too few nodes are up for them, */
+    uint32_t hosts_needed;   /* of which so many would do */
+    uint64_t far_bytes; /* of packed_bytes: equal ones are packed elsewhere, and these are not */
 };
-FORMAT_SIZE(struct wire_status_rep, 216);
+FORMAT_SIZE(struct wire_status_rep, 328);
 
 enum wire_status_group_state {
     STATUS_GROUP_SERVING = 0,
@@ -67,6 +86,32 @@ struct wire_status_group {
     uint32_t zero;
 };
 FORMAT_SIZE(struct wire_status_group, 64);
+
+/* A path, or as much of it as there is room for. */
+struct wire_status_file {
+    char name[128];
+};
+
+/* The tier, for the groups that this node leads. Bytes are those of packs, without redundancy. */
+struct wire_status_tier {
+    uint64_t blobs;
+    uint64_t blob_bytes;
+    uint64_t evicted_bytes; /* of blob_bytes: not on flash */
+    uint64_t dead_bytes;    /* of blob_bytes: no file refers to them */
+    uint64_t queue_bytes;   /* due for upload */
+    uint64_t oldest_s;      /* how long the oldest of these has been due */
+    uint64_t deletes;       /* blobs that wait for their deletion */
+    uint64_t upload_rate;   /* bytes/s */
+    uint64_t error_age_s;
+    uint64_t lost_bytes;    /* of files, which a restore has found in no blob */
+    uint64_t backup_age_ms; /* of the newest cut; 0: none, or this target does not coordinate */
+    int32_t backup_error;   /* why the next one is overdue; 0: it is not */
+    uint32_t zero;
+    uint32_t failing;      /* 1: a bucket fails now */
+    uint32_t writers_wait; /* 1: flash is full */
+    char error[448];       /* the last one; empty: there was none */
+};
+FORMAT_SIZE(struct wire_status_tier, 552);
 
 struct wire_status_client {
     uint64_t session;

@@ -57,8 +57,9 @@ struct wire_txn_finish_req {
     uint32_t order_epoch;
     uint32_t flush;
     uint32_t zero;
+    uint64_t stamp; /* for the rows */
 };
-FORMAT_SIZE(struct wire_txn_finish_req, 40);
+FORMAT_SIZE(struct wire_txn_finish_req, 48);
 struct wire_txn_finish_rep {
     struct wire_body body;
     uint32_t order_epoch;
@@ -83,7 +84,8 @@ struct wire_txn_status_rep {
     struct wire_body body;
     uint32_t outcome; /* enum wire_txn_outcome */
     uint32_t zero;
+    uint64_t stamp; /* as in TXN_FINISH, once it is committed */
 };
-FORMAT_SIZE(struct wire_txn_status_rep, 16);
+FORMAT_SIZE(struct wire_txn_status_rep, 24);
 
 #endif

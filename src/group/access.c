@@ -342,6 +342,11 @@ bool group_host_refuses(const struct group_host *host)
     return host->refused_ns != 0 && env_now_ns() - host->refused_ns < GROUP_REFUSED_NS;
 }
 
+uint64_t group_host_free_bytes(const struct group_host *host, const struct map_node *node)
+{
+    return map_lease_free_bytes(host->lease, node);
+}
+
 bool group_room_is_short(const struct group *group)
 {
     return map_lease_room(group->host->lease) & MAP_ROOM_SHORT;

@@ -43,7 +43,15 @@ static may_yield int apply_one(struct group *group, struct group_record *record)
     group->bytes += batch->extent_bytes;
     group->applied_seq = record->seq;
     group->applied_epoch = record->epoch;
+    if (group->host->watch)
+        group->host->watch(group->host->watch_context, group->id, batch);
     return 0;
+}
+
+void group_host_watch(struct group_host *host, group_watch_fn fn, void *context)
+{
+    host->watch = fn;
+    host->watch_context = context;
 }
 
 static bool more(const struct group *group)

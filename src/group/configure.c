@@ -75,6 +75,8 @@ void group_stop_serving(struct group *group)
     timer_cancel(&group->send_timer);
     if (group->role == ROLE_PRIMARY)
         group_ops(group)->ceased(group_context(group), group);
+    if (group->host->watch)
+        group->host->watch(group->host->watch_context, group->id, NULL);
 }
 
 /* A primary that is named again continues to serve if no other node can have been primary

@@ -18,14 +18,21 @@ struct fsck_counts {
     uint64_t inodes;
     uint64_t names;
     uint64_t orphans;
-    uint64_t trashed;    /* inodes that were removed and can be restored */
-    uint64_t prepared;   /* shares of transactions not yet told how they ended */
-    uint64_t decided;    /* transactions that ended and are not yet forgotten */
-    uint64_t requests;   /* results kept for repetitions */
-    uint64_t data_bytes; /* of one copy */
-    uint64_t past_rows;  /* names and inodes that only snapshots see, */
-    uint64_t past_bytes; /* and data of one copy */
-    uint32_t passes;     /* over all rows */
+    uint64_t trashed;      /* inodes that were removed and can be restored */
+    uint64_t prepared;     /* shares of transactions not yet told how they ended */
+    uint64_t decided;      /* transactions that ended and are not yet forgotten */
+    uint64_t requests;     /* results kept for repetitions */
+    uint64_t data_bytes;   /* of one copy */
+    uint64_t packs;        /* of data that rested, */
+    uint64_t packed_bytes; /* which they have, before compression */
+    uint64_t far_bytes;    /* of packed_bytes: those that another group has, too */
+    uint64_t cell_bytes;   /* on all nodes */
+    uint64_t cloned;       /* rows that say what inodes have become in clones */
+    uint64_t late_names;   /* later than their inodes: clocks were wrong */
+    uint64_t shallow_dirs; /* of clones: their names are in the origin */
+    uint64_t past_rows;    /* names and inodes that only snapshots see, */
+    uint64_t past_bytes;   /* and data of one copy */
+    uint32_t passes;       /* over all rows */
     uint32_t found[FSCK_KINDS];
 };
 

@@ -48,6 +48,8 @@
     X(DIR_ENTRIES, PROBLEM, "a directory's count of names is wrong",                               \
       "it cannot be removed, or is removed with names in it", FSCK_REPORT)                         \
     X(DIR_LOOP, PROBLEM, "a directory is below itself", "it cannot be reached", FSCK_REPORT)       \
+    X(DIR_BELOW, PROBLEM, "a directory's sum of what is below it is wrong",                        \
+      "claudefs.bytes is wrong", FSCK_REPORT)                                                      \
     X(FILE_LINKS, PROBLEM, "a file's link count is wrong", "it is deleted too early, or never",    \
       FSCK_COPY)                                                                                   \
     X(ORPHAN_UNKNOWN, PROBLEM, "an inode without names is not on the list of those to delete",     \
@@ -58,7 +60,8 @@
       "it cannot be restored, or is never deleted", FSCK_REPORT)                                   \
     X(STRAY_ROW, PROBLEM, "a row belongs to an inode that is not there",                           \
       "its space is never given back", FSCK_REPORT)                                                \
-    X(COUNT, PROBLEM, "a group's count of inodes is wrong", "df -i is wrong", FSCK_REPORT)         \
+    X(COUNT, PROBLEM, "a group's count of what somebody has is wrong", "df and quotas are wrong",  \
+      FSCK_REPORT)                                                                                 \
     X(LOCKS, PROBLEM, "file locks that exclude each other", "programs disturb each other",         \
       FSCK_REPORT)                                                                                 \
     X(SHARERS, PROBLEM, "somebody shares the write lease of a file that nobody shares",            \
@@ -78,6 +81,16 @@
       "nothing to do")                                                                             \
     X(DATA_OVERLAP, PROBLEM, "two rows describe the same blocks of a file",                        \
       "what is read there is undefined", FSCK_REPORT)                                              \
+    X(DATA_SHARED, PROBLEM, "shared blocks do not have as many users as they say",                 \
+      "their space is never given back, or given away too early", FSCK_REPORT)                     \
+    X(DATA_PACKED, PROBLEM, "packs do not have as many blocks in use as they say",                 \
+      "their space is never given back, or given away too early", FSCK_REPORT)                     \
+    X(DATA_FAR, PROBLEM, "a group lacks blocks that it holds for another one",                     \
+      "reads of some packed files fail", FSCK_REPORT)                                              \
+    X(DATA_CHAIN, PROBLEM, "a group holds blocks for another one that it has not itself",          \
+      "reads of some packed files may fail", FSCK_REPORT)                                          \
+    X(DATA_HELD, NOTE, "a group holds blocks for another one that needs them no more",             \
+      "they take space for up to a day", "nothing to do")                                          \
     X(DATA_DAMAGED, PROBLEM, "data does not match its checksum",                                   \
       "it is read from another copy; without one, reads fail", FSCK_RESTART)
 

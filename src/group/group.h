@@ -61,6 +61,10 @@ struct group_content_ops {
      * repaired if need be; blocks that are lost stay wrong, so that readers notice. For scans; NULL
      * if the content has no data. 0 or an error of the store. */
     may_yield int (*read)(void *context, struct slice key, struct slice value, void *data);
+    /* A scan has brought all rows up to the key `last`. Let no row behind it reach back over what
+     * they tell of. NULL if rows never reach over others. */
+    may_yield int (*trim)(void *context, struct group *group, struct slice last,
+                          struct store_batch *batch);
     /* While on, the content must not move data of the group by local commits, because a scan or a
      * wipe changes the table. Nests; NULL if the content never does. */
     void (*hold)(void *context, struct group *group, bool on);
@@ -99,8 +103,22 @@ bool group_host_makes_room(struct group_host *host);
 bool group_host_refuses(const struct group_host *host);
 /* Has a server of the cluster little room left? */
 bool group_room_is_short(const struct group *group);
+/* The room for new data on a target, as map_lease_free_bytes. */
+uint64_t group_host_free_bytes(const struct group_host *host, const struct map_node *node);
 /* The number of bytes that users can still write to a store that holds replicas. */
 uint64_t group_free_bytes(const struct store *store);
+
+/* ---- for backups (backup/backup.c) ----------------------------------------------------------- */
+
+/* fn gets the changes of each record as it is applied, and NULL when this node ceases to be the
+ * group's primary. It must not yield. One for each host. */
+typedef void (*group_watch_fn)(void *context, uint32_t group, const struct store_batch *batch);
+void group_host_watch(struct group_host *host, group_watch_fn fn, void *context);
+/* The store has a group's rows from a backup, and no host. Where its log ended: errors of
+ * store_get. Then make it a complete replica without data, whose log goes on behind `end`. */
+may_yield must_check int group_restored_end(struct store *store, uint32_t group,
+                                            struct log_position *ret_end);
+void group_restored_begin(struct store *store, uint32_t group, struct log_position end);
 
 /* ---- for content, on the primary ----------------------------------------------------------- */
 

@@ -139,7 +139,9 @@ struct group_host {
     struct rpc *rpc;
     struct map_client *map;
     struct map_lease *lease;
-    uint64_t refused_ns; /* the last request for which there was no room */
+    uint64_t refused_ns;  /* the last request for which there was no room */
+    group_watch_fn watch; /* or NULL */
+    void *watch_context;
     struct htable groups;
     uint32_t group_count;
     struct htable peers; /* struct peer; never freed, as the groups */
@@ -241,9 +243,16 @@ may_yield must_check int group_ask_reconcile(struct group *group, const struct m
 may_yield void group_ask_copy(struct group *group);
 may_yield void join_fiber(void *arg);
 may_yield void leave_fiber(void *arg); /* leave.c */
-/* Delete some of the content's rows from key from on, and their extents; none, if the epoch changes
+/* A range of keys whose rows are being deleted: from here on there may be some. */
+struct group_wipe {
+    struct slice to;
+    uint32_t from_bytes;
+    uint8_t from[STORE_KEY_MAX + 1];
+};
+void group_wipe_init(struct group_wipe *wipe, struct slice from, struct slice to);
+/* Delete the next rows of the content in the range, and their extents; none, if the epoch changes
  * meanwhile. 1: there may be more; 0: none left; -ERR_FENCED or errors of store_get. */
-may_yield must_check int group_wipe_some(struct group *group, struct slice from);
+may_yield must_check int group_wipe_some(struct group *group, struct group_wipe *wipe);
 void member_promote(struct member *member);
 void member_scan_start(struct member *member);
 /* Tables of the content, [first, end): what a scan copies, and who leaves deletes. */

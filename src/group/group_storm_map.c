@@ -38,6 +38,11 @@ struct map_view *map_client_view(struct map_client *client)
 {
     return &host_of(client)->view;
 }
+uint64_t map_lease_free_bytes(const struct map_lease *lease, const struct map_node *node)
+{
+    (void)lease;
+    return node->size_bytes;
+}
 uint32_t map_lease_room(const struct map_lease *lease)
 {
     (void)lease;

@@ -227,11 +227,10 @@ int group_host_load(struct group_host *host)
         if (result <= 0 || key.bytes < 5)
             break;
         id = be32_load(key.data);
-        struct group *group = group_find(host, id);
-        if (!group)
-            group = group_new(host, id);
-        if (id == UINT32_MAX)
+        if (id == UINT32_MAX) /* no group: cells, which nobody replicates (data/cell.c) */
             break;
+        if (!group_find(host, id))
+            (void)group_new(host, id);
         id++;
     }
     store_iter_free(iter);
@@ -310,6 +309,7 @@ uint32_t group_host_reports(struct group_host *host, struct map_replica_report *
             .group = group->id,
             .valid = group->valid,
             .last_epoch = end.epoch,
+            .mib = (uint32_t)(MAX(group->bytes, 0) / (int64_t)MIB),
             .last_seq = end.seq,
         };
     }

@@ -6,6 +6,8 @@
 #include "base/plant.h"
 #include "group/group_internal.h"
 
+#define DROP_MAX_NS (2 * NS_PER_S) /* well below the time after which the primary gives up */
+
 struct install {
     struct group *group;
     struct slice from;
@@ -14,6 +16,7 @@ struct install {
     uint32_t pair_count;
     uint32_t jump_count; /* of the scan that it belongs to */
     struct buf_slice payload;
+    uint64_t answer_ns; /* then the primary is to hear something */
 };
 
 static bool is_bound(const struct group *group, struct slice key)
@@ -40,28 +43,42 @@ static int parse(struct install *install, const struct rpc_request *request)
     return 0;
 }
 
-/* Everything we have in the range goes. */
-static may_yield int drop_range(struct install *install, struct store_batch *batch)
+static bool is_current(const struct install *install)
 {
-    struct group *group = install->group;
-    struct store_iter *iter = store_iter_new(host_store(group->host));
-    struct slice key, value;
-    int result;
-    if (install->from.bytes <= STORE_KEY_MAX)
-        store_iter_seek(iter, PLANT(GROUP_SCAN_KEEPS_ROWS) ? install->to : install->from);
-    while ((result = store_iter_next(iter, install->to, &key, &value)) == 1) {
-        struct store_extent extent;
-        if (slice_compare(key, install->from) < 0)
-            continue;
-        store_batch_del(batch, key);
-        if (group_ops(group)->extent_of(group_context(group), key, value, &extent))
-            store_batch_extent_del(batch, extent);
-    }
-    store_iter_free(iter);
-    return result;
+    return install->group->scanning && install->group->jump_count == install->jump_count;
 }
 
-static int take_pair(struct install *install, struct store_batch *batch, uint32_t *data_offset)
+/* Delete some of what we have in a range. 1: there may be more; 0: none left. -ERR_GAP: there may
+ * be more, but it takes long; the primary sends the chunk again, and then we go on. */
+static may_yield int drop_some(const struct install *install, struct group_wipe *wipe)
+{
+    int more = group_wipe_some(install->group, wipe);
+    fiber_yield();
+    return more > 0 && env_now_ns() >= install->answer_ns ? -ERR_GAP : more;
+}
+
+/* Everything we have in the range goes. The primary may have few rows where we have very many,
+ * so that takes batches of its own.
+ *
+ * With the first chunk, all of the old copy goes. A row of it that lies behind a chunk might reach
+ * into the chunk: then a record that cuts this row would put the rest over what was installed. */
+static may_yield int drop_range(const struct install *install)
+{
+    struct group *group = install->group;
+    struct group_wipe wipe;
+    int more = PLANT(GROUP_SCAN_KEEPS_ROWS) ? 0 : 1;
+    const bool first = install->from.bytes == 5;
+    uint8_t end[5];
+    be32_store(end, group->id);
+    end[4] = SCAN_END_TABLE;
+    group_wipe_init(&wipe, install->from, first ? slice_of(end, sizeof end) : install->to);
+    while (more > 0 && is_current(install))
+        more = drop_some(install, &wipe);
+    return MIN(more, 0);
+}
+
+static int take_pair(struct install *install, struct store_batch *batch, uint32_t *data_offset,
+                     struct slice *ret_key)
 {
     struct group *group = install->group;
     struct install_pair pair;
@@ -93,12 +110,8 @@ static int take_pair(struct install *install, struct store_batch *batch, uint32_
     if (has_extent)
         store_batch_extent_add(batch, extent, key);
     store_batch_put(batch, key, slice_of(copy, value.bytes));
+    *ret_key = key;
     return 0;
-}
-
-static bool is_current(const struct install *install)
-{
-    return install->group->scanning && install->group->jump_count == install->jump_count;
 }
 
 /* How much room the chunk's rows have been promised, which comes without data. */
@@ -129,39 +142,25 @@ static may_yield int ask_room(const struct install *install, uint64_t promised)
                                        : store_reserve(store, install->payload.bytes, STORE_GROWS);
 }
 
-/* Make room for the chunk. If the device is full because of the old copy, delete the rest of that
- * copy, which is no longer valid (I7). */
-static may_yield int make_room(const struct install *install, uint64_t promised)
-{
-    struct group *group = install->group;
-    int result, wiped = 1;
-    uint32_t batches = 0;
-    do {
-        result = ask_room(install, promised);
-        if (result == -ERR_NO_SPACE)
-            wiped = group_wipe_some(group, install->from);
-        batches += result == -ERR_NO_SPACE && wiped > 0;
-    } while (result == -ERR_NO_SPACE && wiped > 0 && is_current(install));
-    if (batches > 0)
-        log_info("group-install", "group=%u batches=%u why=\"no room beside the old copy\"",
-                 group->id, batches);
-    return wiped < 0 ? wiped : result;
-}
-
 static may_yield int install_run(struct install *install, uint32_t pair_count)
 {
     struct group *group = install->group;
     struct store_batch batch;
     uint32_t data_offset = 0;
-    int result = make_room(install, promised_bytes(install, pair_count));
+    struct slice last = {0};
+    install->answer_ns = env_now_ns() + DROP_MAX_NS;
+    int result = drop_range(install);
+    if (result == 0)
+        result = ask_room(install, promised_bytes(install, pair_count));
     if (result < 0)
         return result;
     store_batch_init(&batch);
-    if (group_ops(group)->hold) /* what drop_range sees must still be so at the commit */
+    if (group_ops(group)->hold)
         group_ops(group)->hold(group_context(group), group, true);
-    result = drop_range(install, &batch);
     for (uint32_t i = 0; i < pair_count && result == 0; i++)
-        result = take_pair(install, &batch, &data_offset);
+        result = take_pair(install, &batch, &data_offset, &last);
+    if (result == 0 && pair_count > 0 && group_ops(group)->trim && !PLANT(GROUP_SCAN_UNTRIMMED))
+        result = group_ops(group)->trim(group_context(group), group, last, &batch);
     if (result == 0 && !is_current(install))
         result = -ERR_WRONG_EPOCH;
     if (result == 0) {

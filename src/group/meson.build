@@ -10,6 +10,8 @@ test('group-order', executable('order_test', files('order_test.c'), include_dire
   link_with: test_libs, dependencies: [cmocka, isal]), suite: 'unit')
 test('group-member', executable('group_member_test', files('group_fixture.c', 'group_fixture_map.c', 'member_test.c'),
   include_directories: inc, link_with: test_libs, dependencies: [cmocka, isal]), suite: 'unit')
+test('group-install', executable('group_install_test', files('group_fixture.c', 'group_fixture_map.c', 'install_test.c'),
+  include_directories: inc, link_with: test_libs, dependencies: [cmocka, isal]), suite: 'unit')
 test('group-halt', executable('group_halt_test', files('group_fixture.c', 'group_fixture_map.c', 'halt_test.c'),
   include_directories: inc, link_with: test_libs, dependencies: [cmocka, isal]), suite: 'unit')
 test('group-storm', executable('group_storm_test', files('group_fixture.c', 'group_storm_map.c',

@@ -7,9 +7,10 @@
  * then replaces the chunk's range, and applies what comes later again, in order, before it is
  * counted as in sync. The first pair must be exactly as it was at as_of. Otherwise a later record
  * could have cut a row that reaches across the border to the chunk before, and the part before the
- * border would be missing on the member. Records later than as_of must wait on the member until the
- * chunk is in, or the chunk would undo them: it applies only as far as the last chunk's as_of
- * (apply_limit).
+ * border would be missing on the member. The other way round, the chunk's last pairs may be parts
+ * of a row that such a record has cut, and on the member the whole row is still behind the border:
+ * its content trims it. Records later than as_of must wait on the member until the chunk is in, or
+ * the chunk would undo them: it applies only as far as the last chunk's as_of (apply_limit).
  *
  * Several chunks are under way, so that reading here, the network and writing there happen at the
  * same time; the member takes them one after the other, in the order of their keys (install.c). A
@@ -100,6 +101,9 @@ static may_yield int build(struct scan *scan, struct chunk *chunk)
     for (; result == 1; result = store_iter_next(scan->iter, end, &key, &value)) {
         uint8_t kept[STORE_KEY_MAX];
         uint32_t kept_bytes = key.bytes;
+        const uint8_t table = ((const uint8_t *)key.data)[sizeof(uint32_t)];
+        if (chunk->pair_count > 0 && table != chunk->to[sizeof(uint32_t)])
+            break; /* what a later table says is newer than all of this one (S5 of data/share.c) */
         memcpy(kept, key.data, key.bytes); /* add_pair may yield */
         result = add_pair(chunk, &pairs, key, value);
         if (result <= 0)
@@ -148,7 +152,7 @@ static may_yield int send_chunk(const struct chunk *chunk)
         result = rpc_call(scan->group->host->rpc, &addr, &call);
         rpc_call_fini(&call);
         if (result == -ERR_GAP)
-            fiber_sleep(GROUP_RETRY_NS); /* records or chunks before it are on their way */
+            fiber_sleep(GROUP_RETRY_NS); /* what comes before is on its way, or much has to go */
     }
     return result;
 }

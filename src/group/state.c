@@ -7,9 +7,9 @@
 
 enum state_row { STATE_APPLIED = 0, STATE_HISTORY = 1, STATE_VALID = 2 };
 
-static struct slice state_key(uint8_t key[6], const struct group *group, enum state_row row)
+static struct slice state_key(uint8_t key[6], uint32_t group, enum state_row row)
 {
-    be32_store(key, group->id);
+    be32_store(key, group);
     key[4] = GROUP_TABLE_STATE;
     key[5] = (uint8_t)row;
     return slice_of(key, 6);
@@ -21,18 +21,19 @@ int group_state_load(struct group *group)
     struct store *store = host_store(group->host);
     struct disk_group_applied applied = {0};
     struct disk_group_valid valid = {0};
-    int bytes = store_get(store, state_key(key, group, STATE_APPLIED), &applied, sizeof applied);
+    int bytes =
+        store_get(store, state_key(key, group->id, STATE_APPLIED), &applied, sizeof applied);
     if (bytes < 0 && bytes != -ENOENT)
         return bytes;
     group->applied_seq = applied.seq;
     group->applied_epoch = applied.epoch;
     group->bytes = applied.bytes;
-    bytes = store_get(store, state_key(key, group, STATE_VALID), &valid, sizeof valid);
+    bytes = store_get(store, state_key(key, group->id, STATE_VALID), &valid, sizeof valid);
     if (bytes < 0 && bytes != -ENOENT)
         return bytes;
     group->valid = valid.valid;
     group->history_count = 0;
-    bytes = store_get(store, state_key(key, group, STATE_HISTORY), group->history,
+    bytes = store_get(store, state_key(key, group->id, STATE_HISTORY), group->history,
                       sizeof group->history);
     if (bytes < 0 && bytes != -ENOENT)
         return bytes;
@@ -47,14 +48,14 @@ static void put_applied(struct group *group, struct store_batch *batch, uint64_t
     uint8_t key[6];
     const struct disk_group_applied applied = {
         .seq = seq, .epoch = epoch, .bytes = group->bytes + batch->extent_bytes};
-    store_batch_put(batch, state_key(key, group, STATE_APPLIED),
+    store_batch_put(batch, state_key(key, group->id, STATE_APPLIED),
                     slice_of(&applied, sizeof applied));
 }
 
 static void put_history(struct group *group, struct store_batch *batch)
 {
     uint8_t key[6];
-    store_batch_put(batch, state_key(key, group, STATE_HISTORY),
+    store_batch_put(batch, state_key(key, group->id, STATE_HISTORY),
                     slice_of(group->history, group->history_count * sizeof group->history[0]));
 }
 
@@ -81,7 +82,7 @@ void group_state_set_valid(struct group *group, bool valid)
     const struct disk_group_valid row = {.valid = valid};
     struct store_batch batch;
     store_batch_init(&batch);
-    store_batch_put(&batch, state_key(key, group, STATE_VALID), slice_of(&row, sizeof row));
+    store_batch_put(&batch, state_key(key, group->id, STATE_VALID), slice_of(&row, sizeof row));
     group->last_lsn = store_commit(host_store(group->host), &batch);
     store_batch_fini(&batch);
     group->valid = valid;
@@ -117,6 +118,31 @@ void group_state_jump(struct group *group, uint64_t seq, uint32_t epoch)
     be32_store(group->install_next, group->id);
     group->install_next[4] = SCAN_FIRST_TABLE;
     group->install_next_bytes = 5;
+}
+
+int group_restored_end(struct store *store, uint32_t group, struct log_position *ret_end)
+{
+    uint8_t key[6];
+    struct disk_group_applied applied = {0};
+    int bytes = store_get(store, state_key(key, group, STATE_APPLIED), &applied, sizeof applied);
+    if (bytes < 0 && bytes != -ENOENT)
+        return bytes;
+    *ret_end = (struct log_position){.seq = applied.seq, .epoch = applied.epoch};
+    return 0;
+}
+
+void group_restored_begin(struct store *store, uint32_t group, struct log_position end)
+{
+    const struct disk_group_applied applied = {.seq = end.seq, .epoch = end.epoch};
+    const struct disk_group_valid valid = {.valid = 1};
+    struct store_batch batch;
+    uint8_t key[6];
+    store_batch_init(&batch);
+    store_batch_put(&batch, state_key(key, group, STATE_APPLIED),
+                    slice_of(&applied, sizeof applied));
+    store_batch_put(&batch, state_key(key, group, STATE_VALID), slice_of(&valid, sizeof valid));
+    (void)store_commit(store, &batch);
+    store_batch_fini(&batch);
 }
 
 bool group_history_has(const struct group *group, uint64_t seq, uint32_t epoch)

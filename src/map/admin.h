@@ -21,20 +21,41 @@ may_yield must_check int map_client_revoke_key(struct map_client *client, uint64
                                                uint64_t deadline_ns);
 /* Have the leader note a volume for a directory, which lies in the volume parent. If there is one,
  * that is it. -ENOENT: no such parent; -ENOSPC. */
-may_yield must_check int map_client_add_volume(struct map_client *client, uint64_t root,
-                                               uint32_t parent, uint64_t deadline_ns);
+may_yield must_check int map_client_add_volume(struct map_client *client,
+                                               const struct map_volume *volume,
+                                               uint64_t deadline_ns);
+/* So far ahead a date of retention may be, in s: nobody can take back a slip of the pen. */
+#define MAP_RETAIN_MAX_S (30 * 366 * 86400ull)
 /* Change one setting of a volume; value as in struct map_volume. Files get another number of copies
- * by and by (map_volume.since). -ENOENT, -EINVAL, -ERR_NO_QUORUM: too few hosts. */
+ * by and by (map_volume.since). -ENOENT, -EINVAL, -ERR_NO_QUORUM: too few hosts, or the cluster
+ * has too few copies (map_redundancy_hosts, map_redundancy_copies). */
 may_yield must_check int map_client_set_volume(struct map_client *client, uint32_t volume,
-                                               enum map_volume_setting setting, uint32_t value,
+                                               enum map_volume_setting setting, uint64_t value,
                                                uint64_t deadline_ns);
 /* Have it forget the directory of a volume. -ENOENT, -EINVAL (volume 0). */
 may_yield must_check int map_client_remove_volume(struct map_client *client, uint32_t volume,
                                                   uint64_t deadline_ns);
-/* Tell the leader what the operator wants of a node. Returns once the newest map here shows it. 0,
- * -ENOENT (no such node), -EBUSY (MAP_NODE_REMOVE: it is up and holds replicas; drain it first),
- * -ERR_NO_QUORUM (MAP_NODE_REMOVE: a group may have its only copy there, and waits for it). */
+/* Add a bucket, or change the credentials and limits of a known one. secrets->blob_key is ignored.
+ * secrets NULL: they stay.
+ * -EEXIST: the name stands for another place; -ENOSPC: the map has MAP_BUCKETS_MAX; -EINVAL. */
+may_yield must_check int map_client_add_bucket(struct map_client *client,
+                                               const struct map_bucket_place *place,
+                                               const struct map_bucket_secrets *secrets,
+                                               uint64_t deadline_ns);
+/* The key that encrypts the bucket's blobs. -ENOENT. */
+may_yield must_check int map_client_bucket_key(struct map_client *client, uint32_t bucket,
+                                               uint64_t deadline_ns,
+                                               uint8_t ret_key[MAP_BLOB_KEY_BYTES]);
+/* Give the cluster so many copies of everything; they are made in the background. -EINVAL: it has
+ * more, or that is above MAP_COPIES_MAX; -ERR_NO_QUORUM: fewer hosts are up. */
+may_yield must_check int map_client_raise_copies(struct map_client *client, uint32_t copies,
+                                                 uint64_t deadline_ns);
+/* Tell the leader what the operator wants of a node's host, or of this device of it alone. Returns
+ * once the newest map here shows it. 0, -ENOENT (no such node), -EINVAL (alone: it is no further
+ * device), -EBUSY (MAP_NODE_REMOVE: it is up, and was not drained), -ERR_NO_QUORUM
+ * (MAP_NODE_REMOVE: a group may have its only copy there, and waits for it). */
 may_yield must_check int map_client_change_node(struct map_client *client, uint32_t node,
-                                                enum map_node_intent intent, uint64_t deadline_ns);
+                                                enum map_node_intent intent, bool alone,
+                                                uint64_t deadline_ns);
 
 #endif

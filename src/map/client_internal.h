@@ -6,7 +6,7 @@
 #include "map/map_internal.h"
 
 enum {
-    CLIENT_SEEDS_MAX = 96,
+    CLIENT_SEEDS_MAX = 98,
     CLIENT_SUSPECTS_MAX = 16,
     CLIENT_NAME_BYTES = 64,
 };

@@ -19,7 +19,8 @@
 #include "base/plant.h"
 #include "map/server_internal.h"
 
-#define CLOCK_OFF_NS   (1 * (int64_t)NS_PER_S)
+#define CLOCK_OFF_NS                                                                               \
+    (250 * (int64_t)NS_PER_MS) /* so two clocks that count differ by half a second (net/stamp.c) */
 #define CLOCK_TRIP_NS  (250 * NS_PER_MS)
 #define CLOCK_KEPT_NS  (60 * NS_PER_S)
 #define CLOCK_FRESH_NS (5 * NS_PER_S) /* a host that was not heard for so long has no vote */

@@ -96,6 +96,7 @@ uint32_t contact_sure_ids(const struct map_server *server, uint32_t *ids)
 /* Forget what was learned in a former leadership, except proofs of death. */
 void contact_reset_all(struct map_server *server)
 {
+    memset(server->sizes, UINT8_MAX, MAP_GROUPS_MAX * sizeof server->sizes[0]);
     for (uint32_t i = 1; i <= MAP_NODES_MAX; i++) {
         struct contact *contact = server->contacts[i];
         if (!contact)
@@ -108,6 +109,7 @@ void contact_reset_all(struct map_server *server)
         contact->pending_incarnation = 0;
         contact->not_up_since_ns = 0;
         contact->reports_incarnation = 0;
+        contact->sizes_ns = 0;
     }
     contact_heard(server, server->options.node, rpc_identity(server->rpc)->incarnation);
 }

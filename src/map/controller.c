@@ -275,7 +275,8 @@ static may_yield bool act_forget(struct map_server *server)
 static may_yield bool act_copies(struct map_server *server)
 {
     const struct map_header *header = server->view->header;
-    if (header->copies >= header->copies_wanted || machine_hosts(server->view) <= header->copies)
+    if (header->copies >= header->copies_wanted ||
+        map_view_hosts(server->view, false) <= header->copies)
         return false;
     struct draft_command *draft = command_new(MAP_COMMAND_COPIES);
     draft->command.op = header->copies + 1;
@@ -381,7 +382,10 @@ static bool plan_is_due(struct map_server *server, const struct plan_facts *fact
 {
     uint64_t known = (uint64_t)facts->sure.count << 32 | facts->lost.count;
     bool due = server->planned_version != server->view->header->version ||
-               server->planned_known != known || (facts->balance && !server->planned_balance);
+               server->planned_known != known || (facts->balance && !server->planned_balance) ||
+               env_now_ns() >= server->planned_ns + MAP_WEIGH_NS; /* groups have grown */
+    if (due)
+        server->planned_ns = env_now_ns();
     server->planned_version = server->view->header->version;
     server->planned_known = known;
     server->planned_balance = facts->balance;
@@ -393,16 +397,19 @@ static may_yield bool act_plan(struct map_server *server, uint64_t *ret_deadline
     uint32_t sure[MAP_NODES_MAX];
     uint32_t lost[MAP_NODES_MAX];
     uint64_t now = env_now_ns();
+    /* A new leader has to hear how large groups are. */
+    uint64_t balance_ns = MAX(server->balance_ns, server->elected_ns + MAP_BALANCE_WAIT_NS);
     struct plan_facts facts = {
         .view = server->view,
         .sure = {sure, contact_sure_ids(server, sure)},
         .lost = {lost, overdue(server, lost, ret_deadline_ns)},
         .may_drop = may_drop,
         .context = server,
-        .balance = now >= server->balance_ns,
+        .balance = now >= balance_ns,
+        .sizes = server->sizes,
     };
     if (!facts.balance)
-        *ret_deadline_ns = MIN(*ret_deadline_ns, server->balance_ns);
+        *ret_deadline_ns = MIN(*ret_deadline_ns, balance_ns);
     if (!plan_is_due(server, &facts))
         return false;
     struct plan *plan = mem_alloc(sizeof *plan);
@@ -462,7 +469,8 @@ static may_yield bool act(struct map_server *server, uint64_t *ret_deadline_ns)
     return act_nodes(server, ret_deadline_ns) || act_resolve(server) ||
            act_elect(server, ret_deadline_ns) || act_copies(server) ||
            act_plan(server, ret_deadline_ns) || controller_voters(server, ret_deadline_ns) ||
-           act_forget(server) || controller_fences(server, ret_deadline_ns);
+           act_forget(server) || controller_fences(server, ret_deadline_ns) ||
+           controller_retention(server, ret_deadline_ns);
 }
 
 /* A new leader tries every address, so that it need not wait for nodes whose port refuses. */

@@ -3,13 +3,15 @@
 
 #include "base/errors.h"
 #include "base/log.h"
+#include "base/plant.h"
 
 /* Which nodes are members of the map group. The group chooses them itself, and changes them by
  * joint consensus.
  *
  * The group should have 1, 3 or 5 members, by the number of hosts that stay, and in different racks
- * if there are enough. Another node replaces a member that is drained, removed or away for longer
- * than the grace time. Each pass starts from the present state, so a change survives its leader:
+ * if there are enough. With 4 or 5 copies it has up to 7 or 9, to survive as many losses. Another
+ * node replaces a member that is drained, removed or away for longer than the grace time. Each pass
+ * starts from the present state, so a change survives its leader:
  *
  *     VOTERS: the map names the newcomers   -> their nodes start a map server       (node/)
  *     CONFIG: newcomers are learners        -> they get log and snapshot
@@ -21,7 +23,8 @@
  *  V2 A newcomer votes only once it has caught up, so a change never costs the quorum.
  *  V3 A leader that is to go hands over first, to a member that stays. */
 
-enum { VOTERS_WANTED_MAX = 5, LAG_ENTRIES_MAX = 16, MANY_NODES = 7 };
+enum { VOTERS_MANY = 5, LAG_ENTRIES_MAX = 16, MANY_NODES = 7 };
+_Static_assert(2 * MAP_COPIES_MAX - 1 <= RAFT_VOTERS_MAX, "the map survives what groups do");
 
 struct voters {
     uint32_t count;
@@ -45,7 +48,9 @@ static uint32_t wanted_count(const struct map_view *view)
         nodes += node->intent == MAP_NODE_KEEP && node->target == 0 &&
                  (node->state != MAP_NODE_NEW || node->voter == MAP_VOTER_FULL);
     }
-    return nodes >= MANY_NODES ? VOTERS_WANTED_MAX : nodes >= 3 ? 3 : 1;
+    if (view->header->copies > MAP_COPIES_USUAL && nodes > 0 && !PLANT(MAP_VOTERS_FEW))
+        return map_voters_for(MIN(view->header->copies - 1, (nodes - 1) / 2));
+    return nodes >= MANY_NODES ? VOTERS_MANY : nodes >= 3 ? 3 : 1;
 }
 
 static bool is_overdue(const struct map_server *server, const struct map_node *node)

@@ -51,7 +51,11 @@
 int map_client_admit(struct map_client *client, const struct map_sender *sender)
 {
     const struct map_view *view = map_client_view(client);
-    return view && map_view_refuses(view, sender) ? -ERR_STALE_MAP : 0;
+    if (!view)
+        return 0;
+    /* N3 of retain.c: by the newer map, the request is refused for good. */
+    bool retained = sender->changes && !sender->is_server && map_view_retains(view, sender->volume);
+    return retained || map_view_refuses(view, sender) ? -ERR_STALE_MAP : 0;
 }
 
 int map_client_fence(struct map_client *client, uint64_t session, uint64_t deadline_ns)

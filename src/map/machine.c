@@ -48,7 +48,8 @@
  *     never the primary. plan.c, not this machine, decides which node should hold what.
  *  M10 A node leaves the map only when no group names it and it is no member of the map group. Its
  *      id is not given again. As soon as its removal is intended, it cannot come up any more.
- *  M11 All targets of a host have the same intent.
+ *  M11 All targets of a host have the same intent. But a further device, whose process is its own,
+ *      can be drained and removed alone.
  *
  * First start. The groups of a fresh cluster have never been active, so an empty replica is
  * complete. Once a group is active, M3 needs a report of a valid log, and a wiped disk reports
@@ -114,7 +115,8 @@ static bool settings_valid(const struct map_header *settings)
 {
     return settings->copies >= 1 && settings->copies <= MAP_COPIES_MAX &&
            settings->min_in_sync >= 1 && settings->min_in_sync <= settings->copies &&
-           settings->copies_wanted <= MAP_COPIES_MAX && settings->readable_data <= 1;
+           settings->copies_wanted <= MAP_COPIES_MAX && settings->readable_data <= 1 &&
+           settings->encrypted_disks <= 1;
 }
 
 static bool first_nodes_valid(const struct map_node *nodes, uint32_t count)
@@ -122,10 +124,32 @@ static bool first_nodes_valid(const struct map_node *nodes, uint32_t count)
     for (uint32_t i = 0; i < count; i++) {
         if (nodes[i].id == 0 || nodes[i].id > MAP_NODES_MAX ||
             (i > 0 && nodes[i].id <= nodes[i - 1].id) || nodes[i].voter > 1 || nodes[i].host == 0 ||
-            nodes[i].host > MAP_NODES_MAX)
+            nodes[i].host > MAP_NODES_MAX || nodes[i].dense > 1)
             return false;
     }
     return count > 0;
+}
+
+void machine_set_first(struct map_draft *draft, const struct map_header *settings,
+                       const struct map_node *nodes)
+{
+    draft->header->level = settings->level;
+    draft->header->cluster = settings->cluster;
+    draft->header->copies = settings->copies;
+    draft->header->copies_wanted = MAX(settings->copies, settings->copies_wanted);
+    draft->header->min_in_sync = settings->min_in_sync;
+    draft->header->inline_bytes_max = settings->inline_bytes_max;
+    draft->header->readable_data = settings->readable_data;
+    draft->header->encrypted_disks = settings->encrypted_disks;
+    draft->header->last_node = nodes[draft->header->node_count - 1].id;
+    for (uint32_t i = 0; i < draft->header->node_count; i++) {
+        draft->nodes[i] = nodes[i];
+        draft->nodes[i].state = MAP_NODE_NEW;
+        draft->nodes[i].incarnation = 0;
+        draft->nodes[i].intent = MAP_NODE_KEEP;
+        draft->nodes[i].name[MAP_NAME_BYTES - 1] = 0;
+        draft->nodes[i].rack[MAP_NAME_BYTES - 1] = 0;
+    }
 }
 
 static int apply_init(const struct map_command *command, struct reader *tail,
@@ -146,22 +170,7 @@ static int apply_init(const struct map_command *command, struct reader *tail,
     map_draft_new(&draft, (struct map_size){.nodes = command->count,
                                             .groups = command->meta_groups + command->data_groups,
                                             .volumes = 1});
-    draft.header->level = settings.level;
-    draft.header->cluster = settings.cluster;
-    draft.header->copies = settings.copies;
-    draft.header->copies_wanted = MAX(settings.copies, settings.copies_wanted);
-    draft.header->min_in_sync = settings.min_in_sync;
-    draft.header->inline_bytes_max = settings.inline_bytes_max;
-    draft.header->readable_data = settings.readable_data;
-    draft.header->last_node = nodes[command->count - 1].id;
-    for (uint32_t i = 0; i < command->count; i++) {
-        draft.nodes[i] = nodes[i];
-        draft.nodes[i].state = MAP_NODE_NEW;
-        draft.nodes[i].incarnation = 0;
-        draft.nodes[i].intent = MAP_NODE_KEEP;
-        draft.nodes[i].name[MAP_NAME_BYTES - 1] = 0;
-        draft.nodes[i].rack[MAP_NAME_BYTES - 1] = 0;
-    }
+    machine_set_first(&draft, &settings, nodes);
     draft.volumes[0].root = CFS_ROOT_INO;
     machine_place_all(&draft, command->meta_groups, command->data_groups);
     *ret_view = map_draft_finish(&draft, 1);
@@ -213,9 +222,12 @@ static int apply_ids(struct map_draft *draft, const struct map_command *command,
     case MAP_COMMAND_GROUP_CHANGE:
         return machine_group_change(draft, command);
     case MAP_COMMAND_NODE_INTENT:
+    case MAP_COMMAND_DEVICE_INTENT:
         return machine_node_intent(draft, command);
     case MAP_COMMAND_COPIES:
         return machine_copies(draft, command->op);
+    case MAP_COMMAND_COPIES_RAISE:
+        return machine_copies_raise(draft, command->op);
     case MAP_COMMAND_VOLUMES_MOVED:
         return machine_volumes_moved(draft, command->version);
     case MAP_COMMAND_VOTERS:
@@ -243,9 +255,13 @@ static int apply_to(const struct map_view *view, const struct map_command *comma
 {
     struct map_node node;
     struct map_key key;
+    struct map_bucket bucket;
     struct map_volume volume;
     int result;
     switch (command->type) {
+    case MAP_COMMAND_BUCKET_ADD:
+        reader_copy(tail, &bucket, sizeof bucket);
+        return reader_ok(tail) ? machine_bucket_add(view, &bucket, draft) : -EINVAL;
     case MAP_COMMAND_VOLUME_ADD:
     case MAP_COMMAND_VOLUME_SET:
     case MAP_COMMAND_VOLUME_REMOVE:

@@ -21,7 +21,7 @@ static struct map_key *insert(const struct map_view *view, uint64_t number,
     map_draft_new(ret_draft, size);
     machine_copy_but_nodes(ret_draft, view);
     memcpy(ret_draft->nodes, view->nodes, size.nodes * sizeof view->nodes[0]);
-    ret_draft->header->key_count = size.keys;
+    ret_draft->header->key_count = (uint16_t)size.keys;
     memmove(ret_draft->keys + at + 1, ret_draft->keys + at,
             (size.keys - 1 - at) * sizeof view->keys[0]);
     return &ret_draft->keys[at];

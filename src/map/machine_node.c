@@ -110,6 +110,7 @@ void machine_copy_but_nodes(struct map_draft *draft, const struct map_view *view
     draft->header->group_count = groups;
     memcpy(draft->volumes, view->volumes, view->header->volume_count * sizeof draft->volumes[0]);
     memcpy(draft->keys, view->keys, view->header->key_count * sizeof draft->keys[0]);
+    memcpy(draft->buckets, view->buckets, view->header->bucket_count * sizeof draft->buckets[0]);
     memcpy(draft->groups, view->groups, groups * sizeof draft->groups[0]);
     memcpy(draft->meta_slots, view->meta_slots, MAP_META_SLOTS * sizeof draft->meta_slots[0]);
     memcpy(draft->fences, view->fences, view->header->fence_count * sizeof draft->fences[0]);
@@ -141,20 +142,36 @@ const struct map_node *machine_in_the_way(const struct map_view *view,
 static int register_again(const struct map_view *view, const struct map_node *known,
                           const struct map_node *wanted, struct map_draft *ret_draft)
 {
-    if (!machine_node_awaited(known) || !machine_same_addresses(known, wanted))
+    const uint32_t host = wanted->host ? wanted->host : known->id;
+    if (!machine_node_awaited(known) || !machine_same_addresses(known, wanted) ||
+        known->host != host)
         return -ERR_CAS_FAILED;
     map_draft_copy(ret_draft, view);
     struct map_node *node = map_draft_node(ret_draft, wanted->id);
     node->invitation = wanted->invitation;
     node->size_bytes = wanted->size_bytes;
+    node->dense = wanted->dense;
     return 0;
+}
+
+/* It is one more device of that server, whose first target is sibling. */
+static void join_sibling(struct map_node *node, const struct map_node *sibling)
+{
+    for (const struct map_node *other = sibling; other < node; other++) {
+        if (other->host == sibling->host)
+            node->target = other->target + 1;
+    }
+    node->host = sibling->host;
+    node->intent = sibling->intent; /* M11 */
+    memcpy(node->name, sibling->name, sizeof node->name);
+    memcpy(node->rack, sibling->rack, sizeof node->rack);
 }
 
 int machine_node_add(const struct map_view *view, const struct map_node *wanted,
                      struct map_draft *ret_draft)
 {
     uint32_t count = view->header->node_count;
-    if (wanted->id == 0 || wanted->id > MAP_NODES_MAX)
+    if (wanted->id == 0 || wanted->id > MAP_NODES_MAX || wanted->dense > 1)
         return -EINVAL;
     const struct map_node *known = map_view_node(view, wanted->id);
     if (known)
@@ -162,11 +179,8 @@ int machine_node_add(const struct map_view *view, const struct map_node *wanted,
     if (wanted->id != view->header->last_node + 1 || count == MAP_NODES_MAX) /* M8, M10 */
         return -ERR_CAS_FAILED;
     const struct map_node *sibling = NULL;
-    for (uint32_t i = 0; i < count; i++) {
-        const struct map_node *node = &view->nodes[i];
-        if (node->host == wanted->host)
-            sibling = node;
-    }
+    for (uint32_t i = 0; i < count && !sibling; i++)
+        sibling = view->nodes[i].host == wanted->host ? &view->nodes[i] : NULL;
     if (machine_in_the_way(view, wanted))
         return -ERR_CAS_FAILED;
     if (wanted->host != 0 && !sibling)
@@ -180,11 +194,13 @@ int machine_node_add(const struct map_view *view, const struct map_node *wanted,
     *node = *wanted;
     node->state = MAP_NODE_NEW;
     node->voter = MAP_VOTER_NONE;
-    /* Hosts never have larger numbers than nodes, so this one is new. */
-    node->host = sibling ? sibling->host : node->id;
-    node->intent = sibling ? sibling->intent : MAP_NODE_KEEP; /* M11 */
+    node->host = node->id; /* hosts never have larger numbers than nodes, so this one is new */
+    node->target = 0;
+    node->intent = MAP_NODE_KEEP;
     node->name[MAP_NAME_BYTES - 1] = 0;
     node->rack[MAP_NAME_BYTES - 1] = 0;
+    if (sibling)
+        join_sibling(node, &ret_draft->nodes[sibling - view->nodes]);
     ret_draft->header->last_node = wanted->id;
     return 0;
 }
@@ -192,6 +208,8 @@ int machine_node_add(const struct map_view *view, const struct map_node *wanted,
 static int may_remove(const struct map_view *view, const struct map_node *found)
 {
     uint32_t node = found->id;
+    if (found->state == MAP_NODE_UP && found->intent == MAP_NODE_KEEP)
+        return -EBUSY; /* it may have parts of packed files: it has to be drained */
     for (uint32_t i = 0; i < view->header->group_count; i++) {
         uint32_t state = map_group_member_state(&view->groups[i], node);
         if (state != 0 && found->state == MAP_NODE_UP)
@@ -202,17 +220,47 @@ static int may_remove(const struct map_view *view, const struct map_node *found)
     return 0;
 }
 
-int machine_may_remove(const struct map_view *view, uint32_t node)
+/* Is it a further device of its host? Its process can end alone. */
+static bool is_further(const struct map_view *view, const struct map_node *node)
+{
+    bool alone = node->target != 0;
+    for (uint32_t i = 0; i < view->header->node_count; i++) {
+        const struct map_node *other = &view->nodes[i];
+        alone &= other == node || other->host != node->host || other->incarnation == 0 ||
+                 other->incarnation != node->incarnation;
+    }
+    return alone;
+}
+
+int machine_may_change(const struct map_view *view, uint32_t node, enum map_node_intent intent,
+                       bool alone)
 {
     const struct map_node *found = map_view_node(view, node);
     if (!found)
         return -ENOENT;
+    if (alone && !is_further(view, found))
+        return -EINVAL;
     int result = 0;
     for (uint32_t i = 0; i < view->header->node_count && result == 0; i++) {
-        if (view->nodes[i].host == found->host)
-            result = may_remove(view, &view->nodes[i]);
+        const struct map_node *other = &view->nodes[i];
+        if (intent == MAP_NODE_REMOVE && (alone ? other == found : other->host == found->host))
+            result = may_remove(view, other);
     }
     return result;
+}
+
+bool map_node_is_drained(const struct map_view *view, uint32_t node)
+{
+    const struct map_node *found = map_view_node(view, node);
+    if (!found || found->intent == MAP_NODE_KEEP)
+        return false;
+    for (uint32_t i = 0; i < view->header->node_count; i++) {
+        const struct map_node *target = &view->nodes[i];
+        if (target->host == found->host && target->intent != MAP_NODE_KEEP &&
+            (target->voter != MAP_VOTER_NONE || machine_is_named(view, target->id)))
+            return false;
+    }
+    return true;
 }
 
 int machine_node_intent(struct map_draft *draft, const struct map_command *command)
@@ -220,38 +268,41 @@ int machine_node_intent(struct map_draft *draft, const struct map_command *comma
     const struct map_node *node = map_draft_node(draft, command->node);
     if (!node || command->op > MAP_NODE_REMOVE)
         return -EINVAL;
-    if (node->intent == command->op || node->intent == MAP_NODE_REMOVE)
+    const bool alone = command->type == MAP_COMMAND_DEVICE_INTENT;
+    if (node->intent == command->op || node->intent == MAP_NODE_REMOVE ||
+        machine_may_change(draft->view, node->id, command->op, alone) < 0)
         return -ERR_CAS_FAILED;
-    if (command->op == MAP_NODE_REMOVE && machine_may_remove(draft->view, node->id) < 0)
-        return -ERR_CAS_FAILED;
-    uint32_t host = node->host;
     for (uint32_t i = 0; i < draft->header->node_count; i++) { /* M11 */
-        if (draft->nodes[i].host == host)
-            draft->nodes[i].intent = command->op;
+        struct map_node *other = &draft->nodes[i];
+        if ((alone ? other == node : other->host == node->host) && other->intent != MAP_NODE_REMOVE)
+            other->intent = command->op;
     }
     return 0;
-}
-
-uint32_t machine_hosts(const struct map_view *view)
-{
-    uint32_t hosts = 0;
-    for (uint32_t i = 0; i < view->header->node_count; i++) {
-        const struct map_node *node = &view->nodes[i];
-        bool counted = node->state != MAP_NODE_UP || node->intent != MAP_NODE_KEEP;
-        for (uint32_t j = 0; j < i && !counted; j++)
-            counted = view->nodes[j].host == node->host && view->nodes[j].state == MAP_NODE_UP;
-        hosts += !counted;
-    }
-    return hosts;
 }
 
 int machine_copies(struct map_draft *draft, uint32_t copies)
 {
     struct map_header *header = draft->header;
     if (copies != header->copies + 1 || copies > header->copies_wanted ||
-        machine_hosts(draft->view) < copies)
+        map_view_hosts(draft->view, false) < copies)
         return -ERR_CAS_FAILED;
     header->copies = copies;
+    return 0;
+}
+
+int machine_may_raise(const struct map_view *view, uint32_t copies)
+{
+    if (copies <= view->header->copies || copies > MAP_COPIES_MAX)
+        return -EINVAL;
+    return map_view_hosts(view, false) < copies ? -ERR_NO_QUORUM : 0;
+}
+
+int machine_copies_raise(struct map_draft *draft, uint32_t copies)
+{
+    if (machine_may_raise(draft->view, copies) < 0)
+        return -ERR_CAS_FAILED;
+    draft->header->copies = copies;
+    draft->header->copies_wanted = MAX(draft->header->copies_wanted, copies);
     return 0;
 }
 

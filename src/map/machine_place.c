@@ -7,15 +7,20 @@
  * machine.c. */
 
 /* Weights of all nodes that are in this state, as placement wants them. Freed by the caller. */
-static struct placement_node *nodes_new(const struct map_draft *draft, enum map_node_state state)
+static struct placement_node *nodes_new(const struct map_draft *draft, enum map_node_state state,
+                                        uint32_t copies)
 {
     uint32_t count = draft->header->node_count;
+    uint64_t weights[MAP_NODES_MAX];
     struct placement_node *nodes = mem_zalloc((count + 1) * sizeof *nodes);
     for (uint32_t i = 0; i < count; i++) {
         const struct map_node *node = &draft->nodes[i];
         bool takes = node->state == (uint32_t)state && node->intent == MAP_NODE_KEEP;
-        placement_node_init(&nodes[i], node, takes ? MAX(node->size_bytes / GIB, 1ull) : 0);
+        weights[i] = takes ? MAX(node->size_bytes / GIB, 1ull) : 0;
     }
+    placement_prefer_fast(draft->nodes, count, copies, weights);
+    for (uint32_t i = 0; i < count; i++)
+        placement_node_init(&nodes[i], &draft->nodes[i], weights[i]);
     return nodes;
 }
 
@@ -26,8 +31,7 @@ static void set_limits(struct placement_node *nodes, uint32_t count, uint64_t me
     for (uint32_t i = 0; i < count; i++)
         weights += nodes[i].weight;
     for (uint32_t i = 0; i < count && weights > 0; i++) {
-        uint64_t share = div_up(members * nodes[i].weight, weights);
-        nodes[i].load_max = (uint32_t)share;
+        nodes[i].load_max = div_up(members * nodes[i].weight, weights);
     }
 }
 
@@ -78,8 +82,8 @@ void map_group_counts(uint32_t targets, uint32_t targets_later, uint32_t *ret_me
 static void place(struct map_draft *draft, const struct map_class *class,
                   const struct map_group *like, enum map_node_state state)
 {
-    struct placement_node *nodes = nodes_new(draft, state);
     uint32_t copies = like->copies ? like->copies : draft->header->copies;
+    struct placement_node *nodes = nodes_new(draft, state, copies);
     /* The limit grows with the members placed, so that few groups spread evenly too. */
     for (uint32_t i = 0; i < class->count; i++) {
         struct map_group *group = &draft->groups[class->first + i];

@@ -236,7 +236,7 @@ static void do_membership(struct model *model)
     struct map_command command = {.node = node};
     struct map_node new = {.id = model->view->header->last_node + 1, .port = 1};
     int result;
-    bool removable = machine_may_remove(model->view, node) == 0;
+    bool removable = machine_may_change(model->view, node, MAP_NODE_REMOVE, false) == 0;
     switch (random_below(&model->random, 4)) {
     case 0:
         command.type = MAP_COMMAND_NODE_ADD;

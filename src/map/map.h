@@ -7,13 +7,13 @@
  * map_view      an immutable, validated map, shared by reference
  * map_client    keeps the newest map here (nodes and clients alike), by long poll
  * map_server    a member of the map group: Raft, the controller when it leads
- * map_lease     this node's lease from the leader
- */
+ * map_lease     this node's lease from the leader */
 
 #include "env/env.h"
 #include "env/key.h"
 #include "format/map_format.h"
 #include "map/address.h"
+#include "map/sender.h"
 #include "net/rpc.h"
 
 /* ---- view -------------------------------------------------------------------------------- */
@@ -25,9 +25,12 @@ struct map_view {
     const uint32_t *meta_slots;       /* MAP_META_SLOTS group ids */
     const struct map_volume *volumes; /* header->volume_count, ascending ids */
     const struct map_key *keys;       /* header->key_count, ascending numbers */
+    const struct map_bucket *buckets; /* header->bucket_count */
     const struct map_fence *fences;   /* header->fence_count, ascending sessions */
     uint32_t refs;
     uint32_t bytes;
+    uint32_t hosts; /* map_view_hosts, also with those that are down */
+    uint32_t hosts_up;
 };
 
 /* Validate bytes (lengths, crc, ids in order, references) and copy them. 0, -ERR_CORRUPT_WIRE. */
@@ -50,28 +53,24 @@ const struct map_volume *map_view_volume(const struct map_view *view, uint32_t i
 const struct map_volume *map_view_volume_at(const struct map_view *view, uint64_t root);
 /* How many copies the data of its files are to have; 0: as many as the cluster's. */
 uint32_t map_view_volume_copies(const struct map_view *view, uint32_t volume);
+/* What becomes of its files when they have not changed for after_s. */
+struct map_pack_policy {
+    uint32_t k, m; /* cells of data and of parity; 1 and 0 if there is to be one copy */
+    uint32_t after_s;
+    uint32_t squeeze, cools; /* enum map_squeeze, and 0; for MAP_SQUEEZE_AUTO: lz4, and 1 */
+    uint32_t dedup;          /* enum map_dedup */
+    uint32_t by_hosts;       /* 1: nobody has chosen k and m; they follow from copies and hosts */
+    uint32_t tier;           /* the volume's id + 1 if it has a bucket: its packs are its own */
+};
+/* False: its files are not packed, and all but after_s says how they would be. */
+bool map_view_volume_packs(const struct map_view *view, uint32_t volume,
+                           struct map_pack_policy *ret_policy);
+/* Hosts that are to be kept: those that are up, or also those that are down for now. */
+uint32_t map_view_hosts(const struct map_view *view, bool with_down);
 /* Is the volume the other one, or inside it? */
 bool map_view_volume_inside(const struct map_view *view, uint32_t volume, uint32_t other);
 const struct map_key *map_view_key(const struct map_view *view, uint64_t number); /* or NULL */
-/* Who sent a request, and by which map he acted (theory in fence.c). */
-struct map_sender {
-    uint64_t session; /* of a client */
-    uint64_t map_version;
-    bool is_server; /* never refused */
-};
-static inline struct map_sender map_sender_of(const struct rpc_request *request)
-{
-    return (struct map_sender){
-        .session = request->peer_session,
-        .map_version = request->header->map_version,
-        .is_server = request->peer_node != 0,
-    };
-}
-/* Does this map refuse what the sender asked for by his? */
-bool map_view_refuses(const struct map_view *view, const struct map_sender *sender);
-/* Is any client fenced by this map that was not by that version? */
-bool map_view_fenced_since(const struct map_view *view, uint64_t version);
-/* True if the node's whole host is to be drained or removed, and nothing depends on it any more. */
+/* True if the node, or its whole host, is to be drained or removed, and nothing depends on it. */
 bool map_node_is_drained(const struct map_view *view, uint32_t node);
 uint32_t map_group_in_sync_count(const struct map_group *group);
 /* State of node in group, or 0 if it is no member. */
@@ -80,7 +79,6 @@ uint32_t map_group_member_state(const struct map_group *group, uint32_t node);
 /* ---- client ------------------------------------------------------------------------------ */
 
 struct map_client;
-
 /* Start following the map from any of the seeds. changed (may be NULL) runs in a fiber after each
  * new map; view is borrowed. */
 struct map_client *map_client_start(struct rpc *rpc, const struct net_addr *seeds,
@@ -202,12 +200,12 @@ void map_ask_fini(struct map_ask *ask);
 
 /* ---- node side: heartbeat and lease -------------------------------------------------------- */
 
-/* What a node knows of its replica of a group. The leader is told when the process starts. */
+/* What a node knows of its replica of a group. It tells the leader now and then. */
 struct map_replica_report {
     uint32_t group;
     uint32_t valid;      /* 0: incomplete copy (was joining, or damaged): cannot lead */
     uint32_t last_epoch; /* epoch and seq of the newest record held */
-    uint32_t zero;
+    uint32_t mib;        /* of data */
     uint64_t last_seq;
 };
 
@@ -237,6 +235,8 @@ uint64_t map_lease_regained_ns(const struct map_lease *lease);
 uint64_t map_lease_wall_ns(const struct map_lease *lease);
 int64_t map_lease_clock_ahead_ns(const struct map_lease *lease);
 uint32_t map_lease_room(const struct map_lease *lease); /* enum map_room, by the last beat */
+/* The target's room for new data, as of some seconds ago; if it is not known, its size. */
+uint64_t map_lease_free_bytes(const struct map_lease *lease, const struct map_node *node);
 /* The leader has declared this incarnation dead: the process must restart to take part again. */
 bool map_lease_fenced(const struct map_lease *lease);
 /* The cluster has no such node any more: the process must end. */

@@ -79,10 +79,9 @@ static may_yield int await_version(struct map_client *client, uint64_t version,
     return map_client_wait_newer(client, version - 1, deadline_ns);
 }
 
-static may_yield int change_volumes(struct map_client *client, enum rpc_type type, const void *body,
-                                    uint64_t deadline_ns)
+static may_yield int change_map(struct map_client *client, struct rpc_call call,
+                                uint64_t deadline_ns)
 {
-    struct rpc_call call = {.type = type, .body = body};
     struct wire_map_changed reply;
     int result = ask_leader(client, &call, deadline_ns);
     if (result == 0 && (!rpc_reply_body(&call, &reply, sizeof reply, NULL) || !reply.map_version))
@@ -91,18 +90,20 @@ static may_yield int change_volumes(struct map_client *client, enum rpc_type typ
     return result == 0 ? await_version(client, reply.map_version, deadline_ns) : result;
 }
 
-int map_client_add_volume(struct map_client *client, uint64_t root, uint32_t parent,
+int map_client_add_volume(struct map_client *client, const struct map_volume *volume,
                           uint64_t deadline_ns)
 {
-    const struct wire_volume_add_req body = {.volume = {.parent = parent, .root = root}};
-    return change_volumes(client, RPC_VOLUME_ADD, &body, deadline_ns);
+    const struct wire_volume_add_req body = {.volume = *volume};
+    return change_map(client, (struct rpc_call){.type = RPC_VOLUME_ADD, .body = &body},
+                      deadline_ns);
 }
 
 int map_client_set_volume(struct map_client *client, uint32_t volume,
-                          enum map_volume_setting setting, uint32_t value, uint64_t deadline_ns)
+                          enum map_volume_setting setting, uint64_t value, uint64_t deadline_ns)
 {
     const struct wire_volume_set_req body = {.volume = volume, .setting = setting, .value = value};
-    return change_volumes(client, RPC_VOLUME_SET, &body, deadline_ns);
+    return change_map(client, (struct rpc_call){.type = RPC_VOLUME_SET, .body = &body},
+                      deadline_ns);
 }
 
 void map_client_tell_moved(struct map_client *client, uint32_t group, uint64_t version)
@@ -117,18 +118,52 @@ void map_client_tell_moved(struct map_client *client, uint32_t group, uint64_t v
 int map_client_remove_volume(struct map_client *client, uint32_t volume, uint64_t deadline_ns)
 {
     const struct wire_volume_remove_req body = {.volume = volume};
-    return change_volumes(client, RPC_VOLUME_REMOVE, &body, deadline_ns);
+    return change_map(client, (struct rpc_call){.type = RPC_VOLUME_REMOVE, .body = &body},
+                      deadline_ns);
+}
+
+int map_client_add_bucket(struct map_client *client, const struct map_bucket_place *place,
+                          const struct map_bucket_secrets *secrets, uint64_t deadline_ns)
+{
+    const struct wire_bucket_add_req body = {.place = *place};
+    const struct rpc_call call = {.type = RPC_BUCKET_ADD,
+                                  .body = &body,
+                                  .tail = {slice_of(secrets, secrets ? sizeof *secrets : 0)}};
+    return change_map(client, call, deadline_ns);
+}
+
+int map_client_bucket_key(struct map_client *client, uint32_t bucket, uint64_t deadline_ns,
+                          uint8_t ret_key[MAP_BLOB_KEY_BYTES])
+{
+    const struct wire_bucket_key_req body = {.bucket = bucket};
+    struct rpc_call call = {.type = RPC_BUCKET_KEY, .body = &body};
+    struct wire_bucket_key_rep reply;
+    int result = ask_leader(client, &call, deadline_ns);
+    if (result == 0 && !rpc_reply_body(&call, &reply, sizeof reply, NULL))
+        result = -ERR_CORRUPT_WIRE;
+    if (result == 0)
+        memcpy(ret_key, reply.key, sizeof reply.key);
+    rpc_call_fini(&call);
+    return result;
+}
+
+int map_client_raise_copies(struct map_client *client, uint32_t copies, uint64_t deadline_ns)
+{
+    const struct wire_copies_raise_req body = {.copies = copies};
+    return change_map(client, (struct rpc_call){.type = RPC_COPIES_RAISE, .body = &body},
+                      deadline_ns);
 }
 
 int map_client_change_node(struct map_client *client, uint32_t node, enum map_node_intent intent,
-                           uint64_t deadline_ns)
+                           bool alone, uint64_t deadline_ns)
 {
     for (bool was_there = false;;) {
         uint64_t now = env_now_ns();
         was_there |= is_known(client, node);
         if (now >= deadline_ns)
             return -ERR_TIMED_OUT;
-        const struct wire_node_change_req body = {.node = node, .intent = (uint32_t)intent};
+        const struct wire_node_change_req body = {
+            .node = node, .intent = (uint16_t)intent, .alone = alone};
         struct rpc_call call = {.type = RPC_NODE_CHANGE,
                                 .body = &body,
                                 .deadline_ns = MIN(now + ADMIN_TIMEOUT_NS, deadline_ns)};
@@ -145,17 +180,4 @@ int map_client_change_node(struct map_client *client, uint32_t node, enum map_no
             return result;
         map_client_wait_leader(client, env_now_ns() + ADMIN_PAUSE_NS);
     }
-}
-
-bool map_node_is_drained(const struct map_view *view, uint32_t node)
-{
-    const struct map_node *found = map_view_node(view, node);
-    for (uint32_t i = 0; found && i < view->header->node_count; i++) {
-        const struct map_node *target = &view->nodes[i];
-        if (target->host == found->host &&
-            (target->intent == MAP_NODE_KEEP || target->voter != MAP_VOTER_NONE ||
-             machine_is_named(view, target->id)))
-            return false;
-    }
-    return found != NULL;
 }

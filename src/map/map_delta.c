@@ -18,8 +18,8 @@
  *     struct map_header | u32 nodes, u32 groups | struct map_node[nodes] | struct map_group[groups]
  *     | struct map_fence[fence_count]: all of them, since they are few and soon go
  *
- * A map of another size, or with other slots, volumes or keys, is sent whole. That is rare: nodes,
- * volumes and keys are seldom added, and only the first map sets slots. */
+ * A map of another size, or with other slots, volumes, keys or buckets, is sent whole. That is
+ * rare: nodes, volumes and keys are seldom added, and only the first map sets slots. */
 
 struct counts {
     uint32_t nodes;
@@ -43,6 +43,8 @@ static bool same_shape(const struct map_view *a, const struct map_view *b)
            a->header->group_count == b->header->group_count &&
            a->header->volume_count == b->header->volume_count &&
            a->header->key_count == b->header->key_count &&
+           a->header->bucket_count == b->header->bucket_count &&
+           memcmp(a->buckets, b->buckets, a->header->bucket_count * sizeof a->buckets[0]) == 0 &&
            memcmp(a->volumes, b->volumes, a->header->volume_count * sizeof a->volumes[0]) == 0 &&
            memcmp(a->keys, b->keys, a->header->key_count * sizeof a->keys[0]) == 0 &&
            memcmp(a->meta_slots, b->meta_slots, MAP_META_SLOTS * sizeof a->meta_slots[0]) == 0;
@@ -198,6 +200,7 @@ int map_delta_apply(const struct map_view *view, const void *bytes, uint32_t cou
         header.group_count != view->header->group_count ||
         header.meta_groups != view->header->meta_groups ||
         header.volume_count != view->header->volume_count ||
+        header.bucket_count != view->header->bucket_count ||
         header.key_count != view->header->key_count || header.version <= view->header->version ||
         counts.nodes > header.node_count || counts.groups > header.group_count ||
         header.fence_count > MAP_FENCES_MAX || delta_bytes(counts, header.fence_count) != count)
@@ -213,6 +216,6 @@ int map_delta_apply(const struct map_view *view, const void *bytes, uint32_t cou
     if (result < 0)
         map_draft_drop(&draft);
     else
-        *ret_view = draft.view;
+        *ret_view = map_draft_view(&draft);
     return result;
 }

@@ -24,6 +24,7 @@ bool map_lease_valid_at(const struct map_lease *lease, uint64_t now_ns);
 #define MAP_COLD_WAIT_NS       (5 * NS_PER_S) /* for further reports of a group's last members */
 #define MAP_REPLACE_GRACE_NS   (30 * NS_PER_S)
 #define MAP_BALANCE_WAIT_NS    (5 * NS_PER_S)     /* after a node came or went */
+#define MAP_WEIGH_NS           (600 * NS_PER_S)   /* how old the sizes of groups may be */
 #define MAP_FENCE_KEEP_NS      (30 * NS_PER_S)    /* live clients see fences before they go */
 #define MAP_POLL_WAIT_NS       (1000 * NS_PER_MS) /* long poll */
 #define MAP_POLL_SLACK_NS      (500 * NS_PER_MS)
@@ -57,6 +58,7 @@ struct map_draft {
     uint32_t *meta_slots;
     struct map_volume *volumes;
     struct map_key *keys;
+    struct map_bucket *buckets;
     struct map_fence *fences;
 };
 
@@ -67,6 +69,7 @@ struct map_size {
     uint32_t volumes;
     uint32_t keys;
     uint32_t fences;
+    uint32_t buckets;
 };
 struct map_size map_size_of(const struct map_header *header);
 /* An empty map of that size: zeroed, counts set. */
@@ -77,17 +80,23 @@ void map_draft_copy_but_fences(struct map_draft *draft, const struct map_view *v
                                uint32_t fence_count);
 /* Set version and crc; the view has one reference and is the caller's. */
 struct map_view *map_draft_finish(struct map_draft *draft, uint64_t version);
+/* The view of a draft that is complete, with what follows from its rows. */
+struct map_view *map_draft_view(struct map_draft *draft);
 /* Does the map have the checksum that its header says? */
 bool map_draft_sound(const struct map_draft *draft);
 /* Parts of a map from outside, by themselves; the group's members have to be in the view. */
 bool map_header_valid(const struct map_header *header);
 bool map_node_valid(const struct map_node *node);
 bool map_fences_valid(const struct map_view *view);
+bool map_redundancy_valid(const struct map_volume *volume);
+bool map_tier_valid(const struct map_view *view, const struct map_volume *volume);
+bool map_bucket_valid(const struct map_bucket_place *place);
 bool map_group_valid(const struct map_view *view, const struct map_group *group);
 void map_draft_drop(struct map_draft *draft);
 struct map_node *map_draft_node(const struct map_draft *draft, uint32_t node);    /* or NULL */
 struct map_group *map_draft_group(const struct map_draft *draft, uint32_t group); /* or NULL */
 
+uint32_t map_view_copies_most(const struct map_view *view); /* of map_view_copies */
 const void *map_view_bytes(const struct map_view *view);
 struct map_member *map_group_member(struct map_group *group, uint32_t node); /* or NULL */
 /* Has no member ever been in sync? */
@@ -100,6 +109,10 @@ bool map_group_never_active(const struct map_group *group);
  * -EINVAL: malformed. */
 must_check int map_apply(const struct map_view *view, struct slice bytes,
                          struct map_view **ret_view);
+
+/* Give a first map its settings, and as many nodes as it has room for. */
+void machine_set_first(struct map_draft *draft, const struct map_header *settings,
+                       const struct map_node *nodes);
 
 /* Node ids as a command's tail. */
 struct map_ids {
@@ -151,20 +164,34 @@ must_check int machine_key_add(const struct map_view *view, const struct map_key
                                struct map_draft *ret_draft);
 must_check int machine_key_revoke(const struct map_view *view, const struct map_key *key,
                                   struct map_draft *ret_draft);
+/* 0, or an error of map_client_add_bucket. */
+must_check int machine_may_add_bucket(const struct map_view *view,
+                                      const struct map_bucket_place *place);
+must_check int machine_bucket_add(const struct map_view *view, const struct map_bucket *bucket,
+                                  struct map_draft *ret_draft);
 must_check int machine_volume_add(const struct map_view *view, const struct map_volume *volume,
                                   struct map_draft *ret_draft);
 must_check int machine_volume_set(const struct map_view *view, const struct map_volume *volume,
                                   enum map_volume_setting setting, struct map_draft *ret_draft);
+/* Does the volume have what is wanted? Then a change would change nothing. */
+bool machine_volume_has(const struct map_volume *known, const struct map_volume *wanted,
+                        enum map_volume_setting setting);
+/* Can the hosts keep the redundancy of wanted? 0, -EINVAL (there is none like that),
+ * -ERR_NO_QUORUM. */
+must_check int machine_may_keep(const struct map_view *view, const struct map_volume *wanted);
 must_check int machine_volumes_moved(struct map_draft *draft, uint64_t version);
 must_check int machine_volume_remove(const struct map_view *view, const struct map_volume *volume,
                                      struct map_draft *ret_draft);
-/* May the host of the node be taken out for good? 0, -ENOENT, -EBUSY (it is up and holds replicas:
- * drain it first), -ERR_NO_QUORUM (a group's only copy may be there). */
-must_check int machine_may_remove(const struct map_view *view, uint32_t node);
-/* Hosts that are up and are to be kept. */
-uint32_t machine_hosts(const struct map_view *view);
+/* May that be done with the host of the node, or with this device of it alone? 0, -ENOENT, -EINVAL
+ * (it is no further device). MAP_NODE_REMOVE: -EBUSY (it is up, and was not drained),
+ * -ERR_NO_QUORUM (a group's only copy may be there). */
+must_check int machine_may_change(const struct map_view *view, uint32_t node,
+                                  enum map_node_intent intent, bool alone);
 /* One copy more, up to what is wanted, if there are hosts for it. */
 must_check int machine_copies(struct map_draft *draft, uint32_t copies);
+/* May the cluster get so many copies? Errors as map_client_raise_copies. */
+must_check int machine_may_raise(const struct map_view *view, uint32_t copies);
+must_check int machine_copies_raise(struct map_draft *draft, uint32_t copies);
 /* Does any group name the node? */
 bool machine_is_named(const struct map_view *view, uint32_t node);
 /* Fill groups and slots of a first map whose header and nodes are set. */

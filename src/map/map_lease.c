@@ -27,6 +27,7 @@
 #define RETRY_NS         (50 * NS_PER_MS)
 #define SOON_NS          (20 * NS_PER_MS)
 #define REFUSED_RETRY_NS (5 * NS_PER_S)
+#define ROOM_NS          (3 * NS_PER_S) /* between two questions for the room of all */
 
 struct map_lease {
     struct rpc *rpc;
@@ -39,10 +40,12 @@ struct map_lease {
     bool held;            /* it has been valid before */
     bool fenced;
     bool removed;
-    bool want_reports;        /* the leader lacks ours */
-    uint64_t settled_version; /* F3 in fence.c */
-    uint32_t room;            /* enum map_room */
-    bool hurry;               /* somebody waits to hear of it */
+    bool want_reports;                /* the leader lacks ours */
+    uint64_t settled_version;         /* F3 in fence.c */
+    uint32_t room;                    /* enum map_room */
+    bool hurry;                       /* somebody waits to hear of it */
+    uint64_t told_ns;                 /* when it was told the next, which are by node: */
+    uint16_t free[MAP_NODES_MAX + 1]; /* parts of devices, in MAP_ROOM_WHOLE */
     struct cluster_clock clock;
 };
 
@@ -97,6 +100,20 @@ uint32_t map_lease_room(const struct map_lease *lease)
     return lease->room;
 }
 
+uint64_t map_lease_free_bytes(const struct map_lease *lease, const struct map_node *node)
+{
+    const uint32_t part = lease->free[node->id];
+    return part == MAP_ROOM_WHOLE ? node->size_bytes : node->size_bytes / MAP_ROOM_WHOLE * part;
+}
+
+static void take_free(struct map_lease *lease, struct slice parts)
+{
+    if (parts.bytes == 0 || parts.bytes > MAP_NODES_MAX * sizeof lease->free[0])
+        return;
+    memcpy(lease->free + 1, parts.data, parts.bytes);
+    lease->told_ns = env_now_ns();
+}
+
 static void take_reply(struct map_lease *lease, uint64_t sent_ns,
                        const struct wire_node_beat_rep *reply)
 {
@@ -141,6 +158,7 @@ static may_yield uint64_t beat(struct map_lease *lease, const struct net_addr *l
     struct wire_node_beat_req body = {
         .node = lease->node,
         .with_reports = lease->want_reports,
+        .asks_room = lease->told_ns == 0 || env_now_ns() >= lease->told_ns + ROOM_NS,
         .incarnation = identity->incarnation,
         .map_version = map_client_acting_version(lease->client),
         .pid = env_pid(),
@@ -160,7 +178,10 @@ static may_yield uint64_t beat(struct map_lease *lease, const struct net_addr *l
     };
     int result = rpc_call(lease->rpc, leader, &call);
     struct wire_node_beat_rep reply;
-    bool answered = rpc_reply_body(&call, &reply, sizeof reply, NULL);
+    struct slice free = {0};
+    bool answered = rpc_reply_body(&call, &reply, sizeof reply, &free);
+    if (answered)
+        take_free(lease, free);
     rpc_call_fini(&call);
     buf_put(reports.buf);
     if (result == -ENOENT) {
@@ -206,7 +227,8 @@ static may_yield void settle_fiber(void *arg)
             continue; /* no deadline: this is not how it ends */
         const struct map_view *view = map_client_view(lease->client);
         uint64_t version = view->header->version;
-        bool fences = map_view_fenced_since(view, lease->settled_version);
+        bool fences =
+            map_view_fenced_since(view, lease->settled_version) || map_view_retains_any(view);
         if (fences && !PLANT(MAP_FENCE_UNSETTLED))
             lease->ops->settle(lease->context);
         lease->settled_version = version;
@@ -227,6 +249,7 @@ struct map_lease *map_lease_start(struct rpc *rpc, struct map_client *client, ui
                                 .ops = ops,
                                 .context = context,
                                 .want_reports = true};
+    memset(lease->free, UINT8_MAX, sizeof lease->free); /* MAP_ROOM_WHOLE */
     fiber_spawn_urgent("map-lease", lease_fiber, lease);
     fiber_spawn("map-settle", settle_fiber, lease);
     return lease;

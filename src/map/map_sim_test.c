@@ -430,11 +430,11 @@ static void removal_fiber(void *arg)
     struct map_client *map =
         map_client_start(rpc_new(&identity), seeds, ARRAY_COUNT(seeds), NULL, NULL);
     /* It changes nothing, but connects to the leader. */
-    int result = map_client_change_node(map, 1, MAP_NODE_KEEP, env_now_ns() + NS_PER_S);
+    int result = map_client_change_node(map, 1, MAP_NODE_KEEP, false, env_now_ns() + NS_PER_S);
     assert(result == 0);
     removal->asked = true;
-    removal->result =
-        map_client_change_node(map, removal->node, MAP_NODE_REMOVE, env_now_ns() + 60 * NS_PER_S);
+    removal->result = map_client_change_node(map, removal->node, MAP_NODE_REMOVE, false,
+                                             env_now_ns() + 60 * NS_PER_S);
     removal->done = true;
 }
 

@@ -6,7 +6,9 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "format/wire_meta.h"
+#include "map/bucket.h"
 #include "map/map_internal.h"
+#include "map/placement.h"
 #include "map/rights.h"
 
 /* A map is one run of bytes behind its view. It is shared by reference and never changed once made.
@@ -15,7 +17,7 @@
 struct map_size map_size_of(const struct map_header *header)
 {
     return (struct map_size){header->node_count, header->group_count, header->volume_count,
-                             header->key_count, header->fence_count};
+                             header->key_count,  header->fence_count, header->bucket_count};
 }
 
 static uint32_t map_bytes(struct map_size size)
@@ -23,7 +25,9 @@ static uint32_t map_bytes(struct map_size size)
     return (uint32_t)(sizeof(struct map_header) + size.nodes * sizeof(struct map_node) +
                       size.groups * sizeof(struct map_group) + MAP_META_SLOTS * sizeof(uint32_t) +
                       size.volumes * sizeof(struct map_volume) +
-                      size.keys * sizeof(struct map_key) + size.fences * sizeof(struct map_fence));
+                      size.keys * sizeof(struct map_key) +
+                      size.buckets * sizeof(struct map_bucket) +
+                      size.fences * sizeof(struct map_fence));
 }
 
 /* Point draft and view at the parts of the bytes behind the view. */
@@ -37,13 +41,15 @@ static void lay_out(struct map_draft *draft, struct map_view *view, struct map_s
     draft->meta_slots = (uint32_t *)(void *)(draft->groups + size.groups);
     draft->volumes = (struct map_volume *)(void *)(draft->meta_slots + MAP_META_SLOTS);
     draft->keys = (struct map_key *)(void *)(draft->volumes + size.volumes);
-    draft->fences = (struct map_fence *)(void *)(draft->keys + size.keys);
+    draft->buckets = (struct map_bucket *)(void *)(draft->keys + size.keys);
+    draft->fences = (struct map_fence *)(void *)(draft->buckets + size.buckets);
     view->header = draft->header;
     view->nodes = draft->nodes;
     view->groups = draft->groups;
     view->meta_slots = draft->meta_slots;
     view->volumes = draft->volumes;
     view->keys = draft->keys;
+    view->buckets = draft->buckets;
     view->fences = draft->fences;
     view->refs = 1;
     view->bytes = map_bytes(size);
@@ -53,14 +59,16 @@ void map_draft_new(struct map_draft *draft, struct map_size size)
 {
     assert(size.nodes <= MAP_NODES_MAX && size.groups <= MAP_GROUPS_MAX);
     assert(size.volumes <= MAP_VOLUMES_MAX && size.keys <= MAP_KEYS_MAX &&
-           size.fences <= MAP_FENCES_MAX);
-    _Static_assert(
-        sizeof(struct map_header) + MAP_NODES_MAX * sizeof(struct map_node) +
-                MAP_GROUPS_MAX * sizeof(struct map_group) + MAP_META_SLOTS * sizeof(uint32_t) +
-                MAP_VOLUMES_MAX * sizeof(struct map_volume) +
-                MAP_KEYS_MAX * sizeof(struct map_key) + MAP_FENCES_MAX * sizeof(struct map_fence) <=
-            WIRE_PAYLOAD_MAX,
-        "the largest map is one message");
+           size.fences <= MAP_FENCES_MAX && size.buckets <= MAP_BUCKETS_MAX);
+    _Static_assert(sizeof(struct map_header) + MAP_NODES_MAX * sizeof(struct map_node) +
+                           MAP_GROUPS_MAX * sizeof(struct map_group) +
+                           MAP_META_SLOTS * sizeof(uint32_t) +
+                           MAP_VOLUMES_MAX * sizeof(struct map_volume) +
+                           MAP_KEYS_MAX * sizeof(struct map_key) +
+                           MAP_BUCKETS_MAX * sizeof(struct map_bucket) +
+                           MAP_FENCES_MAX * sizeof(struct map_fence) <=
+                       WIRE_PAYLOAD_MAX,
+                   "the largest map is one message");
     _Static_assert(sizeof(struct map_view) % 8 == 0, "the map behind the view is aligned");
     struct map_view *view = mem_zalloc(sizeof *view + map_bytes(size));
     lay_out(draft, view, size);
@@ -68,7 +76,8 @@ void map_draft_new(struct map_draft *draft, struct map_size size)
     draft->header->node_count = size.nodes;
     draft->header->group_count = size.groups;
     draft->header->volume_count = size.volumes;
-    draft->header->key_count = size.keys;
+    draft->header->key_count = (uint16_t)size.keys;
+    draft->header->bucket_count = (uint16_t)size.buckets;
     draft->header->fence_count = size.fences;
 }
 
@@ -98,14 +107,21 @@ static uint32_t map_crc(const struct map_header *header, uint32_t bytes)
     return crc32c(crc, header + 1, bytes - sizeof zeroed);
 }
 
-struct map_view *map_draft_finish(struct map_draft *draft, uint64_t version)
+struct map_view *map_draft_view(struct map_draft *draft)
 {
     struct map_view *view = draft->view;
-    assert(view && view->refs == 1);
-    draft->header->version = version;
-    draft->header->crc = map_crc(draft->header, view->bytes);
+    view->hosts = map_view_hosts(view, true);
+    view->hosts_up = map_view_hosts(view, false);
     draft->view = NULL;
     return view;
+}
+
+struct map_view *map_draft_finish(struct map_draft *draft, uint64_t version)
+{
+    assert(draft->view && draft->view->refs == 1);
+    draft->header->version = version;
+    draft->header->crc = map_crc(draft->header, draft->view->bytes);
+    return map_draft_view(draft);
 }
 
 void map_draft_drop(struct map_draft *draft)
@@ -137,7 +153,8 @@ bool map_node_valid(const struct map_node *node)
 {
     return node->id <= MAP_NODES_MAX && node->state <= MAP_NODE_DOWN &&
            node->voter <= MAP_VOTER_LEARNER && node->intent <= MAP_NODE_REMOVE && node->host != 0 &&
-           node->host <= MAP_NODES_MAX && text_ends(node->name) && text_ends(node->rack);
+           node->host <= MAP_NODES_MAX && node->dense <= 1 && text_ends(node->name) &&
+           text_ends(node->rack);
 }
 
 static bool nodes_valid(const struct map_view *view)
@@ -225,12 +242,22 @@ static bool slots_valid(const struct map_view *view)
     return true;
 }
 
+bool map_redundancy_valid(const struct map_volume *volume)
+{
+    if (volume->pack_k <= 1) /* as the parent's, or copies */
+        return volume->pack_m < (volume->pack_k ? MAP_COPIES_MAX : 1);
+    return volume->pack_k <= MAP_PACK_K_MAX && volume->pack_m > 0 &&
+           volume->pack_m < MAP_COPIES_MAX;
+}
+
 /* A parent comes before its volumes, so the way up ends at volume 0. */
 static bool volumes_valid(const struct map_view *view)
 {
     for (uint32_t i = 0; i < view->header->volume_count; i++) {
         const struct map_volume *volume = &view->volumes[i];
-        if (volume->copies > MAP_COPIES_MAX || volume->since > view->header->version)
+        if (!map_redundancy_valid(volume) || volume->since > view->header->version ||
+            volume->limits > view->header->version || volume->squeeze > MAP_SQUEEZE_AUTO + 1 ||
+            volume->dedup > MAP_DEDUP_ON + 1 || !map_tier_valid(view, volume))
             return false;
         if (i == 0 ? volume->id != 0 || volume->root != CFS_ROOT_INO
                    : volume->id <= view->volumes[i - 1].id || volume->parent >= volume->id ||
@@ -273,13 +300,17 @@ bool map_header_valid(const struct map_header *header)
     return header->version != 0 && header->oldest_version <= header->version &&
            header->copies != 0 && header->copies <= MAP_COPIES_MAX && header->min_in_sync != 0 &&
            header->min_in_sync <= header->copies && header->copies_wanted <= MAP_COPIES_MAX &&
-           header->readable_data <= 1;
+           header->readable_data <= 1 && header->encrypted_disks <= 1;
 }
 
 static bool view_valid(const struct map_view *view)
 {
     if (!map_header_valid(view->header))
         return false;
+    for (uint32_t i = 0; i < view->header->bucket_count; i++) {
+        if (!map_bucket_valid(&view->buckets[i].place))
+            return false;
+    }
     return nodes_valid(view) && groups_valid(view) && slots_valid(view) && classes_valid(view) &&
            volumes_valid(view) && keys_valid(view) && map_fences_valid(view);
 }
@@ -297,8 +328,8 @@ int map_view_new(const void *bytes, uint32_t count, struct map_view **ret_view)
     memcpy(&header, bytes, sizeof header);
     if (header.magic != MAP_MAGIC || header.node_count > MAP_NODES_MAX ||
         header.group_count > MAP_GROUPS_MAX || header.volume_count > MAP_VOLUMES_MAX ||
-        header.key_count > MAP_KEYS_MAX || header.fence_count > MAP_FENCES_MAX ||
-        count != map_bytes(map_size_of(&header)))
+        header.key_count > MAP_KEYS_MAX || header.bucket_count > MAP_BUCKETS_MAX ||
+        header.fence_count > MAP_FENCES_MAX || count != map_bytes(map_size_of(&header)))
         return -ERR_CORRUPT_WIRE;
     struct map_draft draft;
     map_draft_new(&draft, map_size_of(&header));
@@ -307,7 +338,7 @@ int map_view_new(const void *bytes, uint32_t count, struct map_view **ret_view)
         map_draft_drop(&draft);
         return -ERR_CORRUPT_WIRE;
     }
-    *ret_view = draft.view;
+    *ret_view = map_draft_view(&draft);
     return 0;
 }
 
@@ -347,6 +378,8 @@ const struct map_key *map_view_key(const struct map_view *view, uint64_t number)
 
 const struct map_volume *map_view_volume(const struct map_view *view, uint32_t id)
 {
+    if (view->header->volume_count == 0) /* only in tests: volume 0 is always there */
+        return NULL;
     return bsearch(&id, view->volumes, view->header->volume_count, sizeof view->volumes[0],
                    map_by_id);
 }
@@ -363,9 +396,102 @@ const struct map_volume *map_view_volume_at(const struct map_view *view, uint64_
 uint32_t map_view_volume_copies(const struct map_view *view, uint32_t volume)
 {
     const struct map_volume *found = map_view_volume(view, volume);
-    while (found && found->copies == 0 && found->id != 0)
+    while (found && found->pack_k == 0 && found->id != 0)
         found = map_view_volume(view, found->parent); /* less than before */
-    return found ? found->copies : 0;
+    return found && found->pack_k ? found->pack_m + 1 : 0;
+}
+
+/* What nobody has chosen: as many losses are survived as by the copies, and one more host is there
+ * than there are cells, so that what a lost one had can be made anew. */
+static uint32_t usual_k(const struct map_view *view, uint32_t m)
+{
+    static const uint32_t sizes[] = {8, 4};
+    for (uint32_t i = 0; i < ARRAY_COUNT(sizes) && m > 0; i++) {
+        if (view->hosts > sizes[i] + m)
+            return sizes[i];
+    }
+    return 1;
+}
+
+bool map_view_volume_packs(const struct map_view *view, uint32_t volume,
+                           struct map_pack_policy *ret_policy)
+{
+    const struct map_volume *found = map_view_volume(view, volume);
+    struct map_pack_policy policy = {.after_s = found ? 0 : MAP_PACK_NEVER};
+    while (found) {
+        if (policy.k == 0) {
+            policy.k = found->pack_k;
+            policy.m = found->pack_m;
+        }
+        policy.after_s = policy.after_s ? policy.after_s : found->pack_after_s;
+        policy.squeeze = policy.squeeze ? policy.squeeze : found->squeeze;
+        policy.dedup = policy.dedup ? policy.dedup : found->dedup;
+        found = found->id ? map_view_volume(view, found->parent) : NULL; /* less than before */
+    }
+    if (policy.k == 0) {
+        policy.by_hosts = 1;
+        policy.m = view->header->copies - 1;
+        policy.k = usual_k(view, policy.m);
+    }
+    policy.after_s = policy.after_s ? policy.after_s : MAP_PACK_AFTER_S;
+    const struct map_tier_policy tier = map_view_volume_tier(view, volume);
+    if (tier.bucket != 0) {
+        policy.tier = volume + 1;
+        policy.after_s = MIN(policy.after_s, tier.upload_s);
+        if (policy.squeeze == 0 || policy.squeeze == MAP_SQUEEZE_AUTO + 1)
+            policy.squeeze = MAP_SQUEEZE_ZSTD + 1; /* a later change would be a second upload */
+    }
+    policy.squeeze = policy.squeeze ? policy.squeeze - 1 : (uint32_t)MAP_SQUEEZE_OFF;
+    policy.cools = policy.squeeze == MAP_SQUEEZE_AUTO;
+    policy.squeeze = policy.cools ? (uint32_t)MAP_SQUEEZE_LZ4 : policy.squeeze;
+    policy.dedup = policy.dedup ? policy.dedup - 1 : (uint32_t)MAP_DEDUP_OFF;
+    *ret_policy = policy;
+    return policy.after_s != MAP_PACK_NEVER;
+}
+
+uint32_t map_view_hosts(const struct map_view *view, bool with_down)
+{
+    bool counted[MAP_NODES_MAX + 1] = {0};
+    uint32_t hosts = 0;
+    for (uint32_t i = 0; i < view->header->node_count; i++) {
+        const struct map_node *node = &view->nodes[i];
+        bool is_there = node->state == MAP_NODE_UP || (with_down && node->state == MAP_NODE_DOWN);
+        if (!is_there || node->intent != MAP_NODE_KEEP || counted[node->host])
+            continue;
+        counted[node->host] = true;
+        hosts++;
+    }
+    return hosts;
+}
+
+void map_view_holders(const struct map_view *view, uint64_t weights[MAP_NODES_MAX])
+{
+    bool dense = false;
+    for (uint32_t i = 0; i < view->header->node_count; i++) {
+        const struct map_node *node = &view->nodes[i];
+        weights[i] = node->state != MAP_NODE_NEW && node->intent == MAP_NODE_KEEP;
+        dense |= node->dense != 0;
+    }
+    if (dense)
+        placement_prefer_fast(view->nodes, view->header->node_count, map_view_copies_most(view),
+                              weights);
+    for (uint32_t i = 0; i < view->header->node_count; i++) /* nobody takes their place at once */
+        weights[i] = view->nodes[i].state == MAP_NODE_UP ? weights[i] : 0;
+}
+
+bool map_view_retains(const struct map_view *view, uint32_t volume)
+{
+    const struct map_volume *found = map_view_volume(view, volume);
+    return found && found->retain_s != 0;
+}
+
+bool map_view_retains_any(const struct map_view *view)
+{
+    for (uint32_t i = 0; i < view->header->volume_count; i++) {
+        if (view->volumes[i].retain_s != 0)
+            return true;
+    }
+    return false;
 }
 
 bool map_view_volume_inside(const struct map_view *view, uint32_t volume, uint32_t other)
@@ -402,6 +528,8 @@ void map_view_copies(const struct map_view *view, uint32_t ret_wanted[MAP_COPIES
     bool is_plain = view->header->classes[0].count + view->header->meta_groups ==
                     view->header->group_count; /* there are no other classes */
     for (uint32_t i = 0; i < view->header->volume_count && !is_plain; i++) {
+        if (view->volumes[i].root == 0)
+            continue; /* it was removed, and had no files */
         used[map_view_volume_copies(view, view->volumes[i].id)] = true;
         moving |= view->volumes[i].since != 0;
     }
@@ -409,6 +537,15 @@ void map_view_copies(const struct map_view *view, uint32_t ret_wanted[MAP_COPIES
         bool counts = copies != 0 && (used[copies] || moving);
         ret_wanted[copies] = counts ? copies : view->header->copies;
     }
+}
+
+uint32_t map_view_copies_most(const struct map_view *view)
+{
+    uint32_t wanted[MAP_COPIES_MAX + 1], most = 0;
+    map_view_copies(view, wanted);
+    for (uint32_t i = 0; i < ARRAY_COUNT(wanted); i++)
+        most = MAX(most, i == 0 || view->header->classes[i].count > 0 ? wanted[i] : 0);
+    return most;
 }
 
 const struct map_class *map_view_class(const struct map_view *view, uint32_t copies)
@@ -422,7 +559,8 @@ const struct map_group *map_view_of_object(const struct map_view *view, struct f
     const struct map_class *class = map_view_class(view, file.copies);
     if (class->count == 0)
         return NULL;
-    return &view->groups[class->first + hash_u64(hash_u64(file.ino) + index) % class->count];
+    const uint64_t seed = hash_u64(file.spread ? file.spread : file.ino);
+    return &view->groups[class->first + hash_u64(seed + index) % class->count];
 }
 
 uint32_t map_group_in_sync_count(const struct map_group *group)

@@ -7,6 +7,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
@@ -16,6 +17,7 @@
 #include "base/errors.h"
 #include "base/random.h"
 #include "format/disk_meta.h"
+#include "map/bucket.h"
 #include "map/map_delta.h"
 #include "map/map_fixture.h"
 #include "map/placement.h"
@@ -379,6 +381,7 @@ static void test_volume_copies(void **state)
     const uint64_t dir = META_INO_DIR | 7, other = META_INO_DIR | 8;
     struct map_view *view = fixture_first_map(4, 2, 2, 32);
     const struct file_id two = {.ino = 77}, three = {.ino = 77, .copies = 3};
+    const struct file_id beside = {.ino = 78, .spread = 77};
     (void)state;
     for (uint32_t node = 1; node <= 4; node++)
         assert_int_equal(fixture_apply(&view,
@@ -394,7 +397,7 @@ static void test_volume_copies(void **state)
                             (struct map_volume){.id = 2, .parent = 1, .root = other}),
                      0);
     assert_null(map_view_of_object(view, three, 0));
-    const struct map_volume set = {.id = 1, .copies = 3};
+    const struct map_volume set = {.id = 1, .pack_k = 1, .pack_m = 2};
     assert_int_equal(volume(&view, MAP_COMMAND_VOLUME_SET, set), 0);
     assert_int_equal(volume(&view, MAP_COMMAND_VOLUME_SET, set), -ERR_CAS_FAILED);
     assert_int_equal(view->header->group_count, 2 + 32 + 8);
@@ -406,28 +409,267 @@ static void test_volume_copies(void **state)
         const struct map_group *group = map_view_of_object(view, three, i);
         assert_true(group->copies == 3 && group->member_count == 3);
         assert_int_equal(map_view_of_object(view, two, i)->member_count, 2);
+        assert_ptr_equal(map_view_of_object(view, beside, i), map_view_of_object(view, two, i));
     }
     struct map_view *copy;
     assert_int_equal(map_view_new(map_view_bytes(view), view->bytes, &copy), 0);
     map_view_put(copy);
-    assert_int_equal(
-        volume(&view, MAP_COMMAND_VOLUME_SET, (struct map_volume){.id = 2, .copies = 3}), 0);
+    const struct map_volume same = {.id = 2, .pack_k = 2, .pack_m = 2};
+    assert_int_equal(volume(&view, MAP_COMMAND_VOLUME_SET, same), 0);
     assert_int_equal(view->volumes[2].since, since); /* they have it anyhow */
     struct map_command moved = {.type = MAP_COMMAND_VOLUMES_MOVED, .version = since - 1};
     assert_int_equal(fixture_apply(&view, &moved, NULL, 0), -ERR_CAS_FAILED);
     moved.version = since;
     assert_int_equal(fixture_apply(&view, &moved, NULL, 0), 0);
     assert_true(view->volumes[1].since == 0 && view->volumes[2].since == 0);
-    assert_int_equal(
-        volume(&view, MAP_COMMAND_VOLUME_SET, (struct map_volume){.id = 1, .copies = 5}), -EINVAL);
     const struct map_volume trash = {.id = 1, .trash_s = 60};
     struct map_command set_trash = {.type = MAP_COMMAND_VOLUME_SET, .op = MAP_VOLUME_TRASH};
     assert_int_equal(fixture_apply(&view, &set_trash, &trash, sizeof trash), 0);
     assert_int_equal(fixture_apply(&view, &set_trash, &trash, sizeof trash), -ERR_CAS_FAILED);
     assert_true(view->volumes[1].trash_s == 60 && view->volumes[2].trash_s == 0);
-    assert_true(view->volumes[1].copies == 3 && view->volumes[1].since == 0);
-    set_trash.op = MAP_VOLUME_TRASH + 1;
+    assert_true(map_view_volume_copies(view, 1) == 3 && view->volumes[1].since == 0);
+    const struct map_volume limits = {.id = 1, .limits = 1}, none = {.id = 1};
+    set_trash.op = MAP_VOLUME_LIMITS;
+    for (uint32_t i = 0; i < 2; i++) { /* each change has another version */
+        assert_int_equal(fixture_apply(&view, &set_trash, &limits, sizeof limits), 0);
+        assert_int_equal(view->volumes[1].limits, view->header->version);
+    }
+    assert_int_equal(fixture_apply(&view, &set_trash, &none, sizeof none), 0);
+    assert_int_equal(view->volumes[1].limits, 0);
+    set_trash.op = MAP_VOLUME_EVICT_AFTER + 1;
     assert_int_equal(fixture_apply(&view, &set_trash, &trash, sizeof trash), -EINVAL);
+    uint32_t wanted[MAP_COPIES_MAX + 1];
+    map_view_copies(view, wanted);
+    assert_int_equal(wanted[3], 3);
+    assert_int_equal(volume(&view, MAP_COMMAND_VOLUME_REMOVE, (struct map_volume){.id = 2}), 0);
+    assert_int_equal(volume(&view, MAP_COMMAND_VOLUME_REMOVE, (struct map_volume){.id = 1}), 0);
+    map_view_copies(view, wanted);
+    assert_int_equal(wanted[3], 2); /* nobody has files there any more */
+    map_view_put(view);
+}
+
+static int set(struct map_view **view, enum map_volume_setting setting, struct map_volume row)
+{
+    const struct map_command command = {.type = MAP_COMMAND_VOLUME_SET, .op = setting};
+    return fixture_apply(view, &command, &row, sizeof row);
+}
+
+static int set_shape(struct map_view **view, uint32_t id, uint16_t k, uint16_t m)
+{
+    return set(view, MAP_VOLUME_REDUNDANCY,
+               (struct map_volume){.id = id, .pack_k = k, .pack_m = m});
+}
+
+/* "k+m after_s squeeze", and "dedup" if it is on; "-": it is not packed. */
+static const char *policy(const struct map_view *view, uint32_t id)
+{
+    static char text[64];
+    struct map_pack_policy is;
+    if (!map_view_volume_packs(view, id, &is))
+        return "-";
+    snprintf(text, sizeof text, "%u+%u %u %u%s", is.k, is.m, is.after_s, is.squeeze,
+             is.dedup ? " dedup" : "");
+    return text;
+}
+
+/* Volume 2 is in volume 1, which is in volume 0. */
+static void test_volume_packs(void **state)
+{
+    const uint64_t dir = META_INO_DIR | 7;
+    struct map_view *view = fixture_first_map(7, 2, 2, 32);
+    (void)state;
+    for (uint32_t id = 1; id <= 2; id++)
+        assert_int_equal(
+            volume(&view, MAP_COMMAND_VOLUME_ADD,
+                   (struct map_volume){.id = id, .parent = id - 1, .root = dir + id, .pack_k = 9}),
+            0);
+    assert_int_equal(view->volumes[2].pack_k, 0); /* a new one has no settings */
+    assert_string_equal(policy(view, 2), "1+1 86400 0");
+    const struct map_volume after = {.pack_after_s = 600}, lz4 = {.squeeze = MAP_SQUEEZE_LZ4 + 1};
+    assert_int_equal(set(&view, MAP_VOLUME_PACK_AFTER, after), 0);
+    assert_int_equal(set(&view, MAP_VOLUME_PACK_AFTER, after), -ERR_CAS_FAILED);
+    assert_string_equal(policy(view, 2), "1+1 600 0"); /* as many copies as the cluster */
+    assert_int_equal(set(&view, MAP_VOLUME_SQUEEZE, lz4), 0);
+    assert_int_equal(set(&view, MAP_VOLUME_SQUEEZE, (struct map_volume){.squeeze = 5}), -EINVAL);
+    const struct map_volume off = {.id = 2, .squeeze = MAP_SQUEEZE_OFF + 1};
+    const struct map_volume never = {.id = 2, .pack_after_s = MAP_PACK_NEVER};
+    assert_int_equal(set(&view, MAP_VOLUME_SQUEEZE, off), 0);
+    assert_string_equal(policy(view, 1), "1+1 600 1");
+    assert_string_equal(policy(view, 2), "1+1 600 0");
+    const struct map_volume on = {.dedup = MAP_DEDUP_ON + 1};
+    const struct map_volume alone = {.id = 2, .dedup = MAP_DEDUP_OFF + 1};
+    assert_int_equal(set(&view, MAP_VOLUME_DEDUP, on), 0);
+    assert_int_equal(set(&view, MAP_VOLUME_DEDUP, (struct map_volume){.dedup = 3}), -EINVAL);
+    assert_string_equal(policy(view, 2), "1+1 600 0 dedup");
+    assert_int_equal(set(&view, MAP_VOLUME_DEDUP, alone), 0);
+    assert_string_equal(policy(view, 1), "1+1 600 1 dedup");
+    assert_string_equal(policy(view, 2), "1+1 600 0");
+    assert_int_equal(set(&view, MAP_VOLUME_PACK_AFTER, never), 0);
+    assert_string_equal(policy(view, 2), "-");
+    assert_string_equal(policy(view, 3), "-"); /* there is none */
+    map_view_put(view);
+}
+
+/* What nobody has chosen follows from the hosts: k+m of them, and one more. */
+static void test_usual_packs(void **state)
+{
+    static const char *const by_hosts[] = {[1] = "1+2", [7] = "4+2", [11] = "8+2"};
+    struct map_view *view = fixture_first_map(12, 3, 2, 32);
+    struct map_command up = {.type = MAP_COMMAND_NODE_UP, .size_bytes = 100 * GIB};
+    const char *shape = "";
+    (void)state;
+    for (up.node = 1; up.node <= 12; up.node++) {
+        up.incarnation = up.node;
+        assert_int_equal(fixture_apply(&view, &up, NULL, 0), 0);
+        if (up.node < ARRAY_COUNT(by_hosts) && by_hosts[up.node])
+            shape = by_hosts[up.node];
+        assert_memory_equal(policy(view, 0), shape, strlen(shape));
+    }
+    const struct map_command down = {
+        .type = MAP_COMMAND_NODE_DOWN, .node = 12, .incarnation = 12, .op = MAP_DOWN_PROCESS};
+    struct map_command drain = {.type = MAP_COMMAND_NODE_INTENT, .node = 11, .op = MAP_NODE_DRAIN};
+    assert_int_equal(fixture_apply(&view, &down, NULL, 0), 0);
+    assert_int_equal(fixture_apply(&view, &drain, NULL, 0), 0);
+    assert_string_equal(policy(view, 0), "8+2 86400 0"); /* who is down may come back */
+    drain.node = 12;
+    assert_int_equal(fixture_apply(&view, &drain, NULL, 0), 0);
+    assert_string_equal(policy(view, 0), "4+2 86400 0");
+    assert_int_equal(set_shape(&view, 0, 1, 2), 0);
+    assert_string_equal(policy(view, 0), "1+2 86400 0"); /* somebody has chosen */
+    map_view_put(view);
+}
+
+/* W5 of machine_volume.c */
+static void test_volume_hosts(void **state)
+{
+    struct map_view *view = fixture_first_map(7, 2, 2, 32);
+    struct map_command up = {.type = MAP_COMMAND_NODE_UP, .size_bytes = 100 * GIB};
+    const uint16_t none[][2] = {{0, 1}, {1, 5}, {4, 0}, {4, 5}, {MAP_PACK_K_MAX + 1, 1}};
+    (void)state;
+    assert_int_equal(set_shape(&view, 0, 1, 0), -ERR_CAS_FAILED); /* nobody has been there yet */
+    for (up.node = 1; up.node <= 6; up.node++) {
+        up.incarnation = up.node;
+        assert_int_equal(fixture_apply(&view, &up, NULL, 0), 0);
+    }
+    for (uint32_t i = 0; i < ARRAY_COUNT(none); i++)
+        assert_int_equal(set_shape(&view, 0, none[i][0], none[i][1]), -EINVAL);
+    assert_int_equal(set_shape(&view, 0, 5, 2), -ERR_CAS_FAILED);
+    assert_int_equal(set_shape(&view, 0, 4, 2), 0);
+    assert_int_equal(map_view_volume_copies(view, 0), 3);
+    assert_int_equal(view->volumes[0].since, view->header->version);
+    const struct map_command down = {
+        .type = MAP_COMMAND_NODE_DOWN, .node = 6, .incarnation = 6, .op = MAP_DOWN_PROCESS};
+    assert_int_equal(fixture_apply(&view, &down, NULL, 0), 0);
+    assert_true(map_view_hosts(view, false) == 5 && map_view_hosts(view, true) == 6);
+    assert_int_equal(set_shape(&view, 0, 5, 1), 0); /* it may come back */
+    const struct map_command drain = {
+        .type = MAP_COMMAND_NODE_INTENT, .node = 5, .op = MAP_NODE_DRAIN};
+    assert_int_equal(fixture_apply(&view, &drain, NULL, 0), 0);
+    assert_int_equal(set_shape(&view, 0, 4, 2), -ERR_CAS_FAILED);
+    assert_int_equal(set_shape(&view, 0, 3, 2), 0);
+    struct map_view *copy;
+    assert_int_equal(map_view_new(map_view_bytes(view), view->bytes, &copy), 0);
+    map_view_put(copy);
+    assert_int_equal(set_shape(&view, 0, 0, 0), 0);
+    assert_int_equal(map_view_volume_copies(view, 0), 0);
+    map_view_put(view);
+}
+
+static int raise_copies(struct map_view **view, uint32_t copies)
+{
+    const struct map_command command = {.type = MAP_COMMAND_COPIES_RAISE, .op = copies};
+    return fixture_apply(view, &command, NULL, 0);
+}
+
+/* W6 of machine_volume.c */
+static void test_volume_many_losses(void **state)
+{
+    struct map_view *view = fixture_first_map(9, 2, 2, 32);
+    struct map_command up = {.type = MAP_COMMAND_NODE_UP, .size_bytes = 100 * GIB};
+    (void)state;
+    for (up.node = 1; up.node <= 9; up.node++) {
+        up.incarnation = up.node;
+        assert_int_equal(fixture_apply(&view, &up, NULL, 0), 0);
+        assert_int_equal(raise_copies(&view, 4), up.node == 4 ? 0 : -ERR_CAS_FAILED);
+        assert_int_equal(set_shape(&view, 0, 2, 3), up.node == 7 ? 0 : -ERR_CAS_FAILED);
+    }
+    assert_int_equal(set_shape(&view, 0, 2, 4), -ERR_CAS_FAILED);
+    assert_int_equal(set_shape(&view, 0, 1, 4), -ERR_CAS_FAILED);
+    assert_int_equal(raise_copies(&view, 3), -ERR_CAS_FAILED);
+    assert_int_equal(raise_copies(&view, 6), -ERR_CAS_FAILED);
+    assert_int_equal(raise_copies(&view, 5), 0);
+    assert_int_equal(set_shape(&view, 0, 6, 4), -ERR_CAS_FAILED);
+    assert_int_equal(set_shape(&view, 0, 5, 4), 0);
+    assert_int_equal(map_view_volume_copies(view, 0), 5);
+    map_view_put(view);
+}
+
+static int set_date(struct map_view **view, enum map_volume_setting setting, uint64_t retain_s)
+{
+    const struct map_command command = {.type = MAP_COMMAND_VOLUME_SET, .op = setting};
+    const struct map_volume volume = {.id = 1, .retain_s = retain_s};
+    return fixture_apply(view, &command, &volume, sizeof volume);
+}
+
+/* N1 of retain.c */
+static void test_volume_date(void **state)
+{
+    const uint64_t dir = META_INO_DIR | 7, other = META_INO_DIR | 8;
+    struct map_view *view = fixture_first_map(4, 2, 2, 32);
+    const struct map_volume first = {.id = 1, .root = dir};
+    const struct map_volume inner = {.id = 2, .parent = 1, .root = other};
+    (void)state;
+    assert_int_equal(volume(&view, MAP_COMMAND_VOLUME_ADD, first), 0);
+    assert_false(map_view_retains(view, 1) || map_view_retains_any(view));
+    assert_int_equal(set_date(&view, MAP_VOLUME_RETAIN, 5000), 0);
+    assert_true(map_view_retains(view, 1) && map_view_retains_any(view));
+    assert_false(map_view_retains(view, 0));
+    assert_int_equal(set_date(&view, MAP_VOLUME_RETAIN, 4999), -ERR_CAS_FAILED);
+    assert_int_equal(set_date(&view, MAP_VOLUME_RETAIN, 0), -ERR_CAS_FAILED);
+    assert_int_equal(volume(&view, MAP_COMMAND_VOLUME_ADD, inner), -ERR_CAS_FAILED);
+    assert_int_equal(volume(&view, MAP_COMMAND_VOLUME_REMOVE, first), -ERR_CAS_FAILED);
+    assert_int_equal(set_date(&view, MAP_VOLUME_RETAIN, 6000), 0);
+    assert_int_equal(set_date(&view, MAP_VOLUME_FREE, 5000), -ERR_CAS_FAILED); /* it was moved */
+    assert_int_equal(view->volumes[1].retain_s, 6000);
+    assert_int_equal(set_date(&view, MAP_VOLUME_FREE, 6000), 0);
+    assert_false(map_view_retains_any(view));
+    assert_int_equal(volume(&view, MAP_COMMAND_VOLUME_REMOVE, first), 0);
+    map_view_put(view);
+}
+
+static int set_tier(struct map_view **view, enum map_volume_setting setting, struct map_volume row)
+{
+    const struct map_command command = {.type = MAP_COMMAND_VOLUME_SET, .op = setting};
+    return fixture_apply(view, &command, &row, sizeof row);
+}
+
+static void test_volume_tier(void **state)
+{
+    const struct map_command add = {.type = MAP_COMMAND_BUCKET_ADD};
+    struct map_bucket bucket = {.place = {.name = "a", .endpoint = "http://s3", .bucket = "b"}};
+    struct map_view *view = fixture_first_map(4, 2, 2, 32), *copy;
+    (void)state;
+    for (uint32_t i = 0; i <= MAP_BUCKETS_MAX; i++, bucket.place.name[0]++)
+        assert_int_equal(fixture_apply(&view, &add, &bucket, sizeof bucket),
+                         i < MAP_BUCKETS_MAX ? 0 : -ERR_CAS_FAILED);
+    struct map_volume inner = {
+        .id = 1, .root = META_INO_DIR | 7, .tier = MAP_TIER_OFF, .evict_s = 9};
+    const struct map_volume outer = {.tier = 2, .evict_percent = 50, .evict_s = 7};
+    assert_int_equal(volume(&view, MAP_COMMAND_VOLUME_ADD, inner), 0);
+    assert_int_equal(map_view_bucket_named(view, "b"), 2);
+    assert_int_equal(set_tier(&view, MAP_VOLUME_TIER, outer), 0);
+    assert_int_equal(set_tier(&view, MAP_VOLUME_EVICT_AFTER, outer), 0);
+    assert_int_equal(set_tier(&view, MAP_VOLUME_EVICT_SPACE, outer), 0);
+    struct map_tier_policy policy = map_view_volume_tier(view, 1);
+    assert_true(policy.bucket == 2 && policy.evict_percent == 50 && policy.evict_s == 0);
+    assert_int_equal(set_tier(&view, MAP_VOLUME_TIER, inner), 0);
+    assert_int_equal(set_tier(&view, MAP_VOLUME_EVICT_AFTER, inner), 0);
+    policy = map_view_volume_tier(view, 1);
+    assert_true(policy.bucket == 0 && policy.evict_percent == 0 && policy.evict_s == 9);
+    inner.evict_percent = MAP_EVICT_PERCENT_MAX + 1;
+    assert_int_equal(set_tier(&view, MAP_VOLUME_EVICT_SPACE, inner), -EINVAL);
+    assert_int_equal(map_view_new(map_view_bytes(view), view->bytes, &copy), 0);
+    map_view_put(copy);
     map_view_put(view);
 }
 
@@ -435,6 +677,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_volumes),      cmocka_unit_test(test_volume_copies),
+        cmocka_unit_test(test_volume_packs), cmocka_unit_test(test_volume_tier),
+        cmocka_unit_test(test_volume_hosts), cmocka_unit_test(test_volume_many_losses),
+        cmocka_unit_test(test_usual_packs),  cmocka_unit_test(test_volume_date),
         cmocka_unit_test(test_round_trip),   cmocka_unit_test(test_hostile),
         cmocka_unit_test(test_group_id),     cmocka_unit_test(test_placement),
         cmocka_unit_test(test_racks),        cmocka_unit_test(test_hosts),

@@ -5,6 +5,40 @@
 
 #include "base/assert.h"
 #include "base/hash.h"
+#include "base/plant.h"
+
+/* Fast and dense devices.
+ *
+ * Groups are hot: their logs, their rows, and the data that programs change. So fast devices hold
+ * them, and dense ones hold packs (data/cell_place.c).
+ *
+ * A group has its copies on different hosts. If fewer hosts have a fast device than there are to be
+ * copies, dense devices of the other hosts help out. The fast ones then still have a copy of as
+ * many groups as they can: they count FAST_FIRST times their size. So a cluster of dense devices
+ * alone works like any other, and the loss of a fast one costs speed, not copies. */
+
+enum { FAST_FIRST = 1 << 12 }; /* the planner multiplies it by the size in GiB and by all copies */
+
+void placement_prefer_fast(const struct map_node *nodes, uint32_t count, uint32_t copies,
+                           uint64_t *weights)
+{
+    bool fast[MAP_NODES_MAX + 1] = {0}; /* by host */
+    uint32_t hosts = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (weights[i] == 0 || nodes[i].dense)
+            continue;
+        hosts += !fast[nodes[i].host];
+        fast[nodes[i].host] = true;
+    }
+    bool help = false;
+    for (uint32_t i = 0; i < count; i++) {
+        if (nodes[i].dense && (hosts >= copies || fast[nodes[i].host]) && !PLANT(MAP_DENSE_ALIKE))
+            weights[i] = 0;
+        help |= nodes[i].dense && weights[i] > 0;
+    }
+    for (uint32_t i = 0; i < count && help; i++)
+        weights[i] *= nodes[i].dense ? 1 : FAST_FIRST;
+}
 
 /* -log2(u) for u = (h + 1) / 2^64, as a number with 40 fractional bits: count leading zeroes for
  * the whole part, then one bit per squaring of the mantissa. Exact integers, no libm: the same on

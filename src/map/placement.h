@@ -13,10 +13,17 @@ struct placement_node {
     uint32_t host;     /* two of the same host never hold the same group */
     uint32_t rack;     /* equal numbers share a failure domain; 0: a domain of its own */
     uint64_t weight;   /* share of the load it is to have; 0: takes none */
-    uint32_t load;     /* members it has */
-    uint32_t load_max; /* is chosen beyond this only if nobody else is left */
+    uint64_t load;     /* members it has, in the caller's unit */
+    uint64_t load_max; /* is chosen beyond this only if nobody else is left */
 };
 
+/* Of those that may hold groups, by weight (0: not), leave the right ones (theory in placement.c).
+ * copies: that any group is to have. */
+void placement_prefer_fast(const struct map_node *nodes, uint32_t count, uint32_t copies,
+                           uint64_t *weights);
+/* The same of a map. By index of the node: not 0, if it is up and groups are for it. */
+struct map_view;
+void map_view_holders(const struct map_view *view, uint64_t weights[MAP_NODES_MAX]);
 /* As of the map, without load. weight 0: is not to be chosen. */
 void placement_node_init(struct placement_node *ret_node, const struct map_node *node,
                          uint64_t weight);

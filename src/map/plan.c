@@ -2,6 +2,7 @@
 #include "map/plan.h"
 
 #include "base/mem.h"
+#include "base/plant.h"
 #include "map/plan_internal.h"
 
 /* Where replicas should be, and the next steps to get there.
@@ -38,18 +39,29 @@
  *     members in sync one is made primary that has no more copies to make than another, give or
  *     take a quarter (plan_source.c). The receivers do not depend on the primaries, so the next
  *     plan finds no primaries to change.
+ *  P7 Dense devices hold groups only where there are no fast ones (placement.c). Groups leave all
+ *     others, as if these were drained.
  *
  * Minimal movement. A new node gets replicas until it has its share, less a sixteenth, and no other
  * node gets any. Rendezvous hashing chooses the groups: those that hash best to the new node.
  *
- * Limits. Loads are counted in groups of a kind, not in bytes: hashing spreads files and
- * objects evenly over groups.
+ * Loads. A replica counts by its bytes, compared with the mean of all groups of its kind. Hashing
+ * gives groups of one class (map_class) equally much. But one class may have more than another, and
+ * volumes change. Some bytes are added to each group, so that empty ones count, too: they may fill,
+ * and somebody has to lead them. Sizes are rounded, and looked at every ten minutes, so that small
+ * changes move nothing. While a cluster is nearly empty, all groups weigh the same.
  *
  * Time. The leader makes a plan after every change of the map, so nothing may look at all pairs of
  * groups and nodes. A plan passes over the groups a few times, and over the nodes a few times for
  * each of its changes. Balancing has a bound of its own (plan_balance.c).
  *
  * Not here: when to look (controller.c), whether a step is safe (machine_group.c). */
+
+enum {
+    ADDED_MIB = 64,   /* to each group */
+    WEIGHT_STEPS = 8, /* sizes are rounded to eighths of the mean */
+    WEIGHT_MOST = 64,
+};
 
 static bool list_has(const struct map_ids *list, uint32_t *cursor, uint32_t node)
 {
@@ -71,7 +83,8 @@ static void look_at_domain(struct planner *planner, const struct map_node *node,
     planner->domains_shared |= node->rack[0] != 0 || node->target > 0;
 }
 
-static void look_at_nodes(struct planner *planner)
+/* Find out who is there, and how much of the groups each is to have: 0, if none. */
+static void look_who_stays(struct planner *planner, uint64_t *weights)
 {
     uint32_t sure = 0;
     uint32_t lost = 0;
@@ -81,11 +94,24 @@ static void look_at_nodes(struct planner *planner)
         planner->indexes[node->id] = (uint16_t)i;
         bool is_lost = list_has(&planner->facts->lost, &lost, node->id);
         place->up = list_has(&planner->facts->sure, &sure, node->id) && node->state == MAP_NODE_UP;
-        place->taker = place->up && node->intent == MAP_NODE_KEEP;
         place->absent = node->state != MAP_NODE_UP && (is_lost || node->intent == MAP_NODE_REMOVE);
-        place->stays =
-            node->intent == MAP_NODE_KEEP && node->state != MAP_NODE_NEW && !place->absent;
-        place->weight = MAX(node->size_bytes / GIB, 1ull);
+        bool stays = node->intent == MAP_NODE_KEEP && node->state != MAP_NODE_NEW && !place->absent;
+        weights[i] = stays ? MAX(node->size_bytes / GIB, 1ull) : 0;
+    }
+    placement_prefer_fast(planner->view->nodes, planner->view->header->node_count,
+                          map_view_copies_most(planner->view), weights);
+}
+
+static void look_at_nodes(struct planner *planner)
+{
+    uint64_t weights[MAP_NODES_MAX];
+    look_who_stays(planner, weights);
+    for (uint32_t i = 0; i < planner->view->header->node_count; i++) {
+        const struct map_node *node = &planner->view->nodes[i];
+        struct plan_place *place = &planner->places[i];
+        place->stays = weights[i] > 0; /* P7 */
+        place->taker = place->stays && place->up;
+        place->weight = weights[i];
         place->host = node->host;
         planner->host_weights[node->host] += place->stays ? place->weight : 0;
         for (uint32_t kind = 0; kind < PLAN_KINDS; kind++)
@@ -105,13 +131,12 @@ static void share_fix(struct planner *planner, uint32_t kind, uint32_t host, uin
 }
 
 /* Give every node that stays its share, by weight. A host can use no more than one replica of each
- * group. */
-static void share_out(struct planner *planner, uint32_t kind, uint32_t groups)
+ * group: most. */
+static void share_out(struct planner *planner, uint32_t kind, uint64_t most)
 {
     uint32_t count = planner->view->header->node_count;
-    uint64_t left = planner->wanted[kind] * PLAN_ONE;
+    uint64_t left = planner->wanted[kind];
     uint64_t weights = 0;
-    uint64_t most = (uint64_t)groups * PLAN_ONE;
     for (uint32_t i = 0; i < count; i++)
         weights += planner->places[i].stays ? planner->places[i].weight : 0;
     for (bool again = true; again && weights > 0;) {
@@ -119,7 +144,7 @@ static void share_out(struct planner *planner, uint32_t kind, uint32_t groups)
         for (uint32_t i = 0; i < count; i++) {
             struct plan_place *place = &planner->places[i];
             uint64_t of_host = planner->host_weights[place->host];
-            if (!place->stays || place->share[kind] != 0 || left / weights * of_host < most)
+            if (!place->stays || place->share[kind] != 0 || left * of_host / weights < most)
                 continue;
             share_fix(planner, kind, place->host, most);
             left -= MIN(left, most); /* it can have no more: the others share the rest */
@@ -131,7 +156,7 @@ static void share_out(struct planner *planner, uint32_t kind, uint32_t groups)
         struct plan_place *place = &planner->places[i];
         if (place->stays && place->share[kind] == 0 && weights > 0)
             place->share[kind] = (int64_t)(left * place->weight / weights);
-        place->nodes[kind].load_max = (uint32_t)div_up((uint64_t)place->share[kind], PLAN_ONE);
+        place->nodes[kind].load_max = round_up((uint64_t)place->share[kind], PLAN_ONE);
     }
 }
 
@@ -179,22 +204,59 @@ static int32_t choose_leaver(const struct planner *planner, const struct map_gro
     return best;
 }
 
+/* Of the groups of a kind whose sizes are known, in MiB. */
+static uint64_t mean_size(const struct planner *planner, uint32_t kind)
+{
+    uint64_t sum = 0, count = 0;
+    for (uint32_t g = 0; g < planner->view->header->group_count; g++) {
+        const uint32_t size = planner->facts->sizes[g];
+        if (plan_kind(&planner->view->groups[g]) != kind || size == UINT32_MAX)
+            continue;
+        sum += size;
+        count++;
+    }
+    return sum / MAX(count, 1ull);
+}
+
+static void weigh_groups(struct planner *planner)
+{
+    uint64_t mean[PLAN_KINDS] = {0};
+    for (uint32_t kind = 0; kind < PLAN_KINDS; kind++) {
+        planner->lightest[kind] = PLAN_ONE;
+        mean[kind] = planner->facts->sizes ? mean_size(planner, kind) : 0;
+    }
+    for (uint32_t g = 0; g < planner->view->header->group_count; g++) {
+        const uint32_t kind = plan_kind(&planner->view->groups[g]);
+        const uint32_t size = planner->facts->sizes ? planner->facts->sizes[g] : UINT32_MAX;
+        const uint64_t known = size == UINT32_MAX || PLANT(MAP_BYTES_IGNORED) ? mean[kind] : size;
+        const uint64_t added = mean[kind] / WEIGHT_STEPS + ADDED_MIB;
+        const uint64_t usual = mean[kind] + added;
+        const uint64_t steps = ((known + added) * WEIGHT_STEPS + usual / 2) / usual;
+        planner->weights[g] =
+            (uint32_t)MIN(MAX(steps, 1ull), (uint64_t)WEIGHT_MOST * WEIGHT_STEPS) *
+            (PLAN_ONE / WEIGHT_STEPS);
+        planner->lightest[kind] = MIN(planner->lightest[kind], planner->weights[g]);
+    }
+}
+
 static void look_at_groups(struct planner *planner)
 {
-    uint32_t groups[PLAN_KINDS] = {0};
+    uint64_t whole[PLAN_KINDS] = {0}; /* one replica of each group */
     const struct map_view *view = planner->view;
+    weigh_groups(planner);
     for (uint32_t g = 0; g < view->header->group_count; g++) {
         const struct map_group *group = &view->groups[g];
         uint32_t kind = plan_kind(group);
         uint32_t in_sync = map_group_in_sync_count(group);
         uint32_t coming = 0;
         planner->in_sync[g] = (uint8_t)in_sync;
-        groups[kind]++;
-        planner->wanted[kind] += plan_copies(planner, group);
+        whole[kind] += plan_weight(planner, group);
+        planner->wanted[kind] +=
+            (uint64_t)plan_copies(planner, group) * plan_weight(planner, group);
         for (uint32_t m = 0; m < group->member_count; m++) {
             planner->members[g][m] = (uint16_t)plan_index(planner, group->members[m].node);
             struct plan_place *place = &planner->places[plan_place(planner, group, m)];
-            place->nodes[kind].load++;
+            place->nodes[kind].load += plan_weight(planner, group);
             bool comes = group->members[m].state == MAP_MEMBER_JOINING && place->up;
             place->incoming[kind] += comes && group->primary != 0;
             coming += comes;
@@ -207,7 +269,7 @@ static void look_at_groups(struct planner *planner)
         }
     }
     for (uint32_t kind = 0; kind < PLAN_KINDS; kind++)
-        share_out(planner, kind, groups[kind]);
+        share_out(planner, kind, whole[kind]);
     /* Do not count members that will go where they still are. */
     for (uint32_t g = 0; g < view->header->group_count; g++) {
         const struct map_group *group = &view->groups[g];
@@ -220,7 +282,7 @@ static void look_at_groups(struct planner *planner)
         if (leaver >= 0)
             planner->places[plan_place(planner, group, (uint32_t)leaver)]
                 .nodes[plan_kind(group)]
-                .load--;
+                .load -= plan_weight(planner, group);
     }
 }
 
@@ -256,6 +318,7 @@ void plan_make(const struct plan_facts *facts, struct plan *ret_plan)
         .places = mem_zalloc((nodes + 1) * sizeof(struct plan_place)),
         .candidates = mem_zalloc((nodes + 1) * sizeof(struct placement_node)),
         .touched = mem_zalloc(facts->view->header->group_count + 1),
+        .weights = mem_zalloc((facts->view->header->group_count + 1) * sizeof(uint32_t)),
         .in_sync = mem_zalloc(facts->view->header->group_count + 1),
         .leavers = mem_zalloc(facts->view->header->group_count + 1),
         .members =
@@ -274,6 +337,7 @@ void plan_make(const struct plan_facts *facts, struct plan *ret_plan)
     mem_free(planner.places);
     mem_free(planner.candidates);
     mem_free(planner.touched);
+    mem_free(planner.weights);
     mem_free(planner.in_sync);
     mem_free(planner.leavers);
     mem_free(planner.members);

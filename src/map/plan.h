@@ -15,7 +15,8 @@ struct plan_facts {
     /* May the in-sync member be dropped now? Not while it could still believe to be primary. */
     bool (*may_drop)(void *context, uint32_t group, uint32_t node);
     void *context;
-    bool balance; /* also even out */
+    bool balance;          /* also even out */
+    const uint32_t *sizes; /* of groups, by index, in MiB; UINT32_MAX: not known. NULL: all alike */
 };
 
 struct plan {

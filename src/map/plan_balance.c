@@ -86,7 +86,7 @@ static bool give(struct planner *planner, const struct map_group *group, uint32_
     const struct map_node *nodes = planner->view->nodes;
     if (!plan_move(planner, group, nodes[to].id, nodes[from].id))
         return false;
-    planner->places[from].nodes[plan_kind(group)].load--;
+    planner->places[from].nodes[plan_kind(group)].load -= plan_weight(planner, group);
     return true;
 }
 
@@ -112,19 +112,22 @@ static int32_t richest(const struct balancing *balancing, uint32_t to, int64_t l
     return best;
 }
 
-/* Of the groups that one node can give to the other, the one that hashes best to the receiver;
- * NULL: none. */
+/* Of the groups that one node can give to the other, and that bring both closer to their shares
+ * (P3), the one that hashes best to the receiver; NULL: none. */
 static const struct map_group *choose_gift(const struct balancing *balancing, uint32_t from,
                                            uint32_t to)
 {
     const struct planner *planner = balancing->planner;
     uint32_t to_id = planner->view->nodes[to].id;
+    const int64_t apart =
+        plan_excess(planner, balancing->kind, from) - plan_excess(planner, balancing->kind, to);
     const struct map_group *best = NULL;
     uint64_t best_hash = 0;
     for (uint32_t i = balancing->first[from]; i < balancing->first[from + 1]; i++) {
         const struct map_group *group = &planner->view->groups[balancing->groups[i]];
         uint64_t hash = placement_hash(plan_key(group), to_id);
-        if ((!best || hash > best_hash) && fits(planner, group, from, to)) {
+        if ((!best || hash > best_hash) && plan_weight(planner, group) < apart &&
+            fits(planner, group, from, to)) {
             best = group;
             best_hash = hash;
         }
@@ -136,7 +139,7 @@ static const struct map_group *choose_gift(const struct balancing *balancing, ui
 static bool fetch_one(struct balancing *balancing, uint32_t to)
 {
     struct planner *planner = balancing->planner;
-    int64_t least = plan_excess(planner, balancing->kind, to) + PLAN_ONE; /* P3 */
+    int64_t least = plan_excess(planner, balancing->kind, to) + planner->lightest[balancing->kind];
     memset(balancing->tried, 0, planner->view->header->node_count);
     while (has_time(balancing, planner->view->header->node_count)) {
         int32_t from = richest(balancing, to, least);
@@ -154,7 +157,7 @@ static bool fetch_one(struct balancing *balancing, uint32_t to)
 static bool send_one(struct balancing *balancing, uint32_t from)
 {
     struct planner *planner = balancing->planner;
-    int64_t most = plan_excess(planner, balancing->kind, from) - PLAN_ONE; /* P3 */
+    int64_t excess = plan_excess(planner, balancing->kind, from);
     uint32_t first = balancing->first[from];
     uint32_t count = balancing->first[from + 1] - first;
     for (uint32_t i = 0; i < count && has_time(balancing, planner->view->header->node_count); i++) {
@@ -162,7 +165,9 @@ static bool send_one(struct balancing *balancing, uint32_t from)
         const struct map_group *group = &planner->view->groups[balancing->groups[at]];
         struct plan_company company = plan_company_of(planner, group, (int32_t)from);
         int32_t to = plan_choose_taker(planner, group, &company, &plan_terms_of_move);
-        if (to < 0 || plan_excess(planner, balancing->kind, (uint32_t)to) >= most ||
+        if (to < 0 || /* P3 */
+            plan_excess(planner, balancing->kind, (uint32_t)to) + plan_weight(planner, group) >=
+                excess ||
             !fits(planner, group, from, (uint32_t)to))
             continue;
         return give(planner, group, from, (uint32_t)to);

@@ -12,11 +12,11 @@ enum {
     PLAN_REPAIRS_PER_NODE = 16,
     PLAN_KINDS = 2, /* metadata, data */
 };
-#define PLAN_ONE (1 << 16) /* a replica, in shares */
+#define PLAN_ONE (1 << 16) /* a replica of usual size, in loads and shares */
 
 struct plan_place {
     struct placement_node nodes[PLAN_KINDS]; /* as placement wants them; load is who will stay */
-    int64_t share[PLAN_KINDS];               /* of its kind's replicas, in PLAN_ONE */
+    int64_t share[PLAN_KINDS];               /* of its kind's replicas */
     uint64_t weight;
     uint32_t host;
     uint32_t incoming[PLAN_KINDS]; /* replicas that are catching up there */
@@ -42,6 +42,8 @@ struct planner {
     uint16_t (*members)[MAP_MEMBERS_MAX];  /* groups, by index: places of the members */
     uint32_t copies[MAP_COPIES_MAX + 1];   /* wanted, by those that a group's row names */
     uint64_t wanted[PLAN_KINDS];           /* members of all groups */
+    uint32_t *weights;                     /* groups, by index: of a replica */
+    uint32_t lightest[PLAN_KINDS];         /* of these */
     bool repairing;                        /* copies that were missing are being made */
     bool domains_shared;                   /* nodes may have a failure domain in common */
     uint32_t domains[MAP_MEMBERS_MAX + 1]; /* one taker of each, of so many at most */
@@ -95,11 +97,17 @@ static inline uint64_t plan_key(const struct map_group *group)
     return (uint64_t)group->kind << 32 | group->id;
 }
 
-/* How much the place has above its share, in PLAN_ONE. */
+/* What a replica of the group adds to a load. */
+static inline uint32_t plan_weight(const struct planner *planner, const struct map_group *group)
+{
+    return planner->weights[group - planner->view->groups];
+}
+
+/* How much the place has above its share. */
 static inline int64_t plan_excess(const struct planner *planner, uint32_t kind, uint32_t place)
 {
     const struct plan_place *at = &planner->places[place];
-    return (int64_t)at->nodes[kind].load * PLAN_ONE - at->share[kind];
+    return (int64_t)at->nodes[kind].load - at->share[kind];
 }
 
 /* ---- plan_step.c: one group ----------------------------------------------------------------- */
@@ -119,8 +127,8 @@ bool plan_shares_domain(const struct planner *planner, const struct plan_company
 /* A node gives replicas away only above load_most, and wants more only below load_least. Without
  * this tolerance, every node that comes or goes would shift all shares across a whole number, and
  * all nodes would have to move something. */
-uint32_t plan_load_most(const struct plan_place *place, uint32_t kind);
-uint32_t plan_load_least(const struct plan_place *place, uint32_t kind);
+uint64_t plan_load_most(const struct plan_place *place, uint32_t kind);
+uint64_t plan_load_least(const struct plan_place *place, uint32_t kind);
 bool plan_is_busy(const struct plan_place *place, uint32_t kind, const struct plan_terms *terms);
 extern const struct plan_terms plan_terms_of_move;
 /* The best node for one more member beside these, or -1: none, or the good ones are busy. */

@@ -90,14 +90,27 @@ static bool relieve(struct sourcing *sourcing, uint32_t from)
     return false;
 }
 
+/* A copy that is under way would go with the primary. The next plan would then find too much work
+ * at the new one, and turn the edge back, for ever. */
+static bool is_being_copied(const struct planner *planner, const struct map_group *group)
+{
+    for (uint32_t m = 0; m < group->member_count; m++) {
+        if (group->members[m].state == MAP_MEMBER_JOINING &&
+            planner->places[plan_place(planner, group, m)].up)
+            return true;
+    }
+    return false;
+}
+
 static void even_kind(struct sourcing *sourcing)
 {
     struct planner *planner = sourcing->planner;
     struct plan *plan = planner->plan;
     for (uint32_t i = 0; i < plan->move_count; i++) {
         const struct map_group *group = map_view_group(planner->view, plan->moves[i].group);
-        bool made =
-            plan->moves[i].add != 0 && map_group_in_sync_count(group) < plan_copies(planner, group);
+        bool made = plan->moves[i].add != 0 &&
+                    map_group_in_sync_count(group) < plan_copies(planner, group) &&
+                    !is_being_copied(planner, group);
         sourcing->groups[i] = made && plan_kind(group) == sourcing->kind ? group : NULL;
         sourcing->sources[i] = plan_index(planner, group->primary);
     }

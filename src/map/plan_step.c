@@ -18,7 +18,7 @@ static void count_copy(struct planner *planner, const struct map_group *group, u
     uint32_t kind = plan_kind(group);
     planner->places[from].outgoing[kind]++;
     planner->places[to].incoming[kind]++;
-    planner->places[to].nodes[kind].load++;
+    planner->places[to].nodes[kind].load += plan_weight(planner, group);
 }
 
 bool plan_move(struct planner *planner, const struct map_group *group, uint32_t add, uint32_t drop)
@@ -91,16 +91,16 @@ bool plan_shares_domain(const struct planner *planner, const struct plan_company
     return false;
 }
 
-uint32_t plan_load_most(const struct plan_place *place, uint32_t kind)
+uint64_t plan_load_most(const struct plan_place *place, uint32_t kind)
 {
-    int64_t share = place->share[kind];
-    return MAX(place->nodes[kind].load_max, (uint32_t)((share + share / TOLERANCE) / PLAN_ONE));
+    const uint64_t share = (uint64_t)place->share[kind];
+    return MAX(place->nodes[kind].load_max, round_down(share + share / TOLERANCE, PLAN_ONE));
 }
 
-uint32_t plan_load_least(const struct plan_place *place, uint32_t kind)
+uint64_t plan_load_least(const struct plan_place *place, uint32_t kind)
 {
-    int64_t slack = place->share[kind] / TOLERANCE;
-    return (uint32_t)((place->share[kind] - (slack >= PLAN_ONE ? slack : 0)) / PLAN_ONE);
+    const uint64_t share = (uint64_t)place->share[kind], slack = share / TOLERANCE;
+    return round_down(share - (slack >= PLAN_ONE ? slack : 0), PLAN_ONE);
 }
 
 const struct plan_terms plan_terms_of_move = {PLAN_MOVES_PER_NODE, PLAN_MOVES_PER_NODE, false};
@@ -182,7 +182,9 @@ void plan_complete(struct planner *planner, const struct map_group *group, uint3
             (void)plan_move(planner, group, 0, dead); /* full: in the next plan */
         return;
     }
-    bool room = dead != 0 || group->member_count < MAP_MEMBERS_MAX;
+    /* Each write goes to all members: a group with few copies does not fill its row. */
+    bool room = dead != 0 ||
+                group->member_count <= MAX(plan_copies(planner, group), (uint32_t)MAP_COPIES_USUAL);
     bool missing = in_sync < plan_copies(planner, group);
     uint32_t most = missing ? PLAN_REPAIRS_PER_NODE : PLAN_MOVES_PER_NODE;
     struct plan_company company = plan_company_of(planner, group, -1);

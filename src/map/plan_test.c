@@ -24,7 +24,8 @@ struct world {
     struct random random;
     struct map_view *view;
     bool lost[MAP_NODES_MAX + 1];
-    uint32_t added; /* replicas */
+    const uint32_t *sizes; /* of groups; NULL: all are alike */
+    uint32_t added;        /* replicas */
     uint32_t dropped;
     uint32_t led;
 };
@@ -122,7 +123,8 @@ static void plan(struct world *world, struct plan *ret_plan)
                                .lost = {lost, 0},
                                .may_drop = may_drop,
                                .context = world,
-                               .balance = true};
+                               .balance = true,
+                               .sizes = world->sizes};
     for (uint32_t i = 0; i < world->view->header->node_count; i++) {
         uint32_t id = world->view->nodes[i].id;
         if (world->view->nodes[i].state == MAP_NODE_UP)
@@ -279,7 +281,7 @@ static void test_drain(void **state)
         assert_false(machine_is_named(world->view, 2));
         check_balance(world);
         assert_in_range(world->added, before, before + 2); /* two: the roundings of two kinds */
-        assert_int_equal(machine_may_remove(world->view, 2), 0);
+        assert_int_equal(machine_may_change(world->view, 2, MAP_NODE_REMOVE, false), 0);
         node_intent(world, 2, MAP_NODE_KEEP); /* changed our mind: it gets its share again */
         run(world, copies);
         assert_true(machine_is_named(world->view, 2));
@@ -502,6 +504,116 @@ static void test_hosts(void **state)
     world_free(world);
 }
 
+static uint64_t mib_of(const struct world *world, uint32_t node)
+{
+    uint64_t mib = 0;
+    for (uint32_t g = 0; g < world->view->header->group_count; g++)
+        mib += map_group_member_state(&world->view->groups[g], node) != 0 ? world->sizes[g] : 0;
+    return mib;
+}
+
+/* Groups have very unlike sizes: bytes are even, and not groups. */
+static void test_bytes(void **state)
+{
+    (void)state;
+    enum { GROUPS = 512, META = GROUPS / 4, NODES = 6 };
+    for (uint64_t seed = 1; seed <= 10; seed++) {
+        struct world *world = world_new(seed, NODES, 2, GROUPS);
+        uint32_t sizes[GROUPS];
+        uint64_t sum = 0;
+        run(world, 2); /* even by number */
+        for (uint32_t g = 0; g < GROUPS; g++) {
+            bool large = map_group_member_state(&world->view->groups[g], 1) != 0;
+            sizes[g] = g < META ? 0 : (uint32_t)random_below(&world->random, large ? 40000 : 4000);
+            sum += 2 * sizes[g];
+        }
+        world->sizes = sizes;
+        run(world, 2);
+        for (uint32_t node = 1; node <= NODES; node++)
+            assert_in_range(mib_of(world, node), sum / NODES * 5 / 6, sum / NODES * 7 / 6);
+        const uint32_t moved = world->added;
+        run(world, 2);
+        assert_true(moved > 0 && world->added == 0);
+        node_add(world, 100 * GIB);
+        run(world, 2);
+        assert_in_range(mib_of(world, NODES + 1), sum / (NODES + 1) * 5 / 6,
+                        sum / (NODES + 1) * 7 / 6);
+        world_free(world);
+    }
+}
+
+/* One more device of a host, or of a new one. */
+static uint32_t device_add(struct world *world, uint32_t host, bool dense)
+{
+    struct map_command add = {.type = MAP_COMMAND_NODE_ADD};
+    struct map_node node = {.id = world->view->header->last_node + 1, .host = host, .dense = dense};
+    node.port = (uint16_t)(1000 + node.id);
+    apply(world, &add, &node, sizeof node);
+    node_up(world, node.id, 1000 * GIB);
+    return node.id;
+}
+
+static uint32_t replicas_of(const struct world *world, uint32_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t g = 0; g < world->view->header->group_count; g++)
+        count += map_group_member_state(&world->view->groups[g], node) != 0;
+    return count;
+}
+
+/* Dense devices get groups only where there are too few hosts with fast ones. */
+static void test_dense(void **state)
+{
+    (void)state;
+    enum { GROUPS = 64 };
+    struct world *world = world_new(8, 2, 2, GROUPS);
+    uint32_t beside = device_add(world, 1, true);
+    uint32_t others[] = {device_add(world, 0, true), device_add(world, 0, true)};
+    const struct map_node *node = map_view_node(world->view, beside);
+    assert_true(node->host == 1 && node->target == 1 && node->dense);
+    run_hosts(world, 2);
+    assert_int_equal(replicas_of(world, beside) + replicas_of(world, others[0]) +
+                         replicas_of(world, others[1]),
+                     0);
+    node_down(world, 2);
+    world->lost[2] = true;
+    run_hosts(world, 1);
+    check_hosts(world, 2);
+    assert_int_equal(replicas_of(world, 1), GROUPS); /* it still has all it can have */
+    assert_int_equal(replicas_of(world, beside), 0);
+    assert_in_range(replicas_of(world, others[0]), GROUPS / 2 - 4, GROUPS / 2 + 4);
+    node_up(world, 2, 100 * GIB);
+    world->lost[2] = false;
+    run_hosts(world, 2);
+    assert_int_equal(replicas_of(world, others[0]) + replicas_of(world, others[1]), 0);
+    world_free(world);
+}
+
+/* A further device goes alone; slices of one device do not. */
+static void test_device_goes(void **state)
+{
+    (void)state;
+    struct world *world = world_of_hosts(9, 6, 2, 2, 64);
+    uint32_t further = device_add(world, 1, false);
+    struct map_command drain = {.type = MAP_COMMAND_DEVICE_INTENT, .node = 2, .op = MAP_NODE_DRAIN};
+    run_hosts(world, 2);
+    assert_true(replicas_of(world, further) > 0);
+    assert_int_equal(fixture_apply(&world->view, &drain, NULL, 0), -ERR_CAS_FAILED);
+    drain.node = 1;
+    assert_int_equal(fixture_apply(&world->view, &drain, NULL, 0), -ERR_CAS_FAILED);
+    drain.node = further;
+    apply(world, &drain, NULL, 0);
+    assert_false(map_node_is_drained(world->view, further));
+    run_hosts(world, 2);
+    assert_true(map_node_is_drained(world->view, further));
+    assert_false(map_node_is_drained(world->view, 1));
+    assert_true(replicas_of(world, 1) > 0);
+    drain.op = MAP_NODE_REMOVE;
+    apply(world, &drain, NULL, 0);
+    assert_int_equal(map_view_node(world->view, 1)->intent, MAP_NODE_KEEP);
+    world_free(world);
+}
+
 /* Who leads what is even, too. */
 static void test_leads(void **state)
 {
@@ -567,8 +679,9 @@ int main(void)
         cmocka_unit_test(test_add),          cmocka_unit_test(test_drain),
         cmocka_unit_test(test_lost),         cmocka_unit_test(test_lowest_first),
         cmocka_unit_test(test_lost_spreads), cmocka_unit_test(test_weights_and_racks),
-        cmocka_unit_test(test_hosts),        cmocka_unit_test(test_leads),
-        cmocka_unit_test(test_random),
+        cmocka_unit_test(test_hosts),        cmocka_unit_test(test_dense),
+        cmocka_unit_test(test_bytes),        cmocka_unit_test(test_device_goes),
+        cmocka_unit_test(test_leads),        cmocka_unit_test(test_random),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

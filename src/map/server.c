@@ -365,14 +365,14 @@ int server_confirm(struct map_server *server, bool urgent)
 
 /* ---- start ---------------------------------------------------------------------------------- */
 
-static void initial_config(const struct map_server *server, struct wire_raft_config *ret_config)
+struct wire_raft_config server_first_voters(const struct map_node *nodes, uint32_t count)
 {
     struct wire_raft_config config = {0};
-    for (uint32_t i = 0; i < server->options.node_count; i++) {
-        if (server->nodes[i].voter == MAP_VOTER_FULL && config.voter_count < RAFT_VOTERS_MAX)
-            config.voters[config.voter_count++] = server->nodes[i].id;
+    for (uint32_t i = 0; i < count; i++) {
+        if (nodes[i].voter == MAP_VOTER_FULL && config.voter_count < RAFT_VOTERS_MAX)
+            config.voters[config.voter_count++] = nodes[i].id;
     }
-    *ret_config = config;
+    return config;
 }
 
 int map_server_start(struct rpc *rpc, struct store *store, const struct map_server_options *options,
@@ -391,6 +391,7 @@ int map_server_start(struct rpc *rpc, struct store *store, const struct map_serv
     server->scratch = mem_alloc(RAFT_MESSAGE_BYTES_MAX);
     server->clients = mem_zalloc(SERVER_CLIENTS_MAX * sizeof server->clients[0]);
     server->formers = mem_zalloc(MAP_GROUPS_MAX * sizeof server->formers[0]);
+    server->sizes = mem_alloc(MAP_GROUPS_MAX * sizeof server->sizes[0]);
     waitq_init(&server->persist_wake);
     waitq_init(&server->changed);
     waitq_init(&server->controller_wake);
@@ -408,7 +409,7 @@ int map_server_start(struct rpc *rpc, struct store *store, const struct map_serv
         .heartbeat_ns = MAP_RAFT_BEAT_NS,
         .gone_stagger_ns = MAP_GONE_STAGGER_NS,
     };
-    initial_config(server, &raft_options.config);
+    raft_options.config = server_first_voters(server->nodes, options->node_count);
     if (!raft_config_valid(&raft_options.config))
         return -EINVAL;
     server->raft = raft_new(&raft_options);

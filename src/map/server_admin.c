@@ -13,7 +13,10 @@
 /* An operator's requests to add, drain and remove nodes. The controller does what follows from them
  * (it moves replicas, changes voters, removes the map's entry). */
 
-enum { ADD_TRIES_MAX = 5 };
+enum {
+    ADD_TRIES_MAX = 5,
+    KEYS_KEPT = 64, /* places in the map for servers' keys, which it lists when they are revoked */
+};
 #define INVITED_NS (10 * 60 * NS_PER_S)
 
 /* ---- NODE_INVITE ----------------------------------------------------------------------------- */
@@ -105,7 +108,8 @@ static may_yield int node_add(struct map_server *server, const struct wire_node_
             return 0;
         }
         const struct map_node *there = machine_in_the_way(server->view, &body->node);
-        if (there && (!machine_node_awaited(there) || !machine_same_addresses(there, &body->node)))
+        if (there && (!machine_node_awaited(there) || !machine_same_addresses(there, &body->node) ||
+                      there->host != (body->node.host ? body->node.host : there->id)))
             return -EADDRINUSE;
         if (!there && (header->node_count == MAP_NODES_MAX || header->last_node == MAP_NODES_MAX))
             return -ENOSPC;
@@ -160,11 +164,14 @@ static may_yield int node_change(struct map_server *server, const struct wire_no
         return 0;
     if (node->intent == MAP_NODE_REMOVE)
         return -EBUSY;
-    int result = body->intent == MAP_NODE_REMOVE ? machine_may_remove(server->view, body->node) : 0;
+    int result = machine_may_change(server->view, body->node, (enum map_node_intent)body->intent,
+                                    body->alone);
     if (result < 0)
         return result;
-    struct map_command command = {
-        .type = MAP_COMMAND_NODE_INTENT, .node = body->node, .op = body->intent};
+    struct map_command command = {.type = body->alone ? MAP_COMMAND_DEVICE_INTENT
+                                                      : MAP_COMMAND_NODE_INTENT,
+                                  .node = body->node,
+                                  .op = body->intent};
     return server_propose(server, slice_of(&command, sizeof command));
 }
 
@@ -212,7 +219,7 @@ static may_yield int key_add(struct map_server *server, const struct map_key *wa
         return -ERR_NOT_LEADER;
     if (!is_free(server->view, key.name))
         return -EEXIST;
-    if (server->view->header->key_count == MAP_KEYS_MAX)
+    if (server->view->header->key_count >= MAP_KEYS_MAX - KEYS_KEPT)
         return -ENOSPC;
     int result = key_new(server->options.authority, (enum key_role)key.role, text);
     if (result == 0)
@@ -265,10 +272,28 @@ static may_yield void handle_key_revoke(void *service, struct rpc_request *reque
     server_reply_changed(server, request, key_revoke(server, body->number));
 }
 
+static may_yield int copies_raise(struct map_server *server, uint32_t copies)
+{
+    const struct map_command command = {.type = MAP_COMMAND_COPIES_RAISE, .op = copies};
+    if (!server_leads(server) || !server->view)
+        return -ERR_NOT_LEADER;
+    if (copies == server->view->header->copies)
+        return 0;
+    int result = machine_may_raise(server->view, copies);
+    return result < 0 ? result : server_propose(server, slice_of(&command, sizeof command));
+}
+
+static may_yield void handle_copies_raise(void *service, struct rpc_request *request)
+{
+    const struct wire_copies_raise_req *body = request->body;
+    server_reply_changed(service, request, copies_raise(service, body->copies));
+}
+
 void server_admin_register(struct map_server *server)
 {
     rpc_register(server->rpc, RPC_NODE_INVITE, handle_node_invite, server);
     rpc_register(server->rpc, RPC_KEY_ADD, handle_key_add, server);
+    rpc_register(server->rpc, RPC_COPIES_RAISE, handle_copies_raise, server);
     rpc_register(server->rpc, RPC_KEY_REVOKE, handle_key_revoke, server);
     rpc_register(server->rpc, RPC_NODE_ADD, handle_node_add, server);
     rpc_register(server->rpc, RPC_NODE_CHANGE, handle_node_change, server);

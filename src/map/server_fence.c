@@ -83,6 +83,17 @@ static bool is_settled(const struct map_server *server, uint64_t version)
     return true;
 }
 
+int server_await_settled(struct map_server *server, uint64_t version, uint64_t deadline_ns)
+{
+    while (!is_settled(server, version)) {
+        if (!server_leads(server))
+            return -ERR_NOT_LEADER;
+        if (waitq_wait(&server->settled, deadline_ns) == -ERR_TIMED_OUT)
+            return -ERR_BUSY;
+    }
+    return 0;
+}
+
 static may_yield int mount_fence(struct map_server *server, const struct rpc_request *request,
                                  uint64_t *ret_version)
 {
@@ -101,13 +112,7 @@ static may_yield int mount_fence(struct map_server *server, const struct rpc_req
         *ret_version = body->version;
     else
         result = -ERR_BUSY; /* a former leader said so, and we have not caught up yet */
-    while (result == 0 && !is_settled(server, *ret_version)) {
-        if (!server_leads(server))
-            result = -ERR_NOT_LEADER;
-        else if (waitq_wait(&server->settled, deadline_ns) == -ERR_TIMED_OUT)
-            result = -ERR_BUSY;
-    }
-    return result;
+    return result < 0 ? result : server_await_settled(server, *ret_version, deadline_ns);
 }
 
 static may_yield void handle_mount_fence(void *service, struct rpc_request *request)

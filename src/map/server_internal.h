@@ -25,8 +25,10 @@ struct contact {
     uint64_t beat_ns;             /* its last beat that we may have answered with a lease */
     uint64_t beat_map_version;    /* of the map it acts by */
     uint64_t settled_version;     /* what this map refuses has ended there */
-    uint32_t room;                /* enum map_room, of it alone */
-    int64_t clock_ahead_ns;       /* its wall clock, of ours, when that beat came */
+    uint32_t room;                /* enum map_room, of it alone, */
+    uint32_t free;                /* and the free part of its device, in MAP_ROOM_WHOLE */
+    int64_t clock_ahead_ns;       /* its wall clock, of ours, when that beat came, */
+    uint64_t wall_ns;             /* and by itself */
     uint64_t gone_incarnation;    /* proven dead */
     uint64_t condemned;           /* incarnation that is being declared dead: gets no lease */
     uint64_t pending_incarnation; /* wants to be up */
@@ -37,7 +39,8 @@ struct contact {
     uint64_t past[SERVER_PAST_MAX]; /* older incarnations */
     /* replicas as reported by reports_incarnation */
     uint64_t reports_incarnation;
-    uint64_t reports_ns;
+    uint64_t reports_ns; /* the first of them, */
+    uint64_t sizes_ns;   /* and the last */
     uint32_t report_count;
     struct map_replica_report *reports; /* ascending groups */
 };
@@ -96,9 +99,10 @@ struct map_server {
     uint64_t applied;
     uint64_t history_from_version;  /* formers is complete from here on */
     struct former_primary *formers; /* by group index */
-    struct buf *view_buf;           /* bytes of view, made on demand */
-    struct map_history history;     /* of view */
-    struct waitq changed;           /* view, role */
+    uint32_t *sizes; /* by group index: MiB, as its primary has told us; UINT32_MAX: it has not */
+    struct buf *view_buf;       /* bytes of view, made on demand */
+    struct map_history history; /* of view */
+    struct waitq changed;       /* view, role */
     struct list proposals;
     struct list reads;
     uint64_t read_id;    /* of the newest confirmation asked for, */
@@ -113,7 +117,8 @@ struct map_server {
     bool controller_news;
     uint64_t planned_version;        /* of the map that the last plan was made for, */
     uint64_t planned_known;          /* what was known of the nodes then, */
-    bool planned_balance;            /* and whether balance was looked at */
+    bool planned_balance;            /* and whether balance was looked at; */
+    uint64_t planned_ns;             /* when that was */
     uint64_t balance_ns;             /* no moves for balance before: nodes come and go just now */
     uint64_t lost_version;           /* of the map whose lost groups have been logged */
     struct fence_batch *fence_batch; /* takes further sessions; NULL: none does */
@@ -124,6 +129,8 @@ struct map_server {
     uint64_t fences_ns;              /* when we first saw the fences that are to go next, */
     uint64_t fences_version;         /* in this map; 0: none */
     struct contact *contacts[MAP_NODES_MAX + 1];
+    uint64_t holders_version;        /* of the map for which the next is */
+    uint64_t holders[MAP_NODES_MAX]; /* map_view_holders */
     struct clock_vote clock_vote;
 
     uint32_t client_count;
@@ -170,9 +177,26 @@ void server_reply_changed(const struct map_server *server, struct rpc_request *r
 
 /* server_volume.c */
 void server_volume_register(struct map_server *server);
+void server_bucket_register(struct map_server *server);
+/* Propose a command about a volume. As server_propose. */
+may_yield must_check int server_propose_volume(struct map_server *server,
+                                               const struct map_command *command,
+                                               const struct map_volume *volume);
+
+/* retain.c */
+/* Nobody changes the volume's files before that second. 0: so it is, on all servers. -EPERM: an
+ * earlier one than it has, or none. -ENOENT, -ERR_BUSY (ask again), errors of server_propose. */
+may_yield must_check int server_retain(struct map_server *server, uint32_t volume,
+                                       uint64_t until_s);
+/* Take out the dates that are over. As controller_voters. */
+may_yield bool controller_retention(struct map_server *server, uint64_t *ret_deadline_ns);
 
 /* server_fence.c */
 void server_fence_register(struct map_server *server);
+/* Wait until every server that may act has ended what the map's version refuses. 0, -ERR_BUSY: not
+ * yet; -ERR_NOT_LEADER. */
+may_yield must_check int server_await_settled(struct map_server *server, uint64_t version,
+                                              uint64_t deadline_ns);
 /* Take out fences whose time is over. As controller_voters. */
 may_yield bool controller_fences(struct map_server *server, uint64_t *ret_deadline_ns);
 
@@ -208,5 +232,7 @@ may_yield bool controller_voters(struct map_server *server, uint64_t *ret_deadli
 enum { CONTROLLER_ELECTIONS_MAX = MAP_META_SLOTS };
 uint32_t controller_elections(struct map_server *server, struct map_command_elect *rows,
                               uint64_t *ret_deadline_ns);
+/* The map group of a new cluster with these nodes. */
+struct wire_raft_config server_first_voters(const struct map_node *nodes, uint32_t count);
 
 #endif

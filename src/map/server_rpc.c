@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "map/client_internal.h"
+#include "map/placement.h"
 
 #include "base/crc32c.h"
 #include "base/errors.h"
@@ -134,6 +135,16 @@ static int compare_reports(const void *a, const void *b)
     return (first > second) - (first < second);
 }
 
+/* Who leads a group knows how much it has. */
+static void sizes_take(struct map_server *server, const struct contact *contact)
+{
+    for (uint32_t i = 0; i < contact->report_count; i++) {
+        const struct map_group *group = map_view_group(server->view, contact->reports[i].group);
+        if (group && group->primary == contact->node)
+            server->sizes[group - server->view->groups] = contact->reports[i].mib;
+    }
+}
+
 /* Take the reports of a heartbeat. Damaged ones are dropped, and asked for again. */
 static void reports_take(struct contact *contact, const struct rpc_request *request)
 {
@@ -152,8 +163,10 @@ static void reports_take(struct contact *contact, const struct rpc_request *requ
     mem_free(contact->reports);
     contact->reports = reports;
     contact->report_count = body->report_count;
+    if (contact->reports_incarnation != body->incarnation)
+        contact->reports_ns = env_now_ns();
     contact->reports_incarnation = body->incarnation;
-    contact->reports_ns = env_now_ns();
+    contact->sizes_ns = env_now_ns();
 }
 
 static bool is_up(const struct map_server *server, uint32_t node, uint64_t incarnation)
@@ -199,16 +212,38 @@ static uint32_t room_of(const struct wire_node_beat_req *body)
     return (is_short ? MAP_ROOM_SHORT : 0) | (body->trash ? MAP_ROOM_TRASH : 0);
 }
 
-static uint32_t room_of_all(const struct map_server *server)
+/* Dense devices may be full: then packs go elsewhere (data/cell_place.c). */
+static uint32_t room_of_all(struct map_server *server)
 {
     uint32_t room = 0;
+    if (server->holders_version != server->view->header->version)
+        map_view_holders(server->view, server->holders);
+    server->holders_version = server->view->header->version;
     for (uint32_t i = 0; i < server->view->header->node_count; i++) {
         const struct map_node *node = &server->view->nodes[i];
         const struct contact *contact = server->contacts[node->id];
+        const bool packs = node->dense && !server->holders[i];
         if (node->state == MAP_NODE_UP && contact)
-            room |= contact->room;
+            room |= contact->room & (packs ? (uint32_t)MAP_ROOM_TRASH : UINT32_MAX);
     }
     return room;
+}
+
+static uint32_t free_part(const struct wire_node_beat_req *body)
+{
+    const uint64_t one = MAX(body->size_bytes / MAP_ROOM_WHOLE, 1ull);
+    return (uint32_t)MIN(body->free_bytes / one, MAP_ROOM_WHOLE - 1ull);
+}
+
+/* The tail of an answer (struct wire_node_beat_rep). */
+static struct slice free_parts(const struct map_server *server, uint16_t parts[MAP_NODES_MAX])
+{
+    const uint32_t count = server->view->header->last_node;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct contact *contact = server->contacts[i + 1];
+        parts[i] = contact && contact->beat_ns ? (uint16_t)contact->free : MAP_ROOM_WHOLE;
+    }
+    return slice_of(parts, count * sizeof parts[0]);
 }
 
 /* 0: *ret_reply says what the node may do. -ENOENT: the cluster has no such node (any more). */
@@ -236,12 +271,15 @@ static may_yield int beat(struct map_server *server, const struct rpc_request *r
     contact_heard(server, body->node, body->incarnation);
     if (body->with_reports) {
         reports_take(contact, request);
+        sizes_take(server, contact);
         controller_poke(server);
     }
     contact->beat_ns = env_now_ns();
     contact->clock_ahead_ns = (int64_t)(body->wall_ns - env_wall_ns());
+    contact->wall_ns = body->wall_ns;
     contact->beat_map_version = body->map_version;
     contact->room = room_of(body);
+    contact->free = free_part(body);
     if (body->settled_version > contact->settled_version) {
         contact->settled_version = body->settled_version;
         waitq_wake_all(&server->settled);
@@ -259,7 +297,8 @@ static may_yield int beat(struct map_server *server, const struct rpc_request *r
     int64_t ahead_ns = cluster_clock_median_ns(server, &ret_reply->clocks);
     ret_reply->wall_ns = env_wall_ns() + (uint64_t)ahead_ns;
     ret_reply->room = room_of_all(server);
-    ret_reply->want_reports = contact->reports_incarnation != body->incarnation;
+    ret_reply->want_reports = contact->reports_incarnation != body->incarnation ||
+                              env_now_ns() >= contact->sizes_ns + MAP_WEIGH_NS;
     if (is_fenced(server, body->node, body->incarnation)) /* C3 */
         ret_reply->fenced = 1;
     else if (is_up(server, body->node, body->incarnation))
@@ -269,9 +308,14 @@ static may_yield int beat(struct map_server *server, const struct rpc_request *r
 
 static may_yield void handle_node_beat(void *service, struct rpc_request *request)
 {
+    const struct map_server *server = service;
+    const struct wire_node_beat_req *body = request->body;
     struct wire_node_beat_rep reply = {0};
+    uint16_t parts[MAP_NODES_MAX];
     int result = beat(service, request, &reply);
-    rpc_reply(request, result, &reply, slice_of(NULL, 0), (struct buf_slice){0});
+    const bool tells = result == 0 && body->asks_room && reply.lease_ms > 0;
+    rpc_reply(request, result, &reply, tells ? free_parts(server, parts) : slice_of(NULL, 0),
+              (struct buf_slice){0});
 }
 
 /* ---- NODE_SUSPECT ---------------------------------------------------------------------------- */
@@ -339,5 +383,6 @@ void server_register(struct map_server *server)
     rpc_register(server->rpc, RPC_GROUP_CHANGE, handle_group_change, server);
     server_admin_register(server);
     server_volume_register(server);
+    server_bucket_register(server);
     server_fence_register(server);
 }

@@ -4,6 +4,7 @@
 #include "base/errors.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "map/bucket.h"
 
 /* Raft's persistent state as rows of the local group:
  *
@@ -158,6 +159,34 @@ void server_persist(struct map_server *server)
     server->persist_seq = update->persist_seq;
     store_batch_fini(&batch);
     waitq_wake_all(&server->persist_wake);
+}
+
+/* The map is a snapshot of Raft, the same on all voters. */
+void map_restored_keep(struct store *store, uint32_t node, const struct map_view *view)
+{
+    if (map_view_node(view, node)->voter != MAP_VOTER_FULL)
+        return;
+    struct map_server *server = mem_zalloc(sizeof *server);
+    struct store_batch batch;
+    struct row_key key;
+    server->store = store;
+    server_snapshot_set(server, map_view_bytes(view), view->bytes);
+    commit_chunks(server);
+    const struct disk_raft_state state = {.term = 1};
+    const struct disk_raft_snapshot head = {
+        .index = 1,
+        .term = 1,
+        .bytes = view->bytes,
+        .chunk_count = chunk_count(server),
+        .area = server->snapshot_area,
+        .config = server_first_voters(view->nodes, view->header->node_count)};
+    store_batch_init(&batch);
+    store_batch_put(&batch, row_key(&key, ROW_STATE, 0, 0), slice_of(&state, sizeof state));
+    store_batch_put(&batch, row_key(&key, ROW_SNAPSHOT, 0, 0), slice_of(&head, sizeof head));
+    (void)store_commit(store, &batch);
+    store_batch_fini(&batch);
+    buf_put(server->snapshot);
+    mem_free(server);
 }
 
 /* Wait for writes to be durable, many at a time, and tell the machine (S2). */

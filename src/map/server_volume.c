@@ -5,8 +5,8 @@
 #include "base/errors.h"
 #include "base/log.h"
 
-static may_yield int propose(struct map_server *server, const struct map_command *command,
-                             const struct map_volume *volume)
+int server_propose_volume(struct map_server *server, const struct map_command *command,
+                          const struct map_volume *volume)
 {
     struct {
         struct map_command command;
@@ -18,7 +18,7 @@ static may_yield int propose(struct map_server *server, const struct map_command
 static may_yield int propose_volume(struct map_server *server, enum map_command_type type,
                                     const struct map_volume *volume)
 {
-    return propose(server, &(struct map_command){.type = type}, volume);
+    return server_propose_volume(server, &(struct map_command){.type = type}, volume);
 }
 
 static may_yield int volume_add(struct map_server *server, const struct map_volume *wanted)
@@ -29,10 +29,13 @@ static may_yield int volume_add(struct map_server *server, const struct map_volu
     const struct map_view *view = server->view;
     const struct map_volume *known = map_view_volume_at(view, volume.root);
     const struct map_volume *parent = map_view_volume(view, volume.parent);
+    const struct map_volume *origin = map_view_volume(view, volume.origin);
     if (known)
         return 0;
-    if (!parent || parent->root == 0)
+    if (!parent || parent->root == 0 || !origin || origin->root == 0)
         return -ENOENT;
+    if (parent->retain_s != 0)
+        return -EPERM; /* the directory would begin to change */
     if (view->header->volume_count == MAP_VOLUMES_MAX)
         return -ENOSPC;
     volume.id = view->header->last_volume + 1;
@@ -53,6 +56,8 @@ static may_yield int volume_remove(struct map_server *server, uint32_t id)
     const struct map_volume *known = map_view_volume(server->view, id);
     if (!known)
         return -ENOENT;
+    if (known->retain_s != 0)
+        return -EPERM;
     return known->root == 0 ? 0 : propose_volume(server, MAP_COMMAND_VOLUME_REMOVE, known);
 }
 
@@ -65,23 +70,43 @@ static may_yield void handle_volume_remove(void *service, struct rpc_request *re
 
 /* ---- settings -------------------------------------------------------------------------------- */
 
+/* The volume as the request wants it, for the machine. */
+static struct map_volume wanted_of(const struct wire_volume_set_req *body)
+{
+    const uint32_t value = (uint32_t)MIN(body->value, (uint64_t)UINT32_MAX);
+    const uint16_t choice = (uint16_t)MIN(body->value, (uint64_t)UINT16_MAX);
+    const bool shapes = body->setting == MAP_VOLUME_REDUNDANCY;
+    return (struct map_volume){.id = body->volume,
+                               .pack_k = shapes ? (uint16_t)map_redundancy_k(value) : 0,
+                               .pack_m = shapes ? (uint16_t)map_redundancy_m(value) : 0,
+                               .trash_s = value,
+                               .limits = value,
+                               .pack_after_s = value,
+                               .squeeze = choice,
+                               .dedup = choice,
+                               .tier = choice,
+                               .evict_percent = choice,
+                               .evict_s = value,
+                               .upload_s = value};
+}
+
 static may_yield int volume_set(struct map_server *server, const struct wire_volume_set_req *body)
 {
-    const bool copies = body->setting == MAP_VOLUME_COPIES;
     const struct map_command command = {.type = MAP_COMMAND_VOLUME_SET, .op = body->setting};
-    const struct map_volume wanted = {
-        .id = body->volume, .copies = copies ? body->value : 0, .trash_s = body->value};
+    const struct map_volume wanted = wanted_of(body);
     if (!server_leads(server) || !server->view)
         return -ERR_NOT_LEADER;
+    if (body->setting == MAP_VOLUME_RETAIN)
+        return server_retain(server, body->volume, body->value);
     const struct map_volume *known = map_view_volume(server->view, body->volume);
     if (!known || known->root == 0)
         return -ENOENT;
-    if (wanted.copies > MAP_COPIES_MAX || body->setting > MAP_VOLUME_TRASH)
+    if (body->setting > MAP_VOLUME_EVICT_AFTER || body->setting == MAP_VOLUME_FREE)
         return -EINVAL;
-    if (wanted.copies > machine_hosts(server->view))
-        return -ERR_NO_QUORUM; /* each copy is on another host */
-    bool has_it = body->value == (copies ? known->copies : known->trash_s);
-    return has_it ? 0 : propose(server, &command, &wanted);
+    if (machine_volume_has(known, &wanted, body->setting))
+        return 0;
+    int result = machine_may_keep(server->view, &wanted); /* true of all other settings */
+    return result < 0 ? result : server_propose_volume(server, &command, &wanted);
 }
 
 static may_yield void handle_volume_set(void *service, struct rpc_request *request)

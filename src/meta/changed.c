@@ -37,12 +37,19 @@ static may_yield int row_as_of(struct meta_op *op, uint64_t ino, uint32_t snapsh
     return result < 0 ? result : ret_row->nlink > 0;
 }
 
-/* The times of a directory change with the names in it. */
-static bool differs(const struct disk_inode *a, const struct disk_inode *b)
+/* Who writes to a file changes its mtime, and who sets that time changes `modified`. The times of a
+ * directory change with the names in it. */
+static uint32_t compare(const struct disk_inode *a, const struct disk_inode *b)
 {
-    if (S_ISDIR(a->mode))
-        return a->rights.ns != b->rights.ns || a->xattr_rows != b->xattr_rows;
-    return a->ctime.ns != b->ctime.ns || a->size != b->size;
+    const bool is_dir = S_ISDIR(a->mode);
+    if (a->mode != b->mode || a->uid != b->uid || a->gid != b->gid ||
+        ((a->flags ^ b->flags) & ATTR_FIXED) ||
+        (!is_dir && (a->size != b->size || a->mtime.ns != b->mtime.ns)))
+        return CHANGED_ITSELF;
+    if (!is_dir && a->ctime.ns == b->ctime.ns)
+        return 0;
+    return (a->xattr_rows > 0 || b->xattr_rows > 0 ? CHANGED_XATTRS : 0) |
+           (S_ISREG(a->mode) && a->size > 0 && a->modified != b->modified ? CHANGED_BYTES : 0);
 }
 
 static may_yield int tell(struct meta_op *op, uint64_t ino, uint32_t last)
@@ -54,8 +61,8 @@ static may_yield int tell(struct meta_op *op, uint64_t ino, uint32_t last)
     if (is < 0)
         return is;
     changed.flags = (was ? CHANGED_WAS : 0) | (is ? CHANGED_IS : 0);
-    if (was && is && differs(&older, &newer))
-        changed.flags |= CHANGED_ITSELF;
+    if (was && is)
+        changed.flags |= compare(&older, &newer);
     changed.mode = is ? newer.mode : older.mode;
     changed.parent = is ? newer.parent : older.parent;
     memcpy(peer_bytes_add(&op->tail, sizeof changed), &changed, sizeof changed);

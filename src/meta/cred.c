@@ -38,7 +38,7 @@ int cred_judge(const struct meta_cred *cred, const struct disk_inode *inode, uin
 int cred_delete(const struct meta_cred *cred, const struct disk_inode *dir,
                 const struct disk_inode *victim)
 {
-    if ((dir->flags & ATTR_APPEND_ONLY) || (victim->flags & ATTR_FIXED))
+    if ((dir->flags & ATTR_APPEND_ONLY) || (victim->flags & (ATTR_FIXED | DISK_INODE_RETAINED)))
         return -EPERM;
     if ((dir->mode & S_ISVTX) && !cred_owns(cred, dir) && !cred_owns(cred, victim))
         return -EPERM;

@@ -29,6 +29,7 @@
 #include "base/mem.h"
 #include "data/fsck.h"
 #include "format/disk_data.h"
+#include "meta/below.h"
 
 enum { PATHS_MAX = 200, SLOTS_MIN = 64, GOOD_DIRS = 4096 };
 
@@ -36,6 +37,7 @@ enum { PATHS_MAX = 200, SLOTS_MIN = 64, GOOD_DIRS = 4096 };
 struct found_inode {
     uint64_t ino;
     uint64_t parent;
+    uint64_t stamp;
     uint64_t size;
     uint64_t row_entries;
     uint64_t entries;
@@ -52,6 +54,8 @@ struct found_inode {
     uint32_t trashed;  /* as its row says, */
     uint32_t in_trash; /* and as that in TRASH says; 0: there is none */
     struct file_place place;
+    struct disk_usage below; /* as its row says, less what is there */
+    bool shallow;            /* it lacks names or bytes (clone.c) */
     bool is_inline;
     bool has_inline;
     bool orphan;
@@ -160,7 +164,9 @@ static may_yield void add_inode(struct pass *pass, struct slice key, struct slic
     *found = (struct found_inode){
         .ino = ino,
         .parent = row.parent,
-        .size = MAX(row.size, row.promised),
+        .stamp = row.stamp,
+        .size = S_ISDIR(row.mode) ? 0 : MAX(row.size, row.promised),
+        .below = S_ISDIR(row.mode) ? row.below : (struct disk_usage){0},
         .row_entries = row.entries,
         .nlink = row.nlink,
         .row_xattrs = row.xattr_rows,
@@ -168,6 +174,7 @@ static may_yield void add_inode(struct pass *pass, struct slice key, struct slic
         .volume = row.volume,
         .trashed = row.trashed,
         .place = row.place,
+        .shallow = row.flags & DISK_INODE_SHALLOW,
         .is_inline = S_ISLNK(row.mode) || (S_ISREG(row.mode) && (row.flags & ATTR_INLINE)),
     };
 }
@@ -204,6 +211,7 @@ static may_yield void name_of_inode(struct pass *pass, uint64_t dir, const struc
     if (!found)
         return;
     found->names++;
+    pass->fsck->counts.late_names += row->stamp > found->stamp;
     if (S_ISDIR(found->mode) && found->parent != dir)
         tell_inode(pass, FSCK_DIR_PARENT, found->ino, "");
 }
@@ -290,12 +298,49 @@ static void add_trashed(struct pass *pass, struct slice key, struct slice value)
         tell_row(pass, FSCK_ROW_PLACE, key);
         return;
     }
+    if (id.link != 0) { /* R4 of trash.c */
+        pass->fsck->counts.trashed += pass->part == 0;
+        return;
+    }
     struct found_inode *found = in_part(pass, id.ino) ? find(pass, id.ino) : NULL;
     if (found && found->in_trash == 0 && found->volume == id.volume)
         found->in_trash = id.second;
     else if (in_part(pass, id.ino))
         fsck_tell(pass->fsck, FSCK_TRASH, "inode %llx, group %u", (unsigned long long)id.ino,
                   key_group(key));
+}
+
+/* Z1 of below.c: what the parent of an inode has to know of it, */
+static void add_below(struct pass *pass, struct slice key, struct slice value)
+{
+    struct disk_inode row;
+    if (key.bytes != META_KEY_PREFIX + 8 || value.bytes != sizeof row)
+        return; /* add_inode tells */
+    memcpy(&row, value.data, sizeof row);
+    const struct disk_usage has = below_of_inode(key_ino(key), &row);
+    struct found_inode *found = in_part(pass, row.parent) ? find(pass, row.parent) : NULL;
+    if (!found)
+        return;
+    found->below.bytes -= has.bytes;
+    found->below.inodes -= has.inodes;
+    found->below.dirs -= has.dirs;
+}
+
+/* and what a directory has not been told yet. */
+static void add_due(struct pass *pass, struct slice key, struct slice value)
+{
+    struct disk_usage more;
+    if (!meta_row_is_valid(key, value) || value.bytes != sizeof more) {
+        tell_row(pass, FSCK_ROW, key);
+        return;
+    }
+    struct found_inode *found = in_part(pass, key_ino(key)) ? find(pass, key_ino(key)) : NULL;
+    if (!found)
+        return;
+    memcpy(&more, value.data, sizeof more);
+    found->below.bytes += more.bytes;
+    found->below.inodes += more.inodes;
+    found->below.dirs += more.dirs;
 }
 
 static may_yield void add_row(struct pass *pass, struct slice key, struct slice value)
@@ -306,6 +351,9 @@ static may_yield void add_row(struct pass *pass, struct slice key, struct slice 
         return;
     }
     switch (key_table(key)) {
+    case META_TABLE_INODE:
+        add_below(pass, key, value);
+        break;
     case META_TABLE_DENTRY:
         add_name(pass, key, value);
         break;
@@ -316,6 +364,9 @@ static may_yield void add_row(struct pass *pass, struct slice key, struct slice 
         break;
     case META_TABLE_TRASH:
         add_trashed(pass, key, value);
+        break;
+    case META_TABLE_DUE:
+        add_due(pass, key, value);
         break;
     case META_TABLE_REQUEST:
         counts->requests += pass->part == 0;
@@ -337,8 +388,11 @@ static void add_run(void *context, const struct data_fsck_run *run)
     if (run->file.ino == 0 || !in_part(pass, run->file.ino))
         return;
     struct found_inode *found = find(pass, run->file.ino);
-    bool strays = found && S_ISREG(found->mode) && run->file.copies != found->place.copies &&
-                  run->file.copies != found->place.before;
+    const struct map_view *view = pass->fsck->view;
+    const uint32_t index = (uint32_t)(run->first / DATA_OBJECT_BLOCKS);
+    const uint32_t copies = map_view_group(view, run->group)->copies;
+    bool strays = found && S_ISREG(found->mode) && copies != found->place.copies &&
+                  copies != found->place.before;
     if (!found || found->volume != run->file.volume) {
         if (run->file.ino != pass->stray_ino)
             fsck_tell(pass->fsck, FSCK_DATA_NO_INODE, "inode %llx, from block %llu on",
@@ -346,13 +400,17 @@ static void add_run(void *context, const struct data_fsck_run *run)
         pass->stray_ino = run->file.ino;
         return;
     }
+    struct file_id file = file_object(run->file.ino, found->volume, &found->place, index);
+    file.copies = copies;
+    if (map_view_of_object(view, file, index)->id != run->group)
+        fsck_tell(pass->fsck, FSCK_ROW_PLACE, "data of inode %llx, object %u, in group %u",
+                  (unsigned long long)file.ino, index, run->group);
     if (strays) {
         found->foreign += run->end - run->first;
         return;
     }
-    uint32_t index = (uint32_t)(run->first / DATA_OBJECT_BLOCKS);
     if (found->place.copies != found->place.before && S_ISREG(found->mode) &&
-        run->file.copies != file_place_copies(&found->place, index))
+        copies != file_place_copies(&found->place, index))
         return; /* it moves: this copy is cut when all have moved */
     uint64_t end = div_up(found->size, (uint64_t)DATA_BLOCK_BYTES);
     if (!S_ISREG(found->mode) || found->is_inline)
@@ -395,12 +453,14 @@ static may_yield void on_row(void *context, struct slice key, struct slice value
     add_row(context, key, value);
 }
 
-static void count_inode(void *context, struct slice key, struct slice value)
+/* SHALLOW, CLONED */
+static void on_clone(void *context, struct slice key, struct slice value)
 {
     struct fsck *fsck = context;
-    (void)key;
-    (void)value;
-    fsck->counts.inodes++;
+    if (!meta_row_is_valid(key, value))
+        fsck_tell(fsck, FSCK_ROW, "group %u, a clone's row of %u + %u bytes", key_group(key),
+                  key.bytes, value.bytes);
+    fsck->counts.cloned += key_table(key) == META_TABLE_CLONED;
 }
 
 /* What only snapshots see. Of an inode's parts, its row is there if the others are. */
@@ -417,17 +477,12 @@ static void on_past(void *context, struct slice key, struct slice value)
         fsck->counts.past_rows++;
 }
 
-static may_yield void count_inodes(struct fsck *fsck, uint32_t group)
+static may_yield void count_rows(struct fsck *fsck, uint32_t group)
 {
-    const struct meta_fsck_rows rows = {count_inode, fsck};
-    const struct meta_fsck_rows past = {on_past, fsck};
-    uint64_t before = fsck->counts.inodes;
+    const struct meta_fsck_rows past = {on_past, fsck}, clones = {on_clone, fsck};
     meta_fsck_rows(fsck, group, META_TABLE_PAST, META_TABLE_CHANGED, &past);
-    meta_fsck_rows(fsck, group, META_TABLE_INODE, META_TABLE_INODE, &rows);
-    uint64_t has = fsck->counts.inodes - before, says = meta_fsck_count(fsck, group);
-    if (says != has)
-        fsck_tell(fsck, FSCK_COUNT, "group %u: says %llu, has %llu", group,
-                  (unsigned long long)says, (unsigned long long)has);
+    meta_fsck_rows(fsck, group, META_TABLE_SHALLOW, META_TABLE_CLONED, &clones);
+    meta_fsck_usage(fsck, group);
 }
 
 static may_yield void each_group(struct fsck *fsck, enum meta_table first, enum meta_table last,
@@ -462,16 +517,38 @@ static may_yield void check_above(struct pass *pass, const struct found_inode *d
     pass->good[hash_u64(dir->ino) % GOOD_DIRS] = dir->ino;
 }
 
+/* In a clone, some of an inode's names may still be in the origin. */
+static bool may_lack_names(const struct pass *pass, const struct found_inode *found)
+{
+    const struct map_volume *volume = map_view_volume(pass->fsck->view, found->volume);
+    return volume && volume->origin_snapshot != 0 && pass->fsck->counts.shallow_dirs > 0;
+}
+
+static may_yield void judge_below(struct pass *pass, const struct found_inode *found)
+{
+    const struct disk_usage *more = &found->below;
+    char detail[100];
+    if ((more->bytes | more->inodes | more->dirs) == 0)
+        return;
+    (void)snprintf(detail, sizeof detail, "%lld bytes, %lld inodes, %lld directories too many",
+                   (long long)more->bytes, (long long)more->inodes, (long long)more->dirs);
+    tell_inode(pass, FSCK_DIR_BELOW, found->ino, detail);
+}
+
 static may_yield void judge_dir(struct pass *pass, const struct found_inode *found)
 {
     bool alive = found->nlink > 0 || found->names > 0;
     uint32_t wanted = found->ino == CFS_ROOT_INO || found->orphan || found->in_trash ? 0 : 1;
+    if (found->shallow && found->entries <= MAX(found->row_entries, 1u))
+        return;
     if (found->nlink != (alive ? 2 + found->subdirs : 0))
         tell_counts(pass, FSCK_DIR_LINKS, found->ino, found->nlink, 2 + found->subdirs);
     if (found->row_entries != found->entries)
         tell_counts(pass, FSCK_DIR_ENTRIES, found->ino, found->row_entries, found->entries);
-    if (found->names != wanted)
+    if (found->names != wanted && !(found->names == 0 && may_lack_names(pass, found)))
         tell_counts(pass, FSCK_DIR_NAMES, found->ino, wanted, found->names);
+    if (found->nlink > 0)
+        judge_below(pass, found);
     if (found->nlink > 0)
         check_above(pass, found);
 }
@@ -480,7 +557,8 @@ static may_yield void judge(struct pass *pass, const struct found_inode *found)
 {
     if (S_ISDIR(found->mode))
         judge_dir(pass, found);
-    else if (found->nlink != found->names)
+    else if (found->nlink != found->names &&
+             !(found->nlink > found->names && may_lack_names(pass, found)))
         tell_counts(pass, FSCK_FILE_LINKS, found->ino, found->nlink, found->names);
     if (found->nlink == 0 && !found->orphan && !found->in_trash)
         tell_inode(pass, FSCK_ORPHAN_UNKNOWN, found->ino, "");
@@ -513,7 +591,8 @@ static may_yield void run_pass(struct pass *pass)
     pass->used = 0;
     pass->stray_ino = 0;
     each_group(fsck, META_TABLE_INODE, META_TABLE_INODE, &inodes);
-    each_group(fsck, META_TABLE_DENTRY, META_TABLE_RENAME, &rows);
+    each_group(fsck, META_TABLE_INODE, META_TABLE_RENAME, &rows);
+    each_group(fsck, META_TABLE_DUE, META_TABLE_DUE, &rows);
     each_group(fsck, META_TABLE_TRASH, META_TABLE_TRASH, &rows);
     for (uint32_t i = 0; i < fsck->view->header->group_count; i++)
         if (fsck->view->groups[i].kind == MAP_GROUP_DATA)
@@ -543,7 +622,7 @@ void meta_fsck(struct fsck *fsck)
     meta_fsck_locks(fsck);
     for (uint32_t i = 0; i < fsck->view->header->group_count; i++)
         if (fsck->view->groups[i].kind == MAP_GROUP_META)
-            count_inodes(fsck, fsck->view->groups[i].id);
+            count_rows(fsck, fsck->view->groups[i].id);
     uint64_t slots = SLOTS_MIN;
     while (slots < 2 * fsck->counts.inodes &&
            2 * slots * sizeof(struct found_inode) <= fsck->memory_bytes)

@@ -18,8 +18,11 @@ may_yield must_check int meta_fsck_inode(struct fsck *fsck, uint64_t ino,
                                          struct disk_inode *ret_row);
 /* fsck_txn.c: end, in memory, what transactions over several groups had begun. */
 may_yield void meta_fsck_settle(struct fsck *fsck);
-/* How many inodes the group says it has. */
-may_yield uint64_t meta_fsck_count(struct fsck *fsck, uint32_t group);
+/* fsck_usage.c: add the rows of USAGE that belong to a group's changes; and compare all of them
+ * with its inodes. */
+may_yield void meta_fsck_count(struct fsck *fsck, uint32_t group, struct slice changes,
+                               struct store_batch *batch);
+may_yield void meta_fsck_usage(struct fsck *fsck, uint32_t group);
 /* fsck_lock.c: file locks, and who shares write leases. */
 may_yield void meta_fsck_locks(struct fsck *fsck);
 

@@ -8,7 +8,6 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "meta/count.h"
 #include "meta/fsck_internal.h"
 
 /* One PREPARED row. */
@@ -40,15 +39,6 @@ static may_yield bool is_decided(struct fsck *fsck, const struct wire_txn_id *tx
     return store && store_get(store, key_slice(&key), value, sizeof value) >= 0;
 }
 
-uint64_t meta_fsck_count(struct fsck *fsck, uint32_t group)
-{
-    struct meta_key key;
-    uint64_t count = 0;
-    key_table_only(&key, group, META_TABLE_COUNT);
-    int result = store_get(fsck_store(fsck, group), key_slice(&key), &count, sizeof count);
-    return result < 0 ? 0 : count;
-}
-
 static may_yield void settle_share(struct fsck *fsck, uint32_t group, const struct share *share)
 {
     struct wire_txn_id txn;
@@ -59,9 +49,8 @@ static may_yield void settle_share(struct fsck *fsck, uint32_t group, const stru
     struct slice changes = slice_of(share->changes, share->changes_bytes);
     if (decided && store_batch_append_bytes(&batch, changes) < 0)
         fsck_tell(fsck, FSCK_ROW, "group %u: changes of a prepared transaction", group);
-    else if (decided && count_of_changes(changes) != 0)
-        count_put(&batch, group,
-                  meta_fsck_count(fsck, group) + (uint64_t)count_of_changes(changes));
+    else if (decided)
+        meta_fsck_count(fsck, group, changes, &batch);
     store_batch_del(&batch, key_slice(&share->key));
     (void)store_commit(fsck_store(fsck, group), &batch);
     store_batch_fini(&batch);

@@ -176,6 +176,13 @@ void key_snapshot(struct meta_key *key, uint32_t group, enum meta_table table,
     be32_store(place + 4, id.number);
 }
 
+void key_cloned(struct meta_key *key, uint32_t group, uint32_t volume, uint64_t ino)
+{
+    uint8_t *place = begin(key, group, META_TABLE_CLONED, 12);
+    be32_store(place, volume);
+    be64_store(place + 4, ino);
+}
+
 struct snapshot_id key_snapshot_id(struct slice key)
 {
     const uint8_t *place = (const uint8_t *)key.data + META_KEY_PREFIX;
@@ -185,17 +192,52 @@ struct snapshot_id key_snapshot_id(struct slice key)
 
 void key_trash(struct meta_key *key, uint32_t group, const struct trash_id *id)
 {
-    uint8_t *place = begin(key, group, META_TABLE_TRASH, 16);
+    uint8_t *place = begin(key, group, META_TABLE_TRASH, 24);
     be32_store(place, id->volume);
     be32_store(place + 4, id->second);
     be64_store(place + 8, id->ino);
+    be64_store(place + 16, id->link);
 }
 
 struct trash_id key_trash_id(struct slice key)
 {
     const uint8_t *place = (const uint8_t *)key.data + META_KEY_PREFIX;
+    assert(key.bytes == META_KEY_PREFIX + 24);
+    return (struct trash_id){be32_load(place), be32_load(place + 4), be64_load(place + 8),
+                             be64_load(place + 16)};
+}
+
+void key_usage(struct meta_key *key, uint32_t group, const struct usage_owner *owner)
+{
+    uint8_t *place = begin(key, group, META_TABLE_USAGE, 16);
+    be32_store(place, owner->volume);
+    be32_store(place + 4, owner->uid);
+    be32_store(place + 8, owner->gid);
+    be32_store(place + 12, owner->project);
+}
+
+struct usage_owner key_usage_owner(struct slice key)
+{
+    const uint8_t *place = (const uint8_t *)key.data + META_KEY_PREFIX;
     assert(key.bytes == META_KEY_PREFIX + 16);
-    return (struct trash_id){be32_load(place), be32_load(place + 4), be64_load(place + 8)};
+    return (struct usage_owner){be32_load(place), be32_load(place + 4), be32_load(place + 8),
+                                be32_load(place + 12)};
+}
+
+void key_limit(struct meta_key *key, uint32_t group, const struct quota_id *whose)
+{
+    uint8_t *place = begin(key, group, META_TABLE_LIMIT, 12);
+    be32_store(place, whose->volume);
+    be32_store(place + 4, whose->kind);
+    be32_store(place + 8, whose->id);
+}
+
+struct quota_id key_limit_id(struct slice key)
+{
+    const uint8_t *place = (const uint8_t *)key.data + META_KEY_PREFIX;
+    assert(key.bytes == META_KEY_PREFIX + 12);
+    return (struct quota_id){
+        .volume = be32_load(place), .kind = be32_load(place + 4), .id = be32_load(place + 8)};
 }
 
 bool key_dentry_parts(struct slice key, uint64_t *ret_hash, struct slice *ret_name)

@@ -7,6 +7,7 @@
 #include "base/bytes.h"
 #include "data/snapshots.h"
 #include "format/disk_meta.h"
+#include "format/wire_quota.h"
 #include "format/wire_txn.h"
 #include "meta/range_wait.h"
 
@@ -65,14 +66,24 @@ void key_snapshot(struct meta_key *key, uint32_t group, enum meta_table table,
                   struct snapshot_id id);
 struct snapshot_id key_snapshot_id(struct slice key);
 
+/* A row of CLONED. */
+void key_cloned(struct meta_key *key, uint32_t group, uint32_t volume, uint64_t ino);
+
 /* A row of TRASH: the oldest of a volume come first. */
 struct trash_id {
     uint32_t volume;
     uint32_t second; /* as in disk_inode.trashed */
     uint64_t ino;
+    uint64_t link; /* 0: its last name */
 };
 void key_trash(struct meta_key *key, uint32_t group, const struct trash_id *id);
 struct trash_id key_trash_id(struct slice key);
+
+/* Rows of USAGE and LIMIT. */
+void key_usage(struct meta_key *key, uint32_t group, const struct usage_owner *owner);
+struct usage_owner key_usage_owner(struct slice key);
+void key_limit(struct meta_key *key, uint32_t group, const struct quota_id *whose);
+struct quota_id key_limit_id(struct slice key);
 
 /* Directory order: 63 bits, never 0 and never the highest, so that hash + 1 is a cookie. */
 uint64_t name_hash(struct slice name);

@@ -39,10 +39,11 @@
  * Not here. Replication (group), data (data), caching and retries (client). */
 #include "base/log.h"
 #include "base/mem.h"
-#include "meta/count.h"
+#include "meta/clone.h"
 #include "meta/meta_internal.h"
 #include "meta/participant.h"
 #include "meta/past.h"
+#include "meta/quota.h"
 #include "meta/recall.h"
 #include "meta/relocate.h"
 #include "meta/lost.h"
@@ -77,6 +78,8 @@ void meta_service_start(struct meta_service *service, struct rpc *rpc, struct gr
     meta_register_participant(service);
     rpc_register(rpc, RPC_SNAPSHOT_META, take_serve, service);
     rpc_register(rpc, RPC_FILES, lost_serve, service);
+    rpc_register(rpc, RPC_QUOTA_ASK, quota_serve_ask, service);
+    rpc_register(rpc, RPC_QUOTA_TELL, quota_serve_tell, service);
 }
 
 void meta_map_changed(struct meta_service *service, const struct map_view *view)
@@ -89,6 +92,7 @@ void meta_map_changed(struct meta_service *service, const struct map_view *view)
         if (mg) {
             participant_map_changed(mg, view);
             meta_mover_kick(mg);
+            clone_tidy(mg);
         }
     }
 }
@@ -150,6 +154,13 @@ int meta_group_of_ino(const struct meta_service *service, uint64_t ino, uint32_t
     return 0;
 }
 
+void meta_note_retained(const struct meta_service *service, struct disk_inode *row)
+{
+    const struct map_view *view = service->map ? map_client_view(service->map) : NULL;
+    if (view && map_view_retains(view, row->volume))
+        row->flags |= DISK_INODE_RETAINED;
+}
+
 int meta_find_serving(struct meta_service *service, uint32_t group_number, uint32_t epoch,
                       bool for_write, struct meta_group **ret_mg)
 {
@@ -176,12 +187,37 @@ static bool in_order(const struct meta_group *mg, const struct meta_record *reco
     return true;
 }
 
+/* Names and inodes say when they were written, and a decision says it to all who take part. */
+static void put_stamps(struct store_batch *batch, uint64_t stamp)
+{
+    uint32_t cursor = 0;
+    struct slice key, value;
+    while (store_batch_next(slice_of(batch->bytes, batch->used), &cursor, &key, &value) > 0) {
+        const uint8_t table = key_table(key);
+        uint32_t at = table == META_TABLE_INODE     ? offsetof(struct disk_inode, stamp)
+                      : table == META_TABLE_DENTRY  ? offsetof(struct disk_dentry, stamp)
+                      : table == META_TABLE_DECIDED ? offsetof(struct disk_decided, stamp)
+                                                    : 0;
+        if (value.data && at != 0)
+            memcpy(batch->bytes + ((const uint8_t *)value.data - batch->bytes) + at, &stamp,
+                   sizeof stamp);
+    }
+}
+
 int meta_append_after(struct meta_group *mg, const struct meta_record *record, uint64_t *ret_seq)
 {
     struct store_batch *batch = record->batch;
-    int kept = past_keep(mg, batch);
-    if (kept < 0)
-        return kept;
+    struct usage_change usage;
+    int result = record->is_old ? 0 : past_keep(mg, batch);
+    if (result == 0)
+        result = usage_measure_here(mg, slice_of(batch->bytes, batch->used), &usage);
+    if (result == 0 && record->told)
+        result = below_tell(&usage.below, record->told);
+    if (result < 0)
+        return result;
+    below_settle(&usage.below);
+    if (!record->is_old)
+        put_stamps(batch, record->stamp ? record->stamp : rpc_stamp(mg->service->rpc));
     const struct group_append append = {
         .kind = GROUP_RECORD_BATCH,
         .payload = slice_of(batch->bytes, batch->used),
@@ -197,10 +233,13 @@ int meta_append_after(struct meta_group *mg, const struct meta_record *record, u
             return -ERR_UNORDERED;
         if (record->change && recall_due(mg, record->change)) /* E2 of lease.c */
             return -ERR_LEASED;
-        int result = count_append(mg, &append, ret_seq);
-        if (result != -ERR_BUSY)
+        struct quota_lack lack = {.forced = record->forced};
+        const bool allowed = !record->limited || quota_allows(mg, &usage, &lack);
+        result = allowed ? usage_append(mg, &append, &usage, ret_seq) : quota_ask(mg, &lack);
+        if (allowed && result != -ERR_BUSY)
             return result;
-        result = group_wait_room(mg->group);
+        if (allowed)
+            result = group_wait_room(mg->group);
         if (result < 0)
             return result;
     }
@@ -210,6 +249,11 @@ int meta_append(struct meta_group *mg, struct store_batch *batch, uint64_t *ret_
 {
     const struct meta_record record = {.batch = batch};
     return meta_append_after(mg, &record, ret_seq);
+}
+
+uint64_t meta_next_order(struct meta_group *mg)
+{
+    return (uint64_t)group_epoch(mg->group) << 32 | ++mg->truncations;
 }
 
 int meta_order_of(struct meta_group *mg, bool flush, uint32_t *ret_epoch)

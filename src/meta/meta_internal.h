@@ -12,6 +12,7 @@
 #include "meta/key.h"
 #include "meta/lease.h"
 #include "meta/meta.h"
+#include "meta/usage.h"
 
 enum {
     META_LOCK_QUEUES = 64,
@@ -93,8 +94,17 @@ struct meta_group {
     bool sweeping_past; /* a fiber removes what no snapshot sees, */
     bool sweeps_again;  /* and there is more */
 
-    bool sweeping_trash; /* a fiber looks after what was removed (trash.c), */
-    bool trash_is_new;   /* and there may be something that it has not seen */
+    struct fiber_mutex clone_mutex; /* inodes of clones are made one after the other (clone.c) */
+    struct list fillings;           /* struct clone_filling */
+    uint32_t clones_gone;           /* so many have been removed, and left nothing here */
+    bool tidying_clones;            /* a fiber looks after that */
+    struct waitq filled;            /* one of them is done */
+
+    bool sweeping_trash;        /* a fiber looks after what was removed (trash.c), */
+    struct quota_id yields_for; /* whose removed files were looked for last, */
+    struct trash_id yielded;    /* and how far; ino 0: all */
+    bool yielding;              /* another one makes room for somebody who has reached his limit */
+    bool trash_is_new;          /* and there may be something that it has not seen */
 
     uint64_t since_ns;     /* served here */
     struct htable lessees; /* struct meta_lessee (stranger.c) */
@@ -102,7 +112,13 @@ struct meta_group {
     uint32_t strangers;    /* those of so many sessions, */
     uint64_t stranger;     /* of which this is one */
     struct random random;
-    uint64_t inodes; /* how many there are after the last record (count.c) */
+    struct usages usages;   /* what there is after the last record (usage.c), */
+    struct dues dues;       /* what directories have not heard of (below.c) */
+    bool telling;           /* a fiber tells them */
+    bool has_limits;        /* some account has (quota.c) */
+    struct htable accounts; /* and who may have how much of it (quota.c) */
+    struct htable pots;
+    uint32_t quota_number;
     uint64_t ino_next;
     uint64_t ino_limit;
     struct fiber_mutex ino_mutex;
@@ -131,9 +147,16 @@ struct meta_group {
 struct meta_group *meta_group_get(struct meta_group *mg);
 void meta_group_put(struct meta_group *mg);
 
+/* Of truncations, in order of execution: the inode is locked, and another primary has a greater
+ * epoch. */
+uint64_t meta_next_order(struct meta_group *mg);
+
 /* The group that serves an inode. -ERR_STALE_MAP: no map yet. */
 must_check int meta_group_of_ino(const struct meta_service *service, uint64_t ino,
                                  uint32_t *ret_group);
+
+/* Say in the row's flags whether its volume has a date before which nothing changes. */
+void meta_note_retained(const struct meta_service *service, struct disk_inode *row);
 
 /* The state of a group that is served here. Errors as group_find_serving. */
 must_check int meta_find_serving(struct meta_service *service, uint32_t group, uint32_t epoch,
@@ -144,6 +167,12 @@ must_check int meta_find_serving(struct meta_service *service, uint32_t group, u
  * yield between its last check and the append. 0 or as group_append. */
 may_yield must_check int meta_append(struct meta_group *mg, struct store_batch *batch,
                                      uint64_t *ret_seq);
+
+/* How a transaction ended. */
+struct txn_outcome {
+    enum wire_txn_outcome outcome;
+    uint64_t stamp; /* if it is committed */
+};
 
 /* Names another group on whose committed changes ours depend. epoch: the order_epoch of its
  * primary's answer (wire_txn.h). */
@@ -157,6 +186,11 @@ struct meta_record {
     uint32_t order_count;
     const struct lease_change *change; /* what it changes for holders of leases; or NULL */
     const struct map_sender *sender;   /* of the request that asks for it; NULL: none does */
+    bool limited;                      /* -EDQUOT if it exceeds a limit (quota.c), */
+    bool forced;                       /* unless root wants it so */
+    const struct below_news *told;     /* what it tells a directory (below.c); or NULL */
+    uint64_t stamp;                    /* for its rows; 0: make one */
+    bool is_old; /* its rows count as old as their volume (K3 of clone.c): no snapshot loses any */
 };
 /* As meta_append, for changes that depend on what other groups committed, that others may remember,
  * or that a client has asked for. -ERR_UNORDERED: after a power loss of the whole cluster these

@@ -85,7 +85,7 @@ static may_yield int move_file(struct meta_group *mg, uint64_t ino, bool spares)
 }
 
 /* One walk. How many files have moved, or an error: -ERR_BUSY if only files are left whose writers
- * are silent. */
+ * are silent, or that cannot be read. */
 static may_yield int64_t move_all(struct meta_group *mg, bool spares)
 {
     uint64_t inos[BATCH], from = 1;
@@ -97,9 +97,9 @@ static may_yield int64_t move_all(struct meta_group *mg, bool spares)
             return count;
         for (int i = 0; i < count; i++) {
             int result = move_file(mg, inos[i], spares);
-            if (result < 0 && result != -ERR_BUSY)
+            if (result < 0 && result != -ERR_BUSY && result != -ERR_CORRUPT_DATA)
                 return result;
-            busy |= result == -ERR_BUSY;
+            busy |= result < 0;
             moved += MAX(result, 0);
         }
     }

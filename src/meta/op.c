@@ -7,6 +7,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "data/cap.h"
+#include "meta/clone.h"
 #include "meta/open.h"
 #include "meta/orphan.h"
 #include "meta/past.h"
@@ -154,6 +156,8 @@ static may_yield int read_inode(struct meta_op *op, uint64_t ino, struct disk_in
         return -ERR_CORRUPT_DISK;
     if (result >= 0 && ret_row->nlink == 0 && orphan_is_deleting(op->mg, ino))
         return -ESTALE;
+    if (result >= 0)
+        meta_note_retained(op->service, ret_row);
     if (result >= 0 &&
         !map_rights_see(&op->rights, map_client_view(op->service->map), ret_row->volume) &&
         !PLANT(META_VOLUME_OPEN))
@@ -179,14 +183,14 @@ int op_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
     }
 }
 
-void meta_attr(uint64_t ino, const struct disk_inode *row, struct wire_attr *ret_attr)
+void meta_attr(const struct meta_op *op, uint64_t ino, const struct disk_inode *row,
+               struct wire_attr *ret_attr)
 {
-    bool is_inline = (row->flags & ATTR_INLINE) || S_ISLNK(row->mode);
+    const struct disk_usage usage = usage_of_inode(row, false);
     *ret_attr = (struct wire_attr){
         .ino = ino,
         .size = S_ISDIR(row->mode) ? DISK_BLOCK_BYTES : row->size,
-        .blocks =
-            is_inline ? div_up(row->size, 512) : div_up(MAX(row->size, row->promised), 4096) * 8,
+        .blocks = usage.bytes / 512,
         .atime = row->atime,
         .mtime = row->mtime,
         .ctime = row->ctime,
@@ -201,14 +205,16 @@ void meta_attr(uint64_t ino, const struct disk_inode *row, struct wire_attr *ret
         .volume = row->volume,
         .place = row->place,
     };
+    ret_attr->spread_proof = cap_spread_proof(&op->service->secret, attr_object(ret_attr, 0));
 }
 
 void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *row)
 {
     assert(row->mode != 0);
-    meta_attr(ino, row, &op->rep.attr);
+    meta_attr(op, ino, row, &op->rep.attr);
     op->rep.attr_valid = 1;
     op->rep.snapshot = op->req->snapshot;
+    op->rep.project = row->project;
     if (op->req->snapshot) {
         op->rep.attr.flags |= ATTR_LEASED | ATTR_NAME_LEASED; /* nobody changes it */
         return;
@@ -220,6 +226,7 @@ void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *ro
         op->rep.attr.flags |= ATTR_WRITERS;
     else if (row->writer == op->req->session)
         op->rep.attr.flags |= ATTR_WRITER;
+    op->rep.ahead = S_ISREG(row->mode) ? row->ahead : 0;
 }
 
 int op_admit(const struct meta_op *op)
@@ -230,6 +237,9 @@ int op_admit(const struct meta_op *op)
 int op_bind(struct meta_op *op, struct meta_txn *txn)
 {
     int result = take_begin(txn);
+    assert(txn->inode_count > 0); /* the first one is whose data change */
+    op->sender.changes = true;
+    op->sender.volume = txn->inodes[0].row.volume;
     if (result == 0)
         result = op_admit(op);
     if (result < 0 || op->bound_number != 0 || PLANT(META_FENCED_HALFWAY))
@@ -348,8 +358,13 @@ static may_yield int attempt(struct meta_op *op, const struct meta_verb *verb)
         undo_attempt(op);
     }
     txn_end(&txn);
+    op->shallow = txn.shallow;
     bool late = result == 0 && txn.change.shows;
     txn.change.shows = false;
+    if ((result == -EDQUOT || result == -ERR_BUSY) && op->windows && !op->tight) {
+        op->tight = true;
+        return -ERR_TXN_ABORTED;
+    }
     if (result != -ERR_LEASED && !(late && recall_due(op->mg, &txn.change)))
         return result;
     if (txn.change.written != 0) {
@@ -392,6 +407,11 @@ static may_yield int change_on(struct meta_op *op, const struct meta_verb *verb,
     uint64_t pause_us = RETRY_PAUSE_MIN_US;
     for (;;) {
         int result = attempt(op, verb);
+        if (result == -ERR_SHALLOW) {
+            result = clone_fill_any(op->mg, op->shallow, op->deadline_ns);
+            if (result == 0)
+                continue;
+        }
         if (result != -ERR_TXN_ABORTED && result != -ERR_LEASED)
             return result;
         if (result == -ERR_LEASED && list_empty(&rival->link) && !op->mg->dead)

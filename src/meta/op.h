@@ -42,9 +42,12 @@ struct meta_op {
     struct peer_bytes tail;
     uint64_t leased[OP_LEASES_MAX]; /* inodes on which the answer grants a lease */
     uint32_t leased_count;
-    bool locks; /* it reads rows under locks, as changing verbs do */
-    bool grows; /* the verb is GROW: it is for those who share a write lease, too */
-    bool waits; /* for others, rather than to fence a silent mount, say: -ERR_BUSY */
+    bool locks;       /* it reads rows under locks, as changing verbs do */
+    bool windows;     /* it lets a client write further than was asked for (quota.c), */
+    bool tight;       /* which is not to be: there is no room for that */
+    bool grows;       /* the verb is GROW: it is for those who share a write lease, too */
+    uint64_t shallow; /* after -ERR_SHALLOW: what has to be filled (clone.c) */
+    bool waits;       /* for others, rather than to fence a silent mount, say: -ERR_BUSY */
 };
 
 /* A verb reads, or changes within a transaction. What it returns is the status; on 0 the changes
@@ -88,7 +91,8 @@ must_check int op_admit(const struct meta_op *op);
 may_yield must_check int op_bind(struct meta_op *op, struct meta_txn *txn);
 /* Put the attributes into the reply. */
 void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *row);
-void meta_attr(uint64_t ino, const struct disk_inode *row, struct wire_attr *ret_attr);
+void meta_attr(const struct meta_op *op, uint64_t ino, const struct disk_inode *row,
+               struct wire_attr *ret_attr);
 /* Put the inline data of a file (or the target of a symlink) into the tail. -ERR_BUSY: they change
  * too fast. row is read again if need be. */
 may_yield must_check int op_reply_inline(struct meta_op *op, uint64_t ino, struct disk_inode *row);
@@ -116,10 +120,14 @@ uint64_t op_register_open(struct meta_op *op, uint64_t ino);
 /* The attributes of a file that was opened are in the reply: add its id, and the capability. */
 void op_reply_open(struct meta_op *op, uint64_t open_id);
 
-/* May the inode be changed in a way that these of ATTR_FIXED forbid? 0, -EPERM (op_protect.c). */
+/* May the inode be changed in a way that these of ATTR_FIXED forbid, or none of them (0)? A date of
+ * its volume always counts. 0, -EPERM (op_protect.c). */
 must_check int op_check_fixed(const struct disk_inode *row, uint32_t flags);
 /* Are both of one volume (op_volume.c)? 0, -EXDEV. */
 must_check int op_check_border(const struct txn_inode *dir, const struct txn_inode *inode);
+/* May the inode get a name in this directory? Not if that is of a project, and the inode is not:
+ * it would escape the project's limit (quota.c). 0, -EXDEV. */
+must_check int op_check_project(const struct txn_inode *dir, const struct txn_inode *inode);
 /* Does a volume begin at this inode of the directory? -EBUSY; else 0. */
 must_check int op_check_begins(const struct txn_inode *dir, const struct txn_inode *inode);
 /* Lock the directory of a changing verb, and check that it still has a name. -ENOTDIR, -ENOENT,
@@ -151,10 +159,10 @@ void op_set_mtime(const struct meta_op *op, struct disk_inode *row, struct file_
  * later event. The order of events counts, not that of messages. The write was later if the writer
  * knew of the other event, or else by the clock. */
 void op_set_mtime_late(const struct meta_op *op, struct disk_inode *row);
-/* Set ctime and the change number. */
-void op_touch(const struct meta_op *op, struct txn_inode *inode);
+/* Set ctime and the change number. All that users can see to have changed is told so. */
+void op_touch(struct meta_op *op, struct txn_inode *inode);
 /* The same for a write that was done before it was told, at mtime of the request. */
-void op_touch_then(const struct meta_op *op, struct txn_inode *inode);
+void op_touch_then(struct meta_op *op, struct txn_inode *inode);
 /* A new inode in dir, with owner and times set. */
 may_yield must_check int op_make_inode(struct meta_op *op, struct meta_txn *txn,
                                        const struct txn_inode *dir, uint32_t mode,
@@ -183,9 +191,6 @@ may_yield must_check int op_acl_mode(struct meta_op *op, struct meta_txn *txn,
  * and nobody gets a lease until the change has happened. -ERR_LEASED: begin anew. */
 must_check int op_begin_to_show(struct meta_op *op, struct meta_txn *txn,
                                 const struct txn_inode *inode);
-/* Of truncations, in order of execution: the inode is locked, and another primary has a greater
- * epoch. */
-uint64_t op_next_order(struct meta_op *op);
 /* Change the size, with data and times (op_truncate.c). */
 may_yield must_check int op_resize(struct meta_op *op, struct meta_txn *txn,
                                    struct txn_inode *inode, uint64_t size);

@@ -3,8 +3,10 @@
 #include <sys/stat.h>
 
 #include "base/plant.h"
+#include "meta/clone.h"
 #include "meta/op.h"
 #include "meta/orphan.h"
+#include "meta/quota.h"
 #include "meta/writer.h"
 
 /* Name, inode and directory; the name must be free. */
@@ -48,6 +50,8 @@ static may_yield int open_existing(struct meta_op *op, struct meta_txn *txn,
     if (group != op->mg->id || S_ISLNK(dentry->row.mode))
         return -ESTALE;
     result = txn_inode(txn, dentry->row.ino, &inode);
+    if (result == 0 && inode->shallow)
+        result = clone_lacks(txn, inode);
     if (result == 0 && writer_is_other(&inode->row, op->req->session))
         result = -ESTALE;
     if (result == 0 && !PLANT(META_CREATE_UNCHECKED))
@@ -72,6 +76,8 @@ may_yield int op_create(struct meta_op *op, struct meta_txn *txn)
         result = add_new(op, txn, mode, &inode);
         if (result == 0)
             result = writer_grant(op, txn, inode);
+        if (result == 0)
+            quota_let_write(op, inode);
         if (result == 0)
             op_reply_attr(op, inode->ino, &inode->row);
     }

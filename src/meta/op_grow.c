@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
-/* GROW: a file's new size, once its bytes are in the objects; and write leases (writer.c). */
+/* GROW: a file's new size, once its bytes are in the objects; where these are; and write leases
+ * (writer.c). */
 #include "meta/op.h"
+#include "meta/quota.h"
 #include "meta/writer.h"
 
 /* The row says how far, before there is anything. */
@@ -16,6 +18,22 @@ static may_yield int expect_room(struct meta_op *op, struct meta_txn *txn, struc
     return 0;
 }
 
+/* The file gets its bytes from another one, and can share its blocks only where these are. It is
+ * empty, so nobody looks for bytes in the old place. Nor does anybody put some there from now on:
+ * whoever has the write lease gives it back first, the caller, too. What was given up before, and
+ * comes late, is deleted with the file (data/route.c). */
+static int spread(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode)
+{
+    struct disk_inode *row = &inode->row;
+    if (row->size > 0 || row->promised > 0 || row->place.spread != 0 ||
+        row->place.copies != row->place.before || op->req->ino2 == 0 || op->req->ino2 == inode->ino)
+        return 0; /* then the bytes are copied */
+    int result = writer_stop(txn, inode);
+    if (result == 0)
+        row->place.spread = op->req->ino2;
+    return result;
+}
+
 static may_yield int grow(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode)
 {
     uint64_t size = op->req->size;
@@ -24,6 +42,10 @@ static may_yield int grow(struct meta_op *op, struct meta_txn *txn, struct txn_i
         return -ERR_TRUNCATED;
     if (op->req->change && op->req->change < inode->row.swept && !(op->req->flags & META_INSIDE))
         return -ERR_TRUNCATED;
+    if (op->req->flags & META_SPREAD)
+        return spread(op, txn, inode);
+    if (op->req->flags & META_AHEAD)
+        return 0; /* quota_let_write follows */
     if (op->req->flags & META_ROOM)
         return expect_room(op, txn, inode);
     if (op->req->flags & META_MOVE_OUT)
@@ -42,7 +64,8 @@ static may_yield int grow(struct meta_op *op, struct meta_txn *txn, struct txn_i
 /* A request for a lease, or that gives one back, changes nothing that users see. */
 static bool is_plain(const struct wire_meta_req *req)
 {
-    return req->size == 0 && req->mtime.ns == 0 && !(req->flags & META_MOVE_OUT) &&
+    return (req->size == 0 || (req->flags & META_AHEAD)) && req->mtime.ns == 0 &&
+           !(req->flags & (META_MOVE_OUT | META_SPREAD | META_ROOM | META_STRAYS)) &&
            (req->flags & (META_WRITER | META_WRITER_ENDS));
 }
 
@@ -52,7 +75,7 @@ may_yield int op_grow(struct meta_op *op, struct meta_txn *txn)
     int result = writer_lock(op, txn, &inode);
     if (result == 0)
         result = op_check_file(&inode->row);
-    if (result == 0 && !is_plain(op->req))
+    if (result == 0 && (!is_plain(op->req) || (op->req->flags & META_AHEAD)))
         result = op_check_use(op, inode->ino, &inode->row, CAP_WRITES);
     if (result == 0 && !is_plain(op->req))
         result = op_check_fixed(&inode->row, ATTR_IMMUTABLE);
@@ -71,6 +94,7 @@ may_yield int op_grow(struct meta_op *op, struct meta_txn *txn)
     else if (!is_plain(op->req))
         op_touch(op, inode);
     result = writer_grant(op, txn, inode);
+    quota_let_write(op, inode);
     op_reply_attr(op, inode->ino, &inode->row);
     return result;
 }

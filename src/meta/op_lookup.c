@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <sys/stat.h>
 
+#include "meta/clone.h"
 #include "meta/op.h"
 
 enum { LOOKUP_TRIES = 8 };
@@ -34,17 +35,29 @@ static may_yield int look_up_parent(struct meta_op *op, struct disk_dentry *ret_
     return result;
 }
 
+/* A directory of a clone may have its names still in the origin. Those that are here are right. */
+static may_yield int get_name(struct meta_op *op, struct slice key, struct disk_dentry *ret_dentry)
+{
+    struct disk_inode dir;
+    int result = op_get(op, key, ret_dentry, sizeof *ret_dentry);
+    if (result != -ENOENT)
+        return result;
+    result = read_dir(op, &dir);
+    if (result == 0 && (dir.flags & DISK_INODE_SHALLOW)) {
+        result = clone_fill(op->mg, op->req->ino, op->deadline_ns);
+        if (result == 0)
+            return op_get(op, key, ret_dentry, sizeof *ret_dentry);
+    }
+    return result < 0 ? result : -ENOENT;
+}
+
 static may_yield int look_up(struct meta_op *op, struct disk_dentry *ret_dentry)
 {
     struct meta_key key;
     if (op_name_is_parent(op->name))
         return look_up_parent(op, ret_dentry);
     key_dentry(&key, op->mg->id, op->req->ino, op->name);
-    int result = op_get(op, key_slice(&key), ret_dentry, sizeof *ret_dentry);
-    if (result == -ENOENT) {
-        result = check_dir(op);
-        return result < 0 ? result : -ENOENT;
-    }
+    int result = get_name(op, key_slice(&key), ret_dentry);
     if (result < 0)
         return result;
     return result == sizeof *ret_dentry && ret_dentry->ino != 0 ? 0 : -ERR_CORRUPT_DISK;
@@ -102,7 +115,7 @@ may_yield int op_readlink(struct meta_op *op)
         return result;
     if (!S_ISLNK(row.mode))
         return -EINVAL;
-    meta_attr(op->req->ino, &row, &op->rep.attr);
+    meta_attr(op, op->req->ino, &row, &op->rep.attr);
     op->rep.attr_valid = 1;
     return op_reply_inline(op, op->req->ino, &row);
 }

@@ -2,8 +2,10 @@
 #include <sys/stat.h>
 
 #include "data/cap.h"
+#include "meta/clone.h"
 #include "meta/op.h"
 #include "meta/open.h"
+#include "meta/stranger.h"
 
 #define AGE_MAX_NS (86400 * NS_PER_S)
 
@@ -89,6 +91,13 @@ static may_yield int open_read(struct meta_op *op, struct disk_inode *row)
         result = op_check_open(op, ino, row, op->req->flags & META_WANT_DATA ? CRED_READ : 0);
     if (result < 0)
         return result;
+    if (S_ISREG(row->mode) && (row->flags & DISK_INODE_SHALLOW)) {
+        result = clone_fill(op->mg, ino, op->deadline_ns);
+        if (result == 0)
+            result = op_inode(op, ino, row);
+        if (result < 0)
+            return result;
+    }
     if ((op->req->flags & META_WANT_DATA) && (row->flags & ATTR_INLINE)) {
         result = op_reply_inline(op, ino, row);
         if (result == -ERR_NOT_INLINE)
@@ -177,9 +186,9 @@ static may_yield int note_read(struct meta_op *op, const struct wire_release *re
     txn.rights = &op->rights;
     int result = txn_inode(&txn, read->ino, &inode);
     if (result == 0) {
-        meta_attr(read->ino, &inode->row, &attr);
-        if (read->change >= inode->row.atime_set && atime.ns > attr.atime.ns &&
-            wire_read_counts(&attr, atime)) {
+        meta_attr(op, read->ino, &inode->row, &attr);
+        if (op_check_fixed(&inode->row, 0) == 0 && read->change >= inode->row.atime_set &&
+            atime.ns > attr.atime.ns && wire_read_counts(&attr, atime)) {
             set_atime(&txn, inode, atime);
             result = txn_commit(&txn);
         }
@@ -206,6 +215,8 @@ static struct wire_release release_at(const struct meta_op *op, uint32_t index)
 may_yield int op_release(struct meta_op *op)
 {
     uint32_t count = op->value.bytes / (uint32_t)sizeof(struct wire_release), group;
+    if (op->req->flags & META_LEAVES)
+        return stranger_leaves(op->mg, op->req->session);
     if (count == 0 || op->value.bytes % sizeof(struct wire_release) != 0)
         return -ERR_CORRUPT_WIRE;
     for (uint32_t i = 0; i < count; i++) {

@@ -3,6 +3,7 @@
 #include <sys/stat.h>
 
 #include "base/plant.h"
+#include "meta/clone.h"
 #include "meta/op.h"
 #include "meta/open.h"
 #include "meta/relocate.h"
@@ -36,6 +37,8 @@ int op_lock_dir(struct meta_op *op, struct meta_txn *txn, uint64_t ino, struct t
         return -ENOTDIR;
     if (dir->row.nlink == 0)
         return -ENOENT;
+    if (dir->shallow)
+        return clone_lacks(txn, dir);
     *ret_dir = dir;
     result = op_check_fixed(&dir->row, ATTR_IMMUTABLE);
     return result < 0 ? result : op_access(op, ino, &dir->row, CRED_WRITE | CRED_EXEC);
@@ -60,7 +63,9 @@ int op_lock_link(struct meta_op *op, struct meta_txn *txn, struct txn_dentry **r
         return -EEXIST;
     if (result == 0)
         result = txn_inode(txn, op->req->ino2, ret_inode);
-    return result < 0 ? result : op_check_border(*ret_dir, *ret_inode);
+    if (result == 0)
+        result = op_check_border(*ret_dir, *ret_inode);
+    return result < 0 ? result : op_check_project(*ret_dir, *ret_inode);
 }
 
 void op_set_mtime(const struct meta_op *op, struct disk_inode *row, struct file_time mtime)
@@ -81,18 +86,20 @@ void op_set_mtime_late(const struct meta_op *op, struct disk_inode *row)
     row->modified_at = when;
 }
 
-void op_touch_then(const struct meta_op *op, struct txn_inode *inode)
+void op_touch_then(struct meta_op *op, struct txn_inode *inode)
 {
     uint64_t ctime_ns = MAX(inode->row.ctime.ns, op->req->mtime.ns);
     op_touch(op, inode);
     inode->row.ctime.ns = ctime_ns;
 }
 
-void op_touch(const struct meta_op *op, struct txn_inode *inode)
+void op_touch(struct meta_op *op, struct txn_inode *inode)
 {
     inode->row.ctime = op->now;
     inode->row.change++;
     inode->dirty = true;
+    op->sender.changes = true; /* N3 of map/retain.c */
+    op->sender.volume = inode->row.volume;
 }
 
 int op_touch_dir(struct meta_op *op, struct txn_inode *dir, int names, int subdirs)
@@ -105,7 +112,7 @@ int op_touch_dir(struct meta_op *op, struct txn_inode *dir, int names, int subdi
     dir->row.mtime = op->now;
     op_touch(op, dir);
     if (dir->ino == op->req->ino) {
-        meta_attr(dir->ino, &dir->row, &op->rep.dir_attr);
+        meta_attr(op, dir->ino, &dir->row, &op->rep.dir_attr);
         op->rep.dir_attr_valid = 1;
         if (op_lease(op, dir->ino))
             op->rep.dir_attr.flags |= ATTR_LEASED;
@@ -143,6 +150,7 @@ int op_make_inode(struct meta_op *op, struct meta_txn *txn, const struct txn_ino
         .atime_set = 1,
         .parent = dir->ino,
         .volume = dir->row.volume,
+        .project = dir->row.project,
         .place = relocate_new(op->service, dir->row.volume),
         .nlink = S_ISDIR(mode) ? 2 : 1,
         .flags = S_ISREG(mode) ? ATTR_INLINE : 0,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* PROTECT: inodes that chattr(1) has made immutable or append-only.
+/* PROTECT: inodes that chattr(1) has made immutable or append-only, or that a date protects.
  *
  * Problem. Nobody may change such an inode, not even root, until the flag is taken away. Clients
  * write to objects without asking, and keep back what they have written.
@@ -21,8 +21,13 @@
  * into a mapping. Later, clients may get the lease again, because programs that have the file open
  * for reading and writing need it to read (H7 in client/held.c). Those clients do not write.
  *
+ * In a volume with a date (map/retain.c) all inodes are as if they were immutable, and no flag can
+ * be taken away. Rows have DISK_INODE_RETAINED then, from where they are read to where they are
+ * written. Times of access stay, too.
+ *
  * Limits. A client that had the file open before, and does not obey, could still write to objects:
- * its capability lives on (data/cap.c). */
+ * its capability lives on (data/cap.c). In a volume with a date, servers of data refuse that,
+ * too. */
 #include <sys/stat.h>
 
 #include "meta/op.h"
@@ -31,7 +36,7 @@
 int op_check_fixed(const struct disk_inode *row, uint32_t flags)
 {
     assert((flags & ~(uint32_t)ATTR_FIXED) == 0);
-    return row->flags & flags ? -EPERM : 0;
+    return row->flags & (flags | DISK_INODE_RETAINED) ? -EPERM : 0;
 }
 
 may_yield int op_protect(struct meta_op *op, struct meta_txn *txn)
@@ -49,6 +54,8 @@ may_yield int op_protect(struct meta_op *op, struct meta_txn *txn)
         return -EOPNOTSUPP;
     /* The caller's kernel has checked capabilities, by flags that may be old. */
     if (!cred_owns(&op->cred, row) || (changed && op->cred.uid != 0))
+        return -EPERM;
+    if (row->flags & DISK_INODE_RETAINED)
         return -EPERM;
     if (changed && (row->flags & flags & ATTR_IMMUTABLE))
         return -EPERM; /* it stays immutable: nothing else may change */

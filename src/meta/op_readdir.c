@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "base/mem.h"
+#include "meta/clone.h"
 #include "meta/past.h"
 #include "meta/writer.h"
 
@@ -33,7 +34,7 @@ static may_yield bool entry_attr(struct meta_op *op, uint64_t ino, struct wire_a
         group_get(op->mg->group, key_slice(&key), &row, sizeof row, &op->seen_seq) != sizeof row ||
         writer_is_other(&row, op->req->session))
         return false;
-    meta_attr(ino, &row, ret_attr);
+    meta_attr(op, ino, &row, ret_attr);
     op_show_owner(op, ret_attr);
     ret_attr->flags |= leased ? ATTR_LEASED : 0;
     ret_attr->flags |= op_lease(op, op->req->ino) ? ATTR_NAME_LEASED : 0;
@@ -48,7 +49,7 @@ static may_yield bool past_entry_attr(struct meta_op *op, uint64_t ino, struct w
     if (!(op->req->flags & META_WANT_ATTR) || meta_group_of_ino(op->service, ino, &group) < 0 ||
         group != op->mg->id || past_inode(op, ino, &row) < 0)
         return false;
-    meta_attr(ino, &row, ret_attr);
+    meta_attr(op, ino, &row, ret_attr);
     op_show_owner(op, ret_attr);
     ret_attr->flags |= ATTR_LEASED | ATTR_NAME_LEASED;
     return true;
@@ -163,9 +164,11 @@ may_yield int op_readdir(struct meta_op *op)
     if (!S_ISDIR(dir.mode))
         return -ENOTDIR;
     result = op_access(op, op->req->ino, &dir, CRED_READ);
+    if (result == 0 && (dir.flags & DISK_INODE_SHALLOW))
+        result = clone_fill(op->mg, op->req->ino, op->deadline_ns);
     if (result < 0)
         return result;
-    meta_attr(op->req->ino, &dir, &op->rep.attr);
+    meta_attr(op, op->req->ino, &dir, &op->rep.attr);
     op->rep.attr_valid = 1;
     uint64_t bytes = MAX(op->req->size, (uint64_t)READDIR_BYTES_MIN);
     struct listing listing = {

@@ -164,6 +164,10 @@ static may_yield int check_rights(const struct rename *rename)
 static int check_target(const struct rename *rename)
 {
     int result = op_check_border(rename->to_dir, rename->from_dir);
+    if (result == 0 && rename->to_dir != rename->from_dir)
+        result = op_check_project(rename->to_dir, rename->moved);
+    if (result == 0 && rename->to_dir != rename->from_dir && rename->exchange)
+        result = op_check_project(rename->from_dir, rename->target);
     if (result < 0 || !rename->target || rename->exchange)
         return result;
     result = op_check_begins(rename->to_dir, rename->target);
@@ -242,8 +246,8 @@ static void apply(struct rename *rename)
     if (!rename->target)
         return;
     op_touch(op, rename->target);
-    if (!S_ISDIR(rename->target->row.mode) && --rename->target->row.nlink > 0)
-        return;
+    if (!S_ISDIR(rename->target->row.mode))
+        rename->target->row.nlink--;
     trash_add(op, rename->txn, rename->target, rename->to);
 }
 
@@ -267,6 +271,8 @@ may_yield int op_rename(struct meta_op *op, struct meta_txn *txn)
         return result;
     if (rename.from->row.ino == 0 || (rename.exchange && rename.to->row.ino == 0)) {
         result = op_lock_dir(op, txn, op->req->ino, &rename.from_dir);
+        if (result == 0 && rename.exchange)
+            result = op_lock_dir(op, txn, op->req->ino2, &rename.to_dir);
         return result < 0 && !op_is_refusal(result) ? result : -ENOENT;
     }
     if ((flags & META_RENAME_NOREPLACE) && rename.to->row.ino != 0)

@@ -98,6 +98,7 @@ may_yield int op_setattr(struct meta_op *op, struct meta_txn *txn)
         return result;
     if (valid & SET_OWNER)
         result = set_owner(op, &row);
+    txn->unlimited = (valid & SET_OWNER) && op->cred.uid == 0; /* as in XFS */
     if (result == 0 && (valid & META_SET_MODE))
         result = set_mode(op, &row);
     if (result == 0 && (valid & (SET_TIMES | SET_TIMES_NOW)))

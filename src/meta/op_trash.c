@@ -13,11 +13,26 @@ static bool may_have(const struct meta_op *op, const struct disk_inode *row)
     return op->cred.uid == 0 || op->cred.uid == row->uid;
 }
 
+/* Is what the row names still there? It was the last name, or one of several. */
+static may_yield int is_there(struct meta_op *op, const struct trash_id *id,
+                              const struct disk_inode *row)
+{
+    const struct trash_id last = {row->volume, row->trashed, id->ino, 0};
+    uint8_t value[META_TRASH_MAX];
+    struct meta_key key;
+    if (id->link == 0)
+        return row->nlink == 0 && row->trashed == id->second;
+    if (row->nlink > 0)
+        return 1;
+    key_trash(&key, op->mg->id, &last);
+    int result = op_get(op, key_slice(&key), value, sizeof value);
+    return result == -ENOENT ? 0 : result < 0 ? result : 1;
+}
+
 /* Add a row of TRASH to the answer, if it is the caller's. -EACCES: it is not, -ENOENT: it has been
  * restored or deleted since. */
 static may_yield int add_entry(struct meta_op *op, const struct trash_id *id, struct slice value)
 {
-    const struct map_view *view = map_client_view(op->service->map);
     uint8_t bytes[META_TRASH_MAX + 8] = {0}; /* the value may be an iterator's */
     struct disk_trash trash;
     struct disk_inode row;
@@ -30,9 +45,11 @@ static may_yield int add_entry(struct meta_op *op, const struct trash_id *id, st
     int result = op_get(op, key_slice(&key), &row, sizeof row);
     if (result != sizeof row)
         return result < 0 ? result : -ERR_CORRUPT_DISK;
-    if (row.nlink > 0 || row.trashed != id->second)
-        return -ENOENT;
-    if (!may_have(op, &row) || !map_rights_see(&op->rights, view, row.volume))
+    result = is_there(op, id, &row);
+    if (result <= 0)
+        return result < 0 ? result : -ENOENT;
+    if (!may_have(op, &row) ||
+        !map_rights_see(&op->rights, map_client_view(op->service->map), row.volume))
         return -EACCES;
     const struct wire_trashed head = {
         .ino = id->ino,
@@ -43,6 +60,7 @@ static may_yield int add_entry(struct meta_op *op, const struct trash_id *id, st
         .uid = map_rights_id_out(&op->rights, MAP_ID_USER, row.uid),
         .by = map_rights_id_out(&op->rights, MAP_ID_USER, trash.uid),
         .name_bytes = (uint32_t)(value.bytes - sizeof trash),
+        .link = id->link,
     };
     uint32_t name_room = (uint32_t)round_up(head.name_bytes, 8);
     memcpy(peer_bytes_add(&op->tail, sizeof head), &head, sizeof head);
@@ -59,7 +77,7 @@ static may_yield int look_up(struct meta_op *op)
     int result = op_get(op, key_slice(&key), &row, sizeof row);
     if (result != sizeof row)
         return result < 0 ? result : -ERR_CORRUPT_DISK;
-    const struct trash_id id = {row.volume, row.trashed, op->req->ino};
+    const struct trash_id id = {row.volume, row.trashed, op->req->ino, 0};
     key_trash(&key, op->mg->id, &id);
     result = op_get(op, key_slice(&key), value, sizeof value);
     return result < 0 ? result : add_entry(op, &id, slice_of(value, (size_t)result));
@@ -68,7 +86,8 @@ static may_yield int look_up(struct meta_op *op)
 may_yield int op_trash(struct meta_op *op)
 {
     const struct wire_meta_req *req = op->req;
-    const struct trash_id from = {(uint32_t)(req->offset >> 32), (uint32_t)req->offset, req->ino2};
+    const struct trash_id from = {(uint32_t)(req->offset >> 32), (uint32_t)req->offset, req->ino2,
+                                  req->size};
     struct meta_key key_from, end;
     struct slice key, value;
     if (req->mode == 1)
@@ -88,7 +107,8 @@ may_yield int op_trash(struct meta_op *op)
             break;
         const struct trash_id id = key_trash_id(key);
         op->rep.cookie = (uint64_t)id.volume << 32 | id.second;
-        op->rep.open_id = id.ino + 1;
+        op->rep.open_id = id.ino;
+        op->rep.ahead = id.link + 1;
         result = add_entry(op, &id, value);
         if (result < 0 && result != -EACCES && result != -ENOENT)
             break;
@@ -98,6 +118,12 @@ may_yield int op_trash(struct meta_op *op)
     return result;
 }
 
+/* Another name for something that has some. */
+static int may_link(const struct disk_inode *row)
+{
+    return row->nlink >= META_LINK_MAX ? -EMLINK : op_check_fixed(row, ATTR_FIXED);
+}
+
 may_yield int op_restore(struct meta_op *op, struct meta_txn *txn)
 {
     struct txn_dentry *dentry;
@@ -105,16 +131,20 @@ may_yield int op_restore(struct meta_op *op, struct meta_txn *txn)
     int result = op_lock_link(op, txn, &dentry, &dir, &inode);
     if (result == 0 && !may_have(op, &inode->row))
         result = -EPERM;
+    const bool is_named = result == 0 && inode->row.nlink > 0;
+    if (result == 0 && is_named && op->req->offset != 0)
+        result = may_link(&inode->row);
     if (result == 0)
-        result = trash_take(txn, inode);
+        result = trash_take(txn, inode, op->req->mtime, op->req->offset);
     if (result < 0)
         return result;
     bool is_dir = S_ISDIR(inode->row.mode); /* an empty one, so nothing can be above itself */
     result = op_touch_dir(op, dir, 1, is_dir);
     if (result < 0)
         return result;
-    inode->row.nlink = is_dir ? 2 : 1;
-    inode->row.parent = dir->ino;
+    inode->row.nlink = is_dir ? 2 : inode->row.nlink + 1;
+    if (!is_named)
+        inode->row.parent = dir->ino;
     txn_dentry_set(txn, dentry, inode->ino, inode->row.mode);
     op_touch(op, inode);
     op_reply_attr(op, inode->ino, &inode->row);

@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 
 #include "data/data.h"
+#include "meta/clone.h"
 #include "meta/op.h"
 #include "meta/recall.h"
 #include "meta/relocate.h"
@@ -24,16 +25,11 @@ int op_check_file(const struct disk_inode *row)
     return S_ISREG(row->mode) ? 0 : -EINVAL;
 }
 
-uint64_t op_next_order(struct meta_op *op)
-{
-    return (uint64_t)group_epoch(op->mg->group) << 32 | ++op->mg->truncations;
-}
-
 int op_clean_objects(struct meta_op *op, struct txn_inode *inode)
 {
     const struct data_truncation truncation = {
         .size = META_INLINE_MAX,
-        .order = op_next_order(op),
+        .order = meta_next_order(op->mg),
         .change = inode->row.change,
         .durable = true,
     };
@@ -51,7 +47,7 @@ int op_cut_strays(struct meta_op *op, struct txn_inode *inode)
     const struct data_truncation truncation = {
         .from_offset = row->flags & ATTR_INLINE ? 0 : row->size,
         .size = META_FILE_SIZE_MAX,
-        .order = op_next_order(op),
+        .order = meta_next_order(op->mg),
         .change = row->change + 1,
         .room = row->promised,
         .durable = true,
@@ -76,7 +72,7 @@ int op_spill(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode)
             .type = RPC_OBJ_WRITE,
             .file = txn_object(inode, 0),
             .bytes = META_INLINE_MAX,
-            .order = op_next_order(op),
+            .order = meta_next_order(op->mg),
             .durable = true,
         };
         int result = op_inline_load(txn, inode, buf->data);
@@ -137,6 +133,8 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
     inode->data = true;
     if (size > META_FILE_SIZE_MAX)
         return -EFBIG;
+    if (inode->shallow)
+        return clone_lacks(txn, inode);
     if ((inode->row.flags & ATTR_INLINE) && size > META_INLINE_MAX)
         result = op_spill(op, txn, inode);
     if (result < 0)
@@ -148,7 +146,7 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
         const struct data_truncation truncation = {
             .from_offset = size,
             .size = end,
-            .order = op_next_order(op),
+            .order = meta_next_order(op->mg),
             .change = inode->row.change + 1, /* op_touch follows */
             .durable = true,
         };
@@ -189,6 +187,7 @@ may_yield int op_truncate(struct meta_op *op, struct meta_txn *txn)
         result = op_resize(op, txn, inode, op->req->size);
     if (result < 0)
         return result;
+    inode->row.ahead = MIN(inode->row.ahead, inode->row.size);
     op_set_mtime(op, &inode->row, op->now);
     op_touch(op, inode);
     op_reply_attr(op, inode->ino, &inode->row);

@@ -78,8 +78,7 @@ may_yield int op_unlink(struct meta_op *op, struct meta_txn *txn)
     txn_dentry_remove(txn, victim.dentry);
     inode->row.nlink--;
     op_touch(op, inode);
-    if (inode->row.nlink == 0)
-        trash_add(op, txn, inode, victim.dentry);
+    trash_add(op, txn, inode, victim.dentry);
     return 0;
 }
 

@@ -24,12 +24,18 @@
  * are, and cannot be linked there. */
 #include <sys/stat.h>
 
+#include "meta/clone.h"
 #include "meta/op.h"
 #include "meta/take.h"
 
 int op_check_border(const struct txn_inode *dir, const struct txn_inode *inode)
 {
     return dir->row.volume == inode->row.volume ? 0 : -EXDEV;
+}
+
+int op_check_project(const struct txn_inode *dir, const struct txn_inode *inode)
+{
+    return dir->row.project == 0 || dir->row.project == inode->row.project ? 0 : -EXDEV;
 }
 
 int op_check_begins(const struct txn_inode *dir, const struct txn_inode *inode)
@@ -40,13 +46,15 @@ int op_check_begins(const struct txn_inode *dir, const struct txn_inode *inode)
 may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
 {
     const struct map_view *view = map_client_view(op->service->map);
-    const struct map_volume *volume = map_view_volume_at(view, op->req->ino);
+    const struct map_volume *found = map_view_volume_at(view, op->req->ino);
+    /* A copy, since a newer map may come while this waits for locks. */
+    const struct map_volume volume = found ? *found : (struct map_volume){0};
     struct txn_inode *dir, *parent;
     if (op->req->ino == CFS_ROOT_INO)
         return -EINVAL;
-    if (op->req->mode == 1 && !volume)
+    if (op->req->mode == 1 && !found)
         return -ERR_STALE_MAP; /* ours, or the caller is wrong */
-    uint32_t wanted = volume ? volume->id : 0;
+    uint32_t wanted = volume.id;
     int result = txn_inode(txn, op->req->ino, &dir);
     if (result == 0 && !S_ISDIR(dir->row.mode))
         result = -ENOTDIR;
@@ -58,6 +66,11 @@ may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
         return result;
     if (op->req->mode == 0)
         wanted = parent->row.volume;
+    result = op_check_fixed(&dir->row, 0);
+    if (result == 0)
+        result = op_check_fixed(&parent->row, 0);
+    if (result < 0)
+        return result;
     if (dir->row.volume != wanted) {
         if (dir->row.entries > 0)
             return -ENOTEMPTY;    /* Y1 */
@@ -66,6 +79,10 @@ may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
             return result;
         if (snapshots_newest(&op->mg->snapshots, dir->row.volume) > 0 && op->req->mode == 0)
             return -EBUSY; /* nobody could find them */
+        if (op->req->mode == 1)
+            result = clone_begin(txn, dir, &volume);
+        if (result < 0)
+            return result;
         dir->row.volume = wanted;
         op_touch(op, dir);
     }

@@ -7,6 +7,7 @@
  *
  * Limits. An inode counts its rows: at most META_XATTR_ROWS_MAX, then -ENOSPC. So a list of all
  * names fits listxattr(2), and one record deletes all rows with the inode (reaper.c). */
+#include <stdio.h>
 #include <sys/stat.h>
 
 #include "format/disk_store.h"
@@ -97,8 +98,38 @@ static may_yield int get(struct meta_op *op)
     return result < 0 ? result : -ERR_BUSY;
 }
 
+/* META_BELOW: what there is in a directory and below it, as text, with what it has not heard yet of
+ * the inodes in its own group (below.c). */
+static may_yield int get_below(struct meta_op *op)
+{
+    const uint32_t prefix = strlen(META_BELOW);
+    const struct slice what =
+        slice_of((const char *)op->name.data + prefix, op->name.bytes - prefix);
+    struct disk_inode row;
+    int result = op_inode(op, op->req->ino, &row);
+    if (result < 0 || !S_ISDIR(row.mode) || op->req->snapshot)
+        return result < 0 ? result : -ENODATA;
+    const struct disk_usage due = dues_get(&op->mg->dues, op->req->ino);
+    const uint64_t dirs = row.below.dirs + due.dirs;
+    uint64_t value;
+    if (slice_equal(what, slice_of("bytes", 5)))
+        value = row.below.bytes + due.bytes;
+    else if (slice_equal(what, slice_of("files", 5)))
+        value = row.below.inodes + due.inodes - dirs;
+    else if (slice_equal(what, slice_of("dirs", 4)))
+        value = dirs;
+    else
+        return -ENODATA;
+    char text[24];
+    int bytes = snprintf(text, sizeof text, "%llu", (unsigned long long)value);
+    memcpy(peer_bytes_add(&op->tail, (uint32_t)bytes), text, (uint32_t)bytes);
+    return 0;
+}
+
 may_yield int op_getxattr(struct meta_op *op)
 {
+    if (begins(op->name, META_BELOW))
+        return get_below(op);
     int result = get(op);
     if (result == 0 && op_names_acl(op))
         op_show_acl(op);

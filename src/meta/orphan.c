@@ -71,6 +71,10 @@ void orphan_add(struct meta_txn *txn, struct txn_inode *inode)
             key_of_ino(&key, inode->group, META_TABLE_INLINE, inode->ino);
             txn_del(txn, key_slice(&key));
         }
+        if (inode->shallow) {
+            key_of_ino(&key, inode->group, META_TABLE_SHALLOW, inode->ino);
+            txn_del(txn, key_slice(&key));
+        }
         inode->dirty = false;
         return;
     }

@@ -10,6 +10,7 @@
 #include "base/mem.h"
 #include "meta/lock.h"
 #include "meta/orphan.h"
+#include "meta/quota.h"
 #include "meta/recall.h"
 #include "meta/stranger.h"
 #include "meta/txn.h"
@@ -35,7 +36,8 @@ struct meta_part {
     uint64_t seq; /* of the record that made it PREPARED or FINISHED */
     uint8_t *changes;
     uint32_t changes_bytes;
-    uint64_t keeper; /* the session that goes on using the names that it moves, or 0 */
+    uint64_t keeper;              /* the session that goes on using the names that it moves, or 0 */
+    struct usage_change promised; /* once it is prepared */
 };
 
 static uint64_t id_hash(const struct wire_txn_id *id)
@@ -70,6 +72,7 @@ static void part_unlist(struct meta_part *part)
     part->listed = false;
     timer_cancel(&part->timer);
     meta_locks_release(&part->locks);
+    quota_promise(part->mg, &part->promised, false);
 }
 
 static void part_use(struct meta_part *part)
@@ -88,14 +91,14 @@ static may_yield void resolve_fiber(void *arg)
 {
     struct meta_part *part = arg;
     struct meta_group *mg = part->mg;
-    enum wire_txn_outcome outcome = TXN_RUNNING;
+    struct txn_outcome found = {TXN_RUNNING, 0};
     uint32_t order_epoch; /* no flush: the coordinator will ask for one itself */
-    int result = peer_status(mg->service, &part->id, &outcome);
-    const struct peer_finish how = {.commit = outcome == TXN_COMMITTED};
+    int result = peer_status(mg->service, &part->id, &found);
+    const struct peer_finish how = {.commit = found.outcome == TXN_COMMITTED, .stamp = found.stamp};
     if (result < 0)
         log_info("meta-in-doubt", "group=%u coordinator=%u error=%s effect=\"keys stay locked\"",
                  mg->id, part->id.group, error_name(result));
-    else if (outcome != TXN_RUNNING && part->listed && !mg->dead)
+    else if (found.outcome != TXN_RUNNING && part->listed && !mg->dead)
         result = participant_finish(mg, &part->id, &how, &order_epoch);
     part->asking = false;
     if (part->listed && !mg->dead)
@@ -237,6 +240,15 @@ static int check_changes(const struct meta_part *part, struct slice changes)
     return more;
 }
 
+static bool is_quiet(struct slice value)
+{
+    uint32_t flags = 0;
+    if (value.data)
+        memcpy(&flags, (const uint8_t *)value.data + offsetof(struct disk_inode, flags),
+               sizeof flags);
+    return flags & DISK_INODE_QUIET;
+}
+
 /* What the changes are for holders of leases. Names among them may be new. */
 static int change_of(struct slice changes, uint64_t session, struct lease_change *ret_change)
 {
@@ -252,6 +264,8 @@ static int change_of(struct slice changes, uint64_t session, struct lease_change
             return -ERR_CORRUPT_WIRE;
         if (ret_change->count == LEASE_ITEMS_MAX)
             return -ERR_CORRUPT_WIRE;
+        if (key_table(key) == META_TABLE_INODE && is_quiet(value))
+            continue;
         const struct lease_item item = {.ino = key_ino(key), .name = name};
         lease_change_add(ret_change, &item);
     }
@@ -296,6 +310,22 @@ static may_yield int append_prepared(struct meta_part *part, const struct lease_
     return result;
 }
 
+/* What the changes add counts from now on, so that the decision never exceeds a limit. */
+static may_yield int promise(struct meta_part *part, struct slice changes, bool limited)
+{
+    struct usage_change usage;
+    int result = usage_measure_here(part->mg, changes, &usage);
+    if (result == 0 && limited)
+        result = quota_admit(part->mg, &usage);
+    if (result == 0 && (!part->listed || part->state != PART_LOCKED))
+        result = -ERR_TXN_ABORTED; /* T3, meanwhile */
+    if (result < 0)
+        return result;
+    part->promised = usage;
+    quota_promise(part->mg, &part->promised, true);
+    return 0;
+}
+
 static may_yield int prepare(struct meta_part *part, const struct peer_prepare *what)
 {
     struct slice changes = what->changes;
@@ -307,6 +337,8 @@ static may_yield int prepare(struct meta_part *part, const struct peer_prepare *
         result = drop_new_names(part->mg, &change);
     if (result == 0 && what->keeps && !stranger_is_known(part->mg, what->session))
         result = -ERR_TXN_ABORTED; /* it soon is */
+    if (result == 0)
+        result = promise(part, changes, true);
     if (result < 0)
         return result;
     part->keeper = what->keeps ? what->session : 0;
@@ -371,25 +403,26 @@ static void keep_names(struct meta_part *part)
 }
 
 /* Append what was decided. The share has a user, so it stays while this waits for room. */
-static may_yield int append_finish(struct meta_part *part, bool commit, uint32_t order_epoch)
+static may_yield int append_finish(struct meta_part *part, const struct peer_finish *how)
 {
     struct meta_group *mg = part->mg;
-    const struct meta_order decision = {part->id.group, order_epoch}; /* T5 */
+    const struct meta_order decision = {part->id.group, how->order_epoch}; /* T5 */
     struct slice changes = slice_of(part->changes, part->changes_bytes);
     struct store_batch batch;
     struct meta_key key;
     store_batch_init(&batch);
     key_txn(&key, mg->id, META_TABLE_PREPARED, &part->id);
-    int result = commit ? store_batch_append_bytes(&batch, changes) : 0;
+    int result = how->commit ? store_batch_append_bytes(&batch, changes) : 0;
     if (result == 0) {
         store_batch_del(&batch, key_slice(&key));
-        const struct meta_record record = {.batch = &batch, .orders = &decision, .order_count = 1};
+        const struct meta_record record = {
+            .batch = &batch, .orders = &decision, .order_count = 1, .stamp = how->stamp};
         result = meta_append_after(mg, &record, &part->seq);
     }
     store_batch_fini(&batch);
-    if (result == 0 && commit && part->keeper)
+    if (result == 0 && how->commit && part->keeper)
         keep_names(part);
-    if (result == 0 && commit)
+    if (result == 0 && how->commit)
         orphan_adopt_changes(mg, changes);
     return result;
 }
@@ -398,7 +431,7 @@ static may_yield int finish(struct meta_part *part, const struct peer_finish *ho
 {
     struct meta_group *mg = part->mg;
     part->state = PART_FINISHED;
-    int result = append_finish(part, how->commit, how->order_epoch);
+    int result = append_finish(part, how);
     if (result < 0) {
         part->state = PART_PREPARED;
         return result;
@@ -445,6 +478,8 @@ int participant_resume(struct meta_group *mg, const struct wire_txn_id *txn, str
         if (result == 0)
             result = meta_lock_take(&part->locks, key, env_now_ns());
     }
+    if (result == 0)
+        result = promise(part, changes, false);
     if (result < 0) {
         part_unlist(part);
         part_free(part);
@@ -566,7 +601,8 @@ static may_yield void serve_finish(void *context, struct rpc_request *request)
     struct meta_group *mg;
     int result = addressed(context, request, true, &mg);
     if (result == 0) {
-        const struct peer_finish how = {req->commit != 0, req->flush != 0, req->order_epoch};
+        const struct peer_finish how = {req->commit != 0, req->flush != 0, req->order_epoch,
+                                        req->stamp};
         result = participant_finish(mg, &req->txn, &how, &reply.order_epoch);
         meta_group_put(mg);
     }
@@ -577,17 +613,18 @@ static may_yield void serve_status(void *context, struct rpc_request *request)
 {
     const struct wire_txn_status_req *req = request->body;
     struct wire_txn_status_rep reply = {0};
-    enum wire_txn_outcome outcome = TXN_RUNNING;
+    struct txn_outcome found = {TXN_RUNNING, 0};
     struct meta_group *mg;
     int result = addressed(context, request, false, &mg);
     if (result == 0) {
         if (req->txn.group != mg->id)
             result = -ERR_CORRUPT_WIRE;
         else
-            result = txn_outcome(mg, &req->txn, &outcome);
+            result = txn_find_outcome(mg, &req->txn, &found);
         meta_group_put(mg);
     }
-    reply.outcome = outcome;
+    reply.outcome = found.outcome;
+    reply.stamp = found.stamp;
     rpc_reply(request, result, &reply, (struct slice){0}, (struct buf_slice){0});
 }
 

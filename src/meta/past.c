@@ -32,8 +32,14 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "format/disk_store.h"
 
-enum { KEEP_BYTES = 24 << 10, SWEEP_ROWS = 256 };
+enum { KEEP_BYTES = 24 << 10, SWEEP_ROWS = 256, SWEEP_BYTES = 4 << 10 };
+/* The last inode of a record may bring the names of all its extended attributes. */
+_Static_assert(SWEEP_BYTES + 1024 +
+                       META_XATTR_ROWS_MAX * (sizeof(struct disk_change) + META_KEY_MAX) <=
+                   GROUP_PAYLOAD_MAX,
+               "a record has room for them");
 
 /* ---- keeping --------------------------------------------------------------------------------- */
 
@@ -196,6 +202,8 @@ static may_yield int keep_change(struct keep *keep, struct store_batch *batch, s
         bool is_new = false;
         if (value.data) {
             memcpy(&row, value.data, sizeof row);
+            if (row.flags & DISK_INODE_QUIET)
+                return 0; /* no snapshot shows it (Z3 of below.c) */
             is_new = row.flags & DISK_INODE_NEW;
             row.born = snapshots_newest(&mg->snapshots, row.volume);
             memcpy(bytes_in(batch, value), &row, sizeof row);
@@ -364,8 +372,7 @@ int past_get(struct meta_op *op, struct slice key, void *value, uint32_t capacit
 
 /* ---- lists ----------------------------------------------------------------------------------- */
 
-/* One walk over an inode's extended attributes, present ones or those of a version. */
-static may_yield int list_xattrs(struct meta_op *op, uint64_t ino)
+int past_each_xattr(struct meta_op *op, uint64_t ino, past_row_fn fn, void *context)
 {
     const struct snapshot_id last = {op->req->volume, op->past.ended};
     const bool is_past = last.number != 0;
@@ -373,7 +380,6 @@ static may_yield int list_xattrs(struct meta_op *op, uint64_t ino)
     struct meta_key from, end, first, behind;
     struct slice key, value;
     int result;
-    op->tail.bytes = 0;
     key_of_ino(&from, op->mg->id, META_TABLE_XATTR, ino);
     key_of_ino(&end, op->mg->id, META_TABLE_XATTR, ino + 1);
     key_past(&first, key_slice(&from), last);
@@ -388,12 +394,18 @@ static may_yield int list_xattrs(struct meta_op *op, uint64_t ino)
             live.bytes += bytes;
             key = key_slice(&live);
         }
-        result = op_tell_xattr(op, key);
+        result = fn(context, key, value);
         if (result < 0)
             break;
     }
     group_iter_free(iter);
     return result;
+}
+
+static int tell_xattr(void *context, struct slice live, struct slice value)
+{
+    (void)value;
+    return op_tell_xattr(context, live);
 }
 
 int past_list_xattrs(struct meta_op *op, uint64_t ino)
@@ -405,7 +417,8 @@ int past_list_xattrs(struct meta_op *op, uint64_t ino)
         if (result < 0 || row.xattr_rows == 0 || op->past.foreign)
             return result;
         ended = op->past.ended;
-        result = list_xattrs(op, ino);
+        op->tail.bytes = 0;
+        result = past_each_xattr(op, ino, tell_xattr, op);
         if (result == 0)
             result = past_inode(op, ino, &row);
     } while (result == 0 && op->past.ended != ended);
@@ -611,7 +624,7 @@ static may_yield int sweep_some(struct meta_group *mg, struct meta_key *from)
     key_table_only(&end, mg->id, META_TABLE_CHANGED + 1);
     store_batch_init(&batch);
     group_iter_seek(iter, key_slice(from));
-    while (batch.count < SWEEP_ROWS && batch.used < KEEP_BYTES &&
+    while (batch.count < SWEEP_ROWS && batch.used < SWEEP_BYTES &&
            (result = group_iter_next(iter, key_slice(&end), &key, &value, &seen_seq)) > 0) {
         from->bytes = key.bytes;
         memcpy(from->data, key.data, key.bytes);
@@ -619,7 +632,7 @@ static may_yield int sweep_some(struct meta_group *mg, struct meta_key *from)
         if (result < 0)
             break;
     }
-    bool more = batch.count >= SWEEP_ROWS || batch.used >= KEEP_BYTES;
+    bool more = batch.count >= SWEEP_ROWS || batch.used >= SWEEP_BYTES;
     if (result >= 0 && batch.count > 0)
         result = meta_append(mg, &batch, &seq);
     store_batch_fini(&batch);

@@ -24,6 +24,11 @@ may_yield must_check int past_get(struct meta_op *op, struct slice key, void *va
                                   uint32_t capacity);
 /* Put the names of an inode's extended attributes into the tail, each with a zero byte. */
 may_yield must_check int past_list_xattrs(struct meta_op *op, uint64_t ino);
+/* Call fn for each row of them, with the key of the present one, until it fails. past_inode has
+ * just been called for the inode, and nobody changes it. */
+typedef may_yield int (*past_row_fn)(void *context, struct slice live, struct slice value);
+may_yield must_check int past_each_xattr(struct meta_op *op, uint64_t ino, past_row_fn fn,
+                                         void *context);
 /* Names of a directory, from a hash on. */
 enum { PAST_NAMES = 256 };
 struct past_name {

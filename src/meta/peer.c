@@ -32,7 +32,7 @@ struct peer_call {
     may_yield int (*local)(struct meta_group *mg, struct peer_call *call);
     /* What came back, for who asked. */
     struct peer_bytes bytes;
-    enum wire_txn_outcome outcome;
+    struct txn_outcome outcome;
     uint32_t order_epoch;
     /* private */
     struct meta_service *service;
@@ -55,7 +55,10 @@ static bool take_reply(struct peer_call *call)
     if (call->type == RPC_TXN_STATUS) {
         struct wire_txn_status_rep status;
         bool good = rpc_reply_body(rpc, &status, sizeof status, NULL);
-        call->outcome = good ? (enum wire_txn_outcome)status.outcome : TXN_RUNNING;
+        call->outcome = (struct txn_outcome){TXN_RUNNING, 0};
+        if (good)
+            call->outcome =
+                (struct txn_outcome){(enum wire_txn_outcome)status.outcome, status.stamp};
         return good && status.outcome <= TXN_RUNNING;
     }
     struct wire_txn_prepare_rep done; /* of FINISH, too */
@@ -188,7 +191,8 @@ int peer_prepare(struct meta_service *service, uint32_t group, const struct wire
 static may_yield int local_finish(struct meta_group *mg, struct peer_call *call)
 {
     const struct wire_txn_finish_req *req = call->body;
-    const struct peer_finish how = {req->commit != 0, req->flush != 0, req->order_epoch};
+    const struct peer_finish how = {req->commit != 0, req->flush != 0, req->order_epoch,
+                                    req->stamp};
     return participant_finish(mg, &req->txn, &how, &call->order_epoch);
 }
 
@@ -200,6 +204,7 @@ int peer_finish(struct meta_service *service, uint32_t group, const struct wire_
         .commit = how->commit,
         .order_epoch = how->order_epoch,
         .flush = how->flush,
+        .stamp = how->stamp,
     };
     struct peer_call call = {
         .group = group,
@@ -217,11 +222,11 @@ int peer_finish(struct meta_service *service, uint32_t group, const struct wire_
 static may_yield int local_status(struct meta_group *mg, struct peer_call *call)
 {
     const struct wire_txn_status_req *req = call->body;
-    return txn_outcome(mg, &req->txn, &call->outcome);
+    return txn_find_outcome(mg, &req->txn, &call->outcome);
 }
 
 int peer_status(struct meta_service *service, const struct wire_txn_id *txn,
-                enum wire_txn_outcome *ret_outcome)
+                struct txn_outcome *ret_outcome)
 {
     struct wire_txn_status_req req = {.txn = *txn};
     struct peer_call call = {

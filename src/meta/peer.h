@@ -34,12 +34,13 @@ struct peer_finish {
     bool commit;
     bool flush;
     uint32_t order_epoch; /* of the decision */
+    uint64_t stamp;       /* for the rows */
 };
 /* -ERR_UNORDERED: the decision has to be durable first. */
 may_yield must_check int peer_finish(struct meta_service *service, uint32_t group,
                                      const struct wire_txn_id *txn, const struct peer_finish *how,
                                      uint32_t *ret_order_epoch);
 may_yield must_check int peer_status(struct meta_service *service, const struct wire_txn_id *txn,
-                                     enum wire_txn_outcome *ret_outcome);
+                                     struct txn_outcome *ret_outcome);
 
 #endif

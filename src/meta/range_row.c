@@ -40,7 +40,7 @@
 #include "meta/open.h"
 #include "meta/txn.h"
 
-enum { CALLS_MAX = 16 };
+enum { CALLS_MAX = 16, SWEPT_MAX = 1024 /* rows in one record */ };
 #define CALL_NS        NS_PER_S
 #define SWEEP_RETRY_NS (2 * NS_PER_S)
 
@@ -149,7 +149,8 @@ static bool is_left(const struct meta_group *mg, uint64_t ino, const struct rang
     return !meta_open_by(mg, ino, owner->session) && !PLANT(META_LOCKS_OF_DEAD);
 }
 
-/* Remove what is left on an inode, which may be gone itself. */
+/* Remove what is left on an inode, which may be gone itself. 1: there may be more; 0: that was all;
+ * or errors of a transaction. */
 static may_yield int sweep_inode(struct meta_group *mg, uint64_t ino)
 {
     struct meta_txn txn;
@@ -161,7 +162,8 @@ static may_yield int sweep_inode(struct meta_group *mg, uint64_t ino)
     int result = txn_lock_get(&txn, key_slice(&key), &inode, sizeof inode); /* L3 */
     if (result >= 0 || result == -ENOENT) {
         struct range_rows *rows = range_rows_new(mg, ino);
-        while ((result = range_rows_next(rows, &txn.seen_seq)) > 0) {
+        while ((count < SWEPT_MAX || PLANT(META_LOCKS_LEFT_AT_ONCE)) &&
+               (result = range_rows_next(rows, &txn.seen_seq)) > 0) {
             if (!is_left(mg, ino, &rows->owner))
                 continue;
             key_lock(&key, mg->id, ino, &rows->owner);
@@ -170,7 +172,7 @@ static may_yield int sweep_inode(struct meta_group *mg, uint64_t ino)
         }
         range_rows_free(rows);
     }
-    if (result == 0 && count > 0)
+    if (result >= 0 && count > 0)
         result = txn_commit(&txn);
     txn_end(&txn);
     if (result == 0 && count > 0) {
@@ -178,7 +180,7 @@ static may_yield int sweep_inode(struct meta_group *mg, uint64_t ino)
                  (unsigned long long)ino, count);
         range_wake(mg, ino);
     }
-    return result;
+    return result < 0 ? result : count == SWEPT_MAX;
 }
 
 /* The next inode, from *ino on, with locks that are left. 1: it is in *ino; 0: there is none. */
@@ -208,17 +210,18 @@ static may_yield int find_left(struct meta_group *mg, uint64_t *ino)
     return mg->dead ? -ERR_NOT_PRIMARY : result;
 }
 
+/* Where it fails, the other inodes do not wait for that one. Returns the first error, or 0. */
 static may_yield int sweep(struct meta_group *mg)
 {
     uint64_t ino = 0;
-    int result;
+    int result, failed = 0;
     while ((result = find_left(mg, &ino)) > 0) {
         result = sweep_inode(mg, ino);
-        if (result < 0)
-            break;
-        ino++;
+        if (failed == 0)
+            failed = MIN(result, 0);
+        ino += result <= 0; /* else there is more on it */
     }
-    return result;
+    return failed < 0 ? failed : result;
 }
 
 static may_yield void sweep_fiber(void *arg)

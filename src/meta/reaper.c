@@ -41,8 +41,8 @@ static may_yield int delete_xattrs(struct meta_txn *txn, const struct txn_inode 
 
 static may_yield int delete_rows(struct meta_txn *txn, struct txn_inode *inode)
 {
-    static const enum meta_table tables[] = {META_TABLE_INLINE, META_TABLE_INODE,
-                                             META_TABLE_ORPHAN};
+    static const enum meta_table tables[] = {META_TABLE_INLINE, META_TABLE_INODE, META_TABLE_ORPHAN,
+                                             META_TABLE_SHALLOW};
     int result = inode->row.xattr_rows > 0 ? delete_xattrs(txn, inode) : 0;
     if (result == 0 && inode->row.writer == META_WRITERS)
         result = sharers_remove(txn, inode);
@@ -84,8 +84,7 @@ static may_yield int delete_data(struct meta_txn *txn, struct meta_orphan *orpha
     if (result < 0)
         return result;
     uint64_t end = MAX(inode->row.size, inode->row.promised);
-    const struct file_id file = {.ino = inode->ino, .volume = inode->row.volume};
-    return relocate_delete(service, file,
+    return relocate_delete(service, txn_object(inode, 0),
                            writer ? META_FILE_SIZE_MAX : MAX(end, (uint64_t)META_INLINE_MAX));
 }
 

@@ -38,6 +38,7 @@
 #include <sys/stat.h>
 
 #include "base/plant.h"
+#include "meta/clone.h"
 #include "meta/op.h"
 #include "meta/orphan.h"
 #include "meta/writer.h"
@@ -50,16 +51,36 @@ struct file_place relocate_new(const struct meta_service *service, uint32_t volu
     return (struct file_place){.copies = (uint16_t)copies, .before = (uint16_t)copies};
 }
 
+/* The file's objects that have moved, and those that have not, as if all had. */
+static struct file_id new_place(const struct txn_inode *inode)
+{
+    struct file_id file = txn_object(inode, 0);
+    file.copies = inode->row.place.copies;
+    return file;
+}
+static struct file_id old_place(const struct txn_inode *inode)
+{
+    struct file_id file = txn_object(inode, 0);
+    file.copies = inode->row.place.before;
+    return file;
+}
+
+/* All are in the new place. */
+static void place_settle(struct file_place *place)
+{
+    place->before = place->copies;
+    place->moved = 0;
+}
+
 int relocate_truncate(struct meta_service *service, const struct txn_inode *inode,
                       const struct data_truncation *what)
 {
     const struct file_place *place = &inode->row.place;
     uint64_t deadline_ns = env_now_ns() + META_DATA_PATIENCE_NS;
     struct data_truncation truncation = *what;
-    truncation.file =
-        (struct file_id){.ino = inode->ino, .volume = inode->row.volume, .copies = place->before};
+    truncation.file = old_place(inode);
     int result = data_truncate_file(&service->asker, &truncation, deadline_ns);
-    truncation.file.copies = place->copies;
+    truncation.file = new_place(inode);
     if (result == 0 && place->copies != place->before)
         result = data_truncate_file(&service->asker, &truncation, deadline_ns);
     return result;
@@ -74,8 +95,8 @@ int relocate_delete(struct meta_service *service, struct file_id file, uint64_t 
     for (uint32_t copies = 0; copies <= MAP_COPIES_MAX; copies++)
         known[copies] = classes[copies].count > 0;
     for (uint32_t copies = 0; copies <= MAP_COPIES_MAX && result == 0; copies++) {
-        const struct data_truncation truncation = {
-            .file = {.ino = file.ino, .volume = file.volume, .copies = copies}, .size = size};
+        struct data_truncation truncation = {.file = file, .size = size};
+        truncation.file.copies = copies;
         if (known[copies])
             result = data_truncate_file(&service->asker, &truncation, deadline_ns);
     }
@@ -106,7 +127,7 @@ static may_yield int keep_room(struct meta_op *op, const struct data_request *co
                 .index = copy->index,
                 .offset = (uint32_t)(runs[i].first % OBJECT_BLOCKS) * DATA_BLOCK_BYTES,
                 .bytes = (uint32_t)runs[i].blocks * DATA_BLOCK_BYTES,
-                .order = op_next_order(op),
+                .order = meta_next_order(op->mg),
             };
             result = data_call(&op->service->asker, &room, (struct buf_slice){0}, deadline_ns);
             at = runs[i].first + runs[i].blocks;
@@ -119,24 +140,22 @@ static may_yield int keep_room(struct meta_op *op, const struct data_request *co
 
 static may_yield int copy_object(struct meta_op *op, const struct txn_inode *inode, uint32_t index)
 {
-    const struct file_place *place = &inode->row.place;
     uint64_t deadline_ns = env_now_ns() + META_DATA_PATIENCE_NS;
     const struct buf_slice nothing = {0};
     struct data_request request = {
         .type = RPC_OBJ_PUNCH, /* Q2 */
         .index = index,
-        .file = {.ino = inode->ino, .volume = inode->row.volume, .copies = place->copies},
+        .file = new_place(inode),
         .bytes = OBJECT_BYTES,
-        .order = op_next_order(op), /* Q4 */
+        .order = meta_next_order(op->mg), /* Q4 */
     };
-    request.from = request.file;
-    request.from.copies = place->before;
+    request.from = old_place(inode);
     request.from_change = known_change(op, inode);
     int result = data_call(&op->service->asker, &request, nothing, deadline_ns);
     if (result == 0 && inode->row.promised > (uint64_t)index * OBJECT_BYTES)
         result = keep_room(op, &request);
     request.type = RPC_OBJ_COPY;
-    request.order = op_next_order(op);
+    request.order = meta_next_order(op->mg);
     request.durable = true;
     return result < 0 ? result : data_call(&op->service->asker, &request, nothing, deadline_ns);
 }
@@ -146,10 +165,10 @@ static may_yield int clear_ahead(struct meta_op *op, const struct txn_inode *ino
                                  uint64_t end)
 {
     const struct data_truncation truncation = {
-        .file = {.ino = inode->ino, .volume = inode->row.volume, .copies = inode->row.place.copies},
+        .file = new_place(inode),
         .from_offset = (uint64_t)index * OBJECT_BYTES,
         .size = end * OBJECT_BYTES,
-        .order = op_next_order(op),
+        .order = meta_next_order(op->mg),
         .change = inode->row.change,
         .durable = true,
     };
@@ -161,9 +180,7 @@ static may_yield int clear_ahead(struct meta_op *op, const struct txn_inode *ino
 static may_yield int move_some(struct meta_op *op, struct txn_inode *inode)
 {
     struct disk_inode *row = &inode->row;
-    const struct data_looked old = {
-        .id = {.ino = inode->ino, .volume = row->volume, .copies = row->place.before},
-        .change = known_change(op, inode)};
+    const struct data_looked old = {.id = old_place(inode), .change = known_change(op, inode)};
     uint64_t end = div_up(MAX(row->size, row->promised), (uint64_t)OBJECT_BYTES);
     uint32_t at = row->place.moved;
     int result = 0;
@@ -190,13 +207,13 @@ static may_yield int clean(struct meta_op *op, struct txn_inode *inode)
     struct file_place *place = &inode->row.place;
     uint64_t end = MAX(inode->row.size, inode->row.promised);
     const struct data_truncation truncation = {
-        .file = {.ino = inode->ino, .volume = inode->row.volume, .copies = place->before},
+        .file = old_place(inode),
         .size = MAX(end, (uint64_t)META_INLINE_MAX),
-        .order = op_next_order(op),
+        .order = meta_next_order(op->mg),
         .change = inode->row.change + 1, /* Q3 */
         .durable = true,
     };
-    *place = (struct file_place){.copies = place->copies, .before = place->copies};
+    place_settle(place);
     if (PLANT(META_MOVED_LEFT))
         return 0;
     return data_truncate_file(&op->service->asker, &truncation,
@@ -210,6 +227,8 @@ may_yield int op_relocate(struct meta_op *op, struct meta_txn *txn)
     op->rep.eof = 1;
     if (result < 0 || !S_ISREG(inode->row.mode))
         return result == -ESTALE ? 0 : result;
+    if (inode->shallow)
+        return clone_lacks(txn, inode);
     struct file_place *place = &inode->row.place;
     if (place->copies == place->before) {
         const struct file_place wanted = relocate_new(op->service, inode->row.volume);
@@ -221,7 +240,7 @@ may_yield int op_relocate(struct meta_op *op, struct meta_txn *txn)
     op->rep.eof = 0;
     result = PLANT(META_MOVED_WHILE_WRITTEN) ? 0 : writer_stop(txn, inode); /* Q1 */
     if (result == 0 && !orphan_has_objects(&inode->row)) {
-        *place = (struct file_place){.copies = place->copies, .before = place->copies};
+        place_settle(place);
         inode->row.change++;
         inode->dirty = true;
         return 0;

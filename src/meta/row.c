@@ -52,8 +52,13 @@ bool meta_row_is_valid(struct slice key, struct slice value)
     case META_TABLE_DECIDED:
         return bytes == 16;
     case META_TABLE_ALLOC:
-    case META_TABLE_COUNT:
         return bytes == 0 && is_sized(value, sizeof(uint64_t));
+    case META_TABLE_USAGE:
+        return bytes == 16 && is_sized(value, sizeof(struct disk_usage));
+    case META_TABLE_DUE:
+        return bytes == 8 && is_sized(value, sizeof(struct disk_usage));
+    case META_TABLE_LIMIT:
+        return bytes == 12 && is_sized(value, sizeof(struct quota_amount));
     case META_TABLE_LOCK:
         return bytes == LOCK_KEY_BYTES && (!value.data || locks_are_valid(value));
     case META_TABLE_SHARER:
@@ -67,8 +72,12 @@ bool meta_row_is_valid(struct slice key, struct slice value)
     case META_TABLE_SNAPSHOT:
         return bytes == 8 && (!value.data || value.bytes >= sizeof(uint32_t));
     case META_TABLE_TRASH:
-        return bytes == 16 && (!value.data || (value.bytes > sizeof(struct disk_trash) &&
+        return bytes == 24 && (!value.data || (value.bytes > sizeof(struct disk_trash) &&
                                                value.bytes <= META_TRASH_MAX));
+    case META_TABLE_SHALLOW:
+        return bytes == 8 && is_sized(value, sizeof(struct disk_origin));
+    case META_TABLE_CLONED:
+        return bytes == 12 && is_sized(value, sizeof(uint64_t));
     default:
         return false;
     }

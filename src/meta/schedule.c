@@ -127,6 +127,8 @@ static may_yield int remove_old(struct meta_group *mg, uint32_t volume, enum dis
                 continue;
             }
             result = snapshot_remove(mg, &found);
+            if (result == -EBUSY)
+                result = 0; /* a clone needs it: it stays, and does not count */
             if (result < 0)
                 break;
             count--;
@@ -141,6 +143,8 @@ static may_yield int look_after(struct meta_group *mg, uint32_t volume)
     struct disk_series series;
     uint64_t seen_seq = 0, now_s = group_wall_ns(mg->group) / NS_PER_S;
     int result = snapshot_series_get(mg, volume, &series, &seen_seq), has = 0;
+    if (result == 0 && map_view_retains(map_client_view(mg->service->map), volume))
+        return 1; /* nothing changes there, and none may be removed */
     for (uint32_t period = 1; period <= PERIODS && result == 0; period++) {
         uint64_t begin_s = schedule_period_begin(period, now_s);
         uint32_t keep = series.keep[period - 1];

@@ -7,12 +7,13 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
-#include "meta/count.h"
+#include "meta/clone.h"
 #include "meta/meta_internal.h"
 #include "meta/open.h"
 #include "meta/orphan.h"
 #include "meta/participant.h"
 #include "meta/past.h"
+#include "meta/quota.h"
 #include "meta/range_row.h"
 #include "meta/relocate.h"
 #include "meta/replay.h"
@@ -40,6 +41,9 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     list_init(&mg->settled);
     random_init(&mg->random, env_entropy_u64());
     fiber_mutex_init(&mg->ino_mutex);
+    fiber_mutex_init(&mg->clone_mutex);
+    list_init(&mg->fillings);
+    waitq_init(&mg->filled);
     mg->since_ns = env_now_ns();
     list_init(&mg->recalls);
     list_init(&mg->rivals);
@@ -53,6 +57,9 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     htable_init(&mg->replays);
     htable_init(&mg->callers);
     htable_init(&mg->lessees);
+    usages_init(&mg->usages);
+    dues_init(&mg->dues);
+    quota_init(mg);
     timer_init(&mg->purge_timer, meta_replay_purge);
     orphan_init(mg);
     return mg;
@@ -81,6 +88,9 @@ void meta_group_put(struct meta_group *mg)
     assert(mg->writer_recalls.count == 0);
     htable_fini(&mg->writer_recalls);
     snapshots_fini(&mg->snapshots);
+    usages_fini(&mg->usages);
+    dues_fini(&mg->dues);
+    quota_fini(mg);
     mem_free(mg);
 }
 
@@ -157,7 +167,7 @@ static int resume_decided(struct meta_group *mg, struct slice key, struct slice 
     reader_copy(&reader, groups, head.group_count * sizeof groups[0]);
     if (!reader_ok(&reader))
         return -ERR_CORRUPT_DISK;
-    txn_resume(mg, &id, groups, head.group_count);
+    txn_resume(mg, &id, &head, groups);
     return 0;
 }
 
@@ -255,7 +265,9 @@ int meta_serving(void *context, struct group *group)
     mg->grace_until_ns = env_now_ns() + META_REOPEN_GRACE_NS;
     group_set_user(group, mg);
     meta_group_get(mg);
-    int result = count_load(mg);
+    int result = each_row(mg, META_TABLE_USAGE, usage_load);
+    if (result >= 0)
+        result = each_row(mg, META_TABLE_DUE, below_load);
     if (result >= 0)
         result = root_missing(mg);
     if (result >= 0)
@@ -280,10 +292,12 @@ int meta_serving(void *context, struct group *group)
     }
     if (result >= 0)
         meta_mover_kick(mg);
+    clone_tidy(mg);
     if (result >= 0) {
         past_sweep(mg);
         snapshot_tidy(mg);
         schedule_kick(mg);
+        below_kick(mg);
         trash_sweep(mg);
     }
     if (result < 0 && !mg->dead) {

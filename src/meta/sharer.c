@@ -4,6 +4,8 @@
 #include "base/mem.h"
 #include "base/plant.h"
 
+enum { REMOVED_MAX = 1024 /* rows in one record */ };
+
 int sharer_add(struct meta_txn *txn, const struct txn_inode *inode, uint64_t session)
 {
     struct meta_key key;
@@ -64,16 +66,37 @@ int sharers_find(struct meta_txn *txn, const struct txn_inode *inode, uint64_t b
     return result;
 }
 
+static may_yield int append_removed(struct meta_group *mg, struct store_batch *batch)
+{
+    uint64_t seq;
+    int result = batch->count > 0 ? meta_append(mg, batch, &seq) : 0;
+    store_batch_reset(batch);
+    return result;
+}
+
 int sharers_remove(struct meta_txn *txn, const struct txn_inode *inode)
 {
-    struct recall_asked all;
-    struct meta_key key;
-    assert(inode->row.writer == META_WRITERS);
-    int result = sharers_find(txn, inode, 0, &all);
-    for (uint32_t i = 0; i < all.count && result == 0; i++) {
-        key_sharer(&key, inode->group, inode->ino, all.sessions[i]);
-        txn_del(txn, key_slice(&key));
+    struct meta_group *mg = txn->mg;
+    struct group_iter *iter = group_iter_new(mg->group);
+    struct store_batch batch;
+    struct meta_key from, end;
+    struct slice key, value;
+    int result;
+    assert(inode->group == mg->id);
+    key_of_ino(&from, inode->group, META_TABLE_SHARER, inode->ino);
+    key_of_ino(&end, inode->group, META_TABLE_SHARER, inode->ino + 1);
+    store_batch_init(&batch);
+    group_iter_seek(iter, key_slice(&from));
+    while ((result = group_iter_next(iter, key_slice(&end), &key, &value, &txn->seen_seq)) > 0) {
+        store_batch_del(&batch, key);
+        if (batch.count == REMOVED_MAX && !PLANT(META_SHARERS_AT_ONCE))
+            result = append_removed(mg, &batch);
+        if (result < 0)
+            break;
     }
-    mem_free(all.sessions);
+    if (result == 0)
+        result = append_removed(mg, &batch);
+    store_batch_fini(&batch);
+    group_iter_free(iter);
     return result;
 }

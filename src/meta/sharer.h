@@ -17,7 +17,9 @@ may_yield must_check int sharer_remove(struct meta_txn *txn, const struct txn_in
  * the caller in any case. */
 may_yield must_check int sharers_find(struct meta_txn *txn, const struct txn_inode *inode,
                                       uint64_t but, struct recall_asked *ret_asked);
-/* Nobody shares it any more; the row still says that some do. */
+/* Nobody shares it any more: all have stopped, or cannot write any more. The transaction is about
+ * to say so in the inode's row, and commits next. There may be more sharers than fit into its
+ * record, so they go in records before that. 0, or errors of meta_append. */
 may_yield must_check int sharers_remove(struct meta_txn *txn, const struct txn_inode *inode);
 
 #endif

@@ -48,6 +48,7 @@
 #include "base/mem.h"
 #include "env/gather.h"
 #include "format/wire_snapshot.h"
+#include "meta/clone.h"
 #include "meta/past.h"
 #include "meta/snapshot_row.h"
 
@@ -56,6 +57,7 @@ enum { STEP_WIDTH = 64, HOLD_MS_MIN = 100, ATTEMPTS = 6, LIST_BYTES = 32 << 10 }
 #define KEEP_NS   (8 * NS_PER_S)
 #define FORGET_NS (4 * NS_PER_S)
 #define TIDY_NS   (2 * NS_PER_S)
+#define LOOK_NS   (100 * NS_PER_MS)
 
 /* ---- one step, in many groups ---------------------------------------------------------------- */
 
@@ -110,6 +112,8 @@ static may_yield int take_step(struct taking *taking, enum wire_snapshot_what wh
 {
     const struct map_view *view = taking->view;
     bool meta_only = what == SNAPSHOT_FLUSH || what == SNAPSHOT_HOLD;
+    if (taking->mg->dead) /* the next primary has it forgotten, perhaps already */
+        return -ERR_NOT_PRIMARY;
     taking->count = 0;
     for (uint32_t i = 0; i < view->header->group_count; i++) {
         const struct map_group *group = &view->groups[i];
@@ -178,6 +182,11 @@ static may_yield int forget(struct meta_group *mg, struct snapshot_id id)
     return result < 0 ? result : snapshot_row_remove(mg, id);
 }
 
+static bool is_same(struct snapshot_id a, struct snapshot_id b)
+{
+    return a.volume == b.volume && a.number == b.number;
+}
+
 /* Snapshots of a volume that were removed, or could not be taken. 0, or an error: some are left. */
 static may_yield int tidy_volume(struct meta_group *mg, uint32_t volume)
 {
@@ -185,11 +194,21 @@ static may_yield int tidy_volume(struct meta_group *mg, uint32_t volume)
     struct snapshot_row found;
     uint64_t seen_seq = 0;
     int first = 0, result;
-    while (!mg->dead && (result = snapshot_row_next(mg, from, &found, &seen_seq)) == 1) {
-        bool is_taken = found.id.volume == mg->taken.volume && found.id.number == mg->taken.number;
+    for (;;) {
+        const struct snapshot_id taken = mg->taken; /* it may become ready while its row is read */
+        if (mg->dead || (result = snapshot_row_next(mg, from, &found, &seen_seq)) != 1)
+            break;
+        bool is_taken = is_same(found.id, taken) || is_same(found.id, mg->taken);
         from.number = found.id.number + 1;
         if (found.row.state == SNAPSHOT_READY || is_taken)
             continue;
+        if (found.row.state == SNAPSHOT_GOING &&
+            clone_needs(map_client_view(mg->service->map), found.id)) { /* somebody was faster */
+            found.row.state = SNAPSHOT_READY;
+            result = snapshot_row_put(mg, found.id, &found.row, snapshot_name(&found));
+            first = first ? first : result;
+            continue;
+        }
         result = forget(mg, found.id);
         first = first ? first : result;
     }
@@ -294,6 +313,26 @@ static may_yield int try_to_take(struct meta_group *mg, const struct snapshot_wi
     return snapshot_row_put(mg, id, &row, wish->name);
 }
 
+static bool all_are_served(const struct map_view *view)
+{
+    for (uint32_t i = 0; i < view->header->group_count; i++) {
+        if (view->groups[i].primary == 0)
+            return false;
+    }
+    return true;
+}
+
+/* A group whose only copies are on dead servers cannot take part. Nobody is held up for that. */
+static may_yield int await_groups(struct meta_group *mg, uint64_t deadline_ns)
+{
+    while (!all_are_served(map_client_view(mg->service->map))) {
+        if (mg->dead || env_now_ns() + FLUSH_NS >= deadline_ns)
+            return mg->dead ? -ERR_NOT_PRIMARY : -EAGAIN;
+        fiber_sleep(LOOK_NS);
+    }
+    return 0;
+}
+
 static may_yield int take(struct meta_group *mg, const struct snapshot_wish *wish,
                           struct snapshot_taken *ret_taken)
 {
@@ -304,6 +343,8 @@ static may_yield int take(struct meta_group *mg, const struct snapshot_wish *wis
         *ret_taken = (struct snapshot_taken){found.id.number, 0};
         return found.row.token == wish->token ? 0 : -EEXIST;
     }
+    if (result >= 0)
+        result = await_groups(mg, wish->deadline_ns);
     for (uint32_t i = 0; i < ATTEMPTS && result >= 0; i++) {
         result = try_to_take(mg, wish, HOLD_MS_MIN << i, ret_taken);
         if (result != -ERR_CANCELED)
@@ -332,10 +373,24 @@ int snapshot_take(struct meta_group *mg, const struct snapshot_wish *wish,
 int snapshot_remove(struct meta_group *mg, const struct snapshot_row *found)
 {
     struct disk_snapshot row = found->row;
+    if (map_view_retains(map_client_view(mg->service->map), found->id.volume))
+        return -EPERM;
+    if (clone_needs(map_client_view(mg->service->map), found->id))
+        return -EBUSY; /* K5 of clone.c */
     row.state = SNAPSHOT_GOING;
     int result = snapshot_row_put(mg, found->id, &row, snapshot_name(found));
     if (result == 0 && !mg->dead)
         snapshot_tidy(mg);
+    return result;
+}
+
+static may_yield int flush_mounts(struct meta_op *op)
+{
+    struct taking taking;
+    taking_begin(&taking, op->mg, (struct snapshot_id){0});
+    int result = take_step(&taking, SNAPSHOT_FLUSH, FLUSH_NS);
+    op->rep.open_id = taking.silent;
+    taking_end(&taking);
     return result;
 }
 
@@ -357,6 +412,8 @@ may_yield int op_snapshot(struct meta_op *op)
         op->rep.open_id = taken.silent;
         return result;
     }
+    if (op->req->mode == 2)
+        return flush_mounts(op);
     int result = snapshot_row_find(op->mg, volume->id, op->name, &found, &op->seen_seq);
     if (result == 0)
         return op->req->flags & META_RETRY ? 0 : -ENOENT;

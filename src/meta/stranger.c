@@ -7,7 +7,8 @@
  *
  * Way. Before a session gets its first lease in a group, a row of the group names it. It is a row
  * of META_TABLE_REQUEST, so it goes with the other rows of a session that is silent. A new primary
- * waits only if the table names another session than the one that wants to change something.
+ * waits only if the table names another session than the one that wants to change something. A
+ * mount that ends says so, and its rows go. Commands take no leases.
  *
  * Invariant. S1. Whoever has a lease is named by a row that has committed. */
 #include "meta/stranger.h"
@@ -47,6 +48,26 @@ static struct meta_lessee *lessee_take(struct meta_group *mg, uint64_t session)
     return lessee;
 }
 
+/* Write the session's row, or remove it. */
+static may_yield int write_row(struct meta_group *mg, uint64_t session, bool there)
+{
+    const struct disk_request row = {0};
+    struct store_batch batch;
+    struct meta_key key;
+    uint64_t seq;
+    key_request(&key, mg->id, session, META_LEASE_SLOT);
+    store_batch_init(&batch);
+    if (there)
+        store_batch_put(&batch, key_slice(&key), slice_of(&row, sizeof row));
+    else
+        store_batch_del(&batch, key_slice(&key));
+    int result = meta_append(mg, &batch, &seq);
+    if (result == 0)
+        result = meta_wait(mg, seq);
+    store_batch_fini(&batch);
+    return result;
+}
+
 struct naming {
     struct meta_group *mg;
     uint64_t session;
@@ -56,17 +77,7 @@ static may_yield void name_fiber(void *arg)
 {
     struct naming *naming = arg;
     struct meta_group *mg = naming->mg;
-    const struct disk_request row = {0};
-    struct store_batch batch;
-    struct meta_key key;
-    uint64_t seq;
-    key_request(&key, mg->id, naming->session, META_LEASE_SLOT);
-    store_batch_init(&batch);
-    store_batch_put(&batch, key_slice(&key), slice_of(&row, sizeof row));
-    int result = meta_append(mg, &batch, &seq);
-    if (result == 0)
-        result = meta_wait(mg, seq);
-    store_batch_fini(&batch);
+    int result = write_row(mg, naming->session, true);
     struct meta_lessee *lessee = mg->dead ? NULL : lessee_find(mg, naming->session);
     if (lessee) {
         lessee->asking = false;
@@ -90,6 +101,22 @@ bool stranger_is_known(struct meta_group *mg, uint64_t session)
     lessee->asking = true;
     fiber_spawn("meta-lessee", name_fiber, naming);
     return false;
+}
+
+int stranger_leaves(struct meta_group *mg, uint64_t session)
+{
+    struct meta_lessee *lessee = lessee_find(mg, session);
+    if (!lessee || !lessee->named)
+        return 0;
+    lessee->named = false;
+    lessee->asking = true; /* so it is given nothing meanwhile (S1) */
+    int result = PLANT(META_LEAVER_NAMED) ? 0 : write_row(mg, session, false);
+    lessee = mg->dead ? NULL : lessee_find(mg, session);
+    if (lessee) {
+        htable_remove(&mg->lessees, &lessee->node);
+        mem_free(lessee);
+    }
+    return result;
 }
 
 /* Rows come in order of session and slot, so the row wanted is the last one of its session. */

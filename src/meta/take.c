@@ -64,7 +64,9 @@ static may_yield int append_note(struct meta_group *mg, struct snapshot_id id, b
 static may_yield int note(struct meta_group *mg, struct snapshot_id id, bool there)
 {
     fiber_mutex_lock(&mg->hold.noting);
-    int result = mg->dead ? -ERR_NOT_PRIMARY : append_note(mg, id, there);
+    int result = mg->dead                                          ? -ERR_NOT_PRIMARY
+                 : there && snapshots_are_gone(&mg->snapshots, id) ? -ERR_CANCELED
+                                                                   : append_note(mg, id, there);
     fiber_mutex_unlock(&mg->hold.noting);
     return result;
 }
@@ -73,8 +75,9 @@ static may_yield int take_step(struct meta_group *mg, const struct wire_snapshot
                                struct wire_snapshot_done *done)
 {
     const struct snapshot_id id = {step->volume, step->number};
+    bool flushes = step->what == SNAPSHOT_FLUSH || step->what == SNAPSHOT_FLUSH_REST;
     int result;
-    if (step->attempt == 0 || step->number == 0)
+    if (step->attempt == 0 || (step->number == 0 && !flushes))
         return -EINVAL;
     switch (step->what) {
     case SNAPSHOT_FLUSH:

@@ -13,6 +13,10 @@
  *       ^                       |
  *       `-------- RESTORE ------'
  *
+ * A name of a file that has others is noted in the same way, with its hash (link) in the key. The
+ * inode need not be in the trash for that. If it is, and comes back by such a name, the row of its
+ * last name becomes one of these. So all names that a tree had can be restored, in any order.
+ *
  * A fiber of each group looks for those whose time is over, and makes them ordinary orphans. Keys
  * begin with the volume and the second of the removal, so it only reads what is due. It runs only
  * while there is something in the trash.
@@ -26,10 +30,14 @@
  * then two, four and so on, until that is over. Until the trash is empty, a write that finds no
  * room is asked again by its client, rather than fail (group_host_makes_room).
  *
+ * Who has reached a limit has his own oldest files given up (trash_yield).
+ * In a volume with a date (map/retain.c) nothing is given up before that.
+ *
  * Invariants.
- * R1. An inode with nlink 0 has a row in ORPHAN or in TRASH, and never in both.
- * R2. The lock of an inode covers its row in TRASH. disk_inode.trashed says which row that is.
+ * R1. An inode with nlink 0 has a row in ORPHAN or, with link 0, in TRASH, and never in both.
+ * R2. The lock of an inode covers that row in TRASH. disk_inode.trashed says which row that is.
  * R3. Rows in TRASH are not in memory. How many orphans are made of them at once is limited.
+ * R4. Rows of other names may be left when the inode is gone. They say nothing then.
  *
  * Crash cases. A new primary looks through the trash from the start.
  *
@@ -38,13 +46,19 @@
  * Not here. Listing and restoring: op_trash.c. Deleting: reaper.c. */
 #include "meta/trash.h"
 
+#include <sys/stat.h>
+
+#include "base/hash.h"
 #include "base/log.h"
+#include "base/mem.h"
 #include "base/plant.h"
 #include "meta/orphan.h"
 
 enum {
     BATCH = 256,
     BACKLOG = 1024,  /* orphans in memory; then wait for the reaper, */
+    YIELDED = 64,    /* at once, for who has reached his limit, */
+    LOOKED = 4096,   /* of so many that are looked at */
     REAP_TURNS = 40, /* for so many REAP_NS at most: they may be open */
 };
 #define LOOK_NS (2 * NS_PER_S)
@@ -58,10 +72,16 @@ static uint32_t second_of(struct file_time time)
 
 /* ---- in and out ------------------------------------------------------------------------------ */
 
+/* The row of an inode's last name. */
 static void key_of(struct meta_key *key, const struct txn_inode *inode)
 {
-    const struct trash_id id = {inode->row.volume, inode->row.trashed, inode->ino};
+    const struct trash_id id = {inode->row.volume, inode->row.trashed, inode->ino, 0};
     key_trash(key, inode->group, &id);
+}
+
+static uint64_t link_of(uint64_t dir, struct slice name)
+{
+    return (hash_u64(dir) ^ name_hash(name)) >> 1 | 1;
 }
 
 void trash_add(const struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
@@ -70,37 +90,90 @@ void trash_add(const struct meta_op *op, struct meta_txn *txn, struct txn_inode 
     const struct map_view *view = map_client_view(op->service->map);
     const struct map_volume *volume = map_view_volume(view, inode->row.volume);
     const struct disk_trash row = {.dir = was->dir, .since = op->now, .uid = op->cred.uid};
+    const bool lives = !S_ISDIR(inode->row.mode) && inode->row.nlink > 0;
     uint8_t value[META_TRASH_MAX];
     struct meta_key key;
-    if (!volume || volume->trash_s == 0) {
-        orphan_add(txn, inode);
+    if (!volume || volume->trash_s == 0 || (lives && PLANT(META_TRASH_LAST_ONLY))) {
+        if (!lives)
+            orphan_add(txn, inode);
         return;
     }
-    inode->row.nlink = 0;
-    inode->row.trashed = second_of(op->now);
-    inode->dirty = true;
+    if (!lives) {
+        inode->row.nlink = 0;
+        inode->row.trashed = second_of(op->now);
+        inode->dirty = true;
+    }
+    const struct trash_id id = {inode->row.volume, second_of(op->now), inode->ino,
+                                lives ? link_of(was->dir, was->name) : 0};
     memcpy(value, &row, sizeof row);
     memcpy(value + sizeof row, was->name.data, was->name.bytes);
-    key_of(&key, inode);
+    key_trash(&key, inode->group, &id);
     txn_put(txn, key_slice(&key), slice_of(value, sizeof row + was->name.bytes));
     txn->trashes |= inode->group == txn->mg->id;
 }
 
-int trash_take(struct meta_txn *txn, struct txn_inode *inode)
+/* Returns how long the value was. */
+static may_yield int take_row(struct meta_txn *txn, const struct meta_key *key,
+                              uint8_t value[META_TRASH_MAX])
+{
+    int result = txn_lock_get(txn, key_slice(key), value, META_TRASH_MAX);
+    if (result >= 0 && !PLANT(META_TRASH_STAYS))
+        txn_del(txn, key_slice(key));
+    return result == -ENOENT ? -ESTALE : result;
+}
+
+/* The inode leaves the trash. stays: its last name does not. */
+static may_yield int take_inode(struct meta_txn *txn, struct txn_inode *inode, bool stays)
 {
     uint8_t value[META_TRASH_MAX];
+    struct disk_trash row;
     struct meta_key key;
     if (inode->row.nlink > 0 || inode->row.trashed == 0)
         return -ESTALE;
     key_of(&key, inode);
-    int result = txn_lock_get(txn, key_slice(&key), value, sizeof value);
+    int result = take_row(txn, &key, value);
     if (result < 0)
-        return result == -ENOENT ? -ESTALE : result;
-    if (!PLANT(META_TRASH_STAYS))
-        txn_del(txn, key_slice(&key));
+        return result;
+    if (stays) {
+        memcpy(&row, value, sizeof row);
+        const struct slice name = slice_of(value + sizeof row, (size_t)result - sizeof row);
+        const struct trash_id id = {inode->row.volume, inode->row.trashed, inode->ino,
+                                    link_of(row.dir, name)};
+        key_trash(&key, inode->group, &id);
+        txn_put(txn, key_slice(&key), slice_of(value, (size_t)result));
+    }
     inode->row.trashed = 0;
     inode->dirty = true;
     return 0;
+}
+
+int trash_take(struct meta_txn *txn, struct txn_inode *inode, struct file_time since, uint64_t link)
+{
+    const struct trash_id id = {inode->row.volume, second_of(since), inode->ino, link};
+    uint8_t value[META_TRASH_MAX];
+    struct meta_key key;
+    if (link == 0)
+        return take_inode(txn, inode, false);
+    key_trash(&key, inode->group, &id);
+    int result = take_row(txn, &key, value);
+    if (result >= 0)
+        result = inode->row.nlink > 0 ? 0 : take_inode(txn, inode, true);
+    return result;
+}
+
+/* One of several names. The inode may be gone, so only the row is locked. */
+static may_yield int give_up_link(struct meta_group *mg, const struct trash_id *id)
+{
+    uint8_t value[META_TRASH_MAX];
+    struct meta_key key;
+    struct meta_txn txn;
+    key_trash(&key, mg->id, id);
+    txn_begin(&txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
+    int result = take_row(&txn, &key, value);
+    if (result >= 0)
+        result = txn_commit(&txn);
+    txn_end(&txn);
+    return result == -ESTALE ? 0 : result; /* somebody has restored it */
 }
 
 /* It is an ordinary orphan from now on. Nothing that others can see changes. */
@@ -111,11 +184,13 @@ static may_yield int give_up(struct meta_group *mg, const struct trash_id *id)
     struct meta_key key;
     struct meta_txn txn;
     int result = store_reserve(group_store(mg->group), 0, STORE_FREES);
-    if (result < 0)
-        return result;
+    if (result < 0 || id->link != 0)
+        return result < 0 ? result : give_up_link(mg, id);
     key_trash(&key, mg->id, id);
     txn_begin(&txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
     result = txn_inode(&txn, id->ino, &inode);
+    if (result == 0 && (inode->row.flags & DISK_INODE_RETAINED))
+        result = -ESTALE; /* since a moment ago it stays */
     if (result == 0)
         result = txn_get(&txn, key_slice(&key), value, sizeof value);
     if (result >= 0) {
@@ -173,11 +248,21 @@ static may_yield int find_oldest(struct meta_group *mg, uint32_t volume, struct 
     return result;
 }
 
+/* What is left in the trash. */
+enum left { LEFT_NOTHING = 0, LEFT_SOME = 1, LEFT_RETAINED = 2 /* and nothing else */ };
+
+static bool is_retained(const struct meta_group *mg, uint32_t volume)
+{
+    return map_view_retains(map_client_view(mg->service->map), volume);
+}
+
 /* What the volume has from before this second is due. */
 static uint64_t due_before_s(const struct meta_group *mg, uint32_t volume)
 {
     const struct map_volume *row = map_view_volume(map_client_view(mg->service->map), volume);
     uint32_t now_s = second_of(file_time_at(group_wall_ns(mg->group)));
+    if (row && row->retain_s != 0)
+        return 0;
     if (!row || row->root == 0 || row->trash_s == 0)
         return UINT64_MAX;
     uint32_t stays_s = PLANT(META_TRASH_EARLY) ? row->trash_s / 2 : row->trash_s;
@@ -207,12 +292,13 @@ static may_yield int sweep_volume(struct meta_group *mg, uint32_t volume)
     return MIN(count, 0);
 }
 
-/* Give up what is due. 1: something is left; *ret_oldest is the oldest of that. 0: nothing is. */
+/* Give up what is due. Returns enum left, or an error. LEFT_SOME: *ret_oldest is the oldest that
+ * can be given up. */
 static may_yield int sweep(struct meta_group *mg, struct trash_id *ret_oldest)
 {
     struct trash_id id = {0};
     uint32_t volume = 0;
-    int result, left = 0;
+    int result, left = LEFT_NOTHING;
     while ((result = find_oldest(mg, volume, &id)) == 1) {
         volume = id.volume;
         result = sweep_volume(mg, volume);
@@ -220,9 +306,11 @@ static may_yield int sweep(struct meta_group *mg, struct trash_id *ret_oldest)
             result = find_oldest(mg, volume, &id);
         if (result <= 0)
             break;
-        if (id.volume == volume && (!left || id.second < ret_oldest->second)) {
+        if (id.volume == volume && is_retained(mg, volume)) {
+            left = left == LEFT_NOTHING ? LEFT_RETAINED : left;
+        } else if (id.volume == volume && (left != LEFT_SOME || id.second < ret_oldest->second)) {
             *ret_oldest = id;
-            left = 1;
+            left = LEFT_SOME;
         }
         volume++;
     }
@@ -242,7 +330,7 @@ static may_yield int give_oldest(struct meta_group *mg, uint32_t volume, uint32_
     return result;
 }
 
-/* 1: something is left. 0: nothing is, or an error. *gives: how many go if room is short. */
+/* Returns enum left, or an error. *gives: how many go if room is short. */
 static may_yield int take_turn(struct meta_group *mg, uint32_t *gives)
 {
     struct trash_id oldest;
@@ -250,13 +338,13 @@ static may_yield int take_turn(struct meta_group *mg, uint32_t *gives)
     if (result != 1 || env_now_ns() < meta_grace_end_ns(mg)) /* the reaper waits, too */
         return result;
     result = sweep(mg, &oldest);
-    if (result != 1 || !group_room_is_short(mg->group)) {
+    if (result != LEFT_SOME || !group_room_is_short(mg->group)) {
         *gives = 1;
         return result;
     }
     result = give_oldest(mg, oldest.volume, *gives);
     *gives = MIN(2 * *gives, (uint32_t)BATCH);
-    return result < 0 ? result : 1;
+    return result < 0 ? result : LEFT_SOME;
 }
 
 /* Until the next turn, which comes sooner if room is short. */
@@ -271,20 +359,22 @@ static may_yield void rest(const struct meta_group *mg)
 static may_yield void sweep_fiber(void *arg)
 {
     struct meta_group *mg = arg;
-    uint32_t gives = 1;
+    uint32_t gives = 1, counts = 1;
     while (mg->trash_is_new && !mg->dead) {
         mg->trash_is_new = false;
         int result = take_turn(mg, &gives);
         if (result < 0)
             log_debug("meta-trash", "group=%u error=%s effect=\"tried again\"", mg->id,
                       error_name(result));
-        if (result != 0) {
+        mg->service->trashes += (result != LEFT_RETAINED) - counts; /* no room comes of that */
+        counts = result != LEFT_RETAINED;
+        if (result != LEFT_NOTHING) {
             rest(mg);
             mg->trash_is_new = true;
         }
     }
     mg->sweeping_trash = false;
-    mg->service->trashes--;
+    mg->service->trashes -= counts;
     meta_group_put(mg);
 }
 
@@ -296,6 +386,78 @@ void trash_sweep(struct meta_group *mg)
     mg->sweeping_trash = true;
     mg->service->trashes++;
     fiber_spawn("meta-trash", sweep_fiber, meta_group_get(mg));
+}
+
+/* ---- for who has reached his limit ----------------------------------------------------------- */
+
+struct yielding {
+    struct meta_group *mg;
+    struct quota_id whose;
+};
+
+static may_yield bool counts_for(struct meta_group *mg, uint64_t ino, const struct quota_id *whose)
+{
+    struct disk_inode row;
+    struct meta_key key;
+    uint64_t seen_seq = 0;
+    key_of_ino(&key, mg->id, META_TABLE_INODE, ino);
+    if (group_get(mg->group, key_slice(&key), &row, sizeof row, &seen_seq) != sizeof row)
+        return false;
+    const uint32_t ids[QUOTA_KINDS] = {0, row.uid, row.gid, row.project};
+    return ids[whose->kind] == whose->id;
+}
+
+/* Where the last look for the same one has ended, or at the oldest file of the volume. */
+static struct trash_id look_from(struct meta_group *mg, const struct quota_id *whose)
+{
+    if (memcmp(&mg->yields_for, whose, sizeof *whose) != 0 || mg->yielded.ino == 0)
+        mg->yielded = (struct trash_id){.volume = whose->volume};
+    mg->yields_for = *whose;
+    return mg->yielded;
+}
+
+/* His oldest files, so many at most, among the next LOOKED of the volume. */
+static may_yield void yield_fiber(void *arg)
+{
+    struct yielding *yielding = arg;
+    struct meta_group *mg = yielding->mg;
+    struct group_iter *iter = group_iter_new(mg->group);
+    const struct trash_id first = look_from(mg, &yielding->whose),
+                          behind = {.volume = yielding->whose.volume + 1};
+    struct trash_id ids[YIELDED];
+    struct meta_key from, end;
+    struct slice key, value;
+    uint64_t seen_seq = 0;
+    uint32_t count = 0;
+    key_trash(&from, mg->id, &first);
+    key_trash(&end, mg->id, &behind);
+    group_iter_seek(iter, key_slice(&from));
+    for (uint32_t i = 0; i < LOOKED && count < YIELDED && !mg->dead; i++) {
+        if (group_iter_next(iter, key_slice(&end), &key, &value, &seen_seq) <= 0) {
+            mg->yielded.ino = 0;
+            break;
+        }
+        ids[count] = mg->yielded = key_trash_id(key);
+        count += ids[count].link == 0 && counts_for(mg, ids[count].ino, &yielding->whose);
+    }
+    group_iter_free(iter);
+    for (uint32_t i = 0; i < count && !mg->dead; i++)
+        (void)give_up(mg, &ids[i]); /* he asks again */
+    mg->yielding = false;
+    meta_group_put(mg);
+    mem_free(yielding);
+}
+
+void trash_yield(struct meta_group *mg, const struct quota_id *whose)
+{
+    const struct map_view *view = map_client_view(mg->service->map);
+    const struct map_volume *volume = map_view_volume(view, whose->volume);
+    if (mg->yielding || mg->dead || !volume || volume->trash_s == 0 || volume->retain_s != 0)
+        return;
+    struct yielding *yielding = mem_alloc(sizeof *yielding);
+    *yielding = (struct yielding){meta_group_get(mg), *whose};
+    mg->yielding = true;
+    fiber_spawn("meta-yield", yield_fiber, yielding);
 }
 
 bool meta_has_trash(const struct meta_service *service)

@@ -72,6 +72,7 @@ void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, ui
     txn->sender = NULL;
     txn->seen_seq = 0;
     txn->deadline_ns = deadline_ns;
+    txn->stamp = 0;
     txn->part_count = 0;
     txn->inode_count = 0;
     txn->dentry_count = 0;
@@ -81,12 +82,15 @@ void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, ui
     txn->keeps_names = false;
     txn->trashes = false;
     txn->begun = false;
+    txn->unlimited = false;
+    txn->told.dir = 0;
     txn->change.session = session;
     txn->change.written = 0;
     txn->change.shows = false;
     txn->change.count = 0;
     txn->unlocked_ino = 0;
     txn->named_ino = 0;
+    txn->shallow = 0;
 }
 
 /* Its own lock deadline: soon, so that a deadlock costs little. */

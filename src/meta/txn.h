@@ -20,16 +20,16 @@ struct txn_inode {
     uint64_t ino;
     uint32_t group;
     bool dirty;
-    bool made; /* by this transaction */
-    bool data; /* the file's bytes or size change, or who may change them */
+    bool made;    /* by this transaction */
+    bool data;    /* the file's bytes or size change, or who may change them */
+    bool shallow; /* its row says so (clone.c) */
+    bool quiet;   /* nothing changes that anybody sees (below.c) */
     struct disk_inode row;
 };
 
 static inline struct file_id txn_object(const struct txn_inode *inode, uint32_t index)
 {
-    return (struct file_id){.ino = inode->ino,
-                            .volume = inode->row.volume,
-                            .copies = file_place_copies(&inode->row.place, index)};
+    return file_object(inode->ino, inode->row.volume, &inode->row.place, index);
 }
 
 /* A name under lock; row.ino 0: there is none. */
@@ -57,6 +57,7 @@ struct meta_txn {
     const struct map_sender *sender; /* of the request; NULL: none asks for it */
     uint64_t seen_seq;               /* of the coordinator's group: what was read depends on it */
     uint64_t deadline_ns;
+    uint64_t stamp; /* of the rows that it writes, once decided */
     uint32_t part_count;
     uint32_t inode_count;
     uint32_t dentry_count;
@@ -66,9 +67,12 @@ struct meta_txn {
     bool keeps_names;           /* whoever moves them has leases on them */
     bool trashes;               /* something in the coordinator's group */
     bool begun;                 /* snapshots wait for its end (take.h) */
+    bool unlimited;             /* whatever limits say (quota.c) */
     struct lease_change change; /* in the coordinator's group */
+    struct below_news told;     /* to a directory (below.c); dir 0: nothing */
     uint64_t unlocked_ino;      /* file locks on it go with the commit; 0: none */
     uint64_t named_ino;         /* it gets its first name (orphan.h); 0: none */
+    uint64_t shallow;           /* after -ERR_SHALLOW: what has to be filled */
     struct txn_part parts[META_PARTS_MAX];
     struct txn_inode inodes[TXN_INODES_MAX];
     struct txn_dentry dentries[TXN_DENTRIES_MAX];
@@ -113,11 +117,11 @@ bool txn_empty(const struct meta_txn *txn);
 may_yield must_check int txn_commit(struct meta_txn *txn);
 
 /* Outcome of a transaction of this group, for a participant in doubt. 0 or errors of group_get. */
-may_yield must_check int txn_outcome(struct meta_group *mg, const struct wire_txn_id *id,
-                                     enum wire_txn_outcome *ret_outcome);
+may_yield must_check int txn_find_outcome(struct meta_group *mg, const struct wire_txn_id *id,
+                                          struct txn_outcome *ret_outcome);
 /* A decision found in the table by a new primary: send the participants FINISH again. */
-void txn_resume(struct meta_group *mg, const struct wire_txn_id *id, const uint32_t *groups,
-                uint32_t group_count);
+void txn_resume(struct meta_group *mg, const struct wire_txn_id *id,
+                const struct disk_decided *head, const uint32_t *groups);
 /* Forget all decisions kept in memory (the group has ceased). */
 void txn_forget_settled(struct meta_group *mg);
 

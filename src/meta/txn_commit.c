@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 /* The end of a transaction: prepare, decide, finish (theory in txn.c). */
+#include <sys/stat.h>
+
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "meta/clone.h"
 #include "meta/peer.h"
 #include "meta/recall.h"
 #include "meta/take.h"
@@ -21,7 +24,8 @@ struct meta_decided {
     struct list link; /* in mg->settled, once all have answered */
     struct meta_group *mg;
     struct wire_txn_id id;
-    uint64_t seq; /* of the decision; 0: applied long ago */
+    uint64_t seq;   /* of the decision; 0: applied long ago */
+    uint64_t stamp; /* of its rows */
     bool commit;
     bool durable; /* the decision is */
     uint32_t part_count;
@@ -37,12 +41,17 @@ static void write_inodes(struct meta_txn *txn)
         struct meta_key key;
         if (inode->made)
             inode->row.flags |= DISK_INODE_NEW;
+        inode->row.flags &= ~DISK_INODE_RETAINED;
+        if (S_ISREG(inode->row.mode) && inode->row.writer == 0)
+            inode->row.ahead = 0;
+        if (inode->quiet)
+            inode->row.flags |= DISK_INODE_QUIET;
         key_of_ino(&key, inode->group, META_TABLE_INODE, inode->ino);
         txn_put(txn, key_slice(&key), slice_of(&inode->row, sizeof inode->row));
         inode->dirty = false;
         const struct lease_item item = {
             .ino = inode->ino, .data = inode->data, .change = inode->row.change - 1};
-        if (inode->group == txn->mg->id)
+        if (inode->group == txn->mg->id && !inode->quiet)
             lease_change_add(&txn->change, &item);
     }
 }
@@ -71,7 +80,7 @@ static may_yield int prepare_parts(struct meta_txn *txn, bool flush)
 static may_yield int flush_parts(struct meta_group *mg, struct meta_decided *const *all,
                                  uint32_t count)
 {
-    const struct peer_finish again = {.commit = true, .flush = true};
+    const struct peer_finish again = {.commit = true, .flush = true}; /* they have done it */
     struct decided_part *part, *flushed[SETTLED_PER_RECORD * META_PARTS_MAX];
     uint32_t flushed_count = 0;
     for (uint32_t i = 0; i < count * META_PARTS_MAX; i++) {
@@ -168,7 +177,7 @@ static may_yield void settle(struct meta_decided *decided)
 static may_yield int tell(struct meta_decided *decided, struct decided_part *part, bool flush)
 {
     struct meta_group *mg = decided->mg;
-    struct peer_finish how = {.commit = decided->commit};
+    struct peer_finish how = {.commit = decided->commit, .stamp = decided->stamp};
     bool unlike = !group_order_likely(mg->group, part->group);
     if (decided->commit && !decided->durable && !PLANT(META_DECISION_UNFLUSHED)) { /* T5 */
         int result = meta_order_of(mg, flush || unlike, &how.order_epoch);
@@ -226,12 +235,13 @@ static void spawn_finish(struct meta_group *mg, const struct meta_decided *what)
     fiber_spawn("meta-finish", finish_fiber, decided);
 }
 
-void txn_resume(struct meta_group *mg, const struct wire_txn_id *id, const uint32_t *groups,
-                uint32_t group_count)
+void txn_resume(struct meta_group *mg, const struct wire_txn_id *id,
+                const struct disk_decided *head, const uint32_t *groups)
 {
-    assert(group_count <= META_PARTS_MAX);
-    struct meta_decided decided = {.id = *id, .commit = true, .part_count = group_count};
-    for (uint32_t i = 0; i < group_count; i++)
+    assert(head->group_count <= META_PARTS_MAX);
+    struct meta_decided decided = {
+        .id = *id, .commit = true, .part_count = head->group_count, .stamp = head->stamp};
+    for (uint32_t i = 0; i < head->group_count; i++)
         decided.parts[i].group = groups[i];
     spawn_finish(mg, &decided);
 }
@@ -268,7 +278,8 @@ static void put_decided(struct meta_txn *txn)
 /* Tell all participants, readers, too, so that they unlock. */
 static void spread(struct meta_txn *txn, uint64_t seq)
 {
-    struct meta_decided decided = {.id = txn->id, .commit = txn->decided, .seq = seq};
+    struct meta_decided decided = {
+        .id = txn->id, .commit = txn->decided, .seq = seq, .stamp = txn->stamp};
     for (uint32_t i = 0; i < txn->part_count; i++)
         decided.parts[decided.part_count++].group = txn->parts[i].group;
     if (txn->part_count > 0)
@@ -280,8 +291,18 @@ static may_yield int append_decision(struct meta_txn *txn, uint64_t *ret_seq)
     struct meta_order orders[META_PARTS_MAX];
     for (uint32_t i = 0; i < txn->part_count; i++)
         orders[i] = (struct meta_order){txn->parts[i].group, txn->parts[i].order_epoch};
-    const struct meta_record record = {&txn->batch, orders, txn->part_count, &txn->change,
-                                       txn->sender};
+    txn->stamp = rpc_stamp(txn->mg->service->rpc); /* all have prepared */
+    const struct meta_record record = {
+        .batch = &txn->batch,
+        .orders = orders,
+        .order_count = txn->part_count,
+        .change = &txn->change,
+        .sender = txn->sender,
+        .stamp = txn->stamp,
+        .limited = true,
+        .forced = txn->unlimited,
+        .told = txn->told.dir ? &txn->told : NULL,
+    };
     return meta_append_after(txn->mg, &record, ret_seq);
 }
 
@@ -289,13 +310,15 @@ int txn_commit(struct meta_txn *txn)
 {
     uint64_t seq;
     assert(!txn->decided);
-    int begun = take_begin(txn);
-    if (begun < 0)
-        return begun;
+    int result = take_begin(txn);
+    if (result == 0)
+        result = clone_check(txn); /* no snapshot can come in between */
+    if (result < 0)
+        return result;
     write_inodes(txn);
     if (txn->part_count > 0 && recall_due(txn->mg, &txn->change))
         return -ERR_LEASED; /* before others have work with it */
-    int result = prepare_parts(txn, false);
+    result = prepare_parts(txn, false);
     if (result < 0)
         return result;
     put_decided(txn);
@@ -327,13 +350,13 @@ void txn_end(struct meta_txn *txn)
     store_batch_fini(&txn->batch);
 }
 
-int txn_outcome(struct meta_group *mg, const struct wire_txn_id *id,
-                enum wire_txn_outcome *ret_outcome)
+int txn_find_outcome(struct meta_group *mg, const struct wire_txn_id *id,
+                     struct txn_outcome *ret_outcome)
 {
     const struct meta_txn *txn;
     list_for_each (txn, &mg->running, link) {
         if (!txn->decided && txn->id.number == id->number && txn->id.epoch == id->epoch) {
-            *ret_outcome = TXN_RUNNING;
+            *ret_outcome = (struct txn_outcome){TXN_RUNNING, 0};
             return 0;
         }
     }
@@ -347,7 +370,11 @@ int txn_outcome(struct meta_group *mg, const struct wire_txn_id *id,
     int result = meta_wait(mg, seen_seq);
     if (result == 0 && found >= 0)
         result = group_flush(mg->group); /* T5: before anybody acts on it */
+    struct disk_decided head = {0};
+    if (found >= (int)sizeof head)
+        memcpy(&head, value, sizeof head);
+    bool commit = found >= 0 || PLANT(META_PRESUMES_COMMIT);
     if (result == 0)
-        *ret_outcome = found >= 0 || PLANT(META_PRESUMES_COMMIT) ? TXN_COMMITTED : TXN_ABORTED;
+        *ret_outcome = (struct txn_outcome){commit ? TXN_COMMITTED : TXN_ABORTED, head.stamp};
     return result;
 }

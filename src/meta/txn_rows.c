@@ -16,6 +16,8 @@ static struct txn_inode *add_inode(struct meta_txn *txn, uint64_t ino, uint32_t 
     inode->dirty = false;
     inode->made = false;
     inode->data = false;
+    inode->quiet = false;
+    inode->shallow = false;
     inode->row = (struct disk_inode){0};
     return inode;
 }
@@ -49,7 +51,9 @@ int txn_inode(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
         return -ESTALE;
     struct txn_inode *inode = add_inode(txn, ino, group);
     inode->row = row;
-    inode->row.flags &= ~DISK_INODE_NEW;
+    inode->row.flags &= ~(DISK_INODE_NEW | DISK_INODE_QUIET);
+    meta_note_retained(txn->mg->service, &inode->row);
+    inode->shallow = row.flags & DISK_INODE_SHALLOW;
     *ret_inode = inode;
     return 0;
 }

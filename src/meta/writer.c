@@ -35,6 +35,9 @@
  *
  * L5. Who shares a lease is named by a row of META_TABLE_SHARER (sharer.c) from before he hears of
  *     it until the lease is taken back, or he gives it up with his last close.
+ * L6. Those rows go after what silent sharers had written behind the end has been cut. If the
+ *     primary dies before the inode's row says that nobody writes, the next one may find none of
+ *     them, and cuts nothing.
  *
  * Crash cases. The rows are in the group's log, so a new primary knows all writers. The holder
  * dies, or does not answer: after META_LEASE_NS and a margin it no longer tells its programs that
@@ -98,13 +101,13 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
     txn_begin(&txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
     int result = txn_inode(&txn, ino, &inode);
     if (result == 0 && inode->row.writer == over->from) {
-        if (over->from == META_WRITERS)
-            result = sharers_remove(&txn, inode);
         inode->row.writer = over->to;
         inode->row.change += over->to != 0; /* as writer_grant does */
         inode->dirty = true;
-        if (result == 0 && over->silent)
+        if (over->silent)
             result = op_cut_strays(op, inode);
+        if (result == 0 && over->from == META_WRITERS)
+            result = sharers_remove(&txn, inode); /* L6 */
         if (result == 0)
             result = txn_commit(&txn);
     }
@@ -224,8 +227,10 @@ int writer_grant(struct meta_op *op, struct meta_txn *txn, struct txn_inode *ino
     struct disk_inode *row = &inode->row;
     if ((op->req->flags & META_WRITER_ENDS) && row->writer == META_WRITERS)
         return sharer_remove(txn, inode, session);
-    if (op->req->flags & META_WRITER_ENDS)
-        row->writer = row->writer == session ? 0 : row->writer;
+    if ((op->req->flags & META_WRITER_ENDS) && row->writer == session) {
+        row->writer = 0;
+        inode->dirty = true; /* also if the request says nothing else */
+    }
     if (!(op->req->flags & META_WRITER))
         return 0;
     struct meta_leaver *fenced = &op->service->fenced[hash_u64(session) % META_LEAVERS];

@@ -68,6 +68,26 @@ void rpc_set_map_version(struct rpc *rpc, uint64_t version)
     rpc->map_version = version;
 }
 
+void rpc_set_wall(struct rpc *rpc, const struct rpc_wall *wall)
+{
+    rpc->wall = *wall;
+}
+
+static uint64_t wall_ns(const struct rpc *rpc)
+{
+    return rpc->wall.ns ? rpc->wall.ns(rpc->wall.context) : 0;
+}
+
+uint64_t rpc_stamp(struct rpc *rpc)
+{
+    return stamp_make(&rpc->stamps, wall_ns(rpc));
+}
+
+bool rpc_hear(struct rpc *rpc, uint64_t stamp, bool node)
+{
+    return stamp_hear(&rpc->stamps, stamp, wall_ns(rpc), node);
+}
+
 void rpc_register(struct rpc *rpc, enum rpc_type type, rpc_handler_fn handler, void *service)
 {
     assert(rpc_row(type)->mode != RPC_MODE_INLINE && !rpc->handlers[type].fn);
@@ -122,6 +142,7 @@ uint32_t rpc_encode(struct rpc *rpc, struct wire_header *header, const void *fix
     uint32_t head_bytes = (uint32_t)writer_bytes(&writer);
     header->body_bytes = head_bytes - (uint32_t)sizeof *header;
     header->map_version = rpc->map_version;
+    header->stamp = stamp_now(&rpc->stamps, wall_ns(rpc));
     wire_header_seal(header, place + 1);
     *place = *header;
     return head_bytes;

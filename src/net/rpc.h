@@ -31,6 +31,15 @@ void rpc_set_cluster(struct rpc *rpc, const struct format_uuid *cluster);
 /* Stamped into every header we send. */
 void rpc_set_map_version(struct rpc *rpc, uint64_t version);
 
+/* The process has a clock that counts: ns since 1970. Others make no stamps. */
+struct rpc_wall {
+    uint64_t (*ns)(void *context);
+    void *context;
+};
+void rpc_set_wall(struct rpc *rpc, const struct rpc_wall *wall);
+/* A stamp that is later than all that this process has made or heard of (stamp.c). */
+uint64_t rpc_stamp(struct rpc *rpc);
+
 /* ---- calling ----------------------------------------------------------------------------- */
 
 struct rpc_call {

@@ -70,11 +70,15 @@ static void relay(struct rpc_conn *rconn, const struct msg *msg)
     rpc_relay_begin(rpc, conn, msg);
 }
 
-static const char full[] = "there are as many clients as --memory allows";
+static const struct rpc_peer_event full = {"rpc-full",
+                                           "there are as many clients as --memory allows", NULL};
+static const struct rpc_peer_event ahead = {
+    "rpc-clock", "its clock is more than 500 ms ahead of ours", "its stamps do not count"};
 
 static void note_refused(struct rpc_conn *rconn, int error)
 {
-    rpc_log_peer(rconn, &rconn->rpc->refused_log, "rpc-refused", error_text(error));
+    const struct rpc_peer_event refused = {"rpc-refused", error_text(error), NULL};
+    rpc_log_peer(rconn, &rconn->rpc->refused_log, &refused);
     rpc_tell(rconn, RPC_HELLO, error, NULL);
     rconn->rpc->stats.refused++;
 }
@@ -85,6 +89,8 @@ static void message(struct conn *conn, void *context, struct msg *msg)
     uint32_t held_bytes = rconn->receiving_bytes;
     rconn->receiving_bytes = 0;
     bool talks = rconn->greeted && msg->header->type != RPC_HELLO;
+    if (talks && !rpc_hear(rconn->rpc, msg->header->stamp, rconn->peer_node != 0))
+        rpc_log_peer(rconn, &rconn->rpc->ahead_log, &ahead);
     if (talks && !(msg->header->flags & WIRE_REPLY)) {
         rpc_serve(rconn, msg, held_bytes);
         return;
@@ -103,7 +109,7 @@ static void message(struct conn *conn, void *context, struct msg *msg)
     int result = rpc_hello_take(rconn, msg);
     msg_free(msg);
     if (result == -ERR_BUSY && !rconn->peer)
-        rpc_log_peer(rconn, &rconn->rpc->full_log, "rpc-full", full);
+        rpc_log_peer(rconn, &rconn->rpc->full_log, &full);
     if (result == -ERR_CORRUPT_WIRE && !rconn->peer)
         note_refused(rconn, result);
     if (result < 0)
@@ -159,7 +165,7 @@ static void accepted(struct listener *listener, void *context, struct conn *conn
     struct rpc_conn *rconn = rpc_conn_new(rpc, conn, NULL, &addr);
     rpc->accepted++;
     if (rpc_door_full(rpc, false)) {
-        rpc_log_peer(rconn, &rpc->full_log, "rpc-full", full);
+        rpc_log_peer(rconn, &rpc->full_log, &full);
         rpc_conn_drop(rconn, -ERR_CONN_LOST);
     }
 }

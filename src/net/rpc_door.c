@@ -75,8 +75,8 @@ void rpc_set_limits(struct rpc *rpc, const struct rpc_limits *limits)
 
 /* Log at most one line of each kind per interval, so that a flood of connections does not flood the
  * log. */
-void rpc_log_peer(struct rpc_conn *rconn, struct rpc_log_gate *gate, const char *event,
-                  const char *why)
+void rpc_log_peer(struct rpc_conn *rconn, struct rpc_log_gate *gate,
+                  const struct rpc_peer_event *event)
 {
     uint64_t now_ns = env_now_ns();
     gate->count++;
@@ -84,8 +84,8 @@ void rpc_log_peer(struct rpc_conn *rconn, struct rpc_log_gate *gate, const char 
         return;
     char text[NET_ADDR_TEXT_MAX];
     net_addr_print(&rconn->peer_addr, text);
-    log_warn(event, "peer=%s why=\"%s\" effect=\"connection closed\" times=%u", text, why,
-             gate->count);
+    log_warn(event->name, "peer=%s why=\"%s\" effect=\"%s\" times=%u", text, event->why,
+             event->effect ? event->effect : "connection closed", gate->count);
     *gate = (struct rpc_log_gate){.next_ns = now_ns + LOG_PAUSE_NS};
 }
 
@@ -265,6 +265,9 @@ static uint32_t reply_bytes_max(const struct rpc_request *request)
     const struct wire_obj_req *read = request->body;
     if (request->header->type == RPC_OBJ_COPY)
         return DATA_IO_MAX;
+    if (request->header->type == RPC_CELL_GET || request->header->type == RPC_CELL_READ ||
+        request->header->type == RPC_HOLD_GET)
+        return DATA_IO_MAX;
     if (request->header->type != RPC_OBJ_READ || read->bytes > DATA_IO_MAX)
         return 0;
     return read->bytes;
@@ -367,8 +370,9 @@ static void sweep(struct timer *timer)
     }
     while (!list_empty(&still)) {
         rconn = list_first(&still, struct rpc_conn, link);
-        rpc_log_peer(rconn, &rpc->stalled_log, "rpc-stalled",
-                     "it stood still in the middle of a message");
+        static const struct rpc_peer_event stalled = {
+            "rpc-stalled", "it stood still in the middle of a message", NULL};
+        rpc_log_peer(rconn, &rpc->stalled_log, &stalled);
         rpc_conn_drop(rconn, -ERR_CONN_LOST);
     }
     rpc_relay_sweep(rpc, sweeps_max);

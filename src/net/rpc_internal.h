@@ -4,6 +4,7 @@
 
 #include "env/key.h"
 #include "net/rpc.h"
+#include "net/stamp.h"
 
 enum {
     RPC_REQUESTS_MAX = 8192,      /* being served at once; more are answered "busy" */
@@ -134,7 +135,9 @@ struct rpc {
     struct list crowd;           /* connections from which nothing is read: many requests wait */
     struct turn_hook door;
     struct timer sweep;
-    struct rpc_log_gate refused_log, stalled_log, full_log;
+    struct rpc_log_gate refused_log, stalled_log, full_log, ahead_log;
+    struct stamp_clock stamps;
+    struct rpc_wall wall;
     struct list lost_listeners;
     rpc_session_fn session_closed;
     void *session_closed_context;
@@ -213,9 +216,18 @@ bool rpc_door_still(struct conn *conn, struct rpc_pace *pace, bool greeted, uint
 void rpc_door_wake(struct rpc *rpc);
 /* The connection is over. */
 void rpc_door_leave(struct rpc_conn *rconn);
-/* Log that the connection was closed, and why; at most one line of a kind per interval. */
-void rpc_log_peer(struct rpc_conn *rconn, struct rpc_log_gate *gate, const char *event,
-                  const char *why);
+/* Log what happened with a peer, why, and with which effect; at most one line of a kind per
+ * interval.
+ */
+struct rpc_peer_event {
+    const char *name;
+    const char *why;
+    const char *effect; /* NULL: the connection was closed */
+};
+void rpc_log_peer(struct rpc_conn *rconn, struct rpc_log_gate *gate,
+                  const struct rpc_peer_event *event);
+/* Take over the stamp of a message. False: it is too far ahead. */
+bool rpc_hear(struct rpc *rpc, uint64_t stamp, bool node);
 
 /* rpc_server.c: a request came (owned by the callee), for which held_bytes are held */
 void rpc_serve(struct rpc_conn *rconn, struct msg *msg, uint32_t held_bytes);

@@ -28,11 +28,18 @@ static const char *role_name(uint32_t role)
 static void describe(const struct rpc_act *act, char *text, size_t size)
 {
     static const char *const intents[] = {"keep", "drain", "remove"};
+    static const char *const settings[] = {"redundancy",  "trash",      "retain", "free", "limits",
+                                           "pack_after",  "compress",   "dedup",  "tier", "upload",
+                                           "evict_space", "evict_after"};
     const struct wire_node_change_req *change = act->body;
     const struct wire_node_add_req *add = act->body;
     const struct wire_key_add_req *key = act->body;
     const struct wire_key_revoke_req *revoke = act->body;
     const struct wire_group_skip_req *skip = act->body;
+    const struct wire_volume_set_req *set = act->body;
+    const struct wire_bucket_add_req *bucket = act->body;
+    const struct wire_bucket_key_req *blobs = act->body;
+    const struct wire_copies_raise_req *raise = act->body;
     struct net_addr addr;
     char addr_text[NET_ADDR_TEXT_MAX];
     text[0] = '\0';
@@ -54,6 +61,25 @@ static void describe(const struct rpc_act *act, char *text, size_t size)
         break;
     case RPC_KEY_REVOKE:
         snprintf(text, size, "key %016llx", (unsigned long long)revoke->number);
+        break;
+    case RPC_VOLUME_SET:
+        if (set->setting == MAP_VOLUME_REDUNDANCY) {
+            snprintf(text, size, "volume %u: redundancy=%u+%u", set->volume,
+                     map_redundancy_k(set->value), map_redundancy_m(set->value));
+            break;
+        }
+        snprintf(text, size, "volume %u: %s=%llu", set->volume,
+                 set->setting < ARRAY_COUNT(settings) ? settings[set->setting] : "unknown",
+                 (unsigned long long)set->value);
+        break;
+    case RPC_BUCKET_ADD:
+        snprintf(text, size, "bucket %.*s", (int)MAP_BUCKET_NAME_BYTES, bucket->place.name);
+        break;
+    case RPC_BUCKET_KEY:
+        snprintf(text, size, "bucket %u", blobs->bucket);
+        break;
+    case RPC_COPIES_RAISE:
+        snprintf(text, size, "%u copies", raise->copies);
         break;
     case RPC_GROUP_SKIP:
         snprintf(text, size, "record %llu", (unsigned long long)skip->seq);

@@ -109,7 +109,9 @@ int node_device_dump(struct node_device_options *options, store_line_fn fn, void
     int result = disk_open(options->path, 0, DISK_READ_ONLY, &disk);
     if (result < 0)
         return result;
-    result = store_dump_super(disk, fn, context);
+    result = disk_cipher_open(disk);
+    if (result == 0)
+        result = store_dump_super(disk, fn, context);
     disk_close(disk);
     return result < 0 ? result : look_at_all(options, dump_slice, &dumping);
 }

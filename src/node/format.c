@@ -62,6 +62,18 @@ static may_yield int write_config(struct store *store, const struct node_format_
     return result < 0 ? result : store_wait_durable(store, lsn);
 }
 
+/* The configuration comes last, so a node whose restore was cut short never starts. */
+static may_yield int fill_store(struct store *store, const struct node_format_options *options)
+{
+    const struct map_server_options node = {.node = options->node,
+                                            .header = &options->header,
+                                            .nodes = options->nodes,
+                                            .node_count = options->node_count,
+                                            .authority = options->authority};
+    int result = options->restore ? backup_restore_store(options->restore, store, &node) : 0;
+    return result < 0 ? result : write_config(store, options);
+}
+
 /* The store wants an owner of log records; a device being formatted has none. */
 static void no_record(void *context, const struct store_log_record *record)
 {
@@ -92,15 +104,71 @@ static const struct store_log_ops no_log = {
     .relog = no_relog,
 };
 
+/* A plain store has the cluster's secret, and old blocks of it would stay readable. */
+static may_yield void discard_all(struct disk *disk)
+{
+    const struct disk_info *info = disk_info(disk);
+    int result = disk_discard(disk, 0, info->size_bytes);
+    if (result < 0)
+        log_warn("disk-discard",
+                 "path=%s error=\"%s\" effect=\"what was on it before stays readable until it is "
+                 "written over\" fix=\"overwrite the disk before it is formatted\"",
+                 info->path, error_text(result));
+}
+
+int node_device_new(const struct node_format_options *options, struct disk **ret_disk)
+{
+    struct disk *disk;
+    struct format_uuid cluster;
+    uint64_t size_bytes = options->size_bytes;
+    if (size_bytes > 0 && options->encrypt)
+        size_bytes += DISK_CIPHER_AREA; /* the store gets what was asked for */
+    int result = disk_open(options->disk_path, size_bytes, DISK_CREATE, &disk);
+    if (result < 0)
+        return result;
+    int was_encrypted = disk_cipher_look(disk, &cluster);
+    bool header = was_encrypted != 0; /* or the remains of one */
+    if (header && !options->force)
+        result = -EEXIST;
+    else if (header || options->encrypt)
+        result = store_erase(disk, options->force);
+    if (result == 0 && header)
+        result = disk_cipher_erase(disk);
+    if (result == 0 && options->encrypt) {
+        discard_all(disk);
+        result = disk_cipher_new(disk, &options->header.cluster, options->authority);
+    }
+    if (result == 0)
+        result = disk_cipher_open(disk);
+    if (result < 0)
+        disk_close(disk);
+    else
+        *ret_disk = disk;
+    return result;
+}
+
+static may_yield int open_slice(const struct node_format_options *options, struct disk **ret_disk)
+{
+    const struct node_slice *slice = &options->slice;
+    struct disk *disk;
+    int result =
+        disk_open_part(options->disk_path, slice->index * slice->bytes, slice->bytes, 0, &disk);
+    if (result < 0)
+        return result;
+    result = disk_cipher_open(disk);
+    if (result < 0)
+        disk_close(disk);
+    else
+        *ret_disk = disk;
+    return result;
+}
+
 int node_format(const struct node_format_options *options)
 {
     assert(options->node_count <= DISK_NODE_CONFIG_NODES_MAX);
     struct disk *disk;
     const struct node_slice *slice = &options->slice;
-    int result = slice->bytes > 0
-                     ? disk_open_part(options->disk_path, slice->index * slice->bytes, slice->bytes,
-                                      0, &disk)
-                     : disk_open(options->disk_path, options->size_bytes, DISK_CREATE, &disk);
+    int result = slice->bytes > 0 ? open_slice(options, &disk) : node_device_new(options, &disk);
     if (result < 0)
         return result;
     struct store_identity identity = {
@@ -112,13 +180,15 @@ int node_format(const struct node_format_options *options)
     };
     uint64_t words[2] = {env_entropy_u64(), env_entropy_u64()};
     memcpy(&identity.store, words, sizeof identity.store);
-    result = store_format(disk, &identity, options->force);
+    /* What is behind a new cipher's header is noise, whatever it was. */
+    result = store_format(disk, &identity, options->force || options->encrypt);
     if (result == 0) {
         struct store *store;
-        const struct store_options store_options = {.memory_bytes = 16 * MIB, .log_ops = &no_log};
+        const struct store_options store_options = {
+            .memory_bytes = options->restore ? NODE_MEMORY_DEFAULT : 16 * MIB, .log_ops = &no_log};
         result = store_open(disk, &store_options, &store);
         if (result == 0) {
-            result = write_config(store, options);
+            result = fill_store(store, options);
             int closed = store_close(store);
             result = result < 0 ? result : closed;
         }

@@ -14,6 +14,11 @@ static uint64_t wall_ns(const struct node *node)
     return node->lease ? map_lease_wall_ns(node->lease) : env_wall_ns();
 }
 
+static uint64_t counted_wall_ns(void *context)
+{
+    return wall_ns(context);
+}
+
 static int admit(void *context, const struct rpc_caller *caller, uint32_t type)
 {
     const struct node *node = context;
@@ -48,5 +53,6 @@ static void timer_fired(struct timer *timer)
 void node_gate_start(struct node *node)
 {
     timer_init(&node->gate_timer, timer_fired);
+    rpc_set_wall(node->rpc, &(struct rpc_wall){counted_wall_ns, node});
     rpc_set_gate(node->rpc, &(struct rpc_gate){admit, node});
 }

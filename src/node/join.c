@@ -73,6 +73,8 @@ static may_yield int ask_id(struct join *join, const struct net_addr *addr, uint
     struct wire_node_add_req body = {.secret = options->secret};
     body.node.invitation = options->invitation;
     body.node.size_bytes = size_bytes;
+    body.node.host = options->host;
+    body.node.dense = options->dense;
     map_node_set_addrs(&body.node, &options->addrs);
     (void)snprintf(body.node.name, sizeof body.node.name, "%s", options->name);
     (void)snprintf(body.node.rack, sizeof body.node.rack, "%s", options->rack);
@@ -155,7 +157,9 @@ static may_yield int disk_bytes(const struct node_join_options *options, uint64_
         return result;
     *ret_bytes = disk_info(disk)->size_bytes;
     struct store_identity identity;
-    result = store_identify(disk, &identity);
+    result = disk_cipher_open(disk);
+    if (result == 0)
+        result = store_identify(disk, &identity);
     disk_close(disk);
     if (result == 0 && !options->force)
         return -EEXIST;
@@ -188,6 +192,7 @@ int node_join(const struct node_join_options *options, uint32_t *ret_node)
             .node_count = choose_nodes(join->view, id, nodes),
             .key = join->keys,
             .authority = join->authority,
+            .encrypt = options->encrypt || join->view->header->encrypted_disks,
         };
         result = node_format(&format);
         mem_free(nodes);

@@ -257,7 +257,9 @@ int node_device_open(const char *path, uint32_t flags, struct disk **ret_disk,
         fiber_sleep(PREDECESSOR_POLL_NS);
     if (result < 0)
         return result;
-    result = store_identify(disk, ret_identity);
+    result = disk_cipher_open(disk);
+    if (result == 0)
+        result = store_identify(disk, ret_identity);
     if (result < 0)
         disk_close(disk);
     else
@@ -279,6 +281,8 @@ static may_yield int open_disk(struct node *node, bool read_only,
     } else {
         int result =
             disk_open_part(path, slice->index * slice->bytes, slice->bytes, flags, &node->disk);
+        if (result == 0)
+            result = disk_cipher_open(node->disk);
         if (result == 0)
             result = store_identify(node->disk, ret_identity);
         if (result < 0)
@@ -413,11 +417,20 @@ static void serve_files(struct node *node)
     struct siphash_key secret;
     cap_secret(node->authority, &secret);
     data_service_set_secret(node->data, &secret);
+    data_service_set_authority(node->data, node->authority);
     data_service_set_scrub(node->data, node->options.scrub_rate, node->options.scrub_every_ns);
+    data_service_set_memory(node->data, node->options.memory_bytes);
     data_service_start(node->data, node->rpc, node->host, node->map);
     data_service_set_namer(node->data, meta_name_inode, node->meta);
     meta_service_set_secret(node->meta, &secret);
     meta_service_start(node->meta, node->rpc, node->host, node->map);
+    node->backup =
+        backup_start(&(struct backup_options){.rpc = node->rpc,
+                                              .map = node->map,
+                                              .host = node->host,
+                                              .data = node->data,
+                                              .authority = node->authority,
+                                              .memory_bytes = node->options.memory_bytes});
 }
 
 static may_yield int start_steps(struct node *node)

@@ -40,11 +40,18 @@ struct node_format_options {
     struct map_header header;     /* cluster, copies, min_in_sync, inline_bytes_max, level */
     const struct map_node *nodes; /* all initial nodes, ascending ids */
     uint32_t node_count;
-    const char *authority; /* of the cluster (env/key.h) */
-    const char *key;       /* of this node; NULL: it is made by the authority */
+    const char *authority;          /* of the cluster (env/key.h) */
+    const char *key;                /* of this node; NULL: it is made by the authority */
+    bool encrypt;                   /* the device; not asked for a slice */
+    struct backup_restore *restore; /* NULL, or the cut that the cluster begins with */
 };
 
-/* Prepare a device. Errors of disk_open, store_format and store_open. */
+/* Open a device, or make a file, to be formatted in slices: encrypted or not, as the options say.
+ * What was on it is lost. -EEXIST: there is something, and force is not set. */
+may_yield must_check int node_device_new(const struct node_format_options *options,
+                                         struct disk **ret_disk);
+
+/* Prepare a device. Errors of disk_open, store_format, store_open and backup_restore_store. */
 may_yield must_check int node_format(const struct node_format_options *options);
 
 /* A further node for a cluster that runs. */
@@ -52,6 +59,7 @@ struct node_join_options {
     const char *disk_path;
     uint64_t size_bytes; /* of a disk file to make; of what exists: as it is */
     bool force;
+    bool encrypt; /* the device, also if the cluster was made without */
     struct format_uuid cluster;
     uint64_t invitation;            /* its number (asking again with the same gets the same id), */
     uint64_t secret;                /* its secret, */
@@ -61,6 +69,8 @@ struct node_join_options {
     struct net_addrs addrs; /* that the new node will serve at */
     const char *name;       /* "": made from its id */
     const char *rack;       /* failure domain; "": its own */
+    uint32_t host;          /* whose further device it is, as in the map; 0: a node of its own */
+    bool dense;             /* as in struct map_node */
     uint64_t deadline_ns;
     char *ret_authority; /* KEY_TEXT_MAX bytes for the cluster's; or NULL */
 };
@@ -68,8 +78,8 @@ struct node_join_options {
 /* Register with the cluster and prepare the device for the id that it gives. node_start comes next.
  * Errors: -ERR_TIMED_OUT (no leader answers), -EACCES (wrong secret), -EALREADY (another node has
  * joined by it), -EADDRINUSE (another node has this address), -ENOSPC (the cluster has no more
- * ids), -ERR_WRONG_CLUSTER, and those of node_format: after those, the cluster waits for this node.
- * Try again, or remove it by its id. */
+ * ids), -EINVAL (no such host), -ERR_WRONG_CLUSTER, and those of node_format: after those, the
+ * cluster waits for this node. Try again, or remove it by its id. */
 may_yield must_check int node_join(const struct node_join_options *options, uint32_t *ret_node);
 
 /* What an administrator has done to the cluster, or somebody was refused (audit.c). */

@@ -2,7 +2,9 @@
 #ifndef CFS_NODE_NODE_INTERNAL_H
 #define CFS_NODE_NODE_INTERNAL_H
 
+#include "backup/backup.h"
 #include "data/data.h"
+#include "env/disk_cipher.h"
 #include "env/key.h"
 #include "format/disk_node.h"
 #include "group/group.h"
@@ -35,6 +37,7 @@ struct node {
     struct group_host *host;
     struct data_service *data;
     struct meta_service *meta;
+    struct backup *backup;
     struct map_server *map_server; /* NULL: was never a member of the map group */
     bool is_member;
     struct map_client *map;

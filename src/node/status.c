@@ -18,6 +18,9 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
     store_health(node->store, &health);
     data_service_counters(node->data, &data);
     rpc_stats(node->rpc, &rpc);
+    struct data_packs packs;
+    data_service_packs(node->data, &packs);
+    const struct data_away *away = data_service_away(node->data);
     uint64_t scrub_done, scrub_total;
     store_scrub_progress(node->store, &scrub_done, &scrub_total);
     struct map_view *view = map_client_view(node->map);
@@ -32,6 +35,7 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
         .uptime_ms = (env_now_ns() - node->started_ns) / NS_PER_MS,
         .node = node->config.node,
         .pid = env_pid(),
+        .encrypted = disk_info(node->disk)->encrypted,
         .clock_ahead_ms = map_lease_clock_ahead_ns(node->lease) / (int64_t)NS_PER_MS,
         .lease_valid = map_lease_valid(node->lease),
         .is_leader = node->map_server && map_server_is_leader(node->map_server),
@@ -46,6 +50,22 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
         .scrub_rate = node->options.scrub_rate,
         .scrub_found = data.scrub_found,
         .scrubs = data.scrubs,
+        .packs = packs.packs,
+        .packed_bytes = packs.packed_bytes,
+        .cell_bytes = packs.cell_bytes,
+        .far_bytes = packs.far_bytes,
+        .cells_missing = packs.missing,
+        .packs_uncounted = packs.uncounted,
+        .pack_left_bytes = packs.pack_left_bytes,
+        .pack_rate = packs.pack_rate,
+        .mend_left_bytes = packs.mend_left_bytes,
+        .mend_rate = packs.mend_rate,
+        .cells_homeless = packs.homeless,
+        .hosts_needed = packs.hosts_needed,
+        .packs_away = away->packs,
+        .away_bytes = away->bytes,
+        .cells_left = data_service_cells_left(node->data),
+        .file_count = away->file_count,
         .written_data = health.data_bytes - MIN(health.cleaned_bytes, health.data_bytes),
         .written_moved = health.cleaned_bytes,
         .written_meta = health.journal_bytes + health.node_bytes,
@@ -63,10 +83,19 @@ static void serve_status(void *service, struct rpc_request *request)
     reply.group_count = group_host_status(node->host, groups, MAP_GROUPS_MAX);
     payload.bytes = reply.group_count * (uint32_t)sizeof *groups;
     reply.groups_crc = crc32c(0, groups, payload.bytes);
-    struct wire_status_client clients[STATUS_CLIENTS_MAX];
+    struct {
+        struct wire_status_file files[STATUS_FILES_MAX];
+        struct wire_status_tier tier;
+        struct wire_status_client clients[STATUS_CLIENTS_MAX];
+    } tail;
+    memcpy(tail.files, data_service_away(node->data)->files, sizeof tail.files);
+    data_service_tier(node->data, &tail.tier);
+    backup_status(node->backup, &tail.tier);
     if (node->map_server)
-        reply.client_count = map_server_clients(node->map_server, clients, STATUS_CLIENTS_MAX);
-    rpc_reply(request, 0, &reply, slice_of(clients, reply.client_count * sizeof clients[0]),
+        reply.client_count = map_server_clients(node->map_server, tail.clients, STATUS_CLIENTS_MAX);
+    rpc_reply(request, 0, &reply,
+              slice_of(&tail, sizeof tail.files + sizeof tail.tier +
+                                  reply.client_count * sizeof tail.clients[0]),
               payload);
     buf_put(payload.buf);
 }

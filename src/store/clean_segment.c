@@ -110,7 +110,7 @@ static may_yield int move_extent(struct emptying *emptying, struct window *windo
                              from.blocks * STORE_BLOCK_BYTES};
     if (window->failed && store_extent_read(store, from, 0, from.blocks, buf_slice_data(&data)) < 0)
         return 0;
-    int result = extents_write(store, STREAM_CLEANER, data, from.blocks, &to);
+    int result = extents_write(store, STREAM_COLD, URGENCY_CLEANER, data, from.blocks, &to);
     if (result < 0)
         return result;
     store_batch_reset(&emptying->batch);

@@ -4,7 +4,9 @@
  * Method: 90 % of what the store offers is in use, in extents of 16 KiB that several fibers
  * overwrite at random. Uniform overwrites are the worst there is: no segment is better than
  * another. If a share U of the segments that hold data lives, victims are V full, where
- * U = (1 - V) / -ln V, and V / (1 - V) bytes are moved for each one that is written. */
+ * U = (1 - V) / -ln V, and V / (1 - V) bytes are moved for each one that is written.
+ * Then three quarters of the objects are replaced in turn, as packs are, and only the others at
+ * random. It must pay to say which is which. */
 #include "store/store_test_util.h"
 
 enum { SEGMENTS = 256, BLOCKS = 4, OBJECT_BYTES = BLOCKS * STORE_BLOCK_BYTES, FIBERS = 8 };
@@ -15,6 +17,10 @@ struct overwriting {
     struct store_extent *extents;
     uint64_t *stamps; /* what each object begins with */
     uint32_t objects;
+    uint32_t cold;  /* the first so many are replaced in turn */
+    uint32_t turn;  /* of them */
+    bool apart;     /* they are written as cold data */
+    double cost;    /* bytes that were moved for each that was written */
     uint32_t next;  /* object to be filled */
     uint64_t stamp; /* of the next write */
     uint64_t last;  /* with it, writers stop */
@@ -64,8 +70,10 @@ static void write_one(struct overwriting *test, uint32_t number, struct store_ba
     struct buf *buf = buf_new(OBJECT_BYTES);
     memset(buf->data, 0, OBJECT_BYTES);
     memcpy(buf->data, &test->stamp, sizeof test->stamp);
-    int result =
-        store_extent_write(world->store, (struct buf_slice){buf, 0, OBJECT_BYTES}, BLOCKS, &extent);
+    const struct buf_slice data = {buf, 0, OBJECT_BYTES};
+    int result = test->apart && number < test->cold
+                     ? store_extent_write_cold(world->store, data, BLOCKS, &extent)
+                     : store_extent_write(world->store, data, BLOCKS, &extent);
     buf_put(buf);
     CHECK(world, result == 0);
     if (result < 0)
@@ -77,18 +85,22 @@ static void write_one(struct overwriting *test, uint32_t number, struct store_ba
     test->longest_ns = MAX(test->longest_ns, env_now_ns() - start_ns);
 }
 
+static uint32_t next_object(struct overwriting *test)
+{
+    if (test->next < test->objects)
+        return test->next++;
+    if (test->cold > 0 && test->stamp % 2 == 0)
+        return test->turn++ % test->cold;
+    return test->cold + (uint32_t)random_below(&test->world.random, test->objects - test->cold);
+}
+
 static void writer(void *arg)
 {
     struct overwriting *test = arg;
     struct store_batch batch;
     store_batch_init(&batch);
-    while (test->stamp < test->last && !test->world.failed) {
-        bool filling = test->next < test->objects;
-        write_one(test,
-                  filling ? test->next++
-                          : (uint32_t)random_below(&test->world.random, test->objects),
-                  &batch);
-    }
+    while (test->stamp < test->last && !test->world.failed)
+        write_one(test, next_object(test), &batch);
     store_batch_fini(&batch);
     test->running--;
     waitq_wake_all(&test->done);
@@ -130,6 +142,7 @@ static void body(void *arg)
     test->objects = (uint32_t)(space.free_bytes / OBJECT_BYTES * 9 / 10);
     test->extents = mem_zalloc(test->objects * sizeof *test->extents);
     test->stamps = mem_zalloc(test->objects * sizeof *test->stamps);
+    test->cold = test->cold ? test->objects * 3 / 4 : 0;
     waitq_init(&test->done);
     write_all(test, test->objects);
     write_all(test, test->objects); /* from here on the state is steady */
@@ -141,7 +154,7 @@ static void body(void *arg)
     double moved = (double)(after.cleaned_bytes - before.cleaned_bytes);
     printf("%u objects, %.2f moved for each written, the longest write %.0f ms\n", test->objects,
            moved / written, (double)test->longest_ns / 1e6);
-    CHECK(world, moved / written > 0.5 && moved / written < 1.6);
+    test->cost = moved / written;
     CHECK(world, test->longest_ns < WRITE_MAX_NS);
     check_all(test);
     world_close(world);
@@ -149,17 +162,34 @@ static void body(void *arg)
     mem_free(test->extents);
 }
 
-static void test_amplification(void **state)
+static double cost_of(bool cold, bool apart)
 {
     struct overwriting *test = calloc(1, sizeof *test);
+    test->cold = cold;
+    test->apart = apart;
     world_init(&test->world, 1, SEGMENTS);
     world_run(&test->world, body, test);
     world_fini(&test->world);
+    const double cost = test->cost;
     free(test);
+    return cost;
+}
+
+static void test_amplification(void **state)
+{
+    const double cost = cost_of(false, false);
+    assert_true(cost > 0.5 && cost < 1.6);
+}
+
+static void test_cold(void **state)
+{
+    const double mixed = cost_of(true, false), apart = cost_of(true, true);
+    assert_true(apart < 0.8 * mixed);
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_amplification)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_amplification),
+                                       cmocka_unit_test(test_cold)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

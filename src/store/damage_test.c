@@ -4,7 +4,7 @@
  * and look at what the store says. */
 #include "store/store_test_util.h"
 
-enum { ROWS = 4000 };
+enum { ROWS = 4000, MORE = 2500 };
 
 static struct disk_pointer leaf_of(struct world *world, uint32_t index)
 {
@@ -90,6 +90,27 @@ static void both_copies(void *arg)
     for (uint32_t i = 0; i < ROWS; i++)
         still += test_row_look(world, i, 1) == -ERR_CORRUPT_DISK;
     CHECK(world, still == lost - 1);
+}
+
+/* The last leaf has no end. More is added to it than one entry of the journal takes. */
+static void many_changes(void *arg)
+{
+    struct world *world = arg;
+    build(world);
+    struct disk_pointer pointer = leaf_of(world, ROWS - 1);
+    flip_copy(world, &pointer, 0);
+    flip_copy(world, &pointer, 1);
+    reopen(world);
+    CHECK(world, MORE * TEST_VALUE_BYTES > world->store->journal.entry_bytes_max);
+    for (uint32_t i = 0; i < MORE; i++)
+        test_row_put(world, ROWS + i, 2);
+    test_row_put(world, ROWS, 3);
+    CHECK(world, checkpoint_now(world->store) == 0);
+    reopen(world);
+    CHECK(world, test_row_look(world, ROWS, 3) == 0);
+    for (uint32_t i = 1; i < MORE; i++)
+        CHECK(world, test_row_look(world, ROWS + i, 2) == 0);
+    CHECK(world, test_row_look(world, ROWS - 1, 1) == -ERR_CORRUPT_DISK);
 }
 
 static void superblock_lost(void *arg)
@@ -214,6 +235,10 @@ static void test_both_copies(void **state)
 {
     run(both_copies);
 }
+static void test_many_changes(void **state)
+{
+    run(many_changes);
+}
 static void test_superblock(void **state)
 {
     run(superblock_lost);
@@ -294,9 +319,9 @@ static void test_format_cut(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_one_copy),   cmocka_unit_test(test_both_copies),
-        cmocka_unit_test(test_superblock), cmocka_unit_test(test_journal_damage),
-        cmocka_unit_test(test_fenced),     cmocka_unit_test(test_refused),
-        cmocka_unit_test(test_format_cut)};
+        cmocka_unit_test(test_one_copy),       cmocka_unit_test(test_both_copies),
+        cmocka_unit_test(test_many_changes),   cmocka_unit_test(test_superblock),
+        cmocka_unit_test(test_journal_damage), cmocka_unit_test(test_fenced),
+        cmocka_unit_test(test_refused),        cmocka_unit_test(test_format_cut)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

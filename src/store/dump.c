@@ -53,8 +53,9 @@ int store_dump_super(struct disk *disk, store_line_fn fn, void *context)
 {
     const struct dump dump = {fn, context};
     const struct disk_info *info = disk_info(disk);
-    line(&dump, "device path=%s kind=%s bytes=%llu zone_bytes=%u", info->path, info->kind,
-         (unsigned long long)info->size_bytes, info->zone_bytes);
+    line(&dump, "device path=%s kind=%s bytes=%llu zone_bytes=%u%s", info->path, info->kind,
+         (unsigned long long)info->size_bytes, info->zone_bytes,
+         info->encrypted ? " encrypted" : "");
     uint8_t *slots = mem_alloc_aligned(DISK_SUPER_SLOTS * DISK_SUPER_BYTES, STORE_BLOCK_BYTES);
     int result = superblock_slots_read(disk, slots);
     for (uint32_t i = 0; i < DISK_SUPER_SLOTS && result == 0; i++)

@@ -19,12 +19,15 @@
  *     may have become stale if the caller yielded after it had looked the address up. So after a
  *     checksum mismatch the caller looks the address up again, and only if it is unchanged, the
  *     data is damaged.
+ * E5  Cold data lie beside what the cleaner has moved, so that they are not moved because of hot
+ *     data that die around them. But a segment that the cleaner has borrowed (S7) is its own.
  */
 #include "store/store_internal.h"
 
 #include "base/crc32c.h"
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/plant.h"
 #include "store/zone.h"
 
 enum { STAGE_BYTES = 256 << 10, DIRECT_BYTES = 128 << 10 };
@@ -153,7 +156,7 @@ static void submit(struct store *store, struct extent_write *write, uint8_t *dat
     assert(!write->submitted && write->blocks > 0);
     write->submitted = true;
     write->io.op = DISK_WRITE;
-    write->io.stream = write->stream == STREAM_CLEANER ? DISK_COLD : DISK_HOT;
+    write->io.stream = write->stream == STREAM_COLD ? DISK_COLD : DISK_HOT;
     write->io.offset = write->block * STORE_BLOCK_BYTES;
     write->io.data = data;
     write->io.bytes = write->blocks * STORE_BLOCK_BYTES;
@@ -191,11 +194,11 @@ static void seal(struct store *store, enum extent_stream stream)
 }
 
 /* The next blocks of the stream's open segment, or of a new one. */
-static uint64_t place(struct store *store, enum extent_stream stream, uint32_t blocks)
+static uint64_t place(struct store *store, enum extent_stream stream, enum segment_urgency urgency,
+                      uint32_t blocks)
 {
     uint32_t index = store->extents.segment[stream];
     if (index == SEGMENT_NONE || store->segments[index].frontier + blocks > store->segment_blocks) {
-        enum segment_urgency urgency = stream == STREAM_CLEANER ? URGENCY_CLEANER : URGENCY_MEMBER;
         if (store->segments_free <= segment_floor(store, urgency)) {
             if (stream == STREAM_USER)
                 cleaner_kick(store); /* a member is sent the same again (SP7) */
@@ -252,14 +255,14 @@ static struct extent_write *stage(struct store *store, enum extent_stream stream
     return write;
 }
 
-int extents_write(struct store *store, enum extent_stream stream, struct buf_slice data,
-                  uint32_t blocks, struct store_extent *ret_extent)
+int extents_write(struct store *store, enum extent_stream stream, enum segment_urgency urgency,
+                  struct buf_slice data, uint32_t blocks, struct store_extent *ret_extent)
 {
     uint32_t bytes = blocks * STORE_BLOCK_BYTES;
     assert(blocks > 0 && blocks <= STORE_EXTENT_BLOCKS_MAX && data.bytes >= bytes);
     if (store->fenced)
         return -ERR_FENCED;
-    uint64_t block = place(store, stream, blocks);
+    uint64_t block = place(store, stream, urgency, blocks);
     if (block == 0)
         return -ERR_NO_SPACE;
     const uint8_t *from = buf_slice_data(&data);
@@ -282,7 +285,18 @@ int extents_write(struct store *store, enum extent_stream stream, struct buf_sli
 int store_extent_write(struct store *store, struct buf_slice data, uint32_t blocks,
                        struct store_extent *ret_extent)
 {
-    return extents_write(store, STREAM_USER, data, blocks, ret_extent);
+    return extents_write(store, STREAM_USER, URGENCY_MEMBER, data, blocks, ret_extent);
+}
+
+int store_extent_write_cold(struct store *store, struct buf_slice data, uint32_t blocks,
+                            struct store_extent *ret_extent)
+{
+    const bool apart = store->segments_free > segment_floor(store, URGENCY_MEMBER) && /* E5 */
+                       !PLANT(STORE_COLD_MIXED);
+    int result = -ERR_NO_SPACE;
+    if (apart)
+        result = extents_write(store, STREAM_COLD, URGENCY_MEMBER, data, blocks, ret_extent);
+    return result == -ERR_NO_SPACE ? store_extent_write(store, data, blocks, ret_extent) : result;
 }
 
 void store_extent_drop(struct store *store, struct store_extent extent)

@@ -4,7 +4,9 @@
 
 /* Data extents; see extent.c. Included by store_internal.h. */
 
-enum extent_stream { STREAM_USER, STREAM_CLEANER, STREAM_COUNT };
+/* What will die at different times is in different segments: what users write, and what the cleaner
+ * has moved or will probably not change soon. */
+enum extent_stream { STREAM_USER, STREAM_COLD, STREAM_COUNT };
 
 /* One device write of data: staged (being gathered), or in flight. */
 struct extent_write {
@@ -48,8 +50,10 @@ void extents_init(struct store *store);
 void extents_fini(struct store *store);
 /* Submit what is staged. */
 void extents_push(struct store *store);
-must_check int extents_write(struct store *store, enum extent_stream stream, struct buf_slice data,
-                             uint32_t blocks, struct store_extent *ret_extent);
+/* urgency: of a new segment, if there is no room in the open one. */
+must_check int extents_write(struct store *store, enum extent_stream stream,
+                             enum segment_urgency urgency, struct buf_slice data, uint32_t blocks,
+                             struct store_extent *ret_extent);
 struct extent_fresh *fresh_find(struct store *store, struct store_extent extent);
 void fresh_drop(struct store *store, struct extent_fresh *fresh);
 /* Forget extents that nobody claimed in time. */

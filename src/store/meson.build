@@ -18,4 +18,11 @@ foreach name : ['checkpoint', 'cleaner', 'damage', 'extent', 'full', 'journal', 
     test('store-zoned-' + name, test_program, suite: 'unit', env: ['STORE_TEST_ZONE_KIB=512'])
     test('store-zoned4-' + name, test_program, suite: 'unit', env: ['STORE_TEST_ZONE_KIB=256'])
   endif
+  if name in ['checkpoint', 'cleaner', 'journal', 'model'] # the same on an encrypted device
+    test('store-encrypted-' + name, test_program, suite: 'unit', env: ['STORE_TEST_ENCRYPTED=1'])
+  endif
+  if name == 'model'
+    test('store-encrypted-zoned-' + name, test_program, suite: 'unit',
+      env: ['STORE_TEST_ENCRYPTED=1', 'STORE_TEST_ZONE_KIB=512'])
+  endif
 endforeach

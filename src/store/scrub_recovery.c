@@ -15,6 +15,7 @@
  * SR4  The scrub does not judge what a checkpoint has replaced, or is replacing, during the read.
  */
 #include "base/log.h"
+#include "env/disk_cipher.h"
 #include "store/scan.h"
 #include "store/scrub.h"
 
@@ -92,6 +93,8 @@ void scrub_recovery(struct scrub *scrub)
     struct store *store = scrub->store;
     if (store->options.read_only || store->fenced)
         return;
+    int headers = disk_cipher_scrub(store->disk); /* without it, all is lost */
+    store->health.super_repairs += (uint64_t)MAX(headers, 0);
     if (!super_good(scrub) && !store->stopping) {
         int result = checkpoint_now(store);
         tell("a copy of the superblock", result);

@@ -62,6 +62,8 @@ struct store_identity {
  * segments. */
 may_yield must_check int store_format(struct disk *disk, const struct store_identity *identity,
                                       bool force);
+/* Only the first part of that: no store is on the device any more. */
+may_yield must_check int store_erase(struct disk *disk, bool force);
 
 /* A log record: found again at recovery, or handed to store_log_append. */
 struct store_log_record {
@@ -213,6 +215,9 @@ void store_notify_written(struct store *store, struct store_waiter *waiter, uint
  * most STORE_EXTENT_BLOCKS_MAX blocks. 0, -ERR_NO_SPACE, -ERR_FENCED. */
 must_check int store_extent_write(struct store *store, struct buf_slice data, uint32_t blocks,
                                   struct store_extent *ret_extent);
+/* The same for data that will not change soon. */
+must_check int store_extent_write_cold(struct store *store, struct buf_slice data, uint32_t blocks,
+                                       struct store_extent *ret_extent);
 /* Tell the store that no record will name a new extent: its blocks are free at once. Does nothing
  * for other extents. */
 void store_extent_drop(struct store *store, struct store_extent extent);
@@ -247,9 +252,9 @@ void store_space(const struct store *store, struct store_space *ret_space);
 struct store_health {
     bool journal_damaged;
     bool fenced;
-    uint64_t node_repairs;  /* tree nodes whose bad copy was rewritten from the good one */
-    uint64_t node_losses;   /* tree nodes with no good copy */
-    uint64_t super_repairs; /* times that a copy of the superblock was bad, and new ones written */
+    uint64_t node_repairs;    /* tree nodes whose bad copy was rewritten from the good one */
+    uint64_t node_losses;     /* tree nodes with no good copy */
+    uint64_t super_repairs;   /* copies of superblock and cipher header that were bad */
     uint64_t journal_repairs; /* times that the journal was bad, and a checkpoint made up for it */
     uint64_t journal_bytes;   /* written since open */
     uint64_t data_bytes;

@@ -15,6 +15,7 @@
 #include <cmocka.h>
 
 #include "base/random.h"
+#include "env/disk_cipher.h"
 #include "env/sim.h"
 #include "store/store_internal.h"
 #include "store/store_test_device.h"
@@ -34,6 +35,7 @@ struct world {
     struct sim *sim;
     struct sim_node *node;
     struct test_device *device; /* NULL: the disk is simulated */
+    bool encrypted;
     struct disk *disk;
     struct store *store;
     const struct store_log_ops *log_ops;
@@ -127,6 +129,9 @@ static inline void world_init(struct world *world, uint64_t seed, uint64_t segme
     uint64_t bytes = segments * TEST_SEGMENT_BYTES;
     const char *zone_kib = getenv("STORE_TEST_ZONE_KIB"); /* the same on a zoned device */
     const char *device = getenv("STORE_TEST_DEVICE");     /* the same on a real one */
+    world->encrypted = getenv("STORE_TEST_ENCRYPTED");    /* the same on an encrypted one */
+    if (world->encrypted)
+        bytes += zone_kib ? 2 * KIB * (uint64_t)atoi(zone_kib) : DISK_CIPHER_AREA;
     if (device)
         world->device = test_device_open(world->sim, device, bytes);
     else if (zone_kib)
@@ -173,18 +178,30 @@ static inline void world_run(struct world *world, fiber_fn body, void *arg)
     assert_true(world->done);
 }
 
+static inline void world_disk_open(struct world *world)
+{
+    CHECK(world, disk_open("disk", 0, 0, &world->disk) == 0);
+    if (world->encrypted)
+        CHECK(world, disk_cipher_open(world->disk) == 0);
+}
+
 /* In a fiber. */
 static inline void world_format(struct world *world)
 {
     struct store_identity identity = {.node = 7};
-    CHECK(world, disk_open("disk", 0, 0, &world->disk) == 0);
+    if (world->encrypted) {
+        CHECK(world, disk_open("disk", 0, 0, &world->disk) == 0);
+        CHECK(world, disk_cipher_new(world->disk, &identity.cluster, SIM_AUTHORITY) == 0);
+        disk_close(world->disk);
+    }
+    world_disk_open(world);
     CHECK(world, superblock_format(world->disk, &identity, true, TEST_SEGMENT_BYTES) == 0);
 }
 
 static inline void world_open(struct world *world)
 {
     if (!world->disk)
-        CHECK(world, disk_open("disk", 0, 0, &world->disk) == 0);
+        world_disk_open(world);
     struct store_options options = {
         .memory_bytes = world->memory_bytes, .log_ops = world->log_ops, .context = world->context};
     world->open_result = store_open(world->disk, &options, &world->store);

@@ -122,6 +122,19 @@ static may_yield int erase_logs(struct disk *disk, const uint8_t *slots)
     return result;
 }
 
+int store_erase(struct disk *disk, bool force)
+{
+    uint8_t *slots = mem_alloc_aligned(SLOTS_BYTES, STORE_BLOCK_BYTES);
+    int result = superblock_slots_read(disk, slots);
+    for (uint32_t i = 0; result == 0 && !force && i < SLOTS_BYTES; i++)
+        if (slots[i] != 0)
+            result = -EEXIST;
+    if (result == 0)
+        result = disk_info(disk)->zone_bytes ? erase_logs(disk, slots) : erase_slots(disk, slots);
+    mem_free(slots);
+    return result;
+}
+
 int superblock_format(struct disk *disk, const struct store_identity *identity, bool force,
                       uint32_t segment_bytes)
 {
@@ -130,14 +143,9 @@ int superblock_format(struct disk *disk, const struct store_identity *identity, 
         return -ENOSPC;
     assert(segment_bytes % STORE_BLOCK_BYTES == 0 && size / segment_bytes <= UINT32_MAX);
     assert(zone_geometry_fits(disk, segment_bytes / STORE_BLOCK_BYTES));
-    uint8_t *slots = mem_alloc_aligned(SLOTS_BYTES, STORE_BLOCK_BYTES);
-    int result = superblock_slots_read(disk, slots);
-    for (uint32_t i = 0; result == 0 && !force && i < SLOTS_BYTES; i++)
-        if (slots[i] != 0)
-            result = -EEXIST;
     bool zoned = disk_info(disk)->zone_bytes > 0;
-    if (result == 0)
-        result = zoned ? erase_logs(disk, slots) : erase_slots(disk, slots);
+    int result = store_erase(disk, force);
+    uint8_t *slots = mem_alloc_aligned(SLOTS_BYTES, STORE_BLOCK_BYTES);
     memset(slots, 0, SLOTS_BYTES);
     struct disk_superblock *super = (void *)slots;
     super_init(super, disk, identity, segment_bytes);

@@ -14,7 +14,8 @@
  * TM3  Recursion is as deep as the tree: at most DISK_TREE_LEVEL_MAX.
  * TM4  A node with two unreadable copies stays in the tree, so that reads of its range return
  *      -ERR_CORRUPT_DISK rather than "not found". Changes for this range are put back into the
- *      active memtable and journaled again.
+ *      active memtable and journaled again. There may be as many as a memtable has, so that takes
+ *      several batches. If the merge fails between them, the next one finds them there.
  * TM5  Nothing here is visible before the checkpoint publishes it. On error, checkpoint.c undoes
  *      the accounting.
  * TM6  One stage (both copies of 8 nodes) is being written while the next one is filled, and a few
@@ -24,10 +25,11 @@
 
 #include "base/crc32c.h"
 #include "base/log.h"
+#include "base/plant.h"
 #include "store/read_ahead.h"
 #include "store/zone.h"
 
-enum { STAGE_NODES = 8, AHEAD_PERCENT = 12 };
+enum { STAGE_NODES = 8, AHEAD_PERCENT = 12, CARRIED_BYTES = 64 << 10 };
 #define AHEAD_PAUSE_NS (2 * NS_PER_MS)
 
 struct merge;
@@ -54,7 +56,6 @@ struct merge {
     int copies_result;
     struct waitq copied;
     struct read_ahead ahead;
-    struct store_batch carried; /* TM4 */
     struct node_builder builders[DISK_TREE_LEVEL_MAX + 2];
 };
 
@@ -328,18 +329,38 @@ static may_yield int merge_leaf(struct merge *merge, const void *leaf, struct sl
     return result;
 }
 
+/* The superblock that forgets the old journal comes after the batch. */
+static may_yield void commit_carried(struct store *store, struct store_batch *batch)
+{
+    if (batch->count > 0) {
+        uint64_t lsn = store_commit(store, batch);
+        store->checkpoint.must_flush_lsn = MAX(store->checkpoint.must_flush_lsn, lsn);
+    }
+    store_batch_reset(batch);
+    journal_first(store);
+}
+
+/* TM4. Where there is a newer change, journaled behind P, that one counts. */
 static may_yield int keep_lost(struct merge *merge, uint32_t level, struct slice key,
                                struct slice upper, const struct disk_pointer *pointer)
 {
+    struct store *store = merge->store;
+    struct store_batch batch;
+    store_batch_init(&batch);
     for (; merge->row && below(memtable_key(merge->row), upper);
          merge->row = memtable_next(merge->row), merge->rows++) {
-        struct slice changed = memtable_key(merge->row);
-        if (merge->row->value)
-            store_batch_put(&merge->carried, changed,
-                            slice_of(merge->row->value, merge->row->value_bytes));
+        const struct memtable_row *row = merge->row;
+        if (batch.used >= CARRIED_BYTES && !PLANT(STORE_CARRIED_AT_ONCE))
+            commit_carried(store, &batch);
+        if (memtable_find(store->active, memtable_key(row)))
+            continue;
+        if (row->value)
+            store_batch_put(&batch, memtable_key(row), slice_of(row->value, row->value_bytes));
         else
-            store_batch_del(&merge->carried, changed);
+            store_batch_del(&batch, memtable_key(row));
     }
+    commit_carried(store, &batch);
+    store_batch_fini(&batch);
     pass_forced(merge, upper);
     return reuse(merge, level, key, pointer);
 }
@@ -421,29 +442,6 @@ static may_yield int finish(struct merge *merge, struct disk_pointer *ret_root, 
     return stage_write(merge);
 }
 
-/* Commit the carried changes (TM4), except where there is a newer one, journaled behind P. */
-static void commit_carried(struct merge *merge)
-{
-    struct store *store = merge->store;
-    struct store_batch batch;
-    store_batch_init(&batch);
-    struct slice bytes = slice_of(merge->carried.bytes, merge->carried.used), key, value;
-    uint32_t cursor = 0;
-    while (store_batch_next(bytes, &cursor, &key, &value) > 0) {
-        if (memtable_find(store->active, key))
-            continue;
-        if (value.data)
-            store_batch_put(&batch, key, value);
-        else
-            store_batch_del(&batch, key);
-    }
-    if (batch.count > 0) {
-        uint64_t lsn = store_commit(store, &batch);
-        store->checkpoint.must_flush_lsn = MAX(store->checkpoint.must_flush_lsn, lsn);
-    }
-    store_batch_fini(&batch);
-}
-
 int tree_merge(struct store *store, struct tree *tree, struct disk_pointer *ret_root,
                uint32_t *ret_level)
 {
@@ -456,7 +454,6 @@ int tree_merge(struct store *store, struct tree *tree, struct disk_pointer *ret_
     merge->stage_before = mem_alloc_aligned(STAGE_NODES * DISK_TREE_NODE_BYTES, STORE_BLOCK_BYTES);
     waitq_init(&merge->copied);
     read_ahead_init(&merge->ahead, store);
-    store_batch_init(&merge->carried);
     int result = 0;
     if (tree->root.block[0])
         result = visit(merge, tree->root_level, slice_of("", 0), slice_of("", 0), &tree->root);
@@ -469,11 +466,8 @@ int tree_merge(struct store *store, struct tree *tree, struct disk_pointer *ret_
     int written = stage_wait(merge);
     result = result < 0 ? result : written;
     read_ahead_fini(&merge->ahead);
-    if (result == 0)
-        commit_carried(merge);
     for (uint32_t i = 0; i < ARRAY_COUNT(merge->builders); i++)
         node_builder_fini(&merge->builders[i]);
-    store_batch_fini(&merge->carried);
     mem_free(merge->stage);
     mem_free(merge->stage_before);
     mem_free(merge);

@@ -350,6 +350,7 @@ struct machine *machine_new(uint64_t bytes, uint32_t zone_bytes)
                                             .path = "crash",
                                             .zone_bytes = zone_bytes,
                                             .zones_active_max = zone_bytes ? ZONES_ACTIVE : 0};
+    machine->disk.device_bytes = bytes;
     assert(zone_bytes == 0 || bytes / zone_bytes * sizeof(uint64_t) <= PAGE_BYTES);
     return machine;
 }

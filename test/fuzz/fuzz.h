@@ -29,6 +29,8 @@ struct fuzz_target {
     X(table)   /* rows of a node that it has not written */                                        \
     X(acl)     /* access control lists */                                                          \
     X(disk)    /* a device that was damaged, or written by an enemy */                             \
+    X(packed)  /* compressed frames of a device that was damaged */                                \
+    X(object)  /* answers of an S3 store; files of credentials */                                  \
     X(token)   /* what people type or paste: tokens, addresses, options */                         \
     X(key)     /* key files */
 

@@ -1,12 +1,12 @@
 # Bytes that others choose, against the code that reads them; see README.md.
-fuzz_files = files('disk.c', 'fuse.c', 'fuzz.c', 'map.c', 'reply.c', 'request.c', 'row.c', 'stage.c', 'table.c',
-  'text.c', 'wire.c',
+fuzz_files = files('disk.c', 'fuse.c', 'fuzz.c', 'map.c', 'packed.c', 'reply.c', 'request.c', 'row.c', 'stage.c', 'table.c',
+  'object.c', 'text.c', 'wire.c',
   '../crash/machine.c', '../crash/owner.c', '../crash/workload.c', '../sim/cluster.c')
 fuzz_link_args = ['-Wl,--wrap=conn_send', '-Wl,--wrap=crc32c', '-Wl,--wrap=getaddrinfo',
   '-Wl,--wrap=res_search', '-Wl,--wrap=seeds_fetch'] # fuzz.c, stage.c, text.c
-executable('replay', fuzz_files + files('replay.c'), include_directories: inc, link_with: cmd_libs,
+executable('replay', fuzz_files + files('replay.c'), include_directories: inc, link_with: cmd_libs + [pack_lib],
   dependencies: cmd_deps, link_args: fuzz_link_args)
 if get_option('fuzz')
-  executable('fuzz', fuzz_files, include_directories: inc, link_with: cmd_libs, dependencies: cmd_deps,
+  executable('fuzz', fuzz_files, include_directories: inc, link_with: cmd_libs + [pack_lib], dependencies: cmd_deps,
     link_args: fuzz_link_args + ['-fsanitize=fuzzer'])
 endif

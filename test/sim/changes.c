@@ -22,9 +22,11 @@ bool changes_can_lose(const struct world *world)
     return changes_live(world) > MAX(world->scenario.copies, (uint32_t)CHANGES_NODES_MIN);
 }
 
+enum { JOINED_MAX = 16 }; /* nodes of a world, with those that have left */
+
 bool changes_join(struct world *world)
 {
-    if (world->cluster.node_count == CLUSTER_NODES_MAX)
+    if (world->cluster.node_count == JOINED_MAX)
         return false;
     world->wants_node = true;
     while (world->wants_node) /* done outside of fibers */

@@ -12,6 +12,7 @@
 #include "node/node_internal.h"
 
 enum { DISK_BYTES_DEFAULT = 1 << 30, META_GROUPS = 4, DATA_GROUPS = 6, PORT = 7000 };
+enum { ENCRYPTED_SEEDS = 4 };
 
 static void node_fenced(void *context, int why)
 {
@@ -59,13 +60,15 @@ static void join_fiber(void *arg)
     }
     struct node_join_options options = {
         .disk_path = member->disk,
-        .size_bytes = cluster->disk_bytes,
+        .size_bytes = cluster->map_nodes[member - cluster->members].size_bytes,
         .force = true, /* a crash may have come between formatting and its success */
         .cluster = cluster->header.cluster,
         .seeds = seeds,
         .seed_count = seed_count,
         .name = "",
         .rack = "",
+        .host = member->beside,
+        .dense = member->dense,
         .deadline_ns = env_now_ns() + 60 * NS_PER_S,
     };
     map_node_addrs(&cluster->map_nodes[member - cluster->members], &options.addrs);
@@ -83,7 +86,10 @@ static void format_fiber(void *arg)
 {
     struct cluster_member *member = arg;
     struct cluster *cluster = member->cluster;
+    struct backup_restore restore =
+        cluster->restore ? *cluster->restore : (struct backup_restore){0};
     const struct node_format_options options = {
+        .restore = cluster->restore ? &restore : NULL,
         .disk_path = member->disk,
         .size_bytes = cluster->disk_bytes,
         .node = member->id,
@@ -93,8 +99,12 @@ static void format_fiber(void *arg)
         .nodes = cluster->map_nodes,
         .node_count = cluster->node_count,
         .authority = SIM_AUTHORITY,
+        .encrypt = cluster->header.encrypted_disks,
     };
-    member->result = node_format(&options);
+    member->result = cluster->restore ? backup_restore_find(&restore) : 0;
+    if (member->result == 0)
+        member->result = node_format(&options);
+    backup_restore_fini(&restore);
     if (member->result < 0) {
         member->done = true;
         return;
@@ -124,8 +134,8 @@ static void member_init(struct cluster *cluster, uint32_t index)
     int result = net_addrs_parse(text, &addrs);
     assert(result == 0);
     uint32_t host = index / cluster->targets;
-    *map_node =
-        (struct map_node){.id = index + 1, .host = host + 1, .target = index % cluster->targets};
+    *map_node = (struct map_node){
+        .id = index + 1, .host = host + 1, .target = (uint16_t)(index % cluster->targets)};
     map_node->voter = map_node->target == 0 && host < 3;
     map_node_set_addrs(map_node, &addrs);
     map_node->size_bytes = cluster->disk_bytes;
@@ -150,7 +160,7 @@ static void new_incarnations(struct cluster *cluster, uint32_t first)
 }
 
 /* What cluster holds already (counts, disk_bytes) is what to start. */
-static void start(struct cluster *cluster, uint32_t copies)
+static void start(struct cluster *cluster, uint64_t seed, uint32_t copies)
 {
     uint32_t node_count = cluster->node_count, targets = cluster->targets;
     assert(targets > 0 && node_count <= CLUSTER_NODES_MAX);
@@ -159,7 +169,8 @@ static void start(struct cluster *cluster, uint32_t copies)
                                           .copies = MIN(copies, node_count / targets),
                                           .copies_wanted = copies,
                                           .min_in_sync = 1,
-                                          .inline_bytes_max = META_INLINE_MAX};
+                                          .inline_bytes_max = META_INLINE_MAX,
+                                          .encrypted_disks = seed % ENCRYPTED_SEEDS == 0};
     memset(cluster->header.cluster.bytes, 0xc1, sizeof cluster->header.cluster.bytes);
     for (uint32_t i = 0; i < node_count; i++)
         member_init(cluster, i);
@@ -182,7 +193,7 @@ void cluster_start_hosts(struct cluster *cluster, uint64_t seed, uint32_t hosts,
                                 .node_count = hosts * targets,
                                 .targets = targets,
                                 .disk_bytes = DISK_BYTES_DEFAULT};
-    start(cluster, copies);
+    start(cluster, seed, copies);
 }
 
 void cluster_start_sized(struct cluster *cluster, uint64_t seed, uint32_t node_count,
@@ -190,7 +201,7 @@ void cluster_start_sized(struct cluster *cluster, uint64_t seed, uint32_t node_c
 {
     *cluster = (struct cluster){
         .sim = sim_new(seed), .node_count = node_count, .targets = 1, .disk_bytes = disk_bytes};
-    start(cluster, copies);
+    start(cluster, seed, copies);
 }
 
 void cluster_start(struct cluster *cluster, uint64_t seed, uint32_t node_count, uint32_t copies)
@@ -206,7 +217,18 @@ void cluster_start_linked(struct cluster *cluster, uint64_t seed, uint32_t node_
                                 .targets = 1,
                                 .linked = true,
                                 .disk_bytes = DISK_BYTES_DEFAULT};
-    start(cluster, copies);
+    start(cluster, seed, copies);
+}
+
+void cluster_start_restored(struct cluster *cluster, struct sim *sim, uint32_t node_count,
+                            const struct backup_restore *restore)
+{
+    *cluster = (struct cluster){.sim = sim,
+                                .node_count = node_count,
+                                .targets = 1,
+                                .disk_bytes = DISK_BYTES_DEFAULT,
+                                .restore = restore};
+    start(cluster, sim_random_u64(sim), MIN(node_count, 2u));
 }
 
 void cluster_free(struct cluster *cluster)
@@ -251,28 +273,42 @@ void cluster_restart(struct cluster *cluster, uint32_t index)
     }
 }
 
-uint32_t cluster_add_node(struct cluster *cluster)
+static uint32_t add(struct cluster *cluster, uint32_t beside, bool dense)
 {
     uint32_t index = cluster->node_count;
     assert(index < CLUSTER_NODES_MAX && cluster->targets == 1);
     member_init(cluster, index);
     cluster->node_count++;
     cluster->members[index].joins = true;
+    cluster->members[index].beside = beside;
+    cluster->members[index].dense = dense;
     reactor_spawn(sim_node_reactor(cluster->members[index].sim_node), "join", join_fiber,
                   &cluster->members[index]);
     return index;
 }
 
+uint32_t cluster_add_node(struct cluster *cluster)
+{
+    return add(cluster, 0, false);
+}
+
+uint32_t cluster_add_dense(struct cluster *cluster, uint32_t beside)
+{
+    return add(cluster, beside == UINT32_MAX ? 0 : cluster->members[beside].id, true);
+}
+
 int cluster_drain(struct cluster *cluster, struct map_client *map, uint32_t index)
 {
     return map_client_change_node(map, cluster->members[index].id, MAP_NODE_DRAIN,
+                                  cluster->members[index].beside != 0,
                                   env_now_ns() + 30 * NS_PER_S);
 }
 
 int cluster_remove(struct cluster *cluster, struct map_client *map, uint32_t index)
 {
-    int result = map_client_change_node(map, cluster->members[index].id, MAP_NODE_REMOVE,
-                                        env_now_ns() + 30 * NS_PER_S);
+    int result =
+        map_client_change_node(map, cluster->members[index].id, MAP_NODE_REMOVE,
+                               cluster->members[index].beside != 0, env_now_ns() + 30 * NS_PER_S);
     if (result == 0)
         cluster->members[index].removed = true;
     return result;
@@ -290,7 +326,8 @@ bool cluster_is_removed(const struct cluster *cluster, struct map_client *map, u
     return view && !map_view_node(view, cluster->members[index].id);
 }
 
-struct client *cluster_client(struct cluster *cluster, struct map_client **ret_map)
+struct client *cluster_client_as(struct cluster *cluster, const struct client_options *options,
+                                 struct map_client **ret_map)
 {
     const struct rpc_identity identity = {
         .cluster = cluster->header.cluster,
@@ -307,9 +344,13 @@ struct client *cluster_client(struct cluster *cluster, struct map_client **ret_m
             seeds[seed_count++] = addrs.at[j];
     }
     struct map_client *map = map_client_start(rpc, seeds, seed_count, NULL, NULL);
-    const struct client_options options = {0};
     *ret_map = map;
-    return client_new(rpc, map, &options);
+    return client_new(rpc, map, options);
+}
+
+struct client *cluster_client(struct cluster *cluster, struct map_client **ret_map)
+{
+    return cluster_client_as(cluster, &(struct client_options){0}, ret_map);
 }
 
 bool cluster_all_in_sync(const struct cluster *cluster, struct map_client *map)
@@ -337,6 +378,34 @@ static bool any_moves(const struct map_view *view)
     return false;
 }
 
+/* Does a volume ask for more hosts than are left? Then cells of its packs stay missing. */
+static bool packs_want_hosts(const struct map_view *view)
+{
+    struct map_pack_policy policy;
+    bool wants = false;
+    for (uint32_t i = 0; i < view->header->volume_count; i++)
+        wants |= map_view_volume_packs(view, view->volumes[i].id, &policy) &&
+                 policy.k + policy.m > view->header->node_count;
+    return wants;
+}
+
+/* Have all primaries looked at their packs by this map, and found no cell missing? */
+static bool packs_are_kept(const struct cluster *cluster, const struct map_view *view)
+{
+    if (packs_want_hosts(view))
+        return true;
+    for (uint32_t i = 0; i < view->header->group_count; i++) {
+        const struct map_group *group = &view->groups[i];
+        for (uint32_t m = 0; m < cluster->node_count && group->kind == MAP_GROUP_DATA; m++) {
+            const struct cluster_member *member = &cluster->members[m];
+            if (!member->removed && member->id == group->primary &&
+                !data_packs_kept(member->node->data, group->id, view->header->version))
+                return false;
+        }
+    }
+    return true;
+}
+
 bool cluster_is_whole(const struct cluster *cluster, struct map_client *map)
 {
     const struct map_view *view = map_client_view(map);
@@ -349,7 +418,8 @@ bool cluster_is_whole(const struct cluster *cluster, struct map_client *map)
             node->incarnation != member->node->identity.incarnation)
             return false;
     }
-    return view && (cluster->may_be_full || !any_moves(view)) && cluster_all_in_sync(cluster, map);
+    return view && (cluster->may_be_full || !any_moves(view)) &&
+           cluster_all_in_sync(cluster, map) && packs_are_kept(cluster, view);
 }
 
 /* Replicas of a kind on a node. */
@@ -408,7 +478,8 @@ int cluster_test_main(int argc, char **argv, uint64_t usual,
     log_set_level(getenv("CFS_LOG") ? LOG_DEBUG : LOG_ERROR);
     for (int i = 1; i < argc; i++)
         passed &= run_seed(strtoull(argv[i], NULL, 10), true);
-    for (uint64_t seed = 1; argc == 1 && seed <= usual; seed++)
+    /* Sanitizers take five times as long, and the other build runs all seeds. */
+    for (uint64_t seed = WITH_ASAN ? usual / 2 + 1 : 1; argc == 1 && seed <= usual; seed++)
         passed &= run_seed(seed, false);
     return passed ? 0 : 1;
 }

@@ -8,7 +8,7 @@
 #include "env/sim.h"
 #include "node/node.h"
 
-enum { CLUSTER_NODES_MAX = 16 };
+enum { CLUSTER_NODES_MAX = 40 };
 #define CLUSTER_TTL_NS NS_PER_S /* of attributes, for a mount */
 
 struct cluster;
@@ -25,6 +25,8 @@ struct cluster_member {
     uint64_t incarnation; /* of the process, if it has several targets; 0: its own */
     bool joins;           /* its device is not formatted yet: it asks the cluster for an id */
     bool removed;         /* for good */
+    uint32_t beside;      /* the host whose further device it is; 0: one of its own */
+    bool dense;           /* its device */
 };
 
 struct cluster {
@@ -37,13 +39,14 @@ struct cluster {
     struct cluster_member members[CLUSTER_NODES_MAX];
     struct map_node map_nodes[CLUSTER_NODES_MAX];
     struct map_header header;
-    bool may_be_full; /* then files that are to move may wait for room */
+    bool may_be_full;                     /* then files that are to move may wait for room */
+    const struct backup_restore *restore; /* NULL, or where the first nodes get their rows */
     uint64_t disk_bytes;
     uint64_t memory_bytes; /* of a node; taken when it starts */
 };
 
 /* Format and start node_count nodes with copies copies of everything, or with as many as there are
- * nodes until more are added. Asserts on failure. */
+ * nodes until more are added. One seed in four has encrypted disks. Asserts on failure. */
 void cluster_start(struct cluster *cluster, uint64_t seed, uint32_t node_count, uint32_t copies);
 /* The same on disks of that size. */
 void cluster_start_sized(struct cluster *cluster, uint64_t seed, uint32_t node_count,
@@ -55,6 +58,9 @@ void cluster_start_linked(struct cluster *cluster, uint64_t seed, uint32_t node_
  * to one of them by the functions below is done to all. */
 void cluster_start_hosts(struct cluster *cluster, uint64_t seed, uint32_t hosts, uint32_t targets,
                          uint32_t copies);
+/* The same in a world that has a bucket with a backup. The cluster takes the world. */
+void cluster_start_restored(struct cluster *cluster, struct sim *sim, uint32_t node_count,
+                            const struct backup_restore *restore);
 void cluster_free(struct cluster *cluster);
 /* Kill a node's process; take its host's power; start a dead one again. index from 0. */
 void cluster_crash(struct cluster *cluster, uint32_t index);
@@ -64,6 +70,9 @@ void cluster_restart(struct cluster *cluster, uint32_t index);
 /* Nodes that come and go for good. Start a further node, which registers itself: its index, from
  * outside fibers. members[index].done and .result == 0: it runs, and .id is its id. */
 uint32_t cluster_add_node(struct cluster *cluster);
+/* The same for a dense device, on the host of that member, or on one of its own (UINT32_MAX). It
+ * dies and starts by itself. */
+uint32_t cluster_add_dense(struct cluster *cluster, uint32_t beside);
 /* From a fiber of a client: move everything off a node; take a drained or dead one out (a dead
  * one's copies are then made elsewhere at once). Returns as map_client_change_node. */
 may_yield must_check int cluster_drain(struct cluster *cluster, struct map_client *map,
@@ -77,6 +86,9 @@ bool cluster_is_removed(const struct cluster *cluster, struct map_client *map, u
 
 /* A client on a host of its own; call from a fiber of that host. */
 may_yield struct client *cluster_client(struct cluster *cluster, struct map_client **ret_map);
+may_yield struct client *cluster_client_as(struct cluster *cluster,
+                                           const struct client_options *options,
+                                           struct map_client **ret_map);
 /* The newest map knows every node that was not removed in its present life, and all copies are in
  * sync: the next death is not a second one. */
 bool cluster_is_whole(const struct cluster *cluster, struct map_client *map);

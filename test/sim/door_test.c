@@ -20,7 +20,14 @@
 #include "format/wire_meta.h"
 #include "net/rpc.h"
 
-enum { NODES = 3, COPIES = 2, NOISE = 10000, SESSION = 666, BYTES = 75 * DATA_BLOCK_BYTES };
+enum {
+    NODES = 3,
+    COPIES = 2,
+    NOISE = 10000,
+    SESSION = 666,
+    BYTES = 75 * DATA_BLOCK_BYTES,
+    SPREADS = 1000
+};
 
 struct run {
     struct cluster cluster;
@@ -131,6 +138,17 @@ static void misplaced_data(struct run *run, struct buf *block)
             if (send(run, &message) != (belongs ? 0 : -EINVAL))
                 run->failed = "a group does not keep to its own objects";
         }
+        struct wire_obj_req write = {.file = file, .bytes = DATA_BLOCK_BYTES, .cap = opened(file)};
+        while (map_view_of_object(view, write.file, 0) != &view->groups[i] &&
+               write.file.spread < SPREADS)
+            write.file.spread++;
+        const struct message elsewhere = {RPC_OBJ_WRITE,
+                                          &view->groups[i],
+                                          &write,
+                                          slice_of(&crc, sizeof crc),
+                                          {block, 0, DATA_BLOCK_BYTES}};
+        if (write.file.spread % SPREADS && send(run, &elsewhere) != -EACCES)
+            run->failed = "a client says himself where a file's objects are";
     }
 }
 

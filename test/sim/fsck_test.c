@@ -276,6 +276,17 @@ static void dir_loop(struct run *run)
     edit_inode(run, run->places.dir, PARENT, run->places.other);
     edit_inode(run, run->places.other, PARENT, run->places.dir);
 }
+static void dir_below(struct run *run)
+{
+    static const struct disk_usage more = {.bytes = 4096};
+    set_value(edit_row(run, META_TABLE_DUE, run->places.dir), &more, sizeof more);
+}
+static void count(struct run *run)
+{
+    static const struct usage_owner owner = {0};
+    struct edit *edit = add_edit(run);
+    key_usage(&edit->key, group_of(run, run->places.dir), &owner);
+}
 static void file_links(struct run *run)
 {
     edit_inode(run, run->places.file, NLINK, 2);
@@ -414,6 +425,8 @@ static const struct {
     {dir_links, FSCK_DIR_LINKS},
     {dir_entries, FSCK_DIR_ENTRIES},
     {dir_loop, FSCK_DIR_LOOP},
+    {dir_below, FSCK_DIR_BELOW},
+    {count, FSCK_COUNT},
     {file_links, FSCK_FILE_LINKS},
     {orphan_unknown, FSCK_ORPHAN_UNKNOWN},
     {orphan_named, FSCK_ORPHAN_NAMED},
@@ -465,7 +478,7 @@ int main(void)
     run->host = sim_node_new(sim, "10.0.0.100");
     bool done = cluster_run_fiber(&run->cluster, run->host, fill_fiber, run, &run->done);
     assert(done && run->failed == 0);
-    sim_run_for(sim, NS_PER_S);
+    sim_run_for(sim, 10 * NS_PER_S); /* also what directories hear of what is below them */
     uint32_t wrong = cluster_fsck(&run->cluster, true, &counts);
     for (uint32_t i = 0; i < ARRAY_COUNT(cases); i++)
         wrong += check_case(run, i);

@@ -2,7 +2,9 @@
 /* Goal: a key that was taken back counts nowhere within a second, also on connections that were
  * open before and through a server that passes messages on. Other keys go on.
  * Method: an administrator gives out keys; their owners work on hosts of their own, one of them cut
- * off from a server. He takes one key after the other back while they work. */
+ * off from a server. He takes one key after the other back while they work. In the end he gives
+ * out keys until he is refused, and can still take back one that the map does not list, as a
+ * server's. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -11,7 +13,7 @@
 #include "env/key.h"
 #include "map/admin.h"
 
-enum { OWNERS = 3, NODES = 3 };
+enum { OWNERS = 3, NODES = 3, UNLISTED = 4711 };
 #define PATIENCE_NS (10 * NS_PER_S)
 #define REVOKED_NS  NS_PER_S
 
@@ -89,6 +91,24 @@ static void revoke_fiber(void *arg)
     run->done = true;
 }
 
+static void fill_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    struct map_key key = {.role = KEY_MOUNT};
+    char text[KEY_TEXT_MAX];
+    int result = 0;
+    (void)cluster_client(&run->cluster, &map);
+    run->failed += map_client_wait_newer(map, 0, env_now_ns() + PATIENCE_NS) < 0;
+    for (uint32_t i = 0; result == 0; i++) {
+        (void)snprintf(key.name, sizeof key.name, "more%u", i);
+        result = map_client_add_key(map, &key, env_now_ns() + PATIENCE_NS, text);
+    }
+    run->failed += result != -ENOSPC;
+    run->failed += map_client_revoke_key(map, UNLISTED, env_now_ns() + PATIENCE_NS) < 0;
+    run->done = true;
+}
+
 int main(void)
 {
     struct run *run = calloc(1, sizeof *run);
@@ -107,6 +127,8 @@ int main(void)
     }
     run->done = false;
     done = done && cluster_run_fiber(&run->cluster, admin, revoke_fiber, run, &run->done);
+    run->done = false;
+    done = done && cluster_run_fiber(&run->cluster, admin, fill_fiber, run, &run->done);
     bool passed = done && run->failed == 0 && run->owners[0].refusal == 0;
     for (uint32_t i = 0; i < OWNERS; i++) {
         const struct owner *owner = &run->owners[i];

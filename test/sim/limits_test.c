@@ -361,7 +361,9 @@ static void before_fiber(void *arg)
     run->open_dir = attr.ino;
     expect(run, "another", make(client, &root, CFS_ROOT_INO, "home", S_IFDIR | 0777, &attr), 0);
     run->home = attr.ino;
-    expect(run, "a volume", map_client_add_volume(map, run->home, 0, env_now_ns() + PATIENCE_NS),
+    expect(run, "a volume",
+           map_client_add_volume(map, &(struct map_volume){.root = run->home},
+                                 env_now_ns() + PATIENCE_NS),
            0);
     expect(run, "it begins", client_set_volume(client, &root, run->home, true), 0);
     expect(run, "a secret", make(client, &root, CFS_ROOT_INO, "secret", S_IFREG | 0600, &attr), 0);

@@ -19,11 +19,12 @@ static void step(struct world_client *client)
     if (world_below(world, RARE) != 0 || !view)
         return;
     uint32_t volume = world_below(world, view->header->volume_count);
-    uint32_t most = MIN(changes_live(world), (uint32_t)MAP_COPIES_MAX);
+    uint32_t most = MIN(changes_live(world), (uint32_t)MAP_COPIES_USUAL);
     uint32_t copies = world->scenario.copies + world_below(world, MORE); /* fewer could lose data */
     if (copies > most)
         copies = 0; /* as the cluster has */
-    int result = map_client_set_volume(client->map, volume, MAP_VOLUME_COPIES, copies,
+    int result = map_client_set_volume(client->map, volume, MAP_VOLUME_REDUNDANCY,
+                                       copies ? map_redundancy(1, copies - 1) : 0,
                                        env_now_ns() + PATIENCE_NS);
     world_tell(world, "client%u wants %u copies of volume %u: %d", client->index, copies, volume,
                result);

@@ -11,7 +11,7 @@
 #include "base/mem.h"
 #include "world.h"
 
-enum { SMALL_FILES = 2, CELLS_OF_BLOCK = 4096 / CELL_BYTES };
+enum { COPIED_BYTES = 8 << 20, SMALL_FILES = 2, CELLS_OF_BLOCK = 4096 / CELL_BYTES };
 
 /* In cells: where a window begins, and how many it has. */
 static const struct window {
@@ -41,7 +41,8 @@ static int file_open(struct world_client *client, uint32_t file)
     return result;
 }
 
-/* Write to a file that nobody else knows, and have servers copy it from there. */
+/* Write to a file that nobody else knows, and have servers copy it from there. That file was a copy
+ * of this one before, if this one is large: then both share blocks, and share the new ones, too. */
 static int write_by_copy(struct world_client *client, const struct files_op *op,
                          struct buf_slice data)
 {
@@ -51,7 +52,10 @@ static int write_by_copy(struct world_client *client, const struct files_op *op,
     int result = client_tmpfile(client->client, &world_root, CFS_ROOT_INO, 0600, &other);
     if (result < 0)
         return result;
-    result = client_write(other, from, data);
+    if (op->file >= SMALL_FILES) /* others change it meanwhile: it has no certain bytes */
+        result = client_copy(client->files[op->file], 0, other, 0, COPIED_BYTES);
+    if (result >= 0)
+        result = client_write(other, from, data);
     if (result == 0)
         result = client_copy(other, from, client->files[op->file], to, data.bytes);
     (void)client_release(other); /* nobody wants it any more */

@@ -172,6 +172,8 @@ static void wait_free(struct world *world)
                        error_name(result));
         world_hold(world, NS_PER_S);
     }
+    world_tell(world, "of %llu bytes free at first, %llu are free again",
+               (unsigned long long)world->fill_free_bytes, (unsigned long long)statfs.free_bytes);
 }
 
 /* Free is what can be written to, if not at once. */

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 /* Each client makes files of its own, of many sizes, writes them, removes their names and goes on
  * reading them. An open file must stay until it is closed. Afterwards the file and its space must
- * be gone. */
+ * be gone.
+ *
+ * The load "streams" does the same with some MiB behind a file's first object. These go into packs
+ * at once (data/stream.c). */
 #include <errno.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -17,6 +20,7 @@ struct scratch {
     struct client_place place;
     struct client_file *file;
     uint32_t stamp;
+    uint32_t offset;
     uint32_t bytes;
 };
 
@@ -35,7 +39,8 @@ static int write_all(struct scratch *scratch)
         return 0;
     struct buf *buf = buf_new(scratch->bytes);
     fill(scratch, buf->data);
-    int result = client_write(scratch->file, 0, (struct buf_slice){buf, 0, scratch->bytes});
+    int result =
+        client_write(scratch->file, scratch->offset, (struct buf_slice){buf, 0, scratch->bytes});
     buf_put(buf);
     return result;
 }
@@ -43,7 +48,7 @@ static int write_all(struct scratch *scratch)
 static int read_all(struct scratch *scratch)
 {
     struct client_data data;
-    int result = client_read(scratch->file, 0, scratch->bytes + 1, &data);
+    int result = client_read(scratch->file, scratch->offset, scratch->bytes + 1, &data);
     if (result < 0)
         return result;
     uint8_t *want = mem_alloc(scratch->bytes + 1);
@@ -113,7 +118,7 @@ static void live(struct scratch *scratch, const char **ret_verb, int *ret_result
     }
 }
 
-static void step(struct world_client *client)
+static void one_file(struct world_client *client, uint32_t offset, uint32_t bytes)
 {
     struct world *world = client->world;
     const char *verb;
@@ -121,7 +126,8 @@ static void step(struct world_client *client)
     int result;
     struct scratch scratch = {.world = world, .client = client->client};
     scratch.stamp = ++world->scratches;
-    scratch.bytes = sizes[world_below(world, ARRAY_COUNT(sizes))];
+    scratch.offset = offset;
+    scratch.bytes = bytes;
     (void)snprintf(name, sizeof name, "scratch%u", scratch.stamp);
     scratch.place = (struct client_place){CFS_ROOT_INO, slice_of(name, strlen(name))};
     live(&scratch, &verb, &result);
@@ -132,4 +138,23 @@ static void step(struct world_client *client)
                    error_name(result));
 }
 
+static void step(struct world_client *client)
+{
+    one_file(client, 0, sizes[world_below(client->world, ARRAY_COUNT(sizes))]);
+}
+
+static void stream_setup(struct world *world)
+{
+    world_set_redundancy(world, world->map, 0, 2);
+}
+
+static void stream_step(struct world_client *client)
+{
+    enum { RARE = 24 };
+    if (world_below(client->world, RARE) == 0)
+        one_file(client, 2 * OBJECT_BYTES - 2 * DATA_IO_MAX,
+                 DATA_IO_MAX + world_below(client->world, 5 * DATA_IO_MAX / 2));
+}
+
+const struct load load_streams = {"streams", stream_setup, stream_step, NULL, NULL};
 const struct load load_scratch = {"scratch", NULL, step, NULL, NULL};

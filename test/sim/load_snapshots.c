@@ -1,20 +1,28 @@
 /* SPDX-License-Identifier: MIT */
-/* Snapshots of the volume with LOAD_FILES' files are taken, read and removed under the storm of all
- * other operations and faults.
+/* Snapshots of the volume with LOAD_FILES' files are taken, read, cloned and removed under the
+ * storm of all other operations and faults.
  *
  * Judge. What is read in a snapshot was read at one moment of the call that took it. So it goes
  * into the history of the files as reads of that time, and has to fit there (files_check). And what
- * was read once has to be read again later. */
+ * was read once has to be read again later, also in a clone. Of each clone, one file is written
+ * over, so that this would be read elsewhere if it were shared. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
 
 #include "client/client_volume.h"
+#include "base/assert.h"
 #include "base/errors.h"
 #include "base/mem.h"
 #include "world.h"
 
-enum { KEPT = 6, LOOKS = 8, RARE = 4, PATH_ROOM = 64 };
+enum { KEPT = 6, LOOKS = 8, RARE = 4, PATH_ROOM = 64, CLONES = 3 };
+/* This file of each clone is written over as a whole. It is one of the small ones, since clones
+ * stay: LOAD_FILL wants nearly all space back. */
+enum { SPOILT = 0, SPOILT_BYTES = 8 << 10 };
+#define CLONE_NS (60 * NS_PER_S)
 
 /* What was read in a snapshot. */
 struct look {
@@ -27,9 +35,10 @@ struct look {
 
 struct taken {
     uint32_t number; /* part of its name; 0: none */
-    bool busy;       /* a client takes, reads or removes it */
-    bool judged;     /* all mounts had sent what they kept back */
-    uint64_t begin;  /* as in files_op */
+    bool busy;       /* a client takes, reads, clones or removes it */
+    bool cloned;
+    bool judged;    /* all mounts had sent what they kept back */
+    uint64_t begin; /* as in files_op */
     uint64_t end;
     uint64_t begin_ns;
     uint64_t end_ns;
@@ -83,14 +92,16 @@ static void take(struct world_client *client, struct own *own, struct taken *tak
 }
 
 /* Read some cells of a file. 0, or an error; -ENOENT: no such snapshot. */
-static may_yield int read_cells(struct world_client *client, uint32_t number, struct look *look)
+static may_yield int read_cells(struct world_client *client, uint32_t number, bool in_clone,
+                                struct look *look)
 {
     const struct client_cred reads = {.checked = true, .access = META_READS};
     struct client_file *file;
     struct client_data data;
     struct wire_attr attr;
     char path[PATH_ROOM];
-    (void)snprintf(path, sizeof path, "/files/.snapshots/s%u/file%u", number, look->file);
+    (void)snprintf(path, sizeof path, in_clone ? "/clone%u/file%u" : "/files/.snapshots/s%u/file%u",
+                   number, look->file);
     int result = client_walk(client->client, &world_root, path, true, &attr);
     if (result == 0)
         result = client_open(client->client, &reads, attr.ino, &file);
@@ -148,13 +159,14 @@ static void look_at(struct world_client *client, struct taken *taken)
         now = (struct look){before->file, before->cell, before->count, 0, {0}};
     }
     taken->busy = true;
-    int result = read_cells(client, taken->number, &now);
+    bool in_clone = taken->cloned && now.file != SPOILT && world_below(world, 2);
+    int result = read_cells(client, taken->number, in_clone, &now);
     taken->busy = false;
-    world_tell(world, "client%u read file%u cells %u to %u of snapshot %u: %d, got %u",
-               client->index, now.file, now.cell, now.cell + now.count - 1, taken->number, result,
-               now.got);
-    if (result == -EIO)
-        return; /* servers were silent */
+    world_tell(world, "client%u read file%u cells %u to %u of %s %u: %d, got %u", client->index,
+               now.file, now.cell, now.cell + now.count - 1, in_clone ? "clone" : "snapshot",
+               taken->number, result, now.got);
+    if (result == -EIO || (in_clone && world_is_full(world, result)))
+        return; /* servers were silent, or had no room to fill the clone's file */
     if (result < 0) {
         world_fail(world, "file%u of snapshot %u: %s", now.file, taken->number, error_name(result));
         return;
@@ -170,6 +182,57 @@ static void look_at(struct world_client *client, struct taken *taken)
         judge(world, taken, &now);
 }
 
+/* Write over all that a file has. */
+static may_yield int spoil(struct world_client *client, uint64_t dir)
+{
+    const struct client_cred writes = {.checked = true, .access = META_WRITES};
+    struct client_file *file;
+    struct wire_attr attr;
+    char name[16];
+    int bytes = snprintf(name, sizeof name, "file%u", SPOILT);
+    int result =
+        client_lookup(client->client, &world_root, dir, slice_of(name, (size_t)bytes), &attr);
+    if (result == 0)
+        result = client_open(client->client, &writes, attr.ino, &file);
+    if (result < 0)
+        return result;
+    assert(attr.size <= SPOILT_BYTES);
+    struct buf *buf = buf_new(SPOILT_BYTES);
+    memset(buf->data, 0xee, SPOILT_BYTES);
+    result = client_write(file, 0, (struct buf_slice){buf, 0, SPOILT_BYTES});
+    buf_put(buf);
+    int released = client_release(file);
+    return result < 0 ? result : released;
+}
+
+static may_yield int make_clone(struct world_client *client, uint32_t number)
+{
+    char name[16], path[PATH_ROOM];
+    int bytes = snprintf(name, sizeof name, "clone%u", number);
+    const struct client_place place = {CFS_ROOT_INO, slice_of(name, (size_t)bytes)};
+    struct wire_attr from, to;
+    (void)snprintf(path, sizeof path, "/files/.snapshots/s%u", number);
+    int result = client_walk(client->client, &world_root, path, true, &from);
+    if (result == 0)
+        result = client_mknod(client->client, &world_root, &place, S_IFDIR | 0755, 0, &to);
+    if (result == 0)
+        result = client_clone(client->client, &world_root, &to, from.ino, env_now_ns() + CLONE_NS);
+    return result < 0 ? result : spoil(client, to.ino);
+}
+
+static void clone(struct world_client *client, struct taken *taken)
+{
+    struct world *world = client->world;
+    taken->busy = true;
+    int result = make_clone(client, taken->number);
+    taken->busy = false;
+    taken->cloned = result == 0; /* else it may be there; nobody looks at it */
+    world_tell(world, "client%u cloned snapshot %u: %d", client->index, taken->number, result);
+    if (result < 0 && result != -EIO && result != -ERR_TIMED_OUT && result != -ENOENT &&
+        result != -EEXIST && !world_is_full(world, result))
+        world_fail(world, "a clone: %s", error_name(result));
+}
+
 static void take_away(struct world_client *client, struct taken *taken)
 {
     uint32_t silent;
@@ -177,6 +240,10 @@ static void take_away(struct world_client *client, struct taken *taken)
     int result = call(client, taken->number, false, &silent);
     world_tell(client->world, "client%u removed snapshot %u: %d", client->index, taken->number,
                result);
+    if (result == -EBUSY) {
+        taken->busy = false;
+        return; /* a clone needs it */
+    }
     if (result < 0 && result != -EIO && result != -ENOENT)
         world_fail(client->world, "snapshot %u cannot be removed: %s", taken->number,
                    error_name(result));
@@ -195,6 +262,8 @@ static void step(struct world_client *client)
         take(client, own, taken);
     else if (taken->number != 0 && what == 1)
         take_away(client, taken);
+    else if (taken->number != 0 && what == 2 && !taken->cloned && world_below(world, CLONES) == 0)
+        clone(client, taken);
     else if (taken->number != 0)
         look_at(client, taken);
 }

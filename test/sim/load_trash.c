@@ -62,7 +62,8 @@ static may_yield void step(struct world_client *client)
         world_fail(world, "/%s cannot be made and removed: %s", name, error_name(result));
     if (result < 0)
         return;
-    result = client_restore(client->client, &world_root, attr.ino, &place, &there);
+    result = client_restore(client->client, &world_root, &(struct client_trash_id){.ino = attr.ino},
+                            &place, &there);
     if (result != -ESTALE && !is_fine(world, result)) /* ESTALE: its time may have been over */
         world_fail(world, "/%s cannot be restored: %s", name, error_name(result));
     if (result < 0)

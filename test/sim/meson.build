@@ -1,8 +1,8 @@
 # Whole clusters in one process; see cluster.h.
 sim_libs = [node_lib, client_lib, meta_lib, data_lib, group_lib, map_lib, raft_lib, store_lib,
             net_lib, env_lib, format_lib, base_lib]
-foreach name : ['blackout', 'copies', 'grow', 'hosts', 'refill']
-  test('sim-' + name, executable(name + '_test', files('cluster.c', 'plain_file.c', name + '_test.c'),
+foreach name : ['backup', 'blackout', 'cells', 'copies', 'dense', 'grow', 'hosts', 'refill', 'shape', 'wide']
+  test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', 'plain_file.c', name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
 endforeach
@@ -11,14 +11,19 @@ foreach name : ['meta_model', 'meta_posix', 'meta_stress', 'meta_txn']
     name + '_test.c'), include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]),
     suite: 'unit', timeout: 300)
 endforeach
-foreach name : ['answer', 'asleep', 'behind', 'clock', 'cut', 'door', 'fence', 'fixed', 'fsck', 'holes', 'keys', 'limits', 'links', 'locks', 'mapped', 'numbers', 'order', 'recall', 'relocate', 'reopen', 'rewrite', 'schedule', 'session', 'sharers', 'snapshot', 'stranger', 'thaw', 'trash', 'trim', 'xattr']
+foreach name : ['answer', 'asleep', 'behind', 'clock', 'crowd', 'cut', 'door', 'ended', 'fence', 'fixed', 'fsck', 'holes', 'job', 'keys', 'limits', 'links', 'locks', 'mapped', 'numbers', 'order', 'past', 'quota', 'recall', 'relocate', 'reopen', 'retain', 'rewrite', 'schedule', 'session', 'share', 'sharers', 'squeeze', 'stranger', 'stream', 'thaw', 'tier', 'trash', 'trim', 'xattr']
   test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', name + '_test.c'),
+    include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
+    timeout: 120)
+endforeach
+foreach name : ['clone', 'snapshot']
+  test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', 'tree.c', name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 120)
 endforeach
 world_lib = static_library('world', files('atlas.c', 'blackout.c', 'cell.c', 'changes.c', 'cluster.c',
   'cluster_fsck.c', 'files.c', 'files_lossy.c', 'kernel.c', 'kernel_device.c', 'linear.c', 'load_append.c', 'load_durable.c',
-  'load_copies.c', 'load_entries.c', 'load_fill.c', 'load_files.c', 'load_locks.c', 'load_mounts.c', 'load_names.c', 'load_readers.c', 'load_scratch.c', 'load_snapshots.c',
+  'load_copies.c', 'load_entries.c', 'load_fill.c', 'load_files.c', 'load_locks.c', 'load_mounts.c', 'load_names.c', 'load_packs.c', 'load_readers.c', 'load_scratch.c', 'load_snapshots.c',
   'load_stranger.c', 'load_tail.c', 'load_trash.c', 'load_users.c', 'names.c', 'readers.c', 'rights.c', 'run.c', 'scenario.c', 'stalls.c',
   'world.c'), include_directories: inc)
 claudefs_sim = executable('claudefs_sim', files('main.c'), include_directories: inc,
@@ -29,5 +34,8 @@ test('sim-linear', executable('linear_test', files('cell.c', 'files.c', 'linear.
   'names.c', 'readers.c', 'rights.c'), include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash, cmocka]),
   suite: 'unit')
 test('sim-scale', executable('scale', files('scale.c', 'scale_grow.c', 'scale_world.c'),
+  include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
+  timeout: 300)
+test('sim-scale-packs', executable('scale_packs', files('scale_grow.c', 'scale_packs.c', 'scale_world.c'),
   include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
   timeout: 300)

@@ -758,7 +758,7 @@ int main(void)
     for (uint32_t i = 0; i < run->cluster.node_count; i++)
         reactor_spawn(sim_node_reactor(run->cluster.members[i].sim_node), "name", name_fiber,
                       &run->cluster.members[i]);
-    sim_run_for(sim, NS_PER_S);
+    sim_run_for(sim, 10 * NS_PER_S); /* directories hear of what is below them */
     struct fsck_counts early = {0}, late = {0};
     run->wrong += cluster_fsck(&run->cluster, true, &early);
     sim_run_for(sim, SILENCE_NS);

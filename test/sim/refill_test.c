@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: MIT */
-/* Goal: a node that was away while full disks were emptied and filled again comes back, though its
- * disk is full of deleted files. Method: three nodes, three copies, disks of a few segments. Files
- * of a directory fill the disks, a node dies, the files go, others fill the disks of those that are
- * left; then the node returns. The new files lie in front of the old ones in every table, so what
- * it is sent comes before what it would give up. Virtual time; arguments: seeds (default: a fixed
- * set). */
+/* Goal: a node that was away while full disks were emptied and filled again comes back, though
+ * its disk is full of deleted files. Method: three nodes, three copies, disks of a few segments.
+ * Files of a directory fill the disks, a node dies, the files go, others fill the disks of those
+ * that are left; then the node returns. The new files lie in front of the old ones in every
+ * table, so what it is sent comes before what it would give up. Of 20 000 names that it has,
+ * none is left. Virtual time; arguments: seeds (default: a fixed set). */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -13,7 +13,7 @@
 #include "base/mem.h"
 #include "cluster.h"
 
-enum { FILES_MAX = 400, FILE_BYTES = 1 << 20, REFUSALS = 3, AWAY = 2 };
+enum { FILES_MAX = 400, FILE_BYTES = 1 << 20, REFUSALS = 3, AWAY = 2, NAMES = 20000 };
 #define DISK_BYTES   (288 * MIB)
 #define WHOLE_MAX_NS (120 * NS_PER_S)
 #define DROP_MAX_NS  (10 * NS_PER_S)
@@ -96,6 +96,17 @@ static void drop(struct run *run, uint64_t dir, uint32_t files)
     }
 }
 
+/* Names that are there when the node dies, and gone when it returns. */
+static void make_names(struct run *run, uint64_t dir)
+{
+    char name[32];
+    struct wire_attr attr;
+    for (uint32_t i = 0; i < NAMES && !run->failed; i++) {
+        const struct client_place place = place_of(dir, i, name);
+        check(run, "mknod", client_mknod(run->client, &root, &place, S_IFREG | 0600, 0, &attr));
+    }
+}
+
 static void refill(void *arg)
 {
     struct run *run = arg;
@@ -104,8 +115,13 @@ static void refill(void *arg)
     wait_whole(run);
     const struct client_place dir = {CFS_ROOT_INO, slice_of("dir", 3)};
     check(run, "mkdir", client_mknod(run->client, &root, &dir, S_IFDIR | 0700, 0, &attr));
+    const struct client_place many = {CFS_ROOT_INO, slice_of("many", 4)};
+    struct wire_attr names = {0};
+    check(run, "mkdir", client_mknod(run->client, &root, &many, S_IFDIR | 0700, 0, &names));
+    make_names(run, names.ino);
     uint32_t files = fill(run, attr.ino);
     cluster_crash(&run->cluster, AWAY);
+    drop(run, names.ino, NAMES);
     drop(run, attr.ino, files);
     files = fill(run, CFS_ROOT_INO);
     cluster_restart(&run->cluster, AWAY);

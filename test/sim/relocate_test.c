@@ -171,8 +171,9 @@ static void change_fiber(void *arg)
         fiber_sleep(50 * NS_PER_MS);
     while (run->changes < CHANGES && !run->failed) {
         run->changes++;
-        run->copies = run->crashes ? 2 + run->changes % 2 : 1 + run->changes % MAP_COPIES_MAX;
-        CHECK(map_client_set_volume(map, 0, MAP_VOLUME_COPIES, run->copies,
+        run->copies = run->crashes ? 2 + run->changes % 2 : 1 + run->changes % MAP_COPIES_USUAL;
+        CHECK(map_client_set_volume(map, 0, MAP_VOLUME_REDUNDANCY,
+                                    map_redundancy(1, run->copies - 1),
                                     env_now_ns() + PATIENCE_NS));
         fiber_sleep(run->changes * NS_PER_S);
     }

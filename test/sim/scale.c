@@ -16,11 +16,7 @@
 
 enum { COPIES = 3, STEADY_S = 10, LIMIT_S = 3600 };
 
-/* A device of 4 TB, half full (NVMe); 25 Gbit/s. */
-#define USED_BYTES       (2 * TIB)
 #define USED_BYTES_SMALL (32 * GIB)
-static const struct scale_speeds full_speed = {
-    .read_rate = 3000000000, .write_rate = 2000000000, .net_rate = 3125000000};
 
 struct figures {
     uint32_t nodes;
@@ -234,7 +230,7 @@ static bool join(struct scale_world *world, struct figures *figures)
 static void measure(uint32_t nodes, uint64_t used_bytes, struct figures *figures)
 {
     uint64_t moves = 0;
-    struct scale_speeds speeds = full_speed;
+    struct scale_speeds speeds = scale_full_speed;
     speeds.used_bytes = used_bytes;
     struct map_view *view = scale_grow(nodes, COPIES, &moves);
     *figures = (struct figures){
@@ -282,7 +278,7 @@ static bool check_row(const struct figures *f, const struct figures *smaller)
     bool good = !f->failed && f->balance < 1.1 && f->grow < 1.1 && f->calls < 20 &&
                 f->failover_ms < 500 && f->delta_bytes < f->map_bytes / 2 &&
                 f->join_gib < 1.1 * f->join_least_gib;
-    double least_s = f->protect_gib * GIB / ((double)full_speed.write_rate * (f->nodes - 1));
+    double least_s = f->protect_gib * GIB / ((double)scale_full_speed.write_rate * (f->nodes - 1));
     good &= f->protect_s < 1.2 * least_s; /* all devices write, alike */
     return good && (!smaller || f->protect_s < smaller->protect_s);
 }
@@ -302,7 +298,7 @@ int main(int argc, char **argv)
             (void)fprintf(stderr, "scale: from 4 to %d nodes\n", MAP_NODES_MAX - 1);
             return 64;
         }
-        measure(nodes, given ? USED_BYTES : USED_BYTES_SMALL, &figures[i]);
+        measure(nodes, given ? scale_full_speed.used_bytes : USED_BYTES_SMALL, &figures[i]);
         print_row(&figures[i]);
         passed &=
             given ? !figures[i].failed : check_row(&figures[i], i > 0 ? &figures[i - 1] : NULL);

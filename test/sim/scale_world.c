@@ -38,8 +38,12 @@ struct scale_node *scale_node(struct scale_world *world, uint32_t id)
 
 /* ---- the model of a group ------------------------------------------------------------------- */
 
-/* One thing after the other: wait until bytes have passed. */
-static void pass(uint64_t *free_ns, uint64_t bytes, uint64_t rate)
+const struct scale_speeds scale_full_speed = {.used_bytes = 2 * TIB,
+                                              .read_rate = 3000000000,
+                                              .write_rate = 2000000000,
+                                              .net_rate = 3125000000};
+
+void scale_pass(uint64_t *free_ns, uint64_t bytes, uint64_t rate)
 {
     uint64_t start = MAX(*free_ns, env_now_ns());
     *free_ns = start + bytes * 1000 / (rate / 1000000);
@@ -90,10 +94,10 @@ static void lane_fiber(void *arg)
     while (copy->left > 0 && still_wanted(copy)) {
         uint64_t bytes = MIN(copy->left, (uint64_t)CHUNK_BYTES);
         copy->left -= bytes;
-        pass(&source->read_free_ns, bytes, world->speeds.read_rate);
-        pass(&source->out_free_ns, bytes, world->speeds.net_rate);
-        pass(&target->in_free_ns, bytes, world->speeds.net_rate);
-        pass(&target->write_free_ns, bytes, world->speeds.write_rate);
+        scale_pass(&source->read_free_ns, bytes, world->speeds.read_rate);
+        scale_pass(&source->out_free_ns, bytes, world->speeds.net_rate);
+        scale_pass(&target->in_free_ns, bytes, world->speeds.net_rate);
+        scale_pass(&target->write_free_ns, bytes, world->speeds.write_rate);
         fiber_sleep(CHUNK_ROUND_TRIPS * ROUND_TRIP_NS);
         world->copied_bytes += bytes;
     }

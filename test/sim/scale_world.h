@@ -18,6 +18,12 @@ struct scale_speeds {
     uint64_t net_rate; /* each way */
 };
 
+/* A device of 4 TB, half full (NVMe); 25 Gbit/s. */
+extern const struct scale_speeds scale_full_speed;
+/* Wait until bytes have passed what serves one piece after the other, and is free from *free_ns on.
+ */
+may_yield void scale_pass(uint64_t *free_ns, uint64_t bytes, uint64_t rate);
+
 struct scale_world;
 
 struct scale_node {

@@ -19,14 +19,16 @@ static const uint32_t fault_chances[] = {
 #undef X
 };
 
-static const char *const load_names[] = {
-    "names", "files", "append",   "scratch", "durable", "fill",   "entries",   "readers",
-    "tail",  "users", "stranger", "mounts",  "locks",   "copies", "snapshots", "trash"};
+static const char *const load_names[] = {"names",    "files",   "append",  "scratch", "durable",
+                                         "fill",     "entries", "readers", "tail",    "users",
+                                         "stranger", "mounts",  "locks",   "copies",  "snapshots",
+                                         "trash",    "packs",   "streams"};
 
 /* The later loads that seeds stand for: 1u << LOAD_... | ... */
 static const uint32_t later_loads = 1u << LOAD_READERS | 1u << LOAD_TAIL | 1u << LOAD_USERS |
                                     1u << LOAD_STRANGER | 1u << LOAD_MOUNTS | 1u << LOAD_LOCKS |
-                                    1u << LOAD_COPIES | 1u << LOAD_SNAPSHOTS | 1u << LOAD_TRASH;
+                                    1u << LOAD_COPIES | 1u << LOAD_SNAPSHOTS | 1u << LOAD_TRASH |
+                                    1u << LOAD_PACKS | 1u << LOAD_STREAMS;
 
 enum property {
     NODES,
@@ -93,6 +95,8 @@ void scenario_make(uint64_t seed, struct scenario *ret_scenario)
         if (draw(seed, LOAD_FIRST + i, 2))
             scenario.loads |= 1u << i;
     }
+    if (!(scenario.loads & 1u << LOAD_PACKS))
+        scenario.loads &= ~(1u << LOAD_STREAMS);
     match_freeze(&scenario);
     scenario.ops = 30 + draw(seed, OPS, 120);
     scenario.episodes = draw(seed, EPISODES, 6);

@@ -60,6 +60,8 @@ enum load_kind {
     LOAD_COPIES,
     LOAD_SNAPSHOTS,
     LOAD_TRASH,
+    LOAD_PACKS,
+    LOAD_STREAMS,
     LOAD_KINDS
 };
 

@@ -3,7 +3,8 @@
  * Method, first part: two mounts make, remove, replace and restore files and directories in a
  * volume with a trash, while servers die. A list says what was removed when. The trash has to show
  * exactly that: nothing is missing before its time, and nothing is there long after. What is
- * restored has its old bytes. A reader that has a removed file open reads on.
+ * restored has its old bytes. A reader that has a removed file open reads on. Then a file loses its
+ * three names, and gets them back in any order.
  * Second part: files are written and removed until that is more than the disks hold. No write
  * fails, and what was removed last is still there.
  * In the end the trash is switched off, and the offline check finds live files only. Virtual time;
@@ -32,6 +33,7 @@ enum {
     STAYS_S = 60,
     PIECE = 4 << 20,
     FILE_PIECES = 4,
+    LINKS = 3, /* of one file */
 };
 #define PATIENCE_NS (20 * NS_PER_S)
 #define LATE_NS     (40 * NS_PER_S) /* a server may have died, and its next one waits for mounts */
@@ -69,6 +71,8 @@ struct run {
     uint8_t stamp;
     struct client_file *open; /* a file that may have been removed since */
     uint8_t open_stamp;
+    struct client_trash_id links[LINKS]; /* as listed last, by name */
+    uint32_t link_count;
     uint32_t restored;
     uint32_t expired;
     uint32_t written; /* pieces, in the second part */
@@ -228,6 +232,7 @@ static may_yield void restore_some(struct run *run)
     uint32_t dir = dir_of(run, removed.dir);
     char text[16];
     const struct client_place place = {removed.dir, name_of(removed.is_dir, removed.name, text)};
+    const struct client_trash_id id = {.ino = removed.ino};
     uint64_t age_ns = sim_now_ns(run->cluster.sim) - removed.at_ns;
     struct wire_attr attr;
     if (age_ns > (STAYS_S - 10) * NS_PER_S)
@@ -237,10 +242,8 @@ static may_yield void restore_some(struct run *run)
                  : run->stamps[dir][removed.name] ? -EEXIST
                                                   : 0;
     if (wanted == 0)
-        CHECK(client_restore(run->now->client, &stranger, removed.ino, &place, &attr) < 0
-                  ? 0
-                  : -EBADMSG);
-    int result = client_restore(run->now->client, &root, removed.ino, &place, &attr);
+        CHECK(client_restore(run->now->client, &stranger, &id, &place, &attr) < 0 ? 0 : -EBADMSG);
+    int result = client_restore(run->now->client, &root, &id, &place, &attr);
     CHECK(result == wanted ? 0 : result < 0 ? result : -EBADMSG);
     if (result < 0 || run->failed)
         return;
@@ -264,7 +267,7 @@ static void see(struct run *run, const struct client_trashed *entry)
     char text[16];
     for (uint32_t i = 0; i < run->removed_count; i++) {
         struct removed *removed = &run->removed[i];
-        if (removed->ino != entry->ino)
+        if (removed->ino != entry->id.ino)
             continue;
         bool fits = removed->dir == entry->dir && removed->is_dir == S_ISDIR(entry->mode) &&
                     slice_equal(entry->name, name_of(removed->is_dir, removed->name, text)) &&
@@ -335,7 +338,7 @@ static void open_fiber(void *arg)
     if (mount == run->mounts) {
         uint64_t until_ns = env_now_ns() + PATIENCE_NS;
         CHECK(client_mknod(mount->client, &root, &place, S_IFDIR | 0755, 0, &attr));
-        CHECK(map_client_add_volume(mount->map, attr.ino, 0, until_ns));
+        CHECK(map_client_add_volume(mount->map, &(struct map_volume){.root = attr.ino}, until_ns));
         CHECK(client_set_volume(mount->client, &root, attr.ino, true));
         CHECK(map_client_set_volume(mount->map, 1, MAP_VOLUME_TRASH, STAYS_S, until_ns));
         run->volume = attr.ino;
@@ -414,6 +417,62 @@ static void live_and_die(struct run *run)
     }
 }
 
+/* ---- files with several names ---------------------------------------------------------------- */
+
+static void see_linked(struct run *run, const struct client_trashed *entry)
+{
+    const char *name = entry->name.data;
+    if (name[0] != 'l')
+        return;
+    CHECK(entry->dir == run->volume && name[1] < '0' + LINKS ? 0 : -EBADMSG);
+    run->links[(name[1] - '0') % LINKS] = entry->id;
+    run->link_count++;
+}
+
+static may_yield void list_linked(struct run *run, uint32_t wanted)
+{
+    run->link_count = 0;
+    list(run, &root, see_linked);
+    CHECK(run->link_count == wanted ? 0 : -EBADMSG);
+}
+
+/* All names go, and come back in another order; whichever is the first brings the file. */
+static may_yield void lose_links(struct run *run, uint32_t first)
+{
+    struct wire_attr attr = {0};
+    for (uint32_t i = 0; i < LINKS; i++)
+        CHECK(client_unlink(run->now->client, &root, run->volume,
+                            slice_of((const char *[]){"l0", "l1", "l2"}[i], 2)));
+    list_linked(run, LINKS);
+    for (uint32_t i = 0; i < LINKS && !run->failed; i++) {
+        const uint32_t next = (first + i) % LINKS;
+        const char name[] = {'l', (char)('0' + next)};
+        const struct client_place place = {run->volume, slice_of(name, 2)};
+        CHECK(client_restore(run->now->client, &root, &run->links[next], &place, &attr));
+        CHECK(attr.nlink == i + 1 ? 0 : -EMLINK);
+        list_linked(run, LINKS - 1 - i);
+    }
+}
+
+static void links_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_place first = {run->volume, slice_of("l0", 2)};
+    const struct client_place second = {run->volume, slice_of("l1", 2)};
+    const struct client_place third = {run->volume, slice_of("l2", 2)};
+    struct client *client = run->now->client;
+    struct wire_attr attr = {0};
+    CHECK(client_mknod(client, &root, &first, S_IFREG | 0644, 0, &attr));
+    CHECK(client_link(client, &root, attr.ino, &second, &attr));
+    CHECK(client_link(client, &root, attr.ino, &third, &attr));
+    for (uint32_t i = 0; i < LINKS && !run->failed; i++)
+        lose_links(run, i);
+    CHECK(client_unlink(client, &root, run->volume, first.name)); /* this row outlives the file */
+    CHECK(client_unlink(client, &root, run->volume, second.name));
+    CHECK(client_unlink(client, &root, run->volume, third.name));
+    run->done = true;
+}
+
 /* ---- second part ----------------------------------------------------------------------------- */
 
 /* Almost twice as much as there is room for, in files that are removed at once. */
@@ -490,6 +549,7 @@ static bool run_seed(uint64_t seed, bool asked)
     }
     live_and_die(run);
     step(run, 0, close_fiber);
+    step(run, 1, links_fiber);
     sim_run_for(run->cluster.sim, 20 * NS_PER_S);
     if (seed % 4 == 1) {
         step(run, 0, churn_fiber);

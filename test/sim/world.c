@@ -48,7 +48,9 @@ static const struct load *const loads[LOAD_KINDS] = {
     [LOAD_TAIL] = &load_tail,           [LOAD_USERS] = &load_users,
     [LOAD_STRANGER] = &load_stranger,   [LOAD_MOUNTS] = &load_mounts,
     [LOAD_LOCKS] = &load_locks,         [LOAD_COPIES] = &load_copies,
-    [LOAD_SNAPSHOTS] = &load_snapshots, [LOAD_TRASH] = &load_trash};
+    [LOAD_SNAPSHOTS] = &load_snapshots, [LOAD_TRASH] = &load_trash,
+    [LOAD_PACKS] = &load_packs,         [LOAD_STREAMS] = &load_streams,
+};
 
 const struct client_cred world_root = {.checked = true};
 
@@ -192,8 +194,9 @@ uint64_t world_new_volume(struct world *world, const char *name)
     const struct client_place place = {CFS_ROOT_INO, slice_of(name, strlen(name))};
     int result = client_mknod(world->client, &world_root, &place, S_IFDIR | 0755, 0, &attr);
     if (result == 0)
-        result =
-            map_client_add_volume(world->map, attr.ino, attr.volume, env_now_ns() + VOLUME_MAX_NS);
+        result = map_client_add_volume(
+            world->map, &(struct map_volume){.root = attr.ino, .parent = attr.volume},
+            env_now_ns() + VOLUME_MAX_NS);
     if (result == 0)
         result = client_set_volume(world->client, &world_root, attr.ino, true);
     if (result < 0)
@@ -406,7 +409,11 @@ static void run(struct world *world)
 {
     uint64_t end_ns = world_now_ns(world) + RUN_MAX_NS;
     while (sim_run_until(world->cluster.sim, is_over, world, end_ns) && world->wants_node) {
-        uint32_t index = cluster_add_node(&world->cluster);
+        /* Where there are packs, every second new node is for them. */
+        const bool dense =
+            world->scenario.loads >> LOAD_PACKS & 1 && world->cluster.node_count % 2 == 0;
+        uint32_t index = dense ? cluster_add_dense(&world->cluster, UINT32_MAX)
+                               : cluster_add_node(&world->cluster);
         world_tell(world, "---- host %u joins", index + 1);
         world->wants_node = false;
     }

@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: MIT
-"""The project is built inside the mount, and what was built runs."""
+"""The project's programs are built inside the mount, and run."""
 import os
 import time
 
 import cluster
 from cluster import ROOT, Cluster, check, note, run
+
+
+PROGRAMS = ("src/cmd/claudefs", "src/cmd/claudefsd")
 
 
 def test():
@@ -13,10 +16,10 @@ def test():
     run("git", "clone", "-q", "--no-hardlinks", ROOT, clone)
     begin = time.monotonic()
     run("meson", "setup", "build", "-Doptimization=0", "-Ddebug=false", cwd=clone, timeout=100)
-    run("ninja", "-C", "build", cwd=clone, timeout=200)
+    run("ninja", "-C", "build", *PROGRAMS, cwd=clone, timeout=200)
     note(f"built in {time.monotonic() - begin:.0f} s")
     check("usage" in run("build/src/cmd/claudefs", "--help", cwd=clone), "what was built runs")
-    text = run("sh", "-c", "ninja -C build -n -d explain 2>&1", cwd=clone)
+    text = run("sh", "-c", f"ninja -C build -n -d explain {' '.join(PROGRAMS)} 2>&1", cwd=clone)
     check("no work to do" in text, f"the time of a file has changed since its compiler ended: {text[:2000]}")
 
 

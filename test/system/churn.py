@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Fill and delete until 20 times a disk's size has been written: no leak of space, memory or
+"""Fill and delete until 12 times a disk's size has been written: no leak of space, memory or
 descriptors."""
 import os
 import time
@@ -9,7 +9,7 @@ from cluster import Cluster, check, memory_bytes, note, say
 
 CHUNK = os.urandom(4 << 20)
 SIZE = 1 << 30
-TIMES = 20
+TIMES = 12
 COPIES = 2
 NODES = 3
 

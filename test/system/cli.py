@@ -75,6 +75,11 @@ def test():
     away = subprocess.run([CLAUDEFS, "ls", "cfs:/", "--cluster", "127.0.0.1:1"],
                           capture_output=True, text=True, check=False)
     check(away.returncode == 69 and "fix" in away.stderr, "no cluster there: said so")
+    for words in (("ls", "cfs:/"), ("node", "list")):
+        barred = subprocess.run([CLAUDEFS, *words, "--dir", demo.dir], capture_output=True, text=True, check=False,
+                                env={**os.environ, "XDG_STATE_HOME": demo.scratch})
+        check(barred.returncode == 69 and "you have no key" in barred.stderr and "CLAUDEFS_KEY" in barred.stderr,
+              f"without a key: {barred.stderr}")
 
 
 cluster.main(test)

@@ -103,7 +103,8 @@ def can_mount():
 class Cluster:
     """A demo cluster in a directory of its own."""
 
-    def __init__(self, nodes=3, copies=2, size="4G", mount=True, reactors=None):
+    def __init__(self, nodes=3, copies=2, size="4G", mount=True, reactors=None,
+                 encrypt=False):
         if mount and not can_mount():
             print("no /dev/fuse here: skipped")
             sys.exit(SKIPPED)
@@ -117,7 +118,7 @@ class Cluster:
         self.up_seconds = None
         self.up("--nodes", nodes, "--copies", copies, "--size", size,
                 *([] if mount else ["--no-mount"]),
-                *(["--reactors", reactors] if reactors else []))
+                *(["--reactors", reactors] if reactors else []), *(["--encrypt"] if encrypt else []))
 
     # ---- verbs
 
@@ -135,9 +136,9 @@ class Cluster:
         say(f"node{node}: SIG{name}")
         self.claudefs("demo", "kill", node, "--signal", name)
 
-    def kill_all(self):
-        """All at once, not one after the other."""
-        pids = [self.pid(node) for node in self.nodes()]
+    def kill_all(self, nodes=None):
+        """All, or these, at once and not one after the other."""
+        pids = [self.pid(node) for node in nodes or self.nodes()]
         for pid in pids:
             os.kill(pid, signal.SIGKILL)
         for pid in pids:
@@ -173,9 +174,10 @@ class Cluster:
         text = self.claudefs("status", "--json", ok=(0, 1, 2), timeout=20)
         return json.loads(text)
 
-    def key(self):
-        """The file with the administrator's key."""
-        return os.path.join(STATE, "claudefs", "keys", self.status()["cluster"] + ".key")
+    def has_no_packs(self):
+        """A new primary reports no packs until it has counted them."""
+        status = self.status()
+        return status["health"] == "ok" and status["packed"]["packs"] == status["packed"]["uncounted_groups"] == 0
 
     def wait_ok(self, seconds):
         """Wait until health is ok; returns how long it took."""

@@ -33,21 +33,22 @@ def fill(path):
 
 
 def copy_until_full(top):
-    """A copy that finds no room leaves nothing behind the end of its file."""
+    """A copy that finds no room leaves nothing behind the end of its file. Each has its bytes a block
+    further on: else it would share them, and need no room."""
     names = [os.path.join(top, f"copy{number}") for number in range(50)]
     with open(names[0], "wb") as file:
         file.write(CHUNK * 60)
     source = os.open(names[0], os.O_RDONLY)
     for name in names[1:]:
         target = os.open(name, os.O_CREAT | os.O_RDWR)
+        at = 0
         try:
-            while os.copy_file_range(source, target, 60 << 20):
-                pass
+            while count := os.copy_file_range(source, target, 60 << 20, at, at + 4096):
+                at += count
         except OSError as error:
             check(error.errno == errno.ENOSPC, f"a full disk says {error}")
             break
         os.close(target)
-        os.lseek(source, 0, os.SEEK_SET)
     size = os.fstat(target).st_size
     for name in names:
         if os.path.exists(name):

@@ -19,18 +19,19 @@ from wire import HEADER, connect, message
 
 SOURCE = os.path.join(cluster.ROOT, "src", "format")
 META = struct.Struct("<HHHHQQIIQQQQQQQIIIIIIIHHHHIQQ16s")  # struct wire_meta_req
-DATA = struct.Struct("<HHHHQQQQIIIIIIQQQIIQQQ16s16s")  # struct wire_obj_req
+DATA = struct.Struct("<HHHHQQQQQQIIIIIIQQQQQIIQQQ16s16s")  # struct wire_obj_req
 OPEN, READS, WRITES = 16, 32768, 65536  # enum wire_meta_flags
-CAP_AT = 264  # in struct wire_meta_rep
+CAP_AT = 296  # in struct wire_meta_rep
 ROOT_INO = 1
 STORM_S, CALM_S = 3, 0.5
 GROUPS, EPOCHS = range(1, 400), range(1, 12)
 FROM_NODES = {"RAFT", "NODE_BEAT", "GROUP_CHANGE", "MOUNT_FENCE", "PREPARE", "RECONCILE", "CATCH_UP",
               "INSTALL", "GROUP_FLUSH", "OBJ_FETCH", "RECALL", "LOCK_CALL", "TXN_LOCK", "TXN_PREPARE",
-              "TXN_FINISH", "TXN_STATUS", "OBJ_TRUNCATE"}
+              "TXN_FINISH", "TXN_STATUS", "OBJ_TRUNCATE", "CELL_PUT", "CELL_GET", "CELL_DROP",
+              "CELLS", "CELL_LOOK", "JOB", "BACKUP_PART"}
 CHANGES = ("OBJ_WRITE", "OBJ_PUNCH", "OBJ_ALLOCATE", "OBJ_COPY")
 FROM_ADMINS = {"NODE_CHANGE", "NODE_INVITE", "GROUP_SKIP", "KEY_ADD", "KEY_REVOKE", "VOLUME_ADD", "VOLUME_REMOVE",
-               "VOLUME"}
+               "VOLUME", "COPIES_RAISE", "BUCKET_ADD", "BUCKET_KEY", "TIER_CHECK", "TIER_WARM", "BACKUP_NOW"}
 
 
 def types():
@@ -88,8 +89,9 @@ class Caller:
 
     def data(self, kind, at, ino, index, offset, count, volume=0):
         self.slot_seq += 1
-        row = [DATA.size, 0, 0, 0, self.session, 1, self.slot_seq, ino, volume, 0, index, offset, count, 0,
-               0, 0, ino, volume, 0, 0, 0, 0, self.cap, self.cap]
+        file = [ino, 0, 0, volume, 0]
+        row = [DATA.size, 0, 0, 0, self.session, 1, self.slot_seq, *file, index, offset, count, 0, 0, 0, *file,
+               0, 0, 0, self.cap, self.cap]
         return self.ask(TYPES[kind], DATA.pack(*row), *at)
 
 

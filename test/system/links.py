@@ -99,8 +99,8 @@ def test():
 
             def status(machine=0):
                 return on(machine, "status", "--cluster", listen(0), ok=None)
-            wait_for(lambda: "OK" in status().splitlines()[0] and "2 copies" in status(), 60,
-                     "two copies of everything")
+            wait_for(lambda: "OK" in status().splitlines()[0] and "3 copies" in status(), 60,
+                     "three copies of everything")
             for machine in range(SERVERS):
                 for link in range(2):
                     check(f"{network.address(machine, link)}:{PORT}" in status(), "all addresses in status")

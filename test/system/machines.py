@@ -88,9 +88,9 @@ def test():
 
             def whole():
                 text = on(0, "status", "--cluster", address, ok=None)
-                return "OK" in text.splitlines()[0] and "2 copies" in text
-            wait_for(whole, 60, "two copies of everything")
-            note(f"two copies of everything after {time.monotonic() - begin:.1f} s")
+                return "OK" in text.splitlines()[0] and "3 copies" in text
+            wait_for(whole, 60, "three copies of everything")
+            note(f"three copies of everything after {time.monotonic() - begin:.1f} s")
             os.kill(server_pid(folders[1]), signal.SIGKILL)
             with open(os.path.join(mnt, "second"), "w") as file:
                 file.write("of two")

@@ -94,7 +94,7 @@ def walk(top):
             path = os.path.join(at, name)
             stat = os.lstat(path)
             is_dir = os.path.isdir(path) and not os.path.islink(path)
-            text = (stat.st_mode, stat.st_uid) if is_dir else (stat.st_mode, stat.st_size, stat.st_ctime_ns)
+            text = (stat.st_mode, stat.st_uid) if is_dir else (stat.st_mode, stat.st_size, stat.st_mtime_ns)
             found[os.path.relpath(path, top) + "/" * is_dir] = text
     return found
 
@@ -140,6 +140,7 @@ def differences(demo, mnt):
     os.rename(f"{home}/src/base", f"{home}/moved")
     check(demo.claudefs("snapshot", "diff", "/home", "d7").split() == ["R", "src/base/", "->", "moved/"], "a moved directory")
     os.rename(f"{home}/moved", f"{home}/src/base")
+    check(demo.claudefs("snapshot", "diff", "/home", "d7") == "", "which is back")
     demo.claudefs("snapshot", "diff", "/home", "d7", "d0", ok=(64,))
     for i in range(8):
         demo.claudefs("snapshot", "rm", "/home", f"d{i}")
@@ -218,6 +219,7 @@ def borders(demo, mnt):
     demo.claudefs("snapshot", "create", "/", "top")
     os.chmod(f"{mnt}/inner", 0o700)
     put(f"{mnt}/inner/file", b"x")
+    check(demo.claudefs("snapshot", "diff", "/", "top") == "", "what is in another volume is no change of this one")
     shown = f"{mnt}/.snapshots/top/inner"
     check(os.stat(shown).st_mode & 0o777 == 0o711 and os.listdir(shown) == [], "a volume's directory is as it was")
     os.unlink(f"{mnt}/inner/file")
@@ -260,4 +262,5 @@ def test():
     sqlite(demo, demo.mnt)
 
 
-main(test)
+if __name__ == "__main__":
+    main(test)

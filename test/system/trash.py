@@ -59,6 +59,26 @@ def tree(demo, home):
     check(sorted(os.listdir(f"{home}/project")) == ["large", "src"], "rm * is undone, too")
 
 
+def names(demo, home):
+    """All names of a file come back: those that went with it, and one whose file lives on elsewhere."""
+    top = f"{home}/names"
+    os.makedirs(f"{top}/sub")
+    put(f"{top}/one", b"1")
+    put(f"{top}/two", b"2")
+    os.link(f"{top}/one", f"{top}/sub/one too")
+    os.link(f"{top}/two", f"{home}/two outside")
+    shutil.rmtree(top)
+    demo.claudefs("trash", "restore", "/home/names")
+    check(os.path.samefile(f"{top}/one", f"{top}/sub/one too"), "two names of one file")
+    check(os.path.samefile(f"{top}/two", f"{home}/two outside"), "a file that has another name elsewhere")
+    check(os.stat(f"{top}/one").st_nlink == 2 and get(f"{top}/one") == b"1", "and it is whole")
+    os.unlink(f"{top}/two")
+    demo.claudefs("trash", "restore", "/home/names/two")
+    check(os.path.samefile(f"{top}/two", f"{home}/two outside"), "one such name alone")
+    shutil.rmtree(top)
+    os.unlink(f"{home}/two outside")
+
+
 def policy(demo, home):
     check("  24h" in demo.claudefs("volume", "ls") or "  1d" in demo.claudefs("volume", "ls"), "volume ls shows it")
     demo.claudefs("volume", "set", "/home", "trash=0s", ok=(64,))
@@ -77,6 +97,7 @@ def test():
     demo.claudefs("volume", "set", "/home", "trash=24h")
     files(demo, home)
     tree(demo, home)
+    names(demo, home)
     policy(demo, home)
     demo.down()
     note(demo.claudefs("fsck", "--dir", demo.dir).strip().splitlines()[-2])

@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: MIT
 """Volumes: directories with a border that no name crosses."""
 import errno
+import json
 import os
 import re
 import subprocess
 
 from calls import handle_of, open_handle
-from cluster import Cluster, check, main, note
+from cluster import CLAUDEFS, Cluster, check, main, note, run, wait_for
 
 
 def refused(call, *args):
@@ -28,30 +29,104 @@ def get(path):
 
 
 def listed(demo):
-    """[id, copies, "moving" or "settled", trash, path] of each volume"""
-    lines = demo.claudefs("volume", "ls").split("\n")[1:]
-    return [line.split(None, 4) for line in lines if line]
+    """{path: row} of the volumes"""
+    rows = json.loads(demo.claudefs("volume", "ls", "--json"))["volumes"]
+    lines = demo.claudefs("volume", "ls").strip().split("\n")[1:]
+    check([line.split()[-1] for line in lines] == [row["path"] for row in rows], "both forms show the same")
+    return {row["path"]: row for row in rows}
+
+
+def on_mounts(demo, mnt):
+    """Paths as programs see them, whatever part of the cluster is mounted there. Nobody says which cluster."""
+    def ask(*words, cwd=None):
+        return run(CLAUDEFS, *words, cwd=cwd)
+
+    os.makedirs(f"{mnt}{mnt}/both")  # the cluster has this very path, too
+    ask("volume", "create", f"{mnt}/both")
+    check("/both" in listed(demo), "the mount counts")
+    check(f"{mnt}/both/.snapshots/one" in ask("snapshot", "create", f"{mnt}/both", "one"), "answers name it likewise")
+    check(" one" in ask("snapshot", "ls", ".", cwd=f"{mnt}/both"), "from within")
+    check("/both" in ask("volume", "ls", cwd=mnt), "commands without a path ask the cluster that is mounted here")
+    os.symlink(f"{mnt}/both", f"{demo.scratch}/link")
+    check(" one" in ask("snapshot", "ls", f"{demo.scratch}/link"), "by a link")
+    with demo.second_mount("root=/both") as part:
+        check(" one" in ask("snapshot", "ls", part), "on a mount of a part")
+        ask("volume", "set", part, "trash=1h")
+        put(f"{part}/gone", b"x")
+        os.unlink(f"{part}/gone")
+        check(f"{part}/gone" in ask("trash", "ls", part), "what is not there any more")
+        ask("trash", "restore", f"{part}/gone", f"{part}/back")
+        check(os.listdir(part) == ["back"], "and a second path")
+        os.unlink(f"{part}/back")
+    ask("volume", "set", f"{mnt}/both", "trash=off")
+    ask("snapshot", "rm", f"{mnt}/both", "one")
+    demo.claudefs("snapshot", "create", f"cfs:{mnt}/both", "one", ok=(64,))  # no volume there
+    wait_for(lambda: "removed" in run(CLAUDEFS, "volume", "rm", f"{mnt}/both", ok=None), 20, "its end")
 
 
 def volumes(demo):
     """{path: id}"""
-    return {path: int(number) for number, _, _, _, path in listed(demo)}
+    return {path: row["volume"] for path, row in listed(demo).items()}
+
+
+def refusal(demo, *settings):
+    """What the command says instead of changing /home."""
+    done = subprocess.run([CLAUDEFS, "volume", "set", "/home", *settings, "--dir", demo.dir],
+                          capture_output=True, text=True, check=False)
+    check(done.returncode != 0, f"{settings} is taken")
+    return done.stderr
+
+
+def policy(demo):
+    """What the servers cannot keep is refused, and told when they cannot keep it any more."""
+    check("M+1 copies" in refusal(demo, "redundancy=4+5"), "it says why M is 4 at most")
+    text = refusal(demo, "redundancy=2+4")
+    check("needs 9 servers" in text and "copies raise 5" in text and "redundancy=mirror:3" in text, text)
+    text = refusal(demo, "redundancy=4+2")
+    check("needs 6 servers, and there are 3" in text and "redundancy=mirror:3" in text, text)
+    refusal(demo, "compress=lz4", "redundancy=x")
+    check(listed(demo)["/home"]["compress"] == "off", "nothing is set if one setting is bad")
+    text = demo.claudefs("volume", "set", "/home", "compress=auto")
+    check("lz4 and later by zstd" in text and listed(demo)["/home"]["compress"] == "auto", text)
+    text = demo.claudefs("volume", "set", "/home", "compress=lz4")
+    check("compressed by lz4, when they have not changed for 1d" in text and "by default, with 3" in text, text)
+    text = demo.claudefs("volume", "set", "/home", "pack_after=never")
+    check("not compressed, because of pack_after=never" in text, text)
+    text = demo.claudefs("volume", "set", "/home", "redundancy=2+1", "pack_after=10m", "compress=zstd", "dedup=on")
+    check("no place to rebuild" in text and "not packed" not in text, text)
+    for path in ("/home", "/home/alice"):
+        row = listed(demo)[path]
+        row = [row[name] for name in ("redundancy", "copies", "pack_after_s", "compress", "dedup")]
+        check(row == ["2+1", 2, 600, "zstd", True], f"{path}: {row}")
+    chosen = {path: row["redundancy_from"] for path, row in listed(demo).items()}
+    check(chosen == {"/": "default", "/home": "itself", "/home/alice": "volume 1"}, f"{chosen}")
+    check(listed(demo)["/"]["pack_after_s"] is None, "what is around it is not packed")
+    demo.kill(3)
+    told = "volume 1: 2+1 needs 3 servers, 2 are there"
+    wait_for(lambda: any(told in reason for reason in demo.status()["reasons"]), 10, "status to tell")
+    demo.claudefs("volume", "set", "/home", "redundancy=mirror:3")  # it may come back
+    demo.start(3)
+    demo.wait_ok(30)
+    demo.claudefs("volume", "set", "/home", "redundancy=inherit", "pack_after=inherit", "compress=inherit",
+                  "dedup=inherit")
+    row = listed(demo)["/home"]
+    check([row["redundancy"], row["pack_after_s"], row["dedup"]] == ["2 copies", None, False], f"as around it: {row}")
 
 
 def more_copies(demo, mnt, data):
     """The number of copies changes while two mounts use the files."""
-    for text in ("copies=4", "copies=0", "copies=x", "colour=red"):
+    for text in ("redundancy=mirror:6", "redundancy=mirror:0", "copies=3", "colour=red"):
         demo.claudefs("volume", "set", "/home", text, ok=(64,))
-    demo.claudefs("volume", "set", "/home/file", "copies=3", ok=(64,))  # no volume begins there
+    demo.claudefs("volume", "set", "/home/file", "redundancy=mirror:3", ok=(64,))  # no volume begins there
     with demo.second_mount() as other, open(f"{mnt}/home/grows", "wb", buffering=0) as grows:
-        demo.claudefs("volume", "set", "/home", "copies=3")
-        while any(row[2] != "settled" for row in listed(demo)):
+        demo.claudefs("volume", "set", "/home", "redundancy=mirror:3")
+        while any(row["moving"] for row in listed(demo).values()):
             grows.write(data[:100000])
             size = os.stat(f"{other}/home/grows").st_size
             check(size == grows.tell(), f"the other mount sees {size} of {grows.tell()} bytes")
             check(get(f"{other}/home/file") == data, "a file that moves has its bytes")
-        copies = [row[1] for row in listed(demo)]
-        check(copies == ["2", "3", "3"], f"a volume has as many copies as the one around it: {copies}")
+        copies = [row["copies"] for row in listed(demo).values()]
+        check(copies == [2, 3, 3], f"a volume has as many copies as the one around it: {copies}")
         check(get(f"{other}/home/file") == data, "a file that has moved has its bytes")
         check(get(f"{other}/home/grows") == data[:100000] * (grows.tell() // 100000),
               "and one that grew meanwhile")
@@ -135,7 +210,9 @@ def test():
         os.rmdir(f"{mnt}/home/dir")
         check(refused(os.rmdir, f"{home}/dir") == "ENOENT", "names in the root are forgotten, too")
 
+    on_mounts(demo, mnt)
     by_key(demo, mnt)
+    policy(demo)
     more_copies(demo, mnt, data)
 
     # A directory that is there and empty becomes one; a full one does not.

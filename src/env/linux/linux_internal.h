@@ -81,6 +81,13 @@ void uring_wait_init(struct uring_wait *wait);
 /* Suspend until the request with wait->op has completed; its result. */
 may_yield int uring_wait(struct uring_wait *wait);
 
+/* linux_http.c */
+struct http *linux_http_new(void);
+void linux_http_cancel(struct http *http);
+void linux_http_free(struct http *http);
+may_yield int linux_http_perform(struct http *http, const struct http_request *request,
+                                 struct http_answer *answer);
+
 /* linux_disk.c */
 int linux_disk_open(struct reactor *reactor, const char *path, uint64_t size_bytes, uint32_t flags,
                     struct disk **ret_disk);

@@ -40,6 +40,12 @@ static uint64_t now_ns(struct reactor *reactor)
     return clock_ns(CLOCK_MONOTONIC);
 }
 
+static uint64_t cpu_ns(struct reactor *reactor)
+{
+    (void)reactor;
+    return clock_ns(CLOCK_THREAD_CPUTIME_ID);
+}
+
 static uint64_t wall_ns(struct reactor *reactor)
 {
     (void)reactor;
@@ -69,6 +75,7 @@ static void kick(struct reactor *reactor)
 static const struct env_backend linux_backend = {
     .now_ns = now_ns,
     .wall_ns = wall_ns,
+    .cpu_ns = cpu_ns,
     .entropy = entropy,
     .pid = pid,
     .kick = kick,
@@ -87,6 +94,10 @@ static const struct env_backend linux_backend = {
     .conn_close = linux_conn_close,
     .conn_resume = linux_conn_resume,
     .conn_progress = linux_conn_progress,
+    .http_new = linux_http_new,
+    .http_cancel = linux_http_cancel,
+    .http_free = linux_http_free,
+    .http_perform = linux_http_perform,
 };
 
 void linux_sqe_reserve(struct linux_reactor *linux_reactor, uint32_t count)

@@ -151,6 +151,11 @@ static uint64_t node_wall_ns(struct reactor *reactor)
     return wall_first_ns + node_now_ns(reactor) + (uint64_t)offset_ns;
 }
 
+static uint64_t node_cpu_ns(struct reactor *reactor)
+{
+    return sim_node_of(reactor)->cpu_ns;
+}
+
 static uint64_t node_entropy(struct reactor *reactor)
 {
     return random_u64(&sim_node_of(reactor)->sim->random);
@@ -185,6 +190,7 @@ void sim_node_end(struct sim_node *node, struct reactor_scope before_scope)
     reactor_turn(&node->reactor);
     reactor_leave(before_scope);
     node->busy_until_ns = node->sim->now_ns + node->turn_ns;
+    node->cpu_ns += node->turn_ns;
     turn_plan(node);
 }
 
@@ -205,6 +211,7 @@ static void node_kick(struct reactor *reactor)
 const struct env_backend sim_backend = {
     .now_ns = node_now_ns,
     .wall_ns = node_wall_ns,
+    .cpu_ns = node_cpu_ns,
     .entropy = node_entropy,
     .pid = node_pid,
     .kick = node_kick,
@@ -223,6 +230,10 @@ const struct env_backend sim_backend = {
     .conn_close = sim_conn_close,
     .conn_resume = sim_conn_resume,
     .conn_progress = sim_conn_progress,
+    .http_new = sim_http_new,
+    .http_cancel = sim_http_cancel,
+    .http_free = sim_http_free,
+    .http_perform = sim_http_perform,
 };
 
 /* ---- nodes -------------------------------------------------------------------------------- */
@@ -261,6 +272,7 @@ struct sim_node *sim_node_new(struct sim *sim, const char *ip)
     list_init(&node->listeners);
     list_init(&node->attempts);
     reactor_init(&node->reactor, &sim_backend, mem_heap_new(true));
+    node->reactor.keyring = &sim->keyring;
     return node;
 }
 
@@ -369,6 +381,8 @@ struct sim *sim_new(uint64_t seed)
                                        .silence_timeout_ns = 5 * NS_PER_S};
     list_init(&sim->links);
     list_init(&sim->disks);
+    list_init(&sim->http_servers);
+    sim_keyring_init(sim);
     return sim;
 }
 

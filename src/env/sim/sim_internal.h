@@ -53,6 +53,11 @@ struct sim_key {
     bool stranger;
 };
 
+struct sim_disk_key {
+    struct format_uuid cluster;
+    uint8_t key[DISK_KEY_BYTES];
+};
+
 struct sim_node {
     struct reactor reactor; /* first member */
     struct sim *sim;
@@ -67,6 +72,7 @@ struct sim_node {
     int32_t clock_drift_ppm;
     int64_t wall_offset_ns;
     uint64_t turn_ns;       /* what a turn takes */
+    uint64_t cpu_ns;        /* what all turns have taken */
     uint64_t busy_until_ns; /* events wait until then */
     struct sim_event turn;
     struct list held;      /* events to run after the pause */
@@ -92,6 +98,10 @@ struct sim {
     struct sim_net_config net;
     struct list links; /* struct sim_link */
     struct list disks;
+    struct list http_servers;
+    struct disk_keyring keyring; /* of all machines */
+    struct sim_disk_key disk_keys[SIM_KEYS_MAX];
+    uint32_t disk_key_count;
 };
 
 extern const struct env_backend sim_backend;
@@ -154,6 +164,13 @@ void sim_backing_flip(struct sim_disk *disk, uint64_t offset, uint32_t bit);
 void sim_backing_peek(struct sim_disk *disk, uint64_t offset, void *data, size_t bytes);
 void sim_backing_free(struct sim_disk *disk);
 
+/* sim_http.c */
+struct http *sim_http_new(void);
+void sim_http_cancel(struct http *http);
+void sim_http_free(struct http *http);
+may_yield int sim_http_perform(struct http *http, const struct http_request *request,
+                               struct http_answer *answer);
+
 /* sim_key.c */
 int sim_key_new(const char *authority, const struct format_uuid *cluster, enum key_role role,
                 char text[KEY_TEXT_MAX]);
@@ -161,6 +178,8 @@ int sim_key_look(const char *text, struct key_owner *ret_owner, uint8_t ret_prin
 void sim_key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY_PRINT_BYTES],
                       char text[KEY_TEXT_MAX]);
 int sim_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count);
+/* No machine loses a disk key. */
+void sim_keyring_init(struct sim *sim);
 /* The key of a node that was given none. */
 void sim_keys_init(struct sim_node *node);
 /* The handshake: who is who. -ENOKEY: to cannot be called; -EKEYREJECTED. */

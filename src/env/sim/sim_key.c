@@ -110,6 +110,42 @@ void sim_keys_init(struct sim_node *node)
     node->key_count = 1;
 }
 
+/* ---- disk keys ------------------------------------------------------------------------------- */
+
+static int disk_key_find(void *context, const struct format_uuid *cluster,
+                         uint8_t ret_key[DISK_KEY_BYTES])
+{
+    const struct sim *sim = context;
+    for (uint32_t i = 0; i < sim->disk_key_count; i++) {
+        if (memcmp(&sim->disk_keys[i].cluster, cluster, sizeof *cluster) != 0)
+            continue;
+        memcpy(ret_key, sim->disk_keys[i].key, DISK_KEY_BYTES);
+        return 0;
+    }
+    return -ERR_NO_DISK_KEY;
+}
+
+static int disk_key_keep(void *context, const struct format_uuid *cluster,
+                         const uint8_t key[DISK_KEY_BYTES])
+{
+    struct sim *sim = context;
+    uint8_t known[DISK_KEY_BYTES];
+    if (disk_key_find(sim, cluster, known) == 0)
+        return memcmp(known, key, sizeof known) == 0 ? 0 : -EEXIST;
+    assert(sim->disk_key_count < SIM_KEYS_MAX);
+    struct sim_disk_key *row = &sim->disk_keys[sim->disk_key_count++];
+    row->cluster = *cluster;
+    memcpy(row->key, key, DISK_KEY_BYTES);
+    return 0;
+}
+
+void sim_keyring_init(struct sim *sim)
+{
+    sim->keyring = (struct disk_keyring){disk_key_find, disk_key_keep, sim};
+}
+
+/* ---- the handshake --------------------------------------------------------------------------- */
+
 int sim_keys_meet(const struct sim_node *from, const struct sim_node *to,
                   struct key_owner *ret_from, struct key_owner *ret_to)
 {

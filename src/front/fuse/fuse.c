@@ -513,6 +513,8 @@ static may_yield void front_drain(struct fuse_front *front)
     if (front->serving > 0)
         log_warn("fuse-end", "requests=%u effect=\"%s\"", front->serving,
                  front->leaves ? "left to the next daemon" : "abandoned");
+    if (!front->leaves)
+        client_leave(front->client);
 }
 
 static may_yield void front_start(struct fuse_front *front)

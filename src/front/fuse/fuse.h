@@ -27,6 +27,7 @@ enum { FUSE_DESCRIPTION_MAX = 4096 };
 struct fuse_load {
     uint32_t requests;
     uint64_t oldest_ns; /* how long the first of them has waited */
+    uint64_t ino;       /* of the file by which it was asked */
 };
 
 /* What a keeper process hands to each daemon that it starts (keep.c). */

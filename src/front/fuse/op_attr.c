@@ -9,6 +9,7 @@
 #include <sys/xattr.h>
 
 #include "base/mem.h"
+#include "client/client_quota.h"
 
 /* by_file: Linux names the open file if it wants the size for itself (a read, lseek), not for
  * stat(2). It drops the file's pages if it sees a new time. Those that it has written through are
@@ -168,6 +169,8 @@ int fuse_op_statfs(struct fuse_request *request)
     if (result < 0)
         return result;
     uint64_t inodes = client_count_inodes(request->front->client);
+    client_statfs_limit(request->front->client, &request->cred, request->head.nodeid, &statfs,
+                        &inodes);
     struct fuse_statfs_out out = {
         .blocks = statfs.size_bytes / 4096,
         .bfree = statfs.free_bytes / 4096,
@@ -241,7 +244,7 @@ static void load_of(const struct fuse_request *asks, struct fuse_load *ret_load)
 {
     const struct fuse_front *front = asks->front;
     const struct fuse_request *request;
-    *ret_load = (struct fuse_load){0};
+    *ret_load = (struct fuse_load){.ino = asks->head.nodeid};
     for (uint32_t i = 0; i < FUSE_PLACES; i++) {
         list_for_each (request, &front->places[i], link) {
             const struct fuse_row *row = fuse_row(request->head.opcode);
@@ -278,7 +281,7 @@ int fuse_op_getxattr(struct fuse_request *request)
         return result;
     if (name.bytes == strlen(FUSE_DESCRIPTION) && begins_with(name, FUSE_DESCRIPTION))
         return reply_description(request, in.size);
-    result = xattr_check(name);
+    result = begins_with(name, META_BELOW) ? 0 : xattr_check(name);
     if (result < 0)
         return result;
     if (flag_of(name) && client_lacks(request->front->client, request->head.nodeid, flag_of(name)))

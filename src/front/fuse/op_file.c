@@ -350,6 +350,25 @@ static may_yield void pages_end(struct fuse_request *request, struct client_inod
     client_pages_give(pages);
 }
 
+enum { READ_TRIES = 3 };
+
+/* Who recalls the pages does not wait for a slow read (CLIENT_PAGES_NS). Then others may have
+ * written there, and a program that begins to read now would get what came before. */
+static may_yield int read_fresh(struct client_file *file, const struct fuse_read_in *in,
+                                const struct client_inode *pages, struct client_data *ret_data)
+{
+    int result = 0;
+    for (uint32_t tries = 0; tries < READ_TRIES; tries++) {
+        const uint64_t began_ns = env_now_ns();
+        result = client_read(file, in->offset, in->size, ret_data);
+        if (result < 0 || env_now_ns() < began_ns + CLIENT_PAGES_NS || client_pages_last(pages) ||
+            tries + 1 == READ_TRIES)
+            break;
+        client_data_fini(ret_data);
+    }
+    return result;
+}
+
 int fuse_op_read(struct fuse_request *request)
 {
     struct fuse_read_in in;
@@ -364,7 +383,7 @@ int fuse_op_read(struct fuse_request *request)
     result = client_pages_take(file, in.offset, in.size, &pages);
     if (result < 0)
         return result;
-    result = client_read(file, in.offset, in.size, &data);
+    result = read_fresh(file, &in, pages, &data);
     if (result == 0) {
         result = fuse_reply_data(request, &data);
         client_data_fini(&data);

@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: MIT */
 /* The ioctls of chattr(1) and lsattr(1). Of all flags of inodes, servers keep immutable and
- * append-only. The kernel opens the file for each of these calls (fuse_fileattr_set); nothing is
- * read by that. It has checked that the caller owns it and has CAP_LINUX_IMMUTABLE. */
+ * append-only, and the project by which quotas count. The kernel opens the file for each of
+ * these calls (fuse_fileattr_set); nothing is read by that. It has checked that the caller owns
+ * it and has CAP_LINUX_IMMUTABLE. */
 #include "front/fuse/patience.h"
 
 #include <linux/fs.h>
+#include <sys/stat.h>
+
+#include "client/client_quota.h"
 
 /* The same in the two languages of the kernel. */
 static const struct {
@@ -42,7 +46,25 @@ static may_yield int get(struct fuse_request *request, const struct fuse_ioctl_i
         else
             out.flags |= kinds[i].flag;
     }
+    if (extended)
+        result = client_project(request->front->client, &request->cred, request->head.nodeid,
+                                &out.extended.fsx_projid);
+    if (result < 0)
+        return result;
+    if (extended && out.extended.fsx_projid && S_ISDIR(attr.mode))
+        out.extended.fsx_xflags |= FS_XFLAG_PROJINHERIT;
     return fuse_reply(request, &out, (uint32_t)sizeof out.head + bytes);
+}
+
+/* chattr writes back the project that it has read. Directories always hand theirs on. */
+static may_yield int set_project(struct fuse_request *request, uint32_t project)
+{
+    struct client *client = request->front->client;
+    uint32_t now;
+    int result = client_project(client, &request->cred, request->head.nodeid, &now);
+    if (result < 0 || now == project)
+        return result;
+    return client_set_project(client, &request->cred, request->head.nodeid, project);
 }
 
 static may_yield int set(struct fuse_request *request, const struct fuse_ioctl_in *in)
@@ -56,16 +78,18 @@ static may_yield int set(struct fuse_request *request, const struct fuse_ioctl_i
     if (result < 0)
         return result;
     if (is_extended)
-        flags = extended.fsx_xflags;
+        flags = extended.fsx_xflags & ~(uint32_t)FS_XFLAG_PROJINHERIT;
     for (uint32_t i = 0; i < ARRAY_COUNT(kinds); i++) {
         uint32_t theirs = is_extended ? kinds[i].xflag : kinds[i].flag;
         ours |= flags & theirs ? kinds[i].ours : 0;
         flags &= ~theirs;
     }
-    if (flags || extended.fsx_extsize || extended.fsx_projid || extended.fsx_cowextsize)
+    if (flags || extended.fsx_extsize || extended.fsx_cowextsize)
         return -EOPNOTSUPP;
     request->cred.uid = fuse_caller_uid(request);
-    result = client_protect(request->front->client, &request->cred, request->head.nodeid, ours);
+    result = is_extended ? set_project(request, extended.fsx_projid) : 0;
+    if (result == 0)
+        result = client_protect(request->front->client, &request->cred, request->head.nodeid, ours);
     if (result < 0)
         return result;
     fuse_forget_attr(request,

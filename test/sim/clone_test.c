@@ -1,0 +1,386 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: a clone begins as its snapshot, and from then on neither of the two sees what the other one
+ * does.
+ * Method: a volume and its clones, also clones of clones, are changed at random through two mounts.
+ * Before each step the text of each volume is known (tree.h). After changes in one of them, another
+ * one has to have the text that it had. Snapshots are taken of all, some of clones that nobody has
+ * looked into. They, and what is cloned from them, have to have the text of that moment. Now and
+ * then a node dies; in the end all lose their power, and the offline check finds nothing wrong.
+ * Virtual time; arguments: seeds. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/errors.h"
+#include "client/client_volume.h"
+#include "cluster_fsck.h"
+#include "map/admin.h"
+#include "tree.h"
+
+enum { NODES = 4, MOUNTS = 2, VOLUMES = 6, SNAPSHOTS = 10, STEPS = 24, CHANGES = 12 };
+#define PATIENCE_NS (20 * NS_PER_S)
+
+struct mount {
+    struct sim_node *host;
+    struct client *client;
+    struct map_client *map;
+};
+
+struct shot {
+    uint32_t volume; /* that it is of */
+    bool there;
+    bool cloned;
+    char text[TREE_TEXT_BYTES];
+};
+
+struct run {
+    struct cluster cluster;
+    struct random random;
+    struct mount mounts[MOUNTS];
+    struct mount *now;
+    struct tree tree;
+    uint32_t volume_count;
+    uint64_t volumes[VOLUMES];
+    struct shot shots[SNAPSHOTS];
+    char texts[2][TREE_TEXT_BYTES];
+    uint32_t changes;
+    uint32_t compared;
+    const char *failed;
+    int error;
+    bool done;
+};
+
+static const struct client_cred root = {.checked = true};
+
+static uint32_t below(struct run *run, uint32_t bound)
+{
+    return (uint32_t)random_below(&run->random, bound);
+}
+
+static may_yield void write_down(struct run *run, uint64_t dir, char *text)
+{
+    struct tree *tree = &run->tree;
+    tree->client = run->now->client;
+    tree_write_down(tree, dir, text);
+    if (tree->failed && !run->failed) {
+        run->failed = tree->failed;
+        run->error = tree->error;
+    }
+}
+
+static void expect(struct run *run, const char *what, const char *is, const char *was)
+{
+    uint32_t at = 0;
+    run->compared++;
+    if (run->failed || strcmp(is, was) == 0)
+        return;
+    while (is[at] == was[at])
+        at++;
+    at -= MIN(at, 60u);
+    printf("%s:\n  was ...%.200s\n  is  ...%.200s\n", what, was + at, is + at);
+    CHECK(-EBADMSG);
+}
+
+static struct slice name_of(const char *prefix, uint32_t number, char name[16])
+{
+    int bytes = snprintf(name, 16, "%s%u", prefix, number);
+    return slice_of(name, (size_t)bytes);
+}
+
+static may_yield uint64_t find(struct run *run, const char *path)
+{
+    struct wire_attr attr = {0};
+    CHECK(client_walk(run->now->client, &root, path, true, &attr));
+    return attr.ino;
+}
+
+static void open_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct mount *mount = run->now;
+    struct wire_attr attr = {0};
+    const struct client_place place = {CFS_ROOT_INO, slice_of("v0", 2)};
+    mount->client = cluster_client(&run->cluster, &mount->map);
+    if (run->volume_count == 0) {
+        CHECK(client_mknod(mount->client, &root, &place, S_IFDIR | 0755, 0, &attr));
+        CHECK(map_client_add_volume(mount->map, &(struct map_volume){.root = attr.ino},
+                                    env_now_ns() + PATIENCE_NS));
+        CHECK(client_set_volume(mount->client, &root, attr.ino, true));
+        run->volumes[run->volume_count++] = attr.ino;
+    }
+    run->done = true;
+}
+
+/* Change one volume; another one stays as it is. */
+static may_yield void change_one(struct run *run)
+{
+    uint32_t one = below(run, run->volume_count), other = below(run, run->volume_count);
+    uint32_t count = below(run, CHANGES);
+    bool looks = other != one && below(run, 2);
+    if (looks)
+        write_down(run, run->volumes[other], run->texts[0]);
+    run->tree.dir = run->volumes[one];
+    run->tree.client = run->now->client;
+    for (uint32_t i = 0; i < count && !run->failed; i++) {
+        int result = tree_change(&run->tree);
+        CHECK(tree_is_fine(result) ? 0 : result);
+        run->changes++;
+    }
+    if (looks)
+        write_down(run, run->volumes[other], run->texts[1]);
+    if (looks)
+        expect(run, "a volume has changed with another one", run->texts[1], run->texts[0]);
+}
+
+static may_yield void take(struct run *run, uint32_t number)
+{
+    struct shot *shot = &run->shots[number];
+    char name[16];
+    uint32_t silent;
+    shot->volume = below(run, run->volume_count);
+    const struct client_place place = {run->volumes[shot->volume], name_of("s", number, name)};
+    bool first = below(run, 2); /* else nobody may have looked into it when the snapshot is taken */
+    if (first)
+        write_down(run, place.dir, shot->text);
+    CHECK(client_snapshot(run->now->client, &root, &place, true, &silent));
+    if (!first)
+        write_down(run, place.dir, shot->text);
+    shot->there = true;
+}
+
+static may_yield uint64_t shot_dir(struct run *run, uint32_t number)
+{
+    char path[64];
+    (void)snprintf(path, sizeof path, "/v%u/.snapshots/s%u", run->shots[number].volume, number);
+    return find(run, path);
+}
+
+/* A snapshot of a clone that nobody has looked into: its text is that of the origin. Then a part of
+ * the clone goes. */
+static may_yield void take_unseen(struct run *run, uint32_t volume, const char *text)
+{
+    struct shot *shot = NULL;
+    char name[16];
+    uint32_t silent, number = 0;
+    while (number < SNAPSHOTS && run->shots[number].there)
+        number++;
+    if (number == SNAPSHOTS)
+        return;
+    const struct client_place place = {run->volumes[volume], name_of("s", number, name)};
+    CHECK(client_snapshot(run->now->client, &root, &place, true, &silent));
+    shot = &run->shots[number];
+    *shot = (struct shot){.volume = volume, .there = true};
+    memcpy(shot->text, text, sizeof shot->text);
+    for (uint32_t i = 3; i < 7; i++) { /* files of tree.c */
+        int result = client_unlink(run->now->client, &root, place.dir, name_of("f", i, name));
+        CHECK(tree_is_fine(result) ? 0 : result);
+    }
+    if (run->failed)
+        return;
+    write_down(run, shot_dir(run, number), run->texts[0]);
+    expect(run, "a snapshot of a clone has changed", run->texts[0], shot->text);
+}
+
+static may_yield void clone(struct run *run, uint32_t number)
+{
+    struct client *client = run->now->client;
+    char name[16];
+    const struct client_place place = {CFS_ROOT_INO, name_of("v", run->volume_count, name)};
+    struct wire_attr attr = {0};
+    uint64_t dir = shot_dir(run, number);
+    CHECK(client_mknod(client, &root, &place, S_IFDIR | 0755, 0, &attr));
+    CHECK(client_clone(client, &root, &attr, dir, env_now_ns() + PATIENCE_NS));
+    if (run->failed)
+        return;
+    run->volumes[run->volume_count++] = attr.ino;
+    run->shots[number].cloned = true;
+    uint32_t what = below(run, 3);
+    if (what == 0)
+        return; /* it is looked at later, or never */
+    if (what == 1) {
+        take_unseen(run, run->volume_count - 1, run->shots[number].text);
+        return;
+    }
+    write_down(run, attr.ino, run->texts[0]);
+    expect(run, "a clone is not what the snapshot is", run->texts[0], run->shots[number].text);
+}
+
+static void step_fiber(void *arg)
+{
+    struct run *run = arg;
+    uint32_t number = below(run, SNAPSHOTS);
+    change_one(run);
+    if (!run->failed && !run->shots[number].there) {
+        take(run, number);
+    } else if (!run->failed) {
+        write_down(run, shot_dir(run, number), run->texts[0]);
+        expect(run, "a snapshot has changed", run->texts[0], run->shots[number].text);
+        if (run->volume_count < VOLUMES - 1 && below(run, 2) && !run->failed)
+            clone(run, number);
+    }
+    run->done = true;
+}
+
+static may_yield void remove_tree(struct run *run, uint64_t dir)
+{
+    struct client *client = run->now->client;
+    struct client_readdir what = {.dir = dir, .bytes = 4096};
+    struct client_dir_page page;
+    struct client_dirent entry;
+    int more = 1;
+    while (!run->failed && more > 0) { /* from the start: each turn takes some */
+        CHECK(client_readdir(client, &root, &what, &page));
+        uint32_t count = 0;
+        while (!run->failed && (more = client_dir_next(&page, &entry)) > 0) {
+            bool is_dir = S_ISDIR(entry.mode);
+            if (is_dir)
+                remove_tree(run, entry.ino);
+            CHECK(is_dir ? client_rmdir(client, &root, dir, entry.name)
+                         : client_unlink(client, &root, dir, entry.name));
+            count++;
+        }
+        CHECK(more);
+        more = count > 0;
+        client_dir_page_fini(&page);
+    }
+}
+
+/* The clones go, the youngest first, with their snapshots. */
+static void remove_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct mount *mount = run->now;
+    char name[16];
+    uint32_t silent;
+    while (run->volume_count > 1 && !run->failed) {
+        const uint32_t last = --run->volume_count;
+        const uint64_t dir = run->volumes[last];
+        for (uint32_t i = 0; i < SNAPSHOTS && !run->failed; i++) {
+            const struct client_place place = {dir, name_of("s", i, name)};
+            if (run->shots[i].there && run->shots[i].volume == last)
+                CHECK(client_snapshot(mount->client, &root, &place, false, &silent));
+        }
+        remove_tree(run, dir);
+        int result = -EBUSY;
+        for (uint32_t i = 0; i < 100 && result == -EBUSY; i++) { /* snapshots go by and by */
+            result = client_set_volume(mount->client, &root, dir, false);
+            fiber_sleep(100 * NS_PER_MS);
+        }
+        CHECK(result);
+        const struct map_volume *volume = map_view_volume_at(map_client_view(mount->map), dir);
+        CHECK(volume ? 0 : -EBADMSG);
+        if (!run->failed)
+            CHECK(map_client_remove_volume(mount->map, volume->id, env_now_ns() + PATIENCE_NS));
+    }
+    run->done = true;
+}
+
+/* A snapshot that a clone began with stays. */
+static void end_fiber(void *arg)
+{
+    struct run *run = arg;
+    char name[16];
+    uint32_t silent;
+    for (uint32_t i = 0; i < SNAPSHOTS && !run->failed; i++) {
+        const struct shot *shot = &run->shots[i];
+        const struct client_place place = {run->volumes[shot->volume], name_of("s", i, name)};
+        if (!shot->there)
+            continue;
+        int result = client_snapshot(run->now->client, &root, &place, false, &silent);
+        CHECK(result == (shot->cloned ? -EBUSY : 0) ? 0 : -EBADMSG);
+        run->shots[i].there = shot->cloned;
+    }
+    run->done = true;
+}
+
+static void step(struct run *run, fiber_fn fn)
+{
+    run->now = &run->mounts[below(run, MOUNTS)];
+    run->done = false;
+    if (!run->failed)
+        CHECK(cluster_run_fiber(&run->cluster, run->now->host, fn, run, &run->done)
+                  ? 0
+                  : -ERR_TIMED_OUT);
+}
+
+/* A node dies while the step goes on, and comes back. */
+static void step_with_death(struct run *run, uint32_t index)
+{
+    struct cluster *cluster = &run->cluster;
+    cluster_crash(cluster, index);
+    step(run, step_fiber);
+    cluster_restart(cluster, index);
+    sim_run_for(cluster->sim, 10 * NS_PER_S);
+}
+
+/* One more clone is looked into, and at once nobody has power any more. */
+static void last_fiber(void *arg)
+{
+    struct run *run = arg;
+    uint32_t number = 0;
+    while (number < SNAPSHOTS && !run->shots[number].there)
+        number++;
+    if (number < SNAPSHOTS && !run->failed)
+        clone(run, number);
+    if (!run->failed)
+        write_down(run, run->volumes[run->volume_count - 1], run->texts[0]);
+    run->done = true;
+}
+
+static void lose_all_power(struct run *run)
+{
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_power_off(&run->cluster, i);
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_restart(&run->cluster, i);
+    sim_run_for(run->cluster.sim, 30 * NS_PER_S);
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    (void)asked;
+    static const char *const hosts[MOUNTS] = {"10.0.0.100", "10.0.0.101"};
+    struct run *run = calloc(1, sizeof *run);
+    struct fsck_counts counts;
+    random_init(&run->random, seed);
+    run->tree.random = &run->random;
+    cluster_start(&run->cluster, seed, NODES, 2);
+    for (uint32_t i = 0; i < MOUNTS; i++) {
+        run->mounts[i].host = sim_node_new(run->cluster.sim, hosts[i]);
+        run->now = &run->mounts[i];
+        run->done = false;
+        CHECK(cluster_run_fiber(&run->cluster, run->now->host, open_fiber, run, &run->done)
+                  ? 0
+                  : -ERR_TIMED_OUT);
+    }
+    for (uint32_t i = 0; i < STEPS && !run->failed; i++) {
+        if (i % 8 == 7)
+            step_with_death(run, below(run, NODES));
+        else
+            step(run, step_fiber);
+    }
+    step(run, seed % 2 ? end_fiber : last_fiber);
+    if (seed % 2 == 0)
+        lose_all_power(run);
+    else
+        step(run, remove_fiber);
+    sim_run_for(run->cluster.sim, 15 * NS_PER_S);
+    if (!run->failed && cluster_fsck(&run->cluster, true, &counts) > 0)
+        run->failed = "the offline check finds something";
+    if (!run->failed && seed % 2 && counts.cloned > 0)
+        run->failed = "something is left of clones";
+    bool passed = !run->failed;
+    printf("%s seed %llu: %u volumes, %u changes, %u times compared, %s %d\n",
+           passed ? "ok" : "FAILED", (unsigned long long)seed, run->volume_count, run->changes,
+           run->compared, run->failed ? run->failed : "no error", run->error);
+    cluster_free(&run->cluster);
+    free(run);
+    return passed;
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, 4, run_seed);
+}

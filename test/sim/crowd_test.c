@@ -1,0 +1,162 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: what a crowd of clients leaves on one file can be removed, although it does not fit into
+ * one record: file locks, and shares of the write lease. Other files do not wait for it.
+ * Method: the file's primary gets rows of clients that never were. Then it looks for locks that are
+ * left, and takes the lease back. In the end, no row is there. Virtual time; arguments: seeds. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "cluster_fsck.h"
+#include "meta/range_row.h"
+#include "meta/sharer.h"
+#include "node/node_internal.h"
+
+enum { NODES = 3, COPIES = 2, CROWD = 3000, PART = 500 };
+#define SWEPT_NS (15 * NS_PER_S) /* sessions may come back for 10 s */
+
+struct run {
+    struct cluster cluster;
+    struct client *client;
+    struct map_client *map;
+    uint64_t ino;   /* where the crowd was */
+    uint64_t other; /* a file that is looked at later */
+    const char *failed;
+    int error;
+    bool done;
+};
+
+static const struct client_cred root = {.checked = true};
+
+static may_yield uint64_t make(struct run *run, const char *name)
+{
+    const struct client_place place = {CFS_ROOT_INO, slice_of(name, strlen(name))};
+    struct wire_attr attr = {0};
+    CHECK(client_mknod(run->client, &root, &place, S_IFREG | 0644, 0, &attr));
+    return attr.ino;
+}
+
+static void make_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->client = cluster_client(&run->cluster, &run->map);
+    run->ino = make(run, "crowded");
+    run->other = make(run, "other");
+    CHECK(run->ino < run->other ? 0 : -ERANGE);
+    run->done = true;
+}
+
+static void put_lock(struct store_batch *batch, uint32_t group, uint64_t ino, uint64_t session)
+{
+    const struct range_lock lock = {.last = 99, .mode = RANGE_SHARED};
+    const struct range_owner owner = {.session = session, .id = 1};
+    struct meta_key key;
+    key_lock(&key, group, ino, &owner);
+    store_batch_put(batch, key_slice(&key), slice_of(&lock, sizeof lock));
+}
+
+static may_yield void put_crowd(struct run *run, struct meta_group *mg)
+{
+    struct store_batch batch;
+    struct meta_key key;
+    uint64_t seq;
+    store_batch_init(&batch);
+    put_lock(&batch, mg->id, run->other, 1);
+    for (uint64_t session = 1; session <= CROWD; session++) {
+        put_lock(&batch, mg->id, run->ino, session);
+        key_sharer(&key, mg->id, run->ino, session);
+        store_batch_put(&batch, key_slice(&key), slice_of("", 0));
+        if (session % PART > 0)
+            continue;
+        CHECK(meta_append(mg, &batch, &seq));
+        store_batch_reset(&batch);
+    }
+    store_batch_fini(&batch);
+}
+
+/* Several share the write lease of the file, or nobody has it any more. */
+static may_yield void set_shared(struct run *run, struct meta_group *mg, bool on)
+{
+    struct meta_txn txn;
+    struct txn_inode *inode;
+    txn_begin(&txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
+    int result = txn_inode(&txn, run->ino, &inode);
+    if (result == 0) {
+        inode->row.writer = on ? META_WRITERS : 0;
+        inode->dirty = true;
+        result = on ? 0 : sharers_remove(&txn, inode);
+    }
+    if (result == 0)
+        result = txn_commit(&txn);
+    if (result == 0)
+        result = meta_wait(mg, txn.seen_seq);
+    txn_end(&txn);
+    CHECK(result);
+}
+
+static may_yield uint32_t count_rows(struct run *run, struct meta_group *mg, enum meta_table table)
+{
+    struct group_iter *iter = group_iter_new(mg->group);
+    struct meta_key from, end;
+    struct slice key, value;
+    uint64_t seen_seq = 0;
+    uint32_t count = 0;
+    int result;
+    key_table_only(&from, mg->id, table);
+    key_table_only(&end, mg->id, table + 1);
+    group_iter_seek(iter, key_slice(&from));
+    while ((result = group_iter_next(iter, key_slice(&end), &key, &value, &seen_seq)) > 0)
+        count++;
+    group_iter_free(iter);
+    CHECK(result);
+    return count;
+}
+
+/* On the primary. */
+static void crowd_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct map_group *group = map_view_of_ino(map_client_view(run->map), run->ino);
+    struct meta_service *service = run->cluster.members[group->primary - 1].node->meta;
+    struct meta_group *mg;
+    CHECK(meta_find_serving(service, group->id, 0, true, &mg));
+    if (run->failed)
+        return;
+    put_crowd(run, mg);
+    set_shared(run, mg, true);
+    CHECK(count_rows(run, mg, META_TABLE_LOCK) == CROWD + 1 ? 0 : -ENOENT);
+    CHECK(count_rows(run, mg, META_TABLE_SHARER) == CROWD ? 0 : -ENOENT);
+    range_sweep(mg);
+    set_shared(run, mg, false);
+    fiber_sleep(SWEPT_NS);
+    CHECK(count_rows(run, mg, META_TABLE_LOCK) == 0 ? 0 : -EEXIST);
+    CHECK(count_rows(run, mg, META_TABLE_SHARER) == 0 ? 0 : -EEXIST);
+    meta_group_put(mg);
+    run->done = true;
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    (void)asked;
+    struct run *run = calloc(1, sizeof *run);
+    struct fsck_counts found;
+    cluster_start(&run->cluster, seed, NODES, COPIES);
+    struct sim_node *host = sim_node_new(run->cluster.sim, "10.0.0.100");
+    bool passed = cluster_run_fiber(&run->cluster, host, make_fiber, run, &run->done);
+    if (passed && !run->failed) {
+        uint32_t primary = map_view_of_ino(map_client_view(run->map), run->ino)->primary;
+        passed = cluster_run_fiber(&run->cluster, run->cluster.members[primary - 1].sim_node,
+                                   crowd_fiber, run, &run->done);
+    }
+    passed = passed && !run->failed && cluster_fsck(&run->cluster, true, &found) == 0;
+    printf("%s seed %llu %s %d\n", passed ? "ok" : "FAILED", (unsigned long long)seed,
+           run->failed ? run->failed : "no error", run->error);
+    cluster_free(&run->cluster);
+    free(run);
+    return passed;
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, 1, run_seed);
+}

@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: MIT
+"""Dedup: a tree and its copy take the room of one, and each is whole without the other.
+
+With another tree, to see what it takes:  CLAUDEFS_DEDUP_TREE=/usr test/system/dedup.py
+"""
+import os
+import shutil
+import time
+
+import trees
+from cluster import Cluster, check, main, note, run, wait_for
+
+MIB = 1 << 20
+TREE = os.environ.get("CLAUDEFS_DEDUP_TREE", "/usr/share/perl")
+INLINE = 4096  # files up to that size are with the metadata
+
+
+def packed(demo):
+    return demo.status()["packed"]
+
+
+def pack(demo, names, least, seconds):
+    """Copy the tree byte by byte to each name, and wait until nearly all of it is packed."""
+    begin = time.monotonic()
+    for name in names:
+        run("cp", "-a", TREE, f"{demo.mnt}/rest/{name}", timeout=seconds)
+    os.sync()
+    wait_for(lambda: packed(demo)["packed_bytes"] >= least, seconds, "the files to be packed", 0.2)
+    found = packed(demo)
+    note(f"{found['packed_bytes'] / MIB:.1f} MiB of files take {found['disk_bytes'] / MIB:.1f} MiB, "
+         f"{found['equal_bytes'] / MIB:.1f} MiB are equal to others, after {time.monotonic() - begin:.0f} s")
+    return found
+
+
+def compare(demo, name):
+    """By a new mount, which has nothing in its caches."""
+    with demo.second_mount("ro") as fresh:
+        trees.compare(TREE, os.path.join(fresh, "rest", name), link_times=False)
+
+
+def files_of(top):
+    paths = [os.path.join(folder, name) for folder, _, names in os.walk(top) for name in names]
+    return [path for path in paths if not os.path.islink(path)]
+
+
+def test():
+    sizes = [os.stat(path).st_size for path in files_of(TREE)]
+    large = sum(size for size in sizes if size > INLINE)
+    seconds = 120 + large // MIB
+    demo = Cluster(nodes=3, copies=2, size="1G" if large < 200 * MIB else "32G")
+    demo.claudefs("volume", "create", "/rest")
+    demo.claudefs("volume", "set", "/rest", "redundancy=2+1", "pack_after=1s", "compress=zstd", "dedup=on")
+    found = pack(demo, ["one", "two"], 1.95 * large, seconds)  # they rest, and are packed, at the same time
+    share = found["disk_bytes"] * 2 / 3 / sum(sizes)
+    note(f"before redundancy, both copies take {share:.2f} of the size of one")
+    check(found["equal_bytes"] > 0.8 * large, f"nearly all of the copy is found: {found}")
+    check(share < 0.6, f"two copies take under 0.6 of one: {share}")
+    demo.kill(2)
+    compare(demo, "two")
+    demo.start(2)
+    demo.wait_ok(seconds)
+    shutil.rmtree(f"{demo.mnt}/rest/one")  # groups go on holding what the second one needs
+    nodes = [node["id"] for node in demo.status()["nodes"]]
+    demo.kill_all(nodes)
+    for node in nodes:
+        demo.start(node)
+    demo.wait_ok(seconds)
+    compare(demo, "two")
+    shutil.rmtree(f"{demo.mnt}/rest/two")
+    wait_for(demo.has_no_packs, seconds, "all packs to go", 0.2)
+    demo.down()
+    report = demo.claudefs("fsck").strip()
+    note(report.split("\n")[-1])
+    # Notes may stay: the servers were stopped while they still deleted the inodes of small files.
+    check(report.split("\n")[-1].startswith("0 problems,"), report[-2000:])
+    check(" 0 B packed" in report, report[-2000:])
+
+
+main(test)

@@ -1,0 +1,108 @@
+# SPDX-License-Identifier: MIT
+"""Copies of files share their blocks: cp takes neither time nor room, and both sides are independent,
+also after a death, in snapshots, and on a node that got its data later."""
+import filecmp
+import json
+import os
+import subprocess
+import time
+
+from cluster import Cluster, check, main, note, run, wait_for
+
+MIB = 1 << 20
+SIZE = 512 * MIB
+
+
+def used(demo):
+    return sum(node["used_bytes"] for node in demo.status()["nodes"])
+
+
+def put(path, data, offset=0):
+    with open(path, "r+b" if os.path.exists(path) else "wb") as file:
+        file.seek(offset)
+        file.write(data)
+        os.fsync(file.fileno())
+
+
+def same(left, right):
+    return filecmp.cmp(left, right, shallow=False)
+
+
+def copy(demo, source, target):
+    """Returns seconds and bytes that it took."""
+    before, begin = used(demo), time.monotonic()
+    run("cp", source, target)
+    seconds = time.monotonic() - begin
+    os.sync()
+    return seconds, used(demo) - before
+
+
+def test():
+    demo = Cluster(size="8G")
+    home = f"{demo.mnt}/home"
+    demo.claudefs("volume", "create", "/home")
+    large, twin, third = f"{home}/large", f"{home}/twin", f"{home}/third"
+    block = os.urandom(MIB)
+    begin = time.monotonic()
+    with open(large, "wb") as file:
+        for i in range(SIZE // MIB):
+            file.write(i.to_bytes(8, "little") + block[8:])
+        file.write(b"the end")
+        os.fsync(file.fileno())
+    written = time.monotonic() - begin
+
+    seconds, grown = copy(demo, large, twin)
+    note(f"{SIZE // MIB} MiB: written in {written:.2f} s, copied in {seconds:.2f} s and {grown // 1024} KiB")
+    check(grown < SIZE // 50, f"a copy takes no room: {grown} bytes")
+    check(same(large, twin), "a copy is what it was made from")
+    check(os.stat(twin).st_blocks >= SIZE // 512, "du counts shared blocks as the file's")
+
+    old = f"{home}/old"  # what must stay as it is, on the local disk
+    run("cp", large, f"{demo.dir}/old")
+    put(twin, b"x" * 100000, 5 * MIB + 77)
+    put(large, b"y" * 3000, 300 * MIB)
+    with open(f"{demo.dir}/old", "rb") as was, open(large, "rb") as now, open(twin, "rb") as other:
+        for at in (5 * MIB, 300 * MIB, 301 * MIB, SIZE - MIB):
+            for file in (was, now, other):
+                file.seek(at)
+            then = was.read(MIB)
+            check((now.read(MIB) == then) == (at != 300 * MIB), f"a write to the copy stays there, at {at}")
+            check((other.read(MIB) == then) == (at != 5 * MIB), f"and one to the original, at {at}")
+
+    demo.claudefs("snapshot", "create", "/home", "monday")
+    shot = f"{home}/.snapshots/monday/large"
+    run("cp", large, f"{demo.dir}/monday")
+    os.truncate(large, 0)
+    seconds, grown = copy(demo, shot, third)
+    check(grown < SIZE // 50 and same(third, f"{demo.dir}/monday"), f"a snapshot's file is shared, too: {grown}")
+    seconds, grown = copy(demo, shot, large)
+    check(grown < SIZE // 50 and same(large, third), f"also where it was: {grown}")
+
+    demo.kill(2)
+    put(third, b"z" * MIB, 9 * MIB)
+    check(same(large, f"{demo.dir}/monday"), "a node less changes nothing")
+    demo.start(2)
+    demo.claudefs("demo", "add", timeout=60)
+    put(third, b"u" * MIB, 11 * MIB)
+    os.unlink(twin)
+    wait_for(lambda: demo.status()["health"] == "ok" and not demo.status()["jobs"], 120, "replicas to move", 0.2)
+    demo.kill(1)
+    check(same(large, f"{demo.dir}/monday"), "a node that was filled meanwhile has the shared blocks")
+    demo.start(1)
+    demo.wait_ok(60)
+
+    refused = subprocess.run(["cp", "--reflink=always", large, old], capture_output=True, text=True, check=False)
+    check(refused.returncode != 0, "kernels do not pass FICLONE on (docs/limits.md)")
+
+    full = used(demo)
+    for path in (large, third, old):
+        if os.path.exists(path):
+            os.unlink(path)
+    demo.claudefs("snapshot", "rm", "/home", "monday")
+    wait_for(lambda: used(demo) < full - SIZE, 60, f"the room to be given back: {full} were used", 0.5)
+    demo.down()
+    report = json.loads(demo.claudefs("fsck", "--json", "--data"))
+    check(report["problems"] == 0, f"fsck: {report}")
+
+
+main(test)
