@@ -104,7 +104,7 @@ struct fuse_waited {
 struct fuse_size {
     uint64_t ino;
     uint64_t size;
-    uint64_t at_ns;
+    uint64_t grown_ns; /* when an answer that it may drop made the file longer; 0: none did */
 };
 
 struct fuse_front {
@@ -231,12 +231,12 @@ struct fuse_notice *fuse_forget_name(struct fuse_front *front, uint64_t dir, str
 /* Has it forgotten the name, by the deadline? */
 may_yield bool fuse_notice_await(struct fuse_notice *notice, uint64_t deadline_ns);
 void fuse_notice_put(struct fuse_notice *notice);
-/* The answer to a request has a file's size. */
+/* The answer to a request has a file's size, and the kernel takes it in any case. */
 void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr);
-/* The kernel takes a file to reach this far at least, by what it has written itself. */
+/* The kernel takes a file to reach this far at least: it has written there, or listed the file. */
 void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end);
-/* The same for an answer that does not change it. Does the kernel take no notice, because it had to
- * forget something meanwhile? Then see to it that it knows a greater size all the same. */
+/* The answer to a question has a file's size. The kernel drops such an answer if it had to forget
+ * something meanwhile. Then it is told a greater size in another way. */
 may_yield void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr);
 /* While the kernel drops pages of an inode. */
 struct fuse_drop {

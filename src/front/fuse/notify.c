@@ -20,7 +20,11 @@
  * Others come too early. The kernel learns of an inode only when the program runs on that has asked
  * for its name. Before that it says that it does not know the inode, and would believe our old
  * answer later. So it is told again, for ANSWER_LATE_NS after that answer. About an inode that it
- * knows, it drops such answers itself. */
+ * knows, it drops such answers itself.
+ *
+ * Limits. Nothing can tell the kernel a smaller size in place of an answer that it drops. So if a
+ * file was cut, and changes again during the lseek(SEEK_END) that asks first, that call may give the
+ * old end. */
 #include "front/fuse/root.h"
 
 #include <string.h>
@@ -113,7 +117,7 @@ static struct fuse_size *size_row(struct fuse_front *front, uint64_t ino)
 void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr)
 {
     if (S_ISREG(attr->mode))
-        *size_row(front, attr->ino) = (struct fuse_size){attr->ino, attr->size, env_now_ns()};
+        *size_row(front, attr->ino) = (struct fuse_size){.ino = attr->ino, .size = attr->size};
 }
 
 void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end)
@@ -123,12 +127,18 @@ void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end)
         size->size = MAX(size->size, end);
 }
 
+/* May the kernel still drop an answer that made the file longer? */
+static bool is_under_way(const struct fuse_size *size)
+{
+    return size->grown_ns != 0 && env_now_ns() < size->grown_ns + ANSWER_LATE_NS;
+}
+
 /* The kernel drops an answer that was under way when it is told to forget. So it is told the size
  * of that answer before. */
 static may_yield void push_size(struct fuse_front *front, struct fuse_device *device, uint64_t ino)
 {
     const struct fuse_size *size = size_row(front, ino);
-    if (size->ino != ino || size->size == 0 || env_now_ns() >= size->at_ns + ANSWER_LATE_NS)
+    if (size->ino != ino || size->size == 0 || !is_under_way(size))
         return;
     struct fuse_notice *notice = notice_new(device, ino);
     notice->what.store =
@@ -170,15 +180,18 @@ void fuse_forget_pages(struct fuse_request *request, uint64_t ino, uint64_t from
     (void)forget_inode(request->front, request->device, ino, (int64_t)from, bytes);
 }
 
-/* Only if the file has grown: the kernel takes no notice of the answer then, and can be told a
- * greater size by a store, but not a smaller one. */
+/* A store makes the kernel drop the answer, and cannot make a file shorter. So it is sent only if
+ * the file has grown, or if the answer is surely dropped anyway. */
 void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
 {
+    if (!S_ISREG(attr->mode))
+        return;
     const uint64_t forgot_ns = request->front->forgot_ns[hash_u64(attr->ino) % FUSE_NAMED];
-    const struct fuse_size *known = size_row(request->front, attr->ino);
-    bool grown = known->ino != attr->ino || attr->size > known->size;
-    fuse_note_size(request->front, attr);
-    if (S_ISREG(attr->mode) && grown && forgot_ns + ASKED_NS >= request->begun_ns)
+    struct fuse_size *size = size_row(request->front, attr->ino);
+    const bool known = size->ino == attr->ino, grown = known && attr->size > size->size;
+    const bool news = !known || grown || is_under_way(size);
+    *size = (struct fuse_size){attr->ino, attr->size, news ? env_now_ns() : 0};
+    if (grown ? forgot_ns + ASKED_NS >= request->begun_ns : !known && forgot_ns > request->begun_ns)
         fuse_forget_pages(request, attr->ino, 0, 0); /* as if it had heard of the size */
 }
 

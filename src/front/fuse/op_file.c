@@ -259,6 +259,7 @@ static may_yield int reply_created(struct fuse_request *request, const struct fu
         return result;
     }
     client_file_attr(file, &attr);
+    fuse_note_size(request->front, &attr);
     fuse_entry_encode(request, &attr, &out.entry);
     open_encode(request->front, file, in->flags, &out.open);
     fuse_keep_file(request, &out.open);

@@ -274,6 +274,7 @@ void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *att
     *ret_entry = (struct fuse_entry_out){.nodeid = fuse_node_of(request->front, attr->ino)};
     client_past_hold(client, attr->ino);
     *fuse_named_ns(request->front, attr->ino) = env_now_ns();
+    fuse_note_end(request->front, attr->ino, attr->size);
     duration_encode(name_ns, &ret_entry->entry_valid, &ret_entry->entry_valid_nsec);
     if (request->head.opcode == FUSE_TMPFILE) /* an overlay goes on by this name, which is none */
         ret_entry->entry_valid = UINT32_MAX;
