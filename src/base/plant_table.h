@@ -139,6 +139,7 @@ X(DATA_CELLS_STAY, "dense", 1, "cells stay on a fast device when its host gets a
 X(DATA_SHARED_FREED, "data-fake", 1, "shared blocks are freed while one row still refers to them")
 X(DATA_SHARED_KEPT, "data-fake", 1, "shared blocks are not let go by rows that refer to them")
 X(DATA_STREAM_DROPPED, "stream", 4, "a pack is given back while a stream is making it")
+X(DATA_STREAM_UNHELD, "stream", 4, "a stream refers to bytes that another group had once")
 X(DATA_STREAM_UNWRITTEN, "stream", 4, "a stream refers to a pack that lacks a cell")
 X(DATA_JOB_BELIEVED, "stream", 4, "what another node has compressed is not checked")
 X(DATA_JOB_UNDONE, "job", 2, "a job counts as done though its helper has failed")

@@ -13,17 +13,18 @@
 struct data_service;
 
 struct data_counters {
-    uint64_t checksum_errors; /* blocks that failed on read */
-    uint64_t repairs;         /* of these, rewritten from another member */
-    uint64_t losses;          /* no member had a good copy */
-    uint64_t scrubbed_bytes;  /* read and verified by scrubs */
-    uint64_t scrubs;          /* completed */
-    uint64_t scrub_found;     /* extents that scrubs found damaged */
-    uint64_t streamed_bytes;  /* of writes that went into packs at once */
-    uint64_t bundled_bytes;   /* of these, compressed by their clients */
-    uint64_t helped_bytes;    /* that other targets have compressed for this one */
-    uint64_t helped_parities; /* packs for which they made the parity, */
-    uint64_t helped_blobs;    /* and which they encrypted and uploaded */
+    uint64_t checksum_errors;      /* blocks that failed on read */
+    uint64_t repairs;              /* of these, rewritten from another member */
+    uint64_t losses;               /* no member had a good copy */
+    uint64_t scrubbed_bytes;       /* read and verified by scrubs */
+    uint64_t scrubs;               /* completed */
+    uint64_t scrub_found;          /* extents that scrubs found damaged */
+    uint64_t streamed_bytes;       /* of writes that went into packs at once, */
+    uint64_t streamed_equal_bytes; /* and of those that others had already */
+    uint64_t bundled_bytes;        /* of these, compressed by their clients */
+    uint64_t helped_bytes;         /* that other targets have compressed for this one */
+    uint64_t helped_parities;      /* packs for which they made the parity, */
+    uint64_t helped_blobs;         /* and which they encrypted and uploaded */
 };
 
 /* Create the service before the group host (which takes the ops). data_service_start binds it to

@@ -397,7 +397,13 @@ static bool stream_is_valid(const struct disk_data_record *head,
         record->payload.bytes != sizeof *head + sizeof stream)
         return false;
     memcpy(&stream, (const uint8_t *)record->payload.data + sizeof *head, sizeof stream);
-    return stream.pack != 0 && stream.pack < DATA_PACKED && bundle_is_valid(&stream.shape) &&
+    for (uint32_t i = 0; i < DATA_STREAM_FARS; i++) {
+        if ((stream.far[i] == 0) == (stream.pack == 0) || stream.far[i] >= DATA_PACKED)
+            return false;
+    }
+    if (stream.pack == 0 && (stream.shape.method != PACK_RAW || stream.offset != 0))
+        return false;
+    return stream.pack < DATA_PACKED && bundle_is_valid(&stream.shape) &&
            stream.shape.blocks == head->blocks && stream.offset <= PACK_BYTES_MAX - DATA_IO_MAX;
 }
 

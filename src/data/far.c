@@ -40,7 +40,8 @@
  * there, and three records. A read takes one more step.
  *
  * Limits. What was packed before its volume wanted this is not found. Pieces are compared as a
- * whole: up to 256 KiB, at the same places of their files. */
+ * whole: up to 256 KiB, at the same places of their files. A stream is compared MiB by MiB
+ * (stream.c). */
 #include "data/far.h"
 
 #include <stdlib.h>
@@ -52,10 +53,15 @@
 #include "data/packer.h"
 #include "env/gather.h"
 #include "env/key.h"
+#include "map/bucket.h"
 
-#define GET_NS  (4 * NS_PER_S) /* below MAP_ASK_TRY_NS: the client still waits */
-#define DROP_NS (10 * NS_PER_S)
-enum { FAR_FIBERS = 32 }; /* so that flushes of many groups are one of the device */
+#define GET_NS       (4 * NS_PER_S) /* below MAP_ASK_TRY_NS: the client still waits */
+#define DROP_NS      (10 * NS_PER_S)
+#define COMES_MIN_NS (4 * NS_PER_MS)   /* a stream waits for another one with the same bytes, */
+#define COMES_MAX_NS (256 * NS_PER_MS) /* twice as long each time */
+
+/* So wide that flushes of many groups are one of the device. */
+static const struct gather_width far_width = {"data-far", 32};
 
 _Static_assert((int)HOLD_HASH_BYTES == (int)KEY_PRINT_BYTES, "key_hash makes them");
 
@@ -152,7 +158,7 @@ static may_yield int fill_far(void *context, uint32_t index)
     if (!far->is_held)
         return 0;
     int result = data_fill_append(&change, far->pack.number, &frame, 1);
-    piece->is_far = result == 0;
+    piece->far = result == 0 ? far->pack.number : 0;
     return result;
 }
 
@@ -163,21 +169,19 @@ static int by_holder(const void *a, const void *b)
     return one < two ? -1 : one > two;
 }
 
+/* Log the far packs, and have their blocks held. */
 static may_yield int make(struct far_work *work)
 {
-    const struct gather_width width = {"data-far", FAR_FIBERS};
     qsort(work->fars, work->count, sizeof work->fars[0], by_holder);
     for (uint32_t i = 0; i < work->count; i++) {
         if (i == 0 || by_holder(&work->fars[i - 1], &work->fars[i]) != 0)
             work->runs[work->run_count++] = i;
     }
     work->runs[work->run_count] = work->count;
-    int result = gather_each(work->count, width, log_far, work);
+    int result = gather_each(work->count, far_width, log_far, work);
     if (result == 0)
         result = group_flush(work->change->group); /* P1 */
-    if (result == 0)
-        result = gather_each(work->run_count, width, put_holds, work);
-    return result == 0 ? gather_each(work->count, width, fill_far, work) : result;
+    return result == 0 ? gather_each(work->run_count, far_width, put_holds, work) : result;
 }
 
 /* The same bytes have other prints in groups with other numbers of copies (F5), and for other
@@ -197,43 +201,87 @@ static bool may_hold(const struct data_service *service, const struct print *pri
            print->first <= DATA_POSITION_END - print->blocks;
 }
 
-int data_far_some(const struct data_change *change, uint32_t bucket, struct data_piece *pieces,
-                  uint32_t count)
+static may_yield void hash_pieces(const struct data_change *change,
+                                  const struct map_pack_policy *policy, struct data_piece *pieces,
+                                  uint32_t count)
 {
     const uint32_t copies = group_row(change->service, change->dg->id)->copies;
-    struct print prints[HOLDS_MAX];
-    assert(count <= HOLDS_MAX);
-    if (count == 0)
-        return 0;
-    for (uint32_t i = 0; i < count; i++) {
-        struct data_piece *piece = &pieces[i];
+    const struct map_view *view = map_client_view(change->service->asker.map);
+    const uint32_t bucket = policy->tier ? map_view_volume_tier(view, policy->tier - 1).bucket : 0;
+    for (struct data_piece *piece = pieces; piece < pieces + count; piece++) {
         key_hash(piece->data, piece->blocks * (size_t)DATA_BLOCK_BYTES, piece->hash);
         piece->print = print_of(piece, copies, bucket);
-        piece->is_far = false;
-        prints[i] = (struct print){piece->print, piece->shared, piece->first, change->dg->id, 0};
+        piece->far = 0;
         fiber_yield(); /* a hash takes up to half a millisecond */
     }
+}
+
+/* Plan a far pack for each piece that another group may have. */
+static may_yield void find_holders(struct far_work *work, struct data_piece *pieces, uint32_t count)
+{
+    const struct data_change *change = work->change;
+    const uint32_t group = change->dg->id, copies = group_row(change->service, group)->copies;
+    struct print prints[HOLDS_MAX];
+    assert(count > 0 && count <= HOLDS_MAX);
+    for (uint32_t i = 0; i < count; i++)
+        prints[i] = (struct print){pieces[i].print, pieces[i].shared, pieces[i].first, group, 0};
     data_prints_ask(change->service, prints, count);
-    struct far_work work = {.change = change, .fars = mem_zalloc(count * sizeof *work.fars)};
+    work->count = 0;
     for (uint32_t i = 0; i < count; i++) {
         const struct print *print = &prints[i];
         pieces[i].comes = print->blocks == PRINT_COMES;
-        const bool same = print->group == change->dg->id && print->shared == pieces[i].shared;
+        const bool same = print->group == group && print->shared == pieces[i].shared;
         if (same || print->blocks != pieces[i].blocks || !may_hold(change->service, print, copies))
             continue;
-        work.fars[work.count++] = (struct far){
+        work->fars[work->count++] = (struct far){
             .piece = &pieces[i],
             .shared = print->shared,
-            .pack.group = change->dg->id,
+            .pack.group = group,
             .pack.row = {.filled = print->blocks,
                          .bytes = print->blocks * DATA_BLOCK_BYTES,
                          .data = PACK_FAR,
                          .far = {print->first, print->group, print->blocks}},
         };
     }
+}
+
+int data_far_some(const struct data_change *change, const struct map_pack_policy *policy,
+                  struct data_piece *pieces, uint32_t count)
+{
+    if (count == 0)
+        return 0;
+    struct far_work work = {.change = change, .fars = mem_zalloc(count * sizeof *work.fars)};
+    hash_pieces(change, policy, pieces, count);
+    find_holders(&work, pieces, count);
     int result = work.count > 0 ? make(&work) : 0;
+    if (result == 0)
+        result = gather_each(work.count, far_width, fill_far, &work);
     mem_free(work.fars);
     return result;
+}
+
+/* Of two streams with the same bytes, the one that has claimed the first piece goes on. The other
+ * one waits for it. Far packs that are not used in the end are given back by the keeper. */
+int data_far_all(const struct data_change *change, const struct map_pack_policy *policy,
+                 struct data_piece *pieces, uint32_t count)
+{
+    struct far_work work = {.change = change, .fars = mem_zalloc(count * sizeof *work.fars)};
+    hash_pieces(change, policy, pieces, count);
+    find_holders(&work, pieces, count);
+    bool waits = pieces->comes;
+    for (uint64_t ns = COMES_MIN_NS; waits && work.count < count && ns <= COMES_MAX_NS; ns *= 2) {
+        waits = pieces->comes; /* once more after it has come: the others go to other targets */
+        fiber_sleep(ns);
+        find_holders(&work, pieces, count);
+    }
+    int result = work.count == count ? make(&work) : 0;
+    uint32_t held = 0;
+    for (uint32_t i = 0; i < work.count; i++)
+        held += work.fars[i].is_held || PLANT(DATA_STREAM_UNHELD);
+    for (uint32_t i = 0; i < count && held == count; i++)
+        work.fars[i].piece->far = work.fars[i].pack.number;
+    mem_free(work.fars);
+    return result < 0 ? result : held == count;
 }
 
 /* ---- using them ------------------------------------------------------------------------------ */

@@ -11,20 +11,26 @@
 
 /* Blocks that are about to be packed, and perhaps need not be. */
 struct data_piece {
-    uint64_t shared; /* data_shared_file */
+    uint64_t shared; /* data_shared_file; for a stream, which has none yet: DATA_SHARED | inode */
     uint64_t first;
     uint32_t blocks; /* at most DATA_EXTENT_BLOCKS_MAX */
     const uint8_t *data;
     /* out */
     uint8_t hash[HOLD_HASH_BYTES];
     uint64_t print; /* of the hash, for prints.c */
-    bool is_far;    /* they are in a far pack now */
+    uint64_t far;   /* the far pack that has them; 0: none */
     bool comes;     /* somebody packs the same just now: look again later */
 };
-/* Have other groups hold those of the pieces, at most HOLDS_MAX, that they have. bucket: of their
- * volume, or 0. Errors of the store and the group. */
-may_yield must_check int data_far_some(const struct data_change *change, uint32_t bucket,
+/* Have other groups hold those of the pieces, at most HOLDS_MAX, that they have. policy: of their
+ * volume. Errors of the store and the group. */
+may_yield must_check int data_far_some(const struct data_change *change,
+                                       const struct map_pack_policy *policy,
                                        struct data_piece *pieces, uint32_t count);
+/* The same for pieces that have no rows yet. It is done for all of them, or for none. 1: each has a
+ * far pack, which the caller refers to in the same epoch; 0: they have prints only. */
+may_yield must_check int data_far_all(const struct data_change *change,
+                                      const struct map_pack_policy *policy,
+                                      struct data_piece *pieces, uint32_t count);
 /* Read the bytes [from, to) of a far pack, in whole blocks. Results as data_packed_read. */
 may_yield must_check int data_far_read(struct data_service *service, const struct data_pack *pack,
                                        uint32_t from, uint32_t to, void *data);

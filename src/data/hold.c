@@ -31,6 +31,13 @@ static bool is_whole(const struct data_io *io)
     return found == io->blocks;
 }
 
+/* Locks go by inode numbers, and a far pack's number may be one. A stream has that file locked
+ * while it waits for the hold. */
+static may_yield void lock_hold(struct data_change *change)
+{
+    data_lock_take(change->dg, &change->lock, ~change->file.ino, 0, DATA_POSITION_END);
+}
+
 /* ---- making them ----------------------------------------------------------------------------- */
 
 /* F1: are all of io's blocks in cells? 1 or 0. */
@@ -123,7 +130,7 @@ static may_yield int keep(struct data_change *change, const struct hold_wanted *
     io->first = wanted->first;
     io->blocks = wanted->blocks;
     io->data = buf->data;
-    data_lock_take(change->dg, &change->lock, change->file.ino, 0, DATA_POSITION_END);
+    lock_hold(change);
     int result = compare(service, io, wanted->hash);
     if (result == 1)
         result = log_hold(change, io, end_ns);
@@ -236,7 +243,7 @@ static may_yield int let_go(struct data_change *change)
     io->group = change->dg->id;
     io->file = change->file;
     io->first = 0;
-    data_lock_take(change->dg, &change->lock, change->file.ino, 0, DATA_POSITION_END);
+    lock_hold(change);
     int result = store_reserve(service->store, 0, STORE_FREES);
     if (result == 0)
         result = data_look_cut(service, io, DATA_POSITION_END, ROWS_MAX, &end);

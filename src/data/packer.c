@@ -377,14 +377,11 @@ static may_yield int find_equals(struct batch *batch)
                                 .blocks = row->extent.blocks,
                                 .data = batch->data + batch->at[i] * (size_t)DATA_BLOCK_BYTES};
     }
-    const struct map_view *view = map_client_view(packing->service->asker.map);
-    const uint32_t tier = packing->policy.tier;
-    const uint32_t bucket = tier ? map_view_volume_tier(view, tier - 1).bucket : 0;
-    int result = data_far_some(&packing->change, bucket, pieces, count);
+    int result = data_far_some(&packing->change, &packing->policy, pieces, count);
     for (uint32_t i = 0; i < count && result == 0; i++) {
         const struct data_piece *piece = &pieces[i];
-        batch->out[which[i]] = piece->is_far || piece->comes;
-        packing->found |= piece->is_far;
+        batch->out[which[i]] = piece->far != 0 || piece->comes;
+        packing->found |= piece->far != 0;
         packing->comes |= piece->comes;
         if (!batch->out[which[i]])
             packing->prints[packing->print_count++] = (struct print){

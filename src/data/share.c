@@ -315,11 +315,12 @@ int data_stream_apply(struct data_effect *effect)
                               .volume = head->file.volume};
     data_row_put(effect->batch, effect->group, &refers);
     for (uint32_t at = 0; at < head->blocks; at += shared.packed.blocks) {
+        const uint64_t pack = stream.pack ? stream.pack : stream.far[at / DATA_EXTENT_BLOCKS_MAX];
         shared.packed = bundle_frame(&stream.shape, at);
-        shared.packed.offset += stream.offset;
+        shared.packed.offset = stream.pack ? stream.offset + shared.packed.offset : 0;
         shared.first = head->first + at;
         shared.end = shared.first + shared.packed.blocks;
-        shared.extent = (struct store_extent){DATA_PACKED | stream.pack, shared.packed.blocks, 0};
+        shared.extent = (struct store_extent){DATA_PACKED | pack, shared.packed.blocks, 0};
         shared.crcs = (const uint8_t *)&stream.crcs[at];
         data_row_put(effect->batch, effect->group, &shared);
         data_pack_note(effect, &shared, 1);

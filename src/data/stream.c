@@ -5,7 +5,7 @@
  * written one and a half times more as cells. The copies cost network, flash and room for nothing.
  *
  * Way. A write is a *piece* of a stream if it fills a whole MiB, lies behind the file's first
- * object, and meets no older blocks. Pieces that reach a group together share a pack. One fiber
+ * object, and meets no older blocks. Room from fallocate counts as a hole. Pieces that reach a group together share a pack. One fiber
  * makes the pack, while each piece's request waits with its lock.
  *
  *     OBJ_WRITE --join--> OPEN --full, or no more come--> MAKING --cells are durable--> MADE
@@ -16,10 +16,16 @@
  * snapshots, copies and the keeper see nothing new. All other writes get copies: the file's first
  * object, its tail, and a MiB that an fsync has cut in two. They are packed when they have rested.
  *
+ * In a volume with dedup, a fiber first looks whether others have all of the piece's bytes (far.c).
+ * If so, the STREAM record refers to far packs, and no cell is written. Else the piece joins a pack,
+ * and its prints are told when its record has been applied.
+ *
  * Invariants.
- * T1. A STREAM record is appended when all cells are durable, in the epoch of the pack's row (P2).
+ * T1. A STREAM record is appended when all cells or holds are durable, in the epoch of the pack's row
+ *     (P2).
  * T2. The keeper leaves a pack alone until all its requests have ended: it looks unused before.
- * T3. A write waits for a pack for PATIENCE_NS at most, and never fails because of it.
+ * T3. A write waits for a search, and for a pack, for PATIENCE_NS at most. It never fails because of
+ *     them: it gets copies then, in the room that fallocate may have promised.
  * T4. A stream takes no room that a write with copies would be refused, and none of the reserve
  *     with which packs make room on a full cluster.
  * T5. No pack is used that has a cell on a target which was drained before the keeper saw the pack.
@@ -27,8 +33,8 @@
  * Failures. The primary dies, or the pack fails: nothing refers to the pack, and the keeper deletes
  * it. After a failure the target writes copies for a while, so a silent host delays few writes.
  *
- * Limits. Such a pack has 1 to 4 MiB. Volumes with dedup have no streams: their bytes are compared
- * with others first. */
+ * Limits. Such a pack has 1 to 4 MiB. A piece of which others have only a part is kept whole. A
+ * promise of room ends with the piece that fills it: to overwrite that takes new room. */
 #include "data/stream.h"
 
 #include "base/log.h"
@@ -48,6 +54,10 @@ enum {
     PIECES_MAX = DATA_OBJECT_BLOCKS / PIECE_BLOCKS,
 };
 
+_Static_assert(DATA_STREAM_FARS *DATA_EXTENT_BLOCKS_MAX == PIECE_BLOCKS &&
+                   DATA_EXTENT_BLOCKS_MAX * DATA_BLOCK_BYTES == PACK_FRAME_MAX,
+               "a far pack is a frame of PACK_RAW");
+
 enum stream_state { STREAM_OPEN, STREAM_MAKING, STREAM_MADE, STREAM_FAILED };
 
 struct piece {
@@ -56,7 +66,7 @@ struct piece {
     struct disk_data_stream where; /* with the checksums */
 };
 
-/* A pack in the making. */
+/* A pack in the making, or a search, which makes far packs for one piece. */
 struct stream {
     struct list link; /* in data_keeping.streams, the oldest first */
     uint32_t users;   /* its fiber, and requests */
@@ -65,7 +75,9 @@ struct stream {
     uint64_t due_ns;  /* it is OPEN until then */
     uint64_t horizon; /* its number is not less */
     uint32_t volume;
+    struct map_pack_policy policy;
     struct data_change change;
+    struct data_piece parts[DATA_STREAM_FARS]; /* of a search */
     struct data_stripe stripe;
     uint32_t count;
     struct piece pieces[PIECES_MAX];
@@ -161,6 +173,30 @@ static may_yield void stream_fiber(void *arg)
     stream_put(stream);
 }
 
+static may_yield void search_fiber(void *arg)
+{
+    struct stream *search = arg;
+    int result = data_far_all(&search->change, &search->policy, search->parts, DATA_STREAM_FARS);
+    buf_put(search->pieces->data.buf);
+    search->state = result < 0 ? STREAM_FAILED : STREAM_MADE;
+    waitq_wake_all(&search->changed);
+    stream_put(search);
+}
+
+/* The piece that was searched for is in cells now. */
+static may_yield void tell_fiber(void *arg)
+{
+    struct stream *search = arg;
+    struct print prints[DATA_STREAM_FARS];
+    for (uint32_t i = 0; i < DATA_STREAM_FARS; i++) {
+        const struct data_piece *part = &search->parts[i];
+        prints[i] = (struct print){part->print, search->change.seq, part->first,
+                                   search->change.dg->id, part->blocks};
+    }
+    data_prints_tell(search->change.service, prints, DATA_STREAM_FARS);
+    stream_put(search);
+}
+
 /* ---- requests -------------------------------------------------------------------------------- */
 
 /* Are streams of that volume packed at once now? */
@@ -169,8 +205,7 @@ static bool has_streams(const struct data_service *service, uint32_t volume,
 {
     const struct map_view *view = map_client_view(service->asker.map);
     return view && env_now_ns() >= service->streams_ns &&
-           map_view_volume_packs(view, volume, ret_policy) && ret_policy->k > 1 &&
-           !ret_policy->dedup;
+           map_view_volume_packs(view, volume, ret_policy) && ret_policy->k > 1;
 }
 
 enum pack_method data_stream_wish(const struct data_service *service,
@@ -184,18 +219,33 @@ enum pack_method data_stream_wish(const struct data_service *service,
     return wishes ? policy.squeeze : PACK_RAW;
 }
 
-/* Has the range neither blocks nor promised room? 1 or 0. Blocks that a program overwrites are hot,
- * and a promise holds only for blocks with copies. */
+/* Has the range no blocks? 1 or 0. Blocks that a program overwrites are hot. */
 static may_yield int is_hole(const struct data_change *change, const struct data_put *put)
 {
     struct data_io *io = data_io_take(change->service);
-    uint64_t end;
     io->group = change->dg->id;
     io->file = change->file;
     io->first = put->first;
-    int rows = data_look_cut(change->service, io, put->first + put->blocks, 1, &end);
+    io->blocks = put->blocks;
+    int result = data_look_range(change->service, io);
+    const bool empty = io->run_count == 0;
     data_io_give(change->service, io);
-    return rows < 0 ? rows : rows == 0;
+    return result < 0 ? result : empty;
+}
+
+/* The caller starts its fiber, which is its first user. */
+static struct stream *stream_new(const struct data_change *change, enum stream_state state)
+{
+    struct stream *stream = mem_zalloc(sizeof *stream);
+    stream->users = 1;
+    stream->state = state;
+    stream->horizon = group_end(change->group).seq + 1;
+    stream->volume = change->file.volume;
+    stream->change = data_change_own(change->service, change->group, change->epoch);
+    waitq_init(&stream->changed);
+    list_push_back(&change->dg->keeping.streams, &stream->link);
+    change->service->packs = true;
+    return stream;
 }
 
 /* The open pack of the change's volume, or a new one. NULL: too few hosts have room. */
@@ -216,15 +266,8 @@ static struct stream *stream_for(const struct data_change *change,
     data_cells_look(service);
     if (data_stripe_place(service, &row) < 0 || !targets_take(service, &row, ROOM_BYTES))
         return NULL;
-    stream = mem_zalloc(sizeof *stream);
-    stream->users = 1;
-    stream->horizon = group_end(change->group).seq + 1;
-    stream->volume = change->file.volume;
-    stream->change = data_change_own(service, change->group, change->epoch);
+    stream = stream_new(change, STREAM_OPEN);
     stream->stripe.row = row;
-    waitq_init(&stream->changed);
-    list_push_back(&change->dg->keeping.streams, &stream->link);
-    service->packs = true;
     fiber_spawn("data-stream", stream_fiber, stream);
     return stream;
 }
@@ -260,7 +303,7 @@ static may_yield bool await_made(struct stream *stream)
 }
 
 static may_yield int append_piece(struct data_change *change, uint64_t first,
-                                  const struct piece *piece, uint64_t pack)
+                                  const struct disk_data_stream *where)
 {
     struct {
         struct disk_data_record head;
@@ -271,16 +314,81 @@ static may_yield int append_piece(struct data_change *change, uint64_t first,
                  .first = first,
                  .end = first + PIECE_BLOCKS,
                  .request = change->request},
-                piece->where};
+                *where};
     record.head.request.progress = DATA_PROGRESS_DONE;
-    record.where.pack = pack;
     int result = store_reserve(change->service->store, 0, STORE_FREES);
     if (result == 0)
         result = data_append_plain(change, (uint8_t *)&record, sizeof record);
     if (result < 0)
         return result;
     change->service->counters.streamed_bytes += DATA_IO_MAX;
+    change->service->counters.streamed_equal_bytes += where->pack ? 0 : DATA_IO_MAX;
     return 1;
+}
+
+/* Results as data_stream_write. */
+static may_yield int write_cells(struct data_change *change, const struct data_put *put,
+                                 const struct bundle *sent, const struct map_pack_policy *policy)
+{
+    struct stream *stream = stream_for(change, policy);
+    if (!stream)
+        return 0;
+    struct piece *piece = join(stream, put, sent);
+    const bool made = await_made(stream);
+    piece->where.pack = stream->stripe.number;
+    int result = made ? append_piece(change, put->first, &piece->where) : 0;
+    stream_put(stream);
+    return result;
+}
+
+static struct stream *search_begin(const struct data_change *change, const struct data_put *put,
+                                   const struct map_pack_policy *policy)
+{
+    struct stream *search = stream_new(change, STREAM_MAKING);
+    search->users++;
+    search->policy = *policy;
+    search->pieces->data = put->data;
+    buf_get(put->data.buf);
+    for (uint32_t i = 0, at = 0; i < DATA_STREAM_FARS; i++, at += DATA_EXTENT_BLOCKS_MAX)
+        search->parts[i] =
+            (struct data_piece){.shared = DATA_SHARED | change->file.ino,
+                                .first = put->first + at,
+                                .blocks = DATA_EXTENT_BLOCKS_MAX,
+                                .data = buf_slice_data(&put->data) + (size_t)at * DATA_BLOCK_BYTES};
+    fiber_spawn("data-search", search_fiber, search);
+    return search;
+}
+
+static may_yield int write_far(struct data_change *change, const struct data_put *put,
+                               const struct stream *search)
+{
+    struct disk_data_stream where = {0};
+    struct bundle raw;
+    bundle_init(&raw, PACK_RAW, put->data);
+    where.shape = raw.shape;
+    bundle_fini(&raw);
+    memcpy(where.crcs, put->crcs, sizeof where.crcs);
+    for (uint32_t i = 0; i < DATA_STREAM_FARS; i++)
+        where.far[i] = search->parts[i].far;
+    return append_piece(change, put->first, &where);
+}
+
+/* Write the piece unless others have it. Results as data_stream_write. */
+static may_yield int write_once(struct data_change *change, const struct data_put *put,
+                                const struct bundle *sent, const struct map_pack_policy *policy)
+{
+    struct stream *search = search_begin(change, put, policy);
+    int result = 0;
+    if (await_made(search))
+        result = search->parts->far ? write_far(change, put, search)
+                                    : write_cells(change, put, sent, policy);
+    if (result == 1 && !search->parts->far) {
+        search->change.seq = change->seq;
+        fiber_spawn("data-tell", tell_fiber, search); /* the program need not wait for that */
+    } else {
+        stream_put(search);
+    }
+    return result;
 }
 
 int data_stream_write(struct data_change *change, const struct data_put *put,
@@ -296,12 +404,6 @@ int data_stream_write(struct data_change *change, const struct data_put *put,
     if (group_free_bytes(change->service->store) < put->data.bytes ||
         group_wait_space(change->group, true) < 0) /* T4 */
         return 0;
-    struct stream *stream = stream_for(change, &policy);
-    if (!stream)
-        return 0;
-    const struct piece *piece = join(stream, put, sent);
-    result =
-        await_made(stream) ? append_piece(change, put->first, piece, stream->stripe.number) : 0;
-    stream_put(stream);
-    return result;
+    return policy.dedup ? write_once(change, put, sent, &policy)
+                        : write_cells(change, put, sent, &policy);
 }

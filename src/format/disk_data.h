@@ -186,14 +186,16 @@ enum disk_data_kind {
     DISK_DATA_BLOB = 14,   /* as PACK, for a known pack. Only this record changes `blob` */
 };
 
+enum { DATA_STREAM_FARS = 4 };
 struct disk_data_stream {
-    uint64_t pack;
-    uint32_t offset; /* of the first frame */
+    uint64_t pack;                  /* 0: the frames are PACK_RAW, and each is a far pack: */
+    uint64_t far[DATA_STREAM_FARS]; /* these; else 0 */
+    uint32_t offset;                /* of the first frame */
     uint32_t zero;
     struct disk_bundle shape;
     uint32_t crcs[BUNDLE_BLOCKS_MAX];
 };
-FORMAT_SIZE(struct disk_data_stream, 1112);
+FORMAT_SIZE(struct disk_data_stream, 1144);
 
 /* Shared blocks that have come into a pack: those of the frame that are still there. */
 struct disk_data_frame {

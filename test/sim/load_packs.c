@@ -34,6 +34,8 @@ void world_set_redundancy(struct world *world, struct map_client *map, uint32_t 
 static void setup(struct world *world)
 {
     set(world, world->map, 0, MAP_VOLUME_PACK_AFTER, 1);
+    if (world->scenario.seed % 2 && (world->scenario.loads & 1u << LOAD_STREAMS))
+        set(world, world->map, 0, MAP_VOLUME_DEDUP, 1 + MAP_DEDUP_ON);
 }
 
 static void step(struct world_client *client)

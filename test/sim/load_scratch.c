@@ -4,7 +4,7 @@
  * be gone.
  *
  * The load "streams" does the same with some MiB behind a file's first object. These go into packs
- * at once (data/stream.c). */
+ * at once (data/stream.c). Many of these files are equal, and some get their room first. */
 #include <errno.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -28,7 +28,7 @@ static void fill(const struct scratch *scratch, uint8_t *bytes)
 {
     uint8_t cell[CELL_BYTES];
     for (uint32_t at = 0; at < scratch->bytes; at += CELL_BYTES) {
-        cell_fill(cell, scratch->stamp, at);
+        cell_fill(cell, scratch->offset ? 1 + scratch->stamp % 2 : scratch->stamp, at);
         memcpy(bytes + at, cell, MIN(scratch->bytes - at, (uint32_t)CELL_BYTES));
     }
 }
@@ -37,10 +37,14 @@ static int write_all(struct scratch *scratch)
 {
     if (scratch->bytes == 0)
         return 0;
+    const bool allocates = scratch->offset && scratch->stamp % 3 == 0;
     struct buf *buf = buf_new(scratch->bytes);
     fill(scratch, buf->data);
     int result =
-        client_write(scratch->file, scratch->offset, (struct buf_slice){buf, 0, scratch->bytes});
+        allocates ? client_fallocate(scratch->file, 0, scratch->offset, scratch->bytes) : 0;
+    if (result == 0)
+        result =
+            client_write(scratch->file, scratch->offset, (struct buf_slice){buf, 0, buf->bytes});
     buf_put(buf);
     return result;
 }

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: large streams go into packs at once, and are as safe there as with copies.
  * Method: two mounts write a file each, at the same time, in writes of an odd size, to five nodes
- * with 2+1. The seed chooses what else happens (enum story). Then the files are changed in their
+ * with 2+1. The seed chooses what else happens (enum story), and where they write (enum way).
+ * Then the files are changed in their
  * packed parts, and all power is lost. Each mount reads the other one's file while one node after
  * the other is dead. In the end the files are deleted, and no pack may be left. Virtual time;
  * arguments: seeds. */
@@ -31,6 +32,13 @@ enum story {
     STORIES
 };
 
+enum way {
+    PLAIN,
+    ALLOCATED, /* into room from fallocate */
+    EQUAL,     /* with dedup: both write the same, but for one block */
+    WAYS
+};
+
 struct mount {
     struct run *run;
     struct sim_node *host;
@@ -45,6 +53,7 @@ struct mount {
 struct run {
     struct cluster cluster;
     enum story story;
+    enum way way;
     struct mount writers[WRITERS];
     uint32_t running;
     uint32_t lies;
@@ -67,6 +76,9 @@ static void begin_fiber(void *arg)
     CHECK(map_client_set_volume(writer->map, 0, MAP_VOLUME_REDUNDANCY, map_redundancy(2, 1),
                                 deadline_ns));
     CHECK(map_client_set_volume(writer->map, 0, MAP_VOLUME_SQUEEZE, 1 + method, deadline_ns));
+    if (run->way == EQUAL)
+        CHECK(
+            map_client_set_volume(writer->map, 0, MAP_VOLUME_DEDUP, 1 + MAP_DEDUP_ON, deadline_ns));
     run->running--;
 }
 
@@ -91,6 +103,8 @@ static void write_fiber(void *arg)
     CHECK(client_create(writer->client, &root, &place, S_IFREG | 0644, true, &file));
     CHECK(client_lookup(writer->client, &root, place.dir, place.name, &attr));
     writer->ino = attr.ino;
+    if (file && run->way == ALLOCATED)
+        CHECK(client_fallocate(file, 0, 0, FILE_BYTES));
     for (uint32_t at = 0; at < FILE_BYTES && !run->failed; at += WRITE_BYTES) {
         CHECK(put(writer, file, at, MIN(FILE_BYTES - at, (uint32_t)WRITE_BYTES)));
         fiber_sleep(10 * NS_PER_MS); /* the program computes */
@@ -242,19 +256,24 @@ static void tell_story(struct run *run)
 
 static void judge_counters(struct run *run)
 {
-    uint64_t streamed = 0, bundled = 0, helped = 0;
+    uint64_t streamed = 0, found = 0, bundled = 0, helped = 0;
     for (uint32_t i = 0; i < NODES; i++) {
         const struct data_counters *counters = &run->cluster.members[i].node->data->counters;
         streamed += counters->streamed_bytes / MIB;
+        found += counters->streamed_equal_bytes / MIB;
         bundled += counters->bundled_bytes;
         helped += counters->helped_bytes;
     }
     EXPECT(run->story == NO_CELLS || streamed == WRITERS * STREAM_MIB);
+    /* One MiB differs. The faster writer may cut two off, and slow disks outlast a wait for it. */
+    const bool finds = run->way == EQUAL && run->story != NO_CELLS;
+    EXPECT(finds ? found < STREAM_MIB && found >= STREAM_MIB / 2 : found == 0);
     EXPECT((bundled > 0) == (run->story == BUSY));
     EXPECT((helped > 0 || run->lies > 0) == (run->story == BUSY_MOUNTS));
-    printf("%llu MiB packed at once; clients compressed %llu, other nodes %llu; %u lies\n",
-           (unsigned long long)streamed, (unsigned long long)(bundled / MIB),
-           (unsigned long long)(helped / MIB), run->lies);
+    printf(
+        "%llu MiB packed at once, %llu found; clients compressed %llu, other nodes %llu; %u lies\n",
+        (unsigned long long)streamed, (unsigned long long)found,
+        (unsigned long long)(bundled / MIB), (unsigned long long)(helped / MIB), run->lies);
 }
 
 /* ---- all ------------------------------------------------------------------------------------- */
@@ -275,6 +294,10 @@ static void mount_init(struct run *run, uint32_t index)
         memcpy(writer->want + at, &word, sizeof word);
         at += at / MIB == 6 || at / 100000 % 8 == 0 ? 8 : 512;
     }
+    if (run->way == EQUAL && index > 0) {
+        memcpy(writer->want, run->writers->want, FILE_BYTES);
+        writer->want[9 * MIB + 600000] ^= 1;
+    }
 }
 
 static void read_without_each_node(struct run *run)
@@ -288,12 +311,22 @@ static void read_without_each_node(struct run *run)
     }
 }
 
+static void delete_all(struct run *run)
+{
+    struct fsck_counts counts;
+    start_all(run, unlink_fiber);
+    await_all(run);
+    sim_run_for(run->cluster.sim, 3 * PATIENCE_NS);
+    EXPECT(cluster_fsck(&run->cluster, true, &counts) == 0 && counts.packed_bytes == 0);
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     struct run *run = calloc(1, sizeof *run);
     struct fsck_counts counts;
     (void)asked;
     run->story = (enum story)((seed - 1) % STORIES);
+    run->way = (enum way)((seed - 1 + (seed - 1) / STORIES) % WAYS);
     cluster_start(&run->cluster, seed, NODES, COPIES);
     struct sim *sim = run->cluster.sim;
     for (uint32_t i = 0; i < WRITERS; i++)
@@ -313,10 +346,14 @@ static bool run_seed(uint64_t seed, bool asked)
     read_without_each_node(run);
     sim_run_for(sim, PATIENCE_NS);
     EXPECT(cluster_fsck(&run->cluster, true, &counts) == 0);
-    start_all(run, unlink_fiber);
-    await_all(run);
-    sim_run_for(sim, 3 * PATIENCE_NS);
-    EXPECT(cluster_fsck(&run->cluster, true, &counts) == 0 && counts.packed_bytes == 0);
+    delete_all(run);
+    if (run->way == EQUAL) { /* prints lead to bytes that have gone */
+        start_all(run, write_fiber);
+        await_all(run);
+        start_all(run, read_fiber);
+        await_all(run);
+        delete_all(run);
+    }
     const bool passed = !run->failed;
     printf("%s seed %llu: %s %d\n", passed ? "ok" : "FAILED", (unsigned long long)seed,
            run->failed ? run->failed : "no error", run->error);
@@ -329,5 +366,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, STORIES, run_seed);
+    return cluster_test_main(argc, argv, STORIES * WAYS, run_seed);
 }

@@ -43,6 +43,31 @@ def files_of(top):
     return [path for path in paths if not os.path.islink(path)]
 
 
+def written(demo):
+    return sum(target["device"]["written_data_bytes"] for node in demo.status()["nodes"] for target in node["targets"])
+
+
+def streams(demo, mib=48):
+    """A large file reaches the devices once, as cells, also after fallocate. Its copy does not reach them at all."""
+    data, first = os.urandom(mib * MIB), 4 * MIB  # the first object gets copies
+    demo.claudefs("volume", "create", "/streams")
+    demo.claudefs("volume", "set", "/streams", "redundancy=2+1", "dedup=on")
+    for name, most in (("one", 1.75), ("two", 1.0)):  # copies take 2
+        before = written(demo)
+        with open(f"{demo.mnt}/streams/{name}", "wb", buffering=0) as file:
+            os.posix_fallocate(file.fileno(), 0, len(data))
+            file.write(data)
+            os.fsync(file.fileno())
+        each = (written(demo) - before - 2 * first) / (len(data) - first)
+        note(f"stream {name}: {each:.2f} bytes were written to devices for each byte")
+        stalled = any(" data-stream " in demo.log(node) for node in demo.nodes())  # then writes get copies
+        check(each < most or stalled, f"stream {name} is packed at once: {each}")
+    os.unlink(f"{demo.mnt}/streams/one")
+    with demo.second_mount("ro") as fresh, open(f"{fresh}/streams/two", "rb") as file:
+        check(file.read() == data, "the second stream is whole without the first")
+    os.unlink(f"{demo.mnt}/streams/two")
+
+
 def test():
     sizes = [os.stat(path).st_size for path in files_of(TREE)]
     large = sum(size for size in sizes if size > INLINE)
@@ -67,6 +92,7 @@ def test():
     demo.wait_ok(seconds)
     compare(demo, "two")
     shutil.rmtree(f"{demo.mnt}/rest/two")
+    streams(demo)
     wait_for(demo.has_no_packs, seconds, "all packs to go", 0.2)
     demo.down()
     report = demo.claudefs("fsck").strip()
