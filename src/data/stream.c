@@ -5,8 +5,9 @@
  * written one and a half times more as cells. The copies cost network, flash and room for nothing.
  *
  * Way. A write is a *piece* of a stream if it fills a whole MiB, lies behind the file's first
- * object, and meets no older blocks. Room from fallocate counts as a hole. Pieces that reach a group together share a pack. One fiber
- * makes the pack, while each piece's request waits with its lock.
+ * object, and meets no older blocks. Room from fallocate counts as a hole. Pieces that reach a
+ * group together share a pack. One fiber makes the pack, while each piece's request waits with its
+ * lock.
  *
  *     OBJ_WRITE --join--> OPEN --full, or no more come--> MAKING --cells are durable--> MADE
  *                                                            `--error--> FAILED: copies
@@ -17,15 +18,15 @@
  * object, its tail, and a MiB that an fsync has cut in two. They are packed when they have rested.
  *
  * In a volume with dedup, a fiber first looks whether others have all of the piece's bytes (far.c).
- * If so, the STREAM record refers to far packs, and no cell is written. Else the piece joins a pack,
- * and its prints are told when its record has been applied.
+ * If so, the STREAM record refers to far packs, and no cell is written. Else the piece joins a
+ * pack, and its prints are told when its record has been applied.
  *
  * Invariants.
- * T1. A STREAM record is appended when all cells or holds are durable, in the epoch of the pack's row
- *     (P2).
+ * T1. A STREAM record is appended when all cells or holds are durable, in the epoch of the pack's
+ *     row (P2).
  * T2. The keeper leaves a pack alone until all its requests have ended: it looks unused before.
- * T3. A write waits for a search, and for a pack, for PATIENCE_NS at most. It never fails because of
- *     them: it gets copies then, in the room that fallocate may have promised.
+ * T3. A write waits for a search, and for a pack, for PATIENCE_NS at most. It never fails because
+ *     of them: it gets copies then, in the room that fallocate may have promised.
  * T4. A stream takes no room that a write with copies would be refused, and none of the reserve
  *     with which packs make room on a full cluster.
  * T5. No pack is used that has a cell on a target which was drained before the keeper saw the pack.

@@ -23,8 +23,8 @@
  * knows, it drops such answers itself.
  *
  * Limits. Nothing can tell the kernel a smaller size in place of an answer that it drops. So if a
- * file was cut, and changes again during the lseek(SEEK_END) that asks first, that call may give the
- * old end. */
+ * file was cut, and changes again during the lseek(SEEK_END) that asks first, that call may give
+ * the old end. */
 #include "front/fuse/root.h"
 
 #include <string.h>
