@@ -8,7 +8,7 @@ Columns: operations/s or MB/s; for ClaudeFS also the CPU microseconds per operat
 all servers and the mount's process used together, which a noisy machine spoils least. Caches are
 dropped before phases that read (as root). Every phase is one run of fsbench (fsbench.c).
 
-With --peers (moosefs, gluster) these run beside it, phase by phase, and the table shows rate and
+With --peers (moosefs, gluster, fuse) these run beside it, phase by phase, and the table shows rate and
 CPU of each, and ours as a part of the best peer's CPU.
 """
 import argparse

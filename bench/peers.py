@@ -14,6 +14,7 @@ import time
 PACKAGES = {
     "moosefs": "moosefs-master moosefs-chunkserver moosefs-client",
     "gluster": "glusterfs-server glusterfs-client",
+    "fuse": "bindfs",
 }
 NET = "10.77.0."
 
@@ -153,10 +154,19 @@ class Gluster(Peer):
         sh("glusterfs", f"--volfile-server={NET}1", "--volfile-id=v", self.mnt)
 
 
-KINDS = {kind.name: kind for kind in (Moosefs, Gluster)}
+class Fuse(Peer):
+    """FUSE alone: one process passes all on to the local disk. No mount can be faster by much."""
+    name = "fuse"
+    processes = ("bindfs",)
+
+    def start(self):
+        sh("bindfs", "--multithreaded", self.path("disk"), self.mnt)
+
+
+KINDS = {kind.name: kind for kind in (Moosefs, Gluster, Fuse)}
 
 
 def missing(name):
     """None, or what to install."""
-    daemon = {"moosefs": "mfsmaster", "gluster": "glusterd"}[name]
+    daemon = {"moosefs": "mfsmaster", "gluster": "glusterd", "fuse": "bindfs"}[name]
     return None if shutil.which(daemon) else f"apt-get install {PACKAGES[name]}"
