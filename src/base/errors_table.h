@@ -41,4 +41,4 @@ X(ERR_NO_DISK_KEY, 2081, ENOKEY, NEVER, "the disk is encrypted, and its key is n
 X(ERR_WRONG_DISK_KEY, 2082, EKEYREJECTED, NEVER, "the disk is encrypted with another key")
 X(ERR_CROSSED, 2079, ESTALE, NEVER, "another client changes the directory and waits for this one")
 X(ERR_FLASH_FULL, 2083, ENOSPC, NEVER, "flash is full until more data have moved to the bucket")
-X(ERR_NO_BUCKET, 2084, EIO, NEVER, "the bucket that has the data is not available")
+X(ERR_NO_BUCKET, 2084, EIO, NEVER, "the bucket that has the data is slow or not available")

@@ -134,6 +134,7 @@ X(DATA_BLOB_UNVERIFIED, "tier", 1, "a pack is evicted though its blob was not re
 X(DATA_BLOB_NAME_TWICE, "tier", 1, "two packs of a group get the same name in the bucket")
 X(DATA_BLOB_DELETED_LIVE, "tier", 1, "the collector deletes a blob that files still need")
 X(DATA_BLOB_LATE_PUT, "tier", 1, "a pack's row goes while a PUT of its blob can still arrive")
+X(DATA_FETCH_FORGOTTEN, "tier", 1, "a repeated request finds nothing of what a slow bucket has sent")
 X(DATA_BLOB_UNPROBED, "tier", 1, "a pack is evicted though the bucket has lost its blob")
 X(DATA_CELLS_STAY, "dense", 1, "cells stay on a fast device when its host gets a dense one")
 X(DATA_SHARED_FREED, "data-fake", 1, "shared blocks are freed while one row still refers to them")

@@ -18,6 +18,7 @@ int data_change_begin(struct data_service *service, const struct rpc_request *re
     change->service = service;
     change->dg = data_group_of(service, group_number);
     change->file = (struct file_id){.ino = body->file.ino, .volume = body->file.volume};
+    change->came_ns = env_now_ns();
     change->truncated = 0;
     change->ended = 0;
     change->source = (struct snapshot_id){0};

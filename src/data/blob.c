@@ -16,7 +16,7 @@
 #include "env/seal.h"
 #include "object/object.h"
 
-#define READ_NS    (8 * NS_PER_S) /* below MAP_ASK_TRY_NS: the client still waits */
+#define PROBE_NS   (8 * NS_PER_S) /* below MAP_ASK_TRY_NS: `tier check` still waits */
 #define REQUEST_NS (20 * NS_PER_S)
 #define RETRY_NS   (10 * NS_PER_MS) /* after the first wrong answer; it doubles */
 #define RECENT_NS  (30 * NS_PER_S)  /* so long a failure counts for the cluster's health */
@@ -37,9 +37,14 @@ static uint32_t sealed_bytes(uint32_t bytes)
     return bytes + (uint32_t)div_up(bytes, BLOB_PIECE_BYTES) * SEAL_TAG_BYTES;
 }
 
+static uint64_t transfer_ns(uint32_t bytes)
+{
+    return REQUEST_NS + bytes / SLOWEST_BYTES_PER_S * NS_PER_S;
+}
+
 uint64_t blob_patience_ns(const struct disk_data_pack *row)
 {
-    return REQUEST_NS + row->bytes / SLOWEST_BYTES_PER_S * NS_PER_S;
+    return transfer_ns(row->bytes);
 }
 
 /* ---- clients --------------------------------------------------------------------------------- */
@@ -165,8 +170,8 @@ struct blob {
     struct data_tier *tier;
     struct blob_link *link;
     struct object_client *client;
-    uint64_t deadline_ns;
-    uint32_t bytes; /* before encryption */
+    uint64_t deadline_ns; /* of GETs */
+    uint32_t bytes;       /* before encryption */
     struct seal_key key;
     char name[BLOB_NAME_BYTES];
 };
@@ -194,8 +199,6 @@ static int blob_open(struct data_service *service, const struct data_pack *pack,
         .tier = service->tier,
         .link = link,
         .client = link->clients[lane],
-        .deadline_ns =
-            env_now_ns() + (lane == LANE_PROGRAMS ? READ_NS : blob_patience_ns(&pack->row)),
         .bytes = plain_bytes(&pack->row),
     };
     blob_name(service, pack, attempt, blob->name);
@@ -252,6 +255,7 @@ static may_yield int get_range(const struct blob *blob, uint32_t from, uint32_t 
     return 0;
 }
 
+/* data NULL: it is a probe. */
 static may_yield int get_kept(struct data_service *service, const struct data_pack *pack,
                               enum lane lane, uint32_t from, uint32_t to, uint8_t *data)
 {
@@ -260,18 +264,16 @@ static may_yield int get_kept(struct data_service *service, const struct data_pa
     int result = blob_open(service, pack, pack->row.blob.kept, lane, &blob);
     if (result < 0)
         return result;
+    blob.deadline_ns = env_now_ns() + (data ? transfer_ns(to - from) : PROBE_NS);
     result = to > blob.bytes ? -ERR_CORRUPT_DISK : get_range(&blob, from, to, data);
     link_put(blob.link);
     return result;
 }
 
-int data_blob_read(struct data_service *service, const struct data_pack *pack, uint32_t from,
-                   uint32_t to, void *data)
+int blob_read(struct data_service *service, const struct data_pack *pack, uint32_t from,
+              uint32_t to, uint8_t *data)
 {
-    int result = get_kept(service, pack, LANE_PROGRAMS, from, to, data);
-    if (result == 0)
-        tier_heat_add(service->tier, pack, to - from);
-    return result;
+    return get_kept(service, pack, LANE_PROGRAMS, from, to, data);
 }
 
 int blob_get(struct data_service *service, const struct data_pack *pack, uint8_t *data)

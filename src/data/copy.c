@@ -68,7 +68,7 @@ static may_yield int fetch_piece(struct data_change *change, const struct wire_o
                                  const struct split_piece *piece, struct data_put *put, uint32_t at)
 {
     const struct split_piece wanted = split_align(piece);
-    const struct wire_obj_req req = {
+    struct wire_obj_req req = {
         .file = body->from,
         .index = wanted.index,
         .offset = wanted.offset,
@@ -83,6 +83,8 @@ static may_yield int fetch_piece(struct data_change *change, const struct wire_o
         .index = req.index,
         .body = &req,
         .deadline_ns = env_now_ns() + FETCH_NS,
+        .age_ns = &req.age_ns,
+        .happened_ns = change->came_ns,
     };
     int result = map_ask(&change->service->asker, &ask);
     if (result >= 0)

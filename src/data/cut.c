@@ -62,6 +62,7 @@ static void io_set(struct data_io *io, const struct data_change *change, uint64_
     io->file = change->file;
     io->first = first;
     io->blocks = 1;
+    io->came_ns = change->came_ns;
     io->data = NULL;
 }
 
@@ -205,7 +206,7 @@ static void cut_done(struct data_service *service, uint32_t group, const struct 
  * comes from a bucket and that took long, the sender may have told its program of a failure. So
  * nothing is cut: the block goes to flash as it is, for a repetition. */
 static may_yield int read_end(struct data_change *change, struct data_io *io,
-                              const struct edge *edge, struct buf *block, uint64_t came_ns)
+                              const struct edge *edge, struct buf *block)
 {
     struct disk_data_pack pack;
     const int result = read_edge(change, io, edge, block);
@@ -216,7 +217,7 @@ static may_yield int read_end(struct data_change *change, struct data_io *io,
                                                                 place & ~DATA_PACKED, &pack) == 1;
     if (result < 0)
         return packed && data_pack_is_lost(&pack) ? 0 : result;
-    if (env_now_ns() < came_ns + EDGE_SLOW_NS ||
+    if (env_now_ns() < change->came_ns + EDGE_SLOW_NS ||
         map_client_view(change->service->asker.map)->header->bucket_count == 0)
         return 1;
     if (packed)
@@ -230,7 +231,6 @@ static may_yield int truncate_object(struct data_service *service,
     const struct wire_obj_req *body = request->body;
     uint64_t first = data_position(body->index, body->offset / DATA_BLOCK_BYTES);
     uint32_t edge = body->offset % DATA_BLOCK_BYTES;
-    const uint64_t came_ns = env_now_ns();
     if (first >= DATA_POSITION_END)
         return 0;
     struct data_change change;
@@ -245,7 +245,7 @@ static may_yield int truncate_object(struct data_service *service,
     struct buf *block = buf_new(DATA_BLOCK_BYTES);
     const struct edge rest = {first, edge, DATA_BLOCK_BYTES, DATA_PROGRESS_DONE};
     const uint64_t whole = first + (edge != 0), kept = MIN(body->room, DATA_POSITION_END);
-    const int has_edge = edge != 0 ? read_end(&change, io, &rest, block, came_ns) : 0;
+    const int has_edge = edge != 0 ? read_end(&change, io, &rest, block) : 0;
     if (has_edge >= 0 && body->order != 0) {
         data_cut_note(service, request->header->group, body->file, body->change);
         change.truncated = body->change;

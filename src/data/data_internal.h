@@ -103,6 +103,7 @@ struct data_io {
     uint64_t first;    /* position */
     uint32_t snapshot; /* as it sees them; 0: as they are */
     bool looked;       /* runs and crcs are filled: data_read need not look first */
+    uint64_t came_ns;  /* when the request came that needs them (T1 in fetch.c) */
     uint8_t *data;     /* blocks * 4 KiB, block-aligned; the caller's */
     uint32_t run_count;
     uint32_t bad_count;
@@ -110,8 +111,10 @@ struct data_io {
     uint32_t crcs[DATA_WRITE_BLOCKS_MAX];
     bool bad[DATA_WRITE_BLOCKS_MAX];
 };
-/* It names no snapshot; all else is to be set. */
+/* It names no snapshot, and its request has come just now; all else is to be set. */
 struct data_io *data_io_take(struct data_service *service);
+/* Another server asks, for a request that came there so long ago. */
+void data_io_age(struct data_io *io, uint64_t age_ns);
 void data_io_give(struct data_service *service, struct data_io *io);
 /* Blocks up to the end of the last run: what is behind them was never written. */
 uint32_t data_io_used(const struct data_io *io);
@@ -207,6 +210,7 @@ struct data_change {
     uint32_t epoch; /* when the rows were read: what was read holds only in it (D2) */
     struct file_id file;
     struct map_sender sender;         /* of the request */
+    uint64_t came_ns;                 /* when it came */
     uint64_t truncated;               /* as in struct disk_data_record */
     bool is_old;                      /* OBJ_OLD */
     uint32_t ended;                   /* as in struct disk_data_record */

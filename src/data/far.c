@@ -287,10 +287,10 @@ int data_far_all(const struct data_change *change, const struct map_pack_policy 
 /* ---- using them ------------------------------------------------------------------------------ */
 
 int data_far_read(struct data_service *service, const struct data_pack *pack, uint32_t from,
-                  uint32_t to, void *data)
+                  uint32_t to, uint64_t came_ns, void *data)
 {
     const struct disk_data_far *far = &pack->row.far;
-    const struct wire_hold_get_req body = {
+    struct wire_hold_get_req body = {
         .hold = {.pack = pack->number,
                  .first = far->first + from / DATA_BLOCK_BYTES,
                  .blocks = (to - from) / DATA_BLOCK_BYTES,
@@ -302,6 +302,8 @@ int data_far_read(struct data_service *service, const struct data_pack *pack, ui
         .group = far->group,
         .body = &body,
         .deadline_ns = env_now_ns() + GET_NS,
+        .age_ns = &body.hold.age_ns,
+        .happened_ns = came_ns,
     };
     if (to > far->blocks * DATA_BLOCK_BYTES)
         return -ERR_CORRUPT_DISK;

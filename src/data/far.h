@@ -31,9 +31,10 @@ may_yield must_check int data_far_some(const struct data_change *change,
 may_yield must_check int data_far_all(const struct data_change *change,
                                       const struct map_pack_policy *policy,
                                       struct data_piece *pieces, uint32_t count);
-/* Read the bytes [from, to) of a far pack, in whole blocks. Results as data_packed_read. */
+/* Read the bytes [from, to) of a far pack, in whole blocks, for a request that came at came_ns.
+ * Results as data_packed_read. */
 may_yield must_check int data_far_read(struct data_service *service, const struct data_pack *pack,
-                                       uint32_t from, uint32_t to, void *data);
+                                       uint32_t from, uint32_t to, uint64_t came_ns, void *data);
 /* The far pack needs its blocks no more. 0, or an error of map_ask. */
 may_yield must_check int data_far_drop(struct data_service *service, const struct data_pack *pack);
 /* How many copies the group's data have (F5). */

@@ -222,6 +222,7 @@ static may_yield void serve_get(void *context, struct rpc_request *request)
     io->first = body->first;
     io->blocks = body->blocks;
     io->data = buf->data;
+    data_io_age(io, body->age_ns);
     int result = read_hold(context, request, io);
     if (result < 0)
         rpc_reply_status(request, result);

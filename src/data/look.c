@@ -11,7 +11,13 @@ struct data_io *data_io_take(struct data_service *service)
     service->spare_io = NULL;
     io->snapshot = 0;
     io->looked = false;
+    io->came_ns = env_now_ns();
     return io;
+}
+
+void data_io_age(struct data_io *io, uint64_t age_ns)
+{
+    io->came_ns -= MIN(age_ns, io->came_ns);
 }
 
 void data_io_give(struct data_service *service, struct data_io *io)

@@ -414,7 +414,7 @@ static may_yield int read_pack(struct data_service *service, const struct data_i
     if (!data_pack_is_evicted(&pack->row))
         result = data_pack_read(service, pack, from, to, data);
     if (result < 0 && pack->row.blob.kept != 0 && io->file.volume != DATA_VOLUME_SHARED)
-        result = data_blob_read(service, pack, from, to, data);
+        result = data_blob_read(service, pack, from, to, io->came_ns, data);
     return result;
 }
 
@@ -445,7 +445,7 @@ static may_yield int read_span(void *context, uint32_t index)
     void *data = direct ? run_data(io, runs) : buf->data;
     if (result == 0)
         result = data_pack_is_far(&pack.row)
-                     ? data_far_read(reads->service, &pack, span->from, span->to, data)
+                     ? data_far_read(reads->service, &pack, span->from, span->to, io->came_ns, data)
                      : read_pack(reads->service, io, &pack, span->from, span->to, data);
     for (uint32_t i = 0; i < span->count; i++) {
         struct data_run *run = &runs[i];

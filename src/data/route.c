@@ -14,6 +14,7 @@
 #include "env/gather.h"
 #include "format/split.h"
 
+#define BUCKET_PAUSE_NS (100 * NS_PER_MS)
 enum { CUT_FIBERS_MAX = 8 }; /* groups that are asked at a time */
 
 /* Where a request goes, and what it is. */
@@ -71,6 +72,18 @@ static may_yield int call(const struct routed *routed)
     return durable ? call_durably(routed) : call_until_done(routed, &life);
 }
 
+/* A copy goes on where a bucket has held it up (fetch.c). Truncations do not use this: their mount
+ * repeats them, and the inode is not locked in between. */
+static may_yield int call_patiently(const struct routed *routed)
+{
+    for (;;) {
+        int result = call(routed);
+        if (result != -ERR_NO_BUCKET || env_now_ns() + BUCKET_PAUSE_NS >= routed->deadline_ns)
+            return result;
+        fiber_sleep(BUCKET_PAUSE_NS);
+    }
+}
+
 int data_call(struct map_asker *asker, const struct data_request *request, struct buf_slice payload,
               uint64_t deadline_ns)
 {
@@ -107,7 +120,7 @@ int data_call(struct map_asker *asker, const struct data_request *request, struc
     }
     int result =
         map_wait_object(asker->map, request->file, request->index, deadline_ns, &routed.group);
-    return result < 0 ? result : call(&routed);
+    return result < 0 ? result : call_patiently(&routed);
 }
 
 /* ---- removing a file's data ------------------------------------------------------------------ */

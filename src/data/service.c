@@ -143,6 +143,7 @@ static may_yield void serve_read(struct data_service *service, struct rpc_reques
     io->first = data_position(body->index, body->offset / DATA_BLOCK_BYTES);
     io->snapshot = body->cap.snapshot;
     io->data = buf->data;
+    data_io_age(io, body->age_ns);
     struct data_leads leads = {0};
     int result = read_object(service, request, io, &leads);
     if (result < 0) {

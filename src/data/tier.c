@@ -34,7 +34,7 @@
  *
  * Failures. The primary dies: the next one goes on from the row. Cells that no row names go when
  * their host asks (cell_ask.c). The bucket fails: the queue grows, and nothing is evicted. Reads of
- * evicted packs wait. Writers wait once flash is full (client/call.c).
+ * evicted packs wait (fetch.c). Writers wait once flash is full (client/call.c).
  *
  * Limits. An evicted pack is as safe as its store. An attempt that a former primary has left stays
  * in the bucket until the pack dies. */
@@ -318,6 +318,10 @@ void data_tier_start(struct data_service *service)
     service->tier = mem_zalloc(sizeof *service->tier);
     list_init(&service->tier->workers);
     waitq_init(&service->tier->wake);
+    for (uint32_t bucket = 0; bucket <= MAP_BUCKETS_MAX; bucket++) {
+        list_init(&service->tier->fetches[bucket].list);
+        waitq_init(&service->tier->fetches[bucket].room);
+    }
     rpc_register(service->rpc, RPC_TIER_CHECK, tier_serve_check, service);
     rpc_register(service->rpc, RPC_TIER_WARM, tier_serve_warm, service);
     fiber_spawn("data-tier", tier_fiber, service);

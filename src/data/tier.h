@@ -32,10 +32,11 @@ bool data_tier_needs_room(const struct data_service *service, uint32_t volume);
 /* A write to this volume has found no room. Should the writer wait for the tier? */
 bool data_tier_makes_room(struct data_service *service, uint32_t volume);
 
-/* Read the bytes [from, to) of a pack from its verified blob, for a program. -ERR_NO_BUCKET;
+/* Read the bytes [from, to) of a pack from its verified blob, for a request that came at came_ns
+ * (fetch.c). -ERR_NO_BUCKET: the bytes are not here yet, and the request is to be repeated;
  * -ERR_CORRUPT_DATA: the blob is missing or damaged; -ERR_CORRUPT_DISK: it has no such bytes. */
 may_yield must_check int data_blob_read(struct data_service *service, const struct data_pack *pack,
-                                        uint32_t from, uint32_t to, void *data);
+                                        uint32_t from, uint32_t to, uint64_t came_ns, void *data);
 
 /* JOB_BLOB. -EINVAL; -ERR_BUSY: there is no memory, or this target's map does not allow it yet;
  * -ERR_TIMED_OUT: the job comes too late; the errors of cells and blobs. */

@@ -50,9 +50,17 @@ struct tier_heat {
     uint64_t until_ns;
 };
 
+/* The ranges of one bucket's blobs that programs wait for (fetch.c). */
+struct tier_fetches {
+    struct list list; /* the oldest first */
+    uint64_t bytes;   /* of memory */
+    struct waitq room;
+};
+
 struct data_tier {
     struct tier_bucket *buckets[MAP_BUCKETS_MAX + 1]; /* by number */
     struct blob_link *links[MAP_BUCKETS_MAX + 1];     /* blob.c */
+    struct tier_fetches fetches[MAP_BUCKETS_MAX + 1];
     struct list workers;
     struct waitq wake;       /* of the fiber that looks at the packs */
     bool poked;              /* it is to look though no row has changed */
@@ -138,6 +146,10 @@ uint64_t blob_patience_ns(const struct disk_data_pack *row);
  * the deadline. Also the errors of data_pack_read. */
 may_yield must_check int blob_put(struct data_service *service, const struct data_pack *pack,
                                   uint64_t deadline_ns);
+/* Read the bytes [from, to) of attempt `kept`, for a program. -ERR_CORRUPT_DISK: it has no such
+ * bytes. */
+may_yield must_check int blob_read(struct data_service *service, const struct data_pack *pack,
+                                   uint32_t from, uint32_t to, uint8_t *data);
 /* Read all blocks of the pack from attempt `kept`. */
 may_yield must_check int blob_get(struct data_service *service, const struct data_pack *pack,
                                   uint8_t *data);

@@ -96,6 +96,7 @@ static may_yield int merge_block(struct data_change *change, struct data_put *pu
     io->file = change->file;
     io->first = put->first + index;
     io->blocks = 1;
+    io->came_ns = change->came_ns;
     io->data = old->data;
     int result = data_read(change->service, io);
     data_io_give(change->service, io);

@@ -59,6 +59,8 @@ enum {
  * there may be more behind the last if they are OBJ_RUNS_MAX. With OBJ_ROOM: promised blocks, too.
  * With OBJ_COUNT: one run, whose blocks are all that there are, promised ones too.
  *
+ * All that need bytes from a bucket may answer -ERR_NO_BUCKET: repeat it (data/fetch.c).
+ *
  * OBJ_WRITE, OBJ_COPY, OBJ_PUNCH and OBJ_ALLOCATE happen at most once per (session, slot,
  * slot_seq). A session has one request at a time in a slot, each with a greater slot_seq. OBJ_RETRY
  * says that the request may be a repetition. A slot whose last request got no answer is never used
@@ -93,8 +95,11 @@ struct wire_obj_req {
     uint32_t index;
     uint32_t offset;
     uint32_t bytes;
-    uint32_t flags;       /* enum wire_obj_flags */
-    uint64_t order;       /* OBJ_TRUNCATE; 0: none */
+    uint32_t flags; /* enum wire_obj_flags */
+    union {
+        uint64_t order;  /* OBJ_TRUNCATE; 0: none */
+        uint64_t age_ns; /* OBJ_READ for an OBJ_COPY: how long ago that one came */
+    };
     uint64_t change;      /* OBJ_READ (0: not to be compared), OBJ_WRITE, OBJ_COPY, OBJ_TRUNCATE */
     struct file_id from;  /* OBJ_COPY: the other file, */
     uint64_t from_offset; /* a place in it, */

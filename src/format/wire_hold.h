@@ -13,7 +13,7 @@ struct wire_hold_req {
     uint64_t first;  /* position of a block */
     uint32_t blocks; /* at most DATA_EXTENT_BLOCKS_MAX */
     uint32_t group;  /* which has the far packs */
-    uint64_t age_ns; /* HOLD_PUT: how long ago it was asked for the first time */
+    uint64_t age_ns; /* how long ago a HOLD_PUT was first sent, or a HOLD_GET's request came */
 };
 FORMAT_SIZE(struct wire_hold_req, 40);
 struct wire_hold_rep {

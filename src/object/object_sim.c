@@ -271,6 +271,7 @@ static struct sim_http_outcome serve(struct sim_http_server *server,
         return stalled;
     int result = serve_row(store, row, request, answer);
     uint64_t delay_ns = ANSWER_MIN_NS + random_below(&store->random, ANSWER_MAX_NS - ANSWER_MIN_NS);
+    delay_ns += faults->delay_ns;
     if (happens(store, faults->slow_ppm))
         delay_ns += random_below(&store->random, faults->slow_ns + 1);
     if (delay_ns > stalled.delay_ns)

@@ -25,6 +25,7 @@ struct object_sim_faults {
     bool denied;          /* 403 */
     bool full;            /* PUTs are refused */
     uint64_t bytes_per_s; /* of each request; 0: no limit */
+    uint64_t delay_ns;    /* every answer takes this much more */
     uint32_t slow_ppm;    /* the answer takes up to slow_ns more */
     uint64_t slow_ns;
     uint32_t throttle_ppm;    /* 503 */

@@ -5,6 +5,7 @@
  * one danger each. Then a store that does everything wrong meets crashes and losses of power, while
  * the wall clocks jump through two years. Odd seeds have two copies. Even seeds have three, and
  * also write more than flash holds. Virtual time; arguments: seeds (default: a fixed set). */
+#include <linux/falloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -12,6 +13,7 @@
 #include "base/mem.h"
 #include "base/random.h"
 #include "cluster_fsck.h"
+#include "env/gather.h"
 #include "map/admin.h"
 #include "node/node_internal.h"
 #include "object/object_sim.h"
@@ -31,6 +33,7 @@ enum {
 #define DISK_BYTES  (300 * MIB)
 #define PATIENCE_NS (20 * NS_PER_S)
 #define WAIT_NS     (400 * NS_PER_S)
+#define SLOW_NS     (MAP_ASK_TRY_NS + NS_PER_S)
 
 struct run {
     struct cluster cluster;
@@ -39,7 +42,7 @@ struct run {
     struct map_client *map;
     struct client *client;
     uint32_t copies;
-    uint64_t stamps[FILES_MAX][CHUNKS]; /* from which the bytes follow */
+    uint64_t stamps[FILES_MAX][CHUNKS]; /* from which the bytes follow; 0: zeroes */
     uint32_t made;
     uint32_t dead;                                         /* nodes, a bit for each */
     void (*order)(struct cluster *cluster, uint32_t node); /* for main, outside of fibers */
@@ -74,8 +77,9 @@ static void fill(const struct run *run, uint32_t file, uint32_t chunk, uint8_t *
 {
     struct random random;
     random_init(&random, run->stamps[file][chunk]);
+    const uint64_t mask = run->stamps[file][chunk] == 0 ? 0 : file == 1 ? 3 : UINT64_MAX;
     for (uint32_t at = 0; at < CHUNK_BYTES; at += sizeof(uint64_t)) {
-        const uint64_t word = random_u64(&random) & (file == 1 ? 3 : UINT64_MAX);
+        const uint64_t word = random_u64(&random) & mask;
         memcpy(bytes + at, &word, sizeof word);
     }
 }
@@ -134,6 +138,28 @@ static int check_chunks(struct run *run, uint32_t file, uint32_t first, uint32_t
     return result < 0 ? result : released;
 }
 
+static int punch_chunks(struct run *run, uint32_t file, uint32_t first, uint32_t count)
+{
+    struct client_file *open;
+    int result = open_file(run, file, &open);
+    if (result < 0)
+        return result;
+    memset(&run->stamps[file][first], 0, count * sizeof run->stamps[0][0]);
+    result = client_fallocate(open, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, first * CHUNK_BYTES,
+                              count * CHUNK_BYTES);
+    const int released = client_release(open);
+    return result < 0 ? result : released;
+}
+
+static int cut_file(struct run *run, uint32_t file, uint64_t size)
+{
+    const struct client_setattr cut = {.valid = META_SET_SIZE, .size = size};
+    struct wire_attr attr;
+    char name[16];
+    int result = client_lookup(run->client, &root, CFS_ROOT_INO, place_of(file, name).name, &attr);
+    return result < 0 ? result : client_setattr(run->client, &root, attr.ino, &cut, &attr);
+}
+
 static void add_files(struct run *run, uint32_t count)
 {
     EXPECT(run->made + count <= FILES_MAX);
@@ -162,6 +188,7 @@ struct sums {
     struct wire_status_tier tier;
     uint64_t flash_bytes;
     uint64_t packed_bytes;
+    uint64_t far_bytes;
     uint64_t packs;
     uint64_t missing;
 };
@@ -188,6 +215,7 @@ static struct sums sums(const struct run *run)
         all.tier.failing |= tier.error[0] != '\0';
         all.flash_bytes += space.data_bytes;
         all.packed_bytes += packs.packed_bytes;
+        all.far_bytes += packs.far_bytes;
         all.packs += packs.packs;
         all.missing += packs.missing;
     }
@@ -345,12 +373,8 @@ static void readers_outwait_an_outage(struct run *run)
 /* The block at the new end is in the bucket. */
 static void a_failed_truncation_cuts_nothing(struct run *run)
 {
-    const struct client_setattr cut = {.valid = META_SET_SIZE, .size = 5000};
-    struct wire_attr attr = {0};
-    char name[16];
-    CHECK(client_lookup(run->client, &root, CFS_ROOT_INO, place_of(0, name).name, &attr));
     FAULTS(.away = true);
-    EXPECT(client_setattr(run->client, &root, attr.ino, &cut, &attr) == -EIO);
+    EXPECT(cut_file(run, 0, 5000) == -EIO);
     fiber_sleep(PATIENCE_NS); /* the inode's server gives up too */
     FAULTS(0);
     CHECK(check_chunks(run, 0, 0, CHUNKS));
@@ -379,6 +403,136 @@ static void garbage_is_collected(struct run *run)
     AWAIT(stored(run)->deletes > deletes);
     check_files(run);
     AWAIT(sums(run).flash_bytes == 0 && stored(run)->bytes < run->made * FILE_BYTES * 115ull / 100);
+}
+
+/* Add a file that only the bucket has. */
+static uint32_t add_cold_file(struct run *run)
+{
+    FAULTS(0);
+    add_files(run, 1);
+    AWAIT(sums(run).flash_bytes == 0);
+    return run->made - 1;
+}
+
+/* The request's GETs, or even one of them, take longer than a mount waits for an answer. */
+static void writes_outwait_a_slow_store(struct run *run)
+{
+    const uint32_t file = add_cold_file(run);
+    FAULTS(.delay_ns = SLOW_NS);
+    CHECK(write_chunks(run, file, 3, 1));
+    CHECK(check_chunks(run, file, 2, 3));
+    remove_files(run, file);
+}
+
+static void punches_outwait_a_slow_store(struct run *run)
+{
+    const uint32_t file = add_cold_file(run);
+    FAULTS(.delay_ns = SLOW_NS);
+    CHECK(punch_chunks(run, file, 3, 1));
+    CHECK(check_chunks(run, file, 2, 3));
+    remove_files(run, file);
+}
+
+static void cuts_and_appends_outwait_a_slow_store(struct run *run)
+{
+    const uint32_t file = add_cold_file(run);
+    struct client_file *open = NULL;
+    struct buf *buf = buf_new(CHUNK_BYTES);
+    fill(run, file, CHUNKS - 1, buf->data);
+    FAULTS(.delay_ns = SLOW_NS);
+    CHECK(cut_file(run, file, FILE_BYTES - CHUNK_BYTES));
+    FAULTS(0);
+    AWAIT(sums(run).flash_bytes == 0);
+    FAULTS(.delay_ns = SLOW_NS);
+    CHECK(open_file(run, file, &open));
+    if (open) {
+        CHECK(client_append(open, (struct buf_slice){buf, 0, CHUNK_BYTES}, false));
+        CHECK(client_fsync(open));
+        CHECK(client_release(open));
+    }
+    buf_put(buf);
+    CHECK(check_chunks(run, file, 0, CHUNKS));
+    remove_files(run, file);
+}
+
+/* The source and both edges of the target are in the bucket. */
+static void copies_outwait_a_slow_store(struct run *run)
+{
+    const uint32_t from = add_cold_file(run), to = add_cold_file(run);
+    struct client_file *source = NULL, *target = NULL;
+    FAULTS(.delay_ns = SLOW_NS);
+    CHECK(open_file(run, from, &source));
+    CHECK(open_file(run, to, &target));
+    if (run->failed)
+        return;
+    EXPECT(client_copy(source, CHUNK_BYTES, target, 3 * CHUNK_BYTES, CHUNK_BYTES) == CHUNK_BYTES);
+    run->stamps[to][3] = run->stamps[from][1];
+    CHECK(client_release(source));
+    CHECK(client_release(target));
+    CHECK(check_chunks(run, to, 2, 3));
+    remove_files(run, from);
+}
+
+/* Blocks on flash part the file, so one read needs many GETs. Each of them is fast enough. */
+static void reads_outwait_many_ranges(struct run *run)
+{
+    const uint32_t file = add_cold_file(run);
+    struct client_file *open = NULL;
+    struct buf *buf = buf_new(CHUNK_BYTES);
+    CHECK(open_file(run, file, &open));
+    for (uint32_t chunk = 1; chunk < CHUNKS && open; chunk++) {
+        const uint32_t begin = chunk * CHUNK_BYTES,
+                       at = (uint32_t)round_up(begin, DATA_BLOCK_BYTES);
+        fill(run, file, chunk, buf->data);
+        CHECK(client_write(open, at, (struct buf_slice){buf, at - begin, DATA_BLOCK_BYTES}));
+        CHECK(client_fsync(open));
+    }
+    CHECK(open ? client_release(open) : 0);
+    buf_put(buf);
+    FAULTS(.delay_ns = 3 * NS_PER_S);
+    CHECK(check_chunks(run, file, 0, CHUNKS));
+    remove_files(run, file);
+}
+
+static int punch_from_second_chunk(void *context, uint32_t index)
+{
+    struct run *run = context;
+    return punch_chunks(run, run->made - 1, 1, 1 + index);
+}
+
+/* All requests need the same lock, and the one that has it waits for the bucket. */
+static void a_queue_outwaits_an_outage(struct run *run)
+{
+    enum { CALLERS = 8 };
+    const uint32_t file = add_cold_file(run);
+    FAULTS(.away = true);
+    fiber_spawn("end-outage", end_outage, run);
+    CHECK(gather_each(CALLERS, (struct gather_width){"punch", CALLERS}, punch_from_second_chunk,
+                      run));
+    CHECK(check_chunks(run, file, 0, CHUNKS));
+    remove_files(run, file);
+}
+
+/* The second file has no bytes of its own: another group holds them (data/far.c). */
+static void equal_files_outwait_an_outage(struct run *run)
+{
+    const uint32_t first = run->made;
+    const struct random before = run->random;
+    set(run, MAP_VOLUME_DEDUP, MAP_DEDUP_ON + 1);
+    set(run, MAP_VOLUME_EVICT_AFTER, DAY_S);
+    for (uint32_t i = 0; i < 2; i++) {
+        run->random = before;
+        add_files(run, 1);
+        fiber_sleep(PATIENCE_NS); /* virtual: it is packed */
+    }
+    set(run, MAP_VOLUME_DEDUP, MAP_DEDUP_OFF + 1);
+    set(run, MAP_VOLUME_EVICT_AFTER, 1);
+    AWAIT(sums(run).flash_bytes == 0);
+    EXPECT(sums(run).far_bytes > 0);
+    FAULTS(.away = true);
+    fiber_spawn("end-outage", end_outage, run);
+    CHECK(check_chunks(run, first + 1, 0, CHUNKS));
+    remove_files(run, first);
 }
 
 /* A new file with a block in each of its objects, and so in all groups. */
@@ -560,6 +714,13 @@ static void work(void *arg)
     PLAY(a_failed_truncation_cuts_nothing);
     PLAY(damaged_uploads_do_not_count);
     PLAY(garbage_is_collected);
+    PLAY(writes_outwait_a_slow_store);
+    PLAY(punches_outwait_a_slow_store);
+    PLAY(cuts_and_appends_outwait_a_slow_store);
+    PLAY(copies_outwait_a_slow_store);
+    PLAY(reads_outwait_many_ranges);
+    PLAY(a_queue_outwaits_an_outage);
+    PLAY(equal_files_outwait_an_outage);
     PLAY(the_oldest_go_first);
     PLAY(recalls_make_parity);
     PLAY(everything_goes_wrong);
@@ -614,5 +775,7 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 2, run_seed);
+    enum { LATE_ANSWER_SEED = 6 }; /* it has found writes that outlasted the mount's tries */
+    const int result = cluster_test_main(argc, argv, 2, run_seed);
+    return argc > 1 || WITH_ASAN || run_seed(LATE_ANSWER_SEED, false) ? result : 1;
 }
