@@ -305,9 +305,11 @@ static may_yield int seal_pack(struct data_service *service, const struct data_p
     return result;
 }
 
-int blob_put(struct data_service *service, const struct data_pack *pack, uint64_t deadline_ns)
+int blob_put(struct data_service *service, const struct data_pack *pack, bool tried,
+             uint64_t deadline_ns)
 {
     struct blob blob;
+    bool repeated = false;
     int result = blob_open(service, pack, pack->row.blob.sent, LANE_BACKGROUND, &blob);
     if (result < 0)
         return result;
@@ -316,12 +318,18 @@ int blob_put(struct data_service *service, const struct data_pack *pack, uint64_
     if (result == 0 && env_now_ns() >= deadline_ns)
         result = -ERR_TIMED_OUT; /* B4 */
     if (result == 0 &&
-        object_put(blob.client, blob.name, body, sealed_bytes(blob.bytes), deadline_ns) < 0)
+        object_put_watched(blob.client, blob.name, slice_of(body, sealed_bytes(blob.bytes)),
+                           deadline_ns, &repeated) < 0)
         result = -ERR_NO_BUCKET;
     mem_free(body);
     blob.deadline_ns = env_now_ns() + blob_patience_ns(&pack->row);
     if (result == 0 && !PLANT(DATA_BLOB_UNVERIFIED))
-        result = get_range(&blob, 0, blob.bytes, NULL); /* B3 */
+        result = get_range(&blob, 0, blob.bytes, NULL);                     /* B3 */
+    if (result == 0 && (tried || repeated) && !PLANT(DATA_BLOB_REPEATED)) { /* B6 */
+        /* If this fails, the blob goes with its pack. */
+        (void)!object_delete(blob.client, blob.name, env_now_ns() + REQUEST_NS);
+        result = -EALREADY;
+    }
     link_put(blob.link);
     return result;
 }

@@ -31,6 +31,9 @@
  *     goes after a DELETE that began when no PUT could arrive any more.
  * B5. The fiber that makes and mends packs never waits for a bucket. Its PACK records leave the
  *     blob alone, and BLOB records leave the targets alone. A pack has one worker at a time.
+ * B6. A name counts only if it has had a single PUT. One that has failed may arrive late, and the
+ *     store may damage it. Such a name is tried until the store works, so that an outage does not
+ *     use up names. Then it is deleted, and the pack is uploaded under a new one.
  *
  * Failures. The primary dies: the next one goes on from the row. Cells that no row names go when
  * their host asks (cell_ask.c). The bucket fails: the queue grows, and nothing is evicted. Reads of

@@ -143,9 +143,10 @@ void blob_name(const struct data_service *service, const struct data_pack *pack,
 /* How long the transfer of a whole pack may take. */
 uint64_t blob_patience_ns(const struct disk_data_pack *row);
 /* Read the pack from its cells, store it as attempt `sent`, and read it back. No PUT is sent after
- * the deadline. Also the errors of data_pack_read. */
+ * the deadline. tried: the name may have had a PUT before. -EALREADY: the store works, but this
+ * name must not count (B6). Also the errors of data_pack_read. */
 may_yield must_check int blob_put(struct data_service *service, const struct data_pack *pack,
-                                  uint64_t deadline_ns);
+                                  bool tried, uint64_t deadline_ns);
 /* Read the bytes [from, to) of attempt `kept`, for a program. -ERR_CORRUPT_DISK: it has no such
  * bytes. */
 may_yield must_check int blob_read(struct data_service *service, const struct data_pack *pack,

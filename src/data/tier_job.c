@@ -7,6 +7,7 @@
 #include "object/object.h"
 
 #define SKEW_NS (600 * NS_PER_S) /* by which the clocks of two primaries may differ */
+enum { NAMES_MAX = 4 };          /* that one upload tries before others have their turn */
 enum { MEMORY_SHARE = 8 };       /* of the node's, for packs on their way */
 
 struct job {
@@ -46,14 +47,22 @@ static void give_memory(const struct job *job)
 
 /* ---- to the bucket --------------------------------------------------------------------------- */
 
+/* B2. Does the next upload go on with the name of the last one? */
+static bool keeps_name(const struct job *job)
+{
+    const struct disk_blob *blob = &job->pack.row.blob;
+    return blob->sent != blob->kept && blob->epoch == job->change.epoch;
+}
+
 /* B1. -ESTALE: nothing refers to the pack any more. */
 static may_yield int log_intent(struct job *job, uint64_t patience_ns, bool for_helper)
 {
     struct disk_blob *blob = &job->pack.row.blob;
     struct disk_data_pack now;
-    if (blob->sent == blob->kept || blob->epoch != job->change.epoch) /* B2 */
+    if (!keeps_name(job))
         blob->sent++;
-    blob->epoch = for_helper ? 0 : job->change.epoch; /* no later attempt shares its name */
+    /* No later attempt shares a helper's name (J3 in job.c). */
+    blob->epoch = for_helper && !PLANT(DATA_JOB_NAME_AGAIN) ? 0 : job->change.epoch;
     const uint64_t late_s = (patience_ns + OBJECT_LATE_NS + SKEW_NS) / NS_PER_S;
     blob->quiet_s = MAX(blob->quiet_s, tier_now_s(job->change.group) + late_s);
     int result = log_blob(job);
@@ -91,23 +100,35 @@ int data_tier_help(struct data_service *service, const struct data_pack *pack)
     if ((env_wall_ns() + patience_ns + OBJECT_LATE_NS + SKEW_NS / 2) / NS_PER_S > blob->quiet_s)
         return -ERR_TIMED_OUT;
     take_memory(&job);
-    int result = blob_put(service, pack, env_now_ns() + patience_ns);
+    int result = blob_put(service, pack, false, env_now_ns() + patience_ns);
     give_memory(&job);
+    return result;
+}
+
+/* -EALREADY: try it under a new name. */
+static may_yield int upload_once(struct job *job)
+{
+    take_memory(job);
+    const uint64_t patience_ns = blob_patience_ns(&job->pack.row);
+    const uint64_t deadline_ns = env_now_ns() + patience_ns; /* before quiet_s is computed */
+    const bool tried = keeps_name(job);
+    const uint32_t helper = tried ? 0 : find_helper(job);
+    int result = log_intent(job, patience_ns, helper != 0);
+    if (result == 0 && helper)
+        result = data_job_give(job->service, helper, JOB_BLOB, &job->pack) ? 0 : -ERR_BUSY;
+    else if (result == 0)
+        result = blob_put(job->service, &job->pack, tried, deadline_ns);
+    give_memory(job);
     return result;
 }
 
 static may_yield int upload(struct job *job)
 {
-    take_memory(job);
-    const uint64_t patience_ns = blob_patience_ns(&job->pack.row);
-    const uint64_t deadline_ns = env_now_ns() + patience_ns; /* before quiet_s is computed */
-    const uint32_t helper = find_helper(job);
-    int result = log_intent(job, patience_ns, helper != 0);
-    if (result == 0 && helper)
-        result = data_job_give(job->service, helper, JOB_BLOB, &job->pack) ? 0 : -ERR_BUSY;
-    else if (result == 0)
-        result = blob_put(job->service, &job->pack, deadline_ns);
-    give_memory(job);
+    int result = upload_once(job);
+    for (uint32_t names = 1; result == -EALREADY && names < NAMES_MAX; names++) { /* B6 */
+        job->pack.row.blob.epoch = 0;
+        result = upload_once(job);
+    }
     if (result < 0)
         return result;
     data_pace_add(&job->service->tier->uploaded, job->pack.row.bytes);

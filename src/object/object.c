@@ -161,6 +161,8 @@ static may_yield int repeat(struct object_call *call)
         if (!may_pass(result))
             return result;
         error = result;
+        if (error != -EBUSY && call->order->repeated) /* what is throttled has no effect */
+            *call->order->repeated = true;
         if (error == -EBUSY)
             pause_ns = MAX(pause_ns, PAUSE_THROTTLED_NS);
         uint64_t until_ns = env_now_ns() + pause_ns / 2 + env_entropy_u64() % (pause_ns / 2);

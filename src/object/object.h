@@ -107,6 +107,10 @@ may_yield must_check int object_get(struct object_client *client, const char *ke
  * change during the call. After an error, the object may exist or not. */
 may_yield must_check int object_put(struct object_client *client, const char *key, const void *data,
                                     uint32_t bytes, uint64_t deadline_ns);
+/* The same. *ret_repeated: an earlier attempt of this call has failed, and may still take effect. */
+may_yield must_check int object_put_watched(struct object_client *client, const char *key,
+                                            struct slice body, uint64_t deadline_ns,
+                                            bool *ret_repeated);
 /* Returns 0 also if there was no such key. */
 may_yield must_check int object_delete(struct object_client *client, const char *key,
                                        uint64_t deadline_ns);

@@ -57,7 +57,8 @@ struct object_order {
     uint64_t deadline_ns;
     /* The result for an answer with status 2xx, or 416 if ranged. -EBADMSG repeats the request. */
     int (*accept)(const struct object_order *order, const struct http_answer *answer);
-    void *context; /* for accept */
+    void *context;  /* for accept */
+    bool *repeated; /* NULL, or set after a failed attempt that may still take effect */
 };
 
 /* An order while it runs. */

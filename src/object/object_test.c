@@ -146,6 +146,27 @@ static void errors_have_classes(struct world *world)
     assert(object_delete(world->client, "k", in_s(1)) == 0 && counters->failures_in_a_row == 0);
 }
 
+static void end_faults_soon(void *context)
+{
+    struct world *world = context;
+    fiber_sleep(NS_PER_S);
+    FAULTS(0);
+}
+
+static void repeated_puts_are_told(struct world *world)
+{
+    static const struct object_sim_faults cases[] = {
+        {0}, {.throttle_ppm = ALWAYS}, {.error_ppm = ALWAYS}, {.lost_answer_ppm = ALWAYS}};
+    for (size_t i = 0; i < ARRAY_COUNT(cases); i++) {
+        bool repeated;
+        object_sim_set_faults(world->store, &cases[i]);
+        fiber_spawn("end-faults", end_faults_soon, world);
+        assert(object_put_watched(world->client, "k", slice_of("v", 1), in_s(100), &repeated) == 0);
+        assert(repeated == (cases[i].error_ppm || cases[i].lost_answer_ppm));
+        fiber_sleep(NS_PER_S);
+    }
+}
+
 static void the_store_lies_and_is_late(struct world *world)
 {
     uint32_t bytes;
@@ -309,11 +330,17 @@ static void a_role_is_renewed(struct world *world)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        STORY(faults_that_pass_cost_no_error), STORY(errors_have_classes),
-        STORY(the_store_lies_and_is_late),     STORY(limits_hold),
-        STORY(cancel_ends_every_wait),         STORY(others_run_while_a_body_is_hashed),
-        STORY(wrong_answers_are_refused),      STORY(redirects_stay_in_the_domain),
-        STORY(the_clock_is_corrected_once),    STORY(a_role_is_renewed),
+        STORY(faults_that_pass_cost_no_error),
+        STORY(errors_have_classes),
+        STORY(repeated_puts_are_told),
+        STORY(the_store_lies_and_is_late),
+        STORY(limits_hold),
+        STORY(cancel_ends_every_wait),
+        STORY(others_run_while_a_body_is_hashed),
+        STORY(wrong_answers_are_refused),
+        STORY(redirects_stay_in_the_domain),
+        STORY(the_clock_is_corrected_once),
+        STORY(a_role_is_renewed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,11 @@
-/* The tier: one pack and its blob (src/data/tier.c, which has B1 to B5).
+/* The tier: one pack and its blob (src/data/tier.c, which has B1 to B6).
  *
  * Modelled. The pack's row in the group's log, its cells, and the names of its attempts in the
  * bucket. Each of two nodes may be primary, and has a worker that uploads, evicts, recalls and
  * deletes. The keeper buries the pack after its user has deleted the file.
- * Faults. A PUT fails and arrives later. A PUT is acknowledged and stores wrong bytes. A probe says
- * that a good blob is missing. The order to drop cells comes late. A new epoch begins, and the old
- * worker goes on. The members lose all power, and with it what was not flushed.
+ * Faults. A PUT fails and arrives later, perhaps damaged. A PUT is acknowledged and stores wrong
+ * bytes. A probe says that a good blob is missing. The order to drop cells comes late. A new epoch
+ * begins, and the old worker goes on. The members lose all power, and with it what was not flushed.
  * Left out. Clocks: quiet_s has passed when no PUT is under way. A store that damages a blob after
  * its last answer.
  *
@@ -18,6 +18,7 @@
  *  wrong: BUG_PUT_OF_UNUSED
  *  wrong: BUG_NAME_KEPT EPOCHS=1
  *  wrong: BUG_NOT_READ_BACK
+ *  wrong: BUG_REPEATED_PUT_COUNTS
  *  wrong: BUG_EVICTED_UNFLUSHED POWER=1
  *  wrong: BUG_LATE_PUT_FORGOTTEN */
 #ifndef EPOCHS
@@ -26,7 +27,8 @@
 #ifndef POWER
 #define POWER 0
 #endif
-#define NAMES 2
+#define NAMES    2
+#define NO_EPOCH 255
 
 mtype = { GONE, FLASH, EVICTED, DEAD };
 typedef Row {
@@ -73,6 +75,11 @@ inline set_state(to) { now.state = (now.state == GONE -> GONE : to); dirty = 1 }
 #else
 #define verified ((good >> name) & 1) /* B3 */
 #endif
+#ifdef BUG_REPEATED_PUT_COUNTS
+#define single true
+#else
+#define single (!tried) /* B6 */
+#endif
 #ifdef BUG_EVICTED_UNFLUSHED
 #define evict_flushed true
 #else
@@ -87,12 +94,14 @@ inline set_state(to) { now.state = (now.state == GONE -> GONE : to); dirty = 1 }
 active [2] proctype Worker()
 {
     byte mine, name;
+    bit tried;
 idle:
-    atomic { mine = 0; name = 0 }
+    atomic { mine = 0; name = 0; tried = 0 }
 end:
     if
     :: atomic { leads && now.live && now.state == FLASH && now.sent + new_name <= NAMES ->
-            mine = epoch; name = now.sent + new_name }
+            mine = epoch; name = now.sent + new_name;
+            tried = now.sent != now.kept && now.began == epoch }
         atomic { if :: still -> now.sent = name; now.began = epoch; set_state(FLASH) :: else fi }
         atomic { intent_flushed -> if :: still && in_use -> putting++ :: else -> goto idle fi }
         atomic { putting--;
@@ -102,6 +111,12 @@ end:
             :: late = late | (1 << name); goto idle
             fi }
         if :: verified :: else -> goto idle fi;
+        atomic {
+            if
+            :: single
+            :: else -> there = there & ~(1 << name); good = good & there;
+                now.began = (still -> NO_EPOCH : now.began); dirty = 1; goto idle
+            fi }
         atomic { if :: still -> now.kept = name; set_state(FLASH) :: else fi }
     :: atomic { leads && now.live && now.state == FLASH && now.kept -> mine = epoch }
         atomic { if :: still -> set_state(EVICTED) :: else fi }
@@ -139,6 +154,7 @@ end:
     :: atomic { dirty -> copy(disk, now) }
     :: atomic { dropping -> dropping = 0; cells = 0 }
     :: atomic { late -> there = there | late; good = good | late; late = 0 }
+    :: atomic { late -> there = there | late; good = good & ~late; late = 0 }
     :: atomic { epochs > 0 -> epochs--; epoch++; lead = 1 - lead }
     :: atomic { power > 0 -> power--; epoch++; copy(now, disk) }
     od

@@ -535,6 +535,25 @@ static void equal_files_outwait_an_outage(struct run *run)
     remove_files(run, first);
 }
 
+/* A PUT fails, its repetition succeeds, and then the first one stores wrong bytes. With an outage
+ * between the two, the repetition is another job. */
+static void late_puts_damage_nothing(struct run *run)
+{
+    for (uint32_t outage = 0; outage < 2; outage++) {
+        fiber_sleep(PATIENCE_NS); /* virtual: earlier blobs are deleted */
+        FAULTS(.late_ppm = ALWAYS, .late_ns = WAIT_NS, .put_flipped_ppm = ALWAYS);
+        add_files(run, 1);
+        AWAIT(stored(run)->late_pending > 0);
+        FAULTS(.denied = outage);
+        fiber_sleep(outage * 5 * NS_PER_S);
+        FAULTS(0);
+        AWAIT(sums(run).flash_bytes == 0);
+        AWAIT(stored(run)->late_pending == 0);
+        CHECK(check_chunks(run, run->made - 1, 0, CHUNKS));
+        remove_files(run, run->made - 1);
+    }
+}
+
 /* A new file with a block in each of its objects, and so in all groups. */
 static void add_sparse_file(struct run *run, uint32_t objects)
 {
@@ -590,16 +609,14 @@ static void recalls_make_parity(struct run *run)
     restart(run);
 }
 
-/* A PUT is either late or damaged. One that is both destroys a verified blob, like a store that
- * loses data at rest. */
 static void set_weather(struct run *run, uint32_t round)
 {
     const bool late = round % 2;
     FAULTS(.full = below(run, 6) == 0, .slow_ppm = OFTEN, .slow_ns = 12 * NS_PER_S,
            .throttle_ppm = OFTEN, .error_ppm = OFTEN, .lost_answer_ppm = OFTEN,
            .late_ppm = late ? 3 * OFTEN : 0, .late_ns = 30 * NS_PER_S, .put_dropped_ppm = OFTEN,
-           .put_flipped_ppm = late ? 0 : 2 * OFTEN, .get_flipped_ppm = OFTEN,
-           .get_missing_ppm = OFTEN, .get_short_ppm = OFTEN);
+           .put_flipped_ppm = 2 * OFTEN, .get_flipped_ppm = OFTEN, .get_missing_ppm = OFTEN,
+           .get_short_ppm = OFTEN);
 }
 
 static void everything_goes_wrong(struct run *run)
@@ -721,6 +738,7 @@ static void work(void *arg)
     PLAY(reads_outwait_many_ranges);
     PLAY(a_queue_outwaits_an_outage);
     PLAY(equal_files_outwait_an_outage);
+    PLAY(late_puts_damage_nothing);
     PLAY(the_oldest_go_first);
     PLAY(recalls_make_parity);
     PLAY(everything_goes_wrong);
