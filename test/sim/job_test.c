@@ -2,7 +2,8 @@
 /* Goal: busy primaries leave parity and blobs to idle nodes, and no byte depends on these.
  * Method: seven nodes with 4+2, of which three are busy. Files are packed, and read while two nodes
  * are dead. Then they are uploaded, evicted and read. With even seeds, idle nodes accept jobs and
- * then refuse them or fall silent. Virtual time; arguments: seeds. */
+ * then refuse them or fall silent, and later damage the blobs of those names. A helper also gets
+ * jobs that it must refuse. Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -10,12 +11,20 @@
 #include "base/random.h"
 #include "cluster_fsck.h"
 #include "data/job.h"
+#include "data/tier_internal.h"
 #include "map/admin.h"
 #include "node/node_internal.h"
 #include "object/object_sim.h"
 
 enum { NODES = 7, BUSY_NODES = 3, COPIES = 3, FILES = 48, FILE_BYTES = 200 * DATA_BLOCK_BYTES };
 #define PATIENCE_NS (30 * NS_PER_S)
+
+enum { NAMES_MAX = 256 };
+
+struct spoilt_blob {
+    char name[BLOB_NAME_BYTES];
+    bool refused; /* so its helper has not touched it */
+};
 
 struct run {
     struct cluster cluster;
@@ -25,6 +34,9 @@ struct run {
     struct client *client;
     enum job_kind kind; /* that is being tested */
     uint32_t spoilt;
+    uint32_t name_count;
+    struct spoilt_blob names[NAMES_MAX];
+    struct wire_job_req blob_job; /* the last one that a helper got */
     uint32_t made;
     bool spoils;
     bool busy;
@@ -134,6 +146,30 @@ static void compute_fiber(void *arg)
     }
 }
 
+static void note_name(struct run *run, const struct data_service *service,
+                      const struct wire_job_req *body, bool refused)
+{
+    const struct data_pack pack = {body->pack, body->group, body->row};
+    assert(run->name_count < NAMES_MAX);
+    struct spoilt_blob *blob = &run->names[run->name_count++];
+    blob_name(service, &pack, pack.row.blob.sent, blob->name);
+    blob->refused = refused;
+    run->blob_job = *body;
+    if (refused)
+        object_sim_poke(run->store, blob->name, "", 1);
+}
+
+/* J3: the primaries have left these names alone, and no file needs them. */
+static void damage_spoilt_blobs(struct run *run)
+{
+    EXPECT(!run->spoils || run->name_count > 0);
+    for (const struct spoilt_blob *blob = run->names; blob < run->names + run->name_count; blob++) {
+        uint32_t bytes;
+        EXPECT(!blob->refused || (object_sim_peek(run->store, blob->name, &bytes) && bytes == 1));
+        object_sim_poke(run->store, blob->name, "", 1);
+    }
+}
+
 /* Every second job of the spoilt kind is done when the primary has given up waiting. */
 static void spoil(void *context, struct rpc_request *request)
 {
@@ -142,6 +178,8 @@ static void spoil(void *context, struct rpc_request *request)
     uint32_t node = 0;
     while (data_of(run, node)->rpc != request->rpc)
         node++;
+    if (body->kind == JOB_BLOB)
+        note_name(run, data_of(run, node), body, run->spoilt % 2 == 0);
     if (body->kind == run->kind && run->spoilt++ % 2 == 0) {
         rpc_reply_status(request, -EIO);
         return;
@@ -149,6 +187,69 @@ static void spoil(void *context, struct rpc_request *request)
     if (body->kind == run->kind)
         fiber_sleep(body->kind == JOB_BLOB ? 16 * NS_PER_S : 6 * NS_PER_S);
     data_serve_job(data_of(run, node), request);
+}
+
+/* The answer of an idle node to the first one. */
+static int ask_helper(struct run *run, struct wire_job_req body, uint32_t payload_bytes)
+{
+    struct buf *buf = buf_new(payload_bytes + 1);
+    memset(buf->data, 0, payload_bytes);
+    struct rpc_call call = {.type = RPC_JOB,
+                            .body = &body,
+                            .payload = {payload_bytes ? buf : NULL, 0, payload_bytes},
+                            .deadline_ns = env_now_ns() + PATIENCE_NS};
+    int result = cell_ask_target(data_of(run, 0), run->cluster.members[NODES - 1].id, &call);
+    rpc_call_fini(&call);
+    buf_put(buf);
+    return result;
+}
+
+/* A real job with one thing changed. */
+#define REFUSED(error, change)                                                                     \
+    do {                                                                                           \
+        struct wire_job_req job = run->blob_job;                                                   \
+        change;                                                                                    \
+        if (ask_helper(run, job, 0) != (error) && !run->failed)                                    \
+            run->failed = #change;                                                                 \
+    } while (0)
+
+static void ask_in_vain(void *arg)
+{
+    struct run *run = arg;
+    struct data_service *helper = data_of(run, NODES - 1);
+    const struct wire_job_req bundle = {.kind = JOB_BUNDLE, .method = PACK_ZSTD};
+    const uint64_t requests = object_sim_counters(run->store)->requests;
+    EXPECT(ask_helper(run, bundle, DATA_BLOCK_BYTES) == 0);
+    EXPECT(ask_helper(run, bundle, 0) == -EINVAL);
+    EXPECT(ask_helper(run, bundle, DATA_BLOCK_BYTES - 1) == -EINVAL);
+    EXPECT(ask_helper(run, (struct wire_job_req){.kind = JOB_BUNDLE, .method = PACK_ZSTD + 1},
+                      DATA_BLOCK_BYTES) == -EINVAL);
+    REFUSED(-EINVAL, job.kind = JOB_KINDS);
+    REFUSED(-EINVAL, job.pack = UINT64_MAX);
+    REFUSED(-EINVAL, job.row.blob.bucket = MAP_BUCKETS_MAX + 1);
+    REFUSED(-EINVAL, job.row.blob.kept = job.row.blob.sent); /* it would overwrite a good blob */
+    REFUSED(-EINVAL, job.row.blob.state = BLOB_DEAD);
+    REFUSED(-ERR_BUSY, job.row.blob.bucket++); /* its map has no such bucket */
+    REFUSED(-ERR_TIMED_OUT, job.row.blob.quiet_s = env_wall_ns() / NS_PER_S + 60);
+    REFUSED(-EINVAL, (job.kind = JOB_PARITY, job.row.parity = 1));
+    helper->tier->buckets[1]->held_bytes += helper->memory_bytes / 2;
+    REFUSED(-ERR_BUSY, (void)"it has no memory");
+    helper->tier->buckets[1]->held_bytes -= helper->memory_bytes / 2;
+    EXPECT(object_sim_counters(run->store)->requests == requests);
+    run->done = true;
+}
+
+static void check_refusals(struct run *run)
+{
+    struct data_service *helper = data_of(run, NODES - 1);
+    if (!run->spoils || run->failed)
+        return;
+    rpc_unregister(helper->rpc, RPC_JOB);
+    rpc_register(helper->rpc, RPC_JOB, data_serve_job, helper);
+    run->done = false;
+    reactor_spawn(sim_node_reactor(run->cluster.members[0].sim_node), "ask", ask_in_vain, run);
+    sim_run_for(run->cluster.sim, PATIENCE_NS);
+    EXPECT(run->done);
 }
 
 static bool is_done(void *context)
@@ -240,6 +341,8 @@ static bool run_seed(uint64_t seed, bool asked)
     on_mount(run, add_bucket);
     move_under_load(run, JOB_BLOB);
     sim_run_for(sim, PATIENCE_NS); /* late helpers end */
+    damage_spoilt_blobs(run);
+    check_refusals(run);
     on_mount(run, read_files);
     EXPECT(object_sim_reuses(run->store, NULL) == 0);
     sim_run_for(sim, PATIENCE_NS);
