@@ -37,6 +37,8 @@
  *
  * Limits. A cut has no file data. What had not reached a blob by then is lost with the cluster, and
  * a restore names those files (restore.c). */
+#include <stdio.h>
+
 #include "backup/backup_internal.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -330,6 +332,18 @@ static uint64_t newest_cut(const struct backup *backup)
     return backup->root ? backup->root->head.cut : 0;
 }
 
+/* The last error of the coordinator's requests, or of those of its own chain, while they fail. */
+static struct slice store_error(const struct backup *backup)
+{
+    const struct object_client *clients[] = {backup->folder.client, chain_client(backup)};
+    for (uint32_t i = 0; i < ARRAY_COUNT(clients); i++) {
+        const struct object_counters *counters = clients[i] ? object_counters(clients[i]) : NULL;
+        if (counters && counters->failures_in_a_row > 0)
+            return slice_of(counters->last_text, strlen(counters->last_text));
+    }
+    return (struct slice){0};
+}
+
 static may_yield void serve_now(void *context, struct rpc_request *request)
 {
     struct backup *backup = context;
@@ -348,11 +362,13 @@ static may_yield void serve_now(void *context, struct rpc_request *request)
         (void)waitq_wait(&backup->moved, end_ns);
     reply.cut = newest_cut(backup);
     reply.error = backup->error;
-    rpc_reply(request, 0, &reply, (struct slice){0}, (struct buf_slice){0});
+    rpc_reply(request, 0, &reply, store_error(backup), (struct buf_slice){0});
 }
 
-int backup_ask_now(struct map_asker *asker, struct wire_backup_now_rep *state)
+int backup_ask_now(struct map_asker *asker, struct wire_backup_now_rep *state,
+                   char why[OBJECT_TEXT_MAX])
 {
+    struct slice tail = {0};
     const struct wire_backup_now_req body = {.asked = state->asked};
     struct map_ask ask = {.type = RPC_BACKUP_NOW,
                           .route = MAP_ROUTE_GROUP,
@@ -360,8 +376,11 @@ int backup_ask_now(struct map_asker *asker, struct wire_backup_now_rep *state)
                           .body = &body,
                           .deadline_ns = env_now_ns() + STEP_NS};
     int result = map_ask(asker, &ask);
-    if (result == 0 && !rpc_reply_body(&ask.rpc, state, sizeof *state, NULL))
+    if (result == 0 && !rpc_reply_body(&ask.rpc, state, sizeof *state, &tail))
         result = -ERR_CORRUPT_WIRE;
+    if (why)
+        (void)snprintf(why, OBJECT_TEXT_MAX, "%.*s", (int)tail.bytes,
+                       tail.bytes ? (const char *)tail.data : "");
     map_ask_fini(&ask);
     return result;
 }

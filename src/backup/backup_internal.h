@@ -80,6 +80,8 @@ void root_free(struct backup_root *root); /* NULL is fine */
 /* For group_host_watch. */
 void chain_watch(void *context, uint32_t group, const struct store_batch *batch);
 may_yield void chain_serve(void *context, struct rpc_request *request);
+/* The S3 client of this target's chain, or NULL. It is valid until the caller yields. */
+const struct object_client *chain_client(const struct backup *backup);
 
 /* ---- paths.c --------------------------------------------------------------------------------- */
 

@@ -359,6 +359,11 @@ static struct buf_slice list_groups(const struct chain *chain, const struct map_
     return list;
 }
 
+const struct object_client *chain_client(const struct backup *backup)
+{
+    return backup->chain ? backup->chain->folder.client : NULL;
+}
+
 void chain_serve(void *context, struct rpc_request *request)
 {
     struct backup *backup = context;

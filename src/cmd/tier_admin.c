@@ -23,6 +23,8 @@
 #define WARM_TIMEOUT_NS   (300 * NS_PER_S) /* for one object */
 #define BACKUP_TIMEOUT_NS (300 * NS_PER_S)
 #define WARM_PAUSE_NS     (100 * NS_PER_MS)
+#define TELL_FIRST_NS     (3 * NS_PER_S) /* of waiting, after which a command says why */
+#define TELL_AGAIN_NS     (60 * NS_PER_S)
 enum { CHECK_FIBERS = 8, WARM_FIBERS = 64, WARM_BATCH = 1024, PATH_ROOM = 4096 };
 
 const char *tier_why(int result)
@@ -40,6 +42,34 @@ static int stopped(const char *what, int result)
         &(struct report){.what = what,
                          .why = tier_why(result),
                          .fix = result == -EPERM ? NULL : "see claudefs status, then repeat this"});
+}
+
+/* What a command has said of its waiting. */
+struct told {
+    uint64_t next_ns;
+    bool failing;
+};
+
+/* Is it time to say it, for a wait since that time? A bucket that begins to fail is news. */
+static bool is_to_tell(struct told *told, uint64_t since_ns, bool failing)
+{
+    const uint64_t now_ns = env_now_ns();
+    if (now_ns < since_ns + TELL_FIRST_NS ||
+        (now_ns < told->next_ns && (told->failing || !failing)))
+        return false;
+    *told = (struct told){now_ns + TELL_AGAIN_NS, failing};
+    return true;
+}
+
+static void tell_wait(const char *what, const char *why, uint64_t end_ns)
+{
+    const uint64_t left_ms = (end_ns - MIN(end_ns, env_now_ns())) / NS_PER_MS;
+    (void)report_error(EX_OK,
+                       &(struct report){.what = what,
+                                        .why = why,
+                                        .effect = report_text("this command waits up to %s more",
+                                                              report_duration(left_ms)),
+                                        .fix = "see claudefs status"});
 }
 
 /* ---- check ----------------------------------------------------------------------------------- */
@@ -125,15 +155,27 @@ const char *tier_backup_why(int error)
                : report_text("the bucket fails: %s", error_text(error));
 }
 
+/* Ask until the cut is there, cannot come, or has taken too long. Results as backup_ask_now. */
+static may_yield int await_backup(struct client *client, struct wire_backup_now_rep *reply)
+{
+    const uint64_t began_ns = env_now_ns(), end_ns = began_ns + BACKUP_TIMEOUT_NS;
+    struct told told = {0};
+    char why[OBJECT_TEXT_MAX];
+    for (;;) {
+        int result = backup_ask_now(client_asker(client), reply, why);
+        if (result < 0 || reply->cut >= reply->asked || reply->error == -EUSERS ||
+            env_now_ns() >= end_ns)
+            return result;
+        if (is_to_tell(&told, began_ns, why[0]))
+            tell_wait("waiting for the bucket to get all metadata",
+                      why[0] ? why : tier_backup_why(reply->error), end_ns);
+    }
+}
+
 static may_yield int act_backup(struct file_job *job)
 {
-    const uint64_t end_ns = env_now_ns() + BACKUP_TIMEOUT_NS;
     struct wire_backup_now_rep reply = {0};
-    int result;
-    do
-        result = backup_ask_now(client_asker(job->client), &reply);
-    while (result == 0 && reply.cut < reply.asked && reply.error != -EUSERS &&
-           env_now_ns() < end_ns);
+    const int result = await_backup(job->client, &reply);
     if (result < 0 && result != -ENOENT)
         return stopped("cannot make a backup", result);
     if (result < 0 || reply.cut < reply.asked)
@@ -162,6 +204,7 @@ struct warmup {
     int error;     /* of the servers; it ends the command */
     uint64_t files;
     uint64_t bytes;
+    struct told told;
     struct file_names dirs; /* that are still to be listed */
     uint32_t count;
     struct wire_tier_warm_req objects[WARM_BATCH];
@@ -172,7 +215,7 @@ static may_yield int warm_object(void *context, uint32_t index)
 {
     struct warmup *warmup = context;
     const struct wire_tier_warm_req *body = &warmup->objects[index];
-    const uint64_t end_ns = env_now_ns() + WARM_TIMEOUT_NS;
+    const uint64_t began_ns = env_now_ns(), end_ns = began_ns + WARM_TIMEOUT_NS;
     while (env_now_ns() < end_ns) {
         struct map_ask ask = {.type = RPC_TIER_WARM,
                               .route = MAP_ROUTE_OBJECT,
@@ -181,9 +224,16 @@ static may_yield int warm_object(void *context, uint32_t index)
                               .body = body,
                               .deadline_ns = env_now_ns() + ASK_TIMEOUT_NS};
         struct wire_tier_warm_rep reply;
+        struct slice why;
         int result = map_ask(client_asker(warmup->job->client), &ask);
-        if (result == 0 && !rpc_reply_body(&ask.rpc, &reply, sizeof reply, NULL))
+        if (result == 0 && !rpc_reply_body(&ask.rpc, &reply, sizeof reply, &why))
             result = -ERR_CORRUPT_WIRE;
+        if (result == 0 && reply.cold_bytes > 0 &&
+            is_to_tell(&warmup->told, began_ns, why.bytes > 0))
+            tell_wait("waiting for data from the bucket",
+                      why.bytes > 0 ? report_text("%.*s", (int)why.bytes, (const char *)why.data)
+                                    : "they have not arrived yet; no request has failed",
+                      end_ns);
         map_ask_fini(&ask);
         if (result != 0 || reply.cold_bytes == 0)
             return result;

@@ -125,5 +125,10 @@ void tier_serve_warm(void *context, struct rpc_request *request)
         result = warm_range(service, io, &reply.cold_bytes);
     }
     data_io_give(service, io);
-    rpc_reply(request, result, &reply, (struct slice){0}, (struct buf_slice){0});
+    struct wire_status_tier status = {0};
+    if (reply.cold_bytes > 0)
+        blob_status(service->tier, &status);
+    rpc_reply(request, result, &reply,
+              slice_of(status.error, status.failing ? strlen(status.error) : 0),
+              (struct buf_slice){0});
 }

@@ -26,7 +26,8 @@ struct wire_backup_part_rep {
 FORMAT_SIZE(struct wire_backup_part_rep, 24);
 
 /* BACKUP_NOW: an administrator asks the primary of the first group for a cut after `asked`. It
- * answers within some seconds, done or not. -ENOENT: no bucket takes backups. */
+ * answers within some seconds, done or not. While the bucket fails, the reply's tail is its last
+ * error, as text. -ENOENT: no bucket takes backups. */
 struct wire_backup_now_req {
     struct wire_body body;
     uint64_t asked; /* 0: now; later as in the first reply */

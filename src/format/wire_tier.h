@@ -28,7 +28,8 @@ struct wire_bad_blob {
 };
 FORMAT_SIZE(struct wire_bad_blob, 120);
 
-/* TIER_WARM: begin to recall the packs of one object. -ERR_NO_SPACE: flash is too full. */
+/* TIER_WARM: begin to recall the packs of one object. While the bucket fails, the reply's tail is
+ * its last error, as text. -ERR_NO_SPACE: flash is too full. */
 struct wire_tier_warm_req {
     struct wire_body body;
     struct file_id file;

@@ -168,7 +168,7 @@ static void backup_fiber(void *arg)
     run->saved = run->now;
     run->churns = true;
     do
-        CHECK(backup_ask_now(client_asker(run->clients[0]), &state));
+        CHECK(backup_ask_now(client_asker(run->clients[0]), &state, NULL));
     while (!run->failed && state.cut < state.asked);
     run->churns = false;
     run->done = true;
@@ -318,7 +318,7 @@ static void refused_fiber(void *arg)
 {
     struct run *run = arg;
     struct wire_backup_now_rep state = {0};
-    CHECK(backup_ask_now(client_asker(run->clients[0]), &state));
+    CHECK(backup_ask_now(client_asker(run->clients[0]), &state, NULL));
     EXPECT(state.cut < state.asked && state.error == -EUSERS);
     run->done = true;
 }

@@ -6,6 +6,7 @@ Far more than flash holds, with a longer outage:
 """
 import concurrent.futures
 import os
+import pathlib
 import random
 import shutil
 import subprocess
@@ -57,6 +58,20 @@ def refused(demo, says, *argv, key=None):
     done = subprocess.run([CLAUDEFS, *argv, "--dir", demo.dir], capture_output=True, text=True, timeout=60,
                           env={**os.environ, "CLAUDEFS_KEY": key} if key else None, check=False)
     check(done.returncode != 0 and says in done.stderr, f"{argv}: {done.returncode} {done.stderr}")
+
+
+def waits(demo, store, says, *argv):
+    """With the store away, the command names what it waits for, and the store's error. Then it succeeds."""
+    log = os.path.join(demo.base, "waits")
+    store.kill()
+    with open(log, "w") as errors, subprocess.Popen([CLAUDEFS, *argv, "--dir", demo.dir], stderr=errors) as command:
+        try:
+            wait_for(lambda: all(part in pathlib.Path(log).read_text() for part in (says, f" {store.bucket}/claudefs/")),
+                     SECONDS, f"{argv} to say what it waits for", 0.2)
+            store.start()
+            check(command.wait(SECONDS) == 0, pathlib.Path(log).read_text())
+        finally:
+            command.kill()
 
 
 def add_bucket(demo, store):
@@ -115,7 +130,11 @@ def test():
     listed = os.path.join(demo.base, "list")
     with open(listed, "w") as file:
         file.write(f"{demo.mnt}/cold/tree{'/1' if LARGE else ''}\n")
-    demo.claudefs("warmup", "--from-file", listed)
+    if LARGE:  # the file may be on flash
+        demo.claudefs("warmup", "--from-file", listed)
+    else:
+        waits(demo, store, "waiting for data from the bucket", "warmup", "--from-file", listed)
+        waits(demo, store, "waiting for the bucket to get all metadata", "tier", "backup")
     names = [head[0] for head in store.list() if head[0].count(b"/") == 3][:4]  # blobs, and no backups
     for name in names:
         store.delete(name)
