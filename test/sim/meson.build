@@ -11,10 +11,15 @@ foreach name : ['meta_model', 'meta_posix', 'meta_stress', 'meta_txn']
     name + '_test.c'), include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]),
     suite: 'unit', timeout: 300)
 endforeach
-foreach name : ['answer', 'asleep', 'behind', 'clock', 'crowd', 'cut', 'door', 'ended', 'fence', 'fixed', 'fsck', 'holes', 'job', 'keys', 'limits', 'links', 'locks', 'mapped', 'numbers', 'order', 'past', 'quota', 'recall', 'relocate', 'reopen', 'retain', 'rewrite', 'schedule', 'session', 'share', 'sharers', 'squeeze', 'stranger', 'stream', 'thaw', 'tier', 'trash', 'trim', 'xattr']
+foreach name : ['answer', 'asleep', 'behind', 'clock', 'crowd', 'cut', 'door', 'ended', 'fence', 'fixed', 'fsck', 'holes', 'job', 'keys', 'limits', 'links', 'locks', 'mapped', 'numbers', 'order', 'past', 'quota', 'recall', 'relocate', 'reopen', 'retain', 'rewrite', 'schedule', 'session', 'share', 'sharers', 'squeeze', 'stranger', 'stream', 'thaw', 'trash', 'trim', 'xattr']
   test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 120)
+endforeach
+foreach name : ['tier', 'tier_slow']
+  test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', 'tier_run.c', name + '_test.c'),
+    include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
+    timeout: 300)
 endforeach
 foreach name : ['clone', 'snapshot']
   test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', 'tree.c', name + '_test.c'),

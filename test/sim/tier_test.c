@@ -5,256 +5,14 @@
  * one danger each. Then a store that does everything wrong meets crashes and losses of power, while
  * the wall clocks jump through two years. Odd seeds have two copies. Even seeds have three, and
  * also write more than flash holds. Virtual time; arguments: seeds (default: a fixed set). */
-#include <linux/falloc.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <sys/stat.h>
+#include <string.h>
 
 #include "base/mem.h"
-#include "base/random.h"
-#include "cluster_fsck.h"
-#include "env/gather.h"
+#include "data/data.h"
 #include "map/admin.h"
-#include "node/node_internal.h"
-#include "object/object_sim.h"
+#include "tier_run.h"
 
-enum {
-    NODES = 3,
-    FILES = 12,
-    FILES_MAX = 512,
-    CHUNKS = 16,
-    CHUNK_BYTES = 65000, /* so that writes merge blocks with what is in the bucket */
-    FILE_BYTES = CHUNKS * CHUNK_BYTES,
-    ROUNDS = 12,
-    DAY_S = 86400,
-    ALWAYS = 1000000,
-    OFTEN = 100000,
-};
-#define DISK_BYTES  (300 * MIB)
-#define PATIENCE_NS (20 * NS_PER_S)
-#define WAIT_NS     (400 * NS_PER_S)
-#define SLOW_NS     (MAP_ASK_TRY_NS + NS_PER_S)
-
-struct run {
-    struct cluster cluster;
-    struct object_sim *store;
-    struct random random;
-    struct map_client *map;
-    struct client *client;
-    uint32_t copies;
-    uint64_t stamps[FILES_MAX][CHUNKS]; /* from which the bytes follow; 0: zeroes */
-    uint32_t made;
-    uint32_t dead;                                         /* nodes, a bit for each */
-    void (*order)(struct cluster *cluster, uint32_t node); /* for main, outside of fibers */
-    uint32_t order_nodes;
-    const char *scene;
-    const char *failed;
-    int error;
-    bool done;
-};
-
-static const struct client_cred root = {.checked = true};
-
-#define EXPECT(condition) CHECK((condition) ? 0 : -EUCLEAN)
-#define AWAIT(condition)                                                                           \
-    do {                                                                                           \
-        const uint64_t end_ns_ = env_now_ns() + WAIT_NS;                                           \
-        while (!run->failed && !(condition) && env_now_ns() < end_ns_)                             \
-            fiber_sleep(100 * NS_PER_MS);                                                          \
-        EXPECT(condition);                                                                         \
-    } while (0)
-#define FAULTS(...) object_sim_set_faults(run->store, &(struct object_sim_faults){__VA_ARGS__})
-
-/* ---- files ----------------------------------------------------------------------------------- */
-
-static uint32_t below(struct run *run, uint32_t bound)
-{
-    return (uint32_t)random_below(&run->random, bound);
-}
-
-/* One of the first files can be compressed. */
-static void fill(const struct run *run, uint32_t file, uint32_t chunk, uint8_t *bytes)
-{
-    struct random random;
-    random_init(&random, run->stamps[file][chunk]);
-    const uint64_t mask = run->stamps[file][chunk] == 0 ? 0 : file == 1 ? 3 : UINT64_MAX;
-    for (uint32_t at = 0; at < CHUNK_BYTES; at += sizeof(uint64_t)) {
-        const uint64_t word = random_u64(&random) & mask;
-        memcpy(bytes + at, &word, sizeof word);
-    }
-}
-
-static struct client_place place_of(uint32_t file, char name[16])
-{
-    return (struct client_place){CFS_ROOT_INO,
-                                 slice_of(name, (size_t)snprintf(name, 16, "%u", file))};
-}
-
-static int open_file(struct run *run, uint32_t file, struct client_file **ret_open)
-{
-    char name[16];
-    const struct client_place place = place_of(file, name);
-    return client_create(run->client, &root, &place, S_IFREG | 0644, false, ret_open);
-}
-
-static int write_chunks(struct run *run, uint32_t file, uint32_t first, uint32_t count)
-{
-    struct client_file *open;
-    int result = open_file(run, file, &open);
-    if (result < 0)
-        return result;
-    struct buf *buf = buf_new(count * CHUNK_BYTES);
-    for (uint32_t i = 0; i < count; i++) {
-        run->stamps[file][first + i] = random_u64(&run->random) | 1;
-        fill(run, file, first + i, buf->data + i * CHUNK_BYTES);
-    }
-    result = client_write(open, first * CHUNK_BYTES, (struct buf_slice){buf, 0, buf->bytes});
-    if (result >= 0)
-        result = client_fsync(open);
-    buf_put(buf);
-    const int released = client_release(open);
-    return result < 0 ? result : released;
-}
-
-static int check_chunks(struct run *run, uint32_t file, uint32_t first, uint32_t count)
-{
-    const uint32_t bytes = count * CHUNK_BYTES;
-    struct client_file *open;
-    struct client_data data;
-    int result = open_file(run, file, &open);
-    if (result < 0)
-        return result;
-    result = client_read(open, first * CHUNK_BYTES, bytes, &data);
-    if (result >= 0) {
-        uint8_t *got = mem_alloc(2 * bytes), *wanted = got + bytes;
-        for (uint32_t i = 0; i < count; i++)
-            fill(run, file, first + i, wanted + i * CHUNK_BYTES);
-        client_data_copy(&data, got);
-        result = data.bytes == bytes && memcmp(got, wanted, bytes) == 0 ? 0 : -EBADMSG;
-        client_data_fini(&data);
-        mem_free(got);
-    }
-    const int released = client_release(open);
-    return result < 0 ? result : released;
-}
-
-static int punch_chunks(struct run *run, uint32_t file, uint32_t first, uint32_t count)
-{
-    struct client_file *open;
-    int result = open_file(run, file, &open);
-    if (result < 0)
-        return result;
-    memset(&run->stamps[file][first], 0, count * sizeof run->stamps[0][0]);
-    result = client_fallocate(open, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, first * CHUNK_BYTES,
-                              count * CHUNK_BYTES);
-    const int released = client_release(open);
-    return result < 0 ? result : released;
-}
-
-static int cut_file(struct run *run, uint32_t file, uint64_t size)
-{
-    const struct client_setattr cut = {.valid = META_SET_SIZE, .size = size};
-    struct wire_attr attr;
-    char name[16];
-    int result = client_lookup(run->client, &root, CFS_ROOT_INO, place_of(file, name).name, &attr);
-    return result < 0 ? result : client_setattr(run->client, &root, attr.ino, &cut, &attr);
-}
-
-static void add_files(struct run *run, uint32_t count)
-{
-    EXPECT(run->made + count <= FILES_MAX);
-    for (uint32_t i = 0; i < count && !run->failed; i++)
-        CHECK(write_chunks(run, run->made++, 0, CHUNKS));
-}
-
-/* Only `left` files stay. */
-static void remove_files(struct run *run, uint32_t left)
-{
-    char name[16];
-    while (run->made > left && !run->failed)
-        CHECK(client_unlink(run->client, &root, CFS_ROOT_INO, place_of(--run->made, name).name));
-}
-
-static void check_files(struct run *run)
-{
-    for (uint32_t file = 0; file < run->made && !run->failed; file++)
-        CHECK(check_chunks(run, file, 0, CHUNKS));
-}
-
-/* ---- the cluster ----------------------------------------------------------------------------- */
-
-/* Of all living servers. */
-struct sums {
-    struct wire_status_tier tier;
-    uint64_t flash_bytes;
-    uint64_t packed_bytes;
-    uint64_t far_bytes;
-    uint64_t packs;
-    uint64_t missing;
-};
-
-static struct sums sums(const struct run *run)
-{
-    struct sums all = {0};
-    for (uint32_t i = 0; i < NODES; i++) {
-        const struct cluster_member *member = &run->cluster.members[i];
-        struct wire_status_tier tier;
-        struct store_space space;
-        struct data_packs packs;
-        if ((run->dead >> i & 1) || !member->done)
-            continue;
-        data_service_tier(member->node->data, &tier);
-        data_service_packs(member->node->data, &packs);
-        store_space(member->node->store, &space);
-        all.tier.blob_bytes += tier.blob_bytes;
-        all.tier.evicted_bytes += tier.evicted_bytes;
-        all.tier.dead_bytes += tier.dead_bytes;
-        all.tier.queue_bytes += tier.queue_bytes;
-        all.tier.oldest_s = MAX(all.tier.oldest_s, tier.oldest_s);
-        all.tier.deletes += tier.deletes;
-        all.tier.failing |= tier.error[0] != '\0';
-        all.flash_bytes += space.data_bytes;
-        all.packed_bytes += packs.packed_bytes;
-        all.far_bytes += packs.far_bytes;
-        all.packs += packs.packs;
-        all.missing += packs.missing;
-    }
-    return all;
-}
-
-static const struct object_sim_counters *stored(const struct run *run)
-{
-    return object_sim_counters(run->store);
-}
-
-static void order(struct run *run, void (*what)(struct cluster *, uint32_t), uint32_t nodes)
-{
-    run->dead |= nodes;
-    run->order = what;
-    run->order_nodes = nodes;
-    while (run->order)
-        fiber_sleep(NS_PER_MS);
-}
-
-static void restart(struct run *run)
-{
-    order(run, cluster_restart, run->dead);
-    run->dead = 0;
-    AWAIT(cluster_is_whole(&run->cluster, run->map));
-}
-
-/* A late request must not be overtaken by the clocks. */
-static void pass_days(struct run *run, uint32_t days)
-{
-    AWAIT(stored(run)->late_pending == 0);
-    for (uint32_t i = 0; i < NODES; i++)
-        sim_node_jump_wall(run->cluster.members[i].sim_node, (int64_t)(days * NS_PER_S * DAY_S));
-}
-
-static void set(struct run *run, enum map_volume_setting setting, uint64_t value)
-{
-    CHECK(map_client_set_volume(run->map, 0, setting, value, env_now_ns() + PATIENCE_NS));
-}
+enum { ROUNDS = 12 };
 
 /* ---- scenes ---------------------------------------------------------------------------------- */
 
@@ -355,13 +113,6 @@ static void hot_packs_come_back(struct run *run)
     AWAIT(sums(run).flash_bytes == 0);
 }
 
-static void end_outage(void *arg)
-{
-    struct run *run = arg;
-    fiber_sleep(3 * PATIENCE_NS);
-    FAULTS(0);
-}
-
 static void readers_outwait_an_outage(struct run *run)
 {
     FAULTS(.away = true);
@@ -403,136 +154,6 @@ static void garbage_is_collected(struct run *run)
     AWAIT(stored(run)->deletes > deletes);
     check_files(run);
     AWAIT(sums(run).flash_bytes == 0 && stored(run)->bytes < run->made * FILE_BYTES * 115ull / 100);
-}
-
-/* Add a file that only the bucket has. */
-static uint32_t add_cold_file(struct run *run)
-{
-    FAULTS(0);
-    add_files(run, 1);
-    AWAIT(sums(run).flash_bytes == 0);
-    return run->made - 1;
-}
-
-/* The request's GETs, or even one of them, take longer than a mount waits for an answer. */
-static void writes_outwait_a_slow_store(struct run *run)
-{
-    const uint32_t file = add_cold_file(run);
-    FAULTS(.delay_ns = SLOW_NS);
-    CHECK(write_chunks(run, file, 3, 1));
-    CHECK(check_chunks(run, file, 2, 3));
-    remove_files(run, file);
-}
-
-static void punches_outwait_a_slow_store(struct run *run)
-{
-    const uint32_t file = add_cold_file(run);
-    FAULTS(.delay_ns = SLOW_NS);
-    CHECK(punch_chunks(run, file, 3, 1));
-    CHECK(check_chunks(run, file, 2, 3));
-    remove_files(run, file);
-}
-
-static void cuts_and_appends_outwait_a_slow_store(struct run *run)
-{
-    const uint32_t file = add_cold_file(run);
-    struct client_file *open = NULL;
-    struct buf *buf = buf_new(CHUNK_BYTES);
-    fill(run, file, CHUNKS - 1, buf->data);
-    FAULTS(.delay_ns = SLOW_NS);
-    CHECK(cut_file(run, file, FILE_BYTES - CHUNK_BYTES));
-    FAULTS(0);
-    AWAIT(sums(run).flash_bytes == 0);
-    FAULTS(.delay_ns = SLOW_NS);
-    CHECK(open_file(run, file, &open));
-    if (open) {
-        CHECK(client_append(open, (struct buf_slice){buf, 0, CHUNK_BYTES}, false));
-        CHECK(client_fsync(open));
-        CHECK(client_release(open));
-    }
-    buf_put(buf);
-    CHECK(check_chunks(run, file, 0, CHUNKS));
-    remove_files(run, file);
-}
-
-/* The source and both edges of the target are in the bucket. */
-static void copies_outwait_a_slow_store(struct run *run)
-{
-    const uint32_t from = add_cold_file(run), to = add_cold_file(run);
-    struct client_file *source = NULL, *target = NULL;
-    FAULTS(.delay_ns = SLOW_NS);
-    CHECK(open_file(run, from, &source));
-    CHECK(open_file(run, to, &target));
-    if (run->failed)
-        return;
-    EXPECT(client_copy(source, CHUNK_BYTES, target, 3 * CHUNK_BYTES, CHUNK_BYTES) == CHUNK_BYTES);
-    run->stamps[to][3] = run->stamps[from][1];
-    CHECK(client_release(source));
-    CHECK(client_release(target));
-    CHECK(check_chunks(run, to, 2, 3));
-    remove_files(run, from);
-}
-
-/* Blocks on flash part the file, so one read needs many GETs. Each of them is fast enough. */
-static void reads_outwait_many_ranges(struct run *run)
-{
-    const uint32_t file = add_cold_file(run);
-    struct client_file *open = NULL;
-    struct buf *buf = buf_new(CHUNK_BYTES);
-    CHECK(open_file(run, file, &open));
-    for (uint32_t chunk = 1; chunk < CHUNKS && open; chunk++) {
-        const uint32_t begin = chunk * CHUNK_BYTES,
-                       at = (uint32_t)round_up(begin, DATA_BLOCK_BYTES);
-        fill(run, file, chunk, buf->data);
-        CHECK(client_write(open, at, (struct buf_slice){buf, at - begin, DATA_BLOCK_BYTES}));
-        CHECK(client_fsync(open));
-    }
-    CHECK(open ? client_release(open) : 0);
-    buf_put(buf);
-    FAULTS(.delay_ns = 3 * NS_PER_S);
-    CHECK(check_chunks(run, file, 0, CHUNKS));
-    remove_files(run, file);
-}
-
-static int punch_from_second_chunk(void *context, uint32_t index)
-{
-    struct run *run = context;
-    return punch_chunks(run, run->made - 1, 1, 1 + index);
-}
-
-/* All requests need the same lock, and the one that has it waits for the bucket. */
-static void a_queue_outwaits_an_outage(struct run *run)
-{
-    enum { CALLERS = 8 };
-    const uint32_t file = add_cold_file(run);
-    FAULTS(.away = true);
-    fiber_spawn("end-outage", end_outage, run);
-    CHECK(gather_each(CALLERS, (struct gather_width){"punch", CALLERS}, punch_from_second_chunk,
-                      run));
-    CHECK(check_chunks(run, file, 0, CHUNKS));
-    remove_files(run, file);
-}
-
-/* The second file has no bytes of its own: another group holds them (data/far.c). */
-static void equal_files_outwait_an_outage(struct run *run)
-{
-    const uint32_t first = run->made;
-    const struct random before = run->random;
-    set(run, MAP_VOLUME_DEDUP, MAP_DEDUP_ON + 1);
-    set(run, MAP_VOLUME_EVICT_AFTER, DAY_S);
-    for (uint32_t i = 0; i < 2; i++) {
-        run->random = before;
-        add_files(run, 1);
-        fiber_sleep(PATIENCE_NS); /* virtual: it is packed */
-    }
-    set(run, MAP_VOLUME_DEDUP, MAP_DEDUP_OFF + 1);
-    set(run, MAP_VOLUME_EVICT_AFTER, 1);
-    AWAIT(sums(run).flash_bytes == 0);
-    EXPECT(sums(run).far_bytes > 0);
-    FAULTS(.away = true);
-    fiber_spawn("end-outage", end_outage, run);
-    CHECK(check_chunks(run, first + 1, 0, CHUNKS));
-    remove_files(run, first);
 }
 
 /* A PUT fails, its repetition succeeds, and then the first one stores wrong bytes. With an outage
@@ -607,6 +228,11 @@ static void recalls_make_parity(struct run *run)
     order(run, cluster_crash, 1);
     check_files(run);
     restart(run);
+}
+
+static uint32_t below(struct run *run, uint32_t bound)
+{
+    return (uint32_t)random_below(&run->random, bound);
 }
 
 static void set_weather(struct run *run, uint32_t round)
@@ -705,22 +331,8 @@ static void late_puts_leave_nothing(struct run *run)
 
 /* ---- the run --------------------------------------------------------------------------------- */
 
-static void play(struct run *run, void (*scene)(struct run *run), const char *name)
+static void play_all(struct run *run)
 {
-    if (run->failed)
-        return;
-    run->scene = name;
-    scene(run);
-    EXPECT(object_sim_reuses(run->store, NULL) == 0);
-}
-#define PLAY(scene) play(run, scene, #scene)
-
-static void work(void *arg)
-{
-    struct run *run = arg;
-    run->client = cluster_client_as(
-        &run->cluster, &(struct client_options){.io_timeout_ns = PATIENCE_NS}, &run->map);
-    AWAIT(cluster_is_whole(&run->cluster, run->map));
     PLAY(secrets_are_sealed);
     PLAY(small_packs_are_gathered);
     PLAY(uploads_wait_for_their_time);
@@ -731,13 +343,6 @@ static void work(void *arg)
     PLAY(a_failed_truncation_cuts_nothing);
     PLAY(damaged_uploads_do_not_count);
     PLAY(garbage_is_collected);
-    PLAY(writes_outwait_a_slow_store);
-    PLAY(punches_outwait_a_slow_store);
-    PLAY(cuts_and_appends_outwait_a_slow_store);
-    PLAY(copies_outwait_a_slow_store);
-    PLAY(reads_outwait_many_ranges);
-    PLAY(a_queue_outwaits_an_outage);
-    PLAY(equal_files_outwait_an_outage);
     PLAY(late_puts_damage_nothing);
     PLAY(the_oldest_go_first);
     PLAY(recalls_make_parity);
@@ -745,50 +350,12 @@ static void work(void *arg)
     PLAY(more_than_flash_holds);
     PLAY(a_volume_leaves_its_bucket);
     PLAY(late_puts_leave_nothing);
-    run->done = true;
-}
-
-static bool wants_something(void *context)
-{
-    const struct run *run = context;
-    return run->done || run->order;
 }
 
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
-    struct run *run = calloc(1, sizeof *run);
-    struct fsck_counts counts = {0};
-    random_init(&run->random, seed);
-    run->copies = seed % 2 ? 2 : 3;
-    run->scene = "the start";
-    cluster_start_sized(&run->cluster, seed, NODES, run->copies, DISK_BYTES);
-    struct sim *sim = run->cluster.sim;
-    run->store = object_sim_new(sim, "cold");
-    reactor_spawn(sim_node_reactor(sim_node_new(sim, "10.0.0.100")), "work", work, run);
-    while (!run->done && sim_run_until(sim, wants_something, run, sim_now_ns(sim) + 10 * WAIT_NS)) {
-        for (uint32_t i = 0; i < NODES && run->order; i++) {
-            if (run->order_nodes >> i & 1)
-                run->order(&run->cluster, i);
-        }
-        run->order = NULL;
-    }
-    sim_run_for(sim, PATIENCE_NS);
-    EXPECT(run->done);
-    EXPECT(run->failed || cluster_fsck(&run->cluster, false, &counts) == 0);
-    EXPECT(counts.packs == 0);
-    const bool good = !run->failed;
-    if (good)
-        printf("ok seed %llu: %llu PUTs, %llu GETs, %llu DELETEs\n", (unsigned long long)seed,
-               (unsigned long long)stored(run)->puts, (unsigned long long)stored(run)->gets,
-               (unsigned long long)stored(run)->deletes);
-    else
-        printf("FAILED seed %llu in %s: %s: %s\n", (unsigned long long)seed, run->scene,
-               run->failed, error_name(run->error));
-    object_sim_free(run->store);
-    cluster_free(&run->cluster);
-    free(run);
-    return good;
+    return tier_run(seed, play_all);
 }
 
 int main(int argc, char **argv)
