@@ -27,7 +27,8 @@ struct backup *backup_start(const struct backup_options *options);
 void backup_status(const struct backup *backup, struct wire_status_tier *status);
 
 /* As an administrator: ask for a cut now. *state: zero at first. Call it again until state->cut has
- * reached state->asked. why: NULL, or gets the error of a bucket that fails, else "". -ENOENT: no bucket takes backups; errors of map_ask. */
+ * reached state->asked. why: NULL, or gets the error of a bucket that fails, else "".
+ * -ENOENT: no bucket takes backups; errors of map_ask. */
 may_yield must_check int backup_ask_now(struct map_asker *asker, struct wire_backup_now_rep *state,
                                         char why[OBJECT_TEXT_MAX]);
 

@@ -107,7 +107,7 @@ may_yield must_check int object_get(struct object_client *client, const char *ke
  * change during the call. After an error, the object may exist or not. */
 may_yield must_check int object_put(struct object_client *client, const char *key, const void *data,
                                     uint32_t bytes, uint64_t deadline_ns);
-/* The same. *ret_repeated: an earlier attempt of this call has failed, and may still take effect. */
+/* The same. *ret_repeated: an earlier attempt has failed, and may still take effect. */
 may_yield must_check int object_put_watched(struct object_client *client, const char *key,
                                             struct slice body, uint64_t deadline_ns,
                                             bool *ret_repeated);
