@@ -71,7 +71,7 @@ struct linux_conn {
     struct linux_reactor *linux_reactor;
     int fd;
     uint32_t ops_pending;
-    struct uring_op recv_op;
+    struct linux_op recv_op;
     enum recv_mode recv_mode;
     bool recv_canceled;  /* the multishot receive was told to end */
     uint32_t bulk_count; /* small messages until it is bulk no more */
@@ -87,7 +87,7 @@ struct linux_conn {
     struct held wire;   /* as it came, while paused */
     struct held held;   /* decrypted, while paused */
     struct list plain;  /* parts to be encrypted */
-    struct uring_op send_op;
+    struct linux_op send_op;
     struct list sender_link; /* linux_reactor->senders */
     struct list parts;
     struct buf *head_buf; /* where heads gather */
@@ -102,7 +102,7 @@ struct linux_conn {
 
 /* A send without copy: what the kernel may still read. */
 struct zerocopy_send {
-    struct uring_op op;
+    struct linux_op op;
     struct linux_conn *conn;
     struct list parts;
 };
@@ -303,33 +303,34 @@ static enum recv_mode recv_mode_next(const struct linux_conn *conn)
     return conn->bulk_count ? RECV_SHARED : RECV_MULTISHOT;
 }
 
+static void recv_shared(struct linux_conn *conn)
+{
+    struct io_uring_sqe *sqe = linux_sqe(conn->linux_reactor, &conn->recv_op);
+    if (conn->recv_mode == RECV_SHARED)
+        io_uring_prep_recv(sqe, conn->fd, NULL, 0, 0);
+    else
+        io_uring_prep_recv_multishot(sqe, conn->fd, NULL, 0, 0);
+    sqe->flags |= IOSQE_BUFFER_SELECT;
+    sqe->buf_group = RECV_GROUP;
+}
+
 static void recv_arm(struct linux_conn *conn)
 {
     struct linux_reactor *linux_reactor = conn->linux_reactor;
-    struct io_uring_sqe *sqe = linux_sqe(linux_reactor, &conn->recv_op);
+    struct iovec room = {conn->recv_buffer, RECV_BUFFER_BYTES};
     conn->recv_mode = recv_mode_next(conn);
     conn->recv_canceled = false;
     conn->recv_armed = true;
     conn->ops_pending++;
-    switch (conn->recv_mode) {
-    case RECV_LARGE:
+    bool large = conn->recv_mode == RECV_LARGE;
+    if (large) {
         conn->recv_large = buf_new(large_bytes(conn));
-        io_uring_prep_recv(sqe, conn->fd, conn->recv_large->data, conn->recv_large->bytes,
-                           MSG_WAITALL);
-        break;
-    case RECV_OWN:
-        io_uring_prep_recv(sqe, conn->fd, conn->recv_buffer, RECV_BUFFER_BYTES, 0);
-        break;
-    case RECV_SHARED:
-    case RECV_MULTISHOT:
-        if (conn->recv_mode == RECV_SHARED)
-            io_uring_prep_recv(sqe, conn->fd, NULL, 0, 0);
-        else
-            io_uring_prep_recv_multishot(sqe, conn->fd, NULL, 0, 0);
-        sqe->flags |= IOSQE_BUFFER_SELECT;
-        sqe->buf_group = RECV_GROUP;
-        break;
+        room = (struct iovec){conn->recv_large->data, conn->recv_large->bytes};
     }
+    if (large || conn->recv_mode == RECV_OWN)
+        linux_reactor->engine->recv(linux_reactor, &conn->recv_op, conn->fd, room, large);
+    else
+        recv_shared(conn);
 }
 
 /* Receive more, unless somebody has to end with what is there: the owner, or a step of the
@@ -431,8 +432,7 @@ static void multishot_end(struct linux_conn *conn)
     bool needed = !conn->base.paused && bytes < RECORD_BYTES;
     if (conn->base.over || conn->recv_canceled || needed)
         return;
-    struct io_uring_sqe *sqe = linux_sqe(conn->linux_reactor, NULL);
-    io_uring_prep_cancel(sqe, &conn->recv_op, 0);
+    conn->linux_reactor->engine->cancel(conn->linux_reactor, &conn->recv_op);
     conn->recv_canceled = true;
     conn->bulk_count = RECV_BULK_MESSAGES;
 }
@@ -443,7 +443,7 @@ static bool recv_goes_on(int result)
     return result == -ENOBUFS || result == -EINTR || result == -EAGAIN || result == -ECANCELED;
 }
 
-static void recv_complete(struct uring_op *op, int result, uint32_t flags)
+static void recv_complete(struct linux_op *op, int result, uint32_t flags)
 {
     struct linux_conn *conn = container_of(op, struct linux_conn, recv_op);
     struct linux_reactor *linux_reactor = conn->linux_reactor;
@@ -575,7 +575,7 @@ static void sent(struct linux_conn *conn, int result, struct list *hold)
 
 /* Completes a send that waited for room or a quiet one that failed. linux_conns_settle calls it for
  * quiet sends that succeeded. */
-static void send_complete(struct uring_op *op, int result, uint32_t flags)
+static void send_complete(struct linux_op *op, int result, uint32_t flags)
 {
     struct linux_conn *conn = container_of(op, struct linux_conn, send_op);
     struct list gone;
@@ -587,7 +587,7 @@ static void send_complete(struct uring_op *op, int result, uint32_t flags)
     (void)op_ended(conn); /* nothing follows */
 }
 
-static void zerocopy_complete(struct uring_op *op, int result, uint32_t flags)
+static void zerocopy_complete(struct linux_op *op, int result, uint32_t flags)
 {
     struct zerocopy_send *send = container_of(op, struct zerocopy_send, op);
     struct linux_conn *conn = send->conn;
@@ -664,28 +664,32 @@ static void seal(struct linux_conn *conn)
     buf_put(out);
 }
 
+/* Fibers that wait for the backlog need the completion, and so does what is yet to be encrypted. */
+static bool may_be_quiet(const struct linux_conn *conn, uint64_t bytes)
+{
+    return !conn->send_wait && bytes <= SEND_QUIET_MAX && list_empty(&conn->plain) &&
+           list_empty(&conn->base.backlog_waiters);
+}
+
 static void send_start(struct linux_conn *conn)
 {
+    struct linux_reactor *linux_reactor = conn->linux_reactor;
     uint64_t bytes = send_gather(conn);
     if (conn->zerocopy && bytes >= SEND_ZEROCOPY_MIN) {
         struct zerocopy_send *send = mem_alloc(sizeof *send);
         *send = (struct zerocopy_send){.op.complete = zerocopy_complete, .conn = conn};
         list_init(&send->parts);
-        struct io_uring_sqe *sqe = linux_sqe(conn->linux_reactor, &send->op);
+        struct io_uring_sqe *sqe = linux_sqe(linux_reactor, &send->op);
         io_uring_prep_sendmsg_zc(sqe, conn->fd, &conn->send_msg, MSG_NOSIGNAL);
-    } else {
-        /* Fibers that wait for the backlog need the completion, and so does what is yet to be
-         * encrypted. */
-        bool quiet = !conn->send_wait && bytes <= SEND_QUIET_MAX && list_empty(&conn->plain) &&
-                     list_empty(&conn->base.backlog_waiters);
-        unsigned flags = MSG_NOSIGNAL | (quiet ? MSG_DONTWAIT | MSG_WAITALL : 0);
-        struct io_uring_sqe *sqe = linux_sqe(conn->linux_reactor, &conn->send_op);
+    } else if (may_be_quiet(conn, bytes)) {
+        const unsigned flags = MSG_NOSIGNAL | MSG_DONTWAIT | MSG_WAITALL;
+        struct io_uring_sqe *sqe = linux_sqe(linux_reactor, &conn->send_op);
         io_uring_prep_sendmsg(sqe, conn->fd, &conn->send_msg, flags);
-        if (quiet) {
-            io_uring_sqe_set_flags(sqe, IOSQE_CQE_SKIP_SUCCESS);
-            conn->quiet_bytes = (uint32_t)bytes;
-            list_push_back(&conn->linux_reactor->quiet, &conn->quiet_link);
-        }
+        io_uring_sqe_set_flags(sqe, IOSQE_CQE_SKIP_SUCCESS);
+        conn->quiet_bytes = (uint32_t)bytes;
+        list_push_back(&linux_reactor->quiet, &conn->quiet_link);
+    } else {
+        linux_reactor->engine->send(linux_reactor, &conn->send_op, conn->fd, &conn->send_msg);
     }
     conn->sending = true;
     conn->ops_pending++;

@@ -309,12 +309,13 @@ static void op_submit(struct disk_request *op)
 {
     struct linux_disk *disk = op->disk;
     struct disk_io *io = op->io;
-    struct io_uring_sqe *sqe = linux_sqe(linux_of(disk->base.reactor), &op->op);
+    struct linux_reactor *linux_reactor = linux_of(disk->base.reactor);
     if (disk->in_memory && op->done_bytes == 0) {
         op->memory_result = memory_perform(disk, io);
-        io_uring_prep_nop(sqe);
+        linux_reactor->engine->nop(linux_reactor, &op->op);
         return;
     }
+    struct io_uring_sqe *sqe = linux_sqe(linux_reactor, &op->op);
     if (disk->nvme) {
         nvme_prep(op, sqe);
         return;
@@ -356,9 +357,9 @@ bool linux_disk_full(struct disk *base)
     return where.f_bavail * unit < kept && stat.st_blocks * 512 < stat.st_size;
 }
 
-static void op_complete(struct uring_op *uring_op, int result, uint32_t flags)
+static void op_complete(struct linux_op *linux_op, int result, uint32_t flags)
 {
-    struct disk_request *op = container_of(uring_op, struct disk_request, op);
+    struct disk_request *op = container_of(linux_op, struct disk_request, op);
     struct disk_io *io = op->io;
     (void)flags;
     bool transfer = io->op == DISK_READ || io->op == DISK_WRITE;

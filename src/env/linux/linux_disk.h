@@ -26,7 +26,7 @@ struct nvme_range {
 };
 
 struct disk_request {
-    struct uring_op op;
+    struct linux_op op;
     struct list link; /* free_disk_ops */
     struct linux_disk *disk;
     struct disk_io *io;

@@ -10,14 +10,10 @@
 may_yield int linux_fd_poll(int fd, uint32_t events, uint64_t deadline_ns)
 {
     struct linux_reactor *linux_reactor = linux_of(reactor_self());
-    struct __kernel_timespec timeout;
-    struct uring_wait wait;
-    uring_wait_init(&wait);
-    linux_sqe_reserve(linux_reactor, 2);
-    struct io_uring_sqe *sqe = linux_sqe(linux_reactor, &wait.op);
-    io_uring_prep_poll_add(sqe, fd, events);
-    linux_sqe_deadline(linux_reactor, sqe, deadline_ns, &timeout);
-    int result = uring_wait(&wait);
+    struct linux_wait wait;
+    linux_wait_init(&wait);
+    linux_reactor->engine->poll(linux_reactor, &wait.op, fd, events);
+    int result = linux_wait(&wait, deadline_ns);
     return result == -ECANCELED ? -ERR_TIMED_OUT : result;
 }
 
@@ -56,11 +52,5 @@ may_yield int64_t linux_fd_writev(int fd, const struct iovec *parts, int part_co
 may_yield int64_t linux_fd_writev_apart(int fd, const struct iovec *parts, int part_count)
 {
     struct linux_reactor *linux_reactor = linux_of(reactor_self());
-    struct uring_wait wait;
-    uring_wait_init(&wait);
-    linux_sqe_reserve(linux_reactor, 1);
-    struct io_uring_sqe *sqe = linux_sqe(linux_reactor, &wait.op);
-    io_uring_prep_writev(sqe, fd, parts, (unsigned)part_count, 0);
-    sqe->flags |= IOSQE_ASYNC;
-    return uring_wait(&wait);
+    return linux_reactor->engine->writev_apart(linux_reactor, fd, parts, part_count);
 }

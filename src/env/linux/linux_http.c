@@ -11,7 +11,7 @@
  *     sockets -> epoll -> one poll ----+
  *
  * H1. Transfers run only in pump. That is a callback, so it has the thread's stack.
- * H2. The ring polls one epoll descriptor, never a socket. So libcurl may close a socket at any
+ * H2. The engine polls one epoll descriptor, never a socket. So libcurl may close a socket at any
  *     time.
  * H3. The poll and the timers exist only during http_perform. So an idle pool costs nothing, and
  *     http_free waits for nothing.
@@ -252,7 +252,7 @@ struct linux_http {
     struct list waiting, running;
     struct turn_hook kick;
     struct timer timer; /* libcurl's */
-    struct uring_op poll;
+    struct linux_op poll;
     struct waitq poll_ended;
     bool polling;
     bool canceled;
@@ -365,8 +365,8 @@ static void pump(struct linux_http *pool)
         advance(pool);
     if (!list_empty(&pool->running) && !pool->polling) {
         pool->polling = true;
-        io_uring_prep_poll_add(linux_sqe(linux_of(reactor_self()), &pool->poll), pool->epoll_fd,
-                               POLLIN);
+        struct linux_reactor *reactor = linux_of(reactor_self());
+        reactor->engine->poll(reactor, &pool->poll, pool->epoll_fd, POLLIN);
     }
 }
 
@@ -380,7 +380,7 @@ static void timer_due(struct timer *timer)
     turn_hook_schedule(&container_of(timer, struct linux_http, timer)->kick);
 }
 
-static void polled(struct uring_op *op, int result, uint32_t flags)
+static void polled(struct linux_op *op, int result, uint32_t flags)
 {
     struct linux_http *pool = container_of(op, struct linux_http, poll);
     pool->polling = false;
@@ -431,7 +431,8 @@ may_yield int linux_http_perform(struct http *http, const struct http_request *r
     while (!list_empty(&transfer.link))
         (void)waitq_wait(&transfer.done, 0);              /* libcurl keeps the deadline */
     while (pool->polling && list_empty(&pool->running)) { /* H3 */
-        io_uring_prep_cancel(linux_sqe(linux_of(reactor_self()), NULL), &pool->poll, 0);
+        struct linux_reactor *reactor = linux_of(reactor_self());
+        reactor->engine->cancel(reactor, &pool->poll);
         (void)waitq_wait(&pool->poll_ended, 0);
     }
     return transfer.result;

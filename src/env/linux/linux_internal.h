@@ -6,10 +6,10 @@
 #include <openssl/ssl.h>
 
 #include "env/linux.h"
+#include "env/linux/linux_engine.h"
 #include "env/reactor_internal.h"
 
 enum {
-    RING_ENTRIES = 1024,
     RECV_BUFFERS = 32, /* power of two; together they fit a core's L2 cache */
     RECV_BUFFER_BYTES = 64 << 10,
     RECV_GROUP = 1,
@@ -22,11 +22,6 @@ enum {
     RECV_BULK_MESSAGES = 64, /* small messages until a connection counts as bulk no more */
 };
 
-/* The object in a completion's user_data. NULL: nobody waits for the completion. */
-struct uring_op {
-    void (*complete)(struct uring_op *op, int result, uint32_t flags);
-};
-
 struct signal_row {
     int signo;
     void (*fn)(void *context, int signo);
@@ -35,12 +30,13 @@ struct signal_row {
 
 struct linux_reactor {
     struct reactor base;
+    const struct linux_engine *engine;
     struct io_uring ring;
     bool stop;
     int signal_fd; /* -1: none */
     struct signal_row signals[LINUX_SIGNALS_MAX];
     uint32_t signal_count;
-    struct uring_op signal_op;
+    struct linux_op signal_op;
     bool passthrough;                    /* the ring and the kernel take NVMe commands */
     bool zerocopy;                       /* the kernel has IORING_OP_SENDMSG_ZC */
     bool zerocopy_always;                /* for tests: even to this host, where it is slower */
@@ -61,25 +57,10 @@ static inline struct linux_reactor *linux_of(struct reactor *reactor)
     return container_of(reactor, struct linux_reactor, base);
 }
 
-/* A submission entry; submits what is queued if the ring is full. */
-struct io_uring_sqe *linux_sqe(struct linux_reactor *linux_reactor, struct uring_op *op);
-/* The next count entries will be submitted together, so that they may be linked. */
-void linux_sqe_reserve(struct linux_reactor *linux_reactor, uint32_t count);
-/* Let the request just prepared in sqe end at the deadline (0: never), with the result -ECANCELED.
- * timeout must live until the request has completed. Needs linux_sqe_reserve(2) before. */
-void linux_sqe_deadline(struct linux_reactor *linux_reactor, struct io_uring_sqe *sqe,
-                        uint64_t deadline_ns, struct __kernel_timespec *timeout);
-
-/* One request that a fiber waits for. */
-struct uring_wait {
-    struct uring_op op;
-    struct fiber *fiber;
-    int result;
-    bool done;
-};
-void uring_wait_init(struct uring_wait *wait);
-/* Suspend until the request with wait->op has completed; its result. */
-may_yield int uring_wait(struct uring_wait *wait);
+/* linux_uring.c. A submission entry; submits what is queued if the ring is full. */
+struct io_uring_sqe *linux_sqe(struct linux_reactor *linux_reactor, struct linux_op *op);
+/* A received buffer goes back to the kernel. */
+void linux_recv_give(struct linux_reactor *linux_reactor, uint16_t index);
 
 /* linux_http.c */
 struct http *linux_http_new(void);
@@ -197,7 +178,5 @@ void linux_conns_flush(struct linux_reactor *linux_reactor);
 /* Everything queued has been submitted, and its completions have been handled, so all quiet sends
  * are done. */
 void linux_conns_settle(struct linux_reactor *linux_reactor);
-/* A received buffer goes back to the kernel. */
-void linux_recv_give(struct linux_reactor *linux_reactor, uint16_t index);
 
 #endif

@@ -35,7 +35,7 @@ union sockaddr_any {
 
 struct linux_listener {
     struct listener base;
-    struct uring_op op;
+    struct linux_op op;
     struct linux_ring *ring; /* the keys that it began with */
     struct timer retry;
     int fd;
@@ -124,8 +124,8 @@ static int conn_start(struct reactor *reactor, int fd, const struct net_addr *pe
 
 static void accept_arm(struct linux_listener *listener)
 {
-    struct io_uring_sqe *sqe = linux_sqe(linux_of(listener->base.reactor), &listener->op);
-    io_uring_prep_multishot_accept(sqe, listener->fd, NULL, NULL, SOCK_CLOEXEC);
+    struct linux_reactor *linux_reactor = linux_of(listener->base.reactor);
+    linux_reactor->engine->accept(linux_reactor, &listener->op, listener->fd);
 }
 
 /* The kernel gives the lowest free descriptor, so its number tells how many are in use. */
@@ -187,7 +187,7 @@ static void listener_free(struct linux_listener *listener)
     mem_free(listener);
 }
 
-static void accept_complete(struct uring_op *op, int result, uint32_t flags)
+static void accept_complete(struct linux_op *op, int result, uint32_t flags)
 {
     struct linux_listener *listener = container_of(op, struct linux_listener, op);
     bool more = flags & IORING_CQE_F_MORE;
@@ -207,7 +207,7 @@ static void accept_complete(struct uring_op *op, int result, uint32_t flags)
     if (listener->closed)
         listener_free(listener);
     else if (result >= 0)
-        accept_arm(listener); /* the kernel wants it renewed */
+        accept_arm(listener); /* the engine wants it renewed */
     else {
         if (result == -EMFILE || result == -ENFILE)
             note_refusal(listener, result);
@@ -271,14 +271,10 @@ static may_yield int connect_wait(struct linux_reactor *linux_reactor, int fd,
                                   const union sockaddr_any *addr, socklen_t bytes,
                                   uint64_t deadline_ns)
 {
-    struct __kernel_timespec timeout;
-    struct uring_wait wait;
-    uring_wait_init(&wait);
-    linux_sqe_reserve(linux_reactor, 2);
-    struct io_uring_sqe *sqe = linux_sqe(linux_reactor, &wait.op);
-    io_uring_prep_connect(sqe, fd, &addr->any, bytes);
-    linux_sqe_deadline(linux_reactor, sqe, deadline_ns, &timeout);
-    return uring_wait(&wait);
+    struct linux_wait wait;
+    linux_wait_init(&wait);
+    linux_reactor->engine->connect(linux_reactor, &wait.op, fd, &addr->any, bytes);
+    return linux_wait(&wait, deadline_ns);
 }
 
 static int connect_error(int result)

@@ -45,7 +45,7 @@ struct linux_ring {
     struct linux_thread *thread;
     int to_thread[2];
     int to_reactor[2];
-    struct uring_op op;
+    struct linux_op op;
     struct tls_step *ended; /* read from the pipe */
     uint32_t under_way;
     struct linux_ring *before; /* connections may still use it */
@@ -257,11 +257,11 @@ static void thread_main(void *arg)
 
 static void await_steps(struct linux_reactor *linux_reactor, struct linux_ring *ring)
 {
-    struct io_uring_sqe *sqe = linux_sqe(linux_reactor, &ring->op);
-    io_uring_prep_read(sqe, ring->to_reactor[0], &ring->ended, sizeof ring->ended, 0);
+    const struct iovec room = {&ring->ended, sizeof ring->ended};
+    linux_reactor->engine->read(linux_reactor, &ring->op, ring->to_reactor[0], room);
 }
 
-static void step_ended(struct uring_op *op, int result, uint32_t flags)
+static void step_ended(struct linux_op *op, int result, uint32_t flags)
 {
     struct linux_ring *ring = container_of(op, struct linux_ring, op);
     struct linux_reactor *linux_reactor = linux_of(reactor_self());

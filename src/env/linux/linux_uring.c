@@ -1,0 +1,230 @@
+/* SPDX-License-Identifier: MIT */
+/* The io_uring engine: one system call per turn submits all requests and waits.
+ *
+ * U1. The ring belongs to this thread alone (SINGLE_ISSUER). Completions are processed inside our
+ *     own io_uring_enter (DEFER_TASKRUN), so nothing interrupts a running fiber.
+ * U2. The user_data of an entry is its linux_op. NULL: nobody waits for the completion.
+ *
+ * If the kernel lacks one of the flags, the ring is made without it. Without provided buffers, each
+ * connection has a buffer of its own. All this is detected once, here.
+ *
+ * Not here. Requests that only a ring has are prepared by their users, with linux_sqe: those of
+ * disks, and the shared receives, quiet sends and sends without a copy of linux_conn.c. */
+#include "env/linux/linux_internal.h"
+
+#include <sys/mman.h>
+
+enum {
+    RING_ENTRIES = 1024,
+    RECV_RING_BYTES = 4096,
+    RECV_MEMORY_BYTES = RECV_RING_BYTES + RECV_BUFFERS * RECV_BUFFER_BYTES,
+};
+_Static_assert(RECV_BUFFERS * sizeof(struct io_uring_buf) <= RECV_RING_BYTES, "one page of ring");
+
+/* ---- requests ------------------------------------------------------------------------------- */
+
+struct io_uring_sqe *linux_sqe(struct linux_reactor *linux_reactor, struct linux_op *op)
+{
+    struct io_uring_sqe *sqe;
+    while ((sqe = io_uring_get_sqe(&linux_reactor->ring)) == NULL) {
+        int submitted = io_uring_submit(&linux_reactor->ring);
+        assert(submitted >= 0 || submitted == -EINTR || submitted == -EBUSY ||
+               submitted == -EAGAIN);
+    }
+    io_uring_sqe_set_data(sqe, op);
+    return sqe;
+}
+
+static void ring_poll(struct linux_reactor *reactor, struct linux_op *op, int fd, uint32_t events)
+{
+    io_uring_prep_poll_add(linux_sqe(reactor, op), fd, events);
+}
+
+static void ring_read(struct linux_reactor *reactor, struct linux_op *op, int fd, struct iovec room)
+{
+    io_uring_prep_read(linux_sqe(reactor, op), fd, room.iov_base, (unsigned)room.iov_len, 0);
+}
+
+static void ring_recv(struct linux_reactor *reactor, struct linux_op *op, int fd, struct iovec room,
+                      bool all)
+{
+    io_uring_prep_recv(linux_sqe(reactor, op), fd, room.iov_base, room.iov_len,
+                       all ? MSG_WAITALL : 0);
+}
+
+static void ring_send(struct linux_reactor *reactor, struct linux_op *op, int fd,
+                      struct msghdr *msg)
+{
+    io_uring_prep_sendmsg(linux_sqe(reactor, op), fd, msg, MSG_NOSIGNAL);
+}
+
+static void ring_accept(struct linux_reactor *reactor, struct linux_op *op, int fd)
+{
+    io_uring_prep_multishot_accept(linux_sqe(reactor, op), fd, NULL, NULL, SOCK_CLOEXEC);
+}
+
+static void ring_connect(struct linux_reactor *reactor, struct linux_op *op, int fd,
+                         const struct sockaddr *addr, socklen_t addr_bytes)
+{
+    io_uring_prep_connect(linux_sqe(reactor, op), fd, addr, addr_bytes);
+}
+
+static void ring_nop(struct linux_reactor *reactor, struct linux_op *op)
+{
+    io_uring_prep_nop(linux_sqe(reactor, op));
+}
+
+static void ring_cancel(struct linux_reactor *reactor, struct linux_op *op)
+{
+    io_uring_prep_cancel(linux_sqe(reactor, NULL), op, 0);
+}
+
+static may_yield int64_t ring_writev_apart(struct linux_reactor *reactor, int fd,
+                                           const struct iovec *parts, int part_count)
+{
+    struct linux_wait wait;
+    linux_wait_init(&wait);
+    struct io_uring_sqe *sqe = linux_sqe(reactor, &wait.op);
+    io_uring_prep_writev(sqe, fd, parts, (unsigned)part_count, 0);
+    sqe->flags |= IOSQE_ASYNC;
+    return linux_wait(&wait, 0);
+}
+
+/* ---- the end of a turn ---------------------------------------------------------------------- */
+
+static void completions(struct linux_reactor *linux_reactor)
+{
+    struct io_uring_cqe *cqe;
+    while (io_uring_peek_cqe(&linux_reactor->ring, &cqe) == 0) {
+        struct linux_op *op = io_uring_cqe_get_data(cqe);
+        int result = cqe->res;
+        uint32_t flags = cqe->flags;
+        io_uring_cqe_seen(&linux_reactor->ring, cqe); /* before complete, which may submit */
+        if (op)
+            op->complete(op, result, flags);
+    }
+}
+
+static int submit_and_wait(struct io_uring *ring, bool sleeps, uint64_t deadline_ns)
+{
+    if (!sleeps)
+        return io_uring_submit_and_get_events(ring);
+    if (deadline_ns == 0)
+        return io_uring_submit_and_wait(ring, 1);
+    uint64_t now_ns = env_now_ns();
+    if (deadline_ns <= now_ns)
+        return io_uring_submit_and_get_events(ring);
+    uint64_t wait_ns = deadline_ns - now_ns;
+    struct __kernel_timespec timeout = {.tv_sec = (int64_t)(wait_ns / NS_PER_S),
+                                        .tv_nsec = (long long)(wait_ns % NS_PER_S)};
+    struct io_uring_cqe *cqe;
+    return io_uring_submit_and_wait_timeout(ring, &cqe, 1, &timeout, NULL);
+}
+
+static int ring_wait(struct linux_reactor *reactor, bool sleeps, uint64_t deadline_ns)
+{
+    int result = submit_and_wait(&reactor->ring, sleeps, deadline_ns);
+    /* Timeouts and signals end a wait; EBUSY and EAGAIN ask us to take completions first. */
+    if (result < 0 && result != -ETIME && result != -EINTR && result != -EBUSY && result != -EAGAIN)
+        return result;
+    bool submitted = io_uring_sq_ready(&reactor->ring) == 0;
+    completions(reactor);
+    if (submitted)
+        linux_conns_settle(reactor);
+    return 0;
+}
+
+/* ---- start and end -------------------------------------------------------------------------- */
+
+static int ring_init(struct linux_reactor *linux_reactor)
+{
+    /* Entries of double size are for passthrough (linux_nvme.c); others use half of each. */
+    const unsigned big = IORING_SETUP_SQE128 | IORING_SETUP_CQE32;
+    const unsigned flag_sets[] = {
+        IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN | IORING_SETUP_CQSIZE | big,
+        IORING_SETUP_COOP_TASKRUN | IORING_SETUP_CQSIZE | big,
+        IORING_SETUP_COOP_TASKRUN | IORING_SETUP_CQSIZE,
+        IORING_SETUP_CQSIZE,
+    };
+    int result = -ENOSYS;
+    for (size_t i = 0; i < ARRAY_COUNT(flag_sets); i++) {
+        struct io_uring_params params = {.flags = flag_sets[i], .cq_entries = 4 * RING_ENTRIES};
+        result = io_uring_queue_init_params(RING_ENTRIES, &linux_reactor->ring, &params);
+        linux_reactor->passthrough = result == 0 && (flag_sets[i] & big);
+        if (result != -EINVAL)
+            break;
+    }
+    return result;
+}
+
+void linux_recv_give(struct linux_reactor *linux_reactor, uint16_t index)
+{
+    io_uring_buf_ring_add(linux_reactor->recv_ring,
+                          linux_reactor->recv_buffers + (size_t)index * RECV_BUFFER_BYTES,
+                          RECV_BUFFER_BYTES, index, io_uring_buf_ring_mask(RECV_BUFFERS), 0);
+    io_uring_buf_ring_advance(linux_reactor->recv_ring, 1);
+}
+
+static void recv_ring_init(struct linux_reactor *linux_reactor)
+{
+    uint8_t *memory =
+        mmap(NULL, RECV_MEMORY_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    assert(memory != MAP_FAILED);
+    struct io_uring_buf_reg reg = {
+        .ring_addr = (uint64_t)(uintptr_t)memory,
+        .ring_entries = RECV_BUFFERS,
+        .bgid = RECV_GROUP,
+    };
+    if (io_uring_register_buf_ring(&linux_reactor->ring, &reg, 0) < 0) {
+        munmap(memory, RECV_MEMORY_BYTES);
+        return; /* connections then receive into buffers of their own */
+    }
+    linux_reactor->recv_ring = (struct io_uring_buf_ring *)(void *)memory;
+    linux_reactor->recv_buffers = memory + RECV_RING_BYTES;
+    io_uring_buf_ring_init(linux_reactor->recv_ring);
+    for (uint16_t i = 0; i < RECV_BUFFERS; i++)
+        linux_recv_give(linux_reactor, i);
+}
+
+static void operations_detect(struct linux_reactor *linux_reactor)
+{
+    struct io_uring_probe *probe = io_uring_get_probe_ring(&linux_reactor->ring);
+    if (!probe)
+        return;
+    linux_reactor->zerocopy = io_uring_opcode_supported(probe, IORING_OP_SENDMSG_ZC);
+    if (!io_uring_opcode_supported(probe, IORING_OP_URING_CMD))
+        linux_reactor->passthrough = false;
+    io_uring_free_probe(probe);
+}
+
+static void ring_fini(struct linux_reactor *reactor)
+{
+    io_uring_queue_exit(&reactor->ring);
+    if (reactor->recv_ring)
+        munmap(reactor->recv_ring, RECV_MEMORY_BYTES);
+}
+
+static const struct linux_engine ring_engine = {
+    .poll = ring_poll,
+    .read = ring_read,
+    .recv = ring_recv,
+    .send = ring_send,
+    .accept = ring_accept,
+    .connect = ring_connect,
+    .nop = ring_nop,
+    .cancel = ring_cancel,
+    .writev_apart = ring_writev_apart,
+    .wait = ring_wait,
+    .fini = ring_fini,
+};
+
+int linux_uring_init(struct linux_reactor *reactor)
+{
+    int result = ring_init(reactor);
+    if (result < 0)
+        return result;
+    reactor->engine = &ring_engine;
+    recv_ring_init(reactor);
+    operations_detect(reactor);
+    return 0;
+}
