@@ -13,10 +13,10 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "cmd/blocking.h"
 #include "cmd/demo_dir.h"
 #include "cmd/import_source.h"
 #include "cmd/mount_show.h"
+#include "env/blocking.h"
 
 #define TICK_NS (20 * NS_PER_MS) /* Linux's clock for file times moves at least so often */
 
@@ -276,7 +276,7 @@ int import_local_new(struct file_job *job, const char *path, uint32_t jobs,
                      struct import_source **ret_source)
 {
     struct blocking *threads;
-    int result = blocking_new(jobs, &threads);
+    int result = blocking_new(jobs, jobs, &threads);
     if (result < 0)
         return report_error(EX_OSERR, &(struct report){.what = "cannot start the import's threads",
                                                        .why = error_text(result),

@@ -1,5 +1,5 @@
 cmd_lib = static_library('cmd', files(
-  'audit.c', 'blocking.c', 'bucket_admin.c', 'bucket_restore.c', 'command.c', 'demo.c', 'demo_dir.c', 'demo_nodes.c', 'demo_up.c', 'device.c', 'device_check.c', 'device_find.c',
+  'audit.c', 'bucket_admin.c', 'bucket_restore.c', 'command.c', 'demo.c', 'demo_dir.c', 'demo_nodes.c', 'demo_up.c', 'device.c', 'device_check.c', 'device_find.c',
   'device_probe.c', 'dir_names.c', 'file_change.c', 'file_copy.c', 'file_path.c', 'file_show.c', 'files.c', 'format.c', 'format_command.c',
   'fsck.c', 'copies_admin.c', 'group_admin.c', 'join.c', 'keeper.c', 'key_admin.c', 'key_rights.c', 'keys.c', 'mount.c', 'mount_helper.c', 'mount_options.c',
   'import.c', 'import_bucket.c', 'import_file.c', 'import_local.c',

@@ -1,17 +1,17 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef CFS_CMD_BLOCKING_H
-#define CFS_CMD_BLOCKING_H
+#ifndef CFS_ENV_BLOCKING_H
+#define CFS_ENV_BLOCKING_H
 
 /* Threads for system calls that may block, such as those on another network file system. The
- * reactor goes on meanwhile, and several such calls wait at the same time. */
+ * reactor goes on meanwhile, and several such calls wait at the same time. Not in the simulator. */
 
 #include "base/defs.h"
 
 struct blocking;
 
-/* Start thread_count threads for the calling reactor. 0, or -errno of socketpair(2) or
- * pthread_create(3). */
-must_check int blocking_new(uint32_t thread_count, struct blocking **ret_pool);
+/* Start thread_count threads (at least 1) for the calling reactor. A call that finds all of them busy
+ * starts another one, up to thread_max. 0, or -errno of socketpair(2) or pthread_create(3). */
+must_check int blocking_new(uint32_t thread_count, uint32_t thread_max, struct blocking **ret_pool);
 /* No call may be running. */
 void blocking_free(struct blocking *pool);
 /* Run fn(arg) on the next free thread. fn must use neither env nor base/mem.h. It fails as a system

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Each thread has a socket pair. A call goes over it as one packet, and the result comes back as
  * another. The fiber sleeps in between, so only one thread at a time touches the call's memory. */
-#include "cmd/blocking.h"
+#include "env/blocking.h"
 
 #include <fcntl.h>
 #include <sys/socket.h>
@@ -26,6 +26,8 @@ struct helper {
 struct blocking {
     struct list idle;
     struct waitq waiters;
+    uint32_t thread_count;
+    uint32_t thread_max;
 };
 
 /* Until the reactor closes its end. */
@@ -42,6 +44,15 @@ static void serve(void *arg)
     }
 }
 
+static void helper_free(struct helper *helper)
+{
+    close(helper->fds[REACTOR_END]);
+    if (helper->thread)
+        linux_thread_join(helper->thread);
+    close(helper->fds[THREAD_END]);
+    mem_free(helper);
+}
+
 static int add_helper(struct blocking *pool)
 {
     int fds[2];
@@ -49,15 +60,23 @@ static int add_helper(struct blocking *pool)
         return -errno;
     struct helper *helper = mem_zalloc(sizeof *helper);
     memcpy(helper->fds, fds, sizeof fds);
+    int result = fcntl(fds[REACTOR_END], F_SETFL, O_NONBLOCK) < 0
+                     ? -errno
+                     : linux_thread_start("blocking", serve, helper, &helper->thread);
+    if (result < 0) {
+        helper_free(helper);
+        return result;
+    }
     list_push_back(&pool->idle, &helper->link);
-    if (fcntl(fds[REACTOR_END], F_SETFL, O_NONBLOCK) < 0)
-        return -errno;
-    return linux_thread_start("blocking", serve, helper, &helper->thread);
+    pool->thread_count++;
+    return 0;
 }
 
-int blocking_new(uint32_t thread_count, struct blocking **ret_pool)
+int blocking_new(uint32_t thread_count, uint32_t thread_max, struct blocking **ret_pool)
 {
+    assert(thread_count >= 1 && thread_count <= thread_max);
     struct blocking *pool = mem_alloc(sizeof *pool);
+    *pool = (struct blocking){.thread_max = thread_max};
     list_init(&pool->idle);
     waitq_init(&pool->waiters);
     int result = 0;
@@ -73,18 +92,15 @@ int blocking_new(uint32_t thread_count, struct blocking **ret_pool)
 void blocking_free(struct blocking *pool)
 {
     struct helper *helper, *next;
-    list_for_each_safe (helper, next, &pool->idle, link) {
-        close(helper->fds[REACTOR_END]);
-        if (helper->thread)
-            linux_thread_join(helper->thread);
-        close(helper->fds[THREAD_END]);
-        mem_free(helper);
-    }
+    list_for_each_safe (helper, next, &pool->idle, link)
+        helper_free(helper);
     mem_free(pool);
 }
 
 int64_t blocking_call(struct blocking *pool, int64_t (*fn)(void *arg), void *arg)
 {
+    if (list_empty(&pool->idle) && pool->thread_count < pool->thread_max)
+        (void)add_helper(pool); /* without it, the call waits for another thread */
     while (list_empty(&pool->idle))
         (void)waitq_wait(&pool->waiters, 0);
     struct helper *helper = list_entry(list_pop_front(&pool->idle), struct helper, link);
