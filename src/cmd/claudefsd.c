@@ -23,6 +23,7 @@
 #include "cmd/process.h"
 #include "cmd/program_log.h"
 #include "cmd/report.h"
+#include "cmd/serve.h"
 #include "cmd/targets.h"
 #include "env/linux.h"
 #include "format/disk_node.h"
@@ -201,20 +202,15 @@ static may_yield void start_fiber(void *arg)
 
 static int run_server(struct server *server)
 {
-    int result = linux_reactor_new(&server->reactor);
-    if (result == 0)
-        result = linux_reactor_on_signal(server->reactor, SIGTERM, on_signal, server);
+    int result = linux_reactor_new_uring(&server->reactor);
+    if (result < 0)
+        return serve_without_uring(result);
+    result = linux_reactor_on_signal(server->reactor, SIGTERM, on_signal, server);
     if (result == 0)
         result = linux_reactor_on_signal(server->reactor, SIGINT, on_signal, server);
     if (result < 0)
-        return report_error(
-            EX_OSERR,
-            &(struct report){.what = "cannot use io_uring",
-                             .where = "this kernel",
-                             .why = error_text(result),
-                             .effect = "the server does not start",
-                             .fix = "Linux 6.1 or newer, sysctl kernel.io_uring_disabled=0; in a "
-                                    "container, a seccomp profile that allows io_uring"});
+        return report_error(EX_OSERR, &(struct report){.what = "cannot start the server",
+                                                       .why = error_text(result)});
     reactor_spawn(server->reactor, "server-start", start_fiber, server);
     result = linux_reactor_run(server->reactor);
     return result < 0 ? EX_OSERR : server->exit_code;
@@ -250,7 +246,9 @@ static int join(const struct command_line *line, struct server *server)
     server->has_cluster = true;
     if (!disk.force && join_is_done(&token, disk.path))
         return EX_OK;
-    int exit_code = device_refuse(disk.path, disk.force, disk.size_bytes);
+    int exit_code = serve_check_kernel();
+    if (exit_code == EX_OK)
+        exit_code = device_refuse(disk.path, disk.force, disk.size_bytes);
     if (exit_code == EX_OK)
         exit_code = join_cluster(&token, &disk, &node);
     if (exit_code == EX_OK)

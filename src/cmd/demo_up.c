@@ -15,6 +15,7 @@
 #include "cmd/format.h"
 #include "cmd/mount_point.h"
 #include "cmd/report.h"
+#include "cmd/serve.h"
 #include "cmd/session.h"
 #include "cmd/status.h"
 #include "env/linux.h"
@@ -242,7 +243,9 @@ int demo_begin(const struct command_line *line, struct backup_restore *restore)
 {
     struct demo demo;
     uint64_t begin_ms = process_now_ms();
-    int exit_code = load_or_create(line, &demo, restore);
+    int exit_code = serve_check_kernel();
+    if (exit_code == EX_OK)
+        exit_code = load_or_create(line, &demo, restore);
     if (exit_code != EX_OK)
         return exit_code;
     exit_code = demo_nodes_start(&demo, NULL, NULL);

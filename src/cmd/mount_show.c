@@ -13,6 +13,7 @@
 #include "cmd/key_rights.h"
 #include "cmd/mount_point.h"
 #include "cmd/report.h"
+#include "env/linux.h"
 
 /* Lines that commands read, too. */
 #define CLUSTER   "cluster"
@@ -74,6 +75,8 @@ void mount_describe(const struct mount_serve *serve, const struct client *client
     key_rights_print(client_rights(client), limits);
     add(text, "key", "%s", limits[0] ? limits : "without limits");
     add(text, "process", "%d, kept by %d", getpid(), getppid());
+    const char *why_epoll = linux_reactor_why_epoll(reactor_self());
+    add(text, "engine", "%s%s", why_epoll ? "epoll: " : "io_uring", why_epoll ? why_epoll : "");
     add(text, "session", "%llu", (unsigned long long)client_session(client));
     add(text, "open files", "%u", stats.open_files);
     if (load->requests > 0)

@@ -136,6 +136,28 @@ static struct place wanted_place(const struct command_line *line)
     return (struct place){dir ? dir : default_dir(), command_value(line, "listen")};
 }
 
+int serve_without_uring(int result)
+{
+    return report_error(
+        EX_OSERR,
+        &(struct report){.what = "a server needs io_uring",
+                         .where = "this machine",
+                         .why = linux_uring_why(result),
+                         .effect = "nothing was changed; mounts and commands work without it",
+                         .fix = "Linux 6.1 or newer, sysctl kernel.io_uring_disabled=0; in a "
+                                "container, a seccomp profile that allows io_uring"});
+}
+
+int serve_check_kernel(void)
+{
+    struct reactor *reactor;
+    int result = linux_reactor_new_uring(&reactor);
+    if (result < 0)
+        return serve_without_uring(result);
+    linux_reactor_free(reactor);
+    return EX_OK;
+}
+
 static int server_plan(const struct command_line *line, const char *device,
                        const struct place *place, const struct net_addr *seed,
                        struct server *server)
@@ -145,6 +167,8 @@ static int server_plan(const struct command_line *line, const char *device,
     if (!command_size(line, "size", SIZE_MIN, 1024 * TIB, &server->size_bytes) ||
         !join_class(line, &server->dense))
         return EX_USAGE;
+    if (serve_check_kernel() != EX_OK)
+        return EX_OSERR;
     int result = demo_dir_resolve(place->dir, server->dir);
     if (result == 0)
         result = demo_make_dirs(server->dir);

@@ -13,6 +13,10 @@
 
 #include "cmd/command.h"
 
+/* EX_OK if a server can run here; else as serve_without_uring. Call it before changing a disk. */
+int serve_check_kernel(void);
+/* Report an error of linux_reactor_new_uring. */
+int serve_without_uring(int result);
 int command_init(const struct command_line *line);
 /* The same for a cluster that begins with a cut, which has been found. NULL: with no files. */
 struct backup_restore;

@@ -95,7 +95,7 @@ static void target_main(void *arg)
 {
     struct run run = {.target = arg};
     program_log_start();
-    int result = linux_reactor_new(&run.reactor);
+    int result = linux_reactor_new_uring(&run.reactor);
     if (result < 0) {
         report(run.target, REPORT_STARTED, result);
         return;

@@ -9,7 +9,7 @@
 
 struct blocking;
 
-/* Start thread_count threads (at least 1) for the calling reactor. A call that finds all of them busy
+/* Start thread_count threads (at least 1) for the calling reactor. A call that finds them all busy
  * starts another one, up to thread_max. 0, or -errno of socketpair(2) or pthread_create(3). */
 must_check int blocking_new(uint32_t thread_count, uint32_t thread_max, struct blocking **ret_pool);
 /* No call may be running. */

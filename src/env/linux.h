@@ -2,22 +2,28 @@
 #ifndef CFS_ENV_LINUX_H
 #define CFS_ENV_LINUX_H
 
-/* The real world: one io_uring per reactor, one reactor per thread. */
+/* The real world: one reactor per thread. It waits by io_uring or by epoll (ADR-0042). */
 
 #include <sys/uio.h>
 
 #include "env/env.h"
 
 /* Make a reactor for the calling thread. Only this thread may run it (a fork does not inherit it).
- * 0; -ENOSYS, -EPERM: the kernel has no usable io_uring (6.0 or later is needed; sysctl
- * kernel.io_uring_disabled must be 0); -ENOMEM. */
+ * It uses epoll if io_uring cannot be had, or if the environment has CLAUDEFS_ENGINE=epoll. Disks
+ * then block the thread. 0, -EMFILE, -ENFILE or -ENOMEM. */
 must_check int linux_reactor_new(struct reactor **ret_reactor);
+/* The same for a server, which must not block: it uses io_uring whatever the environment says.
+ * 0, or an error that linux_uring_why explains. */
+must_check int linux_reactor_new_uring(struct reactor **ret_reactor);
+const char *linux_uring_why(int error);
+/* Why the reactor uses epoll, as a constant text for people. NULL: it uses io_uring. */
+const char *linux_reactor_why_epoll(struct reactor *reactor);
 /* Run turns until linux_reactor_stop, sleeping in the kernel when there is nothing to do. 0, or
- * the error with which io_uring failed. */
+ * the error with which the engine failed. */
 must_check int linux_reactor_run(struct reactor *reactor);
 /* Make linux_reactor_run return after the current turn. From the reactor's thread. */
 void linux_reactor_stop(struct reactor *reactor);
-/* Free the ring and the fibers' stacks. Fibers that still live are dropped. Close connections,
+/* Free the engine and the fibers' stacks. Fibers that still live are dropped. Close connections,
  * listeners and disks before. */
 void linux_reactor_free(struct reactor *reactor);
 
@@ -41,10 +47,12 @@ must_check int linux_reactor_on_signal(struct reactor *reactor, int signo,
 
 /* File descriptors that are neither disk nor connection (the FUSE device, terminals). fd must be
  * O_NONBLOCK: these try at once and wait for readiness only if they must. They return the count,
- * or -errno as read(2), writev(2); a signal does not end them. */
+ * or -errno as read(2), writev(2); a signal does not end them. Do not close a descriptor while a
+ * fiber waits for it. */
 may_yield int64_t linux_fd_read(int fd, void *data, size_t bytes);
 may_yield int64_t linux_fd_writev(int fd, const struct iovec *parts, int part_count);
-/* writev by a worker of the kernel: for what may wait for this very thread. */
+/* writev on another thread: for what may wait for this very thread. It must have returned before
+ * linux_reactor_free. */
 may_yield int64_t linux_fd_writev_apart(int fd, const struct iovec *parts, int part_count);
 /* Wait for events (POLLIN, ...). The events, or -errno; -ERR_TIMED_OUT. deadline_ns 0: never. */
 may_yield int linux_fd_poll(int fd, uint32_t events, uint64_t deadline_ns);

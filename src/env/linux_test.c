@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* Goal: the reactor over io_uring moves messages of every size in order, refuses nonsense, keeps
+/* Goal: the reactor, on each engine, moves messages of every size in order, refuses nonsense, keeps
  * what it wrote to disk, and sleeps when idle.
  * Method: a main fiber per test talks to a server in the same reactor over loopback; raw sockets
  * play the peer that is no ClaudeFS. */

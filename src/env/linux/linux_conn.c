@@ -13,7 +13,7 @@
  *
  *     MULTISHOT --large message: cancel--> (last completion) --> SHARED --> MULTISHOT
  *
- * On kernels without buffer rings each connection has a buffer of its own (OWN).
+ * With epoll, or without a buffer ring, each connection has a buffer of its own (OWN).
  *
  * A connection is paused while its owner has no room for more. No receive is armed then.
  * Bytes that had already been received are held, and are used first when the connection resumes.
@@ -27,7 +27,8 @@
  * fails (MSG_WAITALL), and completes visibly only if it failed. When the system call that submitted
  * such sends returns, each of them has either failed or is done (linux_conns_settle). A send that
  * failed for lack of room is repeated as one that waits. Large messages to another host are sent
- * without a copy. Their parts are held until the kernel says that it no longer needs them.
+ * without a copy. Their parts are held until the kernel says that it no longer needs them. Both
+ * need io_uring.
  *
  * C1. ops_pending counts armed receives, sends, and notifications to come. The conn is freed when
  *     it is over and none is pending, because a completion must find its op, and the kernel its
@@ -667,8 +668,8 @@ static void seal(struct linux_conn *conn)
 /* Fibers that wait for the backlog need the completion, and so does what is yet to be encrypted. */
 static bool may_be_quiet(const struct linux_conn *conn, uint64_t bytes)
 {
-    return !conn->send_wait && bytes <= SEND_QUIET_MAX && list_empty(&conn->plain) &&
-           list_empty(&conn->base.backlog_waiters);
+    return !conn->linux_reactor->epoll && !conn->send_wait && bytes <= SEND_QUIET_MAX &&
+           list_empty(&conn->plain) && list_empty(&conn->base.backlog_waiters);
 }
 
 static void send_start(struct linux_conn *conn)

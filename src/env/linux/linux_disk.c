@@ -20,7 +20,8 @@
  *
  * A file in memory (tmpfs) is read and written by plain system calls in disk_submit. io_uring would
  * hand each request to a worker thread, which takes a hundred times as long as the copy. Only the
- * completion goes through the ring, so that done is never called from inside disk_submit.
+ * completion goes through the engine, so that done is never called from inside disk_submit.
+ * With epoll every disk is treated so. That is good enough for commands, but not for a server.
  *
  * NVMe character devices, and zoned NVMe block devices through them, are opened here. linux_nvme.c
  * speaks to them. */
@@ -155,7 +156,7 @@ static int size_up(struct linux_disk *disk, uint64_t size_bytes, uint32_t flags)
  * Memory beyond the locked-memory limit or beyond the arena is used without registration. */
 static void arena_init(struct linux_reactor *linux_reactor)
 {
-    if (linux_reactor->arena_tried)
+    if (linux_reactor->arena_tried || linux_reactor->epoll)
         return;
     linux_reactor->arena_tried = true;
     uint8_t *memory = buf_arena(); /* of an earlier reactor of this thread */
@@ -228,6 +229,7 @@ int linux_disk_open(struct reactor *reactor, const char *given, uint64_t size_by
         disk_free(disk);
         return result;
     }
+    disk->plain = disk->in_memory || linux_of(reactor)->epoll;
     disk->base.info.size_bytes = round_down(disk->base.info.size_bytes, DISK_BLOCK_BYTES);
     *ret_disk = &disk->base;
     return 0;
@@ -238,26 +240,33 @@ void linux_disk_close(struct disk *base)
     disk_free(container_of(base, struct linux_disk, base));
 }
 
-static int memory_perform(const struct linux_disk *disk, const struct disk_io *io)
+static int plain_perform(const struct linux_disk *disk, const struct disk_io *io,
+                         uint32_t done_bytes)
 {
     const int punch = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE;
+    const off_t offset = (off_t)(io->offset + done_bytes);
+    const uint32_t bytes = io->bytes - done_bytes;
+    bool flushes = io->op == DISK_FLUSH;
     ssize_t result = 0;
     switch (io->op) {
     case DISK_READ:
-        result = pread(disk->fd, io->data, io->bytes, (off_t)io->offset);
+        result = pread(disk->fd, (uint8_t *)io->data + done_bytes, bytes, offset);
         break;
     case DISK_WRITE:
-        result = pwrite(disk->fd, io->data, io->bytes, (off_t)io->offset);
+        result = pwrite(disk->fd, (uint8_t *)io->data + done_bytes, bytes, offset);
+        flushes = io->durable;
         break;
     case DISK_DISCARD:
-        result = fallocate(disk->fd, punch, (off_t)io->offset, io->bytes);
+        result = disk->cannot_discard ? 0 : fallocate(disk->fd, punch, offset, bytes);
         break;
     case DISK_FLUSH:
-        break; /* memory is all there is */
+        break;
     case DISK_SEAL:
         WRONG("not zoned");
     }
-    return result < 0 ? -errno : (int)result;
+    if (result < 0 || (flushes && !disk->in_memory && fdatasync(disk->fd) < 0))
+        return -errno;
+    return (int)result;
 }
 
 static void prep_transfer(struct linux_disk *disk, struct io_uring_sqe *sqe,
@@ -310,8 +319,8 @@ static void op_submit(struct disk_request *op)
     struct linux_disk *disk = op->disk;
     struct disk_io *io = op->io;
     struct linux_reactor *linux_reactor = linux_of(disk->base.reactor);
-    if (disk->in_memory && op->done_bytes == 0) {
-        op->memory_result = memory_perform(disk, io);
+    if (disk->plain) {
+        op->plain_result = plain_perform(disk, io, op->done_bytes);
         linux_reactor->engine->nop(linux_reactor, &op->op);
         return;
     }
@@ -363,8 +372,8 @@ static void op_complete(struct linux_op *linux_op, int result, uint32_t flags)
     struct disk_io *io = op->io;
     (void)flags;
     bool transfer = io->op == DISK_READ || io->op == DISK_WRITE;
-    if (op->disk->in_memory && op->done_bytes == 0 && result >= 0)
-        result = op->memory_result;
+    if (op->disk->plain && result >= 0)
+        result = op->plain_result;
     if (op->disk->nvme)
         result = nvme_result(op, result);
     if (result == -EINTR || result == -EAGAIN) {
@@ -411,7 +420,7 @@ void linux_disk_submit(struct disk *base, struct disk_io *io)
     /* Many completions at once wake many fibers, each of which submits more. The device should not
      * wait until the last fiber has run. Requests that the kernel refuses now are submitted later.
      */
-    if (!disk->in_memory && io_uring_sq_ready(&linux_reactor->ring) >= SUBMIT_EAGERLY)
+    if (!disk->plain && io_uring_sq_ready(&linux_reactor->ring) >= SUBMIT_EAGERLY)
         (void)!io_uring_submit(&linux_reactor->ring);
 }
 

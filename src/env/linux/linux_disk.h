@@ -13,6 +13,7 @@ struct linux_disk {
     struct disk base;
     int fd;
     bool in_memory; /* tmpfs */
+    bool plain;     /* by system calls that block, not by the ring */
     bool cannot_discard;
     bool discards;     /* the kernel takes BLOCK_URING_CMD_DISCARD for this block device */
     struct nvme *nvme; /* NULL: file or block device */
@@ -32,7 +33,7 @@ struct disk_request {
     struct disk_io *io;
     uint32_t done_bytes;
     uint32_t part_bytes; /* nvme: of the command in flight */
-    int memory_result;   /* of an in_memory disk: what the completion says */
+    int plain_result;    /* of a plain disk: what the completion says */
     struct timer retry;  /* the file system below is full */
     struct nvme_range range;
 };

@@ -2,7 +2,8 @@
 #ifndef CFS_ENV_LINUX_ENGINE_H
 #define CFS_ENV_LINUX_ENGINE_H
 
-/* An engine is the kernel's way of waiting: it takes requests, and reports their completions.
+/* An engine is the kernel's way of waiting: it takes requests, and reports their completions. There
+ * are two, linux_uring.c and linux_epoll.c.
  *
  * E1. complete is called only from wait, never by the function that takes the request.
  * E2. The op, its descriptor and its memory stay until the last completion. That is the one without
@@ -16,9 +17,27 @@
 
 struct linux_reactor;
 
+/* What the epoll engine keeps of a request. */
+struct epoll_request;
+/* Make the system call, after these events. -EAGAIN: the request goes on waiting. */
+typedef int (*epoll_attempt_fn)(const struct epoll_request *request, uint32_t ready);
+struct epoll_request {
+    struct list link;          /* in its watch, or among those that are done */
+    struct epoll_watch *watch; /* NULL: it is done */
+    epoll_attempt_fn attempt;
+    union {
+        struct iovec room;
+        struct msghdr *msg;
+    };
+    int fd;
+    uint32_t events;
+    int result;
+};
+
 /* One request at a time. flags: IORING_CQE_F_*. */
 struct linux_op {
     void (*complete)(struct linux_op *op, int result, uint32_t flags);
+    struct epoll_request epoll;
 };
 
 struct linux_engine {
@@ -51,6 +70,7 @@ struct linux_engine {
 
 /* Give the reactor its engine. 0 or -errno. */
 must_check int linux_uring_init(struct linux_reactor *reactor);
+must_check int linux_epoll_init(struct linux_reactor *reactor);
 
 /* One request that a fiber waits for. */
 struct linux_wait {

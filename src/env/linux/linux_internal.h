@@ -31,7 +31,9 @@ struct signal_row {
 struct linux_reactor {
     struct reactor base;
     const struct linux_engine *engine;
-    struct io_uring ring;
+    struct linux_epoll *epoll; /* NULL: the engine is io_uring */
+    const char *epoll_why;
+    struct io_uring ring; /* only without epoll */
     bool stop;
     int signal_fd; /* -1: none */
     struct signal_row signals[LINUX_SIGNALS_MAX];
@@ -40,7 +42,7 @@ struct linux_reactor {
     bool passthrough;                    /* the ring and the kernel take NVMe commands */
     bool zerocopy;                       /* the kernel has IORING_OP_SENDMSG_ZC */
     bool zerocopy_always;                /* for tests: even to this host, where it is slower */
-    struct io_uring_buf_ring *recv_ring; /* NULL: the kernel has no provided-buffer rings */
+    struct io_uring_buf_ring *recv_ring; /* NULL: each connection has its own buffer */
     uint8_t *recv_buffers;
     struct linux_ring *keys; /* NULL: none yet */
     struct list senders;     /* connections with something new to send in this turn */

@@ -264,7 +264,7 @@ int nvme_open(struct linux_disk *disk, uint32_t flags)
     if (namespace <= 0)
         return -EINVAL;
     if (!linux_of(disk->base.reactor)->passthrough)
-        return refuse(disk, "this kernel has no NVMe passthrough by io_uring (5.19 has)");
+        return refuse(disk, "NVMe passthrough needs io_uring, which is not in use here");
     disk->nvme = mem_zalloc(sizeof *disk->nvme);
     disk->nvme->namespace = (uint32_t) namespace;
     int result = hold_block_device(disk, flags);

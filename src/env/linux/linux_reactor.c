@@ -8,18 +8,25 @@
  *
  *     reactor_turn (timers, fibers, hooks) -> sends -> engine: wait if nothing runs, completions
  *
- * L1. Everything that waits for the kernel is a request to the engine (linux_engine.h).
+ * L1. Everything that waits for the kernel is a request to the engine (linux_engine.h). It is
+ *     chosen once, when the reactor is made.
  * L2. Sleep ends at the first completion or timer. Without timers only a completion ends it, so an
  *     idle reactor costs nothing. */
 #include "env/linux/linux_internal.h"
 
 #include <poll.h>
 #include <signal.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/random.h>
 #include <sys/resource.h>
 #include <sys/signalfd.h>
 #include <time.h>
 #include <unistd.h>
+
+#include "base/log.h"
+
+#define ENGINE_VARIABLE "CLAUDEFS_ENGINE"
 
 static uint64_t clock_ns(clockid_t clock)
 {
@@ -134,11 +141,36 @@ static void descriptors_raise(void)
     (void)setrlimit(RLIMIT_NOFILE, &limit);
 }
 
-int linux_reactor_new(struct reactor **ret_reactor)
+static bool epoll_is_wanted(void)
+{
+    const char *wanted = getenv(ENGINE_VARIABLE);
+    if (!wanted || !wanted[0])
+        return false;
+    if (strcmp(wanted, "epoll") == 0)
+        return true;
+    log_warn("engine-unknown", "effect=\"the variable is ignored\" "
+                               "fix=\"set " ENGINE_VARIABLE "=epoll, or unset it\"");
+    return false;
+}
+
+static int any_engine_init(struct linux_reactor *linux_reactor)
+{
+    if (epoll_is_wanted()) { /* io_uring is not even tried: a filter may kill for that */
+        linux_reactor->epoll_why = ENGINE_VARIABLE " asks for it";
+        return linux_epoll_init(linux_reactor);
+    }
+    int result = linux_uring_init(linux_reactor);
+    if (result == 0)
+        return 0;
+    linux_reactor->epoll_why = linux_uring_why(result);
+    return linux_epoll_init(linux_reactor);
+}
+
+static int reactor_new(int (*engine_init)(struct linux_reactor *), struct reactor **ret_reactor)
 {
     descriptors_raise();
     struct linux_reactor *linux_reactor = mem_zalloc(sizeof *linux_reactor);
-    int result = linux_uring_init(linux_reactor);
+    int result = engine_init(linux_reactor);
     if (result < 0) {
         mem_free(linux_reactor);
         return result;
@@ -151,6 +183,21 @@ int linux_reactor_new(struct reactor **ret_reactor)
     list_init(&linux_reactor->free_parts);
     *ret_reactor = &linux_reactor->base;
     return 0;
+}
+
+int linux_reactor_new(struct reactor **ret_reactor)
+{
+    return reactor_new(any_engine_init, ret_reactor);
+}
+
+int linux_reactor_new_uring(struct reactor **ret_reactor)
+{
+    return reactor_new(linux_uring_init, ret_reactor);
+}
+
+const char *linux_reactor_why_epoll(struct reactor *reactor)
+{
+    return linux_of(reactor)->epoll_why;
 }
 
 /* ---- run ------------------------------------------------------------------------------------ */

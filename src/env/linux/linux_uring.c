@@ -5,8 +5,9 @@
  *     own io_uring_enter (DEFER_TASKRUN), so nothing interrupts a running fiber.
  * U2. The user_data of an entry is its linux_op. NULL: nobody waits for the completion.
  *
- * If the kernel lacks one of the flags, the ring is made without it. Without provided buffers, each
- * connection has a buffer of its own. All this is detected once, here.
+ * A kernel that makes such a ring (6.1) has all requests that we use. An older one fails only when
+ * it meets them, so its ring is not taken. If shared receive buffers cannot be registered, each
+ * connection has a buffer of its own.
  *
  * Not here. Requests that only a ring has are prepared by their users, with linux_sqe: those of
  * disks, and the shared receives, quiet sends and sends without a copy of linux_conn.c. */
@@ -139,21 +140,18 @@ static int ring_wait(struct linux_reactor *reactor, bool sleeps, uint64_t deadli
 static int ring_init(struct linux_reactor *linux_reactor)
 {
     /* Entries of double size are for passthrough (linux_nvme.c); others use half of each. */
-    const unsigned big = IORING_SETUP_SQE128 | IORING_SETUP_CQE32;
-    const unsigned flag_sets[] = {
-        IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN | IORING_SETUP_CQSIZE | big,
-        IORING_SETUP_COOP_TASKRUN | IORING_SETUP_CQSIZE | big,
-        IORING_SETUP_COOP_TASKRUN | IORING_SETUP_CQSIZE,
-        IORING_SETUP_CQSIZE,
+    struct io_uring_params params = {
+        .flags = IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN | IORING_SETUP_CQSIZE |
+                 IORING_SETUP_SQE128 | IORING_SETUP_CQE32,
+        .cq_entries = 4 * RING_ENTRIES,
     };
-    int result = -ENOSYS;
-    for (size_t i = 0; i < ARRAY_COUNT(flag_sets); i++) {
-        struct io_uring_params params = {.flags = flag_sets[i], .cq_entries = 4 * RING_ENTRIES};
-        result = io_uring_queue_init_params(RING_ENTRIES, &linux_reactor->ring, &params);
-        linux_reactor->passthrough = result == 0 && (flag_sets[i] & big);
-        if (result != -EINVAL)
-            break;
-    }
+    int result = io_uring_queue_init_params(RING_ENTRIES, &linux_reactor->ring, &params);
+    if (result < 0)
+        return result;
+    result = io_uring_get_events(&linux_reactor->ring); /* a filter may forbid only this call */
+    if (result >= 0 || result == -EINTR)
+        return 0;
+    io_uring_queue_exit(&linux_reactor->ring);
     return result;
 }
 
@@ -192,8 +190,7 @@ static void operations_detect(struct linux_reactor *linux_reactor)
     if (!probe)
         return;
     linux_reactor->zerocopy = io_uring_opcode_supported(probe, IORING_OP_SENDMSG_ZC);
-    if (!io_uring_opcode_supported(probe, IORING_OP_URING_CMD))
-        linux_reactor->passthrough = false;
+    linux_reactor->passthrough = io_uring_opcode_supported(probe, IORING_OP_URING_CMD);
     io_uring_free_probe(probe);
 }
 
@@ -227,4 +224,21 @@ int linux_uring_init(struct linux_reactor *reactor)
     recv_ring_init(reactor);
     operations_detect(reactor);
     return 0;
+}
+
+const char *linux_uring_why(int error)
+{
+    switch (error) {
+    case -EPERM:
+    case -EACCES:
+        return "io_uring is forbidden (sysctl kernel.io_uring_disabled, seccomp or SELinux)";
+    case -ENOSYS:
+        return "the kernel has no io_uring, or a seccomp filter hides it";
+    case -EINVAL:
+        return "the kernel's io_uring is older than that of Linux 6.1";
+    case -ENOMEM:
+        return "io_uring got no memory (see ulimit -l)";
+    default:
+        return error_text(error);
+    }
 }
