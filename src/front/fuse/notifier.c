@@ -69,7 +69,7 @@ static no_return void notifier_run(int socket)
     struct job origin = {.socket = STDERR_FILENO + 1};
     if (socket != origin.socket)
         dup2(socket, origin.socket);
-    (void)!close_range((unsigned)origin.socket + 1, ~0u, 0); /* others wait for their end */
+    closefrom(origin.socket + 1); /* others wait for their end */
     origin.device = fuse_receive_fd(origin.socket, 0, &kind);
     if (origin.device < 0 || fcntl(origin.socket, F_SETFL, O_NONBLOCK) < 0 ||
         linux_reactor_new(&reactor) < 0)
