@@ -103,6 +103,7 @@ int fuse_op_init(struct fuse_request *request)
     };
     struct keep_memory *memory = front->options.keep->memory;
     memory->direct_maps = out.flags2 & FUSE_DIRECT_IO_ALLOW_MMAP;
+    memory->short_setxattr = !(out.flags & FUSE_SETXATTR_EXT);
     memory->expires = (out.flags2 & FUSE_HAS_EXPIRE_ONLY) != 0;
     result = fuse_reply(request, &out, sizeof out);
     bool answered_before = request->again && result == -ENOENT;

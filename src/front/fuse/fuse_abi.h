@@ -308,6 +308,7 @@ struct fuse_setxattr_in { /* the long form, of FUSE_SETXATTR_EXT */
     uint32_t padding;
 };
 FORMAT_SIZE(struct fuse_setxattr_in, 16);
+enum { FUSE_SETXATTR_SHORT_BYTES = 8 }; /* before Linux 5.13: only size and flags */
 
 struct fuse_getxattr_in { /* GETXATTR, LISTXATTR */
     uint32_t size;        /* 0: the length is asked for */

@@ -190,10 +190,10 @@ static void init_body(void)
     in.flags = 0;
     CHECK(serve(&(struct call){FUSE_INIT, 0, {OF(in)}}) == 0);
     reply_copy(&out, sizeof out);
-    CHECK(out.flags == 0);
+    CHECK(out.flags == 0); /* so SETXATTR comes in its short form */
+    CHECK(serve(&(struct call){FUSE_SETXATTR, 1, {OF((uint64_t){0}), string("user.k")}}) == 0);
     in.minor = 30;
-    CHECK(serve(&(struct call){FUSE_INIT, 0, {OF(in)}}) == -EPROTO);
-    CHECK(front.result == -EPROTO);
+    CHECK(serve(&(struct call){FUSE_INIT, 0, {OF(in)}}) == -EPROTO && front.result == -EPROTO);
 }
 
 /* ---- a file's life --------------------------------------------------------------------------- */

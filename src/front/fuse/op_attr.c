@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Verbs on attributes, extended attributes, and the file system as a whole. */
+#include "front/fuse/keep.h"
 #include "front/fuse/patience.h"
 
 #include <linux/capability.h>
@@ -343,9 +344,10 @@ int fuse_op_listxattr(struct fuse_request *request)
 
 int fuse_op_setxattr(struct fuse_request *request)
 {
-    struct fuse_setxattr_in in;
+    struct fuse_setxattr_in in = {0};
     struct slice name;
-    int result = fuse_take(request, &in, sizeof in);
+    bool is_short = request->front->options.keep->memory->short_setxattr;
+    int result = fuse_take(request, &in, is_short ? FUSE_SETXATTR_SHORT_BYTES : sizeof in);
     if (result == 0)
         result = fuse_take_name(request, &name);
     if (result < 0)
