@@ -2,6 +2,7 @@
 /* Goal: what users type is understood or refused as documented. Method: command lines through
  * command_run, option lists through mount_options_parse, and files through demo_dir and process. */
 #include <errno.h>
+#include <pthread.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -13,6 +14,7 @@
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <sysexits.h>
 #include <time.h>
@@ -243,6 +245,50 @@ static void test_uuid(void **state)
 
 /* ---- processes ------------------------------------------------------------------------------ */
 
+struct survivor {
+    pthread_t first;
+    int tell_fd;
+};
+
+static void *survive(void *arg)
+{
+    const struct survivor *survivor = arg;
+    if (pthread_join(survivor->first, NULL) == 0)
+        close(survivor->tell_fd);
+    pause();
+    return NULL;
+}
+
+/* A process is not gone while one of its threads may still hold a disk. */
+static void check_last_thread(void)
+{
+    char path[] = "/tmp/claudefs-cmd-test-pid-XXXXXX", byte;
+    struct process process;
+    int fds[2];
+    close(mkstemp(path));
+    assert_int_equal(pipe(fds), 0);
+    int pid = fork();
+    if (pid == 0) {
+        static struct survivor survivor;
+        pthread_t second;
+        survivor = (struct survivor){pthread_self(), fds[1]};
+        if (pthread_create(&second, NULL, survive, &survivor) == 0)
+            syscall(SYS_exit, 0); /* only this thread */
+        _exit(1);
+    }
+    close(fds[1]);
+    assert_int_equal(read(fds[0], &byte, 1), 0);
+    assert_int_equal(process_write(path, pid), 0);
+    process_read(path, &process);
+    bool gone = process_wait_gone(&process, 100);
+    kill(pid, SIGKILL);
+    assert_false(gone);
+    assert_true(process_wait_gone(&process, 30000));
+    waitpid(pid, NULL, 0);
+    close(fds[0]);
+    unlink(path);
+}
+
 static void test_process(void **state)
 {
     char path[] = "/tmp/claudefs-cmd-test-pid-XXXXXX";
@@ -279,6 +325,7 @@ static void test_process(void **state)
     unlink(path);
     process_read(path, &process);
     assert_int_equal(process.state, PROCESS_GONE);
+    check_last_thread();
 }
 
 static void test_texts(void **state)

@@ -18,7 +18,8 @@
 
 enum { POLL_INTERVAL_MS = 5 };
 
-/* State letter and start time of a pid from /proc/PID/stat. False: no such process. */
+/* State letter and start time of a pid from /proc/PID/stat. False: no such process. A zombie
+ * counts as running until its other threads have ended: they still hold its files and locks. */
 static bool read_stat(int pid, char *ret_state, uint64_t *ret_start_ticks)
 {
     char path[64];
@@ -40,6 +41,8 @@ static bool read_stat(int pid, char *ret_state, uint64_t *ret_start_ticks)
         if (!rest)
             return false;
         rest++;
+        if (field + 1 == 20 && *ret_state == 'Z' && strtol(rest, NULL, 10) > 1) /* num_threads */
+            *ret_state = 'R';
     }
     *ret_start_ticks = strtoull(rest, NULL, 10);
     return true;
