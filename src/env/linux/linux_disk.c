@@ -356,6 +356,13 @@ bool linux_disk_full(struct disk *base)
     return where.f_bavail * unit < kept && stat.st_blocks * 512 < stat.st_size;
 }
 
+/* A block device says ENOSPC of a write beyond its end, too. One that was pulled has no bytes. */
+static bool has_shrunk(const struct linux_disk *disk, const struct disk_io *io)
+{
+    const off_t bytes = lseek(disk->fd, 0, SEEK_END);
+    return bytes >= 0 && (uint64_t)bytes < io->offset + io->bytes;
+}
+
 static void op_complete(struct uring_op *uring_op, int result, uint32_t flags)
 {
     struct disk_request *op = container_of(uring_op, struct disk_request, op);
@@ -370,6 +377,8 @@ static void op_complete(struct uring_op *uring_op, int result, uint32_t flags)
         op_submit(op);
         return;
     }
+    if (io->op == DISK_WRITE && result == -ENOSPC && has_shrunk(op->disk, io))
+        result = -EIO;
     if (io->op == DISK_WRITE && result == -ENOSPC && !op->disk->nvme) {
         timer_arm(&op->retry, env_now_ns() + HOST_FULL_RETRY_NS);
         return;
