@@ -68,6 +68,7 @@ struct data_keeping {
     struct data_packs packs;         /* as they were when they were looked at */
     struct data_damaged damaged[32]; /* cells that hosts have told of, */
     uint32_t damaged_count;          /* since packs were looked at */
+    uint32_t removed;                /* targets that the cluster had removed by then */
     bool uncounted;                  /* they were not looked at yet */
     bool rescan;                     /* the tier wants all blocks to be looked at again */
     uint32_t recalls;                /* packs whose cells are being made from their blobs */

@@ -170,11 +170,22 @@ static void count_work(const struct map_view *view, const struct work *work,
     packs->mend_left_bytes += made * (uint64_t)data_pack_cell_bytes(&work->pack.row);
 }
 
+/* How many targets the cluster has ever removed or replaced. Their cells are missing. */
+static uint32_t removed_targets(const struct data_service *service)
+{
+    const struct map_view *view = map_client_view(service->asker.map);
+    uint32_t removed = view ? view->header->last_node : 0;
+    for (uint32_t i = 0; view && i < view->header->node_count; i++)
+        removed -= view->nodes[i].intent != MAP_NODE_REMOVE;
+    return removed;
+}
+
 static may_yield int find_work(struct keep *keep)
 {
     const struct data_key from = data_pack_key(keep->dg->id, 0);
     const struct data_key end = data_pack_key(keep->dg->id, UINT64_MAX);
     const uint64_t horizon = data_stream_horizon(keep->dg, keep->group);
+    const uint32_t removed = removed_targets(keep->service);
     struct store_iter *iter = data_iter_take(keep->service, keep->service->store);
     struct data_packs packs = {.pack_left_bytes = keep->dg->keeping.packs.pack_left_bytes};
     struct slice key, value;
@@ -206,6 +217,7 @@ static may_yield int find_work(struct keep *keep)
     }
     data_iter_give(keep->service, iter);
     keep->dg->keeping.packs = packs;
+    keep->dg->keeping.removed = removed;
     keep->dg->keeping.uncounted = false;
     return result;
 }
@@ -476,11 +488,14 @@ void data_service_packs(const struct data_service *service, struct data_packs *r
 {
     uint64_t count;
     struct htable_node **nodes = htable_nodes(&service->groups, &count);
+    const uint32_t removed = service->packs ? removed_targets(service) : 0;
     *ret_packs = (struct data_packs){.pack_rate = data_pace_rate(&service->packs_made),
                                      .mend_rate = data_pace_rate(&service->cells_made)};
     for (uint64_t i = 0; i < count; i++) {
-        const struct data_packs *packs =
-            &container_of(nodes[i], struct data_group, node)->keeping.packs;
+        const struct data_keeping *keeping =
+            &container_of(nodes[i], struct data_group, node)->keeping;
+        const struct data_packs *packs = &keeping->packs;
+        const bool outdated = packs->packs > 0 && keeping->removed != removed;
         ret_packs->packs += packs->packs;
         ret_packs->packed_bytes += packs->packed_bytes;
         ret_packs->cell_bytes += packs->cell_bytes;
@@ -490,8 +505,7 @@ void data_service_packs(const struct data_service *service, struct data_packs *r
         ret_packs->hosts_needed = MAX(ret_packs->hosts_needed, packs->hosts_needed);
         ret_packs->pack_left_bytes += packs->pack_left_bytes;
         ret_packs->mend_left_bytes += packs->mend_left_bytes;
-        ret_packs->uncounted +=
-            service->packs && container_of(nodes[i], struct data_group, node)->keeping.uncounted;
+        ret_packs->uncounted += service->packs && (keeping->uncounted || outdated);
     }
     mem_free(nodes);
 }
