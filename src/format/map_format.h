@@ -92,12 +92,12 @@ struct map_node {
                              start */
     uint8_t ip[16];       /* struct net_addr's ip and port; this address is the target's name */
     uint8_t other_ip[16]; /* by which it can be reached, too, at the same port; all zero: none */
-    uint16_t port;
-    uint16_t voter;  /* enum map_node_voter */
-    uint32_t intent; /* enum map_node_intent */
-    uint32_t host;   /* 1 to MAP_NODES_MAX: which server; holds at most one copy of a group */
-    uint16_t target; /* which one of its host's, from 0 */
-    uint16_t dense;  /* 1: for packs, and for groups only where no others are (map/placement.c) */
+    uint16_t port;        /* 0: another device has replaced it, and has its addresses */
+    uint16_t voter;       /* enum map_node_voter */
+    uint32_t intent;      /* enum map_node_intent */
+    uint32_t host;        /* 1 to MAP_NODES_MAX: which server; holds at most one copy of a group */
+    uint16_t target;      /* which one of its host's, from 0 */
+    uint16_t dense; /* 1: for packs, and for groups only where no others are (map/placement.c) */
     uint64_t size_bytes;
     char name[MAP_NAME_BYTES];
     char rack[MAP_NAME_BYTES];

@@ -125,8 +125,10 @@ struct wire_node_add_req {
     uint64_t secret; /* of NODE_INVITE */
     struct map_node
         node; /* invitation, address, size, name, rack, dense; host: 0, or whose device it is */
+    uint32_t replace; /* 1: it takes the place of that host's dead device with these addresses */
+    uint32_t zero;
 };
-FORMAT_SIZE(struct wire_node_add_req, 160);
+FORMAT_SIZE(struct wire_node_add_req, 168);
 struct wire_node_add_rep {
     struct wire_body body;
     uint64_t map_version;

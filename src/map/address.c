@@ -42,3 +42,25 @@ const struct map_node *map_node_at(const struct map_node *nodes, uint32_t count,
     }
     return NULL;
 }
+
+bool map_node_is_replaced(const struct map_node *node)
+{
+    return node->port == 0 && node->intent == MAP_NODE_REMOVE;
+}
+
+/* Each device that joins has an invitation of its own. */
+bool map_node_same_device(const struct map_node *one, const struct map_node *other)
+{
+    return one->host == other->host && one->invitation == other->invitation;
+}
+
+const struct map_node *map_node_first(const struct map_node *nodes, uint32_t count, uint32_t host)
+{
+    const struct map_node *first = NULL;
+    for (uint32_t i = 0; i < count; i++) {
+        if (nodes[i].host == host && !map_node_is_replaced(&nodes[i]) &&
+            (!first || nodes[i].target < first->target))
+            first = &nodes[i];
+    }
+    return first;
+}

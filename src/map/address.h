@@ -19,5 +19,11 @@ void map_view_guide(struct map_view *view, struct rpc *rpc);
 /* Of count nodes, the one with this address, be it the first or the other; or NULL. */
 const struct map_node *map_node_at(const struct map_node *nodes, uint32_t count,
                                    const struct net_addr *addr);
+/* Has another device taken its place? Then it has no address, and leaves the map soon. */
+bool map_node_is_replaced(const struct map_node *node);
+/* Are these two targets parts of one device? */
+bool map_node_same_device(const struct map_node *one, const struct map_node *other);
+/* Of count nodes, the first target of a host, whose address people know it by; or NULL. */
+const struct map_node *map_node_first(const struct map_node *nodes, uint32_t count, uint32_t host);
 
 #endif

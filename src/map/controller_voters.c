@@ -19,7 +19,7 @@
  *     VOTERS: the map names who is a member
  *
  *  V1 A member that is away but may return is replaced, never just dropped, so the map keeps its
- *     number of copies.
+ *     number of copies. So is a member whose device has a successor that has not started yet.
  *  V2 A newcomer votes only once it has caught up, so a change never costs the quorum.
  *  V3 A leader that is to go hands over first, to a member that stays. */
 
@@ -45,8 +45,9 @@ static uint32_t wanted_count(const struct map_view *view)
     uint32_t nodes = 0;
     for (uint32_t i = 0; i < view->header->node_count; i++) {
         const struct map_node *node = &view->nodes[i];
+        const bool replaces = node->invitation != 0 && node->host != node->id;
         nodes += node->intent == MAP_NODE_KEEP && node->target == 0 &&
-                 (node->state != MAP_NODE_NEW || node->voter == MAP_VOTER_FULL);
+                 (node->state != MAP_NODE_NEW || node->voter == MAP_VOTER_FULL || replaces);
     }
     if (view->header->copies > MAP_COPIES_USUAL && nodes > 0 && !PLANT(MAP_VOTERS_FEW))
         return map_voters_for(MIN(view->header->copies - 1, (nodes - 1) / 2));
@@ -102,9 +103,10 @@ static void choose_all(const struct map_server *server, struct voters *ret_voter
     *ret_voters = (struct voters){0};
     for (uint32_t i = 0; i < config->voter_count; i++) {
         const struct map_node *node = map_view_node(server->view, config->voters[i]);
-        if (!node || node->intent != MAP_NODE_KEEP)
+        if (!node || (node->intent != MAP_NODE_KEEP && !map_node_is_replaced(node)))
             continue;
-        struct voters *list = is_overdue(server, node) ? &away : ret_voters;
+        const bool is_away = is_overdue(server, node) || map_node_is_replaced(node); /* V1 */
+        struct voters *list = is_away ? &away : ret_voters;
         list->ids[list->count++] = node->id;
     }
     while (ret_voters->count < wanted) {

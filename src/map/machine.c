@@ -50,6 +50,9 @@
  *      id is not given again. As soon as its removal is intended, it cannot come up any more.
  *  M11 All targets of a host have the same intent. But a further device, whose process is its own,
  *      can be drained and removed alone.
+ *  M12 A device that replaces a dead one gets a new id, so nobody takes it for the holder of what
+ *      the old one had. One command adds it and removes all targets of the old one. The new device
+ *      has the old one's addresses and its place among the host's targets.
  *
  * First start. The groups of a fresh cluster have never been active, so an empty replica is
  * complete. Once a group is active, M3 needs a report of a valid log, and a wiped disk reports
@@ -281,7 +284,7 @@ static int apply_to(const struct map_view *view, const struct map_command *comma
                                                     : machine_key_revoke(view, &key, draft);
     case MAP_COMMAND_NODE_ADD:
         reader_copy(tail, &node, sizeof node);
-        return reader_ok(tail) ? machine_node_add(view, &node, draft) : -EINVAL;
+        return reader_ok(tail) ? machine_node_add(view, &node, command->node, draft) : -EINVAL;
     case MAP_COMMAND_NODE_FORGET:
         return machine_node_forget(view, command->node, draft);
     case MAP_COMMAND_FENCE:

@@ -154,20 +154,67 @@ static int register_again(const struct map_view *view, const struct map_node *kn
     return 0;
 }
 
-/* It is one more device of that server, whose first target is sibling. */
-static void join_sibling(struct map_node *node, const struct map_node *sibling)
+static int may_remove(const struct map_view *view, const struct map_node *found)
 {
-    for (const struct map_node *other = sibling; other < node; other++) {
-        if (other->host == sibling->host)
-            node->target = other->target + 1;
+    uint32_t node = found->id;
+    if (found->state == MAP_NODE_UP && found->intent == MAP_NODE_KEEP)
+        return -EBUSY; /* it may have parts of packed files: it has to be drained */
+    for (uint32_t i = 0; i < view->header->group_count; i++) {
+        uint32_t state = map_group_member_state(&view->groups[i], node);
+        if (state != 0 && found->state == MAP_NODE_UP)
+            return -EBUSY;
+        if (state != 0 && view->groups[i].primary == 0)
+            return -ERR_NO_QUORUM; /* the group may wait for just this node (M5) */
     }
-    node->host = sibling->host;
-    node->intent = sibling->intent; /* M11 */
-    memcpy(node->name, sibling->name, sizeof node->name);
-    memcpy(node->rack, sibling->rack, sizeof node->rack);
+    return 0;
 }
 
-int machine_node_add(const struct map_view *view, const struct map_node *wanted,
+int machine_may_replace(const struct map_view *view, const struct map_node *old,
+                        const struct map_node *wanted)
+{
+    if (old->host != wanted->host || !machine_same_addresses(old, wanted) ||
+        old->intent == MAP_NODE_REMOVE)
+        return -EINVAL;
+    int result = 0;
+    for (uint32_t i = 0; i < view->header->node_count && result == 0; i++) {
+        const struct map_node *part = &view->nodes[i];
+        if (!map_node_same_device(part, old))
+            continue;
+        if (part->target < old->target)
+            return -EINVAL;
+        result = part->state == MAP_NODE_UP ? -EBUSY : may_remove(view, part);
+    }
+    return result;
+}
+
+/* It is one more device of the server whose first target is given. */
+static void join_host(struct map_draft *draft, struct map_node *node, const struct map_node *first)
+{
+    for (const struct map_node *other = draft->nodes; other < node; other++) {
+        if (other->host == first->host && other->target >= node->target)
+            node->target = other->target + 1;
+    }
+    node->host = first->host;
+    node->intent = first->intent; /* M11 */
+    memcpy(node->name, first->name, sizeof node->name);
+    memcpy(node->rack, first->rack, sizeof node->rack);
+}
+
+/* M12 */
+static void take_place(struct map_draft *draft, struct map_node *node, struct map_node *old)
+{
+    const uint16_t last = node->target;
+    node->target = old->target;
+    old->target = last;
+    for (struct map_node *part = draft->nodes; part < node; part++) {
+        if (!map_node_same_device(part, old))
+            continue;
+        part->intent = MAP_NODE_REMOVE;
+        part->port = 0;
+    }
+}
+
+int machine_node_add(const struct map_view *view, const struct map_node *wanted, uint32_t replaced,
                      struct map_draft *ret_draft)
 {
     uint32_t count = view->header->node_count;
@@ -178,12 +225,12 @@ int machine_node_add(const struct map_view *view, const struct map_node *wanted,
         return register_again(view, known, wanted, ret_draft);
     if (wanted->id != view->header->last_node + 1 || count == MAP_NODES_MAX) /* M8, M10 */
         return -ERR_CAS_FAILED;
-    const struct map_node *sibling = NULL;
-    for (uint32_t i = 0; i < count && !sibling; i++)
-        sibling = view->nodes[i].host == wanted->host ? &view->nodes[i] : NULL;
-    if (machine_in_the_way(view, wanted))
+    const struct map_node *first = map_node_first(view->nodes, count, wanted->host);
+    const struct map_node *there = machine_in_the_way(view, wanted);
+    if ((there ? there->id : 0) != replaced ||
+        (there && machine_may_replace(view, there, wanted) < 0))
         return -ERR_CAS_FAILED;
-    if (wanted->host != 0 && !sibling)
+    if (wanted->host != 0 && !first)
         return -EINVAL;
     struct map_size size = map_size_of(view->header);
     size.nodes++;
@@ -199,24 +246,11 @@ int machine_node_add(const struct map_view *view, const struct map_node *wanted,
     node->intent = MAP_NODE_KEEP;
     node->name[MAP_NAME_BYTES - 1] = 0;
     node->rack[MAP_NAME_BYTES - 1] = 0;
-    if (sibling)
-        join_sibling(node, &ret_draft->nodes[sibling - view->nodes]);
+    if (first)
+        join_host(ret_draft, node, first);
+    if (there)
+        take_place(ret_draft, node, &ret_draft->nodes[there - view->nodes]);
     ret_draft->header->last_node = wanted->id;
-    return 0;
-}
-
-static int may_remove(const struct map_view *view, const struct map_node *found)
-{
-    uint32_t node = found->id;
-    if (found->state == MAP_NODE_UP && found->intent == MAP_NODE_KEEP)
-        return -EBUSY; /* it may have parts of packed files: it has to be drained */
-    for (uint32_t i = 0; i < view->header->group_count; i++) {
-        uint32_t state = map_group_member_state(&view->groups[i], node);
-        if (state != 0 && found->state == MAP_NODE_UP)
-            return -EBUSY;
-        if (state != 0 && view->groups[i].primary == 0)
-            return -ERR_NO_QUORUM; /* the group may wait for just this node (M5) */
-    }
     return 0;
 }
 

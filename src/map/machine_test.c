@@ -240,6 +240,7 @@ static void do_membership(struct model *model)
     switch (random_below(&model->random, 4)) {
     case 0:
         command.type = MAP_COMMAND_NODE_ADD;
+        command.node = 0; /* it replaces nobody */
         new.port = (uint16_t)(100 + new.id);
         if (new.id > NODES_MAX)
             return;

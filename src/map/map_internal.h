@@ -148,8 +148,14 @@ bool machine_same_addresses(const struct map_node *one, const struct map_node *o
 /* Who has one of the addresses that wanted has? Or NULL. */
 const struct map_node *machine_in_the_way(const struct map_view *view,
                                           const struct map_node *wanted);
+/* May wanted take the place of the device whose first target is old (M12)? -EINVAL: it is another
+ * host's, has other addresses, or is being removed. -EBUSY: it is up. -ERR_NO_QUORUM: a group waits
+ * for it. */
+must_check int machine_may_replace(const struct map_view *view, const struct map_node *old,
+                                   const struct map_node *wanted);
+/* replaced: the id of such a target, or 0. */
 must_check int machine_node_add(const struct map_view *view, const struct map_node *wanted,
-                                struct map_draft *ret_draft);
+                                uint32_t replaced, struct map_draft *ret_draft);
 must_check int machine_node_forget(const struct map_view *view, uint32_t node,
                                    struct map_draft *ret_draft);
 /* sessions: count of them, changed. -ERR_CAS_FAILED: the map has no room for more fences. */

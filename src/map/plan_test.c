@@ -548,6 +548,7 @@ static uint32_t device_add(struct world *world, uint32_t host, bool dense)
     struct map_command add = {.type = MAP_COMMAND_NODE_ADD};
     struct map_node node = {.id = world->view->header->last_node + 1, .host = host, .dense = dense};
     node.port = (uint16_t)(1000 + node.id);
+    node.invitation = node.id;
     apply(world, &add, &node, sizeof node);
     node_up(world, node.id, 1000 * GIB);
     return node.id;
@@ -614,6 +615,59 @@ static void test_device_goes(void **state)
     world_free(world);
 }
 
+/* Offer a new device at the address of a target. Returns what the machine says. */
+static int device_replace(struct world *world, uint32_t old, uint32_t host)
+{
+    const struct map_command add = {.type = MAP_COMMAND_NODE_ADD, .node = old};
+    struct map_node node = *map_view_node(world->view, old);
+    node.id = world->view->header->last_node + 1;
+    node.invitation = node.id;
+    node.host = host;
+    return fixture_apply(&world->view, &add, &node, sizeof node);
+}
+
+/* A new device takes the place of all slices of a dead one, and of nothing else (M12). */
+static void test_device_replaced(void **state)
+{
+    (void)state;
+    struct world *world = world_of_hosts(9, 6, 2, 3, 64);
+    const uint32_t further = device_add(world, 1, true), new = further + 1;
+    const struct map_node old = *map_view_node(world->view, 1);
+    run_hosts(world, 3);
+    node_down(world, 1);
+    assert_int_equal(device_replace(world, 1, 1), -ERR_CAS_FAILED); /* a slice is up */
+    node_down(world, 2);
+    assert_int_equal(device_replace(world, 2, 1), -ERR_CAS_FAILED); /* not its first slice */
+    assert_int_equal(device_replace(world, 1, 2), -ERR_CAS_FAILED); /* another host's */
+    assert_int_equal(device_replace(world, 1, 1), 0);
+    const struct map_node *first = map_node_first(world->view->nodes, new, 1);
+    assert_true(first->id == new && first->target == 0 && first->port == old.port);
+    assert_true(map_node_is_replaced(map_view_node(world->view, 1)));
+    assert_true(map_node_is_replaced(map_view_node(world->view, 2)));
+    assert_int_not_equal(map_view_node(world->view, 1)->target, 0);
+    assert_int_equal(map_view_node(world->view, further)->intent, MAP_NODE_KEEP);
+    const struct map_command back = {.type = MAP_COMMAND_NODE_UP, .node = 1, .incarnation = 999};
+    assert_int_equal(fixture_apply(&world->view, &back, NULL, 0), -ERR_CAS_FAILED);
+    const uint32_t later = device_add(world, 1, true);
+    assert_int_equal(map_view_node(world->view, later)->intent, MAP_NODE_KEEP);
+    node_up(world, new, 200 * GIB);
+    run_hosts(world, 2);
+    check_hosts(world, 3);
+    assert_int_equal(replicas_of(world, 1) + replicas_of(world, 2), 0);
+    assert_true(replicas_of(world, new) > 0);
+    world_free(world);
+}
+
+/* The only copy of a group may be on the dead device. */
+static void test_last_copy_not_replaced(void **state)
+{
+    (void)state;
+    struct world *world = world_new(9, 3, 1, 64);
+    node_down(world, 2);
+    assert_int_equal(device_replace(world, 2, 2), -ERR_CAS_FAILED);
+    world_free(world);
+}
+
 /* Who leads what is even, too. */
 static void test_leads(void **state)
 {
@@ -676,12 +730,20 @@ static void test_random(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_add),          cmocka_unit_test(test_drain),
-        cmocka_unit_test(test_lost),         cmocka_unit_test(test_lowest_first),
-        cmocka_unit_test(test_lost_spreads), cmocka_unit_test(test_weights_and_racks),
-        cmocka_unit_test(test_hosts),        cmocka_unit_test(test_dense),
-        cmocka_unit_test(test_bytes),        cmocka_unit_test(test_device_goes),
-        cmocka_unit_test(test_leads),        cmocka_unit_test(test_random),
+        cmocka_unit_test(test_add),
+        cmocka_unit_test(test_drain),
+        cmocka_unit_test(test_lost),
+        cmocka_unit_test(test_lowest_first),
+        cmocka_unit_test(test_lost_spreads),
+        cmocka_unit_test(test_weights_and_racks),
+        cmocka_unit_test(test_hosts),
+        cmocka_unit_test(test_dense),
+        cmocka_unit_test(test_bytes),
+        cmocka_unit_test(test_device_goes),
+        cmocka_unit_test(test_device_replaced),
+        cmocka_unit_test(test_last_copy_not_replaced),
+        cmocka_unit_test(test_leads),
+        cmocka_unit_test(test_random),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

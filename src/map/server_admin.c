@@ -76,16 +76,39 @@ static const struct map_node *added_before(const struct map_view *view, uint64_t
 }
 
 static may_yield int propose_add(struct map_server *server, const struct wire_node_add_req *body,
-                                 uint32_t id)
+                                 uint32_t id, uint32_t replaced)
 {
     struct {
         struct map_command command;
         struct map_node node;
-    } entry = {.command = {.type = MAP_COMMAND_NODE_ADD}, .node = body->node};
+    } entry = {.command = {.type = MAP_COMMAND_NODE_ADD, .node = replaced}, .node = body->node};
     entry.node.id = id;
     if (entry.node.name[0] == 0)
         (void)snprintf(entry.node.name, sizeof entry.node.name, "node%u", entry.node.id);
     return server_propose(server, slice_of(&entry, sizeof entry));
+}
+
+/* Has it registered before, and could not start? */
+static bool comes_again(const struct map_node *there, const struct map_node *wanted)
+{
+    return machine_node_awaited(there) && machine_same_addresses(there, wanted) &&
+           there->host == (wanted->host ? wanted->host : there->id);
+}
+
+static may_yield int add_once(struct map_server *server, const struct wire_node_add_req *body)
+{
+    const struct map_header *header = server->view->header;
+    const struct map_node *there = machine_in_the_way(server->view, &body->node);
+    if (there && comes_again(there, &body->node))
+        return propose_add(server, body, there->id, 0);
+    if (there && !body->replace)
+        return -EADDRINUSE;
+    int result = there ? machine_may_replace(server->view, there, &body->node) : 0;
+    if (result < 0)
+        return result;
+    if (header->node_count == MAP_NODES_MAX || header->last_node == MAP_NODES_MAX)
+        return -ENOSPC;
+    return propose_add(server, body, header->last_node + 1, there ? there->id : 0);
 }
 
 static may_yield int node_add(struct map_server *server, const struct wire_node_add_req *body,
@@ -97,7 +120,6 @@ static may_yield int node_add(struct map_server *server, const struct wire_node_
     for (uint32_t i = 0; i < ADD_TRIES_MAX; i++) {
         if (!server_leads(server) || !server->view)
             return -ERR_NOT_LEADER;
-        const struct map_header *header = server->view->header;
         const struct map_node *known = added_before(server->view, body->node.invitation);
         if (!is_invited(server, body->node.invitation, body->secret))
             return -EACCES;
@@ -107,13 +129,7 @@ static may_yield int node_add(struct map_server *server, const struct wire_node_
             *ret_node = known->id;
             return 0;
         }
-        const struct map_node *there = machine_in_the_way(server->view, &body->node);
-        if (there && (!machine_node_awaited(there) || !machine_same_addresses(there, &body->node) ||
-                      there->host != (body->node.host ? body->node.host : there->id)))
-            return -EADDRINUSE;
-        if (!there && (header->node_count == MAP_NODES_MAX || header->last_node == MAP_NODES_MAX))
-            return -ENOSPC;
-        int result = propose_add(server, body, there ? there->id : header->last_node + 1);
+        int result = add_once(server, body);
         if (result < 0 && result != -ERR_CAS_FAILED) /* somebody else was added meanwhile */
             return result;
     }

@@ -53,7 +53,7 @@ static void describe(const struct rpc_act *act, char *text, size_t size)
     case RPC_NODE_ADD:
         map_node_addr(&add->node, &addr);
         net_addr_print(&addr, addr_text);
-        snprintf(text, size, "%s", addr_text);
+        snprintf(text, size, "%s%s", addr_text, add->replace ? ": replace" : "");
         break;
     case RPC_KEY_ADD:
         snprintf(text, size, "%.*s: %s", (int)MAP_NAME_BYTES, key->key.name,

@@ -32,7 +32,8 @@ static uint64_t ask_deadline_ns(const struct join *join)
 static bool is_final(int result)
 {
     return result == -EACCES || result == -EALREADY || result == -EADDRINUSE || result == -ENOSPC ||
-           result == -EINVAL || result == -ERR_WRONG_CLUSTER || result == -EKEYREJECTED;
+           result == -EINVAL || result == -ERR_WRONG_CLUSTER || result == -EKEYREJECTED ||
+           result == -EBUSY || result == -ERR_NO_QUORUM;
 }
 
 /* Fetch the map from the leader. */
@@ -70,7 +71,7 @@ static may_yield int ask_id(struct join *join, const struct net_addr *addr, uint
                             uint32_t *ret_node)
 {
     const struct node_join_options *options = join->options;
-    struct wire_node_add_req body = {.secret = options->secret};
+    struct wire_node_add_req body = {.secret = options->secret, .replace = options->replace};
     body.node.invitation = options->invitation;
     body.node.size_bytes = size_bytes;
     body.node.host = options->host;
@@ -139,7 +140,9 @@ static uint32_t choose_nodes(const struct map_view *view, uint32_t self, struct 
         for (uint32_t i = 0; i < view->header->node_count; i++) {
             const struct map_node *node = &view->nodes[i];
             bool voter = node->voter == MAP_VOTER_FULL;
-            if (node->id != self && voter == (pass == 0) && count + 1 < DISK_NODE_CONFIG_NODES_MAX)
+            if (node->id == self || map_node_is_replaced(node))
+                continue;
+            if (voter == (pass == 0) && count + 1 < DISK_NODE_CONFIG_NODES_MAX)
                 nodes[count++] = *node;
         }
     }

@@ -105,8 +105,8 @@ static may_yield void fence_fiber(void *arg)
     if (why == -ERR_FENCED)
         log_error("node-fenced",
                   "node=%u disk=%s why=\"its device failed\" effect=\"the node stops; its groups "
-                  "go on with their other members\" fix=\"replace the device\"",
-                  node->config.node, node->options.disk_path);
+                  "go on with their other members\" fix=\"claudefs device replace %s NEW\"",
+                  node->config.node, node->options.disk_path, node->options.disk_path);
     else if (why == -ENOENT)
         log_warn("node-removed",
                  "node=%u disk=%s why=\"the cluster has removed this node\" effect=\"it stops; "

@@ -71,6 +71,7 @@ struct node_join_options {
     const char *rack;       /* failure domain; "": its own */
     uint32_t host;          /* whose further device it is, as in the map; 0: a node of its own */
     bool dense;             /* as in struct map_node */
+    bool replace;           /* that host's dead device, which has these addresses */
     uint64_t deadline_ns;
     char *ret_authority; /* KEY_TEXT_MAX bytes for the cluster's; or NULL */
 };
@@ -78,7 +79,8 @@ struct node_join_options {
 /* Register with the cluster and prepare the device for the id that it gives. node_start comes next.
  * Errors: -ERR_TIMED_OUT (no leader answers), -EACCES (wrong secret), -EALREADY (another node has
  * joined by it), -EADDRINUSE (another node has this address), -ENOSPC (the cluster has no more
- * ids), -EINVAL (no such host), -ERR_WRONG_CLUSTER, and those of node_format: after those, the
+ * ids), -EINVAL (no such host), -EBUSY (the device to replace is up), -ERR_NO_QUORUM (a group waits
+ * for that device), -ERR_WRONG_CLUSTER, and those of node_format: after those, the
  * cluster waits for this node. Try again, or remove it by its id. */
 may_yield must_check int node_join(const struct node_join_options *options, uint32_t *ret_node);
 
