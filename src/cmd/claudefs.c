@@ -165,6 +165,16 @@ static const struct command_option join_options[] = {
     OPTIONS_END,
 };
 
+static const struct command_option device_replace_options[] = {
+    {"dir", 0, "DIR", "what the server keeps (default /var/lib/claudefs, or ~/.claudefs/server)"},
+    {"cluster", 0, "ADDR,...", "nodes that are up (default: the server's other devices)"},
+    {"size", 0, "SIZE", "make NEW a file of this size"},
+    {"force", 0, NULL, "overwrite what is on NEW"},
+    {"class", 0, "CLASS", "fast or dense (default: as the old device)"},
+    {"encrypt", 0, NULL, "encrypt all that the disk holds, also if the others do not"},
+    OPTIONS_END,
+};
+
 static const struct command_option bucket_add_options[] = {
     {"bucket", 0, "BUCKET", "the bucket's name in the store (default: NAME)"},
     {"backup", 0, "TIME",
@@ -497,6 +507,13 @@ static const struct command commands[] = {
      "With --class dense, packed files move there (claudefs volume set PATH pack_after=TIME).\n"
      "claudefs node drain HOST:PORT, and then node remove HOST:PORT, take it out again.",
      "claudefs device add /dev/sdb --class dense", join_options, 0, 1, command_device_add},
+    {"device replace", "OLD NEW", "Put a new device in the place of a dead one",
+     "Run it on the server's machine. OLD is the path of the dead device, or its HOST:PORT as\n"
+     "claudefs status shows it. NEW is formatted and serves at the same address; the node keeps\n"
+     "its name. What OLD held is made anew from the other nodes, and OLD cannot come back. It is\n"
+     "refused while OLD is up, or has the last copy of something.",
+     "claudefs device replace /dev/nvme1n1 /dev/nvme2n1", device_replace_options, 2, 2,
+     command_device_replace},
     {"device check", "DEVICE...", "Verify the store on a device on which no node runs",
      "Tree, accounts, and the checksums of all data, in bounded memory. Nothing is written. What\n"
      "only all disks of a cluster can show is the business of claudefs fsck. The exit code is 0\n"

@@ -16,6 +16,7 @@
 #include "cmd/audit.h"
 #include "cmd/command.h"
 #include "cmd/device_probe.h"
+#include "cmd/device_watch.h"
 #include "cmd/demo_dir.h"
 #include "cmd/format.h"
 #include "cmd/join.h"
@@ -69,6 +70,16 @@ static void fenced(void *context, int why)
               "fix=\"start claudefsd again\"",
               strerror(-result));
     _exit(EX_OSERR);
+}
+
+static void device_gone(void *context, const char *why)
+{
+    const struct server *server = context;
+    log_error("device-gone",
+              "disk=%s why=\"%s\" effect=\"its process ends; its groups go on with their other "
+              "members\" fix=\"claudefs device replace %s NEW\"",
+              server->options.disk_path, why, server->options.disk_path);
+    _exit(EX_IOERR);
 }
 
 static may_yield void stop_fiber(void *arg)
@@ -166,6 +177,8 @@ static may_yield int start_targets(struct server *server)
     struct targets *targets;
     struct node *node;
     int result = open_device(server);
+    if (result == 0)
+        result = device_watch(server->options.disk_path, device_gone, server);
     if (result < 0) {
         log_error("server-start", "disk=%s error=%s why=\"%s\" effect=\"this node does not run\"",
                   server->options.disk_path, error_name(result), error_text(result));

@@ -79,6 +79,8 @@ int join_addr_try(const struct net_addr *addr)
     int fd = socket(AF_INET6, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return -errno;
+    const int one = 1; /* as the server does: connections of a dead one linger at its port */
+    (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one);
     int result = bind(fd, (struct sockaddr *)&name, sizeof name) < 0 ? -errno : 0;
     close(fd);
     return result;
@@ -182,6 +184,12 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
     } else if (result == -EADDRINUSE) {
         report.why = report_text("another node of the cluster has an address of %s", addrs);
         report.fix = "choose another one with --listen HOST:PORT, or remove that node";
+    } else if (result == -EBUSY && disk->replace) {
+        report.why = "the old device is up, or the new one is in use";
+        report.fix = "see: claudefs status";
+    } else if (result == -ERR_NO_QUORUM && disk->replace) {
+        report.why = "a group without a primary waits for what only the old device may hold";
+        report.fix = "bring it back, or start the other nodes that are down";
     } else if (result == -EEXIST) {
         report.where = disk->path;
         report.why = "there is a store on it";
@@ -209,7 +217,8 @@ int join_cluster(const struct join_token *token, const struct join_disk *disk, u
                                           .name = disk->name,
                                           .rack = disk->rack,
                                           .host = disk->host,
-                                          .dense = disk->dense}};
+                                          .dense = disk->dense,
+                                          .replace = disk->replace}};
     memcpy(joining.options.print, token->print, sizeof token->print);
     struct net_addrs *own = &joining.options.addrs;
     int result = disk->addrs ? net_addrs_parse(disk->addrs, own)

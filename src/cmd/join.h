@@ -33,6 +33,7 @@ struct join_disk {
     const char *rack;  /* "": a failure domain of its own */
     uint32_t host;     /* the node whose further disk it is; 0: a new node */
     bool dense;        /* as in struct map_node */
+    bool replace;      /* that node's dead disk, which has these addresses */
 };
 /* The value of --class. False after having told the user what is wrong with it. */
 must_check bool join_class(const struct command_line *line, bool *ret_dense);

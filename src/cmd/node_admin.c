@@ -34,6 +34,8 @@ struct talk {
     bool alone; /* it is about that device, and not about its node */
     struct join_token token;
     uint32_t next_node;
+    const struct net_addr *dead; /* an address of the device to replace, */
+    struct node_vacancy vacancy; /* and its place */
 };
 
 static may_yield int talk_act(void *context, struct map_client *map)
@@ -64,7 +66,7 @@ static const struct map_node *find_node(const struct map_view *view, const char 
     for (uint32_t i = 0; i < view->header->node_count; i++) {
         const struct map_node *node = &view->nodes[i];
         if ((end != text && *end == '\0' && node->host == id) || strcmp(node->name, text) == 0)
-            return node;
+            return map_node_first(view->nodes, view->header->node_count, node->host);
     }
     return NULL;
 }
@@ -125,7 +127,7 @@ static may_yield void print_host(const struct talk *talk, const struct map_view 
     for (uint32_t i = 0; i < view->header->node_count; i++) {
         const struct map_node *node = &view->nodes[i];
         uint32_t node_leads = 0;
-        if (node->host != first->host)
+        if (node->host != first->host || map_node_is_replaced(node))
             continue;
         replicas += replicas_of(view, node->id, &node_leads);
         leads += node_leads;
@@ -143,12 +145,10 @@ static may_yield int act_list(struct talk *talk, struct map_client *map)
 {
     struct map_view *view = map_view_get(map_client_view(map));
     printf("  ID  NAME             STATE     VOTER  REPLICAS  LEADS        SIZE  ADDR\n");
-    for (uint32_t i = 0; i < view->header->node_count; i++) {
-        bool seen = false;
-        for (uint32_t j = 0; j < i; j++)
-            seen |= view->nodes[j].host == view->nodes[i].host;
-        if (!seen)
-            print_host(talk, view, &view->nodes[i]);
+    for (uint32_t host = 1; host <= view->header->last_node; host++) {
+        const struct map_node *first = map_node_first(view->nodes, view->header->node_count, host);
+        if (first)
+            print_host(talk, view, first);
     }
     map_view_put(view);
     return EX_OK;
@@ -334,8 +334,10 @@ static may_yield int check_packs(const struct talk *talk, const struct map_view 
         return EX_OK;
     status_packs_left(&talk->seeds, talk->host, talk->alone ? talk->node : 0, view->header->version,
                       &left);
-    struct report report = {.what = report_text("cannot remove node %s", talk->node_text),
-                            .effect = "nothing was changed"};
+    struct report report = {
+        .what = report_text("cannot %s %s", talk->dead ? "replace the device at" : "remove node",
+                            talk->node_text),
+        .effect = "nothing was changed"};
     if (left.cells > 0) {
         report.why = "it still has parts of packed files";
         report.fix = report_text("claudefs node drain %s --wait", talk->node_text);
@@ -405,6 +407,62 @@ int command_node_remove(const struct command_line *line)
         return exit_code;
     exit_code = demo_dir_require(command_value(line, "dir"), &demo);
     return exit_code == EX_OK ? demo_node_forget(&demo, talk.host) : exit_code;
+}
+
+/* ---- a successor for a dead device ----------------------------------------------------------- */
+
+static int not_vacant(const struct talk *talk, int exit_code, const char *why, const char *fix)
+{
+    return report_error(
+        exit_code,
+        &(struct report){.what = report_text("cannot replace the device at %s", talk->node_text),
+                         .why = why,
+                         .effect = "nothing was changed",
+                         .fix = fix});
+}
+
+static may_yield int act_vacancy(struct talk *talk, struct map_client *map)
+{
+    const struct map_view *view = map_client_view(map);
+    const struct map_node *part = map_node_at(view->nodes, view->header->node_count, talk->dead);
+    if (!part)
+        return not_vacant(talk, EX_USAGE, "the cluster has no device at this address",
+                          "claudefs status names those that are down");
+    if (part->state == MAP_NODE_UP)
+        return not_vacant(talk, EX_TEMPFAIL, "it is up",
+                          "if it is failing, stop its claudefsd first");
+    if (part->intent == MAP_NODE_REMOVE)
+        return not_vacant(talk, EX_USAGE, "it is being removed", "claudefs device add, or join");
+    const struct map_node *old = view->nodes; /* its first part */
+    while (!map_node_same_device(old, part))
+        old++;
+    struct net_addrs addrs;
+    char text[NET_ADDRS_TEXT_MAX];
+    map_node_addrs(old, &addrs);
+    net_addrs_print(&addrs, text);
+    talk->vacancy = (struct node_vacancy){
+        .addrs = report_text("%s", text), .host = old->host, .dense = old->dense};
+    talk->host = old->host;
+    talk->node = old->id;
+    int exit_code = check_packs(talk, view);
+    return exit_code == EX_OK ? act_token(talk, map) : exit_code;
+}
+
+int node_invite_successor(const struct session_seeds *seeds, const struct net_addr *addr,
+                          struct node_vacancy *ret_vacancy)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    net_addr_print(addr, text);
+    struct talk talk = {.seeds = *seeds,
+                        .act = act_vacancy,
+                        .node_text = text,
+                        .intent = MAP_NODE_REMOVE,
+                        .alone = true,
+                        .dead = addr};
+    int exit_code = talk_go(&talk);
+    *ret_vacancy = talk.vacancy;
+    ret_vacancy->token = talk.token;
+    return exit_code;
 }
 
 /* ---- demo add -------------------------------------------------------------------------------- */

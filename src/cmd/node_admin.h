@@ -16,4 +16,16 @@ int command_demo_add(const struct command_line *line);
 must_check int node_invite_device(const char *addrs, struct join_token *ret_token,
                                   uint32_t *ret_host);
 
+/* The place of a dead device. */
+struct node_vacancy {
+    struct join_token token;
+    const char *addrs; /* lives as long as the program */
+    uint32_t host;
+    bool dense;
+};
+/* Invite a successor for the device that has this address. The exit code, after a report if there
+ * is no such device, if it is up, or if packed files need it. */
+must_check int node_invite_successor(const struct session_seeds *seeds, const struct net_addr *addr,
+                                     struct node_vacancy *ret_vacancy);
+
 #endif

@@ -31,12 +31,14 @@ struct server {
     const char *addrs;   /* NULL: chosen */
     bool force;
     bool dense;
+    bool replaces; /* the dead device that has its addresses */
 };
 
 /* Where to serve, and to keep what is to be kept. */
 struct place {
     const char *dir;
     const char *addrs; /* NULL: to be chosen */
+    bool taken_over;   /* from a dead device */
 };
 
 /* ---- what and where -------------------------------------------------------------------------- */
@@ -47,25 +49,65 @@ static const char *default_dir(void)
     return geteuid() == 0 || !home ? "/var/lib/claudefs" : report_text("%s/.claudefs/server", home);
 }
 
-const char *serve_address(const char *dir)
+/* The line in a file of the directory, or NULL. */
+static const char *noted(const char *dir, const char *name)
 {
-    static char text[NET_ADDRS_TEXT_MAX];
-    FILE *file = fopen(report_text("%s/address", dir ? dir : default_dir()), "re");
+    char text[DEMO_PATH_MAX] = "";
+    FILE *file = fopen(report_text("%s/%s", dir, name), "re");
     bool read = file && fgets(text, sizeof text, file) && text[0] != '\n';
     if (file)
         (void)fclose(file);
-    text[strcspn(text, "\n")] = '\0';
-    return read ? text : NULL;
+    return read ? report_text("%.*s", (int)strcspn(text, "\n"), text) : NULL;
+}
+
+static void note(const char *dir, const char *name, const char *text)
+{
+    const char *path = report_text("%s/%s", dir, name);
+    FILE *file = fopen(path, "we");
+    if (!file || fprintf(file, "%s\n", text) < 0 || fclose(file) != 0)
+        fprintf(stderr, "claudefs: cannot write %s: other commands have to be told %s\n", path,
+                text);
 }
 
 /* It is for people and commands; the server has its address on its disk. */
-static void note_address(const struct server *server)
+static void note_server(const struct server *server)
 {
-    const char *path = report_text("%s/address", server->dir);
-    FILE *file = fopen(path, "we");
-    if (!file || fprintf(file, "%s\n", server->addrs) < 0 || fclose(file) != 0)
-        fprintf(stderr, "claudefs: cannot write %s: say --cluster %s to other commands\n", path,
-                server->addrs);
+    note(server->dir, "address", server->addrs);
+    note(server->dir, "path", server->disk);
+}
+
+/* number: from 1. What the process of a further device keeps is below what the server keeps. False:
+ * there is no such device yet, and only its dir is set. */
+static bool device_of(const char *dir, uint32_t number, struct serve_device *ret_device)
+{
+    dir = dir ? dir : default_dir();
+    dir = number == 1 ? dir : report_text("%s/device%u", dir, number);
+    *ret_device = (struct serve_device){dir, noted(dir, "address"), noted(dir, "path")};
+    return ret_device->addrs != NULL;
+}
+
+const char *serve_addresses(const char *dir)
+{
+    struct serve_device device;
+    const char *all = NULL;
+    for (uint32_t i = 1; i <= SESSION_SEEDS_MAX / NET_ADDRS_MAX && device_of(dir, i, &device); i++)
+        all = all ? report_text("%s,%s", all, device.addrs) : device.addrs;
+    return all;
+}
+
+/* The last one counts: an earlier one may have been removed, and its name used again. */
+bool serve_find_device(const char *dir, const char *name, struct serve_device *ret_device)
+{
+    struct serve_device device;
+    bool found = false;
+    for (uint32_t i = 1; device_of(dir, i, &device); i++) {
+        const char *first = report_text("%.*s", (int)strcspn(device.addrs, ","), device.addrs);
+        if (strcmp(name, first) != 0 && (!device.path || strcmp(name, device.path) != 0))
+            continue;
+        *ret_device = device;
+        found = true;
+    }
+    return found;
 }
 
 /* Half of what is free there; a file takes only what is written. */
@@ -117,14 +159,15 @@ static int choose_address(struct server *server, const struct net_addr *seed)
     if (result < 0)
         return report_error(
             EX_USAGE,
-            &(struct report){.what = "cannot tell at which address to serve",
-                             .where = server->addrs,
-                             .why = result == -EINVAL
-                                        ? "it is not HOST:PORT, or HOST:PORT,HOST:PORT with "
-                                          "the same port"
-                                        : error_text(result),
-                             .effect = "nothing was written",
-                             .fix = "name one of this machine: --listen HOST:PORT"});
+            &(struct report){
+                .what = "cannot tell at which address to serve",
+                .where = server->addrs,
+                .why = result == -EINVAL ? "it is not HOST:PORT, or HOST:PORT,HOST:PORT with "
+                                           "the same port"
+                                         : error_text(result),
+                .effect = "nothing was written",
+                .fix = server->replaces ? "run this on the machine that has the address"
+                                        : "name one of this machine: --listen HOST:PORT"});
     net_addrs_print(&addrs, text);
     server->addrs = report_text("%s", text);
     return EX_OK;
@@ -133,7 +176,7 @@ static int choose_address(struct server *server, const struct net_addr *seed)
 static struct place wanted_place(const struct command_line *line)
 {
     const char *dir = command_value(line, "dir");
-    return (struct place){dir ? dir : default_dir(), command_value(line, "listen")};
+    return (struct place){.dir = dir ? dir : default_dir(), .addrs = command_value(line, "listen")};
 }
 
 static int server_plan(const struct command_line *line, const char *device,
@@ -141,7 +184,8 @@ static int server_plan(const struct command_line *line, const char *device,
                        struct server *server)
 {
     struct process process;
-    *server = (struct server){.addrs = place->addrs, .force = command_flag(line, "force")};
+    *server = (struct server){
+        .addrs = place->addrs, .force = command_flag(line, "force"), .replaces = place->taken_over};
     if (!command_size(line, "size", SIZE_MIN, 1024 * TIB, &server->size_bytes) ||
         !join_class(line, &server->dense))
         return EX_USAGE;
@@ -158,12 +202,12 @@ static int server_plan(const struct command_line *line, const char *device,
                              .where = report_text("%s, process %d", server->dir, process.pid),
                              .effect = "nothing was changed",
                              .fix = "for a second one on this machine: --dir DIR"});
-    if (!server->force && serve_address(server->dir))
+    if (!server->force && !place->taken_over && noted(server->dir, "address"))
         return report_error(
             EX_UNAVAILABLE,
             &(struct report){
                 .what = "this machine has a server already",
-                .where = report_text("%s, at %s", server->dir, serve_address(server->dir)),
+                .where = report_text("%s, at %s", server->dir, noted(server->dir, "address")),
                 .effect = "nothing was changed",
                 .fix = "start it: claudefsd --disk DISK; for a second one: --dir DIR"});
     int exit_code = choose_address(server, seed);
@@ -276,7 +320,7 @@ int serve_begin(const struct command_line *line, struct backup_restore *restore)
     exit_code = server_start(&server);
     if (exit_code != EX_OK)
         return exit_code;
-    note_address(&server);
+    note_server(&server);
     char id[37];
     uuid_print(&plan->cluster, id);
     printf("a new cluster, %s, with one server\n", id);
@@ -304,12 +348,13 @@ static int server_join(const struct command_line *line, const struct server *ser
                                    .name = "",
                                    .rack = "",
                                    .host = host,
-                                   .dense = server->dense};
+                                   .dense = server->dense,
+                                   .replace = server->replaces};
     int exit_code = join_cluster(token, &disk, ret_node);
     if (exit_code == EX_OK)
         exit_code = server_start(server);
     if (exit_code == EX_OK)
-        note_address(server);
+        note_server(server);
     return exit_code;
 }
 
@@ -337,13 +382,14 @@ int command_join(const struct command_line *line)
 
 /* ---- one more device ------------------------------------------------------------------------- */
 
-/* What its process keeps is below what the server keeps. */
-static const char *further_dir(const char *dir)
+/* For the next device of the server. */
+static const char *free_dir(const char *dir)
 {
-    uint32_t number = 2;
-    while (serve_address(report_text("%s/device%u", dir, number)))
+    struct serve_device device;
+    uint32_t number = 1;
+    while (device_of(dir, number, &device))
         number++;
-    return report_text("%s/device%u", dir, number);
+    return device.dir;
 }
 
 /* The server's own addresses, with the next port that is free. NULL: there is none. */
@@ -373,20 +419,19 @@ int command_device_add(const struct command_line *line)
     struct server server;
     struct join_token token;
     struct place place = wanted_place(line);
-    const char *there = serve_address(place.dir);
+    const char *first = noted(place.dir, "address");
     uint32_t host, node;
-    if (!there)
+    if (!first)
         return report_error(
             EX_UNAVAILABLE,
             &(struct report){.what = "there is no server that could have one more device",
                              .where = place.dir,
                              .effect = "nothing was changed",
                              .fix = "claudefs join makes this machine one; or name its --dir DIR"});
-    const char *first = report_text("%s", there);
-    int exit_code = node_invite_device(first, &token, &host);
+    int exit_code = node_invite_device(serve_addresses(place.dir), &token, &host);
     if (exit_code != EX_OK)
         return exit_code;
-    place.dir = further_dir(place.dir);
+    place.dir = free_dir(place.dir);
     place.addrs = place.addrs ? place.addrs : further_addrs(first);
     exit_code = server_plan(line, line->count > 0 ? line->arguments[0] : NULL, &place,
                             &token.seeds.addrs[0], &server);
@@ -397,5 +442,64 @@ int command_device_add(const struct command_line *line)
     printf("node %u has one more device; %s there\n", host,
            server.dense ? "packed files move" : "its share of the data moves");
     print_server(&server, &token.cluster);
+    return EX_OK;
+}
+
+/* ---- a new device for a dead one ------------------------------------------------------------- */
+
+/* Where the old device was, and where the rest of the cluster is. The exit code. */
+static int find_old(const struct command_line *line, struct net_addr *ret_addr,
+                    struct session_seeds *ret_seeds)
+{
+    const char *name = line->arguments[0], *dir = command_value(line, "dir");
+    const char *cluster = command_value(line, "cluster");
+    struct serve_device old = {.addrs = name};
+    struct net_addrs addrs;
+    (void)serve_find_device(dir, name, &old); /* else it has to be an address */
+    if (net_addrs_parse(old.addrs, &addrs) < 0)
+        return report_error(
+            EX_USAGE,
+            &(struct report){.what = "the server has no such device",
+                             .where = name,
+                             .effect = "nothing was changed",
+                             .fix = "name it by the HOST:PORT that claudefs status shows"});
+    *ret_addr = addrs.at[0];
+    cluster = cluster ? cluster : serve_addresses(dir);
+    if (cluster && strcmp(cluster, old.addrs) != 0)
+        return session_seeds_at(cluster, ret_seeds);
+    return report_error(EX_USAGE,
+                        &(struct report){.what = "cannot tell where the cluster is",
+                                         .why = "no other device of it is known on this machine",
+                                         .effect = "nothing was changed",
+                                         .fix = "name a node that is up: --cluster HOST:PORT"});
+}
+
+int command_device_replace(const struct command_line *line)
+{
+    struct server server;
+    struct session_seeds seeds;
+    struct node_vacancy vacancy;
+    struct net_addr addr;
+    struct serve_device old;
+    uint32_t node;
+    int exit_code = find_old(line, &addr, &seeds);
+    if (exit_code == EX_OK)
+        exit_code = node_invite_successor(&seeds, &addr, &vacancy);
+    if (exit_code != EX_OK)
+        return exit_code;
+    const char *dir = command_value(line, "dir");
+    const char *first = report_text("%.*s", (int)strcspn(vacancy.addrs, ","), vacancy.addrs);
+    const struct place place = {serve_find_device(dir, first, &old) ? old.dir : free_dir(dir),
+                                vacancy.addrs, .taken_over = true};
+    exit_code = server_plan(line, line->arguments[1], &place, NULL, &server);
+    if (exit_code != EX_OK)
+        return exit_code;
+    server.dense = command_value(line, "class") ? server.dense : vacancy.dense;
+    exit_code = server_join(line, &server, &vacancy.token, vacancy.host, &node);
+    if (exit_code != EX_OK)
+        return exit_code;
+    printf("node %u has a new device; what the old one held is made anew (claudefs status)\n",
+           vacancy.host);
+    print_server(&server, &vacancy.token.cluster);
     return EX_OK;
 }

@@ -62,7 +62,7 @@ int session_addresses(const struct command_line *line, struct demo *ret_demo,
     if (result == 0)
         result = demo_dir_load(path, ret_demo, &why);
     if (result == -ENOENT)
-        *ret_addresses = serve_address(dir);
+        *ret_addresses = serve_addresses(dir);
     if (*ret_addresses)
         return EX_OK;
     struct mount_told told;

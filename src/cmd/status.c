@@ -8,6 +8,7 @@
 #include "cmd/status.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sysexits.h>
 
@@ -203,7 +204,7 @@ static may_yield void gather_targets(struct rpc *rpc, struct map_view *map,
         struct slice tail;
         struct rpc_call *call = &questions[i].call;
         *target = (struct status_target){.id = entry->id,
-                                         .host = entry->host,
+                                         .host = map_node_is_replaced(entry) ? 0 : entry->host,
                                          .up = entry->state == MAP_NODE_UP,
                                          .voter = entry->voter == MAP_VOTER_FULL,
                                          .leaving = entry->intent != MAP_NODE_KEEP,
@@ -218,7 +219,7 @@ static may_yield void gather_targets(struct rpc *rpc, struct map_view *map,
             status_packs_add(view, target, &reader);
             status_tier_add(view, &reader);
             take_clients(view, target, &reader);
-        } else {
+        } else if (target->host != 0) {
             target->reply = (struct wire_status_rep){.size_bytes = entry->size_bytes};
         }
         target->state = state_of(map, entry, target);
@@ -275,13 +276,21 @@ static struct status_node *node_of_host(struct status_view *view, uint32_t host)
     return node;
 }
 
+static int compare_nodes(const void *a, const void *b)
+{
+    const struct status_node *one = a, *other = b;
+    return (one->id > other->id) - (one->id < other->id);
+}
+
 /* Targets of one host are one node to people; its name and addresses are those of the first. */
 static void merge_targets(const struct map_view *map, struct status_view *view)
 {
     for (uint32_t i = 0; i < view->target_count; i++) {
         const struct status_target *target = &view->targets[i];
+        if (target->host == 0)
+            continue;
         struct status_node *node = node_of_host(view, target->host);
-        if (node->name[0] == 0) {
+        if (node->name[0] == 0 || map->nodes[i].target == 0) {
             memcpy(node->name, map->nodes[i].name, sizeof node->name - 1);
             memcpy(node->addr, target->addr, sizeof node->addr);
             struct net_addrs addrs;
@@ -291,6 +300,7 @@ static void merge_targets(const struct map_view *map, struct status_view *view)
         }
         add_target(node, target);
     }
+    qsort(view->nodes, view->node_count, sizeof view->nodes[0], compare_nodes);
     const struct map_node *leader = view->leader ? map_view_node(map, view->leader) : NULL;
     view->leader = leader ? leader->host : 0;
 }
@@ -426,31 +436,13 @@ static void judge_voters(struct status_view *view, const struct map_view *map)
                                       map_voters_for(losses), losses, voters));
 }
 
-/* What is wrong with a node that is not up: a device of it, if others are up. */
-static const char *trouble(const struct status_view *view, const struct status_node *node)
-{
-    const struct status_target *worst = NULL;
-    bool any_up = false;
-    for (uint32_t i = 0; i < view->target_count; i++) {
-        const struct status_target *target = &view->targets[i];
-        if (target->host != node->id)
-            continue;
-        any_up |= strcmp(target->state, "up") == 0;
-        if (strcmp(target->state, node->state) == 0)
-            worst = target;
-    }
-    return any_up && worst
-               ? report_text("%s: its device at %s is %s", node->name, worst->addr, worst->state)
-               : report_text("%s is %s", node->name, node->state);
-}
-
 static void judge_nodes(struct status_view *view)
 {
     for (uint32_t i = 0; i < view->node_count; i++) {
-        const struct status_node *node = &view->nodes[i];
+        struct status_node *node = &view->nodes[i];
         const struct wire_status_rep *reply = &node->reply;
         if (strcmp(node->state, "up") != 0 && !node->leaving)
-            status_add_reason(view, STATUS_WARN, trouble(view, node));
+            status_device_judge(view, node);
         if (reply->data_losses) {
             view->protect.lost_bytes += reply->data_losses * BLOCK_BYTES;
             status_add_reason(
@@ -516,6 +508,7 @@ void status_add_demo(struct status_view *view, const struct demo *demo)
         struct status_node *node = &view->nodes[i];
         struct process process;
         process_read(demo_node_path(demo, node->id, "pid"), &process);
+        node->note = node->fix = NULL; /* its devices are files that the demo manages */
         if (!node->answered && process.state != PROCESS_GONE)
             node->reply.pid = (uint32_t)process.pid;
         if (process.state == PROCESS_STOPPED)
@@ -619,6 +612,8 @@ int command_status(const struct command_line *line)
         return STATUS_ERROR;
     if (demo.node_count > 0)
         status_add_demo(view, &demo);
+    else
+        status_device_add_server(view, command_value(line, "dir"));
     if (command_flag(line, "json"))
         status_print_json(view);
     else

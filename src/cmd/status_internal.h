@@ -15,7 +15,7 @@ enum { STATUS_NODES_MAX = MAP_NODES_MAX, STATUS_REASONS_MAX = 16, STATUS_ROWS_MA
 /* One reactor of a node: what the map calls a node. */
 struct status_target {
     uint32_t id;
-    uint32_t host;
+    uint32_t host; /* 0: its device has been replaced, so it is no part of a node */
     char addr[NET_ADDR_TEXT_MAX];
     const char *state; /* as below */
     bool answered;
@@ -36,8 +36,9 @@ struct status_node {
     char other_addr[NET_ADDR_TEXT_MAX]; /* "": it has none */
     /* That of the worst: up, joining, new, drains, drained, silent, down, removed. */
     const char *state;
-    const char *note;
-    bool answered; /* one of them did */
+    const char *note; /* NULL, or what to do about its state, */
+    const char *fix;  /* and NULL, or the command that the note leads to */
+    bool answered;    /* one of them did */
     bool voter;
     bool leaving;
     struct wire_status_rep reply; /* sums; zero if none answered */
@@ -122,6 +123,10 @@ const char *status_job_head(bool *any);
 /* What is being done about packs: lines of the text, and elements of the list of jobs. */
 void status_packs_print_jobs(const struct status_view *view, bool *any);
 void status_packs_json_jobs(const struct status_view *view, struct json_t *list);
+/* Name the device of a node that is not up, and how to replace it. */
+void status_device_judge(struct status_view *view, struct status_node *node);
+/* Add what the server in dir knows of its devices. NULL: the server of this machine. */
+void status_device_add_server(struct status_view *view, const char *dir);
 /* Add what the pid files of a demo know. */
 void status_add_demo(struct status_view *view, const struct demo *demo);
 void status_print_text(const struct status_view *view);

@@ -1,0 +1,171 @@
+# SPDX-License-Identifier: MIT
+"""Devices go away under their servers, and `claudefs device replace` brings new ones.
+
+First the only device of the map's leader is pulled, while a program writes. Then a further device of another server
+goes while nobody uses it. The status must say what to do, and doing that must make all data whole.
+"""
+import contextlib
+import json
+import os
+import random
+import shlex
+import subprocess
+import sys
+import tempfile
+
+import cluster
+from cluster import CLAUDEFS, check, kill_servers, note, run, say, server_pid, start_ticks, wait_for
+from failover import Writer
+
+GIB = 1 << 30
+SECONDS = 60
+
+
+@contextlib.contextmanager
+def loop_device(image):
+    with open(image, "wb") as file:
+        file.truncate(2 * GIB)
+    path = run("losetup", "--find", "--show", image, ok=None).strip()
+    if not path:
+        print("no loop devices here: skipped")
+        sys.exit(cluster.SKIPPED)
+    try:
+        yield path
+    finally:
+        run("losetup", "--detach", path)
+
+
+def pull(device, image):
+    """The kernel does the same to a device that is unplugged: it has no bytes from now on."""
+    os.truncate(image, 0)
+    run("losetup", "--set-capacity", device)
+
+
+class Servers:
+    """Three, at an address of the loopback network that no other test has."""
+
+    def __init__(self, base):
+        host = f"127.{random.randrange(1, 255)}.{random.randrange(256)}.{random.randrange(1, 255)}"
+        self.base, self.mnt = base, f"{base}/mnt"
+        self.folders = [f"{base}/server{number}" for number in (1, 2, 3)]
+        self.dense = f"{self.folders[2]}/device2"
+        self.addresses = [f"{host}:{port}" for port in (7400, 7500, 7600)]
+        self.all = ",".join(self.addresses)
+        self.files = {}
+
+    def start(self, device):
+        run(CLAUDEFS, "init", device, "--dir", self.folders[0], "--listen", self.addresses[0])
+        for folder, address in zip(self.folders[1:], self.addresses[1:]):
+            token = next(word for word in self.ask("node", "add").split() if word.startswith("cfs1."))
+            run(CLAUDEFS, "join", token, "--dir", folder, "--size", "2G", "--listen", address)
+        run(CLAUDEFS, "device", "add", "--dir", self.folders[2], "--size", "2G", "--class", "dense")
+        os.mkdir(self.mnt)
+        run(CLAUDEFS, "mount", self.all, self.mnt)
+        self.wait_whole("three copies")
+
+    def ask(self, *argv, **options):
+        return run(CLAUDEFS, *argv, "--cluster", self.all, **options)
+
+    def status(self, *options):
+        return json.loads(self.ask("status", "--json", *options, ok=None))
+
+    def wait_whole(self, what):
+        def is_whole():
+            status = self.status()
+            return (status["health"] == "ok" and status["copies"] == 3 and status["packed"]["uncounted_groups"] == 0
+                    and [node["voter"] for node in status["nodes"]] == [True] * 3)
+        wait_for(is_whole, SECONDS, what, 0.2)
+        say(what)
+
+    def write(self):
+        """Some files stay copies, and some are packed."""
+        self.ask("volume", "create", "/rest")
+        self.ask("volume", "set", "/rest", "redundancy=2+1", "pack_after=1s")
+        for name in [f"{folder}file{number}" for folder in ("", "rest/") for number in range(8)]:
+            self.files[name] = os.urandom(300 << 10)
+            with open(f"{self.mnt}/{name}", "wb") as file:
+                file.write(self.files[name])
+        wait_for(lambda: self.status()["packed"]["packed_bytes"] >= 8 * 300 << 10, SECONDS, "packs", 0.2)
+
+    def compare(self, what):
+        """By a new mount, which has nothing in its caches."""
+        run("umount", self.mnt)
+        run(CLAUDEFS, "mount", self.all, self.mnt)
+        for name, content in self.files.items():
+            with open(f"{self.mnt}/{name}", "rb") as file:
+                check(file.read() == content, f"{what}: {name} is another")
+
+    def wait_lost(self, folder, index):
+        """The process of a device ends by itself. Returns its node, as the status on its machine has it."""
+        pid = server_pid(folder)
+        wait_for(lambda: start_ticks(pid) is None, SECONDS, "the process of the device to end")
+        with open(f"{folder}/log") as log:
+            check("claudefs device replace" in log.read(), "its log has the fix")
+        wait_for(lambda: "fix" in self.status()["nodes"][index], SECONDS, "status to have the fix", 0.1)
+        return self.status("--dir", self.folders[index])["nodes"][index]
+
+    def stop(self):
+        subprocess.run(["umount", "-l", self.mnt], capture_output=True, check=False)
+        kill_servers([*self.folders, self.dense])
+        for folder in [*self.folders, self.dense] if "CLAUDEFS_TEST_LOGS" in os.environ else []:
+            run("cp", f"{folder}/log", f"{os.environ['CLAUDEFS_TEST_LOGS']}/{os.path.basename(folder)}.log", ok=None)
+
+
+def replace(*argv, ok=(0,)):
+    return run(CLAUDEFS, "device", "replace", *argv, ok=ok)
+
+
+def first_device(servers, device, image):
+    folder, new = servers.folders[0], f"{servers.base}/new1"
+    options = ("--dir", folder, "--size", "2G", "--cluster", servers.all)
+    before = [(node["name"], node["addr"]) for node in servers.status()["nodes"]]
+    replace(device, new, *options, ok=(75,))  # it is up
+    replace("/dev/null", new, *options, ok=(64,))
+    writer = Writer(f"{servers.mnt}/writer", files=8)
+    writer.start()
+    pull(device, image)
+    node = servers.wait_lost(folder, 0)
+    count = writer.count
+    wait_for(lambda: writer.error or writer.count > count + 100, SECONDS, "the writer to go on")
+    writer.finish()
+    note(f"a device is pulled: the longest call takes {writer.longest:.1f} s")
+    check(device in node["note"], f"status names the device: {node['note']}")
+    replace(device, new, *options[:4], ok=(64,))  # nothing here knows where the others are
+    check(not os.path.exists(new), "what is refused writes nothing")
+
+    run(CLAUDEFS, *[new if word == "NEW" else word for word in shlex.split(node["fix"])[1:]], "--size", "2G")
+    servers.wait_whole("the first device to be whole again")
+    after = [(node["name"], node["addr"]) for node in servers.status()["nodes"]]
+    check(after == before, f"the nodes were {before}, and are {after}")
+    check(len(servers.ask("node", "list").splitlines()) == 4, "three nodes are listed")
+
+
+def further_device(servers):
+    folder, old = servers.folders[2], f"{servers.dense}/disk"
+    pid = server_pid(folder)
+    os.unlink(old)
+    node = servers.wait_lost(servers.dense, 2)
+    check([target["state"] for target in node["targets"]] == ["up", "down"] and start_ticks(pid),
+          f"one target is lost, not the node: {node}")
+    replace(old, f"{servers.base}/new2", "--dir", folder, "--size", "2G")
+    servers.wait_whole("the further device to be whole again")
+    targets = servers.status()["nodes"][2]["targets"]
+    check([(target["class"], target["addr"]) for target in targets] ==
+          [(target["class"], target["addr"]) for target in node["targets"]], f"the same class and address: {targets}")
+
+
+def test():
+    with tempfile.TemporaryDirectory(prefix="claudefs-test-") as base, loop_device(f"{base}/image") as device:
+        servers = Servers(base)
+        try:
+            servers.start(device)
+            servers.write()
+            first_device(servers, device, f"{base}/image")
+            further_device(servers)
+            kill_servers(servers.folders[1:2])  # now all that is left of the packs is on new devices
+            servers.compare("from the new devices")
+        finally:
+            servers.stop()
+
+
+cluster.main(test)
