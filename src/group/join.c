@@ -216,6 +216,15 @@ static bool log_covers(const struct group *group, uint64_t seq, uint32_t epoch)
     return true;
 }
 
+/* Has the map declared this process of the member dead? It may still run, for it has handed over.
+ * But it is never in sync again, so no commit is to wait for it. */
+static bool is_dead(const struct member *member, uint64_t incarnation)
+{
+    const struct map_view *view = map_client_view(member->group->host->map);
+    const struct map_node *node = view ? map_view_node(view, member->node) : NULL;
+    return node && node->state == MAP_NODE_DOWN && node->incarnation == incarnation;
+}
+
 static void stream_to(struct member *member, const struct wire_catch_up_req *ask,
                       uint64_t incarnation)
 {
@@ -249,6 +258,10 @@ void serve_catch_up(void *service, struct rpc_request *request)
     if (group->role != ROLE_PRIMARY || !member || member->state != MAP_MEMBER_JOINING) {
         rpc_reply_status(request,
                          group->role == ROLE_RECOVERING ? -ERR_RECOVERING : -ERR_NOT_PRIMARY);
+        return;
+    }
+    if (is_dead(member, request->peer_incarnation)) {
+        rpc_reply_status(request, -ERR_NO_LEASE);
         return;
     }
     struct wire_catch_up_rep reply = {.start_seq = ask->held_seq};
@@ -357,7 +370,8 @@ void member_promote(struct member *member)
 {
     struct group *group = member->group;
     if (member->promoting || member->scan || !member->reconciled || group->role != ROLE_PRIMARY ||
-        group_last(group) - member->held_seq > PROMOTE_LAG_RECORDS_MAX)
+        group_last(group) - member->held_seq > PROMOTE_LAG_RECORDS_MAX ||
+        is_dead(member, member->incarnation))
         return;
     member->promoting = true;
     group_order_ends(group);
