@@ -46,6 +46,7 @@ struct server {
     int ready_fd;           /* -1: nobody waits for us */
     int exit_code;
     bool stopping;
+    bool hands_over;         /* before it stops */
     const char *const *argv; /* to start anew when fenced */
 };
 
@@ -85,7 +86,9 @@ static void device_gone(void *context, const char *why)
 static may_yield void stop_fiber(void *arg)
 {
     struct server *server = arg;
-    int others = targets_stop(server->targets);
+    int others = targets_stop(server->targets, server->hands_over);
+    if (server->hands_over)
+        node_hand_over(server->node);
     int result = node_stop(server->node);
     result = result < 0 ? result : others;
     if (result < 0) {
@@ -103,6 +106,7 @@ static void on_signal(void *context, int signo)
     if (!server->node || !server->targets || server->stopping)
         _exit(EX_OK); /* not started yet, or in a hurry: safe at any moment */
     server->stopping = true;
+    server->hands_over = signo == SIGTERM;
     fiber_spawn("server-stop", stop_fiber, server);
 }
 
@@ -397,8 +401,9 @@ static const struct command claudefsd = {
     .summary = "Serve one disk as a node of a ClaudeFS cluster",
     .detail =
         "Runs in the foreground and logs to standard error (CFS_LOG=debug says more). SIGTERM\n"
-        "flushes and ends; any other death is safe too. The address to serve at and the other\n"
-        "nodes are on the disk since --format or --join.",
+        "hands its work over to the other nodes, flushes and ends. SIGINT only flushes and ends,\n"
+        "for when all nodes stop. Any other death is safe too. The address to serve at and the\n"
+        "other nodes are on the disk since --format or --join.",
     .example = "claudefsd --disk /dev/nvme1n1",
     .options = options,
     .run = run,

@@ -239,7 +239,7 @@ int demo_nodes_stop(const struct demo *demo)
         demo_node_process(demo, demo->nodes[i].id, &processes[i]);
         if (processes[i].state != PROCESS_GONE)
             (void)process_signal(&processes[i], /* gone meanwhile: as wanted */
-                                 processes[i].state == PROCESS_STOPPED ? SIGKILL : SIGTERM);
+                                 processes[i].state == PROCESS_STOPPED ? SIGKILL : SIGINT);
     }
     for (uint32_t i = 0; i < demo->node_count; i++) {
         const char *pid_path = demo_node_path(demo, demo->nodes[i].id, "pid");

@@ -80,12 +80,14 @@ static may_yield void target_fiber(void *arg)
     struct run *run = arg;
     const struct target *target = run->target;
     struct node *node;
-    char order;
+    bool hand_over = false;
     disk_use_keyring(&keys_of_disks);
     int result = node_start(&target->options, &node);
     report(target, REPORT_STARTED, result);
     if (result == 0) {
-        (void)linux_fd_read(target->own_fd, &order, sizeof order); /* whatever comes: the end */
+        (void)linux_fd_read(target->own_fd, &hand_over, sizeof hand_over); /* in any case the end */
+        if (hand_over)
+            node_hand_over(node);
         report(target, REPORT_STOPPED, node_stop(node));
     }
     linux_reactor_stop(run->reactor);
@@ -174,12 +176,12 @@ int targets_wait_started(struct targets *targets)
     return targets->result;
 }
 
-int targets_stop(struct targets *targets)
+int targets_stop(struct targets *targets, bool hand_over)
 {
     assert(!targets->stopping);
     targets->stopping = true;
     for (uint32_t i = 0; i < targets->count; i++) {
-        if (send(targets->list[i].main_fd, "s", 1, MSG_NOSIGNAL) != 1)
+        if (send(targets->list[i].main_fd, &hand_over, sizeof hand_over, MSG_NOSIGNAL) < 0)
             return -errno;
     }
     for (uint32_t i = 0; i < targets->count; i++) {

@@ -55,8 +55,10 @@ struct wire_node_beat_req {
     uint32_t trash;           /* 1: groups that it leads have something in the trash */
     uint64_t wall_ns;         /* the sender's wall clock */
     uint64_t settled_version; /* what clients sent and this version refuses has ended here */
+    uint32_t leaves;          /* 1: it has given up its lease for good, and is about to end */
+    uint32_t zero;
 };
-FORMAT_SIZE(struct wire_node_beat_req, 80);
+FORMAT_SIZE(struct wire_node_beat_req, 88);
 /* Tail, if it was asked for: for each node, from id 1 on, u16: the free part of its device, in
  * MAP_ROOM_WHOLE. Of what is not known, all is free. */
 #define MAP_ROOM_WHOLE UINT16_MAX

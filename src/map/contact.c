@@ -79,6 +79,7 @@ bool contact_is_sure(const struct map_server *server, const struct map_node *nod
     return contact && contact->incarnation == node->incarnation &&
            contact->heard_term == server->leader_term &&
            contact->gone_incarnation != node->incarnation &&
+           contact->left_incarnation != node->incarnation &&
            contact->condemned != node->incarnation;
 }
 

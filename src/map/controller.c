@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "map/handover.h"
 #include "map/plan.h"
 
 /* The leader's decisions: what to propose, and when.
@@ -17,8 +18,9 @@
  *
  *  C1 A silent node is declared dead only LEASE + MARGIN after its last beat arrived and after our
  *     election (S4). Its lease has run out on its own clock by then.
- *  C2 A node is declared dead without that wait only on proof: its port refused a connection. The
- *     targets of one process are each proven dead, and then declared dead together.
+ *  C2 A node is declared dead without that wait only on proof: its port refused a connection, or it
+ *     has given up its lease. The targets of one process are each proven dead, and then declared
+ *     dead together.
  *  C3 From the moment that its death is to be proposed (condemned), an incarnation gets no lease
  *     any more, even before the command is applied.
  *  C4 After a cold start a group waits until all its last in-sync members have reported, or for
@@ -123,13 +125,20 @@ uint64_t controller_expiry_ns(const struct map_server *server, const struct map_
     return heard + MAP_LEASE_NS + MAP_LEASE_MARGIN_NS;
 }
 
+/* C2 */
+static bool is_gone(struct map_server *server, const struct map_node *node)
+{
+    const struct contact *contact = contact_of(server, node->id);
+    return contact->gone_incarnation == node->incarnation ||
+           contact->left_incarnation == node->incarnation;
+}
+
 /* May the node be declared dead now (C1, C2)? Else *ret_deadline_ns is lowered to when it may. */
 static bool may_condemn(struct map_server *server, const struct map_node *node,
                         uint64_t *ret_deadline_ns)
 {
     uint64_t expiry = controller_expiry_ns(server, node);
-    bool gone = contact_of(server, node->id)->gone_incarnation == node->incarnation;
-    if (!gone && env_now_ns() < expiry) {
+    if (!is_gone(server, node) && env_now_ns() < expiry) {
         *ret_deadline_ns = MIN(*ret_deadline_ns, expiry);
         return false;
     }
@@ -157,7 +166,8 @@ static bool hears_most(const struct map_server *server)
     return 2 * heard > up;
 }
 
-static void hand_over(struct map_server *server)
+/* Ask another voter that we hear to lead. Returns its id, or 0 if there is none. */
+static uint32_t transfer(struct map_server *server)
 {
     for (uint32_t i = 0; i < server->view->header->node_count; i++) {
         const struct map_node *node = &server->view->nodes[i];
@@ -165,14 +175,32 @@ static void hand_over(struct map_server *server)
             node->state != MAP_NODE_UP || !heard_lately(server, node))
             continue;
         struct raft_event event = {.type = RAFT_EVENT_TRANSFER, .node = node->id};
-        server->doubted_ns = env_now_ns();
         server_step(server, &event);
-        log_warn("map-doubt",
-                 "to=%u result=%d why=\"hears no more than half of the nodes\" "
-                 "effect=\"lets another one lead, who may hear them\"",
-                 node->id, server->update->result);
-        return;
+        return event.node;
     }
+    return 0;
+}
+
+static void hand_over(struct map_server *server)
+{
+    const uint32_t heir = transfer(server);
+    if (heir == 0)
+        return;
+    server->doubted_ns = env_now_ns();
+    log_warn("map-doubt",
+             "to=%u result=%d why=\"hears no more than half of the nodes\" "
+             "effect=\"lets another one lead, who may hear them\"",
+             heir, server->update->result);
+}
+
+/* A leader gives groups only to nodes that it has heard itself (M4). */
+void map_server_hand_over(struct map_server *server)
+{
+    const uint32_t heir = server_leads(server) && server->view ? transfer(server) : 0;
+    if (heir == 0)
+        return;
+    log_info("map-transfer", "to=%u result=%d", heir, server->update->result);
+    fiber_sleep(MAP_BEAT_INTERVAL_NS + MAP_RAFT_BEAT_NS);
 }
 
 /* Is the leader itself the likely cause of the silence? Then *ret_deadline_ns is lowered to the end
@@ -221,7 +249,8 @@ static may_yield bool act_node_down(struct map_server *server, const struct map_
     look_at_process(server, node, &verifying, &whole);
     if (verifying)
         return false; /* a moment, and all of it goes in one command (M7) */
-    bool gone = contact_of(server, node->id)->gone_incarnation == node->incarnation;
+    const bool gone = is_gone(server, node);
+    const bool left = contact_of(server, node->id)->left_incarnation == node->incarnation;
     if (!gone && doubts_itself(server, ret_deadline_ns))
         return false;
     struct draft_command *draft = command_new(MAP_COMMAND_NODE_DOWN);
@@ -236,7 +265,10 @@ static may_yield bool act_node_down(struct map_server *server, const struct map_
     add_sure_ids(server, draft);
     server->balance_ns = env_now_ns() + MAP_BALANCE_WAIT_NS;
     log_info("node-down", "node=%u host=%u why=\"%s\" scope=%s", node->id, node->host,
-             gone ? "proven dead" : "silent", whole ? "process" : "target");
+             left   ? "handed over"
+             : gone ? "proven dead"
+                    : "silent",
+             whole ? "process" : "target");
     return command_go(server, draft);
 }
 

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "map/clock.h"
+#include "map/handover.h"
 
 /* The lease: a node's right to serve.
  *
@@ -21,12 +22,14 @@
  *  L2 It is valid only while the map that we act by names this very incarnation as up. Before that,
  *     the map speaks of an earlier process, whose memory we do not have.
  *  L3 Once the process is fenced, the lease is never valid again.
+ *  L4 Neither is a lease that was given up. So the leader need not wait for its end (C2).
  *
  * The incarnation is that of the rpc identity. Every process must have a new one. */
 
 #define RETRY_NS         (50 * NS_PER_MS)
 #define SOON_NS          (20 * NS_PER_MS)
 #define REFUSED_RETRY_NS (5 * NS_PER_S)
+#define GIVE_UP_NS       NS_PER_S
 #define ROOM_NS          (3 * NS_PER_S) /* between two questions for the room of all */
 
 struct map_lease {
@@ -40,6 +43,7 @@ struct map_lease {
     bool held;            /* it has been valid before */
     bool fenced;
     bool removed;
+    bool given_up;
     bool want_reports;                /* the leader lacks ours */
     uint64_t settled_version;         /* F3 in fence.c */
     uint32_t room;                    /* enum map_room */
@@ -64,15 +68,21 @@ uint64_t map_lease_until_ns(const struct map_lease *lease)
     return lease->valid_until_ns;
 }
 
-bool map_lease_valid_at(const struct map_lease *lease, uint64_t now_ns)
+/* L2 */
+static bool is_named_up(const struct map_lease *lease)
 {
-    bool over = now_ns >= lease->valid_until_ns && !PLANT(MAP_LEASE_FOREVER);
-    if (lease->fenced || lease->removed || over) /* L1, L3 */
-        return false;
     const struct map_view *view = map_client_view(lease->client);
     const struct map_node *node = view ? map_view_node(view, lease->node) : NULL;
     return node && node->state == MAP_NODE_UP &&
-           node->incarnation == rpc_identity(lease->rpc)->incarnation; /* L2 */
+           node->incarnation == rpc_identity(lease->rpc)->incarnation;
+}
+
+bool map_lease_valid_at(const struct map_lease *lease, uint64_t now_ns)
+{
+    bool over = now_ns >= lease->valid_until_ns && !PLANT(MAP_LEASE_FOREVER);
+    if (lease->fenced || lease->removed || lease->given_up || over) /* L1, L3, L4 */
+        return false;
+    return is_named_up(lease);
 }
 
 bool map_lease_valid(const struct map_lease *lease)
@@ -118,7 +128,8 @@ static void take_reply(struct map_lease *lease, uint64_t sent_ns,
                        const struct wire_node_beat_rep *reply)
 {
     if (reply->fenced) {
-        log_warn("lease-fenced", "node=%u", lease->node);
+        if (!lease->given_up)
+            log_warn("lease-fenced", "node=%u", lease->node);
         lease->fenced = true;
         return;
     }
@@ -164,6 +175,7 @@ static may_yield uint64_t beat(struct map_lease *lease, const struct net_addr *l
         .pid = env_pid(),
         .wall_ns = env_wall_ns(),
         .settled_version = lease->settled_version,
+        .leaves = lease->given_up,
     };
     struct buf_slice reports = {0};
     lease->ops->usage(lease->context, &body);
@@ -236,6 +248,18 @@ static may_yield void settle_fiber(void *arg)
         if (fences)
             map_client_news_for_leader(lease->client);
     }
+}
+
+void map_lease_give_up(struct map_lease *lease)
+{
+    const uint64_t deadline_ns = env_now_ns() + GIVE_UP_NS;
+    int result = 0;
+    lease->given_up = true;
+    lease->hurry = true;
+    map_client_news_for_leader(lease->client);
+    while (result >= 0 && is_named_up(lease))
+        result = map_client_wait_newer(
+            lease->client, map_client_view(lease->client)->header->version, deadline_ns);
 }
 
 struct map_lease *map_lease_start(struct rpc *rpc, struct map_client *client, uint32_t node,

@@ -17,6 +17,7 @@
 #undef assert
 #include "base/log.h"
 #include "map/admin.h"
+#include "map/handover.h"
 #include "map/map_sim_world.h"
 
 enum { SEEDS = 15, LEADERS_STOPPED = 60 };
@@ -60,6 +61,44 @@ static void test_kill(void **state)
     }
     print_message("worst failover after kill: %lu ms\n", (unsigned long)(worst / NS_PER_MS));
     assert_true(worst < 400 * NS_PER_MS);
+}
+
+static may_yield void hand_over_fiber(void *arg)
+{
+    struct member *member = arg;
+    map_server_hand_over(member->server);
+    map_lease_give_up(member->lease);
+}
+
+static bool has_given_up(void *context)
+{
+    const struct world *world = context;
+    return !map_lease_valid_at(world->members[world->excluded].lease, 0);
+}
+
+/* A node that hands over is replaced at once, although its process still runs (L4). */
+static void test_handed_over(void **state)
+{
+    (void)state;
+    uint64_t worst = 0;
+    for (uint64_t seed = 1; seed <= 12; seed++) {
+        struct world *world = world_formed(seed, 3, 2);
+        world_run(world, 7 * NS_PER_S);
+        const uint32_t leaver = seed % 2 ? world_leader(world) : world_leader(world) % 3 + 1;
+        struct member *member = &world->members[leaver];
+        world->excluded = leaver;
+        reactor_spawn(sim_node_reactor(member->sim_node), "hand-over", hand_over_fiber, member);
+        world_run_until(world, has_given_up, NS_PER_S);
+        assert_int_not_equal(world_leader(world), leaver);
+        worst = MAX(worst, world_run_until(world, world_all_served, 3 * NS_PER_S));
+        world->excluded = 0;
+        member_kill(member);
+        member_restart(member);
+        world_run_until(world, world_all_in_sync, 5 * NS_PER_S);
+        world_free(world);
+    }
+    print_message("worst gap of a handover: %lu ms\n", (unsigned long)(worst / NS_PER_MS));
+    assert_true(worst < 100 * NS_PER_MS);
 }
 
 /* A node that is cut off stops acting before another takes over, and is fenced when it returns. */
@@ -617,23 +656,15 @@ static void test_fenced(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_form),
-        cmocka_unit_test(test_kill),
-        cmocka_unit_test(test_isolated),
-        cmocka_unit_test(test_paused),
-        cmocka_unit_test(test_leader_stops),
-        cmocka_unit_test(test_half_isolated),
-        cmocka_unit_test(test_most_silent),
-        cmocka_unit_test(test_wiped),
-        cmocka_unit_test(test_cold_start),
-        cmocka_unit_test(test_replaced),
-        cmocka_unit_test(test_idle),
-        cmocka_unit_test(test_snapshot),
-        cmocka_unit_test(test_leader_disk_fails),
-        cmocka_unit_test(test_former_primary),
-        cmocka_unit_test(test_removed_unanswered),
-        cmocka_unit_test(test_fenced),
-        cmocka_unit_test(test_chaos),
+        cmocka_unit_test(test_form),           cmocka_unit_test(test_kill),
+        cmocka_unit_test(test_handed_over),    cmocka_unit_test(test_isolated),
+        cmocka_unit_test(test_paused),         cmocka_unit_test(test_leader_stops),
+        cmocka_unit_test(test_half_isolated),  cmocka_unit_test(test_most_silent),
+        cmocka_unit_test(test_wiped),          cmocka_unit_test(test_cold_start),
+        cmocka_unit_test(test_replaced),       cmocka_unit_test(test_idle),
+        cmocka_unit_test(test_snapshot),       cmocka_unit_test(test_leader_disk_fails),
+        cmocka_unit_test(test_former_primary), cmocka_unit_test(test_removed_unanswered),
+        cmocka_unit_test(test_fenced),         cmocka_unit_test(test_chaos),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

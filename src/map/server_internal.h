@@ -30,6 +30,7 @@ struct contact {
     int64_t clock_ahead_ns;       /* its wall clock, of ours, when that beat came, */
     uint64_t wall_ns;             /* and by itself */
     uint64_t gone_incarnation;    /* proven dead */
+    uint64_t left_incarnation;    /* has given up its lease */
     uint64_t condemned;           /* incarnation that is being declared dead: gets no lease */
     uint64_t pending_incarnation; /* wants to be up */
     uint64_t pending_size_bytes;

@@ -269,6 +269,10 @@ static may_yield int beat(struct map_server *server, const struct rpc_request *r
     }
     struct contact *contact = contact_of(server, body->node);
     contact_heard(server, body->node, body->incarnation);
+    if (body->leaves) {
+        contact->left_incarnation = body->incarnation;
+        controller_poke(server);
+    }
     if (body->with_reports) {
         reports_take(contact, request);
         sizes_take(server, contact);

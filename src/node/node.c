@@ -20,7 +20,7 @@
  * N4. Nodes of one process share only the incarnation and the device's lock (held by the caller).
  *     They end together: if one has to end, the process ends.
  *
- * Crash cases. A node may be killed at any moment: node_stop only saves recovery time.
+ * Crash cases. A node may be killed at any moment: node_hand_over and node_stop only save time.
  *
  * Not here. Which node leads a group (map), and when a replica serves (group). */
 #include "node/node_internal.h"
@@ -30,6 +30,7 @@
 #include "base/mem.h"
 #include "data/cap.h"
 #include "format/wire_map.h"
+#include "map/handover.h"
 
 #define PROBE_TIMEOUT_NS (500 * NS_PER_MS)
 #define FENCE_CHECK_NS   (250 * NS_PER_MS)
@@ -92,6 +93,8 @@ static may_yield void fence_fiber(void *arg)
     struct store_health health;
     int why = 0;
     while (why == 0) {
+        if (node->leaves)
+            return;
         store_health(node->store, &health);
         if (health.fenced)
             why = -ERR_FENCED;
@@ -489,6 +492,17 @@ int node_look(const struct node_options *options, struct node **ret_node)
     if (result == 0)
         *ret_node = node;
     return result; /* the process ends: nothing is unwound */
+}
+
+void node_hand_over(struct node *node)
+{
+    const struct map_view *view = map_client_view(node->map);
+    if (!view || view->hosts_up < 2)
+        return;
+    if (node->map_server)
+        map_server_hand_over(node->map_server);
+    node->leaves = true; /* the map will call it dead, and that is no reason to start anew */
+    map_lease_give_up(node->lease);
 }
 
 int node_stop(struct node *node)

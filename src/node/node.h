@@ -121,6 +121,9 @@ struct node_options {
  * serves. Each failure has been logged with what to do. Errors of disk_open, store_open,
  * rpc_listen; -ERR_NOT_FORMATTED also if the device lacks the node's configuration. */
 may_yield must_check int node_start(const struct node_options *options, struct node **ret_node);
+/* Have other nodes take over the lead of the map and of this node's groups, so that clients do not
+ * wait while the store closes. Takes 1.5 s at most. The node serves no more: node_stop is next. */
+may_yield void node_hand_over(struct node *node);
 /* Flush and close the store: an orderly end. The node must not be used afterwards. */
 may_yield must_check int node_stop(struct node *node);
 uint32_t node_id(const struct node *node);

@@ -40,6 +40,7 @@ struct node {
     struct backup *backup;
     struct map_server *map_server; /* NULL: was never a member of the map group */
     bool is_member;
+    bool leaves; /* it has handed over */
     struct map_client *map;
     struct map_lease *lease;
     struct timer gate_timer;
