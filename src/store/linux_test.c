@@ -6,7 +6,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <cmocka.h>
@@ -25,6 +27,7 @@ struct run {
     bool is_device;
     struct store_extent extents[EXTENTS];
     uint64_t allocated_full, allocated_empty;
+    uint64_t discards_full;
     int failed_line;
 };
 
@@ -46,6 +49,33 @@ static uint64_t allocated(const struct run *run)
 {
     struct stat info;
     return stat(run->path, &info) == 0 ? (uint64_t)info.st_blocks * 512 : 0;
+}
+
+/* How many discards the kernel has sent to a block device. */
+static uint64_t discards(const struct run *run)
+{
+    struct stat info;
+    char path[64];
+    unsigned long long count = 0;
+    if (stat(run->path, &info) < 0)
+        return 0;
+    snprintf(path, sizeof path, "/sys/dev/block/%u:%u/stat", major(info.st_rdev),
+             minor(info.st_rdev));
+    FILE *file = fopen(path, "re");
+    if (!file)
+        return 0;
+    if (fscanf(file, "%*u %*u %*u %*u %*u %*u %*u %*u %*u %*u %*u %llu", &count) != 1)
+        count = 0;
+    fclose(file);
+    return count;
+}
+
+/* Of a drive that gets NVMe commands from us, nobody can tell. */
+static bool has_room_back(const struct run *run)
+{
+    if (!run->is_device)
+        return run->allocated_empty < run->allocated_full / 2;
+    return strcmp(disk_info(run->disk)->kind, "block") != 0 || discards(run) > run->discards_full;
 }
 
 static void open_store(struct run *run)
@@ -127,13 +157,13 @@ static void body(void *arg)
         open_store(run);
         read_all(run);
         run->allocated_full = allocated(run);
+        run->discards_full = discards(run);
         delete_all(run);
         uint64_t end_ns = env_now_ns() + 30 * NS_PER_S;
         do { /* proof and discards come by themselves */
             fiber_sleep(50 * NS_PER_MS);
             run->allocated_empty = allocated(run);
-        } while (!run->is_device && run->allocated_empty >= run->allocated_full / 2 &&
-                 env_now_ns() < end_ns);
+        } while (!has_room_back(run) && env_now_ns() < end_ns);
         CHECK(run, store_check(run->store) == 0);
         CHECK(run, store_close(run->store) == 0);
     }
