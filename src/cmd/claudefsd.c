@@ -16,6 +16,7 @@
 #include "cmd/audit.h"
 #include "cmd/command.h"
 #include "cmd/device_probe.h"
+#include "cmd/device_watch.h"
 #include "cmd/demo_dir.h"
 #include "cmd/format.h"
 #include "cmd/join.h"
@@ -46,6 +47,7 @@ struct server {
     int ready_fd;           /* -1: nobody waits for us */
     int exit_code;
     bool stopping;
+    bool hands_over;         /* before it stops */
     const char *const *argv; /* to start anew when fenced */
 };
 
@@ -72,10 +74,22 @@ static void fenced(void *context, int why)
     _exit(EX_OSERR);
 }
 
+static void device_gone(void *context, const char *why)
+{
+    const struct server *server = context;
+    log_error("device-gone",
+              "disk=%s why=\"%s\" effect=\"its process ends; its groups go on with their other "
+              "members\" fix=\"claudefs device replace %s NEW\"",
+              server->options.disk_path, why, server->options.disk_path);
+    _exit(EX_IOERR);
+}
+
 static may_yield void stop_fiber(void *arg)
 {
     struct server *server = arg;
-    int others = targets_stop(server->targets);
+    int others = targets_stop(server->targets, server->hands_over);
+    if (server->hands_over)
+        node_hand_over(server->node);
     int result = node_stop(server->node);
     result = result < 0 ? result : others;
     if (result < 0) {
@@ -93,6 +107,7 @@ static void on_signal(void *context, int signo)
     if (!server->node || !server->targets || server->stopping)
         _exit(EX_OK); /* not started yet, or in a hurry: safe at any moment */
     server->stopping = true;
+    server->hands_over = signo == SIGTERM;
     fiber_spawn("server-stop", stop_fiber, server);
 }
 
@@ -167,6 +182,8 @@ static may_yield int start_targets(struct server *server)
     struct targets *targets;
     struct node *node;
     int result = open_device(server);
+    if (result == 0)
+        result = device_watch(server->options.disk_path, device_gone, server);
     if (result < 0) {
         log_error("server-start", "disk=%s error=%s why=\"%s\" effect=\"this node does not run\"",
                   server->options.disk_path, error_name(result), error_text(result));
@@ -382,8 +399,9 @@ static const struct command claudefsd = {
     .summary = "Serve one disk as a node of a ClaudeFS cluster",
     .detail =
         "Runs in the foreground and logs to standard error (CFS_LOG=debug says more). SIGTERM\n"
-        "flushes and ends; any other death is safe too. The address to serve at and the other\n"
-        "nodes are on the disk since --format or --join.",
+        "hands its work over to the other nodes, flushes and ends. SIGINT only flushes and ends,\n"
+        "for when all nodes stop. Any other death is safe too. The address to serve at and the\n"
+        "other nodes are on the disk since --format or --join.",
     .example = "claudefsd --disk /dev/nvme1n1",
     .options = options,
     .run = run,
