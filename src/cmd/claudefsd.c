@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "cmd/audit.h"
 #include "cmd/command.h"
+#include "cmd/device_find.h"
 #include "cmd/device_probe.h"
 #include "cmd/demo_dir.h"
 #include "cmd/format.h"
@@ -23,6 +24,7 @@
 #include "cmd/process.h"
 #include "cmd/program_log.h"
 #include "cmd/report.h"
+#include "cmd/supervisor.h"
 #include "cmd/targets.h"
 #include "env/linux.h"
 #include "format/disk_node.h"
@@ -62,6 +64,8 @@ static void fenced(void *context, int why)
     if (why == -ENOENT)
         _exit(EX_OK); /* as wanted; a supervisor need not start it again */
     log_info("server-restart", "why=\"fenced\"");
+    if (supervisor_present())
+        _exit(EX_TEMPFAIL); /* only the next process of the service may open the disk */
     (void)close_range(3, ~0u, CLOSE_RANGE_CLOEXEC); /* 5.11; all of ours are so anyway */
     int result = process_exec("/proc/self/exe", server->argv);
     log_error("server-restart",
@@ -92,6 +96,7 @@ static void on_signal(void *context, int signo)
     if (!server->node || !server->targets || server->stopping)
         _exit(EX_OK); /* not started yet, or in a hurry: safe at any moment */
     server->stopping = true;
+    supervisor_tell("STOPPING=1");
     fiber_spawn("server-stop", stop_fiber, server);
 }
 
@@ -183,6 +188,17 @@ static may_yield int start_targets(struct server *server)
     return result;
 }
 
+/* If one reactor hangs, the service manager hears nothing, and starts the server again. */
+static may_yield void feed_watchdog(struct server *server)
+{
+    const uint64_t period_ns = supervisor_period_ns();
+    while (period_ns > 0 && !server->stopping) {
+        targets_ping(server->targets);
+        supervisor_tell("WATCHDOG=1");
+        fiber_sleep(period_ns);
+    }
+}
+
 static may_yield void start_fiber(void *arg)
 {
     struct server *server = arg;
@@ -190,11 +206,14 @@ static may_yield void start_fiber(void *arg)
     int result = start_targets(server);
     if (result == 0) {
         process_ready_say(server->ready_fd, "ok");
+        supervisor_tell("READY=1");
+        feed_watchdog(server);
         return;
     }
     char text[READY_TEXT_MAX];
     snprintf(text, sizeof text, "%s: %s", server->options.disk_path, error_text(result));
     process_ready_say(server->ready_fd, text);
+    supervisor_tell(report_text("STATUS=%s", text));
     /* Other targets may run already: they end with the process, as in a crash. */
     _exit(report_exit_code(result));
 }
@@ -290,8 +309,9 @@ static bool scrub_options(const struct command_line *line, struct node_options *
 static int run(const struct command_line *line)
 {
     struct server server = {.options = {.fenced = fenced, .acted = acted}};
-    server.options.disk_path = command_value(line, "disk");
+    server.options.disk_path = device_real_name(command_value(line, "disk"));
     server.options.context = &server;
+    server.options.opened = supervisor_return_rights;
     server.audit_path = command_value(line, "audit");
     if (!server.options.disk_path)
         return report_error(
@@ -385,7 +405,11 @@ static const struct command claudefsd = {
     .detail =
         "Runs in the foreground and logs to standard error (CFS_LOG=debug says more). SIGTERM\n"
         "flushes and ends; any other death is safe too. The address to serve at and the other\n"
-        "nodes are on the disk since --format or --join.",
+        "nodes are on the disk since --format or --join.\n"
+        "\n"
+        "Under systemd it is the service claudefsd@DIR, which claudefs init and join enable. It\n"
+        "reports when it is ready, and feeds the watchdog while all its reactors run. Further\n"
+        "options go into Environment=OPTIONS=... there (systemctl edit).",
     .example = "claudefsd --disk /dev/nvme1n1",
     .options = options,
     .run = run,

@@ -27,6 +27,7 @@
 #include "cmd/mount_options.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
+#include "cmd/service.h"
 #include "cmd/session.h"
 #include "cmd/volume_setting.h"
 
@@ -423,6 +424,32 @@ static void test_devices(void **state)
     assert_int_equal(system(report_text("rm -r %s", sys)), 0);
 }
 
+static void test_lasting_names(void **state)
+{
+    char top[] = "/tmp/claudefs-cmd-XXXXXX";
+    assert_non_null(mkdtemp(top));
+    assert_int_equal(system(report_text("cd %s && mkdir by-id by-path && touch a b c && "
+                                        "ln -s ../a by-id/serial && ln -s ../a by-path/slot1 && "
+                                        "ln -s ../b by-path/slot2 && ln -s ../gone by-id/dangling",
+                                        top)),
+                     0);
+    static const char *const rows[][2] = {
+        {"a", "by-id/serial"}, {"b", "by-path/slot2"}, {"by-id/../c", "c"}};
+    for (size_t i = 0; i < ARRAY_COUNT(rows); i++)
+        assert_string_equal(device_lasting_name(top, report_text("%s/%s", top, rows[i][0])),
+                            report_text("%s/%s", top, rows[i][1]));
+    assert_int_equal(system(report_text("rm -r %s", top)), 0);
+}
+
+/* The answers are those of systemd-escape --path. */
+static void test_unit_names(void **state)
+{
+    assert_string_equal(service_escape("/var/lib/claudefs"), "var-lib-claudefs");
+    assert_string_equal(service_escape("//srv//my-cfs 2/"), "srv-my\\x2dcfs\\x202");
+    assert_string_equal(service_escape("/.a/.b/\xc3\xa4"), "\\x2ea-.b-\\xc3\\xa4");
+    assert_string_equal(service_escape("/"), "-");
+}
+
 static void test_default_memory(void **state)
 {
     assert_int_equal(cluster_default_memory(1, 8 * GIB, 16 * GIB), 256 * MIB);
@@ -439,6 +466,7 @@ int main(void)
         cmocka_unit_test(test_uuid),           cmocka_unit_test(test_process),
         cmocka_unit_test(test_texts),          cmocka_unit_test(test_devices),
         cmocka_unit_test(test_rights),         cmocka_unit_test(test_volume_settings),
+        cmocka_unit_test(test_lasting_names),  cmocka_unit_test(test_unit_names),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,6 +2,8 @@
 #include "cmd/device_find.h"
 
 #include <dirent.h>
+#include <glob.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -50,4 +52,29 @@ uint32_t device_list(const char *sys, struct device_row list[DEVICES_MAX])
         closedir(dir);
     qsort(list, count, sizeof list[0], larger_first);
     return count;
+}
+
+const char *device_lasting_name(const char *links, const char *path)
+{
+    char real[PATH_MAX], target[PATH_MAX];
+    const char *name = NULL;
+    glob_t found = {0};
+    if (!realpath(path, real))
+        return path;
+    (void)glob(report_text("%s/by-id/*", links), 0, NULL, &found); /* there may be none */
+    (void)glob(report_text("%s/by-path/*", links), GLOB_APPEND, NULL, &found);
+    for (size_t i = 0; i < found.gl_pathc && !name; i++) {
+        if (realpath(found.gl_pathv[i], target) && strcmp(target, real) == 0)
+            name = found.gl_pathv[i];
+    }
+    name = report_text("%s", name ? name : real);
+    globfree(&found);
+    return name;
+}
+
+const char *device_real_name(const char *path)
+{
+    char real[PATH_MAX];
+    bool is_device = path && realpath(path, real) && strncmp(real, "/dev/", 5) == 0;
+    return is_device ? report_text("%s", real) : path;
 }

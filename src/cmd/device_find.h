@@ -15,4 +15,12 @@ struct device_row {
  * sys: /sys/block. Returns the count. What is on them: device_probe.h. */
 uint32_t device_list(const char *sys, struct device_row list[DEVICES_MAX]);
 
+/* An absolute name of a device or file that holds after the next boot, when the kernel may number
+ * its devices otherwise: a link in links/by-id or links/by-path, if there is one. links is
+ * /dev/disk. The text lives as long as the program. */
+const char *device_lasting_name(const char *links, const char *path);
+/* The kernel's name of a device, by which zones and passthrough are found. Other paths, and NULL,
+ * come back as they are. */
+const char *device_real_name(const char *path);
+
 #endif

@@ -16,6 +16,7 @@
 #include "cmd/demo_dir.h"
 #include "cmd/demo_nodes.h"
 #include "cmd/report.h"
+#include "cmd/text_file.h"
 #include "env/key.h"
 
 enum { KEYS_MAX = 64 };
@@ -26,35 +27,9 @@ enum { KEYS_MAX = 64 };
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-/* The name of a new file is durable when its directory is. */
-static int sync_folder(const char *path)
-{
-    const char *name = strrchr(path, '/');
-    const char *parent = name ? report_text("%.*s/", (int)(name - path), path) : ".";
-    int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int result = fd < 0 || fsync(fd) < 0 ? -errno : 0;
-    if (fd >= 0)
-        close(fd);
-    return result;
-}
-
 int keys_write(const char *path, const char *text)
 {
-    const char *part = report_text("%s.part", path);
-    (void)unlink(part);
-    int fd = open(part, O_CREAT | O_EXCL | O_WRONLY | O_CLOEXEC, 0600);
-    if (fd < 0)
-        return -errno;
-    size_t bytes = strlen(text);
-    int result = write(fd, text, bytes) == (ssize_t)bytes && fsync(fd) == 0 ? 0 : -EIO;
-    close(fd);
-    if (result == 0 && rename(part, path) < 0)
-        result = -errno;
-    if (result == 0)
-        result = sync_folder(path);
-    if (result < 0)
-        (void)unlink(part);
-    return result;
+    return text_file_write(path, text, 0600);
 }
 
 int keys_read(const char *path, char *text, size_t bytes)

@@ -194,20 +194,10 @@ enum mount_state mount_look(const char *path)
 
 static int run_fusermount(const char *path, enum mount_end how)
 {
-    int status;
-    int pid = fork();
-    if (pid < 0)
-        return -errno;
-    if (pid == 0) {
-        execlp("fusermount3", "fusermount3", "-q", how == MOUNT_END_FORCE ? "-uz" : "-u", path,
-               (char *)NULL);
-        _exit(127);
-    }
-    if (waitpid(pid, &status, 0) < 0)
-        return -errno;
-    if (WIFEXITED(status) && WEXITSTATUS(status) == 0)
-        return 0;
-    return WIFEXITED(status) && WEXITSTATUS(status) == 127 ? -EPERM : -EBUSY;
+    const char *const argv[] = {"fusermount3", "-q", how == MOUNT_END_FORCE ? "-uz" : "-u", path,
+                                NULL};
+    int result = process_run(argv);
+    return result <= 0 ? result : result == 127 ? -EPERM : -EBUSY;
 }
 
 int mount_end(const char *path, enum mount_end how)

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -118,14 +119,29 @@ bool process_wait_gone(const struct process *process, uint64_t timeout_ms)
     }
 }
 
+union words {
+    const char *const *ours;
+    char *const *theirs; /* execv changes nothing, its type is older than const */
+};
+
 int process_exec(const char *path, const char *const *argv)
 {
-    const union {
-        const char *const *ours;
-        char *const *theirs; /* execv changes nothing, its type is older than const */
-    } words = {.ours = argv};
-    execv(path, words.theirs);
+    execv(path, (union words){.ours = argv}.theirs);
     return -errno;
+}
+
+int process_run(const char *const *argv)
+{
+    int status;
+    fflush(NULL);
+    int pid = fork();
+    if (pid == 0) {
+        execvp(argv[0], (union words){.ours = argv}.theirs);
+        _exit(127);
+    }
+    if (pid < 0 || waitpid(pid, &status, 0) < 0)
+        return -errno;
+    return WIFEXITED(status) ? WEXITSTATUS(status) : -EINTR;
 }
 
 static no_return void become(const struct process_spawn *spawn)

@@ -39,6 +39,9 @@ struct process_spawn {
 /* Start a process in a session of its own. Returns its pid or -errno. */
 must_check int process_spawn(const struct process_spawn *spawn);
 
+/* Run a program of PATH to its end. Its exit code (127: it cannot be run), or -errno. */
+must_check int process_run(const char *const *argv);
+
 /* execv(3). Returns -errno if the program cannot be run. */
 int process_exec(const char *path, const char *const *argv);
 

@@ -4,7 +4,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/log.h"
 
@@ -21,9 +23,30 @@ static void log_line(void *context, enum log_level level, const char *line)
     fprintf(stderr, "%s.%03ldZ %s\n", text, now.tv_nsec / 1000000, line);
 }
 
+/* The journal has its own times, and reads a priority of syslog(3) in front. */
+static void journal_line(void *context, enum log_level level, const char *line)
+{
+    static const int priorities[] = {
+        [LOG_ERROR] = 3, [LOG_WARN] = 4, [LOG_INFO] = 6, [LOG_DEBUG] = 7};
+    fprintf(stderr, "<%d>%s\n", priorities[level], line);
+}
+
+/* Children inherit JOURNAL_STREAM, also those whose standard error is a file. */
+static bool logs_to_journal(void)
+{
+    const char *stream = getenv("JOURNAL_STREAM");
+    struct stat status;
+    char own[48];
+    if (!stream || fstat(STDERR_FILENO, &status) < 0)
+        return false;
+    snprintf(own, sizeof own, "%llu:%llu", (unsigned long long)status.st_dev,
+             (unsigned long long)status.st_ino);
+    return strcmp(stream, own) == 0;
+}
+
 void program_log_start(void)
 {
     const char *level = getenv("CFS_LOG");
-    log_set_sink(log_line, NULL);
+    log_set_sink(logs_to_journal() ? journal_line : log_line, NULL);
     log_set_level(level && strcmp(level, "debug") == 0 ? LOG_DEBUG : LOG_INFO);
 }

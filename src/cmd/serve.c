@@ -20,6 +20,7 @@
 #include "cmd/node_admin.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
+#include "cmd/service.h"
 #include "env/linux.h"
 
 enum { READY_TIMEOUT_MS = 60000, GROW_TO = 64, SIZE_MIN = 1 << 30 };
@@ -136,6 +137,24 @@ static struct place wanted_place(const struct command_line *line)
     return (struct place){dir ? dir : default_dir(), command_value(line, "listen")};
 }
 
+/* NULL: it is not installed. */
+static const char *server_program(void)
+{
+    char dir[1024];
+    if (process_program_dir(dir, sizeof dir) < 0)
+        return NULL;
+    const char *path = report_text("%s/claudefsd", dir);
+    if (access(path, X_OK) < 0) /* installed: bin and sbin */
+        path = report_text("%s/../sbin/claudefsd", dir);
+    return access(path, X_OK) == 0 ? path : NULL;
+}
+
+static const char *start_command(const char *dir)
+{
+    return service_exists(dir) ? report_text("systemctl start '%s'", service_name(dir))
+                               : "claudefsd --disk DISK";
+}
+
 static int server_plan(const struct command_line *line, const char *device,
                        const struct place *place, const struct net_addr *seed,
                        struct server *server)
@@ -145,27 +164,35 @@ static int server_plan(const struct command_line *line, const char *device,
     if (!command_size(line, "size", SIZE_MIN, 1024 * TIB, &server->size_bytes) ||
         !join_class(line, &server->dense))
         return EX_USAGE;
+    if (!server_program())
+        return report_error(EX_UNAVAILABLE,
+                            &(struct report){.what = "this machine has no claudefsd",
+                                             .effect = "nothing was changed",
+                                             .fix = "install the package claudefs-server"});
     int result = demo_dir_resolve(place->dir, server->dir);
     if (result == 0)
         result = demo_make_dirs(server->dir);
     if (result < 0)
         return cannot("cannot use the directory of the server", place->dir, result);
     process_read(report_text("%s/pid", server->dir), &process);
-    if (process.state != PROCESS_GONE)
+    if (process.state != PROCESS_GONE || service_runs(server->dir))
         return report_error(
             EX_UNAVAILABLE,
             &(struct report){.what = "a server runs here already",
-                             .where = report_text("%s, process %d", server->dir, process.pid),
+                             .where = process.state == PROCESS_GONE
+                                          ? service_name(server->dir)
+                                          : report_text("%s, process %d", server->dir, process.pid),
                              .effect = "nothing was changed",
                              .fix = "for a second one on this machine: --dir DIR"});
     if (!server->force && serve_address(server->dir))
         return report_error(
             EX_UNAVAILABLE,
-            &(struct report){
-                .what = "this machine has a server already",
-                .where = report_text("%s, at %s", server->dir, serve_address(server->dir)),
-                .effect = "nothing was changed",
-                .fix = "start it: claudefsd --disk DISK; for a second one: --dir DIR"});
+            &(struct report){.what = "this machine has a server already",
+                             .where =
+                                 report_text("%s, at %s", server->dir, serve_address(server->dir)),
+                             .effect = "nothing was changed",
+                             .fix = report_text("start it: %s; for a second one: --dir DIR",
+                                                start_command(server->dir))});
     int exit_code = choose_address(server, seed);
     if (exit_code != EX_OK)
         return exit_code;
@@ -181,26 +208,22 @@ static int server_plan(const struct command_line *line, const char *device,
 
 /* ---- the process ----------------------------------------------------------------------------- */
 
-static int server_start(const struct server *server)
+static int server_spawn(const struct server *server, const char *disk)
 {
-    char dir[1024], text[256] = "it ended, or did not get ready in time";
+    char text[256] = "it ended, or did not get ready in time";
     const char *log = report_text("%s/log", server->dir);
     struct process_ready ready;
-    int result = process_program_dir(dir, sizeof dir);
-    if (result == 0)
-        result = process_ready_open(&ready);
+    int result = process_ready_open(&ready);
     if (result < 0)
         return cannot("cannot start the server", server->disk, result);
-    const char *argv[] = {report_text("%s/claudefsd", dir),
+    const char *argv[] = {server_program(),
                           "--disk",
-                          server->disk,
+                          disk,
                           "--audit",
                           report_text("%s/audit", server->dir),
                           "--ready-fd",
                           report_text("%d", ready.write_fd),
                           NULL};
-    if (access(argv[0], X_OK) < 0) /* installed: bin and sbin */
-        argv[0] = report_text("%s/../sbin/claudefsd", dir);
     const struct process_spawn spawn = {
         .argv = argv, .log_path = log, .ready_write_fd = ready.write_fd};
     int pid = process_spawn(&spawn);
@@ -215,13 +238,30 @@ static int server_start(const struct server *server)
                                                          .fix = report_text("read %s", log)});
 }
 
+static int server_start(const struct server *server)
+{
+    const char *disk = device_lasting_name("/dev/disk", server->disk);
+    const char *link = report_text("%s/device", server->dir);
+    (void)unlink(link); /* of the disk before */
+    if (symlink(disk, link) < 0)
+        return cannot("cannot note the server's disk", link, -errno);
+    return service_is_possible(server->dir, disk) ? service_start(server->dir, disk)
+                                                  : server_spawn(server, disk);
+}
+
 static void print_server(const struct server *server, const struct format_uuid *cluster)
 {
     const char *key = keys_disk_path(cluster);
     printf("  disk     %s\n"
-           "  address  %s\n"
-           "  process  %s/pid, log, audit; after a restart of the machine: claudefsd --disk %s\n",
-           server->disk, server->addrs, server->dir, server->disk);
+           "  address  %s\n",
+           server->disk, server->addrs);
+    if (service_exists(server->dir))
+        printf("  service  %s; it starts at boot, and logs to the journal\n",
+               service_name(server->dir));
+    else
+        printf(
+            "  process  %s/pid, log, audit; after a restart of the machine: claudefsd --disk %s\n",
+            server->dir, server->disk);
     if (key)
         printf("  key      the disk is encrypted: " KEYS_DISK_ADVICE "\n", key);
 }

@@ -6,7 +6,8 @@
  * in the background, from a device or from a file:
  *
  *     DIR/disk       unless a device was named
- *     DIR/log, pid, audit
+ *     DIR/device     a link to the device or file that it serves
+ *     DIR/log, pid, audit     unless it is a service (service.h)
  *     DIR/address    where it serves
  *
  * DIR is /var/lib/claudefs for root, ~/.claudefs/server for others. They return the exit code. */

@@ -7,8 +7,8 @@
  * Picture. The main thread runs target 0 and one watching fiber per other thread. They communicate
  * only over a socket pair:
  *
- *     thread --> main   the result of its start, then the result of its stop (struct report)
- *     main --> thread   one byte: stop
+ *     thread --> main   the result of its start, of each ping, and of its stop (struct report)
+ *     main --> thread   one byte: ping (p), or stop
  *
  * Invariants.
  *  A1 A thread writes nothing that another thread reads. Its options are written before it starts
@@ -34,7 +34,7 @@
 #include "cmd/program_log.h"
 #include "env/linux.h"
 
-enum report_kind { REPORT_STARTED = 1, REPORT_STOPPED = 2 };
+enum report_kind { REPORT_STARTED = 1, REPORT_STOPPED = 2, REPORT_ALIVE = 3 };
 
 struct report_line {
     int kind;
@@ -50,6 +50,7 @@ struct target {
     struct linux_thread *thread;
     bool started;
     bool stopped;
+    bool alive; /* it has answered the last ping */
 };
 
 struct targets {
@@ -85,7 +86,8 @@ static may_yield void target_fiber(void *arg)
     int result = node_start(&target->options, &node);
     report(target, REPORT_STARTED, result);
     if (result == 0) {
-        (void)linux_fd_read(target->own_fd, &order, sizeof order); /* whatever comes: the end */
+        while (linux_fd_read(target->own_fd, &order, sizeof order) == 1 && order == 'p')
+            report(target, REPORT_ALIVE, 0);
         report(target, REPORT_STOPPED, node_stop(node));
     }
     linux_reactor_stop(run->reactor);
@@ -118,6 +120,7 @@ static may_yield void watch_fiber(void *arg)
     while (linux_fd_read(target->main_fd, &line, sizeof line) == sizeof line) {
         target->started |= line.kind == REPORT_STARTED;
         target->stopped |= line.kind == REPORT_STOPPED;
+        target->alive |= line.kind == REPORT_ALIVE;
         if (line.result < 0 && targets->result == 0)
             targets->result = line.result;
         waitq_wake_all(&targets->news);
@@ -172,6 +175,17 @@ int targets_wait_started(struct targets *targets)
             (void)waitq_wait(&targets->news, 0); /* a start has its own deadlines */
     }
     return targets->result;
+}
+
+void targets_ping(struct targets *targets)
+{
+    for (uint32_t i = 0; i < targets->count && !targets->stopping; i++) {
+        struct target *target = &targets->list[i];
+        target->alive = false;
+        (void)send(target->main_fd, "p", 1, MSG_NOSIGNAL); /* fails if it has ended: A2 */
+        while (!target->alive)
+            (void)waitq_wait(&targets->news, 0); /* the caller's watchdog is the deadline */
+    }
 }
 
 int targets_stop(struct targets *targets)

@@ -17,6 +17,8 @@ struct targets;
 must_check int targets_start(const struct node_options *first, struct targets **ret_targets);
 /* Wait until all listen. 0, or the first error (which has been logged). */
 may_yield must_check int targets_wait_started(struct targets *targets);
+/* Wait until the reactor of each has made a turn. For ever, if one hangs. One caller at a time. */
+may_yield void targets_ping(struct targets *targets);
 /* End all in order: flush and close their stores. 0, or the first error. */
 may_yield must_check int targets_stop(struct targets *targets);
 

@@ -436,6 +436,8 @@ static void serve_files(struct node *node)
 static may_yield int start_steps(struct node *node)
 {
     int result = open_storage(node, false);
+    if (result == 0 && node->options.opened)
+        result = node->options.opened();
     if (result < 0)
         return result;
     const struct map_node *self = own_entry(node);

@@ -103,6 +103,9 @@ struct node_options {
     uint64_t incarnation;    /* of the process, the same for all its nodes; 0: a new one */
     uint64_t scrub_rate;     /* bytes per second; 0: no scrubs by themselves */
     uint64_t scrub_every_ns; /* from the end of one to the start of the next */
+    /* The disk is open. No thread has been started, and nobody can connect yet. An error ends the
+     * start. May be NULL. */
+    int (*opened)(void);
     /* This incarnation must not go on. why: -ERR_NO_LEASE: it was silent too long and has been
      * declared dead; it has to be started anew. -ERR_FENCED: its device failed; the process has to
      * end, so that its groups move to others. -ENOENT: the cluster has removed this node: the

@@ -1,0 +1,6 @@
+# systemd reads lib/ under /usr and /usr/local, whatever libdir is.
+configure_file(input: 'systemd/claudefsd@.service.in', output: 'claudefsd@.service',
+  configuration: {'sbindir': get_option('prefix') / get_option('sbindir')},
+  install_dir: 'lib/systemd/system')
+install_data('systemd/sysusers.conf', rename: 'claudefs.conf', install_dir: 'lib/sysusers.d')
+install_data('systemd/tmpfiles.conf', rename: 'claudefs.conf', install_dir: 'lib/tmpfiles.d')

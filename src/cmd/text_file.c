@@ -1,0 +1,43 @@
+/* SPDX-License-Identifier: MIT */
+#include "cmd/text_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cmd/report.h"
+
+/* The name of a new file is durable when its directory is. */
+static int sync_folder(const char *path)
+{
+    const char *name = strrchr(path, '/');
+    const char *parent = name ? report_text("%.*s/", (int)(name - path), path) : ".";
+    int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int result = fd < 0 || fsync(fd) < 0 ? -errno : 0;
+    if (fd >= 0)
+        close(fd);
+    return result;
+}
+
+int text_file_write(const char *path, const char *text, uint32_t mode)
+{
+    const char *part = report_text("%s.part", path);
+    (void)unlink(part);
+    int fd = open(part, O_CREAT | O_EXCL | O_WRONLY | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return -errno;
+    size_t bytes = strlen(text);
+    bool done = write(fd, text, bytes) == (ssize_t)bytes && fchmod(fd, mode) == 0 && fsync(fd) == 0;
+    int result = done ? 0 : -EIO;
+    close(fd);
+    if (result == 0 && rename(part, path) < 0)
+        result = -errno;
+    if (result == 0)
+        result = sync_folder(path);
+    if (result < 0)
+        (void)unlink(part);
+    return result;
+}
