@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "cmd/command.h"
+#include "cmd/complete.h"
 #include "cmd/copies_admin.h"
 #include "cmd/demo.h"
 #include "cmd/device.h"
@@ -595,23 +596,6 @@ static void print_overview(FILE *out)
     fprintf(out, "\n\"claudefs COMMAND --help\" says more. First time here: claudefs demo up\n");
 }
 
-/* The command that argv begins with; *ret_words: how many words name it. */
-static const struct command *find(int argc, char **argv, int *ret_words)
-{
-    for (size_t i = 0; i < ARRAY_COUNT(commands); i++) {
-        const char *name = commands[i].name;
-        const char *space = strchr(name, ' ');
-        size_t first = space ? (size_t)(space - name) : strlen(name);
-        if (strlen(argv[1]) != first || strncmp(name, argv[1], first) != 0)
-            continue;
-        if (!space || (argc > 2 && strcmp(space + 1, argv[2]) == 0)) {
-            *ret_words = space ? 2 : 1;
-            return &commands[i];
-        }
-    }
-    return NULL;
-}
-
 /* "node" alone, say, stands for several commands. */
 static int unknown(const char *word)
 {
@@ -647,7 +631,10 @@ int main(int argc, char **argv)
         print_overview(stdout);
         return EX_OK;
     }
-    const struct command *command = find(argc, argv, &words);
+    if (strcmp(argv[1], "--complete") == 0)
+        return complete(commands, ARRAY_COUNT(commands), argc - 2, argv + 2);
+    const struct command *command =
+        command_find(commands, ARRAY_COUNT(commands), argc - 1, argv + 1, &words);
     if (!command)
         return unknown(argv[1]);
     return command_run("claudefs", command, argc - words, argv + words);

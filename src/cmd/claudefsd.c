@@ -15,6 +15,7 @@
 #include "base/log.h"
 #include "cmd/audit.h"
 #include "cmd/command.h"
+#include "cmd/complete.h"
 #include "cmd/device_find.h"
 #include "cmd/device_probe.h"
 #include "cmd/demo_dir.h"
@@ -417,5 +418,7 @@ static const struct command claudefsd = {
 
 int main(int argc, char **argv)
 {
+    if (argc > 1 && strcmp(argv[1], "--complete") == 0)
+        return complete(&claudefsd, 1, argc - 2, argv + 2);
     return command_run("claudefsd", &claudefsd, argc, argv);
 }

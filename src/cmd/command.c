@@ -92,13 +92,32 @@ static int row_of_answer(const struct command *command, int answer)
     return -1;
 }
 
-/* The word for the argument at this place, from 0. */
-static const char *argument_name(const struct command *command, int place)
+const char *command_argument_name(const struct command *command, int place)
 {
     const char *at = command->arguments;
     for (; place > 0 && strchr(at, ' '); place--)
         at = strchr(at, ' ') + 1;
     return report_text("%.*s", (int)strcspn(at, " "), at);
+}
+
+const struct command *command_find(const struct command *commands, size_t command_count,
+                                   int word_count, char **words, int *ret_used)
+{
+    for (size_t i = 0; i < command_count; i++) {
+        int used = 0;
+        const char *rest = commands[i].name;
+        for (; *rest && used < word_count; used++) {
+            size_t bytes = strcspn(rest, " ");
+            if (strlen(words[used]) != bytes || strncmp(rest, words[used], bytes) != 0)
+                break;
+            rest += bytes + (rest[bytes] == ' ');
+        }
+        if (*rest == '\0') {
+            *ret_used = used;
+            return &commands[i];
+        }
+    }
+    return NULL;
 }
 
 int command_run(const char *program, const struct command *command, int argc, char **argv)
@@ -129,7 +148,7 @@ int command_run(const char *program, const struct command *command, int argc, ch
     if (line.count < command->min_arguments)
         return usage_error(
             program, command,
-            report_text("an argument is missing: %s", argument_name(command, line.count)));
+            report_text("an argument is missing: %s", command_argument_name(command, line.count)));
     if (command->max_arguments >= 0 && line.count > command->max_arguments)
         return usage_error(
             program, command,
@@ -139,7 +158,7 @@ int command_run(const char *program, const struct command *command, int argc, ch
 
 bool command_takes_path(const struct command_line *line, int place)
 {
-    return strstr(argument_name(line->command, place), "PATH") != NULL;
+    return strstr(command_argument_name(line->command, place), "PATH") != NULL;
 }
 
 const char *command_value(const struct command_line *line, const char *name)

@@ -2,8 +2,8 @@
 #ifndef CFS_CMD_COMMAND_H
 #define CFS_CMD_COMMAND_H
 
-/* A program's subcommands as tables: parsing, --help and the check of the man pages derive from
- * the same rows. */
+/* A program's subcommands as tables: parsing, --help, completion and the check of the man pages
+ * derive from the same rows. */
 
 #include "base/defs.h"
 
@@ -37,11 +37,16 @@ struct command_line {
     char **arguments;
 };
 
+/* The command of a table that the words begin with, or NULL. *ret_used: how many words name it. */
+const struct command *command_find(const struct command *commands, size_t command_count,
+                                   int word_count, char **words, int *ret_used);
 /* Parse argv (argv[0] is skipped) by the command's table and run it. Returns the exit code.
  * program: "claudefs", for texts. */
 int command_run(const char *program, const struct command *command, int argc, char **argv);
 void command_help(const char *program, const struct command *command);
 
+/* The word of --help for the argument at this place, from 0. */
+const char *command_argument_name(const struct command *command, int place);
 /* Is the argument at this place, from 0, a path by the command's table? */
 bool command_takes_path(const struct command_line *line, int place);
 /* The value of an option: NULL if it was not given, "" for a flag. */
