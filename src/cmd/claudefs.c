@@ -111,6 +111,8 @@ static const struct command_option snapshot_restore_options[] = {
     OPTIONS_END};
 static const struct command_option mount_options[] = {
     {"options", 'o', "LIST", "mount options, separated by commas"},
+    {"fstab", 0, NULL,
+     "also mount at each boot: make PATH, and add or replace its line in /etc/fstab"},
     {"show", 0, "PATH", "mount nothing; print what is in force at the mount that PATH lies in"},
     {"foreground", 'f', NULL, "do not go to the background"},
     {"log", 0, "PATH", "write the log there (default: nowhere)"},
@@ -234,7 +236,8 @@ static const struct command commands[] = {
     {"init", "[DEVICE]", "Make a cluster whose first server is this machine",
      "The server runs in the background. It keeps its data on DEVICE, else on the largest disk of\n"
      "this machine that is blank and that nobody uses, else in a file (--dir). A device on which\n"
-     "there is anything is refused. Further machines join with claudefs join.",
+     "there is anything is refused. Further machines join with claudefs join.\n"
+     "If systemd runs and ClaudeFS is installed, the server is a service, and starts at boot.",
      "claudefs init /dev/nvme1n1", init_options, 0, 1, command_init},
     {"join", "TOKEN [DEVICE]", "Make this machine a server of a cluster that runs",
      "claudefs node add prints the token, which is good for ten minutes.",
@@ -529,6 +532,8 @@ static const struct command commands[] = {
      "root=PATH: mount that directory of the cluster, as if it were the root: a volume, for "
      "example.\n"
      "private: for the user who mounts only. log=PATH. channels=N: device descriptors (1).\n"
+     "In fstab and for mount(8), which has its own \"private\", write no_allow_other.\n"
+     "key=FILE: use this key, and no other.\n"
      "idmap: the mount may be mounted again with other user numbers, as containers do it.\n"
      "inode32: inode numbers of 32 bits, for old 32-bit programs, whose stat fails with EOVERFLOW "
      "else.\n"
@@ -541,7 +546,8 @@ static const struct command commands[] = {
      "So do relatime (the default), noatime and nodiratime, but a remount does not change them, "
      "and\n"
      "strictatime means relatime. The options for fstab are accepted: nofail, _netdev, noauto, "
-     "x-*. user has no effect: root mounts.\n"
+     "x-*.\n"
+     "With user, whoever owns PATH and has a key can mount it.\n"
      "\n"
      "/sbin/mount.claudefs, a link to claudefs, makes mount -t claudefs ADDR PATH do the same, "
      "and\n"

@@ -24,11 +24,13 @@
 #include "cmd/device_find.h"
 #include "cmd/key_rights.h"
 #include "cmd/format.h"
+#include "cmd/fstab.h"
 #include "cmd/mount_options.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
 #include "cmd/service.h"
 #include "cmd/session.h"
+#include "cmd/text_file.h"
 #include "cmd/volume_setting.h"
 
 /* ---- command lines -------------------------------------------------------------------------- */
@@ -450,6 +452,46 @@ static void test_unit_names(void **state)
     assert_string_equal(service_escape("/"), "-");
 }
 
+static void assert_file(const char *path, const char *wanted)
+{
+    char text[512] = "";
+    FILE *file = fopen(path, "re");
+    assert_non_null(file);
+    assert_int_equal(fread(text, 1, sizeof text - 1, file), strlen(wanted));
+    assert_int_equal(fclose(file), 0);
+    assert_string_equal(text, wanted);
+}
+
+static void test_fstab(void **state)
+{
+    char top[] = "/tmp/claudefs-cmd-XXXXXX";
+    const char *places[FSTAB_PLACES_MAX];
+    const struct fstab_line line = {"h:1", "/a b", "ro"};
+    assert_non_null(mkdtemp(top));
+    const char *path = report_text("%s/fstab", top), *link = report_text("%s/link", top);
+    assert_int_equal(fstab_put(path, &line, true), 1);
+    assert_int_equal(access(path, F_OK), -1);
+    assert_int_equal(text_file_write(path,
+                                     "# x /a\\040b claudefs\nx /a\\040b/ fuse.claudefs\nx /a ext4\n"
+                                     "y /a\\040b claudefs rw\nz /a\\040bc claudefs\nbroken",
+                                     0644),
+                     0);
+    assert_int_equal(symlink("fstab", link), 0);
+    assert_int_equal(fstab_put(link, &line, false), 1);
+    assert_int_equal(fstab_put(path, &line, false), 0);
+    assert_int_equal(fstab_put(path, &(struct fstab_line){"h:1", "/a", "ro"}, false), -EEXIST);
+    assert_file(path, "# x /a\\040b claudefs\nh:1 /a\\040b claudefs ro 0 0\nx /a ext4\n"
+                      "z /a\\040bc claudefs\nbroken");
+    assert_int_equal(fstab_places(path, places), 2);
+    assert_string_equal(places[0], "/a b");
+    assert_int_equal(fstab_clear(path), 1);
+    assert_file(path, "# x /a\\040b claudefs\nx /a ext4\nbroken");
+    assert_int_equal(truncate(path, 4096), 0);
+    assert_int_equal(fstab_put(path, &line, false),
+                     -EINVAL); /* it would lose what follows a zero */
+    assert_int_equal(system(report_text("rm -r %s", top)), 0);
+}
+
 static void test_default_memory(void **state)
 {
     assert_int_equal(cluster_default_memory(1, 8 * GIB, 16 * GIB), 256 * MIB);
@@ -467,6 +509,7 @@ int main(void)
         cmocka_unit_test(test_texts),          cmocka_unit_test(test_devices),
         cmocka_unit_test(test_rights),         cmocka_unit_test(test_volume_settings),
         cmocka_unit_test(test_lasting_names),  cmocka_unit_test(test_unit_names),
+        cmocka_unit_test(test_fstab),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -152,7 +152,13 @@ int command_mount(const struct command_line *line)
                                                            : "an argument is missing: ADDR or PATH",
                                              .effect = "nothing was done",
                                              .fix = "claudefs mount --help says more"});
-    const char *path = absolute(line->arguments[1]);
+    const bool fstab = command_flag(line, "fstab");
+    if (fstab && (command_flag(line, "foreground") || command_value(line, "source")))
+        return report_error(
+            EX_USAGE,
+            &(struct report){.what = "--fstab goes with neither --foreground nor --source",
+                             .effect = "nothing was done"});
+    const char *path = fstab ? line->arguments[1] : absolute(line->arguments[1]);
     if (!path)
         return EX_NOINPUT;
     const char *source = command_value(line, "source");
@@ -178,7 +184,7 @@ int command_mount(const struct command_line *line)
         .log_path = command_value(line, "log"),
         .pid_path = command_value(line, "pid-file"),
     };
-    return mount_start(&start);
+    return fstab ? mount_start_for_good(&start) : mount_start(&start);
 }
 
 int command_umount(const struct command_line *line)

@@ -16,6 +16,8 @@ struct mount_start {
 /* Start the FUSE process in the background; returns when the mount is usable. 0 or an exit code
  * after a report. */
 must_check int mount_start(const struct mount_start *start);
+/* The same, and a line in /etc/fstab. path need not exist. Done already is no error. */
+must_check int mount_start_for_good(const struct mount_start *start);
 
 /* As a helper of mount(8), for `mount -t claudefs` and /etc/fstab: argv is that of
  * mount.claudefs. Returns an exit code of mount(8). */

@@ -29,6 +29,7 @@ enum kind {
     COHERENCE,
     CHANNELS,
     LOG,
+    KEY,
     ROOT,
 };
 
@@ -89,6 +90,7 @@ static const struct {
     {"sloppy", .kind = SLOPPY},
     {"inode32", .kind = INODE32},
     {"private", .kind = PRIVATE},
+    {"no_allow_other", .kind = PRIVATE}, /* mount(8) keeps "private" for itself */
     {"allow_other", .kind = PUBLIC},
     {"idmap", .kind = IDMAP},
     {"hard", .kind = HARD},
@@ -96,6 +98,7 @@ static const struct {
     {"coherence", COHERENCE, .has_value = true},
     {"channels", CHANNELS, .has_value = true},
     {"log", LOG, .has_value = true},
+    {"key", KEY, .has_value = true},
     {"root", ROOT, .has_value = true},
 };
 
@@ -146,6 +149,9 @@ static bool take(struct mount_options *options, enum kind kind, const char *valu
         return options->channels >= 1 && options->channels <= CHANNELS_MAX;
     case LOG:
         options->log_path = report_text("%s", value);
+        return value[0] == '/';
+    case KEY:
+        options->key_path = report_text("%s", value);
         return value[0] == '/';
     case ROOT:
         options->root = report_text("%s", value);

@@ -12,6 +12,7 @@ struct mount_options {
     bool remount;           /* change the flags of the mount that is there */
     bool sloppy;            /* unknown options, from here on, are no error */
     const char *log_path;   /* NULL: none was given */
+    const char *key_path;   /* NULL: the keys of this user (keys.h) */
     bool inode32;           /* programs see inode numbers of 32 bits */
     bool private_mount;     /* only for the user who mounts */
     bool idmap;             /* fuse_options.idmap */

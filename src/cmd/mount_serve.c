@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sysexits.h>
@@ -217,6 +218,8 @@ int mount_serve(const struct mount_serve *serve)
     int result = session_parse_seeds(serve->addresses, &serving.seeds, &why);
     if (result == 0)
         result = mount_options_parse(serve->options, &serving.options, &why);
+    if (result == 0 && serving.options.key_path)
+        setenv("CLAUDEFS_KEY", serving.options.key_path, 1);
     program_log_start();
     signal(SIGPIPE, SIG_IGN);
     if (result == 0)

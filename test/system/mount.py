@@ -11,34 +11,7 @@ import time
 
 import cluster
 from cluster import CLAUDEFS, SKIPPED, Cluster, Failure, check, run, wait_for
-
-NOBODY = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"]
-
-
-def mounts(path):
-    """[(source, set of options)] of what is mounted there."""
-    with open("/proc/mounts") as table:
-        rows = [line.split() for line in table]
-    return [(row[0], set(row[3].split(","))) for row in rows if row[1] == path]
-
-
-def enter_namespace():
-    if os.environ.get("CLAUDEFS_TEST_NAMESPACE"):
-        return
-    enter = ["unshare", "--mount", "--propagation", "private"]
-    if os.geteuid() != 0 or subprocess.run([*enter, "true"], check=False).returncode != 0:
-        print("needs root and mount namespaces: skipped")
-        sys.exit(SKIPPED)
-    os.environ["CLAUDEFS_TEST_NAMESPACE"] = "1"
-    os.execvp(enter[0], [*enter, sys.executable, *sys.argv])
-
-
-def install_helper(demo):
-    sbin = os.path.join(demo.scratch, "sbin")
-    os.mkdir(sbin)
-    for name in ("mount.claudefs", "mount.fuse.claudefs"):
-        os.symlink(CLAUDEFS, os.path.join(sbin, name))
-    run("mount", "--bind", sbin, os.path.realpath("/sbin"))
+from own_mounts import NOBODY, enter_namespace, home_of_nobody, install_helper, mounts
 
 
 def options(addresses, mnt):
@@ -151,18 +124,8 @@ def show(addresses, mnt, scratch):
 def user(demo):
     """An ordinary user's cluster: mounted by fusermount3, whose options have commas between them, as
     addresses do; and the user may write in it."""
-    device = os.path.join(demo.scratch, "fuse")
-    os.mknod(device, 0o20666, os.stat("/dev/fuse").st_rdev)
-    os.chmod(device, 0o666)
-    run("mount", "--bind", device, "/dev/fuse")
-    os.chmod(demo.base, 0o755)
-    home = os.path.join(demo.scratch, "home")
-    os.mkdir(home)
-    os.chown(home, 65534, 65534)
-    can = subprocess.run([*NOBODY, "sh", "-c", f"test -x {CLAUDEFS} && exec 3<>/dev/fuse"],
-                         capture_output=True, check=False)
-    if can.returncode != 0:
-        cluster.note("users cannot run claudefs or open /dev/fuse here: not tried")
+    home = home_of_nobody(demo)
+    if not home:
         return
     tool = [*NOBODY, "env", f"XDG_STATE_HOME={home}", CLAUDEFS]  # with keys of his own
     address = demo.status()["nodes"][0]["addr"]

@@ -1,0 +1,71 @@
+# SPDX-License-Identifier: MIT
+"""A mount namespace in which a test may change /sbin, /etc and /dev/fuse."""
+import os
+import subprocess
+import sys
+
+import cluster
+from cluster import CLAUDEFS, SKIPPED, run
+
+NOBODY = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"]
+
+
+def mounts(path):
+    """[(source, set of options)] of what is mounted there."""
+    with open("/proc/mounts") as table:
+        rows = [line.split() for line in table]
+    return [(row[0], set(row[3].split(","))) for row in rows if row[1] == path]
+
+
+def detach_all():
+    for place in run("findmnt", "-ln", "-t", "fuse.claudefs", "-o", "TARGET", ok=None).splitlines():
+        run("umount", "--no-canonicalize", "--no-mtab", "--lazy", place, ok=None)
+
+
+def enter_namespace():
+    if os.environ.get("CLAUDEFS_TEST_NAMESPACE"):
+        detach_all()  # copies of other tests' mounts would keep their processes alive
+        return
+    enter = ["unshare", "--mount", "--propagation", "private"]
+    if os.geteuid() != 0 or subprocess.run([*enter, "true"], check=False).returncode != 0:
+        print("needs root and mount namespaces: skipped")
+        sys.exit(SKIPPED)
+    os.environ["CLAUDEFS_TEST_NAMESPACE"] = "1"
+    os.execvp(enter[0], [*enter, sys.executable, *sys.argv])
+
+
+def install_helper(demo):
+    sbin = os.path.join(demo.scratch, "sbin")
+    os.mkdir(sbin)
+    for name in ("mount.claudefs", "mount.fuse.claudefs"):
+        os.symlink(CLAUDEFS, os.path.join(sbin, name))
+    run("mount", "--bind", sbin, os.path.realpath("/sbin"))
+
+
+def own_etc(scratch):
+    """A copy lies over /etc, with an empty fstab and no keys. This machine's systemd is hidden."""
+    etc = os.path.join(scratch, "etc")
+    run("cp", "-a", "/etc", etc, ok=(0, 1))  # files of other tests come and go there
+    run("rm", "-rf", etc + "/claudefs", etc + "/fstab")
+    run("touch", etc + "/fstab")
+    run("mount", "--bind", etc, "/etc")
+    if os.path.isdir("/run/systemd"):
+        run("mount", "-t", "tmpfs", "none", "/run/systemd")
+
+
+def home_of_nobody(demo):
+    """Lets an ordinary user mount. A directory of his, or None if he cannot."""
+    device = os.path.join(demo.scratch, "fuse")
+    os.mknod(device, 0o20666, os.stat("/dev/fuse").st_rdev)
+    os.chmod(device, 0o666)
+    run("mount", "--bind", device, "/dev/fuse")
+    os.chmod(demo.base, 0o755)
+    home = os.path.join(demo.scratch, "home")
+    os.mkdir(home)
+    os.chown(home, 65534, 65534)
+    can = subprocess.run([*NOBODY, "sh", "-c", f"test -x {CLAUDEFS} && exec 3<>/dev/fuse"],
+                         capture_output=True, check=False)
+    if can.returncode != 0:
+        cluster.note("users cannot run claudefs or open /dev/fuse here: not tried")
+        return None
+    return home
