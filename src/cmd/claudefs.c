@@ -27,6 +27,7 @@
 #include "cmd/status.h"
 #include "cmd/tier_admin.h"
 #include "cmd/trash_admin.h"
+#include "cmd/uninstall.h"
 #include "cmd/volume_admin.h"
 
 #define OPTIONS_END                                                                                \
@@ -168,6 +169,15 @@ static const struct command_option join_options[] = {
     OPTIONS_END,
 };
 
+static const struct command_option uninstall_options[] = {
+    {"dir", 0, "DIR", "only the server in DIR, and no mounts or keys"},
+    {"cluster", 0, "ADDR,...", "other servers of its cluster, if it does not run any more"},
+    {"dry-run", 0, NULL, "change nothing; show what would go"},
+    {"yes", 0, NULL, "do not ask"},
+    {"force", 0, NULL, "also if the cluster loses copies, or files"},
+    OPTIONS_END,
+};
+
 static const struct command_option bucket_add_options[] = {
     {"bucket", 0, "BUCKET", "the bucket's name in the store (default: NAME)"},
     {"backup", 0, "TIME",
@@ -242,6 +252,11 @@ static const struct command commands[] = {
     {"join", "TOKEN [DEVICE]", "Make this machine a server of a cluster that runs",
      "claudefs node add prints the token, which is good for ten minutes.",
      "claudefs join cfs1.TOKEN /dev/nvme1n1", join_options, 1, 2, command_join},
+    {"uninstall", "", "Remove this machine's server, its data, mounts and keys",
+     "It shows what will go, and asks. It refuses a server that its cluster still needs: drain it\n"
+     "first (claudefs node drain). A drained one leaves the cluster, and its disks are erased.\n"
+     "Services and lines of /etc/fstab go, too. The programs stay.",
+     "claudefs uninstall --dry-run", uninstall_options, 0, 0, command_uninstall},
     {"status", "", "Show the health of a cluster",
      "The exit code is 0 (ok), 1 (warn: works, but something is to be looked at) or 2 (error).",
      "claudefs status --json", status_options, 0, 0, command_status},

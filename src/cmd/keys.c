@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -93,6 +94,32 @@ void keys_forget(const struct format_uuid *cluster)
     (void)rmdir(folder()); /* if it was the last one */
     if (rmdir(disks_folder()) == 0 && strcmp(disks_folder(), MACHINE) == 0)
         (void)rmdir(MACHINE_TOP);
+}
+
+uint32_t keys_list(const char *ret_paths[KEYS_LISTED_MAX])
+{
+    glob_t found = {0};
+    (void)glob(report_text("%s/*" SUFFIX, folder()), 0, NULL, &found); /* there may be none */
+    if (geteuid() == 0)
+        (void)glob(MACHINE "/*" SUFFIX, GLOB_APPEND, NULL, &found);
+    uint32_t count = (uint32_t)MIN(found.gl_pathc, (size_t)KEYS_LISTED_MAX);
+    for (uint32_t i = 0; i < count; i++)
+        ret_paths[i] = report_text("%s", found.gl_pathv[i]);
+    globfree(&found);
+    return count;
+}
+
+const char *keys_remove_folders(void)
+{
+    const char *const folders[] = {folder(), MACHINE};
+    const char *kept = NULL;
+    for (uint32_t i = 0; i < (geteuid() == 0 ? 2u : 1u); i++) {
+        const char *path = folders[i];
+        if (rmdir(path) < 0 && errno != ENOENT)
+            kept = path;
+        (void)rmdir(report_text("%.*s", (int)(strrchr(path, '/') - path), path)); /* if empty */
+    }
+    return kept;
 }
 
 /* ---- of disks -------------------------------------------------------------------------------- */

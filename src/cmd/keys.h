@@ -27,6 +27,11 @@ void keys_forget(const struct format_uuid *cluster);
 const char *keys_path(const struct format_uuid *cluster);
 /* Have the running reactor use this user's keys. -ENOKEY: there is none. */
 must_check int keys_use(void);
+/* The files with this user's keys of clusters; for root, the machine's too. Their number. */
+enum { KEYS_LISTED_MAX = 128 };
+uint32_t keys_list(const char *ret_paths[KEYS_LISTED_MAX]);
+/* Remove their folders, if these are empty. One that stays, or NULL. */
+const char *keys_remove_folders(void);
 /* For reactors that open disks. */
 extern const struct disk_keyring keys_of_disks;
 /* The file with the disk key of a cluster that this user has made or joined; NULL: there is none.

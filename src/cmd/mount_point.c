@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <mntent.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -67,6 +68,24 @@ bool mount_present(const char *path)
         present = ours && strcmp(place, path) == 0;
     fclose(table);
     return present;
+}
+
+uint32_t mount_list(const char *ret_places[MOUNTS_MAX])
+{
+    const char *own = report_text("user_id=%u", geteuid());
+    const struct mntent *entry;
+    uint32_t count = 0;
+    FILE *table = setmntent("/proc/self/mounts", "re");
+    while (table && count < MOUNTS_MAX && (entry = getmntent(table))) {
+        if (strcmp(entry->mnt_type, "fuse.claudefs") != 0 ||
+            (geteuid() != 0 && !hasmntopt(entry, own)))
+            continue;
+        memmove(ret_places + 1, ret_places, count++ * sizeof *ret_places);
+        ret_places[0] = report_text("%s", entry->mnt_dir);
+    }
+    if (table)
+        endmntent(table);
+    return count;
 }
 
 /* ---- asking its process --------------------------------------------------------------------- */

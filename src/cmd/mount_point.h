@@ -16,6 +16,9 @@ enum mount_state {
 
 /* Is a ClaudeFS mounted there? Does not touch the mount itself. */
 bool mount_present(const char *path);
+/* The places of all that this user may unmount, the newest first. Their number. */
+enum { MOUNTS_MAX = 256 };
+uint32_t mount_list(const char *ret_places[MOUNTS_MAX]);
 /* Where a path enters a ClaudeFS. */
 struct mount_at {
     char place[PATH_MAX]; /* of the mount */

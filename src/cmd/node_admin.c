@@ -20,6 +20,7 @@
 
 enum { SEEDS_TOLD = 8 }; /* at least so many addresses go with a token, if there are */
 #define CHANGE_TIMEOUT_NS (15 * NS_PER_S)
+#define SETTLE_NS         (2 * NS_PER_S)
 #define WATCH_PERIOD_NS   (250 * NS_PER_MS)
 
 /* One conversation with the cluster. */
@@ -34,6 +35,7 @@ struct talk {
     bool alone; /* it is about that device, and not about its node */
     struct join_token token;
     uint32_t next_node;
+    struct node_standing standing;
 };
 
 static may_yield int talk_act(void *context, struct map_client *map)
@@ -326,14 +328,26 @@ static uint32_t most_needed(const struct map_view *view, const char **ret_what)
     return has_more ? servers : most;
 }
 
+/* A node that has not seen this version of the map yet counts as one that has parts left. */
+static may_yield void packs_left_settled(const struct talk *talk, uint32_t host, uint64_t version,
+                                         struct status_left *ret_left)
+{
+    const uint64_t deadline_ns = env_now_ns() + SETTLE_NS;
+    for (;;) {
+        status_packs_left(&talk->seeds, host, talk->alone ? talk->node : 0, version, ret_left);
+        if (ret_left->cells == 0 || env_now_ns() >= deadline_ns)
+            return;
+        fiber_sleep(WATCH_PERIOD_NS);
+    }
+}
+
 /* Would the removal take away what packed files need? EX_OK, or the exit code after a report. */
 static may_yield int check_packs(const struct talk *talk, const struct map_view *view)
 {
     struct status_left left;
     if (talk->intent != MAP_NODE_REMOVE)
         return EX_OK;
-    status_packs_left(&talk->seeds, talk->host, talk->alone ? talk->node : 0, view->header->version,
-                      &left);
+    packs_left_settled(talk, talk->host, view->header->version, &left);
     struct report report = {.what = report_text("cannot remove node %s", talk->node_text),
                             .effect = "nothing was changed"};
     if (left.cells > 0) {
@@ -401,10 +415,72 @@ int command_node_remove(const struct command_line *line)
                         .wait = true};
     int exit_code = talk_run(line, &talk);
     struct demo demo;
-    if (exit_code != EX_OK || talk.alone || command_value(line, "cluster"))
+    const char *addresses;
+    if (exit_code != EX_OK || talk.alone)
         return exit_code;
-    exit_code = demo_dir_require(command_value(line, "dir"), &demo);
-    return exit_code == EX_OK ? demo_node_forget(&demo, talk.host) : exit_code;
+    exit_code = session_addresses(line, &demo, &addresses);
+    return exit_code == EX_OK && demo.node_count > 0 ? demo_node_forget(&demo, talk.host)
+                                                     : exit_code;
+}
+
+/* ---- for uninstall --------------------------------------------------------------------------- */
+
+static bool is_on_this_machine(const struct map_node *node)
+{
+    struct net_addrs addrs;
+    map_node_addrs(node, &addrs);
+    addrs.at[0].port = 0;
+    return join_addr_try(&addrs.at[0]) == 0;
+}
+
+static may_yield int act_standing(struct talk *talk, struct map_client *map)
+{
+    struct node_standing *standing = &talk->standing;
+    const struct map_view *view = map_client_view(map);
+    const struct map_node *node =
+        talk->node ? map_view_node(view, talk->node)
+                   : map_node_at(view->nodes, view->header->node_count, &talk->seeds.addrs[0]);
+    if (!node && !talk->node)
+        return no_such_node(talk->seeds.text);
+    standing->cluster = view->header->cluster;
+    standing->host = node ? node->host : 0;
+    standing->further = node && node->target != 0;
+    standing->needed = node && !map_node_is_drained(view, node->id);
+    for (uint32_t i = 0; i < view->header->node_count; i++) {
+        const struct map_node *other = &view->nodes[i];
+        if (other->host == standing->host || other->target != 0)
+            continue;
+        standing->other_hosts++;
+        if (is_on_this_machine(other))
+            standing->neighbour = report_text("%s", other->name);
+    }
+    if (node && !standing->needed) {
+        struct status_left left;
+        packs_left_settled(talk, standing->host, view->header->version, &left);
+        standing->needed = left.cells > 0;
+    }
+    return EX_OK;
+}
+
+int node_ask_standing(const char *addrs, uint32_t target, struct node_standing *ret_standing)
+{
+    struct talk talk = {.act = act_standing, .node = target};
+    int exit_code = session_seeds_at(addrs, &talk.seeds);
+    if (exit_code == EX_OK)
+        exit_code = talk_go(&talk);
+    if (exit_code == EX_OK)
+        *ret_standing = talk.standing;
+    return exit_code;
+}
+
+int node_remove(const char *addrs, uint32_t host)
+{
+    struct talk talk = {.act = act_change,
+                        .node_text = report_text("%u", host),
+                        .intent = MAP_NODE_REMOVE,
+                        .wait = true};
+    int exit_code = session_seeds_at(addrs, &talk.seeds);
+    return exit_code == EX_OK ? talk_go(&talk) : exit_code;
 }
 
 /* ---- demo add -------------------------------------------------------------------------------- */

@@ -16,4 +16,20 @@ int command_demo_add(const struct command_line *line);
 must_check int node_invite_device(const char *addrs, struct join_token *ret_token,
                                   uint32_t *ret_host);
 
+/* What a cluster says of one of its servers. */
+struct node_standing {
+    struct format_uuid cluster;
+    uint32_t host;         /* 0: it has been removed */
+    uint32_t other_hosts;  /* how many there are */
+    bool further;          /* what was asked about is not the first device of its host */
+    bool needed;           /* it is not drained */
+    const char *neighbour; /* the name of another one on this machine, or NULL */
+};
+/* Ask the cluster at addrs about a target. 0: the one that has the first of these addresses. The
+ * exit code. */
+must_check int node_ask_standing(const char *addrs, uint32_t target,
+                                 struct node_standing *ret_standing);
+/* As claudefs node remove. The exit code. */
+must_check int node_remove(const char *addrs, uint32_t host);
+
 #endif

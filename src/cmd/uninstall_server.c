@@ -1,0 +1,225 @@
+/* SPDX-License-Identifier: MIT */
+#include "cmd/uninstall_server.h"
+
+#include <errno.h>
+#include <glob.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sysexits.h>
+#include <unistd.h>
+
+#include "base/errors.h"
+#include "cmd/device_probe.h"
+#include "cmd/process.h"
+#include "cmd/report.h"
+#include "cmd/serve.h"
+#include "cmd/service.h"
+#include "env/disk_cipher.h"
+#include "node/node.h"
+
+enum { STOP_TIMEOUT_MS = 60000 };
+
+/* ---- look ------------------------------------------------------------------------------------ */
+
+static const char *disk_of(const char *dir)
+{
+    const char *disk = realpath(report_text("%s/device", dir), NULL); /* lives on */
+    return disk ? disk : realpath(report_text("%s/disk", dir), NULL);
+}
+
+static void add_device(struct leaver *leaver, const char *dir)
+{
+    const char *disk = disk_of(dir);
+    if (leaver->device_count == LEAVER_DEVICES_MAX ||
+        (!disk && !serve_address(dir) && !service_exists(dir)))
+        return;
+    leaver->devices[leaver->device_count].dir = report_text("%s", dir);
+    leaver->devices[leaver->device_count++].disk = disk;
+}
+
+static bool runs(const char *dir)
+{
+    struct process process;
+    process_read(report_text("%s/pid", dir), &process);
+    return process.state != PROCESS_GONE || service_runs(dir);
+}
+
+/* X3. cluster: NULL if it is not known. */
+static void spare_foreign_disks(struct leaver *leaver, const struct format_uuid *cluster)
+{
+    for (uint32_t i = 0; i < leaver->device_count; i++) {
+        struct device_probe probe;
+        if (!leaver->devices[i].disk || runs(leaver->devices[i].dir))
+            continue;
+        device_probe_now(leaver->devices[i].disk, &probe);
+        if (probe.result == -EBUSY) /* started by hand, maybe; the erasure will refuse it */
+            continue;
+        if (!(probe.ours || probe.encrypted) ||
+            (cluster && memcmp(cluster, &probe.identity.cluster, sizeof *cluster) != 0))
+            leaver->devices[i].disk = NULL;
+    }
+}
+
+/* A server that runs is known by its address; one that does not, by its disk. */
+static void ask(struct leaver *leaver, const char *dir, const char *addresses)
+{
+    struct device_probe probe = {.result = -ENOENT};
+    const char *own = serve_address(dir);
+    if (leaver->devices[0].disk)
+        device_probe_now(leaver->devices[0].disk, &probe);
+    if (probe.result == -EBUSY && own) {
+        leaver->addresses = report_text("%s", own);
+        leaver->asked = node_ask_standing(leaver->addresses, 0, &leaver->standing) == EX_OK;
+    } else if (probe.ours && addresses) {
+        leaver->addresses = addresses;
+        leaver->asked =
+            node_ask_standing(addresses, probe.identity.node, &leaver->standing) == EX_OK &&
+            memcmp(&probe.identity.cluster, &leaver->standing.cluster,
+                   sizeof(struct format_uuid)) == 0;
+    }
+    spare_foreign_disks(leaver, leaver->asked ? &leaver->standing.cluster
+                                : probe.ours  ? &probe.identity.cluster
+                                              : NULL);
+}
+
+/* X1 */
+static void judge(struct leaver *leaver)
+{
+    const struct node_standing *standing = &leaver->standing;
+    if (!leaver->asked) {
+        leaver->loss = "its cluster cannot be asked, and may need what it has";
+        leaver->fix = "start the server, or name another one of its cluster: --cluster HOST:PORT";
+    } else if (standing->host != 0 && standing->other_hosts == 0) {
+        leaver->loss = "it is the last server of its cluster, so all files would be lost";
+        leaver->fix = "copy them elsewhere";
+    } else if (standing->needed) {
+        leaver->loss = "it has copies that its cluster needs, and some may be the only ones";
+        leaver->fix = report_text("claudefs node drain %u --wait", standing->host);
+    }
+}
+
+int leaver_look(const char *dir, const char *addresses, struct leaver *leaver)
+{
+    glob_t further = {0};
+    add_device(leaver, dir);
+    if (leaver->device_count == 0)
+        return EX_OK;
+    (void)glob(report_text("%s/device[0-9]*", dir), GLOB_ONLYDIR, NULL, &further); /* or none */
+    for (size_t i = 0; i < further.gl_pathc; i++)
+        add_device(leaver, further.gl_pathv[i]);
+    globfree(&further);
+    ask(leaver, dir, addresses);
+    if (leaver->asked && leaver->standing.further)
+        return report_error(
+            EX_USAGE,
+            &(struct report){
+                .what = "this is a further device of a server",
+                .where = dir,
+                .effect = "nothing was changed",
+                .fix = "name the server's directory; or claudefs node drain HOST:PORT --wait, "
+                       "claudefs node remove HOST:PORT, and this again with --cluster"});
+    judge(leaver);
+    return EX_OK;
+}
+
+/* ---- remove ---------------------------------------------------------------------------------- */
+
+static int left_over(const char *what, const char *where, int result)
+{
+    return report_error(report_exit_code(result),
+                        &(struct report){.what = what,
+                                         .where = where,
+                                         .why = result == -EBUSY ? "a claudefsd still runs on it"
+                                                                 : error_text(result),
+                                         .effect = "the rest of the server stays",
+                                         .fix = "see to that, and repeat the command"});
+}
+
+static int stop(const char *dir)
+{
+    struct process process;
+    if (service_exists(dir))
+        return service_remove(dir);
+    process_read(report_text("%s/pid", dir), &process);
+    (void)process_signal(&process, SIGKILL); /* nothing of it need be flushed; it may be gone */
+    return process_wait_gone(&process, STOP_TIMEOUT_MS)
+               ? EX_OK
+               : left_over("cannot stop the server", dir, -ETIMEDOUT);
+}
+
+static may_yield int erase_device(struct disk *disk, bool encrypted)
+{
+    int result = store_erase(disk, true);
+    if (result == 0 && encrypted)
+        result = disk_cipher_erase(disk);
+    if (result == 0 && disk_discard(disk, 0, disk_info(disk)->size_bytes) == 0)
+        result = disk_flush(disk);
+    return result;
+}
+
+/* 1: it holds no store. A disk that was in use could not be looked at before (X3). */
+static may_yield int erase_fiber(void *context)
+{
+    const char *path = *(const char **)context;
+    struct store_identity identity;
+    struct stat status;
+    struct disk *disk;
+    bool ours = node_device_open(path, 0, &disk, &identity) == 0; /* waits for a server that ends */
+    if (ours)
+        disk_close(disk);
+    int result = disk_open(path, 0, 0, &disk);
+    if (result < 0)
+        return result;
+    bool encrypted = disk_cipher_look(disk, &identity.cluster) > 0;
+    if (!ours && !encrypted)
+        result = 1;
+    else if (stat(path, &status) == 0 && S_ISREG(status.st_mode))
+        result = unlink(path) < 0 ? -errno : 0;
+    else
+        result = erase_device(disk, encrypted);
+    disk_close(disk);
+    return result;
+}
+
+static int erase(const char *disk)
+{
+    int result = session_run("erase", erase_fiber, &disk);
+    if (result < 0)
+        return left_over("cannot erase the disk", disk, result);
+    if (result > 0)
+        printf("%s stays as it is: no store can be found on it\n", disk);
+    else if (access(disk, F_OK) == 0 && !device_is_blank(disk))
+        printf("%s has no store any more, but it cannot discard: old blocks stay until they are "
+               "overwritten\n",
+               disk);
+    return EX_OK;
+}
+
+/* By name: other files stay. The address goes last, since it marks the directory as a server's. */
+static void remove_files(const char *dir)
+{
+    static const char *const names[] = {"device", "log", "pid", "audit", "address"};
+    for (size_t i = 0; i < ARRAY_COUNT(names); i++)
+        (void)unlink(report_text("%s/%s", dir, names[i])); /* not all are there */
+    if (rmdir(dir) < 0 && errno != ENOENT)
+        printf("%s stays: %s\n", dir, strerror(errno));
+}
+
+int leaver_remove(const struct leaver *leaver)
+{
+    int exit_code = EX_OK;
+    if (leaver->asked && leaver->standing.host != 0 && !leaver->loss)
+        exit_code = node_remove(leaver->addresses, leaver->standing.host); /* X2 */
+    for (uint32_t i = 0; i < leaver->device_count && exit_code == EX_OK; i++)
+        exit_code = stop(leaver->devices[i].dir);
+    for (uint32_t i = leaver->device_count; i-- > 0 && exit_code == EX_OK;) {
+        if (leaver->devices[i].disk)
+            exit_code = erase(leaver->devices[i].disk);
+        if (exit_code == EX_OK)
+            remove_files(leaver->devices[i].dir);
+    }
+    return exit_code;
+}

@@ -1,0 +1,142 @@
+# SPDX-License-Identifier: MIT
+"""claudefs uninstall on five machines: what it refuses, that it asks, and that nothing stays.
+
+Each machine is a network namespace. All have one /etc and one /var/lib, which are the test's own.
+"""
+import os
+import pty
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+
+import cluster
+from cluster import CLAUDEFS, SKIPPED, STATE, check, kill_servers, run, server_pid, start_ticks, wait_for
+from network import address, network
+from own_mounts import enter_namespace, mounts, own_etc
+
+FIRST = "/var/lib/claudefs"
+SEED = address(0) + ":7400"
+
+
+class Machine:
+    def __init__(self, namespace, folder):
+        self.tool = ["nsenter", f"--net=/run/netns/{namespace}", CLAUDEFS]
+        self.folder = folder
+        self.named = [] if folder == FIRST else ["--dir", folder]
+
+    def __call__(self, *argv, **options):
+        return run(*self.tool, *argv, **options)
+
+    def uninstall(self, *options, code=0, typed=None):
+        """All that it says. typed: at a terminal."""
+        keys, terminal = pty.openpty()
+        os.write(keys, f"{typed}\n".encode())
+        done = subprocess.run([*self.tool, "uninstall", *self.named, *options], text=True, timeout=120,
+                              stdin=terminal if typed else subprocess.DEVNULL, stdout=subprocess.PIPE,
+                              stderr=subprocess.STDOUT, check=False)
+        os.close(keys)
+        os.close(terminal)
+        check(done.returncode == code, f"uninstall {options}: exit code {done.returncode}\n{done.stdout}")
+        return done.stdout
+
+    def runs(self):
+        return start_ticks(server_pid(self.folder)) is not None
+
+
+def whole(first):
+    return first("status", ok=None).split("\n")[0].endswith("OK")
+
+
+def drained(first, leaver):
+    """With a further device, and a file of somebody else in its directory."""
+    further = os.path.join(leaver.folder, "device2")
+    leaver("device", "add", "--dir", leaver.folder, "--size", "1G")
+    pids = [server_pid(leaver.folder), server_pid(further)]
+    check("claudefs node drain 4" in leaver.uninstall("--yes", code=69), "it says how to go on")
+    check("further device" in leaver.uninstall("--yes", "--force", "--dir", further, code=64), "not by a part")
+    first("node", "drain", 4, "--wait")
+    wait_for(lambda: leaver("uninstall", *leaver.named, "--dry-run", ok=None), 60, "all to know of the drain")
+    check(further + "/disk" in leaver.uninstall("--dry-run"), "it lists the further disk")
+    check("--yes" in leaver.uninstall(code=64), "without a terminal it does not go on")
+    leaver.uninstall(typed="yes", code=64)
+    check(leaver.runs() and "drained" in first("node", "list"), "nothing has happened yet")
+    run("touch", leaver.folder + "/mine")
+    leaver.uninstall(typed=socket.gethostname())
+    check(os.listdir(leaver.folder) == ["mine"], f"left: {os.listdir(leaver.folder)}")
+    check(not any(map(start_ticks, pids)), "its processes have ended")
+    wait_for(lambda: "node4" not in first("node", "list"), 30, "the cluster to forget it")
+
+
+def stopped(first, leaver):
+    kill_servers([leaver.folder])
+    check("--cluster" in leaver.uninstall("--yes", code=69), "nobody can be asked")
+    check("node drain 5" in leaver.uninstall("--yes", "--cluster", SEED, code=69), "others are asked")
+    wait_for(lambda: "removed" in first("node", "remove", 5, ok=(0, 75)), 60, "its removal", step=0.5)
+    leaver.uninstall("--yes", "--cluster", SEED)
+    check(not os.path.exists(leaver.folder), "a server that was removed needs no force")
+
+
+def foreign_disk(leaver, disk):
+    """Something else is on the disk by now."""
+    kill_servers([leaver.folder])
+    with open(disk, "wb") as file:
+        file.write(b"mine" * (1 << 20))
+    check("node remove" in leaver.uninstall("--yes", "--force"), "it says what is left to do")
+    check(os.path.getsize(disk) == 4 << 20 and not os.path.exists(leaver.folder), "the disk is spared")
+
+
+def last(first, mnt):
+    """A cluster of one server, and the whole machine."""
+    said = first("init", "--size", "1G", "--encrypt").split()
+    key = next(f"{STATE}/claudefs/keys/{name}" for name in os.listdir(f"{STATE}/claudefs/keys")
+               if name.endswith(".key"))
+    run("sh", "-c", "echo 'none /none tmpfs noauto 0 0' >/etc/fstab")
+    first("mount", said[said.index("address") + 1], mnt, "--fstab", "-o", f"key={key}")
+    pid = server_pid(FIRST)
+    said = first.uninstall("--yes", code=69)
+    check("all files would be lost" in said and "--force" in said, said)
+    with open(os.path.join(mnt, "open"), "w"):
+        check(mnt in first.uninstall("--yes", "--force", code=74), "a busy mount stops it")
+    check(first.runs() and os.listdir(mnt) == ["open"], "nothing is lost then")
+    first.uninstall("--yes", "--force")
+    check(not mounts(mnt) and not start_ticks(pid), "the mount and the server have ended")
+    check(run("cat", "/etc/fstab") == "none /none tmpfs noauto 0 0\n", "only our line has gone")
+    check(not os.listdir(STATE) and not os.listdir("/var/lib"), "no key and no file is left")
+    check("nothing to remove" in first.uninstall(), "once more")
+
+
+def test():
+    if not cluster.can_mount():
+        print("no /dev/fuse here: skipped")
+        sys.exit(SKIPPED)
+    base = tempfile.mkdtemp(prefix="claudefs-test-")
+    mnt, disk = os.path.join(base, "mnt"), os.path.join(base, "disk")
+    folders = [FIRST] + [os.path.join(base, f"machine{number}") for number in (2, 3, 4, 5)]
+    own_etc(base)
+    os.mkdir(base + "/lib")
+    run("mount", "--bind", base + "/lib", "/var/lib")
+    with network(5) as names:
+        first, second, third, fourth, fifth = map(Machine, names, folders)
+        try:
+            first("init", "--size", "1G")
+            for machine, named in ((second, [disk]), (third, []), (fourth, []), (fifth, [])):
+                token = next(word for word in first("node", "add").split() if word.startswith("cfs1."))
+                machine("join", token, *named, "--dir", machine.folder, "--size", "1G")
+            wait_for(lambda: whole(first), 120, "all copies", step=0.2)
+            drained(first, fourth)
+            stopped(first, fifth)
+            foreign_disk(second, disk)
+            os.kill(server_pid(FIRST), signal.SIGSTOP)
+            first.uninstall("--yes", "--force")  # a server that hangs
+            last(first, mnt)
+        finally:
+            run("umount", "-l", mnt, ok=None)
+            kill_servers(folders + [folders[3] + "/device2"])
+            run("umount", "-l", "/etc", "/var/lib")
+            run("rm", "-rf", base)
+
+
+enter_namespace()
+cluster.main(test)
