@@ -43,7 +43,8 @@ foreach layer : ['base', 'format', 'pack', 'env', 'object', 'net', 'store', 'raf
 endforeach
 subdir('bench')
 subdir('dist')
-install_man('docs/man/claudefs.1', 'docs/man/claudefsd.8', 'docs/man/mount.claudefs.8')
+install_man('docs/man/claudefs.1', 'docs/man/claudefsd.8', 'docs/man/mount.claudefs.8',
+  'docs/man/mount.fuse.claudefs.8')
 subdir('test/sim')
 subdir('test/crash')
 subdir('test/twin')

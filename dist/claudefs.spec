@@ -1,0 +1,78 @@
+# SPDX-License-Identifier: MIT
+# git archive --prefix=claudefs-0.1.0/ -o claudefs-0.1.0.tar.gz HEAD && rpmbuild -tb claudefs-0.1.0.tar.gz
+
+Name:           claudefs
+Version:        0.1.0
+Release:        1%{?dist}
+Summary:        Distributed POSIX file system
+License:        MIT
+Source0:        %{name}-%{version}.tar.gz
+ExclusiveArch:  x86_64 aarch64
+BuildRequires:  gcc meson systemd-rpm-macros
+BuildRequires:  pkgconfig(blkid) pkgconfig(cmocka) pkgconfig(jansson) pkgconfig(libcurl) pkgconfig(libisal)
+BuildRequires:  pkgconfig(liblz4) pkgconfig(liburing) pkgconfig(libxxhash) pkgconfig(libzstd) pkgconfig(openssl)
+
+%description
+ClaudeFS joins the disks of several machines into one file system.
+
+%package common
+Summary:        Distributed POSIX file system: command-line tool
+Requires:       libcurl
+
+%description common
+The tool claudefs administers a cluster, and copies files into and out of it.
+
+%package client
+Summary:        Distributed POSIX file system: mount helper
+Requires:       %{name}-common = %{version}-%{release}
+Requires:       fuse3
+
+%description client
+This package lets mount(8), /etc/fstab and ordinary users mount a cluster.
+
+%package server
+Summary:        Distributed POSIX file system: server
+Requires:       %{name}-common = %{version}-%{release}
+
+%description server
+The server claudefsd and its systemd service. No server runs before
+"claudefs init" or "claudefs join".
+
+%prep
+%setup -q
+
+# Only the programs: the tests need root, FUSE and an hour.
+%build
+%set_build_flags
+meson setup build --buildtype=plain --prefix=%{_prefix} --sbindir=%{_sbindir} \
+    -Dwerror=false -Db_pie=true -Dmount_helper_dir=%{_sbindir}
+ninja -C build %{?_smp_mflags} src/cmd/claudefs src/cmd/claudefsd
+
+%install
+meson install -C build --no-rebuild --destdir %{buildroot}
+
+# The data stay, and an upgrade restarts no server.
+%preun server
+if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
+    systemctl stop 'claudefsd@*.service' || :
+fi
+
+%files common
+%license LICENSE
+%doc README.md docs/limits.md docs/setup.md
+%{_bindir}/claudefs
+%{_prefix}/lib/tmpfiles.d/claudefs.conf
+%{_datadir}/bash-completion/completions/claudefs*
+%{_datadir}/fish/vendor_completions.d/claudefs*
+%{_datadir}/zsh/site-functions/_claudefs
+%{_mandir}/man1/claudefs.1*
+
+%files client
+%{_sbindir}/mount.*
+%{_mandir}/man8/mount.*
+
+%files server
+%{_sbindir}/claudefsd
+%{_prefix}/lib/systemd/system/claudefsd@.service
+%{_prefix}/lib/sysusers.d/claudefs.conf
+%{_mandir}/man8/claudefsd.8*
