@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "cmd/command.h"
+#include "cmd/complete.h"
 #include "cmd/copies_admin.h"
 #include "cmd/demo.h"
 #include "cmd/device.h"
@@ -26,6 +27,7 @@
 #include "cmd/status.h"
 #include "cmd/tier_admin.h"
 #include "cmd/trash_admin.h"
+#include "cmd/uninstall.h"
 #include "cmd/volume_admin.h"
 
 #define OPTIONS_END                                                                                \
@@ -110,6 +112,8 @@ static const struct command_option snapshot_restore_options[] = {
     OPTIONS_END};
 static const struct command_option mount_options[] = {
     {"options", 'o', "LIST", "mount options, separated by commas"},
+    {"fstab", 0, NULL,
+     "also mount at each boot: make PATH, and add or replace its line in /etc/fstab"},
     {"show", 0, "PATH", "mount nothing; print what is in force at the mount that PATH lies in"},
     {"foreground", 'f', NULL, "do not go to the background"},
     {"log", 0, "PATH", "write the log there (default: nowhere)"},
@@ -172,6 +176,15 @@ static const struct command_option device_replace_options[] = {
     {"force", 0, NULL, "overwrite what is on NEW"},
     {"class", 0, "CLASS", "fast or dense (default: as the old device)"},
     {"encrypt", 0, NULL, "encrypt all that the disk holds, also if the others do not"},
+    OPTIONS_END,
+};
+
+static const struct command_option uninstall_options[] = {
+    {"dir", 0, "DIR", "only the server in DIR, and no mounts or keys"},
+    {"cluster", 0, "ADDR,...", "other servers of its cluster, if it does not run any more"},
+    {"dry-run", 0, NULL, "change nothing; show what would go"},
+    {"yes", 0, NULL, "do not ask"},
+    {"force", 0, NULL, "also if the cluster loses copies, or files"},
     OPTIONS_END,
 };
 
@@ -243,11 +256,17 @@ static const struct command commands[] = {
     {"init", "[DEVICE]", "Make a cluster whose first server is this machine",
      "The server runs in the background. It keeps its data on DEVICE, else on the largest disk of\n"
      "this machine that is blank and that nobody uses, else in a file (--dir). A device on which\n"
-     "there is anything is refused. Further machines join with claudefs join.",
+     "there is anything is refused. Further machines join with claudefs join.\n"
+     "If systemd runs and ClaudeFS is installed, the server is a service, and starts at boot.",
      "claudefs init /dev/nvme1n1", init_options, 0, 1, command_init},
     {"join", "TOKEN [DEVICE]", "Make this machine a server of a cluster that runs",
      "claudefs node add prints the token, which is good for ten minutes.",
      "claudefs join cfs1.TOKEN /dev/nvme1n1", join_options, 1, 2, command_join},
+    {"uninstall", "", "Remove this machine's server, its data, mounts and keys",
+     "It shows what will go, and asks. It refuses a server that its cluster still needs: drain it\n"
+     "first (claudefs node drain). A drained one leaves the cluster, and its disks are erased.\n"
+     "Services and lines of /etc/fstab go, too. The programs stay.",
+     "claudefs uninstall --dry-run", uninstall_options, 0, 0, command_uninstall},
     {"status", "", "Show the health of a cluster",
      "The exit code is 0 (ok), 1 (warn: works, but something is to be looked at) or 2 (error).",
      "claudefs status --json", status_options, 0, 0, command_status},
@@ -545,6 +564,8 @@ static const struct command commands[] = {
      "root=PATH: mount that directory of the cluster, as if it were the root: a volume, for "
      "example.\n"
      "private: for the user who mounts only. log=PATH. channels=N: device descriptors (1).\n"
+     "In fstab and for mount(8), which has its own \"private\", write no_allow_other.\n"
+     "key=FILE: use this key, and no other.\n"
      "idmap: the mount may be mounted again with other user numbers, as containers do it.\n"
      "inode32: inode numbers of 32 bits, for old 32-bit programs, whose stat fails with EOVERFLOW "
      "else.\n"
@@ -557,7 +578,8 @@ static const struct command commands[] = {
      "So do relatime (the default), noatime and nodiratime, but a remount does not change them, "
      "and\n"
      "strictatime means relatime. The options for fstab are accepted: nofail, _netdev, noauto, "
-     "x-*. user has no effect: root mounts.\n"
+     "x-*.\n"
+     "With user, whoever owns PATH and has a key can mount it.\n"
      "\n"
      "/sbin/mount.claudefs, a link to claudefs, makes mount -t claudefs ADDR PATH do the same, "
      "and\n"
@@ -612,23 +634,6 @@ static void print_overview(FILE *out)
     fprintf(out, "\n\"claudefs COMMAND --help\" says more. First time here: claudefs demo up\n");
 }
 
-/* The command that argv begins with; *ret_words: how many words name it. */
-static const struct command *find(int argc, char **argv, int *ret_words)
-{
-    for (size_t i = 0; i < ARRAY_COUNT(commands); i++) {
-        const char *name = commands[i].name;
-        const char *space = strchr(name, ' ');
-        size_t first = space ? (size_t)(space - name) : strlen(name);
-        if (strlen(argv[1]) != first || strncmp(name, argv[1], first) != 0)
-            continue;
-        if (!space || (argc > 2 && strcmp(space + 1, argv[2]) == 0)) {
-            *ret_words = space ? 2 : 1;
-            return &commands[i];
-        }
-    }
-    return NULL;
-}
-
 /* "node" alone, say, stands for several commands. */
 static int unknown(const char *word)
 {
@@ -664,7 +669,10 @@ int main(int argc, char **argv)
         print_overview(stdout);
         return EX_OK;
     }
-    const struct command *command = find(argc, argv, &words);
+    if (strcmp(argv[1], "--complete") == 0)
+        return complete(commands, ARRAY_COUNT(commands), argc - 2, argv + 2);
+    const struct command *command =
+        command_find(commands, ARRAY_COUNT(commands), argc - 1, argv + 1, &words);
     if (!command)
         return unknown(argv[1]);
     return command_run("claudefs", command, argc - words, argv + words);

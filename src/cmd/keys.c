@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +17,7 @@
 #include "cmd/demo_dir.h"
 #include "cmd/demo_nodes.h"
 #include "cmd/report.h"
+#include "cmd/text_file.h"
 #include "env/key.h"
 
 enum { KEYS_MAX = 64 };
@@ -26,35 +28,9 @@ enum { KEYS_MAX = 64 };
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-/* The name of a new file is durable when its directory is. */
-static int sync_folder(const char *path)
-{
-    const char *name = strrchr(path, '/');
-    const char *parent = name ? report_text("%.*s/", (int)(name - path), path) : ".";
-    int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int result = fd < 0 || fsync(fd) < 0 ? -errno : 0;
-    if (fd >= 0)
-        close(fd);
-    return result;
-}
-
 int keys_write(const char *path, const char *text)
 {
-    const char *part = report_text("%s.part", path);
-    (void)unlink(part);
-    int fd = open(part, O_CREAT | O_EXCL | O_WRONLY | O_CLOEXEC, 0600);
-    if (fd < 0)
-        return -errno;
-    size_t bytes = strlen(text);
-    int result = write(fd, text, bytes) == (ssize_t)bytes && fsync(fd) == 0 ? 0 : -EIO;
-    close(fd);
-    if (result == 0 && rename(part, path) < 0)
-        result = -errno;
-    if (result == 0)
-        result = sync_folder(path);
-    if (result < 0)
-        (void)unlink(part);
-    return result;
+    return text_file_write(path, text, 0600);
 }
 
 int keys_read(const char *path, char *text, size_t bytes)
@@ -118,6 +94,32 @@ void keys_forget(const struct format_uuid *cluster)
     (void)rmdir(folder()); /* if it was the last one */
     if (rmdir(disks_folder()) == 0 && strcmp(disks_folder(), MACHINE) == 0)
         (void)rmdir(MACHINE_TOP);
+}
+
+uint32_t keys_list(const char *ret_paths[KEYS_LISTED_MAX])
+{
+    glob_t found = {0};
+    (void)glob(report_text("%s/*" SUFFIX, folder()), 0, NULL, &found); /* there may be none */
+    if (geteuid() == 0)
+        (void)glob(MACHINE "/*" SUFFIX, GLOB_APPEND, NULL, &found);
+    uint32_t count = (uint32_t)MIN(found.gl_pathc, (size_t)KEYS_LISTED_MAX);
+    for (uint32_t i = 0; i < count; i++)
+        ret_paths[i] = report_text("%s", found.gl_pathv[i]);
+    globfree(&found);
+    return count;
+}
+
+const char *keys_remove_folders(void)
+{
+    const char *const folders[] = {folder(), MACHINE};
+    const char *kept = NULL;
+    for (uint32_t i = 0; i < (geteuid() == 0 ? 2u : 1u); i++) {
+        const char *path = folders[i];
+        if (rmdir(path) < 0 && errno != ENOENT)
+            kept = path;
+        (void)rmdir(report_text("%.*s", (int)(strrchr(path, '/') - path), path)); /* if empty */
+    }
+    return kept;
 }
 
 /* ---- of disks -------------------------------------------------------------------------------- */

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <mntent.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -67,6 +68,24 @@ bool mount_present(const char *path)
         present = ours && strcmp(place, path) == 0;
     fclose(table);
     return present;
+}
+
+uint32_t mount_list(const char *ret_places[MOUNTS_MAX])
+{
+    const char *own = report_text("user_id=%u", geteuid());
+    const struct mntent *entry;
+    uint32_t count = 0;
+    FILE *table = setmntent("/proc/self/mounts", "re");
+    while (table && count < MOUNTS_MAX && (entry = getmntent(table))) {
+        if (strcmp(entry->mnt_type, "fuse.claudefs") != 0 ||
+            (geteuid() != 0 && !hasmntopt(entry, own)))
+            continue;
+        memmove(ret_places + 1, ret_places, count++ * sizeof *ret_places);
+        ret_places[0] = report_text("%s", entry->mnt_dir);
+    }
+    if (table)
+        endmntent(table);
+    return count;
 }
 
 /* ---- asking its process --------------------------------------------------------------------- */
@@ -194,20 +213,10 @@ enum mount_state mount_look(const char *path)
 
 static int run_fusermount(const char *path, enum mount_end how)
 {
-    int status;
-    int pid = fork();
-    if (pid < 0)
-        return -errno;
-    if (pid == 0) {
-        execlp("fusermount3", "fusermount3", "-q", how == MOUNT_END_FORCE ? "-uz" : "-u", path,
-               (char *)NULL);
-        _exit(127);
-    }
-    if (waitpid(pid, &status, 0) < 0)
-        return -errno;
-    if (WIFEXITED(status) && WEXITSTATUS(status) == 0)
-        return 0;
-    return WIFEXITED(status) && WEXITSTATUS(status) == 127 ? -EPERM : -EBUSY;
+    const char *const argv[] = {"fusermount3", "-q", how == MOUNT_END_FORCE ? "-uz" : "-u", path,
+                                NULL};
+    int result = process_run(argv);
+    return result <= 0 ? result : result == 127 ? -EPERM : -EBUSY;
 }
 
 int mount_end(const char *path, enum mount_end how)

@@ -7,8 +7,8 @@
  * Picture. The main thread runs target 0 and one watching fiber per other thread. They communicate
  * only over a socket pair:
  *
- *     thread --> main   the result of its start, then the result of its stop (struct report)
- *     main --> thread   one byte: stop
+ *     thread --> main   the result of its start, of each ping, and of its stop (struct report)
+ *     main --> thread   one byte: ping (p), or stop
  *
  * Invariants.
  *  A1 A thread writes nothing that another thread reads. Its options are written before it starts
@@ -34,7 +34,8 @@
 #include "cmd/program_log.h"
 #include "env/linux.h"
 
-enum report_kind { REPORT_STARTED = 1, REPORT_STOPPED = 2 };
+enum { ORDER_PING, ORDER_STOP, ORDER_HAND_OVER }; /* one byte, from the main thread */
+enum report_kind { REPORT_STARTED = 1, REPORT_STOPPED = 2, REPORT_ALIVE = 3 };
 
 struct report_line {
     int kind;
@@ -50,6 +51,7 @@ struct target {
     struct linux_thread *thread;
     bool started;
     bool stopped;
+    bool alive; /* it has answered the last ping */
 };
 
 struct targets {
@@ -80,13 +82,14 @@ static may_yield void target_fiber(void *arg)
     struct run *run = arg;
     const struct target *target = run->target;
     struct node *node;
-    bool hand_over = false;
+    char order = ORDER_STOP;
     disk_use_keyring(&keys_of_disks);
     int result = node_start(&target->options, &node);
     report(target, REPORT_STARTED, result);
     if (result == 0) {
-        (void)linux_fd_read(target->own_fd, &hand_over, sizeof hand_over); /* in any case the end */
-        if (hand_over)
+        while (linux_fd_read(target->own_fd, &order, sizeof order) == 1 && order == ORDER_PING)
+            report(target, REPORT_ALIVE, 0);
+        if (order == ORDER_HAND_OVER) /* whatever else comes, or nothing: the end */
             node_hand_over(node);
         report(target, REPORT_STOPPED, node_stop(node));
     }
@@ -120,6 +123,7 @@ static may_yield void watch_fiber(void *arg)
     while (linux_fd_read(target->main_fd, &line, sizeof line) == sizeof line) {
         target->started |= line.kind == REPORT_STARTED;
         target->stopped |= line.kind == REPORT_STOPPED;
+        target->alive |= line.kind == REPORT_ALIVE;
         if (line.result < 0 && targets->result == 0)
             targets->result = line.result;
         waitq_wake_all(&targets->news);
@@ -176,12 +180,24 @@ int targets_wait_started(struct targets *targets)
     return targets->result;
 }
 
+void targets_ping(struct targets *targets)
+{
+    for (uint32_t i = 0; i < targets->count && !targets->stopping; i++) {
+        struct target *target = &targets->list[i];
+        target->alive = false;
+        (void)send(target->main_fd, &(char){ORDER_PING}, 1, MSG_NOSIGNAL); /* fails if it has ended: A2 */
+        while (!target->alive)
+            (void)waitq_wait(&targets->news, 0); /* the caller's watchdog is the deadline */
+    }
+}
+
 int targets_stop(struct targets *targets, bool hand_over)
 {
+    const char order = hand_over ? ORDER_HAND_OVER : ORDER_STOP;
     assert(!targets->stopping);
     targets->stopping = true;
     for (uint32_t i = 0; i < targets->count; i++) {
-        if (send(targets->list[i].main_fd, &hand_over, sizeof hand_over, MSG_NOSIGNAL) < 0)
+        if (send(targets->list[i].main_fd, &order, sizeof order, MSG_NOSIGNAL) < 0)
             return -errno;
     }
     for (uint32_t i = 0; i < targets->count; i++) {
