@@ -7,12 +7,14 @@
 /* STATUS: a node answers for itself; the asker puts the status of the cluster together. Payload of
  * the reply: struct wire_status_group[group_count]. Tail: struct
  * wire_status_file[STATUS_FILES_MAX], struct wire_status_tier, then struct
- * wire_status_client[client_count]. */
+ * wire_status_client[client_count], then samples (format/metric.h) if they were asked for. */
 enum { STATUS_FILES_MAX = 4 };
 struct wire_status_req {
     struct wire_body body;
+    uint32_t samples; /* 1: they are wanted */
+    uint32_t zero;
 };
-FORMAT_SIZE(struct wire_status_req, 8);
+FORMAT_SIZE(struct wire_status_req, 16);
 struct wire_status_rep {
     struct wire_body body;
     uint64_t map_version;
@@ -63,8 +65,10 @@ struct wire_status_rep {
     uint32_t cells_homeless; /* of the missing ones: too few nodes are up for them, */
     uint32_t hosts_needed;   /* of which so many would do */
     uint64_t far_bytes; /* of packed_bytes: equal ones are packed elsewhere, and these are not */
+    uint32_t page_port; /* where the process serves HTTP, on 127.0.0.1 of its machine; 0: nowhere */
+    uint32_t sample_bytes;
 };
-FORMAT_SIZE(struct wire_status_rep, 328);
+FORMAT_SIZE(struct wire_status_rep, 336);
 
 enum wire_status_group_state {
     STATUS_GROUP_SERVING = 0,

@@ -95,6 +95,8 @@ uint32_t group_host_reports(struct group_host *host, struct map_replica_report *
 /* For STATUS. */
 struct wire_status_group;
 uint32_t group_host_status(struct group_host *host, struct wire_status_group *rows, uint32_t max);
+/* Append samples (format/metric.h) of its groups. */
+void group_host_metrics(struct group_host *host, struct writer *samples);
 struct store *group_host_store(struct group_host *host);
 /* A request finds no room. True: the trash is making some, so the client has to ask again
  * (-ERR_BUSY). */

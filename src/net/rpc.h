@@ -145,6 +145,7 @@ struct rpc_request {
     /* private */
     struct msg *msg;
     struct rpc_conn *conn;
+    uint64_t arrived_ns;
     uint32_t held_bytes;  /* the message's share in rpc->held_bytes */
     uint32_t reply_bytes; /* the reply's */
     uint64_t fixed[WIRE_FIXED_MAX / 8];
@@ -228,5 +229,7 @@ struct rpc_stats {
     uint32_t conns;
 };
 void rpc_stats(const struct rpc *rpc, struct rpc_stats *ret_stats);
+/* Append samples (format/metric.h) of what has been served since rpc_listen. */
+void rpc_metrics(const struct rpc *rpc, struct writer *samples);
 
 #endif

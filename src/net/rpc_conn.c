@@ -174,8 +174,10 @@ int rpc_listen(struct rpc *rpc, const struct net_addr *addr)
 {
     struct listener *listener;
     int result = net_listen(addr, accepted, rpc, &listener);
-    if (result == 0 && !rpc->listener)
+    if (result == 0 && !rpc->listener) {
         rpc_door_open(rpc);
+        rpc->served = mem_zalloc((RPC_TYPE_MAX + 1) * sizeof *rpc->served);
+    }
     if (result == 0)
         rpc->listener = listener;
     return result;

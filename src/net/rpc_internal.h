@@ -3,6 +3,7 @@
 #define CFS_NET_RPC_INTERNAL_H
 
 #include "env/key.h"
+#include "format/metric.h"
 #include "net/rpc.h"
 #include "net/stamp.h"
 
@@ -112,6 +113,14 @@ struct rpc_session {
     struct list conns; /* the newest last */
 };
 
+/* The answered requests of one type. */
+struct rpc_served {
+    struct histogram durations;
+    uint64_t errors;
+    uint64_t received_bytes; /* of payloads */
+    uint64_t sent_bytes;
+};
+
 struct rpc {
     struct rpc_identity identity;
     uint64_t map_version;
@@ -148,6 +157,7 @@ struct rpc {
     uint32_t relay_count;
     struct list relay_waiters; /* sides of them with a message for which there is no room */
     struct rpc_stats stats;
+    struct rpc_served *served;     /* by type; NULL unless it listens */
     uint8_t scratch[RPC_HEAD_MAX]; /* a message head being encoded; never held over a yield */
 };
 
@@ -238,6 +248,9 @@ void rpc_tell(const struct rpc_conn *rconn, uint32_t type, int status, const voi
 /* body NULL: only a status */
 void rpc_answer(struct rpc_conn *rconn, const struct wire_header *asked, int status,
                 const void *body, struct slice tail, struct buf_slice payload);
+
+/* rpc_metrics.c: the request is being answered */
+void rpc_count_answer(const struct rpc_request *request, int status, uint32_t sent_bytes);
 
 /* way.c. As net_connect; what the peer says arrives the same, whichever way it takes. */
 may_yield must_check int rpc_way_connect(struct rpc_peer *peer, struct conn **ret_conn);

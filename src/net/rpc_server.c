@@ -92,6 +92,7 @@ void rpc_reply(struct rpc_request *request, int status, const void *body, struct
     assert(request->msg); /* answered once */
     if (is_act(request->header->type, status))
         rpc_tell(request->conn, request->header->type, status, request->body);
+    rpc_count_answer(request, status, payload.bytes);
     rpc_answer(request->conn, request->header, status, body, tail, payload);
     rpc_request_free(request);
 }
@@ -196,6 +197,7 @@ void rpc_serve(struct rpc_conn *rconn, struct msg *msg, uint32_t held_bytes)
     request->peer_addr = rconn->peer_addr;
     request->caller = rconn->caller;
     request->msg = msg;
+    request->arrived_ns = env_now_ns();
     request->conn = rconn;
     rconn->refs++;
     rpc->requests_now++;

@@ -246,6 +246,28 @@ static const struct map_node *own_entry(const struct node *node)
     return NULL;
 }
 
+void node_place(const struct node *node, struct node_place *ret_place)
+{
+    const struct map_node *self = own_entry(node);
+    const struct map_view *view = map_client_view(node->map);
+    /* Before there is a map, the nodes of the configuration are all that is known. */
+    const struct map_node *nodes = view ? view->nodes : node->nodes;
+    const uint32_t count = view ? view->header->node_count : node->config.node_count;
+    *ret_place = (struct node_place){.cluster = node->identity.cluster, .seed_count = 1};
+    memcpy(ret_place->name, self->name, sizeof ret_place->name - 1);
+    map_node_addr(self, &ret_place->seeds[0]);
+    for (uint32_t i = 0; i < count; i++) {
+        if (nodes[i].id == self->id)
+            memcpy(ret_place->name, nodes[i].name, sizeof ret_place->name - 1);
+        if (nodes[i].voter != MAP_VOTER_FULL)
+            continue;
+        ret_place->keeps_map |=
+            nodes[i].id == self->id || nodes[i].incarnation == node->identity.incarnation;
+        if (nodes[i].id != self->id && ret_place->seed_count < NODE_PLACE_SEEDS_MAX)
+            map_node_addr(&nodes[i], &ret_place->seeds[ret_place->seed_count++]);
+    }
+}
+
 int node_device_open(const char *path, uint32_t flags, struct disk **ret_disk,
                      struct store_identity *ret_identity)
 {

@@ -123,4 +123,18 @@ may_yield must_check int node_start(const struct node_options *options, struct n
 may_yield must_check int node_stop(struct node *node);
 uint32_t node_id(const struct node *node);
 
+/* What the process needs to ask for the status of its own cluster. */
+enum { NODE_PLACE_SEEDS_MAX = 20 };
+struct node_place {
+    struct format_uuid cluster;
+    char name[MAP_NAME_BYTES];
+    bool keeps_map;                              /* a target of this process is a voter */
+    struct net_addr seeds[NODE_PLACE_SEEDS_MAX]; /* its own address, then those of voters */
+    uint32_t seed_count;
+};
+/* Reads memory only, so it may be called after node_stop, too. */
+void node_place(const struct node *node, struct node_place *ret_place);
+/* STATUS says from now on that the process serves its page there. */
+void node_set_page_port(struct node *node, uint16_t port);
+
 #endif

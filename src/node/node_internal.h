@@ -31,6 +31,7 @@ struct node {
     const char *authority;        /* the cluster's */
     struct rpc_identity identity;
     uint64_t started_ns;
+    uint16_t page_port; /* for STATUS */
     struct disk *disk;
     struct store *store;
     struct rpc *rpc;
@@ -72,6 +73,11 @@ void node_audit_start(struct node *node);
 
 /* Register the STATUS RPC. */
 void node_status_start(struct node *node);
+/* Append the samples of this target (format/metric.h). status and tier: as STATUS has them now. */
+struct wire_status_rep;
+struct wire_status_tier;
+void node_metrics(struct node *node, const struct wire_status_rep *status,
+                  const struct wire_status_tier *tier, struct writer *samples);
 
 /* The rows that node_format writes. */
 struct slice node_config_key(void);

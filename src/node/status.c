@@ -2,11 +2,21 @@
 /* STATUS: what this node knows of itself. The asker combines the answers of all nodes. */
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "format/metric.h"
 #include "format/wire_map.h"
 #include "format/wire_status.h"
 #include "node/node_internal.h"
 
 enum { STATUS_CLIENTS_MAX = 64 };
+
+/* The samples follow the last client that there is. */
+struct status_tail {
+    struct wire_status_file files[STATUS_FILES_MAX];
+    struct wire_status_tier tier;
+    struct wire_status_client clients[STATUS_CLIENTS_MAX];
+};
+enum { STATUS_TAIL_MAX = sizeof(struct status_tail) + METRIC_SAMPLES_BYTES_MAX };
+_Static_assert(STATUS_TAIL_MAX + WIRE_FIXED_MAX <= WIRE_BODY_MAX, "the reply fits a message");
 
 static void status_numbers(struct node *node, struct wire_status_rep *reply)
 {
@@ -35,6 +45,7 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
         .uptime_ms = (env_now_ns() - node->started_ns) / NS_PER_MS,
         .node = node->config.node,
         .pid = env_pid(),
+        .page_port = node->page_port,
         .encrypted = disk_info(node->disk)->encrypted,
         .clock_ahead_ms = map_lease_clock_ahead_ns(node->lease) / (int64_t)NS_PER_MS,
         .lease_valid = map_lease_valid(node->lease),
@@ -75,6 +86,7 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
 static void serve_status(void *service, struct rpc_request *request)
 {
     struct node *node = service;
+    const struct wire_status_req *asked = request->body;
     struct wire_status_rep reply;
     status_numbers(node, &reply);
     struct wire_status_group *groups;
@@ -83,24 +95,31 @@ static void serve_status(void *service, struct rpc_request *request)
     reply.group_count = group_host_status(node->host, groups, MAP_GROUPS_MAX);
     payload.bytes = reply.group_count * (uint32_t)sizeof *groups;
     reply.groups_crc = crc32c(0, groups, payload.bytes);
-    struct {
-        struct wire_status_file files[STATUS_FILES_MAX];
-        struct wire_status_tier tier;
-        struct wire_status_client clients[STATUS_CLIENTS_MAX];
-    } tail;
-    memcpy(tail.files, data_service_away(node->data)->files, sizeof tail.files);
-    data_service_tier(node->data, &tail.tier);
-    backup_status(node->backup, &tail.tier);
+    struct status_tail *tail = mem_alloc(STATUS_TAIL_MAX);
+    memcpy(tail->files, data_service_away(node->data)->files, sizeof tail->files);
+    data_service_tier(node->data, &tail->tier);
+    backup_status(node->backup, &tail->tier);
     if (node->map_server)
-        reply.client_count = map_server_clients(node->map_server, tail.clients, STATUS_CLIENTS_MAX);
-    rpc_reply(request, 0, &reply,
-              slice_of(&tail, sizeof tail.files + sizeof tail.tier +
-                                  reply.client_count * sizeof tail.clients[0]),
-              payload);
+        reply.client_count =
+            map_server_clients(node->map_server, tail->clients, STATUS_CLIENTS_MAX);
+    const size_t tail_bytes =
+        offsetof(struct status_tail, clients) + reply.client_count * sizeof tail->clients[0];
+    struct writer samples;
+    writer_init(&samples, (uint8_t *)tail + tail_bytes, METRIC_SAMPLES_BYTES_MAX);
+    if (asked->samples)
+        node_metrics(node, &reply, &tail->tier, &samples);
+    reply.sample_bytes = (uint32_t)writer_bytes(&samples);
+    rpc_reply(request, 0, &reply, slice_of(tail, tail_bytes + reply.sample_bytes), payload);
+    mem_free(tail);
     buf_put(payload.buf);
 }
 
 void node_status_start(struct node *node)
 {
     rpc_register(node->rpc, RPC_STATUS, serve_status, node);
+}
+
+void node_set_page_port(struct node *node, uint16_t port)
+{
+    node->page_port = port;
 }

@@ -22,6 +22,8 @@
  * fuse_options.describe. No server is asked for it. */
 #define FUSE_DESCRIPTION "system.claudefs"
 enum { FUSE_DESCRIPTION_MAX = 4096 };
+/* This one has what fuse_metrics writes. */
+#define FUSE_SAMPLES "system.claudefs.samples"
 
 /* Requests of programs that are not answered yet; who waits for a lock does not count. */
 struct fuse_load {
@@ -50,6 +52,9 @@ bool fuse_keep_serves(const struct fuse_keep *keep);
 /* Have fuse_front_run return soon, without an unmount: another daemon is to go on. For signal
  * handlers on the reactor. */
 void fuse_keep_leave(struct fuse_keep *keep);
+
+/* Append samples (format/metric.h) of the mount, since this daemon began. */
+void fuse_metrics(const struct fuse_keep *keep, struct writer *samples);
 
 /* The keeper's side: take in what the last daemon has said. Call it when that one has ended. New
  * devices are added to fds. *ret_ready is set to true if the mount was in use. */

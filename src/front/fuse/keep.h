@@ -6,6 +6,7 @@
 
 #include "client/kept.h"
 #include "front/fuse/fuse_internal.h"
+#include "front/fuse/metrics.h"
 
 enum {
     KEEP_LARGE_COUNT = 512, /* buffers that hold any request, */
@@ -82,6 +83,7 @@ struct fuse_keep {
     int devices[FUSE_DEVICES_MAX];
     uint32_t device_count;
     struct fuse_front *front;
+    struct fuse_served served[FUSE_OPCODE_MAX + 1]; /* by this daemon */
 };
 
 /* ---- requests -------------------------------------------------------------------------------- */

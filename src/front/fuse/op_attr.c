@@ -10,6 +10,8 @@
 
 #include "base/mem.h"
 #include "client/client_quota.h"
+#include "format/metric.h"
+#include "front/fuse/metrics.h"
 
 /* by_file: Linux names the open file if it wants the size for itself (a read, lseek), not for
  * stat(2). It drops the file's pages if it sees a new time. Those that it has written through are
@@ -240,23 +242,6 @@ static may_yield int reply_bytes(struct fuse_request *request, uint32_t asked,
     return fuse_reply(request, &length, sizeof length);
 }
 
-static void load_of(const struct fuse_request *asks, struct fuse_load *ret_load)
-{
-    const struct fuse_front *front = asks->front;
-    const struct fuse_request *request;
-    *ret_load = (struct fuse_load){.ino = asks->head.nodeid};
-    for (uint32_t i = 0; i < FUSE_PLACES; i++) {
-        list_for_each (request, &front->places[i], link) {
-            const struct fuse_row *row = fuse_row(request->head.opcode);
-            if (request == asks || request->replied || (row && row->kind == FUSE_WAITS))
-                continue;
-            ret_load->requests++;
-            ret_load->oldest_ns =
-                MAX(ret_load->oldest_ns, env_now_ns() - MIN(request->begun_ns, env_now_ns()));
-        }
-    }
-}
-
 static may_yield int reply_description(struct fuse_request *request, uint32_t asked)
 {
     const struct fuse_options *options = &request->front->options;
@@ -264,10 +249,22 @@ static may_yield int reply_description(struct fuse_request *request, uint32_t as
     char text[FUSE_DESCRIPTION_MAX] = "";
     if (!options->describe)
         return -EOPNOTSUPP;
-    load_of(request, &load);
+    fuse_load_of(request->front, request, &load);
     options->describe(options->context, &load, text);
     const struct client_bytes out = {text, sizeof text, (uint32_t)strlen(text)};
     return asked && asked < out.bytes ? -ERANGE : reply_bytes(request, asked, &out);
+}
+
+static may_yield int reply_samples(struct fuse_request *request, uint32_t asked)
+{
+    struct writer samples;
+    writer_init(&samples, mem_alloc(METRIC_SAMPLES_BYTES_MAX), METRIC_SAMPLES_BYTES_MAX);
+    fuse_metrics_for(request->front->options.keep, request, &samples);
+    const struct client_bytes out = {samples.start, METRIC_SAMPLES_BYTES_MAX,
+                                     (uint32_t)writer_bytes(&samples)};
+    int result = asked && asked < out.bytes ? -ERANGE : reply_bytes(request, asked, &out);
+    mem_free(samples.start);
+    return result;
 }
 
 int fuse_op_getxattr(struct fuse_request *request)
@@ -281,6 +278,8 @@ int fuse_op_getxattr(struct fuse_request *request)
         return result;
     if (name.bytes == strlen(FUSE_DESCRIPTION) && begins_with(name, FUSE_DESCRIPTION))
         return reply_description(request, in.size);
+    if (name.bytes == strlen(FUSE_SAMPLES) && begins_with(name, FUSE_SAMPLES))
+        return reply_samples(request, in.size);
     result = begins_with(name, META_BELOW) ? 0 : xattr_check(name);
     if (result < 0)
         return result;

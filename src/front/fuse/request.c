@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/log.h"
 #include "client/past.h"
+#include "front/fuse/metrics.h"
 #include "map/rights.h"
 
 static may_yield int op_nothing(struct fuse_request *request)
@@ -156,8 +157,10 @@ void fuse_request_serve(struct fuse_request *request)
     if (asks)
         fuse_patience_begin(request);
     int result = row ? row->serve(request) : -ENOSYS;
-    if (asks)
+    if (asks) {
         fuse_patience_end(request);
+        fuse_count_answer(request, result < 0 && !request->replied);
+    }
     if (result >= 0 || request->replied)
         return; /* what came of the reply matters to handlers only */
     if (result == -EPROTO)

@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: MIT */
+/* The only list of metrics. /metrics, claudefs stats and the list in docs/monitoring.md are made
+ * from it. No include guard: X-macro.
+ *
+ * METRIC(NAME, number, name, type, unit, label, help)
+ * number: on the wire: append only, never reuse.
+ * name:   without the prefix claudefs_. It ends with its unit.
+ * type:   COUNTER    grows for as long as the process lives
+ *         GAUGE      those of several reactors add up
+ *         PEAK       a gauge of which the largest counts
+ *         HISTOGRAM  of durations (base/histogram.h)
+ * unit:   COUNT, BYTES, or SECONDS, which are kept as nanoseconds
+ * label:  what tells its samples apart, or "". Its values are words of the source, never names of
+ *         files or users. */
+
+/* clang-format off */
+
+/* every reactor, of servers and of mounts */
+METRIC(MEMORY, 1, "memory_bytes", GAUGE, BYTES, "",
+       "Heap in use.")
+METRIC(SEND_QUEUE, 2, "send_queue_bytes", GAUGE, BYTES, "",
+       "Messages that wait for the network.")
+
+/* each reactor of a server: requests */
+METRIC(REACTOR_UP, 10, "reactor_up", GAUGE, COUNT, "",
+       "1 if the reactor has answered in time, else 0.")
+METRIC(UPTIME, 11, "uptime_seconds", PEAK, SECONDS, "",
+       "Time since the server started.")
+METRIC(REQUEST_DURATION, 12, "request_duration_seconds", HISTOGRAM, SECONDS, "op",
+       "Time from the arrival of a request at a server to its answer.")
+METRIC(REQUEST_ERRORS, 13, "request_errors", COUNTER, COUNT, "op",
+       "Requests that were answered with an error. A name that does not exist is one, too.")
+METRIC(REQUEST_RECEIVED, 14, "request_received_bytes", COUNTER, BYTES, "op",
+       "File data in requests.")
+METRIC(REQUEST_SENT, 15, "request_sent_bytes", COUNTER, BYTES, "op",
+       "File data in answers.")
+METRIC(REQUESTS_PENDING, 16, "requests_pending", GAUGE, COUNT, "",
+       "Requests that wait or are being served.")
+METRIC(CONNECTIONS, 17, "connections", COUNTER, COUNT, "",
+       "Connections that were made with mounts and servers.")
+METRIC(REFUSED, 18, "refused_messages", COUNTER, COUNT, "",
+       "Messages that were malformed, or not allowed.")
+METRIC(CLOCK_ERROR, 19, "clock_error_seconds", PEAK, SECONDS, "",
+       "How far the clock is from those of other servers, if that is too far; else 0.")
+
+/* its part of the device */
+METRIC(DEVICE_SIZE, 30, "device_size_bytes", GAUGE, BYTES, "",
+       "Size of the device.")
+METRIC(DEVICE_USED, 31, "device_used_bytes", GAUGE, BYTES, "",
+       "Space in use on the device.")
+METRIC(DEVICE_FREE, 32, "device_free_bytes", GAUGE, BYTES, "",
+       "What users can still write to the device.")
+METRIC(DEVICE_WRITTEN, 33, "device_written_bytes", COUNTER, BYTES, "kind",
+       "Written to the device: data, metadata, and what the cleaner has moved.")
+METRIC(DEVICE_FLUSHES, 34, "device_flushes", COUNTER, COUNT, "",
+       "Flushes of the journal.")
+METRIC(DAMAGED, 35, "damaged_blocks", COUNTER, COUNT, "kind",
+       "Blocks of data or metadata that failed their checksum.")
+METRIC(REPAIRED, 36, "repaired_blocks", COUNTER, COUNT, "kind",
+       "Damaged blocks that were written anew from a good copy.")
+METRIC(LOST, 37, "lost_blocks", COUNTER, COUNT, "",
+       "Damaged blocks of data that had no good copy.")
+METRIC(SCRUBBED, 38, "scrubbed_bytes", COUNTER, BYTES, "",
+       "Read and verified by scrubs.")
+
+/* its groups */
+METRIC(GROUPS, 50, "groups", GAUGE, COUNT, "role",
+       "Copies of groups that are kept here.")
+METRIC(REPLICATION_RECORDS, 51, "replication_lag_records", GAUGE, COUNT, "",
+       "Records that members of the groups led here have not acknowledged.")
+METRIC(REPLICATION_LAG, 52, "replication_lag_seconds", PEAK, SECONDS, "",
+       "Longest time for which an in-sync member has owed records and acknowledged none.")
+METRIC(REPLICATION_QUEUE, 53, "replication_queue_bytes", GAUGE, BYTES, "",
+       "Data in records that are not applied yet.")
+METRIC(CATCH_UP_QUEUE, 54, "catch_up_queue_bytes", GAUGE, BYTES, "",
+       "What copies that catch up by a scan still have to get.")
+
+/* packs, the tier and backups, of the groups that it leads */
+METRIC(PACKED, 70, "packed_bytes", GAUGE, BYTES, "",
+       "File data in packs.")
+METRIC(PACKED_DISK, 71, "packed_disk_bytes", GAUGE, BYTES, "",
+       "What packs take on all devices.")
+METRIC(PACK_QUEUE, 72, "pack_queue_bytes", GAUGE, BYTES, "",
+       "File data that waits to be packed.")
+METRIC(PARTS_MISSING, 73, "pack_parts_missing", GAUGE, COUNT, "",
+       "Parts of packs that are damaged, or on nodes that are away.")
+METRIC(TIER, 74, "tier_bytes", GAUGE, BYTES, "",
+       "Packs in buckets.")
+METRIC(TIER_EVICTED, 75, "tier_evicted_bytes", GAUGE, BYTES, "",
+       "Packs that are in buckets only.")
+METRIC(TIER_QUEUE, 76, "tier_queue_bytes", GAUGE, BYTES, "",
+       "Packs that are due for upload.")
+METRIC(TIER_LAG, 77, "tier_lag_seconds", PEAK, SECONDS, "",
+       "Time for which the oldest pack has been due for upload.")
+METRIC(TIER_FAILING, 78, "tier_failing", PEAK, COUNT, "",
+       "1 while a bucket fails, else 0.")
+METRIC(BACKUP_AGE, 79, "backup_age_seconds", PEAK, SECONDS, "",
+       "Age of the newest backup of metadata. Only the reactor that coordinates backups has it.")
+METRIC(BACKUP_OVERDUE, 80, "backup_overdue", PEAK, COUNT, "",
+       "1 while the backup of metadata is overdue, else 0.")
+
+/* the cluster, as claudefs status judges it: on servers that keep the map */
+METRIC(CLUSTER_HEALTH, 100, "cluster_health", PEAK, COUNT, "",
+       "The exit code of claudefs status: 0 ok, 1 warn, 2 error.")
+METRIC(CLUSTER_NODES, 101, "cluster_nodes", PEAK, COUNT, "state",
+       "Nodes that are up, that leave, and that are away.")
+METRIC(CLUSTER_CLIENTS, 102, "cluster_clients", PEAK, COUNT, "",
+       "Mounts, and commands that work on files.")
+METRIC(CLUSTER_DATA, 103, "cluster_data_bytes", PEAK, BYTES, "protection",
+       "Data that has all its copies (full), fewer (degraded), or none that can serve (lost).")
+METRIC(CLUSTER_GROUPS, 104, "cluster_groups", PEAK, COUNT, "protection",
+       "Groups that have all their copies (full), fewer (degraded), or none that serves (lost).")
+METRIC(CLUSTER_UNREADABLE, 105, "cluster_unreadable_bytes", PEAK, BYTES, "",
+       "Packed files that cannot be read until more nodes are back.")
+
+/* mounts */
+METRIC(MOUNT_DURATION, 120, "mount_duration_seconds", HISTOGRAM, SECONDS, "op",
+       "Time from the arrival of a request of the kernel at a mount to its answer.")
+METRIC(MOUNT_ERRORS, 121, "mount_errors", COUNTER, COUNT, "op",
+       "Requests of the kernel that were answered with an error.")
+METRIC(MOUNT_PENDING, 122, "mount_pending", GAUGE, COUNT, "",
+       "Requests of the kernel that have no answer yet. Those that wait for locks do not count.")
+METRIC(MOUNT_WAIT, 123, "mount_wait_seconds", PEAK, SECONDS, "",
+       "Time for which the oldest pending request has waited.")
+METRIC(MOUNT_READ, 124, "mount_read_bytes", COUNTER, BYTES, "",
+       "File data read.")
+METRIC(MOUNT_WRITTEN, 125, "mount_written_bytes", COUNTER, BYTES, "",
+       "File data written.")
+METRIC(MOUNT_CALLS, 126, "mount_calls", COUNTER, COUNT, "",
+       "Requests sent to servers.")
+METRIC(MOUNT_REPEATS, 127, "mount_repeats", COUNTER, COUNT, "",
+       "Requests sent again after a failure.")
+METRIC(MOUNT_TIMEOUTS, 128, "mount_timeouts", COUNTER, COUNT, "",
+       "Calls that reached no server within io_timeout.")
+METRIC(MOUNT_DAMAGED, 129, "mount_checksum_errors", COUNTER, COUNT, "",
+       "Reads whose data arrived with a wrong checksum.")
+METRIC(MOUNT_OPEN_FILES, 130, "mount_open_files", GAUGE, COUNT, "",
+       "Open files.")
+
+/* clang-format on */
