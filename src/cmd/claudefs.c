@@ -23,6 +23,7 @@
 #include "cmd/serve.h"
 #include "cmd/session.h"
 #include "cmd/snapshot_admin.h"
+#include "cmd/stats.h"
 #include "cmd/status.h"
 #include "cmd/tier_admin.h"
 #include "cmd/trash_admin.h"
@@ -58,6 +59,12 @@ static const struct command_option demo_down_options[] = {
     {"wipe", 0, NULL, "also remove the cluster's files"}, DEMO_DIR, OPTIONS_END};
 static const struct command_option status_options[] = {
     {"json", 0, NULL, "for programs"}, SESSION_OPTIONS, OPTIONS_END};
+static const struct command_option stats_options[] = {
+    {"for", 0, "TIME", "watch for so long (10s, 1m), and count only what happens meanwhile"},
+    {"node", 0, "N", "of this node alone"},
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
 static const struct command_option fsck_options[] = {
     {"data", 0, NULL, "read all data and verify its checksums: takes as long as that takes"},
     {"memory", 0, "SIZE", "how much to use (default 512M or more); less means more passes"},
@@ -241,6 +248,11 @@ static const struct command commands[] = {
     {"status", "", "Show the health of a cluster",
      "The exit code is 0 (ok), 1 (warn: works, but something is to be looked at) or 2 (error).",
      "claudefs status --json", status_options, 0, 0, command_status},
+    {"stats", "[PATH]", "Show the figures of the servers, or of a mount",
+     "These are the figures of /metrics: how long each operation takes, bytes, queues and lag.\n"
+     "Without PATH they are those of all servers together, since each started. With PATH they are\n"
+     "those of the mount there. Figures that are zero are left out.",
+     "claudefs stats --for 10s", stats_options, 0, 1, command_stats},
     {"node list", "", "List the nodes with what they hold", NULL, "claudefs node list",
      session_options, 0, 0, command_node_list},
     {"node add", "", "Say how a further node joins: makes its token", NULL, "claudefs node add",
@@ -528,6 +540,8 @@ static const struct command commands[] = {
      "root=PATH: mount that directory of the cluster, as if it were the root: a volume, for "
      "example.\n"
      "private: for the user who mounts only. log=PATH. channels=N: device descriptors (1).\n"
+     "metrics=[HOST:]PORT or off: where /metrics is served (127.0.0.1, a free port from 17500 "
+     "on).\n"
      "idmap: the mount may be mounted again with other user numbers, as containers do it.\n"
      "inode32: inode numbers of 32 bits, for old 32-bit programs, whose stat fails with EOVERFLOW "
      "else.\n"

@@ -20,6 +20,7 @@
 #include "cmd/format.h"
 #include "cmd/join.h"
 #include "cmd/keys.h"
+#include "cmd/monitor.h"
 #include "cmd/process.h"
 #include "cmd/program_log.h"
 #include "cmd/report.h"
@@ -29,7 +30,7 @@
 #include "node/node.h"
 #include "store/store.h"
 
-enum { RESTART_ARGUMENTS_MAX = 12, READY_TEXT_MAX = 200 };
+enum { RESTART_ARGUMENTS_MAX = 16, READY_TEXT_MAX = 200 };
 
 struct server {
     struct reactor *reactor;
@@ -41,6 +42,7 @@ struct server {
     struct targets *targets;
     struct format_uuid cluster; /* that the disk has to belong to, if has_cluster */
     bool has_cluster;
+    struct monitor_options monitor;
     const char *audit_path; /* NULL: the log */
     int ready_fd;           /* -1: nobody waits for us */
     int exit_code;
@@ -189,6 +191,7 @@ static may_yield void start_fiber(void *arg)
     disk_use_keyring(&keys_of_disks);
     int result = start_targets(server);
     if (result == 0) {
+        monitor_server(server->node, MAX(server->options.slice.count, 1u), &server->monitor);
         process_ready_say(server->ready_fd, "ok");
         return;
     }
@@ -263,10 +266,9 @@ static int join(const struct command_line *line, struct server *server)
 /* Those that hold for the next program image too, with a NULL behind them. */
 static void restart_arguments(const struct command_line *line, const char **argv)
 {
-    static const char *const kept[][2] = {{"memory", "--memory"},
-                                          {"scrub-rate", "--scrub-rate"},
-                                          {"scrub-every", "--scrub-every"},
-                                          {"audit", "--audit"}};
+    static const char *const kept[][2] = {
+        {"memory", "--memory"}, {"scrub-rate", "--scrub-rate"}, {"scrub-every", "--scrub-every"},
+        {"page", "--page"},     {"metrics", "--metrics"},       {"audit", "--audit"}};
     for (uint32_t i = 0; i < ARRAY_COUNT(kept); i++) {
         if (!command_value(line, kept[i][0]))
             continue;
@@ -302,7 +304,7 @@ static int run(const struct command_line *line)
     uint64_t reactors = 0;
     if (!command_size(line, "memory", 64 * MIB, 1 * TIB, &server.memory_bytes) ||
         !command_number(line, "reactors", 1, DISK_NODE_CONFIG_NODES_MAX, &reactors) ||
-        !scrub_options(line, &server.options))
+        !scrub_options(line, &server.options) || !monitor_options(line, &server.monitor))
         return EX_USAGE;
     server.reactors = (uint32_t)reactors;
     const char *cluster = command_value(line, "cluster");
@@ -344,6 +346,10 @@ static const struct command_option options[] = {
     {"audit", 0, "FILE",
      "append who did what to the cluster, and who was refused, as lines of JSON (default: the "
      "log)"},
+    {"page", 0, "PORT",
+     "serve the page and /metrics at this port of 127.0.0.1, or off (default: a free one from "
+     "17400 on; claudefs status names it)"},
+    {"metrics", 0, "ADDR", "serve /metrics at HOST:PORT, too, to everybody who reaches it"},
     {"ready-fd", 0, "FD", "write \"ok\" to this pipe once the node serves, or what is wrong"},
     {"format", 0, NULL, "prepare the disk for a new cluster instead of serving"},
     {"node", 0, "N",

@@ -28,7 +28,7 @@ struct command {
     int (*run)(const struct command_line *line);
 };
 
-enum { COMMAND_OPTIONS_MAX = 24 };
+enum { COMMAND_OPTIONS_MAX = 32 };
 
 struct command_line {
     const struct command *command;

@@ -30,6 +30,7 @@ enum kind {
     CHANNELS,
     LOG,
     ROOT,
+    METRICS,
 };
 
 /* Those who mount for users cannot be trusted with more. */
@@ -97,6 +98,7 @@ static const struct {
     {"channels", CHANNELS, .has_value = true},
     {"log", LOG, .has_value = true},
     {"root", ROOT, .has_value = true},
+    {"metrics", METRICS, .has_value = true},
 };
 
 /* "strong", "cto", "lazy", "lazy:30s" */
@@ -150,6 +152,8 @@ static bool take(struct mount_options *options, enum kind kind, const char *valu
     case ROOT:
         options->root = report_text("%s", value);
         return value[0] == '/';
+    case METRICS:
+        return monitor_place_parse(value, &options->metrics);
     default:
         return false;
     }

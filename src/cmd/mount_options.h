@@ -3,6 +3,7 @@
 #define CFS_CMD_MOUNT_OPTIONS_H
 
 #include "base/defs.h"
+#include "cmd/monitor.h"
 
 /* What "-o a,b=c" asks for; of options that exclude each other the last counts. The usual ones of
  * mount(8) are all understood, so that lines of /etc/fstab work. Devices and setuid programs of a
@@ -20,6 +21,7 @@ struct mount_options {
     uint64_t believe_ns;    /* client_options.believe_ns */
     const char *root;       /* the directory of the cluster that is mounted; NULL: the root */
     uint32_t channels;
+    struct monitor_place metrics;
 };
 
 /* list may be NULL. 0, or -EINVAL with a sentence in ret_why. */

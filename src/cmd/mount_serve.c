@@ -32,6 +32,7 @@ struct serving {
     struct session_seeds seeds;
     struct fuse_keep *keep;
     struct client *client;
+    struct monitor *monitor;
     struct reactor *reactor;
     int notifier;
     int ready_fd;
@@ -49,7 +50,7 @@ static void ready(void *context)
 static void describe(void *context, const struct fuse_load *load, char *text)
 {
     const struct serving *serving = context;
-    mount_describe(serving->serve, serving->client, load, text);
+    mount_describe(serving->serve, serving->client, load, monitor_url(serving->monitor), text);
 }
 
 /* Whoever stops a mount waits for its end: programs that still use it lose it. */
@@ -189,6 +190,8 @@ static may_yield int serve_fiber(void *context)
     serving->client = client;
     if (client_rights(client)->read_only)
         fuse_options.flags |= MS_RDONLY; /* programs hear of it at once, as of any such mount */
+    serving->monitor =
+        monitor_mount(serving->keep, serving->serve->path, &serving->options.metrics);
     fiber_spawn("mount-figures", figures_fiber, client);
     return fuse_front_run(client, &fuse_options);
 }

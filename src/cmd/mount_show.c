@@ -56,7 +56,7 @@ static void add_options(char *text, const struct client_options *options)
 }
 
 void mount_describe(const struct mount_serve *serve, const struct client *client,
-                    const struct fuse_load *load, char *text)
+                    const struct fuse_load *load, const char *metrics_url, char *text)
 {
     struct client_stats stats;
     char limits[KEY_RIGHTS_TEXT], cluster[37] = "";
@@ -75,6 +75,7 @@ void mount_describe(const struct mount_serve *serve, const struct client *client
     add(text, "key", "%s", limits[0] ? limits : "without limits");
     add(text, "process", "%d, kept by %d", getpid(), getppid());
     add(text, "session", "%llu", (unsigned long long)client_session(client));
+    add(text, "metrics", "%s", metrics_url[0] ? metrics_url : "are not served");
     add(text, "open files", "%u", stats.open_files);
     if (load->requests > 0)
         add(text, "waiting", "%u calls of programs, the first for %.1f s", load->requests,

@@ -20,6 +20,7 @@
 #include "cmd/node_admin.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
+#include "cmd/status.h"
 #include "env/linux.h"
 
 enum { READY_TIMEOUT_MS = 60000, GROW_TO = 64, SIZE_MIN = 1 << 30 };
@@ -281,6 +282,9 @@ int serve_begin(const struct command_line *line, struct backup_restore *restore)
     uuid_print(&plan->cluster, id);
     printf("a new cluster, %s, with one server\n", id);
     print_server(&server, &plan->cluster);
+    const char *page = status_page_of(server.addrs);
+    if (page)
+        printf("  page     %s in a browser of this machine\n", page);
     printf("  copies   one now; each server that joins adds one, up to three\n"
            "\n"
            "add a server:  claudefs node add      prints what to type there\n"

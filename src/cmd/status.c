@@ -28,31 +28,38 @@
 #define WAIT_STEP_NS   (50 * NS_PER_MS)
 #define BLOCK_BYTES    4096u
 
-/* One question to one address. */
-struct question {
-    struct net_addr addr;
-    struct rpc_call call;
-    int result;
-};
-
 struct questions {
     struct rpc *rpc;
-    struct question *all;
+    struct status_question *all;
 };
 
 static may_yield int ask(void *context, uint32_t index)
 {
     const struct questions *questions = context;
-    struct question *question = &questions->all[index];
+    struct status_question *question = &questions->all[index];
     question->call.deadline_ns = env_now_ns() + ASK_TIMEOUT_NS;
     question->result = rpc_call(questions->rpc, &question->addr, &question->call);
     return 0; /* the others are asked in any case */
 }
 
-static may_yield void ask_all(struct rpc *rpc, struct question *all, uint32_t count)
+may_yield void status_ask_all(struct rpc *rpc, struct status_question *all, uint32_t count)
 {
     struct questions questions = {rpc, all};
     (void)gather_each(count, (struct gather_width){"status-ask", MAP_NODES_MAX}, ask, &questions);
+}
+
+bool status_answer(const struct status_question *question, struct wire_status_rep *ret_reply,
+                   struct slice *ret_tail, struct slice *ret_samples)
+{
+    struct wire_status_rep reply;
+    struct slice tail;
+    if (question->result < 0 || !rpc_reply_body(&question->call, &reply, sizeof reply, &tail) ||
+        reply.sample_bytes > tail.bytes)
+        return false;
+    *ret_reply = reply;
+    *ret_tail = slice_of(tail.data, tail.bytes - reply.sample_bytes);
+    *ret_samples = slice_of((const uint8_t *)tail.data + ret_tail->bytes, reply.sample_bytes);
+    return true;
 }
 
 void status_add_reason(struct status_view *view, enum status_health health, const char *text)
@@ -62,18 +69,26 @@ void status_add_reason(struct status_view *view, enum status_health health, cons
         view->reasons[view->reason_count++] = text;
 }
 
+static void add_reason_with_fix(struct status_view *view, enum status_health health,
+                                const char *text, const char *fix)
+{
+    if (view->reason_count < STATUS_REASONS_MAX)
+        view->fixes[view->reason_count] = fix;
+    status_add_reason(view, health, text);
+}
+
 /* ---- the map -------------------------------------------------------------------------------- */
 
-static may_yield struct map_view *gather_map(struct rpc *rpc, const struct session_seeds *seeds,
-                                             struct status_view *view, int *ret_refused)
+static may_yield struct map_view *gather_map(struct rpc *rpc, struct status_answers *answers)
 {
+    const struct session_seeds *seeds = answers->seeds;
     struct wire_map_get_req request = {.version = 0};
-    struct question questions[SESSION_SEEDS_MAX];
+    struct status_question questions[SESSION_SEEDS_MAX];
     struct map_view *newest = NULL;
     for (uint32_t i = 0; i < seeds->count; i++)
-        questions[i] = (struct question){.addr = seeds->addrs[i],
-                                         .call = {.type = RPC_MAP_GET, .body = &request}};
-    ask_all(rpc, questions, seeds->count);
+        questions[i] = (struct status_question){.addr = seeds->addrs[i],
+                                                .call = {.type = RPC_MAP_GET, .body = &request}};
+    status_ask_all(rpc, questions, seeds->count);
     for (uint32_t i = 0; i < seeds->count; i++) {
         struct wire_map_get_rep reply;
         struct map_view *map;
@@ -82,7 +97,7 @@ static may_yield struct map_view *gather_map(struct rpc *rpc, const struct sessi
             call->reply->payload_bytes > 0 &&
             map_view_new(call->reply->payload->data, call->reply->payload_bytes, &map) == 0) {
             if (reply.leader)
-                view->leader = reply.leader;
+                answers->leader = reply.leader;
             if (!newest || map->header->version > newest->header->version) {
                 if (newest)
                     map_view_put(newest);
@@ -93,7 +108,7 @@ static may_yield struct map_view *gather_map(struct rpc *rpc, const struct sessi
         }
         int result = questions[i].result;
         if (result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM)
-            *ret_refused = result;
+            answers->refused = result;
         rpc_call_fini(call);
     }
     return newest;
@@ -145,6 +160,8 @@ static void take_clients(struct status_view *view, const struct status_target *n
         if (!reader_ok(tail))
             return;
         client.name[sizeof client.name - 1] = '\0';
+        if (view->nameless)
+            client.name[strcspn(client.name, ":")] = '\0'; /* HOST:PATH */
         bool known = false;
         for (uint32_t j = 0; j < view->client_count; j++)
             known = known || view->clients[j].session == client.session;
@@ -184,24 +201,42 @@ static bool has_fast(const struct map_view *map)
     return fast;
 }
 
-static may_yield void gather_targets(struct rpc *rpc, struct map_view *map,
-                                     struct status_view *view, uint64_t *group_bytes)
+void status_ask(struct rpc *rpc, struct status_answers *answers)
 {
-    struct wire_status_req request = {0};
-    uint32_t count = map->header->node_count;
-    map_view_guide(map, rpc);
-    struct question *questions = mem_zalloc(count * sizeof *questions);
-    const bool fast = has_fast(map);
+    const struct wire_status_req request = {.samples = answers->samples};
+    struct map_view *map = answers->map = gather_map(rpc, answers);
+    if (!map)
+        return;
+    const uint32_t count = map->header->node_count;
+    answers->targets = mem_zalloc(count * sizeof *answers->targets);
     for (uint32_t i = 0; i < count; i++) {
-        map_node_addr(&map->nodes[i], &questions[i].addr);
-        questions[i].call = (struct rpc_call){.type = RPC_STATUS, .body = &request};
+        map_node_addr(&map->nodes[i], &answers->targets[i].addr);
+        answers->targets[i].call = (struct rpc_call){.type = RPC_STATUS, .body = &request};
     }
-    ask_all(rpc, questions, count);
+    map_view_guide(map, rpc);
+    status_ask_all(rpc, answers->targets, count);
+    rpc_set_guide(rpc, &(struct rpc_guide){0});
+}
+
+void status_answers_fini(struct status_answers *answers)
+{
+    if (!answers->map)
+        return;
+    for (uint32_t i = 0; i < answers->map->header->node_count; i++)
+        rpc_call_fini(&answers->targets[i].call);
+    mem_free(answers->targets);
+    map_view_put(answers->map);
+}
+
+static void take_targets(const struct map_view *map, const struct status_question *questions,
+                         struct status_view *view, uint64_t *group_bytes)
+{
+    const uint32_t count = map->header->node_count;
+    const bool fast = has_fast(map);
     for (uint32_t i = 0; i < count; i++) {
         struct status_target *target = &view->targets[view->target_count++];
         const struct map_node *entry = &map->nodes[i];
         struct slice tail;
-        struct rpc_call *call = &questions[i].call;
         *target = (struct status_target){.id = entry->id,
                                          .host = entry->host,
                                          .up = entry->state == MAP_NODE_UP,
@@ -209,10 +244,9 @@ static may_yield void gather_targets(struct rpc *rpc, struct map_view *map,
                                          .leaving = entry->intent != MAP_NODE_KEEP,
                                          .dense = entry->dense && fast};
         net_addr_print(&questions[i].addr, target->addr);
-        target->answered = questions[i].result >= 0 &&
-                           rpc_reply_body(call, &target->reply, sizeof target->reply, &tail);
+        target->answered = status_answer(&questions[i], &target->reply, &tail, &target->samples);
         if (target->answered) {
-            take_groups(view, target, call->reply, group_bytes);
+            take_groups(view, target, questions[i].call.reply, group_bytes);
             struct reader reader;
             reader_init(&reader, tail.data, tail.bytes);
             status_packs_add(view, target, &reader);
@@ -222,9 +256,7 @@ static may_yield void gather_targets(struct rpc *rpc, struct map_view *map,
             target->reply = (struct wire_status_rep){.size_bytes = entry->size_bytes};
         }
         target->state = state_of(map, entry, target);
-        rpc_call_fini(call);
     }
-    mem_free(questions);
 }
 
 static uint32_t badness(const char *state)
@@ -359,13 +391,16 @@ static void judge_groups(struct status_view *view, const struct map_view *map,
         }
     }
     if (protect->lost_groups)
-        status_add_reason(view, STATUS_ERROR,
-                          report_text("%u of %u groups have no copy that can serve",
-                                      protect->lost_groups, map->header->group_count));
+        add_reason_with_fix(view, STATUS_ERROR,
+                            report_text("%u of %u groups have no copy that can serve",
+                                        protect->lost_groups, map->header->group_count),
+                            "Start the nodes that are away. Programs that need these groups wait.");
     if (protect->degraded_groups)
-        status_add_reason(view, STATUS_WARN,
-                          report_text("%u of %u groups have fewer copies than they should",
-                                      protect->degraded_groups, map->header->group_count));
+        add_reason_with_fix(view, STATUS_WARN,
+                            report_text("%u of %u groups have fewer copies than they should",
+                                        protect->degraded_groups, map->header->group_count),
+                            "Stop no other node now. The copies come back with their node, or are "
+                            "made anew if there are other nodes for them.");
 }
 
 /* Where the primary has halted, the group serves nobody; a member is copied anew by itself. */
@@ -444,13 +479,22 @@ static const char *trouble(const struct status_view *view, const struct status_n
                : report_text("%s is %s", node->name, node->state);
 }
 
+static const char *trouble_fix(const struct status_node *node)
+{
+    if (strcmp(node->state, "joining") == 0)
+        return "Wait: it joins within seconds. If it does not, read its log.";
+    return report_text("Start claudefsd on its machine, or mend its network. In a demo: `claudefs "
+                       "demo start %u`. If it is lost for good: `claudefs node remove %u`.",
+                       node->id, node->id);
+}
+
 static void judge_nodes(struct status_view *view)
 {
     for (uint32_t i = 0; i < view->node_count; i++) {
         const struct status_node *node = &view->nodes[i];
         const struct wire_status_rep *reply = &node->reply;
         if (strcmp(node->state, "up") != 0 && !node->leaving)
-            status_add_reason(view, STATUS_WARN, trouble(view, node));
+            add_reason_with_fix(view, STATUS_WARN, trouble(view, node), trouble_fix(node));
         if (reply->data_losses) {
             view->protect.lost_bytes += reply->data_losses * BLOCK_BYTES;
             status_add_reason(
@@ -475,19 +519,21 @@ static void judge_nodes(struct status_view *view)
     }
 }
 
-void status_gather(const struct session_seeds *seeds, struct status_view *ret_view)
+void status_judge(const struct status_answers *answers, struct status_view *ret_view)
 {
-    struct rpc *rpc;
-    int refused = session_rpc(0, &rpc);
+    const struct session_seeds *seeds = answers->seeds;
+    const struct map_view *map = answers->map;
+    const int refused = answers->refused;
     uint64_t *group_bytes = mem_zalloc((MAP_GROUPS_MAX + 1) * sizeof *group_bytes);
     memset(ret_view, 0, sizeof *ret_view); /* larger than a fiber's stack */
     ret_view->addresses = seeds->text;
-    struct map_view *map = refused < 0 ? NULL : gather_map(rpc, seeds, ret_view, &refused);
+    ret_view->nameless = answers->nameless;
+    ret_view->leader = answers->leader;
     if (map) {
         ret_view->has_map = true;
         ret_view->map = *map->header;
         ret_view->wanted_copies = MIN(map->header->copies, map->header->node_count);
-        gather_targets(rpc, map, ret_view, group_bytes);
+        take_targets(map, answers->targets, ret_view, group_bytes);
         merge_targets(map, ret_view);
         judge_leader(ret_view); /* first: the others may follow from it */
         judge_halts(ret_view);
@@ -498,8 +544,6 @@ void status_gather(const struct session_seeds *seeds, struct status_view *ret_vi
         judge_volumes(ret_view, map);
         judge_voters(ret_view, map);
         judge_space(ret_view);
-        rpc_set_guide(rpc, &(struct rpc_guide){0});
-        map_view_put(map);
     } else {
         nodes_from_seeds(ret_view, seeds);
         status_add_reason(ret_view, STATUS_ERROR,
@@ -508,6 +552,16 @@ void status_gather(const struct session_seeds *seeds, struct status_view *ret_vi
                               : "no node answers: none is running, or the network is cut");
     }
     mem_free(group_bytes);
+}
+
+void status_gather(const struct session_seeds *seeds, struct status_view *ret_view)
+{
+    struct rpc *rpc;
+    struct status_answers answers = {.seeds = seeds, .refused = session_rpc(0, &rpc)};
+    if (answers.refused == 0)
+        status_ask(rpc, &answers);
+    status_judge(&answers, ret_view);
+    status_answers_fini(&answers);
 }
 
 void status_add_demo(struct status_view *view, const struct demo *demo)

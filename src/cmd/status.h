@@ -23,6 +23,9 @@ struct status_left {
 /* host: as in the map. device: one of its targets; 0: all. version: of the map that says so. */
 may_yield void status_packs_left(const struct session_seeds *seeds, uint32_t host, uint32_t device,
                                  uint64_t version, struct status_left *ret_left);
+/* "http://127.0.0.1:17400/": the page of the server at these addresses, on its machine. NULL: it
+ * has none, or does not answer. */
+const char *status_page_of(const char *addresses);
 /* Wait until every group has a primary and all copies. 0, or an exit code after a report. */
 must_check int status_wait_usable(const char *addresses, uint64_t timeout_ms);
 

@@ -7,6 +7,7 @@
 #include "cmd/status.h"
 #include "format/wire_map.h"
 #include "format/wire_status.h"
+#include "net/rpc.h"
 
 struct json_t;
 
@@ -26,6 +27,7 @@ struct status_target {
     uint32_t groups;
     uint32_t primaries;
     struct wire_status_rep reply; /* only size_bytes if it did not answer */
+    struct slice samples;         /* if they were asked for; they lie in the answers */
 };
 
 /* What people call a node: a process, all its targets together. */
@@ -82,6 +84,7 @@ struct status_packs {
 /* All that is known at one moment. */
 struct status_view {
     const char *addresses;
+    bool nameless; /* anybody may see it: it has no paths, and no texts of a bucket's errors */
     bool has_map;
     struct map_header map;
     uint32_t leader; /* host */
@@ -101,8 +104,38 @@ struct status_view {
     struct wire_status_tier tier; /* of all targets, with the newest error */
     enum status_health health;
     const char *reasons[STATUS_REASONS_MAX];
+    const char *fixes[STATUS_REASONS_MAX]; /* NULL: the reason says it, or others do */
     uint32_t reason_count;
 };
+
+/* One question to one address. */
+struct status_question {
+    struct net_addr addr;
+    struct rpc_call call; /* the asker ends it with rpc_call_fini */
+    int result;
+};
+/* Ask all at once. Takes a second at most. */
+may_yield void status_ask_all(struct rpc *rpc, struct status_question *all, uint32_t count);
+/* The answer to a question of type STATUS. The slices lie in the call. False: there is none. */
+must_check bool status_answer(const struct status_question *question,
+                              struct wire_status_rep *ret_reply, struct slice *ret_tail,
+                              struct slice *ret_samples);
+
+/* What a cluster has said, before anything is made of it. */
+struct status_answers {
+    const struct session_seeds *seeds; /* borrowed */
+    bool samples;                      /* in: ask for them, too */
+    bool nameless;                     /* in: as in the view */
+    int refused;                       /* why our key does not count; else 0 */
+    struct map_view *map;              /* NULL: no seed has one */
+    uint32_t leader;                   /* target */
+    struct status_question *targets;   /* in the map's order */
+};
+/* The two halves of status_gather. One ask at a time may use an rpc. The judgement does not yield,
+ * so a caller can have its texts (report_text) made on a heap of its own. */
+may_yield void status_ask(struct rpc *rpc, struct status_answers *answers);
+void status_judge(const struct status_answers *answers, struct status_view *ret_view);
+void status_answers_fini(struct status_answers *answers);
 
 /* Ask all nodes. Always fills ret_view; a cluster that does not answer is a status too. */
 may_yield void status_gather(const struct session_seeds *seeds, struct status_view *ret_view);
@@ -122,9 +155,17 @@ const char *status_job_head(bool *any);
 /* What is being done about packs: lines of the text, and elements of the list of jobs. */
 void status_packs_print_jobs(const struct status_view *view, bool *any);
 void status_packs_json_jobs(const struct status_view *view, struct json_t *list);
+/* The address of a target's page, on its machine. NULL: it has none. */
+const char *status_page_url(const struct wire_status_rep *reply);
+/* The line that names a page: one of this machine, if there is one. */
+void status_page_print(const struct status_view *view);
+/* Append the samples of the cluster (format/metric.h). */
+void status_metrics(const struct status_view *view, struct writer *samples);
 /* Add what the pid files of a demo know. */
 void status_add_demo(struct status_view *view, const struct demo *demo);
 void status_print_text(const struct status_view *view);
 void status_print_json(const struct status_view *view);
+/* What that prints. The caller owns it. */
+struct json_t *status_json(const struct status_view *view);
 
 #endif

@@ -270,6 +270,7 @@ void status_print_text(const struct status_view *view)
                totals.data_errors, totals.node_errors, totals.data_repairs, totals.node_repairs,
                totals.data_losses);
         print_jobs(view);
+        status_page_print(view);
     }
     print_nodes(view);
 }
@@ -301,14 +302,14 @@ static json_t *json_targets(const struct status_view *view, uint32_t host)
         const struct status_target *target = &view->targets[i];
         if (target->host != host)
             continue;
-        json_array_append_new(list,
-                              json_pack("{s:i, s:s, s:s, s:s, s:o, s:o, s:i, s:i, s:o}", "id",
-                                        (int)target->id, "addr", target->addr, "state",
-                                        target->state, "class", target->dense ? "dense" : "fast",
-                                        "used_bytes", json_u64(target->reply.used_bytes),
-                                        "size_bytes", json_u64(target->reply.size_bytes), "groups",
-                                        (int)target->groups, "primaries", (int)target->primaries,
-                                        "device", json_device(&target->reply)));
+        json_array_append_new(
+            list, json_pack("{s:i, s:s, s:s, s:s, s:o, s:o, s:i, s:i, s:o, s:s?}", "id",
+                            (int)target->id, "addr", target->addr, "state", target->state, "class",
+                            target->dense ? "dense" : "fast", "used_bytes",
+                            json_u64(target->reply.used_bytes), "size_bytes",
+                            json_u64(target->reply.size_bytes), "groups", (int)target->groups,
+                            "primaries", (int)target->primaries, "device",
+                            json_device(&target->reply), "page", status_page_url(&target->reply)));
     }
     return list;
 }
@@ -423,7 +424,16 @@ static json_t *json_reasons(const struct status_view *view)
     return list;
 }
 
-void status_print_json(const struct status_view *view)
+/* One for each reason. */
+static json_t *json_fixes(const struct status_view *view)
+{
+    json_t *list = json_array();
+    for (uint32_t i = 0; i < view->reason_count; i++)
+        json_array_append_new(list, view->fixes[i] ? json_string(view->fixes[i]) : json_null());
+    return list;
+}
+
+json_t *status_json(const struct status_view *view)
 {
     char cluster[37];
     struct totals totals = totals_of(view);
@@ -454,6 +464,13 @@ void status_print_json(const struct status_view *view)
     json_object_set_new(root, "halted", json_halts(view));
     json_object_set_new(root, "jobs", json_jobs(view));
     json_object_set_new(root, "clients", json_clients(view));
+    json_object_set_new(root, "fixes", json_fixes(view));
+    return root;
+}
+
+void status_print_json(const struct status_view *view)
+{
+    json_t *root = status_json(view);
     json_dumpf(root, stdout, JSON_INDENT(2));
     printf("\n");
     json_decref(root);

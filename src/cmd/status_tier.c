@@ -15,6 +15,8 @@ void status_tier_add(struct status_view *view, struct reader *tail)
     reader_copy(tail, &one, sizeof one);
     if (!reader_ok(tail))
         return;
+    if (view->nameless && one.error[0])
+        snprintf(one.error, sizeof one.error, "a bucket has failed: claudefs status says why");
     all->blobs += one.blobs;
     all->blob_bytes += one.blob_bytes;
     all->evicted_bytes += one.evicted_bytes;

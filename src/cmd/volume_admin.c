@@ -331,9 +331,7 @@ static const char *chosen_text(const struct map_view *view, const struct map_vol
                              : report_text("volume %u", from->id);
 }
 
-/* path: NULL if it has none. */
-static json_t *json_volume(const struct map_view *view, const struct map_volume *volume,
-                           const char *path)
+json_t *volume_json(const struct map_view *view, const struct map_volume *volume, const char *path)
 {
     struct map_pack_policy policy;
     const bool packs = volume_packs(view, volume, &policy);
@@ -378,7 +376,7 @@ static may_yield int act_list(struct file_job *job)
             continue;
         int result = client_path(job->client, &job->cred, volume->root, path, sizeof path);
         if (list)
-            json_array_append_new(list, json_volume(view, volume, result == 0 ? path : NULL));
+            json_array_append_new(list, volume_json(view, volume, result == 0 ? path : NULL));
         else
             print_volume(view, volume,
                          result == 0 ? path : report_text("(no path: %s)", error_text(result)));

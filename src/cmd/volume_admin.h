@@ -18,4 +18,11 @@ may_yield must_check int volume_make_dir(struct file_job *job, const char *path,
 /* Report why there is no new volume; the exit code. */
 may_yield int volume_failed(struct file_job *job, const char *what, const char *path, int result);
 
+/* An element of volume ls --json. The caller owns it. path: NULL if it is not to be told. */
+struct json_t;
+struct map_view;
+struct map_volume;
+struct json_t *volume_json(const struct map_view *view, const struct map_volume *volume,
+                           const char *path);
+
 #endif

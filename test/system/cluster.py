@@ -148,6 +148,16 @@ class Cluster:
         say(f"node{node}: start")
         self.claudefs("demo", "start", node, timeout=60)
 
+    @contextlib.contextmanager
+    def by_hand(self, node, *options):
+        """A node that is not running runs with these options, until the block ends."""
+        server = subprocess.Popen([CLAUDEFSD, "--disk", self.disk(node), *map(str, options)])
+        try:
+            yield
+        finally:
+            server.kill()
+            server.wait()
+
     def down(self, *options):
         return self.claudefs("demo", "down", *options, timeout=60)
 

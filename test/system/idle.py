@@ -4,12 +4,15 @@ import time
 
 import cluster
 from cluster import Cluster, check, cpu_ns, memory_bytes, note
+from web import get, pages
 
 SECONDS = 15
 
 
 def test():
     demo = Cluster()
+    for page in pages(demo).values():  # what a look leaves behind, such as connections, is idle too
+        check(get(page + "metrics")[0] == get(page + "status.json")[0] == 200, "the page is served")
     time.sleep(3)
     pids = demo.pids()
     before = [cpu_ns(pid) for pid in pids]

@@ -1,0 +1,11 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_CMD_STATS_H
+#define CFS_CMD_STATS_H
+
+/* claudefs stats: the figures of /metrics, for people. Returns the exit code. */
+
+#include "cmd/command.h"
+
+int command_stats(const struct command_line *line);
+
+#endif
