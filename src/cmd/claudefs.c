@@ -65,6 +65,12 @@ static const struct command_option stats_options[] = {
     SESSION_OPTIONS,
     OPTIONS_END,
 };
+static const struct command_option top_options[] = {
+    {"every", 0, "TIME", "how long each round counts, 100ms to 5s (default 2s)"},
+    {"rounds", 0, "N", "end after so many (default: 1; on a terminal, go on until Ctrl-C)"},
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
 static const struct command_option fsck_options[] = {
     {"data", 0, NULL, "read all data and verify its checksums: takes as long as that takes"},
     {"memory", 0, "SIZE", "how much to use (default 512M or more); less means more passes"},
@@ -253,6 +259,11 @@ static const struct command commands[] = {
      "Without PATH they are those of all servers together, since each started. With PATH they are\n"
      "those of the mount there. Figures that are zero are left out.",
      "claudefs stats --for 10s", stats_options, 0, 1, command_stats},
+    {"top", "", "Show which mounts, users and operations keep the servers busy",
+     "Each list begins with those whose requests took the servers longest. Only what reaches the\n"
+     "servers counts. Servers of file data know no users, so bytes are told by mount. It needs an\n"
+     "admin's key.",
+     "claudefs top --every 5s", top_options, 0, 0, command_top},
     {"node list", "", "List the nodes with what they hold", NULL, "claudefs node list",
      session_options, 0, 0, command_node_list},
     {"node add", "", "Say how a further node joins: makes its token", NULL, "claudefs node add",

@@ -95,3 +95,12 @@ const char *report_duration(uint64_t ms)
                            (unsigned long long)(seconds % 60));
     return report_text("%.1f s", (double)ms / 1000);
 }
+
+const char *report_latency(uint64_t ns)
+{
+    if (ns < NS_PER_MS)
+        return report_text("%llu us", ns / NS_PER_US);
+    if (ns < NS_PER_S)
+        return report_text("%.1f ms", (double)ns / (double)NS_PER_MS);
+    return report_duration(ns / NS_PER_MS);
+}

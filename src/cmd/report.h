@@ -26,5 +26,7 @@ const char *report_text(const char *format, ...) printf_like(1, 2);
 const char *report_bytes(uint64_t bytes);
 /* "12d 3h", "4m12s", "0.3 s". */
 const char *report_duration(uint64_t ms);
+/* "63 us", "2.5 ms", and as above from a second on. */
+const char *report_latency(uint64_t ns);
 
 #endif

@@ -146,20 +146,11 @@ static bool subtract(struct figures *now, const struct figures *before)
 
 /* ---- printing -------------------------------------------------------------------------------- */
 
-static const char *time_text(uint64_t ns)
-{
-    if (ns < NS_PER_MS)
-        return report_text("%llu us", ns / NS_PER_US);
-    if (ns < NS_PER_S)
-        return report_text("%.1f ms", (double)ns / (double)NS_PER_MS);
-    return report_duration(ns / NS_PER_MS);
-}
-
 static const char *value_text(const struct metric_sample *sample)
 {
     const enum metric_unit unit = metric_row(sample->metric)->unit;
     return unit == METRIC_BYTES     ? report_bytes(sample->value)
-           : unit == METRIC_SECONDS ? time_text(sample->value)
+           : unit == METRIC_SECONDS ? report_latency(sample->value)
                                     : report_text("%" PRIu64, sample->value);
 }
 
@@ -187,9 +178,9 @@ static void print_operations(struct figures *figures, enum metric errors, double
         printf("%-16s %10" PRIu64 " %9s %8" PRIu64 " %10s %10s %10s\n", sample->label,
                sample->value,
                seconds > 0 ? report_text("%.1f", (double)sample->value / seconds) : "",
-               failed ? failed->value : 0, time_text(sample->histogram.sum_ns / sample->value),
-               time_text(histogram_quantile_ns(&sample->histogram, 0.5)),
-               time_text(histogram_quantile_ns(&sample->histogram, 0.99)));
+               failed ? failed->value : 0, report_latency(sample->histogram.sum_ns / sample->value),
+               report_latency(histogram_quantile_ns(&sample->histogram, 0.5)),
+               report_latency(histogram_quantile_ns(&sample->histogram, 0.99)));
     }
 }
 

@@ -2,10 +2,12 @@
 #ifndef CFS_CMD_STATS_H
 #define CFS_CMD_STATS_H
 
-/* claudefs stats: the figures of /metrics, for people. Returns the exit code. */
+/* claudefs stats: the figures of /metrics, for people. claudefs top: who keeps the servers busy.
+ * They return the exit code. */
 
 #include "cmd/command.h"
 
 int command_stats(const struct command_line *line);
+int command_top(const struct command_line *line);
 
 #endif

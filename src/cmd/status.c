@@ -37,7 +37,8 @@ static may_yield int ask(void *context, uint32_t index)
 {
     const struct questions *questions = context;
     struct status_question *question = &questions->all[index];
-    question->call.deadline_ns = env_now_ns() + ASK_TIMEOUT_NS;
+    if (question->call.deadline_ns == 0)
+        question->call.deadline_ns = env_now_ns() + ASK_TIMEOUT_NS;
     question->result = rpc_call(questions->rpc, &question->addr, &question->call);
     return 0; /* the others are asked in any case */
 }

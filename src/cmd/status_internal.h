@@ -114,7 +114,7 @@ struct status_question {
     struct rpc_call call; /* the asker ends it with rpc_call_fini */
     int result;
 };
-/* Ask all at once. Takes a second at most. */
+/* Ask all at once. A call without a deadline gets one of less than a second. */
 may_yield void status_ask_all(struct rpc *rpc, struct status_question *all, uint32_t count);
 /* The answer to a question of type STATUS. The slices lie in the call. False: there is none. */
 must_check bool status_answer(const struct status_question *question,

@@ -176,7 +176,7 @@ int rpc_listen(struct rpc *rpc, const struct net_addr *addr)
     int result = net_listen(addr, accepted, rpc, &listener);
     if (result == 0 && !rpc->listener) {
         rpc_door_open(rpc);
-        rpc->served = mem_zalloc((RPC_TYPE_MAX + 1) * sizeof *rpc->served);
+        rpc_count_start(rpc);
     }
     if (result == 0)
         rpc->listener = listener;

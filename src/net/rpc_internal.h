@@ -157,7 +157,9 @@ struct rpc {
     uint32_t relay_count;
     struct list relay_waiters; /* sides of them with a message for which there is no room */
     struct rpc_stats stats;
-    struct rpc_served *served;     /* by type; NULL unless it listens */
+    struct rpc_served *served; /* by type; NULL unless it listens */
+    struct list watches;       /* rpc_top.c */
+    uint32_t watch_count;
     uint8_t scratch[RPC_HEAD_MAX]; /* a message head being encoded; never held over a yield */
 };
 
@@ -249,7 +251,10 @@ void rpc_tell(const struct rpc_conn *rconn, uint32_t type, int status, const voi
 void rpc_answer(struct rpc_conn *rconn, const struct wire_header *asked, int status,
                 const void *body, struct slice tail, struct buf_slice payload);
 
-/* rpc_metrics.c: the request is being answered */
+/* rpc_metrics.c, rpc_top.c. Counting begins when it listens; a request counts as it is answered. */
+void rpc_count_start(struct rpc *rpc);
+may_yield void rpc_top_serve(void *service, struct rpc_request *request);
+void rpc_top_count(const struct rpc_request *request, uint64_t duration_ns, uint32_t sent_bytes);
 void rpc_count_answer(const struct rpc_request *request, int status, uint32_t sent_bytes);
 
 /* way.c. As net_connect; what the peer says arrives the same, whichever way it takes. */

@@ -3,16 +3,32 @@
  * additions in memory of its own reactor. */
 #include "net/rpc_internal.h"
 
+#include "base/mem.h"
+#include "format/metric_probe.h"
+
+void rpc_count_start(struct rpc *rpc)
+{
+    rpc->served = mem_zalloc((RPC_TYPE_MAX + 1) * sizeof *rpc->served);
+    list_init(&rpc->watches);
+    rpc_register(rpc, RPC_TOP, rpc_top_serve, rpc);
+}
+
 void rpc_count_answer(const struct rpc_request *request, int status, uint32_t sent_bytes)
 {
     if (!request->rpc->served)
         return;
     struct rpc_served *served = &request->rpc->served[request->header->type];
     const uint64_t now_ns = env_now_ns();
-    histogram_add(&served->durations, now_ns - MIN(request->arrived_ns, now_ns));
+    const struct metric_event event = {.op = rpc_row(request->header->type)->name,
+                                       .duration_ns = now_ns - MIN(request->arrived_ns, now_ns),
+                                       .error = MIN(status, 0),
+                                       .caller = request->peer_session};
+    metric_observe_REQUEST_DURATION(&served->durations, event);
     served->errors += status < 0;
     served->received_bytes += request->header->payload_bytes;
     served->sent_bytes += sent_bytes;
+    if (request->rpc->watch_count > 0)
+        rpc_top_count(request, event.duration_ns, sent_bytes);
 }
 
 void rpc_metrics(const struct rpc *rpc, struct writer *samples)

@@ -75,10 +75,10 @@ void rpc_tell(const struct rpc_conn *rconn, uint32_t type, int status, const voi
         witness->saw(witness->context, &act);
 }
 
-/* Not so what only says "ask again", nor the many steps of a check or a warmup. */
+/* Not so what only says "ask again", nor the many steps of a check, a warmup or a watch. */
 static bool is_act(uint32_t type, int status)
 {
-    if ((type == RPC_TIER_CHECK || type == RPC_TIER_WARM) && status != -EPERM)
+    if ((type == RPC_TIER_CHECK || type == RPC_TIER_WARM || type == RPC_TOP) && status != -EPERM)
         return false;
     return (rpc_row(type)->role == KEY_ADMIN || type == RPC_NODE_ADD) &&
            status != -ERR_NOT_LEADER && status != -ERR_BUSY && status != -ERR_CAS_FAILED;

@@ -2,14 +2,19 @@
 /* What a mount has answered, by opcode, and what waits. */
 #include "base/mem.h"
 #include "format/metric.h"
+#include "format/metric_probe.h"
 #include "front/fuse/keep.h"
 
-void fuse_count_answer(const struct fuse_request *request, bool failed)
+void fuse_count_answer(const struct fuse_request *request, int error)
 {
     struct fuse_served *served = &request->front->options.keep->served[request->head.opcode];
     const uint64_t now_ns = env_now_ns();
-    histogram_add(&served->durations, now_ns - MIN(request->begun_ns, now_ns));
-    served->errors += failed;
+    const struct metric_event event = {.op = fuse_row(request->head.opcode)->name,
+                                       .duration_ns = now_ns - MIN(request->begun_ns, now_ns),
+                                       .error = error,
+                                       .caller = request->head.pid};
+    metric_observe_MOUNT_DURATION(&served->durations, event);
+    served->errors += error < 0;
 }
 
 void fuse_load_of(const struct fuse_front *front, const struct fuse_request *asks,

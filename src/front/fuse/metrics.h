@@ -13,8 +13,8 @@ struct fuse_served {
     uint64_t errors;
 };
 
-/* Count a request whose handler has ended. Its opcode has a row. */
-void fuse_count_answer(const struct fuse_request *request, bool failed);
+/* Count a request whose handler has ended. Its opcode has a row. error: 0, or negative. */
+void fuse_count_answer(const struct fuse_request *request, int error);
 /* asks: the request that wants to know, which does not count; or NULL. */
 void fuse_load_of(const struct fuse_front *front, const struct fuse_request *asks,
                   struct fuse_load *ret_load);

@@ -159,7 +159,7 @@ void fuse_request_serve(struct fuse_request *request)
     int result = row ? row->serve(request) : -ENOSYS;
     if (asks) {
         fuse_patience_end(request);
-        fuse_count_answer(request, result < 0 && !request->replied);
+        fuse_count_answer(request, request->replied ? 0 : MIN(result, 0));
     }
     if (result >= 0 || request->replied)
         return; /* what came of the reply matters to handlers only */
