@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""/metrics of servers and mounts and claudefs stats count what was done; peers and taken ports do no harm."""
+"""/metrics of servers and mounts and claudefs stats and top count what was done; peers and taken ports do no harm."""
 import concurrent.futures
 import contextlib
 import json
@@ -7,6 +7,7 @@ import os
 import re
 import signal
 import socket
+import subprocess
 import urllib.parse
 
 import cluster
@@ -62,12 +63,45 @@ def counts_work(demo):
     check(mount.values("mount_errors_total", op="rmdir") == [1], "the rmdir failed")
     check(sum(one.sum("request_errors_total", op="rmdir") for one in every) >= 1, "a server has refused it")
 
+    served = {name for one in every + [mount] for name, _, _ in one.samples} | {"backup_age_seconds"}  # no bucket
+    for contributed in ("prometheus-rules.yml", "grafana-board.json"):
+        with open(os.path.join(cluster.ROOT, "contrib", contributed)) as file:
+            absent = set(re.findall(r"claudefs_(\w+)", file.read())) - served
+        check(not absent, f"{contributed} names what nobody serves: {absent}")
+
     shown = run(CLAUDEFS, "stats", os.path.join(demo.mnt, "secret1"))
     check(re.search(rf"^mkdir +{DIRS} +0 ", shown, re.M) and re.search(r"mount_written_bytes +8.0 MiB", shown), shown)
     check(int(re.search(r"^mkdir +(\d+)", stats(demo, 6), re.M)[1]) >= DIRS, "stats adds up all servers")
     check("mkdir" not in stats(demo, 2, "--for", "100ms", "--node", 2), "--for leaves out what was before")
     demo.claudefs("stats", "--node", 9, ok=(69,))
     run(CLAUDEFS, "stats", demo.scratch, ok=(66,))
+
+
+def top_finds_the_busy(demo):
+    folder = os.path.join(demo.mnt, "shared")
+    os.mkdir(folder)
+    os.chmod(folder, 0o777)
+    place, uid = os.open(folder, os.O_RDONLY), 4321 if os.geteuid() == 0 else os.geteuid()
+    script = "while :; do mkdir d; rmdir d; dd if=/dev/zero of=f bs=256k count=1 conv=fsync status=none; done"
+    worker = subprocess.Popen(["sh", "-c", script], user=uid, preexec_fn=lambda: os.fchdir(place),
+                              start_new_session=True)
+    os.close(place)
+
+    def look():
+        shown = demo.claudefs("top", "--every", "500ms")
+        mounts, users, operations = re.split(r"^(?:USER|OPERATION) .*\n", shown, flags=re.M)
+        check(re.search(r"demo/mnt +[\d.]+ +0 B +[\d.]+ [KM]iB", mounts), f"the mount writes: {shown}")
+        check(re.search(rf"^{uid} +[1-9]", users, re.M) and "obj_write" in operations, shown)
+        check("prepare" not in shown and all(len(line) <= 80 for line in shown.splitlines()), shown)
+
+    try:
+        eventually(look)
+    finally:
+        os.killpg(worker.pid, signal.SIGKILL)
+        worker.wait()
+    key = os.path.join(demo.scratch, "mount.key")
+    demo.claudefs("key", "add", "user", key)
+    eventually(lambda: demo.claudefs("top", ok=(77,), env={**os.environ, "CLAUDEFS_KEY": key}))
 
 
 def tells_no_names(demo):
@@ -185,6 +219,7 @@ def test():
     check(re.search(r"^  page +(\S+)$", demo.up(), re.M)[1] in pages(demo).values(), "demo up names a page")
     init_names_the_page(demo.scratch)
     counts_work(demo)
+    top_finds_the_busy(demo)
     tells_no_names(demo)
     survives_peers(demo)
     shows_a_death(demo)
