@@ -113,10 +113,3 @@ groups:
         annotations:
           summary: "Programs wait for the mount {{ $labels.mount }} on {{ $labels.instance }}."
           description: "Run claudefs status on that machine. It may not reach the servers."
-
-      - alert: ClaudeFSMountTimesOut
-        expr: increase(claudefs_mount_timeouts_total[10m]) > 0
-        labels: {severity: critical}
-        annotations:
-          summary: "Calls on {{ $labels.mount }} on {{ $labels.instance }} have failed with EIO."
-          description: "No server answered within io_timeout. Run claudefs status on that machine."

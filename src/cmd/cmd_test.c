@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "base/defs.h"
+#include "base/mem.h"
 #include "cmd/command.h"
 #include "cmd/demo_dir.h"
 #include "cmd/device_find.h"
@@ -28,6 +29,7 @@
 #include "cmd/process.h"
 #include "cmd/report.h"
 #include "cmd/session.h"
+#include "cmd/status_internal.h"
 #include "cmd/volume_setting.h"
 
 /* ---- command lines -------------------------------------------------------------------------- */
@@ -431,14 +433,44 @@ static void test_default_memory(void **state)
     assert_int_equal(cluster_default_memory(16, 4 * TIB, 32 * GIB), 4 * GIB);
 }
 
+/* What the page shows to every user of the machine. */
+static void test_nameless_status(void **state)
+{
+    const struct {
+        struct wire_status_file files[STATUS_FILES_MAX];
+        struct wire_status_tier tier;
+    } tail = {{{"/secret"}}, {.failing = 1, .error = "secret"}};
+    const struct status_target target = {.reply = {.file_count = 1, .packs_away = 1}};
+    for (int nameless = 0; nameless <= 1; nameless++) {
+        struct status_view *view = mem_zalloc(sizeof *view);
+        struct reader reader;
+        view->nameless = nameless;
+        reader_init(&reader, &tail, sizeof tail);
+        status_packs_add(view, &target, &reader);
+        status_tier_add(view, &reader);
+        status_packs_judge(view);
+        assert_int_equal(view->health, STATUS_ERROR);
+        assert_int_equal(view->packs.file_count, !nameless);
+        assert_int_equal(strstr(view->reasons[0], "secret") == NULL, nameless);
+        assert_int_equal(strstr(view->tier.error, "secret") == NULL, nameless);
+        mem_free(view);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_default_memory), cmocka_unit_test(test_command_lines),
-        cmocka_unit_test(test_mount_options),  cmocka_unit_test(test_demo_dir),
-        cmocka_unit_test(test_uuid),           cmocka_unit_test(test_process),
-        cmocka_unit_test(test_texts),          cmocka_unit_test(test_devices),
-        cmocka_unit_test(test_rights),         cmocka_unit_test(test_volume_settings),
+        cmocka_unit_test(test_default_memory),
+        cmocka_unit_test(test_command_lines),
+        cmocka_unit_test(test_mount_options),
+        cmocka_unit_test(test_demo_dir),
+        cmocka_unit_test(test_uuid),
+        cmocka_unit_test(test_process),
+        cmocka_unit_test(test_texts),
+        cmocka_unit_test(test_devices),
+        cmocka_unit_test(test_rights),
+        cmocka_unit_test(test_volume_settings),
+        cmocka_unit_test(test_nameless_status),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -164,8 +164,11 @@ static void take_clients(struct status_view *view, const struct status_target *n
         if (view->nameless)
             client.name[strcspn(client.name, ":")] = '\0'; /* HOST:PATH */
         bool known = false;
-        for (uint32_t j = 0; j < view->client_count; j++)
-            known = known || view->clients[j].session == client.session;
+        for (uint32_t j = 0; j < view->client_count && !known; j++) {
+            known = view->clients[j].session == client.session;
+            if (known) /* it follows the map at one voter, and is idle at the others */
+                view->clients[j].idle_ms = MIN(view->clients[j].idle_ms, client.idle_ms);
+        }
         if (!known && client.session && client.name[0] && view->client_count < STATUS_ROWS_MAX)
             view->clients[view->client_count++] = client;
     }
@@ -462,8 +465,8 @@ static void judge_voters(struct status_view *view, const struct map_view *map)
                                       map_voters_for(losses), losses, voters));
 }
 
-/* What is wrong with a node that is not up: a device of it, if others are up. */
-static const char *trouble(const struct status_view *view, const struct status_node *node)
+/* A node is not up: the whole of it, or a device of it if others are up. */
+static void judge_trouble(struct status_view *view, const struct status_node *node)
 {
     const struct status_target *worst = NULL;
     bool any_up = false;
@@ -475,18 +478,20 @@ static const char *trouble(const struct status_view *view, const struct status_n
         if (strcmp(target->state, node->state) == 0)
             worst = target;
     }
-    return any_up && worst
-               ? report_text("%s: its device at %s is %s", node->name, worst->addr, worst->state)
-               : report_text("%s is %s", node->name, node->state);
-}
-
-static const char *trouble_fix(const struct status_node *node)
-{
+    const char *text, *fix;
+    if (any_up && worst) {
+        text = report_text("%s: its device at %s is %s", node->name, worst->addr, worst->state);
+        fix = "Read the log of that device's claudefsd, and start it if it does not run.";
+    } else {
+        text = report_text("%s is %s", node->name, node->state);
+        fix = report_text("Start claudefsd on its machine, or mend its network. In a demo: "
+                          "`claudefs demo start %u`. If it is lost for good: "
+                          "`claudefs node remove %u`.",
+                          node->id, node->id);
+    }
     if (strcmp(node->state, "joining") == 0)
-        return "Wait: it joins within seconds. If it does not, read its log.";
-    return report_text("Start claudefsd on its machine, or mend its network. In a demo: `claudefs "
-                       "demo start %u`. If it is lost for good: `claudefs node remove %u`.",
-                       node->id, node->id);
+        fix = "Wait: that takes seconds once there is a map leader. If it lasts, read its log.";
+    add_reason_with_fix(view, STATUS_WARN, text, fix);
 }
 
 static void judge_nodes(struct status_view *view)
@@ -495,7 +500,7 @@ static void judge_nodes(struct status_view *view)
         const struct status_node *node = &view->nodes[i];
         const struct wire_status_rep *reply = &node->reply;
         if (strcmp(node->state, "up") != 0 && !node->leaving)
-            add_reason_with_fix(view, STATUS_WARN, trouble(view, node), trouble_fix(node));
+            judge_trouble(view, node);
         if (reply->data_losses) {
             view->protect.lost_bytes += reply->data_losses * BLOCK_BYTES;
             status_add_reason(

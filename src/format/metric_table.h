@@ -131,7 +131,7 @@ METRIC(MOUNT_CALLS, 126, "mount_calls", COUNTER, COUNT, "",
 METRIC(MOUNT_REPEATS, 127, "mount_repeats", COUNTER, COUNT, "",
        "Requests sent again after a failure.")
 METRIC(MOUNT_TIMEOUTS, 128, "mount_timeouts", COUNTER, COUNT, "",
-       "Calls that reached no server within io_timeout.")
+       "Calls that were given up for want of an answer, also those that no program waits for.")
 METRIC(MOUNT_DAMAGED, 129, "mount_checksum_errors", COUNTER, COUNT, "",
        "Reads whose data arrived with a wrong checksum.")
 METRIC(MOUNT_OPEN_FILES, 130, "mount_open_files", GAUGE, COUNT, "",

@@ -13,6 +13,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "env/sim.h"
+#include "format/metric.h"
 #include "format/wire_group.h"
 #include "group/group.h"
 #include "group/group_fixture.h"
@@ -734,10 +735,44 @@ static void a_member_without_a_place_is_left_out(void **state)
     mem_free(filler);
 }
 
+static void metrics_fiber(void *arg)
+{
+    uint64_t *values = arg;
+    uint8_t bytes[512];
+    struct writer writer;
+    struct reader reader;
+    struct metric_sample sample;
+    writer_init(&writer, bytes, sizeof bytes);
+    group_host_metrics(world.hosts[0].groups, &writer);
+    reader_init(&reader, bytes, writer_bytes(&writer));
+    while (metric_next(&reader, &sample))
+        values[sample.metric] = sample.value;
+}
+
+static void a_silent_member_shows_as_lag(void **state)
+{
+    static uint64_t values[METRIC_NUMBER_MAX + 1];
+    static struct write_run run = {.from = 9, .count = 3};
+    world_start(8);
+    sim_run_for(world.sim, NS_PER_S); /* a member that owes nothing does not lag */
+    sim_partition(world.hosts[0].sim_node, world.hosts[1].sim_node, true);
+    reactor_spawn(sim_node_reactor(world.hosts[0].sim_node), "metrics", metrics_fiber, values);
+    sim_run_for(world.sim, NS_PER_MS);
+    assert_int_equal(values[METRIC_REPLICATION_LAG] + values[METRIC_REPLICATION_RECORDS], 0);
+    reactor_spawn(sim_node_reactor(world.hosts[0].sim_node), "write", write_fiber, &run);
+    sim_run_for(world.sim, 500 * NS_PER_MS);
+    reactor_spawn(sim_node_reactor(world.hosts[0].sim_node), "metrics", metrics_fiber, values);
+    sim_run_for(world.sim, NS_PER_MS);
+    assert_int_equal(values[METRIC_REPLICATION_RECORDS], 3);
+    assert_in_range(values[METRIC_REPLICATION_LAG], 490 * NS_PER_MS, 510 * NS_PER_MS);
+    sim_free(world.sim);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_member_without_a_place_is_left_out),
+        cmocka_unit_test(a_silent_member_shows_as_lag),
         cmocka_unit_test(other_epochs_are_refused),
         cmocka_unit_test(commit_point_of_a_former_epoch),
         cmocka_unit_test(members_are_equal),

@@ -15,7 +15,9 @@
 #include "base/log.h"
 #include "env/key.h"
 #include "env/sim.h"
+#include "format/wire_meta.h"
 #include "format/wire_net.h"
+#include "format/wire_top.h"
 #include "net/rpc_internal.h"
 
 enum { PINGS_MAX = 8 };
@@ -53,6 +55,11 @@ static void serve_slowly(void *context, struct rpc_request *request)
     rpc_reply_status(request, 0);
 }
 
+static void serve_at_once(void *context, struct rpc_request *request)
+{
+    rpc_reply_status(request, 0);
+}
+
 static void server_fiber(void *arg)
 {
     struct world *world = arg;
@@ -61,6 +68,7 @@ static void server_fiber(void *arg)
     rpc_set_limits(rpc, &(struct rpc_limits){.memory_bytes = 1}); /* the least there is */
     rpc_register_inline(rpc, RPC_PING, serve_ping, world);
     rpc_register(rpc, RPC_OBJ_WRITE, serve_slowly, world);
+    rpc_register(rpc, RPC_GETATTR, serve_at_once, world);
     world->listening = rpc_listen(rpc, &world->addr);
 }
 
@@ -426,6 +434,54 @@ static void test_roles(void **state)
     assert_memory_equal(world.results, expected, sizeof expected);
 }
 
+static void ignore_end(struct rpc_async *async)
+{
+}
+
+/* Each user asks twice, and there are more users than rows. */
+static void watched(void *arg)
+{
+    enum { WATCHERS = 5, TOO_MANY = 3 };
+    struct world *world = arg;
+    struct rpc *rpc = caller(5, 0);
+    struct rpc_async watchers[WATCHERS + 1];
+    for (uint32_t i = 0; i <= WATCHERS; i++) {
+        const struct wire_top_req top = {.for_ms = TOP_MS_MAX + (i == WATCHERS)};
+        watchers[i] = (struct rpc_async){
+            .call = {.type = RPC_TOP, .body = &top, .deadline_ns = env_now_ns() + PATIENCE_NS},
+            .done = ignore_end};
+        rpc_send(rpc, &world->addr, &watchers[i]);
+    }
+    for (uint32_t i = 0; i < 2 * (TOP_ROWS_MAX + TOO_MANY); i++) {
+        const struct wire_meta_req req = {.uid = i % (TOP_ROWS_MAX + TOO_MANY)};
+        struct rpc_call call = {
+            .type = RPC_GETATTR, .body = &req, .deadline_ns = env_now_ns() + PATIENCE_NS};
+        world->results[0] |= rpc_call(rpc, &world->addr, &call);
+        rpc_call_fini(&call);
+    }
+    fiber_sleep(2 * TOP_MS_MAX * NS_PER_MS);
+    struct wire_top_rep reply;
+    struct wire_top_row row;
+    struct slice tail = {0};
+    world->results[1] = watchers[WATCHERS - 1].call.status;
+    world->results[2] = watchers[WATCHERS].call.status;
+    if (rpc_reply_body(&watchers[0].call, &reply, sizeof reply, &tail))
+        world->results[3] = (int)reply.uncounted / 2;
+    for (uint32_t i = 0; i < tail.bytes / sizeof row; i++) {
+        memcpy(&row, (const uint8_t *)tail.data + i * sizeof row, sizeof row);
+        world->results[4] += row.session == 5 && row.uid == i && row.requests == 2;
+    }
+    world->done = true;
+}
+
+static void test_top(void **state)
+{
+    static const int expected[] = {0, -ERR_BUSY, -EINVAL, 3, TOP_ROWS_MAX};
+    struct world world;
+    world_run(&world, watched);
+    assert_memory_equal(world.results, expected, sizeof expected);
+}
+
 int main(void)
 {
     log_set_level(LOG_ERROR);
@@ -436,6 +492,7 @@ int main(void)
                                        cmocka_unit_test(test_asked_back),
                                        cmocka_unit_test(test_lost_while_asked),
                                        cmocka_unit_test(test_little_memory),
+                                       cmocka_unit_test(test_top),
                                        cmocka_unit_test(test_roles)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -151,7 +151,8 @@ class Cluster:
     @contextlib.contextmanager
     def by_hand(self, node, *options):
         """A node that is not running runs with these options, until the block ends."""
-        server = subprocess.Popen([CLAUDEFSD, "--disk", self.disk(node), *map(str, options)])
+        with open(os.path.join(self.dir, f"node{node}", "log"), "ab") as log:
+            server = subprocess.Popen([CLAUDEFSD, "--disk", self.disk(node), *map(str, options)], stderr=log)
         try:
             yield
         finally:
