@@ -350,6 +350,13 @@ void quota_serve_tell(void *context, struct rpc_request *request)
         rpc_reply_status(request, result);
         return;
     }
+    if (body->since > map_client_view(mg->service->map)->header->version) {
+        /* Limits of a map that may never come would bind the account for ever. */
+        map_client_poke(mg->service->map);
+        meta_group_put(mg);
+        rpc_reply_status(request, -ERR_BUSY);
+        return;
+    }
     struct account *account = account_take(mg, &body->whose);
     account_close(mg, account, body->since); /* Q3 */
     account->number = MAX(account->number, body->number);
