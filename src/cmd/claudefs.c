@@ -24,6 +24,7 @@
 #include "cmd/serve.h"
 #include "cmd/session.h"
 #include "cmd/snapshot_admin.h"
+#include "cmd/stats.h"
 #include "cmd/status.h"
 #include "cmd/tier_admin.h"
 #include "cmd/trash_admin.h"
@@ -60,6 +61,18 @@ static const struct command_option demo_down_options[] = {
     {"wipe", 0, NULL, "also remove the cluster's files"}, DEMO_DIR, OPTIONS_END};
 static const struct command_option status_options[] = {
     {"json", 0, NULL, "for programs"}, SESSION_OPTIONS, OPTIONS_END};
+static const struct command_option stats_options[] = {
+    {"for", 0, "TIME", "watch for so long (10s, 1m), and count only what happens meanwhile"},
+    {"node", 0, "N", "of this node alone"},
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
+static const struct command_option top_options[] = {
+    {"every", 0, "TIME", "how long each round counts, 100ms to 5s (default 2s)"},
+    {"rounds", 0, "N", "end after so many (default: 1; on a terminal, go on until Ctrl-C)"},
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
 static const struct command_option fsck_options[] = {
     {"data", 0, NULL, "read all data and verify its checksums: takes as long as that takes"},
     {"memory", 0, "SIZE", "how much to use (default 512M or more); less means more passes"},
@@ -270,6 +283,16 @@ static const struct command commands[] = {
     {"status", "", "Show the health of a cluster",
      "The exit code is 0 (ok), 1 (warn: works, but something is to be looked at) or 2 (error).",
      "claudefs status --json", status_options, 0, 0, command_status},
+    {"stats", "[PATH]", "Show the figures of the servers, or of a mount",
+     "These are the figures of /metrics: how long each operation takes, bytes, queues and lag.\n"
+     "Without PATH they are those of all servers together, since each started. With PATH they are\n"
+     "those of the mount there. Figures that are zero are left out.",
+     "claudefs stats --for 10s", stats_options, 0, 1, command_stats},
+    {"top", "", "Show which mounts, users and operations keep the servers busy",
+     "Each list begins with those whose requests took the servers longest. Only what reaches the\n"
+     "servers counts. Servers of file data know no users, so bytes are told by mount. It needs an\n"
+     "admin's key.",
+     "claudefs top --every 5s", top_options, 0, 0, command_top},
     {"node list", "", "List the nodes with what they hold", NULL, "claudefs node list",
      session_options, 0, 0, command_node_list},
     {"node add", "", "Say how a further node joins: makes its token", NULL, "claudefs node add",
@@ -566,6 +589,8 @@ static const struct command commands[] = {
      "private: for the user who mounts only. log=PATH. channels=N: device descriptors (1).\n"
      "In fstab and for mount(8), which has its own \"private\", write no_allow_other.\n"
      "key=FILE: use this key, and no other.\n"
+     "metrics=[HOST:]PORT or off: where /metrics is served (127.0.0.1, a free port from 17500 "
+     "on).\n"
      "idmap: the mount may be mounted again with other user numbers, as containers do it.\n"
      "inode32: inode numbers of 32 bits, for old 32-bit programs, whose stat fails with EOVERFLOW "
      "else.\n"

@@ -31,6 +31,7 @@ enum kind {
     LOG,
     KEY,
     ROOT,
+    METRICS,
 };
 
 /* Those who mount for users cannot be trusted with more. */
@@ -100,6 +101,7 @@ static const struct {
     {"log", LOG, .has_value = true},
     {"key", KEY, .has_value = true},
     {"root", ROOT, .has_value = true},
+    {"metrics", METRICS, .has_value = true},
 };
 
 /* "strong", "cto", "lazy", "lazy:30s" */
@@ -156,6 +158,8 @@ static bool take(struct mount_options *options, enum kind kind, const char *valu
     case ROOT:
         options->root = report_text("%s", value);
         return value[0] == '/';
+    case METRICS:
+        return monitor_place_parse(value, &options->metrics);
     default:
         return false;
     }

@@ -57,7 +57,7 @@ static void add_options(char *text, const struct client_options *options)
 }
 
 void mount_describe(const struct mount_serve *serve, const struct client *client,
-                    const struct fuse_load *load, char *text)
+                    const struct fuse_load *load, const char *metrics_url, char *text)
 {
     struct client_stats stats;
     char limits[KEY_RIGHTS_TEXT], cluster[37] = "";
@@ -78,6 +78,7 @@ void mount_describe(const struct mount_serve *serve, const struct client *client
     const char *why_epoll = linux_reactor_why_epoll(reactor_self());
     add(text, "engine", "%s%s", why_epoll ? "epoll: " : "io_uring", why_epoll ? why_epoll : "");
     add(text, "session", "%llu", (unsigned long long)client_session(client));
+    add(text, "metrics", "%s", metrics_url[0] ? metrics_url : "are not served");
     add(text, "open files", "%u", stats.open_files);
     if (load->requests > 0)
         add(text, "waiting", "%u calls of programs, the first for %.1f s", load->requests,

@@ -3,6 +3,7 @@
 #define CFS_NET_RPC_INTERNAL_H
 
 #include "env/key.h"
+#include "format/metric.h"
 #include "net/rpc.h"
 #include "net/stamp.h"
 
@@ -112,6 +113,14 @@ struct rpc_session {
     struct list conns; /* the newest last */
 };
 
+/* The answered requests of one type. */
+struct rpc_served {
+    struct histogram durations;
+    uint64_t errors;
+    uint64_t received_bytes; /* of payloads */
+    uint64_t sent_bytes;
+};
+
 struct rpc {
     struct rpc_identity identity;
     uint64_t map_version;
@@ -148,6 +157,9 @@ struct rpc {
     uint32_t relay_count;
     struct list relay_waiters; /* sides of them with a message for which there is no room */
     struct rpc_stats stats;
+    struct rpc_served *served; /* by type; NULL unless it listens */
+    struct list watches;       /* rpc_top.c */
+    uint32_t watch_count;
     uint8_t scratch[RPC_HEAD_MAX]; /* a message head being encoded; never held over a yield */
 };
 
@@ -238,6 +250,12 @@ void rpc_tell(const struct rpc_conn *rconn, uint32_t type, int status, const voi
 /* body NULL: only a status */
 void rpc_answer(struct rpc_conn *rconn, const struct wire_header *asked, int status,
                 const void *body, struct slice tail, struct buf_slice payload);
+
+/* rpc_metrics.c, rpc_top.c. Counting begins when it listens; a request counts as it is answered. */
+void rpc_count_start(struct rpc *rpc);
+may_yield void rpc_top_serve(void *service, struct rpc_request *request);
+void rpc_top_count(const struct rpc_request *request, uint64_t duration_ns, uint32_t sent_bytes);
+void rpc_count_answer(const struct rpc_request *request, int status, uint32_t sent_bytes);
 
 /* way.c. As net_connect; what the peer says arrives the same, whichever way it takes. */
 may_yield must_check int rpc_way_connect(struct rpc_peer *peer, struct conn **ret_conn);

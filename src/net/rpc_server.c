@@ -75,10 +75,10 @@ void rpc_tell(const struct rpc_conn *rconn, uint32_t type, int status, const voi
         witness->saw(witness->context, &act);
 }
 
-/* Not so what only says "ask again", nor the many steps of a check or a warmup. */
+/* Not so what only says "ask again", nor the many steps of a check, a warmup or a watch. */
 static bool is_act(uint32_t type, int status)
 {
-    if ((type == RPC_TIER_CHECK || type == RPC_TIER_WARM) && status != -EPERM)
+    if ((type == RPC_TIER_CHECK || type == RPC_TIER_WARM || type == RPC_TOP) && status != -EPERM)
         return false;
     return (rpc_row(type)->role == KEY_ADMIN || type == RPC_NODE_ADD) &&
            status != -ERR_NOT_LEADER && status != -ERR_BUSY && status != -ERR_CAS_FAILED;
@@ -92,6 +92,7 @@ void rpc_reply(struct rpc_request *request, int status, const void *body, struct
     assert(request->msg); /* answered once */
     if (is_act(request->header->type, status))
         rpc_tell(request->conn, request->header->type, status, request->body);
+    rpc_count_answer(request, status, payload.bytes);
     rpc_answer(request->conn, request->header, status, body, tail, payload);
     rpc_request_free(request);
 }
@@ -196,6 +197,7 @@ void rpc_serve(struct rpc_conn *rconn, struct msg *msg, uint32_t held_bytes)
     request->peer_addr = rconn->peer_addr;
     request->caller = rconn->caller;
     request->msg = msg;
+    request->arrived_ns = env_now_ns();
     request->conn = rconn;
     rconn->refs++;
     rpc->requests_now++;

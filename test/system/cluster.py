@@ -148,6 +148,17 @@ class Cluster:
         say(f"node{node}: start")
         self.claudefs("demo", "start", node, timeout=60)
 
+    @contextlib.contextmanager
+    def by_hand(self, node, *options):
+        """A node that is not running runs with these options, until the block ends."""
+        with open(os.path.join(self.dir, f"node{node}", "log"), "ab") as log:
+            server = subprocess.Popen([CLAUDEFSD, "--disk", self.disk(node), *map(str, options)], stderr=log)
+        try:
+            yield
+        finally:
+            server.kill()
+            server.wait()
+
     def down(self, *options):
         return self.claudefs("demo", "down", *options, timeout=60)
 
