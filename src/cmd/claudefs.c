@@ -9,6 +9,7 @@
 #include "cmd/copies_admin.h"
 #include "cmd/demo.h"
 #include "cmd/device.h"
+#include "cmd/explain.h"
 #include "cmd/files.h"
 #include "cmd/format.h"
 #include "cmd/fsck.h"
@@ -58,6 +59,8 @@ static const struct command_option demo_down_options[] = {
     {"wipe", 0, NULL, "also remove the cluster's files"}, DEMO_DIR, OPTIONS_END};
 static const struct command_option status_options[] = {
     {"json", 0, NULL, "for programs"}, SESSION_OPTIONS, OPTIONS_END};
+static const struct command_option explain_options[] = {{"json", 0, NULL, "for programs"},
+                                                        OPTIONS_END};
 static const struct command_option fsck_options[] = {
     {"data", 0, NULL, "read all data and verify its checksums: takes as long as that takes"},
     {"memory", 0, "SIZE", "how much to use (default 512M or more); less means more passes"},
@@ -241,6 +244,10 @@ static const struct command commands[] = {
     {"status", "", "Show the health of a cluster",
      "The exit code is 0 (ok), 1 (warn: works, but something is to be looked at) or 2 (error).",
      "claudefs status --json", status_options, 0, 0, command_status},
+    {"explain", "[CODE]", "Say what a code means, its effect, and what to do",
+     "Codes stand in claudefs status, in the messages of failed commands, and in logs: the word\n"
+     "behind warn or error, and the value of error=. Without CODE, all are listed.",
+     "claudefs explain node-down", explain_options, 0, 1, command_explain},
     {"node list", "", "List the nodes with what they hold", NULL, "claudefs node list",
      session_options, 0, 0, command_node_list},
     {"node add", "", "Say how a further node joins: makes its token", NULL, "claudefs node add",

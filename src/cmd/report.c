@@ -7,9 +7,11 @@
 
 #include "base/errors.h"
 #include "base/mem.h"
+#include "cmd/explain.h"
 
 int report_error(int exit_code, const struct report *report)
 {
+    const char *code = explain_code_of_failure(exit_code, report->why);
     const struct {
         const char *name;
         const char *text;
@@ -18,6 +20,7 @@ int report_error(int exit_code, const struct report *report)
         {"why", report->why},
         {"effect", report->effect},
         {"fix", report->fix},
+        {"more", code ? report_text("claudefs explain %s", code) : NULL},
     };
     fflush(stdout);
     fprintf(stderr, "claudefs: %s\n", report->what);

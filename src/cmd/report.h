@@ -15,7 +15,8 @@ struct report {
     const char *fix;
 };
 
-/* Print to standard error and return exit_code (sysexits.h), so that it can end a function. */
+/* Print to standard error, with a code for claudefs explain. Returns exit_code (sysexits.h), so
+ * that it can end a function. */
 int report_error(int exit_code, const struct report *report);
 /* The exit code of sysexits.h that fits a result (negative errno or -ERR_*). */
 int report_exit_code(int result);

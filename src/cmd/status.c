@@ -55,11 +55,14 @@ static may_yield void ask_all(struct rpc *rpc, struct question *all, uint32_t co
     (void)gather_each(count, (struct gather_width){"status-ask", MAP_NODES_MAX}, ask, &questions);
 }
 
-void status_add_reason(struct status_view *view, enum status_health health, const char *text)
+void status_add_reason(struct status_view *view, enum status_health health, const char *code,
+                       const char *text)
 {
     view->health = MAX(view->health, health);
-    if (view->reason_count < STATUS_REASONS_MAX)
-        view->reasons[view->reason_count++] = text;
+    if (view->reason_count == STATUS_REASONS_MAX)
+        return;
+    view->codes[view->reason_count] = code;
+    view->reasons[view->reason_count++] = text;
 }
 
 /* ---- the map -------------------------------------------------------------------------------- */
@@ -315,11 +318,12 @@ static void judge_leader(struct status_view *view)
     if (answered < majority) {
         view->leader = 0;
         status_add_reason(
-            view, STATUS_ERROR,
+            view, STATUS_ERROR, "no-majority",
             report_text("no map leader: a majority is needed; start %u of these nodes: %s",
                         majority - answered, silent));
     } else if (!view->leader) {
-        status_add_reason(view, STATUS_ERROR, "no map leader: the nodes elect one within seconds");
+        status_add_reason(view, STATUS_ERROR, "no-leader",
+                          "no map leader: the nodes elect one within seconds");
     }
 }
 
@@ -359,11 +363,11 @@ static void judge_groups(struct status_view *view, const struct map_view *map,
         }
     }
     if (protect->lost_groups)
-        status_add_reason(view, STATUS_ERROR,
+        status_add_reason(view, STATUS_ERROR, "groups-unavailable",
                           report_text("%u of %u groups have no copy that can serve",
                                       protect->lost_groups, map->header->group_count));
     if (protect->degraded_groups)
-        status_add_reason(view, STATUS_WARN,
+        status_add_reason(view, STATUS_WARN, "groups-degraded",
                           report_text("%u of %u groups have fewer copies than they should",
                                       protect->degraded_groups, map->header->group_count));
 }
@@ -374,7 +378,7 @@ static void judge_halts(struct status_view *view)
     for (uint32_t i = 0; i < view->halt_count; i++) {
         const struct wire_status_group *group = &view->halts[i].group;
         if (group->role == 1)
-            status_add_reason(view, STATUS_ERROR,
+            status_add_reason(view, STATUS_ERROR, "group-stuck",
                               report_text("group %u has halted: no copy can apply record %llu",
                                           group->group, (unsigned long long)group->halted_seq));
     }
@@ -387,7 +391,7 @@ static void judge_space(struct status_view *view)
         const struct status_target *target = &view->targets[i];
         if (target->answered && target->reply.free_bytes == 0 && !view->tier.writers_wait)
             status_add_reason(
-                view, STATUS_WARN,
+                view, STATUS_WARN, "device-full",
                 report_text(target->dense
                                 ? "%s is full: packed files stay on fast devices; add a dense one"
                                 : "%s has no room for new data: delete files, or add a node",
@@ -404,7 +408,7 @@ static void judge_volumes(struct status_view *view, const struct map_view *map)
         there += view->nodes[i].answered && !view->nodes[i].leaving;
     if (volume && servers > there)
         status_add_reason(
-            view, STATUS_WARN,
+            view, STATUS_WARN, "volume-too-wide",
             report_text("volume %u: %s needs %u servers, %u are there: start or add %u, or "
                         "change it (claudefs volume set)",
                         volume->id, volume_redundancy_text(volume->pack_k, volume->pack_m), servers,
@@ -420,7 +424,7 @@ static void judge_voters(struct status_view *view, const struct map_view *map)
     for (uint32_t i = 0; i < map->header->volume_count; i++)
         losses = MAX(losses, map->volumes[i].root ? map->volumes[i].pack_m : 0u);
     if (losses >= MAP_COPIES_USUAL && voters < map_voters_for(losses))
-        status_add_reason(view, STATUS_WARN,
+        status_add_reason(view, STATUS_WARN, "few-voters",
                           report_text("the map needs %u voters to survive %u losses, and has %u: "
                                       "servers that are up become voters by themselves",
                                       map_voters_for(losses), losses, voters));
@@ -450,11 +454,11 @@ static void judge_nodes(struct status_view *view)
         const struct status_node *node = &view->nodes[i];
         const struct wire_status_rep *reply = &node->reply;
         if (strcmp(node->state, "up") != 0 && !node->leaving)
-            status_add_reason(view, STATUS_WARN, trouble(view, node));
+            status_add_reason(view, STATUS_WARN, "node-down", trouble(view, node));
         if (reply->data_losses) {
             view->protect.lost_bytes += reply->data_losses * BLOCK_BYTES;
             status_add_reason(
-                view, STATUS_ERROR,
+                view, STATUS_ERROR, "blocks-lost",
                 report_text("%s: %llu blocks have no good copy (its log names the files)",
                             node->name, (unsigned long long)reply->data_losses));
         }
@@ -462,7 +466,7 @@ static void judge_nodes(struct status_view *view)
             bool ahead = reply->clock_ahead_ms > 0;
             int64_t off_ms = ahead ? reply->clock_ahead_ms : -reply->clock_ahead_ms;
             status_add_reason(
-                view, STATUS_WARN,
+                view, STATUS_WARN, "clock-off",
                 report_text("%s: its clock is %s %s those of the other servers: set it "
                             "(timedatectl set-ntp true)",
                             node->name, report_duration((uint64_t)off_ms),
@@ -470,7 +474,7 @@ static void judge_nodes(struct status_view *view)
         }
         if (reply->data_errors > reply->data_repairs + reply->data_losses ||
             reply->node_errors > reply->node_repairs)
-            status_add_reason(view, STATUS_WARN,
+            status_add_reason(view, STATUS_WARN, "damage-unrepaired",
                               report_text("%s: damage found that is not repaired yet", node->name));
     }
 }
@@ -502,10 +506,12 @@ void status_gather(const struct session_seeds *seeds, struct status_view *ret_vi
         map_view_put(map);
     } else {
         nodes_from_seeds(ret_view, seeds);
-        status_add_reason(ret_view, STATUS_ERROR,
-                          refused < 0
-                              ? report_text("you have no key for this cluster: %s", keys_advice())
-                              : "no node answers: none is running, or the network is cut");
+        if (refused < 0)
+            status_add_reason(ret_view, STATUS_ERROR, "no-key",
+                              report_text("you have no key for this cluster: %s", keys_advice()));
+        else
+            status_add_reason(ret_view, STATUS_ERROR, "no-answer",
+                              "no node answers: none is running, or the network is cut");
     }
     mem_free(group_bytes);
 }

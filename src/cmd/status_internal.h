@@ -101,12 +101,15 @@ struct status_view {
     struct wire_status_tier tier; /* of all targets, with the newest error */
     enum status_health health;
     const char *reasons[STATUS_REASONS_MAX];
+    const char *codes[STATUS_REASONS_MAX]; /* of the reasons */
     uint32_t reason_count;
 };
 
 /* Ask all nodes. Always fills ret_view; a cluster that does not answer is a status too. */
 may_yield void status_gather(const struct session_seeds *seeds, struct status_view *ret_view);
-void status_add_reason(struct status_view *view, enum status_health health, const char *text);
+/* code: a literal, with a row in explain_table.h. */
+void status_add_reason(struct status_view *view, enum status_health health, const char *code,
+                       const char *text);
 /* Take what a target says of packs. tail: of its answer, from the start. */
 void status_packs_add(struct status_view *view, const struct status_target *target,
                       struct reader *tail);

@@ -69,17 +69,17 @@ void status_packs_judge(struct status_view *view)
         files = report_text("%s and others", files);
     if (packs->away)
         status_add_reason(
-            view, STATUS_ERROR,
+            view, STATUS_ERROR, "packs-unavailable",
             report_text("%s of packed files cannot be read until more nodes are back%s",
                         report_bytes(packs->away_bytes), files));
     if (packs->missing > packs->homeless)
         status_add_reason(
-            view, STATUS_WARN,
+            view, STATUS_WARN, "packs-degraded",
             report_text("%llu parts of packed files are missing: they are made anew if "
                         "their nodes stay away",
                         (unsigned long long)(packs->missing - packs->homeless)));
     if (packs->homeless)
-        status_add_reason(view, STATUS_WARN, homeless_text(view));
+        status_add_reason(view, STATUS_WARN, "packs-homeless", homeless_text(view));
 }
 
 /* ---- jobs ------------------------------------------------------------------------------------ */

@@ -88,9 +88,11 @@ static void print_head(const struct status_view *view)
     int used =
         printf("claudefs  %s  map %" PRIu64, view->has_map ? cluster : "?", view->map.version);
     printf("%*s\n", COLUMNS - used, words[view->health]);
-    printf("  health    %s\n", view->reason_count ? view->reasons[0] : "ok");
-    for (uint32_t i = 1; i < view->reason_count && i < REASONS_SHOWN; i++)
-        printf("            %s\n", view->reasons[i]);
+    if (view->reason_count == 0)
+        printf("  health    ok\n");
+    for (uint32_t i = 0; i < view->reason_count && i < REASONS_SHOWN; i++)
+        printf("  %-9s %s (claudefs explain %s)\n", i ? "" : "health", view->reasons[i],
+               view->codes[i]);
     if (view->reason_count > REASONS_SHOWN)
         printf("            and %u more (--json has all)\n", view->reason_count - REASONS_SHOWN);
 }
@@ -415,11 +417,11 @@ static json_t *json_packs(const struct status_packs *packs)
         "unreadable_bytes", json_u64(packs->away_bytes), "unreadable_files", files);
 }
 
-static json_t *json_reasons(const struct status_view *view)
+static json_t *json_texts(const char *const *texts, uint32_t count)
 {
     json_t *list = json_array();
-    for (uint32_t i = 0; i < view->reason_count; i++)
-        json_array_append_new(list, json_string(view->reasons[i]));
+    for (uint32_t i = 0; i < count; i++)
+        json_array_append_new(list, json_string(texts[i]));
     return list;
 }
 
@@ -430,9 +432,11 @@ void status_print_json(const struct status_view *view)
     const struct status_protect *protect = &view->protect;
     uuid_print(&view->map.cluster, cluster);
     json_t *root = json_pack("{s:i, s:s, s:o, s:s, s:o, s:i, s:o}", "schema", STATUS_SCHEMA,
-                             "health", health_names[view->health], "reasons", json_reasons(view),
-                             "cluster", cluster, "map_version", json_u64(view->map.version),
-                             "copies", (int)view->wanted_copies, "nodes", json_nodes(view));
+                             "health", health_names[view->health], "reasons",
+                             json_texts(view->reasons, view->reason_count), "cluster", cluster,
+                             "map_version", json_u64(view->map.version), "copies",
+                             (int)view->wanted_copies, "nodes", json_nodes(view));
+    json_object_set_new(root, "codes", json_texts(view->codes, view->reason_count));
     json_object_set_new(root, "leader",
                         view->leader ? json_string(node_name(view, view->leader)) : json_null());
     json_object_set_new(

@@ -38,26 +38,26 @@ void status_tier_judge(struct status_view *view, const struct map_view *map)
 {
     for (uint32_t i = 0; i < map->header->bucket_count; i++) {
         if (map->buckets[i].place.borrowed)
-            status_add_reason(view, STATUS_WARN,
+            status_add_reason(view, STATUS_WARN, "bucket-unclaimed",
                               report_text("nothing is uploaded to %s since the restore. If the old "
                                           "cluster is gone: claudefs bucket claim",
                                           map->buckets[i].place.name));
     }
     if (view->tier.lost_bytes)
-        status_add_reason(view, STATUS_WARN,
+        status_add_reason(view, STATUS_WARN, "restore-incomplete",
                           report_text("%s of files did not come back with the restore: replace or "
                                       "remove those that it has named",
                                       report_bytes(view->tier.lost_bytes)));
     if (view->tier.backup_error)
-        status_add_reason(view, STATUS_WARN,
+        status_add_reason(view, STATUS_WARN, "backup-overdue",
                           report_text("the backup of metadata is overdue: %s",
                                       tier_backup_why(view->tier.backup_error)));
     if (view->tier.writers_wait)
         status_add_reason(
-            view, STATUS_WARN,
+            view, STATUS_WARN, "flash-full",
             "flash is full: writers wait for the bucket, and get ENOSPC after 5 minutes");
     if (view->tier.failing)
-        status_add_reason(view, STATUS_WARN, report_text("%s", view->tier.error));
+        status_add_reason(view, STATUS_WARN, "bucket-failing", report_text("%s", view->tier.error));
 }
 
 void status_tier_print(const struct status_view *view)

@@ -1,0 +1,564 @@
+/* SPDX-License-Identifier: MIT */
+/* The only list of codes that ClaudeFS prints, with their explanations. No include guard: X-macro.
+ *
+ * KIND(code, what it means, its effect, what to do)
+ * PROBLEM  a problem in claudefs status
+ * EVENT    a log event of level warn or error
+ * CHECK    a check of claudefs doctor
+ * ERROR    a row of base/errors_table.h
+ * ERRNO    an errno value that has a special meaning here
+ * EXIT     an exit code of sysexits.h
+ * Scripts and alerts match codes: never rename one. tools/check-codes compares this list with the
+ * sources. */
+
+#define FIX_NOTHING "Nothing, if it is rare. Else claudefs status names the cause."
+#define FIX_BUG     "This is a bug. Report it, with the file that claudefs support bundle makes."
+#define FIX_REPLACE                                                                                \
+    "Look for errors of the device (dmesg, smartctl -a). To replace it, first make sure that "     \
+    "claudefs status shows no lost data. Then run claudefs node remove, and join with a new "      \
+    "device."
+#define FIX_START                                                                                  \
+    "Start the servers that claudefs status shows as down. If they run, look at the network: "     \
+    "claudefs doctor."
+#define FIX_ROOM  "Delete files or snapshots, or add room: claudefs node add, claudefs device add."
+#define FIX_CLOCK "Set the clock of that machine: timedatectl set-ntp true."
+#define FIX_WRITE_AGAIN                                                                            \
+    "Check the files that were written last on this mount, and write them again."
+#define FIX_VERSIONS "Run the same version of ClaudeFS on all machines."
+#define FIX_BUCKET                                                                                 \
+    "Read the store's last error in claudefs status. Check that all servers reach the store. To "  \
+    "give new credentials, repeat claudefs bucket add."
+#define EFFECT_REPEATED "The request is repeated. Programs wait, and get EIO only after io_timeout."
+#define EFFECT_INTERNAL "The sender takes another way by itself. Programs notice nothing."
+
+/* ---- problems of claudefs status ---- */
+
+PROBLEM("no-key", "You have no key that this cluster accepts.",
+        "Your commands and mounts are refused. The cluster may be well.",
+        "Run the command on a server as root. Or ask for a key (claudefs key add), and put it into "
+        "~/.claudefs/keys with mode 0600.")
+PROBLEM("no-answer", "No server answers at the known addresses.",
+        "Nothing is known about the cluster. Programs on this machine wait, and get EIO after "
+        "io_timeout.",
+        "Check the addresses, and start the servers. claudefs doctor tells a stopped server from a "
+        "blocked port.")
+PROBLEM("no-majority",
+        "More than half of the servers that keep the map must answer, and they do not.",
+        "No server gets a lease, so all work stops. Nothing that fsync has confirmed is lost.",
+        "Start the servers that status names. Do not remove or format any of them.")
+PROBLEM("no-leader", "Enough servers run, and they have not elected a map leader yet.",
+        "Work pauses, usually for a second or two.",
+        "Wait ten seconds. If it stays, the servers cannot reach each other: run claudefs doctor "
+        "on each.")
+PROBLEM(
+    "node-down", "A server, or one of its devices, does not serve.",
+    "Other copies serve its data. After about 30 s, its copies are made anew on other servers, if "
+    "there are enough.",
+    "Read the end of its log, and start it again. If it is gone for good: claudefs node remove.")
+PROBLEM("groups-degraded", "Some data have fewer complete copies than they should.",
+        "Programs go on, but the data survive fewer further failures.",
+        "Start the servers that are down, or add one. status shows how far the copying is. Stop no "
+        "further server until it has ended.")
+PROBLEM(
+    "groups-unavailable", "For some data, no server with a complete copy is serving.",
+    "Programs that need these data wait, and get EIO after io_timeout. The data come back with the "
+    "servers.",
+    "Start the servers that are down. Do not remove or format them: they may have the only copy.")
+PROBLEM(
+    "group-stuck",
+    "The primary of a group cannot apply the next record of its log. The cause is damage or a bug.",
+    "The group serves nobody. That record was never acknowledged.",
+    "Make a claudefs support bundle. Restart the group's servers. If it halts again, run claudefs "
+    "group skip GROUP RECORD, and report the case.")
+PROBLEM("blocks-lost", "Some blocks fail their checksum in every copy.",
+        "Reads of these blocks fail with EIO. The rest of each file can be read.",
+        "Search the server's log for data-loss: it names the files. Restore them from a backup. "
+        "Check the devices (dmesg, smartctl -a).")
+PROBLEM("damage-unrepaired",
+        "A server has found damage on its device, and has not repaired it yet.",
+        "Reads use another copy. That part has one good copy less.",
+        "Start all servers: the repair needs another copy. If the numbers grow, the device is "
+        "failing: claudefs node drain.")
+PROBLEM("clock-off", "A server's clock differs from those of the others by more than 250 ms.",
+        "With three or more servers, it uses their time. With two, files may get wrong times.",
+        FIX_CLOCK)
+PROBLEM("device-full", "A device has no room for new data.",
+        "Writes to its groups fail with ENOSPC, even if other devices have room. If it is a dense "
+        "one, packed files stay on fast devices.",
+        FIX_ROOM)
+PROBLEM("volume-too-wide", "A volume's redundancy needs more servers than are up.",
+        "Its files cannot get that redundancy.",
+        "Start or add servers. Or choose fewer parts: claudefs volume set PATH redundancy=K+M.")
+PROBLEM("few-voters", "Too few servers keep the map for the losses that a volume is to survive.",
+        "So many losses at once would stop the cluster until servers are back.",
+        "Start or add servers. They become voters by themselves.")
+PROBLEM("packs-unavailable", "More servers are away than some packed files have parity for.",
+        "Reads of these files wait, and get EIO after io_timeout. The files come back with the "
+        "servers.",
+        "Start the servers that are down. Do not remove or format them.")
+PROBLEM(
+    "packs-degraded", "Parts of packed files are damaged, or on servers that are away.",
+    "Reads compute the missing parts, which is slower. The files survive fewer further failures.",
+    "Start the servers that are down, or wait: after 30 s the parts are made anew on others.")
+PROBLEM("packs-homeless",
+        "Parts of packed files are missing, and each server that is up has a part of the same pack "
+        "already.",
+        "The parts cannot be made anew. The files survive fewer further failures.",
+        "Start or add servers. Or remove the lost ones, and set a redundancy with fewer parts.")
+PROBLEM("bucket-unclaimed", "This cluster was restored from a bucket, and only reads that bucket.",
+        "Nothing is uploaded, and no backup is made.",
+        "If the old cluster is gone for good: claudefs bucket claim.")
+PROBLEM("restore-incomplete", "Some data had not been uploaded when the old cluster was lost.",
+        "Reads of the missing parts fail with EIO.",
+        "Replace or remove the files that claudefs restore has named.")
+PROBLEM("backup-overdue", "No backup of the metadata has reached the bucket for a while.",
+        "A restore would bring back an older state. No blob is deleted meanwhile.",
+        "Remove the cause that status names. Then run claudefs tier backup.")
+PROBLEM("flash-full", "Programs write faster than data move to the bucket, and flash is full.",
+        "Writers wait. They get ENOSPC after 5 minutes without progress.",
+        "If the store fails, repair that first. Else raise the bucket's limits (claudefs bucket "
+        "add), delete files, or add a device.")
+PROBLEM("bucket-failing", "The S3 store refuses requests, or does not answer.",
+        "Uploads queue up. Reads of files that have left flash wait.", FIX_BUCKET)
+
+/* ---- log events of mounts and commands ---- */
+
+EVENT("client-timeout", "No server has answered a request within io_timeout.",
+      "The program got EIO. If it asked for a change, the change may still have been made.",
+      FIX_START)
+EVENT("client-tier", "A request needs the bucket, or room that only an upload can make.",
+      "The program waits. Its call fails after five times io_timeout.", FIX_BUCKET)
+EVENT("client-checksum", "A block has arrived with a wrong checksum.",
+      "The block is read again. The program never gets wrong bytes.",
+      "If servers report no damage, suspect the memory or the network card of this machine.")
+EVENT("client-write", "The mount had accepted a write, and servers have refused it later.",
+      "Those bytes are lost. The next write, fsync or close of the file fails.",
+      "Explain the line's error= value, and remove that cause. Then write the file again.")
+EVENT("client-lost", "Writes that fsync had not confirmed may be gone. The line says why.",
+      "The next fsync of each such file fails with EIO. Files that are counted as forgotten do not "
+      "tell.",
+      FIX_WRITE_AGAIN)
+EVENT("client-fsync", "All servers of a group have restarted between a write and its fsync.",
+      "That fsync fails with EIO. What was written since the last one may be lost.",
+      FIX_WRITE_AGAIN)
+EVENT("client-mtime", "The mount could not tell servers when a file was written.",
+      "The file's modification time is too old. Tools that compare times may miss the change.",
+      "Run touch on the file: find MOUNT -inum $((0xINO)) finds it.")
+EVENT("client-copy", "A copy within the cluster has failed, and could not be cleaned up.",
+      "Copied bytes may appear if the target file is made longer.",
+      "Remove the target file, and copy again.")
+EVENT("client-lock",
+      "Servers have dropped a file lock, usually because this mount was cut off for 10 s.",
+      "Another program may have the lock now. The old owner gets EIO until it closes the file.",
+      "Restart the program that pid= names. Look at the network: claudefs doctor.")
+EVENT("client-unlock", "The mount could not tell servers that a lock has ended.",
+      "Other programs wait for that lock until this mount ends.",
+      "When claudefs status is ok again, unmount and mount.")
+EVENT("client-reopen", "After a failover, the mount could not register an open file again.",
+      "If somebody removes the file, it is deleted although it is open here.",
+      "Let the program open the file again.")
+EVENT(
+    "fuse-device", "/dev/fuse is missing, or this user cannot open it.", "Nothing is mounted.",
+    "Run modprobe fuse, and chmod 666 /dev/fuse. Give a container the device: --device /dev/fuse.")
+EVENT("fuse-mount",
+      "The kernel or fusermount3 has refused the mount, or allows it for this user only.",
+      "Nothing is mounted, or other users cannot enter the mount. The line says which.",
+      "Mount as root, or install fuse3. To let other users in, add user_allow_other to "
+      "/etc/fuse.conf.")
+EVENT("fuse-init", "The kernel's FUSE protocol is too old.", "Nothing is mounted.",
+      "Use a newer kernel. claudefs doctor names the oldest one that works.")
+EVENT("fuse-request", "The kernel has sent a request that the mount cannot parse.",
+      "The request is refused or ignored.", FIX_BUG)
+EVENT("fuse-read", "The mount cannot read requests from the kernel any more.",
+      "The mount ends. Programs there get ENOTCONN.", "Mount it again. dmesg may name the cause.")
+EVENT("fuse-clone", "The kernel has refused a further descriptor of /dev/fuse.",
+      "The mount works with fewer channels than channels= asks for.",
+      "Raise the limit of open files, or leave the option out.")
+EVENT("fuse-end", "The mount's process has ended while requests were under way.",
+      "The next process takes them over. If there is none, they fail.",
+      "Nothing, if somebody has unmounted or upgraded it. Else read the lines before this one.")
+EVENT("fuse-keeper", "The mount's process cannot hand its descriptors to its keeper.",
+      "The mount works, but will not survive the end of this process.",
+      "Unmount and mount again when it suits you.")
+EVENT("fuse-crash", "The mount's process has crashed three times on the same request.",
+      "That request fails with EIO. The mount goes on.", FIX_BUG)
+EVENT("keeper-restart", "The process that serves a mount was killed, or has crashed.",
+      "The next one goes on at once. Open files stay open.",
+      "After signal=9, look in dmesg for a lack of memory. Signals 6 and 11 are bugs: report them "
+      "with a claudefs support bundle.")
+EVENT("keeper-version", "The newly installed program cannot take over the running mount.",
+      "The mount goes on with the old version.", "Unmount and mount again to get the new one.")
+EVENT("keeper-end", "The keeper has given up starting a process for its mount.",
+      "The mount has ended. Files that were open there cannot be used.",
+      "Remove the cause that the lines before this one name. Then mount again.")
+EVENT("mount-stop", "The mount was told to end while files were open.",
+      "Calls on these files fail.", "Mount it again, and restart the programs.")
+EVENT("mount-signal", "The keeper of a mount was killed.",
+      "The mount sends what was written, and ends.",
+      "Mount it again. To end a mount, use claudefs umount.")
+EVENT("key", "A key file is not usable: others can read it, you cannot, or it holds no key.",
+      "The file is ignored. Its cluster may refuse you.",
+      "Make it yours, with chmod 600. If it is damaged, get a new one: claudefs key add.")
+EVENT("join-key", "The server has joined, but the administrator's key could not be saved here.",
+      "The server works. Commands and mounts on this machine are refused.",
+      "Make a key on another server (claudefs key add --admin), and put it where file= says.")
+
+/* ---- log events of servers: start and end ---- */
+
+EVENT("server-start", "claudefsd cannot start with this disk and these options.",
+      "This server does not run.",
+      "Follow the line's fix=, or explain its error= value. claudefs doctor checks the machine.")
+EVENT("server-restart", "The server had to start anew, and could not run its own program.",
+      "This server does not run.", "Check that claudefsd is still installed, and start it.")
+EVENT("server-stop", "The server could not flush everything before it stopped.",
+      "At its next start, it takes the rest from the other servers.",
+      "Look in dmesg for errors of the device. Keep the other servers running until it is back.")
+EVENT("node-start",
+      "A target cannot start: its store does not open, or the disk is another node's.",
+      "This server does not run.",
+      "Check that --disk names the right device: names in /dev can change at boot, those in "
+      "/dev/disk/by-id do not. Else explain the error= value.")
+EVENT("node-slice", "A part of the device holds another store than it was formatted with.",
+      "This server does not run.",
+      "Put the device back as it was. If it was overwritten: claudefs node remove, and join again.")
+EVENT("node-listen", "This machine lacks one of the server's two addresses.",
+      "Others use the second address. The server has no spare link.",
+      "Bring the interface up with that address.")
+EVENT("node-seeds", "The server cannot read the addresses at which it last found the cluster.",
+      "It tries the addresses that it got when it was formatted.",
+      "Nothing, if it joins. Else start one of the servers that it knew then.")
+EVENT("node-fenced",
+      "The server's device has failed (level error), or the server was silent for longer than its "
+      "lease (level warn).",
+      "Other copies serve its data. After a failed device it stops. After a silence it starts anew "
+      "and catches up.",
+      "After a silence, look for swapping, a paused virtual machine or a cut link. After a "
+      "failure: " FIX_REPLACE)
+EVENT("node-removed", "An administrator has removed this node from the cluster.",
+      "It stops. The cluster needs nothing from its disk.",
+      "Disable its service. To use the disk again: claudefs join --force, with a new token.")
+EVENT("target-run", "One of the server's reactors cannot start or go on.",
+      "The whole server stops.",
+      "Explain the error= value. claudefs doctor checks io_uring, ports and limits.")
+EVENT("target-lost", "One of the server's reactors has ended unexpectedly.",
+      "The whole server stops.", "Read the lines before this one. Then start the server again.")
+EVENT("audit", "The server cannot write its audit file.", "The act stands only in the log.",
+      "Make room on that file system, or let the server write the file.")
+
+/* ---- log events of servers: network and map ---- */
+
+EVENT("connections-refused", "The server has used up its share of file descriptors.",
+      "New clients wait. Those that are connected go on.",
+      "Raise the limit of open files (ulimit -Hn, LimitNOFILE=), and restart the server.")
+EVENT("rpc-full", "The server has as many clients as its memory allows.",
+      "New connections are closed.",
+      "Restart the server with a larger --memory. If you have fewer clients than that, check who "
+      "is at peer=.")
+EVENT("rpc-refused",
+      "A peer has sent a malformed message, belongs to another cluster, or has no valid key.",
+      "Its connection is closed.",
+      "Find out who is at peer=. If it is your machine, check its key, its version and the "
+      "addresses that it uses.")
+EVENT("rpc-stalled", "A peer has stopped in the middle of a message.",
+      "Its connection is closed. It may connect again.",
+      "If only large transfers stall, run claudefs doctor on that machine: it checks the MTU.")
+EVENT("rpc-clock", "A peer's clock is more than 500 ms ahead of this server's.",
+      "The server ignores the time stamps of that peer.", FIX_CLOCK)
+EVENT("rpc-link", "One link to a server has failed, and its other address is used.",
+      "Work goes on, without a spare link.",
+      "Check the cable, the interface and the switch of that link.")
+EVENT("rpc-way", "This machine cannot reach a server that others reach.",
+      "Other servers pass its messages on, which is slower.",
+      "Run claudefs doctor here. Check routes and firewalls between the two machines.")
+EVENT("lease-fenced",
+      "The cluster has declared this process dead, because it missed its heartbeats.",
+      "The server starts anew and catches up.",
+      "If it recurs, look for swapping, a paused virtual machine or a cut link.")
+EVENT("lease-removed", "The map does not list this node any more.", "The server stops.",
+      "To use the machine again: claudefs join --force, with a new token.")
+EVENT("lease-refused", "The map leader finds this server's heartbeat malformed.",
+      "The server gets no lease, so it does not serve.", FIX_VERSIONS)
+EVENT("map-get", "A change of the map could not be applied to the local copy.",
+      "The whole map is fetched instead.", FIX_NOTHING)
+EVENT("map-doubt", "The map leader hears no more than half of the servers.",
+      "It lets another server lead, which may hear more.", FIX_START)
+EVENT("map-command", "The map leader has made a command that the map refuses.",
+      "That change of the map is not made.", FIX_BUG)
+EVENT("map-persist", "The server cannot write the map to its device.",
+      "It does not vote any more, so the map survives one failure less.", FIX_REPLACE)
+EVENT("map-load", "The map on this server's device cannot be read.", "This server does not start.",
+      FIX_REPLACE)
+EVENT("map-server", "The server cannot start its part in keeping the map.",
+      "It does not vote, so the map survives one failure less.",
+      "Explain the error= value, and restart the server.")
+
+/* ---- log events of servers: groups, metadata, data ---- */
+
+EVENT("groups-lost", "No member that is up has a complete copy of some group.",
+      "The group serves nobody until another member is back.",
+      "Start the servers that are down. Do not remove or format them.")
+EVENT("group-halted", "This copy of a group cannot apply its next record.",
+      "The copy stays as it was. A member is copied anew. If it is the primary, the group serves "
+      "nobody.",
+      "Look at claudefs status. If it reports group-stuck, explain that code.")
+EVENT("group-skip", "An administrator has run claudefs group skip.",
+      "The group goes on without some records, none of which was acknowledged.",
+      "Report why the group had halted, with a claudefs support bundle.")
+EVENT("group-invalid", "The map counts on a copy that is not complete on this server.",
+      "This copy does not serve.",
+      "Check that the server runs on its own disk, and not on an older image of it. If so, report "
+      "it with a claudefs support bundle.")
+EVENT("group-diverged", "This copy has applied records that the primary does not have.",
+      "This copy does not serve.", FIX_BUG)
+EVENT(
+    "group-load", "A new primary cannot load the state of its group.",
+    "The group does not serve yet.",
+    "If it recurs, explain the error= value. Stop this server, so that another member takes over.")
+EVENT("group-serving", "A new primary could not begin to serve.", "The group does not serve yet.",
+      FIX_NOTHING)
+EVENT("group-scan", "The copying of a group to another member has failed.",
+      "It starts over. The group lacks that copy for longer.",
+      "If it recurs, check that the node has room and stays up: claudefs status.")
+EVENT("group-leave", "The server could not delete its copy of a group that has moved away.",
+      "The copy takes room until the server restarts.", "Restart the server when it suits you.")
+EVENT("meta-record", "A record in the log of a metadata group is malformed.",
+      "The record is not applied.", FIX_BUG)
+EVENT("meta-serving", "This server cannot load what it needs to serve a metadata group.",
+      "Programs that need the group wait.",
+      "Stop this server, so that another member takes over. Then run claudefs device check on its "
+      "device.")
+EVENT("meta-orphan", "A removed file could not be deleted.", "Its room is not free yet.",
+      "Explain the error= value. If it recurs while claudefs status is ok, report it.")
+EVENT("snapshot-missed", "A scheduled snapshot could not be taken.", "It is tried again.",
+      FIX_START)
+EVENT("snapshot-silent", "Some mounts did not answer when a scheduled snapshot was taken.",
+      "The snapshot may lack what their programs wrote last.",
+      "Look for mounts that are stopped or cut off. If the moment matters, take another snapshot.")
+EVENT("data-loss", "Blocks of a file fail their checksum in every copy.",
+      "Reads of these blocks fail with EIO.",
+      "Restore the file that the line names from a backup. Check the devices (dmesg, smartctl -a).")
+EVENT("data-away", "More servers are away than some packed files have parity for.",
+      "Reads of these files wait. The files come back with the servers.",
+      "Start the servers that are down. Do not remove or format them.")
+EVENT("data-cells-missing", "Servers that are up lack parts of packed files.",
+      "The parts are made anew from the others.",
+      "If it recurs, look for a failing device: claudefs doctor on each server.")
+EVENT("data-scrub", "The background check of all data was interrupted by an error.",
+      "It goes on after a pause.", FIX_NOTHING)
+EVENT("data-tier", "A request to the S3 store has failed.",
+      "It is repeated. Uploads queue up, and reads of files that have left flash wait.", FIX_BUCKET)
+
+/* ---- log events of servers: devices ---- */
+
+EVENT("disk-full",
+      "The file system that holds the server's disk file has become full (full=1), or has room "
+      "again (full=0).",
+      "While it is full, the server takes no new data.",
+      "Make room on that file system. A device of its own avoids this.")
+EVENT("disk-unusable", "ClaudeFS does not support this kind of device. The line says why.",
+      "The device is not opened.",
+      "Use another device, or format the namespace with blocks of 512 bytes or 4 KiB, without "
+      "metadata.")
+EVENT("disk-discard", "The device could not discard its old content when it was formatted.",
+      "The old content stays readable until it is overwritten.",
+      "If that content is secret, overwrite the device before you format it.")
+EVENT("disk-key", "The key file of the encrypted disks cannot be read or written.",
+      "The disk cannot be opened, or is not formatted.",
+      "Copy the file that the line names from another server of the cluster, with mode 0600.")
+EVENT("disk-header",
+      "A copy of an encrypted disk's header is damaged (level warn), or something else has "
+      "overwritten the disk's start (level error).",
+      "A damaged copy is repaired from another one. An overwritten disk is not used.",
+      "After an error, make sure that nobody else uses the disk. Only then follow the line's fix=.")
+EVENT("nvme-command-failed", "The NVMe device has answered a command with an error.",
+      "A failed read is served by another copy. A failed write stops the server.", FIX_REPLACE)
+EVENT("store-fenced", "The store could not make something durable on its device.",
+      "The server stops, so that it acknowledges nothing that it cannot keep.", FIX_REPLACE)
+EVENT("store-checkpoint-failed", "The store could not write its recent changes into its tree.",
+      "The journal still has them, but its room cannot be used again.",
+      "Explain the error= value. If the disk is a file, check the room on its file system.")
+EVENT("store-open-failed", "The store on the device cannot be opened.", "This server does not run.",
+      "Explain the error= value. claudefs device check shows what is damaged.")
+EVENT("store-no-superblock", "The device has no valid superblock of ClaudeFS.",
+      "The device is not opened.", "Check that it is the right device: claudefs device list.")
+EVENT("store-device-small", "The device is smaller than the store that was made on it.",
+      "This server does not run.", "Give the device, partition or file its old size back.")
+EVENT("store-device-zones", "The device has other zones than when it was formatted.",
+      "This server does not run.",
+      "Open it by the same kind of path as then (/dev/ng0n1 or /dev/nvme0n1). A store cannot be "
+      "copied to a device with other zones.")
+EVENT("store-journal-damaged",
+      "A part of the journal that had been durable is gone. The device may ignore flushes.",
+      "The store is not opened. Other servers have copies of its data.", FIX_REPLACE)
+EVENT("store-replay-failed", "An entry of the journal cannot be applied at start.",
+      "This server does not run.",
+      "Explain the error= value. Keep the device as it is, and report the case with a claudefs "
+      "support bundle.")
+EVENT("store-node-copy-bad",
+      "One of the two copies of a tree node is damaged, and was not rewritten.",
+      "The other copy is used.", "If it recurs, the device is failing: claudefs node drain.")
+EVENT("store-node-repaired", "One of the two copies of a tree node was damaged.",
+      "It was rewritten from the other one. Nothing is lost.",
+      "If it recurs, the device is failing: claudefs node drain.")
+EVENT("store-node-lost", "Both copies of a tree node on this device are unreadable.",
+      "This server cannot read a part of its metadata. Other servers have copies.", FIX_REPLACE)
+EVENT("store-scrub-repaired", "The scrub has found damage in what the server needs for a restart.",
+      "A checkpoint has replaced it. Nothing is lost.",
+      "If it recurs, the device is failing: claudefs node drain.")
+EVENT(
+    "store-scrub-bad",
+    "The scrub has found damage in what the server needs for a restart, and could not replace it.",
+    "A restart may lose this server's copies.",
+    "Do not restart it. Move its data away first: claudefs node drain --wait.")
+EVENT("store-check", "A check of the store has found an inconsistency. The line says where.",
+      "The store on this device cannot be trusted.", FIX_REPLACE)
+EVENT("store-live-underflow", "The store has freed more blocks of a segment than it had counted.",
+      "Its accounts of room are wrong.", FIX_BUG)
+EVENT("store-promise-underflow",
+      "The store has given back more reserved blocks than it had counted.",
+      "Its accounts of room are wrong.", FIX_BUG)
+
+/* ---- errors of ClaudeFS ---- */
+
+ERROR(ERR_CORRUPT_WIRE, "A message was malformed.", "The request is refused.",
+      FIX_VERSIONS " If they do, report it.")
+ERROR(ERR_CORRUPT_DISK, "A structure on a device fails its checksum, or makes no sense.",
+      "That copy cannot be used.", FIX_REPLACE)
+ERROR(ERR_CORRUPT_DATA, "File data fail their checksum.",
+      "Another copy is used. Programs get EIO only if no copy is good.",
+      "Look at claudefs status. If it reports blocks-lost, explain that code.")
+ERROR(ERR_WRONG_VERSION, "A peer or a disk has a format that this program does not know.",
+      "The connection or the disk is refused.", FIX_VERSIONS)
+ERROR(ERR_WRONG_CLUSTER, "A peer, a key or a disk belongs to another cluster.",
+      "It is refused, and nothing is changed.",
+      "Check the addresses and the device's path. claudefs device info names a disk's cluster.")
+ERROR(ERR_NOT_FORMATTED, "The device holds no store of ClaudeFS.", "No server starts on it.",
+      "Check the path: claudefs device list. A new device needs claudefs init, join or device add.")
+ERROR(ERR_NOT_PRIMARY, "A request has reached a server that does not lead its group any more.",
+      EFFECT_REPEATED, FIX_NOTHING)
+ERROR(ERR_WRONG_EPOCH, "The members of a group have changed since the request was sent.",
+      EFFECT_REPEATED, FIX_NOTHING)
+ERROR(ERR_STALE_MAP, "The sender's map of the cluster is too old.", EFFECT_REPEATED, FIX_NOTHING)
+ERROR(ERR_NOT_LEADER, "A request for the map leader has reached another server.", EFFECT_REPEATED,
+      FIX_NOTHING)
+ERROR(ERR_NO_LEASE, "The server has not heard from the map leader lately, so it may not serve.",
+      EFFECT_REPEATED, FIX_START)
+ERROR(ERR_RECOVERING, "A group has a new primary, which is not ready yet.", EFFECT_REPEATED,
+      FIX_NOTHING)
+ERROR(ERR_BUSY, "Something is locked, or a queue is full.", EFFECT_REPEATED, FIX_NOTHING)
+ERROR(ERR_CONN_LOST, "The connection broke before the answer came.", EFFECT_REPEATED, FIX_START)
+ERROR(ERR_CONN_REFUSED, "The machine answers, but no process listens at that port.",
+      EFFECT_REPEATED, "Start the server there, or correct the address.")
+ERROR(ERR_TIMED_OUT, "No answer came in time.",
+      "The call fails with EIO. If it asked for a change, the change may still have been made.",
+      FIX_START)
+ERROR(ERR_FENCED, "The server's device has failed.",
+      "The server stops. Other copies serve its data.", FIX_REPLACE)
+ERROR(ERR_CANCELED, "A signal or a shutdown has ended the call.", "Programs get EINTR.",
+      "Repeat the call.")
+ERROR(ERR_NOT_INLINE, "A small file has grown, and its bytes have left the metadata.",
+      EFFECT_INTERNAL, FIX_NOTHING)
+ERROR(ERR_NO_SPACE, "A device that would get the data is full.",
+      "Programs get ENOSPC. They can still read and delete.", FIX_ROOM)
+ERROR(ERR_CAS_FAILED, "Somebody else has changed the same thing at the same time.", EFFECT_REPEATED,
+      "If a command has printed it, repeat the command.")
+ERROR(ERR_NO_QUORUM, "Too few members of a group, or too few voters of the map, are up.",
+      EFFECT_REPEATED, FIX_START)
+ERROR(ERR_UNKNOWN_RPC, "The peer does not know this request. It probably runs an older version.",
+      "The call fails with EOPNOTSUPP.", FIX_VERSIONS)
+ERROR(ERR_GAP, "A member has missed records of its group's log.", "The primary sends them again.",
+      FIX_NOTHING)
+ERROR(ERR_NEED_SCAN, "A member was away for longer than the log reaches back.",
+      "The whole group is copied to it.", "Wait. claudefs status shows how far the copying is.")
+ERROR(ERR_TXN_ABORTED, "A change in two groups was given up, because of a conflict or a failover.",
+      EFFECT_REPEATED, FIX_NOTHING)
+ERROR(ERR_UNORDERED, "Two records stay in order only if the first one is flushed.", EFFECT_INTERNAL,
+      FIX_NOTHING)
+ERROR(ERR_TRUNCATED, "Somebody has truncated the file during a write.", EFFECT_INTERNAL,
+      FIX_NOTHING)
+ERROR(ERR_LEASED, "Other mounts still have a lease on what is to change.", EFFECT_REPEATED,
+      "If it lasts, look for a mount that is stopped or cut off.")
+ERROR(ERR_REVOKED, "Servers have taken back a lease or a right on which the request relied.",
+      "The call fails with EIO.",
+      "Open the file again. If it recurs, this machine loses its connection: claudefs doctor.")
+ERROR(ERR_CROSSED, "Two mounts have changed the same directory at once, and waited for each other.",
+      "One of them begins anew. Rarely, its program gets ESTALE.", "Repeat the call.")
+ERROR(ERR_SHALLOW, "A file or directory of a clone is still being filled from its origin.",
+      EFFECT_REPEATED, FIX_NOTHING)
+ERROR(ERR_NO_DISK_KEY, "The disk is encrypted, and this machine lacks its key.",
+      "No server starts on it.",
+      "Copy /etc/claudefs/keys/CLUSTER.disks from another server, with mode 0600.")
+ERROR(ERR_WRONG_DISK_KEY, "The key file on this machine does not open the encrypted disk.",
+      "No server starts on it.",
+      "Copy /etc/claudefs/keys/CLUSTER.disks from another server, with mode 0600.")
+ERROR(ERR_FLASH_FULL, "Flash is full until more data have moved to the bucket.",
+      "Writers wait. They get ENOSPC after five times io_timeout.",
+      "Look at the tier's queue and last error in claudefs status.")
+ERROR(ERR_NO_BUCKET, "The data are only in a bucket, and its store does not serve them.",
+      "Readers wait. They get EIO after five times io_timeout.", FIX_BUCKET)
+
+/* ---- errors that programs see ---- */
+
+ERRNO(EIO,
+      "Servers did not answer within io_timeout, data are damaged in every copy, or a write or a "
+      "lock was lost. In a server's log: its device has failed.",
+      "The call has failed. A change may or may not have been made.",
+      "Run claudefs status. The mount's log has an event that says which case it is.")
+ERRNO(ENOSPC,
+      "A device is full, or a file has too many extended attributes. One full device is enough.",
+      "The call has failed. Reads and deletes go on.", FIX_ROOM)
+ERRNO(EDQUOT, "A volume, a user, a group or a project has reached its limit.",
+      "The call has failed. Files can still be removed.",
+      "claudefs quota PATH shows which limit it is. Delete files, or raise it: claudefs quota set.")
+ERRNO(ESTALE, "Another mount has removed or moved the file, or its snapshot is gone.",
+      "This descriptor or working directory cannot be used.", "Open the path again.")
+ERRNO(EROFS, "The path is in a snapshot, or the mount or its key may only read.",
+      "Nothing was changed.", "claudefs mount --show PATH says what is in force.")
+ERRNO(EPERM,
+      "You lack a right: the file is another user's, is immutable or is retained, or your key does "
+      "not allow the request.",
+      "Nothing was changed.",
+      "Look at lsattr, claudefs volume ls and claudefs mount --show. Commands that change the "
+      "cluster need an administrator's key.")
+ERRNO(EXDEV, "A link or a rename would cross the border of a volume or a project.",
+      "Nothing was changed.", "Copy the file. mv does that by itself.")
+ERRNO(ENOTCONN, "The process that served the mount has ended, and so has its keeper.",
+      "Every call on this mount fails.", "Mount it again: claudefs mount removes the dead mount.")
+ERRNO(ENOKEY, "You have no key for this cluster, or the key of an encrypted disk is missing.",
+      "Nothing was done.",
+      "Put the key into ~/.claudefs/keys or /etc/claudefs/keys, with mode 0600.")
+ERRNO(EKEYREJECTED, "Your key was revoked, has expired or is not valid by this clock.",
+      "Servers refuse the connection.",
+      "Check this machine's clock. Else ask for a new key: claudefs key add.")
+
+/* ---- exit codes ---- */
+
+EXIT(EX_USAGE, "The command line asks for something that is not possible.",
+     "The command has not done it.",
+     "Follow the message's fix. claudefs COMMAND --help has an example.")
+EXIT(EX_DATAERR, "A device, a file or a bucket holds something else than the command needs.",
+     "The command has left it as it was.",
+     "Check that you have named the right one. Use --force only if its content may be destroyed.")
+EXIT(EX_NOINPUT, "A path, a node or a cluster that the command names does not exist.",
+     "The command has not worked on it.",
+     "Check the name. Say which cluster you mean with --cluster or --dir.")
+EXIT(EX_UNAVAILABLE,
+     "The cluster, a server or a mount does not answer, or is not in the right state.",
+     "The message says how far the command got.", "Run claudefs status, and then claudefs doctor.")
+EXIT(EX_SOFTWARE, "The program has got into a state that it does not expect.", "It has stopped.",
+     FIX_BUG)
+EXIT(EX_OSERR, "The operating system has refused something that the command needs.",
+     "The command has stopped.", "Run claudefs doctor.")
+EXIT(
+    EX_CANTCREAT,
+    "Something cannot be made or removed: the name is taken, it is not empty, or there is no room.",
+    "The message says how far the command got.", "Choose another name, empty it, or make room.")
+EXIT(EX_IOERR, "A read or a write has failed, on this machine or in the cluster.",
+     "The command may have done a part of its work.",
+     "Run claudefs status. Repeat the command when the cause is gone.")
+EXIT(EX_TEMPFAIL, "The command could not finish now.", "It may have done a part of its work.",
+     "Repeat it. If it fails again, run claudefs status.")
+EXIT(EX_NOPERM, "Your user or your key lacks the right.", "The command has not done it.",
+     "Run it as root on a server, or ask for another key: claudefs key add.")
+EXIT(EX_CONFIG, "What is set up on this machine does not fit this program.",
+     "The program does not start.", "Follow the message's fix.")
