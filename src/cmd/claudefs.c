@@ -9,6 +9,7 @@
 #include "cmd/copies_admin.h"
 #include "cmd/demo.h"
 #include "cmd/device.h"
+#include "cmd/doctor.h"
 #include "cmd/explain.h"
 #include "cmd/files.h"
 #include "cmd/format.h"
@@ -244,6 +245,12 @@ static const struct command commands[] = {
     {"status", "", "Show the health of a cluster",
      "The exit code is 0 (ok), 1 (warn: works, but something is to be looked at) or 2 (error).",
      "claudefs status --json", status_options, 0, 0, command_status},
+    {"doctor", "[DEVICE...]", "Check this machine and its network, and say how to fix them",
+     "It checks the kernel, io_uring, FUSE, limits, clocks, devices, ports and the MTU. It "
+     "changes\n"
+     "nothing, and needs no cluster. Each DEVICE is checked as a disk for init or join.\n"
+     "The exit code is 0 (ok), 1 (warn: works for now) or 2 (error: something cannot work).",
+     "claudefs doctor --cluster 10.0.0.1:7400", status_options, 0, -1, command_doctor},
     {"explain", "[CODE]", "Say what a code means, its effect, and what to do",
      "Codes stand in claudefs status, in the messages of failed commands, and in logs: the word\n"
      "behind warn or error, and the value of error=. Without CODE, all are listed.",

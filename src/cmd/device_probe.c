@@ -188,39 +188,36 @@ bool device_is_zoned(const char *path)
 
 /* ---- refuse --------------------------------------------------------------------------------- */
 
-static int refuse(const char *path, const char *why, const char *fix)
+static bool object(struct report *report, const char *why, const char *fix)
 {
-    return report_error(EX_DATAERR, &(struct report){.what = "will not format",
-                                                     .where = path,
-                                                     .why = why,
-                                                     .effect = "nothing was written",
-                                                     .fix = fix});
+    *report = (struct report){.why = why, .fix = fix};
+    return true;
 }
 
-int device_refuse(const char *path, bool force, uint64_t size_bytes)
+bool device_objects(const char *path, bool force, uint64_t size_bytes, struct report *ret_report)
 {
     struct stat info;
     struct device_probe probe;
     bool exists = stat(path, &info) == 0;
     if (!exists || (S_ISREG(info.st_mode) && info.st_size == 0)) {
         if (size_bytes > 0)
-            return EX_OK; /* to be made */
-        return refuse(path, exists ? "the file is empty" : "there is no such device or file",
+            return false; /* to be made */
+        return object(ret_report, exists ? "the file is empty" : "there is no such device or file",
                       "name a device, or add --size SIZE to make a file of that size");
     }
     device_probe_now(path, &probe);
     if (probe.user[0])
-        return refuse(path, report_text("it is %s", probe.user),
+        return object(ret_report, report_text("it is %s", probe.user),
                       "choose another device, or stop its use; --force does not help here");
     if (probe.result == 0 && probe.info.size_bytes < DEVICE_BYTES_MIN)
-        return refuse(path, report_text("it has %s", report_bytes(probe.info.size_bytes)),
+        return object(ret_report, report_text("it has %s", report_bytes(probe.info.size_bytes)),
                       report_text("a store needs %s at least", report_bytes(DEVICE_BYTES_MIN)));
     if (force || probe.result < 0)
-        return EX_OK;
+        return false;
     if (probe.ours) {
         char cluster[37];
         uuid_print(&probe.identity.cluster, cluster);
-        return refuse(path,
+        return object(ret_report,
                       report_text("it holds the store of node %u of cluster %s",
                                   probe.identity.node, cluster),
                       "if it is really to be overwritten, add --force");
@@ -228,14 +225,25 @@ int device_refuse(const char *path, bool force, uint64_t size_bytes)
     if (probe.encrypted) {
         char cluster[37];
         uuid_print(&probe.identity.cluster, cluster);
-        return refuse(path, report_text("it holds an encrypted store of cluster %s", cluster),
+        return object(ret_report, report_text("it holds an encrypted store of cluster %s", cluster),
                       "if it is really to be overwritten, add --force");
     }
     if (probe.signature[0])
-        return refuse(path, report_text("it holds something: %s", probe.signature),
+        return object(ret_report, report_text("it holds something: %s", probe.signature),
                       "if it is really to be overwritten, add --force");
     if (!probe.empty)
-        return refuse(path, "it is not all zeroes: there may be something on it",
+        return object(ret_report, "it is not all zeroes: there may be something on it",
                       "look at it; if it is to be overwritten, add --force");
-    return EX_OK;
+    return false;
+}
+
+int device_refuse(const char *path, bool force, uint64_t size_bytes)
+{
+    struct report report;
+    if (!device_objects(path, force, size_bytes, &report))
+        return EX_OK;
+    report.what = "will not format";
+    report.where = path;
+    report.effect = "nothing was written";
+    return report_error(EX_DATAERR, &report);
 }

@@ -34,5 +34,9 @@ bool device_is_zoned(const char *path);
  * report that says what is there and how to go on. force: what is there may be destroyed unless it
  * is in use. size_bytes: of the file to make where there is none; 0: none is to be made. */
 must_check int device_refuse(const char *path, bool force, uint64_t size_bytes);
+/* The same judgement without a report. True: it is refused, and ret_report has why and fix. */
+struct report;
+must_check bool device_objects(const char *path, bool force, uint64_t size_bytes,
+                               struct report *ret_report);
 
 #endif

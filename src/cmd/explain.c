@@ -151,10 +151,7 @@ static void print_json(const struct explanation *all, size_t count)
             list, json_pack("{s:s, s:s, s:o, s:s, s:s, s:s}", "code", row->code, "kind", row->kind,
                             "number", row->number ? json_integer(row->number) : json_null(),
                             "means", row->means, "effect", row->effect, "fix", row->fix));
-    json_t *root = json_pack("{s:i, s:o}", "schema", EXPLAIN_SCHEMA, "codes", list);
-    json_dumpf(root, stdout, JSON_INDENT(2));
-    printf("\n");
-    json_decref(root);
+    report_json(json_pack("{s:i, s:o}", "schema", EXPLAIN_SCHEMA, "codes", list));
 }
 
 static int refuse_unknown(const char *code)

@@ -121,6 +121,45 @@ PROBLEM("flash-full", "Programs write faster than data move to the bucket, and f
 PROBLEM("bucket-failing", "The S3 store refuses requests, or does not answer.",
         "Uploads queue up. Reads of files that have left flash wait.", FIX_BUCKET)
 
+/* ---- checks of claudefs doctor ---- */
+
+CHECK("kernel", "The doctor compares the kernel's version with the oldest one that is supported.",
+      "On an older kernel, servers and mounts may not start.",
+      "Install the version that the doctor names, or a newer one.")
+CHECK("io-uring", "The doctor makes an io_uring, by which ClaudeFS does its I/O.",
+      "Without one, no server, mount or command for a cluster starts.",
+      "The doctor says what forbids it: a sysctl, a seccomp profile or a limit.")
+CHECK("fuse", "The doctor opens /dev/fuse, looks for fusermount3, and asks each mount's process.",
+      "Without FUSE nothing can be mounted. Servers and claudefs cp work. On a dead mount, every "
+      "call fails.",
+      "Run modprobe fuse, and install fuse3. Mount a dead mount again.")
+CHECK("limits",
+      "The doctor reads its own resource limits, and those of the servers on this machine.",
+      "A server with too few descriptors refuses clients. One that exceeds another limit ends.",
+      "Raise the limit by ulimit or in the service, and restart the server.")
+CHECK("clocks",
+      "The doctor compares this machine's clock with those of all servers, and asks whether a time "
+      "service sets it.",
+      "Files may get times that confuse make and backups. A server whose clock is off is outvoted "
+      "only by two others.",
+      FIX_CLOCK)
+CHECK("devices",
+      "The doctor checks that each server of this machine runs, and that its disk is there and has "
+      "room. It checks named devices as init would.",
+      "A server without its disk does not serve. An unfit device is refused by init and join.",
+      "Follow the doctor's fix. claudefs device list shows all disks.")
+CHECK("ports",
+      "The doctor connects to each port of each server, by each link. It also checks that stopped "
+      "servers here could listen.",
+      "Requests to a blocked port go through other servers, slowly, or fail.",
+      "Open the TCP ports in all firewalls. A server has one port for each reactor, from 7400 on.")
+CHECK("mtu", "The doctor sends one packet of the full size to each server.",
+      "Where large packets get lost, connections open and then hang.",
+      "Set the same MTU on all machines and on the switches between them.")
+CHECK("cluster", "The doctor asks for claudefs status, and adds a fix to each problem.",
+      "That depends on the problem.",
+      "Repair what the other checks have found first: it may be the cause.")
+
 /* ---- log events of mounts and commands ---- */
 
 EVENT("client-timeout", "No server has answered a request within io_timeout.",

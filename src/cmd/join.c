@@ -19,7 +19,7 @@
 #include "node/node.h"
 #include "store/store.h"
 
-enum { PORT_FIRST = 7400, PORT_COUNT = 100, JOIN_TIMEOUT_S = 30 };
+enum { PORT_COUNT = 100, JOIN_TIMEOUT_S = 30 };
 
 static const char prefix[] = "cfs1.";
 
@@ -105,7 +105,7 @@ int join_own_addr(const struct net_addr *seed, struct net_addr *ret_addr)
         return result;
     memcpy(ret_addr->ip, &name.sin6_addr, sizeof ret_addr->ip);
     for (uint32_t i = 0; i < PORT_COUNT; i++) {
-        ret_addr->port = (uint16_t)(PORT_FIRST + i);
+        ret_addr->port = (uint16_t)(JOIN_PORT_FIRST + i);
         if (join_addr_try(ret_addr) == 0)
             return 0;
     }

@@ -69,6 +69,23 @@ bool mount_present(const char *path)
     return present;
 }
 
+uint32_t mount_list(const char **places, uint32_t room)
+{
+    char line[LINE_BYTES];
+    const char *place;
+    bool ours;
+    uint32_t count = 0;
+    FILE *table = fopen("/proc/self/mounts", "re");
+    if (!table)
+        return 0;
+    while (count < room && (place = next_mount(table, line, &ours))) {
+        if (ours)
+            places[count++] = report_text("%s", place);
+    }
+    fclose(table);
+    return count;
+}
+
 /* ---- asking its process --------------------------------------------------------------------- */
 
 static bool lies_in(const char *path, const char *place)

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 #include "cmd/report.h"
 
+#include <jansson.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 #include <sysexits.h>
 
 #include "base/errors.h"
@@ -97,4 +99,25 @@ const char *report_duration(uint64_t ms)
         return report_text("%llum%llus", (unsigned long long)(seconds / 60),
                            (unsigned long long)(seconds % 60));
     return report_text("%.1f s", (double)ms / 1000);
+}
+
+json_t *report_json_text(const char *text)
+{
+    json_t *string = text ? json_string(text) : json_null();
+    if (string)
+        return string;
+    const size_t bytes = strlen(text);
+    char *plain = mem_alloc(bytes);
+    for (size_t i = 0; i < bytes; i++)
+        plain[i] = text[i] & 0x80 ? '?' : text[i];
+    string = json_stringn(plain, bytes);
+    mem_free(plain);
+    return string;
+}
+
+void report_json(json_t *root)
+{
+    json_dumpf(root, stdout, JSON_INDENT(2));
+    printf("\n");
+    json_decref(root);
 }

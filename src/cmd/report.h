@@ -28,4 +28,11 @@ const char *report_bytes(uint64_t bytes);
 /* "12d 3h", "4m12s", "0.3 s". */
 const char *report_duration(uint64_t ms);
 
+struct json_t;
+/* A JSON string of any bytes, as paths have them: unless the text is UTF-8, its bytes above 127
+ * become '?'. null for NULL. */
+struct json_t *report_json_text(const char *text);
+/* Print a document to standard output, and free it. */
+void report_json(struct json_t *root);
+
 #endif

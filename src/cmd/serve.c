@@ -41,7 +41,7 @@ struct place {
 
 /* ---- what and where -------------------------------------------------------------------------- */
 
-static const char *default_dir(void)
+const char *serve_default_dir(void)
 {
     const char *home = getenv("HOME");
     return geteuid() == 0 || !home ? "/var/lib/claudefs" : report_text("%s/.claudefs/server", home);
@@ -50,7 +50,7 @@ static const char *default_dir(void)
 const char *serve_address(const char *dir)
 {
     static char text[NET_ADDRS_TEXT_MAX];
-    FILE *file = fopen(report_text("%s/address", dir ? dir : default_dir()), "re");
+    FILE *file = fopen(report_text("%s/address", dir ? dir : serve_default_dir()), "re");
     bool read = file && fgets(text, sizeof text, file) && text[0] != '\n';
     if (file)
         (void)fclose(file);
@@ -133,7 +133,7 @@ static int choose_address(struct server *server, const struct net_addr *seed)
 static struct place wanted_place(const struct command_line *line)
 {
     const char *dir = command_value(line, "dir");
-    return (struct place){dir ? dir : default_dir(), command_value(line, "listen")};
+    return (struct place){dir ? dir : serve_default_dir(), command_value(line, "listen")};
 }
 
 static int server_plan(const struct command_line *line, const char *device,

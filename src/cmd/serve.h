@@ -23,5 +23,7 @@ int command_join(const struct command_line *line);
 /* claudefs device add: a further device of the server in DIR. It has a process of its own, which
  * keeps the same things in DIR/device2, and so on. */
 int command_device_add(const struct command_line *line);
+/* Where a server keeps its things if no --dir is given. */
+const char *serve_default_dir(void);
 
 #endif

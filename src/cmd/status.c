@@ -62,6 +62,7 @@ void status_add_reason(struct status_view *view, enum status_health health, cons
     if (view->reason_count == STATUS_REASONS_MAX)
         return;
     view->codes[view->reason_count] = code;
+    view->levels[view->reason_count] = health;
     view->reasons[view->reason_count++] = text;
 }
 
@@ -257,6 +258,7 @@ static void add_target(struct status_node *node, const struct status_target *tar
     sum->free_bytes += reply->free_bytes;
     if (reply->clock_ahead_ms)
         sum->clock_ahead_ms = reply->clock_ahead_ms;
+    sum->wall_ns = MAX(sum->wall_ns, reply->wall_ns);
     sum->memory_bytes += reply->memory_bytes;
     sum->data_errors += reply->data_errors;
     sum->data_repairs += reply->data_repairs;

@@ -102,6 +102,7 @@ struct status_view {
     enum status_health health;
     const char *reasons[STATUS_REASONS_MAX];
     const char *codes[STATUS_REASONS_MAX]; /* of the reasons */
+    enum status_health levels[STATUS_REASONS_MAX];
     uint32_t reason_count;
 };
 

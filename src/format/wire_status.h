@@ -63,8 +63,9 @@ struct wire_status_rep {
     uint32_t cells_homeless; /* of the missing ones: too few nodes are up for them, */
     uint32_t hosts_needed;   /* of which so many would do */
     uint64_t far_bytes; /* of packed_bytes: equal ones are packed elsewhere, and these are not */
+    uint64_t wall_ns;   /* by the machine's own clock */
 };
-FORMAT_SIZE(struct wire_status_rep, 328);
+FORMAT_SIZE(struct wire_status_rep, 336);
 
 enum wire_status_group_state {
     STATUS_GROUP_SERVING = 0,

@@ -37,6 +37,7 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
         .pid = env_pid(),
         .encrypted = disk_info(node->disk)->encrypted,
         .clock_ahead_ms = map_lease_clock_ahead_ns(node->lease) / (int64_t)NS_PER_MS,
+        .wall_ns = env_wall_ns(),
         .lease_valid = map_lease_valid(node->lease),
         .is_leader = node->map_server && map_server_is_leader(node->map_server),
         .data_errors = data.checksum_errors,

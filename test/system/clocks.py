@@ -99,4 +99,5 @@ def source_file(demo):
     return open(path)
 
 
-cluster.main(test)
+if __name__ == "__main__":
+    cluster.main(test)

@@ -7,6 +7,7 @@ shown by the runner even when the test passes.
 """
 import atexit
 import contextlib
+import ctypes
 import json
 import os
 import shutil
@@ -94,6 +95,21 @@ def local():
     finally:
         subprocess.run(["umount", top], check=False)
         shutil.rmtree(base)
+
+
+def own_mount_table():
+    """From now on, this process and its children see no mounts of other tests, and these see none of ours."""
+    clone_newns, mnt_detach = 0x20000, 2
+    libc = ctypes.CDLL(None)
+    if libc.unshare(clone_newns) != 0:
+        print("no mount namespaces here: skipped")
+        sys.exit(SKIPPED)
+    run("mount", "--make-rprivate", "/")
+    with open("/proc/self/mounts", "rb") as table:
+        rows = [line.split() for line in table]
+    for _, place, kind, *_ in reversed(rows):
+        if kind in (b"fuse.claudefs", b"nsfs") or b"/claudefs-" in place:
+            libc.umount2(place.decode("unicode_escape").encode("latin-1"), mnt_detach)
 
 
 def can_mount():

@@ -1,0 +1,39 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_CMD_MACHINE_H
+#define CFS_CMD_MACHINE_H
+
+/* What there is of ClaudeFS on this machine, for commands that also work where there is nothing.
+ * Texts live as long as the program. */
+
+#include "cmd/command.h"
+#include "cmd/demo_dir.h"
+#include "cmd/process.h"
+
+enum { MACHINE_SERVERS_MAX = 64, MACHINE_MOUNTS_MAX = 64 };
+
+/* A claudefsd: the server, one of its further devices, or a node of a demo. */
+struct machine_server {
+    const char *name;  /* "server", "device2", "node1" */
+    const char *dir;   /* has its log and pid */
+    const char *addrs; /* HOST:PORT,... */
+    const char *disk;  /* NULL: not known, since it does not run */
+    const char *start; /* the command that starts it */
+    struct process process;
+};
+
+struct machine {
+    const char *addresses; /* of the cluster; NULL: none is known */
+    struct demo demo;      /* has no nodes if the cluster is no demo */
+    struct machine_server servers[MACHINE_SERVERS_MAX];
+    uint32_t server_count;
+    const char *mounts[MACHINE_MOUNTS_MAX]; /* places, of any cluster */
+    uint32_t mount_count;
+};
+
+/* Find the cluster as session_addresses does, or else by the first mount that answers. It is no
+ * error that there is none, unless --dir names one. EX_OK, or an exit code after a report. */
+must_check int machine_find(const struct command_line *line, struct machine *ret_machine);
+/* The value of an option on the command line of a process. NULL: it has none, or is gone. */
+const char *machine_option_of(int pid, const char *option);
+
+#endif
