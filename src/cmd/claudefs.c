@@ -26,6 +26,7 @@
 #include "cmd/session.h"
 #include "cmd/snapshot_admin.h"
 #include "cmd/status.h"
+#include "cmd/support.h"
 #include "cmd/tier_admin.h"
 #include "cmd/trash_admin.h"
 #include "cmd/volume_admin.h"
@@ -255,6 +256,12 @@ static const struct command commands[] = {
      "Codes stand in claudefs status, in the messages of failed commands, and in logs: the word\n"
      "behind warn or error, and the value of error=. Without CODE, all are listed.",
      "claudefs explain node-down", explain_options, 0, 1, command_explain},
+    {"support bundle", "[FILE]", "Put all that a helper needs into one archive",
+     "The tar archive has the status, the doctor's findings, versions, settings, and the last 4 "
+     "MiB\n"
+     "of each log on this machine. It has no key, token or credential. It does name files, users\n"
+     "and addresses. The command also works while the cluster is down.",
+     "claudefs support bundle", session_options, 0, 1, command_support_bundle},
     {"node list", "", "List the nodes with what they hold", NULL, "claudefs node list",
      session_options, 0, 0, command_node_list},
     {"node add", "", "Say how a further node joins: makes its token", NULL, "claudefs node add",

@@ -26,6 +26,7 @@
 #include "cmd/format.h"
 #include "cmd/mount_options.h"
 #include "cmd/process.h"
+#include "cmd/redact.h"
 #include "cmd/report.h"
 #include "cmd/session.h"
 #include "cmd/volume_setting.h"
@@ -431,6 +432,37 @@ static void test_default_memory(void **state)
     assert_int_equal(cluster_default_memory(16, 4 * TIB, 32 * GIB), 4 * GIB);
 }
 
+static void test_redact(void **state)
+{
+    static const char *const pairs[][2] = {
+        {"a -----BEGIN K-----\nxy\n-----END K----- b",
+         "a *****************\n**\n-----END K----- b"},
+        {"-----BEGIN K-----\nno end", "*****************\n******"},
+        {"MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0w+/\nz",
+         "******************************************\nz"},
+        {"cfs1.0123456789abcdef0123456789abcdef.1", "cfs1.********************************.1"},
+        {"https://anna:p@ss@host/a?sig=1 next", "https://*********@host/a?***** next"},
+        {"aws_secret_access_key = ab/c+d\nx", "aws_secret_access_key = ******\nx"},
+        {"{\"SessionToken\": \"abc\"}", "{\"SessionToken\": \"***\"}"},
+        {"password=", "password="},
+        {"the token is old", "the token is old"},
+        {"ino=8000000000000001 file=/a/very/long/path/without/any/dot/or/dash",
+         "ino=8000000000000001 file=/a/very/long/path/without/any/dot/or/dash"},
+    };
+    for (size_t i = 0; i < ARRAY_COUNT(pairs); i++) {
+        const size_t all = strlen(pairs[i][0]);
+        for (size_t bytes = 1; bytes <= all; bytes++) { /* a sanitizer sees a look behind the end */
+            char *text = malloc(bytes);
+            assert_non_null(text);
+            memcpy(text, pairs[i][0], bytes);
+            redact(text, bytes);
+            if (bytes == all)
+                assert_memory_equal(text, pairs[i][1], all);
+            free(text);
+        }
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -439,6 +471,7 @@ int main(void)
         cmocka_unit_test(test_uuid),           cmocka_unit_test(test_process),
         cmocka_unit_test(test_texts),          cmocka_unit_test(test_devices),
         cmocka_unit_test(test_rights),         cmocka_unit_test(test_volume_settings),
+        cmocka_unit_test(test_redact),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

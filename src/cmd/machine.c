@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: MIT */
 #include "cmd/machine.h"
 
+#include <dirent.h>
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sysexits.h>
 #include <unistd.h>
 
@@ -12,15 +15,34 @@
 #include "cmd/report.h"
 #include "cmd/serve.h"
 
+enum { COMMAND_BYTES = 4 * PATH_MAX };
+
+/* The words of a process's command line, each ended by a zero. Their bytes; 0: it is gone. */
+static size_t read_command(int pid, char words[COMMAND_BYTES])
+{
+    char path[32];
+    snprintf(path, sizeof path, "/proc/%d/cmdline", pid);
+    FILE *file = fopen(path, "re");
+    const size_t bytes = file ? fread(words, 1, COMMAND_BYTES - 2, file) : 0;
+    if (file)
+        (void)fclose(file);
+    memset(words + bytes, 0, 2); /* ends a word that was cut, and the one behind it */
+    return bytes;
+}
+
+const char *machine_command_of(int pid)
+{
+    char words[COMMAND_BYTES];
+    const size_t bytes = read_command(pid, words);
+    for (size_t i = 0; i + 1 < bytes; i++)
+        words[i] = words[i] ? words[i] : ' ';
+    return report_text("%s", words);
+}
+
 const char *machine_option_of(int pid, const char *option)
 {
-    char words[4 * PATH_MAX];
-    FILE *file = fopen(report_text("/proc/%d/cmdline", pid), "re");
-    if (!file)
-        return NULL;
-    const size_t bytes = fread(words, 1, sizeof words - 2, file);
-    (void)fclose(file);
-    memset(words + bytes, 0, 2); /* ends a word that was cut, and the one behind it */
+    char words[COMMAND_BYTES];
+    const size_t bytes = read_command(pid, words);
     for (const char *word = words; word < words + bytes; word += strlen(word) + 1) {
         if (strcmp(word, option) == 0)
             return report_text("%s", word + strlen(word) + 1);
@@ -28,18 +50,66 @@ const char *machine_option_of(int pid, const char *option)
     return NULL;
 }
 
+/* By its name. The command line of a program that hangs on a mount may hang its reader, too. */
+static bool may_be_server(int pid)
+{
+    char path[32], name[32] = "";
+    snprintf(path, sizeof path, "/proc/%d/comm", pid);
+    FILE *file = fopen(path, "re");
+    const bool read = file && fgets(name, sizeof name, file);
+    if (file)
+        (void)fclose(file);
+    /* One that has started anew, by /proc/self/exe, has the second name. */
+    return read && (strcmp(name, "claudefsd\n") == 0 || strcmp(name, "exe\n") == 0);
+}
+
+static bool serves(int pid, const struct stat *disk)
+{
+    struct stat other;
+    const char *path = may_be_server(pid) ? machine_option_of(pid, "--disk") : NULL;
+    return path && stat(path, &other) == 0 && other.st_dev == disk->st_dev &&
+           other.st_ino == disk->st_ino;
+}
+
+/* A server that was started by hand or by a service has no pid file. */
+static void find_by_disk(struct machine_server *server)
+{
+    struct stat disk;
+    const struct dirent *entry;
+    DIR *processes = stat(server->disk, &disk) == 0 ? opendir("/proc") : NULL;
+    while (processes && server->process.state == PROCESS_GONE && (entry = readdir(processes))) {
+        const int pid = (int)strtol(entry->d_name, NULL, 10);
+        if (pid > 0 && serves(pid, &disk))
+            process_look(pid, &server->process);
+    }
+    if (processes)
+        closedir(processes);
+}
+
+/* NULL: the directory does not tell. */
+static const char *disk_in(const char *dir)
+{
+    char device[PATH_MAX] = "";
+    const char *file = report_text("%s/disk", dir);
+    if (readlink(report_text("%s/device", dir), device, sizeof device - 1) > 0)
+        return report_text("%s", device);
+    return access(file, F_OK) == 0 ? file : NULL;
+}
+
 /* start: NULL for a server that is no demo's. */
 static void add_server(struct machine *machine, const char *name, const char *dir,
                        const char *addrs, const char *start)
 {
     struct machine_server *server = &machine->servers[machine->server_count++];
-    const char *file = report_text("%s/disk", dir);
-    *server = (struct machine_server){.name = name, .dir = dir, .addrs = report_text("%s", addrs)};
+    *server = (struct machine_server){
+        .name = name, .dir = dir, .addrs = report_text("%s", addrs), .disk = disk_in(dir)};
     process_read(report_text("%s/pid", dir), &server->process);
-    if (server->process.state != PROCESS_GONE)
+    if (server->disk)
+        find_by_disk(server);
+    else if (server->process.state != PROCESS_GONE)
         server->disk = machine_option_of(server->process.pid, "--disk");
-    if (!server->disk || server->disk[0] != '/') /* we do not know where a relative path begins */
-        server->disk = access(file, F_OK) == 0 ? file : NULL;
+    if (server->disk && server->disk[0] != '/')
+        server->disk = NULL; /* nobody knows where that path begins */
     server->start =
         start ? start : report_text("claudefsd --disk %s", server->disk ? server->disk : "DEVICE");
 }
@@ -70,7 +140,7 @@ int machine_find(const struct command_line *line, struct machine *ret_machine)
     char path[DEMO_PATH_MAX];
     struct mount_told told;
     memset(machine, 0, sizeof *machine);
-    machine->mount_count = mount_list(machine->mounts, MACHINE_MOUNTS_MAX);
+    machine->mount_count = mount_places(machine->mounts, MACHINE_MOUNTS_MAX);
     machine->addresses = command_value(line, "cluster");
     if (machine->addresses && !dir)
         return EX_OK;

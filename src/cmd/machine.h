@@ -16,7 +16,7 @@ struct machine_server {
     const char *name;  /* "server", "device2", "node1" */
     const char *dir;   /* has its log and pid */
     const char *addrs; /* HOST:PORT,... */
-    const char *disk;  /* NULL: not known, since it does not run */
+    const char *disk;  /* NULL: not known */
     const char *start; /* the command that starts it */
     struct process process;
 };
@@ -33,6 +33,8 @@ struct machine {
 /* Find the cluster as session_addresses does, or else by the first mount that answers. It is no
  * error that there is none, unless --dir names one. EX_OK, or an exit code after a report. */
 must_check int machine_find(const struct command_line *line, struct machine *ret_machine);
+/* The command line of a process; "" if it is gone. */
+const char *machine_command_of(int pid);
 /* The value of an option on the command line of a process. NULL: it has none, or is gone. */
 const char *machine_option_of(int pid, const char *option);
 

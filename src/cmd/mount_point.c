@@ -69,7 +69,7 @@ bool mount_present(const char *path)
     return present;
 }
 
-uint32_t mount_list(const char **places, uint32_t room)
+uint32_t mount_places(const char **places, uint32_t room)
 {
     char line[LINE_BYTES];
     const char *place;

@@ -17,7 +17,7 @@ enum mount_state {
 /* Is a ClaudeFS mounted there? Does not touch the mount itself. */
 bool mount_present(const char *path);
 /* The places of all, up to room. Returns the count. Texts live as long as the program. */
-uint32_t mount_list(const char **places, uint32_t room);
+uint32_t mount_places(const char **places, uint32_t room);
 /* Where a path enters a ClaudeFS. */
 struct mount_at {
     char place[PATH_MAX]; /* of the mount */

@@ -18,6 +18,7 @@
 #define CLUSTER   "cluster"
 #define ADDRESSES "servers"
 #define INODE     "inode"
+#define PROCESS   "process"
 
 /* ---- in the mount's process ----------------------------------------------------------------- */
 
@@ -73,7 +74,7 @@ void mount_describe(const struct mount_serve *serve, const struct client *client
     add(text, "options", "%s", serve->options ? serve->options : "none were given");
     key_rights_print(client_rights(client), limits);
     add(text, "key", "%s", limits[0] ? limits : "without limits");
-    add(text, "process", "%d, kept by %d", getpid(), getppid());
+    add(text, PROCESS, "%d, kept by %d", getpid(), getppid());
     add(text, "session", "%llu", (unsigned long long)client_session(client));
     add(text, "open files", "%u", stats.open_files);
     if (load->requests > 0)
@@ -110,6 +111,8 @@ int mount_hear(const char *path, struct mount_told *ret_told)
     ret_told->cluster = value_of(text, CLUSTER);
     ret_told->addresses = value_of(text, ADDRESSES);
     ret_told->ino = strtoull(value_of(text, INODE), NULL, 10);
+    ret_told->pid = (int)strtol(value_of(text, PROCESS), NULL, 10);
+    ret_told->text = report_text("%s", text);
     return 0;
 }
 

@@ -17,6 +17,8 @@ struct mount_told {
     const char *cluster;   /* its id, as text, */
     const char *addresses; /* servers of it, */
     uint64_t ino;          /* and the inode at the place of the mount */
+    int pid;               /* that serves it */
+    const char *text;      /* all that claudefs mount --show prints */
 };
 /* 0, or as mount_ask. */
 must_check int mount_hear(const char *path, struct mount_told *ret_told);

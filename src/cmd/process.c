@@ -57,6 +57,14 @@ static void look(struct process *process)
     process->state = letter == 'T' || letter == 't' ? PROCESS_STOPPED : PROCESS_RUNNING;
 }
 
+void process_look(int pid, struct process *ret_process)
+{
+    char letter;
+    *ret_process = (struct process){.pid = pid};
+    if (read_stat(pid, &letter, &ret_process->start_ticks))
+        look(ret_process);
+}
+
 void process_read(const char *pid_path, struct process *ret_process)
 {
     *ret_process = (struct process){0};

@@ -22,6 +22,8 @@ struct process {
 
 /* What the pid file says and whether it is still true. No file: PROCESS_GONE, pid 0. */
 void process_read(const char *pid_path, struct process *ret_process);
+/* The same for the process that has this number now. */
+void process_look(int pid, struct process *ret_process);
 /* Write the pid file of a living process. 0 or -errno. */
 must_check int process_write(const char *pid_path, int pid);
 /* 0, -ESRCH (gone), -EPERM. */

@@ -17,13 +17,13 @@ int command_init(const struct command_line *line);
 /* The same for a cluster that begins with a cut, which has been found. NULL: with no files. */
 struct backup_restore;
 int serve_begin(const struct command_line *line, struct backup_restore *restore);
+/* DIR, if none is named. */
+const char *serve_default_dir(void);
 /* The address of the server in DIR (NULL: where init puts it), or NULL. */
 const char *serve_address(const char *dir);
 int command_join(const struct command_line *line);
 /* claudefs device add: a further device of the server in DIR. It has a process of its own, which
  * keeps the same things in DIR/device2, and so on. */
 int command_device_add(const struct command_line *line);
-/* Where a server keeps its things if no --dir is given. */
-const char *serve_default_dir(void);
 
 #endif

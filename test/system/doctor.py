@@ -190,7 +190,10 @@ def with_a_server(base, server, client):
                          for one in doctor(*far, under=on(client))), 60, "the dead second link to be named")
     drop(0, 1, False)
 
+    os.rename(f"{folder}/pid", f"{folder}/away")  # as if a service had started it
     findings = doctor(*ours, under=on(server))
+    os.rename(f"{folder}/away", f"{folder}/pid")
+    check(not any("does not run" in one["text"] for one in findings), f"it is found by its disk: {findings}")
     fails(findings, "devices", "warn", "may grow by .* has only .* MiB left", "make room")
     fails(findings, "devices", "warn", "tmpfs", "join with a disk")
     kill_servers([folder])

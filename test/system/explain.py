@@ -87,6 +87,7 @@ def new_codes_are_noticed(demo):
 
 def test():
     all_are_explained()
+    fixes_name_commands()
     demo = Cluster(size="1G", mount=False)
     trouble_is_explained(demo)
     new_codes_are_noticed(demo)
