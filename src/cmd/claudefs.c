@@ -128,6 +128,13 @@ static const struct command_option umount_options[] = {
     {"force", 0, NULL, "also while files are open; what is under way there fails"}, OPTIONS_END};
 static const struct command_option ls_options[] = {
     {"long", 'l', NULL, "mode, links, owner, size and time too"}, SESSION_OPTIONS, OPTIONS_END};
+static const struct command_option info_options[] = {
+    {"offset", 0, "SIZE", "begin at this byte of the file"},
+    {"bytes", 0, "SIZE", "show so much of it (default 256M)"},
+    {"json", 0, NULL, "for programs"},
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
 static const struct command_option recursive_options[] = {
     {"recursive", 'r', NULL, "directories with all they hold"}, SESSION_OPTIONS, OPTIONS_END};
 static const struct command_option import_options[] = {
@@ -580,6 +587,14 @@ static const struct command commands[] = {
      command_ls},
     {"stat", "cfs:/PATH...", "Show attributes", NULL, "claudefs stat cfs:/file", session_options, 1,
      -1, command_stat},
+    {"info", "PATH", "Show where a file's bytes are, and who has leases on it",
+     PATH_MEANS
+     "\n"
+     "You must have the right to read it. Bytes are inline (with the metadata), copies, a pack\n"
+     "(parts with parity), a blob (only in a bucket), equal (kept once, by dedup), lost, or a "
+     "hole.\n"
+     "Like stat, the command makes a writer send what it has kept back.",
+     "claudefs info /mnt/cfs/home/anna/thesis.pdf", info_options, 1, 1, command_info},
     {"cat", "cfs:/PATH...", "Write files to standard output", NULL, "claudefs cat cfs:/file",
      session_options, 1, -1, command_cat},
     {"cp", "SOURCE... TARGET", "Copy into, out of or within the cluster",

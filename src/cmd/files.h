@@ -8,6 +8,7 @@
 
 int command_ls(const struct command_line *line);
 int command_stat(const struct command_line *line);
+int command_info(const struct command_line *line);
 int command_cat(const struct command_line *line);
 int command_cp(const struct command_line *line);
 int command_import(const struct command_line *line);

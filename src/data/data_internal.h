@@ -289,6 +289,7 @@ may_yield void data_serve_write(struct data_service *service, struct rpc_request
 may_yield void data_serve_copy(struct data_service *service, struct rpc_request *request);
 may_yield void data_serve_allocate(struct data_service *service, struct rpc_request *request);
 may_yield void data_serve_truncate(struct data_service *service, struct rpc_request *request);
+may_yield void data_serve_where(struct data_service *service, struct rpc_request *request);
 may_yield void data_serve_punch(struct data_service *service, struct rpc_request *request);
 
 #endif

@@ -50,6 +50,7 @@ int data_check_request(const struct data_service *service, const struct rpc_requ
         break;
     case RPC_OBJ_TRUNCATE:
     case RPC_OBJ_MAP:
+    case RPC_OBJ_WHERE:
         fits = body->offset <= OBJECT_BYTES;
         break;
     default:
@@ -72,7 +73,7 @@ int data_check_date(const struct data_service *service, const struct rpc_request
     const struct map_view *view = service->asker.map ? map_client_view(service->asker.map) : NULL;
     uint32_t type = request->header->type;
     bool reads = type == RPC_OBJ_READ || type == RPC_OBJ_FETCH || type == RPC_OBJ_MAP ||
-                 type == RPC_OBJ_SYNC;
+                 type == RPC_OBJ_WHERE || type == RPC_OBJ_SYNC;
     return !reads && !request->peer_node && view && map_view_retains(view, body->file.volume) &&
                    !PLANT(DATA_DATE_UNSEEN)
                ? -EPERM
@@ -92,7 +93,7 @@ bool data_may_ask(const struct data_service *service, const struct rpc_request *
         const struct map_view *view = map_client_view(service->asker.map);
         return map_rights_see(map_view_rights(view, &request->caller), view, body->file.volume);
     }
-    bool reads = type == RPC_OBJ_READ || type == RPC_OBJ_MAP;
+    bool reads = type == RPC_OBJ_READ || type == RPC_OBJ_MAP || type == RPC_OBJ_WHERE;
     return cap_allows(secret, body->session, &body->file, &body->cap,
                       reads ? CAP_READS : CAP_WRITES) &&
            (type != RPC_OBJ_COPY ||

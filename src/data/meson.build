@@ -1,7 +1,7 @@
 data_lib = static_library('data', files(
   'allocate.c', 'append.c', 'apply.c', 'away.c', 'cap.c', 'cell.c', 'cell_ask.c', 'cell_place.c', 'check.c', 'cool.c', 'copy.c', 'cut.c', 'direct.c', 'door.c', 'extent.c', 'far.c', 'find.c', 'fsck.c', 'hold.c', 'job.c', 'lock.c', 'look.c', 'lost.c', 'move.c', 'pack_keep.c', 'packed.c',
   'packer.c', 'past.c', 'prints.c', 'read.c', 'repair.c',
-  'replay.c', 'rest.c', 'restore.c', 'route.c', 'scrub.c', 'seek.c', 'service.c', 'share.c', 'snapshots.c', 'stream.c', 'stripe.c', 'take.c', 'write.c',
+  'replay.c', 'rest.c', 'restore.c', 'route.c', 'scrub.c', 'seek.c', 'service.c', 'share.c', 'snapshots.c', 'stream.c', 'stripe.c', 'take.c', 'where.c', 'write.c',
   'blob.c', 'tier.c', 'tier_admin.c', 'tier_job.c', 'tier_policy.c',
 ), include_directories: inc, link_with: [pack_lib, object_lib, base_lib])
 test('data-fake', executable('data_fake_test', files('data_test.c', 'data_model.c', 'data_fake_group.c',

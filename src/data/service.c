@@ -236,6 +236,7 @@ static const struct data_verb verbs[] = {
     {RPC_OBJ_MAP, serve_map},
     {RPC_OBJ_COPY, data_serve_copy},
     {RPC_OBJ_ALLOCATE, data_serve_allocate},
+    {RPC_OBJ_WHERE, data_serve_where},
 };
 
 static may_yield void serve(void *context, struct rpc_request *request)

@@ -103,3 +103,4 @@ X(OBJ_MAP, obj_map, 105, FIBER)
 X(OBJ_COPY, obj_copy, 106, FIBER)
 X(OBJ_ALLOCATE, obj_allocate, 107, FIBER)
 X(CELL_READ, cell_read, 108, FIBER) /* to the target that has a cell */
+X(OBJ_WHERE, obj_where, 109, FIBER)

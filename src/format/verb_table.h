@@ -59,6 +59,10 @@ META_VERB(LIMITS, limits, 111, READ, 0)
 META_VERB(LIMIT, limit, 112, READ, 0)
 /* ino, rdev = project -> attr. -EPERM: only root */
 META_VERB(PROJECT, project, 113, CHANGE, META_VERB_FREEING)
+/* ino, or ino dir and name -> attr.ino = the inode; eof 0: it is in another group, which is to be
+ * asked. Else tail: struct wire_holder[], attr.flags = ATTR_WRITERS or 0. No lease is recalled.
+ * -EACCES: the caller may not read it. -EINVAL: it is in a snapshot */
+META_VERB(HOLDERS, holders, 114, READ, 0)
 /* Only servers, among themselves. Any ino, to any group of metadata; volume, snapshot, value =
  * u64[] of inodes that the snapshot sees, size: a clone of it, ino2: a directory there -> tail:
  * u64[], what these are in the clone. They are made below that directory if they are not there

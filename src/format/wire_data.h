@@ -140,6 +140,7 @@ DATA_VERB(obj_sync);
 DATA_VERB(obj_map);
 DATA_VERB(obj_copy);
 DATA_VERB(obj_allocate);
+DATA_VERB(obj_where); /* wire_where.h */
 #undef DATA_VERB
 
 #endif

@@ -141,7 +141,7 @@ bool op_lease(struct meta_op *op, uint64_t ino)
     return true;
 }
 
-static may_yield int read_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
+int op_peek_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
 {
     struct meta_key key;
     key_of_ino(&key, op->mg->id, META_TABLE_INODE, ino);
@@ -168,10 +168,10 @@ static may_yield int read_inode(struct meta_op *op, uint64_t ino, struct disk_in
 int op_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
 {
     if (op->req->snapshot)
-        return read_inode(op, ino, ret_row);
+        return op_peek_inode(op, ino, ret_row);
     (void)op_lease(op, ino);
     for (;;) {
-        int result = read_inode(op, ino, ret_row);
+        int result = op_peek_inode(op, ino, ret_row);
         if (result < 0 || !writer_is_other(ret_row, op->req->session) || writer_shares(op, ret_row))
             return result;
         /* The holder is about to change the row, and must not have to ask us first. */
@@ -519,7 +519,7 @@ static may_yield int check_volume(struct meta_op *op, const struct meta_verb *ve
     struct disk_inode row;
     bool many = verb->flags & META_VERB_ANY_INO || verb->type == RPC_RELEASE;
     many |= op->req->snapshot == META_SNAPSHOTS; /* it looks by itself */
-    int result = op->rights.volume == 0 || many ? 0 : read_inode(op, op->req->ino, &row);
+    int result = op->rights.volume == 0 || many ? 0 : op_peek_inode(op, op->req->ino, &row);
     return result == -EACCES ? result : 0;
 }
 

@@ -78,6 +78,11 @@ may_yield must_check int op_get(struct meta_op *op, struct slice key, void *valu
 /* Read an inode of this group. If another client has its write lease, this recalls it first.
  * -ESTALE: there is none. -ERR_BUSY: that client still sends. */
 may_yield must_check int op_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row);
+/* The same without a lease and without a recall: size and times may be behind. */
+may_yield must_check int op_peek_inode(struct meta_op *op, uint64_t ino,
+                                       struct disk_inode *ret_row);
+/* What the request's name means, if the caller may search its directory. Errors of LOOKUP. */
+may_yield must_check int op_find_name(struct meta_op *op, struct disk_dentry *ret_dentry);
 /* Give the asker a lease on an inode of this group, if he takes leases, before the rows are read or
  * while they are locked (E1 of lease.c). False: he must not keep what he is told. op_inode calls it
  * for the inode that it reads, op_reply_attr for one that is locked. */

@@ -63,6 +63,12 @@ static may_yield int look_up(struct meta_op *op, struct disk_dentry *ret_dentry)
     return result == sizeof *ret_dentry && ret_dentry->ino != 0 ? 0 : -ERR_CORRUPT_DISK;
 }
 
+int op_find_name(struct meta_op *op, struct disk_dentry *ret_dentry)
+{
+    int result = op->name.bytes > META_NAME_MAX ? -ENAMETOOLONG : check_dir(op);
+    return result < 0 ? result : look_up(op, ret_dentry);
+}
+
 may_yield int op_lookup(struct meta_op *op)
 {
     const bool is_past = op->req->snapshot != 0;

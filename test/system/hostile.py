@@ -202,7 +202,7 @@ def others_are_served(demo, address, key, at):
 def refused_bytes(caller, at, ino, caps):
     """Only who has opened the file gets to its bytes, and only to those, as he has opened it."""
     asked = 0
-    kinds = ("OBJ_READ", "OBJ_MAP", *CHANGES)
+    kinds = ("OBJ_READ", "OBJ_MAP", "OBJ_WHERE", *CHANGES)
     for what, (cap, refused) in caps.items():
         caller.cap = cap
         answers = {kind: caller.data(kind, at, ino, 0, 0, 4096) for kind in refused}
@@ -243,12 +243,12 @@ def test():
         caller.cap = home.open(home_at, ino)
     bytes_, data_at = place_of(callers, lambda caller, at: caller.data("OBJ_READ", at, ino, 0, 0, 4096))
     other, other_at = place_of(homes, lambda caller, at: caller.meta("GETATTR", at, other_ino))
-    everything = ("OBJ_READ", "OBJ_MAP", *CHANGES)
+    everything = ("OBJ_READ", "OBJ_MAP", "OBJ_WHERE", *CHANGES)
     asked += refused_bytes(bytes_, data_at, ino, {
         "without a capability": (bytes(16), everything),
         "with that of another file": (other.open(other_at, other_ino), everything),
         "with that of another session": (Caller(home.address, key, session=78).open(home_at, ino), everything),
-        "for writing": (home.open(home_at, ino, WRITES), ("OBJ_READ", "OBJ_MAP", "OBJ_COPY")),
+        "for writing": (home.open(home_at, ino, WRITES), ("OBJ_READ", "OBJ_MAP", "OBJ_WHERE", "OBJ_COPY")),
         "for reading": (home.open(home_at, ino, READS), CHANGES)})
     bytes_.cap = home.open(home_at, ino)
     asked += refused_names(names, at) + refused_ranges(bytes_, data_at, ino)
