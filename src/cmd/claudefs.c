@@ -15,6 +15,7 @@
 #include "cmd/format.h"
 #include "cmd/fsck.h"
 #include "cmd/group_admin.h"
+#include "cmd/job_admin.h"
 #include "cmd/key_admin.h"
 #include "cmd/key_rights.h"
 #include "cmd/mount.h"
@@ -290,6 +291,26 @@ static const struct command commands[] = {
      "in\n"
      "the background. The number cannot be lowered again.",
      "claudefs copies raise 5", session_options, 1, 1, command_copies_raise},
+    {"job ls", "", "Show the background work, and what is paused or limited",
+     "DONE counts from each server's start. LEFT is ? where servers do not count it.",
+     "claudefs job ls", status_options, 0, 0, command_job_list},
+    {"job pause", "JOB", "Stop a kind of background work on all servers",
+     "JOB is rebuild, rebalance, pack, scrub, tier or copies. Steps that have begun are "
+     "completed,\n"
+     "such as the copy of one group. The pause survives restarts, and claudefs status warns of "
+     "it.\n"
+     "Damage that is found is repaired in any case, and servers that return catch up.",
+     "claudefs job pause rebuild", session_options, 1, 1, command_job_pause},
+    {"job resume", "JOB", "Let paused background work go on", NULL, "claudefs job resume rebuild",
+     session_options, 1, 1, command_job_resume},
+    {"job cancel", "JOB", "End the present round of the scrub",
+     "The next round begins at its usual time, where this one has stopped. Other jobs have no\n"
+     "rounds: for them, the command says how to end their cause.",
+     "claudefs job cancel scrub", session_options, 1, 1, command_job_cancel},
+    {"job rate", "JOB SIZE|none", "Limit the bytes a second of a kind of background work",
+     "The limit holds for each reactor of each server, on average, and is rounded down to MiB.\n"
+     "It only slows work: claudefsd --scrub-rate still holds. For the tier, see bucket add.",
+     "claudefs job rate rebalance 50M", session_options, 2, 2, command_job_rate},
     {"group skip", "GROUP RECORD", "Let a halted group go on without a record",
      "A group halts where none of its copies can apply the next record; claudefs status names "
      "both.\n"

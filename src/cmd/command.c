@@ -184,12 +184,8 @@ bool command_number(const struct command_line *line, const char *name, uint64_t 
     return true;
 }
 
-bool command_size(const struct command_line *line, const char *name, uint64_t min, uint64_t max,
-                  uint64_t *ret_bytes)
+bool command_parse_size(const char *text, uint64_t *ret_bytes)
 {
-    const char *text = command_value(line, name);
-    if (!text)
-        return true;
     char *end;
     errno = 0;
     unsigned long long value = strtoull(text, &end, 10);
@@ -204,7 +200,20 @@ bool command_size(const struct command_line *line, const char *name, uint64_t mi
         if (strcmp(end, "iB") == 0)
             end += 2;
     }
-    if (!valid || *end != '\0' || value < min || value > max)
+    if (!valid || *end != '\0')
+        return false;
+    *ret_bytes = value;
+    return true;
+}
+
+bool command_size(const struct command_line *line, const char *name, uint64_t min, uint64_t max,
+                  uint64_t *ret_bytes)
+{
+    const char *text = command_value(line, name);
+    if (!text)
+        return true;
+    uint64_t value;
+    if (!command_parse_size(text, &value) || value < min || value > max)
         return refuse_value(name, text, report_bytes(min), report_bytes(max));
     *ret_bytes = value;
     return true;

@@ -53,6 +53,8 @@ must_check bool command_number(const struct command_line *line, const char *name
                                uint64_t max, uint64_t *ret_value);
 must_check bool command_size(const struct command_line *line, const char *name, uint64_t min,
                              uint64_t max, uint64_t *ret_bytes);
+/* A size that is no option's value. Says nothing. */
+must_check bool command_parse_size(const char *text, uint64_t *ret_bytes);
 /* "500ms", "30s", "2m", "1h", "30d"; a bare number is seconds. */
 must_check bool command_parse_time(const char *text, uint64_t *ret_ns);
 /* A second to come: "30d" from now, or "2027-01-31", when that day begins (UTC). */

@@ -105,6 +105,11 @@ PROBLEM("packs-homeless",
         "already.",
         "The parts cannot be made anew. The files survive fewer further failures.",
         "Start or add servers. Or remove the lost ones, and set a redundancy with fewer parts.")
+PROBLEM(
+    "job-paused",
+    "An administrator has paused a kind of background work. The pause survives restarts.",
+    "status says what is not done. While rebuild is paused, each further failure may lose data.",
+    "When the reason is gone: claudefs job resume JOB. The audit log says who has paused it.")
 PROBLEM("bucket-unclaimed", "This cluster was restored from a bucket, and only reads that bucket.",
         "Nothing is uploaded, and no backup is made.",
         "If the old cluster is gone for good: claudefs bucket claim.")

@@ -2,7 +2,7 @@ cmd_lib = static_library('cmd', files(
   'audit.c', 'blocking.c', 'bucket_admin.c', 'bucket_restore.c', 'command.c', 'demo.c', 'demo_dir.c', 'demo_nodes.c', 'demo_up.c', 'device.c', 'device_check.c', 'device_find.c',
   'device_probe.c', 'dir_names.c', 'file_change.c', 'file_copy.c', 'file_path.c', 'file_show.c', 'files.c', 'format.c', 'format_command.c',
   'fsck.c', 'copies_admin.c', 'group_admin.c', 'join.c', 'keeper.c', 'key_admin.c', 'key_rights.c', 'keys.c', 'mount.c', 'mount_helper.c', 'mount_options.c',
-  'doctor.c', 'doctor_machine.c', 'doctor_net.c', 'explain.c', 'file_info.c', 'machine.c', 'redact.c', 'support.c',
+  'doctor.c', 'doctor_machine.c', 'doctor_net.c', 'explain.c', 'file_info.c', 'job_admin.c', 'machine.c', 'redact.c', 'support.c',
   'import.c', 'import_bucket.c', 'import_file.c', 'import_local.c',
   'mount_point.c', 'mount_serve.c', 'mount_show.c', 'node_admin.c', 'object_options.c', 'process.c', 'quota_admin.c',
   'program_log.c', 'report.c', 'restore_compare.c', 'restore_inode.c', 'seeds.c', 'seeds_url.c', 'serve.c', 'session.c', 'snapshot_admin.c', 'snapshot_clone.c',

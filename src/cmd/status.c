@@ -16,6 +16,7 @@
 #include "base/errors.h"
 #include "base/mem.h"
 #include "cmd/process.h"
+#include "cmd/job_admin.h"
 #include "cmd/keys.h"
 #include "cmd/report.h"
 #include "cmd/status_internal.h"
@@ -504,6 +505,7 @@ void status_gather(const struct session_seeds *seeds, struct status_view *ret_vi
         judge_volumes(ret_view, map);
         judge_voters(ret_view, map);
         judge_space(ret_view);
+        job_judge(ret_view);
         rpc_set_guide(rpc, &(struct rpc_guide){0});
         map_view_put(map);
     } else {
@@ -552,7 +554,9 @@ static may_yield int gather_fiber(void *context)
     uint64_t deadline_ns = env_now_ns() + job->timeout_ms * NS_PER_MS;
     for (;;) {
         status_gather(job->seeds, job->view);
-        if (job->view->health == STATUS_OK || env_now_ns() >= deadline_ns)
+        /* A pause does not end by itself. It is judged last: if it is first, all else is ok. */
+        if (job->view->health == STATUS_OK || strcmp(job->view->codes[0], "job-paused") == 0 ||
+            env_now_ns() >= deadline_ns)
             return 0;
         fiber_sleep(WAIT_STEP_NS);
     }

@@ -211,6 +211,7 @@ static const struct source {
     {"nodes.txt", OF_CLUSTER, {"claudefs", "node", "list"}},
     {"volumes.txt", OF_CLUSTER, {"claudefs", "volume", "ls"}},
     {"buckets.txt", OF_CLUSTER, {"claudefs", "bucket", "ls"}},
+    {"jobs.txt", OF_CLUSTER, {"claudefs", "job", "ls"}},
     {"key-names.txt", OF_CLUSTER, {"claudefs", "key", "ls"}},
     {"devices.txt", OF_MACHINE, {"claudefs", "device", "list"}},
     {"journal.txt",

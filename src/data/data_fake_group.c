@@ -3,6 +3,7 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "group/job.h"
 #include "map/bucket.h"
 #include "map/placement.h"
 #include "map/rights.h"
@@ -350,6 +351,17 @@ bool map_bucket_open(const struct map_bucket *bucket, const char *authority,
                      struct map_bucket_secrets *ret_secrets)
 {
     WRONG("there are no buckets");
+}
+struct map_job group_job_wanted(const struct group_host *host, enum map_job_kind kind)
+{
+    return (struct map_job){0};
+}
+uint64_t group_job_wait_ns(const struct group_host *host, enum map_job_kind kind)
+{
+    return 0;
+}
+void group_job_charge(struct group_host *host, enum map_job_kind kind, uint64_t bytes)
+{
 }
 bool group_host_refuses(const struct group_host *host)
 {

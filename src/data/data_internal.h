@@ -70,8 +70,9 @@ struct data_service {
     uint16_t better[MAP_NODES_MAX + 1];  /* who is to have a target's cells; 0: itself */
     uint64_t scrub_rate;                 /* bytes per second; 0: never by itself */
     uint64_t scrub_every_ns;
-    struct cells *cells;        /* cell.h */
-    struct print_claim *claims; /* prints.c */
+    struct map_job scrub_wanted; /* when the running scrub began */
+    struct cells *cells;         /* cell.h */
+    struct print_claim *claims;  /* prints.c */
     struct data_away away;
     struct data_tier *tier;
     const char *authority;

@@ -24,6 +24,7 @@
 #include "data/stream.h"
 #include "data/tier.h"
 #include "env/gather.h"
+#include "group/job.h"
 #include "map/bucket.h"
 
 #define LOOK_NS     (5 * NS_PER_S)
@@ -325,6 +326,19 @@ static uint64_t choose_others(const struct work *work, uint16_t targets[PACK_CEL
     return placed;
 }
 
+/* Make the cells that go elsewhere, if the operator lets them. Returns those that were made. */
+static may_yield uint64_t move_cells(const struct work *work, uint16_t targets[PACK_CELLS_MAX])
+{
+    struct group_host *host = work->service->host;
+    const enum map_job_kind kind = work->gone & work->missing ? MAP_JOB_REBUILD : MAP_JOB_REBALANCE;
+    if (!group_job_may(host, kind))
+        return 0;
+    const uint64_t moved = copy_cells(work, targets, choose_others(work, targets));
+    group_job_charge(host, kind,
+                     (uint64_t)__builtin_popcountll(moved) * data_pack_cell_bytes(&work->pack.row));
+    return moved;
+}
+
 /* P5. Who had the cell is not told: a message that comes late would delete it where it has come
  * back to. He asks. As many cells are made as there are hosts for. */
 static may_yield int mend_pack(struct keep *keep, struct work *work)
@@ -333,7 +347,7 @@ static may_yield int mend_pack(struct keep *keep, struct work *work)
     uint16_t targets[PACK_CELLS_MAX];
     uint64_t mended = copy_cells(work, row.targets, work->damaged);
     work->damaged &= ~mended;
-    const uint64_t moved = copy_cells(work, targets, choose_others(work, targets));
+    const uint64_t moved = move_cells(work, targets);
     for (uint32_t c = 0; c < PACK_CELLS_MAX; c++) {
         if (moved >> c & 1)
             row.targets[c] = targets[c];
@@ -455,6 +469,8 @@ static may_yield bool look_at(struct data_service *service, struct data_group *d
     int busy = look_after(&keep);
     if (keep.count == 0 && !keep.deferred && busy == 0)
         dg->keeping.whole = version;
+    if (!group_job_may(service->host, MAP_JOB_PACK))
+        return keep.done > 0; /* nothing is noted, so the group is looked at again */
     if (busy == 0)
         busy = data_rest_look(service, dg, group);
     int made = busy < 0 ? busy : data_pack_some(service, dg, group);
@@ -520,6 +536,18 @@ static void note_wishes(struct data_wishes *wishes, const struct map_view *view)
     }
 }
 
+/* Until the next look: not longer than a rate holds work back. */
+static uint64_t look_pause_ns(const struct data_service *service)
+{
+    static const enum map_job_kind kinds[] = {MAP_JOB_REBUILD, MAP_JOB_REBALANCE, MAP_JOB_PACK};
+    uint64_t pause_ns = LOOK_NS;
+    for (size_t i = 0; i < ARRAY_COUNT(kinds); i++) {
+        const uint64_t wait_ns = group_job_wait_ns(service->host, kinds[i]);
+        pause_ns = wait_ns ? MIN(pause_ns, wait_ns) : pause_ns;
+    }
+    return pause_ns;
+}
+
 void data_pack_fiber(void *arg)
 {
     struct data_service *service = arg;
@@ -544,7 +572,7 @@ void data_pack_fiber(void *arg)
         if (!more)
             data_pack_rest(service);
         const uint64_t rest_ns = (env_now_ns() - began_ns) * IDLE_SHARE;
-        pause_ns = more ? 0 : MAX(LOOK_NS, MIN(rest_ns, REPLACE_NS));
+        pause_ns = more ? 0 : MAX(look_pause_ns(service), MIN(rest_ns, REPLACE_NS));
     }
 }
 

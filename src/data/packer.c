@@ -23,6 +23,7 @@
 #include "data/tier.h"
 #include "env/gather.h"
 #include "format/disk_pack.h"
+#include "group/job.h"
 #include "map/bucket.h"
 #include "pack/alike.h"
 
@@ -478,6 +479,7 @@ static void note_packed(struct packing *packing)
     const uint64_t bytes = packing->blocks * DATA_BLOCK_BYTES;
     packs->pack_left_bytes -= MIN(packs->pack_left_bytes, bytes);
     data_pace_add(&packing->service->packs_made, bytes);
+    group_job_charge(packing->service->host, MAP_JOB_PACK, bytes);
 }
 
 /* --- its records ------------------------------------------------------------------------------ */

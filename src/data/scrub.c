@@ -1,13 +1,18 @@
 /* SPDX-License-Identifier: MIT */
 /* The scrub finds damage in data that no client reads, before the other copies are damaged, too.
  * From time to time it reads all extents slowly, in physical order, and queues damaged ones for
- * repair. */
+ * repair.
+ *
+ * When the operator pauses it or changes its rate, it ends, and later goes on from the place that
+ * the store has kept (SC4 in store/scrub.c). So a pause holds nothing (J1 in group/job.c). */
 #include "data/data_internal.h"
 
 #include "base/log.h"
+#include "group/job.h"
 
 #define FIRST_PAUSE_NS  (3600 * NS_PER_S)
 #define RESUME_PAUSE_NS (60 * NS_PER_S) /* to go on with one that a restart has stopped */
+#define PAUSED_LOOK_NS  NS_PER_S
 #define QUEUE_PAUSE_NS  (10 * NS_PER_MS)
 
 static may_yield int scrub_extent(void *context, struct slice owner_key, struct store_extent extent,
@@ -15,10 +20,14 @@ static may_yield int scrub_extent(void *context, struct slice owner_key, struct 
 {
     struct data_service *service = context;
     struct data_found found;
+    const struct map_job wanted = group_job_wanted(service->host, MAP_JOB_SCRUB);
+    if (memcmp(&wanted, &service->scrub_wanted, sizeof wanted) != 0)
+        return -ERR_CANCELED;
     if (!data_key_is(owner_key) || data_look_stable(service, owner_key, &found) != 1 ||
         found.row.extent.block != extent.block || found.row.extent.blocks != extent.blocks)
         return 0; /* not ours, or gone or moved since */
     service->counters.scrubbed_bytes += (uint64_t)extent.blocks * DATA_BLOCK_BYTES;
+    group_job_charge(service->host, MAP_JOB_SCRUB, (uint64_t)extent.blocks * DATA_BLOCK_BYTES);
     if (data_row_bad_blocks(&found.row, data) == 0)
         return 0;
     service->counters.scrub_found++;
@@ -45,6 +54,25 @@ void data_service_set_scrub(struct data_service *service, uint64_t rate_bytes_pe
     service->scrub_every_ns = every_ns;
 }
 
+/* Until all is read, or the operator cancels the round. Results of data_service_scrub. */
+static may_yield int scrub_round(struct data_service *service)
+{
+    const uint16_t cancels = group_job_wanted(service->host, MAP_JOB_SCRUB).cancels;
+    int result = -ERR_CANCELED;
+    while (result == -ERR_CANCELED) {
+        const struct map_job wanted = group_job_wanted(service->host, MAP_JOB_SCRUB);
+        const uint64_t rate = wanted.mib_per_s ? wanted.mib_per_s * MIB : service->scrub_rate;
+        if (wanted.cancels != cancels)
+            return 0;
+        service->scrub_wanted = wanted;
+        if (wanted.paused)
+            fiber_sleep(PAUSED_LOOK_NS);
+        else
+            result = data_service_scrub(service, MIN(rate, service->scrub_rate));
+    }
+    return result;
+}
+
 void data_scrub_fiber(void *arg)
 {
     struct data_service *service = arg;
@@ -53,7 +81,7 @@ void data_scrub_fiber(void *arg)
     while (service->scrub_rate > 0) {
         fiber_sleep(pause_ns);
         pause_ns = service->scrub_every_ns;
-        int result = data_service_scrub(service, service->scrub_rate);
+        int result = scrub_round(service);
         if (result < 0 && result != -ERR_BUSY)
             log_warn("data-scrub", "error=%s why=\"%s\" effect=\"goes on in %llu s\"",
                      error_name(result), error_text(result),

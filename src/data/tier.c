@@ -42,6 +42,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "data/tier_internal.h"
+#include "group/job.h"
 
 #define LOOK_NS      NS_PER_S
 #define PAUSE_MIN_NS (100 * NS_PER_MS) /* between two looks, and after a worker's first failure */
@@ -77,6 +78,9 @@ static enum tier_job take_entry(struct tier_bucket *bucket, struct worker *worke
     for (uint32_t i = 0; i < TIER_JOBS; i++) {
         bucket->turn = (bucket->turn + 1) % TIER_JOBS;
         struct tier_queue *queue = &bucket->queues[bucket->turn];
+        if ((bucket->turn == TIER_UPLOAD || bucket->turn == TIER_EVICT) &&
+            !group_job_may(bucket->service->host, MAP_JOB_TIER))
+            continue;
         while (!queue->fills && queue->next < queue->count) {
             const struct tier_entry *entry = &queue->entries[queue->next++];
             if (is_taken(bucket->service->tier, entry)) /* B5 */

@@ -4,6 +4,7 @@
 #include "base/plant.h"
 #include "data/job.h"
 #include "data/tier_internal.h"
+#include "group/job.h"
 #include "object/object.h"
 
 #define SKEW_NS (600 * NS_PER_S) /* by which the clocks of two primaries may differ */
@@ -111,6 +112,7 @@ static may_yield int upload(struct job *job)
     if (result < 0)
         return result;
     data_pace_add(&job->service->tier->uploaded, job->pack.row.bytes);
+    group_job_charge(job->service->host, MAP_JOB_TIER, job->pack.row.bytes);
     job->pack.row.blob.kept = job->pack.row.blob.sent;
     return log_blob(job);
 }

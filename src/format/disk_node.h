@@ -13,7 +13,7 @@ enum {
     NODE_TABLE_KEYS =
         0x04, /* one local row: two texts that end with a zero byte, the node's key and
                              * the cluster's authority (env/key.h) */
-    DISK_NODE_CONFIG_VERSION = 5,
+    DISK_NODE_CONFIG_VERSION = 6,
     DISK_NODE_CONFIG_NODES_MAX = 40, /* first nodes; others join later through the map */
     DISK_NODE_SEEDS_MAX = 18,        /* two addresses of each voter */
 };
@@ -34,6 +34,6 @@ struct disk_node_config {
     uint32_t zero;
     struct map_header header;
 };
-FORMAT_SIZE(struct disk_node_config, 168);
+FORMAT_SIZE(struct disk_node_config, 216);
 
 #endif

@@ -35,6 +35,7 @@ enum map_command_type {
     MAP_COMMAND_DEVICE_INTENT = 24, /* node, op: what is wanted of it, and not of its host */
     MAP_COMMAND_COPIES_RAISE = 25,  /* op: copies of everything, as an administrator wants them */
     MAP_COMMAND_BUCKET_ADD = 26,    /* tail: one struct map_bucket */
+    MAP_COMMAND_JOB = 27, /* group: enum map_job_kind, op, size_bytes: the rate in MiB/s */
 };
 
 /* Which targets NODE_DOWN declares dead. */
@@ -49,7 +50,8 @@ struct map_command {
     uint32_t node;
     uint32_t group;
     uint32_t epoch;
-    uint32_t op; /* enum group_change_op, map_node_intent, map_down_scope, map_volume_setting */
+    uint32_t op; /* enum group_change_op, map_node_intent, map_down_scope, map_volume_setting,
+                    map_job_order */
     uint64_t incarnation;
     uint64_t size_bytes;
     uint32_t meta_groups; /* INIT */

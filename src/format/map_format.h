@@ -4,6 +4,7 @@
 
 #include "format/log_position.h"
 #include "format/map_bucket.h"
+#include "format/map_job.h"
 
 /* The cluster map as it is stored, sent and used in place: this header, then node_count nodes,
  * then group_count groups (those of metadata first), then the slot table (MAP_META_SLOTS group
@@ -58,8 +59,9 @@ struct map_header {
     uint16_t readable_data;   /* 1: file data is not encrypted on the network (env/env.h) */
     uint16_t encrypted_disks; /* 1: nodes that join encrypt their devices (env/disk_cipher.h) */
     struct map_class classes[MAP_COPIES_MAX + 1]; /* by number of copies; 0: as many as copies */
+    struct map_job jobs[MAP_JOBS];
 };
-FORMAT_SIZE(struct map_header, 144);
+FORMAT_SIZE(struct map_header, 192);
 
 enum map_node_state {
     MAP_NODE_NEW = 0, /* known, has never reported */

@@ -37,7 +37,8 @@
      (number) == RPC_KEY_ADD || (number) == RPC_KEY_REVOKE || (number) == RPC_VOLUME_ADD ||        \
      (number) == RPC_VOLUME_REMOVE || (number) == RPC_VOLUME_SET || (number) == RPC_VOLUME ||      \
      (number) == RPC_SNAPSHOT || (number) == RPC_SCHEDULE || (number) == RPC_LIMIT ||              \
-     (number) == RPC_COPIES_RAISE || ((number) >= RPC_BUCKET_ADD && (number) <= RPC_BACKUP_NOW))
+     (number) == RPC_COPIES_RAISE || (number) == RPC_JOB_ORDER ||                                  \
+     ((number) >= RPC_BUCKET_ADD && (number) <= RPC_BACKUP_NOW))
 #define IS_OF_ALL(number) ((number) == RPC_HELLO || (number) == RPC_NODE_ADD)
 #define ROLE(number)                                                                               \
     (IS_OF_NODES(number)    ? KEY_NODE                                                             \

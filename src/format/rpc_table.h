@@ -54,6 +54,9 @@ X(BACKUP_NOW, backup_now, 37, FIBER) /* to the primary of the first group */
 /* the cluster's copies: administrator to map leader */
 X(COPIES_RAISE, copies_raise, 39, FIBER)
 
+/* background work: administrator to map leader */
+X(JOB_ORDER, job_order, 9, FIBER)
+
 /* metadata: client to primary */
 #define META_VERB(NAME, name, number, does, flags) X(NAME, name, number, FIBER)
 #include "format/verb_table.h"

@@ -246,6 +246,19 @@ struct wire_copies_raise_rep {
     struct wire_map_changed changed;
 };
 
+/* JOB_ORDER: what the operator wants of a kind of background work. -EINVAL: map_job_takes. */
+struct wire_job_order_req {
+    struct wire_body body;
+    uint32_t kind;      /* enum map_job_kind */
+    uint32_t order;     /* enum map_job_order */
+    uint32_t mib_per_s; /* MAP_JOB_RATE */
+    uint32_t zero;
+};
+FORMAT_SIZE(struct wire_job_order_req, 24);
+struct wire_job_order_rep {
+    struct wire_map_changed changed;
+};
+
 /* NODE_CHANGE: what the operator wants of a node. */
 struct wire_node_change_req {
     struct wire_body body;

@@ -2,6 +2,7 @@
 #ifndef CFS_FORMAT_WIRE_STATUS_H
 #define CFS_FORMAT_WIRE_STATUS_H
 
+#include "format/map_job.h"
 #include "format/rpc.h"
 
 /* STATUS: a node answers for itself; the asker puts the status of the cluster together. Payload of
@@ -64,8 +65,9 @@ struct wire_status_rep {
     uint32_t hosts_needed;   /* of which so many would do */
     uint64_t far_bytes; /* of packed_bytes: equal ones are packed elsewhere, and these are not */
     uint64_t wall_ns;   /* by the machine's own clock */
+    uint64_t job_bytes[MAP_JOBS]; /* done since start */
 };
-FORMAT_SIZE(struct wire_status_rep, 336);
+FORMAT_SIZE(struct wire_status_rep, 384);
 
 enum wire_status_group_state {
     STATUS_GROUP_SERVING = 0,

@@ -7,6 +7,7 @@
 #include "format/wire_group.h"
 #include "format/wire_map.h"
 #include "group/group.h"
+#include "group/job.h"
 #include "group/log.h"
 #include "group/overlay.h"
 
@@ -146,6 +147,7 @@ struct group_host {
     uint32_t group_count;
     struct htable peers; /* struct peer; never freed, as the groups */
     uint32_t min_in_sync;
+    struct group_job jobs[MAP_JOBS];
     uint32_t scan_chunks_more;               /* scan.c */
     uint8_t scratch[GROUP_PREPARE_TAIL_MAX]; /* of a PREPARE that is made; not held over yields */
 };

@@ -1,6 +1,6 @@
 group_lib = static_library('group', files(
   'access.c', 'apply.c', 'check.c', 'configure.c', 'flush.c', 'fsck.c', 'halt.c', 'host.c',
-  'install.c', 'join.c', 'leave.c', 'log.c', 'member.c', 'order.c', 'overlay.c', 'recover.c',
+  'install.c', 'job.c', 'join.c', 'leave.c', 'log.c', 'member.c', 'order.c', 'overlay.c', 'recover.c',
   'replicate.c', 'scan.c', 'state.c'), include_directories: inc, link_with: [base_lib, format_lib])
 test_libs = [group_lib, map_lib, store_lib, net_lib, env_lib, format_lib, base_lib]
 test('group', executable('group_test', files('group_fixture.c', 'group_fixture_map.c', 'group_test.c'),

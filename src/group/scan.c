@@ -27,6 +27,8 @@ enum {
     SCAN_CHUNKS_MORE_MAX = 16 /* of all scans, beyond each one's first */
 };
 
+#define SCAN_PACE_MAX_NS (3 * NS_PER_S) /* the member gives up after JOIN_SCAN_IDLE_NS */
+
 struct scan {
     struct group *group;
     struct member *member;
@@ -199,6 +201,26 @@ static may_yield void chunk_fiber(void *arg)
     chunk_end(chunk, send_chunk(chunk));
 }
 
+static enum map_job_kind job_of(const struct group *group)
+{
+    const struct map_view *view = map_client_view(group->host->map);
+    const struct map_group *row = view ? map_view_group(view, group->id) : NULL;
+    const bool has_all =
+        row && group->in_sync_count >= (row->copies ? row->copies : view->header->copies);
+    return has_all ? MAP_JOB_REBALANCE : MAP_JOB_REBUILD;
+}
+
+/* Keep to the operator's rate. A scan without data never waits. */
+static may_yield void pace(const struct scan *scan, uint32_t bytes)
+{
+    struct group_host *host = scan->group->host;
+    const enum map_job_kind kind = job_of(scan->group);
+    group_job_charge(host, kind, bytes);
+    const uint64_t wait_ns = bytes ? group_job_wait_ns(host, kind) : 0;
+    if (wait_ns > 0)
+        fiber_sleep(MIN(wait_ns, SCAN_PACE_MAX_NS));
+}
+
 /* Build the next chunk and let it go. 1: there are more; 0: it was the last; or an error. */
 static may_yield int step(struct scan *scan)
 {
@@ -211,7 +233,9 @@ static may_yield int step(struct scan *scan)
     }
     memcpy(scan->from, chunk->to, chunk->to_bytes);
     scan->from_bytes = chunk->to_bytes;
+    const uint32_t bytes = chunk->data->bytes;
     fiber_spawn("group-chunk", chunk_fiber, chunk);
+    pace(scan, bytes);
     return more;
 }
 

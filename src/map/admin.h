@@ -50,6 +50,11 @@ may_yield must_check int map_client_bucket_key(struct map_client *client, uint32
  * more, or that is above MAP_COPIES_MAX; -ERR_NO_QUORUM: fewer hosts are up. */
 may_yield must_check int map_client_raise_copies(struct map_client *client, uint32_t copies,
                                                  uint64_t deadline_ns);
+/* Pause, resume, cancel or limit a kind of background work. mib_per_s: for MAP_JOB_RATE; 0: no
+ * limit. -EINVAL: the kind does not take that order (map_job_takes). */
+may_yield must_check int map_client_order_job(struct map_client *client, enum map_job_kind kind,
+                                              enum map_job_order order, uint32_t mib_per_s,
+                                              uint64_t deadline_ns);
 /* Tell the leader what the operator wants of a node's host, or of this device of it alone. Returns
  * once the newest map here shows it. 0, -ENOENT (no such node), -EINVAL (alone: it is no further
  * device), -EBUSY (MAP_NODE_REMOVE: it is up, and was not drained), -ERR_NO_QUORUM

@@ -201,6 +201,20 @@ static int apply_rows(struct map_draft *draft, const struct map_command *command
     return machine_elect(draft, elects, command->count);
 }
 
+static int order_job(struct map_draft *draft, const struct map_command *command)
+{
+    if (!map_job_takes(command->group, command->op) || command->size_bytes > UINT32_MAX)
+        return -EINVAL;
+    struct map_job *job = &draft->header->jobs[command->group];
+    if (command->op == MAP_JOB_RATE)
+        job->mib_per_s = (uint32_t)command->size_bytes;
+    else if (command->op == MAP_JOB_CANCEL)
+        job->cancels++;
+    else
+        job->paused = command->op == MAP_JOB_PAUSE;
+    return 0;
+}
+
 /* Commands whose tail is node ids, or nothing. */
 static int apply_ids(struct map_draft *draft, const struct map_command *command,
                      struct reader *tail)
@@ -228,6 +242,8 @@ static int apply_ids(struct map_draft *draft, const struct map_command *command,
         return machine_copies(draft, command->op);
     case MAP_COMMAND_COPIES_RAISE:
         return machine_copies_raise(draft, command->op);
+    case MAP_COMMAND_JOB:
+        return order_job(draft, command);
     case MAP_COMMAND_VOLUMES_MOVED:
         return machine_volumes_moved(draft, command->version);
     case MAP_COMMAND_VOTERS:

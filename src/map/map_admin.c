@@ -154,6 +154,13 @@ int map_client_raise_copies(struct map_client *client, uint32_t copies, uint64_t
                       deadline_ns);
 }
 
+int map_client_order_job(struct map_client *client, enum map_job_kind kind,
+                         enum map_job_order order, uint32_t mib_per_s, uint64_t deadline_ns)
+{
+    const struct wire_job_order_req body = {.kind = kind, .order = order, .mib_per_s = mib_per_s};
+    return change_map(client, (struct rpc_call){.type = RPC_JOB_ORDER, .body = &body}, deadline_ns);
+}
+
 int map_client_change_node(struct map_client *client, uint32_t node, enum map_node_intent intent,
                            bool alone, uint64_t deadline_ns)
 {

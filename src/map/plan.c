@@ -41,6 +41,8 @@
  *     plan finds no primaries to change.
  *  P7 Dense devices hold groups only where there are no fast ones (placement.c). Groups leave all
  *     others, as if these were drained.
+ *  P8 While the operator has paused a rebuild or a rebalance, no group gets a member for it
+ *     (group/job.c). Moves that have begun are completed.
  *
  * Minimal movement. A new node gets replicas until it has its share, less a sixteenth, and no other
  * node gets any. Rendezvous hashing chooses the groups: those that hash best to the new node.
@@ -303,7 +305,8 @@ static void plan_groups(struct planner *planner)
     }
     bool moves = planner->plan->move_count > 0;
     plan_even_sources(planner);
-    if (!planner->facts->balance || planner->repairing || moves)
+    if (!planner->facts->balance || planner->repairing || moves ||
+        view->header->jobs[MAP_JOB_REBALANCE].paused)
         return; /* P4 */
     plan_balance(planner);
 }

@@ -186,6 +186,10 @@ void plan_complete(struct planner *planner, const struct map_group *group, uint3
     bool room = dead != 0 ||
                 group->member_count <= MAX(plan_copies(planner, group), (uint32_t)MAP_COPIES_USUAL);
     bool missing = in_sync < plan_copies(planner, group);
+    if (planner->view->header->jobs[missing ? MAP_JOB_REBUILD : MAP_JOB_REBALANCE].paused) {
+        planner->repairing |= missing; /* P4 */
+        return;
+    }
     uint32_t most = missing ? PLAN_REPAIRS_PER_NODE : PLAN_MOVES_PER_NODE;
     struct plan_company company = plan_company_of(planner, group, -1);
     int32_t taker = -1;

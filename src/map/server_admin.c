@@ -289,11 +289,28 @@ static may_yield void handle_copies_raise(void *service, struct rpc_request *req
     server_reply_changed(service, request, copies_raise(service, body->copies));
 }
 
+static may_yield void handle_job_order(void *service, struct rpc_request *request)
+{
+    struct map_server *server = service;
+    const struct wire_job_order_req *body = request->body;
+    const struct map_command command = {.type = MAP_COMMAND_JOB,
+                                        .group = body->kind,
+                                        .op = body->order,
+                                        .size_bytes = body->mib_per_s};
+    int result = server_leads(server) && server->view ? 0 : -ERR_NOT_LEADER;
+    if (result == 0 && !map_job_takes(body->kind, body->order))
+        result = -EINVAL;
+    if (result == 0)
+        result = server_propose(server, slice_of(&command, sizeof command));
+    server_reply_changed(server, request, result);
+}
+
 void server_admin_register(struct map_server *server)
 {
     rpc_register(server->rpc, RPC_NODE_INVITE, handle_node_invite, server);
     rpc_register(server->rpc, RPC_KEY_ADD, handle_key_add, server);
     rpc_register(server->rpc, RPC_COPIES_RAISE, handle_copies_raise, server);
+    rpc_register(server->rpc, RPC_JOB_ORDER, handle_job_order, server);
     rpc_register(server->rpc, RPC_KEY_REVOKE, handle_key_revoke, server);
     rpc_register(server->rpc, RPC_NODE_ADD, handle_node_add, server);
     rpc_register(server->rpc, RPC_NODE_CHANGE, handle_node_change, server);

@@ -17,6 +17,7 @@
 #include <sys/stat.h>
 
 #include "base/log.h"
+#include "group/job.h"
 #include "meta/op.h"
 
 enum { BATCH = 256 };
@@ -73,13 +74,20 @@ static may_yield int find_some(struct meta_group *mg, uint64_t *from, uint64_t i
 static may_yield int move_file(struct meta_group *mg, uint64_t ino, bool spares)
 {
     static const struct meta_verb verb = {.type = RPC_RELOCATE, .change = op_relocate};
+    const struct group_host *host = mg->service->host;
     struct wire_meta_rep rep = {0};
     int result = 0, steps = 0;
     while (result == 0 && !rep.eof && !mg->dead) {
         fiber_mutex_lock(&mg->service->move_mutex);
-        result = meta_serve_self(mg, &verb, ino, spares, &rep);
+        const bool may = group_job_may(host, MAP_JOB_COPIES);
+        if (may)
+            result = meta_serve_self(mg, &verb, ino, spares, &rep);
         fiber_mutex_unlock(&mg->service->move_mutex);
-        steps += !rep.eof;
+        steps += may && !rep.eof;
+        if (!may) {
+            const uint64_t wait_ns = group_job_wait_ns(host, MAP_JOB_COPIES);
+            fiber_sleep(wait_ns ? MIN(wait_ns, PAUSE_NS) : PAUSE_NS);
+        }
     }
     return result < 0 ? result : steps > 0;
 }

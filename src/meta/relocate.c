@@ -38,6 +38,7 @@
 #include <sys/stat.h>
 
 #include "base/plant.h"
+#include "group/job.h"
 #include "meta/clone.h"
 #include "meta/op.h"
 #include "meta/orphan.h"
@@ -192,8 +193,12 @@ static may_yield int move_some(struct meta_op *op, struct txn_inode *inode)
         if (result == 0 && next != at && !PLANT(META_MOVED_ONTO_OLD))
             result = clear_ahead(op, inode, at, end);
         at = next;
-        if (result == 0 && at < end)
+        if (result == 0 && at < end) {
+            const uint64_t behind = row->size - MIN(row->size, at * (uint64_t)OBJECT_BYTES);
             result = copy_object(op, inode, at++);
+            group_job_charge(op->service->host, MAP_JOB_COPIES,
+                             MIN(behind, (uint64_t)OBJECT_BYTES));
+        }
         if (at >= end)
             at = UINT32_MAX;
     }

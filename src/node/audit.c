@@ -24,6 +24,15 @@ static const char *role_name(uint32_t role)
     return role < ARRAY_COUNT(names) ? names[role] : "unknown";
 }
 
+static void describe_job(const struct wire_job_order_req *job, char *text, size_t size)
+{
+    static const char *const orders[MAP_JOB_ORDERS] = {"pause", "resume", "cancel", "rate"};
+    snprintf(text, size, "%s: %s", map_job_name(job->kind),
+             job->order < MAP_JOB_ORDERS ? orders[job->order] : "unknown");
+    if (job->order == MAP_JOB_RATE)
+        snprintf(text + strlen(text), size - strlen(text), " %u MiB/s", job->mib_per_s);
+}
+
 /* What the act is about. */
 static void describe(const struct rpc_act *act, char *text, size_t size)
 {
@@ -80,6 +89,9 @@ static void describe(const struct rpc_act *act, char *text, size_t size)
         break;
     case RPC_COPIES_RAISE:
         snprintf(text, size, "%u copies", raise->copies);
+        break;
+    case RPC_JOB_ORDER:
+        describe_job(act->body, text, size);
         break;
     case RPC_GROUP_SKIP:
         snprintf(text, size, "record %llu", (unsigned long long)skip->seq);

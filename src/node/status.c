@@ -4,6 +4,7 @@
 #include "base/mem.h"
 #include "format/wire_map.h"
 #include "format/wire_status.h"
+#include "group/job.h"
 #include "node/node_internal.h"
 
 enum { STATUS_CLIENTS_MAX = 64 };
@@ -71,6 +72,8 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
         .written_moved = health.cleaned_bytes,
         .written_meta = health.journal_bytes + health.node_bytes,
     };
+    for (uint32_t kind = 0; kind < MAP_JOBS; kind++)
+        reply->job_bytes[kind] = group_job_done_bytes(node->host, kind);
 }
 
 static void serve_status(void *service, struct rpc_request *request)

@@ -1,7 +1,7 @@
 # Whole clusters in one process; see cluster.h.
 sim_libs = [node_lib, client_lib, meta_lib, data_lib, group_lib, map_lib, raft_lib, store_lib,
             net_lib, env_lib, format_lib, base_lib]
-foreach name : ['backup', 'blackout', 'cells', 'copies', 'dense', 'grow', 'hosts', 'refill', 'shape', 'wide']
+foreach name : ['backup', 'blackout', 'cells', 'copies', 'dense', 'grow', 'hosts', 'pause', 'refill', 'shape', 'wide']
   test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', 'plain_file.c', name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
