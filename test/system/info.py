@@ -122,7 +122,7 @@ def packs(demo):
     store = Store(demo.base)
     demo.claudefs("bucket", "add", "cold", *store.options(), "--bucket", store.bucket)
     data = random.randbytes(MIB)
-    for volume, policy in (("packed", []), ("cold", ["tier=cold", "upload=after:1s", "evict=after:1s"])):
+    for volume, policy in (("packed", ["dedup=on"]), ("cold", ["tier=cold", "upload=after:1s", "evict=after:1s"])):
         demo.claudefs("volume", "create", f"/{volume}")
         demo.claudefs("volume", "set", f"/{volume}", "redundancy=2+1", "pack_after=1s", *policy)
     packed, cold = f"{demo.mnt}/packed/file", f"{demo.mnt}/cold/file"
@@ -135,6 +135,12 @@ def packs(demo):
     check(cells[0] in nodes_that_have(demo, data[:64]) and cells[1] in nodes_that_have(demo, data[-64:]),
           f"the cells are there: {first}")
     note(run(CLAUDEFS, "info", packed).splitlines()[-1])
+
+    twins = [f"{packed}{number}" for number in range(4)]  # one in the same group would share without a far pack
+    for twin in twins:
+        write(twin, {0: data})
+    wait_for(lambda: any(one["kind"] == "equal" and one["held_by_group"] == first["group"]
+                         for twin in twins for one in info(twin)["runs"]), 120, "equal bytes to be kept once", 0.3)
 
     wait_for(lambda: kinds(cold) == {"blob"}, 120, "the file to leave flash", 0.3)
     blob = info(cold)["runs"][0]
