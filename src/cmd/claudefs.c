@@ -10,10 +10,13 @@
 #include "cmd/copies_admin.h"
 #include "cmd/demo.h"
 #include "cmd/device.h"
+#include "cmd/doctor.h"
+#include "cmd/explain.h"
 #include "cmd/files.h"
 #include "cmd/format.h"
 #include "cmd/fsck.h"
 #include "cmd/group_admin.h"
+#include "cmd/job_admin.h"
 #include "cmd/key_admin.h"
 #include "cmd/key_rights.h"
 #include "cmd/mount.h"
@@ -26,6 +29,7 @@
 #include "cmd/snapshot_admin.h"
 #include "cmd/stats.h"
 #include "cmd/status.h"
+#include "cmd/support.h"
 #include "cmd/tier_admin.h"
 #include "cmd/trash_admin.h"
 #include "cmd/uninstall.h"
@@ -73,6 +77,8 @@ static const struct command_option top_options[] = {
     SESSION_OPTIONS,
     OPTIONS_END,
 };
+static const struct command_option explain_options[] = {{"json", 0, NULL, "for programs"},
+                                                        OPTIONS_END};
 static const struct command_option fsck_options[] = {
     {"data", 0, NULL, "read all data and verify its checksums: takes as long as that takes"},
     {"memory", 0, "SIZE", "how much to use (default 512M or more); less means more passes"},
@@ -140,6 +146,13 @@ static const struct command_option umount_options[] = {
     {"force", 0, NULL, "also while files are open; what is under way there fails"}, OPTIONS_END};
 static const struct command_option ls_options[] = {
     {"long", 'l', NULL, "mode, links, owner, size and time too"}, SESSION_OPTIONS, OPTIONS_END};
+static const struct command_option info_options[] = {
+    {"offset", 0, "SIZE", "begin at this byte of the file"},
+    {"bytes", 0, "SIZE", "show so much of it (default 256M)"},
+    {"json", 0, NULL, "for programs"},
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
 static const struct command_option recursive_options[] = {
     {"recursive", 'r', NULL, "directories with all they hold"}, SESSION_OPTIONS, OPTIONS_END};
 static const struct command_option import_options[] = {
@@ -293,6 +306,22 @@ static const struct command commands[] = {
      "servers counts. Servers of file data know no users, so bytes are told by mount. It needs an\n"
      "admin's key.",
      "claudefs top --every 5s", top_options, 0, 0, command_top},
+    {"doctor", "[DEVICE...]", "Check this machine and its network, and say how to fix them",
+     "It checks the kernel, io_uring, FUSE, limits, clocks, devices, ports and the MTU. It "
+     "changes\n"
+     "nothing, and needs no cluster. Each DEVICE is checked as a disk for init or join.\n"
+     "The exit code is 0 (ok), 1 (warn: works for now) or 2 (error: something cannot work).",
+     "claudefs doctor --cluster 10.0.0.1:7400", status_options, 0, -1, command_doctor},
+    {"explain", "[CODE]", "Say what a code means, its effect, and what to do",
+     "Codes stand in claudefs status, in the messages of failed commands, and in logs: the word\n"
+     "behind warn or error, and the value of error=. Without CODE, all are listed.",
+     "claudefs explain node-down", explain_options, 0, 1, command_explain},
+    {"support bundle", "[FILE]", "Put all that a helper needs into one archive",
+     "The tar archive has the status, the doctor's findings, versions, settings, and the last 4 "
+     "MiB\n"
+     "of each log on this machine. It has no key, token or credential. It does name files, users\n"
+     "and addresses. The command also works while the cluster is down.",
+     "claudefs support bundle", session_options, 0, 1, command_support_bundle},
     {"node list", "", "List the nodes with what they hold", NULL, "claudefs node list",
      session_options, 0, 0, command_node_list},
     {"node add", "", "Say how a further node joins: makes its token", NULL, "claudefs node add",
@@ -314,6 +343,26 @@ static const struct command commands[] = {
      "in\n"
      "the background. The number cannot be lowered again.",
      "claudefs copies raise 5", session_options, 1, 1, command_copies_raise},
+    {"job ls", "", "Show the background work, and what is paused or limited",
+     "DONE counts from each server's start. LEFT is ? where servers do not count it.",
+     "claudefs job ls", status_options, 0, 0, command_job_list},
+    {"job pause", "JOB", "Stop a kind of background work on all servers",
+     "JOB is rebuild, rebalance, pack, scrub, tier or copies. Steps that have begun are "
+     "completed,\n"
+     "such as the copy of one group. The pause survives restarts, and claudefs status warns of "
+     "it.\n"
+     "Damage that is found is repaired in any case, and servers that return catch up.",
+     "claudefs job pause rebuild", session_options, 1, 1, command_job_pause},
+    {"job resume", "JOB", "Let paused background work go on", NULL, "claudefs job resume rebuild",
+     session_options, 1, 1, command_job_resume},
+    {"job cancel", "JOB", "End the present round of the scrub",
+     "The next round begins at its usual time, where this one has stopped. Other jobs have no\n"
+     "rounds: for them, the command says how to end their cause.",
+     "claudefs job cancel scrub", session_options, 1, 1, command_job_cancel},
+    {"job rate", "JOB SIZE|none", "Limit the bytes a second of a kind of background work",
+     "The limit holds for each reactor of each server, on average, and is rounded down to MiB.\n"
+     "It only slows work: claudefsd --scrub-rate still holds. For the tier, see bucket add.",
+     "claudefs job rate rebalance 50M", session_options, 2, 2, command_job_rate},
     {"group skip", "GROUP RECORD", "Let a halted group go on without a record",
      "A group halts where none of its copies can apply the next record; claudefs status names "
      "both.\n"
@@ -623,6 +672,14 @@ static const struct command commands[] = {
      command_ls},
     {"stat", "cfs:/PATH...", "Show attributes", NULL, "claudefs stat cfs:/file", session_options, 1,
      -1, command_stat},
+    {"info", "PATH", "Show where a file's bytes are, and who has leases on it",
+     PATH_MEANS
+     "\n"
+     "You must have the right to read it. Bytes are inline (with the metadata), copies, a pack\n"
+     "(parts with parity), a blob (only in a bucket), equal (kept once, by dedup), lost, or a "
+     "hole.\n"
+     "Like stat, the command makes a writer send what it has kept back.",
+     "claudefs info /mnt/cfs/home/anna/thesis.pdf", info_options, 1, 1, command_info},
     {"cat", "cfs:/PATH...", "Write files to standard output", NULL, "claudefs cat cfs:/file",
      session_options, 1, -1, command_cat},
     {"cp", "SOURCE... TARGET", "Copy into, out of or within the cluster",

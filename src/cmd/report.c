@@ -1,15 +1,19 @@
 /* SPDX-License-Identifier: MIT */
 #include "cmd/report.h"
 
+#include <jansson.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 #include <sysexits.h>
 
 #include "base/errors.h"
 #include "base/mem.h"
+#include "cmd/explain.h"
 
 int report_error(int exit_code, const struct report *report)
 {
+    const char *code = explain_code_of_failure(exit_code, report->why);
     const struct {
         const char *name;
         const char *text;
@@ -18,6 +22,7 @@ int report_error(int exit_code, const struct report *report)
         {"why", report->why},
         {"effect", report->effect},
         {"fix", report->fix},
+        {"more", code ? report_text("claudefs explain %s", code) : NULL},
     };
     fflush(stdout);
     fprintf(stderr, "claudefs: %s\n", report->what);
@@ -103,4 +108,25 @@ const char *report_latency(uint64_t ns)
     if (ns < NS_PER_S)
         return report_text("%.1f ms", (double)ns / (double)NS_PER_MS);
     return report_duration(ns / NS_PER_MS);
+}
+
+json_t *report_json_text(const char *text)
+{
+    json_t *string = text ? json_string(text) : json_null();
+    if (string)
+        return string;
+    const size_t bytes = strlen(text);
+    char *plain = mem_alloc(bytes);
+    for (size_t i = 0; i < bytes; i++)
+        plain[i] = text[i] & 0x80 ? '?' : text[i];
+    string = json_stringn(plain, bytes);
+    mem_free(plain);
+    return string;
+}
+
+void report_json(json_t *root)
+{
+    json_dumpf(root, stdout, JSON_INDENT(2));
+    printf("\n");
+    json_decref(root);
 }

@@ -15,7 +15,8 @@ struct report {
     const char *fix;
 };
 
-/* Print to standard error and return exit_code (sysexits.h), so that it can end a function. */
+/* Print to standard error, with a code for claudefs explain. Returns exit_code (sysexits.h), so
+ * that it can end a function. */
 int report_error(int exit_code, const struct report *report);
 /* The exit code of sysexits.h that fits a result (negative errno or -ERR_*). */
 int report_exit_code(int result);
@@ -28,5 +29,12 @@ const char *report_bytes(uint64_t bytes);
 const char *report_duration(uint64_t ms);
 /* "63 us", "2.5 ms", and as above from a second on. */
 const char *report_latency(uint64_t ns);
+
+struct json_t;
+/* A JSON string of any bytes, as paths have them: unless the text is UTF-8, its bytes above 127
+ * become '?'. null for NULL. */
+struct json_t *report_json_text(const char *text);
+/* Print a document to standard output, and free it. */
+void report_json(struct json_t *root);
 
 #endif

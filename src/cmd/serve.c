@@ -183,7 +183,8 @@ static int choose_address(struct server *server, const struct net_addr *seed)
 static struct place wanted_place(const struct command_line *line)
 {
     const char *dir = command_value(line, "dir");
-    return (struct place){.dir = dir ? dir : serve_default_dir(), .addrs = command_value(line, "listen")};
+    return (struct place){.dir = dir ? dir : serve_default_dir(),
+                          .addrs = command_value(line, "listen")};
 }
 
 int serve_without_uring(int result)
@@ -261,12 +262,12 @@ static int server_plan(const struct command_line *line, const char *device,
     if (!server->force && !place->taken_over && noted(server->dir, "address"))
         return report_error(
             EX_UNAVAILABLE,
-            &(struct report){.what = "this machine has a server already",
-                             .where =
-                                 report_text("%s, at %s", server->dir, noted(server->dir, "address")),
-                             .effect = "nothing was changed",
-                             .fix = report_text("start it: %s; for a second one: --dir DIR",
-                                                start_command(server->dir))});
+            &(struct report){
+                .what = "this machine has a server already",
+                .where = report_text("%s, at %s", server->dir, noted(server->dir, "address")),
+                .effect = "nothing was changed",
+                .fix = report_text("start it: %s; for a second one: --dir DIR",
+                                   start_command(server->dir))});
     int exit_code = choose_address(server, seed);
     if (exit_code != EX_OK)
         return exit_code;

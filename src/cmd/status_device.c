@@ -25,7 +25,7 @@ void status_device_judge(struct status_view *view, struct status_node *node)
     const struct status_target *worst = target_that_is(view, node->id, node->state);
     const struct status_target *seed = target_that_is(view, 0, "up");
     status_add_reason(
-        view, STATUS_WARN,
+        view, STATUS_WARN, "node-down",
         target_that_is(view, node->id, "up")
             ? report_text("%s: its device at %s is %s", node->name, worst->addr, worst->state)
             : report_text("%s is %s", node->name, node->state));

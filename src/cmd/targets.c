@@ -185,7 +185,8 @@ void targets_ping(struct targets *targets)
     for (uint32_t i = 0; i < targets->count && !targets->stopping; i++) {
         struct target *target = &targets->list[i];
         target->alive = false;
-        (void)send(target->main_fd, &(char){ORDER_PING}, 1, MSG_NOSIGNAL); /* fails if it has ended: A2 */
+        (void)send(target->main_fd, &(char){ORDER_PING}, 1,
+                   MSG_NOSIGNAL); /* fails if it has ended: A2 */
         while (!target->alive)
             (void)waitq_wait(&targets->news, 0); /* the caller's watchdog is the deadline */
     }

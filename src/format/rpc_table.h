@@ -12,7 +12,7 @@
 X(HELLO, hello, 1, INLINE)
 X(PING, ping, 2, INLINE)
 X(RELAY, relay, 3, INLINE)
-X(TOP, top, 9, FIBER) /* administrator to each target */
+X(TOP, top, 8, FIBER) /* administrator to each target */
 
 /* raft and map group */
 X(RAFT, raft, 10, INLINE)
@@ -54,6 +54,9 @@ X(BACKUP_NOW, backup_now, 37, FIBER) /* to the primary of the first group */
 
 /* the cluster's copies: administrator to map leader */
 X(COPIES_RAISE, copies_raise, 39, FIBER)
+
+/* background work: administrator to map leader */
+X(JOB_ORDER, job_order, 9, FIBER)
 
 /* metadata: client to primary */
 #define META_VERB(NAME, name, number, does, flags) X(NAME, name, number, FIBER)
@@ -104,3 +107,4 @@ X(OBJ_MAP, obj_map, 105, FIBER)
 X(OBJ_COPY, obj_copy, 106, FIBER)
 X(OBJ_ALLOCATE, obj_allocate, 107, FIBER)
 X(CELL_READ, cell_read, 108, FIBER) /* to the target that has a cell */
+X(OBJ_WHERE, obj_where, 109, FIBER)

@@ -2,6 +2,7 @@
 #ifndef CFS_FORMAT_WIRE_STATUS_H
 #define CFS_FORMAT_WIRE_STATUS_H
 
+#include "format/map_job.h"
 #include "format/rpc.h"
 
 /* STATUS: a node answers for itself; the asker puts the status of the cluster together. Payload of
@@ -67,8 +68,10 @@ struct wire_status_rep {
     uint64_t far_bytes; /* of packed_bytes: equal ones are packed elsewhere, and these are not */
     uint32_t page_port; /* where the process serves HTTP, on 127.0.0.1 of its machine; 0: nowhere */
     uint32_t sample_bytes;
+    uint64_t wall_ns;             /* by the machine's own clock */
+    uint64_t job_bytes[MAP_JOBS]; /* done since start */
 };
-FORMAT_SIZE(struct wire_status_rep, 336);
+FORMAT_SIZE(struct wire_status_rep, 392);
 
 enum wire_status_group_state {
     STATUS_GROUP_SERVING = 0,

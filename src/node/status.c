@@ -5,6 +5,7 @@
 #include "format/metric.h"
 #include "format/wire_map.h"
 #include "format/wire_status.h"
+#include "group/job.h"
 #include "node/node_internal.h"
 
 enum { STATUS_CLIENTS_MAX = 64 };
@@ -48,6 +49,7 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
         .page_port = node->page_port,
         .encrypted = disk_info(node->disk)->encrypted,
         .clock_ahead_ms = map_lease_clock_ahead_ns(node->lease) / (int64_t)NS_PER_MS,
+        .wall_ns = env_wall_ns(),
         .lease_valid = map_lease_valid(node->lease),
         .is_leader = node->map_server && map_server_is_leader(node->map_server),
         .data_errors = data.checksum_errors,
@@ -81,6 +83,8 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
         .written_moved = health.cleaned_bytes,
         .written_meta = health.journal_bytes + health.node_bytes,
     };
+    for (uint32_t kind = 0; kind < MAP_JOBS; kind++)
+        reply->job_bytes[kind] = group_job_done_bytes(node->host, kind);
 }
 
 static void serve_status(void *service, struct rpc_request *request)

@@ -83,7 +83,7 @@ def with_a_dead_node(demo, tab):
     demo.kill(3)
     until(tab, "#health", "node3 is down")
     until(tab, "#tiles", "Degraded")
-    until(tab, "#health", "claudefs demo start 3")
+    until(tab, "#health", "claudefs demo start N")
     until(tab, "#nodes .node", "node3 down")  # the first of the list
     wait_for(lambda: all(reason in tab.text("#health") for reason in demo.status()["reasons"]), PATIENCE,
              "the page to give the reasons of claudefs status")

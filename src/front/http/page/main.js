@@ -56,8 +56,6 @@ function bar(part, whole, tone = "") {
 const ends = (left, right) => element("div.ends", left, element("span.dim", right));
 
 // Commands stand between backquotes.
-const withCode = text => text.split("`").map((part, i) => i % 2 ? element("code", part) : part);
-
 function showList(id, items, none) {
   const more = items.length - LIST_MAX;
   show(id, ...items.slice(0, LIST_MAX),
@@ -69,7 +67,7 @@ function showList(id, items, none) {
 function showBanner(tone, title, problems) {
   show("health", element(`div.banner.${tone}`, element("h2", title), element("ul",
     ...problems.map(([reason, fix]) =>
-      element("li", element("b", reason), fix && element("p", ...withCode(fix)))))));
+      element("li", element("b", reason), fix && element("p", fix))))));
   document.title = `${title} · ClaudeFS`;
 }
 
