@@ -181,8 +181,8 @@ static void test_exposition(void **state)
     static const char *const parts[] = {
         "# TYPE claudefs_uptime_seconds gauge\n# UNIT claudefs_uptime_seconds seconds\n# HELP ",
         "\nclaudefs_uptime_seconds{n=\"\\\"\\\\%0A%FF\"} 2.0\n",
-        "claudefs_uptime_seconds{n=\"b\"} 2.0\n# TYPE claudefs_request_duration_seconds "
-        "histogram\n",
+        "claudefs_uptime_seconds{n=\"b\"} 2.0\n# TYPE ",
+        "claudefs_request_duration_seconds histogram\n",
         "_bucket{n=\"b\",op=\"open\",le=\"0.000016\"} 0\n",
         "_bucket{n=\"b\",op=\"open\",le=\"0.000032\"} 1\n",
         "le=\"8.388608\"} 1\n",
