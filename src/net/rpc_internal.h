@@ -160,7 +160,8 @@ struct rpc {
     struct rpc_served *served; /* by type; NULL unless it listens */
     struct list watches;       /* rpc_top.c */
     uint32_t watch_count;
-    uint8_t scratch[RPC_HEAD_MAX]; /* a message head being encoded; never held over a yield */
+    /* A message head being encoded; never held over a yield. */
+    _Alignas(struct wire_header) uint8_t scratch[RPC_HEAD_MAX];
 };
 
 /* Encode header, fixed body and tails into rpc->scratch; header's lengths and crc are set here.
