@@ -80,7 +80,8 @@ static int take_view(const struct job *job, const struct status_view *view, uint
         const struct status_target *target = &view->targets[i];
         if (job->host != 0 && target->host != job->host)
             continue;
-        add(figures, target->samples);
+        if (target->answered)
+            add(figures, target->samples);
         figures->lives += target->reply.incarnation;
         figures->silent += !target->answered;
     }

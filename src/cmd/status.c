@@ -131,7 +131,9 @@ static void nodes_from_seeds(struct status_view *view, const struct session_seed
 static void take_groups(struct status_view *view, struct status_target *node,
                         const struct msg *reply, uint64_t *group_bytes)
 {
-    const uint8_t *data = reply->payload ? reply->payload->data : NULL;
+    if (!reply->payload)
+        return;
+    const uint8_t *data = reply->payload->data;
     struct reader reader;
     reader_init(&reader, data, reply->payload_bytes);
     if (crc32c(0, data, reply->payload_bytes) != node->reply.groups_crc)
