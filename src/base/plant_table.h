@@ -135,7 +135,7 @@ X(DATA_BLOB_NAME_TWICE, "tier", 1, "two packs of a group get the same name in th
 X(DATA_BLOB_DELETED_LIVE, "tier", 1, "the collector deletes a blob that files still need")
 X(DATA_BLOB_LATE_PUT, "tier", 1, "a pack's row goes while a PUT of its blob can still arrive")
 X(DATA_BLOB_REPEATED, "tier", 1, "a blob counts though a failed PUT of its name can still arrive")
-X(DATA_FETCH_FORGOTTEN, "tier-slow", 1, "a repeated request finds nothing of what a slow bucket has sent")
+X(DATA_FETCH_FORGOTTEN, "tier-slow", 1, "what a slow bucket has sent is not kept for a repetition")
 X(DATA_JOB_NAME_AGAIN, "job", 2, "the primary uses the name that it has given to a helper")
 X(DATA_BLOB_UNPROBED, "tier", 1, "a pack is evicted though the bucket has lost its blob")
 X(DATA_CELLS_STAY, "dense", 1, "cells stay on a fast device when its host gets a dense one")
