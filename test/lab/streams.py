@@ -12,6 +12,7 @@ import collections
 import ctypes
 import fcntl
 import json
+import mmap
 import os
 import re
 import struct
@@ -78,12 +79,13 @@ class Drive:
 
     def ask(self, opcode, size, *words):
         """One command of NVMe that reads (NVME_IOCTL_IO_CMD). words: from its tenth on."""
-        data = ctypes.create_string_buffer(size)
-        command = struct.pack("<B3xI16xQ4xI6I8x", opcode, 1, ctypes.addressof(data), size, *(words + (0,) * 6)[:6])
+        data = mmap.mmap(-1, size)  # whole pages: QEMU refuses a short answer into scattered pieces
+        address = ctypes.addressof(ctypes.c_char.from_buffer(data))
+        command = struct.pack("<B3xI16xQ4xI6I8x", opcode, 1, address, size, *(words + (0,) * 6)[:6])
         with open(self.path, "rb") as file:
             status = fcntl.ioctl(file, 0xC0484E43, bytearray(command))
         check(status == 0, f"{self.path}: command {opcode:#x} ends with {status:#x}")
-        return data.raw
+        return data[:]
 
     def read(self, number):
         """One block, by the drive's own addresses."""
