@@ -1,3 +1,4 @@
+configure_file(output: 'version.h', configuration: {'CLAUDEFS_VERSION': '"@0@"'.format(meson.project_version())})
 cmd_lib = static_library('cmd', files(
   'audit.c', 'bucket_admin.c', 'bucket_restore.c', 'command.c', 'demo.c', 'demo_dir.c', 'demo_nodes.c', 'demo_up.c', 'device.c', 'device_check.c', 'device_find.c',
   'device_probe.c', 'device_watch.c', 'dir_names.c', 'file_change.c', 'file_copy.c', 'file_path.c', 'file_show.c', 'files.c', 'format.c', 'format_command.c',
@@ -10,8 +11,7 @@ cmd_lib = static_library('cmd', files(
   'program_log.c', 'report.c', 'restore_compare.c', 'restore_inode.c', 'seeds.c', 'seeds_url.c', 'serve.c', 'session.c', 'snapshot_admin.c', 'snapshot_clone.c',
   'snapshot_diff.c', 'snapshot_restore.c', 'status.c', 'status_device.c', 'status_packs.c', 'status_print.c',
   'status_tier.c', 'targets.c', 'tier_admin.c', 'trash_admin.c', 'volume_admin.c', 'volume_setting.c',
-), include_directories: inc, implicit_include_directories: false, dependencies: [jansson, blkid],
-  c_args: '-DCLAUDEFS_VERSION="@0@"'.format(meson.project_version()))
+), include_directories: inc, implicit_include_directories: false, dependencies: [jansson, blkid])
 
 cmd_libs = [cmd_lib, node_lib, front_fuse_lib, front_http_lib, client_lib, meta_lib, data_lib, group_lib, map_lib,
             raft_lib, store_lib, net_lib, object_lib, env_lib, format_lib, base_lib]

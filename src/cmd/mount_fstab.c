@@ -65,7 +65,7 @@ static int not_put(const struct fstab_line *line, int result)
                   result == -EACCES ? "run it as root" : NULL);
 }
 
-static may_yield int reached(void *context, struct map_client *map)
+static int reached(void *context, struct map_client *map)
 {
     return EX_OK;
 }

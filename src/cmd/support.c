@@ -17,6 +17,7 @@
  * Limits. It has the logs of this machine only. Logs and status name files, users and addresses. */
 #include "cmd/support.h"
 
+#include <cmd/version.h> /* made by meson.build */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>

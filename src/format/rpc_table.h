@@ -12,7 +12,7 @@
 X(HELLO, hello, 1, INLINE)
 X(PING, ping, 2, INLINE)
 X(RELAY, relay, 3, INLINE)
-X(TOP, top, 8, FIBER) /* administrator to each target */
+X(TOP, top, 9, FIBER) /* administrator to each target */
 
 /* raft and map group */
 X(RAFT, raft, 10, INLINE)
@@ -56,7 +56,7 @@ X(BACKUP_NOW, backup_now, 37, FIBER) /* to the primary of the first group */
 X(COPIES_RAISE, copies_raise, 39, FIBER)
 
 /* background work: administrator to map leader */
-X(JOB_ORDER, job_order, 9, FIBER)
+X(JOB_ORDER, job_order, 8, FIBER)
 
 /* metadata: client to primary */
 #define META_VERB(NAME, name, number, does, flags) X(NAME, name, number, FIBER)

@@ -34,10 +34,11 @@
 #define CREDIT_NS   NS_PER_S         /* a step's own time counts, up to this */
 #define DEBT_MAX_NS (120 * NS_PER_S) /* scans go on while there is debt */
 
+/* Work waits for the first map, since that may say that it is paused. */
 struct map_job group_job_wanted(const struct group_host *host, enum map_job_kind kind)
 {
     const struct map_view *view = host->map ? map_client_view(host->map) : NULL;
-    return view ? view->header->jobs[kind] : (struct map_job){0};
+    return view ? view->header->jobs[kind] : (struct map_job){.paused = 1};
 }
 
 uint64_t group_job_wait_ns(const struct group_host *host, enum map_job_kind kind)

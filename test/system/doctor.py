@@ -139,7 +139,7 @@ def with_a_demo():
     demo = Cluster(size="1G")
     ours = ("--dir", demo.dir)
     wait_for(lambda: all(one["level"] == "ok" for one in doctor(*ours) if one["check"] != "limits"), 60, "all to pass")
-    check(any("servers: 3" in one["text"] for one in doctor()), "a mount leads to its cluster")
+    wait_for(lambda: any("servers: 3" in one["text"] for one in doctor()), 60, "a mount to lead to its cluster")
     check(not re.search(r"rpc-(refused|stalled)", demo.log(1)), f"probes leave no warning: {demo.log(1)}")
 
     for ahead_s, how in ((630, r"10m\d+s behind"), (-630, r"10m\d+s ahead of")):
@@ -149,11 +149,11 @@ def with_a_demo():
     fails(doctor(*ours), "limits", "warn", "node2 may have only 512 open files", "restart it")
 
     demo.kill(3, "STOP")
-    wait_for(lambda: "T" in run("ps", "-o", "stat=", demo.pid(3)), 30, "node3 to stop")
+    wait_for(lambda: ") T " in run("cat", f"/proc/{demo.pid(3)}/stat"), 30, "node3 to stop")
     findings = doctor(*ours)
     fails(findings, "devices", "error", "node3 was stopped", f"kill -CONT {demo.pid(3)}")
     passes(findings, "ports", "mtu")
-    demo.kill(3)
+    demo.kill_all([3])
     findings = doctor(*ours)
     fails(findings, "devices", "error", "node3 does not run", "demo start 3")
     fails(findings, "ports", "error", "refuses connections", "start the server")

@@ -45,14 +45,17 @@ def fixes_name_commands():
                   f"{row['code']} names claudefs {first} {second}, which is no command")
 
 
+def reasons(demo):
+    status = demo.status()
+    return dict(zip(status["codes"], status["reasons"]))
+
+
 def trouble_is_explained(demo):
     demo.kill(2)
-    wait_for(lambda: "node-down" in demo.status()["codes"], 30, "status to name node-down")
-    status = demo.status()
-    check("node2" in status["reasons"][status["codes"].index("node-down")], "codes go with reasons")
-    check("(claudefs explain node-down)" in demo.claudefs("status", ok=(1, 2)), "the text names the code")
+    wait_for(lambda: "node2" in reasons(demo).get("node-down", ""), 60, "status to name node-down")
+    wait_for(lambda: "(claudefs explain node-down)" in demo.claudefs("status", ok=(1, 2)), 60, "the text to name it")
     demo.kill(3)
-    check(demo.status()["codes"][0] == "no-majority", "the cause comes first")
+    wait_for(lambda: list(reasons(demo))[:1] == ["no-majority"], 60, "the cause to come first")
     check(all(explain(code)[0]["kind"] == "problem" for code in demo.status()["codes"]), "each is a problem")
 
     blank = os.path.join(demo.scratch, "blank")

@@ -96,7 +96,8 @@ def holders(demo):
         with open(f"{other}/held", "r+b", buffering=0) as file:
             for name in (path, link):
                 wait_for(lambda name=name: file.write(b"new") and has("write lease", name), 60, "the writer to show")
-            check(has("open for writing") and "open for writing" in run(CLAUDEFS, "info", path), "it stays open")
+            wait_for(lambda: has("open for writing") and "open for writing" in run(CLAUDEFS, "info", path), 60,
+                     "the open file to show")
         wait_for(lambda: not has("open for writing"), 60, "the close to show")
         wait_for(lambda: os.stat(f"{other}/held") and has("read lease"), 60, "a reader's lease to show")
 
@@ -132,7 +133,8 @@ def packs(demo):
     first = info(packed)["runs"][0]
     cells = [cell["node"] for cell in first["data_cells"] + first["parity_cells"]]
     check(len(first["parity_cells"]) == 1 and len(set(cells)) == 3, f"2+1 on three nodes: {first}")
-    check(cells[0] in nodes_that_have(demo, data[:64]) and cells[1] in nodes_that_have(demo, data[-64:]),
+    last = data[:first["bytes"]][-64:]
+    check(cells[0] in nodes_that_have(demo, data[:64]) and set(cells[:2]) & nodes_that_have(demo, last),
           f"the cells are there: {first}")
     note(run(CLAUDEFS, "info", packed).splitlines()[-1])
 

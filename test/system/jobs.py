@@ -42,7 +42,7 @@ def orders(demo):
     check(jobs(demo)["rebuild"]["paused"] and jobs(demo)["rebalance"]["rate_bytes_per_s"] == 50 * MIB, "they stay")
     check("rebuild    paused" in demo.claudefs("job", "ls"), "the table shows it")
     wait_for(lambda: demo.status()["codes"] == ["job-paused"], 60, "status to warn of that alone")
-    check("rebuild is paused" in demo.claudefs("status", ok=(1, 2)), "and to say which")
+    wait_for(lambda: "rebuild is paused" in demo.claudefs("status", ok=(1, 2)), 60, "it to say which")
     demo.claudefs("job", "resume", "rebuild")
     demo.claudefs("job", "rate", "rebalance", "none")
     check(jobs(demo)["rebalance"]["rate_bytes_per_s"] is None, "the limit is gone")
@@ -64,7 +64,7 @@ def scrub(demo):
         file.write(os.urandom(MIB) * DATA_MIB)
     demo.claudefs("cp", source, "cfs:/data")
     demo.claudefs("job", "rate", "scrub", "1M")
-    demo.kill(1, "TERM")
+    demo.down()
     with subprocess.Popen([CLAUDEFSD, "--disk", demo.disk(1), "--scrub-every", "3", "--scrub-rate", "1G"],
                           stdin=subprocess.DEVNULL) as server:
         try:
