@@ -8,7 +8,7 @@ Summary:        Distributed POSIX file system
 License:        MIT
 Source0:        %{name}-%{version}.tar.gz
 ExclusiveArch:  x86_64 aarch64
-BuildRequires:  gcc meson systemd-rpm-macros
+BuildRequires:  gcc meson systemd-rpm-macros systemtap-sdt-devel
 BuildRequires:  pkgconfig(blkid) pkgconfig(cmocka) pkgconfig(jansson) pkgconfig(libcurl) pkgconfig(libisal)
 BuildRequires:  pkgconfig(liblz4) pkgconfig(liburing) pkgconfig(libxxhash) pkgconfig(libzstd) pkgconfig(openssl)
 

@@ -30,18 +30,29 @@
 
 /* ---- kernel --------------------------------------------------------------------------------- */
 
+/* How bad is a lack that only servers mind? */
+static enum status_health for_servers(const struct doctor *doctor)
+{
+    return doctor->machine.server_count > 0 ? STATUS_ERROR : STATUS_WARN;
+}
+
 void doctor_check_kernel(struct doctor *doctor)
 {
-    enum { MAJOR_MIN = 6, MINOR_MIN = 1 };
+    enum { CLIENT_MIN = 5014, SERVER_MIN = 6001 }; /* 1000 times the first number, and the second */
     struct utsname name = {0};
     char *end;
     (void)uname(&name); /* fails only for a bad address */
     const unsigned long major = strtoul(name.release, &end, 10);
     const unsigned long minor = *end == '.' ? strtoul(end + 1, NULL, 10) : 0;
+    const unsigned long version = 1000 * major + minor;
+    const char *fix = "install Linux 6.1 or newer";
     doctor_begin(doctor, "kernel");
-    if (major < MAJOR_MIN || (major == MAJOR_MIN && minor < MINOR_MIN))
-        doctor_find(doctor, STATUS_ERROR, report_text("Linux %s is too old", name.release),
-                    report_text("install Linux %d.%d or newer", MAJOR_MIN, MINOR_MIN));
+    if (version < CLIENT_MIN)
+        doctor_find(doctor, STATUS_ERROR, report_text("Linux %s is too old", name.release), fix);
+    else if (version < SERVER_MIN)
+        doctor_find(doctor, for_servers(doctor),
+                    report_text("Linux %s can mount, but is too old for a server", name.release),
+                    fix);
     doctor_end(doctor, report_text("Linux %s on %s", name.release, name.machine));
 }
 
@@ -71,9 +82,10 @@ void doctor_check_io_uring(struct doctor *doctor)
     if (ring >= 0)
         close(ring);
     else
-        doctor_find(doctor, STATUS_ERROR,
-                    report_text("the kernel refuses io_uring: %s", error_text(error)),
-                    io_uring_fix(error));
+        doctor_find(
+            doctor, for_servers(doctor),
+            report_text("the kernel refuses io_uring, so no server can run: %s", error_text(error)),
+            io_uring_fix(error));
     doctor_end(doctor, "works");
 }
 

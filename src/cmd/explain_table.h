@@ -132,7 +132,7 @@ CHECK("kernel", "The doctor compares the kernel's version with the oldest one th
       "On an older kernel, servers and mounts may not start.",
       "Install the version that the doctor names, or a newer one.")
 CHECK("io-uring", "The doctor makes an io_uring, by which ClaudeFS does its I/O.",
-      "Without one, no server, mount or command for a cluster starts.",
+      "Without one, no server starts. Mounts and commands use epoll.",
       "The doctor says what forbids it: a sysctl, a seccomp profile or a limit.")
 CHECK("fuse", "The doctor opens /dev/fuse, looks for fusermount3, and asks each mount's process.",
       "Without FUSE nothing can be mounted. Servers and claudefs cp work. On a dead mount, every "

@@ -105,7 +105,7 @@ def without_a_cluster(base, machine):
     passes(doctor(under=[*here, "prlimit", "--nofile=1024:4096"]), "limits")
     text = inside(machine, "setarch", "--uname-2.6", CLAUDEFS, "doctor", ok=(2,))
     check(re.match(r"error +kernel +Linux 2\.6\S+ is too old\n +fix: install Linux", text), text)
-    fails(doctor(under=[compiled(f"{base}/no-io-uring", NO_IO_URING)]), "io-uring", "error", "refuses", "seccomp")
+    fails(doctor(under=[compiled(f"{base}/no-io-uring", NO_IO_URING)]), "io-uring", "warn", "refuses", "seccomp")
     for limit, text, fix in (("--nofile=256:256", "only 256 open files", "ulimit -n"),
                              ("--fsize=1000000", "only 1000000 bytes in a file", "ulimit -f"),
                              (f"--as={1 << 47}", "address space", "ulimit -v")):
