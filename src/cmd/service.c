@@ -28,6 +28,7 @@
 
 #include "base/errors.h"
 #include "cmd/demo_nodes.h"
+#include "cmd/device_find.h"
 #include "cmd/device_probe.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
@@ -156,7 +157,7 @@ static const char *drop_in_text(const char *disk)
     if (S_ISREG(status.st_mode)) {
         needs = report_text("RequiresMountsFor=%s\n", disk);
         rights = report_text("ReadWritePaths=%s\n", disk);
-    } else if (S_ISCHR(status.st_mode) || device_is_zoned(disk)) {
+    } else if (S_ISCHR(status.st_mode) || device_is_zoned(device_real_name(disk))) {
         rights = "# Linux 6.1 asks this of each NVMe passthrough command.\n"
                  "AmbientCapabilities=CAP_SYS_ADMIN\n"
                  "CapabilityBoundingSet=CAP_SYS_ADMIN\n"

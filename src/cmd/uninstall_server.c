@@ -201,7 +201,7 @@ static int erase(const char *disk)
 /* By name: other files stay. The address goes last, since it marks the directory as a server's. */
 static void remove_files(const char *dir)
 {
-    static const char *const names[] = {"device", "log", "pid", "audit", "address"};
+    static const char *const names[] = {"device", "log", "pid", "audit", "address", "path"};
     for (size_t i = 0; i < ARRAY_COUNT(names); i++)
         (void)unlink(report_text("%s/%s", dir, names[i])); /* not all are there */
     if (rmdir(dir) < 0 && errno != ENOENT)
