@@ -392,6 +392,10 @@ int serve_begin(const struct command_line *line, struct backup_restore *restore)
     if (exit_code != EX_OK)
         return exit_code;
     note_server(&server);
+    /* A group that has been elected, and has never been on a disk, waits for ever after a stop. */
+    exit_code = status_wait_led(server.addrs, READY_TIMEOUT_MS);
+    if (exit_code != EX_OK)
+        return exit_code;
     char id[37];
     uuid_print(&plan->cluster, id);
     printf("a new cluster, %s, with one server\n", id);

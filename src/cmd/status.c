@@ -580,7 +580,22 @@ struct status_job_context {
     const struct session_seeds *seeds;
     struct status_view *view;
     uint64_t timeout_ms; /* 0: ask once */
+    bool (*is_ready)(const struct status_view *view);
 };
+
+/* A pause does not end by itself. It is judged last: if it is first, all else is ok. */
+static bool is_healthy(const struct status_view *view)
+{
+    return view->health == STATUS_OK || strcmp(view->codes[0], "job-paused") == 0;
+}
+
+static bool is_led(const struct status_view *view)
+{
+    uint32_t primaries = 0;
+    for (uint32_t i = 0; i < view->target_count; i++)
+        primaries += view->targets[i].primaries;
+    return view->health != STATUS_ERROR && primaries >= view->map.group_count;
+}
 
 static may_yield int gather_fiber(void *context)
 {
@@ -588,16 +603,16 @@ static may_yield int gather_fiber(void *context)
     uint64_t deadline_ns = env_now_ns() + job->timeout_ms * NS_PER_MS;
     for (;;) {
         status_gather(job->seeds, job->view);
-        /* A pause does not end by itself. It is judged last: if it is first, all else is ok. */
-        if (job->view->health == STATUS_OK || strcmp(job->view->codes[0], "job-paused") == 0 ||
-            env_now_ns() >= deadline_ns)
+        if (env_now_ns() >= deadline_ns || job->is_ready(job->view))
             return 0;
         fiber_sleep(WAIT_STEP_NS);
     }
 }
 
 /* The view, or NULL after a report (the exit code is in ret_exit_code then). */
-static struct status_view *gather(const char *addresses, uint64_t timeout_ms, int *ret_exit_code)
+static struct status_view *gather(const char *addresses, uint64_t timeout_ms,
+                                  bool (*is_ready)(const struct status_view *view),
+                                  int *ret_exit_code)
 {
     struct session_seeds seeds;
     const char *why;
@@ -608,7 +623,7 @@ static struct status_view *gather(const char *addresses, uint64_t timeout_ms, in
                                                                  .fix = SESSION_SEEDS_FIX});
         return NULL;
     }
-    struct status_job_context job = {&seeds, mem_zalloc(sizeof *job.view), timeout_ms};
+    struct status_job_context job = {&seeds, mem_zalloc(sizeof *job.view), timeout_ms, is_ready};
     int result = session_run("status", gather_fiber, &job);
     job.view->addresses = addresses;
     if (result == 0)
@@ -621,10 +636,11 @@ static struct status_view *gather(const char *addresses, uint64_t timeout_ms, in
     return NULL;
 }
 
-int status_wait_usable(const char *addresses, uint64_t timeout_ms)
+static int wait_until(const char *addresses, uint64_t timeout_ms,
+                      bool (*is_ready)(const struct status_view *view))
 {
     int exit_code;
-    struct status_view *view = gather(addresses, timeout_ms, &exit_code);
+    struct status_view *view = gather(addresses, timeout_ms, is_ready, &exit_code);
     if (!view)
         return exit_code;
     exit_code = EX_OK;
@@ -639,10 +655,20 @@ int status_wait_usable(const char *addresses, uint64_t timeout_ms)
     return exit_code;
 }
 
+int status_wait_usable(const char *addresses, uint64_t timeout_ms)
+{
+    return wait_until(addresses, timeout_ms, is_healthy);
+}
+
+int status_wait_led(const char *addresses, uint64_t timeout_ms)
+{
+    return wait_until(addresses, timeout_ms, is_led);
+}
+
 int status_show(const char *addresses, const struct demo *demo)
 {
     int exit_code;
-    struct status_view *view = gather(addresses, 0, &exit_code);
+    struct status_view *view = gather(addresses, 0, is_healthy, &exit_code);
     if (!view)
         return STATUS_ERROR;
     if (demo)
@@ -660,7 +686,7 @@ int command_status(const struct command_line *line)
     int exit_code = session_addresses(line, &demo, &addresses);
     if (exit_code != EX_OK)
         return STATUS_ERROR;
-    struct status_view *view = gather(addresses, 0, &exit_code);
+    struct status_view *view = gather(addresses, 0, is_healthy, &exit_code);
     if (!view)
         return STATUS_ERROR;
     if (demo.node_count > 0)

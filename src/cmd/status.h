@@ -28,5 +28,7 @@ may_yield void status_packs_left(const struct session_seeds *seeds, uint32_t hos
 const char *status_page_of(const char *addresses);
 /* Wait until every group has a primary and all copies. 0, or an exit code after a report. */
 must_check int status_wait_usable(const char *addresses, uint64_t timeout_ms);
+/* Wait until every group has a primary that knows of it. Results as above. */
+must_check int status_wait_led(const char *addresses, uint64_t timeout_ms);
 
 #endif

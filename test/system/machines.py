@@ -65,6 +65,7 @@ def test():
             said = on(0, "init", "--dir", folders[0], "--size", "2G")
             address = next(line.split()[1] for line in said.splitlines() if "address" in line)
             check(address.startswith("10.77.0.1:"), said)
+            on(0, "status", "--dir", folders[0], ok=(0, 1))  # all groups serve, so it could be stopped now
             inside(names[0], CLAUDEFS, "mount", address, mnt)
             check(os.path.ismount(mnt), "a mount")
             with open(os.path.join(mnt, "first"), "w") as file:
