@@ -7,7 +7,7 @@ import sys
 
 import cluster
 from cluster import CLAUDEFS, SKIPPED, Cluster, check, run
-from own_mounts import NOBODY, detach_all, enter_namespace, home_of_nobody, install_helper, mounts, own_etc
+from own_mounts import NOBODY, detach_all, home_of_nobody, install_helper, mounts, own_etc
 
 OTHERS = "# a comment\n\nUUID=1\t/none  ext4 noauto 0 1"  # with no end of line
 # options; what the kernel then shows; what it does not. None: mount -a leaves the line alone.
@@ -136,5 +136,5 @@ def test():
         detach_all()  # after a failure: their processes would outlive the test
 
 
-enter_namespace()
+cluster.own_mount_table()
 cluster.main(test)

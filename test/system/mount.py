@@ -11,7 +11,7 @@ import time
 
 import cluster
 from cluster import CLAUDEFS, SKIPPED, Cluster, Failure, check, run, wait_for
-from own_mounts import NOBODY, enter_namespace, home_of_nobody, install_helper, mounts
+from own_mounts import NOBODY, home_of_nobody, install_helper, mounts
 
 
 def options(addresses, mnt):
@@ -167,5 +167,5 @@ def test():
             run("umount", "-l", mnt)
 
 
-enter_namespace()
+cluster.own_mount_table()
 cluster.main(test)

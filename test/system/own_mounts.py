@@ -1,11 +1,10 @@
 # SPDX-License-Identifier: MIT
-"""A mount namespace in which a test may change /sbin, /etc and /dev/fuse."""
+"""What a test may change after cluster.own_mount_table(): /sbin, /etc and /dev/fuse."""
 import os
 import subprocess
-import sys
 
 import cluster
-from cluster import CLAUDEFS, SKIPPED, run
+from cluster import CLAUDEFS, run
 
 NOBODY = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"]
 
@@ -20,18 +19,6 @@ def mounts(path):
 def detach_all():
     for place in run("findmnt", "-ln", "-t", "fuse.claudefs", "-o", "TARGET", ok=None).splitlines():
         run("umount", "--no-canonicalize", "--no-mtab", "--lazy", place, ok=None)
-
-
-def enter_namespace():
-    if os.environ.get("CLAUDEFS_TEST_NAMESPACE"):
-        detach_all()  # copies of other tests' mounts would keep their processes alive
-        return
-    enter = ["unshare", "--mount", "--propagation", "private"]
-    if os.geteuid() != 0 or subprocess.run([*enter, "true"], check=False).returncode != 0:
-        print("needs root and mount namespaces: skipped")
-        sys.exit(SKIPPED)
-    os.environ["CLAUDEFS_TEST_NAMESPACE"] = "1"
-    os.execvp(enter[0], [*enter, sys.executable, *sys.argv])
 
 
 def install_helper(demo):

@@ -10,16 +10,13 @@ import sys
 import cluster
 from cluster import CLAUDEFSD, ROOT, SKIPPED, Cluster, check, run, wait_for
 
-# bpftrace wants tracefs at its place. It is mounted for that process alone.
-BPFTRACE = ["unshare", "--mount", "sh", "-c", 'mount -t tracefs none /sys/kernel/tracing 2>/dev/null; exec bpftrace "$@"', "-"]
-
 
 def can_trace():
     trial = f"usdt:{CLAUDEFSD}:claudefs:REQUEST_DURATION {{ }} interval:ms:1 {{ exit(); }}"
     if os.geteuid() != 0 or not shutil.which("bpftrace"):
         return False
     check("REQUEST_DURATION" in run("readelf", "--notes", CLAUDEFSD), "the server has no probes: is sys/sdt.h there?")
-    return subprocess.run([*BPFTRACE, "-e", trial], timeout=120, check=False).returncode == 0
+    return subprocess.run(["bpftrace", "-e", trial], timeout=120, check=False).returncode == 0
 
 
 @contextlib.contextmanager
@@ -32,7 +29,7 @@ def tracing(folder, pid, script, *arguments):
             return file.read()
 
     with open(path, "wb") as out:
-        tracer = subprocess.Popen([*BPFTRACE, "-B", "none", "-p", str(pid), os.path.join(ROOT, "contrib", "bpftrace", script),
+        tracer = subprocess.Popen(["bpftrace", "-B", "none", "-p", str(pid), os.path.join(ROOT, "contrib", "bpftrace", script),
                                    *arguments], stdout=out, stderr=out)
     try:
         yield tracer, printed
@@ -43,6 +40,8 @@ def tracing(folder, pid, script, *arguments):
 
 
 def test():
+    cluster.own_mount_table()
+    run("mount", "-t", "tracefs", "none", "/sys/kernel/tracing", ok=None)  # bpftrace wants it; it may be there
     if not can_trace():
         print("no bpftrace, or the kernel does not let it probe programs: skipped")
         sys.exit(SKIPPED)

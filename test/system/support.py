@@ -76,7 +76,7 @@ def test():
     has(members, {"versions.txt": os.uname().release, "doctor.txt": "io-uring", "status.txt": "node3",
                   "nodes.txt": "node3", "volumes.txt": "/home", "buckets.txt": "cold", "key-names.txt": "anna",
                   "node1/log": "behind the secrets", "node2/log": "the last line", "node3/settings.txt": "--disk",
-                  "mount2/settings.txt": "io_timeout=33s", "mount2/log": "/other", "notes.txt": "node2/log: only its"})
+                  "mount1/settings.txt": "io_timeout=33s", "mount1/log": "/other", "notes.txt": "node2/log: only its"})
     check(len(members["node2/log"]) <= 4 << 20 and members["node2/log"].startswith("an old line\n"), "whole lines")
     again = subprocess.run([CLAUDEFS, "support", "bundle", path, *ours], capture_output=True, text=True, check=False)
     check(again.returncode == 73 and os.path.getsize(path) > 0, f"a file is not overwritten: {again.stderr}")

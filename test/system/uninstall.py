@@ -14,7 +14,7 @@ import tempfile
 import cluster
 from cluster import CLAUDEFS, SKIPPED, STATE, check, kill_servers, run, server_pid, start_ticks, wait_for
 from network import address, network
-from own_mounts import enter_namespace, mounts, own_etc
+from own_mounts import mounts, own_etc
 
 FIRST = "/var/lib/claudefs"
 SEED = address(0) + ":7400"
@@ -138,5 +138,5 @@ def test():
             run("rm", "-rf", base)
 
 
-enter_namespace()
+cluster.own_mount_table()
 cluster.main(test)
