@@ -45,6 +45,12 @@ int machine_volume_add(const struct map_view *view, const struct map_volume *vol
                             .root = volume->root,
                             .origin = volume->origin,
                             .origin_snapshot = volume->origin_snapshot};
+    /* Only files with the same number of copies can share blocks. */
+    const struct map_volume *chosen = map_view_redundancy_from(view, volume->origin);
+    if (volume->origin_snapshot != 0 && chosen) {
+        ret_draft->volumes[size.volumes - 1].pack_k = chosen->pack_k;
+        ret_draft->volumes[size.volumes - 1].pack_m = chosen->pack_m;
+    }
     return 0;
 }
 

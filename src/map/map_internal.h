@@ -101,6 +101,8 @@ const void *map_view_bytes(const struct map_view *view);
 struct map_member *map_group_member(struct map_group *group, uint32_t node); /* or NULL */
 /* Has no member ever been in sync? */
 bool map_group_never_active(const struct map_group *group);
+/* The volume whose redundancy this one has: itself, or one above it. NULL: it is unknown. */
+const struct map_volume *map_view_redundancy_from(const struct map_view *view, uint32_t volume);
 
 /* ---- the map machine ----------------------------------------------------------------------- */
 

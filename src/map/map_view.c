@@ -393,11 +393,17 @@ const struct map_volume *map_view_volume_at(const struct map_view *view, uint64_
     return NULL;
 }
 
-uint32_t map_view_volume_copies(const struct map_view *view, uint32_t volume)
+const struct map_volume *map_view_redundancy_from(const struct map_view *view, uint32_t volume)
 {
     const struct map_volume *found = map_view_volume(view, volume);
     while (found && found->pack_k == 0 && found->id != 0)
         found = map_view_volume(view, found->parent); /* less than before */
+    return found;
+}
+
+uint32_t map_view_volume_copies(const struct map_view *view, uint32_t volume)
+{
+    const struct map_volume *found = map_view_redundancy_from(view, volume);
     return found && found->pack_k ? found->pack_m + 1 : 0;
 }
 

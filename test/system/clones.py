@@ -54,6 +54,23 @@ def clone_of_clone(demo, mnt):
     check(digest(f"{mnt}/unseen/.snapshots/two") == digest(f"{mnt}/home/.snapshots/one"), "a snapshot of a clone")
 
 
+def own_redundancy(demo, mnt):
+    """The origin has another number of copies than the cluster. Its clone shares the blocks all the same."""
+    def written():
+        return sum(target["device"]["written_data_bytes"] for node in demo.status()["nodes"] for target in node["targets"])
+
+    data = os.urandom(8 << 20)
+    demo.claudefs("volume", "create", "/three")
+    demo.claudefs("volume", "set", "/three", "redundancy=mirror:3")
+    put(f"{mnt}/three/file", data)
+    demo.claudefs("snapshot", "create", "/three", "one")
+    before = written()
+    demo.claudefs("snapshot", "clone", "/three", "one", "/three-too")
+    with open(f"{mnt}/three-too/file", "rb") as file:
+        check(file.read() == data, "the clone has the file")
+    check(written() - before < len(data), f"it was not copied: {written() - before} bytes were written")
+
+
 def removal(demo, mnt):
     demo.claudefs("snapshot", "rm", "/home", "one", ok=(74,))  # a clone needs it
     check(os.listdir(f"{mnt}/home/.snapshots") == ["one"], "the snapshot of a clone stays")
@@ -147,6 +164,7 @@ def test():
     two_ways(demo, demo.mnt)
     clone_of_clone(demo, demo.mnt)
     removal(demo, demo.mnt)
+    own_redundancy(demo, demo.mnt)
     with demo.second_mount() as other:  # the first one is the owner's alone
         postgres(demo, other)
     demo.down()
