@@ -1,29 +1,20 @@
 /* SPDX-License-Identifier: MIT */
 #include "cmd/keys.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/errors.h"
 #include "base/log.h"
-#include "base/mem.h"
 #include "cmd/demo_dir.h"
 #include "cmd/demo_nodes.h"
 #include "cmd/report.h"
 #include "cmd/text_file.h"
-#include "env/key.h"
 
-enum { KEYS_MAX = 64 };
-#define SUFFIX       ".key"
-#define MACHINE_TOP  "/etc/claudefs"
-#define MACHINE      MACHINE_TOP "/keys"
 #define DISKS_SUFFIX ".disks"
 
 /* ---- files ----------------------------------------------------------------------------------- */
@@ -33,45 +24,19 @@ int keys_write(const char *path, const char *text)
     return text_file_write(path, text, 0600);
 }
 
-int keys_read(const char *path, char *text, size_t bytes)
-{
-    struct stat stat_now;
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return -errno;
-    ssize_t count = fstat(fd, &stat_now) < 0 ? -1 : read(fd, text, bytes);
-    int result = count < 0 ? -errno : 0;
-    close(fd);
-    if (result == 0 && (stat_now.st_mode & 077))
-        return -EACCES;
-    if (result == 0 && (size_t)count == bytes)
-        return -EINVAL;
-    if (result == 0)
-        text[count] = '\0';
-    return result;
-}
-
 /* ---- this user's ----------------------------------------------------------------------------- */
-
-static const char *folder(void)
-{
-    const char *state = getenv("XDG_STATE_HOME");
-    const char *home = getenv("HOME");
-    return state && state[0] == '/' ? report_text("%s/claudefs/keys", state)
-                                    : report_text("%s/.claudefs/keys", home ? home : "/root");
-}
 
 const char *keys_path(const struct format_uuid *cluster)
 {
     char id[37];
     uuid_print(cluster, id);
-    return report_text("%s/%s" SUFFIX, folder(), id);
+    return report_text("%s/%s" KEYS_SUFFIX, keys_folder(), id);
 }
 
 /* A server that is started at boot has no home: root's disk keys are the machine's. */
 static const char *disks_folder(void)
 {
-    return geteuid() == 0 && !getenv("XDG_STATE_HOME") ? MACHINE : folder();
+    return geteuid() == 0 && !getenv("XDG_STATE_HOME") ? KEYS_MACHINE : keys_folder();
 }
 
 static const char *disk_key_path(const char *where, const struct format_uuid *cluster)
@@ -83,7 +48,7 @@ static const char *disk_key_path(const char *where, const struct format_uuid *cl
 
 int keys_keep(const struct format_uuid *cluster, const char *text)
 {
-    int result = demo_make_dirs(folder());
+    int result = demo_make_dirs(keys_folder());
     return result < 0 ? result : keys_write(keys_path(cluster), text);
 }
 
@@ -91,17 +56,18 @@ void keys_forget(const struct format_uuid *cluster)
 {
     (void)unlink(keys_path(cluster)); /* it may be gone already */
     (void)unlink(disk_key_path(disks_folder(), cluster));
-    (void)rmdir(folder()); /* if it was the last one */
-    if (rmdir(disks_folder()) == 0 && strcmp(disks_folder(), MACHINE) == 0)
-        (void)rmdir(MACHINE_TOP);
+    (void)rmdir(keys_folder()); /* if it was the last one */
+    if (rmdir(disks_folder()) == 0 && strcmp(disks_folder(), KEYS_MACHINE) == 0)
+        (void)rmdir(KEYS_MACHINE_TOP);
 }
 
 uint32_t keys_list(const char *ret_paths[KEYS_LISTED_MAX])
 {
     glob_t found = {0};
-    (void)glob(report_text("%s/*" SUFFIX, folder()), 0, NULL, &found); /* there may be none */
+    (void)glob(report_text("%s/*" KEYS_SUFFIX, keys_folder()), 0, NULL,
+               &found); /* there may be none */
     if (geteuid() == 0)
-        (void)glob(MACHINE "/*" SUFFIX, GLOB_APPEND, NULL, &found);
+        (void)glob(KEYS_MACHINE "/*" KEYS_SUFFIX, GLOB_APPEND, NULL, &found);
     uint32_t count = (uint32_t)MIN(found.gl_pathc, (size_t)KEYS_LISTED_MAX);
     for (uint32_t i = 0; i < count; i++)
         ret_paths[i] = report_text("%s", found.gl_pathv[i]);
@@ -111,7 +77,7 @@ uint32_t keys_list(const char *ret_paths[KEYS_LISTED_MAX])
 
 const char *keys_remove_folders(void)
 {
-    const char *const folders[] = {folder(), MACHINE};
+    const char *const folders[] = {keys_folder(), KEYS_MACHINE};
     const char *kept = NULL;
     for (uint32_t i = 0; i < (geteuid() == 0 ? 2u : 1u); i++) {
         const char *path = folders[i];
@@ -149,7 +115,7 @@ static int disk_key_find(void *context, const struct format_uuid *cluster,
     const char *path = disk_key_path(disks_folder(), cluster);
     int result = disk_key_read(path, ret_key);
     if (result == -ENOENT)
-        result = disk_key_read(disk_key_path(MACHINE, cluster), ret_key);
+        result = disk_key_read(disk_key_path(KEYS_MACHINE, cluster), ret_key);
     if (result == 0)
         return 0;
     log_warn("disk-key",
@@ -185,69 +151,3 @@ static int disk_key_keep(void *context, const struct format_uuid *cluster,
 }
 
 const struct disk_keyring keys_of_disks = {.find = disk_key_find, .keep = disk_key_keep};
-
-/* ---- use ------------------------------------------------------------------------------------- */
-
-static const char *unused; /* why not; NULL: nothing was left aside */
-
-struct found {
-    char texts[KEYS_MAX][KEY_TEXT_MAX];
-    const char *rows[KEYS_MAX];
-    uint32_t count;
-};
-
-static void take(struct found *found, const char *path)
-{
-    struct key_owner owner;
-    char *text = found->texts[found->count];
-    int result = found->count < KEYS_MAX ? keys_read(path, text, KEY_TEXT_MAX) : -ENOSPC;
-    if (result == 0)
-        result = key_read(text, &owner);
-    if (result == 0)
-        found->rows[found->count++] = text;
-    if (result == -EACCES)
-        unused =
-            report_text("others can read %s, or you cannot, so it is not used: chmod 600", path);
-    if (result < 0 && result != -ENOENT)
-        log_warn("key", "file=%s why=\"%s\" effect=\"it is not used\"", path,
-                 result == -EACCES   ? "others can read it, or you cannot"
-                 : result == -EINVAL ? "it holds no key"
-                                     : error_text(result));
-}
-
-static void take_all(struct found *found, const char *path)
-{
-    DIR *dir = opendir(path);
-    const struct dirent *entry;
-    while (dir && (entry = readdir(dir)) && found->count < KEYS_MAX) {
-        size_t bytes = strlen(entry->d_name);
-        if (bytes > strlen(SUFFIX) && strcmp(entry->d_name + bytes - strlen(SUFFIX), SUFFIX) == 0)
-            take(found, report_text("%s/%s", path, entry->d_name));
-    }
-    if (dir)
-        closedir(dir);
-}
-
-int keys_use(void)
-{
-    const char *named = getenv("CLAUDEFS_KEY");
-    struct found *found = mem_zalloc(sizeof *found);
-    if (named) {
-        take(found, named);
-    } else {
-        take_all(found, folder());
-        take_all(found, MACHINE);
-    }
-    int result = found->count > 0 ? net_use_keys(found->rows, found->count) : -ENOKEY;
-    mem_free(found);
-    return result;
-}
-
-const char *keys_advice(void)
-{
-    if (unused)
-        return unused;
-    return report_text("who made the cluster has a key in ~/.claudefs/keys: put a copy into %s, or "
-                       "name it with CLAUDEFS_KEY=FILE",
-                       folder());
-}

@@ -2,31 +2,23 @@
 #ifndef CFS_CMD_KEYS_H
 #define CFS_CMD_KEYS_H
 
-/* The keys by which this user reaches his clusters (env/key.h):
- *
- *     $XDG_STATE_HOME/claudefs/keys/CLUSTER.key, or ~/.claudefs/keys/CLUSTER.key
- *     /etc/claudefs/keys/CLUSTER.key               of the machine
- *
- * or only the file that CLAUDEFS_KEY names. Nobody else may read such a file. On servers, the key
- * of a cluster's encrypted disks is beside them, CLUSTER.disks: beside the machine's, if root runs
- * the server and XDG_STATE_HOME is not set. */
+/* Keeps and removes the keys of this user (session/keys.h says where). On servers, the key of a
+ * cluster's encrypted disks is beside them, CLUSTER.disks: beside the machine's, if root runs the
+ * server and XDG_STATE_HOME is not set. */
 
 #include "base/defs.h"
 #include "env/disk_cipher.h"
 #include "format/format.h"
+#include "session/keys.h"
 
 /* Make a file for a secret text; what is there is replaced. 0 or -errno. */
 must_check int keys_write(const char *path, const char *text);
-/* Read one. -EACCES: others can read it, too; -errno; -EINVAL: it is too long. */
-must_check int keys_read(const char *path, char *text, size_t bytes);
 
 /* Keep a key of the cluster for this user, or remove it. 0 or -errno. */
 must_check int keys_keep(const struct format_uuid *cluster, const char *text);
 void keys_forget(const struct format_uuid *cluster);
 /* Where it is kept. A text that lives as long as the program. */
 const char *keys_path(const struct format_uuid *cluster);
-/* Have the running reactor use this user's keys. -ENOKEY: there is none. */
-must_check int keys_use(void);
 /* The files with this user's keys of clusters; for root, the machine's too. Their number. */
 enum { KEYS_LISTED_MAX = 128 };
 uint32_t keys_list(const char *ret_paths[KEYS_LISTED_MAX]);
@@ -38,7 +30,5 @@ extern const struct disk_keyring keys_of_disks;
  */
 const char *keys_disk_path(const struct format_uuid *cluster);
 #define KEYS_DISK_ADVICE "nobody can read it without %s. Keep a copy elsewhere"
-/* What to tell somebody whose key is missing, or is refused. */
-const char *keys_advice(void);
 
 #endif

@@ -8,12 +8,12 @@ cmd_lib = static_library('cmd', files(
   'import.c', 'import_bucket.c', 'import_file.c', 'import_local.c',
   'monitor.c', 'monitor_page.c', 'stats.c', 'status_page.c', 'top.c',
   'mount_point.c', 'mount_serve.c', 'mount_show.c', 'node_admin.c', 'object_options.c', 'process.c', 'quota_admin.c',
-  'program_log.c', 'report.c', 'restore_compare.c', 'restore_inode.c', 'seeds.c', 'seeds_url.c', 'serve.c', 'session.c', 'snapshot_admin.c', 'snapshot_clone.c',
+  'program_log.c', 'report.c', 'restore_compare.c', 'restore_inode.c', 'serve.c', 'session.c', 'snapshot_admin.c', 'snapshot_clone.c',
   'snapshot_diff.c', 'snapshot_restore.c', 'status.c', 'status_device.c', 'status_packs.c', 'status_print.c',
   'status_tier.c', 'targets.c', 'tier_admin.c', 'trash_admin.c', 'volume_admin.c', 'volume_setting.c',
 ), include_directories: inc, implicit_include_directories: false, dependencies: [jansson, blkid])
 
-cmd_libs = [cmd_lib, node_lib, front_fuse_lib, front_http_lib, client_lib, meta_lib, data_lib, group_lib, map_lib,
+cmd_libs = [cmd_lib, session_lib, node_lib, front_fuse_lib, front_http_lib, client_lib, meta_lib, data_lib, group_lib, map_lib,
             raft_lib, store_lib, net_lib, object_lib, env_lib, format_lib, base_lib]
 cmd_deps = [jansson, uring, isal, xxhash, blkid, resolv]
 executable('claudefs', files('claudefs.c'), include_directories: inc, link_with: cmd_libs,

@@ -2,7 +2,6 @@
 #include "cmd/report.h"
 
 #include <jansson.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <sysexits.h>
@@ -57,21 +56,6 @@ int report_exit_code(int result)
     default:
         return EX_IOERR;
     }
-}
-
-const char *report_text(const char *format, ...)
-{
-    va_list args;
-    va_start(args, format);
-    va_list again;
-    va_copy(again, args);
-    char probe[1];
-    int bytes = vsnprintf(probe, sizeof probe, format, args); /* only measures */
-    va_end(args);
-    char *text = mem_alloc((size_t)bytes + 1);
-    (void)vsnprintf(text, (size_t)bytes + 1, format, again); /* measured above */
-    va_end(again);
-    return text;
 }
 
 const char *report_bytes(uint64_t bytes)

@@ -5,6 +5,7 @@
 /* Texts for people: errors in one shape, sizes, durations. */
 
 #include "base/defs.h"
+#include "session/text.h"
 
 /* What went wrong, where, why, what follows from it, what to do. Fields may be NULL. */
 struct report {
@@ -22,7 +23,7 @@ int report_error(int exit_code, const struct report *report);
 int report_exit_code(int result);
 
 /* A formatted text that lives as long as the program. */
-const char *report_text(const char *format, ...) printf_like(1, 2);
+#define report_text text_format
 /* "1.5 GiB", "312 B", in a text that lives as long as the program. */
 const char *report_bytes(uint64_t bytes);
 /* "12d 3h", "4m12s", "0.3 s". */

@@ -45,23 +45,6 @@ struct place {
 
 /* ---- what and where -------------------------------------------------------------------------- */
 
-const char *serve_default_dir(void)
-{
-    const char *home = getenv("HOME");
-    return geteuid() == 0 || !home ? "/var/lib/claudefs" : report_text("%s/.claudefs/server", home);
-}
-
-/* The line in a file of the directory, or NULL. */
-static const char *noted(const char *dir, const char *name)
-{
-    char text[DEMO_PATH_MAX] = "";
-    FILE *file = fopen(report_text("%s/%s", dir, name), "re");
-    bool read = file && fgets(text, sizeof text, file) && text[0] != '\n';
-    if (file)
-        (void)fclose(file);
-    return read ? report_text("%.*s", (int)strcspn(text, "\n"), text) : NULL;
-}
-
 static void note(const char *dir, const char *name, const char *text)
 {
     const char *path = report_text("%s/%s", dir, name);
@@ -78,36 +61,12 @@ static void note_server(const struct server *server)
     note(server->dir, "path", server->disk);
 }
 
-/* number: from 1. What the process of a further device keeps is below what the server keeps. False:
- * there is no such device yet, and only its dir is set. */
-static bool device_of(const char *dir, uint32_t number, struct serve_device *ret_device)
-{
-    dir = dir ? dir : serve_default_dir();
-    dir = number == 1 ? dir : report_text("%s/device%u", dir, number);
-    *ret_device = (struct serve_device){dir, noted(dir, "address"), noted(dir, "path")};
-    return ret_device->addrs != NULL;
-}
-
-const char *serve_address(const char *dir)
-{
-    return noted(dir ? dir : serve_default_dir(), "address");
-}
-
-const char *serve_addresses(const char *dir)
-{
-    struct serve_device device;
-    const char *all = NULL;
-    for (uint32_t i = 1; i <= SESSION_SEEDS_MAX / NET_ADDRS_MAX && device_of(dir, i, &device); i++)
-        all = all ? report_text("%s,%s", all, device.addrs) : device.addrs;
-    return all;
-}
-
 /* The last one counts: an earlier one may have been removed, and its name used again. */
 bool serve_find_device(const char *dir, const char *name, struct serve_device *ret_device)
 {
     struct serve_device device;
     bool found = false;
-    for (uint32_t i = 1; device_of(dir, i, &device); i++) {
+    for (uint32_t i = 1; serve_device_of(dir, i, &device); i++) {
         const char *first = report_text("%.*s", (int)strcspn(device.addrs, ","), device.addrs);
         if (strcmp(name, first) != 0 && (!device.path || strcmp(name, device.path) != 0))
             continue;
@@ -259,12 +218,12 @@ static int server_plan(const struct command_line *line, const char *device,
                                           : report_text("%s, process %d", server->dir, process.pid),
                              .effect = "nothing was changed",
                              .fix = "for a second one on this machine: --dir DIR"});
-    if (!server->force && !place->taken_over && noted(server->dir, "address"))
+    if (!server->force && !place->taken_over && serve_noted(server->dir, "address"))
         return report_error(
             EX_UNAVAILABLE,
             &(struct report){
                 .what = "this machine has a server already",
-                .where = report_text("%s, at %s", server->dir, noted(server->dir, "address")),
+                .where = report_text("%s, at %s", server->dir, serve_noted(server->dir, "address")),
                 .effect = "nothing was changed",
                 .fix = report_text("start it: %s; for a second one: --dir DIR",
                                    start_command(server->dir))});
@@ -465,7 +424,7 @@ static const char *free_dir(const char *dir)
 {
     struct serve_device device;
     uint32_t number = 1;
-    while (device_of(dir, number, &device))
+    while (serve_device_of(dir, number, &device))
         number++;
     return device.dir;
 }
@@ -497,7 +456,7 @@ int command_device_add(const struct command_line *line)
     struct server server;
     struct join_token token;
     struct place place = wanted_place(line);
-    const char *first = noted(place.dir, "address");
+    const char *first = serve_noted(place.dir, "address");
     uint32_t host, node;
     if (!first)
         return report_error(

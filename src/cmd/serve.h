@@ -14,6 +14,7 @@
  * DIR is /var/lib/claudefs for root, ~/.claudefs/server for others. They return the exit code. */
 
 #include "cmd/command.h"
+#include "session/serve_dir.h"
 
 /* EX_OK if a server can run here; else as serve_without_uring. Call it before changing a disk. */
 int serve_check_kernel(void);
@@ -23,10 +24,6 @@ int command_init(const struct command_line *line);
 /* The same for a cluster that begins with a cut, which has been found. NULL: with no files. */
 struct backup_restore;
 int serve_begin(const struct command_line *line, struct backup_restore *restore);
-/* DIR, if none is named. */
-const char *serve_default_dir(void);
-/* The address of the server in DIR (NULL: where init puts it), or NULL. */
-const char *serve_address(const char *dir);
 int command_join(const struct command_line *line);
 /* claudefs device add: a further device of the server in DIR. It has a process of its own, which
  * keeps the same things in DIR/device2, and so on. */
@@ -35,16 +32,8 @@ int command_device_add(const struct command_line *line);
  * one. */
 int command_device_replace(const struct command_line *line);
 
-/* One of the devices of a server. The texts live as long as the program. */
-struct serve_device {
-    const char *dir;
-    const char *addrs;
-    const char *path; /* NULL: not noted */
-};
 /* The device of the server in DIR (NULL: where init puts it) with this path, or with this first
  * address. False: it has none. */
 bool serve_find_device(const char *dir, const char *name, struct serve_device *ret_device);
-/* The addresses of all its devices, for one may be dead. NULL: there is no server. */
-const char *serve_addresses(const char *dir);
 
 #endif

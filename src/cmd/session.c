@@ -8,62 +8,46 @@
 
 #include "base/assert.h"
 #include "base/errors.h"
-#include "client/client.h"
-#include "client/kept.h"
 #include "cmd/demo_dir.h"
 #include "cmd/keys.h"
 #include "cmd/mount_show.h"
 #include "cmd/report.h"
-#include "cmd/serve.h"
 #include "env/linux.h"
 #include "map/map.h"
-#include "map/rights.h"
 #include "net/rpc.h"
 
 #define CONNECT_TIMEOUT_NS (5 * NS_PER_S)
 
-struct run {
-    struct reactor *reactor;
+struct task {
     may_yield int (*fn)(void *context);
     void *context;
-    int result;
 };
 
-static may_yield void run_fiber(void *arg)
+static may_yield int task_fiber(void *context)
 {
-    struct run *run = arg;
+    const struct task *task = context;
     disk_use_keyring(&keys_of_disks);
-    run->result = run->fn(run->context);
-    linux_reactor_stop(run->reactor);
+    return task->fn(task->context);
 }
 
 int session_run(const char *name, may_yield int (*fn)(void *context), void *context)
 {
-    struct run run = {.fn = fn, .context = context};
-    int result = linux_reactor_new(&run.reactor);
-    if (result < 0)
-        return result;
-    reactor_spawn(run.reactor, name, run_fiber, &run);
-    result = linux_reactor_run(run.reactor);
-    linux_reactor_free(run.reactor);
-    return result < 0 ? result : run.result;
+    struct task task = {fn, context};
+    struct reactor *reactor;
+    int result = linux_reactor_new(&reactor);
+    return result < 0 ? result : session_run_on(reactor, name, task_fiber, &task);
 }
 
 int session_addresses(const struct command_line *line, struct demo *ret_demo,
                       const char **ret_addresses)
 {
-    char path[DEMO_PATH_MAX];
     const char *dir = command_value(line, "dir"), *why;
     *ret_demo = (struct demo){0};
     *ret_addresses = command_value(line, "cluster");
     if (*ret_addresses)
         return EX_OK;
-    int result = demo_dir_resolve(dir, path);
+    int result = session_locate(dir, ret_demo, ret_addresses, &why);
     if (result == 0)
-        result = demo_dir_load(path, ret_demo, &why);
-    if (result == -ENOENT)
-        *ret_addresses = serve_addresses(dir);
-    if (*ret_addresses)
         return EX_OK;
     struct mount_told told;
     if (result == -ENOENT && !dir && mount_hear(".", &told) == 0) {
@@ -75,7 +59,7 @@ int session_addresses(const struct command_line *line, struct demo *ret_demo,
                             &(struct report){.what = "no cluster is named, and this user has none",
                                              .fix = "add --cluster HOST:PORT, or go to where it is "
                                                     "mounted; or try one out: claudefs demo up"});
-    int exit_code = demo_dir_require(dir, ret_demo);
+    int exit_code = demo_dir_require(dir, ret_demo); /* it reports, unless the demo is new */
     if (exit_code == EX_OK)
         *ret_addresses = demo_addresses(ret_demo);
     return exit_code;
@@ -100,32 +84,14 @@ int session_seeds_at(const char *addresses, struct session_seeds *ret_seeds)
                                                    .fix = SESSION_SEEDS_FIX});
 }
 
-int session_rpc(uint64_t session, struct rpc **ret_rpc)
-{
-    const struct rpc_identity identity = {.session = session ? session : env_entropy_u64() | 1};
-    int result = keys_use();
-    if (result == 0)
-        *ret_rpc = rpc_new(&identity);
-    return result;
-}
-
-static bool lacks_key(int result)
-{
-    return result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM;
-}
-
 int session_refused(const struct session_seeds *seeds, int result)
 {
-    const char *why = result == -ERR_TIMED_OUT  ? "no server answers"
-                      : result == -EKEYREJECTED ? "your key for it does not count any more"
-                      : lacks_key(result)       ? "you have no key for it"
-                                                : error_text(result);
     return report_error(EX_UNAVAILABLE,
                         &(struct report){.what = "cannot reach the cluster",
                                          .where = seeds->text,
-                                         .why = why,
+                                         .why = session_why(result),
                                          .effect = "nothing was done",
-                                         .fix = lacks_key(result)
+                                         .fix = session_lacks_key(result)
                                                     ? keys_advice()
                                                     : "is it running? claudefs status"});
 }
@@ -158,28 +124,4 @@ int session_map(const struct session_seeds *seeds,
     struct order order = {seeds, act, context};
     int exit_code = session_run("order", order_fiber, &order);
     return exit_code >= 0 ? exit_code : session_refused(seeds, exit_code);
-}
-
-int session_client(const struct session_seeds *seeds, const char *name, uint64_t timeout_ns,
-                   const struct client_options *options, struct client **ret_client)
-{
-    struct client_kept *kept = options->kept;
-    struct rpc *rpc = NULL;
-    int result = session_rpc(kept ? kept->session : 0, &rpc);
-    if (result < 0)
-        return result;
-    if (kept)
-        kept->session = rpc_identity(rpc)->session;
-    struct map_client *map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
-    map_client_set_name(map, name);
-    result = timeout_ns ? map_client_wait_newer(map, 0, env_now_ns() + timeout_ns) : 0;
-    if (result < 0)
-        return result;
-    *ret_client = client_new(rpc, map, options);
-    const struct map_view *view = map_client_view(map);
-    const struct map_volume *volume =
-        view ? map_view_volume(view, map_client_rights(map)->volume) : NULL;
-    if (volume && volume->id != 0 && (!kept || kept->root == 0))
-        client_set_root(*ret_client, volume->root);
-    return 0;
 }

@@ -8,7 +8,7 @@
 #include "cmd/join.h"
 #include "cmd/keeper.h"
 #include "cmd/mount_options.h"
-#include "cmd/seeds.h"
+#include "session/seeds.h"
 #include "env/linux.h"
 #include "env/linux/linux_internal.h"
 #include "fuzz.h"

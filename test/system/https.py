@@ -10,7 +10,7 @@ import time
 import cluster
 from cluster import CLAUDEFS, Cluster, check, note, run
 
-FETCH_S = 10  # SEEDS_PAGE_SECONDS of cmd/seeds.h
+FETCH_S = 10  # SEEDS_PAGE_SECONDS of session/seeds.h
 
 
 def web_server(cert, pages):

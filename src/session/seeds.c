@@ -12,9 +12,9 @@
 #undef MAX
 
 #include "base/mem.h"
-#include "cmd/report.h"
-#include "cmd/seeds.h"
-#include "cmd/session.h"
+#include "session/text.h"
+#include "session/seeds.h"
+#include "session/session.h"
 
 #define SOURCE_PREFIX "claudefs:"
 
@@ -101,12 +101,12 @@ static const char *resolve_page(const char *url, struct session_seeds *seeds)
             if (is_pair(addr))
                 (void)resolve_pair(addr, seeds);
             else
-                why = report_text("%s lists \"%.40s\", which is not HOST:PORT", url, addr);
+                why = text_format("%s lists \"%.40s\", which is not HOST:PORT", url, addr);
         }
     }
     mem_free(text);
     if (!why && seeds->count == before)
-        why = report_text("%s lists no server that is known here", url);
+        why = text_format("%s lists no server that is known here", url);
     return why;
 }
 
@@ -118,12 +118,12 @@ static const char *resolve_any(char *addr, struct session_seeds *seeds)
     if (strstr(addr, "://"))
         return "a list of servers is taken from https only";
     if (!strchr(addr, ':') && resolve_service(addr, seeds) < 0)
-        return report_text("\"%s\" has no port, and no SRV records _claudefs._tcp", addr);
+        return text_format("\"%s\" has no port, and no SRV records _claudefs._tcp", addr);
     if (!strchr(addr, ':'))
         return NULL;
     if (!is_pair(addr))
-        return report_text("\"%s\" is not HOST:PORT", addr);
-    return resolve_pair(addr, seeds) == 0 ? NULL : report_text("the host %s is unknown", addr);
+        return text_format("\"%s\" is not HOST:PORT", addr);
+    return resolve_pair(addr, seeds) == 0 ? NULL : text_format("the host %s is unknown", addr);
 }
 
 int session_parse_seeds(const char *text, struct session_seeds *ret_seeds, const char **ret_why)

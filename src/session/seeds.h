@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef CFS_CMD_SEEDS_H
-#define CFS_CMD_SEEDS_H
+#ifndef CFS_SESSION_SEEDS_H
+#define CFS_SESSION_SEEDS_H
 
 /* What is at an https address. */
 

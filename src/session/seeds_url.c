@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 /* The list of servers at an https address. */
 #include "base/mem.h"
-#include "cmd/report.h"
-#include "cmd/seeds.h"
-#include "cmd/session.h"
+#include "session/text.h"
+#include "session/seeds.h"
+#include "session/session.h"
 #include "env/http.h"
+#include "env/linux.h"
 
 struct fetch {
     struct http_request request;
@@ -25,12 +26,12 @@ static may_yield int perform(void *context)
 static const char *judge(const char *url, int result, const struct http_answer *answer)
 {
     if (result == -EMSGSIZE)
-        return report_text("%s has %d KiB or more: not a list of servers", url,
+        return text_format("%s has %d KiB or more: not a list of servers", url,
                            SEEDS_PAGE_MAX >> 10);
     if (result < 0)
-        return report_text("%s: %s", url, answer->why[0] ? answer->why : error_text(result));
+        return text_format("%s: %s", url, answer->why[0] ? answer->why : error_text(result));
     if (answer->status != 200)
-        return report_text("%s: the web server answers %u", url, answer->status);
+        return text_format("%s: the web server answers %u", url, answer->status);
     return NULL;
 }
 
@@ -40,7 +41,11 @@ char *seeds_fetch(const char *url, const char **ret_why)
     struct fetch *fetch = mem_zalloc(sizeof *fetch);
     fetch->request = (struct http_request){
         .method = "GET", .url = url, .headers = "", .room = text, .room_bytes = SEEDS_PAGE_MAX - 1};
-    const char *why = judge(url, session_run("seeds", perform, fetch), &fetch->answer);
+    struct reactor *reactor;
+    int result = linux_reactor_new(&reactor);
+    if (result == 0)
+        result = session_run_on(reactor, "seeds", perform, fetch);
+    const char *why = judge(url, result, &fetch->answer);
     mem_free(fetch);
     if (!why)
         return text;

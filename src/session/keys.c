@@ -1,0 +1,115 @@
+/* SPDX-License-Identifier: MIT */
+#include "session/keys.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/errors.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "env/key.h"
+#include "session/text.h"
+
+enum { KEYS_MAX = 64 };
+
+int keys_read(const char *path, char *text, size_t bytes)
+{
+    struct stat stat_now;
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    ssize_t count = fstat(fd, &stat_now) < 0 ? -1 : read(fd, text, bytes);
+    int result = count < 0 ? -errno : 0;
+    close(fd);
+    if (result == 0 && (stat_now.st_mode & 077))
+        return -EACCES;
+    if (result == 0 && (size_t)count == bytes)
+        return -EINVAL;
+    if (result == 0)
+        text[count] = '\0';
+    return result;
+}
+
+const char *keys_folder(void)
+{
+    const char *state = secure_getenv("XDG_STATE_HOME");
+    const char *home = secure_getenv("HOME");
+    return state && state[0] == '/' ? text_format("%s/claudefs/keys", state)
+                                    : text_format("%s/.claudefs/keys", home ? home : "/root");
+}
+
+static _Thread_local const char *unused; /* why not; NULL: nothing was left aside */
+static _Thread_local const char *chosen;
+
+struct found {
+    char texts[KEYS_MAX][KEY_TEXT_MAX];
+    const char *rows[KEYS_MAX];
+    uint32_t count;
+};
+
+static void take(struct found *found, const char *path)
+{
+    struct key_owner owner;
+    char *text = found->texts[found->count];
+    int result = found->count < KEYS_MAX ? keys_read(path, text, KEY_TEXT_MAX) : -ENOSPC;
+    if (result == 0)
+        result = key_read(text, &owner);
+    if (result == 0)
+        found->rows[found->count++] = text;
+    if (result == -EACCES)
+        unused =
+            text_format("others can read %s, or you cannot, so it is not used: chmod 600", path);
+    if (result < 0 && result != -ENOENT)
+        log_warn("key", "file=%s why=\"%s\" effect=\"it is not used\"", path,
+                 result == -EACCES   ? "others can read it, or you cannot"
+                 : result == -EINVAL ? "it holds no key"
+                                     : error_text(result));
+}
+
+static void take_all(struct found *found, const char *path)
+{
+    DIR *dir = opendir(path);
+    const struct dirent *entry;
+    while (dir && (entry = readdir(dir)) && found->count < KEYS_MAX) {
+        size_t bytes = strlen(entry->d_name);
+        if (bytes > strlen(KEYS_SUFFIX) &&
+            strcmp(entry->d_name + bytes - strlen(KEYS_SUFFIX), KEYS_SUFFIX) == 0)
+            take(found, text_format("%s/%s", path, entry->d_name));
+    }
+    if (dir)
+        closedir(dir);
+}
+
+void keys_choose(const char *path)
+{
+    chosen = path;
+}
+
+int keys_use(void)
+{
+    const char *named = chosen ? chosen : secure_getenv("CLAUDEFS_KEY");
+    struct found *found = mem_zalloc(sizeof *found);
+    if (named) {
+        take(found, named);
+    } else {
+        take_all(found, keys_folder());
+        take_all(found, KEYS_MACHINE);
+    }
+    int result = found->count > 0 ? net_use_keys(found->rows, found->count) : -ENOKEY;
+    mem_free(found);
+    return result;
+}
+
+const char *keys_advice(void)
+{
+    if (unused)
+        return unused;
+    return text_format("who made the cluster has a key in ~/.claudefs/keys: put a copy into %s, or "
+                       "name it with CLAUDEFS_KEY=FILE",
+                       keys_folder());
+}

@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: MIT */
+#include "session/serve_dir.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "session/demo_dir.h"
+#include "session/session.h"
+#include "session/text.h"
+
+const char *serve_default_dir(void)
+{
+    const char *home = secure_getenv("HOME");
+    return geteuid() == 0 || !home ? "/var/lib/claudefs" : text_format("%s/.claudefs/server", home);
+}
+
+const char *serve_noted(const char *dir, const char *name)
+{
+    char text[DEMO_PATH_MAX] = "";
+    FILE *file = fopen(text_format("%s/%s", dir, name), "re");
+    bool read = file && fgets(text, sizeof text, file) && text[0] != '\n';
+    if (file)
+        (void)fclose(file);
+    return read ? text_format("%.*s", (int)strcspn(text, "\n"), text) : NULL;
+}
+
+bool serve_device_of(const char *dir, uint32_t number, struct serve_device *ret_device)
+{
+    dir = dir ? dir : serve_default_dir();
+    dir = number == 1 ? dir : text_format("%s/device%u", dir, number);
+    *ret_device = (struct serve_device){dir, serve_noted(dir, "address"), serve_noted(dir, "path")};
+    return ret_device->addrs != NULL;
+}
+
+const char *serve_address(const char *dir)
+{
+    return serve_noted(dir ? dir : serve_default_dir(), "address");
+}
+
+const char *serve_addresses(const char *dir)
+{
+    struct serve_device device;
+    const char *all = NULL;
+    for (uint32_t i = 1; i <= SESSION_SEEDS_MAX / NET_ADDRS_MAX && serve_device_of(dir, i, &device);
+         i++)
+        all = all ? text_format("%s,%s", all, device.addrs) : device.addrs;
+    return all;
+}

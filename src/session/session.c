@@ -1,0 +1,96 @@
+/* SPDX-License-Identifier: MIT */
+#include "session/session.h"
+
+#include "client/client.h"
+#include "client/kept.h"
+#include "env/linux.h"
+#include "map/rights.h"
+#include "session/demo_dir.h"
+#include "session/keys.h"
+#include "session/serve_dir.h"
+
+struct run {
+    struct reactor *reactor;
+    may_yield int (*fn)(void *context);
+    void *context;
+    int result;
+};
+
+static may_yield void run_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->result = run->fn(run->context);
+    linux_reactor_stop(run->reactor);
+}
+
+int session_run_on(struct reactor *reactor, const char *name, may_yield int (*fn)(void *context),
+                   void *context)
+{
+    struct run run = {.reactor = reactor, .fn = fn, .context = context};
+    reactor_spawn(run.reactor, name, run_fiber, &run);
+    int result = linux_reactor_run(run.reactor);
+    linux_reactor_free(run.reactor);
+    return result < 0 ? result : run.result;
+}
+
+int session_locate(const char *dir, struct demo *ret_demo, const char **ret_addresses,
+                   const char **ret_why)
+{
+    char path[DEMO_PATH_MAX];
+    int result = demo_dir_resolve(dir, path);
+    if (result == 0)
+        result = demo_dir_load(path, ret_demo, ret_why);
+    const char *addresses = result == 0         ? demo_addresses(ret_demo)
+                            : result == -ENOENT ? serve_addresses(dir)
+                                                : NULL;
+    if (!addresses)
+        return result;
+    *ret_addresses = addresses;
+    return 0;
+}
+
+int session_rpc(uint64_t session, struct rpc **ret_rpc)
+{
+    const struct rpc_identity identity = {.session = session ? session : env_entropy_u64() | 1};
+    int result = keys_use();
+    if (result == 0)
+        *ret_rpc = rpc_new(&identity);
+    return result;
+}
+
+bool session_lacks_key(int result)
+{
+    return result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM;
+}
+
+const char *session_why(int result)
+{
+    return result == -ERR_TIMED_OUT    ? "no server answers"
+           : result == -EKEYREJECTED   ? "your key for it does not count any more"
+           : session_lacks_key(result) ? "you have no key for it"
+                                       : error_text(result);
+}
+
+int session_client(const struct session_seeds *seeds, const char *name, uint64_t timeout_ns,
+                   const struct client_options *options, struct client **ret_client)
+{
+    struct client_kept *kept = options->kept;
+    struct rpc *rpc = NULL;
+    int result = session_rpc(kept ? kept->session : 0, &rpc);
+    if (result < 0)
+        return result;
+    if (kept)
+        kept->session = rpc_identity(rpc)->session;
+    struct map_client *map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
+    map_client_set_name(map, name);
+    result = timeout_ns ? map_client_wait_newer(map, 0, env_now_ns() + timeout_ns) : 0;
+    if (result < 0)
+        return result;
+    *ret_client = client_new(rpc, map, options);
+    const struct map_view *view = map_client_view(map);
+    const struct map_volume *volume =
+        view ? map_view_volume(view, map_client_rights(map)->volume) : NULL;
+    if (volume && volume->id != 0 && (!kept || kept->root == 0))
+        client_set_root(*ret_client, volume->root);
+    return 0;
+}

@@ -1,0 +1,53 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_SESSION_SESSION_H
+#define CFS_SESSION_SESSION_H
+
+/* From the name of a cluster to a client of it. */
+
+#include "env/env.h"
+
+/* Run fn in a fiber of a new reactor, and free the reactor. Returns what fn returns, or the error
+ * with which the reactor failed. */
+must_check int session_run_on(struct reactor *reactor, const char *name,
+                              may_yield int (*fn)(void *context), void *context);
+
+struct demo;
+/* The addresses of the demo or the server in dir. dir NULL: the demo of this user, or else the
+ * server of this machine. ret_demo is set if it is a demo. -ENOENT: there is neither; other errors
+ * as demo_dir_load. */
+must_check int session_locate(const char *dir, struct demo *ret_demo, const char **ret_addresses,
+                              const char **ret_why);
+
+enum { SESSION_SEEDS_MAX = 32 };
+
+struct session_seeds {
+    struct net_addr addrs[SESSION_SEEDS_MAX];
+    uint32_t count;
+    const char *text; /* as given */
+};
+/* "HOST:PORT,NAME,https://HOST/PATH"; HOST is an address or a name. NAME alone has SRV records
+ * _claudefs._tcp. At the https address is a list of HOST:PORT. Looking them up may block, for
+ * SEEDS_PAGE_SECONDS at most. 0, or -EINVAL, and ret_why says what is wrong. */
+must_check int session_parse_seeds(const char *text, struct session_seeds *ret_seeds,
+                                   const char **ret_why);
+#define SESSION_SEEDS_FIX                                                                          \
+    "write HOST:PORT[,HOST:PORT...], a name with SRV records, or the https address of a list"
+
+struct client;
+struct client_options;
+struct rpc;
+/* For a client's connections from the running reactor, with the keys of this user. -ENOKEY: he has
+ * none. session 0: a new one. */
+must_check int session_rpc(uint64_t session, struct rpc **ret_rpc);
+/* A client of the cluster on the running reactor, connected: the map is there. name: for status,
+ * borrowed for as long as the client lives.
+ * -ERR_TIMED_OUT: no node answered within timeout_ns. With 0 it does not wait: requests do. */
+may_yield must_check int session_client(const struct session_seeds *seeds, const char *name,
+                                        uint64_t timeout_ns, const struct client_options *options,
+                                        struct client **ret_client);
+/* Why the cluster cannot be reached, after an error of session_client. A constant text. */
+const char *session_why(int result);
+/* Is the key to blame for that error? Then keys_advice says what to do. */
+bool session_lacks_key(int result);
+
+#endif
