@@ -15,6 +15,7 @@
 
 #include "base/assert.h"
 #include "base/list.h"
+#include "base/mem_thread.h"
 
 struct mem_heap {
     struct list blocks; /* tracked heaps only */
@@ -52,16 +53,34 @@ struct mem_heap *mem_heap_new(bool tracked)
     return heap;
 }
 
-void mem_heap_destroy(struct mem_heap *heap)
+static void blocks_free(struct mem_heap *heap)
 {
-    assert(heap != current);
     struct list *link;
     while ((link = list_pop_front(&heap->blocks)) != NULL) {
         struct header *header = list_entry(link, struct header, link);
         header->magic = 0;
         free((char *)(header + 1) - header->offset);
     }
+}
+
+void mem_heap_destroy(struct mem_heap *heap)
+{
+    assert(heap != current);
+    blocks_free(heap);
     free(heap);
+}
+
+void mem_thread_begin(void)
+{
+    assert(default_heap.allocs == 0);
+    list_init(&default_heap.blocks);
+    default_heap.tracked = true;
+}
+
+void mem_thread_end(void)
+{
+    assert(default_heap.tracked);
+    blocks_free(&default_heap);
 }
 
 struct mem_heap *mem_heap_set(struct mem_heap *heap)

@@ -4,8 +4,8 @@
 #include "session/text.h"
 #include "session/seeds.h"
 #include "session/session.h"
+#include "env/guest.h"
 #include "env/http.h"
-#include "env/linux.h"
 
 struct fetch {
     struct http_request request;
@@ -42,7 +42,7 @@ char *seeds_fetch(const char *url, const char **ret_why)
     fetch->request = (struct http_request){
         .method = "GET", .url = url, .headers = "", .room = text, .room_bytes = SEEDS_PAGE_MAX - 1};
     struct reactor *reactor;
-    int result = linux_reactor_new(&reactor);
+    int result = guest_reactor_new(&reactor);
     if (result == 0)
         result = session_run_on(reactor, "seeds", perform, fetch);
     const char *why = judge(url, result, &fetch->answer);

@@ -171,7 +171,7 @@ static void maybe_free(struct linux_conn *conn)
     mem_free(conn->wire.data);
     mem_free(conn->held.data);
     mem_free(conn->recv_buffer);
-    close(conn->fd);
+    linux_socket_close(conn->linux_reactor, conn->fd);
     mem_free(conn);
 }
 

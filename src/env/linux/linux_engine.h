@@ -66,6 +66,8 @@ struct linux_engine {
     int (*wait)(struct linux_reactor *reactor, bool sleeps, uint64_t deadline_ns);
     /* Requests that are under way are dropped. */
     void (*fini)(struct linux_reactor *reactor);
+    /* As guest_disown, for the descriptors of the engine. */
+    void (*disown)(struct linux_reactor *reactor);
 };
 
 /* Give the reactor its engine. 0 or -errno. */

@@ -341,6 +341,12 @@ static void epoll_fini(struct linux_reactor *reactor)
     epoll_free(reactor->epoll);
 }
 
+static void epoll_disown(struct linux_reactor *reactor)
+{
+    close(reactor->epoll->timer_fd);
+    close(reactor->epoll->fd);
+}
+
 static const struct linux_engine epoll_engine = {
     .poll = epoll_poll,
     .read = epoll_read,
@@ -353,6 +359,7 @@ static const struct linux_engine epoll_engine = {
     .writev_apart = epoll_writev_apart,
     .wait = epoll_turn,
     .fini = epoll_fini,
+    .disown = epoll_disown,
 };
 
 int linux_epoll_init(struct linux_reactor *reactor)

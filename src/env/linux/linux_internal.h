@@ -51,6 +51,9 @@ struct linux_reactor {
     bool arena_registered;   /* buffers of buf_arena_set can be used as registered ones */
     struct list free_disk_ops;
     struct list free_parts;
+    bool *dialed; /* by descriptor (G1 in linux_guest.c) */
+    size_t dialed_room;
+    bool hung_up;                 /* no connection is made any more */
     uint8_t record[RECORD_BYTES]; /* being put together, to be encrypted */
 };
 
@@ -63,6 +66,11 @@ static inline struct linux_reactor *linux_of(struct reactor *reactor)
 struct io_uring_sqe *linux_sqe(struct linux_reactor *linux_reactor, struct linux_op *op);
 /* A received buffer goes back to the kernel. */
 void linux_recv_give(struct linux_reactor *linux_reactor, uint16_t index);
+
+/* linux_guest.c. Note a socket that is about to connect; close any socket; close the noted ones. */
+void linux_socket_note(struct linux_reactor *linux_reactor, int fd);
+void linux_socket_close(struct linux_reactor *linux_reactor, int fd);
+void linux_sockets_close(struct linux_reactor *linux_reactor);
 
 /* linux_http.c */
 struct http *linux_http_new(void);
@@ -141,6 +149,10 @@ struct tls_step {
 };
 /* False: too many are under way. */
 must_check bool linux_tls_step(struct linux_reactor *linux_reactor, struct tls_step *step);
+/* Is a step under way? */
+bool linux_tls_is_busy(const struct linux_reactor *linux_reactor);
+/* As guest_disown, for the pipes to the thread of handshakes. */
+void linux_tls_disown(const struct linux_reactor *linux_reactor);
 
 /* linux_record.c. Begin: the handshake has left the secrets of both halves. */
 void linux_records_begin(struct linux_tls *tls);

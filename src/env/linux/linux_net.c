@@ -116,7 +116,7 @@ static int conn_start(struct reactor *reactor, int fd, const struct net_addr *pe
     *ret_conn = linux_conn_new(linux_of(reactor), fd, peer, same_host, ring, connects);
     if (*ret_conn)
         return 0;
-    close(fd);
+    linux_socket_close(linux_of(reactor), fd);
     return -ENOKEY;
 }
 
@@ -309,15 +309,16 @@ int linux_net_connect(struct reactor *reactor, const struct net_addr *addr, uint
 {
     union sockaddr_any sockaddr;
     socklen_t bytes = to_sockaddr(addr, &sockaddr);
-    int fd = socket_open(&sockaddr);
+    int fd = linux_of(reactor)->hung_up ? -ENETUNREACH : socket_open(&sockaddr);
     if (fd < 0)
         return fd;
+    linux_socket_note(linux_of(reactor), fd);
     socket_tune(fd);
     int result = connect_wait(linux_of(reactor), fd, &sockaddr, bytes, deadline_ns);
     if (result == 0 && met_itself(fd, addr))
         result = -ECONNREFUSED;
     if (result < 0) {
-        close(fd);
+        linux_socket_close(linux_of(reactor), fd);
         return connect_error(result);
     }
     result = conn_start(reactor, fd, addr, linux_of(reactor)->keys, true, ret_conn);

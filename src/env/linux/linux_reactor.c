@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "env/guest.h"
 
 #define ENGINE_VARIABLE "CLAUDEFS_ENGINE"
 
@@ -168,7 +169,6 @@ static int any_engine_init(struct linux_reactor *linux_reactor)
 
 static int reactor_new(int (*engine_init)(struct linux_reactor *), struct reactor **ret_reactor)
 {
-    descriptors_raise();
     struct linux_reactor *linux_reactor = mem_zalloc(sizeof *linux_reactor);
     int result = engine_init(linux_reactor);
     if (result < 0) {
@@ -185,13 +185,20 @@ static int reactor_new(int (*engine_init)(struct linux_reactor *), struct reacto
     return 0;
 }
 
+int guest_reactor_new(struct reactor **ret_reactor)
+{
+    return reactor_new(any_engine_init, ret_reactor);
+}
+
 int linux_reactor_new(struct reactor **ret_reactor)
 {
+    descriptors_raise();
     return reactor_new(any_engine_init, ret_reactor);
 }
 
 int linux_reactor_new_uring(struct reactor **ret_reactor)
 {
+    descriptors_raise();
     return reactor_new(linux_uring_init, ret_reactor);
 }
 
@@ -228,6 +235,8 @@ void linux_reactor_free(struct reactor *reactor)
     struct linux_reactor *linux_reactor = linux_of(reactor);
     linux_reactor->engine->fini(linux_reactor);
     linux_keys_free(linux_reactor);
+    linux_sockets_close(linux_reactor);
+    mem_free(linux_reactor->dialed);
     linux_disk_requests_free(linux_reactor);
     linux_parts_free(linux_reactor);
     mem_free(reactor->timers);

@@ -285,6 +285,25 @@ bool linux_tls_step(struct linux_reactor *linux_reactor, struct tls_step *step)
     return true;
 }
 
+bool linux_tls_is_busy(const struct linux_reactor *linux_reactor)
+{
+    for (const struct linux_ring *ring = linux_reactor->keys; ring; ring = ring->before) {
+        if (ring->under_way > 0)
+            return true;
+    }
+    return false;
+}
+
+void linux_tls_disown(const struct linux_reactor *linux_reactor)
+{
+    for (const struct linux_ring *ring = linux_reactor->keys; ring; ring = ring->before) {
+        for (uint32_t i = 0; i < 2; i++) {
+            close(ring->to_thread[i]);
+            close(ring->to_reactor[i]);
+        }
+    }
+}
+
 static void ring_free(struct linux_ring *ring)
 {
     if (ring->thread) {

@@ -14,6 +14,7 @@
 #include "env/linux/linux_internal.h"
 
 #include <sys/mman.h>
+#include <unistd.h>
 
 enum {
     RING_ENTRIES = 1024,
@@ -201,6 +202,11 @@ static void ring_fini(struct linux_reactor *reactor)
         munmap(reactor->recv_ring, RECV_MEMORY_BYTES);
 }
 
+static void ring_disown(struct linux_reactor *reactor)
+{
+    close(reactor->ring.ring_fd);
+}
+
 static const struct linux_engine ring_engine = {
     .poll = ring_poll,
     .read = ring_read,
@@ -213,6 +219,7 @@ static const struct linux_engine ring_engine = {
     .writev_apart = ring_writev_apart,
     .wait = ring_wait,
     .fini = ring_fini,
+    .disown = ring_disown,
 };
 
 int linux_uring_init(struct linux_reactor *reactor)
