@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_CLIENT_CLIENT_POSIX_H
+#define CFS_CLIENT_CLIENT_POSIX_H
+
+/* For adapters without a kernel in front of them: the rules of POSIX about paths and opens that
+ * the kernel applies for a mount. Servers judge the permissions, so cred->checked is false. Paths
+ * begin at client_root. All functions have the errors of client_walk, too. */
+
+#include "client/client.h"
+
+/* As client_walk. An empty path is -ENOENT; one that ends with a slash must lead to a directory. */
+may_yield must_check int client_find(struct client *client, const struct client_cred *cred,
+                                     const char *path, bool follow, struct wire_attr *ret_attr);
+
+/* What is to happen to the last name of a path. */
+enum client_aim { CLIENT_MAKE, CLIENT_MAKE_DIR, CLIENT_UNLINK, CLIENT_RMDIR, CLIENT_RENAME };
+/* The place of that name; it points into path. If the path ends in ".", ".." or a slash that does
+ * not suit the aim, the error is the one that Linux gives: -EEXIST, -ENOENT, -EISDIR, -ENOTDIR,
+ * -EINVAL, -ENOTEMPTY or -EBUSY. */
+may_yield must_check int client_find_place(struct client *client, const struct client_cred *cred,
+                                           const char *path, enum client_aim aim,
+                                           struct client_place *ret_place);
+/* rename(2). flags and errors as client_rename. */
+may_yield must_check int client_rename_paths(struct client *client, const struct client_cred *cred,
+                                             const char *from, const char *to, uint32_t flags);
+
+/* open(2) of a regular file or a directory. These flags count: the access mode, O_CREAT, O_EXCL,
+ * O_TRUNC, O_APPEND, O_DIRECTORY, O_NOFOLLOW, O_NOATIME. -EACCES, -EPERM, -EROFS, -EEXIST, -EISDIR,
+ * -ENOTDIR, -ELOOP, -EINVAL (flags that contradict each other), -ENXIO (another kind of file). */
+may_yield must_check int client_open_path(struct client *client, const struct client_cred *cred,
+                                          const char *path, int flags, uint32_t mode,
+                                          struct client_file **ret_file);
+/* Call before the bytes of a file change: it loses its capabilities, and unless cred is root's, its
+ * set-id bits. Asks nobody if it has neither. Errors as client_setattr. */
+may_yield must_check int client_disarm(struct client *client, const struct client_cred *cred,
+                                       const struct wire_attr *attr);
+/* ftruncate(2) of a file that is open for writing: its mode is not judged again. */
+may_yield must_check int client_truncate(struct client_file *file, const struct client_cred *cred,
+                                         uint64_t size);
+/* As client_listxattr, but only root sees the names trusted.*. */
+may_yield must_check int client_list_visible(struct client *client, const struct client_cred *cred,
+                                             uint64_t ino, struct client_bytes *names);
+
+#endif
