@@ -38,9 +38,10 @@ inc = include_directories('src', 'include')
 
 # One static library per layer, in the order of src/layers.txt: each may use only those above it here.
 foreach layer : ['base', 'format', 'pack', 'env', 'object', 'net', 'store', 'raft', 'map', 'group', 'data', 'meta', 'backup',
-                 'client', 'session', 'node', 'front/fuse', 'front/http', 'cmd']
+                 'client', 'session', 'lib', 'node', 'front/fuse', 'front/http', 'cmd']
   subdir('src' / layer)
 endforeach
+subdir('docs/man3')
 subdir('bench')
 subdir('dist')
 install_man('docs/man/claudefs.1', 'docs/man/claudefsd.8', 'docs/man/mount.claudefs.8',
@@ -50,3 +51,4 @@ subdir('test/crash')
 subdir('test/twin')
 subdir('test/s3')
 subdir('test/fuzz')
+subdir('test/library')
