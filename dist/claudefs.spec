@@ -38,15 +38,29 @@ Requires:       %{name}-common = %{version}-%{release}
 The server claudefsd and its systemd service. No server runs before
 "claudefs init" or "claudefs join".
 
+%package -n libclaudefs
+Summary:        Distributed POSIX file system: shared library
+Recommends:     libcurl
+
+%description -n libclaudefs
+The library by which programs use a cluster without a mount.
+
+%package -n libclaudefs-devel
+Summary:        Distributed POSIX file system: development files
+Requires:       libclaudefs%{?_isa} = %{version}-%{release}
+
+%description -n libclaudefs-devel
+The header, the man pages and the examples of libclaudefs.
+
 %prep
 %setup -q
 
-# Only the programs: the tests need root, FUSE and an hour.
+# Only the programs and the library: the tests need root, FUSE and an hour.
 %build
 %set_build_flags
-meson setup build --buildtype=plain --prefix=%{_prefix} --sbindir=%{_sbindir} \
+meson setup build --buildtype=plain --prefix=%{_prefix} --sbindir=%{_sbindir} --libdir=%{_libdir} \
     -Dwerror=false -Db_pie=true -Dmount_helper_dir=%{_sbindir}
-ninja -C build %{?_smp_mflags} src/cmd/claudefs src/cmd/claudefsd
+ninja -C build %{?_smp_mflags} src/cmd/claudefs src/cmd/claudefsd libclaudefs
 
 %install
 meson install -C build --no-rebuild --destdir %{buildroot}
@@ -76,3 +90,14 @@ fi
 %{_prefix}/lib/systemd/system/claudefsd@.service
 %{_prefix}/lib/sysusers.d/claudefs.conf
 %{_mandir}/man8/claudefsd.8*
+
+%files -n libclaudefs
+%license LICENSE
+%{_libdir}/libclaudefs.so.0*
+
+%files -n libclaudefs-devel
+%doc examples
+%{_includedir}/claudefs.h
+%{_libdir}/libclaudefs.so
+%{_libdir}/pkgconfig/claudefs.pc
+%{_mandir}/man3/*
