@@ -15,6 +15,9 @@ may_yield void guest_hang_up(void);
 /* Wait until no other thread works for this reactor. Until the caller yields, none will: so none
  * holds a lock of OpenSSL, and the process may fork. */
 may_yield void guest_await_helpers(void);
+/* Call after linux_reactor_free. OpenSSL forgets the calling thread now, and not at its end. It
+ * takes a lock for that, which the child of a fork must not find taken. */
+void guest_thread_end(void);
 /* In the child of a fork: close its copies of the reactor's descriptors. The parent's connections
  * are not disturbed. The reactor's thread stood still during the fork. Async-signal-safe. */
 void guest_disown(struct reactor *reactor);

@@ -311,6 +311,7 @@ static void *thread_main(void *arg)
     fs->reactor = reactor; /* B5: only the child of a fork reads it */
     if (result == 0)
         result = session_run_on(reactor, "lib", main_fiber, &start);
+    guest_thread_end(); /* B5 */
     lib_lock();
     fs->reactor = NULL;
     fs->result = result;

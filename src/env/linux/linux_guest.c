@@ -71,6 +71,11 @@ void guest_await_helpers(void)
         fiber_sleep(LOOK_NS);
 }
 
+void guest_thread_end(void)
+{
+    OPENSSL_thread_stop();
+}
+
 void guest_disown(struct reactor *reactor)
 {
     struct linux_reactor *linux_reactor = linux_of(reactor);
