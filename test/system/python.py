@@ -1,0 +1,130 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""`import claudefs` beside a mount: files, NumPy, forked workers, and fsspec.
+
+The checks run in Debian's Python, which has Debian's NumPy and fsspec. This file is their program, too.
+"""
+import errno
+import multiprocessing
+import os
+import pickle
+import sys
+
+import cluster
+from cluster import BUILD, ROOT, check, run
+
+PYTHON = "/usr/bin/python3"
+
+
+def raises(kind, call, *arguments, **options):
+    try:
+        call(*arguments, **options)
+    except kind as error:
+        return error
+    raise cluster.Failure(f"{call.__name__}{arguments} raises no {kind.__name__}")
+
+
+def files(fs, mnt):
+    with fs.open("/notes", "w", encoding="utf-8") as file:
+        file.write("één\n")
+    with open(mnt + "/notes", "a", encoding="utf-8") as file:
+        file.write("two\n")
+    with fs.open("/notes", "a+", encoding="utf-8") as file:
+        file.write("three\n")
+        file.seek(0)
+        check(file.readlines() == ["één\n", "two\n", "three\n"], "both sides have appended")
+    fs.chmod("/notes", 0o604)
+    ours, kernels = fs.stat("/notes"), os.stat(mnt + "/notes")
+    for field in ("st_ino", "st_size", "st_mode", "st_uid", "st_nlink", "st_mtime_ns", "st_ctime_ns"):
+        check(getattr(ours, field) == getattr(kernels, field), f"{field}: {ours} and {kernels}")
+    fs.symlink("notes", b"/\xff")
+    check(sorted(fs.listdir()) == sorted(os.listdir(mnt)) and fs.readlink("/\udcff") == "notes", "a name of any bytes")
+    check(raises(FileNotFoundError, fs.open, "/absent").filename == "/absent", "the error names the file")
+    raises(FileExistsError, fs.open, "/notes", "x")
+    raises(IsADirectoryError, fs.open, "/")
+    raises(ValueError, fs.open, "/notes", "rw")
+    raises(ValueError, fs.unlink, "/notes\0x")
+    raises(OSError, fs.copyfile, "/notes", b"/\xff")
+    with fs.open("/notes", "r+b", 0) as file:
+        raises(OverflowError, file.pwrite, b"x", 1 << 64)
+        raises(TypeError, file.pread_into, b"constant", 0)
+        check(file.truncate(2) == 2 and file.read() == "é".encode(), "what is left")
+    raises(ValueError, file.seek, 0)
+
+
+def arrays(fs, mnt):
+    import numpy
+    import tracemalloc
+    wrote = numpy.arange(1500 * 1024, dtype=numpy.float32).reshape(1500, 1024)
+    got = numpy.zeros_like(wrote)
+    with fs.open("/array", "w+b", 0) as file:
+        tracemalloc.start()
+        check(file.write(wrote) == file.pread_into(got, 0) == wrote.nbytes, "the whole array")
+        check(tracemalloc.get_traced_memory()[1] < wrote.nbytes / 20, "Python makes no copy")
+        tracemalloc.stop()
+        raises(TypeError, file.pread_into, got[:, ::2], 0)
+    check((got == wrote).all() and (numpy.fromfile(mnt + "/array", numpy.float32) == wrote.ravel()).all(), "its numbers")
+
+
+def workers(fs, mnt):
+    """As PyTorch's DataLoader: forked workers use the connection of their parent."""
+    def work(number):
+        with fs.open(f"/worker-{number}", "w") as file:
+            file.write(str(fs.stat("/array").st_size))
+    processes = [multiprocessing.get_context("fork").Process(target=work, args=(number,)) for number in range(3)]
+    for process in processes:
+        process.start()
+    for number, process in enumerate(processes):
+        process.join()
+        with open(f"{mnt}/worker-{number}") as file:
+            check(process.exitcode == 0 and file.read() == "6144000", f"worker {number}")
+
+
+def spec(address, mnt):
+    import claudefs.spec  # noqa: F401
+    import fsspec
+    url = f"claudefs://{address}/tree"
+    with fsspec.open(url + "/a/b.csv.gz", "wt", compression="infer") as file:
+        file.write("x,y\n")
+    check(run("zcat", mnt + "/tree/a/b.csv.gz") == "x,y\n", "the mount has the file")
+    fs, path = fsspec.core.url_to_fs(url)
+    fs = pickle.loads(pickle.dumps(fs))
+    fs.pipe_file(path + "/digits", b"0123456789")
+    check([fs.cat_file(url + "/digits", *ends) for ends in ((2, 4), (-3, None), (20, 30))] == [b"23", b"789", b""], "ranges")
+    fs.copy("/tree/digits", "/tree/a/copy")
+    fs.mv("/tree/a", "/tree/c")
+    check(fs.find(path) == ["/tree/c/b.csv.gz", "/tree/c/copy", "/tree/digits"], f"find: {fs.find(path)}")
+    check(fs.glob("/tree/*/c*") == ["/tree/c/copy"] and fs.cat("/tree/c/copy") == b"0123456789", "glob, and the copy")
+    store = fs.get_mapper(path + "/zarr")
+    store["0/1"] = b"chunk"
+    check(dict(store) == {"0/1": b"chunk"} and "0/2" not in store, "a mapper, as Zarr uses it")
+    fs.pipe_file("/tree/c/stays", b"")
+    os.symlink("../c", mnt + "/tree/zarr/link")
+    raises(IsADirectoryError, fs.rm, "/tree/zarr")
+    fs.rm("/tree/zarr", recursive=True)
+    check(fs.ls(path, detail=False) == ["/tree/c", "/tree/digits"] and fs.exists("/tree/c/stays"), "rm follows no link")
+
+
+def inside(folder, address, mnt):
+    import claudefs
+    with claudefs.connect(folder) as fs:
+        for step in (files, arrays, workers):
+            step(fs, mnt)
+    raises(ValueError, fs.stat, "/")
+    error = raises(OSError, claudefs.connect, address, key="/dev/null")
+    check(error.errno == errno.ENOKEY and "no key" in error.strerror, f"a stranger hears: {error}")
+    spec(address, mnt)
+
+
+def test():
+    if len(sys.argv) > 1:
+        return inside(*sys.argv[1:])
+    if not os.path.exists(PYTHON) or run(PYTHON, "-c", "import fsspec, numpy; print(1)", ok=None) != "1\n":
+        print("no python3-fsspec and python3-numpy here (./dev deps): skipped")
+        sys.exit(cluster.SKIPPED)
+    demo = cluster.Cluster(nodes=1, copies=1)
+    env = {**os.environ, "PYTHONPATH": ROOT + "/python", "LD_LIBRARY_PATH": BUILD + "/src/lib"}
+    run(PYTHON, "-B", os.path.abspath(__file__), demo.dir, demo.status()["nodes"][0]["addr"], demo.mnt, env=env)
+
+
+cluster.main(test)
