@@ -53,6 +53,8 @@ void case_threads(void)
     uint32_t numbers[THREADS], next[THREADS] = {0}, record[2];
     shared = OK(cfs_open(fs, "shared", O_RDWR | O_CREAT, 0644));
     journal = OK(cfs_open(fs, "journal", O_RDWR | O_CREAT | O_APPEND, 0644));
+    /* It has its size from the start: a mount that writes may miss growth (docs/limits.md). */
+    OK(cfs_ftruncate(fs, shared, THREADS * PART));
     shared_mounted = OK(open("shared", O_RDWR));
     journal_mounted = OK(open("journal", O_WRONLY | O_APPEND));
     for (uint32_t i = 0; i < THREADS; i++) {
