@@ -155,6 +155,10 @@ static const struct command_option info_options[] = {
 };
 static const struct command_option recursive_options[] = {
     {"recursive", 'r', NULL, "directories with all they hold"}, SESSION_OPTIONS, OPTIONS_END};
+static const struct command_option volume_remove_options[] = {
+    {"recursive", 'r', NULL, "with all its files, also immutable ones; not with volumes in it"},
+    SESSION_OPTIONS,
+    OPTIONS_END};
 static const struct command_option import_options[] = {
     {"jobs", 'j', "N", "files, or pieces of large files, at the same time (default 16)"},
     {"delete", 0, NULL, "remove from PATH what the source does not have"},
@@ -486,11 +490,10 @@ static const struct command commands[] = {
      "are "
      "kept once.",
      "claudefs volume ls", status_options, 0, 0, command_volume_list},
-    {"volume rm", "PATH", "Remove a volume, which must be empty",
-     "Remove its files first, and then its snapshots, also those that its schedule or a restore "
-     "has\n"
-     "taken. A snapshot from which a clone was made goes after the clone.",
-     "claudefs volume rm /home", session_options, 1, 1, command_volume_remove},
+    {"volume rm", "PATH", "Remove a volume",
+     "It must be empty, or you say --recursive. Remove its snapshots first, also those that its\n"
+     "schedule or a restore has taken. A snapshot that a clone began with goes after the clone.",
+     "claudefs volume rm /home", volume_remove_options, 1, 1, command_volume_remove},
     {"quota ls", "PATH", "Show what everybody has in a volume, and may have",
      PATH_MEANS
      "\n"
@@ -543,7 +546,7 @@ static const struct command commands[] = {
      "synced (msync) may be missing.",
      "claudefs snapshot create /home monday", session_options, 2, 2, command_snapshot_create},
     {"snapshot ls", "PATH", "Show the snapshots of a volume", NULL, "claudefs snapshot ls /home",
-     session_options, 1, 1, command_snapshot_list},
+     status_options, 1, 1, command_snapshot_list},
     {"snapshot diff", "PATH NAME [LATER]", "Show what has changed since a snapshot",
      "Up to a later snapshot, or now. The lines begin with + for a new path, - for one that has\n"
      "gone, R for one that was moved, and M where bytes or attributes are others. It takes as "

@@ -138,6 +138,30 @@ int file_remove_tree(struct file_job *job, const struct client_place *place, con
     return result < 0 ? file_failed(job, "remove", path, result) : EX_OK;
 }
 
+int file_remove_below(struct file_job *job, const char *path, uint64_t ino)
+{
+    struct file_names list;
+    int exit_code = EX_OK;
+    int result = file_list(job, ino, &list);
+    if (result < 0)
+        return file_failed(job, "list", path, result);
+    for (uint32_t i = 0; i < list.count && exit_code == EX_OK; i++) {
+        const char *name = list.names[i];
+        const struct client_place place = {ino, slice_of(name, strlen(name))};
+        struct wire_attr attr;
+        bool is_dir = false;
+        result = rm_forced(job, ino, name, &is_dir, &attr);
+        if (result == 0 && is_dir && file_begins_volume(job, attr.ino))
+            result = -EBUSY;
+        if (result < 0)
+            exit_code = file_failed(job, "remove", file_join(path, name), result);
+        else if (is_dir)
+            exit_code = file_remove_tree(job, &place, file_join(path, name), attr.ino, true);
+    }
+    file_names_fini(&list);
+    return exit_code;
+}
+
 static may_yield int rm_one(struct file_job *job, const char *path)
 {
     uint64_t dir;

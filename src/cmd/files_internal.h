@@ -70,6 +70,10 @@ bool file_begins_volume(const struct file_job *job, uint64_t ino);
 may_yield int file_remove_tree(struct file_job *job, const struct client_place *place,
                                const char *path, uint64_t ino, bool forces);
 
+/* Remove all that the directory ino holds, also what is immutable, but no volume. An exit code,
+ * after a report. */
+may_yield int file_remove_below(struct file_job *job, const char *path, uint64_t ino);
+
 /* The attributes of a local file. */
 struct stat;
 struct wire_attr file_attr_of(const struct stat *status);

@@ -3,6 +3,7 @@
 #include "cmd/snapshot_admin.h"
 
 #include <errno.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 #include <sysexits.h>
@@ -143,6 +144,29 @@ static may_yield void tell_unfinished(struct file_job *job)
     file_names_fini(&names);
 }
 
+/* A snapshot that has gone since the listing is left out. */
+static may_yield int list_json(struct file_job *job, uint64_t dir, const struct file_names *names)
+{
+    json_t *list = json_array();
+    for (uint32_t i = 0; i < names->count; i++) {
+        const char *name = names->names[i];
+        struct wire_attr attr;
+        int result =
+            client_lookup(job->client, &job->cred, dir, slice_of(name, strlen(name)), &attr);
+        if (result == -ENOENT)
+            continue;
+        if (result < 0) {
+            json_decref(list);
+            return snapshot_failed(job, "cannot list snapshots", file_first_path(job), result);
+        }
+        json_array_append_new(list,
+                              json_pack("{s:o, s:I}", "name", report_json_text(name), "taken_s",
+                                        (json_int_t)file_time_split(attr.btime).tv_sec));
+    }
+    report_json(json_pack("{s:o}", "snapshots", list));
+    return EX_OK;
+}
+
 static may_yield int act_list(struct file_job *job)
 {
     const char *path = file_first_path(job), *list = file_join(path, META_SNAPSHOTS_NAME);
@@ -158,6 +182,11 @@ static may_yield int act_list(struct file_job *job)
         result = file_list(job, dir.ino, &names);
     if (result < 0)
         return file_failed(job, "list", list, result);
+    if (command_flag(job->line, "json")) {
+        const int exit_code = list_json(job, dir.ino, &names);
+        file_names_fini(&names);
+        return exit_code;
+    }
     if (names.count > 0)
         printf("TAKEN                NAME\n");
     for (uint32_t i = 0; i < names.count; i++) {

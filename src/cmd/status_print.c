@@ -308,11 +308,12 @@ static json_t *json_targets(const struct status_view *view, uint32_t host)
         if (target->host != host)
             continue;
         json_array_append_new(
-            list, json_pack("{s:i, s:s, s:s, s:s, s:o, s:o, s:i, s:i, s:o, s:s?}", "id",
+            list, json_pack("{s:i, s:s, s:s, s:s, s:o, s:o, s:o, s:i, s:i, s:o, s:s?}", "id",
                             (int)target->id, "addr", target->addr, "state", target->state, "class",
                             target->dense ? "dense" : "fast", "used_bytes",
                             json_u64(target->reply.used_bytes), "size_bytes",
-                            json_u64(target->reply.size_bytes), "groups", (int)target->groups,
+                            json_u64(target->reply.size_bytes), "free_bytes",
+                            json_u64(target->reply.free_bytes), "groups", (int)target->groups,
                             "primaries", (int)target->primaries, "device",
                             json_device(&target->reply), "page", status_page_url(&target->reply)));
     }

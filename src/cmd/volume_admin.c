@@ -398,6 +398,22 @@ int command_volume_list(const struct command_line *line)
 
 /* ---- remove ---------------------------------------------------------------------------------- */
 
+/* -EBUSY: the volume at path has snapshots. */
+static may_yield int check_no_snapshots(struct file_job *job, const char *path)
+{
+    struct file_names names;
+    struct wire_attr dir;
+    int result =
+        client_walk(job->client, &job->cred, file_join(path, META_SNAPSHOTS_NAME), true, &dir);
+    if (result == 0)
+        result = file_list(job, dir.ino, &names);
+    if (result < 0)
+        return result;
+    result = names.count > 0 ? -EBUSY : 0;
+    file_names_fini(&names);
+    return result;
+}
+
 static may_yield int act_remove(struct file_job *job)
 {
     const char *path = file_first_path(job);
@@ -412,6 +428,15 @@ static may_yield int act_remove(struct file_job *job)
         return not_a_volume("cannot remove the volume", file_shown(job, path));
     if (result == 0)
         result = client_set_volume(job->client, &job->cred, attr.ino, false);
+    /* Files go only after the server has accepted the caller, and if the volume can go, too. */
+    if (result == -ENOTEMPTY && command_flag(job->line, "recursive")) {
+        result = check_no_snapshots(job, path);
+        const int exit_code = result == 0 ? file_remove_below(job, path, attr.ino) : EX_OK;
+        if (exit_code != EX_OK)
+            return exit_code;
+        if (result == 0)
+            result = client_set_volume(job->client, &job->cred, attr.ino, false);
+    }
     if (result == 0)
         result =
             map_client_remove_volume(client_map(job->client), id, env_now_ns() + ORDER_TIMEOUT_NS);
@@ -419,7 +444,7 @@ static may_yield int act_remove(struct file_job *job)
         result = client_rmdir(job->client, &job->cred, place.dir, place.name);
     if (result < 0)
         return failed(job, "cannot remove the volume", path, result,
-                      result == -ENOTEMPTY ? "remove its files first"
+                      result == -ENOTEMPTY ? "remove its files first, or add --recursive"
                       : result == -EBUSY   ? "claudefs snapshot ls shows them; remove them first"
                                            : NULL);
     printf("%s: removed\n", file_shown(job, path));
