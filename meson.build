@@ -42,6 +42,7 @@ foreach layer : ['base', 'format', 'pack', 'env', 'object', 'net', 'store', 'raf
   subdir('src' / layer)
 endforeach
 subdir('docs/man3')
+subdir('csi')
 subdir('bench')
 subdir('dist')
 install_man('docs/man/claudefs.1', 'docs/man/claudefsd.8', 'docs/man/mount.claudefs.8',

@@ -30,6 +30,14 @@ Requires:       fuse3
 %description client
 This package lets mount(8), /etc/fstab and ordinary users mount a cluster.
 
+%package csi
+Summary:        Distributed POSIX file system: CSI plugin
+Requires:       %{name}-common = %{version}-%{release}
+Requires:       python3 >= 3.9, python3-grpcio, python3-protobuf, protobuf-compiler, util-linux
+
+%description csi
+The plugin that gives volumes to Kubernetes, for its container image.
+
 %package server
 Summary:        Distributed POSIX file system: server
 Requires:       %{name}-common = %{version}-%{release}
@@ -84,6 +92,10 @@ fi
 %files client
 %{_sbindir}/mount.*
 %{_mandir}/man8/mount.*
+
+%files csi
+%doc dist/kubernetes docs/kubernetes.md
+%{_datadir}/claudefs/csi
 
 %files server
 %{_sbindir}/claudefsd
