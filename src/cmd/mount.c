@@ -93,25 +93,32 @@ static int spawn(const struct mount_start *start, struct process_ready *ready)
     return result == -ESRCH ? 0 : result; /* an early end shows on the pipe */
 }
 
+static int parse_options(const char *list, const char *path, struct mount_options *ret_options)
+{
+    const char *why;
+    if (mount_options_parse(list, ret_options, &why) == 0)
+        return EX_OK;
+    return report_error(EX_USAGE, &(struct report){.what = "cannot mount",
+                                                   .where = path,
+                                                   .why = why,
+                                                   .fix = "claudefs mount --help lists them"});
+}
+
 int mount_start(const struct mount_start *given)
 {
     struct mount_start start = *given;
     struct mount_options options;
     struct process_ready ready;
     char text[256];
-    const char *why;
-    int result = mount_options_parse(start.options, &options, &why);
-    if (result < 0)
-        return report_error(EX_USAGE, &(struct report){.what = "cannot mount",
-                                                       .where = start.path,
-                                                       .why = why,
-                                                       .fix = "claudefs mount --help lists them"});
-    if (!start.log_path)
-        start.log_path = options.log_path;
-    int exit_code = make_way(start.path);
+    int exit_code = parse_options(start.options, start.path, &options);
     if (exit_code != EX_OK)
         return exit_code;
-    result = spawn(&start, &ready);
+    if (!start.log_path)
+        start.log_path = options.log_path;
+    exit_code = make_way(start.path);
+    if (exit_code != EX_OK)
+        return exit_code;
+    int result = spawn(&start, &ready);
     if (result < 0)
         return not_mounted(&start, strerror(-result));
     if (!process_ready_wait(&ready, READY_TIMEOUT_MS, text, sizeof text))
@@ -173,7 +180,10 @@ int command_mount(const struct command_line *line)
         const char *keeper = command_value(line, "keeper");
         if (keeper)
             return keeper_parse(keeper, &serve.fds) == 0 ? mount_serve(&serve) : EX_USAGE;
-        int exit_code = make_way(path);
+        struct mount_options options;
+        int exit_code = parse_options(serve.options, path, &options);
+        if (exit_code == EX_OK)
+            exit_code = make_way(path);
         return exit_code == EX_OK ? keeper_run(&serve) : exit_code;
     }
     const struct mount_start start = {
