@@ -28,10 +28,13 @@ A clone of a volume begins with a snapshot that is born deleted. By C3 it goes w
 import logging
 import os
 import tempfile
+import time
 
 from claims import WAIT_S, Claims
 from protocol import Code, Refusal
 from records import Record, Records, new_id
+
+BUSY_PAUSES_S = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2)
 
 
 def key_name(volume):
@@ -87,6 +90,14 @@ class Inventory:
         """When each snapshot of the volume was taken, by its name."""
         rows = self.claudefs.json("snapshot", "ls", self.path(volume_id))["snapshots"]
         return {row["name"]: row["taken_s"] for row in rows}
+
+    def _when_free(self, *words):
+        """A removal. For a moment, a server may still know a clone or snapshot that has just gone, and says EBUSY."""
+        for pause_s in BUSY_PAUSES_S:
+            if self.claudefs(*words, ok=(0, os.EX_NOINPUT, os.EX_IOERR), limit_s=None).code != os.EX_IOERR:
+                return
+            time.sleep(pause_s)
+        self.claudefs(*words, ok=(0, os.EX_NOINPUT), limit_s=None)  # a volume takes as long as its files do
 
     def _prepare(self):
         with self.claims.hold("the folders", WAIT_S):
@@ -173,9 +184,8 @@ class Inventory:
         if self.claudefs("stat", path, ok=(0, os.EX_NOINPUT)).code != 0:
             return
         if path in self._volumes():
-            self.claudefs("volume", "rm", "--recursive", path, limit_s=None)  # as long as its files take
-        else:
-            self.claudefs("rm", "--recursive", path)  # a killed command has left the bare directory
+            self._when_free("volume", "rm", "--recursive", path)
+        self.claudefs("rm", "--recursive", path, ok=(0, os.EX_NOINPUT))  # a killed command leaves a bare directory
 
     # ---- snapshots
 
@@ -213,7 +223,7 @@ class Inventory:
         if record.kind == "volume":
             self._remove_volume(record)
         else:
-            self.claudefs("snapshot", "rm", self.path(record.parent), record.id, ok=(0, os.EX_NOINPUT))
+            self._when_free("snapshot", "rm", self.path(record.parent), record.id)
         self.records.remove(record)
 
     def sweep(self, own_id):

@@ -82,6 +82,13 @@ class Volume:
         while self.is_at(path):  # N4; each round removes one mount, or fails
             self.host.unmount(path)
 
+    def clear(self, staging):
+        """Leave nothing of the volume on the node."""
+        self.unmount(staging)
+        self.host.stop_mount(self.name, self.folder)
+        with contextlib.suppress(FileNotFoundError):
+            shutil.rmtree(self.host.file(self.folder))
+
     def require_free(self, path):
         mount = self.host.mount_at(path)
         if mount and mount.source != self.name:
@@ -152,7 +159,12 @@ class Node:
                 raise Refusal(Code.ALREADY_EXISTS if before["path"] == stage["path"] else Code.FAILED_PRECONDITION,
                               f"{volume.id} is staged at {before['path']} with the options {before['options']}")
             volume.require_free(stage["path"])
-            self._mount(volume, stage)
+            try:
+                self._mount(volume, stage)
+            except Refusal:
+                if not before:  # kubelet does not unstage after a refusal, and the key would stay
+                    volume.clear(stage["path"])
+                raise
 
     def NodeUnstageVolume(self, request):
         require(request, "volume_id", "staging_target_path")
@@ -163,10 +175,7 @@ class Node:
                 return
             for target in volume.targets():
                 raise Refusal(Code.FAILED_PRECONDITION, f"{volume.id} is still published at {target['path']}")
-            volume.unmount(path)
-            self.host.stop_mount(volume.name, volume.folder)
-            with contextlib.suppress(FileNotFoundError):
-                shutil.rmtree(self.host.file(volume.folder))
+            volume.clear(path)
 
     # ---- publishing
 

@@ -305,6 +305,7 @@ def pods(w):
     node("NodePublishVolume", "FAILED_PRECONDITION", "not staged", **w.publish(w.one, "a"))
     for flag, code in (("key=/etc/other", "FAILED_PRECONDITION"), ("nonsense", "INVALID_ARGUMENT")):
         node("NodeStageVolume", code, flag[:3], **w.stage(w.one, volume_capability=capability(mount_flags=[flag])))
+    check(not os.path.exists(f"/run/claudefs-csi/{w.one}"), "a refused mount leaves no key on the node")
     a = w.start_pod(w.one, "a", volume_capability=capability(volume_mount_group="2000"))
     b = w.start_pod(w.one, "b", readonly=True)
     check(len(w.mounts()) == 3, f"repeated calls add no mounts: {w.mounts()}")
@@ -378,8 +379,13 @@ def plugin_dies(w):
             w.node.start()
             w.start_pod(w.one, "b", readonly=True)
             check(processes(a) == before and len(w.mounts()) == 3, "the next plugin leaves the mounts alone")
-            os.kill(before[0], signal.SIGKILL)  # its successor needs the key, and no plugin
+            os.kill(before[0], signal.SIGKILL)  # its successor reads the key again
             goes_on()
+            if SYSTEMD:  # as docs/kubernetes.md says for an upgrade
+                daemon = processes(a)[0]
+                run("systemctl", "kill", "--kill-whom=main", "-s", "USR2", "claudefs-csi-*")
+                wait_for(lambda: start_ticks(daemon) is None, 60, "the next daemon")
+                goes_on()
         finally:
             stop.set()
         writing.result()
@@ -437,6 +443,20 @@ def snapshots(w):
         check(len(w.controller("ListSnapshots", **fields).entries) == count, f"{count} snapshots for {fields}")
 
 
+def static_volume(w):
+    """As docs/kubernetes.md says."""
+    w.claudefs("volume", "create", "/archive")
+    write(f"{w.cluster.mnt}/archive/old", "kept")
+    w.claudefs("key", "add", "archive", f"{w.top}/keys/archive.key", "--volume", "/archive")
+    reader = capability("MULTI_NODE_READER_ONLY")
+    w.node("NodeStageVolume", **w.stage("archive", volume_capability=reader))
+    w.node("NodePublishVolume", **w.publish("archive", "e", volume_capability=reader))
+    check(error_of(lambda: write(f"{w.base}/kubelet/e/new", "")) == errno.EROFS, "the access mode only reads")
+    w.controller("DeleteVolume", volume_id="archive")
+    check(read(f"{w.base}/kubelet/e/old") == "kept", "the controller leaves a static volume alone")
+    w.end_pods("archive", "e")
+
+
 def deleting(w):
     """In the worst order: each thing goes before those that were made from it."""
     w.claudefs("snapshot", "create", f"/kubernetes/volumes/{w.one}", "by-hand")
@@ -476,7 +496,8 @@ def deleting(w):
 
 def test():
     world = World()
-    for step in (identity, bad_requests, provisioning, pods, keys, quota, plugin_dies, mount_dies, snapshots, deleting):
+    for step in (identity, bad_requests, provisioning, pods, keys, quota, plugin_dies, mount_dies, snapshots, deleting,
+                 static_volume):
         say(step.__name__)
         step(world)
 
