@@ -84,6 +84,7 @@ static int spawn(const struct mount_start *start, struct process_ready *ready)
         .argv = argv,
         .log_path = start->log_path ? start->log_path : "/dev/null",
         .ready_write_fd = ready->write_fd,
+        .same_group = mount_is_awaited(start->path),
     };
     int pid = process_spawn(&spawn);
     if (pid >= 0 && start->pid_path)

@@ -96,6 +96,20 @@ static bool lies_in(const char *path, const char *place)
     return strncmp(path, place, bytes) == 0 && (path[bytes] == '/' || path[bytes] == '\0');
 }
 
+bool mount_is_awaited(const char *path)
+{
+    const char *own = report_text("pgrp=%d", getpgrp());
+    const struct mntent *entry;
+    bool awaited = false;
+    FILE *table = setmntent("/proc/self/mounts", "re");
+    while (table && !awaited && (entry = getmntent(table)))
+        awaited = strcmp(entry->mnt_type, "autofs") == 0 && hasmntopt(entry, own) &&
+                  lies_in(path, entry->mnt_dir);
+    if (table)
+        endmntent(table);
+    return awaited;
+}
+
 /* The place of the mount that a path without links lies in. False: that is no ClaudeFS. */
 static bool mount_around(const char *path, char ret_place[PATH_MAX])
 {

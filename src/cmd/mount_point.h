@@ -16,6 +16,9 @@ enum mount_state {
 
 /* Is a ClaudeFS mounted there? Does not touch the mount itself. */
 bool mount_present(const char *path);
+/* Has an automounter started this process, to mount there? Until the process ends, autofs then
+ * blocks everybody at path who is not in its process group. */
+bool mount_is_awaited(const char *path);
 /* The places of all that this user may unmount, the newest first. Their number. */
 enum { MOUNTS_MAX = 256 };
 uint32_t mount_list(const char *ret_places[MOUNTS_MAX]);

@@ -157,7 +157,8 @@ int process_run(const char *const *argv)
 
 static no_return void become(const struct process_spawn *spawn)
 {
-    setsid();
+    if (!spawn->same_group)
+        setsid();
     int null_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     int log_fd = open(spawn->log_path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (null_fd < 0 || log_fd < 0 || chdir("/") < 0) /* to keep no directory busy */

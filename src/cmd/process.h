@@ -37,8 +37,9 @@ struct process_spawn {
     const char *const *argv; /* argv[0] is the file to run */
     const char *log_path; /* standard output and error are appended here; others cannot read it */
     int ready_write_fd;   /* kept open in the child under this number, or -1 */
+    bool same_group;      /* it stays in the caller's process group and session */
 };
-/* Start a process in a session of its own. Returns its pid or -errno. */
+/* Start a process, by default in a session of its own. Returns its pid or -errno. */
 must_check int process_spawn(const struct process_spawn *spawn);
 
 /* Run a program of PATH to its end. Its exit code (127: it cannot be run), or -errno. */
