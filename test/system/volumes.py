@@ -177,6 +177,20 @@ def by_key(demo, mnt):
     os.unlink(f"{mnt}/home/alice/hers")
 
 
+def with_all_files(demo, mnt):
+    key = os.path.join(demo.scratch, "plain.key")
+    demo.claudefs("key", "add", "plain", key)
+    for path in ("/outer", "/outer/inner"):
+        demo.claudefs("volume", "create", path)
+    put(f"{mnt}/outer/inner/file", b"x")
+    demo.claudefs("volume", "rm", "-r", "/outer/inner", ok=(77,), env={**os.environ, "CLAUDEFS_KEY": key})
+    demo.claudefs("volume", "rm", "-r", "/outer", ok=(74,))
+    check(get(f"{mnt}/outer/inner/file") == b"x", "only an admin empties a volume, and only the one that he names")
+    for path in ("/outer/inner", "/outer"):
+        demo.claudefs("volume", "rm", "-r", path)
+    check(not os.path.exists(f"{mnt}/outer"), "volume rm -r removes the files, too")
+
+
 def test():
     demo = Cluster(size="1G")
     mnt = demo.mnt
@@ -227,6 +241,7 @@ def test():
     os.unlink(f"{mnt}/later/file")
     demo.claudefs("volume", "rm", "/later")
     check(not os.path.exists(f"{mnt}/later"), "an empty one is")
+    with_all_files(demo, mnt)
 
     demo.down()
     text = demo.claudefs("fsck")
