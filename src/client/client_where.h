@@ -9,6 +9,7 @@
 
 struct client_holders {
     uint64_t ino;
+    uint64_t parent;    /* where it got its last name by a create or a move */
     bool writers_share; /* those that have it open for writing may share its write lease */
     uint32_t count;     /* HOLDERS_MAX: there may be more */
     struct wire_holder all[HOLDERS_MAX];

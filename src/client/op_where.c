@@ -18,6 +18,7 @@ static may_yield int ask_holders(struct client *client, const struct client_cred
         result = -ERR_CORRUPT_WIRE;
     if (result == 0) {
         ret_holders->ino = meta.rep.attr.ino;
+        ret_holders->parent = meta.rep.open_id;
         ret_holders->writers_share = meta.rep.attr.flags & ATTR_WRITERS;
         ret_holders->count = meta.tail.bytes / (uint32_t)sizeof ret_holders->all[0];
         if (meta.tail.bytes > 0)

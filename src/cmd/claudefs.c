@@ -77,6 +77,12 @@ static const struct command_option top_options[] = {
     SESSION_OPTIONS,
     OPTIONS_END,
 };
+static const struct command_option trace_options[] = {
+    {"for", 0, "TIME", "end after this time (default: go on until Ctrl-C)"},
+    {"json", 0, NULL, "for programs: one object a line"},
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
 static const struct command_option explain_options[] = {{"json", 0, NULL, "for programs"},
                                                         OPTIONS_END};
 static const struct command_option fsck_options[] = {
@@ -310,6 +316,10 @@ static const struct command commands[] = {
      "servers counts. Servers of file data know no users, so bytes are told by mount. It needs an\n"
      "admin's key.",
      "claudefs top --every 5s", top_options, 0, 0, command_top},
+    {"trace", "PATH", "Follow what all mounts do to a file, or below a directory",
+     "Each line is a request that a server has answered. What a mount answers from its cache is\n"
+     "not shown. Requests through an open file name no user. It needs an admin's key.",
+     "claudefs trace /mnt/cfs/home/anna", trace_options, 1, 1, command_trace},
     {"doctor", "[DEVICE...]", "Check this machine and its network, and say how to fix them",
      "It checks the kernel, io_uring, FUSE, limits, clocks, devices, ports and the MTU. It "
      "changes\n"

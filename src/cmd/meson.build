@@ -6,7 +6,7 @@ cmd_lib = static_library('cmd', files(
   'complete.c', 'fstab.c', 'mount_fstab.c', 'service.c', 'supervisor.c', 'text_file.c', 'uninstall.c', 'uninstall_server.c',
   'doctor.c', 'doctor_machine.c', 'doctor_net.c', 'explain.c', 'file_info.c', 'job_admin.c', 'machine.c', 'redact.c', 'support.c',
   'import.c', 'import_bucket.c', 'import_file.c', 'import_local.c',
-  'monitor.c', 'monitor_page.c', 'stats.c', 'status_page.c', 'top.c',
+  'monitor.c', 'monitor_page.c', 'stats.c', 'status_page.c', 'top.c', 'trace.c', 'trace_paths.c', 'trace_print.c',
   'mount_point.c', 'mount_serve.c', 'mount_show.c', 'node_admin.c', 'object_options.c', 'process.c', 'quota_admin.c',
   'program_log.c', 'report.c', 'restore_compare.c', 'restore_inode.c', 'serve.c', 'session.c', 'snapshot_admin.c', 'snapshot_clone.c',
   'snapshot_diff.c', 'snapshot_restore.c', 'status.c', 'status_device.c', 'status_packs.c', 'status_print.c',
@@ -28,3 +28,5 @@ executable('claudefsd', files('claudefsd.c'), include_directories: inc, link_wit
 test('cmd', executable('cmd_test', files('cmd_test.c'), include_directories: inc,
   link_with: cmd_libs, dependencies: cmd_deps + [cmocka]),
   suite: 'unit')
+test('cmd-trace-paths', executable('trace_paths_test', files('trace_paths.c', 'trace_paths_test.c'),
+  include_directories: inc, link_with: base_lib, dependencies: [cmocka, xxhash]), suite: 'unit')

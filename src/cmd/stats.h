@@ -3,11 +3,12 @@
 #define CFS_CMD_STATS_H
 
 /* claudefs stats: the figures of /metrics, for people. claudefs top: who keeps the servers busy.
- * They return the exit code. */
+ * claudefs trace: what all mounts do to a file or a tree. They return the exit code. */
 
 #include "cmd/command.h"
 
 int command_stats(const struct command_line *line);
 int command_top(const struct command_line *line);
+int command_trace(const struct command_line *line);
 
 #endif

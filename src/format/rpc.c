@@ -14,6 +14,7 @@
 #include "format/wire_snapshot.h"
 #include "format/wire_tier.h"
 #include "format/wire_top.h"
+#include "format/wire_trace.h"
 #include "format/wire_txn.h"
 #include "format/wire_net.h"
 
@@ -39,7 +40,7 @@
      (number) == RPC_VOLUME_REMOVE || (number) == RPC_VOLUME_SET || (number) == RPC_VOLUME ||      \
      (number) == RPC_SNAPSHOT || (number) == RPC_SCHEDULE || (number) == RPC_LIMIT ||              \
      (number) == RPC_TOP || (number) == RPC_COPIES_RAISE || (number) == RPC_JOB_ORDER ||           \
-     ((number) >= RPC_BUCKET_ADD && (number) <= RPC_BACKUP_NOW))
+     (number) == RPC_TRACE || ((number) >= RPC_BUCKET_ADD && (number) <= RPC_BACKUP_NOW))
 #define IS_OF_ALL(number) ((number) == RPC_HELLO || (number) == RPC_NODE_ADD)
 #define ROLE(number)                                                                               \
     (IS_OF_NODES(number)    ? KEY_NODE                                                             \

@@ -12,7 +12,8 @@
 X(HELLO, hello, 1, INLINE)
 X(PING, ping, 2, INLINE)
 X(RELAY, relay, 3, INLINE)
-X(TOP, top, 9, FIBER) /* administrator to each target */
+X(TRACE, trace, 4, INLINE) /* administrator to each target */
+X(TOP, top, 9, FIBER)      /* administrator to each target */
 
 /* raft and map group */
 X(RAFT, raft, 10, INLINE)

@@ -60,7 +60,8 @@ META_VERB(LIMIT, limit, 112, READ, 0)
 /* ino, rdev = project -> attr. -EPERM: only root */
 META_VERB(PROJECT, project, 113, CHANGE, META_VERB_FREEING)
 /* ino, or ino dir and name -> attr.ino = the inode; eof 0: it is in another group, which is to be
- * asked. Else tail: struct wire_holder[], attr.flags = ATTR_WRITERS or 0. No lease is recalled.
+ * asked. Else tail: struct wire_holder[], attr.flags = ATTR_WRITERS or 0, open_id = the directory
+ * where it got its last name by a create or a move. No lease is recalled.
  * -EACCES: the caller may not read it. -EINVAL: it is in a snapshot */
 META_VERB(HOLDERS, holders, 114, READ, 0)
 /* Only servers, among themselves. Any ino, to any group of metadata; volume, snapshot, value =

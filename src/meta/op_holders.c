@@ -54,6 +54,7 @@ static void tell_holders(struct meta_op *op, uint64_t ino, const struct disk_ino
     if (bytes > 0)
         memcpy(peer_bytes_add(&op->tail, bytes), holders->all, bytes);
     op->rep.attr.flags = row->writer == META_WRITERS ? ATTR_WRITERS : 0;
+    op->rep.open_id = row->parent;
     op->rep.eof = 1;
     mem_free(holders);
 }

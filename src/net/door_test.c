@@ -98,7 +98,7 @@ static void start_server(struct world *world)
                                  : (type == RPC_NODE_BEAT || type == RPC_STATUS) ? serve_marked
                                                                                  : serve_any;
         enum rpc_mode mode = rpc_row(type)->mode;
-        if (mode == RPC_MODE_INLINE && type != RPC_HELLO)
+        if (mode == RPC_MODE_INLINE && type != RPC_HELLO && type != RPC_TRACE)
             rpc_register_inline(world->server, type, serve_any, world);
         else if (mode != RPC_MODE_INLINE && mode != RPC_MODE_NONE &&
                  type != RPC_TOP) /* net's own */

@@ -217,6 +217,8 @@ void rpc_on_peer_lost(struct rpc *rpc, rpc_peer_lost_fn fn, void *context);
 /* Does the session that sent the request still have a connection? (rpc_on_session_closed reports a
  * later close.) */
 bool rpc_session_connected(const struct rpc_request *request);
+/* The same for a session by its number. */
+bool rpc_has_session(const struct rpc *rpc, uint64_t session);
 /* Called when the last connection of a client's session has closed. */
 typedef void (*rpc_session_fn)(void *context, uint64_t session);
 void rpc_on_session_closed(struct rpc *rpc, rpc_session_fn fn, void *context);

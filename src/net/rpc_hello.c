@@ -71,7 +71,10 @@ void rpc_session_leave(struct rpc_conn *rconn)
     uint64_t id = session->id;
     htable_remove(&rpc->sessions, &session->node);
     mem_free(session);
-    if (id && rpc->session_closed && !rpc_session_find(rpc, id))
+    if (!id || rpc_session_find(rpc, id))
+        return;
+    rpc_trace_end(rpc, id);
+    if (rpc->session_closed)
         rpc->session_closed(rpc->session_closed_context, id);
 }
 

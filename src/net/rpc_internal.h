@@ -160,6 +160,8 @@ struct rpc {
     struct rpc_served *served; /* by type; NULL unless it listens */
     struct list watches;       /* rpc_top.c */
     uint32_t watch_count;
+    struct list traces; /* rpc_trace.c */
+    uint32_t trace_count;
     /* A message head being encoded; never held over a yield. */
     _Alignas(struct wire_header) uint8_t scratch[RPC_HEAD_MAX];
 };
@@ -257,6 +259,11 @@ void rpc_count_start(struct rpc *rpc);
 may_yield void rpc_top_serve(void *service, struct rpc_request *request);
 void rpc_top_count(const struct rpc_request *request, uint64_t duration_ns, uint32_t sent_bytes);
 void rpc_count_answer(const struct rpc_request *request, int status, uint32_t sent_bytes);
+
+/* rpc_trace.c. Call rpc_trace_answer only while somebody traces; body as of rpc_reply. */
+void rpc_trace_serve(void *service, struct rpc_request *request);
+void rpc_trace_answer(const struct rpc_request *request, int status, const void *body);
+void rpc_trace_end(struct rpc *rpc, uint64_t session);
 
 /* way.c. As net_connect; what the peer says arrives the same, whichever way it takes. */
 may_yield must_check int rpc_way_connect(struct rpc_peer *peer, struct conn **ret_conn);

@@ -11,6 +11,8 @@ void rpc_count_start(struct rpc *rpc)
     rpc->served = mem_zalloc((RPC_TYPE_MAX + 1) * sizeof *rpc->served);
     list_init(&rpc->watches);
     rpc_register(rpc, RPC_TOP, rpc_top_serve, rpc);
+    list_init(&rpc->traces);
+    rpc_register_inline(rpc, RPC_TRACE, rpc_trace_serve, rpc);
 }
 
 void rpc_count_answer(const struct rpc_request *request, int status, uint32_t sent_bytes)

@@ -80,6 +80,8 @@ static bool is_act(uint32_t type, int status)
 {
     if ((type == RPC_TIER_CHECK || type == RPC_TIER_WARM || type == RPC_TOP) && status != -EPERM)
         return false;
+    if (type == RPC_TRACE && status == 0) /* its beginning has another status */
+        return false;
     return (rpc_row(type)->role == KEY_ADMIN || type == RPC_NODE_ADD) &&
            status != -ERR_NOT_LEADER && status != -ERR_BUSY && status != -ERR_CAS_FAILED;
 }
@@ -93,6 +95,8 @@ void rpc_reply(struct rpc_request *request, int status, const void *body, struct
     if (is_act(request->header->type, status))
         rpc_tell(request->conn, request->header->type, status, request->body);
     rpc_count_answer(request, status, payload.bytes);
+    if (request->rpc->trace_count > 0)
+        rpc_trace_answer(request, status, body);
     rpc_answer(request->conn, request->header, status, body, tail, payload);
     rpc_request_free(request);
 }
@@ -215,4 +219,9 @@ void rpc_serve(struct rpc_conn *rconn, struct msg *msg, uint32_t held_bytes)
 bool rpc_session_connected(const struct rpc_request *request)
 {
     return request->conn->conn || rpc_session_find(request->rpc, request->peer_session);
+}
+
+bool rpc_has_session(const struct rpc *rpc, uint64_t session)
+{
+    return rpc_session_find(rpc, session) != NULL;
 }

@@ -18,6 +18,7 @@
 #include "format/wire_meta.h"
 #include "format/wire_net.h"
 #include "format/wire_top.h"
+#include "format/wire_trace.h"
 #include "net/rpc_internal.h"
 
 enum { PINGS_MAX = 8 };
@@ -69,6 +70,7 @@ static void server_fiber(void *arg)
     rpc_register_inline(rpc, RPC_PING, serve_ping, world);
     rpc_register(rpc, RPC_OBJ_WRITE, serve_slowly, world);
     rpc_register(rpc, RPC_GETATTR, serve_at_once, world);
+    rpc_register(rpc, RPC_LOOKUP, serve_at_once, world);
     world->listening = rpc_listen(rpc, &world->addr);
 }
 
@@ -482,6 +484,73 @@ static void test_top(void **state)
     assert_memory_equal(world.results, expected, sizeof expected);
 }
 
+struct traced {
+    int status;
+    uint32_t events;
+    uint64_t lost;
+};
+
+static may_yield struct traced trace(struct world *world, struct rpc *rpc, uint64_t ino)
+{
+    const struct wire_trace_req req = {.inos = {ino}};
+    struct wire_trace_rep reply = {0};
+    struct rpc_call call = {
+        .type = RPC_TRACE, .body = &req, .deadline_ns = env_now_ns() + PATIENCE_NS};
+    struct traced traced = {.status = rpc_call(rpc, &world->addr, &call)};
+    if (rpc_reply_body(&call, &reply, sizeof reply, NULL))
+        traced.events = call.reply->payload_bytes / (uint32_t)sizeof(struct wire_trace_event);
+    traced.lost = reply.lost;
+    rpc_call_fini(&call);
+    return traced;
+}
+
+/* Each request claims names that it does not have. */
+static may_yield void look_at(struct world *world, struct rpc *rpc, uint64_t ino, uint32_t count)
+{
+    const struct wire_meta_req req = {.ino = ino, .name_bytes = 9000, .name2_bytes = 9};
+    for (uint32_t i = 0; i < count; i++) {
+        struct rpc_call call = {
+            .type = RPC_LOOKUP, .body = &req, .deadline_ns = env_now_ns() + PATIENCE_NS};
+        assert_int_equal(rpc_call(rpc, &world->addr, &call), 0);
+        rpc_call_fini(&call);
+    }
+}
+
+static void tracing(void *arg)
+{
+    enum { FIT = TRACE_BYTES_MAX / sizeof(struct wire_trace_event) };
+    struct world *world = arg;
+    struct rpc *mount = caller(5, 0), *tracers[TRACES_MAX + 1];
+    for (uint32_t i = 0; i <= TRACES_MAX; i++) {
+        tracers[i] = caller(10 + i, 0);
+        assert_int_equal(trace(world, tracers[i], i == 0 ? 0 : 7).status,
+                         i < TRACES_MAX ? TRACE_BEGUN : -ERR_BUSY);
+    }
+    look_at(world, mount, 7, 2);
+    look_at(world, mount, 8, FIT + 1);
+    const struct traced all = trace(world, tracers[0], 0), some = trace(world, tracers[1], 7);
+    assert_true(all.status == 0 && all.events == FIT && all.lost == 3);
+    assert_true(some.status == 0 && some.events == 2 && some.lost == 0);
+    const struct traced again = trace(world, tracers[0], 0);
+    assert_true(again.events == 0 && again.lost == 0);
+
+    rpc_cut(tracers[2], &world->addr); /* its process dies */
+    fiber_sleep(NS_PER_S);
+    assert_int_equal(world->server_rpc->trace_count, TRACES_MAX - 1);
+    fiber_sleep(TRACE_IDLE_MS * NS_PER_MS); /* the others are stopped */
+    assert_int_equal(world->server_rpc->trace_count, 0);
+    look_at(world, mount, 7, 1);
+    const struct traced anew = trace(world, tracers[1], 7);
+    assert_true(anew.status == TRACE_BEGUN && anew.events == 0);
+    world->done = true;
+}
+
+static void test_trace(void **state)
+{
+    struct world world;
+    world_run(&world, tracing);
+}
+
 int main(void)
 {
     log_set_level(LOG_ERROR);
@@ -493,6 +562,7 @@ int main(void)
                                        cmocka_unit_test(test_lost_while_asked),
                                        cmocka_unit_test(test_little_memory),
                                        cmocka_unit_test(test_top),
+                                       cmocka_unit_test(test_trace),
                                        cmocka_unit_test(test_roles)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
