@@ -45,8 +45,6 @@ subdir('docs/man3')
 subdir('csi')
 subdir('bench')
 subdir('dist')
-install_man('docs/man/claudefs.1', 'docs/man/claudefsd.8', 'docs/man/mount.claudefs.8',
-  'docs/man/mount.fuse.claudefs.8')
 subdir('test/sim')
 subdir('test/crash')
 subdir('test/twin')

@@ -8,7 +8,7 @@ Summary:        Distributed POSIX file system
 License:        MIT
 Source0:        %{name}-%{version}.tar.gz
 ExclusiveArch:  x86_64 aarch64
-BuildRequires:  gcc meson systemd-rpm-macros systemtap-sdt-devel
+BuildRequires:  gcc meson python3 systemd-rpm-macros systemtap-sdt-devel
 BuildRequires:  pkgconfig(blkid) pkgconfig(cmocka) pkgconfig(jansson) pkgconfig(libcurl) pkgconfig(libisal)
 BuildRequires:  pkgconfig(liblz4) pkgconfig(liburing) pkgconfig(libxxhash) pkgconfig(libzstd) pkgconfig(openssl)
 
@@ -63,12 +63,12 @@ The header, the man pages and the examples of libclaudefs.
 %prep
 %setup -q
 
-# Only the programs and the library: the tests need root, FUSE and an hour.
+# Only the programs, the library and the man pages: the tests need root, FUSE and an hour.
 %build
 %set_build_flags
 meson setup build --buildtype=plain --prefix=%{_prefix} --sbindir=%{_sbindir} --libdir=%{_libdir} \
     -Dwerror=false -Db_pie=true -Dmount_helper_dir=%{_sbindir}
-ninja -C build %{?_smp_mflags} src/cmd/claudefs src/cmd/claudefsd libclaudefs
+ninja -C build %{?_smp_mflags} src/cmd/claudefs src/cmd/claudefsd libclaudefs man
 
 %install
 meson install -C build --no-rebuild --destdir %{buildroot}

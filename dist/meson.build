@@ -13,3 +13,18 @@ foreach program : ['claudefs', 'claudefsd']
 endforeach
 install_data('completion/claudefs.zsh', rename: '_claudefs',
   install_dir: get_option('datadir') / 'zsh/site-functions')
+
+# The compiler only preprocesses for these, and nothing that it makes is run. So a cross build has them, too.
+man_pages = []
+foreach program, section : {'claudefs': '1', 'claudefsd': '8'}
+  man_pages += custom_target(input: '..' / 'src/cmd' / program + '.c', output: program + '.' + section,
+    depfile: program + '.d',
+    command: [find_program('../tools/make-man'), '@OUTPUT@', '@INPUT@', cc.cmd_array(), '-std=gnu17', '-D_GNU_SOURCE',
+      '-I' + meson.project_source_root() / 'src', '-I' + meson.project_source_root() / 'include',
+      '-MD', '-MF', '@DEPFILE@', '-MT', '@OUTPUT@'],
+    install: true, install_dir: get_option('mandir') / 'man' + section)
+endforeach
+alias_target('man', man_pages)
+foreach type : ['claudefs', 'fuse.claudefs']
+  install_data('mount.8', rename: 'mount.' + type + '.8', install_dir: get_option('mandir') / 'man8')
+endforeach

@@ -2,8 +2,8 @@
 #ifndef CFS_CMD_COMMAND_H
 #define CFS_CMD_COMMAND_H
 
-/* A program's subcommands as tables: parsing, --help, completion and the check of the man pages
- * derive from the same rows. */
+/* A program's subcommands as tables: parsing, --help, completion and the man pages derive from the
+ * same rows. tools/make-man reads them from the source, so their texts are string literals. */
 
 #include "base/defs.h"
 
