@@ -744,8 +744,28 @@ static int unknown(const char *word)
     return report_error(
         EX_USAGE,
         &(struct report){.what = first ? what : report_text("there is no command '%s'", word),
-                         .fix = first ? report_text("claudefs %s --help", first)
+                         .fix = first ? report_text("claudefs %s --help", word)
                                       : "claudefs --help lists all"});
+}
+
+static bool asks_help(const char *word)
+{
+    return strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0 || strcmp(word, "help") == 0;
+}
+
+/* Of all commands, of one, or of a group of them. */
+static int help(int count, char **words)
+{
+    int used;
+    const struct command *command =
+        command_find(commands, ARRAY_COUNT(commands), count, words, &used);
+    if (command)
+        command_help("claudefs", command);
+    else if (count == 0)
+        print_overview(stdout);
+    else if (!command_group_help("claudefs", commands, ARRAY_COUNT(commands), words[0]))
+        return unknown(words[0]);
+    return EX_OK;
 }
 
 int main(int argc, char **argv)
@@ -759,16 +779,13 @@ int main(int argc, char **argv)
         print_overview(stderr);
         return EX_USAGE;
     }
-    if (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0 ||
-        strcmp(argv[1], "help") == 0) {
-        print_overview(stdout);
-        return EX_OK;
-    }
+    if (asks_help(argv[1]))
+        return help(argc - 2, argv + 2);
     if (strcmp(argv[1], "--complete") == 0)
         return complete(commands, ARRAY_COUNT(commands), argc - 2, argv + 2);
     const struct command *command =
         command_find(commands, ARRAY_COUNT(commands), argc - 1, argv + 1, &words);
     if (!command)
-        return unknown(argv[1]);
+        return argc > 2 && asks_help(argv[2]) ? help(1, argv + 1) : unknown(argv[1]);
     return command_run("claudefs", command, argc - words, argv + words);
 }

@@ -51,6 +51,24 @@ void command_help(const char *program, const struct command *command)
         printf("\nexample: %s\n", command->example);
 }
 
+bool command_group_help(const char *program, const struct command *commands, size_t command_count,
+                        const char *word)
+{
+    const size_t bytes = strlen(word);
+    bool any = false;
+    for (size_t i = 0; i < command_count; i++) {
+        if (strncmp(commands[i].name, word, bytes) != 0 || commands[i].name[bytes] != ' ')
+            continue;
+        if (!any)
+            printf("usage: %s %s COMMAND [OPTIONS] [ARGUMENTS]\n\n", program, word);
+        printf("  %-17s  %s\n", commands[i].name, commands[i].summary);
+        any = true;
+    }
+    if (any)
+        printf("\n\"%s %s COMMAND --help\" says more.\n", program, word);
+    return any;
+}
+
 static int usage_error(const char *program, const struct command *command, const char *what)
 {
     const char *space = command->name[0] ? " " : "";

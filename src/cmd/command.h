@@ -44,6 +44,9 @@ const struct command *command_find(const struct command *commands, size_t comman
  * program: "claudefs", for texts. */
 int command_run(const char *program, const struct command *command, int argc, char **argv);
 void command_help(const char *program, const struct command *command);
+/* Print the help for "volume", say: the commands that begin with that word. False: none does. */
+bool command_group_help(const char *program, const struct command *commands, size_t command_count,
+                        const char *word);
 
 /* The word of --help for the argument at this place, from 0. */
 const char *command_argument_name(const struct command *command, int place);

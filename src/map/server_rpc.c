@@ -63,7 +63,7 @@ uint32_t map_server_clients(const struct map_server *server, struct wire_status_
     for (uint32_t i = 0; i < server->client_count && count < max; i++) {
         const struct seen_client *client = &server->clients[i];
         uint64_t idle = client->polls > 0 ? 0 : now - client->seen_ns;
-        if (idle > CLIENT_SHOWN_NS)
+        if (idle > CLIENT_SHOWN_NS || !rpc_has_session(server->rpc, client->session))
             continue;
         rows[count] =
             (struct wire_status_client){.session = client->session, .idle_ms = idle / NS_PER_MS};

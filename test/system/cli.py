@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """claudefs ls, stat, cat, cp, mv, rm, mkdir on a cluster that is not mounted."""
 import os
+import re
 import subprocess
 
 import cluster
@@ -17,7 +18,22 @@ def fails(demo, *argv):
     return done.returncode
 
 
+def groups_help():
+    overview = cluster.run(CLAUDEFS, "--help")
+    names = re.findall(r"^  (\S+) (\S+)  ", overview, re.M)
+    check(("volume", "create") in names, "the overview has groups of commands")
+    for group in {group for group, _ in names if f"\n  {group}  " not in overview}:  # quota is a command, too
+        for words in ((group, "--help"), (group, "-h"), ("help", group)):
+            text = cluster.run(CLAUDEFS, *words)
+            listed = re.findall(r"^  (\S+) (\S+)  ", text, re.M)
+            check(listed == [name for name in names if name[0] == group], f"{words}: {text}")
+    check(cluster.run(CLAUDEFS, "help", "job", "ls") == cluster.run(CLAUDEFS, "job", "ls", "--help"), "help job ls")
+    for words in (("volume",), ("volume", "frobnicate"), ("frobnicate", "--help"), ("help", "frobnicate")):
+        cluster.run(CLAUDEFS, *words, ok=(64,))
+
+
 def test():
+    groups_help()
     demo = Cluster(mount=False)
     check(demo.claudefs("ls", "cfs:/") == "", "a new file system is empty")
     demo.claudefs("mkdir", "-p", "cfs:/a/b/c")
@@ -25,6 +41,7 @@ def test():
     check(fails(demo, "mkdir", "cfs:/a") == 73, "mkdir of what exists")
     check(fails(demo, "mkdir", "cfs:/no/such") == 66, "mkdir without parents")
     check(demo.claudefs("ls", "cfs:/a") == "b\n", "ls shows the directory")
+    cluster.wait_for(lambda: not demo.status()["clients"], 30, "status to forget the commands that have ended")
 
     local = os.path.join(demo.scratch, "local")
     os.mkdir(local)
