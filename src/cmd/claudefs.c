@@ -348,7 +348,7 @@ static const struct command commands[] = {
     {"node remove", "N", "Take a node out of the cluster for good",
      "One that is drained, or dead: its copies are then made elsewhere at once. It cannot come\n"
      "back; its disk can join again as a new node. HOST:PORT instead of N is for one of its\n"
-     "further devices alone.",
+     "further devices alone. It is refused if fewer nodes than copies would be left.",
      "claudefs node remove 2", session_options, 1, 1, command_node_remove},
     {"copies raise", "N", "Give the cluster more copies of everything",
      "N is up to 5, and so many servers must be up. It holds for all metadata, and for the files\n"
@@ -369,9 +369,11 @@ static const struct command commands[] = {
      "claudefs job pause rebuild", session_options, 1, 1, command_job_pause},
     {"job resume", "JOB", "Let paused background work go on", NULL, "claudefs job resume rebuild",
      session_options, 1, 1, command_job_resume},
-    {"job cancel", "JOB", "End the present round of the scrub",
-     "The next round begins at its usual time, where this one has stopped. Other jobs have no\n"
-     "rounds: for them, the command says how to end their cause.",
+    {"job cancel", "JOB", "End the present round of the scrub, or all drains",
+     "scrub: the next round begins at its usual time, where this one has stopped. rebalance: "
+     "nodes\n"
+     "and devices that are still draining are used again. Other jobs would begin again at once:\n"
+     "for them, the command says why, and how to end their cause.",
      "claudefs job cancel scrub", session_options, 1, 1, command_job_cancel},
     {"job rate", "JOB SIZE|none", "Limit the bytes a second of a kind of background work",
      "The limit holds for each reactor of each server, on average, and is rounded down to MiB.\n"

@@ -8,6 +8,7 @@
 
 #include "base/errors.h"
 #include "base/mem.h"
+#include "cmd/node_admin.h"
 #include "cmd/report.h"
 #include "cmd/status_internal.h"
 #include "map/admin.h"
@@ -18,18 +19,25 @@ enum { JOB_SCHEMA = 1 };
 static const struct {
     const char *does;
     const char *paused; /* what follows from a pause */
-    const char *ends;   /* how to end work that cannot be canceled */
+    const char *cause;  /* why it would begin again after a cancel, */
+    const char *ends;   /* and how to end that */
 } texts[MAP_JOBS] = {
     [MAP_JOB_REBUILD] = {"makes missing copies anew", "missing copies are not made anew",
+                         "it runs whenever data have fewer copies than they should",
                          "start the servers that are down"},
     [MAP_JOB_REBALANCE] = {"moves data among servers", "drains do not end, new servers stay empty",
-                           "claudefs node drain N --undo"},
+                           "no node is draining, and other moves run whenever servers are "
+                           "unevenly full",
+                           NULL},
     [MAP_JOB_PACK] = {"packs files that rest", "files keep their copies, and take more room",
+                      "it runs whenever files have rested for their volume's pack_after",
                       "claudefs volume set PATH pack_after=never"},
-    [MAP_JOB_SCRUB] = {"looks for damage", "damage is found only by reads", NULL},
+    [MAP_JOB_SCRUB] = {"looks for damage", "damage is found only by reads", NULL, NULL},
     [MAP_JOB_TIER] = {"moves packs to buckets", "new data reach no bucket, and flash may fill",
+                      "it runs whenever a volume with a tier has packs that its bucket lacks",
                       "claudefs volume set PATH tier=off"},
     [MAP_JOB_COPIES] = {"changes a volume's copies", "files keep their old number of copies",
+                        "it runs until all files have the copies that their volume wants",
                         "claudefs volume set PATH redundancy=..., with the old value"},
 };
 
@@ -183,6 +191,23 @@ static may_yield int act_order(void *context, struct map_client *map)
     return EX_OK;
 }
 
+static int refuse_cancel(enum map_job_kind kind)
+{
+    const char *name = map_job_name(kind), *ends = texts[kind].ends;
+    return refuse(report_text("%s cannot be canceled: it would begin again at once", name),
+                  texts[kind].cause,
+                  report_text("claudefs job pause %s%s%s", name, ends ? "; or end the cause: " : "",
+                              ends ? ends : ""));
+}
+
+/* Drains are the only moves that somebody has ordered. */
+static int cancel_drains(const struct command_line *line)
+{
+    uint32_t count = 0;
+    const int exit_code = node_undo_drains(line, &count);
+    return exit_code == EX_OK && count == 0 ? refuse_cancel(MAP_JOB_REBALANCE) : exit_code;
+}
+
 static int give(const struct command_line *line, struct order order)
 {
     const char *name = line->arguments[0];
@@ -195,10 +220,7 @@ static int give(const struct command_line *line, struct order order)
         return refuse("the tier has no rate here", "each bucket has limits of its own",
                       "repeat claudefs bucket add with --bandwidth");
     if (!map_job_takes(order.kind, order.what))
-        return refuse(report_text("%s cannot be canceled", name),
-                      "it would begin again at once, because its cause remains",
-                      report_text("claudefs job pause %s; or end the cause: %s", name,
-                                  texts[order.kind].ends));
+        return order.kind == MAP_JOB_REBALANCE ? cancel_drains(line) : refuse_cancel(order.kind);
     const int exit_code = session_find_seeds(line, &seeds);
     return exit_code == EX_OK ? session_map(&seeds, act_order, &order) : exit_code;
 }

@@ -21,6 +21,7 @@
 enum { SEEDS_TOLD = 8 }; /* at least so many addresses go with a token, if there are */
 #define CHANGE_TIMEOUT_NS (15 * NS_PER_S)
 #define SETTLE_NS         (2 * NS_PER_S)
+#define STUCK_NS          (5 * NS_PER_S) /* a node may be just starting */
 #define WATCH_PERIOD_NS   (250 * NS_PER_MS)
 
 /* One conversation with the cluster. */
@@ -35,6 +36,7 @@ struct talk {
     bool alone; /* it is about that device, and not about its node */
     struct join_token token;
     uint32_t next_node;
+    uint32_t undone;             /* drains */
     const struct net_addr *dead; /* an address of the device to replace, */
     struct node_vacancy vacancy; /* and its place */
     struct node_standing standing;
@@ -280,36 +282,104 @@ static int not_changed(const struct talk *talk, int result)
     return report_error(later ? EX_TEMPFAIL : report_exit_code(result), &report);
 }
 
+static bool is_meant(const struct talk *talk, const struct map_node *node)
+{
+    return talk->alone ? node->id == talk->node : node->host == talk->host;
+}
+
 static uint32_t replicas_left(const struct talk *talk, const struct map_view *view)
 {
     uint32_t count = 0;
     uint32_t leads;
     for (uint32_t i = 0; i < view->header->node_count; i++) {
-        if (talk->alone ? view->nodes[i].id == talk->node : view->nodes[i].host == talk->host)
+        if (is_meant(talk, &view->nodes[i]))
             count += replicas_of(view, view->nodes[i].id, &leads);
     }
     return count;
 }
 
-/* Until it is drained, or gone. Parts of packed files are not in the map. */
-static may_yield void watch(struct talk *talk, struct map_client *map)
+/* A target leaves the map only when others have taken its place in all groups. Why too few other
+ * nodes can do that, or NULL. up: only those count that are up. */
+static const char *too_few(const struct talk *talk, const struct map_view *view, bool up)
 {
-    uint64_t before = UINT64_MAX;
+    uint32_t wanted[MAP_COPIES_MAX + 1], copies = 0, hosts = 0;
+    bool counted[MAP_NODES_MAX + 1] = {false};
+    map_view_copies(view, wanted);
+    for (uint32_t i = 0; i < view->header->node_count; i++) {
+        const struct map_node *node = &view->nodes[i];
+        for (uint32_t j = 0; is_meant(talk, node) && j < view->header->group_count; j++) {
+            if (map_group_member_state(&view->groups[j], node->id) != 0)
+                copies = MAX(copies, wanted[view->groups[j].copies]);
+        }
+        if (is_meant(talk, node) || node->intent != MAP_NODE_KEEP || node->dense ||
+            (up && node->state != MAP_NODE_UP))
+            continue;
+        hosts += !counted[node->host];
+        counted[node->host] = true;
+    }
+    return hosts >= copies ? NULL
+                           : report_text("%u copies need %u nodes, and %u would be %s", copies,
+                                         copies, hosts, up ? "up" : "left");
+}
+
+/* A removal cannot be undone, and it rules out device replace. So one that cannot end is not begun.
+ * EX_OK, or the exit code after a report. */
+static int check_copies(const struct talk *talk, const struct map_view *view)
+{
+    const bool dead = map_view_node(view, talk->node)->state != MAP_NODE_UP;
+    const char *why = talk->intent == MAP_NODE_REMOVE && dead ? too_few(talk, view, false) : NULL;
+    if (!why)
+        return EX_OK;
+    return report_error(
+        EX_TEMPFAIL,
+        &(struct report){.what = report_text("cannot remove node %s", talk->node_text),
+                         .why = why,
+                         .effect = "nothing was changed",
+                         .fix = "add a node first (claudefs node add); or, if only its disk is "
+                                "lost, run claudefs device replace there"});
+}
+
+/* The removal has made no progress for a while. EX_OK: it may yet. Else the exit code after a
+ * report. */
+static int check_stuck(const struct talk *talk, const struct map_view *view)
+{
+    const char *few = too_few(talk, view, true);
+    if (!few && !view->header->jobs[MAP_JOB_REBUILD].paused)
+        return EX_OK;
+    return report_error(
+        EX_TEMPFAIL,
+        &(struct report){
+            .what = report_text("the removal of node %s cannot end now", talk->node_text),
+            .why = few ? few : "the job rebuild is paused",
+            .effect =
+                "the node cannot come back, and is listed until its copies are made elsewhere",
+            .fix = few ? "start the nodes that are down, or add one (claudefs node add)"
+                       : "claudefs job resume rebuild"});
+}
+
+/* Until it is drained, or gone. Parts of packed files are not in the map. An exit code. */
+static may_yield int watch(struct talk *talk, struct map_client *map)
+{
+    uint64_t before = UINT64_MAX, changed_ns = 0;
     for (;;) {
         const struct map_view *view = map_client_view(map);
         const struct map_node *node = map_view_node(view, talk->node);
         if (!node)
-            return;
+            return EX_OK;
         const bool moved = talk->intent == MAP_NODE_DRAIN && map_node_is_drained(view, talk->node);
         uint64_t left = moved ? 0 : replicas_left(talk, view);
         const uint64_t cells = moved ? cells_left(talk, view, talk->host) : 0;
         if (moved && cells == 0)
-            return;
+            return EX_OK;
         left += cells;
         if (left != before)
             fprintf(stderr, "%llu %s left\n", (unsigned long long)left,
                     moved ? "parts of packed files" : "replicas");
+        changed_ns = left != before ? env_now_ns() : changed_ns;
         before = left;
+        if (talk->intent == MAP_NODE_REMOVE && left > 0 && env_now_ns() >= changed_ns + STUCK_NS &&
+            check_stuck(talk, map_client_view(map)) != EX_OK)
+            return EX_TEMPFAIL;
         fiber_sleep(WATCH_PERIOD_NS);
     }
 }
@@ -377,7 +447,9 @@ static may_yield int act_change(struct talk *talk, struct map_client *map)
     talk->alone = net_addr_parse(talk->node_text, &addr) == 0;
     const char *name = talk->alone ? report_text("%s of %s", talk->node_text, node->name)
                                    : report_text("%s", node->name);
-    int exit_code = check_packs(talk, map_client_view(map));
+    int exit_code = check_copies(talk, map_client_view(map));
+    if (exit_code == EX_OK)
+        exit_code = check_packs(talk, map_client_view(map));
     if (exit_code != EX_OK)
         return exit_code;
     uint32_t left = hosts_left(map_client_view(map), talk->alone ? 0 : talk->host);
@@ -392,8 +464,9 @@ static may_yield int act_change(struct talk *talk, struct map_client *map)
                 "claudefs: %u nodes are needed for %s, and %u would be left: what is here stays "
                 "until a node is added\n",
                 needed, what, left);
-    if (talk->wait)
-        watch(talk, map);
+    exit_code = talk->wait ? watch(talk, map) : EX_OK;
+    if (exit_code != EX_OK)
+        return exit_code;
     static const char *const done[] = {"is used again", "is drained", "is removed"};
     static const char *const begun[] = {"is used again", "is being drained", "is being removed"};
     printf("%s %s\n", name, talk->wait ? done[talk->intent] : begun[talk->intent]);
@@ -407,6 +480,54 @@ int command_node_drain(const struct command_line *line)
                         .intent = command_flag(line, "undo") ? MAP_NODE_KEEP : MAP_NODE_DRAIN,
                         .wait = command_flag(line, "wait") && !command_flag(line, "undo")};
     return talk_run(line, &talk);
+}
+
+/* The next node or device, from *place on, that is still being drained. NULL: there is none. */
+static may_yield const struct map_node *next_drain(struct talk *talk, const struct map_view *view,
+                                                   uint32_t *place)
+{
+    while (*place < view->header->node_count) {
+        const struct map_node *node = &view->nodes[(*place)++], *first = view->nodes;
+        const struct map_node *host =
+            map_node_first(view->nodes, view->header->node_count, node->host);
+        if (node->intent != MAP_NODE_DRAIN)
+            continue;
+        while (!map_node_same_device(first, node))
+            first++;
+        talk->node = node->id;
+        talk->alone = host->intent != MAP_NODE_DRAIN;
+        if (node == (talk->alone ? first : host) &&
+            strcmp(state_text(talk, view, node), "draining") == 0)
+            return node;
+    }
+    return NULL;
+}
+
+static may_yield int act_undo_drains(struct talk *talk, struct map_client *map)
+{
+    struct map_view *view = map_view_get(map_client_view(map));
+    const struct map_node *node;
+    uint32_t place = 0;
+    int exit_code = EX_OK;
+    while (exit_code == EX_OK && (node = next_drain(talk, view, &place))) {
+        struct net_addr addr;
+        char text[NET_ADDR_TEXT_MAX];
+        map_node_addr(node, &addr);
+        net_addr_print(&addr, text);
+        talk->node_text = talk->alone ? report_text("%s", text) : report_text("%u", node->host);
+        exit_code = act_change(talk, map);
+        talk->undone++;
+    }
+    map_view_put(view);
+    return exit_code;
+}
+
+int node_undo_drains(const struct command_line *line, uint32_t *ret_count)
+{
+    struct talk talk = {.act = act_undo_drains, .intent = MAP_NODE_KEEP};
+    const int exit_code = talk_run(line, &talk);
+    *ret_count = talk.undone;
+    return exit_code;
 }
 
 int command_node_remove(const struct command_line *line)

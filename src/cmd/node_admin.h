@@ -41,6 +41,9 @@ struct node_standing {
  * exit code. */
 must_check int node_ask_standing(const char *addrs, uint32_t target,
                                  struct node_standing *ret_standing);
+/* As claudefs node drain --undo, for each node and device whose drain is not complete. The exit
+ * code, and how many these were. */
+must_check int node_undo_drains(const struct command_line *line, uint32_t *ret_count);
 /* As claudefs node remove. The exit code. */
 must_check int node_remove(const char *addrs, uint32_t host);
 
