@@ -322,7 +322,7 @@ static void synced_body(void)
     struct fuse_write_in write = {.fh = file.open.fh, .size = 3, .flags = O_DSYNC};
     const struct call synced = {FUSE_WRITE, file.entry.nodeid, {OF(write), slice_of("end", 3)}};
     CHECK(serve(&synced) == 0 && fake.calls[RPC_SYNC] == 0);
-    struct fuse_open_in open = {.flags = O_RDWR | O_APPEND};
+    struct fuse_open_in open = {.flags = O_WRONLY | O_APPEND};
     struct fuse_open_out opened;
     CHECK(serve(&(struct call){FUSE_OPEN, file.entry.nodeid, {OF(open)}}) == 0);
     reply_copy(&opened, sizeof opened);

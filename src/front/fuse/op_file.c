@@ -131,12 +131,16 @@ static void open_encode(struct fuse_front *front, struct client_file *file, uint
      * waits for a lease (H5 of client/held.c). And where one program reads a file that another one
      * writes, the kernel may drop a page whose new bytes are on their way here, read it again too
      * early, and go on with zeroes. What is open for both stays with pages; and so does what is
-     * written to beside that, because programs may store into the same pages. */
+     * written to beside that, because programs may store into the same pages.
+     * Before Linux 6.6, mmap with MAP_SHARED fails on a descriptor for direct I/O. So there all
+     * that can be read, and thus mapped, stays with pages. */
     uint32_t mode = flags & O_ACCMODE;
     bool alone = mode == O_WRONLY && !client_file_beside(file, CLIENT_USE_WRITE);
     bool beside = mode == O_RDONLY && (client_file_beside(file, CLIENT_USE_WRITE) ||
                                        client_file_beside(file, CLIENT_USE_DIRECT));
-    if ((flags & O_APPEND) || alone || beside || ((flags & O_DIRECT) && front->direct_maps)) {
+    bool wanted =
+        (flags & O_APPEND) || alone || beside || ((flags & O_DIRECT) && front->direct_maps);
+    if (wanted && (front->direct_maps || mode == O_WRONLY)) {
         ret_open->open_flags |= FOPEN_DIRECT_IO;
         client_file_use(file, CLIENT_USE_DIRECT);
     } else {
@@ -487,8 +491,29 @@ static may_yield int write_part(struct fuse_request *request, struct client_file
         return result;
     bool appends = wants_append(request, file, in); /* another mount may have moved the end */
     in->flags = appends ? in->flags | O_APPEND : in->flags & ~(uint32_t)O_APPEND;
-    return appends ? client_append(file, data, in->size > FUSE_IO_MAX - 4096)
-                   : client_write(file, in->offset, data);
+    /* The kernel also cuts a write through pages at the end of a page that it lacks. */
+    bool more = in->size > FUSE_IO_MAX - 4096 ||
+                (!is_direct(file, in) && (in->offset + in->size) % 4096 == 0);
+    return appends ? client_append(file, data, more) : client_write(file, in->offset, data);
+}
+
+/* An append through pages. The kernel has put the bytes at the end that it knows, and another mount
+ * may have moved the end. */
+static bool is_misplaced(const struct client_file *file, const struct fuse_write_in *in)
+{
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    return (in->flags & O_APPEND) && !(in->write_flags & FUSE_WRITE_CACHE) &&
+           !is_direct(file, in) && attr.size != in->offset + in->size;
+}
+
+/* Whole pages count as read, so they have to be gone before the program goes on. The kernel has
+ * unlocked them. A last one that is not whole may be locked until we answer. */
+static may_yield void drop_misplaced(struct fuse_request *request, const struct fuse_write_in *in)
+{
+    const uint64_t page = (uint64_t)getpagesize(), end = (in->offset + in->size) / page * page;
+    if (end > round_up(in->offset, page))
+        fuse_forget_pages(request, request->head.nodeid, in->offset, (uint32_t)(end - in->offset));
 }
 
 static may_yield int write_data(struct fuse_request *request, struct client_file *file,
@@ -536,6 +561,9 @@ int fuse_op_write(struct fuse_request *request)
     if (result >= 0 && is_direct(file, &in)) /* it may bring news: another mount gave it one */
         result = drop_capability(request, file);
     bool kept = client_file_used(file) != CLIENT_USE_DIRECT; /* by the kernel */
+    bool misplaced = result >= 0 && is_misplaced(file, &in);
+    if (misplaced)
+        drop_misplaced(request, &in);
     struct client_inode *pages = client_pages_use(file);
     if (result >= 0 && is_sync(request, &in) && !PLANT(FUSE_DIRECT_VOLATILE))
         result = (in.flags & O_SYNC) == O_SYNC ? client_fsync(file) : client_fdatasync(file);
@@ -546,6 +574,8 @@ int fuse_op_write(struct fuse_request *request)
     } else if (result == -EPERM && (in.write_flags & FUSE_WRITE_CACHE)) {
         result = refuse_page(request, &in);
     }
+    if (misplaced && request->replied)
+        fuse_forget_pages(request, request->head.nodeid, in.offset, 0);
     if (kept)
         pages_end(request, pages, in.offset, in.size);
     else

@@ -1,0 +1,158 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: a descriptor that can be mapped goes around the kernel's pages only if the kernel can map
+ * it then (Linux 6.6). An append through pages leaves none at a wrong place.
+ * Method: requests as bytes, with a client on fake servers behind them. */
+#include <fcntl.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include <cmocka.h>
+
+#include "client/client_test_util.h"
+#include "front/fuse/keep.h"
+
+enum { PAGE = 4096, DROPS_MAX = 4 };
+
+static struct {
+    struct fuse_front front;
+    struct fuse_device device;
+    uint64_t ino;
+    uint8_t reply[256];
+    bool replied;
+    struct {
+        struct fuse_notify_inval_inode_out what;
+        bool after_reply;
+    } drops[DROPS_MAX];
+    uint32_t drop_count;
+} test;
+
+static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, int count)
+{
+    struct fuse_out_header head;
+    memcpy(&head, parts[0].iov_base, sizeof head);
+    if (head.unique != 0) {
+        CHECK(head.error == 0 && count == 2 && parts[1].iov_len <= sizeof test.reply);
+        memcpy(test.reply, parts[1].iov_base, parts[1].iov_len);
+        test.replied = true;
+    } else if (head.error == FUSE_NOTIFY_INVAL_INODE && test.drop_count < DROPS_MAX) {
+        memcpy(&test.drops[test.drop_count].what, parts[1].iov_base, sizeof test.drops[0].what);
+        test.drops[test.drop_count].after_reply = test.replied;
+        test.drop_count += test.drops[test.drop_count].what.off >= 0;
+    }
+    return head.len;
+}
+
+static void serve(uint32_t opcode, struct slice fixed, struct slice rest)
+{
+    struct fuse_request request = {
+        .front = &test.front, .device = &test.device, .begun_ns = env_now_ns()};
+    const struct fuse_in_header head = {.len = (uint32_t)(sizeof head + fixed.bytes + rest.bytes),
+                                        .opcode = opcode,
+                                        .unique = 2,
+                                        .nodeid = test.ino};
+    struct buf *buf = buf_new(head.len);
+    struct writer writer;
+    struct client_work work;
+    writer_init(&writer, buf->data, head.len);
+    writer_put(&writer, &head, sizeof head);
+    writer_put(&writer, fixed.data, fixed.bytes);
+    writer_put(&writer, rest.data, rest.bytes);
+    test.replied = false;
+    test.drop_count = 0;
+    client_work_begin(&work, test.front.client, NULL);
+    CHECK(fuse_request_begin(&request, buf, head.len) == 0);
+    fuse_request_serve(&request);
+    client_work_end(&work);
+    CHECK(test.replied);
+    buf_put(buf);
+}
+
+/* With a file that is open for reading and writing. */
+static void start(void)
+{
+    const struct fuse_keep_fds fds = {.memory = -1, .keeper = -1};
+    const struct fuse_create_in in = {.flags = O_CREAT | O_RDWR, .mode = S_IFREG | 0644};
+    struct fuse_options mount = {.mountpoint = "/mnt"};
+    struct fuse_entry_out entry;
+    memset(&test, 0, sizeof test);
+    test.device = (struct fuse_device){.writev = test_writev, .notify = test_writev};
+    CHECK(fuse_keep_open(&fds, &mount.keep) == 0);
+    fuse_front_init(&test.front, fake_client(&(struct client_options){0}), &mount);
+    test.ino = CFS_ROOT_INO;
+    serve(FUSE_CREATE, slice_of(&in, sizeof in), slice_of("f", 2));
+    memcpy(&entry, test.reply, sizeof entry);
+    test.ino = entry.nodeid;
+}
+
+static struct fuse_open_out open_as(uint32_t flags)
+{
+    const struct fuse_open_in in = {.flags = flags};
+    struct fuse_open_out out;
+    serve(FUSE_OPEN, slice_of(&in, sizeof in), slice_of("", 0));
+    memcpy(&out, test.reply, sizeof out);
+    return out;
+}
+
+static void maps_body(void)
+{
+    static const uint32_t readable[] = {O_RDONLY, O_RDONLY | O_APPEND, O_RDWR | O_APPEND,
+                                        O_RDWR | O_DIRECT};
+    start();
+    for (uint32_t is_new = 0; is_new < 2; is_new++) {
+        test.front.direct_maps = is_new;
+        CHECK(open_as(O_WRONLY | O_APPEND).open_flags & FOPEN_DIRECT_IO);
+        for (uint32_t i = 0; i < ARRAY_COUNT(readable); i++)
+            CHECK(((open_as(readable[i]).open_flags & FOPEN_DIRECT_IO) != 0) == is_new);
+    }
+}
+
+static void append(uint64_t fh, uint64_t kernel_end, uint32_t bytes)
+{
+    static const uint8_t data[3 * PAGE];
+    const struct fuse_write_in in = {
+        .fh = fh, .offset = kernel_end, .size = bytes, .flags = O_RDWR | O_APPEND};
+    serve(FUSE_WRITE, slice_of(&in, sizeof in), slice_of(data, bytes));
+}
+
+static void append_body(void)
+{
+    struct wire_attr attr;
+    start();
+    const uint64_t fh = open_as(O_RDWR | O_APPEND).fh;
+    append(fh, 0, PAGE);
+    append(fh, PAGE, 100);
+    CHECK(test.drop_count == 0);
+    append(fh, PAGE, 2 * PAGE + 1); /* the kernel has not heard of the last 100 bytes */
+    client_file_attr(fuse_handle_find(&test.front.handles, fh), &attr);
+    CHECK(attr.size == 3 * PAGE + 101 && test.drop_count == 2);
+    /* Its last page is locked until it has the answer. */
+    CHECK(!test.drops[0].after_reply && test.drops[0].what.off == PAGE);
+    CHECK(test.drops[0].what.len == 2 * PAGE);
+    CHECK(test.drops[1].after_reply && test.drops[1].what.off == PAGE);
+    CHECK(test.drops[1].what.len == 0);
+}
+
+static void run(void (*body)(void))
+{
+    fake_start(20);
+    fake_run(body);
+    fake_free();
+}
+
+static void test_maps(void **state)
+{
+    run(maps_body);
+}
+
+static void test_append(void **state)
+{
+    run(append_body);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_maps), cmocka_unit_test(test_append)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
