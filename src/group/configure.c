@@ -99,15 +99,49 @@ static enum group_role role_for(const struct group *group, const struct map_grou
     }
 }
 
+/* Only a group that has never been active has no member that is in sync or lost (M4). */
+static bool all_join(const struct map_group *map_group)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < map_group->member_count; i++)
+        count += map_group->members[i].state == MAP_MEMBER_JOINING;
+    return count == map_group->member_count;
+}
+
+static bool is_empty(const struct group *group)
+{
+    return group_last(group) == 0 && group->applied_seq == 0 && !group->scanning;
+}
+
+static may_yield void first_flush_fiber(void *arg)
+{
+    struct group *group = arg;
+    /* After an error the node is fenced. */
+    if (store_wait_durable(host_store(group->host), group->last_lsn) == 0)
+        group->valid_unflushed = false;
+}
+
+/* An empty copy of a group that has never been active is complete. The first election waits until
+ * our device has that (C7 in map/controller.c): after a restart, nobody could tell this copy from
+ * one on a wiped disk. */
+static void note_empty_copy(struct group *group)
+{
+    group_state_set_valid(group, true);
+    group->valid_unflushed = true;
+    fiber_spawn("group-first-flush", first_flush_fiber, group);
+}
+
 void group_configure(struct group *group, const struct map_group *map_group, struct map_view *view)
 {
     enum group_role role = role_for(group, map_group);
     assert(map_group->epoch > group->epoch);
     if (group_is_primary(group) && role != ROLE_PRIMARY)
         group_stop_serving(group);
+    if (role == ROLE_JOINING && !group->valid && is_empty(group) && all_join(map_group))
+        note_empty_copy(group);
     if (role != ROLE_NONE && role != ROLE_JOINING && !group->valid) {
         /* A new group begins with empty members; anything else is no complete copy. */
-        if (group_last(group) != 0 || group->applied_seq != 0 || group->scanning) {
+        if (!is_empty(group)) {
             log_error("group-invalid",
                       "group=%u epoch=%u why=\"the map counts on a copy that is "
                       "not complete\" effect=\"this replica stays out\"",

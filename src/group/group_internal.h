@@ -85,6 +85,7 @@ struct group {
     uint32_t primary; /* in this epoch; 0: none */
     enum group_role role;
     bool valid;
+    bool valid_unflushed;      /* of a new group: the device does not have that yet */
     bool scanning;             /* receiving INSTALLs */
     bool applying;             /* the apply fiber runs */
     bool joining_runs;         /* the join fiber runs */

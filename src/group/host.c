@@ -307,7 +307,7 @@ uint32_t group_host_reports(struct group_host *host, struct map_replica_report *
         struct log_position end = group_end(group);
         reports[count++] = (struct map_replica_report){
             .group = group->id,
-            .valid = group->valid,
+            .valid = group->valid && !group->valid_unflushed,
             .last_epoch = end.epoch,
             .mib = (uint32_t)(MAX(group->bytes, 0) / (int64_t)MIB),
             .last_seq = end.seq,

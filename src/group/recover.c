@@ -5,7 +5,7 @@
  *      with what it holds. We send on from the end of the longest common prefix.
  *   2. A no-op of our epoch is appended; when it commits, everything before it has.
  *   3. The overlay is empty then (all is applied). A new group is flushed: the map does not count
- *      an empty copy that is on no device (M3), so after a cold start the group would be lost.
+ *      an empty copy that is on no device (M3), and its election may not have waited for all (C7).
  *   4. The content rebuilds what it keeps in memory.
  *
  * The fiber ends when the epoch changes: a later one has its own. */

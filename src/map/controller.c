@@ -30,7 +30,10 @@
  *     Otherwise it could serve stale reads while the new primary commits without it.
  *  C6 A leader that hears no more than half of the nodes is probably cut off itself. It first hands
  *     the lead to another voter that it hears, and declares no silent node dead meanwhile. If the
- *     lead soon comes back to it, the silent nodes count as dead. */
+ *     lead soon comes back to it, the silent nodes count as dead.
+ *  C7 A group's first primary has reported that its device has an empty copy. So after any restart
+ *     C4 finds a valid log. The election waits for that report from the other sure members, too,
+ *     for MAP_COLD_WAIT at most. */
 
 void controller_poke(struct map_server *server)
 {

@@ -64,7 +64,8 @@ static bool is_better(const struct candidate *a, const struct candidate *b)
 struct election {
     uint32_t waited_for; /* members whose report counts */
     uint32_t heard;
-    uint64_t first_ns; /* when the first of them was heard */
+    uint64_t first_ns;   /* when the first of them was heard */
+    uint64_t flushed_ns; /* until when it waits for sure members of a new group (C7) */
     struct candidate best;
 };
 
@@ -76,22 +77,40 @@ static void hear(struct election *election, uint64_t since_ns, const struct cand
         election->best = *candidate;
 }
 
+/* C7. A member that is not sure yet is asked, too: it is about to be. */
+static void ask_new_member(const struct map_server *server, const struct map_group *group,
+                           const struct candidate *candidate, struct election *election)
+{
+    const struct map_node *node = map_view_node(server->view, candidate->node);
+    struct contact *contact = server->contacts[node->id];
+    const bool reported = contact && contact->reports_incarnation == node->incarnation;
+    const struct map_replica_report *report = reported ? report_of(contact, group->id) : NULL;
+    const bool valid = report && report->valid == 1;
+    election->waited_for++;
+    if (contact && !valid)
+        contact->reports_due = true;
+    if (!contact || !contact_is_sure(server, node))
+        return;
+    hear(election, contact->sure_since_ns, valid ? candidate : NULL);
+    if (valid)
+        return;
+    contact->due_ns = contact->due_ns ? contact->due_ns : env_now_ns();
+    election->flushed_ns = MAX(election->flushed_ns, contact->due_ns + MAP_COLD_WAIT_NS);
+}
+
 /* Take one member's report into account, if we have it. */
 static void ask_member(const struct map_server *server, const struct map_group *group,
                        const struct map_member *member, uint32_t load, struct election *election)
 {
-    bool fresh = map_group_never_active(group);
     const struct map_node *node = map_view_node(server->view, member->node);
     const struct contact *contact = server->contacts[node->id];
-    if (!fresh && member->state != MAP_MEMBER_LOST)
+    struct candidate candidate = {.node = node->id, .load = load};
+    if (map_group_never_active(group))
+        ask_new_member(server, group, &candidate, election);
+    if (member->state != MAP_MEMBER_LOST)
         return;
     election->waited_for++;
-    if (!contact_is_sure(server, node))
-        return;
-    struct candidate candidate = {.node = node->id, .load = load};
-    if (fresh) {
-        hear(election, contact->sure_since_ns, &candidate);
-    } else if (contact->reports_incarnation == node->incarnation) {
+    if (contact_is_sure(server, node) && contact->reports_incarnation == node->incarnation) {
         const struct map_replica_report *report = report_of(contact, group->id);
         bool valid = report && report->valid == 1;
         candidate.last_epoch = valid ? report->last_epoch : 0;
@@ -112,6 +131,10 @@ static struct candidate decide(const struct map_server *server, const struct map
         uint32_t load = loads->of[group->kind][group->members[i].node];
         ask_member(server, group, &group->members[i], load, &election);
     }
+    if (env_now_ns() < election.flushed_ns) {
+        *ret_deadline_ns = MIN(*ret_deadline_ns, election.flushed_ns);
+        return nobody;
+    }
     if (election.heard < election.waited_for) {
         uint64_t due = election.first_ns + MAP_COLD_WAIT_NS;
         if (election.heard == 0)
@@ -121,7 +144,7 @@ static struct candidate decide(const struct map_server *server, const struct map
             return nobody;
         }
     }
-    *ret_lost |= election.best.node == 0;
+    *ret_lost |= election.best.node == 0 && !map_group_never_active(group);
     return election.best;
 }
 
@@ -136,6 +159,18 @@ static void tell_lost(struct map_server *server)
                              "effect=\"the group waits for another member to come back\"");
 }
 
+/* Each pass finds out anew whose reports are due. */
+static void forget_dues(struct map_server *server)
+{
+    for (uint32_t i = 0; i < server->view->header->node_count; i++) {
+        struct contact *contact = server->contacts[server->view->nodes[i].id];
+        if (!contact)
+            continue;
+        contact->due_ns = contact->reports_due ? contact->due_ns : 0;
+        contact->reports_due = false;
+    }
+}
+
 uint32_t controller_elections(struct map_server *server, struct map_command_elect *rows,
                               uint64_t *ret_deadline_ns)
 {
@@ -143,6 +178,7 @@ uint32_t controller_elections(struct map_server *server, struct map_command_elec
     const struct map_view *view = server->view;
     struct loads *loads = loads_new(view);
     bool lost = false;
+    forget_dues(server);
     for (uint32_t i = 0; i < view->header->group_count && count < CONTROLLER_ELECTIONS_MAX; i++) {
         const struct map_group *group = &view->groups[i];
         struct candidate chosen = decide(server, group, loads, ret_deadline_ns, &lost);

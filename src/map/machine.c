@@ -56,7 +56,7 @@
  *
  * First start. The groups of a fresh cluster have never been active, so an empty replica is
  * complete. Once a group is active, M3 needs a report of a valid log, and a wiped disk reports
- * none.
+ * none. So members note the empty replica on their disks before the first election (C7).
  *
  * Not here: leases and timers (controller.c), agreement (raft), transport (server.c). */
 

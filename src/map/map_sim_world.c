@@ -19,6 +19,12 @@ static uint32_t replicas(void *context, struct map_replica_report *reports, uint
     assert(member->report_count <= max);
     memcpy(reports, member->reports, member->report_count * sizeof *reports);
     uint32_t count = member->report_count;
+    const struct map_view *view = map_client_view(member->client);
+    for (uint32_t i = 0; view && i < view->header->group_count; i++) {
+        const struct map_group *group = &view->groups[i];
+        if (map_group_never_active(group)) /* its empty copy is on the disk at once */
+            reports[count++] = (struct map_replica_report){.group = group->id, .valid = 1};
+    }
     /* As many as there can be, of groups that are not there, in no order that helps. */
     for (uint32_t group = max; group > GROUPS_MAX && count < max; group--)
         reports[count++] = (struct map_replica_report){.group = group};

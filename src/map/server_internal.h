@@ -42,6 +42,8 @@ struct contact {
     uint64_t reports_incarnation;
     uint64_t reports_ns; /* the first of them, */
     uint64_t sizes_ns;   /* and the last */
+    bool reports_due;    /* an election waits for newer ones (C7), */
+    uint64_t due_ns;     /* since then; 0: it is not sure yet */
     uint32_t report_count;
     struct map_replica_report *reports; /* ascending groups */
 };

@@ -302,6 +302,7 @@ static may_yield int beat(struct map_server *server, const struct rpc_request *r
     ret_reply->wall_ns = env_wall_ns() + (uint64_t)ahead_ns;
     ret_reply->room = room_of_all(server);
     ret_reply->want_reports = contact->reports_incarnation != body->incarnation ||
+                              contact->reports_due ||
                               env_now_ns() >= contact->sizes_ns + MAP_WEIGH_NS;
     if (is_fenced(server, body->node, body->incarnation)) /* C3 */
         ret_reply->fenced = 1;
