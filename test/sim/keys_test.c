@@ -2,8 +2,8 @@
 /* Goal: a key that was taken back counts nowhere within a second, also on connections that were
  * open before and through a server that passes messages on. Other keys go on.
  * Method: an administrator gives out keys; their owners work on hosts of their own, one of them cut
- * off from a server. He takes one key after the other back while they work. In the end he gives
- * out keys until he is refused, and can still take back one that the map does not list, as a
+ * off from the root's server. He takes one key after the other back while they work. In the end he
+ * gives out keys until he is refused, and can still take back one that the map does not list, as a
  * server's. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,7 +13,7 @@
 #include "env/key.h"
 #include "map/admin.h"
 
-enum { OWNERS = 3, NODES = 3, UNLISTED = 4711 };
+enum { OWNERS = 3, RELAYED = 2, NODES = 3, UNLISTED = 4711 };
 #define PATIENCE_NS (10 * NS_PER_S)
 #define REVOKED_NS  NS_PER_S
 
@@ -30,6 +30,7 @@ struct run {
     struct cluster cluster;
     struct owner owners[OWNERS];
     uint64_t revoked_ns[OWNERS];
+    uint32_t primary; /* of the root */
     uint32_t failed;
     bool done;
 };
@@ -46,8 +47,9 @@ static void owner_fiber(void *arg)
     owner->run->failed += net_use_keys(texts, 1) < 0;
     client = cluster_client(&owner->run->cluster, &map);
     while (owner->refusal == 0) {
-        int result = client_getattr(client, &root, CFS_ROOT_INO, &attr);
-        if (result == 0) {
+        /* Not the root's attributes: a client tells those also while no server answers. */
+        int result = client_lookup(client, &root, CFS_ROOT_INO, slice_of("absent", 6), &attr);
+        if (result == -ENOENT) {
             owner->looks++;
             owner->answered_ns = sim_now_ns(owner->run->cluster.sim);
             fiber_sleep(NS_PER_MS);
@@ -72,7 +74,9 @@ static void admin_fiber(void *arg)
         run->failed += key_read(run->owners[i].text, &said) < 0 || said.role != KEY_MOUNT;
         run->owners[i].number = said.number;
     }
-    run->failed += client == NULL;
+    struct wire_attr attr;
+    run->failed += client_lookup(client, &root, CFS_ROOT_INO, slice_of("x", 1), &attr) != -ENOENT;
+    run->primary = map_view_of_ino(map_client_view(map), CFS_ROOT_INO)->primary;
     run->done = true;
 }
 
@@ -121,8 +125,8 @@ int main(void)
         (void)snprintf(ip, sizeof ip, "10.0.0.%u", 101 + i);
         struct sim_node *host = sim_node_new(run->cluster.sim, ip);
         run->owners[i].run = run;
-        for (uint32_t node = 0; i == 2 && node + 1 < NODES; node++)
-            sim_partition(host, run->cluster.members[node].sim_node, true);
+        if (i == RELAYED)
+            sim_partition(host, run->cluster.members[run->primary - 1].sim_node, true);
         reactor_spawn(sim_node_reactor(host), "owner", owner_fiber, &run->owners[i]);
     }
     run->done = false;
@@ -133,11 +137,11 @@ int main(void)
     for (uint32_t i = 0; i < OWNERS; i++) {
         const struct owner *owner = &run->owners[i];
         passed = passed && owner->looks > 100;
-        if (i > 0)
-            passed = passed && owner->refusal < 0 &&
+        if (i > 0) /* a server that passes messages on only closes the connection */
+            passed = passed && (owner->refusal < 0 || i == RELAYED) &&
                      owner->answered_ns < run->revoked_ns[i] + REVOKED_NS;
         printf("owner %u: %u looks, %s\n", i, owner->looks,
-               owner->refusal ? error_name(owner->refusal) : "goes on");
+               owner->refusal ? error_name(owner->refusal) : "no refusal");
     }
     printf("%s\n", passed ? "ok" : "FAILED");
     cluster_free(&run->cluster);
