@@ -106,6 +106,38 @@ groups:
           summary: "The backup of the metadata of cluster {{ $labels.cluster }} is overdue."
           description: "claudefs status says why."
 
+      - alert: ClaudeFSSiteDown
+        expr: max by (cluster) (claudefs_cluster_site_down) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} does not reach its other site."
+          description: "claudefs site status says why."
+
+      - alert: ClaudeFSSiteStuck
+        expr: max by (cluster) (claudefs_cluster_site_stuck) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} cannot take a change of its other site."
+          description: "claudefs site status says why."
+
+      - alert: ClaudeFSSiteLags
+        expr: max by (cluster, way) (claudefs_cluster_site_lag_seconds) > 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A change has waited for more than an hour between cluster {{ $labels.cluster }} and its other site."
+          description: "See whether the line keeps up with what is written. With a schedule, raise this limit."
+
+      - alert: ClaudeFSConflicts
+        expr: max by (cluster) (claudefs_cluster_conflicts) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster }} has {{ $value }} conflicts with its other site."
+          description: "claudefs conflict ls shows them. Restore what is wanted, and drop each one."
+
       - alert: ClaudeFSMountWaits
         expr: claudefs_mount_wait_seconds > 10
         for: 2m

@@ -42,3 +42,5 @@ X(ERR_WRONG_DISK_KEY, 2082, EKEYREJECTED, NEVER, "the disk is encrypted with ano
 X(ERR_CROSSED, 2079, ESTALE, NEVER, "another client changes the directory and waits for this one")
 X(ERR_FLASH_FULL, 2083, ENOSPC, NEVER, "flash is full until more data have moved to the bucket")
 X(ERR_NO_BUCKET, 2084, EIO, NEVER, "the bucket that has the data is slow or not available")
+X(ERR_CHANGED, 2085, EAGAIN, NEVER, "a program here has changed it meanwhile")
+X(ERR_NOT_APPLIER, 2086, EIO, NEVER, "another server brings the changes of the other site now")

@@ -12,7 +12,6 @@
  * errno. Outputs are untouched on failure. */
 
 #include "base/buf.h"
-#include "base/bytes.h"
 #include "client/patience.h"
 #include "format/wire_data.h"
 #include "format/wire_meta.h"
@@ -30,6 +29,7 @@ struct client_options {
      * clients do; an open still sees what was closed before. */
     uint64_t believe_ns;
     bool brief;      /* a command: it takes no leases, for which others would have to wait */
+    bool applies;    /* it brings the changes of the other site (client_feed.h) */
     bool noatime;    /* reads change no time of access, */
     bool nodiratime; /* or not that of directories */
     /* What the next process needs to continue the session of this one (kept.h); NULL: there will be

@@ -191,6 +191,8 @@ static may_yield int call_servers(struct client *client, const struct client_cre
     meta->req.session = client->session;
     if (!client->options.believe_ns && !client->options.brief)
         meta->req.flags |= META_LEASE;
+    if (client->options.applies)
+        meta->req.flags |= META_APPLIES;
     if ((meta->req.flags & META_OPEN) && !meta->req.open_id)
         meta->req.open_id = kept_open_id(client);
     if (is_mutating(meta->type)) {

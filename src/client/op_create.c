@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: MIT */
+#include "client/client_feed.h"
 #include "client/client_internal.h"
 
 #include <sys/stat.h>
@@ -107,4 +108,12 @@ int client_create(struct client *client, const struct client_cred *cred,
             return result;
     }
     return -ESTALE;
+}
+
+int client_feed_make(struct client *client, const struct client_feed_call *call,
+                     struct client_file **ret_file)
+{
+    const struct client_cred root = {.checked = true};
+    struct meta_call meta = {.type = call->type, .req = call->req, .value = call->value};
+    return make_file(client, &root, &meta, ret_file);
 }

@@ -26,6 +26,7 @@
 #include "cmd/report.h"
 #include "cmd/serve.h"
 #include "cmd/session.h"
+#include "cmd/site_admin.h"
 #include "cmd/snapshot_admin.h"
 #include "cmd/stats.h"
 #include "cmd/status.h"
@@ -256,6 +257,8 @@ static const struct command_option warmup_options[] = {
     OPTIONS_END,
 };
 
+static const struct command_option volume_options[] = {VOLUME_OPTIONS, SESSION_OPTIONS,
+                                                       OPTIONS_END};
 static const struct command_option key_add_options[] = {
     {"admin", 0, NULL, "its owner may change the cluster, too"},
     KEY_RIGHTS_OPTIONS,
@@ -449,8 +452,8 @@ static const struct command commands[] = {
      PATH_MEANS "\n"
                 "The directory is made, or is there and empty. Files are not\n"
                 "linked or moved across its border, but copied, as between two disks.",
-     "claudefs volume create /home", session_options, 1, 1, command_volume_create},
-    {"volume set", "PATH SETTING...", "Change settings of a volume",
+     "claudefs volume create /home", volume_options, 1, 1, command_volume_create},
+    {"volume set", "PATH [SETTING...]", "Change settings of a volume",
      "redundancy=K+M: packed files lie in K parts with data and M with parity, each on another "
      "server. 4+2\n"
      "takes half as much again as the files have, and any two servers can be lost. What is not "
@@ -494,9 +497,11 @@ static const struct command commands[] = {
      "volume can be changed or removed by anybody, root included. Nor can its snapshots be "
      "removed. "
      "The\n"
-     "date can only be set to a later one. It can be 30 years ahead.",
-     "claudefs volume set /home redundancy=4+2 pack_after=10m compress=zstd", session_options, 2,
-     10, command_volume_set},
+     "date can only be set to a later one. It can be 30 years ahead.\n"
+     "send=WAY and locks=HOW are the same as the options. They hold on both sites, and in volumes\n"
+     "inside it. With send=off, each site has its own files there.",
+     "claudefs volume set /home redundancy=4+2 pack_after=10m compress=zstd", volume_options, 1, 12,
+     command_volume_set},
     {"volume ls", "", "Show the volumes",
      "PACKED: after which time files are packed, how they are compressed, and whether equal ones "
      "are "
@@ -506,6 +511,7 @@ static const struct command commands[] = {
      "It must be empty, or you say --recursive. Remove its snapshots first, also those that its\n"
      "schedule or a restore has taken. A snapshot that a clone began with goes after the clone.",
      "claudefs volume rm /home", volume_remove_options, 1, 1, command_volume_remove},
+#include "cmd/site_table.h"
     {"quota ls", "PATH", "Show what everybody has in a volume, and may have",
      PATH_MEANS
      "\n"

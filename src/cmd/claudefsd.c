@@ -21,6 +21,7 @@
 #include "cmd/device_watch.h"
 #include "cmd/demo_dir.h"
 #include "cmd/format.h"
+#include "cmd/hook.h"
 #include "cmd/join.h"
 #include "cmd/keys.h"
 #include "cmd/monitor.h"
@@ -48,6 +49,7 @@ struct server {
     struct format_uuid cluster; /* that the disk has to belong to, if has_cluster */
     bool has_cluster;
     struct monitor_options monitor;
+    struct hook *hook;
     const char *audit_path; /* NULL: the log */
     int ready_fd;           /* -1: nobody waits for us */
     int exit_code;
@@ -124,6 +126,15 @@ static void acted(void *context, const struct node_act *act)
 {
     const struct server *server = context;
     audit_write(server->audit_path, act);
+}
+
+/* On the thread of any target. */
+static void conflict(void *context, const char *program, const char *volume,
+                     const struct site_report *report)
+{
+    const struct server *server = context;
+    if (program[0] == '/')
+        hook_call(server->hook, program, volume, report);
 }
 
 /* ---- start ---------------------------------------------------------------------------------- */
@@ -248,6 +259,8 @@ static int run_server(struct server *server)
     result = linux_reactor_on_signal(server->reactor, SIGTERM, on_signal, server);
     if (result == 0)
         result = linux_reactor_on_signal(server->reactor, SIGINT, on_signal, server);
+    if (result == 0)
+        result = hook_new(HOOK_LIMIT_MS, &server->hook);
     if (result < 0)
         return report_error(EX_OSERR, &(struct report){.what = "cannot start the server",
                                                        .why = error_text(result)});
@@ -326,7 +339,7 @@ static bool scrub_options(const struct command_line *line, struct node_options *
 
 static int run(const struct command_line *line)
 {
-    struct server server = {.options = {.fenced = fenced, .acted = acted}};
+    struct server server = {.options = {.fenced = fenced, .acted = acted, .conflict = conflict}};
     server.options.disk_path = device_real_name(command_value(line, "disk"));
     server.options.context = &server;
     server.options.opened = supervisor_return_rights;

@@ -2,6 +2,7 @@
 /* Goal: what users type is understood or refused as documented. Method: command lines through
  * command_run, option lists through mount_options_parse, and files through demo_dir and process. */
 #include <errno.h>
+#include <jansson.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <signal.h>
@@ -34,6 +35,7 @@
 #include "cmd/report.h"
 #include "cmd/service.h"
 #include "cmd/session.h"
+#include "cmd/site_token.h"
 #include "cmd/status_internal.h"
 #include "cmd/text_file.h"
 #include "cmd/volume_setting.h"
@@ -605,6 +607,62 @@ static void test_redact(void **state)
     }
 }
 
+/* ---- two sites ------------------------------------------------------------------------------- */
+
+static void test_site_token(void **state)
+{
+    const struct site_invitation made = {
+        {{0xf0, 2}}, {3, UINT64_MAX}, {[KEY_PRINT_BYTES - 1] = 0xab}};
+    struct site_invitation read;
+    char token[SITE_TOKEN_MAX];
+    const char *addresses;
+    (void)state;
+    site_token_print(&made, token);
+    assert_int_equal(site_token_parse(report_text("%s@a:1,b:2", token), &read, &addresses), 0);
+    assert_memory_equal(&read, &made, sizeof made);
+    assert_string_equal(addresses, "a:1,b:2");
+    assert_int_equal(site_token_parse(report_text("%s@", token), &read, &addresses), -EINVAL);
+    for (int i = 0; token[i]; i++) { /* one character is lost */
+        const char *text = report_text("%.*s%s@a:1", i, token, token + i + 1);
+        assert_int_equal(site_token_parse(text, &read, &addresses), -EINVAL);
+    }
+}
+
+static void test_safe_texts(void **state)
+{
+    static const char *const pairs[][2] = {
+        {"/a b/\303\244\342\202\254\360\237\230\200", "/a b/\303\244\342\202\254\360\237\230\200"},
+        {"\033[2J\n\177\\", "\\x1b[2J\\x0a\\x7f\\x5c"},
+        {"\302\233\233", "\\xc2\\x9b\\x9b"},          /* CSI, in UTF-8 and as a byte */
+        {"\300\233\342\202", "\\xc0\\x9b\\xe2\\x82"}, /* ESC in two bytes; an end too early */
+        {"\342\200\256", "\\xe2\\x80\\xae"},          /* from right to left */
+    };
+    (void)state;
+    for (size_t i = 0; i < ARRAY_COUNT(pairs); i++)
+        assert_string_equal(report_safe(pairs[i][0]), pairs[i][1]);
+}
+
+/* -1: null. */
+static json_int_t lag_of(struct site_way out, struct site_way in)
+{
+    json_t *root =
+        site_summary_json(&(struct site_summary){.line = SITE_LINE_UP, .out = out, .in = in});
+    const json_t *lag = json_object_get(root, "lag_bytes");
+    const json_int_t bytes = json_is_null(lag) ? -1 : json_integer_value(lag);
+    json_decref(root);
+    return bytes;
+}
+
+static void test_site_lag(void **state)
+{
+    const struct site_way none = {.known = true}, unknown = {0}, some = {.bytes = 7};
+    (void)state;
+    assert_int_equal(lag_of(none, none), 0);
+    assert_int_equal(lag_of(none, unknown), -1);
+    assert_int_equal(lag_of(unknown, none), -1);
+    assert_int_equal(lag_of(some, some), 14);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -615,7 +673,8 @@ int main(void)
         cmocka_unit_test(test_rights),         cmocka_unit_test(test_volume_settings),
         cmocka_unit_test(test_lasting_names),  cmocka_unit_test(test_unit_names),
         cmocka_unit_test(test_fstab),          cmocka_unit_test(test_nameless_status),
-        cmocka_unit_test(test_redact),
+        cmocka_unit_test(test_redact),         cmocka_unit_test(test_site_token),
+        cmocka_unit_test(test_safe_texts),     cmocka_unit_test(test_site_lag),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

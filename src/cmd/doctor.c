@@ -80,7 +80,8 @@ static may_yield int ask_fiber(void *context)
     struct doctor *doctor = asking->doctor;
     doctor->view = mem_alloc(sizeof *doctor->view);
     doctor->asked_ns = env_wall_ns();
-    status_gather(&asking->seeds, doctor->view);
+    struct client *client = NULL;
+    status_gather(&asking->seeds, &client, doctor->view);
     doctor->answered_ns = env_wall_ns();
     return 0;
 }

@@ -125,6 +125,28 @@ PROBLEM("flash-full", "Programs write faster than data move to the bucket, and f
         "add), delete files, or add a device.")
 PROBLEM("bucket-failing", "The S3 store refuses requests, or does not answer.",
         "Uploads queue up. Reads of files that have left flash wait.", FIX_BUCKET)
+PROBLEM(
+    "site-down", "The line to the other site does not work.",
+    "Both sites go on, and their changes wait. The longer that lasts, the more may conflict.",
+    "Look at the other site, and at the network between the two. If its addresses have changed: "
+    "claudefs site set --addresses. If it is gone for good: claudefs site failover.")
+PROBLEM("site-unknown", "Servers of this site did not say in time what the other site lacks.",
+        "Lag and conflicts are not known. Changes may travel all the same.",
+        "Solve the other problems that claudefs status names. claudefs site status waits longer.")
+PROBLEM("site-paused", "An administrator has paused the line between the sites.",
+        "Both sites go on, and their changes wait.",
+        "Run claudefs site resume on the site that has paused.")
+PROBLEM("site-alone", "A site has failed over, and goes on without the other one.",
+        "Changes are noted, and none travels. No other site has what is written now.",
+        "On the site that has failed over: claudefs site resume if the other one is back, claudefs "
+        "site invite for a new one, or claudefs site forget.")
+PROBLEM("site-stuck", "This site cannot take a change of the other one.",
+        "That change waits there, and is tried again.",
+        "Remove the cause that is named: make room, or bring servers back. find -inum on the other "
+        "site finds the file.")
+PROBLEM("site-conflicts", "Both sites have changed the same things.",
+        "The later changes stay. The other ones are kept in .conflicts of their volumes.",
+        "Look at them with claudefs conflict ls. Restore what is wanted, and drop each one.")
 
 /* ---- checks of claudefs doctor ---- */
 
@@ -288,6 +310,19 @@ EVENT("target-lost", "One of the server's reactors has ended unexpectedly.",
       "The whole server stops.", "Read the lines before this one. Then start the server again.")
 EVENT("audit", "The server cannot write its audit file.", "The act stands only in the log.",
       "Make room on that file system, or let the server write the file.")
+EVENT("site-conflict", "Both sites have changed the same thing before either heard of the other.",
+      "The later change stays. The other one is kept or described under .conflicts of the volume.",
+      "See claudefs conflict show ID. Then claudefs conflict restore ID, or drop ID.")
+EVENT("site-line", "The line to the other site has failed.",
+      "Both sites go on. Their changes wait, and travel when the line is back.",
+      "See claudefs site status. If the other site is gone for good: claudefs site failover.")
+EVENT("site-merge", "A change of the other site cannot be made here, or one of ours not be read.",
+      "That file differs between the sites. It is tried again; all others go on.",
+      "See claudefs site status, and claudefs explain of the error that it names.")
+EVENT("conflict-hook", "The program that hears of conflicts has failed, or was not run.",
+      "Nobody may have heard of some conflicts. Their reports and losers are kept all the same.",
+      "See claudefs conflict ls. The program must be on all servers, their user must be allowed to "
+      "run it, and it must end within 30 s with exit code 0.")
 
 /* ---- log events of servers: network and map ---- */
 
@@ -549,6 +584,10 @@ ERROR(ERR_WRONG_DISK_KEY, "The key file on this machine does not open the encryp
 ERROR(ERR_FLASH_FULL, "Flash is full until more data have moved to the bucket.",
       "Writers wait. They get ENOSPC after five times io_timeout.",
       "Look at the tier's queue and last error in claudefs status.")
+ERROR(ERR_CHANGED, "A program has changed a file while a change of the other site was merged.",
+      "Nothing was overwritten. The two changes are compared anew.", FIX_NOTHING)
+ERROR(ERR_NOT_APPLIER, "Another server has taken the line to the other site over.",
+      "This one stops merging, and the other one goes on.", FIX_NOTHING)
 ERROR(ERR_NO_BUCKET, "The data are only in a bucket, and its store does not serve them.",
       "Readers wait. They get EIO after five times io_timeout.", FIX_BUCKET)
 

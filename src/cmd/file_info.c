@@ -158,7 +158,7 @@ static may_yield json_t *json_holders(const struct info *info)
     struct status_view *view = mem_zalloc(sizeof *view);
     json_t *list = json_array();
     if (holders->count > 0)
-        status_gather(&info->job->seeds, view);
+        status_gather(&info->job->seeds, NULL, view);
     for (const struct wire_holder *one = holders->all; one < holders->all + holders->count; one++) {
         const char *name = NULL;
         json_t *has = json_array();

@@ -181,8 +181,8 @@ const char *file_why(struct file_job *job, const char *path, int result)
 
 int file_failed(struct file_job *job, const char *verb, const char *path, int result)
 {
-    return report_error(
-        report_exit_code(result),
-        &(struct report){.what = report_text("cannot %s %s", verb, file_shown(job, path)),
-                         .why = file_why(job, path, result)});
+    return report_error(report_exit_code(result),
+                        &(struct report){.what = report_text("cannot %s %s", verb,
+                                                             report_safe(file_shown(job, path))),
+                                         .why = file_why(job, path, result)});
 }

@@ -126,7 +126,7 @@ static may_yield int act_list(void *context, struct map_client *map)
     const struct listing *listing = context;
     struct status_view *view = mem_alloc(sizeof *view);
     struct job_row rows[MAP_JOBS];
-    status_gather(&listing->seeds, view);
+    status_gather(&listing->seeds, NULL, view);
     if (!view->has_map) /* the servers were slow this time */
         view->map = *map_client_view(map)->header;
     rows_of(view, rows);

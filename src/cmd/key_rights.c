@@ -44,10 +44,10 @@ static bool parse_squash(const char *text, struct map_rights *rights)
     return rest && *rest && (rest = take_number(rest, "", &rights->squash_gid));
 }
 
-static bool parse_ids(const char *text, struct map_rights *rights)
+bool key_ids_parse(const char *text, struct map_id_range ranges[MAP_ID_RANGES_MAX])
 {
     for (uint32_t i = 0; *text; i++) {
-        struct map_id_range *range = &rights->ids[i];
+        struct map_id_range *range = &ranges[i];
         if (i == MAP_ID_RANGES_MAX)
             return false;
         range->kinds = MAP_ID_USER | MAP_ID_GROUP;
@@ -61,7 +61,12 @@ static bool parse_ids(const char *text, struct map_rights *rights)
         if (!text)
             return false;
     }
-    return rights->ids[0].kinds != 0;
+    return ranges[0].kinds != 0;
+}
+
+static bool parse_ids(const char *text, struct map_rights *rights)
+{
+    return key_ids_parse(text, rights->ids);
 }
 
 static bool parse_end(const char *text, struct map_rights *rights)
@@ -120,9 +125,18 @@ static void printf_like(2, 3) add(char text[KEY_RIGHTS_TEXT], const char *format
     va_end(args);
 }
 
-void key_rights_print(const struct map_rights *rights, char text[KEY_RIGHTS_TEXT])
+void key_ids_print(const struct map_id_range ranges[MAP_ID_RANGES_MAX], char text[KEY_RIGHTS_TEXT])
 {
     static const char *const kinds[] = {"", "u:", "g:", ""};
+    for (uint32_t i = 0; i < MAP_ID_RANGES_MAX && ranges[i].kinds; i++) {
+        const struct map_id_range *range = &ranges[i];
+        add(text, "%s%s%u:%u:%u", i ? "," : "", kinds[range->kinds], range->inside, range->outside,
+            range->count);
+    }
+}
+
+void key_rights_print(const struct map_rights *rights, char text[KEY_RIGHTS_TEXT])
+{
     text[0] = '\0';
     if (rights->volume)
         add(text, "volume=%u ", rights->volume);
@@ -131,13 +145,11 @@ void key_rights_print(const struct map_rights *rights, char text[KEY_RIGHTS_TEXT
     if (rights->squash)
         add(text, "squash=%s:%u:%u ", rights->squash == MAP_SQUASH_ALL ? "all" : "root",
             rights->squash_uid, rights->squash_gid);
-    for (uint32_t i = 0; i < MAP_ID_RANGES_MAX && rights->ids[i].kinds; i++) {
-        const struct map_id_range *range = &rights->ids[i];
-        add(text, "%s%s%u:%u:%u", i ? "," : "idmap=", kinds[range->kinds], range->inside,
-            range->outside, range->count);
-    }
-    if (rights->ids[0].kinds)
+    if (rights->ids[0].kinds) {
+        add(text, "idmap=");
+        key_ids_print(rights->ids, text);
         add(text, " ");
+    }
     if (rights->ends_ns) {
         time_t seconds = (time_t)(rights->ends_ns / NS_PER_S);
         char end[32];

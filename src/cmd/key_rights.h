@@ -22,4 +22,9 @@ must_check int key_rights_parse(const struct command_line *line, struct map_righ
 enum { KEY_RIGHTS_TEXT = 512 };
 void key_rights_print(const struct map_rights *rights, char text[KEY_RIGHTS_TEXT]);
 
+/* "[u:|g:]INSIDE:OUTSIDE:COUNT,..." into ranges that are zero. False: it is malformed. */
+must_check bool key_ids_parse(const char *text, struct map_id_range ranges[MAP_ID_RANGES_MAX]);
+/* Append the same to text. */
+void key_ids_print(const struct map_id_range ranges[MAP_ID_RANGES_MAX], char text[KEY_RIGHTS_TEXT]);
+
 #endif

@@ -5,6 +5,7 @@ cmd_lib = static_library('cmd', files(
   'fsck.c', 'copies_admin.c', 'group_admin.c', 'join.c', 'keeper.c', 'key_admin.c', 'key_rights.c', 'keys.c', 'mount.c', 'mount_helper.c', 'mount_options.c',
   'complete.c', 'fstab.c', 'mount_fstab.c', 'service.c', 'supervisor.c', 'text_file.c', 'uninstall.c', 'uninstall_server.c',
   'doctor.c', 'doctor_machine.c', 'doctor_net.c', 'explain.c', 'file_info.c', 'job_admin.c', 'machine.c', 'redact.c', 'support.c',
+  'conflict.c', 'conflict_restore.c', 'hook.c', 'site_admin.c', 'site_state.c', 'site_token.c', 'status_site.c',
   'import.c', 'import_bucket.c', 'import_file.c', 'import_local.c',
   'monitor.c', 'monitor_page.c', 'stats.c', 'status_page.c', 'top.c', 'trace.c', 'trace_paths.c', 'trace_print.c',
   'mount_point.c', 'mount_serve.c', 'mount_show.c', 'node_admin.c', 'object_options.c', 'process.c', 'quota_admin.c',
@@ -13,7 +14,7 @@ cmd_lib = static_library('cmd', files(
   'status_tier.c', 'targets.c', 'tier_admin.c', 'trash_admin.c', 'volume_admin.c', 'volume_setting.c',
 ), include_directories: inc, implicit_include_directories: false, dependencies: [jansson, blkid])
 
-cmd_libs = [cmd_lib, session_lib, node_lib, front_fuse_lib, front_http_lib, client_lib, meta_lib, data_lib, group_lib, map_lib,
+cmd_libs = [cmd_lib, session_lib, node_lib, site_lib, front_fuse_lib, front_http_lib, client_lib, meta_lib, data_lib, group_lib, map_lib,
             raft_lib, store_lib, net_lib, object_lib, env_lib, format_lib, base_lib]
 cmd_deps = [jansson, uring, isal, xxhash, blkid, resolv]
 executable('claudefs', files('claudefs.c'), include_directories: inc, link_with: cmd_libs,
@@ -30,3 +31,6 @@ test('cmd', executable('cmd_test', files('cmd_test.c'), include_directories: inc
   suite: 'unit')
 test('cmd-trace-paths', executable('trace_paths_test', files('trace_paths.c', 'trace_paths_test.c'),
   include_directories: inc, link_with: base_lib, dependencies: [cmocka, xxhash]), suite: 'unit')
+test('hook', executable('hook_test', files('hook_test.c'), include_directories: inc,
+  link_with: cmd_libs, dependencies: cmd_deps + [cmocka]),
+  suite: 'unit')

@@ -20,7 +20,8 @@
  * M3. The page is on loopback only. Another address has to be named, and has /metrics alone.
  * M4. No server or mount fails for want of a port. A chosen port lies outside the ranges that
  *     servers and demos choose from, so it takes none that a stopped server will want back.
- * M5. Nothing runs while nobody asks.
+ * M5. Nothing runs while nobody asks. With two sites, a client follows the map from the first
+ *     question on.
  *
  * Limits. Only the voters give the figures of the cluster. If all servers did, one round of
  * Prometheus would cost the square of their number in requests. */
@@ -44,7 +45,7 @@
 #define LOOPBACK        "127.0.0.1"
 #define LISTEN_RETRY_NS (2 * NS_PER_S)
 enum { SERVER_PORT_FIRST = 17400, MOUNT_PORT_FIRST = 17500, PORT_COUNT = 100 };
-enum { FEW_SAMPLES_BYTES = 512 };
+enum { FEW_SAMPLES_BYTES = 1024 };
 
 /* One port. */
 struct monitor {
@@ -153,6 +154,7 @@ struct server {
     struct node *node;
     uint32_t reactors;
     struct rpc *rpc;
+    struct client *client;     /* as in struct status_answers */
     struct fiber_mutex asking; /* for status_ask */
 };
 
@@ -171,8 +173,8 @@ static may_yield struct judged *judged_new(struct server *server, const struct n
     struct judged *judged = mem_alloc(sizeof *judged);
     judged->seeds = (struct session_seeds){.count = place->seed_count, .text = ""};
     memcpy(judged->seeds.addrs, place->seeds, sizeof place->seeds);
-    judged->answers =
-        (struct status_answers){.seeds = &judged->seeds, .samples = samples, .nameless = true};
+    judged->answers = (struct status_answers){
+        .seeds = &judged->seeds, .samples = samples, .nameless = true, .client = &server->client};
     fiber_mutex_lock(&server->asking);
     status_ask(server->rpc, &judged->answers);
     fiber_mutex_unlock(&server->asking);

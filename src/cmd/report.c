@@ -94,6 +94,39 @@ const char *report_latency(uint64_t ns)
     return report_duration(ns / NS_PER_MS);
 }
 
+/* The length of the printable character at text, or 0. */
+static size_t printable_bytes(const uint8_t *text)
+{
+    if (text[0] < 0x80)
+        return text[0] >= ' ' && text[0] != 0x7f && text[0] != '\\';
+    static const uint32_t least[] = {[2] = 0xa0, [3] = 0x800, [4] = 0x10000};
+    const size_t bytes = text[0] >= 0xf0 ? 4 : text[0] >= 0xe0 ? 3 : 2;
+    uint32_t code = text[0] & (0x7fu >> bytes);
+    if (text[0] < 0xc0 || text[0] > 0xf4)
+        return 0;
+    for (size_t i = 1; i < bytes; i++) {
+        if ((text[i] & 0xc0) != 0x80)
+            return 0;
+        code = code << 6 | (text[i] & 0x3fu);
+    }
+    const bool reorders = (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);
+    return code >= least[bytes] && !reorders ? bytes : 0;
+}
+
+const char *report_safe(const char *text)
+{
+    char *safe = mem_alloc(4 * strlen(text) + 1), *end = safe;
+    while (*text) {
+        const size_t bytes = printable_bytes((const uint8_t *)text);
+        if (bytes == 0)
+            end += snprintf(end, 5, "\\x%02x", (uint8_t)*text++);
+        end = mempcpy(end, text, bytes);
+        text += bytes;
+    }
+    *end = '\0';
+    return safe;
+}
+
 json_t *report_json_text(const char *text)
 {
     json_t *string = text ? json_string(text) : json_null();

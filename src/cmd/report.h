@@ -31,6 +31,10 @@ const char *report_duration(uint64_t ms);
 /* "63 us", "2.5 ms", and as above from a second on. */
 const char *report_latency(uint64_t ns);
 
+/* A text that others have chosen, for a terminal: control characters, backslashes and bytes that
+ * are not UTF-8 become \xNN. */
+const char *report_safe(const char *text);
+
 struct json_t;
 /* A JSON string of any bytes, as paths have them: unless the text is UTF-8, its bytes above 127
  * become '?'. null for NULL. */

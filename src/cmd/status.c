@@ -220,6 +220,7 @@ void status_ask(struct rpc *rpc, struct status_answers *answers)
     map_view_guide(map, rpc);
     status_ask_all(rpc, answers->targets, count);
     rpc_set_guide(rpc, &(struct rpc_guide){0});
+    status_site_ask(rpc, answers);
 }
 
 void status_answers_fini(struct status_answers *answers)
@@ -530,6 +531,8 @@ void status_judge(const struct status_answers *answers, struct status_view *ret_
         judge_volumes(ret_view, map);
         judge_voters(ret_view, map);
         judge_space(ret_view);
+        ret_view->site = answers->site;
+        status_site_judge(ret_view);
         job_judge(ret_view);
     } else {
         nodes_from_seeds(ret_view, seeds);
@@ -543,10 +546,12 @@ void status_judge(const struct status_answers *answers, struct status_view *ret_
     mem_free(group_bytes);
 }
 
-void status_gather(const struct session_seeds *seeds, struct status_view *ret_view)
+void status_gather(const struct session_seeds *seeds, struct client **client,
+                   struct status_view *ret_view)
 {
     struct rpc *rpc;
-    struct status_answers answers = {.seeds = seeds, .refused = session_rpc(0, &rpc)};
+    struct status_answers answers = {
+        .seeds = seeds, .client = client, .refused = session_rpc(0, &rpc)};
     if (answers.refused == 0)
         status_ask(rpc, &answers);
     status_judge(&answers, ret_view);
@@ -601,8 +606,10 @@ static may_yield int gather_fiber(void *context)
 {
     struct status_job_context *job = context;
     uint64_t deadline_ns = env_now_ns() + job->timeout_ms * NS_PER_MS;
+    struct client *client = NULL;
     for (;;) {
-        status_gather(job->seeds, job->view);
+        /* Nobody waits for the other site. */
+        status_gather(job->seeds, job->timeout_ms ? NULL : &client, job->view);
         if (env_now_ns() >= deadline_ns || job->is_ready(job->view))
             return 0;
         fiber_sleep(WAIT_STEP_NS);

@@ -4,6 +4,7 @@
 
 #include "cmd/demo_dir.h"
 #include "cmd/session.h"
+#include "cmd/site_state.h"
 #include "cmd/status.h"
 #include "format/wire_map.h"
 #include "format/wire_status.h"
@@ -103,6 +104,7 @@ struct status_view {
     struct status_protect protect;
     struct status_packs packs;
     struct wire_status_tier tier; /* of all targets, with the newest error */
+    struct site_summary site;
     enum status_health health;
     const char *reasons[STATUS_REASONS_MAX];
     const char *codes[STATUS_REASONS_MAX]; /* of the reasons */
@@ -132,6 +134,10 @@ struct status_answers {
     struct map_view *map;              /* NULL: no seed has one */
     uint32_t leader;                   /* target */
     struct status_question *targets;   /* in the map's order */
+    /* in: where the client is kept that asks about the other site. It is made when there is one,
+     * and lives as long as the reactor. NULL: do not ask. */
+    struct client **client;
+    struct site_summary site;
 };
 /* The two halves of status_gather. One ask at a time may use an rpc. The judgement does not yield,
  * so a caller can have its texts (report_text) made on a heap of its own. */
@@ -139,8 +145,10 @@ may_yield void status_ask(struct rpc *rpc, struct status_answers *answers);
 void status_judge(const struct status_answers *answers, struct status_view *ret_view);
 void status_answers_fini(struct status_answers *answers);
 
-/* Ask all nodes. Always fills ret_view; a cluster that does not answer is a status too. */
-may_yield void status_gather(const struct session_seeds *seeds, struct status_view *ret_view);
+/* Ask all nodes. Always fills ret_view; a cluster that does not answer is a status too.
+ * client: as in struct status_answers. */
+may_yield void status_gather(const struct session_seeds *seeds, struct client **client,
+                             struct status_view *ret_view);
 /* code: a literal, with a row in explain_table.h. */
 void status_add_reason(struct status_view *view, enum status_health health, const char *code,
                        const char *text);
@@ -154,6 +162,11 @@ struct map_view;
 void status_tier_judge(struct status_view *view, const struct map_view *map);
 void status_tier_print(const struct status_view *view);
 struct json_t *status_tier_json(const struct status_view *view);
+/* The same for the other site, which is asked for by itself, once answers has a map. */
+may_yield void status_site_ask(struct rpc *rpc, struct status_answers *answers);
+void status_site_judge(struct status_view *view);
+void status_site_print(const struct status_view *view);
+void status_site_metrics(const struct status_view *view, struct writer *samples);
 /* What a line about a job begins with. *any: there was one before. */
 const char *status_job_head(bool *any);
 /* What is being done about packs: lines of the text, and elements of the list of jobs. */

@@ -143,7 +143,7 @@ void status_packs_left(const struct session_seeds *seeds, uint32_t host, uint32_
                        uint64_t version, struct status_left *ret_left)
 {
     struct status_view *view = mem_alloc(sizeof *view);
-    status_gather(seeds, view);
+    status_gather(seeds, NULL, view);
     *ret_left = (struct status_left){.away_bytes = view->packs.away_bytes};
     for (uint32_t i = 0; i < view->target_count; i++) {
         const struct status_target *target = &view->targets[i];

@@ -90,4 +90,5 @@ void status_metrics(const struct status_view *view, struct writer *samples)
     metric_put_labeled(samples, METRIC_CLUSTER_GROUPS, "degraded", protect->degraded_groups);
     metric_put_labeled(samples, METRIC_CLUSTER_GROUPS, "lost", protect->lost_groups);
     metric_put(samples, METRIC_CLUSTER_UNREADABLE, view->packs.away_bytes);
+    status_site_metrics(view, samples);
 }

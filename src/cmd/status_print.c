@@ -264,6 +264,7 @@ void status_print_text(const struct status_view *view)
         print_protect(view);
         print_packs(&view->packs);
         status_tier_print(view);
+        status_site_print(view);
         print_halts(view);
         printf("  nodes     %u of %u up   map leader %s   %u of %u voters up\n", totals.up,
                view->node_count, view->leader ? node_name(view, view->leader) : "none",
@@ -473,6 +474,7 @@ json_t *status_json(const struct status_view *view)
                   json_u64(totals.wire_refused)));
     json_object_set_new(root, "packed", json_packs(&view->packs));
     json_object_set_new(root, "tier", status_tier_json(view));
+    json_object_set_new(root, "site", site_summary_json(&view->site));
     json_object_set_new(root, "halted", json_halts(view));
     json_object_set_new(root, "jobs", json_jobs(view));
     json_object_set_new(root, "clients", json_clients(view));

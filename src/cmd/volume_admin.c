@@ -17,10 +17,12 @@
 #include "cmd/report.h"
 #include "cmd/volume_setting.h"
 #include "map/admin.h"
+#include "map/site.h"
+#include "site/admin.h"
 
 #define ORDER_TIMEOUT_NS (15 * NS_PER_S)
 #define RETAIN_TRY_NS    (4 * NS_PER_S) /* below SNAPSHOT_FLUSHED_NS: mounts keep nothing back */
-enum { PATH_ROOM = 4096, SETTINGS_MAX = 9 };
+enum { PATH_ROOM = 4096, SETTINGS_MAX = 13 };
 
 static may_yield const char *why_not(struct file_job *job, const char *path, int result)
 {
@@ -68,60 +70,6 @@ static int not_a_volume(const char *what, const char *path)
                                                    .where = path,
                                                    .why = "no volume begins there",
                                                    .fix = "claudefs volume ls shows all"});
-}
-
-/* ---- create ---------------------------------------------------------------------------------- */
-
-int volume_make_dir(struct file_job *job, const char *path, struct wire_attr *ret_attr)
-{
-    struct client_place place;
-    struct file_names names;
-    int result = client_walk_parent(job->client, &job->cred, path, &place.dir, &place.name);
-    if (result == 0)
-        result = client_mknod(job->client, &job->cred, &place, S_IFDIR | 0755, 0, ret_attr);
-    if (result != -EEXIST)
-        return result;
-    result = client_lookup(job->client, &job->cred, place.dir, place.name, ret_attr);
-    if (result == 0 && !S_ISDIR(ret_attr->mode))
-        result = -ENOTDIR;
-    if (result == 0)
-        result = file_list(job, ret_attr->ino, &names);
-    if (result < 0)
-        return result;
-    result = names.count > 0 ? -ENOTEMPTY : 0;
-    file_names_fini(&names);
-    return result;
-}
-
-static may_yield int act_create(struct file_job *job)
-{
-    struct map_client *map = client_map(job->client);
-    const char *path = file_first_path(job);
-    uint64_t deadline_ns = env_now_ns() + ORDER_TIMEOUT_NS;
-    struct wire_attr attr;
-    int result = volume_make_dir(job, path, &attr);
-    const struct map_volume *known =
-        result == 0 || result == -ENOTEMPTY ? volume_at(job, attr.ino) : NULL;
-    if (known && known->id == attr.volume)
-        return report_error(EX_CANTCREAT, &(struct report){.what = "cannot make a volume",
-                                                           .where = file_shown(job, path),
-                                                           .why = "it is one already",
-                                                           .effect = "it is as it was"});
-    if (result == 0)
-        result = map_client_add_volume(
-            map, &(struct map_volume){.root = attr.ino, .parent = attr.volume}, deadline_ns);
-    if (result == 0)
-        result = client_set_volume(job->client, &job->cred, attr.ino, true);
-    known = result < 0 ? NULL : volume_at(job, attr.ino);
-    if (!known)
-        return volume_failed(job, "cannot make a volume", path, result);
-    printf("%s is volume %u\n", file_shown(job, path), known->id);
-    return EX_OK;
-}
-
-int command_volume_create(const struct command_line *line)
-{
-    return file_path_run(line, act_create);
 }
 
 /* ---- set ------------------------------------------------------------------------------------- */
@@ -234,8 +182,20 @@ static may_yield int set_one(struct file_job *job, uint64_t ino, const char *tex
         return not_a_volume("cannot change the volume", file_shown(job, path));
     if (setting->which == MAP_VOLUME_RETAIN)
         return retain(job, volume, setting->value);
-    int result = map_client_set_volume(map, volume->id, setting->which, setting->value,
-                                       env_now_ns() + ORDER_TIMEOUT_NS);
+    if (setting->which == MAP_VOLUME_SEND && setting->value == MAP_SEND_OFF && volume->id == 0)
+        return report_error(
+            EX_USAGE,
+            &(struct report){.what = "cannot set send=off",
+                             .where = file_shown(job, path),
+                             .why = "the root is always sent",
+                             .effect = "it is as it was",
+                             .fix = "set it for volumes inside it; or: claudefs site pause"});
+    const uint64_t deadline_ns = env_now_ns() + ORDER_TIMEOUT_NS;
+    int result =
+        setting->which == MAP_VOLUME_SEND || setting->which == MAP_VOLUME_LOCKS
+            ? site_set_volume(job->client, volume->id, setting->which, (uint32_t)setting->value,
+                              deadline_ns)
+            : map_client_set_volume(map, volume->id, setting->which, setting->value, deadline_ns);
     if (result == -ERR_NO_QUORUM)
         return cannot_keep(map_client_view(map), file_shown(job, path), setting->value);
     if (result < 0)
@@ -271,40 +231,129 @@ static void tell_packs(const struct map_view *view, const struct map_volume *vol
                "pack_after=never\n");
 }
 
-static may_yield int act_set(struct file_job *job)
-{
-    const struct command_line *line = job->line;
+/* What a command line wants. */
+struct wishes {
+    const char *texts[SETTINGS_MAX];
     struct volume_setting settings[SETTINGS_MAX];
-    struct wire_attr attr;
-    bool about_packs = false;
-    assert(line->count <= 1 + SETTINGS_MAX); /* by the command's table */
-    for (int i = 1; i < line->count; i++) {
-        struct volume_setting *setting = &settings[i - 1];
-        if (!volume_setting_parse(map_client_view(client_map(job->client)), line->arguments[i],
-                                  setting))
-            return EX_USAGE;
-        about_packs |= setting->which == MAP_VOLUME_REDUNDANCY ||
-                       setting->which == MAP_VOLUME_PACK_AFTER ||
-                       setting->which == MAP_VOLUME_SQUEEZE || setting->which >= MAP_VOLUME_DEDUP;
+    uint32_t count;
+};
+
+/* The arguments behind the path, and the options. False after a report. */
+static bool take_wishes(const struct file_job *job, struct wishes *ret_wishes)
+{
+    static const char *const options[] = {"send", "locks"};
+    const struct command_line *line = job->line;
+    struct wishes wishes = {0};
+    assert((size_t)line->count + ARRAY_COUNT(options) <= 1 + SETTINGS_MAX); /* by its table */
+    for (int i = 1; i < line->count; i++)
+        wishes.texts[wishes.count++] = line->arguments[i];
+    for (size_t i = 0; i < ARRAY_COUNT(options); i++) {
+        const char *value = command_value(line, options[i]);
+        if (value)
+            wishes.texts[wishes.count++] = report_text("%s=%s", options[i], value);
     }
-    int result = client_walk(job->client, &job->cred, file_first_path(job), true, &attr);
-    if (result < 0)
-        return failed(job, "cannot change the volume", file_first_path(job), result, NULL);
-    for (int i = 1; i < line->count; i++) {
-        int exit_code = set_one(job, attr.ino, line->arguments[i], &settings[i - 1]);
+    for (uint32_t i = 0; i < wishes.count; i++) {
+        if (!volume_setting_parse(map_client_view(client_map(job->client)), wishes.texts[i],
+                                  &wishes.settings[i]))
+            return false;
+    }
+    *ret_wishes = wishes;
+    return true;
+}
+
+static may_yield int set_all(struct file_job *job, uint64_t ino, const struct wishes *wishes)
+{
+    bool about_packs = false;
+    for (uint32_t i = 0; i < wishes->count; i++) {
+        const enum map_volume_setting which = wishes->settings[i].which;
+        int exit_code = set_one(job, ino, wishes->texts[i], &wishes->settings[i]);
         if (exit_code != EX_OK)
             return exit_code;
+        about_packs |= which == MAP_VOLUME_REDUNDANCY ||
+                       (which >= MAP_VOLUME_PACK_AFTER && which <= MAP_VOLUME_EVICT_AFTER);
     }
-    const struct map_volume *volume = volume_at(job, attr.ino);
+    const struct map_volume *volume = volume_at(job, ino);
     if (about_packs && volume)
         tell_packs(map_client_view(client_map(job->client)), volume,
                    file_shown(job, file_first_path(job)));
     return EX_OK;
 }
 
+static may_yield int act_set(struct file_job *job)
+{
+    struct wishes wishes;
+    struct wire_attr attr;
+    if (!take_wishes(job, &wishes))
+        return EX_USAGE;
+    if (wishes.count == 0)
+        return report_error(EX_USAGE, &(struct report){.what = "an argument is missing: SETTING",
+                                                       .fix = "see: claudefs volume set --help"});
+    int result = client_walk(job->client, &job->cred, file_first_path(job), true, &attr);
+    if (result < 0)
+        return failed(job, "cannot change the volume", file_first_path(job), result, NULL);
+    return set_all(job, attr.ino, &wishes);
+}
+
 int command_volume_set(const struct command_line *line)
 {
     return file_path_run(line, act_set);
+}
+
+/* ---- create ---------------------------------------------------------------------------------- */
+
+int volume_make_dir(struct file_job *job, const char *path, struct wire_attr *ret_attr)
+{
+    struct client_place place;
+    struct file_names names;
+    int result = client_walk_parent(job->client, &job->cred, path, &place.dir, &place.name);
+    if (result == 0)
+        result = client_mknod(job->client, &job->cred, &place, S_IFDIR | 0755, 0, ret_attr);
+    if (result != -EEXIST)
+        return result;
+    result = client_lookup(job->client, &job->cred, place.dir, place.name, ret_attr);
+    if (result == 0 && !S_ISDIR(ret_attr->mode))
+        result = -ENOTDIR;
+    if (result == 0)
+        result = file_list(job, ret_attr->ino, &names);
+    if (result < 0)
+        return result;
+    result = names.count > 0 ? -ENOTEMPTY : 0;
+    file_names_fini(&names);
+    return result;
+}
+
+static may_yield int act_create(struct file_job *job)
+{
+    struct map_client *map = client_map(job->client);
+    const char *path = file_first_path(job);
+    uint64_t deadline_ns = env_now_ns() + ORDER_TIMEOUT_NS;
+    struct wishes wishes;
+    struct wire_attr attr;
+    if (!take_wishes(job, &wishes))
+        return EX_USAGE;
+    int result = volume_make_dir(job, path, &attr);
+    const struct map_volume *known =
+        result == 0 || result == -ENOTEMPTY ? volume_at(job, attr.ino) : NULL;
+    if (known && known->id == attr.volume)
+        return report_error(EX_CANTCREAT, &(struct report){.what = "cannot make a volume",
+                                                           .where = file_shown(job, path),
+                                                           .why = "it is one already",
+                                                           .effect = "it is as it was"});
+    if (result == 0)
+        result = map_client_add_volume(
+            map, &(struct map_volume){.root = attr.ino, .parent = attr.volume}, deadline_ns);
+    if (result == 0)
+        result = client_set_volume(job->client, &job->cred, attr.ino, true);
+    known = result < 0 ? NULL : volume_at(job, attr.ino);
+    if (!known)
+        return volume_failed(job, "cannot make a volume", path, result);
+    printf("%s is volume %u\n", file_shown(job, path), known->id);
+    return set_all(job, attr.ino, &wishes);
+}
+
+int command_volume_create(const struct command_line *line)
+{
+    return file_path_run(line, act_create);
 }
 
 /* ---- list ------------------------------------------------------------------------------------ */
@@ -336,7 +385,7 @@ json_t *volume_json(const struct map_view *view, const struct map_volume *volume
     struct map_pack_policy policy;
     const bool packs = volume_packs(view, volume, &policy);
     return json_pack(
-        "{s:i, s:s?, s:s, s:s, s:i, s:o, s:s, s:b, s:b, s:i, s:o, s:o, s:s?}", "volume",
+        "{s:i, s:s?, s:s, s:s, s:i, s:o, s:s, s:b, s:b, s:i, s:o, s:o, s:s?, s:s, s:s}", "volume",
         (int)volume->id, "path", path, "redundancy", volume_redundancy_text(policy.k, policy.m),
         "redundancy_from", chosen_text(view, volume), "copies", (int)policy.m + 1, "pack_after_s",
         packs ? json_integer(policy.after_s) : json_null(), "compress",
@@ -344,7 +393,8 @@ json_t *volume_json(const struct map_view *view, const struct map_volume *volume
         "trash_s", (int)volume->trash_s, "origin",
         volume->origin_snapshot ? json_integer(volume->origin) : json_null(), "retained_until_s",
         volume->retain_s ? json_integer((json_int_t)volume->retain_s) : json_null(), "tier",
-        volume_tier_text(view, volume->id));
+        volume_tier_text(view, volume->id), "send", volume_send_text(view, volume->id), "locks",
+        volume_locks_text(view, volume->id));
 }
 
 static void print_volume(const struct map_view *view, const struct map_volume *volume,
@@ -360,6 +410,10 @@ static void print_volume(const struct map_view *view, const struct map_volume *v
            volume_time_text(volume->trash_s), origin, volume_date_text(volume->retain_s), path);
     if (policy.tier)
         printf("%8s%s\n", "", volume_tier_text(view, volume->id));
+    if (map_view_has_site(view) || volume->send != MAP_SEND_INHERIT ||
+        volume->locks != MAP_LOCKS_INHERIT)
+        printf("%8ssend=%s locks=%s\n", "", volume_send_text(view, volume->id),
+               volume_locks_text(view, volume->id));
 }
 
 static may_yield int act_list(struct file_job *job)

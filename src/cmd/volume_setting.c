@@ -9,11 +9,14 @@
 #include "cmd/report.h"
 #include "map/admin.h"
 #include "map/bucket.h"
+#include "map/site.h"
 
 #define TIME_MAX_NS (3650 * 86400 * NS_PER_S)
 enum { NUMBER_MAX = 1000 }; /* more than any that is good */
 
 static const char *const squeezes[] = {"off", "lz4", "zstd", "auto"}; /* by enum map_squeeze */
+static const char *const sends[] = {"inherit", "both", "out", "in", "off"}; /* by enum map_send */
+static const char *const locks[] = {"inherit", "local", "refuse"};          /* by enum map_locks */
 
 /* Returns what follows the number. */
 static const char *take_number(const char *text, uint32_t *ret_number)
@@ -154,6 +157,28 @@ static bool parse_evict(const char *text, uint64_t *ret_value, const char **ret_
     return percent >= 1 && percent <= MAP_EVICT_PERCENT_MAX;
 }
 
+static bool parse_word(const char *text, const char *const *words, size_t count,
+                       uint64_t *ret_value)
+{
+    for (*ret_value = 0; *ret_value < count; ++*ret_value) {
+        if (strcmp(text, words[*ret_value]) == 0)
+            return true;
+    }
+    return false;
+}
+
+static bool parse_send(const char *text, uint64_t *ret_value, const char **ret_why)
+{
+    (void)ret_why;
+    return parse_word(text, sends, ARRAY_COUNT(sends), ret_value);
+}
+
+static bool parse_locks(const char *text, uint64_t *ret_value, const char **ret_why)
+{
+    (void)ret_why;
+    return parse_word(text, locks, ARRAY_COUNT(locks), ret_value);
+}
+
 struct row {
     const char *name;
     /* The value. False: it is none; *ret_why may say more. */
@@ -171,6 +196,8 @@ static const struct row rows[] = {
     {"evict", parse_evict, "space:80%, after:30d or inherit", MAP_VOLUME_EVICT_SPACE},
     {"trash", parse_trash, "24h or off", MAP_VOLUME_TRASH},
     {"retain", parse_retain, "90d, or a later day: 2027-06-30", MAP_VOLUME_RETAIN},
+    {"send", parse_send, "both, out, in, off or inherit", MAP_VOLUME_SEND},
+    {"locks", parse_locks, "local, refuse or inherit", MAP_VOLUME_LOCKS},
 };
 
 static bool parse_value(const struct map_view *view, const struct row *row, const char *text,
@@ -254,6 +281,19 @@ const char *volume_tier_text(const struct map_view *view, uint32_t volume)
     return report_text("tier=%s upload=%s evict=%s",
                        map_view_bucket(view, policy.bucket)->place.name,
                        policy.upload_s == MAP_UPLOAD_NOW_S ? "now" : upload, evict);
+}
+
+const char *volume_send_text(const struct map_view *view, uint32_t volume)
+{
+    return sends[map_view_volume_send(view, volume)];
+}
+
+const char *volume_locks_text(const struct map_view *view, uint32_t id)
+{
+    const struct map_volume *volume = map_view_volume(view, id);
+    while (volume->locks == MAP_LOCKS_INHERIT && volume->id != 0)
+        volume = map_view_volume(view, volume->parent);
+    return locks[volume->locks == MAP_LOCKS_REFUSED ? MAP_LOCKS_REFUSED : MAP_LOCKS_LOCAL];
 }
 
 const char *volume_date_text(uint64_t until_s)

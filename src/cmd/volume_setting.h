@@ -22,6 +22,9 @@ const char *volume_squeeze_text(const struct map_pack_policy *policy);
 const struct map_volume *volume_widest(const struct map_view *view, uint32_t *ret_servers);
 /* "tier=cold upload=now evict=space:80%"; NULL: the volume has no bucket. */
 const char *volume_tier_text(const struct map_view *view, uint32_t volume);
+/* What holds for the volume, also by inheritance: "both", "off"; "local", "refuse". */
+const char *volume_send_text(const struct map_view *view, uint32_t volume);
+const char *volume_locks_text(const struct map_view *view, uint32_t volume);
 /* "2027-06-30T00:00:00Z"; 0: "-". */
 const char *volume_date_text(uint64_t until_s);
 /* "24h"; 0: "off". */

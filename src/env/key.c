@@ -44,5 +44,11 @@ void key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY_PRI
 int net_use_keys(const char *const *texts, uint32_t count)
 {
     struct reactor *reactor = reactor_self();
-    return reactor->backend->net_use_keys(reactor, texts, count);
+    return reactor->backend->net_use_keys(reactor, texts, count, false);
+}
+
+int net_use_guest_key(const char *text)
+{
+    struct reactor *reactor = reactor_self();
+    return reactor->backend->net_use_keys(reactor, &text, 1, true);
 }

@@ -41,5 +41,8 @@ void key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY_PRI
  * cluster that it meets. Who listens from now on has one key, and keeps it. -EINVAL: one of them is
  * no key. */
 must_check int net_use_keys(const char *const *texts, uint32_t count);
+/* The key by which net_connect_guest reaches another cluster from now on. No other connection shows
+ * it, or believes its authority. -EINVAL: it is no key. */
+must_check int net_use_guest_key(const char *text);
 
 #endif

@@ -104,10 +104,11 @@ struct env_backend {
                     uint8_t ret_print[KEY_PRINT_BYTES]);
     void (*key_stranger)(const struct format_uuid *cluster, const uint8_t print[KEY_PRINT_BYTES],
                          char text[KEY_TEXT_MAX]);
-    int (*net_use_keys)(struct reactor *reactor, const char *const *texts, uint32_t count);
+    int (*net_use_keys)(struct reactor *reactor, const char *const *texts, uint32_t count,
+                        bool guest);
 
     may_yield int (*net_connect)(struct reactor *reactor, const struct net_addr *addr,
-                                 uint64_t deadline_ns, struct conn **ret_conn);
+                                 uint64_t deadline_ns, bool guest, struct conn **ret_conn);
     int (*net_listen)(struct reactor *reactor, const struct net_addr *addr,
                       struct listener **ret_listener);
     void (*listener_close)(struct listener *listener);

@@ -46,6 +46,9 @@ enum { SIM_NODES_MAX = 1152, SIM_NETS = 2 };
 struct sim_node *sim_node_new(struct sim *sim, const char *ip);
 /* The node has this address, too, in a second network. */
 void sim_node_join_net(struct sim_node *node, const char *ip);
+/* It stands at this site; else at site 0. SIM_SITE_ANY is near to all. */
+#define SIM_SITE_ANY UINT32_MAX
+void sim_node_set_site(struct sim_node *node, uint32_t site);
 /* Valid while the node is up; the same pointer after a restart. */
 struct reactor *sim_node_reactor(struct sim_node *node);
 bool sim_node_up(const struct sim_node *node);
@@ -79,6 +82,8 @@ struct sim_net_config {
     uint32_t slow_ppm; /* this many of a million messages take up to slow_ns more */
     uint64_t slow_ns;
     uint64_t bytes_per_us;       /* of one connection and direction; 0: no limit */
+    uint64_t far_ns;             /* between sites, messages take so much longer, */
+    uint64_t far_bytes_per_us;   /* and have this limit instead */
     uint64_t silence_timeout_ns; /* unanswered this long: the connection is lost */
 };
 /* Applies to messages sent from now on. Defaults: 20-80 us, no slow ones, 1 GB/s, 5 s. */

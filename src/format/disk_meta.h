@@ -2,7 +2,7 @@
 #ifndef CFS_FORMAT_DISK_META_H
 #define CFS_FORMAT_DISK_META_H
 
-#include "format/wire_meta.h"
+#include "format/wire_feed.h"
 
 /* The namespace as rows of a meta group's table. Keys: u32 group, u8 table, then as below; numbers
  * in keys are big-endian.
@@ -41,7 +41,10 @@
  * SHALLOW   u64 ino                               struct disk_origin: what a clone's inode lacks is
  *                                                 there (meta/clone.c)
  * CLONED    u32 volume, u64 ino                   u64: what the origin's inode has become in the
- *                                                 volume, a clone */
+ *                                                 volume, a clone
+ * FEED      u64 ino, u8 enum feed_row             what the other site has not heard of, and what it
+ *           [u64 dir, name, u8 0, u8 receipt]     has to hear was merged (meta/feed.c)
+ * APPLIER   -                                     struct disk_applier */
 enum meta_table {
     META_TABLE_INODE = 0x10,
     META_TABLE_DENTRY = 0x11,
@@ -63,6 +66,8 @@ enum meta_table {
     META_TABLE_TRASH = 0x21,
     META_TABLE_SHALLOW = 0x22,
     META_TABLE_CLONED = 0x23,
+    META_TABLE_FEED = 0x24,
+    META_TABLE_APPLIER = 0x25,
     META_TABLE_LIMIT = 0x28,
     META_TABLE_DUE = 0x29,
 };
@@ -152,6 +157,10 @@ FORMAT_SIZE(struct disk_inode, 200);
 #define DISK_INODE_SHALLOW 0x10000000u
 /* In flags, in memory only: by the map, nobody changes the inode now (map/retain.c). */
 #define DISK_INODE_RETAINED 0x04000000u
+/* The same: only the other site changes it; and the applier has read the row. */
+#define DISK_INODE_RECEIVED 0x02000000u
+#define DISK_INODE_APPLIED  0x01000000u
+#define DISK_INODE_NOTED    (DISK_INODE_RETAINED | DISK_INODE_RECEIVED | DISK_INODE_APPLIED)
 
 /* What an inode of a clone was made from. */
 struct disk_origin {
@@ -229,5 +238,36 @@ struct disk_decided {
     uint64_t stamp; /* of all rows that the transaction writes */
 };
 FORMAT_SIZE(struct disk_decided, 16);
+
+/* The rows of an inode in FEED. */
+enum feed_row {
+    FEED_ROW_LEDGER = 0, /* struct disk_ledger */
+    FEED_ROW_MARK = 1,   /* + enum feed_part: struct disk_mark, newer than the ledger */
+    FEED_ROW_LEASED = 1 + FEED_PARTS, /* struct disk_mark: a write lease was given */
+    FEED_ROW_LINK = 2 + FEED_PARTS,   /* struct disk_mark: the mark of a name, or its receipt */
+};
+struct disk_mark {
+    uint64_t stamp;
+    uint32_t volume;
+    uint32_t flags; /* FEED_TIMES_SET; enum wire_feed_link_flags; LEASED: the group's cold starts */
+};
+FORMAT_SIZE(struct disk_mark, 16);
+struct disk_ledger {
+    uint64_t marks[FEED_PARTS];
+    uint64_t receipts[FEED_PARTS];
+    uint64_t born; /* the stamp at which a program here has made the inode; 0: it is older */
+    uint32_t volume;
+    uint32_t flags; /* FEED_TIMES_SET */
+};
+FORMAT_SIZE(struct disk_ledger, 112);
+
+/* Who brings the changes of the other site. */
+struct disk_applier {
+    uint64_t term;
+    uint64_t session;
+    uint32_t node;
+    uint32_t zero;
+};
+FORMAT_SIZE(struct disk_applier, 24);
 
 #endif

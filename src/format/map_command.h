@@ -35,7 +35,8 @@ enum map_command_type {
     MAP_COMMAND_DEVICE_INTENT = 24, /* node, op: what is wanted of it, and not of its host */
     MAP_COMMAND_COPIES_RAISE = 25,  /* op: copies of everything, as an administrator wants them */
     MAP_COMMAND_BUCKET_ADD = 26,    /* tail: one struct map_bucket */
-    MAP_COMMAND_JOB = 27, /* group: enum map_job_kind, op, size_bytes: the rate in MiB/s */
+    MAP_COMMAND_JOB = 27,  /* group: enum map_job_kind, op, size_bytes: the rate in MiB/s */
+    MAP_COMMAND_SITE = 28, /* tail: one struct map_site; nonce 0: the key stays */
 };
 
 /* Which targets NODE_DOWN declares dead. */

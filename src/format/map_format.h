@@ -5,11 +5,13 @@
 #include "format/log_position.h"
 #include "format/map_bucket.h"
 #include "format/map_job.h"
+#include "format/map_site.h"
 
 /* The cluster map as it is stored, sent and used in place: this header, then node_count nodes,
  * then group_count groups (those of metadata first), then the slot table (MAP_META_SLOTS group
- * ids), then volume_count volumes, key_count keys, bucket_count buckets and fence_count fences. An
- * object belongs to one of the data groups of its class by hash, without a table. */
+ * ids), then one struct map_site, volume_count volumes, key_count keys, bucket_count buckets and
+ * fence_count fences. An object belongs to one of the data groups of its class by hash, without a
+ * table. */
 
 enum {
     MAP_MAGIC = 0x50414d43, /* "CMAP" */
@@ -24,7 +26,6 @@ enum {
     MAP_NAME_BYTES = 32,
     MAP_FENCES_MAX = 1024,
     MAP_KEYS_MAX = 1024,
-    MAP_ID_RANGES_MAX = 8, /* of a key */
     MAP_VOLUMES_MAX = 4096,
     MAP_BUCKETS_MAX = 16,
     MAP_PACK_K_MAX = 32, /* cells of data */
@@ -136,17 +137,6 @@ struct map_group {
 };
 FORMAT_SIZE(struct map_group, 64);
 
-enum map_id_kind { MAP_ID_NEITHER = 0, MAP_ID_USER = 1, MAP_ID_GROUP = 2 };
-
-/* Users or groups that a mount knows by other numbers than the cluster does. */
-struct map_id_range {
-    uint32_t kinds;   /* enum map_id_kind, one or both; 0: the row is not used */
-    uint32_t inside;  /* the first, in the mount, */
-    uint32_t outside; /* and in the cluster */
-    uint32_t count;
-};
-FORMAT_SIZE(struct map_id_range, 16);
-
 enum map_squash { MAP_SQUASH_NONE = 0, MAP_SQUASH_ROOT = 1, MAP_SQUASH_ALL = 2 };
 
 /* What a key allows (map/rights.c). All zero: all that its role does. */
@@ -211,7 +201,9 @@ struct map_volume {
     uint16_t evict_percent; /* packs leave devices that are fuller than this */
     uint32_t evict_s;       /* packs leave flash after this time */
     uint32_t upload_s;      /* files are uploaded when they have not changed for this time */
-    uint32_t zero;
+    uint8_t send;           /* enum map_send */
+    uint8_t locks;          /* enum map_locks */
+    uint16_t unseeded;      /* not 0: what it had before it was sent is not in the feeds yet */
 };
 FORMAT_SIZE(struct map_volume, 80);
 /* What VOLUME_SET changes. All else stays. */
@@ -228,6 +220,9 @@ enum map_volume_setting {
     MAP_VOLUME_UPLOAD = 9,
     MAP_VOLUME_EVICT_SPACE = 10, /* either of these two clears the other */
     MAP_VOLUME_EVICT_AFTER = 11,
+    MAP_VOLUME_SEND = 12,
+    MAP_VOLUME_LOCKS = 13,
+    MAP_VOLUME_SEEDED = 14, /* value: unseeded, as it was when the work began */
 };
 /* pack_k and pack_m are one setting: hot data and packs survive as many losses at any time. */
 static inline uint64_t map_redundancy(uint32_t pack_k, uint32_t pack_m)

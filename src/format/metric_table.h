@@ -99,6 +99,14 @@ METRIC(BACKUP_AGE, 79, "backup_age_seconds", PEAK, SECONDS, "",
 METRIC(BACKUP_OVERDUE, 80, "backup_overdue", PEAK, COUNT, "",
        "1 while the backup of metadata is overdue, else 0.")
 
+/* the other site: on the reactor that has the line to it, or has had it */
+METRIC(SITE_LINE, 90, "site_line_bytes", COUNTER, BYTES, "way",
+       "Sent to the other site (out) and received from it (in), after compression.")
+METRIC(SITE_MERGED, 91, "site_merged", COUNTER, COUNT, "",
+       "Changed inodes of the other site that were merged here.")
+METRIC(SITE_CONFLICTS, 92, "site_conflicts", COUNTER, COUNT, "",
+       "Conflicts that were reported here, or whose reports have come from the other site.")
+
 /* the cluster, as claudefs status judges it: on servers that keep the map */
 METRIC(CLUSTER_HEALTH, 100, "cluster_health", PEAK, COUNT, "",
        "The exit code of claudefs status: 0 ok, 1 warn, 2 error.")
@@ -112,6 +120,16 @@ METRIC(CLUSTER_GROUPS, 104, "cluster_groups", PEAK, COUNT, "protection",
        "Groups that have all their copies (full), fewer (degraded), or none that serves (lost).")
 METRIC(CLUSTER_UNREADABLE, 105, "cluster_unreadable_bytes", PEAK, BYTES, "",
        "Packed files that cannot be read until more nodes are back.")
+METRIC(CLUSTER_SITE_DOWN, 106, "cluster_site_down", PEAK, COUNT, "",
+       "1 while the line to the other site should work and does not, else 0.")
+METRIC(CLUSTER_SITE_STUCK, 107, "cluster_site_stuck", PEAK, COUNT, "",
+       "1 while a change of the other site cannot be taken, else 0.")
+METRIC(CLUSTER_SITE_LAG_BYTES, 108, "cluster_site_lag_bytes", PEAK, BYTES, "way",
+       "Changes that the other site lacks (out), and that this one lacks (in). Absent if unknown.")
+METRIC(CLUSTER_SITE_LAG, 109, "cluster_site_lag_seconds", PEAK, SECONDS, "way",
+       "Time for which the oldest of these changes has waited.")
+METRIC(CLUSTER_CONFLICTS, 110, "cluster_conflicts", PEAK, COUNT, "",
+       "Conflicts between the sites that nobody has dropped.")
 
 /* mounts */
 METRIC(MOUNT_DURATION, 120, "mount_duration_seconds", HISTOGRAM, SECONDS, "op",

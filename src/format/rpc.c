@@ -11,6 +11,7 @@
 #include "format/wire_status.h"
 #include "format/wire_meta.h"
 #include "format/wire_quota.h"
+#include "format/wire_site.h"
 #include "format/wire_snapshot.h"
 #include "format/wire_tier.h"
 #include "format/wire_top.h"
@@ -33,6 +34,7 @@
      (number) == RPC_MOUNT_FENCE || ((number) >= RPC_PREPARE && (number) <= RPC_OBJ_FETCH) ||      \
      (number) == RPC_OBJ_TRUNCATE || (number) == RPC_RELOCATE || (number) == RPC_VOLUMES_MOVED ||  \
      (number) == RPC_CLONE || (number) == RPC_RECALL || (number) == RPC_LOCK_CALL ||               \
+     ((number) >= RPC_FEED_CLAIM && (number) <= RPC_FEED_WAIT) ||                                  \
      ((number) >= RPC_TXN_LOCK && (number) <= RPC_BACKUP_PART))
 #define IS_OF_ADMINS(number)                                                                       \
     ((number) == RPC_NODE_CHANGE || (number) == RPC_NODE_INVITE || (number) == RPC_GROUP_SKIP ||   \
@@ -40,8 +42,9 @@
      (number) == RPC_VOLUME_REMOVE || (number) == RPC_VOLUME_SET || (number) == RPC_VOLUME ||      \
      (number) == RPC_SNAPSHOT || (number) == RPC_SCHEDULE || (number) == RPC_LIMIT ||              \
      (number) == RPC_TOP || (number) == RPC_COPIES_RAISE || (number) == RPC_JOB_ORDER ||           \
-     (number) == RPC_TRACE || ((number) >= RPC_BUCKET_ADD && (number) <= RPC_BACKUP_NOW))
-#define IS_OF_ALL(number) ((number) == RPC_HELLO || (number) == RPC_NODE_ADD)
+     (number) == RPC_TRACE || ((number) >= RPC_BUCKET_ADD && (number) <= RPC_SITE_SET))
+#define IS_OF_ALL(number)                                                                          \
+    ((number) == RPC_HELLO || (number) == RPC_NODE_ADD || (number) == RPC_SITE_JOIN)
 #define ROLE(number)                                                                               \
     (IS_OF_NODES(number)    ? KEY_NODE                                                             \
      : IS_OF_ADMINS(number) ? KEY_ADMIN                                                            \
@@ -51,7 +54,7 @@
 /* All that share struct wire_meta_req or struct wire_obj_req, but what nodes ask each other. */
 #define IS_IN_SESSION(number)                                                                      \
     (((number) >= 40 && (number) <= 74) || ((number) >= RPC_TRASH && (number) <= RPC_CLONE) ||     \
-     (number) >= 100)
+     ((number) >= 100 && (number) <= RPC_FEED_SUM))
 FORMAT_OFFSET(struct wire_meta_req, session, RPC_SESSION_AT);
 FORMAT_OFFSET(struct wire_obj_req, session, RPC_SESSION_AT);
 

@@ -41,6 +41,12 @@ const struct rpc_row *rpc_row(uint32_t type);
 /* Does a request of this type change files? OPEN may lead to that, and RELEASE to times. */
 bool rpc_changes(uint32_t type);
 
+/* Is it what two sites say to each other? */
+static inline bool rpc_is_of_line(uint32_t type)
+{
+    return type >= RPC_SITE_TURN && type <= RPC_SITE_LAG;
+}
+
 /* Every body begins with this. A receiver that knows a longer struct sees zeroes in the fields
  * that the sender did not know; one that knows a shorter struct skips what it does not know. So
  * levels N-1 and N speak to each other. */

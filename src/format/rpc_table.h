@@ -109,3 +109,12 @@ X(OBJ_COPY, obj_copy, 106, FIBER)
 X(OBJ_ALLOCATE, obj_allocate, 107, FIBER)
 X(CELL_READ, cell_read, 108, FIBER) /* to the target that has a cell */
 X(OBJ_WHERE, obj_where, 109, FIBER)
+
+/* two sites: administrator to map leader; anybody to a node; site to site */
+X(SITE_SET, site_set, 38, FIBER)
+X(SITE_STATE, site_state, 121, FIBER)
+X(SITE_JOIN, site_join, 122, FIBER)
+X(SITE_TURN, site_turn, 123, FIBER)
+X(SITE_WAIT, site_wait, 124, FIBER)
+X(SITE_READ, site_read, 125, FIBER)
+X(SITE_LAG, site_lag, 126, FIBER)

@@ -23,7 +23,8 @@ META_VERB(SETATTR, setattr, 42, CHANGE, META_VERB_FREEING)
 /* ino, mode = ATTR_IMMUTABLE | ATTR_APPEND_ONLY, or less -> attr */
 META_VERB(PROTECT, protect, 74, CHANGE, META_VERB_FREEING)
 /* ino of an empty directory -> attr. mode 1: it begins the volume that the map names for it; 0: it
- * belongs to the volume of its parent. */
+ * belongs to the volume of its parent; 2: the other site is to hear of the volume's settings, as of
+ * the map version `change`. */
 META_VERB(VOLUME, volume, 65, CHANGE, META_VERB_FREEING)
 /* ino of a volume's directory, name, mode 1: take a snapshot of that name, change = a random
  * number; 0: remove it; 2: only have all mounts send what they keep back, and keep nothing back for
@@ -146,3 +147,23 @@ META_VERB(LOCK, lock, 70, CHANGE, META_VERB_FREEING)
 META_VERB(GETLOCK, getlock, 71, READ, 0)
 /* As LOCK, for one that waits, value = struct wire_chase -> tail: struct wire_chase */
 META_VERB(LOCK_CHASE, lock_chase, 72, READ, 0)
+/* The feed (meta/feed.c, format/wire_feed.h). All but FEED_SUM are for servers only.
+ * Any ino, to any group; size = a term, mode = the asker's node, change = a map version: from now
+ * on only this session applies -> cookie = the group's term; eof 0: that is another session's. */
+META_VERB(FEED_CLAIM, feed_claim, 115, READ, META_VERB_ANY_INO)
+/* Any ino, to any group; offset = the first number -> tail: u64[] of inodes that are in the feed,
+ * ascending; eof. cookie = where to go on. mode 1: the directories of unseeded volumes. */
+META_VERB(FEED_LIST, feed_list, 116, READ, META_VERB_ANY_INO)
+/* ino, value = u64 dir and name of the last link that the asker has, or nothing; META_ALONE: recall
+ * the write lease first; META_WRITTEN: all is to be on media -> tail: struct wire_feed_inode. */
+META_VERB(FEED_GET, feed_get, 117, READ, 0)
+/* ino, name, name2, value = struct wire_feed_step, META_OPEN -> attr, open_id. -ERR_CHANGED:
+ * something is not as expected. Of to_dir: -ENOENT, -EXDEV; -EEXIST: another than the occupant has
+ * the name; -EINVAL: a directory would be below itself; -ENOTEMPTY, -EBUSY: one cannot go. */
+META_VERB(FEED_STEP, feed_step, 118, CHANGE, 0)
+/* Any ino, to any group; change = the last answer's cookie, or 0. Waits for news, some seconds at
+ * most -> cookie, tail: u32[] of the groups of this server whose feeds have got rows since. */
+META_VERB(FEED_WAIT, feed_wait, 119, READ, META_VERB_ANY_INO)
+/* Any ino, to any group -> tail: struct wire_feed_sum[]; eof 0: there is more; open_id = the
+ * applier's node, cookie = how many reports of conflicts the group has. */
+META_VERB(FEED_SUM, feed_sum, 120, READ, META_VERB_ANY_INO)

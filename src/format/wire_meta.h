@@ -151,6 +151,8 @@ enum wire_meta_flags {
     META_KILL_SGID = 1 << 30, /* SETXATTR of META_ACL_ACCESS: clear the set-group-id bit */
     META_RENAME_WHITEOUT = 1 << 29, /* RENAME: the old name becomes a character device 0, 0 */
 };
+/* In flags: the caller brings changes of the other site (meta/feed.c). */
+#define META_APPLIES (1u << 31)
 
 enum meta_verb_flags {
     META_VERB_NAME = 1,     /* name is a file name */

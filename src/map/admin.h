@@ -46,6 +46,12 @@ may_yield must_check int map_client_add_bucket(struct map_client *client,
 may_yield must_check int map_client_bucket_key(struct map_client *client, uint32_t bucket,
                                                uint64_t deadline_ns,
                                                uint8_t ret_key[MAP_BLOB_KEY_BYTES]);
+/* Change what the map says of the other site. settings->version: as the caller has read them. key:
+ * NULL, or the text of our key at the other site. -ESTALE: somebody has changed them since;
+ * -EINVAL. */
+may_yield must_check int map_client_set_site(struct map_client *client,
+                                             const struct map_site_settings *settings,
+                                             const char *key, uint64_t deadline_ns);
 /* Give the cluster so many copies of everything; they are made in the background. -EINVAL: it has
  * more, or that is above MAP_COPIES_MAX; -ERR_NO_QUORUM: fewer hosts are up. */
 may_yield must_check int map_client_raise_copies(struct map_client *client, uint32_t copies,

@@ -276,8 +276,12 @@ static int apply_to(const struct map_view *view, const struct map_command *comma
     struct map_key key;
     struct map_bucket bucket;
     struct map_volume volume;
+    struct map_site site;
     int result;
     switch (command->type) {
+    case MAP_COMMAND_SITE:
+        reader_copy(tail, &site, sizeof site);
+        return reader_ok(tail) ? machine_site_set(view, &site, draft) : -EINVAL;
     case MAP_COMMAND_BUCKET_ADD:
         reader_copy(tail, &bucket, sizeof bucket);
         return reader_ok(tail) ? machine_bucket_add(view, &bucket, draft) : -EINVAL;

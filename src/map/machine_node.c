@@ -108,6 +108,7 @@ void machine_copy_but_nodes(struct map_draft *draft, const struct map_view *view
     *draft->header = *view->header;
     draft->header->node_count = nodes;
     draft->header->group_count = groups;
+    *draft->site = *view->site;
     memcpy(draft->volumes, view->volumes, view->header->volume_count * sizeof draft->volumes[0]);
     memcpy(draft->keys, view->keys, view->header->key_count * sizeof draft->keys[0]);
     memcpy(draft->buckets, view->buckets, view->header->bucket_count * sizeof draft->buckets[0]);

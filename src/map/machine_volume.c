@@ -18,6 +18,7 @@
 #include "base/plant.h"
 #include "format/disk_meta.h"
 #include "map/map_internal.h"
+#include "map/site.h"
 
 enum { CLASS_SHARE = 4 }; /* of as many groups as the first class has */
 
@@ -87,6 +88,7 @@ static int add_class(const struct map_view *view, uint32_t copies, struct map_dr
     memcpy(ret_draft->nodes, view->nodes, size.nodes * sizeof view->nodes[0]);
     memcpy(ret_draft->groups, view->groups, class.first * sizeof view->groups[0]);
     memcpy(ret_draft->meta_slots, view->meta_slots, MAP_META_SLOTS * sizeof view->meta_slots[0]);
+    *ret_draft->site = *view->site;
     memcpy(ret_draft->volumes, view->volumes, size.volumes * sizeof view->volumes[0]);
     memcpy(ret_draft->keys, view->keys, size.keys * sizeof view->keys[0]);
     memcpy(ret_draft->buckets, view->buckets, size.buckets * sizeof view->buckets[0]);
@@ -172,6 +174,12 @@ bool machine_volume_has(const struct map_volume *known, const struct map_volume 
         return known->evict_percent == wanted->evict_percent && known->evict_s == 0;
     case MAP_VOLUME_EVICT_AFTER:
         return known->evict_s == wanted->evict_s && known->evict_percent == 0;
+    case MAP_VOLUME_SEND:
+        return known->send == wanted->send;
+    case MAP_VOLUME_LOCKS:
+        return known->locks == wanted->locks;
+    case MAP_VOLUME_SEEDED: /* or it has to be done once more */
+        return known->unseeded != wanted->unseeded;
     case MAP_VOLUME_LIMITS: /* each change has another version */
         return known->limits == 0 && wanted->limits == 0;
     case MAP_VOLUME_RETAIN:
@@ -207,12 +215,20 @@ static int set_number(const struct map_view *view, const struct map_volume *know
         row.evict_percent = wanted->evict_percent;
     else if (setting == MAP_VOLUME_EVICT_AFTER)
         row.evict_s = wanted->evict_s;
+    else if (setting == MAP_VOLUME_SEND)
+        row.send = wanted->send;
+    else if (setting == MAP_VOLUME_LOCKS)
+        row.locks = wanted->locks;
+    else if (setting == MAP_VOLUME_SEEDED)
+        row.unseeded = 0;
     else
         return -EINVAL;
-    if (!map_tier_valid(view, &row))
+    if (!map_tier_valid(view, &row) || !map_send_valid(&row))
         return -EINVAL;
     map_draft_copy(ret_draft, view);
     ret_draft->volumes[known - view->volumes] = row;
+    if (setting == MAP_VOLUME_SEND)
+        machine_site_changed(view, ret_draft, false);
     return 0;
 }
 

@@ -9,7 +9,6 @@
  * map_server    a member of the map group: Raft, the controller when it leads
  * map_lease     this node's lease from the leader */
 
-#include "env/env.h"
 #include "env/key.h"
 #include "format/map_format.h"
 #include "map/address.h"
@@ -20,9 +19,10 @@
 
 struct map_view {
     const struct map_header *header;
-    const struct map_node *nodes;     /* header->node_count, ascending ids */
-    const struct map_group *groups;   /* header->group_count, ascending ids */
-    const uint32_t *meta_slots;       /* MAP_META_SLOTS group ids */
+    const struct map_node *nodes;   /* header->node_count, ascending ids */
+    const struct map_group *groups; /* header->group_count, ascending ids */
+    const uint32_t *meta_slots;     /* MAP_META_SLOTS group ids */
+    const struct map_site *site;
     const struct map_volume *volumes; /* header->volume_count, ascending ids */
     const struct map_key *keys;       /* header->key_count, ascending numbers */
     const struct map_bucket *buckets; /* header->bucket_count */

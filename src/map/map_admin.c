@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/errors.h"
+#include "format/wire_site.h"
 #include "map/admin.h"
 
 /* An operator's requests to the leader. */
@@ -129,6 +130,17 @@ int map_client_add_bucket(struct map_client *client, const struct map_bucket_pla
     const struct rpc_call call = {.type = RPC_BUCKET_ADD,
                                   .body = &body,
                                   .tail = {slice_of(secrets, secrets ? sizeof *secrets : 0)}};
+    return change_map(client, call, deadline_ns);
+}
+
+int map_client_set_site(struct map_client *client, const struct map_site_settings *settings,
+                        const char *key, uint64_t deadline_ns)
+{
+    const struct wire_site_set_req body = {.state = settings->state, .paused = settings->paused};
+    const struct rpc_call call = {
+        .type = RPC_SITE_SET,
+        .body = &body,
+        .tail = {slice_of(settings, sizeof *settings), slice_of(key, key ? strlen(key) : 0)}};
     return change_map(client, call, deadline_ns);
 }
 

@@ -46,6 +46,7 @@ static bool same_shape(const struct map_view *a, const struct map_view *b)
            a->header->bucket_count == b->header->bucket_count &&
            memcmp(a->buckets, b->buckets, a->header->bucket_count * sizeof a->buckets[0]) == 0 &&
            memcmp(a->volumes, b->volumes, a->header->volume_count * sizeof a->volumes[0]) == 0 &&
+           memcmp(a->site, b->site, sizeof *a->site) == 0 &&
            memcmp(a->keys, b->keys, a->header->key_count * sizeof a->keys[0]) == 0 &&
            memcmp(a->meta_slots, b->meta_slots, MAP_META_SLOTS * sizeof a->meta_slots[0]) == 0;
 }

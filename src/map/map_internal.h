@@ -56,6 +56,7 @@ struct map_draft {
     struct map_node *nodes;
     struct map_group *groups;
     uint32_t *meta_slots;
+    struct map_site *site;
     struct map_volume *volumes;
     struct map_key *keys;
     struct map_bucket *buckets;
@@ -175,6 +176,11 @@ must_check int machine_key_revoke(const struct map_view *view, const struct map_
 /* 0, or an error of map_client_add_bucket. */
 must_check int machine_may_add_bucket(const struct map_view *view,
                                       const struct map_bucket_place *place);
+must_check int machine_site_set(const struct map_view *view, const struct map_site *site,
+                                struct map_draft *ret_draft);
+/* The draft's site, or settings of its volumes, differ from the view's: note which volumes begin to
+ * be sent. anew: all do, to another site than before. */
+void machine_site_changed(const struct map_view *view, struct map_draft *draft, bool anew);
 must_check int machine_bucket_add(const struct map_view *view, const struct map_bucket *bucket,
                                   struct map_draft *ret_draft);
 must_check int machine_volume_add(const struct map_view *view, const struct map_volume *volume,

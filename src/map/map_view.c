@@ -10,6 +10,7 @@
 #include "map/map_internal.h"
 #include "map/placement.h"
 #include "map/rights.h"
+#include "map/site.h"
 
 /* A map is one run of bytes behind its view. It is shared by reference and never changed once made.
  */
@@ -24,7 +25,7 @@ static uint32_t map_bytes(struct map_size size)
 {
     return (uint32_t)(sizeof(struct map_header) + size.nodes * sizeof(struct map_node) +
                       size.groups * sizeof(struct map_group) + MAP_META_SLOTS * sizeof(uint32_t) +
-                      size.volumes * sizeof(struct map_volume) +
+                      sizeof(struct map_site) + size.volumes * sizeof(struct map_volume) +
                       size.keys * sizeof(struct map_key) +
                       size.buckets * sizeof(struct map_bucket) +
                       size.fences * sizeof(struct map_fence));
@@ -39,7 +40,8 @@ static void lay_out(struct map_draft *draft, struct map_view *view, struct map_s
     draft->nodes = (struct map_node *)(void *)(draft->header + 1);
     draft->groups = (struct map_group *)(void *)(draft->nodes + size.nodes);
     draft->meta_slots = (uint32_t *)(void *)(draft->groups + size.groups);
-    draft->volumes = (struct map_volume *)(void *)(draft->meta_slots + MAP_META_SLOTS);
+    draft->site = (struct map_site *)(void *)(draft->meta_slots + MAP_META_SLOTS);
+    draft->volumes = (struct map_volume *)(void *)(draft->site + 1);
     draft->keys = (struct map_key *)(void *)(draft->volumes + size.volumes);
     draft->buckets = (struct map_bucket *)(void *)(draft->keys + size.keys);
     draft->fences = (struct map_fence *)(void *)(draft->buckets + size.buckets);
@@ -47,6 +49,7 @@ static void lay_out(struct map_draft *draft, struct map_view *view, struct map_s
     view->nodes = draft->nodes;
     view->groups = draft->groups;
     view->meta_slots = draft->meta_slots;
+    view->site = draft->site;
     view->volumes = draft->volumes;
     view->keys = draft->keys;
     view->buckets = draft->buckets;
@@ -62,7 +65,7 @@ void map_draft_new(struct map_draft *draft, struct map_size size)
            size.fences <= MAP_FENCES_MAX && size.buckets <= MAP_BUCKETS_MAX);
     _Static_assert(sizeof(struct map_header) + MAP_NODES_MAX * sizeof(struct map_node) +
                            MAP_GROUPS_MAX * sizeof(struct map_group) +
-                           MAP_META_SLOTS * sizeof(uint32_t) +
+                           MAP_META_SLOTS * sizeof(uint32_t) + sizeof(struct map_site) +
                            MAP_VOLUMES_MAX * sizeof(struct map_volume) +
                            MAP_KEYS_MAX * sizeof(struct map_key) +
                            MAP_BUCKETS_MAX * sizeof(struct map_bucket) +
@@ -257,7 +260,8 @@ static bool volumes_valid(const struct map_view *view)
         const struct map_volume *volume = &view->volumes[i];
         if (!map_redundancy_valid(volume) || volume->since > view->header->version ||
             volume->limits > view->header->version || volume->squeeze > MAP_SQUEEZE_AUTO + 1 ||
-            volume->dedup > MAP_DEDUP_ON + 1 || !map_tier_valid(view, volume))
+            volume->dedup > MAP_DEDUP_ON + 1 || !map_tier_valid(view, volume) ||
+            !map_send_valid(volume))
             return false;
         if (i == 0 ? volume->id != 0 || volume->root != CFS_ROOT_INO
                    : volume->id <= view->volumes[i - 1].id || volume->parent >= volume->id ||
@@ -305,7 +309,7 @@ bool map_header_valid(const struct map_header *header)
 
 static bool view_valid(const struct map_view *view)
 {
-    if (!map_header_valid(view->header))
+    if (!map_header_valid(view->header) || !map_site_valid(&view->site->settings))
         return false;
     for (uint32_t i = 0; i < view->header->bucket_count; i++) {
         if (!map_bucket_valid(&view->buckets[i].place))

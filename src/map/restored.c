@@ -20,6 +20,8 @@ struct map_view *map_restored_new(const struct map_view *lost,
     draft.header->last_volume = lost->header->last_volume;
     memcpy(draft.header->classes, lost->header->classes, sizeof lost->header->classes);
     memcpy(draft.meta_slots, lost->meta_slots, MAP_META_SLOTS * sizeof draft.meta_slots[0]);
+    draft.site->settings.number = lost->site->settings.number; /* it has no other site any more */
+    draft.site->settings.last_number = lost->site->settings.last_number;
     memcpy(draft.volumes, lost->volumes, size.volumes * sizeof draft.volumes[0]);
     memcpy(draft.buckets, buckets, size.buckets * sizeof buckets[0]);
     for (uint32_t i = 0; i < size.groups; i++) {

@@ -40,7 +40,9 @@ int map_view_admit(const struct map_view *view, const struct rpc_caller *caller,
         return -EKEYREJECTED;
     if (caller->role != KEY_MOUNT)
         return 0;
-    if (!key) /* A2 */
+    if (key && key->number == view->site->settings.key && type != RPC_HELLO)
+        return rpc_is_of_line(type) ? 0 : -EPERM; /* the other site is no client */
+    if (!key)                                     /* A2 */
         return rpc_row(type)->in_session && !PLANT(MAP_NEW_KEY_TRUSTED) ? -ERR_BUSY : 0;
     return key->rights.read_only && rpc_changes(type) ? -EROFS : 0;
 }
@@ -83,6 +85,19 @@ uint32_t map_rights_id_in(const struct map_rights *rights, enum map_id_kind kind
     return mapped ? id : (uint32_t)MAP_ID_NONE;
 }
 
+uint32_t map_ids_cross(const struct map_id_range *ranges, enum map_id_kind kind, uint32_t id,
+                       bool inward)
+{
+    for (uint32_t i = 0; i < MAP_ID_RANGES_MAX; i++) {
+        const struct map_id_range *range = &ranges[i];
+        const uint32_t from = inward ? range->inside : range->outside;
+        const uint32_t to = inward ? range->outside : range->inside;
+        if ((range->kinds & kind) && translate(range, from, to, &id))
+            break;
+    }
+    return id;
+}
+
 uint32_t map_rights_id_out(const struct map_rights *rights, enum map_id_kind kind, uint32_t id)
 {
     if (rights->ids[0].kinds == 0)
@@ -102,8 +117,7 @@ static bool apart(uint32_t one, uint32_t one_count, uint32_t other, uint32_t oth
     return one < other ? other - one >= one_count : one - other >= other_count;
 }
 
-/* Each number has one translation at most, either way. */
-static bool ranges_valid(const struct map_id_range *ranges)
+bool map_id_ranges_valid(const struct map_id_range *ranges)
 {
     static const struct map_id_range none;
     for (uint32_t i = 0; i < MAP_ID_RANGES_MAX; i++) {
@@ -134,5 +148,5 @@ bool map_rights_valid(const struct map_rights *rights, uint32_t role)
     return rights->read_only <= 1 && rights->squash <= MAP_SQUASH_ALL &&
            rights->squash_uid != MAP_ID_NONE && rights->squash_gid != MAP_ID_NONE &&
            (squashes || (rights->squash_uid == 0 && rights->squash_gid == 0)) &&
-           ranges_valid(rights->ids);
+           map_id_ranges_valid(rights->ids);
 }

@@ -16,6 +16,8 @@ const struct map_rights *map_view_rights(const struct map_view *view,
                                          const struct rpc_caller *caller);
 /* Those of this client, if it wants to know before it is refused. */
 const struct map_rights *map_client_rights(const struct map_client *client);
+/* Has each number one translation at most, either way? ranges: MAP_ID_RANGES_MAX of them. */
+bool map_id_ranges_valid(const struct map_id_range *ranges);
 /* Can a key with this role have them? */
 bool map_rights_valid(const struct map_rights *rights, uint32_t role);
 
@@ -33,5 +35,10 @@ enum { MAP_ID_NONE = UINT32_MAX, MAP_ID_OVERFLOW = 65534 };
 uint32_t map_rights_id_in(const struct map_rights *rights, enum map_id_kind kind, uint32_t id);
 /* The other way. MAP_ID_OVERFLOW: the mount has no number for him. */
 uint32_t map_rights_id_out(const struct map_rights *rights, enum map_id_kind kind, uint32_t id);
+
+/* A number of the other site in this cluster (inward), or the other way. A number that no range has
+ * stays what it is. */
+uint32_t map_ids_cross(const struct map_id_range *ranges, enum map_id_kind kind, uint32_t id,
+                       bool inward);
 
 #endif

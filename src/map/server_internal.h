@@ -181,6 +181,7 @@ void server_reply_changed(const struct map_server *server, struct rpc_request *r
 /* server_volume.c */
 void server_volume_register(struct map_server *server);
 void server_bucket_register(struct map_server *server);
+void server_site_register(struct map_server *server);
 /* Propose a command about a volume. As server_propose. */
 may_yield must_check int server_propose_volume(struct map_server *server,
                                                const struct map_command *command,

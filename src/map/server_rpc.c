@@ -389,5 +389,6 @@ void server_register(struct map_server *server)
     server_admin_register(server);
     server_volume_register(server);
     server_bucket_register(server);
+    server_site_register(server);
     server_fence_register(server);
 }

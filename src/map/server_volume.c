@@ -87,7 +87,10 @@ static struct map_volume wanted_of(const struct wire_volume_set_req *body)
                                .tier = choice,
                                .evict_percent = choice,
                                .evict_s = value,
-                               .upload_s = value};
+                               .upload_s = value,
+                               .send = (uint8_t)MIN(value, (uint32_t)UINT8_MAX),
+                               .locks = (uint8_t)MIN(value, (uint32_t)UINT8_MAX),
+                               .unseeded = choice};
 }
 
 static may_yield int volume_set(struct map_server *server, const struct wire_volume_set_req *body)
@@ -101,7 +104,7 @@ static may_yield int volume_set(struct map_server *server, const struct wire_vol
     const struct map_volume *known = map_view_volume(server->view, body->volume);
     if (!known || known->root == 0)
         return -ENOENT;
-    if (body->setting > MAP_VOLUME_EVICT_AFTER || body->setting == MAP_VOLUME_FREE)
+    if (body->setting > MAP_VOLUME_SEEDED || body->setting == MAP_VOLUME_FREE)
         return -EINVAL;
     if (machine_volume_has(known, &wanted, body->setting))
         return 0;

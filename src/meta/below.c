@@ -24,6 +24,9 @@
  *     lost.
  * Z3. Nobody sees such a change but who asks for the sum: leases and snapshots go on
  *     (DISK_INODE_QUIET).
+ * Z4. The other site can bring a removed directory back, and its sum begins at 0. So in a volume
+ *     that is sent, a file that loses one of its names counts in the volume's directory. And a
+ *     removed directory stays an orphan until it has heard all, so no old news reach the new one.
  *
  * What counts. All that has a name, and is not in the trash. A file counts in the directory where
  * it got its last name by a create or a move; more names of it do not count.
@@ -40,11 +43,13 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "env/gather.h"
+#include "map/site.h"
 #include "meta/txn.h"
 #include "meta/usage.h"
 
 enum { TELL_WIDTH = 8 };
-#define TELL_NS NS_PER_S
+#define TELL_NS   NS_PER_S
+#define LINGER_NS (120 * NS_PER_S)
 
 /* ---- what a record changes ------------------------------------------------------------------- */
 
@@ -199,6 +204,15 @@ struct round {
     uint64_t *dirs;
 };
 
+/* Each group has told what its inodes counted at some moment, which is never less than nothing. So
+ * a sum of 0 says that all have told of the end. */
+bool below_awaits_news(const struct meta_group *mg, const struct disk_inode *row)
+{
+    return S_ISDIR(row->mode) && !is_nothing(&row->below) &&
+           map_view_sends(map_client_view(mg->service->map), row->volume) &&
+           (int64_t)(file_time_at(env_wall_ns()).ns - row->ctime.ns) < (int64_t)LINGER_NS;
+}
+
 /* A directory that is gone has nobody to hear it (-ESTALE). */
 static may_yield int tell(void *context, uint32_t index)
 {
@@ -211,6 +225,7 @@ static may_yield int tell(void *context, uint32_t index)
     if (mg->dead)
         return -ERR_NOT_PRIMARY;
     txn_begin(&txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
+    txn.reaping = true; /* Z4 */
     int result = txn_inode(&txn, dir, &inode);
     txn.told = (struct below_news){PLANT(META_BELOW_TWICE) ? 0 : dir, dues_get(&mg->dues, dir)};
     if (result == 0 && S_ISDIR(inode->row.mode)) {

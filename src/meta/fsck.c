@@ -453,13 +453,13 @@ static may_yield void on_row(void *context, struct slice key, struct slice value
     add_row(context, key, value);
 }
 
-/* SHALLOW, CLONED */
+/* SHALLOW, CLONED, FEED, APPLIER */
 static void on_clone(void *context, struct slice key, struct slice value)
 {
     struct fsck *fsck = context;
     if (!meta_row_is_valid(key, value))
-        fsck_tell(fsck, FSCK_ROW, "group %u, a clone's row of %u + %u bytes", key_group(key),
-                  key.bytes, value.bytes);
+        fsck_tell(fsck, FSCK_ROW, "group %u, a clone's or a feed's row of %u + %u bytes",
+                  key_group(key), key.bytes, value.bytes);
     fsck->counts.cloned += key_table(key) == META_TABLE_CLONED;
 }
 
@@ -481,7 +481,7 @@ static may_yield void count_rows(struct fsck *fsck, uint32_t group)
 {
     const struct meta_fsck_rows past = {on_past, fsck}, clones = {on_clone, fsck};
     meta_fsck_rows(fsck, group, META_TABLE_PAST, META_TABLE_CHANGED, &past);
-    meta_fsck_rows(fsck, group, META_TABLE_SHALLOW, META_TABLE_CLONED, &clones);
+    meta_fsck_rows(fsck, group, META_TABLE_SHALLOW, META_TABLE_APPLIER, &clones);
     meta_fsck_usage(fsck, group);
 }
 

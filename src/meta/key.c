@@ -7,7 +7,8 @@ enum {
     NAME_HASH_SEED = 0x636673,
     DENTRY_NAME_AT = META_KEY_PREFIX + 16,
     XATTR_NAME_AT = META_KEY_PREFIX + 8,
-    XATTR_TAIL = 2, /* a zero byte, the piece */
+    LINK_NAME_AT = 17, /* in a key of FEED, behind the prefix */
+    XATTR_TAIL = 2,    /* a zero byte, the piece */
 };
 
 static uint8_t *begin(struct meta_key *key, uint32_t group, enum meta_table table, uint32_t bytes)
@@ -263,4 +264,35 @@ bool key_xattr_parts(struct slice key, struct slice *ret_name, uint32_t *ret_pie
     *ret_name = name;
     *ret_piece = piece;
     return true;
+}
+
+void key_feed(struct meta_key *key, uint32_t group, uint64_t ino, uint32_t kind)
+{
+    uint8_t *place = begin(key, group, META_TABLE_FEED, 9);
+    be64_store(place, ino);
+    place[8] = (uint8_t)kind;
+}
+
+void key_feed_link(struct meta_key *key, uint32_t group, const struct feed_link_id *id)
+{
+    assert(id->name.bytes > 0 && id->name.bytes <= META_NAME_MAX);
+    uint8_t *place = begin(key, group, META_TABLE_FEED, LINK_NAME_AT + id->name.bytes + 2);
+    be64_store(place, id->ino);
+    place[8] = FEED_ROW_LINK;
+    be64_store(place + 9, id->dir);
+    memcpy(place + LINK_NAME_AT, id->name.data, id->name.bytes);
+    place[LINK_NAME_AT + id->name.bytes] = 0;
+    place[LINK_NAME_AT + id->name.bytes + 1] = id->receipt;
+}
+
+bool key_feed_link_parts(struct slice key, struct feed_link_id *ret_id)
+{
+    const uint32_t fixed = META_KEY_PREFIX + LINK_NAME_AT + 2;
+    const uint8_t *place = (const uint8_t *)key.data + META_KEY_PREFIX;
+    if (key.bytes <= fixed || key.bytes > fixed + META_NAME_MAX || place[8] != FEED_ROW_LINK)
+        return false;
+    const struct slice name = slice_of(place + LINK_NAME_AT, key.bytes - fixed);
+    const uint8_t *end = place + LINK_NAME_AT + name.bytes;
+    *ret_id = (struct feed_link_id){be64_load(place), be64_load(place + 9), name, end[1] == 1};
+    return end[0] == 0 && end[1] <= 1;
 }

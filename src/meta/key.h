@@ -79,6 +79,22 @@ struct trash_id {
 void key_trash(struct meta_key *key, uint32_t group, const struct trash_id *id);
 struct trash_id key_trash_id(struct slice key);
 
+/* Rows of FEED. kind: enum feed_row. */
+void key_feed(struct meta_key *key, uint32_t group, uint64_t ino, uint32_t kind);
+static inline uint32_t key_feed_row(struct slice key)
+{
+    return ((const uint8_t *)key.data)[META_KEY_PREFIX + 8];
+}
+struct feed_link_id {
+    uint64_t ino;
+    uint64_t dir;
+    struct slice name;
+    bool receipt; /* else the mark */
+};
+void key_feed_link(struct meta_key *key, uint32_t group, const struct feed_link_id *id);
+/* False: it is no key of a link. The name points into the key. */
+bool key_feed_link_parts(struct slice key, struct feed_link_id *ret_id);
+
 /* Rows of USAGE and LIMIT. */
 void key_usage(struct meta_key *key, uint32_t group, const struct usage_owner *owner);
 struct usage_owner key_usage_owner(struct slice key);

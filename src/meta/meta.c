@@ -39,7 +39,9 @@
  * Not here. Replication (group), data (data), caching and retries (client). */
 #include "base/log.h"
 #include "base/mem.h"
+#include "map/site.h"
 #include "meta/clone.h"
+#include "meta/feed.h"
 #include "meta/meta_internal.h"
 #include "meta/participant.h"
 #include "meta/past.h"
@@ -56,6 +58,7 @@ struct meta_service *meta_service_new(void)
     leases_init(&service->leases);
     list_init(&service->bound);
     waitq_init(&service->unbound);
+    waitq_init(&service->feed_wait);
     fiber_mutex_init(&service->move_mutex);
     fiber_mutex_init(&service->snapshot_mutex);
     return service;
@@ -154,11 +157,15 @@ int meta_group_of_ino(const struct meta_service *service, uint64_t ino, uint32_t
     return 0;
 }
 
-void meta_note_retained(const struct meta_service *service, struct disk_inode *row)
+void meta_note_fixed(const struct meta_service *service, bool applies, struct disk_inode *row)
 {
     const struct map_view *view = service->map ? map_client_view(service->map) : NULL;
     if (view && map_view_retains(view, row->volume))
         row->flags |= DISK_INODE_RETAINED;
+    if (applies)
+        row->flags |= DISK_INODE_APPLIED;
+    else if (view && map_view_receives(view, row->volume))
+        row->flags |= DISK_INODE_RECEIVED;
 }
 
 int meta_find_serving(struct meta_service *service, uint32_t group_number, uint32_t epoch,
@@ -187,10 +194,11 @@ static bool in_order(const struct meta_group *mg, const struct meta_record *reco
     return true;
 }
 
-/* Names and inodes say when they were written, and a decision says it to all who take part. */
-static void put_stamps(struct store_batch *batch, uint64_t stamp)
+/* Names and inodes say when they were written, and a decision says it to all who take part.
+ * Returns how many rows come into the feed. */
+static uint32_t put_stamps(struct store_batch *batch, uint64_t stamp)
 {
-    uint32_t cursor = 0;
+    uint32_t cursor = 0, fed = 0;
     struct slice key, value;
     while (store_batch_next(slice_of(batch->bytes, batch->used), &cursor, &key, &value) > 0) {
         const uint8_t table = key_table(key);
@@ -198,10 +206,16 @@ static void put_stamps(struct store_batch *batch, uint64_t stamp)
                       : table == META_TABLE_DENTRY  ? offsetof(struct disk_dentry, stamp)
                       : table == META_TABLE_DECIDED ? offsetof(struct disk_decided, stamp)
                                                     : 0;
-        if (value.data && at != 0)
-            memcpy(batch->bytes + ((const uint8_t *)value.data - batch->bytes) + at, &stamp,
-                   sizeof stamp);
+        if (!value.data)
+            continue;
+        uint8_t *own = batch->bytes + ((const uint8_t *)value.data - batch->bytes);
+        if (at != 0)
+            memcpy(own + at, &stamp, sizeof stamp);
+        if (table == META_TABLE_FEED)
+            feed_stamp(own, value.bytes, stamp);
+        fed += table == META_TABLE_FEED;
     }
+    return fed;
 }
 
 int meta_append_after(struct meta_group *mg, const struct meta_record *record, uint64_t *ret_seq)
@@ -216,8 +230,10 @@ int meta_append_after(struct meta_group *mg, const struct meta_record *record, u
     if (result < 0)
         return result;
     below_settle(&usage.below);
-    if (!record->is_old)
-        put_stamps(batch, record->stamp ? record->stamp : rpc_stamp(mg->service->rpc));
+    const uint32_t fed =
+        record->is_old
+            ? 0
+            : put_stamps(batch, record->stamp ? record->stamp : rpc_stamp(mg->service->rpc));
     const struct group_append append = {
         .kind = GROUP_RECORD_BATCH,
         .payload = slice_of(batch->bytes, batch->used),
@@ -233,9 +249,14 @@ int meta_append_after(struct meta_group *mg, const struct meta_record *record, u
             return -ERR_UNORDERED;
         if (record->change && recall_due(mg, record->change)) /* E2 of lease.c */
             return -ERR_LEASED;
+        result = record->terms ? feed_check(mg, record->terms) : 0;
+        if (result < 0)
+            return result;
         struct quota_lack lack = {.forced = record->forced};
         const bool allowed = !record->limited || quota_allows(mg, &usage, &lack);
         result = allowed ? usage_append(mg, &append, &usage, ret_seq) : quota_ask(mg, &lack);
+        if (allowed && result == 0 && fed > 0)
+            feed_grown(mg, fed);
         if (allowed && result != -ERR_BUSY)
             return result;
         if (allowed)

@@ -52,9 +52,11 @@ struct meta_service {
     struct list bound;     /* struct meta_op that change other groups' data, the oldest first */
     uint64_t bound_number; /* of the newest */
     struct waitq unbound;  /* one has ended */
-    struct fiber_mutex move_mutex;     /* one file moves at a time */
-    uint64_t flushed_until_ns;         /* clients keep nothing back before that (snapshot.c) */
-    uint32_t trashes;                  /* groups with something in the trash, perhaps */
+    struct fiber_mutex move_mutex; /* one file moves at a time */
+    uint64_t flushed_until_ns;     /* clients keep nothing back before that (snapshot.c) */
+    uint32_t trashes;              /* groups with something in the trash, perhaps */
+    uint64_t feed_news;            /* counts what comes into the feeds of all groups (feed.c), */
+    struct waitq feed_wait;        /* and has grown */
     struct fiber_mutex snapshot_mutex; /* one snapshot is taken or removed at a time */
 };
 
@@ -106,6 +108,13 @@ struct meta_group {
     bool yielding;              /* another one makes room for somebody who has reached his limit */
     bool trash_is_new;          /* and there may be something that it has not seen */
 
+    struct disk_applier applier; /* who brings the changes of the other site (feed.c) */
+    uint64_t looked_stamp;       /* it has not seen inodes that were made later */
+    uint64_t feed_news;          /* of the service, when the feed grew last */
+    uint64_t feed_grown;         /* rows since the last sweep, */
+    uint64_t feed_swept;         /* which read so many */
+    bool sweeping_feed;
+
     uint64_t since_ns;     /* served here */
     struct htable lessees; /* struct meta_lessee (stranger.c) */
     uint64_t strangers_ns; /* until then, another primary's leases may go on: */
@@ -155,8 +164,8 @@ uint64_t meta_next_order(struct meta_group *mg);
 must_check int meta_group_of_ino(const struct meta_service *service, uint64_t ino,
                                  uint32_t *ret_group);
 
-/* Say in the row's flags whether its volume has a date before which nothing changes. */
-void meta_note_retained(const struct meta_service *service, struct disk_inode *row);
+/* Say in the row's flags who may change it now: DISK_INODE_NOTED. applies: the applier reads it. */
+void meta_note_fixed(const struct meta_service *service, bool applies, struct disk_inode *row);
 
 /* The state of a group that is served here. Errors as group_find_serving. */
 must_check int meta_find_serving(struct meta_service *service, uint32_t group, uint32_t epoch,
@@ -180,6 +189,11 @@ struct meta_order {
     uint32_t group;
     uint32_t epoch;
 };
+/* By what a transaction has chosen its marks (feed.c). */
+struct feed_terms {
+    uint64_t applier; /* the session, if it is the applier's; else 0 */
+    uint64_t since;   /* of the map's site */
+};
 struct meta_record {
     struct store_batch *batch;       /* snapshots may have its rows say when they were born */
     const struct meta_order *orders; /* what it depends on */
@@ -189,6 +203,7 @@ struct meta_record {
     bool limited;                      /* -EDQUOT if it exceeds a limit (quota.c), */
     bool forced;                       /* unless root wants it so */
     const struct below_news *told;     /* what it tells a directory (below.c); or NULL */
+    const struct feed_terms *terms;    /* or NULL */
     uint64_t stamp;                    /* for its rows; 0: make one */
     bool is_old; /* its rows count as old as their volume (K3 of clone.c): no snapshot loses any */
 };

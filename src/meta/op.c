@@ -8,7 +8,9 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "data/cap.h"
+#include "map/site.h"
 #include "meta/clone.h"
+#include "meta/feed.h"
 #include "meta/open.h"
 #include "meta/orphan.h"
 #include "meta/past.h"
@@ -30,7 +32,7 @@ bool op_name_is_parent(struct slice name)
     return slice_equal(name, slice_of("..", 2));
 }
 
-static int check_name(struct slice name)
+int op_check_name(struct slice name)
 {
     if (name.bytes > META_NAME_MAX)
         return -ENAMETOOLONG;
@@ -88,9 +90,9 @@ static int decode(struct meta_op *op, const struct meta_verb *verb, struct slice
     int result = req->snapshot && verb->change ? -EROFS : 0;
     bool parent = (verb->flags & META_VERB_PARENT) && op_name_is_parent(op->name);
     if (result == 0 && (verb->flags & META_VERB_NAME) && !parent)
-        result = check_name(op->name);
+        result = op_check_name(op->name);
     if (result == 0 && (verb->flags & META_VERB_NAME2))
-        result = check_name(op->name2);
+        result = op_check_name(op->name2);
     if (result == 0 && verb->change && (verb->flags & META_VERB_NAME))
         result = check_list_name(op, req->ino, op->name);
     if (result == 0 && verb->change && (verb->flags & META_VERB_NAME2))
@@ -157,7 +159,7 @@ int op_peek_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
     if (result >= 0 && ret_row->nlink == 0 && orphan_is_deleting(op->mg, ino))
         return -ESTALE;
     if (result >= 0)
-        meta_note_retained(op->service, ret_row);
+        meta_note_fixed(op->service, op->applies, ret_row);
     if (result >= 0 &&
         !map_rights_see(&op->rights, map_client_view(op->service->map), ret_row->volume) &&
         !PLANT(META_VOLUME_OPEN))
@@ -201,7 +203,7 @@ void meta_attr(const struct meta_op *op, uint64_t ino, const struct disk_inode *
         .uid = row->uid,
         .gid = row->gid,
         .rdev = row->rdev,
-        .flags = row->flags & ATTR_LASTING,
+        .flags = row->flags & ATTR_LASTING & (op->applies ? ~(uint32_t)ATTR_FIXED : UINT32_MAX),
         .volume = row->volume,
         .place = row->place,
     };
@@ -339,7 +341,9 @@ static may_yield int attempt(struct meta_op *op, const struct meta_verb *verb)
     txn_begin(&txn, op->mg, op->req->session, op->deadline_ns);
     txn.sender = &op->sender;
     txn.rights = &op->rights;
-    int result = verb->change(op, &txn);
+    int result = op->applies ? feed_admit(op, &txn, verb->type) : 0;
+    if (result == 0)
+        result = verb->change(op, &txn);
     if (result == 0)
         lease_name(op, verb);
     if (result == 0 && !txn_empty(&txn)) {
@@ -349,6 +353,7 @@ static may_yield int attempt(struct meta_op *op, const struct meta_verb *verb)
     }
     op->seen_seq = MAX(op->seen_seq, txn.seen_seq);
     if (result == 0) {
+        op->flushes |= txn.flushes;
         if (txn.keeps_names)
             keep_names(op);
         orphan_adopt_made(&txn);
@@ -439,6 +444,12 @@ static may_yield int change(struct meta_op *op, const struct meta_verb *verb)
     return result;
 }
 
+static may_yield int await_change(const struct meta_op *op)
+{
+    int result = meta_wait(op->mg, op->seen_seq);
+    return result == 0 && op->flushes ? group_flush(op->mg->group) : result;
+}
+
 static may_yield int change_once(struct meta_op *op, const struct meta_verb *verb)
 {
     struct meta_replay *replay;
@@ -448,7 +459,9 @@ static may_yield int change_once(struct meta_op *op, const struct meta_verb *ver
         return result;
     if (result == 1) {
         result = done.type == verb->type ? reply_again(op, &done) : -ERR_CORRUPT_WIRE;
-        int waited = meta_wait(op->mg, op->seen_seq);
+        op->flushes =
+            map_view_has_site(map_client_view(op->service->map)); /* it may have wanted that */
+        int waited = await_change(op);
         return waited < 0 ? waited : result;
     }
     if (op->req->flags & META_ASK) {
@@ -461,7 +474,7 @@ static may_yield int change_once(struct meta_op *op, const struct meta_verb *ver
         result = group_wait_space(op->mg->group, false);
     if (result == 0)
         result = change(op, verb);
-    int waited = meta_wait(op->mg, op->seen_seq); /* M4: failures, too */
+    int waited = await_change(op); /* M4: failures, too */
     meta_replay_end(replay);
     if (waited < 0 && result == 0)
         undo_attempt(op);
@@ -552,6 +565,8 @@ void meta_serve(struct meta_service *service, const struct meta_verb *verb,
         .deadline_ns = env_now_ns() + META_OP_PATIENCE_NS,
         .locks = verb->change != NULL,
         .grows = verb->type == RPC_GROW,
+        .applies = request->caller.role == KEY_NODE &&
+                   (((const struct wire_meta_req *)request->body)->flags & META_APPLIES),
     };
     int result = meta_find_serving(service, request->header->group, request->header->epoch,
                                    verb->change != NULL, &op.mg);

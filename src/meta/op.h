@@ -47,6 +47,8 @@ struct meta_op {
     bool tight;       /* which is not to be: there is no room for that */
     bool grows;       /* the verb is GROW: it is for those who share a write lease, too */
     uint64_t shallow; /* after -ERR_SHALLOW: what has to be filled (clone.c) */
+    bool applies;     /* it brings a change of the other site (feed.c) */
+    bool flushes;     /* its change is on media before the answer */
     bool waits;       /* for others, rather than to fence a silent mount, say: -ERR_BUSY */
 };
 
@@ -71,6 +73,8 @@ may_yield int meta_serve_self(struct meta_group *mg, const struct meta_verb *ver
 /* ---- for verbs ---------------------------------------------------------------------------- */
 
 bool op_name_is_parent(struct slice name);
+/* Can a file have this name? 0, -ENAMETOOLONG, -ENOENT: it is empty, -EINVAL. */
+must_check int op_check_name(struct slice name);
 /* Read a row of this group without locks, as the decided transactions left it. Length or
  * -ENOENT. */
 may_yield must_check int op_get(struct meta_op *op, struct slice key, void *value,
@@ -126,13 +130,16 @@ uint64_t op_register_open(struct meta_op *op, uint64_t ino);
 void op_reply_open(struct meta_op *op, uint64_t open_id);
 
 /* May the inode be changed in a way that these of ATTR_FIXED forbid, or none of them (0)? A date of
- * its volume always counts. 0, -EPERM (op_protect.c). */
+ * its volume always counts. 0, -EPERM; -EROFS: only the other site changes it (op_protect.c). */
 must_check int op_check_fixed(const struct disk_inode *row, uint32_t flags);
 /* Are both of one volume (op_volume.c)? 0, -EXDEV. */
 must_check int op_check_border(const struct txn_inode *dir, const struct txn_inode *inode);
 /* May the inode get a name in this directory? Not if that is of a project, and the inode is not:
  * it would escape the project's limit (quota.c). 0, -EXDEV. */
 must_check int op_check_project(const struct txn_inode *dir, const struct txn_inode *inode);
+/* May the directory ino get the parent dir (op_rename.c)? No other one does until the transaction
+ * ends. -EINVAL: it would be below itself; -ENOENT, -ESTALE: dir was removed. */
+may_yield must_check int op_check_move(struct meta_txn *txn, uint64_t ino, uint64_t dir);
 /* Does a volume begin at this inode of the directory? -EBUSY; else 0. */
 must_check int op_check_begins(const struct txn_inode *dir, const struct txn_inode *inode);
 /* Lock the directory of a changing verb, and check that it still has a name. -ENOTDIR, -ENOENT,

@@ -198,6 +198,7 @@ int op_set_acl(struct meta_op *op, struct meta_txn *txn)
     if (result < 0)
         return result;
     inode->row.rights = op->now;
+    inode->marks |= FEED_BIT(FEED_RIGHTS);
     op_touch(op, inode);
     return 0;
 }

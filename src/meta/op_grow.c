@@ -85,6 +85,8 @@ may_yield int op_grow(struct meta_op *op, struct meta_txn *txn)
         result = grow(op, txn, inode);
     if (result < 0)
         return result;
+    if (op->req->mtime.ns != 0 || (op->req->flags & (META_WRITTEN | META_STRAYS)))
+        inode->marks |= FEED_BIT(FEED_DATA);
     if (op->req->mtime.ns != 0 && op->req->age_ns != 0)
         op_set_mtime_late(op, &inode->row);
     else if (op->req->mtime.ns != 0)

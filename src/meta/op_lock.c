@@ -2,6 +2,7 @@
 /* LOCK, GETLOCK, LOCK_CHASE: file locks (theory in range_row.c). */
 #include "base/mem.h"
 #include "base/plant.h"
+#include "map/site.h"
 #include "meta/op.h"
 #include "meta/open.h"
 #include "meta/range_row.h"
@@ -102,6 +103,9 @@ may_yield int op_lock(struct meta_op *op, struct meta_txn *txn)
     int result = may_lock(op) ? txn_inode(txn, op->req->ino, &inode) : -ERR_BUSY;
     if (result == -ESTALE && op->req->mode == RANGE_FREE)
         return 0; /* its locks are swept */
+    if (result == 0 && op->req->mode != RANGE_FREE &&
+        map_view_refuses_locks(map_client_view(op->service->map), inode->row.volume))
+        return -ENOLCK; /* it would not hold on the other site */
     if (result == 0)
         result = look_up(op, &txn->seen_seq, &look);
     if (result < 0)

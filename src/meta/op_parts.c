@@ -70,6 +70,8 @@ int op_lock_link(struct meta_op *op, struct meta_txn *txn, struct txn_dentry **r
 
 void op_set_mtime(const struct meta_op *op, struct disk_inode *row, struct file_time mtime)
 {
+    if (op->applies) /* times travel by themselves */
+        return;
     row->mtime = mtime;
     row->modified = row->change + 1; /* op_touch follows */
     row->modified_at = op->now;
@@ -109,7 +111,8 @@ int op_touch_dir(struct meta_op *op, struct txn_inode *dir, int names, int subdi
         return -ERR_CORRUPT_DISK;
     dir->row.entries += (uint64_t)(int64_t)names;
     dir->row.nlink += (uint32_t)subdirs;
-    dir->row.mtime = op->now;
+    if (!op->applies)
+        dir->row.mtime = op->now;
     op_touch(op, dir);
     if (dir->ino == op->req->ino) {
         meta_attr(op, dir->ino, &dir->row, &op->rep.dir_attr);

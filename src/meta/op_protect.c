@@ -36,6 +36,10 @@
 int op_check_fixed(const struct disk_inode *row, uint32_t flags)
 {
     assert((flags & ~(uint32_t)ATTR_FIXED) == 0);
+    if (row->flags & DISK_INODE_RECEIVED)
+        return -EROFS;
+    if (row->flags & DISK_INODE_APPLIED)
+        flags = 0; /* the other site has judged */
     return row->flags & (flags | DISK_INODE_RETAINED) ? -EPERM : 0;
 }
 
@@ -55,8 +59,9 @@ may_yield int op_protect(struct meta_op *op, struct meta_txn *txn)
     /* The caller's kernel has checked capabilities, by flags that may be old. */
     if (!cred_owns(&op->cred, row) || (changed && op->cred.uid != 0))
         return -EPERM;
-    if (row->flags & DISK_INODE_RETAINED)
-        return -EPERM;
+    result = op_check_fixed(row, 0);
+    if (result < 0)
+        return result;
     if (changed && (row->flags & flags & ATTR_IMMUTABLE))
         return -EPERM; /* it stays immutable: nothing else may change */
     if (changed & flags & ATTR_IMMUTABLE)

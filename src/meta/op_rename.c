@@ -75,9 +75,9 @@ static may_yield int lock_inodes(struct rename *rename)
 
 /* All parents of a live directory are alive. So if ino is gone, the directory at the start of the
  * walk was removed. */
-static may_yield int read_parent(struct rename *rename, uint64_t ino, uint64_t *ret_parent)
+static may_yield int read_parent(struct meta_txn *txn, uint64_t ino, uint64_t *ret_parent)
 {
-    struct meta_group *mg = rename->op->mg;
+    struct meta_group *mg = txn->mg;
     const struct wire_txn_id nobody = {0};
     struct disk_inode row;
     struct meta_key key;
@@ -89,7 +89,7 @@ static may_yield int read_parent(struct rename *rename, uint64_t ino, uint64_t *
     if (group == mg->id) {
         result = meta_lock_wait(mg, key_slice(&key), false, env_now_ns() + META_LOCK_PATIENCE_NS);
         if (result == 0)
-            result = txn_get(rename->txn, key_slice(&key), &row, sizeof row);
+            result = txn_get(txn, key_slice(&key), &row, sizeof row);
     } else {
         result = peer_lock_get(mg->service, &nobody, key_slice(&key), &row, sizeof row);
     }
@@ -109,15 +109,24 @@ static may_yield int read_parent(struct rename *rename, uint64_t ino, uint64_t *
     return 0;
 }
 
-/* Is ino the directory itself or above it? Then -EINVAL. */
-static may_yield int check_above(struct rename *rename, uint64_t dir, uint64_t ino)
+int op_check_move(struct meta_txn *txn, uint64_t ino, uint64_t dir)
 {
+    struct meta_key key;
+    uint32_t group;
+    uint8_t nothing;
+    int result = meta_group_of_ino(txn->mg->service, CFS_ROOT_INO, &group);
+    if (result < 0)
+        return result;
+    key_table_only(&key, group, META_TABLE_RENAME);
+    result = txn_lock_get(txn, key_slice(&key), &nothing, sizeof nothing);
+    if (result != -ENOENT)
+        return result < 0 ? result : -ERR_CORRUPT_DISK;
     for (uint32_t depth = 0; depth < DEPTH_MAX; depth++) {
         if (dir == ino && !PLANT(META_RENAME_UNCHECKED))
             return -EINVAL;
         if (dir == CFS_ROOT_INO)
             return 0;
-        int result = read_parent(rename, dir, &dir);
+        result = read_parent(txn, dir, &dir);
         if (result < 0)
             return result;
     }
@@ -128,22 +137,11 @@ static may_yield int check_above(struct rename *rename, uint64_t dir, uint64_t i
 static may_yield int check_tree(struct rename *rename)
 {
     const struct txn_dentry *from = rename->from, *to = rename->to;
-    bool to_moves = rename->exchange && S_ISDIR(to->row.mode);
-    if (from->dir == to->dir || !(S_ISDIR(from->row.mode) || to_moves))
+    if (from->dir == to->dir)
         return 0;
-    struct meta_key key;
-    uint32_t group;
-    uint8_t nothing;
-    int result = meta_group_of_ino(rename->op->service, CFS_ROOT_INO, &group);
-    if (result < 0)
-        return result;
-    key_table_only(&key, group, META_TABLE_RENAME);
-    result = txn_lock_get(rename->txn, key_slice(&key), &nothing, sizeof nothing);
-    if (result != -ENOENT)
-        return result < 0 ? result : -ERR_CORRUPT_DISK;
-    result = S_ISDIR(from->row.mode) ? check_above(rename, to->dir, from->row.ino) : 0;
-    if (result == 0 && to_moves)
-        result = check_above(rename, from->dir, to->row.ino);
+    int result = S_ISDIR(from->row.mode) ? op_check_move(rename->txn, from->row.ino, to->dir) : 0;
+    if (result == 0 && rename->exchange && S_ISDIR(to->row.mode))
+        result = op_check_move(rename->txn, to->row.ino, from->dir);
     return result;
 }
 

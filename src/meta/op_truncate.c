@@ -131,6 +131,7 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
     struct meta_service *service = op->service;
     int result = 0;
     inode->data = true;
+    inode->marks |= size != inode->row.size ? FEED_BIT(FEED_DATA) : 0;
     if (size > META_FILE_SIZE_MAX)
         return -EFBIG;
     if (inode->shallow)
@@ -242,6 +243,7 @@ may_yield int op_inline_write(struct meta_op *op, struct meta_txn *txn)
     op_inline_store(txn, inode, data, (uint32_t)inode->row.size);
     inode->row.flags |= DISK_INODE_FILLED;
     inode->data = true;
+    inode->marks |= FEED_BIT(FEED_DATA);
     op_set_mtime(op, &inode->row, op->req->mtime.ns ? op->req->mtime : op->now);
     if (op->req->mtime.ns)
         op_touch_then(op, inode);

@@ -43,6 +43,21 @@ int op_check_begins(const struct txn_inode *dir, const struct txn_inode *inode)
     return dir->row.volume == inode->row.volume ? 0 : -EBUSY;
 }
 
+/* The settings of the volume have changed in the map. */
+static may_yield int tell_site(struct meta_op *op, struct meta_txn *txn)
+{
+    struct txn_inode *dir;
+    if (map_client_view(op->service->map)->header->version < op->req->change)
+        return -ERR_STALE_MAP;
+    int result = txn_inode(txn, op->req->ino, &dir);
+    if (result < 0)
+        return result;
+    dir->marks |= FEED_BIT(FEED_BORDER);
+    dir->dirty = true;
+    op_reply_attr(op, dir->ino, &dir->row);
+    return S_ISDIR(dir->row.mode) ? 0 : -ENOTDIR;
+}
+
 may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
 {
     const struct map_view *view = map_client_view(op->service->map);
@@ -50,6 +65,8 @@ may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
     /* A copy, since a newer map may come while this waits for locks. */
     const struct map_volume volume = found ? *found : (struct map_volume){0};
     struct txn_inode *dir, *parent;
+    if (op->req->mode == 2)
+        return tell_site(op, txn);
     if (op->req->ino == CFS_ROOT_INO)
         return -EINVAL;
     if (op->req->mode == 1 && !found)
@@ -84,6 +101,7 @@ may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
         if (result < 0)
             return result;
         dir->row.volume = wanted;
+        dir->marks |= FEED_BIT(FEED_BORDER);
         op_touch(op, dir);
     }
     op_reply_attr(op, dir->ino, &dir->row);

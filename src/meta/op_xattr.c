@@ -205,6 +205,7 @@ static void replace(struct meta_op *op, struct meta_txn *txn, struct txn_inode *
         left = slice_of((const uint8_t *)left.data + piece.bytes, left.bytes - piece.bytes);
     }
     inode->row.xattr_rows += rows - had;
+    inode->marks |= FEED_BIT(FEED_XATTRS);
     op_touch(op, inode);
 }
 

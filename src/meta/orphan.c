@@ -57,7 +57,7 @@ static bool is_simple(const struct meta_txn *txn, const struct txn_inode *inode)
     if (inode->group != mg->id || env_now_ns() < meta_grace_end_ns(mg) ||
         inode->row.xattr_rows > 0 || (meta_open_any(mg, inode->ino) && !PLANT(META_OPEN_DELETED)))
         return false;
-    return !orphan_has_objects(&inode->row);
+    return !orphan_has_objects(&inode->row) && !below_awaits_news(mg, &inode->row);
 }
 
 void orphan_add(struct meta_txn *txn, struct txn_inode *inode)
@@ -98,7 +98,7 @@ void orphan_make(struct meta_txn *txn, struct txn_inode *inode)
 void orphan_name(struct meta_txn *txn, struct txn_inode *inode)
 {
     struct meta_key key;
-    assert(inode->row.nlink == 0 && (inode->row.flags & DISK_INODE_NAMELESS));
+    assert(inode->row.nlink == 0);
     inode->row.flags &= ~DISK_INODE_NAMELESS;
     key_of_ino(&key, inode->group, META_TABLE_ORPHAN, inode->ino);
     if (!PLANT(META_NAMED_ORPHAN))

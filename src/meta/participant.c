@@ -149,7 +149,8 @@ static int check_key(const struct meta_group *mg, struct slice key)
     if (key_group(key) != mg->id)
         return -ERR_CORRUPT_WIRE;
     bool is_known = table >= META_TABLE_INODE && table <= META_TABLE_RENAME;
-    return is_known || table == META_TABLE_TRASH ? 0 : -ERR_CORRUPT_WIRE;
+    return is_known || table == META_TABLE_TRASH || table == META_TABLE_FEED ? 0
+                                                                             : -ERR_CORRUPT_WIRE;
 }
 
 static may_yield int read_row(struct meta_group *mg, struct slice key, uint64_t *seen_seq,
@@ -233,7 +234,8 @@ static int check_changes(const struct meta_part *part, struct slice changes)
             return result;
         if (!meta_row_is_valid(key, value) || !meta_row_is_shared(key))
             return -ERR_CORRUPT_WIRE;
-        bool is_covered = key_table(key) == META_TABLE_ORPHAN || key_table(key) == META_TABLE_TRASH;
+        bool is_covered = key_table(key) == META_TABLE_ORPHAN ||
+                          key_table(key) == META_TABLE_TRASH || key_table(key) == META_TABLE_FEED;
         if (!is_covered && !meta_lock_held(&part->locks, key)) /* by the lock of the inode */
             return -ERR_TXN_ABORTED;
     }

@@ -88,7 +88,7 @@ static may_yield int delete_data(struct meta_txn *txn, struct meta_orphan *orpha
                            writer ? META_FILE_SIZE_MAX : MAX(end, (uint64_t)META_INLINE_MAX));
 }
 
-/* 0: it is gone, or is no orphan. */
+/* 0: it is gone, or is no orphan. -EAGAIN: not yet. */
 static may_yield int reap(struct meta_group *mg, struct meta_orphan *orphan)
 {
     uint64_t ino = orphan->ino;
@@ -103,7 +103,7 @@ static may_yield int reap(struct meta_group *mg, struct meta_orphan *orphan)
         txn_del(&txn, key_slice(&key));
         result = txn_commit(&txn);
     } else if (result == 0) {
-        result = delete_data(&txn, orphan, inode);
+        result = below_awaits_news(mg, &inode->row) ? -EAGAIN : delete_data(&txn, orphan, inode);
         if (result == 0)
             result = delete_rows(&txn, inode);
     }
@@ -144,8 +144,9 @@ static may_yield void reap_one(struct meta_group *mg, struct meta_orphan *orphan
     }
     orphan->taken = false;
     list_remove(&orphan->link);
-    log_info("meta-reap", "ino=%llx error=%s effect=\"tried again later\"",
-             (unsigned long long)orphan->ino, error_name(result));
+    if (result != -EAGAIN)
+        log_info("meta-reap", "ino=%llx error=%s effect=\"tried again later\"",
+                 (unsigned long long)orphan->ino, error_name(result));
     orphan->not_before_ns = env_now_ns() + REAP_RETRY_NS;
     list_push_back(&mg->orphans, &orphan->link);
 }

@@ -28,6 +28,16 @@ static bool past_is_valid(struct slice key, struct slice value)
     return table != META_TABLE_DENTRY || is_sized(value, sizeof(struct disk_dentry));
 }
 
+static bool feed_is_valid(struct slice key, struct slice value)
+{
+    struct feed_link_id id;
+    if (key.bytes != META_KEY_PREFIX + 9)
+        return key_feed_link_parts(key, &id) && is_sized(value, sizeof(struct disk_mark));
+    if (key_feed_row(key) == FEED_ROW_LEDGER)
+        return is_sized(value, sizeof(struct disk_ledger));
+    return key_feed_row(key) < FEED_ROW_LINK && is_sized(value, sizeof(struct disk_mark));
+}
+
 bool meta_row_is_valid(struct slice key, struct slice value)
 {
     struct slice name;
@@ -78,6 +88,10 @@ bool meta_row_is_valid(struct slice key, struct slice value)
         return bytes == 8 && is_sized(value, sizeof(struct disk_origin));
     case META_TABLE_CLONED:
         return bytes == 12 && is_sized(value, sizeof(uint64_t));
+    case META_TABLE_FEED:
+        return feed_is_valid(key, value);
+    case META_TABLE_APPLIER:
+        return bytes == 0 && is_sized(value, sizeof(struct disk_applier));
     default:
         return false;
     }
@@ -85,5 +99,6 @@ bool meta_row_is_valid(struct slice key, struct slice value)
 
 bool meta_row_is_shared(struct slice key)
 {
-    return key_table(key) <= META_TABLE_ORPHAN || key_table(key) == META_TABLE_TRASH;
+    return key_table(key) <= META_TABLE_ORPHAN || key_table(key) == META_TABLE_TRASH ||
+           key_table(key) == META_TABLE_FEED;
 }

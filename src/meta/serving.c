@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "meta/clone.h"
+#include "meta/feed.h"
 #include "meta/meta_internal.h"
 #include "meta/open.h"
 #include "meta/orphan.h"
@@ -62,6 +63,7 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     quota_init(mg);
     timer_init(&mg->purge_timer, meta_replay_purge);
     orphan_init(mg);
+    feed_init(mg);
     return mg;
 }
 
@@ -269,6 +271,8 @@ int meta_serving(void *context, struct group *group)
     if (result >= 0)
         result = each_row(mg, META_TABLE_DUE, below_load);
     if (result >= 0)
+        result = each_row(mg, META_TABLE_APPLIER, feed_load_applier);
+    if (result >= 0)
         result = root_missing(mg);
     if (result >= 0)
         result = end_grace_if_empty(mg);
@@ -322,7 +326,7 @@ static may_yield int reserve_inos(struct meta_group *mg)
     if (result < 0 && result != -ENOENT)
         return result;
     uint64_t next = limit + META_INO_RESERVE;
-    if (limit < META_INO_FIRST || next >= META_INO_DIR)
+    if (limit < META_INO_FIRST || next > INO_OWN_MASK)
         return -ERR_CORRUPT_DISK;
     struct store_batch batch;
     store_batch_init(&batch);
@@ -338,6 +342,12 @@ static may_yield int reserve_inos(struct meta_group *mg)
     return result;
 }
 
+/* No other site makes numbers with these bits. */
+static uint64_t site_bits(const struct meta_group *mg)
+{
+    return (uint64_t)map_client_view(mg->service->map)->site->settings.number << INO_SITE_SHIFT;
+}
+
 int meta_ino_new(struct meta_group *mg, uint32_t slot, uint64_t *ret_ino)
 {
     assert(slot < MAP_META_SLOTS);
@@ -349,7 +359,7 @@ int meta_ino_new(struct meta_group *mg, uint32_t slot, uint64_t *ret_ino)
             return result;
         assert(mg->ino_next < mg->ino_limit);
     }
-    *ret_ino = (uint64_t)slot << META_INO_BITS | mg->ino_next++;
+    *ret_ino = (uint64_t)slot << META_INO_BITS | site_bits(mg) | mg->ino_next++;
     return 0;
 }
 
@@ -361,7 +371,7 @@ uint64_t meta_ino_guess_dir(struct meta_group *mg, uint32_t slot, bool first)
     uint32_t group;
     uint64_t number = random_u64(&mg->random);
     uint64_t ino = (hash_u64(number) % MAP_META_SLOTS) << META_INO_BITS | META_INO_DIR |
-                   (number & (META_INO_DIR - 1));
+                   site_bits(mg) | (number & INO_OWN_MASK);
     bool unlike = meta_group_of_ino(mg->service, ino, &group) == 0 && group != mg->id &&
                   !group_order_likely(mg->group, group);
     if (first && unlike)

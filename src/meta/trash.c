@@ -52,6 +52,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "map/site.h"
 #include "meta/orphan.h"
 
 enum {
@@ -93,6 +94,8 @@ void trash_add(const struct meta_op *op, struct meta_txn *txn, struct txn_inode 
     const bool lives = !S_ISDIR(inode->row.mode) && inode->row.nlink > 0;
     uint8_t value[META_TRASH_MAX];
     struct meta_key key;
+    if (lives && inode->row.parent == was->dir && map_view_sends(view, inode->row.volume))
+        inode->row.parent = volume->root; /* Z4 of below.c */
     if (!volume || volume->trash_s == 0 || (lives && PLANT(META_TRASH_LAST_ONLY))) {
         if (!lives)
             orphan_add(txn, inode);

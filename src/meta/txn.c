@@ -83,6 +83,8 @@ void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, ui
     txn->trashes = false;
     txn->begun = false;
     txn->unlimited = false;
+    txn->flushes = false;
+    txn->terms = (struct feed_terms){0};
     txn->told.dir = 0;
     txn->change.session = session;
     txn->change.written = 0;

@@ -15,15 +15,30 @@
 
 enum { TXN_INODES_MAX = 8, TXN_DENTRIES_MAX = 2, TXN_ORPHANS_MAX = 2 };
 
+/* What an inode was when it was locked, for the feed (feed.c). */
+struct txn_before {
+    struct file_time mtime;
+    uint32_t mode;
+    uint32_t uid;
+    uint32_t gid;
+    uint32_t nlink;
+    uint32_t flags;
+    uint32_t project;
+    bool leased;
+};
+
 /* An inode under lock. Change row, then set dirty. */
 struct txn_inode {
     uint64_t ino;
     uint32_t group;
     bool dirty;
-    bool made;    /* by this transaction */
-    bool data;    /* the file's bytes or size change, or who may change them */
-    bool shallow; /* its row says so (clone.c) */
-    bool quiet;   /* nothing changes that anybody sees (below.c) */
+    bool made;       /* by this transaction */
+    bool data;       /* the file's bytes or size change, or who may change them */
+    bool shallow;    /* its row says so (clone.c) */
+    bool quiet;      /* nothing changes that anybody sees (below.c) */
+    bool sets_times; /* a program does */
+    uint32_t marks;  /* parts that change, where the row does not show it: FEED_BIT */
+    struct txn_before was;
     struct disk_inode row;
 };
 
@@ -37,6 +52,7 @@ struct txn_dentry {
     uint64_t dir;
     struct slice name; /* the caller's bytes */
     struct meta_key key;
+    uint64_t was; /* row.ino, when it was locked */
     struct disk_dentry row;
 };
 
@@ -63,11 +79,13 @@ struct meta_txn {
     uint32_t dentry_count;
     uint32_t orphan_count;
     bool decided;
-    bool reaping;               /* sees inodes whose deletion has begun */
-    bool keeps_names;           /* whoever moves them has leases on them */
-    bool trashes;               /* something in the coordinator's group */
-    bool begun;                 /* snapshots wait for its end (take.h) */
-    bool unlimited;             /* whatever limits say (quota.c) */
+    bool reaping;     /* sees inodes whose deletion has begun */
+    bool keeps_names; /* whoever moves them has leases on them */
+    bool trashes;     /* something in the coordinator's group */
+    bool begun;       /* snapshots wait for its end (take.h) */
+    bool unlimited;   /* whatever limits say (quota.c) */
+    bool flushes;     /* it has to be on media before the answer */
+    struct feed_terms terms;
     struct lease_change change; /* in the coordinator's group */
     struct below_news told;     /* to a directory (below.c); dir 0: nothing */
     uint64_t unlocked_ino;      /* file locks on it go with the commit; 0: none */

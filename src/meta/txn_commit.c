@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "meta/clone.h"
+#include "meta/feed.h"
 #include "meta/peer.h"
 #include "meta/recall.h"
 #include "meta/take.h"
@@ -41,7 +42,7 @@ static void write_inodes(struct meta_txn *txn)
         struct meta_key key;
         if (inode->made)
             inode->row.flags |= DISK_INODE_NEW;
-        inode->row.flags &= ~DISK_INODE_RETAINED;
+        inode->row.flags &= ~DISK_INODE_NOTED;
         if (S_ISREG(inode->row.mode) && inode->row.writer == 0)
             inode->row.ahead = 0;
         if (inode->quiet)
@@ -299,6 +300,7 @@ static may_yield int append_decision(struct meta_txn *txn, uint64_t *ret_seq)
         .change = &txn->change,
         .sender = txn->sender,
         .stamp = txn->stamp,
+        .terms = &txn->terms,
         .limited = true,
         .forced = txn->unlimited,
         .told = txn->told.dir ? &txn->told : NULL,
@@ -315,6 +317,7 @@ int txn_commit(struct meta_txn *txn)
         result = clone_check(txn); /* no snapshot can come in between */
     if (result < 0)
         return result;
+    feed_mark(txn);
     write_inodes(txn);
     if (txn->part_count > 0 && recall_due(txn->mg, &txn->change))
         return -ERR_LEASED; /* before others have work with it */

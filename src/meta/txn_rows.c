@@ -11,14 +11,7 @@ static struct txn_inode *add_inode(struct meta_txn *txn, uint64_t ino, uint32_t 
 {
     assert(txn->inode_count < TXN_INODES_MAX);
     struct txn_inode *inode = &txn->inodes[txn->inode_count++];
-    inode->ino = ino;
-    inode->group = group;
-    inode->dirty = false;
-    inode->made = false;
-    inode->data = false;
-    inode->quiet = false;
-    inode->shallow = false;
-    inode->row = (struct disk_inode){0};
+    *inode = (struct txn_inode){.ino = ino, .group = group};
     return inode;
 }
 
@@ -52,7 +45,9 @@ int txn_inode(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
     struct txn_inode *inode = add_inode(txn, ino, group);
     inode->row = row;
     inode->row.flags &= ~(DISK_INODE_NEW | DISK_INODE_QUIET);
-    meta_note_retained(txn->mg->service, &inode->row);
+    inode->was = (struct txn_before){row.mtime, row.mode,  row.uid,     row.gid,
+                                     row.nlink, row.flags, row.project, row.writer != 0};
+    meta_note_fixed(txn->mg->service, txn->terms.applier != 0, &inode->row);
     inode->shallow = row.flags & DISK_INODE_SHALLOW;
     *ret_inode = inode;
     return 0;
@@ -103,6 +98,7 @@ int txn_dentry(struct meta_txn *txn, uint64_t dir, struct slice name,
         return -ERR_CORRUPT_DISK;
     dentry->dir = dir;
     dentry->name = name;
+    dentry->was = dentry->row.ino;
     txn->dentry_count++;
     *ret_dentry = dentry;
     return 0;

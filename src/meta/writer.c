@@ -49,6 +49,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "meta/feed.h"
 #include "meta/open.h"
 #include "meta/sharer.h"
 
@@ -106,6 +107,8 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
         inode->dirty = true;
         if (over->silent)
             result = op_cut_strays(op, inode);
+        if (result == 0 && over->silent)
+            result = feed_mark_silent(&txn, inode);
         if (result == 0 && over->from == META_WRITERS)
             result = sharers_remove(&txn, inode); /* L6 */
         if (result == 0)
@@ -239,7 +242,8 @@ int writer_grant(struct meta_op *op, struct meta_txn *txn, struct txn_inode *ino
     if (row->writer == 0) {
         bool wanted = lease_rests(&op->service->leases, inode->ino, env_now_ns()) &&
                       meta_open_sessions(op->mg, inode->ino, session, META_WRITES, &other, 1) > 0;
-        row->writer = wanted && !(op->req->flags & META_ALONE) ? META_WRITERS : session;
+        row->writer =
+            wanted && !(op->req->flags & META_ALONE) && !op->applies ? META_WRITERS : session;
         row->change++; /* so that the new holder can tell this grant from one that was recalled */
         inode->dirty = true;
         inode->data = true; /* L1 */

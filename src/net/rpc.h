@@ -23,6 +23,7 @@ struct rpc_identity {
     uint32_t node;              /* 0: a client */
     uint64_t incarnation;
     uint64_t session; /* clients */
+    bool guest;       /* a client of another cluster than its process is of: net_connect_guest */
 };
 
 struct rpc *rpc_new(const struct rpc_identity *identity);

@@ -82,7 +82,7 @@ static bool is_act(uint32_t type, int status)
         return false;
     if (type == RPC_TRACE && status == 0) /* its beginning has another status */
         return false;
-    return (rpc_row(type)->role == KEY_ADMIN || type == RPC_NODE_ADD) &&
+    return (rpc_row(type)->role == KEY_ADMIN || type == RPC_NODE_ADD || type == RPC_SITE_JOIN) &&
            status != -ERR_NOT_LEADER && status != -ERR_BUSY && status != -ERR_CAS_FAILED;
 }
 

@@ -13,7 +13,7 @@
 
 #include "base/errors.h"
 #include "format/wire_group.h"
-#include "format/wire_map.h"
+#include "format/wire_site.h"
 
 enum { AT_ONCE = 100 };
 #define PAUSE_NS (100 * NS_PER_MS)
@@ -33,13 +33,22 @@ static void describe_job(const struct wire_job_order_req *job, char *text, size_
         snprintf(text + strlen(text), size - strlen(text), " %u MiB/s", job->mib_per_s);
 }
 
+static void describe_site(const struct wire_site_set_req *site, char *text, size_t size)
+{
+    static const char *const states[] = {"no other site", "paired", "failed over"};
+    snprintf(text, size, "%s%s",
+             site->state < ARRAY_COUNT(states) ? states[site->state] : "unknown",
+             site->paused ? ", paused" : "");
+}
+
 /* What the act is about. */
 static void describe(const struct rpc_act *act, char *text, size_t size)
 {
     static const char *const intents[] = {"keep", "drain", "remove"};
-    static const char *const settings[] = {"redundancy",  "trash",      "retain", "free", "limits",
-                                           "pack_after",  "compress",   "dedup",  "tier", "upload",
-                                           "evict_space", "evict_after"};
+    static const char *const settings[] = {"redundancy", "trash",      "retain",      "free",
+                                           "limits",     "pack_after", "compress",    "dedup",
+                                           "tier",       "upload",     "evict_space", "evict_after",
+                                           "send",       "locks",      "seeded"};
     const struct wire_node_change_req *change = act->body;
     const struct wire_node_add_req *add = act->body;
     const struct wire_key_add_req *key = act->body;
@@ -86,6 +95,9 @@ static void describe(const struct rpc_act *act, char *text, size_t size)
         break;
     case RPC_BUCKET_KEY:
         snprintf(text, size, "bucket %u", blobs->bucket);
+        break;
+    case RPC_SITE_SET:
+        describe_site(act->body, text, size);
         break;
     case RPC_COPIES_RAISE:
         snprintf(text, size, "%u copies", raise->copies);

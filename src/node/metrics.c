@@ -38,6 +38,14 @@ static void put_tier(const struct wire_status_tier *tier, struct writer *samples
     metric_put(samples, METRIC_BACKUP_OVERDUE, tier->backup_error != 0);
 }
 
+static void put_site(const struct site_stats *site, struct writer *samples)
+{
+    metric_put_labeled(samples, METRIC_SITE_LINE, "out", site->sent_bytes);
+    metric_put_labeled(samples, METRIC_SITE_LINE, "in", site->received_bytes);
+    metric_put(samples, METRIC_SITE_MERGED, site->merged);
+    metric_put(samples, METRIC_SITE_CONFLICTS, site->conflicts);
+}
+
 void node_metrics(struct node *node, const struct wire_status_rep *status,
                   const struct wire_status_tier *tier, struct writer *samples)
 {
@@ -54,5 +62,6 @@ void node_metrics(struct node *node, const struct wire_status_rep *status,
     metric_put(samples, METRIC_PACK_QUEUE, status->pack_left_bytes);
     metric_put(samples, METRIC_PARTS_MISSING, status->cells_missing);
     put_tier(tier, samples);
+    put_site(site_stats(node->site), samples);
     rpc_metrics(node->rpc, samples);
 }

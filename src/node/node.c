@@ -164,6 +164,8 @@ static may_yield void map_changed(void *context, struct map_view *view)
     node_gate_review(node);
     group_host_map_changed(node->host, view);
     meta_map_changed(node->meta, view);
+    if (node->site)
+        site_map_changed(node->site);
     const struct map_node *self = map_view_node(view, node->config.node);
     if (self)
         map_group_changed(node, self);
@@ -456,6 +458,13 @@ static void serve_files(struct node *node)
                                               .data = node->data,
                                               .authority = node->authority,
                                               .memory_bytes = node->options.memory_bytes});
+    node->site = site_start(&(struct site_options){.rpc = node->rpc,
+                                                   .map = node->map,
+                                                   .lease = node->lease,
+                                                   .authority = node->authority,
+                                                   .memory_bytes = node->options.memory_bytes,
+                                                   .conflict = node->options.conflict,
+                                                   .context = node->options.context});
 }
 
 static may_yield int start_steps(struct node *node)

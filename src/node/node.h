@@ -12,6 +12,7 @@
 
 struct disk;
 struct node;
+struct site_report;
 struct store_identity;
 
 /* The part of a device that a node is in: part index of count, each of so many bytes. bytes 0: it
@@ -115,6 +116,9 @@ struct node_options {
     void (*fenced)(void *context, int why);
     /* From the reactor; not from a fiber. Texts are good until it returns. NULL: nobody asks. */
     void (*acted)(void *context, const struct node_act *act);
+    /* As in struct site_options. NULL: nobody asks. */
+    void (*conflict)(void *context, const char *hook, const char *volume,
+                     const struct site_report *report);
     void *context;
 };
 #define NODE_MEMORY_DEFAULT (256 * MIB)

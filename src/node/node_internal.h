@@ -12,6 +12,7 @@
 #include "meta/meta.h"
 #include "net/rpc.h"
 #include "node/node.h"
+#include "site/site.h"
 #include "store/store.h"
 
 enum { NODE_KEYS_MAX = 2 * KEY_TEXT_MAX };
@@ -39,6 +40,7 @@ struct node {
     struct data_service *data;
     struct meta_service *meta;
     struct backup *backup;
+    struct site *site;
     struct map_server *map_server; /* NULL: was never a member of the map group */
     bool is_member;
     bool leaves; /* it has handed over */

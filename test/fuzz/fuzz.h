@@ -32,6 +32,8 @@ struct fuzz_target {
     X(packed)  /* compressed frames of a device that was damaged */                                \
     X(object)  /* answers of an S3 store; files of credentials */                                  \
     X(token)   /* what people type or paste: tokens, addresses, options */                         \
+    X(offer)   /* offers and frames of the other site */ \
+    X(report)  /* reports of conflicts, and the paths in them */                                   \
     X(key)     /* key files */
 
 #define X(name)                                                                                    \

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* Targets token and key: texts that people give to commands. */
+/* Targets token, report and key: texts that people give to commands. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -8,10 +8,13 @@
 #include "cmd/join.h"
 #include "cmd/keeper.h"
 #include "cmd/mount_options.h"
+#include "cmd/report.h"
+#include "cmd/site_token.h"
 #include "session/seeds.h"
 #include "env/linux.h"
 #include "env/linux/linux_internal.h"
 #include "fuzz.h"
+#include "site/report.h"
 
 static char *text_of(struct slice input)
 {
@@ -54,6 +57,18 @@ char *__wrap_seeds_fetch(const char *url, const char **ret_why)
     return page;
 }
 
+/* A token has one spelling. */
+static void try_site_token(const char *text)
+{
+    struct site_invitation invitation;
+    char again[SITE_TOKEN_MAX];
+    const char *addresses;
+    if (site_token_parse(text, &invitation, &addresses) < 0)
+        return;
+    site_token_print(&invitation, again);
+    assert(addresses == text + strlen(again) + 1 && memcmp(text, again, strlen(again)) == 0);
+}
+
 void fuzz_token(struct slice input)
 {
     dns_answer = input;
@@ -73,6 +88,7 @@ void fuzz_token(struct slice input)
         assert(seeds.count <= SESSION_SEEDS_MAX);
     if (mount_options_parse(text, &options, &why) < 0)
         assert(why);
+    try_site_token(text);
     (void)!uuid_parse(text, &uuid);
     (void)!keeper_parse(text, &fds);
     free(text);
@@ -96,10 +112,45 @@ void fuzz_token_make(void)
     assert(result == 0);
     join_token_print(&token, text);
     fuzz_keep("token", text, strlen(text));
+    site_token_print(&(struct site_invitation){{{1, 2, 3}}, {4, 5}, {6, 7}}, text);
+    const char *site = report_text("%s@%s", text, list);
+    fuzz_keep("site", site, strlen(site));
     fuzz_keep("addresses", list, strlen(list));
     fuzz_keep("service", answer, sizeof answer);
     fuzz_keep("page", page, sizeof page - 1);
     fuzz_keep("options", options, strlen(options));
+}
+
+/* ---- report --------------------------------------------------------------------------------- */
+
+void fuzz_report(struct slice input)
+{
+    struct site_report report, again;
+    char text[SITE_REPORT_MAX], date[SITE_DATE_BYTES];
+    if (site_report_parse(input, &report) < 0)
+        return;
+    site_report_date(&report, date);
+    assert(strlen(date) == SITE_DATE_BYTES - 1);
+    const char *closed = report_text("%s/", report.path);
+    assert(closed[0] == '/' && !strstr(closed, "/../") && !strstr(closed, "/./"));
+    assert(!report.path[1] || !strstr(closed, "//"));
+    for (const char *at = report_safe(report.path); *at; at++)
+        assert((uint8_t)*at >= ' ' && *at != 0x7f);
+    int result = site_report_parse(slice_of(text, site_report_print(&report, text)), &again);
+    assert(result == 0 && again.kind == report.kind && again.stamp == report.stamp &&
+           again.ino == report.ino && strcmp(again.path, report.path) == 0);
+}
+
+void fuzz_report_make(void)
+{
+    struct site_report report = {.id = 0x0a1b2c3d4e5f,
+                                 .stamp = 1798000000 * NS_PER_S,
+                                 .ino = 77,
+                                 .kind = SITE_CONFLICT_WRITE,
+                                 .site = 1,
+                                 .path = "/a/.b/..c/\n\033\303\244\342\200\256"};
+    char text[SITE_REPORT_MAX];
+    fuzz_keep("write", text, site_report_print(&report, text));
 }
 
 /* ---- key ------------------------------------------------------------------------------------ */

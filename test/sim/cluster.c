@@ -82,8 +82,15 @@ static void join_fiber(void *arg)
     start_fiber(member);
 }
 
+void cluster_authority(const struct cluster *cluster, char text[KEY_TEXT_MAX])
+{
+    (void)snprintf(text, KEY_TEXT_MAX, "%.*s%u", (int)strlen(SIM_AUTHORITY) - 1, SIM_AUTHORITY,
+                   cluster->site);
+}
+
 static void format_fiber(void *arg)
 {
+    char authority[KEY_TEXT_MAX];
     struct cluster_member *member = arg;
     struct cluster *cluster = member->cluster;
     struct backup_restore restore =
@@ -98,9 +105,10 @@ static void format_fiber(void *arg)
         .header = cluster->header,
         .nodes = cluster->map_nodes,
         .node_count = cluster->node_count,
-        .authority = SIM_AUTHORITY,
+        .authority = authority,
         .encrypt = cluster->header.encrypted_disks,
     };
+    cluster_authority(cluster, authority);
     member->result = cluster->restore ? backup_restore_find(&restore) : 0;
     if (member->result == 0)
         member->result = node_format(&options);
@@ -128,7 +136,7 @@ static void member_init(struct cluster *cluster, uint32_t index)
     struct map_node *map_node = &cluster->map_nodes[index];
     char text[NET_ADDRS_TEXT_MAX];
     struct net_addrs addrs;
-    int bytes = snprintf(text, sizeof text, "10.0.0.%u:%u", index + 1, PORT);
+    int bytes = snprintf(text, sizeof text, "10.0.%u.%u:%u", 10 * cluster->site, index + 1, PORT);
     if (cluster->linked)
         (void)snprintf(text + bytes, sizeof text - (size_t)bytes, ",10.1.0.%u:%u", index + 1, PORT);
     int result = net_addrs_parse(text, &addrs);
@@ -143,8 +151,9 @@ static void member_init(struct cluster *cluster, uint32_t index)
     *strchr(text, ':') = 0;
     member->cluster = cluster;
     member->id = index + 1;
-    (void)snprintf(member->disk, sizeof member->disk, "/disk%u", index + 1);
+    (void)snprintf(member->disk, sizeof member->disk, "/disk%u", 100 * cluster->site + index + 1);
     member->sim_node = sim_node_new(cluster->sim, text);
+    sim_node_set_site(member->sim_node, cluster->site);
     if (!cluster->linked)
         return;
     (void)snprintf(text, sizeof text, "10.1.0.%u", index + 1);
@@ -171,7 +180,8 @@ static void start(struct cluster *cluster, uint64_t seed, uint32_t copies)
                                           .min_in_sync = 1,
                                           .inline_bytes_max = META_INLINE_MAX,
                                           .encrypted_disks = seed % ENCRYPTED_SEEDS == 0};
-    memset(cluster->header.cluster.bytes, 0xc1, sizeof cluster->header.cluster.bytes);
+    memset(cluster->header.cluster.bytes, 0xc1 + (int)cluster->site,
+           sizeof cluster->header.cluster.bytes);
     for (uint32_t i = 0; i < node_count; i++)
         member_init(cluster, i);
     for (uint32_t i = 0; i < node_count; i += targets)
@@ -229,6 +239,26 @@ void cluster_start_restored(struct cluster *cluster, struct sim *sim, uint32_t n
                                 .disk_bytes = DISK_BYTES_DEFAULT,
                                 .restore = restore};
     start(cluster, sim_random_u64(sim), MIN(node_count, 2u));
+}
+
+void cluster_start_beside(struct cluster *cluster, struct sim *sim, uint32_t site,
+                          uint32_t node_count)
+{
+    *cluster = (struct cluster){.sim = sim,
+                                .site = site,
+                                .node_count = node_count,
+                                .targets = 1,
+                                .disk_bytes = DISK_BYTES_DEFAULT};
+    start(cluster, sim_random_u64(sim), MIN(node_count, 2u));
+}
+
+struct sim_node *cluster_host(struct cluster *cluster, uint32_t number)
+{
+    char ip[32];
+    (void)snprintf(ip, sizeof ip, "10.0.%u.%u", 10 * cluster->site + 1, number);
+    struct sim_node *host = sim_node_new(cluster->sim, ip);
+    sim_node_set_site(host, cluster->site);
+    return host;
 }
 
 void cluster_free(struct cluster *cluster)

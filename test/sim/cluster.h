@@ -32,6 +32,7 @@ struct cluster_member {
 struct cluster {
     struct sim *sim;
     struct sim_node *inspector; /* made by cluster_fsck */
+    uint32_t site; /* clusters of one world have different ones */
     uint32_t node_count;
     uint32_t targets; /* of each host: members that live and die together */
     bool linked;      /* every node has a second link, and an address there: net 1 of env/sim.h */
@@ -61,6 +62,12 @@ void cluster_start_hosts(struct cluster *cluster, uint64_t seed, uint32_t hosts,
 /* The same in a world that has a bucket with a backup. The cluster takes the world. */
 void cluster_start_restored(struct cluster *cluster, struct sim *sim, uint32_t node_count,
                             const struct backup_restore *restore);
+/* The same at another site (from 1) of a world. The first cluster keeps the world. */
+void cluster_start_beside(struct cluster *cluster, struct sim *sim, uint32_t site, uint32_t node_count);
+/* A host at its site, outside of fibers. number: from 1. */
+struct sim_node *cluster_host(struct cluster *cluster, uint32_t number);
+/* The authority by which hosts get keys for it. */
+void cluster_authority(const struct cluster *cluster, char text[KEY_TEXT_MAX]);
 void cluster_free(struct cluster *cluster);
 /* Kill a node's process; take its host's power; start a dead one again. index from 0. */
 void cluster_crash(struct cluster *cluster, uint32_t index);

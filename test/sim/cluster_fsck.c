@@ -58,7 +58,7 @@ uint32_t cluster_fsck(struct cluster *cluster, bool whole, struct fsck_counts *r
     if (cluster->inspector)
         sim_node_restart(cluster->inspector);
     else
-        cluster->inspector = sim_node_new(sim, "10.0.1.1");
+        cluster->inspector = cluster_host(cluster, 1);
     reactor_spawn(sim_node_reactor(cluster->inspector), "fsck", check_fiber, &check);
     bool checked = sim_run_until(sim, is_done, &check, sim_now_ns(sim) + 600 * NS_PER_S);
     assert(checked);

@@ -1,33 +1,39 @@
 # Whole clusters in one process; see cluster.h.
-sim_libs = [node_lib, client_lib, meta_lib, data_lib, group_lib, map_lib, raft_lib, store_lib,
+cluster_lib = static_library('cluster', files('cluster.c', 'cluster_fsck.c'), include_directories: inc)
+sim_libs = [cluster_lib, node_lib, client_lib, meta_lib, data_lib, group_lib, map_lib, raft_lib, store_lib,
             net_lib, env_lib, format_lib, base_lib]
 foreach name : ['backup', 'blackout', 'cells', 'copies', 'dense', 'grow', 'hosts', 'pause', 'refill', 'shape', 'wide']
-  test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', 'plain_file.c', name + '_test.c'),
+  test('sim-' + name, executable(name + '_test', files('plain_file.c', name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
 endforeach
 foreach name : ['meta_model', 'meta_posix', 'meta_stress', 'meta_txn']
-  test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', 'meta_model.c',
+  test('sim-' + name, executable(name + '_test', files('meta_model.c',
     name + '_test.c'), include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]),
     suite: 'unit', timeout: 300)
 endforeach
 foreach name : ['answer', 'asleep', 'behind', 'clock', 'crowd', 'cut', 'door', 'ended', 'fence', 'first', 'fixed', 'fsck', 'holes', 'job', 'keys', 'limits', 'links', 'locks', 'mapped', 'numbers', 'order', 'past', 'quota', 'recall', 'relocate', 'reopen', 'retain', 'rewrite', 'schedule', 'session', 'share', 'sharers', 'squeeze', 'stranger', 'stream', 'thaw', 'trash', 'trim', 'xattr']
-  test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', name + '_test.c'),
+  test('sim-' + name, executable(name + '_test', files(name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 120)
 endforeach
 foreach name : ['tier', 'tier_slow']
-  test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', 'tier_run.c', name + '_test.c'),
+  test('sim-' + name, executable(name + '_test', files('tier_run.c', name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
 endforeach
 foreach name : ['clone', 'snapshot']
-  test('sim-' + name, executable(name + '_test', files('cluster.c', 'cluster_fsck.c', 'tree.c', name + '_test.c'),
+  test('sim-' + name, executable(name + '_test', files('tree.c', name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 120)
 endforeach
-world_lib = static_library('world', files('atlas.c', 'blackout.c', 'cell.c', 'changes.c', 'cluster.c',
-  'cluster_fsck.c', 'files.c', 'files_lossy.c', 'kernel.c', 'kernel_device.c', 'linear.c', 'load_append.c', 'load_durable.c',
+foreach name : ['sites', 'site_line', 'site_rules']
+  test('sim-' + name, executable(name + '_test', files('pair.c', name + '_test.c'),
+    include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
+    timeout: 300)
+endforeach
+world_lib = static_library('world', files('atlas.c', 'blackout.c', 'cell.c', 'changes.c',
+  'files.c', 'files_lossy.c', 'kernel.c', 'kernel_device.c', 'linear.c', 'load_append.c', 'load_durable.c',
   'load_copies.c', 'load_entries.c', 'load_fill.c', 'load_files.c', 'load_locks.c', 'load_mounts.c', 'load_names.c', 'load_packs.c', 'load_readers.c', 'load_scratch.c', 'load_snapshots.c',
   'load_stranger.c', 'load_tail.c', 'load_trash.c', 'load_users.c', 'names.c', 'readers.c', 'rights.c', 'run.c', 'scenario.c', 'stalls.c',
   'world.c'), include_directories: inc)

@@ -64,6 +64,7 @@ def counts_work(demo):
     check(sum(one.sum("request_errors_total", op="rmdir") for one in every) >= 1, "a server has refused it")
 
     served = {name for one in every + [mount] for name, _, _ in one.samples} | {"backup_age_seconds"}  # no bucket
+    served |= {"cluster_conflicts", "cluster_site_down", "cluster_site_stuck", "cluster_site_lag_seconds"}  # sites.py
     for contributed in ("prometheus-rules.yml", "grafana-board.json"):
         with open(os.path.join(cluster.ROOT, "contrib", contributed)) as file:
             absent = set(re.findall(r"claudefs_(\w+)", file.read())) - served

@@ -44,11 +44,12 @@ struct linux_reactor {
     bool zerocopy_always;                /* for tests: even to this host, where it is slower */
     struct io_uring_buf_ring *recv_ring; /* NULL: each connection has its own buffer */
     uint8_t *recv_buffers;
-    struct linux_ring *keys; /* NULL: none yet */
-    struct list senders;     /* connections with something new to send in this turn */
-    struct list quiet;       /* connections with a quiet send submitted in this turn */
-    bool arena_tried;        /* arena_init has run */
-    bool arena_registered;   /* buffers of buf_arena_set can be used as registered ones */
+    struct linux_ring *keys;       /* NULL: none yet */
+    struct linux_ring *guest_keys; /* of another cluster; the same */
+    struct list senders;           /* connections with something new to send in this turn */
+    struct list quiet;             /* connections with a quiet send submitted in this turn */
+    bool arena_tried;              /* arena_init has run */
+    bool arena_registered;         /* buffers of buf_arena_set can be used as registered ones */
     struct list free_disk_ops;
     struct list free_parts;
     bool *dialed; /* by descriptor (G1 in linux_guest.c) */
@@ -132,7 +133,8 @@ struct linux_tls {
     bool readable;     /* file data is not encrypted; during the handshake: the server wants that */
     bool update_asked; /* the other end wants us to take a new key */
 };
-int linux_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count);
+int linux_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count,
+                       bool guest);
 void linux_keys_free(struct linux_reactor *linux_reactor);
 /* -ENOKEY: ring is NULL, or has no key to serve with. */
 must_check int linux_tls_init(struct linux_tls *tls, struct linux_ring *ring, bool connects);
@@ -170,7 +172,7 @@ int linux_tls_open(struct linux_tls *tls, uint8_t *room);
 
 /* linux_net.c, linux_conn.c */
 may_yield int linux_net_connect(struct reactor *reactor, const struct net_addr *addr,
-                                uint64_t deadline_ns, struct conn **ret_conn);
+                                uint64_t deadline_ns, bool guest, struct conn **ret_conn);
 int linux_net_listen(struct reactor *reactor, const struct net_addr *addr,
                      struct listener **ret_listener);
 void linux_listener_close(struct listener *listener);

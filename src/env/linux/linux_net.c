@@ -76,9 +76,14 @@ static void from_sockaddr(const union sockaddr_any *in, struct net_addr *ret_add
     }
 }
 
-static int socket_open(const union sockaddr_any *addr)
+/* multipath: MPTCP, if the kernel has it. The line to another site asks for it. A listener only
+ * allows it: whoever calls by TCP gets a plain TCP socket (ADR-0021, ADR-0044). */
+static int socket_open(const union sockaddr_any *addr, bool multipath)
 {
-    int fd = socket(addr->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, IPPROTO_TCP);
+    int fd =
+        multipath ? socket(addr->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, IPPROTO_MPTCP) : -1;
+    if (fd < 0)
+        fd = socket(addr->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, IPPROTO_TCP);
     return fd < 0 ? -errno : fd;
 }
 
@@ -229,7 +234,7 @@ int linux_net_listen(struct reactor *reactor, const struct net_addr *addr,
 {
     union sockaddr_any sockaddr;
     socklen_t bytes = to_sockaddr(addr, &sockaddr);
-    int fd = socket_open(&sockaddr);
+    int fd = socket_open(&sockaddr, true);
     if (fd < 0)
         return fd;
     int result = listen_on(fd, &sockaddr, bytes);
@@ -305,11 +310,11 @@ static bool met_itself(int fd, const struct net_addr *to)
 }
 
 int linux_net_connect(struct reactor *reactor, const struct net_addr *addr, uint64_t deadline_ns,
-                      struct conn **ret_conn)
+                      bool guest, struct conn **ret_conn)
 {
     union sockaddr_any sockaddr;
     socklen_t bytes = to_sockaddr(addr, &sockaddr);
-    int fd = linux_of(reactor)->hung_up ? -ENETUNREACH : socket_open(&sockaddr);
+    int fd = linux_of(reactor)->hung_up ? -ENETUNREACH : socket_open(&sockaddr, guest);
     if (fd < 0)
         return fd;
     linux_socket_note(linux_of(reactor), fd);
@@ -321,6 +326,7 @@ int linux_net_connect(struct reactor *reactor, const struct net_addr *addr, uint
         linux_socket_close(linux_of(reactor), fd);
         return connect_error(result);
     }
-    result = conn_start(reactor, fd, addr, linux_of(reactor)->keys, true, ret_conn);
+    struct linux_ring *ring = guest ? linux_of(reactor)->guest_keys : linux_of(reactor)->keys;
+    result = conn_start(reactor, fd, addr, ring, true, ret_conn);
     return result < 0 ? result : linux_conn_shake(*ret_conn, deadline_ns);
 }

@@ -321,13 +321,19 @@ static void ring_free(struct linux_ring *ring)
     mem_free(ring);
 }
 
-void linux_keys_free(struct linux_reactor *linux_reactor)
+static void rings_free(struct linux_ring **newest)
 {
-    while (linux_reactor->keys) {
-        struct linux_ring *ring = linux_reactor->keys;
-        linux_reactor->keys = ring->before;
+    while (*newest) {
+        struct linux_ring *ring = *newest;
+        *newest = ring->before;
         ring_free(ring);
     }
+}
+
+void linux_keys_free(struct linux_reactor *linux_reactor)
+{
+    rings_free(&linux_reactor->keys);
+    rings_free(&linux_reactor->guest_keys);
 }
 
 static int thread_start(struct linux_ring *ring)
@@ -354,7 +360,8 @@ static int thread_start(struct linux_ring *ring)
     return result;
 }
 
-int linux_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count)
+int linux_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count,
+                       bool guest)
 {
     struct linux_reactor *linux_reactor = linux_of(reactor);
     struct linux_ring *ring = mem_zalloc(sizeof *ring);
@@ -382,8 +389,9 @@ int linux_net_use_keys(struct reactor *reactor, const char *const *texts, uint32
     int offered = SSL_CTX_set_alpn_protos(ring->client, readable, READABLE_BYTES);
     assert(offered == 0);
     ring->server = server_context_new(ring);
-    ring->before = linux_reactor->keys;
-    linux_reactor->keys = ring;
+    struct linux_ring **newest = guest ? &linux_reactor->guest_keys : &linux_reactor->keys;
+    ring->before = *newest;
+    *newest = ring;
     return 0;
 }
 

@@ -362,6 +362,11 @@ void sim_node_jump_wall(struct sim_node *node, int64_t by_ns)
     node->wall_offset_ns += by_ns;
 }
 
+void sim_node_set_site(struct sim_node *node, uint32_t site)
+{
+    node->site = site;
+}
+
 void sim_node_set_turn(struct sim_node *node, uint64_t turn_ns)
 {
     assert(turn_ns < NS_PER_S);

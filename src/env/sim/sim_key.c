@@ -89,7 +89,7 @@ void sim_key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY
     snprintf(text, KEY_TEXT_MAX, "stranger %s %llx", id, (unsigned long long)authority);
 }
 
-int sim_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count)
+int sim_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count, bool guest)
 {
     struct sim_node *node = sim_node_of(reactor);
     struct sim_key keys[SIM_KEYS_MAX];
@@ -98,6 +98,11 @@ int sim_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t
     for (uint32_t i = 0; i < count; i++) {
         if (sim_key_read(texts[i], &keys[i]) < 0 || keys[i].signs)
             return -EINVAL;
+    }
+    if (guest) {
+        node->guest_key = keys[0];
+        node->has_guest_key = true;
+        return 0;
     }
     memcpy(node->keys, keys, count * sizeof keys[0]);
     node->key_count = count;
@@ -108,6 +113,7 @@ void sim_keys_init(struct sim_node *node)
 {
     node->keys[0] = (struct sim_key){.owner.role = KEY_NODE};
     node->key_count = 1;
+    node->has_guest_key = false;
 }
 
 /* ---- disk keys ------------------------------------------------------------------------------- */
@@ -146,14 +152,14 @@ void sim_keyring_init(struct sim *sim)
 
 /* ---- the handshake --------------------------------------------------------------------------- */
 
-int sim_keys_meet(const struct sim_node *from, const struct sim_node *to,
+int sim_keys_meet(const struct sim_node *from, const struct sim_node *to, bool guest,
                   struct key_owner *ret_from, struct key_owner *ret_to)
 {
     const struct sim_key *server = &to->keys[0];
     if (to->key_count != 1 || server->stranger)
         return -ENOKEY;
-    for (uint32_t i = 0; i < from->key_count; i++) {
-        const struct sim_key *client = &from->keys[i];
+    for (uint32_t i = 0; i < (guest ? from->has_guest_key : from->key_count); i++) {
+        const struct sim_key *client = guest ? &from->guest_key : &from->keys[i];
         if (client->authority != server->authority)
             continue;
         *ret_from = client->stranger ? (struct key_owner){0} : client->owner;

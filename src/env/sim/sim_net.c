@@ -94,6 +94,7 @@ struct sim_attempt {
     struct waitq waiter;
     struct sim_conn *conn;
     int result; /* 1: not known yet */
+    bool guest;
 };
 
 static struct sim_end *other(struct sim_end *end)
@@ -115,6 +116,11 @@ static bool hears(const struct sim_node *to, const struct sim_node *from, uint32
 static bool path_works(const struct sim_node *a, const struct sim_node *b, uint32_t net)
 {
     return hears(a, b, net) && hears(b, a, net);
+}
+
+static bool is_far(const struct sim_node *a, const struct sim_node *b)
+{
+    return a && b && a->site != b->site && a->site != SIM_SITE_ANY && b->site != SIM_SITE_ANY;
 }
 
 static uint64_t delay_ns(struct sim *sim)
@@ -192,9 +198,11 @@ static void packet_post(struct sim *sim, struct sim_end *to, struct sim_packet *
         mem_free(packet);
         return;
     }
-    uint64_t wire_ns =
-        sim->net.bytes_per_us ? packet->bytes * NS_PER_US / sim->net.bytes_per_us : 0;
-    uint64_t start_ns = MAX(sim->now_ns + delay_ns(sim), to->due_last_ns);
+    const bool far = is_far(to->link->ends[0].node, to->link->ends[1].node);
+    const uint64_t rate = far ? sim->net.far_bytes_per_us : sim->net.bytes_per_us;
+    uint64_t wire_ns = rate ? packet->bytes * NS_PER_US / rate : 0;
+    uint64_t start_ns =
+        MAX(sim->now_ns + delay_ns(sim) + (far ? sim->net.far_ns : 0), to->due_last_ns);
     to->due_last_ns = start_ns + wire_ns;
     packet->due_ns = to->due_last_ns;
     list_push_back(&to->inbox, &packet->link);
@@ -494,9 +502,11 @@ static void attempt_arrived(struct sim *sim, struct sim_event *event)
         sim_event_arm(sim, event, sim->now_ns + connect_retry_ns); /* until the deadline */
         return;
     }
-    uint64_t answer_ns = sim->now_ns + delay_ns(sim);
+    uint64_t answer_ns =
+        sim->now_ns + delay_ns(sim) + (is_far(attempt->node, server) ? 4 * sim->net.far_ns : 0);
     struct key_owner owners[2];
-    int met = server ? sim_keys_meet(attempt->node, server, &owners[0], &owners[1]) : 0;
+    int met =
+        server ? sim_keys_meet(attempt->node, server, attempt->guest, &owners[0], &owners[1]) : 0;
     if (!server) {
         attempt->result = -EHOSTUNREACH;
     } else if (!server->up || !listener_find(server, &attempt->target)) {
@@ -528,7 +538,7 @@ static void attempt_end(struct sim *sim, struct sim_attempt *attempt)
 }
 
 may_yield int sim_net_connect(struct reactor *reactor, const struct net_addr *addr,
-                              uint64_t deadline_ns, struct conn **ret_conn)
+                              uint64_t deadline_ns, bool guest, struct conn **ret_conn)
 {
     struct sim_node *node = sim_node_of(reactor);
     struct sim *sim = node->sim;
@@ -537,6 +547,7 @@ may_yield int sim_net_connect(struct reactor *reactor, const struct net_addr *ad
     attempt->node = node;
     attempt->target = *addr;
     attempt->result = 1;
+    attempt->guest = guest;
     waitq_init(&attempt->waiter);
     list_push_back(&node->attempts, &attempt->link);
     sim_event_init(&attempt->event, NULL, attempt_arrived);

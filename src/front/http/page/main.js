@@ -117,6 +117,21 @@ function showTiles(status) {
                                  `repaired, ${status.damage.data_losses} lost`)));
 }
 
+function wayText(name, way) {
+  if (!way.lag_bytes)
+    return way.known ? `nothing to ${name}` : `to ${name}: unknown`;
+  return `${way.known ? "" : "at least "}${bytes(way.lag_bytes)} to ${name}, for ${duration(way.lag_s)}`;
+}
+
+function showSite({site}) {
+  document.getElementById("site").parentElement.hidden = !site;
+  if (!site)
+    return show("site");
+  const tone = {up: "ok", down: "error"}[site.line] ?? "warn";
+  show("site", ends(element(`span.state.${tone}`, site.text), joined(
+    wayText("send", site.out), wayText("receive", site.in), counted(site.conflicts, "conflict"))));
+}
+
 // ---- lists
 
 function stateLabel(state) {
@@ -186,7 +201,7 @@ function showClients({clients}) {
   }), "Nothing is mounted.");
 }
 
-function showVolumes({volumes}) {
+function showVolumes({volumes, site}) {
   showList("volumes", volumes.map(volume => element("div.item",
     ends(element("b", volume.volume ? `Volume ${volume.volume}` : "Root"), volume.redundancy),
     element("p.dim", joined(
@@ -195,6 +210,8 @@ function showVolumes({volumes}) {
       volume.pack_after_s !== null && `packed after ${duration(volume.pack_after_s)}`,
       volume.compress !== "off" && volume.compress, volume.dedup && "dedup",
       volume.trash_s && `trash for ${duration(volume.trash_s)}`, volume.tier,
+      site && {out: "only sent", in: "only received", off: "not sent"}[volume.send],
+      site && volume.locks === "refuse" && "no locks",
       volume.retained_until_s &&
         `retained until ${new Date(volume.retained_until_s * 1000).toISOString().slice(0, 10)}`)))),
     "None is known.");
@@ -273,7 +290,7 @@ function showStatus(status) {
   document.getElementById("about").textContent =
     joined(status.map_version && status.cluster.slice(0, 8), `from ${status.served_by}`);
   addPoint(status);
-  for (const part of [showHealth, showTiles, showNodes, showJobs, showClients, showVolumes, showPlots])
+  for (const part of [showHealth, showTiles, showSite, showNodes, showJobs, showClients, showVolumes, showPlots])
     part(status);
 }
 

@@ -1,0 +1,55 @@
+/* SPDX-License-Identifier: MIT */
+#include "cmd/site_token.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+static const char prefix[] = "cfsite1";
+static const char digits[] = "0123456789abcdef";
+_Static_assert(sizeof prefix + 3 + 2 * sizeof(struct site_invitation) <= SITE_TOKEN_MAX,
+               "a token has three fields, with two digits for each byte");
+
+static char *put_field(char *text, const void *field, size_t bytes)
+{
+    *text++ = '.';
+    for (size_t i = 0; i < bytes; i++)
+        text += snprintf(text, 3, "%02x", ((const uint8_t *)field)[i]);
+    return text;
+}
+
+void site_token_print(const struct site_invitation *invitation, char text[SITE_TOKEN_MAX])
+{
+    char *end = stpcpy(text, prefix);
+    end = put_field(end, &invitation->cluster, sizeof invitation->cluster);
+    end = put_field(end, invitation->secret, sizeof invitation->secret);
+    (void)put_field(end, invitation->print, sizeof invitation->print);
+}
+
+/* The text behind the field. NULL: the field is malformed, or text was NULL. */
+static const char *take_field(const char *text, void *field, size_t bytes)
+{
+    if (!text || *text++ != '.' || strspn(text, digits) != 2 * bytes)
+        return NULL;
+    for (size_t i = 0; i < bytes; i++, text += 2) {
+        const ptrdiff_t high = strchr(digits, text[0]) - digits;
+        ((uint8_t *)field)[i] = (uint8_t)(16 * high + (strchr(digits, text[1]) - digits));
+    }
+    return text;
+}
+
+int site_token_parse(const char *text, struct site_invitation *ret_invitation,
+                     const char **ret_addresses)
+{
+    struct site_invitation invitation = {0};
+    if (strncmp(text, prefix, strlen(prefix)) != 0)
+        return -EINVAL;
+    text = take_field(text + strlen(prefix), &invitation.cluster, sizeof invitation.cluster);
+    text = take_field(text, invitation.secret, sizeof invitation.secret);
+    text = take_field(text, invitation.print, sizeof invitation.print);
+    if (!text || text[0] != '@' || text[1] == '\0')
+        return -EINVAL;
+    *ret_invitation = invitation;
+    *ret_addresses = text + 1;
+    return 0;
+}

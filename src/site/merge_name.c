@@ -1,0 +1,356 @@
+/* SPDX-License-Identifier: MIT */
+/* The names of one inode.
+ *
+ * Each name is merged by itself: the inode gets those that it has got there, and loses those that
+ * it has lost there. One that comes and one that goes are a rename, in one step. Then:
+ *
+ * N1. An inode that has one name on both sites, and that both have moved, is where the later move
+ *     has put it.
+ * N2. If one site has a name that the other one has taken away, it stays.
+ * N3. The last name stays if the other site has not seen a write here, or an entry of the
+ *     directory. The site that has the inode decides that. The other one waits.
+ * N4. A name that was replaced there is replaced here, by the step of its heir. So it is never
+ *     absent. But if we have changed the names of either, the heir may never come: nobody waits.
+ * N5. A link stands for its name, or for the inode's parking place in that directory
+ *     (merge_tree.c). It gets its receipt when the inode has neither.
+ * N6. A link that needs nothing gets its receipt last. Until then it tells what the other site has
+ *     done. */
+#include <stdio.h>
+
+#include "site/merge.h"
+
+struct client_place merge_parking(uint64_t dir, uint64_t ino, char room[PARKING_BYTES])
+{
+    const int bytes = snprintf(room, PARKING_BYTES, ".site-%llx", (unsigned long long)ino);
+    return (struct client_place){dir, slice_of(room, (size_t)bytes)};
+}
+
+static bool is_same_place(const struct offer_link *a, const struct offer_link *b)
+{
+    return a->dir == b->dir && slice_equal(a->name, b->name);
+}
+
+static bool both_moved(const struct offer *ours, const struct offer *theirs)
+{
+    const struct offer_link *own = offer_new_name(ours, theirs),
+                            *add = offer_new_name(theirs, ours);
+    return offer_names(ours) == 1 && offer_names(theirs) == 1 && own && add &&
+           !is_same_place(own, add);
+}
+
+bool merge_loses_move(const struct merge *merge, const struct offer *ours,
+                      const struct offer *theirs)
+{
+    return both_moved(ours, theirs) && !merge_is_later(merge, offer_new_name(ours, theirs)->mark,
+                                                       offer_new_name(theirs, ours)->mark);
+}
+
+int merge_place(struct merge *merge, const struct offer_link *add)
+{
+    const struct offer_link *own = offer_link(&merge->ours, add->dir, add->name);
+    struct step *step = &merge->step;
+    uint32_t volume;
+    if (site_volume_at(merge->site, merge->theirs->head.root, &volume) < 0)
+        return merge_need(merge, merge->theirs->head.root), MERGE_BLOCKED;
+    step_add(step, link_place(add), volume);
+    if (own->mark != 0) /* N2 */
+        step_note(step, FEED_DROP, own, own->mark);
+    step_note(step, FEED_RECEIVE, add, add->mark);
+    int result = merge_run(merge, step);
+    if (result == -EEXIST)
+        return merge_occupied(merge, add);
+    if (result == -EINVAL)
+        return merge->batch->hard ? merge_cycle(merge, add) : MERGE_BLOCKED;
+    if (result == -ENOENT || result == -ESTALE || result == -EXDEV)
+        return merge_need(merge, add->dir), MERGE_BLOCKED;
+    return result;
+}
+
+/* N1 */
+static may_yield int follow_move(struct merge *merge)
+{
+    const struct offer_link *own = offer_new_name(&merge->ours, merge->theirs);
+    struct conflict conflict = {SITE_CONFLICT_RENAME, &merge->ours, own->mark, link_place(own),
+                                .keeps = false};
+    int result = conflict_report(merge->site, &conflict);
+    if (result < 0)
+        return result;
+    step_remove(&merge->step, link_place(own));
+    step_note(&merge->step, FEED_DROP, own, own->mark);
+    return merge_place(merge, offer_new_name(merge->theirs, &merge->ours));
+}
+
+/* ---- which name goes? ------------------------------------------------------------------------ */
+
+/* A name that the inode has here, and has lost there. */
+struct going {
+    const struct offer_link *link; /* NULL: there is none */
+    struct client_place at;
+    bool is_last; /* of the link's places: it gets its receipt */
+    bool blocked; /* another one waits for its heir */
+    char room[META_NAME_MAX];
+};
+
+/* N4. 1: leave the name to the heir. */
+static may_yield int awaits_heir(struct merge *merge, const struct offer_link *link)
+{
+    struct offer ours;
+    if (link->heir == 0 || link->heir == merge->ours.head.ino ||
+        offer_new_name(&merge->ours, merge->theirs))
+        return 0;
+    const struct entry *heir = merge_need(merge, link->heir);
+    int result = heir ? site_look(merge->site, link->heir, 0, &ours) : 1;
+    if (result != 0)
+        return result;
+    result = 1;
+    for (uint32_t i = 0; i < ours.head.link_count; i++)
+        result &= !offer_link_is_new(&ours.links[i], heir->theirs);
+    offer_fini(&ours);
+    return result;
+}
+
+static may_yield int try_going(struct merge *merge, const struct offer_link *link, bool moves,
+                               struct going *going)
+{
+    const uint64_t ino = merge->ours.head.ino;
+    const struct client_place parking = merge_parking(link->dir, ino, going->room);
+    uint64_t named, parked = 0;
+    int result = site_find(merge->site, link_place(link), &named);
+    if (offer_link(&merge->ours, link->dir, link->name)->mark != 0) /* N2 */
+        named = 0;
+    if (result == 0 && (named != ino || offer_names(&merge->ours) > 1)) /* N5 */
+        result = site_find(merge->site, parking, &parked);
+    if (result < 0 || (named != ino && parked != ino))
+        return result;
+    /* A directory cannot have two names, so it cannot wait. */
+    if ((parked != ino || (named == ino && !moves)) && !(moves && offer_is_dir(&merge->ours)))
+        result = awaits_heir(merge, link);
+    going->blocked |= result == 1;
+    if (result != 0)
+        return MIN(result, 0);
+    going->link = link;
+    going->at = parked == ino ? parking : link_place(link);
+    going->is_last = parked != ino || named != ino;
+    return 0;
+}
+
+static may_yield int find_going(struct merge *merge, bool moves, struct going *going)
+{
+    const struct offer *ours = &merge->ours, *theirs = merge->theirs;
+    int result = 0;
+    for (uint32_t i = 0; i < theirs->head.link_count && result == 0 && !going->link; i++) {
+        const struct offer_link *link = &theirs->links[i];
+        if (!(link->flags & FEED_PRESENT) && offer_link_is_new(link, ours))
+            result = try_going(merge, link, moves, going);
+    }
+    return result;
+}
+
+/* Is a name in that directory still to go, from a parking place, too? */
+static bool has_going(const struct merge *merge, uint64_t dir)
+{
+    const struct offer *ours = &merge->ours, *theirs = merge->theirs;
+    for (const struct offer_link *link = theirs->links;
+         link < theirs->links + theirs->head.link_count; link++) {
+        if (link->dir == dir && !(link->flags & FEED_PRESENT) && offer_link_is_new(link, ours) &&
+            offer_link(ours, dir, link->name)->mark == 0)
+            return true;
+    }
+    return false;
+}
+
+/* A program here has changed the name for which it was parked. */
+int merge_unpark(struct merge *merge)
+{
+    const struct offer *ours = &merge->ours, *theirs = merge->theirs;
+    char room[PARKING_BYTES];
+    struct step step;
+    for (uint32_t i = 0; offer_names(ours) > 1 && i < theirs->head.link_count; i++) {
+        const uint64_t dir = theirs->links[i].dir;
+        const struct client_place parking = merge_parking(dir, ours->head.ino, room);
+        uint64_t parked;
+        if ((i > 0 && theirs->links[i - 1].dir == dir) || has_going(merge, dir) ||
+            offer_link(ours, dir, parking.name)->mark != 0)
+            continue;
+        int result = site_find(merge->site, parking, &parked);
+        if (result < 0)
+            return result;
+        if (parked != ours->head.ino)
+            continue;
+        step_init(&step, ours);
+        step_remove(&step, parking);
+        return merge_run(merge, &step);
+    }
+    return MERGE_NEXT;
+}
+
+/* ---- a name goes ----------------------------------------------------------------------------- */
+
+static void receive_parts(struct merge *merge)
+{
+    const uint32_t parts =
+        offer_lives(merge->theirs) ? 0 : offer_new_parts(merge->theirs, &merge->ours);
+    for (uint32_t part = 0; part < FEED_PARTS; part++) {
+        if (parts & FEED_BIT(part))
+            step_receive(&merge->step, part, merge->theirs->head.marks[part]);
+    }
+}
+
+static void take_going(struct merge *merge, const struct going *going)
+{
+    step_remove(&merge->step, going->at);
+    if (going->is_last)
+        step_note(&merge->step, FEED_RECEIVE, going->link, going->link->mark);
+}
+
+/* N3. MERGE_NEXT: the last name may go. */
+static may_yield int check_last(struct merge *merge, const struct going *going)
+{
+    const struct wire_feed_inode *ours = &merge->ours.head;
+    const uint64_t border = ours->marks[FEED_BORDER];
+    struct own_entry own = {0};
+    if ((offer_lives(merge->theirs) && (merge->theirs->head.state & FEED_MORE_LINKS)) ||
+        (ours->state & FEED_BUSY))
+        return MERGE_WAITS;
+    if (S_ISREG(ours->mode) && ours->marks[FEED_DATA] != 0)
+        return merge_keep(merge, going->link, going->at, ours->marks[FEED_DATA], true);
+    if (ours->begins) {
+        int result = border ? -EBUSY : merge_border(merge);
+        if (result == -EBUSY)
+            return merge_keep(merge, going->link, going->at, MAX(border, going->link->mark), true);
+        return result == MERGE_NEXT ? MERGE_AGAIN : result;
+    }
+    if (!S_ISDIR(ours->mode) || ours->size == 0)
+        return MERGE_NEXT;
+    int result = merge->batch->hard ? merge_find_own(merge, ours->ino, &own) : 0;
+    if (result < 0 || own.ino == 0)
+        return result < 0 ? result : MERGE_BLOCKED;
+    return merge_keep(merge, going->link, going->at, own.stamp, !own.is_repair);
+}
+
+static may_yield int remove_name(struct merge *merge, const struct going *going)
+{
+    if (offer_names(&merge->ours) == 1) {
+        int result = check_last(merge, going);
+        if (result != MERGE_NEXT)
+            return result;
+        merge->step.head.expects = FEED_BIT(FEED_DATA);
+        receive_parts(merge);
+    }
+    take_going(merge, going);
+    int result = merge_run(merge, &merge->step);
+    return result == -ENOTEMPTY || result == -EBUSY || result == -ENOENT ? -ERR_CHANGED : result;
+}
+
+/* ---- a name comes ---------------------------------------------------------------------------- */
+
+/* The next one, from that link on, that it has got there and lacks here. */
+static const struct offer_link *find_add(const struct merge *merge, const struct offer_link *link)
+{
+    const struct offer *ours = &merge->ours, *theirs = merge->theirs;
+    for (; link < theirs->links + theirs->head.link_count; link++) {
+        if ((link->flags & FEED_PRESENT) && offer_link_is_new(link, ours) &&
+            !(offer_link(ours, link->dir, link->name)->flags & FEED_PRESENT))
+            return link;
+    }
+    return NULL;
+}
+
+static may_yield int add_name(struct merge *merge, const struct offer_link *add,
+                              struct going *going)
+{
+    const uint64_t ino = merge->ours.head.ino;
+    uint64_t found = 0;
+    int result = 0;
+    if (!going->link) { /* it may have the name, or wait for it */
+        going->at = merge_parking(add->dir, ino, going->room);
+        result = site_find(merge->site, link_place(add), &found);
+        if (result == 0 && found == ino) {
+            step_note(&merge->step, FEED_RECEIVE, add, add->mark);
+            return merge_run(merge, &merge->step);
+        }
+        if (result == 0)
+            result = site_find(merge->site, going->at, &found);
+    }
+    if (result < 0)
+        return result;
+    if (going->link)
+        take_going(merge, going);
+    else if (found == ino)
+        step_remove(&merge->step, going->at);
+    else if (offer_is_dir(&merge->ours))
+        return MERGE_WAITS;
+    return merge_place(merge, add);
+}
+
+/* The other site may wait for a conflict at one name, while another one waits for that site. */
+static may_yield int add_any(struct merge *merge, const struct offer_link *add, struct going *going)
+{
+    int worst = MERGE_WAITS;
+    for (; add; add = find_add(merge, add + 1)) {
+        step_init(&merge->step, &merge->ours);
+        const int result = add_name(merge, add, going);
+        if (result != MERGE_BLOCKED && result != MERGE_WAITS)
+            return result;
+        worst = MIN(worst, result);
+    }
+    return worst;
+}
+
+/* ---- all names ------------------------------------------------------------------------------- */
+
+/* Receipts for links that need nothing. contested: only for those of N2. */
+static may_yield int receive_links(struct merge *merge, bool contested)
+{
+    const struct offer *ours = &merge->ours, *theirs = merge->theirs;
+    struct step *step = &merge->step;
+    for (uint32_t i = 0; i < theirs->head.link_count && step->head.note_count < FEED_NOTES_MAX;
+         i++) {
+        const struct offer_link *link = &theirs->links[i];
+        const uint32_t own = offer_link(ours, link->dir, link->name)->flags;
+        if (offer_link_is_new(link, ours) && (!contested || (own & ~link->flags & FEED_PRESENT)))
+            step_note(step, FEED_RECEIVE, link, link->mark);
+    }
+    if (!contested)
+        receive_parts(merge);
+    return step->head.note_count || step->head.receives ? merge_run(merge, step) : MERGE_NEXT;
+}
+
+/* It is gone there, and has a name here that the other site has not seen. */
+static may_yield int outlive(struct merge *merge, const struct offer_link *own)
+{
+    const enum site_conflict kind =
+        offer_is_dir(&merge->ours) ? SITE_CONFLICT_RMDIR : SITE_CONFLICT_UNLINK;
+    struct conflict conflict = {kind, &merge->ours, offer_names_stamp(merge->theirs),
+                                link_place(own), .keeps = false};
+    merge->step.head.fills = FEED_BIT(FEED_PARTS) - 1;
+    merge->step.head.stamp = own->mark;
+    return own->flags & FEED_REPAIR || conflict.stamp == 0
+               ? 0
+               : conflict_report(merge->site, &conflict);
+}
+
+int merge_names(struct merge *merge)
+{
+    const struct offer *ours = &merge->ours, *theirs = merge->theirs;
+    const struct offer_link *own = offer_new_name(ours, theirs),
+                            *add = find_add(merge, theirs->links);
+    struct going going = {0};
+    step_init(&merge->step, ours);
+    if (!offer_lives(ours))
+        return receive_links(merge, false);
+    if (both_moved(ours, theirs))
+        return merge_loses_move(merge, ours, theirs) ? follow_move(merge) : MERGE_WAITS;
+    int result = !offer_lives(theirs) && own ? outlive(merge, own) : 0;
+    if (result == 0)
+        result = receive_links(merge, true);
+    if (result == MERGE_NEXT)
+        result = find_going(merge, add != NULL, &going);
+    if (result != 0)
+        return result;
+    if (add)
+        return add_any(merge, add, &going);
+    if (going.link)
+        return remove_name(merge, &going);
+    return going.blocked ? MERGE_BLOCKED : receive_links(merge, false); /* N6 */
+}

@@ -1,0 +1,318 @@
+/* SPDX-License-Identifier: MIT */
+/* What travels between two sites, how much of it, and when. All cases use one pair. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "base/mem.h"
+#include "client/client_feed.h"
+#include "client/client_volume.h"
+#include "map/admin.h"
+#include "map/site.h"
+#include "node/node_internal.h"
+#include "pair.h"
+
+enum { FILE_BYTES = 8 << 20, LINKS = 300, CHURN = 12000 };
+#define ADMIN_NS (60 * NS_PER_S)
+#define EXPECT(pair, condition)                                                                    \
+    ((condition) ? (void)0 : pair_fail(pair, "%s: %s", __func__, #condition))
+
+static struct client *mount_of(const struct pair *pair, uint32_t site)
+{
+    return pair->sites[site]->mounts[0];
+}
+
+static struct client_place in_root(const char *name)
+{
+    return (struct client_place){CFS_ROOT_INO, slice_of(name, strlen(name))};
+}
+
+/* What site 0 has sent. */
+static uint64_t sent_bytes(const struct pair *pair)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < PAIR_NODES; i++)
+        bytes += site_stats(pair->sites[0]->cluster.members[i].node->site)->sent_bytes;
+    return bytes;
+}
+
+/* How much site 0 sends until all is equal. */
+static may_yield uint64_t settle(struct pair *pair, uint64_t before)
+{
+    pair_settle(pair);
+    return sent_bytes(pair) - before;
+}
+
+/* On site 0. Returns its number. */
+static may_yield uint64_t put(struct pair *pair, const char *name, uint64_t offset, uint32_t bytes,
+                              bool is_random)
+{
+    const struct client_place place = in_root(name);
+    uint64_t *words = malloc(MIB);
+    struct client_file *file;
+    if (!PAIR_CHECK(pair, client_create(mount_of(pair, 0), &pair_root, &place, 0644, false, &file)))
+        exit(1);
+    const uint64_t ino = client_file_ino(file);
+    for (uint32_t at = 0; at < bytes; at += MIB) {
+        for (uint32_t i = 0; i < MIB / 8; i++)
+            words[i] = is_random ? random_u64(&pair->random) : i / 64 + 1;
+        PAIR_CHECK(pair,
+                   pair_write(file, offset + at, slice_of(words, MIN(bytes - at, MIB)), false));
+    }
+    PAIR_CHECK(pair, client_fsync(file));
+    PAIR_CHECK(pair, client_release(file));
+    free(words);
+    return ino;
+}
+
+static may_yield uint64_t size_there(struct pair *pair, const char *path)
+{
+    struct wire_attr attr;
+    return client_walk(mount_of(pair, 1), &pair_root, path, false, &attr) < 0 ? 0 : attr.size;
+}
+
+static may_yield void remove_file(struct pair *pair, const char *name)
+{
+    PAIR_CHECK(pair,
+               client_unlink(mount_of(pair, 0), &pair_root, CFS_ROOT_INO, in_root(name).name));
+}
+
+static void cut(struct pair *pair, bool on)
+{
+    pair_cut(pair, 0, on);
+    pair_cut(pair, 1, on);
+}
+
+static may_yield void set(struct pair *pair, uint32_t site, const struct map_site_settings *wanted)
+{
+    struct map_client *map = client_map(mount_of(pair, site));
+    struct map_site_settings settings = *wanted;
+    settings.version = map_client_view(map)->site->settings.version;
+    PAIR_CHECK(pair, map_client_set_site(map, &settings, NULL, env_now_ns() + ADMIN_NS));
+    pair_hold(pair, 2 * NS_PER_S);
+}
+
+static struct map_site_settings settings_of(const struct pair *pair, uint32_t site)
+{
+    return map_client_view(client_map(mount_of(pair, site)))->site->settings;
+}
+
+/* ---- cases ----------------------------------------------------------------------------------- */
+
+static may_yield void bytes_travel_once(struct pair *pair)
+{
+    const struct client_place from = in_root("big"), to = in_root("moved");
+    uint64_t before = sent_bytes(pair);
+    (void)put(pair, "big", 0, FILE_BYTES, true);
+    while (sent_bytes(pair) < before + FILE_BYTES / 2)
+        fiber_sleep(NS_PER_MS);
+    fiber_sleep(150 * NS_PER_MS); /* that half has come */
+    cut(pair, true);
+    pair_hold(pair, 300 * NS_PER_S);
+    cut(pair, false);
+    EXPECT(pair, settle(pair, before) <= FILE_BYTES * 3 / 2 + 64 * KIB);
+    before = sent_bytes(pair);
+    (void)put(pair, "big", 5 * MIB + 100, 10, true);
+    PAIR_CHECK(pair, client_rename(mount_of(pair, 0), &pair_root, &from, &to, 0));
+    EXPECT(pair, settle(pair, before) < 70 * KIB);
+    before = sent_bytes(pair);
+    (void)put(pair, "text", 0, FILE_BYTES, false);
+    EXPECT(pair, settle(pair, before) < FILE_BYTES / 10);
+    pair_compare(pair);
+    remove_file(pair, "text");
+    remove_file(pair, "moved");
+}
+
+static may_yield void holes_stay_holes(struct pair *pair)
+{
+    const uint64_t far = 1ull << 40, began_ns = env_now_ns();
+    struct client_file *file;
+    uint64_t found = 0;
+    const uint64_t ino = put(pair, "sparse", far, 4096, true);
+    pair_settle(pair);
+    EXPECT(pair,
+           size_there(pair, "/sparse") == far + 4096 && env_now_ns() < began_ns + 10 * NS_PER_S);
+    if (PAIR_CHECK(pair, client_open(mount_of(pair, 1), &pair_root, ino, &file))) {
+        EXPECT(pair, client_seek(file, 0, false, &found) == 0 && found == far);
+        PAIR_CHECK(pair, client_release(file));
+    }
+    remove_file(pair, "sparse");
+}
+
+/* Its writer never closes it. */
+static may_yield void a_log_follows(struct pair *pair)
+{
+    const struct client_place place = in_root("log");
+    static const char line[1000] = "something has happened";
+    struct client_file *file;
+    if (!PAIR_CHECK(pair, client_create(mount_of(pair, 0), &pair_root, &place, 0644, true, &file)))
+        return;
+    for (uint32_t i = 1; i <= 600; i++) {
+        PAIR_CHECK(pair, pair_write(file, 0, slice_of(line, sizeof line), true));
+        fiber_sleep(20 * NS_PER_MS);
+        if (i % 200 == 0)
+            EXPECT(pair, size_there(pair, "/log") >= (i - 150) * sizeof line);
+    }
+    pair_settle(pair);
+    pair_compare(pair);
+    PAIR_CHECK(pair, client_release(file));
+}
+
+static may_yield void a_small_change_is_there_soon(struct pair *pair)
+{
+    pair_hold(pair, 30 * NS_PER_S);
+    const uint64_t began_ns = env_now_ns();
+    (void)put(pair, "small", 0, 100, true);
+    while (size_there(pair, "/small") != 100 && env_now_ns() < began_ns + NS_PER_S)
+        fiber_sleep(10 * NS_PER_MS);
+    EXPECT(pair, env_now_ns() < began_ns + 500 * NS_PER_MS);
+}
+
+static may_yield void many_names(struct pair *pair)
+{
+    struct wire_attr attr;
+    char name[16];
+    cut(pair, true);
+    const uint64_t ino = put(pair, "linked", 0, 10, true);
+    for (uint32_t i = 0; i < LINKS; i++) {
+        snprintf(name, sizeof name, "l%u", i);
+        const struct client_place place = in_root(name);
+        PAIR_CHECK(pair, client_link(mount_of(pair, 0), &pair_root, ino, &place, &attr));
+    }
+    cut(pair, false);
+    pair_settle(pair);
+    EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 &&
+                     attr.nlink == LINKS + 1);
+    for (uint32_t i = 0; i < LINKS; i++) {
+        snprintf(name, sizeof name, "l%u", i);
+        remove_file(pair, name);
+    }
+    pair_settle(pair);
+    pair_compare(pair);
+}
+
+/* F6 of meta/feed.c */
+static may_yield void churn_leaves_no_feed(struct pair *pair)
+{
+    const struct client_place place = in_root("tmp");
+    struct site_state state;
+    struct wire_attr attr;
+    cut(pair, true);
+    for (uint32_t i = 0; i < CHURN; i++) {
+        PAIR_CHECK(pair,
+                   client_mknod(mount_of(pair, 0), &pair_root, &place, S_IFREG | 0644, 0, &attr));
+        remove_file(pair, "tmp");
+    }
+    pair_hold(pair, 10 * NS_PER_S);
+    PAIR_CHECK(pair, site_ask_state(mount_of(pair, 0), env_now_ns() + ADMIN_NS, &state));
+    EXPECT(pair, state.out.count == 1 && state.out.sums[0].inodes < CHURN / 4 &&
+                     state.line.line_error != 0);
+    site_state_fini(&state);
+    cut(pair, false);
+    pair_settle(pair);
+}
+
+static may_yield void the_administrator_says_when(struct pair *pair)
+{
+    const uint16_t minute = (uint16_t)(env_wall_ns() / (60 * NS_PER_S) % MAP_SITE_DAY_MINUTES);
+    for (uint32_t site = 0; site < 2; site++) {
+        const struct map_site_settings usual = settings_of(pair, site);
+        struct map_site_settings slow = usual, closed = usual;
+        slow.bytes_per_s = 512 * KIB;
+        set(pair, site, &slow);
+        uint64_t began_ns = env_now_ns();
+        (void)put(pair, "paced", 0, FILE_BYTES / 2, true);
+        pair_settle(pair);
+        EXPECT(pair,
+               env_now_ns() > began_ns + 8 * NS_PER_S && env_now_ns() < began_ns + 12 * NS_PER_S);
+        closed.from_minute = (uint16_t)((minute + 60) % MAP_SITE_DAY_MINUTES);
+        closed.to_minute = (uint16_t)((minute + 120) % MAP_SITE_DAY_MINUTES);
+        set(pair, site, &closed);
+        remove_file(pair, "paced");
+        pair_hold(pair, 20 * NS_PER_S);
+        EXPECT(pair, size_there(pair, "/paced") > 0);
+        set(pair, site, &usual);
+        pair_settle(pair);
+        EXPECT(pair, size_there(pair, "/paced") == 0);
+    }
+}
+
+/* User 7 there is user 1007 here, also in an access control list. */
+static may_yield void owners_have_other_numbers(struct pair *pair)
+{
+    const struct slice name = slice_of(META_ACL_ACCESS, strlen(META_ACL_ACCESS));
+    const uint32_t acl[] = {2,       0x60001,    UINT32_MAX, 0x40002,    7,       0x20002,   500,
+                            0x00004, UINT32_MAX, 0x60010,    UINT32_MAX, 0x00020, UINT32_MAX};
+    const struct client_setattr owner = {.valid = META_SET_UID, .uid = 7};
+    struct map_site_settings settings = settings_of(pair, 1);
+    uint32_t there[ARRAY_COUNT(acl)] = {0};
+    struct wire_attr attr;
+    settings.ids[0] = (struct map_id_range){MAP_ID_USER, 5, 1005, 10};
+    set(pair, 1, &settings);
+    cut(pair, true);
+    const uint64_t ino = put(pair, "owned", 0, 10, true);
+    PAIR_CHECK(pair, client_setattr(mount_of(pair, 0), &pair_root, ino, &owner, &attr));
+    PAIR_CHECK(pair, client_setxattr(mount_of(pair, 0), &pair_root, ino, name,
+                                     slice_of(acl, sizeof acl), 0));
+    cut(pair, false);
+    pair_settle(pair);
+    EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 &&
+                     attr.uid == 1007 && attr.mode == (S_IFREG | 0660));
+    PAIR_CHECK(pair, client_getxattr(mount_of(pair, 1), &pair_root, ino, name,
+                                     &(struct client_bytes){there, sizeof there, 0}));
+    EXPECT(pair, there[4] == 500 && there[5] == 0x40002 && there[6] == 1007);
+}
+
+/* Only the applier applies, and only the other site takes turns. */
+static may_yield void nobody_else_speaks(struct pair *pair)
+{
+    const struct wire_site_turn turn = {.term = 1000};
+    const struct wire_feed_step step = {0};
+    struct client_feed_call plain = {
+        .type = RPC_FEED_STEP, .req.ino = CFS_ROOT_INO, .value = slice_of(&step, sizeof step)};
+    struct rpc_call call = {
+        .type = RPC_SITE_TURN, .body = &turn, .deadline_ns = env_now_ns() + ADMIN_NS};
+    struct net_addr addr;
+    EXPECT(pair, client_feed_call(mount_of(pair, 0), &plain) == -EPERM);
+    plain.req.flags = META_APPLIES;
+    EXPECT(pair, client_feed_call(mount_of(pair, 0), &plain) == -ERR_NOT_APPLIER);
+    for (uint32_t site = 0; site < 2; site++) {
+        map_node_addr(&pair->sites[site]->cluster.map_nodes[0], &addr);
+        EXPECT(pair, rpc_call(client_asker(mount_of(pair, site))->rpc, &addr, &call) == -EPERM);
+        rpc_call_fini(&call);
+    }
+}
+
+static may_yield void run_fiber(void *arg)
+{
+    static may_yield void (*const cases[])(struct pair *) = {bytes_travel_once,
+                                                             holes_stay_holes,
+                                                             a_log_follows,
+                                                             a_small_change_is_there_soon,
+                                                             many_names,
+                                                             churn_leaves_no_feed,
+                                                             the_administrator_says_when,
+                                                             owners_have_other_numbers,
+                                                             nobody_else_speaks};
+    struct pair *pair = arg;
+    pair_connect(pair);
+    pair_join(pair, 0);
+    for (uint32_t i = 0; i < ARRAY_COUNT(cases) && !pair->failed; i++) {
+        pair_settle(pair);
+        cases[i](pair);
+    }
+    pair_hold(pair, 15 * NS_PER_S); /* orphans go */
+    pair->done = true;
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    static struct pair pair;
+    (void)asked;
+    return pair_run(&pair, seed, 2, run_fiber);
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, 1, run_seed);
+}
