@@ -28,6 +28,11 @@ void client_on_forget(struct client *client, client_forget_fn fn, void *context)
 /* Call when the adapter gets these attributes, asked for at asked_ns. True: they are the same as
  * the last ones it got. */
 bool client_told(struct client *client, const struct wire_attr *attr, uint64_t asked_ns);
+/* Have other clients made this open file longer, since the adapter last called client_growth_told?
+ * A file that was just opened counts as grown. if_written: false unless it is open for writing. */
+bool client_has_grown(struct client *client, uint64_t ino, bool if_written);
+/* The adapter surely knows that the file has so many bytes, at least. */
+void client_growth_told(struct client *client, uint64_t ino, uint64_t size);
 /* As client_write, if nobody else can write to the file now, and the adapter was told its size.
  * 1: perhaps it does not know the end of the file; nothing was written. */
 may_yield must_check int client_write_alone(struct client_file *file, uint64_t offset,

@@ -65,9 +65,9 @@ int main(int argc, char **argv)
     } cases[] = {
         {"paths", case_paths},     {"files", case_files},         {"attributes", case_attributes},
         {"listing", case_listing}, {"arguments", case_arguments}, {"ring", case_ring},
-        {"threads", case_threads}, {"mapped", case_mapped},       {"locks", case_locks},
-        {"users", case_users},     {"failure", case_failure},     {"guest", case_guest},
-        {"fork", case_fork},       {"exit", case_exit},
+        {"threads", case_threads}, {"growth", case_growth},       {"mapped", case_mapped},
+        {"locks", case_locks},     {"users", case_users},         {"failure", case_failure},
+        {"guest", case_guest},     {"fork", case_fork},           {"exit", case_exit},
     };
     char name[64];
     size_t index = 0;

@@ -43,6 +43,7 @@ void case_listing(void);
 void case_arguments(void);
 void case_ring(void);
 void case_threads(void);
+void case_growth(void);
 void case_mapped(void);
 void case_locks(void);
 void case_users(void);

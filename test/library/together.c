@@ -53,8 +53,6 @@ void case_threads(void)
     uint32_t numbers[THREADS], next[THREADS] = {0}, record[2];
     shared = OK(cfs_open(fs, "shared", O_RDWR | O_CREAT, 0644));
     journal = OK(cfs_open(fs, "journal", O_RDWR | O_CREAT | O_APPEND, 0644));
-    /* It has its size from the start: a mount that writes may miss growth (docs/limits.md). */
-    OK(cfs_ftruncate(fs, shared, THREADS * PART));
     shared_mounted = OK(open("shared", O_RDWR));
     journal_mounted = OK(open("journal", O_WRONLY | O_APPEND));
     for (uint32_t i = 0; i < THREADS; i++) {
@@ -69,6 +67,42 @@ void case_threads(void)
         TRUE(record[0] < THREADS && record[1] == next[record[0]]++);
     }
     IS(cfs_read(fs, journal, record, 8), 0);
+}
+
+static void *extend(void *arg)
+{
+    const uint32_t me = *(uint32_t *)arg;
+    const off_t at = (off_t)me * PART;
+    uint8_t wrote[PART], got[PART];
+    fill(wrote, PART, me);
+    IS(me % 2 ? cfs_pwrite(fs, shared, wrote, PART, at) : pwrite(shared_mounted, wrote, PART, at),
+       PART);
+    IS(me % 2 ? pread(shared_mounted, got, PART, at) : cfs_pread(fs, shared, got, PART, at), PART);
+    IS(memcmp(got, wrote, PART), 0);
+    return NULL;
+}
+
+/* Both sides make a file longer at once. The kernel drops answers about its size while it writes
+ * (front/fuse/notify.c). */
+void case_growth(void)
+{
+    enum { GROWN_FILES = 40 };
+    pthread_t threads[THREADS];
+    uint32_t numbers[THREADS];
+    for (uint32_t round = 0; round < GROWN_FILES; round++) {
+        char name[32];
+        (void)snprintf(name, sizeof name, "grown-%u", round);
+        shared = OK(cfs_open(fs, name, O_RDWR | O_CREAT, 0644));
+        shared_mounted = OK(open(name, O_RDWR));
+        for (uint32_t i = 0; i < THREADS; i++) {
+            numbers[i] = i;
+            IS(pthread_create(&threads[i], NULL, extend, &numbers[i]), 0);
+        }
+        for (uint32_t i = 0; i < THREADS; i++)
+            IS(pthread_join(threads[i], NULL), 0);
+        OK(cfs_close(fs, shared));
+        OK(close(shared_mounted));
+    }
 }
 
 /* The buffer is a mapping of the same file. Its fault recalls the library's lease (B3 in

@@ -17,6 +17,14 @@
  * store (fuse_notify_store of Linux), so no page changes. It may wait for a page before that, which
  * nobody has to wait for.
  *
+ * The kernel has more reasons to drop an answer (fuse_change_attributes): a write has ended since it
+ * asked, or one that makes the file longer has begun (FUSE_I_SIZE_UNSTABLE). A read goes on with the
+ * old size then, and ends before bytes that another mount has written. We cannot see that coming:
+ * the write may begin after our answer. So if others have made an open file longer, the store comes
+ * before the answer. What this mount writes, the kernel counts itself, so a mount that is alone
+ * sends none. A store costs the kernel the rest of the answer, such as a new mode. So it is not
+ * sent for stat(2) or a check of permissions, unless the file is open for writing.
+ *
  * Others come too early. The kernel learns of an inode only when the program runs on that has asked
  * for its name. Before that it says that it does not know the inode, and would believe our old
  * answer later. So it is told again, for ANSWER_LATE_NS after that answer. About an inode that it
@@ -37,6 +45,7 @@
 
 #define ANSWER_LATE_NS (20 * NS_PER_MS)
 #define STORE_NS       (5 * NS_PER_MS)
+#define GROWTH_NS      NS_PER_S  /* a store has begun by then, and only waits for its page */
 #define ASKED_NS       NS_PER_MS /* a request was sent so long before we read it, at most */
 #define AGAIN_MIN_NS   (50 * NS_PER_US)
 
@@ -133,21 +142,48 @@ static bool is_under_way(const struct fuse_size *size)
     return size->grown_ns != 0 && env_now_ns() < size->grown_ns + ANSWER_LATE_NS;
 }
 
+/* The kernel takes the file to have so many bytes at least. If it did so before, nothing changes,
+ * and it drops no answer. */
+static may_yield void store_size(struct fuse_device *device, uint64_t ino, uint64_t size,
+                                 uint64_t patience_ns)
+{
+    struct fuse_notice *notice = notice_new(device, ino);
+    notice->what.store =
+        (struct fuse_notify_store_out){.nodeid = ino, .offset = size - 1, .size = 1};
+    notice_send(notice, FUSE_NOTIFY_STORE,
+                (struct iovec){&notice->what.store, sizeof notice->what.store},
+                (struct iovec){NULL, 1});
+    (void)fuse_notice_await(notice, env_now_ns() + patience_ns);
+    fuse_notice_put(notice);
+}
+
+void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told)
+{
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    const struct fuse_size *size = size_row(front, attr.ino);
+    if (client_file_only(file) && (size->ino == attr.ino || told)) /* no write is under way */
+        client_growth_told(front->client, attr.ino, size->ino == attr.ino ? size->size : attr.size);
+}
+
+/* Questions that come while the store is under way send one, too: they may be dropped as well. */
+static may_yield void tell_growth(struct fuse_request *request, const struct wire_attr *attr,
+                                  bool by_file)
+{
+    struct client *client = request->front->client;
+    if (attr->size == 0 || !client_has_grown(client, attr->ino, !by_file))
+        return;
+    store_size(request->device, attr->ino, attr->size, GROWTH_NS);
+    client_growth_told(client, attr->ino, attr->size);
+}
+
 /* The kernel drops an answer that was under way when it is told to forget. So it is told the size
  * of that answer before. */
 static may_yield void push_size(struct fuse_front *front, struct fuse_device *device, uint64_t ino)
 {
     const struct fuse_size *size = size_row(front, ino);
-    if (size->ino != ino || size->size == 0 || !is_under_way(size))
-        return;
-    struct fuse_notice *notice = notice_new(device, ino);
-    notice->what.store =
-        (struct fuse_notify_store_out){.nodeid = ino, .offset = size->size - 1, .size = 1};
-    notice_send(notice, FUSE_NOTIFY_STORE,
-                (struct iovec){&notice->what.store, sizeof notice->what.store},
-                (struct iovec){NULL, 1});
-    (void)fuse_notice_await(notice, env_now_ns() + STORE_NS);
-    fuse_notice_put(notice);
+    if (size->ino == ino && size->size > 0 && is_under_way(size))
+        store_size(device, ino, size->size, STORE_NS);
 }
 
 /* from < 0: no pages; bytes 0: all from there on. */
@@ -182,7 +218,7 @@ void fuse_forget_pages(struct fuse_request *request, uint64_t ino, uint64_t from
 
 /* A store makes the kernel drop the answer, and cannot make a file shorter. So it is sent only if
  * the file has grown, or if the answer is surely dropped anyway. */
-void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
+void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr, bool by_file)
 {
     if (!S_ISREG(attr->mode))
         return;
@@ -193,6 +229,7 @@ void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
     *size = (struct fuse_size){attr->ino, attr->size, news ? env_now_ns() : 0};
     if (grown ? forgot_ns + ASKED_NS >= request->begun_ns : !known && forgot_ns > request->begun_ns)
         fuse_forget_pages(request, attr->ino, 0, 0); /* as if it had heard of the size */
+    tell_growth(request, attr, by_file);
 }
 
 struct fuse_notice *fuse_forget_name(struct fuse_front *front, uint64_t dir, struct slice name,

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: after an answer with a file's size, the kernel has that size, also if it was told to forget
- * the file's attributes at about the same time.
+ * the file's attributes at about the same time, or if a program writes meanwhile.
  * Method: a device that keeps one file's size by the rules of Linux (fuse_change_attributes,
  * fuse_notify_store, fuse_reverse_inval_inode). */
 #include <setjmp.h>
@@ -21,13 +21,24 @@ static struct {
     uint64_t size;    /* of the kernel's inode */
     uint64_t version; /* each notification raises it */
     uint32_t stores;
+    uint64_t fh;     /* of the file that was made last */
+    uint64_t answer; /* the size that GETATTR was told last */
+    uint32_t opcode; /* of the request that is served */
 } test;
 
 static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts, int count)
 {
     const struct fuse_out_header *head = parts[0].iov_base;
-    if (head->unique != 0 && head->error == 0 && test.ino == 0) /* the answer to CREATE */
-        test.ino = ((const struct fuse_entry_out *)parts[1].iov_base)->nodeid;
+    CHECK(head->unique == 0 || head->error == 0);
+    if (head->unique != 0 && test.opcode == FUSE_CREATE) {
+        const struct fuse_entry_out *entry = parts[1].iov_base;
+        test.ino = entry->nodeid;
+        test.fh = ((const struct fuse_open_out *)(entry + 1))->fh;
+    } else if (head->unique != 0 && test.opcode == FUSE_OPEN) {
+        test.fh = ((const struct fuse_open_out *)parts[1].iov_base)->fh;
+    } else if (head->unique != 0 && test.opcode == FUSE_GETATTR) {
+        test.answer = ((const struct fuse_attr_out *)parts[1].iov_base)->attr.size;
+    }
     test.version += head->unique == 0;
     if (head->unique == 0 && head->error == FUSE_NOTIFY_STORE) {
         const struct fuse_notify_store_out *store = parts[1].iov_base;
@@ -52,27 +63,33 @@ static void displace(void)
     fuse_note_size(&test.front, &other);
 }
 
+static void kernel_send(uint32_t opcode, uint64_t node, const void *in, uint32_t bytes)
+{
+    const struct fuse_in_header head = {
+        .len = (uint32_t)sizeof head + bytes, .opcode = opcode, .unique = 2, .nodeid = node};
+    struct fuse_request request = request_now();
+    struct client_work work;
+    struct buf *buf = buf_new(head.len);
+    memcpy(buf->data, &head, sizeof head);
+    memcpy(buf->data + sizeof head, in, bytes);
+    test.opcode = opcode;
+    client_work_begin(&work, test.front.client, NULL);
+    CHECK(fuse_request_begin(&request, buf, head.len) == 0);
+    fuse_request_serve(&request);
+    client_work_end(&work);
+    buf_put(buf);
+}
+
 /* A program opens the file by CREATE, and writes so many bytes. Nothing else is known of it. */
 static void kernel_create(uint64_t size)
 {
     const struct {
-        struct fuse_in_header head;
         struct fuse_create_in in;
         char name[8];
-    } call = {{.len = sizeof call, .opcode = FUSE_CREATE, .unique = 2, .nodeid = 1},
-              {.flags = O_RDWR, .mode = 0644},
-              "file"};
-    struct fuse_request request = request_now();
-    struct client_work work;
-    struct buf *buf = buf_new(sizeof call);
-    memcpy(buf->data, &call, sizeof call);
+    } call = {{.flags = O_RDWR, .mode = 0644}, "file"};
     displace();
     test.ino = test.stores = 0;
-    client_work_begin(&work, test.front.client, NULL);
-    CHECK(fuse_request_begin(&request, buf, sizeof call) == 0);
-    fuse_request_serve(&request);
-    client_work_end(&work);
-    buf_put(buf);
+    kernel_send(FUSE_CREATE, 1, &call, sizeof call);
     CHECK(test.ino != 0);
     fuse_note_end(&test.front, test.ino, size);
     test.size = size;
@@ -106,7 +123,7 @@ static uint64_t kernel_ask(uint64_t size, enum moment moment)
     struct fuse_request request = request_now();
     if (moment == BEFORE_ANSWER)
         recall();
-    fuse_tell_size(&request, &attr);
+    fuse_tell_size(&request, &attr, true);
     if (moment == BEFORE_USED)
         recall();
     if (test.version == version)
@@ -114,15 +131,20 @@ static uint64_t kernel_ask(uint64_t size, enum moment moment)
     return test.size;
 }
 
-static void body(void)
+static void begin(void)
 {
+    memset(&test, 0, sizeof test);
     const struct fuse_keep_fds fds = {.memory = -1, .keeper = -1};
     struct fuse_options fuse_options = {.mountpoint = "/mnt"};
     CHECK(fuse_keep_open(&fds, &fuse_options.keep) == 0);
     test.device = (struct fuse_device){.writev = kernel_writev, .notify = kernel_writev};
     fuse_front_init(&test.front, fake_client(&options), &fuse_options);
     test.front.devices[0] = &test.device;
+}
 
+static void body(void)
+{
+    begin();
     for (enum moment moment = 0; moment < MOMENTS; moment++) {
         kernel_create(100);
         CHECK(kernel_ask(5000, moment) == 5000);
@@ -153,8 +175,87 @@ static void sizes(void **state)
     fake_free();
 }
 
+/* ---- answers that are dropped because a program writes ---------------------------------------- */
+
+/* Its program has not run on yet, so the kernel has not counted the bytes. */
+static void kernel_write(uint64_t offset)
+{
+    const struct {
+        struct fuse_write_in in;
+        char bytes[8];
+    } call = {{.fh = test.fh, .offset = offset, .size = 8}, "written"};
+    kernel_send(FUSE_WRITE, test.ino, &call, sizeof call);
+}
+
+static void kernel_reopen(uint32_t flags)
+{
+    const struct fuse_release_in release = {.fh = test.fh};
+    const struct fuse_open_in open = {.flags = flags};
+    kernel_send(FUSE_RELEASE, test.ino, &release, sizeof release);
+    fiber_sleep(RELEASED_NS);
+    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+}
+
+/* The kernel asks, and drops the answer. Returns the size that it goes on with. */
+static uint64_t kernel_ask_in_vain(uint32_t flags)
+{
+    const struct fuse_getattr_in in = {.getattr_flags = flags, .fh = test.fh};
+    kernel_send(FUSE_GETATTR, test.ino, &in, sizeof in);
+    return test.size;
+}
+
+/* When all that this mount holds has ended. */
+static void other_mount_resizes(uint64_t size)
+{
+    fiber_sleep(2 * META_LEASE_NS);
+    fake.inodes[test.ino].flags &= ~(uint32_t)(ATTR_INLINE | ATTR_WRITER);
+    fake.inodes[test.ino].size = size;
+    fake.inodes[test.ino].change += 2;
+}
+
+static void writes_body(void)
+{
+    begin();
+    kernel_create(0); /* a mount that is alone pays nothing */
+    for (uint64_t at = 0; at <= 10000; at += 5000) {
+        kernel_write(at);
+        (void)kernel_ask_in_vain(FUSE_GETATTR_FH);
+        CHECK(test.answer == at + 8);
+        test.size = at + 8;
+    }
+    kernel_reopen(O_RDWR);
+    (void)kernel_ask_in_vain(FUSE_GETATTR_FH);
+    CHECK(test.stores == 0);
+
+    other_mount_resizes(20000);
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 20000);
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 20000 && test.stores == 1);
+    other_mount_resizes(30000);
+    CHECK(kernel_ask_in_vain(0) == 30000); /* stat(2), and then a load through a mapping */
+
+    other_mount_resizes(40000);
+    kernel_reopen(O_RDWR);
+    kernel_write(50000); /* the size alone does not show the other's bytes */
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) >= 40000);
+
+    other_mount_resizes(60000);
+    kernel_reopen(O_RDONLY);
+    fiber_sleep(NS_PER_S); /* no answer is under way */
+    test.stores = 0;
+    (void)kernel_ask_in_vain(0);
+    CHECK(test.stores == 0); /* it would miss a new mode */
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 60000);
+}
+
+static void writes(void **state)
+{
+    fake_start(21);
+    fake_run(writes_body);
+    fake_free();
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(sizes)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(sizes), cmocka_unit_test(writes)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

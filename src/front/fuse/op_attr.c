@@ -29,7 +29,7 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
     if (result < 0)
         return result;
     fuse_await_drops(request->front, ret_attr->ino);
-    fuse_tell_size(request, ret_attr);
+    fuse_tell_size(request, ret_attr, by_file);
     return 0;
 }
 

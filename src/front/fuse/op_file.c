@@ -237,7 +237,9 @@ int fuse_op_open(struct fuse_request *request)
     struct wire_attr attr;
     struct fuse_open_out out;
     client_file_attr(file, &attr);
-    if (!client_told(request->front->client, &attr, request->begun_ns))
+    const bool told = client_told(request->front->client, &attr, request->begun_ns);
+    fuse_note_open(request->front, file, told);
+    if (!told)
         fuse_forget_attr(request, attr.ino);
     open_encode(request->front, file, in.flags, &out);
     fuse_keep_file(request, &out);
@@ -264,6 +266,7 @@ static may_yield int reply_created(struct fuse_request *request, const struct fu
     }
     client_file_attr(file, &attr);
     fuse_note_size(request->front, &attr);
+    fuse_note_open(request->front, file, true);
     fuse_entry_encode(request, &attr, &out.entry);
     open_encode(request->front, file, in->flags, &out.open);
     fuse_keep_file(request, &out.open);

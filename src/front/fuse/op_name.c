@@ -45,7 +45,7 @@ int fuse_op_lookup(struct fuse_request *request)
     if (result == 0)
         fuse_await_drops(request->front, attr.ino);
     if (result == 0)
-        fuse_tell_size(request, &attr);
+        fuse_tell_size(request, &attr, false);
     return result < 0 ? result : fuse_reply_entry(request, &attr);
 }
 
