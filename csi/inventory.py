@@ -19,7 +19,7 @@ C2. Each step can be repeated. A call that Kubernetes repeats goes on from the r
 C3. A record stays for as long as another one names it as its parent. A deleted volume has no valid
     key, and no call sees it.
 C4. Only a ready record gets a child, and only under its claim. So a sweep may trust an old listing.
-C5. A cluster has a limited number of volumes and keys in its life, and Kubernetes repeats a failed
+C5. A cluster has a limited number of volumes in its life, and Kubernetes repeats a failed
     call for ever. So a call that keeps failing uses up none: parameters are tried first, and a
     volume that was made is kept for the next attempt.
 

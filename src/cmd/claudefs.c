@@ -406,7 +406,8 @@ static const struct command commands[] = {
      "claudefs key add lab laptop.key --squash root --expires 365d", key_add_options, 2, 2,
      command_key_add},
     {"key ls", "", "Show the keys that were given out, and which were revoked",
-     "The key that the cluster was made with is shown only after it was revoked.",
+     "The key that the cluster was made with is shown only after it was revoked. When the list is "
+     "full, revoked keys for mounting leave it. They stay revoked.",
      "claudefs key ls", session_options, 0, 0, command_key_list},
     {"key revoke", "NAME|NUMBER", "Take a key back",
      "Servers close the connections of its owner within a second or so. Every key has a number:\n"

@@ -51,7 +51,7 @@ static const char *why_not(int result)
     if (result == -EEXIST)
         return "a key with this name counts already";
     if (result == -ENOSPC)
-        return "the cluster has given out as many keys as it can list";
+        return "the cluster lists as many keys as it can; revoke keys for mounting to make room";
     return error_text(result);
 }
 

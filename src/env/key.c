@@ -9,12 +9,18 @@
 
 int key_new_authority(const struct format_uuid *cluster, char text[KEY_TEXT_MAX])
 {
-    return reactor_self()->backend->key_new(NULL, cluster, KEY_STRANGER, text);
+    return reactor_self()->backend->key_new(NULL, cluster, KEY_STRANGER, 0, text);
 }
 
 int key_new(const char *authority, enum key_role role, char text[KEY_TEXT_MAX])
 {
-    return reactor_self()->backend->key_new(authority, NULL, role, text);
+    return key_new_numbered(authority, role, 0, text);
+}
+
+int key_new_numbered(const char *authority, enum key_role role, uint64_t number,
+                     char text[KEY_TEXT_MAX])
+{
+    return reactor_self()->backend->key_new(authority, NULL, role, number, text);
 }
 
 int key_read(const char *text, struct key_owner *ret_owner)

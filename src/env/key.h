@@ -27,6 +27,9 @@ struct key_owner {
 must_check int key_new_authority(const struct format_uuid *cluster, char text[KEY_TEXT_MAX]);
 /* A new key by an authority, KEY_MOUNT or more. -EINVAL: it is none. */
 must_check int key_new(const char *authority, enum key_role role, char text[KEY_TEXT_MAX]);
+/* The same with this number, which no other key of the cluster may have. 0: a random one. */
+must_check int key_new_numbered(const char *authority, enum key_role role, uint64_t number,
+                                char text[KEY_TEXT_MAX]);
 /* What a key says. role KEY_STRANGER: it is an authority. -EINVAL: it is no key, or damaged. */
 must_check int key_read(const char *text, struct key_owner *ret_owner);
 /* SHA-256. */

@@ -99,7 +99,7 @@ struct env_backend {
 
     /* authority NULL: a new one for the cluster */
     int (*key_new)(const char *authority, const struct format_uuid *cluster, enum key_role role,
-                   char text[KEY_TEXT_MAX]);
+                   uint64_t number, char text[KEY_TEXT_MAX]);
     int (*key_look)(const char *text, struct key_owner *ret_owner,
                     uint8_t ret_print[KEY_PRINT_BYTES]);
     void (*key_stranger)(const struct format_uuid *cluster, const uint8_t print[KEY_PRINT_BYTES],

@@ -45,6 +45,9 @@ enum map_down_scope {
     MAP_DOWN_PROCESS = 1, /* all of its host that are up with this incarnation */
 };
 
+/* op of MAP_COMMAND_KEY_ADD: K3 and K4 of map/machine_key.c hold. */
+enum { MAP_KEY_IN_ORDER = 1 };
+
 struct map_command {
     uint32_t type;
     uint32_t count; /* of elements in the tail */

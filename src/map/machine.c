@@ -300,8 +300,9 @@ static int apply_to(const struct map_view *view, const struct map_command *comma
         reader_copy(tail, &key, sizeof key);
         if (!reader_ok(tail))
             return -EINVAL;
-        return command->type == MAP_COMMAND_KEY_ADD ? machine_key_add(view, &key, draft)
-                                                    : machine_key_revoke(view, &key, draft);
+        return command->type == MAP_COMMAND_KEY_ADD
+                   ? machine_key_add(view, &key, command->op == MAP_KEY_IN_ORDER, draft)
+                   : machine_key_revoke(view, &key, draft);
     case MAP_COMMAND_NODE_ADD:
         reader_copy(tail, &node, sizeof node);
         return reader_ok(tail) ? machine_node_add(view, &node, command->node, draft) : -EINVAL;

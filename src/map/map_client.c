@@ -34,8 +34,9 @@ struct map_view *map_client_view(struct map_client *client)
 
 const struct map_rights *map_client_rights(const struct map_client *client)
 {
-    const struct rpc_caller self = {.role = KEY_MOUNT, .key = client->key};
-    return map_view_rights(client->view, &self); /* other roles have no limits in the map */
+    const struct map_key *key = client->view ? map_view_key(client->view, client->key) : NULL;
+    const struct rpc_caller self = {.role = key ? KEY_MOUNT : KEY_ADMIN, .key = client->key};
+    return map_view_rights(client->view, &self); /* only keys that it lists have limits */
 }
 
 uint64_t map_client_acting_version(const struct map_client *client)

@@ -168,9 +168,13 @@ must_check int machine_fences_end(const struct map_view *view, uint64_t version,
                                   struct map_draft *ret_draft);
 /* May a key be given out with this role, name and rights? */
 bool machine_key_wanted(const struct map_key *key);
+/* Is there a place for a new key of this role, if need be that of one that is forgotten? */
+bool machine_key_has_room(const struct map_view *view, uint32_t role);
+/* The number for the key for mounting after the newest one (0: none yet). 0: numbers are used up. */
+uint64_t machine_key_next(uint64_t newest, uint64_t entropy);
 /* Give a key out, or take it back; its number counts. Errors likewise. */
 must_check int machine_key_add(const struct map_view *view, const struct map_key *key,
-                               struct map_draft *ret_draft);
+                               bool in_order, struct map_draft *ret_draft);
 must_check int machine_key_revoke(const struct map_view *view, const struct map_key *key,
                                   struct map_draft *ret_draft);
 /* 0, or an error of map_client_add_bucket. */

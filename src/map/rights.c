@@ -17,7 +17,8 @@
  * Invariants.
  * A1. A number stands in the map with the same rights for ever. For others, give out another key.
  * A2. Requests about files by a key for mounting are served only by a map that has the key. So a
- *     server that lags behind never takes a new key for one without limits.
+ *     server that lags behind never takes a new key for one without limits. A key that the map
+ *     has forgotten is refused as one that was taken back (K3, K4 in machine_key.c).
  * A3. ids is applied before squash, so that nobody becomes root of the cluster by his numbers.
  * A4. A server that passes messages on says whose they are (net/relay.c), and both look.
  *
@@ -31,6 +32,27 @@
 #include "map/rights.h"
 
 static const struct map_rights all;
+/* For a request that was admitted, and has waited until its key was forgotten. */
+static const struct map_rights nothing = {.read_only = 1,
+                                          .squash = MAP_SQUASH_ALL,
+                                          .squash_uid = MAP_ID_OVERFLOW,
+                                          .squash_gid = MAP_ID_OVERFLOW,
+                                          .volume = UINT32_MAX};
+
+uint64_t map_view_newest_mount_key(const struct map_view *view)
+{
+    for (uint32_t i = view->header->key_count; i > 0; i--) {
+        if (view->keys[i - 1].role == KEY_MOUNT)
+            return view->keys[i - 1].number;
+    }
+    return 0;
+}
+
+/* For a caller whose key the view lacks. */
+static bool is_forgotten(const struct map_view *view, const struct rpc_caller *caller)
+{
+    return view && caller->role == KEY_MOUNT && caller->key < map_view_newest_mount_key(view);
+}
 
 int map_view_admit(const struct map_view *view, const struct rpc_caller *caller, uint32_t type,
                    uint64_t wall_ns)
@@ -42,7 +64,9 @@ int map_view_admit(const struct map_view *view, const struct rpc_caller *caller,
         return 0;
     if (key && key->number == view->site->settings.key && type != RPC_HELLO)
         return rpc_is_of_line(type) ? 0 : -EPERM; /* the other site is no client */
-    if (!key)                                     /* A2 */
+    if (!key && is_forgotten(view, caller))
+        return -EKEYREJECTED;
+    if (!key) /* A2 */
         return rpc_row(type)->in_session && !PLANT(MAP_NEW_KEY_TRUSTED) ? -ERR_BUSY : 0;
     return key->rights.read_only && rpc_changes(type) ? -EROFS : 0;
 }
@@ -52,7 +76,9 @@ const struct map_rights *map_view_rights(const struct map_view *view,
 {
     const struct map_key *key =
         view && caller->role == KEY_MOUNT ? map_view_key(view, caller->key) : NULL;
-    return key ? &key->rights : &all;
+    if (key)
+        return &key->rights;
+    return is_forgotten(view, caller) ? &nothing : &all;
 }
 
 /* ---- users and groups ------------------------------------------------------------------------ */

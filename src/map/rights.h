@@ -11,6 +11,8 @@
  * -ERR_BUSY: a newer map has it. */
 must_check int map_view_admit(const struct map_view *view, const struct rpc_caller *caller,
                               uint32_t type, uint64_t wall_ns);
+/* The greatest number of a key for mounting, also of one that was taken back. 0: there is none. */
+uint64_t map_view_newest_mount_key(const struct map_view *view);
 /* The rights of a caller who was admitted. Borrowed as the view. */
 const struct map_rights *map_view_rights(const struct map_view *view,
                                          const struct rpc_caller *caller);

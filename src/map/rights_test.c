@@ -13,11 +13,12 @@
 #include "map/map_internal.h"
 #include "map/rights.h"
 
-enum { MOUNT = 5, READER = 6, ADMIN = 7, GONE = 8, ENDS = 9 };
+enum { FORGOTTEN = 4, MOUNT = 5, READER = 6, ADMIN = 7, GONE = 8, ENDS = 9 };
 
 static struct map_view view_of(const struct map_header *header, const struct map_key *keys)
 {
-    return (struct map_view){.header = header, .keys = keys, .refs = 1};
+    static const struct map_site site;
+    return (struct map_view){.header = header, .site = &site, .keys = keys, .refs = 1};
 }
 
 static void test_admit(void **state)
@@ -53,6 +54,10 @@ static void test_admit(void **state)
         {{KEY_MOUNT, 77}, RPC_MAP_GET, 0},
         {{KEY_MOUNT, 77}, RPC_GETATTR, -ERR_BUSY},
         {{KEY_MOUNT, 77}, RPC_OBJ_WRITE, -ERR_BUSY},
+        {{KEY_MOUNT, FORGOTTEN}, RPC_HELLO, -EKEYREJECTED},
+        {{KEY_MOUNT, FORGOTTEN}, RPC_MAP_GET, -EKEYREJECTED},
+        {{KEY_MOUNT, FORGOTTEN}, RPC_GETATTR, -EKEYREJECTED},
+        {{KEY_ADMIN, FORGOTTEN}, RPC_GETATTR, 0},
         {{KEY_ADMIN, 77}, RPC_OBJ_WRITE, 0}, /* of who made the cluster */
         {{KEY_NODE, 77}, RPC_OBJ_WRITE, 0},
     };
@@ -64,6 +69,9 @@ static void test_admit(void **state)
     assert_int_equal(map_view_admit(NULL, &reader, RPC_GETATTR, 0), -ERR_BUSY);
     assert_int_equal(map_view_rights(&view, &reader)->read_only, 1);
     assert_int_equal(map_view_rights(&view, &ends)->read_only, 0);
+    const struct map_rights *left =
+        map_view_rights(&view, &(struct rpc_caller){KEY_MOUNT, FORGOTTEN});
+    assert_true(left->read_only && left->squash == MAP_SQUASH_ALL && left->volume == UINT32_MAX);
 }
 
 /* Every request that changes files is known as one, since a read-only key may send all others. */

@@ -9,13 +9,14 @@
 #include "base/mem.h"
 #include "env/key.h"
 #include "map/clock.h"
+#include "map/rights.h"
 
 /* An operator's requests to add, drain and remove nodes. The controller does what follows from them
  * (it moves replicas, changes voters, removes the map's entry). */
 
 enum {
     ADD_TRIES_MAX = 5,
-    KEYS_KEPT = 64, /* places in the map for servers' keys, which it lists when they are revoked */
+    KEY_TRIES = 3,
 };
 #define INVITED_NS (10 * 60 * NS_PER_S)
 
@@ -210,6 +211,7 @@ static may_yield int propose_key(struct map_server *server, enum map_command_typ
         struct map_command command;
         struct map_key key;
     } entry = {.command = {.type = type}, .key = *key};
+    entry.command.op = type == MAP_COMMAND_KEY_ADD ? MAP_KEY_IN_ORDER : 0;
     if (!server_leads(server) || !server->view)
         return -ERR_NOT_LEADER;
     return server_propose(server, slice_of(&entry, sizeof entry));
@@ -235,9 +237,17 @@ static may_yield int key_add(struct map_server *server, const struct map_key *wa
         return -ERR_NOT_LEADER;
     if (!is_free(server->view, key.name))
         return -EEXIST;
-    if (server->view->header->key_count >= MAP_KEYS_MAX - KEYS_KEPT)
+    if (!machine_key_has_room(server->view, key.role))
         return -ENOSPC;
-    int result = key_new(server->options.authority, (enum key_role)key.role, text);
+    uint64_t number = 0;
+    if (key.role == KEY_MOUNT) { /* K3 in machine_key.c; others may still be on their way */
+        number = machine_key_next(
+            MAX(server->proposed_key, map_view_newest_mount_key(server->view)), env_entropy_u64());
+        if (number == 0)
+            return -ENOSPC;
+        server->proposed_key = number;
+    }
+    int result = key_new_numbered(server->options.authority, (enum key_role)key.role, number, text);
     if (result == 0)
         result = key_read(text, &owner);
     if (result < 0)
@@ -253,7 +263,9 @@ static may_yield void handle_key_add(void *service, struct rpc_request *request)
     struct wire_key_add_rep reply = {0};
     struct buf *text = buf_new(KEY_TEXT_MAX);
     struct buf_slice payload = {0};
-    int result = key_add(server, &body->key, (char *)text->data);
+    int result = -ERR_CAS_FAILED; /* another key came first */
+    for (uint32_t tries = 0; tries < KEY_TRIES && result == -ERR_CAS_FAILED; tries++)
+        result = key_add(server, &body->key, (char *)text->data);
     if (result == 0)
         payload = (struct buf_slice){text, 0, (uint32_t)strlen((const char *)text->data) + 1};
     reply.map_version = server->view ? server->view->header->version : 0;

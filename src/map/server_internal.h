@@ -107,6 +107,7 @@ struct map_server {
     struct map_history history; /* of view */
     struct waitq changed;       /* view, role */
     struct list proposals;
+    uint64_t proposed_key; /* the number of the last key for mounting that we have proposed */
     struct list reads;
     uint64_t read_id;    /* of the newest confirmation asked for, */
     uint64_t read_round; /* the round of heartbeats before which it was, */

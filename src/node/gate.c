@@ -4,6 +4,7 @@
  * Each request is looked at. Besides, connections by a key that counts no more are closed: when a
  * new map takes it back, and when its time is over. Time is looked at each LOOK_NS, for as long as
  * a key is going to end. */
+#include "base/hash.h"
 #include "map/rights.h"
 #include "node/node_internal.h"
 
@@ -29,18 +30,18 @@ static int admit(void *context, const struct rpc_caller *caller, uint32_t type)
 void node_gate_review(struct node *node)
 {
     const struct map_view *view = map_client_view(node->map);
-    uint32_t refused = 0, ending = 0;
+    uint64_t digest = 0; /* a count would miss that one key was forgotten, and another revoked */
+    uint32_t ending = 0;
     for (uint32_t i = 0; i < view->header->key_count; i++) {
         const struct map_key *key = &view->keys[i];
         const struct rpc_caller owner = {.role = (enum key_role)key->role, .key = key->number};
-        if (map_view_admit(view, &owner, RPC_HELLO, wall_ns(node)) < 0)
-            refused++;
-        else if (key->rights.ends_ns)
-            ending++;
+        const bool refused = map_view_admit(view, &owner, RPC_HELLO, wall_ns(node)) < 0;
+        digest += hash_u64(refused ? ~key->number : key->number);
+        ending += !refused && key->rights.ends_ns;
     }
-    if (refused != node->refused_keys)
+    if (digest != node->keys_digest)
         rpc_review_keys(node->rpc);
-    node->refused_keys = refused;
+    node->keys_digest = digest;
     if (ending > 0)
         timer_arm(&node->gate_timer, env_now_ns() + LOOK_NS);
 }

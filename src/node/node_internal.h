@@ -47,7 +47,7 @@ struct node {
     struct map_client *map;
     struct map_lease *lease;
     struct timer gate_timer;
-    uint32_t refused_keys; /* of those in the newest map */
+    uint64_t keys_digest; /* of those in the newest map, and which of them are refused */
     struct node_audit audit;
     uint32_t kept_seed_count;
     struct disk_node_seed kept_seeds[DISK_NODE_SEEDS_MAX]; /* as stored */

@@ -4,7 +4,8 @@
  * Method: an administrator gives out keys; their owners work on hosts of their own, one of them cut
  * off from the root's server. He takes one key after the other back while they work. In the end he
  * gives out keys until he is refused, and can still take back one that the map does not list, as a
- * server's. */
+ * server's. By then the map has forgotten the keys that he took back. They get nothing, not even a
+ * map. He goes on giving out and taking back, and an administrator's key is never forgotten. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -12,8 +13,9 @@
 #include "cluster.h"
 #include "env/key.h"
 #include "map/admin.h"
+#include "map/rights.h"
 
-enum { OWNERS = 3, RELAYED = 2, NODES = 3, UNLISTED = 4711 };
+enum { OWNERS = 3, RELAYED = 2, NODES = 3, UNLISTED = 4711, TURNS = 20 };
 #define PATIENCE_NS (10 * NS_PER_S)
 #define REVOKED_NS  NS_PER_S
 
@@ -95,6 +97,56 @@ static void revoke_fiber(void *arg)
     run->done = true;
 }
 
+/* Give out a key and take it back. Returns its number. */
+static uint64_t add_and_revoke(struct run *run, struct map_client *map, enum key_role role)
+{
+    const struct map_key key = {.role = role, .name = "brief"};
+    char text[KEY_TEXT_MAX];
+    struct key_owner said = {0};
+    run->failed += map_client_add_key(map, &key, env_now_ns() + PATIENCE_NS, text) < 0 ||
+                   key_read(text, &said) < 0 ||
+                   map_client_revoke_key(map, said.number, env_now_ns() + PATIENCE_NS) < 0;
+    return said.number;
+}
+
+/* The map is full of keys that count. */
+static void go_on(struct run *run, struct map_client *map, uint64_t revoked_admin)
+{
+    const struct map_key admin = {.role = KEY_ADMIN, .name = "admin"};
+    char text[KEY_TEXT_MAX];
+    fiber_sleep(REVOKED_NS);
+    const struct map_view *view = map_client_view(map);
+    const uint32_t count = view->header->key_count;
+    const uint64_t newest = map_view_newest_mount_key(view);
+    for (uint32_t i = 0; i < OWNERS; i++)
+        run->failed += (map_view_key(view, run->owners[i].number) != NULL) != (i == 0);
+    run->failed += map_client_revoke_key(map, newest, env_now_ns() + PATIENCE_NS) < 0;
+    for (uint32_t i = 0; i < TURNS; i++)
+        (void)add_and_revoke(run, map, KEY_MOUNT);
+    /* The newest key for mounting stays: it tells that older ones are forgotten. */
+    run->failed += map_client_add_key(map, &admin, env_now_ns() + PATIENCE_NS, text) != -ENOSPC;
+    run->failed +=
+        map_client_revoke_key(map, run->owners[0].number, env_now_ns() + PATIENCE_NS) < 0;
+    run->failed += map_client_add_key(map, &admin, env_now_ns() + PATIENCE_NS, text) < 0;
+    fiber_sleep(REVOKED_NS);
+    view = map_client_view(map);
+    run->failed += view->header->key_count != count || !map_view_key(view, revoked_admin) ||
+                   map_view_key(view, run->owners[0].number);
+}
+
+static void forgotten_fiber(void *arg)
+{
+    struct run *run = arg;
+    const char *texts[1] = {run->owners[1].text};
+    struct map_client *map;
+    run->failed += net_use_keys(texts, 1) < 0;
+    (void)cluster_client(&run->cluster, &map);
+    const int result = map_client_wait_newer(map, 0, env_now_ns() + PATIENCE_NS);
+    printf("a forgotten key asks for a map: %s\n", result < 0 ? error_name(result) : "it gets one");
+    run->failed += result == 0;
+    run->done = true;
+}
+
 static void fill_fiber(void *arg)
 {
     struct run *run = arg;
@@ -104,12 +156,15 @@ static void fill_fiber(void *arg)
     int result = 0;
     (void)cluster_client(&run->cluster, &map);
     run->failed += map_client_wait_newer(map, 0, env_now_ns() + PATIENCE_NS) < 0;
+    const uint64_t revoked_admin = add_and_revoke(run, map, KEY_ADMIN);
     for (uint32_t i = 0; result == 0; i++) {
         (void)snprintf(key.name, sizeof key.name, "more%u", i);
         result = map_client_add_key(map, &key, env_now_ns() + PATIENCE_NS, text);
     }
     run->failed += result != -ENOSPC;
     run->failed += map_client_revoke_key(map, UNLISTED, env_now_ns() + PATIENCE_NS) < 0;
+    run->failed += run->owners[0].refusal != 0;
+    go_on(run, map, revoked_admin);
     run->done = true;
 }
 
@@ -133,7 +188,10 @@ int main(void)
     done = done && cluster_run_fiber(&run->cluster, admin, revoke_fiber, run, &run->done);
     run->done = false;
     done = done && cluster_run_fiber(&run->cluster, admin, fill_fiber, run, &run->done);
-    bool passed = done && run->failed == 0 && run->owners[0].refusal == 0;
+    run->done = false;
+    struct sim_node *late = sim_node_new(run->cluster.sim, "10.0.0.110");
+    done = done && cluster_run_fiber(&run->cluster, late, forgotten_fiber, run, &run->done);
+    bool passed = done && run->failed == 0;
     for (uint32_t i = 0; i < OWNERS; i++) {
         const struct owner *owner = &run->owners[i];
         passed = passed && owner->looks > 100;

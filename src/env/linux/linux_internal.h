@@ -97,7 +97,7 @@ struct linux_key {
     uint8_t print[KEY_PRINT_BYTES]; /* of the authority */
 };
 int linux_key_new(const char *authority, const struct format_uuid *cluster, enum key_role role,
-                  char text[KEY_TEXT_MAX]);
+                  uint64_t number, char text[KEY_TEXT_MAX]);
 int linux_key_look(const char *text, struct key_owner *ret_owner,
                    uint8_t ret_print[KEY_PRINT_BYTES]);
 void linux_key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY_PRINT_BYTES],

@@ -188,7 +188,7 @@ int linux_key_read(const char *text, struct linux_key *ret_key)
 /* ---- env/key.h ------------------------------------------------------------------------------- */
 
 int linux_key_new(const char *authority, const struct format_uuid *cluster, enum key_role role,
-                  char text[KEY_TEXT_MAX])
+                  uint64_t number, char text[KEY_TEXT_MAX])
 {
     struct linux_key signer;
     char common[NAME_TEXT];
@@ -197,7 +197,7 @@ int linux_key_new(const char *authority, const struct format_uuid *cluster, enum
     if (role < KEY_MOUNT || role > KEY_NODE || linux_key_read(authority, &signer) < 0)
         return -EINVAL;
     snprintf(common, sizeof common, "%s %016llx", role_names[role],
-             (unsigned long long)env_entropy_u64());
+             (unsigned long long)(number ? number : env_entropy_u64()));
     int result = signer.cert && signer.owner.role == KEY_STRANGER
                      ? make(&signer, &signer.owner.cluster, common, text)
                      : -EINVAL;

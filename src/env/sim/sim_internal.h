@@ -176,7 +176,7 @@ may_yield int sim_http_perform(struct http *http, const struct http_request *req
 
 /* sim_key.c */
 int sim_key_new(const char *authority, const struct format_uuid *cluster, enum key_role role,
-                char text[KEY_TEXT_MAX]);
+                uint64_t number, char text[KEY_TEXT_MAX]);
 int sim_key_look(const char *text, struct key_owner *ret_owner, uint8_t ret_print[KEY_PRINT_BYTES]);
 void sim_key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY_PRINT_BYTES],
                       char text[KEY_TEXT_MAX]);

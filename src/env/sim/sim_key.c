@@ -48,7 +48,7 @@ static int sim_key_read(const char *text, struct sim_key *ret_key)
 }
 
 int sim_key_new(const char *authority, const struct format_uuid *cluster, enum key_role role,
-                char text[KEY_TEXT_MAX])
+                uint64_t number, char text[KEY_TEXT_MAX])
 {
     struct sim_key signer;
     char id[33];
@@ -63,7 +63,7 @@ int sim_key_new(const char *authority, const struct format_uuid *cluster, enum k
         return -EINVAL;
     uuid_text(&signer.owner.cluster, id);
     snprintf(text, KEY_TEXT_MAX, "key %s %llx %u %llx", id, (unsigned long long)signer.authority,
-             role, (unsigned long long)env_entropy_u64());
+             role, (unsigned long long)(number ? number : env_entropy_u64()));
     return 0;
 }
 
