@@ -195,7 +195,6 @@ struct client_inode {
     struct wire_attr attr;
     uint64_t attr_at_ns;            /* when attr was the truth, */
     uint32_t attr_life;             /* and in which life of its group's memory (dirty.c) */
-    uint64_t grown_to;              /* by others, and an adapter may not know; 0: no (K7) */
     struct fiber_mutex meta_lock;   /* one setattr or truncate at a time */
     struct fiber_mutex late_lock;   /* one request with a lazy time; a recall may wait for it */
     struct fiber_mutex writer_lock; /* one request for the write lease, or that ends it: the server

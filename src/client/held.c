@@ -420,7 +420,9 @@ static may_yield int give_up(struct client_inode *inode, bool writer, bool quiet
     held->ends++;
     int result = quiet ? client_inode_flush(inode) : 0;
     held->ends--;
-    return result == -EIO ? result : 0; /* else the time is lost (ENOSPC), or the file */
+    if (writer)
+        inode->held.grown_to = inode->attr.size; /* K7 in known.c */
+    return result == -EIO ? result : 0;          /* else the time is lost (ENOSPC), or the file */
 }
 
 /* H11 */

@@ -17,6 +17,7 @@ struct client_held {
     enum client_writer writer;
     uint64_t writer_ns; /* when the server said so last: it is good for META_LEASE_NS */
     uint64_t ahead;     /* where there are quotas: we may write so far without asking */
+    uint64_t grown_to;  /* a size that an adapter may lack; 0: none (K7 in known.c) */
     bool pages;         /* what an adapter caches is true */
     uint32_t recalls;   /* being served; */
     uint32_t drains;    /* of them, those that let nobody begin to use it, */

@@ -31,7 +31,8 @@
  *     answer to a question that was sent before it grants nothing, unless it knows of a later
  *     change of the inode than the recall.
  * K7. If others have made an open file longer, that is noted until an adapter says that it knows.
- *     The size alone would not show it: a write of ours may have gone beyond theirs.
+ *     The size alone would not show it: a write of ours may have gone beyond theirs. Growth of ours
+ *     counts, too, if we share the write lease or lose it: others may fill a gap that we have left.
  *
  * With believe_ns (relaxed mounts) there are no leases: answers are used for that long. Commands
  * take none, either (client_options.brief): servers name those who have leases in their tables,
@@ -156,7 +157,7 @@ static bool is_our_growth(const struct client_inode *inode, const struct meta_ca
     bool writes = meta->type == RPC_INLINE_WRITE || meta->type == RPC_TRUNCATE ||
                   (meta->type == RPC_GROW && meta->req.size >= attr->size &&
                    !(meta->req.flags & META_WRITER));
-    return writes && attr->change <= inode->attr.change + 1;
+    return writes && !(attr->flags & ATTR_WRITERS) && attr->change <= inode->attr.change + 1;
 }
 
 void known_learn_inode(struct client_inode *inode, const struct meta_call *meta, uint64_t asked_ns)
@@ -177,8 +178,8 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
         carry_on(inode->client->held, inode, attr->change);
     }
     if (attr->size > inode->attr.size && !is_our_growth(inode, meta))
-        inode->grown_to = attr->size;
-    inode->grown_to = MIN(inode->grown_to, attr->size);
+        inode->held.grown_to = attr->size;
+    inode->held.grown_to = MIN(inode->held.grown_to, attr->size);
     inode->attr = *attr;
     inode->attr.flags &= ATTR_LASTING | ATTR_LEASED;
     inode->attr_life = life;
@@ -383,14 +384,15 @@ bool client_told(struct client *client, const struct wire_attr *attr, uint64_t a
 bool client_has_grown(struct client *client, uint64_t ino, bool if_written)
 {
     const struct client_inode *inode = client_inode_find(client, ino);
-    return inode && inode->grown_to > 0 && (if_written ? inode->writing_files : inode->files) > 0;
+    return inode && inode->held.grown_to > 0 &&
+           (if_written ? inode->writing_files : inode->files) > 0;
 }
 
 void client_growth_told(struct client *client, uint64_t ino, uint64_t size)
 {
     struct client_inode *inode = client_inode_find(client, ino);
-    if (inode && inode->grown_to <= size)
-        inode->grown_to = 0;
+    if (inode && inode->held.grown_to <= size)
+        inode->held.grown_to = 0;
 }
 
 bool known_told(const struct client_inode *inode)

@@ -170,7 +170,7 @@ must_check int machine_fences_end(const struct map_view *view, uint64_t version,
 bool machine_key_wanted(const struct map_key *key);
 /* Is there a place for a new key of this role, if need be that of one that is forgotten? */
 bool machine_key_has_room(const struct map_view *view, uint32_t role);
-/* The number for the key for mounting after the newest one (0: none yet). 0: numbers are used up. */
+/* The number for the key for mounting after the newest one (0: none yet). 0: none is left. */
 uint64_t machine_key_next(uint64_t newest, uint64_t entropy);
 /* Give a key out, or take it back; its number counts. Errors likewise. */
 must_check int machine_key_add(const struct map_view *view, const struct map_key *key,

@@ -11,6 +11,7 @@
 #include "front/fuse/fuse_op.h"
 #include "front/fuse/moved.h"
 #include "front/fuse/names.h"
+#include "front/fuse/sizes.h"
 
 enum {
     FUSE_IO_MAX = 1 << 20,
@@ -231,17 +232,6 @@ struct fuse_notice *fuse_forget_name(struct fuse_front *front, uint64_t dir, str
 /* Has it forgotten the name, by the deadline? */
 may_yield bool fuse_notice_await(struct fuse_notice *notice, uint64_t deadline_ns);
 void fuse_notice_put(struct fuse_notice *notice);
-/* The answer to a request has a file's size, and the kernel takes it in any case. */
-void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr);
-/* The kernel takes a file to reach this far at least: it has written there, or listed the file. */
-void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end);
-/* The answer to a question has a file's size. The kernel drops such an answer if it had to forget
- * something meanwhile, or if a program writes. So it is told a greater size in another way.
- * by_file: it asks for a read or an lseek. */
-may_yield void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr,
-                              bool by_file);
-/* The file was opened. told: the kernel was given its present attributes. */
-void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told);
 /* While the kernel drops pages of an inode. */
 struct fuse_drop {
     struct list link; /* in front->drops */

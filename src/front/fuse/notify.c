@@ -17,9 +17,9 @@
  * store (fuse_notify_store of Linux), so no page changes. It may wait for a page before that, which
  * nobody has to wait for.
  *
- * The kernel has more reasons to drop an answer (fuse_change_attributes): a write has ended since it
- * asked, or one that makes the file longer has begun (FUSE_I_SIZE_UNSTABLE). A read goes on with the
- * old size then, and ends before bytes that another mount has written. We cannot see that coming:
+ * The kernel has more reasons to drop an answer (fuse_change_attributes): a write has ended since
+ * it asked, or one that makes the file longer has begun (FUSE_I_SIZE_UNSTABLE). A read goes on with
+ * the old size, and ends before bytes that another mount has written. We cannot see that coming:
  * the write may begin after our answer. So if others have made an open file longer, the store comes
  * before the answer. What this mount writes, the kernel counts itself, so a mount that is alone
  * sends none. A store costs the kernel the rest of the answer, such as a new mode. So it is not
@@ -166,17 +166,6 @@ void fuse_note_open(struct fuse_front *front, const struct client_file *file, bo
         client_growth_told(front->client, attr.ino, size->ino == attr.ino ? size->size : attr.size);
 }
 
-/* Questions that come while the store is under way send one, too: they may be dropped as well. */
-static may_yield void tell_growth(struct fuse_request *request, const struct wire_attr *attr,
-                                  bool by_file)
-{
-    struct client *client = request->front->client;
-    if (attr->size == 0 || !client_has_grown(client, attr->ino, !by_file))
-        return;
-    store_size(request->device, attr->ino, attr->size, GROWTH_NS);
-    client_growth_told(client, attr->ino, attr->size);
-}
-
 /* The kernel drops an answer that was under way when it is told to forget. So it is told the size
  * of that answer before. */
 static may_yield void push_size(struct fuse_front *front, struct fuse_device *device, uint64_t ino)
@@ -187,10 +176,9 @@ static may_yield void push_size(struct fuse_front *front, struct fuse_device *de
 }
 
 /* from < 0: no pages; bytes 0: all from there on. */
-static may_yield int64_t forget_inode(struct fuse_front *front, struct fuse_device *device,
-                                      uint64_t ino, int64_t from, uint32_t bytes)
+static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device *device,
+                                    uint64_t ino, int64_t from, uint32_t bytes)
 {
-    push_size(front, device, ino);
     struct fuse_notify_inval_inode_out what = {
         .ino = fuse_node_of(front, ino), .off = from, .len = bytes};
     struct fuse_out_header head = {
@@ -206,6 +194,13 @@ static may_yield int64_t forget_inode(struct fuse_front *front, struct fuse_devi
     return sent;
 }
 
+static may_yield int64_t forget_inode(struct fuse_front *front, struct fuse_device *device,
+                                      uint64_t ino, int64_t from, uint32_t bytes)
+{
+    push_size(front, device, ino);
+    return invalidate(front, device, ino, from, bytes);
+}
+
 void fuse_forget_attr(struct fuse_request *request, uint64_t ino)
 {
     (void)forget_inode(request->front, request->device, ino, -1, 0);
@@ -214,6 +209,27 @@ void fuse_forget_attr(struct fuse_request *request, uint64_t ino)
 void fuse_forget_pages(struct fuse_request *request, uint64_t ino, uint64_t from, uint32_t bytes)
 {
     (void)forget_inode(request->front, request->device, ino, (int64_t)from, bytes);
+}
+
+/* Questions that come while the store is under way send one, too: they may be dropped as well.
+ * longer: than the kernel has heard. It would drop its pages for such an answer, and will not now.
+ * The one at the old end has zeroes behind it, so they go before the size comes.
+ * True: it was told. */
+static may_yield bool tell_growth(struct fuse_request *request, const struct wire_attr *attr,
+                                  bool by_file, bool longer)
+{
+    struct fuse_drop drop;
+    struct client *client = request->front->client;
+    if (attr->size == 0 || !client_has_grown(client, attr->ino, !by_file))
+        return false;
+    if (longer) {
+        fuse_drop_begins(request->front, &drop, attr->ino);
+        (void)invalidate(request->front, request->device, attr->ino, 0, 0);
+        fuse_drop_ends(request->front, &drop);
+    }
+    store_size(request->device, attr->ino, attr->size, GROWTH_NS);
+    client_growth_told(client, attr->ino, attr->size);
+    return true;
 }
 
 /* A store makes the kernel drop the answer, and cannot make a file shorter. So it is sent only if
@@ -227,9 +243,10 @@ void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr, 
     const bool known = size->ino == attr->ino, grown = known && attr->size > size->size;
     const bool news = !known || grown || is_under_way(size);
     *size = (struct fuse_size){attr->ino, attr->size, news ? env_now_ns() : 0};
+    if (tell_growth(request, attr, by_file, grown) && known)
+        return;
     if (grown ? forgot_ns + ASKED_NS >= request->begun_ns : !known && forgot_ns > request->begun_ns)
         fuse_forget_pages(request, attr->ino, 0, 0); /* as if it had heard of the size */
-    tell_growth(request, attr, by_file);
 }
 
 struct fuse_notice *fuse_forget_name(struct fuse_front *front, uint64_t dir, struct slice name,

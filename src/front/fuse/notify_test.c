@@ -175,7 +175,7 @@ static void sizes(void **state)
     fake_free();
 }
 
-/* ---- answers that are dropped because a program writes ---------------------------------------- */
+/* ---- answers that are dropped because a program writes --------------------------------------- */
 
 /* Its program has not run on yet, so the kernel has not counted the bytes. */
 static void kernel_write(uint64_t offset)

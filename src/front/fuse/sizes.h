@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_FRONT_FUSE_SIZES_H
+#define CFS_FRONT_FUSE_SIZES_H
+
+/* What the kernel knows of the sizes of files (theory in notify.c). */
+
+#include "client/client_adapter.h"
+
+struct fuse_front;
+struct fuse_request;
+
+/* The answer to a request has a file's size, and the kernel takes it in any case. */
+void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr);
+/* The kernel takes a file to reach this far at least: it has written there, or listed the file. */
+void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end);
+/* The answer to a question has a file's size. The kernel drops such an answer if it had to forget
+ * something meanwhile, or if a program writes. So it is told a greater size in another way.
+ * by_file: it asks for a read or an lseek. */
+may_yield void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr,
+                              bool by_file);
+/* The file was opened. told: the kernel was given its present attributes. */
+void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told);
+
+#endif
