@@ -111,6 +111,45 @@ uint32_t map_rights_id_in(const struct map_rights *rights, enum map_id_kind kind
     return mapped ? id : (uint32_t)MAP_ID_NONE;
 }
 
+/* How many numbers below `end` the ranges give on that way, and do not take. */
+static uint32_t count_displaced(const struct map_id_range *ranges, enum map_id_kind kind,
+                                uint32_t end, bool inward)
+{
+    uint32_t count = 0;
+    for (const struct map_id_range *gives = ranges; gives < ranges + MAP_ID_RANGES_MAX; gives++) {
+        const uint32_t low = inward ? gives->outside : gives->inside;
+        const uint32_t high = MIN(low + gives->count, end);
+        if (!(gives->kinds & kind) || high <= low)
+            continue;
+        count += high - low;
+        for (uint32_t i = 0; i < MAP_ID_RANGES_MAX; i++) {
+            const uint32_t first = inward ? ranges[i].inside : ranges[i].outside;
+            const uint32_t from = MAX(first, low), to = MIN(first + ranges[i].count, high);
+            count -= (ranges[i].kinds & kind) && from < to ? to - from : 0;
+        }
+    }
+    return count;
+}
+
+/* The ranges displace as many numbers on one way as on the other. The two sets pair in order, so no
+ * two numbers become one. */
+static uint32_t cross_displaced(const struct map_id_range *ranges, enum map_id_kind kind,
+                                uint32_t id, bool inward)
+{
+    const uint32_t rank = count_displaced(ranges, kind, id, inward);
+    uint32_t low = 0, high = MAP_ID_NONE;
+    if (id == MAP_ID_NONE || count_displaced(ranges, kind, id + 1, inward) == rank)
+        return id;
+    while (low < high) {
+        const uint32_t middle = low + (high - low) / 2;
+        if (count_displaced(ranges, kind, middle + 1, !inward) > rank)
+            high = middle;
+        else
+            low = middle + 1;
+    }
+    return low;
+}
+
 uint32_t map_ids_cross(const struct map_id_range *ranges, enum map_id_kind kind, uint32_t id,
                        bool inward)
 {
@@ -119,9 +158,9 @@ uint32_t map_ids_cross(const struct map_id_range *ranges, enum map_id_kind kind,
         const uint32_t from = inward ? range->inside : range->outside;
         const uint32_t to = inward ? range->outside : range->inside;
         if ((range->kinds & kind) && translate(range, from, to, &id))
-            break;
+            return id;
     }
-    return id;
+    return cross_displaced(ranges, kind, id, inward);
 }
 
 uint32_t map_rights_id_out(const struct map_rights *rights, enum map_id_kind kind, uint32_t id)

@@ -38,8 +38,8 @@ uint32_t map_rights_id_in(const struct map_rights *rights, enum map_id_kind kind
 /* The other way. MAP_ID_OVERFLOW: the mount has no number for him. */
 uint32_t map_rights_id_out(const struct map_rights *rights, enum map_id_kind kind, uint32_t id);
 
-/* A number of the other site in this cluster (inward), or the other way. A number that no range has
- * stays what it is. */
+/* A number of the other site in this cluster (inward), or the other way. No two numbers become
+ * one: those whose place a range takes get those that it leaves free. All others stay. */
 uint32_t map_ids_cross(const struct map_id_range *ranges, enum map_id_kind kind, uint32_t id,
                        bool inward);
 

@@ -78,11 +78,11 @@ static void test_admit(void **state)
 static void test_changes(void **state)
 {
     static const uint8_t reads[] = {
-        RPC_LOOKUP,   RPC_GETATTR,  RPC_READLINK,  RPC_OPEN,       RPC_RELEASE,
-        RPC_READDIR,  RPC_GETXATTR, RPC_LISTXATTR, RPC_STATFS,     RPC_INLINE_READ,
-        RPC_SYNC,     RPC_LOCK,     RPC_GETLOCK,   RPC_LOCK_CHASE, RPC_OBJ_READ,
-        RPC_OBJ_SYNC, RPC_OBJ_MAP,  RPC_TRASH,     RPC_CHANGED,    RPC_USAGE,
-        RPC_LIMITS,   RPC_CLONE,    RPC_CELL_READ, RPC_OBJ_WHERE,  RPC_HOLDERS};
+        RPC_LOOKUP,   RPC_GETATTR,    RPC_READLINK,  RPC_OPEN,        RPC_RELEASE,   RPC_READDIR,
+        RPC_GETXATTR, RPC_LISTXATTR,  RPC_STATFS,    RPC_INLINE_READ, RPC_SYNC,      RPC_LOCK,
+        RPC_GETLOCK,  RPC_LOCK_CHASE, RPC_OBJ_READ,  RPC_OBJ_SYNC,    RPC_OBJ_MAP,   RPC_TRASH,
+        RPC_CHANGED,  RPC_USAGE,      RPC_LIMITS,    RPC_CLONE,       RPC_CELL_READ, RPC_OBJ_WHERE,
+        RPC_HOLDERS,  RPC_FEED_CLAIM, RPC_FEED_LIST, RPC_FEED_GET,    RPC_FEED_WAIT, RPC_FEED_SUM};
     for (uint32_t type = 0; type <= RPC_TYPE_MAX; type++) {
         bool is_read = !rpc_row(type)->in_session || memchr(reads, (int)type, sizeof reads);
         assert_int_equal(rpc_changes(type), !is_read);
@@ -114,6 +114,30 @@ static void test_ids(void **state)
     assert_int_equal(map_rights_id_in(&squashed, MAP_ID_USER, 150), 98); /* without a number, too */
     assert_true(map_rights_renumber(&plain) && map_rights_renumber(&mapped));
     assert_false(map_rights_renumber(&(struct map_rights){.read_only = 1}));
+}
+
+/* Ranges that lie apart, that overlap their own image, and that form a chain. */
+static void test_ids_cross(void **state)
+{
+    static const struct map_id_range tables[][MAP_ID_RANGES_MAX] = {
+        {{MAP_ID_USER, 10, 50, 10}},
+        {{MAP_ID_USER, 10, 13, 40}},
+        {{MAP_ID_USER, 0, 20, 15}, {3, 25, 70, 20}, {MAP_ID_GROUP, 60, 5, 9}, {1, 80, 3, 4}},
+    };
+    static const struct map_id_range all[MAP_ID_RANGES_MAX] = {{3, 0, 1, MAP_ID_NONE - 1}};
+    for (uint32_t i = 0; i < 2 * ARRAY_COUNT(tables); i++) {
+        const enum map_id_kind kind = i % 2 ? MAP_ID_USER : MAP_ID_GROUP;
+        for (uint32_t id = 0; id < 120; id++) {
+            const uint32_t here = map_ids_cross(tables[i / 2], kind, id, true);
+            assert_int_equal(map_ids_cross(tables[i / 2], kind, here, false), id);
+            assert_true(id < 90 || here == id);
+        }
+    }
+    assert_int_equal(map_ids_cross(tables[0], MAP_ID_USER, 13, true), 53);
+    assert_int_equal(map_ids_cross(tables[0], MAP_ID_USER, 53, true), 13);
+    assert_int_equal(map_ids_cross(tables[0], MAP_ID_GROUP, 53, true), 53);
+    assert_int_equal(map_ids_cross(all, MAP_ID_USER, MAP_ID_NONE - 1, true), 0);
+    assert_int_equal(map_ids_cross(all, MAP_ID_USER, MAP_ID_NONE, true), MAP_ID_NONE);
 }
 
 static void test_valid(void **state)
@@ -149,6 +173,7 @@ static void test_valid(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_admit), cmocka_unit_test(test_changes),
-                                       cmocka_unit_test(test_ids), cmocka_unit_test(test_valid)};
+                                       cmocka_unit_test(test_ids), cmocka_unit_test(test_ids_cross),
+                                       cmocka_unit_test(test_valid)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -11,7 +11,9 @@
  * X2. A volume is sent only if the volume around it is. So each name that travels has a directory
  *     on both sites. Volume 0 is always sent. A clone never is: its inodes are made when somebody
  *     looks at them.
- * X3. The numbers of a site only grow. So no two sites ever make the same inode number. */
+ * X3. The numbers of a site only grow. So no two sites ever make the same inode number.
+ * X4. When the other site is replaced or forgotten, what this one has received becomes its own to
+ *     send. Else a new, empty site would be the only one that may change it. */
 #include "map/site.h"
 
 #include "base/errors.h"
@@ -121,5 +123,10 @@ int machine_site_set(const struct map_view *view, const struct map_site *site,
     machine_site_changed(view, ret_draft, anew);
     for (uint32_t i = 0; anew && wanted->key == 0 && i < view->header->volume_count; i++)
         ret_draft->volumes[i].unseeded = 0; /* who joins is empty, and takes the other's root */
+    for (uint32_t i = 0; anew && known->state != MAP_SITE_NONE && i < view->header->volume_count;
+         i++) {
+        if (ret_draft->volumes[i].send == MAP_SEND_IN) /* X4 */
+            ret_draft->volumes[i].send = MAP_SEND_OUT;
+    }
     return 0;
 }
