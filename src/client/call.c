@@ -15,6 +15,8 @@ enum { TIER_TIMEOUTS = 5 };
 static int give_up(struct client *client, const struct map_ask *ask)
 {
     client->stats.timeouts++;
+    if (ask->type == RPC_FEED_SUM) /* the status asks all groups at once, and names their silence */
+        return -EIO;
     log_warn("client-timeout", "request=%s ino=%llx last=%s why=\"%s\" effect=\"no answer\"",
              rpc_row(ask->type)->name, (unsigned long long)ask->ino, error_name(ask->last_error),
              error_text(ask->last_error));

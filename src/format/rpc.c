@@ -34,7 +34,7 @@
      (number) == RPC_MOUNT_FENCE || ((number) >= RPC_PREPARE && (number) <= RPC_OBJ_FETCH) ||      \
      (number) == RPC_OBJ_TRUNCATE || (number) == RPC_RELOCATE || (number) == RPC_VOLUMES_MOVED ||  \
      (number) == RPC_CLONE || (number) == RPC_RECALL || (number) == RPC_LOCK_CALL ||               \
-     ((number) >= RPC_FEED_CLAIM && (number) <= RPC_FEED_WAIT) ||                                  \
+     (number) == RPC_FEED_CLAIM || (number) == RPC_FEED_STEP || (number) == RPC_FEED_WAIT ||       \
      ((number) >= RPC_TXN_LOCK && (number) <= RPC_BACKUP_PART))
 #define IS_OF_ADMINS(number)                                                                       \
     ((number) == RPC_NODE_CHANGE || (number) == RPC_NODE_INVITE || (number) == RPC_GROUP_SKIP ||   \
@@ -42,7 +42,8 @@
      (number) == RPC_VOLUME_REMOVE || (number) == RPC_VOLUME_SET || (number) == RPC_VOLUME ||      \
      (number) == RPC_SNAPSHOT || (number) == RPC_SCHEDULE || (number) == RPC_LIMIT ||              \
      (number) == RPC_TOP || (number) == RPC_COPIES_RAISE || (number) == RPC_JOB_ORDER ||           \
-     (number) == RPC_TRACE || ((number) >= RPC_BUCKET_ADD && (number) <= RPC_SITE_SET))
+     (number) == RPC_TRACE || (number) == RPC_FEED_LIST || (number) == RPC_FEED_GET ||             \
+     ((number) >= RPC_BUCKET_ADD && (number) <= RPC_SITE_SET))
 #define IS_OF_ALL(number)                                                                          \
     ((number) == RPC_HELLO || (number) == RPC_NODE_ADD || (number) == RPC_SITE_JOIN)
 #define ROLE(number)                                                                               \

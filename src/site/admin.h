@@ -17,7 +17,7 @@ struct site_invitation {
     uint8_t print[KEY_PRINT_BYTES]; /* of the cluster's authority */
 };
 /* Let one other cluster join, within SITE_INVITED_NS. After a failover, it takes the place of the
- * site that is gone. -EEXIST: there is another site; -ENOSPC: there have been too many. */
+ * site that is gone (X4 of map/site.c). -EEXIST: there is another site; -ENOSPC: there have been too many. */
 may_yield must_check int site_invite(struct map_client *map, uint64_t deadline_ns,
                                      struct site_invitation *ret_invitation);
 /* Make the client's cluster the other site of the one that has invited it, and which is reached at
@@ -59,6 +59,20 @@ struct site_state {
 may_yield must_check int site_ask_state(struct client *client, uint64_t deadline_ns,
                                         struct site_state *ret_state);
 void site_state_fini(struct site_state *state);
+
+/* A name of something that the other site may lack. */
+struct site_unsent {
+    uint64_t ino;
+    const char *path; /* any bytes; NULL: it cannot be told */
+    bool is_removed;  /* the inode has lost this name; else it is new or changed */
+};
+/* Call fn for each, by directories. It takes memory for all of them. Errors of the client. */
+may_yield must_check int site_list_unsent(struct client *client,
+                                          void (*fn)(void *context, const struct site_unsent *),
+                                          void *context);
+/* One path of an inode. -ENOENT: none was found; -ENAMETOOLONG; errors of the client. */
+may_yield must_check int site_path_of(struct client *client, uint64_t ino, char *path,
+                                      uint32_t room);
 
 /* Only `out`, `conflicts` and `node` of site_ask_state. */
 may_yield must_check int site_sum_feeds(struct client *client, uint64_t deadline_ns,

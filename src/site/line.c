@@ -12,6 +12,8 @@
  *     turn 0     both claim a higher term in all their groups
  *     turn 1...  verdicts, wants and offers, there and back; in between, SITE_WAIT
  *
+ * A caller that rests, or has failed over, goes on with term 0. So the other site knows why.
+ *
  * Nothing is repeated within an attempt. The next one finds in the feeds what is left (S3). */
 #include "base/log.h"
 #include "base/mem.h"
@@ -68,8 +70,9 @@ int line_call(struct site *site, struct rpc_call *call)
     const uint32_t lane = reads ? 1 + line->next_lane++ % (SITE_LANES - 1) : 0;
     if (!line_is_heard(site) || (reads && (site_rest(site) != SITE_RUNS || line->error != 0)))
         return -ENOTCONN;
-    int result = line->dials ? rpc_call(line->lanes[lane], &line->addr, call)
-                             : rpc_call_session(site->options.rpc, line->sessions[lane], call);
+    int result = line->dials && settings_of(site)->addr_count > 0
+                     ? rpc_call(line->lanes[lane], &line->addr, call)
+                     : rpc_call_session(site->options.rpc, line->sessions[lane], call);
     if (call->reply)
         line->heard_ns = env_now_ns();
     return result;
@@ -389,7 +392,7 @@ static may_yield void serve_state(void *service, struct rpc_request *request)
 static bool may_dial(const struct site *site)
 {
     const struct map_view *view = map_client_view(site->options.map);
-    return view->site->settings.state == MAP_SITE_PAIRED && view->site->settings.addr_count > 0 &&
+    return map_view_has_site(view) && view->site->settings.addr_count > 0 &&
            view->groups[0].primary == rpc_identity(site->options.rpc)->node;
 }
 
@@ -596,7 +599,8 @@ static may_yield void dial_fiber(void *arg)
         buf_put(ours->payload.buf);
         line->broken = -ENOTCONN;
         waitq_wake_all(&site->news);
-        if (result < 0 && result != line->error && result != -ERR_NOT_APPLIER)
+        if (result < 0 && result != line->error && result != -ERR_NOT_APPLIER && may_dial(site) &&
+            site_rest(site) != SITE_ALONE)
             log_warn("site-line",
                      "error=%s why=\"%s\" effect=\"changes wait on both sites\" "
                      "fix=\"claudefs site status\"",
@@ -606,7 +610,9 @@ static may_yield void dial_fiber(void *arg)
             cut_lanes(line);
             line->next_addr++;
         }
-        fiber_sleep_until(began_ns + (result == -ERR_NOT_APPLIER ? PACE_NS : RETRY_NS));
+        const uint64_t again_ns = began_ns + (result == -ERR_NOT_APPLIER ? PACE_NS : RETRY_NS);
+        while (may_dial(site) && env_now_ns() < again_ns)
+            (void)waitq_wait(&site->news, again_ns);
     }
     mem_free(ours);
     line->error = -ENOTCONN;
@@ -619,6 +625,8 @@ void line_map_changed(struct site *site)
 {
     if (site->client)
         collector_watch(site);
+    if (site->line.dials && settings_of(site)->addr_count == 0)
+        cut_lanes(&site->line); /* their site is no longer ours, and a new one may call at once */
     if (site->line.dials || !may_dial(site))
         return;
     site->line.dials = true;

@@ -91,8 +91,19 @@ int merge_run(struct merge *merge, const struct step *step)
     if (result < 0)
         return result;
     merge->batch->progress = true;
-    const bool is_last = step == &merge->step && (merge->entry->verdict & SITE_TAKEN);
+    merge->stepped = step == &merge->step;
+    const bool is_last = merge->stepped && !merge->is_old && (merge->entry->verdict & SITE_TAKEN);
     return is_last && leaves_nothing(merge, step) ? MERGE_OVER : MERGE_AGAIN;
+}
+
+int merge_make_room(struct merge *merge)
+{
+    if (merge->step.head.note_count < FEED_NOTES_MAX)
+        return 0;
+    merge->is_old = true;
+    const int result = merge_run(merge, &merge->step);
+    step_init(&merge->step, &merge->ours);
+    return MIN(result, 0);
 }
 
 /* ---- receipts -------------------------------------------------------------------------------- */
@@ -101,19 +112,23 @@ static may_yield int drop_seen(struct merge *merge)
 {
     const struct offer *ours = &merge->ours, *theirs = merge->theirs;
     struct step *step = &merge->step;
-    uint32_t at = 0;
     for (uint32_t part = 0; part < FEED_PARTS; part++) {
         if (ours->head.marks[part] != 0 && ours->head.marks[part] == theirs->head.receipts[part])
             step->head.drops |= FEED_BIT(part);
     }
-    for (; at < ours->head.link_count && step->head.note_count < FEED_NOTES_MAX; at++) {
-        if (ours->links[at].mark != 0 && !offer_link_is_new(&ours->links[at], theirs))
-            step_note(step, FEED_DROP, &ours->links[at], ours->links[at].mark);
+    for (uint32_t i = 0; i < ours->head.link_count; i++) {
+        const struct offer_link *link = &ours->links[i];
+        if (link->mark == 0 || offer_link_is_new(link, theirs))
+            continue;
+        const int result = merge_make_room(merge);
+        if (result < 0)
+            return result;
+        step_note(step, FEED_DROP, link, link->mark);
     }
     const bool was_leased = (ours->head.state & (FEED_LEASED | FEED_BUSY)) == FEED_LEASED;
     if (step->head.drops || step->head.note_count || was_leased) {
-        step->head.does = FEED_DURABLE; /* S4 */
-        merge->entry->verdict |= at == ours->head.link_count ? SITE_TAKEN : 0;
+        step->head.does = FEED_DURABLE;                          /* S4 */
+        merge->entry->verdict |= merge->is_old ? 0 : SITE_TAKEN; /* or the next look does */
         int result = merge_run(merge, step);
         if (result < 0)
             merge->entry->verdict = 0;

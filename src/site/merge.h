@@ -19,6 +19,7 @@ enum merge_result {
 struct entry {
     const struct offer *theirs;
     enum merge_result state; /* MERGE_NEXT: it has not been tried */
+    uint32_t name_steps;     /* in this turn (N7) */
     uint8_t verdict;
     bool is_needed; /* by another one */
     bool fetches;   /* it waits for its bytes */
@@ -42,7 +43,9 @@ struct merge {
     const struct offer *theirs;
     struct offer ours;
     struct step step;
-    bool waits; /* a part or name is left for the other site to settle */
+    bool waits;   /* a part or name is left for the other site to settle */
+    bool stepped; /* `step` has run */
+    bool is_old;  /* `ours` lacks the receipts of steps that have run since the look (N7) */
 };
 
 /* ---- merge.c --------------------------------------------------------------------------------- */
@@ -53,6 +56,8 @@ const struct entry *merge_need(struct merge *merge, uint64_t ino);
 bool merge_is_later(const struct merge *merge, uint64_t ours, uint64_t theirs);
 /* Run a step. MERGE_AGAIN; MERGE_OVER if it is merge->step, and leaves nothing to do. */
 may_yield must_check int merge_run(struct merge *merge, const struct step *step);
+/* Make room for a note in merge->step: if it is full, run it, and begin another one. */
+may_yield must_check int merge_make_room(struct merge *merge);
 
 /* ---- merge_name.c ---------------------------------------------------------------------------- */
 

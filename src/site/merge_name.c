@@ -14,10 +14,14 @@
  * N5. A link stands for its name, or for the inode's parking place in that directory
  *     (merge_tree.c). It gets its receipt when the inode has neither.
  * N6. A link that needs nothing gets its receipt last. Until then it tells what the other site has
- *     done. */
+ *     done.
+ * N7. A look reads all links. So one look serves many steps of a file that has many names, and a
+ *     turn makes NAME_STEPS_MAX of them at most: all other inodes wait for the turn's end. */
 #include <stdio.h>
 
 #include "site/merge.h"
+
+enum { NAME_STEPS_MAX = 512, FEW_LINKS = FEED_NOTES_MAX };
 
 struct client_place merge_parking(uint64_t dir, uint64_t ino, char room[PARKING_BYTES])
 {
@@ -86,8 +90,9 @@ static may_yield int follow_move(struct merge *merge)
 struct going {
     const struct offer_link *link; /* NULL: there is none */
     struct client_place at;
-    bool is_last; /* of the link's places: it gets its receipt */
-    bool blocked; /* another one waits for its heir */
+    bool is_last;      /* of the link's places: it gets its receipt */
+    bool blocked;      /* another one waits for its heir */
+    uint64_t unparked; /* a directory in which the inode is not parked, or 0 */
     char room[META_NAME_MAX];
 };
 
@@ -118,8 +123,11 @@ static may_yield int try_going(struct merge *merge, const struct offer_link *lin
     int result = site_find(merge->site, link_place(link), &named);
     if (offer_link(&merge->ours, link->dir, link->name)->mark != 0) /* N2 */
         named = 0;
-    if (result == 0 && (named != ino || offer_names(&merge->ours) > 1)) /* N5 */
+    if (result == 0 && link->dir != going->unparked &&
+        (named != ino || offer_names(&merge->ours) > 1)) { /* N5 */
         result = site_find(merge->site, parking, &parked);
+        going->unparked = parked == ino ? 0 : link->dir;
+    }
     if (result < 0 || (named != ino && parked != ino))
         return result;
     /* A directory cannot have two names, so it cannot wait. */
@@ -134,11 +142,13 @@ static may_yield int try_going(struct merge *merge, const struct offer_link *lin
     return 0;
 }
 
-static may_yield int find_going(struct merge *merge, bool moves, struct going *going)
+/* From that one of their links on. */
+static may_yield int find_going(struct merge *merge, uint32_t first, bool moves,
+                                struct going *going)
 {
     const struct offer *ours = &merge->ours, *theirs = merge->theirs;
     int result = 0;
-    for (uint32_t i = 0; i < theirs->head.link_count && result == 0 && !going->link; i++) {
+    for (uint32_t i = first; i < theirs->head.link_count && result == 0 && !going->link; i++) {
         const struct offer_link *link = &theirs->links[i];
         if (!(link->flags & FEED_PRESENT) && offer_link_is_new(link, ours))
             result = try_going(merge, link, moves, going);
@@ -146,14 +156,14 @@ static may_yield int find_going(struct merge *merge, bool moves, struct going *g
     return result;
 }
 
-/* Is a name in that directory still to go, from a parking place, too? */
-static bool has_going(const struct merge *merge, uint64_t dir)
+/* Is a name still to go, from a parking place, too? first: their first link in its directory. */
+static bool has_going(const struct merge *merge, const struct offer_link *first)
 {
     const struct offer *ours = &merge->ours, *theirs = merge->theirs;
-    for (const struct offer_link *link = theirs->links;
-         link < theirs->links + theirs->head.link_count; link++) {
-        if (link->dir == dir && !(link->flags & FEED_PRESENT) && offer_link_is_new(link, ours) &&
-            offer_link(ours, dir, link->name)->mark == 0)
+    for (const struct offer_link *link = first;
+         link < theirs->links + theirs->head.link_count && link->dir == first->dir; link++) {
+        if (!(link->flags & FEED_PRESENT) && offer_link_is_new(link, ours) &&
+            offer_link(ours, link->dir, link->name)->mark == 0)
             return true;
     }
     return false;
@@ -169,7 +179,7 @@ int merge_unpark(struct merge *merge)
         const uint64_t dir = theirs->links[i].dir;
         const struct client_place parking = merge_parking(dir, ours->head.ino, room);
         uint64_t parked;
-        if ((i > 0 && theirs->links[i - 1].dir == dir) || has_going(merge, dir) ||
+        if ((i > 0 && theirs->links[i - 1].dir == dir) || has_going(merge, &theirs->links[i]) ||
             offer_link(ours, dir, parking.name)->mark != 0)
             continue;
         int result = site_find(merge->site, parking, &parked);
@@ -283,13 +293,15 @@ static may_yield int add_name(struct merge *merge, const struct offer_link *add,
     return merge_place(merge, add);
 }
 
-/* The other site may wait for a conflict at one name, while another one waits for that site. */
-static may_yield int add_any(struct merge *merge, const struct offer_link *add, struct going *going)
+/* The other site may wait for a conflict at one name, while another one waits for that site. *add
+ * becomes the link that was tried last. */
+static may_yield int add_any(struct merge *merge, const struct offer_link **add,
+                             struct going *going)
 {
     int worst = MERGE_WAITS;
-    for (; add; add = find_add(merge, add + 1)) {
+    for (; *add; *add = find_add(merge, *add + 1)) {
         step_init(&merge->step, &merge->ours);
-        const int result = add_name(merge, add, going);
+        const int result = add_name(merge, *add, going);
         if (result != MERGE_BLOCKED && result != MERGE_WAITS)
             return result;
         worst = MIN(worst, result);
@@ -299,19 +311,26 @@ static may_yield int add_any(struct merge *merge, const struct offer_link *add, 
 
 /* ---- all names ------------------------------------------------------------------------------- */
 
-/* Receipts for links that need nothing. contested: only for those of N2. */
-static may_yield int receive_links(struct merge *merge, bool contested)
+enum which_links { LINKS_ALL, LINKS_CONTESTED /* N2 */, LINKS_LOST };
+
+/* Receipts for links that need nothing. */
+static may_yield int receive_links(struct merge *merge, enum which_links which)
 {
     const struct offer *ours = &merge->ours, *theirs = merge->theirs;
     struct step *step = &merge->step;
-    for (uint32_t i = 0; i < theirs->head.link_count && step->head.note_count < FEED_NOTES_MAX;
-         i++) {
+    for (uint32_t i = 0; i < theirs->head.link_count; i++) {
         const struct offer_link *link = &theirs->links[i];
         const uint32_t own = offer_link(ours, link->dir, link->name)->flags;
-        if (offer_link_is_new(link, ours) && (!contested || (own & ~link->flags & FEED_PRESENT)))
-            step_note(step, FEED_RECEIVE, link, link->mark);
+        if (!offer_link_is_new(link, ours) ||
+            (which != LINKS_ALL && (link->flags & FEED_PRESENT)) ||
+            (which == LINKS_CONTESTED && !(own & FEED_PRESENT)))
+            continue;
+        const int result = merge_make_room(merge);
+        if (result < 0)
+            return result;
+        step_note(step, FEED_RECEIVE, link, link->mark);
     }
-    if (!contested)
+    if (which == LINKS_ALL)
         receive_parts(merge);
     return step->head.note_count || step->head.receives ? merge_run(merge, step) : MERGE_NEXT;
 }
@@ -330,27 +349,66 @@ static may_yield int outlive(struct merge *merge, const struct offer_link *own)
                : conflict_report(merge->site, &conflict);
 }
 
+/* N7. merge->step has run, for add, for going, or for both. Make the next ones without a look.
+ * Whatever is not that plain is left to the next look: the last name, and the receipts of N6. */
+static may_yield int step_on(struct merge *merge, const struct offer_link *add, struct going *going)
+{
+    const struct offer *theirs = merge->theirs;
+    int result = MERGE_AGAIN;
+    merge->is_old = true;
+    while (result == MERGE_AGAIN && merge->stepped) {
+        const uint32_t does = merge->step.head.does;
+        const uint32_t first =
+            going->link ? (uint32_t)(going->link - theirs->links) : theirs->head.link_count;
+        if (++merge->entry->name_steps >= NAME_STEPS_MAX)
+            return MERGE_WAITS;
+        merge->ours.head.nlink += (does & FEED_ADDS) != 0;
+        merge->ours.head.nlink -= (does & FEED_REMOVES) != 0;
+        merge->stepped = false;
+        step_init(&merge->step, &merge->ours);
+        *going = (struct going){0};
+        const bool adds = add != NULL;
+        add = adds ? find_add(merge, add + 1) : NULL;
+        if (adds ? !add : offer_names(&merge->ours) <= 1)
+            break;
+        result = find_going(merge, first, adds, going);
+        if (result == 0 && (add || going->link))
+            result = add ? add_any(merge, &add, going) : remove_name(merge, going);
+    }
+    return result < 0 ? result : MERGE_AGAIN;
+}
+
+static may_yield int change_names(struct merge *merge)
+{
+    const struct offer *theirs = merge->theirs;
+    const struct offer_link *add = find_add(merge, theirs->links);
+    const bool is_many = theirs->head.link_count > FEW_LINKS && !offer_is_dir(&merge->ours) &&
+                         (add || offer_names(&merge->ours) > 1);
+    struct going going = {0};
+    int result = find_going(merge, 0, add != NULL, &going);
+    if (result != 0)
+        return result;
+    if (!add && !going.link)
+        return going.blocked ? MERGE_BLOCKED : receive_links(merge, LINKS_ALL); /* N6 */
+    /* The name that a directory has here may be among those that had no room in the offer. */
+    if (offer_is_dir(&merge->ours) && !going.link && (theirs->head.state & FEED_MORE_LINKS) &&
+        (result = receive_links(merge, LINKS_LOST)) != MERGE_NEXT)
+        return result;
+    result = add ? add_any(merge, &add, &going) : remove_name(merge, &going);
+    return is_many && result == MERGE_AGAIN ? step_on(merge, add, &going) : result;
+}
+
 int merge_names(struct merge *merge)
 {
     const struct offer *ours = &merge->ours, *theirs = merge->theirs;
-    const struct offer_link *own = offer_new_name(ours, theirs),
-                            *add = find_add(merge, theirs->links);
-    struct going going = {0};
+    const struct offer_link *own = offer_new_name(ours, theirs);
     step_init(&merge->step, ours);
     if (!offer_lives(ours))
-        return receive_links(merge, false);
+        return receive_links(merge, LINKS_ALL);
     if (both_moved(ours, theirs))
         return merge_loses_move(merge, ours, theirs) ? follow_move(merge) : MERGE_WAITS;
     int result = !offer_lives(theirs) && own ? outlive(merge, own) : 0;
     if (result == 0)
-        result = receive_links(merge, true);
-    if (result == MERGE_NEXT)
-        result = find_going(merge, add != NULL, &going);
-    if (result != 0)
-        return result;
-    if (add)
-        return add_any(merge, add, &going);
-    if (going.link)
-        return remove_name(merge, &going);
-    return going.blocked ? MERGE_BLOCKED : receive_links(merge, false); /* N6 */
+        result = receive_links(merge, LINKS_CONTESTED);
+    return result == MERGE_NEXT ? change_names(merge) : result;
 }

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* What travels between two sites, how much of it, and when. All cases use one pair. */
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -11,8 +12,9 @@
 #include "map/site.h"
 #include "node/node_internal.h"
 #include "pair.h"
+#include "site/site_internal.h"
 
-enum { FILE_BYTES = 8 << 20, LINKS = 300, CHURN = 12000 };
+enum { FILE_BYTES = 8 << 20, LINKS = 600, RENAMES = 500, CHURN = 12000 };
 #define ADMIN_NS (60 * NS_PER_S)
 #define EXPECT(pair, condition)                                                                    \
     ((condition) ? (void)0 : pair_fail(pair, "%s: %s", __func__, #condition))
@@ -34,6 +36,20 @@ static uint64_t sent_bytes(const struct pair *pair)
     for (uint32_t i = 0; i < PAIR_NODES; i++)
         bytes += site_stats(pair->sites[0]->cluster.members[i].node->site)->sent_bytes;
     return bytes;
+}
+
+/* What the applier of site 1 has asked its own cluster. */
+static uint64_t applier_calls(const struct pair *pair)
+{
+    uint64_t calls = 0;
+    for (uint32_t i = 0; i < PAIR_NODES; i++) {
+        const struct site *site = pair->sites[1]->cluster.members[i].node->site;
+        struct client_stats stats = {0};
+        if (site->client)
+            client_stats(site->client, &stats);
+        calls += stats.calls;
+    }
+    return calls;
 }
 
 /* How much site 0 sends until all is equal. */
@@ -139,6 +155,134 @@ static may_yield void holes_stay_holes(struct pair *pair)
     remove_file(pair, "sparse");
 }
 
+/* Of all nodes together. */
+static uint64_t heap_bytes(void)
+{
+    const struct mallinfo2 heap = mallinfo2();
+    return heap.uordblks + heap.hblkhd;
+}
+
+static may_yield bool has_same_bytes(struct pair *pair, uint64_t ino, uint64_t offset)
+{
+    uint8_t bytes[2][8192];
+    for (uint32_t site = 0; site < 2; site++) {
+        struct client_file *file;
+        if (!PAIR_CHECK(pair, client_open(mount_of(pair, site), &site_reader, ino, &file)))
+            return false;
+        PAIR_CHECK(pair, site_read(file, offset, sizeof bytes[site], bytes[site]));
+        PAIR_CHECK(pair, client_release(file));
+    }
+    return memcmp(bytes[0], bytes[1], sizeof bytes[0]) == 0;
+}
+
+/* The file is on both sites, so its changes are staged. Memory for that follows them, not the size. */
+static may_yield void a_file_grows_to_the_limit(struct pair *pair)
+{
+    const uint64_t places[] = {META_FILE_SIZE_MAX - 8192, 256 * MIB - 4096, 1ull << 40, 0};
+    const uint64_t ino = put(pair, "vast", 0, 100 << 10, true);
+    uint64_t most = 0;
+    pair_settle(pair);
+    const uint64_t before = heap_bytes();
+    for (uint32_t i = 0; i < ARRAY_COUNT(places); i++)
+        (void)put(pair, "vast", places[i], 8192, true);
+    for (uint32_t i = 0; i < 10000 && size_there(pair, "/vast") != META_FILE_SIZE_MAX; i++) {
+        most = MAX(most, heap_bytes());
+        fiber_sleep(2 * NS_PER_MS);
+    }
+    pair_settle(pair);
+    EXPECT(pair, size_there(pair, "/vast") == META_FILE_SIZE_MAX && most < before + 24 * MIB);
+    for (uint32_t i = 0; i < ARRAY_COUNT(places); i++)
+        EXPECT(pair, has_same_bytes(pair, ino, places[i]));
+    remove_file(pair, "vast");
+}
+
+static may_yield int set_xattr(struct pair *pair, uint64_t ino, const char *name, uint32_t bytes)
+{
+    static const uint8_t value[META_XATTR_VALUE_MAX];
+    return client_setxattr(mount_of(pair, 0), &pair_root, ino, slice_of(name, strlen(name)),
+                           slice_of(value, bytes), 0);
+}
+
+/* The inode is full. One attribute shrinks and another one grows, in either order of their names. */
+static may_yield void attributes_trade_room(struct pair *pair)
+{
+    static const char *const names[] = {"user.a", "user.z"};
+    const uint64_t ino = put(pair, "full", 0, 1, true);
+    char name[16];
+    uint32_t count = 0;
+    PAIR_CHECK(pair, set_xattr(pair, ino, names[0], 1));
+    PAIR_CHECK(pair, set_xattr(pair, ino, names[1], META_XATTR_VALUE_MAX));
+    do
+        snprintf(name, sizeof name, "user.m%u", count++);
+    while (set_xattr(pair, ino, name, 1) == 0);
+    for (uint32_t grows = 0; grows < 2; grows++) {
+        struct client_bytes value = {malloc(META_XATTR_VALUE_MAX), META_XATTR_VALUE_MAX, 0};
+        pair_settle(pair);
+        cut(pair, true);
+        PAIR_CHECK(pair, set_xattr(pair, ino, names[!grows], 1));
+        PAIR_CHECK(pair, set_xattr(pair, ino, names[grows], META_XATTR_VALUE_MAX));
+        cut(pair, false);
+        pair_settle(pair);
+        PAIR_CHECK(pair, client_getxattr(mount_of(pair, 1), &pair_root, ino,
+                                         slice_of(names[grows], 6), &value));
+        EXPECT(pair, value.bytes == META_XATTR_VALUE_MAX);
+        free(value.data);
+    }
+    remove_file(pair, "full");
+}
+
+static may_yield uint64_t make_dir(struct pair *pair, const char *name)
+{
+    const struct client_place place = in_root(name);
+    struct wire_attr attr = {0};
+    PAIR_CHECK(pair, client_mknod(mount_of(pair, 0), &pair_root, &place, S_IFDIR | 0755, 0, &attr));
+    return attr.ino;
+}
+
+static may_yield void set_send(struct pair *pair, uint32_t site, uint64_t root, enum map_send send)
+{
+    struct client *client = mount_of(pair, site);
+    const struct map_volume *volume = map_view_volume_at(map_client_view(client_map(client)), root);
+    PAIR_CHECK(pair, volume ? site_set_volume(client, volume->id, MAP_VOLUME_SEND, send,
+                                              env_now_ns() + ADMIN_NS)
+                            : -ENOENT);
+    pair_hold(pair, 2 * NS_PER_S);
+    pair_settle(pair);
+}
+
+static may_yield void append(struct pair *pair, uint32_t site, uint64_t dir, const char *name)
+{
+    const struct client_place place = {dir, slice_of(name, strlen(name))};
+    struct client_file *file;
+    if (!PAIR_CHECK(pair,
+                    client_create(mount_of(pair, site), &pair_root, &place, 0644, false, &file)))
+        return;
+    PAIR_CHECK(pair, pair_write(file, 0, slice_of("x", 1), true));
+    PAIR_CHECK(pair, client_release(file));
+}
+
+/* One site writes while the volume is off, and the other one switches it on. */
+static may_yield void nothing_is_lost_while_off(struct pair *pair)
+{
+    const struct map_volume volume = {.root = make_dir(pair, "v")};
+    struct client *client = mount_of(pair, 0);
+    PAIR_CHECK(pair, map_client_add_volume(client_map(client), &volume, env_now_ns() + ADMIN_NS));
+    PAIR_CHECK(pair, client_set_volume(client, &pair_root, volume.root, true));
+    for (uint32_t writer = 0; writer < 2; writer++) {
+        char path[] = "/v/f0";
+        for (path[4] = '0'; writer == 0 && path[4] < '8'; path[4]++)
+            append(pair, 0, volume.root, path + 3);
+        pair_settle(pair);
+        set_send(pair, 0, volume.root, MAP_SEND_OFF);
+        for (path[4] = '0'; path[4] < '8'; path[4]++)
+            append(pair, writer, volume.root, path + 3);
+        set_send(pair, !writer, volume.root, MAP_SEND_BOTH);
+        for (path[4] = '0'; path[4] < '8'; path[4]++)
+            EXPECT(pair, size_there(pair, path) == 2 + writer);
+    }
+    pair_compare(pair);
+}
+
 /* Its writer never closes it. */
 static may_yield void a_log_follows(struct pair *pair)
 {
@@ -168,27 +312,90 @@ static may_yield void a_small_change_is_there_soon(struct pair *pair)
     EXPECT(pair, env_now_ns() < began_ns + 500 * NS_PER_MS);
 }
 
-static may_yield void many_names(struct pair *pair)
+/* How many requests site 1 needs for what has waited. */
+static may_yield uint64_t heal(struct pair *pair)
 {
-    struct wire_attr attr;
-    char name[16];
-    cut(pair, true);
-    const uint64_t ino = put(pair, "linked", 0, 10, true);
-    for (uint32_t i = 0; i < LINKS; i++) {
-        snprintf(name, sizeof name, "l%u", i);
-        const struct client_place place = in_root(name);
-        PAIR_CHECK(pair, client_link(mount_of(pair, 0), &pair_root, ino, &place, &attr));
-    }
+    const uint64_t before = applier_calls(pair);
     cut(pair, false);
     pair_settle(pair);
-    EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 &&
-                     attr.nlink == LINKS + 1);
+    return applier_calls(pair) - before;
+}
+
+/* N7 of site/merge_name.c. Each name is in a directory of its own, as after cp -al. */
+static may_yield void many_names(struct pair *pair)
+{
+    const struct slice first = slice_of("a", 1), second = slice_of("b", 1);
+    const uint64_t ino = put(pair, "linked", 0, 10, true);
+    struct client *client = mount_of(pair, 0);
+    uint64_t dirs[LINKS];
+    struct wire_attr attr;
+    char name[16];
     for (uint32_t i = 0; i < LINKS; i++) {
         snprintf(name, sizeof name, "l%u", i);
-        remove_file(pair, name);
+        dirs[i] = make_dir(pair, name);
     }
     pair_settle(pair);
+    for (uint32_t round = 0; round < 3; round++) {
+        const uint32_t nlink = round < 2 ? LINKS + 1 : 1;
+        cut(pair, true);
+        for (uint32_t i = 0; i < LINKS; i++) {
+            const struct client_place from = {dirs[i], first}, to = {dirs[i], second};
+            PAIR_CHECK(pair, round == 0   ? client_link(client, &pair_root, ino, &from, &attr)
+                             : round == 1 ? client_rename(client, &pair_root, &from, &to, 0)
+                                          : client_unlink(client, &pair_root, dirs[i], second));
+        }
+        EXPECT(pair, heal(pair) < 30 * LINKS);
+        EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 &&
+                         attr.nlink == nlink);
+        EXPECT(pair, size_there(pair, "/l7/a") == (round == 0 ? 10 : 0) &&
+                         size_there(pair, "/l7/b") == (round == 1 ? 10 : 0));
+    }
     pair_compare(pair);
+}
+
+/* The directory has had more names than an offer holds, and the first one sorts last. */
+static may_yield void many_renames(struct pair *pair)
+{
+    for (uint32_t is_dir = 0; is_dir < 2; is_dir++) {
+        const uint32_t count = is_dir ? OFFER_LINKS_MAX + 10 : RENAMES;
+        char names[2][16] = {"z"};
+        (void)(is_dir ? make_dir(pair, "z") : put(pair, "z", 0, 10, true));
+        pair_settle(pair);
+        cut(pair, true);
+        for (uint32_t i = 0; i < count; i++) {
+            snprintf(names[!(i % 2)], sizeof names[0], "r%u-%u", is_dir, i);
+            const struct client_place from = in_root(names[i % 2]), to = in_root(names[!(i % 2)]);
+            PAIR_CHECK(pair, client_rename(mount_of(pair, 0), &pair_root, &from, &to, 0));
+        }
+        EXPECT(pair, heal(pair) < 5 * count);
+    }
+    pair_compare(pair);
+}
+
+static void note_unsent(void *context, const struct site_unsent *unsent)
+{
+    sprintf(strchr(context, 0), "%c%s ", unsent->is_removed ? '-' : '+', unsent->path);
+}
+
+static may_yield void the_unsent_have_paths(struct pair *pair)
+{
+    static const char *const wanted[] = {"+/u/kept ", "+/u/new ", "-/gone "};
+    const uint64_t dir = make_dir(pair, "u");
+    char text[256] = "";
+    size_t bytes = 0;
+    append(pair, 0, dir, "kept");
+    append(pair, 0, dir, "same");
+    append(pair, 0, CFS_ROOT_INO, "gone");
+    pair_settle(pair);
+    cut(pair, true);
+    append(pair, 0, dir, "kept");
+    append(pair, 0, dir, "new");
+    remove_file(pair, "gone");
+    PAIR_CHECK(pair, site_list_unsent(mount_of(pair, 0), note_unsent, text));
+    for (uint32_t i = 0; i < ARRAY_COUNT(wanted); bytes += strlen(wanted[i++]))
+        EXPECT(pair, strstr(text, wanted[i]));
+    EXPECT(pair, strlen(text) == bytes);
+    cut(pair, false);
 }
 
 /* F6 of meta/feed.c */
@@ -237,7 +444,7 @@ static may_yield void the_administrator_says_when(struct pair *pair)
     }
 }
 
-/* User 7 there is user 1007 here, also in an access control list. */
+/* User 7 there is user 1007 here, and the other way round; also in an access control list. */
 static may_yield void owners_have_other_numbers(struct pair *pair)
 {
     const struct slice name = slice_of(META_ACL_ACCESS, strlen(META_ACL_ACCESS));
@@ -261,6 +468,11 @@ static may_yield void owners_have_other_numbers(struct pair *pair)
     PAIR_CHECK(pair, client_getxattr(mount_of(pair, 1), &pair_root, ino, name,
                                      &(struct client_bytes){there, sizeof there, 0}));
     EXPECT(pair, there[4] == 500 && there[5] == 0x40002 && there[6] == 1007);
+    const struct client_setattr displaced = {.valid = META_SET_UID, .uid = 1007};
+    PAIR_CHECK(pair, client_setattr(mount_of(pair, 0), &pair_root, ino, &displaced, &attr));
+    pair_settle(pair);
+    EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 && attr.uid == 7);
+    remove_file(pair, "owned");
 }
 
 /* Only the applier applies, and only the other site takes turns. */
@@ -289,11 +501,16 @@ static may_yield void run_fiber(void *arg)
                                                              holes_stay_holes,
                                                              a_log_follows,
                                                              a_small_change_is_there_soon,
-                                                             many_names,
+                                                             a_file_grows_to_the_limit,
+                                                             attributes_trade_room,
+                                                             nothing_is_lost_while_off,
+                                                             the_unsent_have_paths,
                                                              churn_leaves_no_feed,
                                                              the_administrator_says_when,
                                                              owners_have_other_numbers,
-                                                             nobody_else_speaks};
+                                                             nobody_else_speaks,
+                                                             many_renames,
+                                                             many_names};
     struct pair *pair = arg;
     pair_connect(pair);
     pair_join(pair, 0);

@@ -63,8 +63,14 @@ static const struct rule rules[] = {
     {"put f x", "chmod f 600", "put f b", "f=b,600", ""},
     {"put f x", "chmod f 4755", "put f b", "f=b,755", "privilege:f"},
     {"put f X", "put f A", "chmod f 2755", "f=A,755", "privilege:f"},
+    {"put f x", "cap f", "put f b", "f=b", "privilege:f"},
+    {"put f X", "put f A", "cap f", "f=A", "privilege:f"},
+    {"put f x", "cap f", "touch f 7", "f=x,t7,security.capability", ""},
     {"put f X", "put f A", "put f B;chmod f 4755", "f=B,4755", "write:f f=A"},
     {"", "mkdir d;chmod d 700;put d/f a", "mkdir d;put d/g b", "d/ d/g=b", "create:d d/ d/f=a"},
+    {"mkdir d;chmod d 700;put d/f x", "mv d e", "mkdir e;chmod e 700;chown e 7", "e/",
+     "create:e e/ e/f=x"},
+    {"", "mkdir d;chmod d 700;put d/f a", "mkdir d;chmod d 700", "d/ d/f=a", ""},
     {"mkdir d;chmod d 700", "put d/f a", "rmdir d;mkdir d", "d/", "replace:d d/ d/f=a"},
     {"put f X", "fix f", "put f B", "f=B,fixed", ""},
     {"put f x", "ln f g", "ln f h", "f=x g=x h=x", ""},
@@ -125,7 +131,15 @@ static may_yield int change_inode(struct client *client, char *const *words,
                                          .mtime = file_time_at(number * NS_PER_S)};
     const struct wire_limit limit = {.whose = {.volume = attr->volume, .kind = QUOTA_VOLUME},
                                      .most = {.bytes = 2 * MIB}};
+    const struct client_setattr owner = {.valid = META_SET_UID, .uid = (uint32_t)number};
+    const uint32_t net_raw[5] = {0x2000001, 1 << 13}; /* struct vfs_cap_data */
     struct wire_attr after;
+    if (strcmp(words[0], "chown") == 0)
+        return client_setattr(client, &pair_root, attr->ino, &owner, &after);
+    if (strcmp(words[0], "cap") == 0)
+        return client_setxattr(client, &pair_root, attr->ino,
+                               slice_of(META_CAPABILITY, strlen(META_CAPABILITY)),
+                               slice_of(net_raw, sizeof net_raw), 0);
     if (strcmp(words[0], "chmod") == 0 || strcmp(words[0], "touch") == 0)
         return client_setattr(client, &pair_root, attr->ino, words[0][0] == 'c' ? &mode : &times,
                               &after);
