@@ -12,6 +12,9 @@
  * C3. No path of a report is walked through a symbolic link.
  * C4. Paths reach a terminal through report_safe.
  * C5. drop removes the report last. So nothing is kept without one, and drop can be repeated.
+ * C6. restore writes the report anew, first. The age of a conflict is that of this write: what is
+ *     kept now may be today's work. And a write outlives a drop on the other site, as what is kept
+ *     does.
  *
  * The key decides who may do all this, not the local user: servers refuse a key that squashes root.
  *
@@ -31,6 +34,8 @@
 #include "cmd/volume_setting.h"
 #include "format/wire_feed.h"
 #include "map/rights.h"
+#include "map/site.h"
+#include "site/admin.h"
 
 enum { PATH_ROOM = 4096 };
 
@@ -51,6 +56,21 @@ int conflict_failed(struct file_job *job, const char *what, const char *path, in
                                          .where = report_safe(path),
                                          .why = file_why(job, path, result),
                                          .fix = fix});
+}
+
+int conflict_check_writable(struct file_job *job, const struct conflict *conflict, const char *what)
+{
+    const struct map_view *view = map_client_view(client_map(job->client));
+    const struct map_volume *volume = map_view_volume_at(view, conflict->root);
+    if (!volume || !map_view_receives(view, volume->id))
+        return EX_OK;
+    return report_error(
+        EX_NOPERM,
+        &(struct report){.what = what,
+                         .where = conflict->id,
+                         .why = report_text("only the other site changes the volume %s (send=in)",
+                                            report_safe(conflict->volume)),
+                         .fix = "run this on the other site; this one follows"});
 }
 
 /* ---- paths ----------------------------------------------------------------------------------- */
@@ -168,6 +188,7 @@ static may_yield void search_day(struct search *search, struct conflict *conflic
         snprintf(conflict->id, sizeof conflict->id, "%.*s", SITE_ID_BYTES - 1, name->text);
         if (search->id && strcmp(search->id, conflict->id) != 0)
             continue;
+        conflict->ino = name->ino;
         int result = read_report(search->job, name->ino, &conflict->report);
         if (result == 0)
             note(search, search->each(search, conflict));
@@ -317,8 +338,44 @@ static may_yield int look_at(struct file_job *job, const struct conflict *confli
                       : client_lookup(job->client, &job->cred, place.dir, place.name, ret_attr);
 }
 
-/* root: NULL for text. */
-static may_yield void show_side(struct file_job *job, const struct conflict *conflict, bool kept,
+/* The site that has the loser makes the report (S6 of site/site.c). Where a change outlives a
+ * removal, or takes privileges away, the site that has made that change does. */
+static void show_winning_site(const struct file_job *job, const struct site_report *report,
+                              json_t *root)
+{
+    const struct map_site_settings *own = &map_client_view(client_map(job->client))->site->settings;
+    const bool maker_wins = report->kind == SITE_CONFLICT_UNLINK ||
+                            report->kind == SITE_CONFLICT_RMDIR ||
+                            report->kind == SITE_CONFLICT_PRIVILEGE;
+    const bool is_ours = report->site == own->number;
+    const bool is_known = is_ours || own->last_number <= 1; /* else it may be of two former sites */
+    const bool won_here = is_ours == maker_wins;
+    if (root)
+        json_object_set_new(root, "won",
+                            is_known ? json_string(won_here ? "here" : "there") : json_null());
+    else if (is_known)
+        printf("  won     the change of %s site\n", won_here ? "this" : "the other");
+    else
+        printf("  %-7s the change of site %u; this is site %u\n", maker_wins ? "won" : "lost",
+               report->site, own->number);
+}
+
+/* For a move that was undone. Only an admin's key can ask for the name of a file. */
+static may_yield void show_present_path(struct file_job *job, const struct site_report *report,
+                                        json_t *root)
+{
+    char path[PATH_ROOM];
+    if ((report->kind != SITE_CONFLICT_RENAME && report->kind != SITE_CONFLICT_CYCLE) ||
+        site_path_of(job->client, report->ino, path, sizeof path) < 0)
+        return;
+    if (root)
+        json_object_set_new(root, "present_path", report_json_text(path));
+    else
+        printf("  now at  %s\n", report_safe(path));
+}
+
+/* root: NULL for text. Returns whether it is there. */
+static may_yield bool show_side(struct file_job *job, const struct conflict *conflict, bool kept,
                                 json_t *root)
 {
     const char *name = kept ? "loser" : "winner";
@@ -326,10 +383,14 @@ static may_yield void show_side(struct file_job *job, const struct conflict *con
     int result = look_at(job, conflict, kept, &attr);
     if (result < 0 && root)
         json_object_set_new(root, name, json_null());
+    else if (result == -ENOENT && kept)
+        printf("  loser   not kept here: it was restored, or is still on its way from the other "
+               "site\n");
     else if (result < 0)
-        printf("  %-7s %s\n", name, result == -ESTALE ? "it is gone" : error_text(result));
+        printf("  %-7s %s\n", name,
+               result == -ESTALE || result == -ENOENT ? "it is gone" : error_text(result));
     if (result < 0)
-        return;
+        return false;
     const char *type = S_ISREG(attr.mode)   ? "file"
                        : S_ISDIR(attr.mode) ? "directory"
                        : S_ISLNK(attr.mode) ? "symbolic link"
@@ -344,6 +405,7 @@ static may_yield void show_side(struct file_job *job, const struct conflict *con
     else
         printf("  %-7s %s, %s, owner %u:%u, mode %04o, changed %s\n", name, type,
                report_bytes(attr.size), attr.uid, attr.gid, attr.mode & 07777, mtime);
+    return true;
 }
 
 static may_yield int act_show(struct file_job *job)
@@ -358,13 +420,12 @@ static may_yield int act_show(struct file_job *job)
         printf("conflict %s: %s\n  what    %s\n  time    %s\n  path    %s\n", conflict.id,
                row->word, row->what, time_text(conflict.report.stamp),
                report_safe(conflict_path(&conflict)));
-    show_side(job, &conflict, false, root);
-    if (row->kept != SITE_KEPT_NOTHING) {
-        show_side(job, &conflict, true, root);
-        if (!root)
-            printf("  kept at %s\n  to swap the two:  claudefs conflict restore %s\n",
-                   report_safe(conflict_kept_path(&conflict)), conflict.id);
-    }
+    show_present_path(job, &conflict.report, root);
+    show_winning_site(job, &conflict.report, root);
+    (void)show_side(job, &conflict, false, root);
+    if (row->kept != SITE_KEPT_NOTHING && show_side(job, &conflict, true, root) && !root)
+        printf("  kept at %s\n  to swap the two:  claudefs conflict restore %s\n",
+               report_safe(conflict_kept_path(&conflict)), conflict.id);
     if (root)
         report_json(root);
     else
@@ -407,13 +468,18 @@ static may_yield int drop_one(struct search *search, const struct conflict *conf
     static const char *const suffixes[] = {"", CONFLICT_SAVED_SUFFIX, SITE_REPORT_SUFFIX}; /* C5 */
     const struct dropping *dropping = search->context;
     struct file_job *job = search->job;
-    if (conflict->report.stamp > dropping->before_ns)
-        return EX_OK;
-    for (size_t i = 0; i < ARRAY_COUNT(suffixes); i++) {
-        int exit_code = drop_name(job, conflict, suffixes[i]);
-        if (exit_code != EX_OK)
-            return exit_code;
+    struct wire_attr report;
+    if (dropping->before_ns != UINT64_MAX) { /* C6 */
+        const int result = client_getattr(job->client, &job->cred, conflict->ino, &report);
+        note_unread(search, day_path(conflict), result);
+        if (result < 0 || report.mtime.ns > file_time_at(dropping->before_ns).ns)
+            return EX_OK;
     }
+    int exit_code = conflict_check_writable(job, conflict, "cannot drop the conflict");
+    for (size_t i = 0; i < ARRAY_COUNT(suffixes) && exit_code == EX_OK; i++)
+        exit_code = drop_name(job, conflict, suffixes[i]);
+    if (exit_code != EX_OK)
+        return exit_code;
     json_array_append_new(dropping->ids, json_string(conflict->id));
     /* This fails for all conflicts of a day but the last one. */
     (void)!client_rmdir(job->client, &job->cred, conflict->top, name_of(conflict->date));

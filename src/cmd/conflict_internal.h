@@ -18,6 +18,7 @@ struct conflict {
     uint64_t top;       /* VOLUME/.conflicts */
     uint64_t day;       /* VOLUME/.conflicts/DATE */
     const char *date;
+    uint64_t ino; /* of the report */
 };
 
 /* The conflict of that id. The job acts as root from now on. An exit code, after a report. */
@@ -32,6 +33,9 @@ may_yield must_check int conflict_place(struct file_job *job, const struct confl
                                         struct client_place *ret_place);
 may_yield must_check int conflict_kept_place(struct file_job *job, const struct conflict *conflict,
                                              struct client_place *ret_place);
+/* May this site change the conflict's volume? An exit code, after a report. */
+may_yield must_check int conflict_check_writable(struct file_job *job,
+                                                 const struct conflict *conflict, const char *what);
 /* Report an error of the cluster. fix may be NULL. The exit code. */
 may_yield int conflict_failed(struct file_job *job, const char *what, const char *path, int result,
                               const char *fix);

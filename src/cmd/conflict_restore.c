@@ -20,6 +20,7 @@
 #include "cmd/report.h"
 #include "cmd/restore_inode.h"
 #include "cmd/site_admin.h"
+#include "cmd/volume_setting.h"
 
 /* ---- attributes ------------------------------------------------------------------------------ */
 
@@ -154,6 +155,39 @@ static may_yield int move_to(struct file_job *job, const struct client_place *ke
                       : client_rename(job->client, &job->cred, kept, &place, META_RENAME_NOREPLACE);
 }
 
+/* ---- the report ------------------------------------------------------------------------------ */
+
+/* C6. The bytes are the same, so two sites that both do this make no conflict. */
+static may_yield int renew_report(struct file_job *job, const struct conflict *conflict)
+{
+    struct client_cred cred = job->cred;
+    struct client_file *file;
+    cred.access = META_WRITES;
+    int result = client_open(job->client, &cred, conflict->ino, &file);
+    if (result < 0)
+        return result;
+    struct buf *text = buf_new(SITE_REPORT_MAX);
+    const uint32_t bytes = site_report_print(&conflict->report, (char *)text->data);
+    result = client_write(file, 0, (struct buf_slice){text, 0, bytes});
+    buf_put(text);
+    if (result >= 0)
+        result = client_fsync(file);
+    const int closed = client_release(file);
+    return result < 0 ? result : closed;
+}
+
+/* When what is kept now was last written, if that was after the report was made; else NULL. */
+static may_yield const char *changed_since(struct file_job *job, const struct conflict *conflict,
+                                           const struct client_place *kept)
+{
+    struct wire_attr report, attr;
+    if (client_getattr(job->client, &job->cred, conflict->ino, &report) < 0 ||
+        client_lookup(job->client, &job->cred, kept->dir, kept->name, &attr) < 0 ||
+        attr.mtime.ns <= report.btime.ns)
+        return NULL;
+    return volume_date_text((uint64_t)file_time_split(attr.mtime).tv_sec);
+}
+
 /* ---- the command ----------------------------------------------------------------------------- */
 
 static int refuse(const struct conflict *conflict, const char *why, const char *fix)
@@ -175,18 +209,23 @@ static const char *fix_of(int result, bool itself)
 }
 
 static void tell(const struct file_job *job, const struct conflict *conflict, const char *path,
-                 bool swapped)
+                 bool swapped, const char *changed)
 {
     const char *kept = swapped ? conflict_kept_path(conflict) : NULL;
     if (command_flag(job->line, "json")) {
-        report_json(json_pack("{s:s, s:o, s:o}", "id", conflict->id, "path", report_json_text(path),
-                              "kept_path", report_json_text(kept)));
+        report_json(json_pack("{s:s, s:o, s:o, s:s?}", "id", conflict->id, "path",
+                              report_json_text(path), "kept_path", report_json_text(kept),
+                              "changed_since", changed));
         return;
     }
     printf("%s: restored\n", report_safe(file_shown(job, path)));
     if (swapped)
         printf("what was there is kept at %s; the same command swaps the two again\n",
                report_safe(kept));
+    if (changed)
+        printf("warning: what was there was changed after the conflict, at %s. A drop deletes that "
+               "work\n",
+               changed);
     printf("when all is well: claudefs conflict drop %s\n", conflict->id);
 }
 
@@ -204,6 +243,9 @@ static may_yield int restore(struct file_job *job, const struct conflict *confli
         return refuse(conflict, "only attributes are kept", "leave out --to");
     if (!to && itself && strncmp(conflict->report.path, "/.../", 5) == 0)
         return refuse(conflict, "its path was too long for the report", "name one with --to");
+    const int exit_code = conflict_check_writable(job, conflict, "cannot restore the loser");
+    if (exit_code != EX_OK)
+        return exit_code;
     int result = conflict_kept_place(job, conflict, &kept);
     if (result == 0)
         result = client_lookup(job->client, &job->cred, kept.dir, kept.name, &loser);
@@ -211,13 +253,17 @@ static may_yield int restore(struct file_job *job, const struct conflict *confli
         return conflict_failed(job, "cannot find the loser", conflict_kept_path(conflict), result,
                                "it was restored already, or is still on its way from the other "
                                "site: claudefs site status");
+    result = renew_report(job, conflict);
+    if (result < 0)
+        return conflict_failed(job, "cannot restore the loser", path, result, "repeat this");
     result = !itself ? swap_attributes(job, conflict, &kept, loser.ino)
              : to    ? move_to(job, &kept, path)
                      : swap_places(job, conflict, &kept);
     if (result < 0)
         return conflict_failed(job, "cannot restore the loser", path, result,
                                fix_of(result, itself));
-    tell(job, conflict, path, !itself || result == 1);
+    tell(job, conflict, path, !itself || result == 1,
+         itself && result == 1 ? changed_since(job, conflict, &kept) : NULL);
     return EX_OK;
 }
 

@@ -129,7 +129,16 @@ PROBLEM(
     "site-down", "The line to the other site does not work.",
     "Both sites go on, and their changes wait. The longer that lasts, the more may conflict.",
     "Look at the other site, and at the network between the two. If its addresses have changed: "
-    "claudefs site set --addresses. If it is gone for good: claudefs site failover.")
+    "claudefs site set --addresses. If it is gone for good: claudefs site failover. If it has gone "
+    "on with a new site: "
+    "save what claudefs site status --unsent names.")
+PROBLEM("site-refused",
+        "The other site does not accept this one any more: it has replaced or forgotten it.",
+        "Nothing travels any more. What this site had not sent, and all that is written here now, "
+        "is only here.",
+        "Copy what claudefs site status --unsent names to the other site. Then end the bond here: "
+        "claudefs site forget --force. "
+        "If another cluster answers at those addresses: claudefs site set --addresses.")
 PROBLEM("site-unknown", "Servers of this site did not say in time what the other site lacks.",
         "Lag and conflicts are not known. Changes may travel all the same.",
         "Solve the other problems that claudefs status names. claudefs site status waits longer.")
@@ -606,8 +615,12 @@ ERRNO(EDQUOT, "A volume, a user, a group or a project has reached its limit.",
       "claudefs quota PATH shows which limit it is. Delete files, or raise it: claudefs quota set.")
 ERRNO(ESTALE, "Another mount has removed or moved the file, or its snapshot is gone.",
       "This descriptor or working directory cannot be used.", "Open the path again.")
-ERRNO(EROFS, "The path is in a snapshot, or the mount or its key may only read.",
-      "Nothing was changed.", "claudefs mount --show PATH says what is in force.")
+ERRNO(EROFS,
+      "The path is in a snapshot, or in a volume that only the other site changes (send=in), "
+      "or the mount or its key may only read.",
+      "Nothing was changed.",
+      "claudefs mount --show PATH says what is in force, and claudefs volume ls which way a volume "
+      "is sent.")
 ERRNO(EPERM,
       "You lack a right: the file is another user's, is immutable or is retained, or your key does "
       "not allow the request.",

@@ -302,6 +302,14 @@ static may_yield int show(struct info *info)
         json_decref(root);
     }
     json_decref(runs);
+    const char *argument = info->job->line->arguments[0];
+    if (result == -ENOENT && !info->job->mount.place && !file_remote(argument))
+        return report_error(
+            EX_NOINPUT,
+            &(struct report){.what = report_text("cannot look at %s", report_safe(argument)),
+                             .why =
+                                 "it is on no mount of ClaudeFS, and the cluster has no such path",
+                             .fix = "name a path on a mount, or write cfs:/PATH"});
     return result < 0 ? file_failed(info->job, "look at", info->path, result) : EX_OK;
 }
 

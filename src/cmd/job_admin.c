@@ -169,7 +169,7 @@ static const char *done_text(const struct order *order)
         return "ends its present round; the next one goes on from there";
     if (order->what == MAP_JOB_RESUME)
         return "goes on";
-    return order->mib_per_s ? report_text("does at most %s/s on each target",
+    return order->mib_per_s ? report_text("does at most %s/s for each reactor",
                                           report_bytes(order->mib_per_s * MIB))
                             : "has no limit";
 }

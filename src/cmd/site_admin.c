@@ -3,9 +3,12 @@
 #include "cmd/site_admin.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sysexits.h>
+#include <unistd.h>
 
 #include "base/errors.h"
 #include "cmd/files_internal.h"
@@ -15,8 +18,10 @@
 #include "cmd/site_token.h"
 #include "map/admin.h"
 #include "map/rights.h"
+#include "map/site.h"
 
 #define ORDER_TIMEOUT_NS (15 * NS_PER_S)
+#define ASK_TIMEOUT_NS   (5 * NS_PER_S)
 #define RATE_MIN         (16 * KIB)
 
 static uint64_t order_deadline_ns(void)
@@ -27,6 +32,33 @@ static uint64_t order_deadline_ns(void)
 static struct map_site_settings settings_of(const struct file_job *job)
 {
     return map_client_view(client_map(job->client))->site->settings;
+}
+
+static may_yield struct site_summary ask_summary(struct file_job *job)
+{
+    struct site_summary summary;
+    struct site_state state;
+    site_summary_ask(job->client, env_now_ns() + ASK_TIMEOUT_NS, &summary, &state);
+    site_state_fini(&state);
+    return summary;
+}
+
+/* The paths of the volumes that are set to be received, a line for each; "" if there is none. X4 of
+ * map/site.c turns them round. */
+static may_yield const char *received_volumes(struct file_job *job)
+{
+    struct map_view *view = map_view_get(map_client_view(client_map(job->client)));
+    const struct client_cred root = {0};
+    const char *all = "";
+    char path[PATH_MAX];
+    for (uint32_t i = 0; map_view_has_site(view) && i < view->header->volume_count; i++) {
+        const struct map_volume *volume = &view->volumes[i];
+        if (volume->root != 0 && volume->send == MAP_SEND_IN &&
+            client_path(job->client, &root, volume->root, path, sizeof path) == 0)
+            all = report_text("%s  %s\n", all, report_safe(path));
+    }
+    map_view_put(view);
+    return all;
 }
 
 /* The meaning of an error for one order. */
@@ -119,6 +151,12 @@ static may_yield int act_invite(struct file_job *job)
            "The token is good for one site and one hour. Keep it to yourself: who has it\n"
            "can read and change all files.\n",
            token, own_addresses(map_client_view(map)));
+    const char *received = received_volumes(job);
+    if (received[0])
+        printf("\nThis site has received these volumes. When the new site joins, they become "
+               "send=out:\n"
+               "programs change them here, and the new site receives them.\n%s",
+               received);
     return EX_OK;
 }
 
@@ -142,6 +180,9 @@ static may_yield int act_join(struct file_job *job)
         {-EKEYREJECTED, "who answers there is not the cluster of the token", FIX_REACH},
         {-ENOSPC, "there have been as many sites as inode numbers can tell apart", NULL},
         {-ECONNREFUSED, "no server listens there", FIX_REACH},
+        {-ERR_CONN_REFUSED, "no server listens there", FIX_REACH},
+        {-EHOSTUNREACH, "that host cannot be reached", FIX_REACH},
+        {-ENETUNREACH, "that network cannot be reached", FIX_REACH},
         {-ERR_CONN_LOST, "no server of that cluster answers there", FIX_REACH},
         {-ERR_TIMED_OUT, "one of the two sites did not answer in time", FIX_REACH},
         {0},
@@ -240,7 +281,9 @@ static int set_addresses(const char *text, struct map_site_settings *settings)
         return report_error(
             EX_USAGE, &(struct report){.what = "--addresses is not for this site",
                                        .why = "only the site that has joined calls the other one",
-                                       .effect = "nothing was changed"});
+                                       .effect = "nothing was changed",
+                                       .fix = "if this site has new addresses, name them on the "
+                                              "other one: claudefs site set --addresses"});
     int exit_code = take_addresses(text, &seeds);
     if (exit_code != EX_OK)
         return exit_code;
@@ -251,6 +294,26 @@ static int set_addresses(const char *text, struct map_site_settings *settings)
         settings->addrs[i].port = seeds.addrs[i].port;
     }
     return EX_OK;
+}
+
+/* The servers may be other machines, so this is no error. */
+static void warn_of_hook(const char *path)
+{
+    struct stat file;
+    const int error = stat(path, &file) < 0 || access(path, X_OK) < 0 ? errno
+                      : S_ISREG(file.st_mode)                         ? 0
+                                                                      : EISDIR;
+    if (error != 0)
+        printf("warning: this machine cannot run %s: %s. It must be a program on all servers\n",
+               report_safe(path), error_text(error));
+}
+
+/* A range that takes root's number away leaves it to somebody else. */
+static void warn_of_root(const struct map_id_range *ids)
+{
+    const uint32_t there = map_ids_cross(ids, MAP_ID_USER, 0, false);
+    if (there != 0)
+        printf("warning: user %u of the other site is root here\n", there);
 }
 
 static may_yield int act_set(struct file_job *job)
@@ -280,6 +343,10 @@ static may_yield int act_set(struct file_job *job)
     site_settings_print(&settings);
     if (before.state != MAP_SITE_NONE && memcmp(settings.ids, before.ids, sizeof before.ids) != 0)
         printf("warning: files that have travelled already keep their owners\n");
+    if (command_value(job->line, "idmap"))
+        warn_of_root(settings.ids);
+    if (command_value(job->line, "on-conflict") && settings.hook[0])
+        warn_of_hook(settings.hook);
     return EX_OK;
 }
 
@@ -313,9 +380,37 @@ int command_site_pause(const struct command_line *line)
     return file_job_run(line, act_pause);
 }
 
+/* What the other site has done that only it can undo; or NULL. */
+static const char *held_there(const struct site_summary *summary)
+{
+    if (!site_summary_is_heard(summary))
+        return NULL;
+    return summary->rep.peer_rest == SITE_PAUSED  ? "the other site has paused the line"
+           : summary->rep.peer_rest == SITE_ALONE ? "the other site has failed over"
+                                                  : NULL;
+}
+
+static may_yield int resume_nothing(struct file_job *job)
+{
+    const struct site_summary summary = ask_summary(job);
+    const char *why = held_there(&summary);
+    if (why)
+        return report_error(EX_USAGE, &(struct report){.what = "cannot resume from this site",
+                                                       .why = why,
+                                                       .effect = "all is as it was",
+                                                       .fix = "run claudefs site resume there"});
+    printf("nothing to resume: this site has neither paused nor failed over (%s)\n",
+           site_line_text(&summary));
+    if (!site_summary_is_heard(&summary))
+        printf("if the other site has: claudefs site resume, there. See claudefs site status\n");
+    return EX_OK;
+}
+
 static may_yield int act_resume(struct file_job *job)
 {
     const bool was_alone = settings_of(job).state == MAP_SITE_ALONE;
+    if (settings_of(job).state == MAP_SITE_PAIRED && !settings_of(job).paused)
+        return resume_nothing(job);
     int result = settings_of(job).paused ? set_paused(job, false) : 0;
     if (result == 0)
         result = site_set_state(client_map(job->client), MAP_SITE_PAIRED, order_deadline_ns());
@@ -323,6 +418,9 @@ static may_yield int act_resume(struct file_job *job)
         return refuse("cannot resume", NULL, NULL, result);
     printf("resumed%s\n",
            was_alone ? ": the sites merge what each has changed since the failover" : "");
+    const struct site_summary summary = ask_summary(job);
+    if (held_there(&summary))
+        printf("warning: %s, too. Run claudefs site resume there\n", held_there(&summary));
     return EX_OK;
 }
 
@@ -333,6 +431,19 @@ int command_site_resume(const struct command_line *line)
 
 static may_yield int act_failover(struct file_job *job)
 {
+    const bool asks =
+        settings_of(job).state == MAP_SITE_PAIRED && !command_flag(job->line, "force");
+    const struct site_summary summary = asks ? ask_summary(job) : (struct site_summary){0};
+    if (site_summary_is_heard(&summary))
+        return report_error(
+            EX_USAGE,
+            &(struct report){
+                .what = "the other site still answers",
+                .why =
+                    "after a failover nothing travels, and both sites would change one-way volumes",
+                .effect = "all is as it was",
+                .fix = "to turn a volume round: claudefs volume set PATH --send out. "
+                       "To fail over all the same, add --force"});
     int result = site_set_state(client_map(job->client), MAP_SITE_ALONE, order_deadline_ns());
     if (result < 0)
         return refuse("cannot fail over", NULL, NULL, result);
@@ -355,11 +466,17 @@ static may_yield int act_forget(struct file_job *job)
             EX_USAGE, &(struct report){.what = "the other site still counts",
                                        .why = "a site that is forgotten can only join again empty",
                                        .effect = "all is as it was",
-                                       .fix = "run claudefs site failover first, or add --force"});
+                                       .fix = "if it is gone, run claudefs site failover first. To "
+                                              "part two sites that live, add --force, on both"});
+    const char *received = received_volumes(job);
     int result = site_set_state(client_map(job->client), MAP_SITE_NONE, order_deadline_ns());
     if (result < 0)
         return refuse("cannot forget the other site", NULL, NULL, result);
     printf("forgotten: this cluster has no other site, and keeps all its files\n");
+    if (received[0])
+        printf(
+            "These volumes were received. They are send=out now, for a site that joins later:\n%s",
+            received);
     return EX_OK;
 }
 

@@ -54,6 +54,12 @@ struct site_way site_way_of(const struct site_summary *summary, const struct sit
     return way;
 }
 
+bool site_summary_is_heard(const struct site_summary *summary)
+{
+    return summary->settings.state != MAP_SITE_NONE && summary->rep.line_error == 0 &&
+           summary->rep.silent_ns != UINT64_MAX;
+}
+
 static void judge_line(struct site_summary *summary, enum wire_site_rest rest, int result)
 {
     static const enum site_line of_rest[SITE_RESTS] = {
@@ -66,7 +72,7 @@ static void judge_line(struct site_summary *summary, enum wire_site_rest rest, i
         summary->line = of_rest[rest];
     } else if (result < 0) {
         summary->line = SITE_LINE_UNKNOWN;
-    } else if (rep->line_error != 0 || rep->silent_ns == UINT64_MAX) {
+    } else if (!site_summary_is_heard(summary)) {
         summary->line = SITE_LINE_DOWN;
     } else {
         summary->line = of_rest[rep->peer_rest];
@@ -85,6 +91,7 @@ void site_summary_ask(struct client *client, uint64_t deadline_ns, struct site_s
     if (map_view_has_site(view)) {
         int result = site_ask_state(client, deadline_ns, ret_state);
         summary.wall_ns = env_wall_ns();
+        summary.silent = result < 0;
         summary.rep = ret_state->line;
         summary.conflicts = ret_state->conflicts;
         summary.out = way_of(&ret_state->out, 0, summary.wall_ns);

@@ -30,7 +30,8 @@ struct site_way {
 /* It has no pointers. All zero: there is no other site. */
 struct site_summary {
     enum site_line line;
-    bool there; /* the other site is the reason for that state */
+    bool there;  /* the other site is the reason for that state */
+    bool silent; /* this site's own servers did not answer, whatever `line` says */
     struct site_way out;
     struct site_way in;
     uint64_t conflicts;
@@ -47,6 +48,8 @@ may_yield void site_summary_ask(struct client *client, uint64_t deadline_ns,
 struct site_way site_way_of(const struct site_summary *summary, const struct site_way *whole,
                             const struct site_lag *lag, uint64_t root);
 
+/* Has the other site answered just now? */
+bool site_summary_is_heard(const struct site_summary *summary);
 /* "line up", "paused by the other site". */
 const char *site_line_text(const struct site_summary *summary);
 /* "0 B", "1.5 MiB, 3.0 s", "unknown". */

@@ -17,8 +17,15 @@
 {"site status", "", "Show the line to the other site, and what waits to travel",
  "For each volume and way: the bytes that wait, and for how long the oldest change has waited.\n"
  "A + means at least. In JSON, lag_bytes is 0 only if both ways were just counted and\n"
- "nothing waits; it is null if that cannot be told. The exit code is 1 if there is a problem.",
- "claudefs site status", status_options, 0, 0, command_site_status},
+ "nothing waits; it is null if that cannot be told. The exit code is 1 if there is a problem.\n"
+ "\n"
+ "--unsent lists the paths that the other site may lack, as \"changed\" or \"removed\". Use it on\n"
+ "a site that was replaced or forgotten, before claudefs site forget ends that list.",
+ "claudefs site status",
+ (const struct command_option[]){
+     {"unsent", 0, NULL, "list what has not been sent, instead; for an admin's key"},
+     {"json", 0, NULL, "for programs"}, SESSION_OPTIONS, OPTIONS_END},
+ 0, 0, command_site_status},
 {"site set", "", "Change how this site speaks to the other one, or show it",
  "Each site has settings of its own. They can be set before the sites are joined.\n"
  "\n"
@@ -28,11 +35,11 @@
  "30 s at most. If too many calls wait, further ones are dropped, and the server's log says so.",
  "claudefs site set --rate 10M --schedule 22:00-06:00",
  (const struct command_option[]){
-     {"rate", 0, "SIZE|none", "at most so many bytes a second, each way"},
+     {"rate", 0, "SIZE|none", "at most so many bytes a second, each way; from 16K"},
      {"schedule", 0, "HH:MM-HH:MM", "changes travel only between these times, in UTC; or always"},
      {"idmap", 0, "[u:|g:]THERE:HERE:COUNT,...",
       "users and groups, or one of both, that have other numbers on the other site; or none. "
-      "Set it on one site only"},
+      "Numbers that a range displaces get those that it leaves free. Set it on one site only"},
      {"on-conflict", 0, "FILE|none", "the absolute path of a program to run for each conflict"},
      {"addresses", 0, "ADDR,...", "on the site that has joined: where the other one is reached"},
      SESSION_OPTIONS, OPTIONS_END},
@@ -48,8 +55,11 @@
  "Volumes that only the other site could change become writable, and locks are not refused any\n"
  "more. Other volumes need no failover: each site works alone at any time. What had not arrived\n"
  "is missing. Changes are still noted, so claudefs site resume is a way back. claudefs site\n"
- "invite fills a new site instead.",
- "claudefs site failover", session_options, 0, 0, command_site_failover},
+ "invite fills a new site instead; volumes that were received are sent to that one.",
+ "claudefs site failover",
+ (const struct command_option[]){
+     {"force", 0, NULL, "also if the other site answers"}, SESSION_OPTIONS, OPTIONS_END},
+ 0, 0, command_site_failover},
 {"site forget", "", "End the bond with the other site for good",
  "This cluster keeps its files, and notes no more changes. The two cannot be joined again unless\n"
  "one of them is empty. Run it on both sites if both live on.",
@@ -66,7 +76,7 @@
 {"conflict restore", "ID", "Put the loser of a conflict back",
  "Winner and loser change places, so nothing is lost, and a second restore undoes the first.\n"
  "Other hard links of the winner stay with it. If attributes have lost, these are swapped. The\n"
- "conflict stays until it is dropped.",
+ "conflict stays until it is dropped, and its age counts from the restore.",
  "claudefs conflict restore 0a1b2c3d4e5f --to /home/anna/thesis.other",
  (const struct command_option[]){
      {"to", 0, "PATH", "move the loser to this free path in its volume; the winner stays"},
@@ -76,7 +86,7 @@
  "claudefs conflict drop --older-than 30d",
  (const struct command_option[]){
      {"all", 0, NULL, "all that there are"},
-     {"older-than", 0, "TIME", "those whose lost change is older than that: 12h, 30d"},
+     {"older-than", 0, "TIME", "those that were reported, or last restored, so long ago: 12h, 30d"},
      {"json", 0, NULL, "for programs"}, SESSION_OPTIONS, OPTIONS_END},
  0, -1, command_conflict_drop},
     /* clang-format on */

@@ -166,6 +166,12 @@ static int compare(const void *one, const void *other)
     return strcmp(a->label, b->label);
 }
 
+bool stats_is_waiting(const char *operation)
+{
+    return operation && (strcmp(operation, rpc_row(RPC_FEED_WAIT)->name) == 0 ||
+                         strcmp(operation, rpc_row(RPC_SITE_WAIT)->name) == 0);
+}
+
 /* seconds: over which they were counted; 0: since the start. */
 static void print_operations(struct figures *figures, enum metric errors, double seconds)
 {
@@ -173,7 +179,8 @@ static void print_operations(struct figures *figures, enum metric errors, double
            seconds > 0 ? "A SECOND" : "", "ERRORS", "MEAN", "MEDIAN", "99 %");
     for (uint32_t i = 0; i < figures->count; i++) {
         const struct metric_sample *sample = &figures->rows[i];
-        if (metric_row(sample->metric)->type != METRIC_HISTOGRAM || sample->value == 0)
+        if (metric_row(sample->metric)->type != METRIC_HISTOGRAM || sample->value == 0 ||
+            stats_is_waiting(sample->label))
             continue;
         const struct metric_sample *failed = find(figures, errors, sample->label);
         printf("%-16s %10" PRIu64 " %9s %8" PRIu64 " %10s %10s %10s\n", sample->label,

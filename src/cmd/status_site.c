@@ -66,9 +66,13 @@ void status_site_judge(struct status_view *view)
 {
     const struct site_summary *site = &view->site;
     const char *where = site->there ? ", there" : "";
-    if (site->line == SITE_LINE_DOWN)
+    if (site->line == SITE_LINE_DOWN && site->rep.line_error == -EKEYREJECTED)
+        status_add_reason(
+            view, STATUS_WARN, "site-refused",
+            "the other site refuses this one's key: it has replaced or forgotten this site");
+    else if (site->line == SITE_LINE_DOWN)
         status_add_reason(view, STATUS_WARN, "site-down", down_text(&site->rep));
-    if (site->line == SITE_LINE_UNKNOWN)
+    if (site->line == SITE_LINE_UNKNOWN || site->silent)
         status_add_reason(view, STATUS_WARN, "site-unknown",
                           "servers did not say in time what the other site lacks");
     if (site->line == SITE_LINE_PAUSED)
@@ -78,10 +82,10 @@ void status_site_judge(struct status_view *view)
                                       where));
     if (site->line == SITE_LINE_ALONE)
         status_add_reason(view, STATUS_WARN, "site-alone",
-                          site->there
-                              ? "the other site has failed over: claudefs site resume, there"
-                              : "this site has failed over: claudefs site resume, invite "
-                                "or forget");
+                          site->there ? "the other site has failed over, and goes on without this "
+                                        "one: claudefs site resume, there"
+                                      : "this site has failed over: claudefs site resume, invite "
+                                        "or forget");
     if (site->rep.stuck_ino != 0)
         status_add_reason(view, STATUS_WARN, "site-stuck",
                           report_text("a change of inode %llu cannot be taken from the other "
@@ -143,6 +147,7 @@ static may_yield void show_volume(struct showing *showing, uint64_t root, const 
     const struct site_way in = site_way_of(site, &site->in, &showing->state.in, root);
     char path[PATH_ROOM];
     const bool has_path =
+        (!site->silent || root == CFS_ROOT_INO) && /* each would wait a minute */
         client_path(showing->job->client, &showing->job->cred, root, path, sizeof path) == 0;
     if (showing->volumes)
         json_array_append_new(showing->volumes,
@@ -151,7 +156,10 @@ static may_yield void show_volume(struct showing *showing, uint64_t root, const 
                                         "out", site_way_json(&out), "in", site_way_json(&in)));
     else
         printf("%-4s  %-20s  %-20s  %s\n", send ? send : "-", site_way_text(&out),
-               site_way_text(&in), has_path ? report_safe(path) : "(no path here)");
+               site_way_text(&in),
+               has_path       ? report_safe(path)
+               : site->silent ? "(not known)"
+                              : "(no path here)");
 }
 
 static may_yield void show_volumes(struct showing *showing)
@@ -178,6 +186,14 @@ static const char *fix_of(const char *code)
     return explain_find(code, &known) ? known.fix : "";
 }
 
+/* For how long a site may still join; 0: none may. */
+static uint64_t invited_ms(const struct map_site_settings *settings)
+{
+    const uint64_t now_ns = env_wall_ns();
+    const bool is_open = settings->state != MAP_SITE_PAIRED && now_ns < settings->invited_ns;
+    return is_open ? (settings->invited_ns - now_ns) / NS_PER_MS : 0;
+}
+
 static may_yield void show_json(struct showing *showing, const struct status_view *view)
 {
     json_t *root = site_summary_json(showing->site), *problems = json_array();
@@ -191,6 +207,9 @@ static may_yield void show_json(struct showing *showing, const struct status_vie
                                                   view->reasons[i], "fix", fix_of(view->codes[i])));
     json_object_set_new(root, "volumes", showing->volumes);
     json_object_set_new(root, "problems", problems);
+    const uint64_t open_ms = invited_ms(&showing->site->settings);
+    json_object_set_new(root, "invitation_s",
+                        open_ms ? json_integer((json_int_t)(open_ms / 1000)) : json_null());
     json_object_set_new(root, "settings", site_settings_json(&showing->site->settings));
     report_json(root);
 }
@@ -200,8 +219,13 @@ static may_yield void show_text(struct showing *showing, const struct status_vie
     const struct site_summary *site = showing->site;
     const struct wire_site_state_rep *rep = &site->rep;
     char peer[37];
+    const uint64_t open_ms = invited_ms(&site->settings);
+    if (open_ms != 0)
+        printf("an invitation is open for %s more: no site has joined by it yet\n",
+               report_duration(open_ms));
     if (site->line == SITE_LINE_NONE) {
-        printf("this cluster has no other site (claudefs site invite makes one)\n");
+        printf("this cluster has no other site%s\n",
+               open_ms ? "" : " (claudefs site invite makes one)");
         return;
     }
     uuid_print(&site->settings.peer, peer);
@@ -214,7 +238,8 @@ static may_yield void show_text(struct showing *showing, const struct status_vie
                report_bytes(rep->received_bytes));
     printf("  to send      %s\n  to receive   %s\n", site_way_text(&site->out),
            site_way_text(&site->in));
-    printf("  conflicts    %llu\n", (unsigned long long)site->conflicts);
+    printf("  conflicts    %s\n",
+           site->silent ? "unknown" : report_text("%llu", (unsigned long long)site->conflicts));
     site_settings_print(&site->settings);
     printf("SEND  TO SEND               TO RECEIVE            VOLUME\n");
     show_volumes(showing);
@@ -236,7 +261,46 @@ static may_yield int act_status(struct file_job *job)
     return health;
 }
 
+/* ---- claudefs site status --unsent ----------------------------------------------------------- */
+
+/* context: a JSON list, or NULL for text. */
+static void show_unsent(void *context, const struct site_unsent *unsent)
+{
+    const char *word = unsent->is_removed ? "removed" : "changed";
+    if (context)
+        json_array_append_new(context, json_pack("{s:s, s:o, s:I}", "state", word, "path",
+                                                 report_json_text(unsent->path), "inode",
+                                                 (json_int_t)unsent->ino));
+    else if (unsent->path)
+        printf("%s  %s\n", word, report_safe(unsent->path));
+    else
+        printf("inode    %llu (find -inum finds it)\n", (unsigned long long)unsent->ino);
+}
+
+static may_yield int act_unsent(struct file_job *job)
+{
+    const struct map_view *view = map_client_view(client_map(job->client));
+    const char *why =
+        !map_view_has_site(view) ? "this cluster has no other site"
+        : map_view_is_unseeded(view)
+            ? "this site has not listed all its files yet: the other one may lack any of them"
+            : NULL;
+    json_t *list = command_flag(job->line, "json") ? json_array() : NULL;
+    const int result = why ? -EAGAIN : site_list_unsent(job->client, show_unsent, list);
+    if (result == 0 && list)
+        report_json(json_pack("{s:O}", "unsent", list));
+    json_decref(list);
+    if (result == 0)
+        return EX_OK;
+    why = why ? why : result == -EPERM ? "your key is not an admin's" : error_text(result);
+    return report_error(
+        report_exit_code(result),
+        &(struct report){.what = "cannot list what has not been sent",
+                         .why = why,
+                         .fix = result == -EPERM ? NULL : "see claudefs site status"});
+}
+
 int command_site_status(const struct command_line *line)
 {
-    return file_job_run(line, act_status);
+    return file_job_run(line, command_flag(line, "unsent") ? act_unsent : act_status);
 }

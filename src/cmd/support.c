@@ -13,6 +13,7 @@
  * B3. A log is a regular file, and is not reached by a link. A server without root's rights may own
  *     its directory, and must not make root pack another file.
  * B4. The archive is a new file with mode 0600. It is removed if it cannot be completed.
+ * B5. If --dir or --cluster names a cluster, the mounts of other clusters stay out.
  *
  * Limits. It has the logs of this machine only. Logs and status name files, users and addresses. */
 #include "cmd/support.h"
@@ -35,10 +36,12 @@
 
 #include "base/errors.h"
 #include "base/mem.h"
+#include "client/client.h"
 #include "cmd/machine.h"
 #include "cmd/mount_show.h"
 #include "cmd/redact.h"
 #include "cmd/report.h"
+#include "cmd/session.h"
 #include "format/disk_store.h"
 #include "format/wire_header.h"
 
@@ -46,12 +49,15 @@
 #define TOP  "claudefs-support/"
 
 enum { MEMBER_BYTES_MAX = 4 << 20, TIMEOUT_MS = 60000, STEP_MS = 20, WORDS_MAX = 5 };
+#define ASK_NS (3 * NS_PER_S)
 
 struct bundle {
     FILE *archive; /* errors stick to it */
     uint32_t member_count;
     const char *notes; /* what is missing or cut, and why */
     struct machine machine;
+    char cluster[37]; /* the id of the one that was named; "": none was, or it does not answer */
+    bool is_named;
     char text[MEMBER_BYTES_MAX];
 };
 
@@ -162,8 +168,55 @@ static void add_server(struct bundle *bundle, const struct machine_server *serve
                 NULL);
 }
 
-/* The log of a mount is the standard error of its process. */
-static void add_mount(struct bundle *bundle, uint32_t number, const char *place)
+static may_yield int ask_cluster(void *context)
+{
+    struct bundle *bundle = context;
+    struct session_seeds seeds;
+    struct client *client;
+    const char *why;
+    int result = session_parse_seeds(bundle->machine.addresses, &seeds, &why);
+    if (result == 0)
+        result = session_client(&seeds, "claudefs", ASK_NS, &(struct client_options){.brief = true},
+                                &client);
+    if (result == 0)
+        uuid_print(&map_client_view(client_map(client))->header->cluster, bundle->cluster);
+    return result;
+}
+
+static void name_cluster(struct bundle *bundle, const struct command_line *line)
+{
+    const struct machine *machine = &bundle->machine;
+    bundle->is_named = command_value(line, "dir") || command_value(line, "cluster");
+    if (machine->demo.node_count > 0 && !command_value(line, "cluster"))
+        uuid_print(&machine->demo.cluster, bundle->cluster);
+    else if (bundle->is_named && machine->mount_count > 0 &&
+             session_run("support", ask_cluster, bundle) < 0)
+        note(bundle, "mounts",
+             "the cluster does not answer, so its mounts are told by their addresses");
+}
+
+/* Has a list of HOST:PORT one that the other one has, too? */
+static bool share_address(const char *one, const char *other)
+{
+    const char *all = report_text(",%s,", other);
+    for (size_t bytes; *one; one += bytes + (one[bytes] == ',')) {
+        bytes = strcspn(one, ",");
+        if (strstr(all, report_text(",%.*s,", (int)bytes, one)))
+            return true;
+    }
+    return false;
+}
+
+/* B5 */
+static bool is_foreign(const struct bundle *bundle, const struct mount_told *told)
+{
+    return bundle->is_named &&
+           (bundle->cluster[0] ? strcmp(bundle->cluster, told->cluster) != 0
+                               : !share_address(bundle->machine.addresses, told->addresses));
+}
+
+/* The log of a mount is the standard error of its process. Returns whether the number is used. */
+static bool add_mount(struct bundle *bundle, uint32_t number, const char *place)
 {
     const char *name = report_text("mount%u", number);
     char log[PATH_MAX] = "";
@@ -172,12 +225,15 @@ static void add_mount(struct bundle *bundle, uint32_t number, const char *place)
     const int result = mount_hear(place, &told);
     if (result < 0) {
         note(bundle, name, report_text("%s: %s", place, error_text(result)));
-        return;
+        return true;
     }
+    if (is_foreign(bundle, &told))
+        return false;
     add_text(bundle, report_text("%s/settings.txt", name), told.text);
     if (stat(report_text("/proc/%d", told.pid), &process) == 0 &&
         readlink(report_text("/proc/%d/fd/2", told.pid), log, sizeof log - 1) > 0)
         add_log(bundle, report_text("%s/log", name), log, &process.st_uid);
+    return true;
 }
 
 static void add_versions(struct bundle *bundle)
@@ -298,8 +354,9 @@ static void fill(struct bundle *bundle, const struct command_line *line)
     add_versions(bundle);
     for (uint32_t i = 0; i < machine->server_count; i++)
         add_server(bundle, &machine->servers[i]);
-    for (uint32_t i = 0; i < machine->mount_count; i++)
-        add_mount(bundle, i + 1, machine->mounts[i]);
+    name_cluster(bundle, line);
+    for (uint32_t i = 0, number = 1; i < machine->mount_count; i++)
+        number += add_mount(bundle, number, machine->mounts[i]);
     if (machine->demo.node_count > 0) /* also if its mount is dead */
         add_log(bundle, "demo-mount.log", demo_path(&machine->demo, "mount.log"), NULL);
     for (size_t i = 0; i < ARRAY_COUNT(sources); i++)

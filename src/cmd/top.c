@@ -49,8 +49,11 @@ static void take(struct round *round, const struct status_question *question)
     }
     const size_t count = MIN(tail.bytes / sizeof *round->rows, (size_t)TOP_ROWS_MAX);
     round->rows = mem_realloc(round->rows, (round->count + count) * sizeof *round->rows);
-    memcpy(round->rows + round->count, tail.data, count * sizeof *round->rows);
-    round->count += count;
+    for (size_t i = 0; i < count; i++) {
+        struct wire_top_row *row = &round->rows[round->count];
+        memcpy(row, (const uint8_t *)tail.data + i * sizeof *row, sizeof *row);
+        round->count += !stats_is_waiting(rpc_row(row->type)->name);
+    }
     round->uncounted += reply.uncounted;
 }
 

@@ -190,6 +190,14 @@ static may_yield int set_one(struct file_job *job, uint64_t ino, const char *tex
                              .why = "the root is always sent",
                              .effect = "it is as it was",
                              .fix = "set it for volumes inside it; or: claudefs site pause"});
+    if (setting->which == MAP_VOLUME_SEND && setting->value != MAP_SEND_OFF &&
+        setting->value != MAP_SEND_INHERIT && volume->origin_snapshot != 0)
+        return report_error(EX_USAGE,
+                            &(struct report){.what = report_text("cannot set %s", text),
+                                             .where = file_shown(job, path),
+                                             .why = "a clone is never sent",
+                                             .effect = "it is as it was",
+                                             .fix = "copy its files into a volume that is sent"});
     const uint64_t deadline_ns = env_now_ns() + ORDER_TIMEOUT_NS;
     int result =
         setting->which == MAP_VOLUME_SEND || setting->which == MAP_VOLUME_LOCKS

@@ -29,6 +29,7 @@ def two_ways(demo, mnt):
     demo.claudefs("snapshot", "create", "/home", "one")
     began = time.monotonic()
     demo.claudefs("snapshot", "clone", "/home", "one", "/test")
+    demo.claudefs("volume", "set", "/test", "--send", "both", ok=(64,))  # a clone is never sent
     took = time.monotonic() - began
     with demo.second_mount() as other:
         check(digest(f"{other}/test") == before, "a clone is what the snapshot is")

@@ -3,17 +3,22 @@
 
 The simulator tests the rules of merging. This tests the commands, the real line, and what programs see.
 """
+import concurrent.futures
 import errno
 import fcntl
 import os
+import re
+import subprocess
+import tarfile
 import time
 
 import cluster
 import web
-from cluster import as_user, check, note, say, wait_for
+from cluster import CLAUDEFS, as_user, check, note, run, say, wait_for
 from two_sites import Site, at_once, compare, fill, settle
 
 FILES = 150  # each way
+LANES = 8
 ODD = "odd\x1b[2J\n$(name)"
 UNEQUAL = ("own", "mapped")
 
@@ -47,7 +52,17 @@ def test_settings(a):
     a.claudefs("site", "set", "--rate", "10M", "--schedule", "22:00-06:30")
     settings = a.json("site", "status")["settings"]
     check((settings["rate_bytes_per_s"], settings["schedule"]) == (10 << 20, "22:00-06:30"), f"{settings}")
-    a.claudefs("site", "set", "--rate", "none", "--schedule", "always")
+    for hook, warns in (("/no/such", True), ("/etc/passwd", True), ("/etc", True), ("/bin/true", False)):
+        check(("cannot run" in a.claudefs("site", "set", "--on-conflict", hook)) == warns, f"the warning for {hook}")
+    check("user 5000 of the other site is root" in a.claudefs("site", "set", "--idmap", "0:5000:1"), "root moves")
+    a.claudefs("site", "set", "--rate", "none", "--schedule", "always", "--on-conflict", "none", "--idmap", "none")
+    a.refuses("on no mount", "info", "/etc/passwd")
+    check("send=in" in run(CLAUDEFS, "explain", "EROFS"), "explain names one-way volumes")
+    path = os.path.join(a.scratch, "bundle.tar")
+    a.claudefs("support", "bundle", path)
+    with tarfile.open(path) as archive:
+        mounts = [archive.extractfile(name).read() for name in archive.getnames() if re.search(r"mount\d+/set", name)]
+    check(len(mounts) == 1 and a.mnt.encode() in mounts[0], f"a bundle has its own cluster's mounts only: {mounts}")
 
 
 def test_join(a, b, stranger):
@@ -56,6 +71,8 @@ def test_join(a, b, stranger):
     b.claudefs("site", "set", "--idmap", "u:1000:5000:10,g:100:600:1")
     token, relay = a.invite()
     there = "@" + ",".join(relay.addresses)
+    check("an invitation is open" in a.claudefs("site", "status"), "status tells of an invitation")
+    stranger.refuses("is it running?", "site", "join", token + "@127.0.0.1:9")
     prefix, its_cluster, secret, authority = token.split(".")
     stranger.refuses("not TOKEN@ADDR", "site", "join", token)
     stranger.refuses("token is wrong", "site", "join", f"{prefix}.{its_cluster}.{secret[::-1]}.{authority}{there}")
@@ -68,7 +85,8 @@ def test_join(a, b, stranger):
     b.join(token, relay)
     stranger.refuses("another site has joined", "site", "join", token + there)
     a.refuses("has one already", "site", "invite")
-    a.refuses("only the site that has joined", "site", "set", "--addresses", "127.0.0.1:1")
+    a.refuses("name them on the other one", "site", "set", "--addresses", "127.0.0.1:1")
+    check(a.json("site", "status")["invitation_s"] is None, "an invitation that was used is not open")
     settle(a, b)
     compare(a, b)
     for site in (a, b):
@@ -80,7 +98,7 @@ def test_join(a, b, stranger):
 def test_second_user(a):
     key = os.path.join(a.scratch, "user.key")
     a.claudefs("key", "add", "user", key, "--squash", "root")
-    for argv in (("pause",), ("failover",), ("set", "--on-conflict", "/bin/true")):
+    for argv in (("pause",), ("failover", "--force"), ("status", "--unsent"), ("set", "--on-conflict", "/bin/true")):
         a.refuses("not an admin's", "site", *argv, CLAUDEFS_KEY=key)
     return key
 
@@ -132,14 +150,16 @@ def make_conflicts(a, b):
     os.mkdir(a.path("home"))
     os.mkdir(a.path("one-way/.conflicts"))  # anybody's
     os.chown(a.path("one-way/.conflicts"), 1234, 1234)
-    for name in ("home/text", "attrs"):
+    for name in ("home/text", "attrs", "moves"):
         a.write(name, b"old")
     settle(a)
     a.claudefs("site", "pause")
     wait_for(lambda: codes(b) == ["site-paused"], 30, "the other site to hear of the pause")
+    b.refuses("resume there", "site", "resume")
     for site, mode in ((a, 0o600), (b, 0o664)):
         site.write("home/text", b"by " + site.name.encode())
         site.write("no-locks/" + ODD, site.name.encode())
+        os.rename(site.path("moves"), site.path("home/moved-" + site.name))
         os.chmod(site.path("attrs"), mode)
         os.setxattr(site.path("attrs"), "user." + site.name, b"1")
         os.utime(site.path("attrs"), ns=(mode, mode))
@@ -155,13 +175,17 @@ def test_conflicts(a, b, user_key):
     calls = make_conflicts(a, b)
     found = conflicts(a)
     check(set(found) == {("write", "/home/text"), ("create", "/no-locks/" + ODD), ("rights", "/attrs"),
-                         ("xattrs", "/attrs"), ("times", "/attrs")}, f"the conflicts: {list(found)}")
+                         ("xattrs", "/attrs"), ("times", "/attrs"), ("rename", "/home/moved-a")},
+          f"the conflicts: {list(found)}")
     check(conflicts(b) == found, "both sites have the same reports")
     text, odd = found["write", "/home/text"], found["create", "/no-locks/" + ODD]
     check(a.read("home/text") == b"by b" and b.read(text["kept_path"][1:]) == b"by a", "the loser is kept")
     shown = a.claudefs("conflict", "ls") + a.claudefs("conflict", "show", odd["id"])
     check("odd\\x1b[2J\\x0a$(name)" in shown and "\x1b" not in shown, f"control characters are escaped: {shown!r}")
     check(a.json("conflict", "show", text["id"])["loser"]["bytes"] == 4, "show describes the loser")
+    check([site.json("conflict", "show", text["id"])["won"] for site in (a, b)] == ["there", "here"], "and who won")
+    check("now at  /home/moved-b" in b.claudefs("conflict", "show", found["rename", "/home/moved-a"]["id"]),
+          "and where a file is that both have moved")
     web.eventually(lambda: check("site-conflicts" in a.status()["codes"], "status warns of conflicts"))
 
     wait_for(lambda: set(os.listdir(calls)) == {its["id"] for its in found.values()}, 30, "a call for each conflict")
@@ -186,17 +210,34 @@ def test_conflicts(a, b, user_key):
     check(as_user(1234, [], lambda: {"error": error_of(lambda: os.open(".conflicts", os.O_RDONLY, dir_fd=top))})() ==
           {"error": errno.EACCES}, "another user does not see losers")
     os.close(top)
+    report = text["kept_path"][1:].removesuffix("/home/text") + ".txt"
+    os.utime(b.path(report), (1000, 1000))  # the restore makes it young again
     test_restore(a, b, found)
 
-    report = text["kept_path"][1:].removesuffix("/home/text") + ".txt"
     forged = os.path.dirname(report) + "/000000000001.txt"
     a.write(forged, a.read(report))
     a.refuses("no such conflict", "conflict", "show", "000000000001")
     os.unlink(a.path(forged))
     a.refuses("which conflicts", "conflict", "drop")
     check(a.json("conflict", "drop", "--older-than", "1h")["dropped"] == [], "new conflicts are not old")
+    os.utime(a.path(odd["kept_path"][1:].removesuffix("/" + ODD) + ".txt"), (1000, 1000))
+    check(a.json("conflict", "drop", "--older-than", "1h")["dropped"] == [odd["id"]], "an old one is")
+
+    a.claudefs("site", "pause")
     check(a.json("conflict", "drop", text["id"])["dropped"] == [text["id"]], "one is dropped")
-    check(len(a.json("conflict", "drop", "--all")["dropped"]) == len(found) - 1, "the others are dropped")
+    b.claudefs("conflict", "restore", text["id"])
+    a.claudefs("site", "resume")
+    settle(a, b)
+    check(("write", "/home/text") in conflicts(a) and a.read(text["kept_path"][1:]) == b"by a",
+          "a restore outlives a drop on the other site, with its report")
+
+    a.claudefs("volume", "set", "/", "--send", "out")
+    settle(a)
+    for verb in ("drop", "restore"):
+        b.refuses("run this on the other site", "conflict", verb, text["id"])
+    a.claudefs("volume", "set", "/", "--send", "both")
+    left = conflicts(a)
+    check(len(a.json("conflict", "drop", "--all")["dropped"]) >= len(left) >= len(found) - 1, "all are dropped")
     settle(a)
     check(os.listdir(b.path(".conflicts")) == [], "they are gone on the other site, too")
     wait_for(lambda: codes(b) == [], 30, "the warning to end")
@@ -210,9 +251,12 @@ def test_restore(a, b, found):
     check(b.read("elsewhere/text") == b"by b", "restore follows no symbolic link")
     os.unlink(b.path("home"))
     os.rename(b.path("elsewhere"), b.path("home"))
-    b.claudefs("conflict", "restore", text["id"])
+    b.write("home/text", b"today")
+    check("changed after the conflict" in b.claudefs("conflict", "restore", text["id"]), "restore warns of newer work")
     b.refuses("cannot restore", "conflict", "restore", odd["id"], "--to", "/no-locks/file")
     b.claudefs("conflict", "restore", odd["id"], "--to", b.path("no-locks/other"))
+    shown = b.claudefs("conflict", "show", odd["id"])
+    check("it was restored" in shown and "swap" not in shown, f"there is nothing left to swap: {shown}")
 
     def attributes(site):
         status = os.stat(site.path("attrs"))
@@ -224,7 +268,7 @@ def test_restore(a, b, found):
         check(attributes(b) == after, f"after a restore of {kind}: {attributes(b)}")
     settle(b)
     check(attributes(a) == attributes(b), "restored attributes travel")
-    check((a.read("home/text"), a.read(text["kept_path"][1:])) == (b"by a", b"by b"), "restore keeps the winner")
+    check((a.read("home/text"), a.read(text["kept_path"][1:])) == (b"by a", b"today"), "restore keeps the winner")
     check((a.read("no-locks/other"), a.read("no-locks/" + ODD)) == (b"a", b"b"), "--to leaves the winner alone")
 
 
@@ -241,8 +285,39 @@ def test_cut(a, b, relay):
     note(f"{compare(a, b, UNEQUAL)} entries are equal after a cut")
 
 
+def mptcp_handshakes():
+    """That callers in this network namespace have completed. None: the kernel has no MPTCP, or it is off."""
+    try:
+        with open("/proc/sys/net/mptcp/enabled", encoding="ascii") as file:
+            if file.read().strip() != "1":
+                return None
+    except FileNotFoundError:
+        return None
+    with open("/proc/net/netstat", encoding="ascii") as file:
+        names, values = (line.split() for line in file if line.startswith("MPTcpExt:"))
+    count = dict(zip(names, values)).get("MPCapableSYNACKRX")
+    return count and int(count)
+
+
+def check_without_majority(site):
+    """Both commands end, and say what they do not know."""
+    def ask(*argv):
+        return subprocess.run([CLAUDEFS, *argv, "--dir", site.dir], env=site.env, capture_output=True, text=True,
+                              timeout=50, check=False)
+
+    both = at_once(lambda: ask("site", "status"), lambda: ask("status"))
+    for done, words in zip(both, ("did not say in time", "a majority is needed")):
+        check(words in done.stdout and "client-timeout" not in done.stderr, f"{done}")
+
+
 def test_failover(a, b, c):
-    b.claudefs("site", "failover")
+    check("nothing to resume" in b.claudefs("site", "resume"), "resume says what it has not done")
+    shown = a.claudefs("stats")
+    check("site_turn" in shown and "_wait " not in shown, f"requests that wait on purpose are not slow ones: {shown}")
+    b.refuses("still answers", "site", "failover")
+    b.claudefs("site", "failover", "--force")
+    wait_for(lambda: codes(a) == ["site-alone"], 30, "the other site to hear of the failover", 0.1)
+    a.refuses("has failed over", "site", "resume")
     b.write("one-way/meanwhile", b"by b")
     check(codes(b) == ["site-alone"], "status warns after a failover")
     b.claudefs("site", "resume")
@@ -250,19 +325,36 @@ def test_failover(a, b, c):
     check(a.read("one-way/meanwhile") == b"by b", "there is a way back")
     check(error_of(lambda: b.write("one-way/new", b"")) == errno.EROFS, "and the volume is one-way again")
 
-    a.destroy()
+    a.kill_all([2, 3])
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        asked = pool.submit(check_without_majority, a)
+        test_new_site(b, c)
+        asked.result()
+
+
+def test_new_site(b, c):
     b.refuses("still counts", "site", "forget")
+    wait_for(lambda: "site-down" in codes(b), 60, "b to miss the lost site", 0.1)
     b.claudefs("site", "failover")
     b.claudefs("site", "set", "--idmap", "none")
     b.write("one-way/file", b"after the failover")
-    c.join(*b.invite())
+    invited, before = b.claudefs("site", "invite"), mptcp_handshakes()
+    check("send=out" in invited and "  /one-way\n" in invited, f"invite names what was received: {invited}")
+    c.claudefs("site", "join", re.search(r"claudefs site join (\S+)", invited).group(1))  # no relay: that speaks TCP
     at_once(lambda: fill(b.path("later-b"), FILES // 3, 4), lambda: fill(c.path("later-c"), FILES // 3, 5))
     settle(b, c)
     note(f"{compare(b, c, ['own'])} entries are equal on a third site")
     check(conflicts(c) == {}, "filling a site makes no conflict")
+    check(before is None or mptcp_handshakes() >= before + LANES, "the line uses MPTCP")
+    b.write("one-way/file", b"the survivor goes on")
+    check(error_of(lambda: c.write("one-way/new", b"")) == errno.EROFS, "the new site receives what the survivor did")
     b.claudefs("site", "forget", "--force")
     check(b.status()["site"] is None, "a site can be forgotten")
-    wait_for(lambda: "site-down" in codes(c), 60, "the forgotten site to be shut out", 0.1)
+    wait_for(lambda: "site-refused" in codes(c), 60, "the forgotten site to be shut out", 0.1)
+    c.write("home/text", b"only here")
+    os.unlink(c.path("attrs"))
+    unsent = sorted(c.claudefs("site", "status", "--unsent").splitlines())
+    check(unsent == ["changed  /home/text", "removed  /attrs"], f"it can tell what it has not sent: {unsent}")
 
 
 def test():
