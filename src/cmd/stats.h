@@ -7,7 +7,7 @@
 
 #include "cmd/command.h"
 
-/* Does this operation wait for news on purpose? Then its time is no load, and no sign of trouble. */
+/* Does this operation wait for news on purpose? Then its time is no sign of trouble. */
 bool stats_is_waiting(const char *operation);
 
 int command_stats(const struct command_line *line);

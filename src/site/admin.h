@@ -17,7 +17,8 @@ struct site_invitation {
     uint8_t print[KEY_PRINT_BYTES]; /* of the cluster's authority */
 };
 /* Let one other cluster join, within SITE_INVITED_NS. After a failover, it takes the place of the
- * site that is gone (X4 of map/site.c). -EEXIST: there is another site; -ENOSPC: there have been too many. */
+ * site that is gone (X4 of map/site.c). -EEXIST: there is another site;
+ * -ENOSPC: there have been too many. */
 may_yield must_check int site_invite(struct map_client *map, uint64_t deadline_ns,
                                      struct site_invitation *ret_invitation);
 /* Make the client's cluster the other site of the one that has invited it, and which is reached at

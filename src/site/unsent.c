@@ -4,7 +4,7 @@
  * The feed has the names that have changed. A file that has kept its name knows only its directory.
  * So all changes are sorted by directory, and each directory is read once.
  *
- * Limits. A mark stays until its receipt has come, so the other site may have some of these changes.
+ * Limits. A mark stays until its receipt has come, so the other site may have some of these.
  * A file has no path if it has lost the first of several names, and the other site knows that. */
 #include <stdio.h>
 #include <stdlib.h>

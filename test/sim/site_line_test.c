@@ -175,7 +175,7 @@ static may_yield bool has_same_bytes(struct pair *pair, uint64_t ino, uint64_t o
     return memcmp(bytes[0], bytes[1], sizeof bytes[0]) == 0;
 }
 
-/* The file is on both sites, so its changes are staged. Memory for that follows them, not the size. */
+/* The file is on both sites, so its changes are staged. That takes little memory. */
 static may_yield void a_file_grows_to_the_limit(struct pair *pair)
 {
     const uint64_t places[] = {META_FILE_SIZE_MAX - 8192, 256 * MIB - 4096, 1ull << 40, 0};
@@ -203,7 +203,7 @@ static may_yield int set_xattr(struct pair *pair, uint64_t ino, const char *name
                            slice_of(value, bytes), 0);
 }
 
-/* The inode is full. One attribute shrinks and another one grows, in either order of their names. */
+/* The inode is full. One attribute shrinks and another one grows, in either order. */
 static may_yield void attributes_trade_room(struct pair *pair)
 {
     static const char *const names[] = {"user.a", "user.z"};
