@@ -36,11 +36,13 @@ struct cfs;
 
 #define CFS_AS_USER 0x1 /* act as uid, gid and groups, and not as the process */
 #define CFS_NOATIME 0x2 /* reads change no time of access */
+#define CFS_NOTIMES 0x4 /* every open has CFS_O_NOTIMES */
+#define CFS_STALE   0x8 /* every open has CFS_O_STALE, and a stat of a path may be as old */
 
 /* Zero means the default. Later releases add fields at the end. */
 struct cfs_options {
     uint32_t size;               /* sizeof(struct cfs_options) */
-    uint32_t flags;              /* CFS_AS_USER, CFS_NOATIME */
+    uint32_t flags;              /* CFS_AS_USER, CFS_NOATIME, CFS_NOTIMES, CFS_STALE */
     const char *key;             /* the file of a key; default: the keys of this user */
     const char *root;            /* the directory of the cluster at which paths begin */
     const char *name;            /* for claudefs status; default: HOST:PROGRAM[PID] */
@@ -54,6 +56,8 @@ struct cfs_options {
      * that of syslog(3). Default: the lines are dropped. */
     void (*log)(void *context, int priority, const char *line);
     void *log_context;
+    uint32_t stale_ms; /* the bound of CFS_STALE and CFS_O_STALE; default: 1 s */
+    uint32_t reserved; /* 0 */
 };
 
 /* cluster: addresses as `claudefs mount` takes them; or, if it begins with "/" or ".", the
@@ -74,7 +78,14 @@ int cfs_umask(struct cfs *fs, uint32_t mask);
 /* A longer read or write is done in parts of this size. It is the most for a request of a ring. */
 #define CFS_IO_MAX (4 << 20)
 
-/* flags: O_* of <fcntl.h>; the upper 32 bits are for later releases. Returns a descriptor. */
+/* Reads change no time. Of the overwrites since another client has looked at the file, only the
+ * first changes its times. */
+#define CFS_O_NOTIMES (UINT64_C(1) << 32)
+/* Reads, cfs_fstat, and the path of an open for reading may miss what other clients have done in
+ * the last stale_ms. */
+#define CFS_O_STALE (UINT64_C(1) << 33)
+
+/* flags: O_* of <fcntl.h>, and CFS_O_*. Returns a descriptor. */
 int cfs_open(struct cfs *fs, const char *path, uint64_t flags, uint32_t mode);
 /* Reports a write that has failed after it returned. The descriptor is gone in any case. */
 int cfs_close(struct cfs *fs, int fd);

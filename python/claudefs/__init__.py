@@ -66,11 +66,11 @@ class RawFile(io.RawIOBase):
 
     _session = None
 
-    def __init__(self, session, path, mode):
+    def __init__(self, session, path, mode, flags=0):
         self.name, self.mode = path, mode + "b"
         self._reads, self._writes = mode[0] == "r" or "+" in mode, mode != "r"
         access = os.O_RDWR if "+" in mode else os.O_RDONLY if self._reads else os.O_WRONLY
-        self._fd = session.call("open", path, _text(path), access | _OPEN_FLAGS[mode[0]], 0o666)
+        self._fd = session.call("open", path, _text(path), access | _OPEN_FLAGS[mode[0]] | flags, 0o666)
         self._session = session
         if mode == "r" and kinds.S_ISDIR(self.stat().st_mode):
             self.close()
@@ -160,12 +160,16 @@ class Connection:
     def _call(self, name, path, *arguments):
         return self._live().call(name, path, _text(path), *arguments)
 
-    def open(self, path, mode="r", buffering=-1, encoding=None, errors=None, newline=None):
-        """As the built-in open. With buffering=0 it returns a RawFile."""
+    def open(self, path, mode="r", buffering=-1, encoding=None, errors=None, newline=None, *, times=True,
+             stale=False):
+        """As the built-in open. With buffering=0 it returns a RawFile.
+
+        times=False is CFS_O_NOTIMES of cfs_open(3), and stale=True is CFS_O_STALE.
+        """
         kind = mode.replace("b", "", 1) if "b" in mode else mode.replace("t", "", 1)
         if kind.removesuffix("+") not in _OPEN_FLAGS or (buffering == 0 and "b" not in mode):
             raise ValueError(f"invalid mode: {mode!r} with buffering={buffering}")
-        raw = RawFile(self._live(), path, kind)
+        raw = RawFile(self._live(), path, kind, (0 if times else _abi.O_NOTIMES) | (_abi.O_STALE if stale else 0))
         if buffering == 0:
             return raw
         buffered = io.BufferedRandom if "+" in kind else io.BufferedReader if kind == "r" else io.BufferedWriter
@@ -225,11 +229,14 @@ class Connection:
                     at += copied
 
 
-def connect(cluster=None, *, key=None, root=None, connect_timeout=10, io_timeout=60):
+def connect(cluster=None, *, key=None, root=None, connect_timeout=10, io_timeout=60, times=True, stale=False,
+            stale_seconds=1):
     """Returns a Connection.
 
     cluster: "HOST:PORT,...", the directory of a demo or a server, or None for what this user has. key: the file of a
-    key. root: the directory of the cluster at which paths begin. The timeouts are seconds. See cfs_connect(3).
+    key. root: the directory of the cluster at which paths begin. The timeouts are seconds.
+    times=False: most overwrites change no times. stale=True: what is read may miss what others have done in the last
+    stale_seconds. That bound also counts for open(stale=True). See cfs_connect(3).
     """
     def text(value):
         return None if value is None else _text(value)
@@ -238,7 +245,9 @@ def connect(cluster=None, *, key=None, root=None, connect_timeout=10, io_timeout
         return int(max(1, min(seconds * 1000, 2**32 - 1)))
 
     options = _abi.Options(size=ctypes.sizeof(_abi.Options), key=text(key), root=text(root),
-                           connect_timeout_ms=ms(connect_timeout), io_timeout_ms=ms(io_timeout))
+                           connect_timeout_ms=ms(connect_timeout), io_timeout_ms=ms(io_timeout),
+                           flags=(0 if times else _abi.NOTIMES) | (_abi.STALE if stale else 0),
+                           stale_ms=ms(stale_seconds))
     pointer = ctypes.c_void_p()
     result = _abi.lib.cfs_connect(text(cluster), options, pointer)
     if result < 0:

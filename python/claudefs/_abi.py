@@ -8,11 +8,15 @@ try:
 except OSError as error:
     raise ImportError(f"{error}: install the package libclaudefs0") from None
 
+NOTIMES, STALE = 0x4, 0x8
+O_NOTIMES, O_STALE = 1 << 32, 1 << 33
+
 
 class Options(Structure):
     _fields_ = [("size", c_uint32), ("flags", c_uint32), ("key", c_char_p), ("root", c_char_p), ("name", c_char_p),
                 ("connect_timeout_ms", c_uint32), ("io_timeout_ms", c_uint32), ("uid", c_uint32), ("gid", c_uint32),
-                ("groups", c_void_p), ("group_count", c_size_t), ("log", c_void_p), ("log_context", c_void_p)]
+                ("groups", c_void_p), ("group_count", c_size_t), ("log", c_void_p), ("log_context", c_void_p),
+                ("stale_ms", c_uint32), ("reserved", c_uint32)]
 
 
 class Time(Structure):

@@ -20,11 +20,12 @@ class ClaudeFileSystem(fsspec.AbstractFileSystem):
     protocol = "claudefs"
     root_marker = "/"
 
-    def __init__(self, cluster=None, *, key=None, root=None, connect_timeout=10, io_timeout=60, auto_mkdir=False,
-                 **options):
+    def __init__(self, cluster=None, *, key=None, root=None, connect_timeout=10, io_timeout=60, times=True, stale=False,
+                 stale_seconds=1, auto_mkdir=False, **options):
         super().__init__(**options)
         self.auto_mkdir = auto_mkdir
-        self.connection = connect(cluster, key=key, root=root, connect_timeout=connect_timeout, io_timeout=io_timeout)
+        self.connection = connect(cluster, key=key, root=root, connect_timeout=connect_timeout, io_timeout=io_timeout,
+                                  times=times, stale=stale, stale_seconds=stale_seconds)
 
     @classmethod
     def _strip_protocol(cls, path):
@@ -125,8 +126,9 @@ class ClaudeFileSystem(fsspec.AbstractFileSystem):
     def cat_file(self, path, start=None, end=None, **_):
         with self.connection.open(self._strip_protocol(path), "rb", 0) as file:
             start, end, _step = slice(start, end).indices(file.stat().st_size)
-            data = bytearray(max(end - start, 0))
-            return bytes(memoryview(data)[:file.pread_into(data, start)])
+            if start:
+                file.seek(start)
+            return io.BufferedReader(file, 1).read(max(end - start, 0))  # it reads into the bytes that it returns
 
     def _open(self, path, mode="rb", block_size=None, autocommit=True, **_):
         if not autocommit:

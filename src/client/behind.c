@@ -212,7 +212,7 @@ static void put_all(struct client_inode *inode, struct behind_run *run, uint64_t
     behind->bytes += data->bytes;
     behind->end = MAX(behind->end, offset + data->bytes);
     behind->taken++;
-    client_inode_lazy_mtime(inode, now);
+    relaxed_written(inode, now, offset + data->bytes <= inode->attr.size);
 }
 
 /* ---- taking ------------------------------------------------------------------------------ */

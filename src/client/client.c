@@ -231,6 +231,7 @@ static may_yield void flush_all_fiber(void *arg)
                      (unsigned long long)inode->ino);
         client_inode_put(inode);
     }
+    relaxed_settle(flush->client);
     flush->client->ends = true;
     (void)gather_each(GIVERS, (struct gather_width){"client-end", GIVERS}, give_back,
                       flush->client); /* it has no errors */

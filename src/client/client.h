@@ -32,6 +32,7 @@ struct client_options {
     bool applies;    /* it brings the changes of the other site (client_feed.h) */
     bool noatime;    /* reads change no time of access, */
     bool nodiratime; /* or not that of directories */
+    bool no_times;   /* most overwrites change no times (relaxed.c) */
     /* What the next process needs to continue the session of this one (kept.h); NULL: there will be
      * none. Its session is that of the rpc's identity. */
     struct client_kept *kept;
@@ -68,8 +69,8 @@ struct client_cred {
      * META_VERB_LABEL, borrowed, or nothing. */
     uint32_t umask;
     struct slice label;
-    /* How old the attributes may be by which the kernel checked permissions; 0: it checked none. */
-    uint64_t judged_age_ns;
+    uint64_t judged_age_ns; /* of the attributes by which the kernel judged; 0: it did not */
+    uint64_t stale_ns; /* a walk may use answers that are so old (relaxed.c); not for changes */
 };
 
 struct client_stats {
@@ -253,10 +254,8 @@ bool client_file_only(const struct client_file *file);
 /* Consumes file, whatever the result. */
 may_yield int client_release(struct client_file *file);
 
-enum {
-    CLIENT_IO_MAX = 4 << 20, /* bytes of one client_read or client_write */
-    CLIENT_PARTS_MAX = 16,
-};
+enum { CLIENT_IO_MAX = 4 << 20 }; /* bytes of one client_read or client_write */
+enum { CLIENT_PARTS_MAX = 16 };
 struct client_data {
     struct buf_slice parts[CLIENT_PARTS_MAX];
     uint32_t part_count;

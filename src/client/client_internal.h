@@ -13,11 +13,12 @@
 #include "client/kept_calls.h"
 #include "client/known.h"
 #include "client/past.h"
+#include "client/relaxed.h"
+#include "client/slot.h"
 #include "env/gather.h"
 
 enum {
-    CLIENT_SLOTS = META_SLOTS_PER_SESSION, /* of a kind */
-    CLIENT_CHECKSUM_TRIES = 2,             /* reads of a block that fails its checksum */
+    CLIENT_CHECKSUM_TRIES = 2, /* reads of a block that fails its checksum */
     CLIENT_SYMLINKS_MAX = 40,
     CLIENT_LOOKUP_TRIES = 4, /* of a name that is being replaced */
     CLIENT_CLOSED_MAX = 512,
@@ -35,19 +36,6 @@ enum {
 #define CLIENT_DUTY_NS        (30 * NS_PER_S)
 #define CLIENT_END_NS         (2 * NS_PER_S) /* client_flush_all */
 #define CLIENT_LEAVE_NS       NS_PER_S       /* client_leave */
-
-/* Slots for requests that must not happen twice. */
-struct client_slot {
-    struct list link; /* in client_slots.free */
-    uint64_t seq;     /* of the last request */
-    uint64_t index;
-};
-struct client_slots {
-    struct client_slot all[CLIENT_SLOTS];
-    struct list free;
-    struct waitq wait;
-    uint64_t next_index; /* of those that take the place of retired ones */
-};
 
 /* Registrations of closed files that their primaries do not know of yet (release.c). */
 struct client_closed {
@@ -79,7 +67,8 @@ struct client {
     struct client_closed closed;
     struct client_accesses accesses;
     struct client_pasts pasts;
-    uint64_t flushed_until_ns; /* nothing is kept back before that: a snapshot is taken */
+    struct client_recent *recent; /* relaxed.c; or NULL */
+    uint64_t flushed_until_ns;    /* nothing is kept back before that: a snapshot is taken */
     struct client_locks locks;
     uint64_t open_ids;      /* chosen for registrations: a repeated OPEN is the same one */
     struct waitq lost_wait; /* the reassert fiber */
@@ -126,20 +115,6 @@ uint64_t client_duty_end_ns(const struct client *client);
  * case. */
 may_yield must_check int client_call(struct client *client, struct map_ask *ask);
 
-/* ---- slots (slot.c) -------------------------------------------------------------------------- */
-
-void slots_init(struct client_slots *slots);
-/* Take a free slot, with the number of its next request. NULL: none until the deadline, if any. */
-may_yield struct client_slot *slot_take(struct client_slots *slots, uint64_t deadline_ns);
-void slot_give(struct client_slots *slots, struct client_slot *slot);
-/* A metadata slot by its number, which it keeps. */
-struct client_slot *slot_by_index(struct client_slots *slots, uint32_t index);
-/* Nobody is to take this slot until it is given back. */
-void slot_reserve(struct client_slots *slots, uint32_t index);
-/* Give back a slot whose last request got no answer and may still happen. A new slot takes its
- * place. */
-void slot_retire(struct client_slots *slots, struct client_slot *slot);
-
 /* ---- metadata requests (meta_call.c) --------------------------------------------------------- */
 
 struct meta_call {
@@ -184,8 +159,9 @@ struct client_inode {
     uint64_t server_ino; /* the same, unless a snapshot sees it (past.c) */
     uint32_t refs;       /* files, and fibers at work */
     uint32_t files;
-    uint32_t writing_files; /* of them, those open for writing, */
-    uint32_t mixed_files;   /* and those that an adapter has open for reading and writing */
+    uint32_t writing_files;  /* of them, those open for writing, */
+    uint32_t mixed_files;    /* and those that an adapter has open for reading and writing */
+    uint32_t no_times_files; /* of those for writing: client_file_no_times */
     struct client_held held;
     struct client_behind behind;
     uint32_t small_writes;         /* since it was opened */
@@ -276,6 +252,8 @@ struct client_file {
     bool closing;     /* no new use; registered until its writes have ended */
     bool name_leased; /* by the request that made it */
     bool quiet;       /* O_NOATIME */
+    bool no_times;
+    uint64_t stale_ns;
     enum client_use use;
     bool lost;             /* the connection broke: register again */
     uint32_t errors_heard; /* of client_behind.errors */

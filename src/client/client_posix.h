@@ -30,6 +30,15 @@ may_yield must_check int client_rename_paths(struct client *client, const struct
 may_yield must_check int client_open_path(struct client *client, const struct client_cred *cred,
                                           const char *path, int flags, uint32_t mode,
                                           struct client_file **ret_file);
+/* Call at most once, after the open. Reads change no time of access. Most overwrites change no
+ * times, unless the inode is open here for writing without this, too (relaxed.c). */
+void client_file_no_times(struct client_file *file);
+/* Reads and client_file_getattr may miss what other clients have done in the last stale_ns. */
+void client_file_stale(struct client_file *file, uint64_t stale_ns);
+/* fstat(2). Errors as client_getattr. */
+may_yield must_check int client_file_getattr(struct client_file *file,
+                                             const struct client_cred *cred,
+                                             struct wire_attr *ret_attr);
 /* Call before the bytes of a file change: it loses its capabilities, and unless cred is root's, its
  * set-id bits. Asks nobody if it has neither. Errors as client_setattr. */
 may_yield must_check int client_disarm(struct client *client, const struct client_cred *cred,

@@ -88,6 +88,8 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
     if (held->writer == CLIENT_READS_ONLY && !grants)
         return; /* H6 */
     held->writer_ns = asked_ns;
+    if (held->writer == CLIENT_READS_ONLY)
+        held->timed_ns = 0; /* X1 in relaxed.c */
     const bool anew = held->writer == CLIENT_READS_ONLY || meta->type == RPC_TRUNCATE;
     held->ahead = anew ? meta->rep.ahead : MAX(held->ahead, meta->rep.ahead);
     if (attr->flags & ATTR_WRITER)

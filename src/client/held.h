@@ -18,6 +18,7 @@ struct client_held {
     uint64_t writer_ns; /* when the server said so last: it is good for META_LEASE_NS */
     uint64_t ahead;     /* where there are quotas: we may write so far without asking */
     uint64_t grown_to;  /* a size that an adapter may lack; 0: none (K7 in known.c) */
+    uint64_t timed_ns;  /* the last write under this lease that has set the times; 0: none */
     bool pages;         /* what an adapter caches is true */
     uint32_t recalls;   /* being served; */
     uint32_t drains;    /* of them, those that let nobody begin to use it, */

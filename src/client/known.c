@@ -41,7 +41,8 @@
  * Limits. Tables of fixed size: a row that was displaced is not known. Two inodes that share a
  * place in the table of recalls count as recalled together.
  *
- * Not here. What fsync has to cover (dirty.c). */
+ * Not here. What fsync has to cover (dirty.c). What a caller takes though it may be old
+ * (relaxed.c). */
 #include "client/client_internal.h"
 
 #include <sys/stat.h>
@@ -241,11 +242,12 @@ void known_forget_bytes(struct client_inode *inode)
     inode->inline_bytes = 0;
 }
 
-bool known_bytes(const struct client_inode *inode, struct slice *ret_data)
+bool known_bytes(const struct client_inode *inode, uint64_t stale_ns, struct slice *ret_data)
 {
     bool current = inode->inline_change == inode->attr.change || PLANT(CLIENT_INLINE_STALE);
     if (!inode->inline_data || !current ||
-        !usable(inode->client, &inode->attr, inode->inline_at_ns, WHOLE))
+        !(usable(inode->client, &inode->attr, inode->inline_at_ns, WHOLE) ||
+          relaxed_is_recent(inode, inode->inline_at_ns, stale_ns)))
         return false;
     *ret_data = slice_of(inode->inline_data, inode->inline_bytes);
     return true;

@@ -34,8 +34,9 @@ bool known_alone(const struct client_inode *inode, struct wire_attr *ret_attr);
 bool known_size(const struct client_inode *inode);
 /* Was the adapter told the present state of the inode, its size above all? */
 bool known_told(const struct client_inode *inode);
-/* Are the small file's bytes at hand? *ret_data: all of them, until the next yield. */
-bool known_bytes(const struct client_inode *inode, struct slice *ret_data);
+/* Are the small file's bytes at hand, true or younger than stale_ns? *ret_data: all of them, until
+ * the next yield. */
+bool known_bytes(const struct client_inode *inode, uint64_t stale_ns, struct slice *ret_data);
 /* A server's answer about the inode may have been overtaken by a later one: then show that (K1). */
 void known_show(const struct client_inode *inode, struct wire_attr *attr);
 /* The inode's group had a cold start after inode->attr was read. Then ask before anything else: the

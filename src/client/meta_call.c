@@ -236,6 +236,7 @@ static may_yield int call_servers(struct client *client, const struct client_cre
         kept_answer(kept, result, &meta->call, &meta->rep);
         slot_give(&client->meta_slots, slot);
         learn_dirs(client, meta, result == 0, asked_ns);
+        relaxed_changed(client, meta);
     }
     return result;
 }

@@ -168,6 +168,7 @@ int client_release(struct client_file *file)
     file->closing = true;
     inode->files--;
     inode->writing_files -= (file->access & META_WRITES) != 0;
+    inode->no_times_files -= file->no_times;
     bool was_mixed = is_mixed(file) && --inode->mixed_files == 0;
     if (file->use != CLIENT_USE_UNSAID)
         inode->uses[file->use]--;

@@ -48,11 +48,11 @@ static void data_copy_in(struct client_data *data, struct slice whole, uint64_t 
 
 /* 0, or -ERR_NOT_INLINE: the file has moved to objects. */
 static may_yield int read_inline(struct client_inode *inode, uint64_t offset, uint32_t bytes,
-                                 struct client_data *data)
+                                 uint64_t stale_ns, struct client_data *data)
 {
     struct client *client = inode->client;
     struct slice known;
-    if (known_bytes(inode, &known)) {
+    if (known_bytes(inode, stale_ns, &known)) {
         data_copy_in(data, known, offset, bytes);
         return 0;
     }
@@ -176,7 +176,7 @@ int client_below_end(struct client_inode *inode, uint64_t offset, uint64_t end, 
 }
 
 static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uint32_t bytes,
-                                struct client_data *data)
+                                uint64_t stale_ns, struct client_data *data)
 {
     uint64_t end = offset + bytes;
     int settled = behind_hides(inode, offset, end) ? behind_settle(inode) : 0;
@@ -188,7 +188,7 @@ static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uin
             return result;
     }
     if (client_inode_inline(inode)) {
-        int result = read_inline(inode, offset, bytes, data);
+        int result = read_inline(inode, offset, bytes, stale_ns, data);
         if (result != -ERR_NOT_INLINE)
             return result;
         result = client_inode_refresh(inode);
@@ -197,7 +197,8 @@ static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uin
         if (client_inode_inline(inode))
             return -ERR_CORRUPT_WIRE; /* the server contradicts itself */
     }
-    if (!known_size(inode)) { /* I4: the file may have become shorter, too */
+    /* I4: the file may have become shorter, too */
+    if (!known_size(inode) && !relaxed_is_recent(inode, inode->attr_at_ns, stale_ns)) {
         int result = client_inode_refresh(inode);
         if (result < 0)
             return result;
@@ -215,7 +216,7 @@ int client_read(struct client_file *file, uint64_t offset, uint32_t bytes,
     struct client_inode *inode = client_inode_get(file->inode); /* the file may be closed */
     int result = 0;
     if (bytes > 0 && offset < META_FILE_SIZE_MAX)
-        result = read_inode(inode, offset, bytes, &data);
+        result = read_inode(inode, offset, bytes, file->stale_ns, &data);
     inode->client->stats.read_bytes += data.bytes;
     if (result == 0 && !file->quiet) {
         struct wire_attr attr = inode->attr;

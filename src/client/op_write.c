@@ -107,7 +107,7 @@ int client_put_objects(struct client_inode *inode, const struct client_put *put,
     bool tells = grows || is_news || change != now || known_outlived(inode);
     bool keeps_time = env_now_ns() >= inode->client->flushed_until_ns;
     if (!tells && keeps_time && !may_be_cut(inode, begun_ns)) {
-        client_inode_lazy_mtime(inode, client_now(inode->client));
+        relaxed_written(inode, client_now(inode->client), was_inside);
         return 0;
     }
     uint32_t flags = META_WRITTEN | holes | (was_inside ? META_INSIDE : 0);

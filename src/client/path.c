@@ -55,7 +55,7 @@ static may_yield int step(struct walk *walk, struct slice name, const char *afte
         return 0;
     }
     struct wire_attr attr;
-    int result = client_lookup(walk->client, walk->cred, here->ino, name, &attr);
+    int result = relaxed_lookup(walk->client, walk->cred, here->ino, name, &attr);
     if (result < 0)
         return result;
     bool last = after[strspn(after, "/")] == 0;
@@ -85,6 +85,25 @@ static may_yield int walk_run(struct walk *walk, bool follow)
     }
 }
 
+/* Remembered names say only what kind of thing they lead to. So the attributes come last. */
+static may_yield int walk_stale(struct walk *walk, bool follow)
+{
+    walk->stack[0] = (struct wire_attr){.ino = walk->client->root_ino, .mode = S_IFDIR};
+    int result = walk_run(walk, follow);
+    struct wire_attr *last = &walk->stack[walk->depth - 1];
+    if (result == 0)
+        result = relaxed_getattr(walk->client, walk->cred, last->ino, last);
+    if (result == -ESTALE)
+        relaxed_forget(walk->client);
+    return result;
+}
+
+static may_yield int walk_exact(struct walk *walk, bool follow)
+{
+    int result = client_getattr(walk->client, walk->cred, walk->client->root_ino, &walk->stack[0]);
+    return result < 0 ? result : walk_run(walk, follow);
+}
+
 int client_walk(struct client *client, const struct client_cred *cred, const char *path,
                 bool follow, struct wire_attr *ret_attr)
 {
@@ -95,10 +114,8 @@ int client_walk(struct client *client, const struct client_cred *cred, const cha
     walk->client = client;
     walk->cred = cred;
     memcpy(walk->rest, path, bytes);
-    int result = client_getattr(client, cred, client->root_ino, &walk->stack[0]);
     walk->depth = 1;
-    if (result == 0)
-        result = walk_run(walk, follow);
+    int result = cred && cred->stale_ns ? walk_stale(walk, follow) : walk_exact(walk, follow);
     if (result == 0)
         *ret_attr = walk->stack[walk->depth - 1];
     mem_free(walk);

@@ -9,7 +9,8 @@
  * P1. The caller's permissions are judged by servers. Only what follows from an open that they have
  *     allowed is sent as checked: the truncation of the open file, and the loss of its privileges.
  * P2. A walk and the request after it are not one step. If the inode has gone in between, an open
- *     walks again. */
+ *     walks again.
+ * P3. An open that may change something uses no stale name: it would change the wrong file. */
 #include "client/client_posix.h"
 
 #include <fcntl.h>
@@ -209,6 +210,8 @@ static may_yield int open_any(struct opening *open, struct client_file **ret_fil
         result = client_find(open->client, &open->cred, open->path, follow, &attr);
         if (result == 0)
             result = open_found(open, &attr, ret_file);
+        if (result == -ESTALE && open->cred.stale_ns)
+            relaxed_forget(open->client);
     }
     return result;
 }
@@ -242,6 +245,8 @@ int client_open_path(struct client *client, const struct client_cred *cred, cons
     open->cred.access = (access != O_WRONLY ? META_READS : 0) |
                         (access != O_RDONLY || (flags & O_TRUNC) ? META_WRITES : 0) |
                         (flags & O_APPEND ? META_APPENDS : 0);
+    if ((open->cred.access & META_WRITES) || (flags & O_CREAT))
+        open->cred.stale_ns = 0;                               /* P3 */
     (void)snprintf(open->path, sizeof open->path, "%s", path); /* it fits */
     struct client_file *file = NULL;
     int result = open_any(open, &file);

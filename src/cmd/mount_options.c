@@ -25,6 +25,7 @@ enum kind {
     PUBLIC,
     IDMAP,
     HARD,
+    NO_TIMES,
     IO_TIMEOUT,
     COHERENCE,
     CHANNELS,
@@ -95,6 +96,7 @@ static const struct {
     {"allow_other", .kind = PUBLIC},
     {"idmap", .kind = IDMAP},
     {"hard", .kind = HARD},
+    {"notimes", NO_TIMES, .set = MS_NOATIME, .clear = MS_RELATIME},
     {"io_timeout", IO_TIMEOUT, .has_value = true},
     {"coherence", COHERENCE, .has_value = true},
     {"channels", CHANNELS, .has_value = true},
@@ -141,6 +143,9 @@ static bool take(struct mount_options *options, enum kind kind, const char *valu
         return true;
     case HARD:
         options->hard = true;
+        return true;
+    case NO_TIMES:
+        options->no_times = true;
         return true;
     case IO_TIMEOUT:
         return command_parse_time(value, &options->io_timeout_ns) && options->io_timeout_ns > 0;

@@ -18,6 +18,7 @@ struct mount_options {
     bool private_mount;     /* only for the user who mounts */
     bool idmap;             /* fuse_options.idmap */
     bool hard;              /* wait for ever instead of failing after io_timeout */
+    bool no_times;          /* client_options.no_times */
     uint64_t io_timeout_ns; /* 0: default */
     uint64_t believe_ns;    /* client_options.believe_ns */
     const char *root;       /* the directory of the cluster that is mounted; NULL: the root */

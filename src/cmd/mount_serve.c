@@ -155,6 +155,7 @@ static may_yield int serve_fiber(void *context)
         .believe_ns = serving->options.believe_ns,
         .noatime = serving->options.flags & (MS_NOATIME | MS_RDONLY),
         .nodiratime = serving->options.flags & MS_NODIRATIME,
+        .no_times = serving->options.no_times,
         .kept = fuse_keep_client(serving->keep),
     };
     struct fuse_options fuse_options = {

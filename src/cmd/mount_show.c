@@ -50,6 +50,8 @@ static void add_options(char *text, const struct client_options *options)
             seconds(options->believe_ns));
     else
         add(text, "coherence", "strong: what one mount has changed, all others see at once");
+    if (options->no_times)
+        add(text, "times", "of the overwrites since others have looked, only the first sets them");
     if (options->hard)
         add(text, "io_timeout", "none (hard): calls that reach no server wait for ever");
     else

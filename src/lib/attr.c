@@ -10,21 +10,26 @@
 
 enum { FIND_TRIES = 8 };
 
-int lib_find(struct cfs *fs, const struct lib_call *call, struct wire_attr *ret_attr)
+static may_yield int find(struct cfs *fs, const struct client_cred *cred,
+                          const struct lib_call *call, struct wire_attr *ret_attr)
 {
     struct lib_file *file;
     int result = -ESTALE; /* a directory on the way has gone: the path may lead elsewhere now */
     for (uint32_t i = 0; call->path && i < FIND_TRIES && result == -ESTALE; i++)
-        result =
-            client_find(fs->client, &fs->cred, call->path, !(call->flags & CFS_NOFOLLOW), ret_attr);
+        result = client_find(fs->client, cred, call->path, !(call->flags & CFS_NOFOLLOW), ret_attr);
     if (call->path)
         return result;
     result = lib_file_get(fs, call->fd, LIB_ANY, &file);
     if (result < 0)
         return result;
-    result = client_getattr(fs->client, &fs->cred, client_file_ino(file->file), ret_attr);
+    result = client_file_getattr(file->file, &fs->cred, ret_attr);
     lib_file_put(file);
     return result;
+}
+
+int lib_find(struct cfs *fs, const struct lib_call *call, struct wire_attr *ret_attr)
+{
+    return find(fs, &fs->cred, call, ret_attr);
 }
 
 /* For verbs with a path, whose only flag is CFS_NOFOLLOW. */
@@ -63,8 +68,9 @@ int lib_stat_of(struct cfs *fs, struct wire_attr *attr, struct cfs_stat *ret_sta
 
 int64_t lib_serve_stat(struct cfs *fs, struct lib_call *call)
 {
+    const struct client_cred cred = lib_looker(fs, false);
     struct wire_attr attr;
-    int result = call->out ? lib_find(fs, call, &attr) : -EINVAL;
+    int result = call->out ? find(fs, &cred, call, &attr) : -EINVAL;
     return result < 0 ? result : lib_stat_of(fs, &attr, call->out);
 }
 

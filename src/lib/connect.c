@@ -20,6 +20,7 @@
 
 /* Programs that were built with the first release give this size. */
 enum { OPTIONS_BYTES_MIN = 80, OPTIONS_BYTES_MAX = 4096, CONNECT_TIMEOUT_MS = 10000 };
+enum { STALE_MS = 1000, FLAGS = CFS_AS_USER | CFS_NOATIME | CFS_NOTIMES | CFS_STALE };
 _Static_assert(offsetof(struct cfs_options, log_context) + sizeof(void *) == OPTIONS_BYTES_MIN,
                "the ABI");
 _Static_assert(sizeof(struct cfs_stat) == 160 && sizeof(struct cfs_statfs) == 64, "the ABI");
@@ -134,6 +135,14 @@ static void take_user(struct cfs *fs)
     mem_free(groups);
 }
 
+struct client_cred lib_looker(const struct cfs *fs, bool stale)
+{
+    struct client_cred cred = fs->cred;
+    if (stale || (fs->options.flags & CFS_STALE))
+        cred.stale_ns = fs->options.stale_ms * NS_PER_MS;
+    return cred;
+}
+
 static const char *name_of(const struct cfs *fs)
 {
     char host[HOST_NAME_MAX + 1] = "";
@@ -148,7 +157,9 @@ int lib_begin_session(struct cfs *fs, const struct session_seeds *seeds)
     const struct cfs_options *options = &fs->options;
     const struct client_options client_options = {
         .io_timeout_ns = options->io_timeout_ms * NS_PER_MS,
-        .noatime = options->flags & CFS_NOATIME,
+        .believe_ns = options->flags & CFS_STALE ? options->stale_ms * NS_PER_MS : 0,
+        .noatime = options->flags & (CFS_NOATIME | CFS_NOTIMES),
+        .no_times = options->flags & CFS_NOTIMES,
     };
     const uint32_t ms =
         options->connect_timeout_ms ? options->connect_timeout_ms : CONNECT_TIMEOUT_MS;
@@ -185,19 +196,20 @@ static int options_read(const struct cfs_options *given, struct cfs_options *ret
     struct cfs_options options = {0};
     if (given && (given->size < OPTIONS_BYTES_MIN || given->size > OPTIONS_BYTES_MAX))
         return lib_refuse(-EINVAL, "set options.size to sizeof(struct cfs_options)");
-    for (size_t i = sizeof options; given && i < given->size; i++) {
+    for (size_t i = offsetof(struct cfs_options, reserved); given && i < given->size; i++) {
         if (((const uint8_t *)given)[i] != 0)
             return lib_refuse(-E2BIG, "the program sets an option that this release of the "
                                       "library does not have: install a newer one");
     }
     if (given)
         memcpy(&options, given, MIN((size_t)given->size, sizeof options));
-    if (options.flags & ~(uint32_t)(CFS_AS_USER | CFS_NOATIME))
+    if (options.flags & ~(uint32_t)FLAGS)
         return lib_refuse(-EINVAL, "options.flags has a bit that this release does not know");
     if (!(options.flags & CFS_AS_USER) && (options.uid || options.gid || options.group_count))
         return lib_refuse(-EINVAL, "uid, gid and groups count only with the flag CFS_AS_USER");
     if (options.group_count > META_GROUPS_MAX || (options.group_count && !options.groups))
         return lib_refuse(-EINVAL, "options.groups must point to group_count groups, 32 at most");
+    options.stale_ms = options.stale_ms ? options.stale_ms : STALE_MS;
     *ret_options = options;
     return 0;
 }

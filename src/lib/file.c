@@ -65,14 +65,18 @@ int64_t lib_serve_open(struct cfs *fs, struct lib_call *call)
     struct wire_attr attr;
     if ((call->flags & O_TMPFILE) == O_TMPFILE)
         return -EOPNOTSUPP;
-    if (!call->path || (call->flags & ~(uint64_t)OPEN_FLAGS))
+    if (!call->path || (call->flags & ~(OPEN_FLAGS | CFS_O_NOTIMES | CFS_O_STALE)))
         return -EINVAL;
     if (fs->files.count >= FILES_MAX)
         return -EMFILE;
-    const int flags = (int)call->flags;
-    int result = client_open_path(fs->client, &fs->cred, call->path, flags, call->mode, &opened);
+    const int flags = (int)(call->flags & OPEN_FLAGS);
+    const struct client_cred cred = lib_looker(fs, call->flags & CFS_O_STALE);
+    int result = client_open_path(fs->client, &cred, call->path, flags, call->mode, &opened);
     if (result < 0)
         return result;
+    client_file_stale(opened, cred.stale_ns);
+    if (call->flags & CFS_O_NOTIMES)
+        client_file_no_times(opened);
     client_file_attr(opened, &attr);
     struct lib_file *file = mem_alloc(sizeof *file);
     *file = (struct lib_file){.flags = flags, .is_dir = S_ISDIR(attr.mode), .file = opened};

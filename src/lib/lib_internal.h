@@ -124,6 +124,8 @@ struct session_seeds;
 must_check int lib_find_cluster(struct cfs *fs, struct session_seeds *ret_seeds);
 /* Reactor. Set fs->client and fs->cred. An error is explained in fs->why. */
 may_yield must_check int lib_begin_session(struct cfs *fs, const struct session_seeds *seeds);
+/* Reactor. The user, for a call that only looks. stale: as if the connection had CFS_STALE. */
+struct client_cred lib_looker(const struct cfs *fs, bool stale);
 /* Program. Keep a text for cfs_connect_error. Returns error. */
 int lib_refuse(int error, const char *why);
 

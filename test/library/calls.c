@@ -386,7 +386,7 @@ void case_arguments(void)
     bad_transfers(fd);
     IS(cfs_disconnect(NULL), -EINVAL);
     IS(cfs_open(fs, NULL, O_RDONLY, 0), -EINVAL);
-    IS(cfs_open(fs, "file", 1ull << 32, 0), -EINVAL);
+    IS(cfs_open(fs, "file", 1ull << 63, 0), -EINVAL);
     IS(cfs_open(fs, "file", O_PATH, 0), -EINVAL);
     IS(cfs_open(fs, "file", O_ACCMODE, 0), -EINVAL);
     IS(cfs_open(fs, "/", O_TMPFILE | O_RDWR, 0), -EOPNOTSUPP);

@@ -42,6 +42,14 @@ def check(condition, text):
         raise Failure(text)
 
 
+def raises(kind, call, *arguments, **options):
+    try:
+        call(*arguments, **options)
+    except kind as error:
+        return error
+    raise Failure(f"{call.__name__}{arguments} raises no {kind.__name__}")
+
+
 def note(text):
     print("# " + text, flush=True)
 

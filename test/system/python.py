@@ -11,17 +11,9 @@ import pickle
 import sys
 
 import cluster
-from cluster import BUILD, ROOT, check, run
+from cluster import BUILD, ROOT, check, raises, run
 
 PYTHON = "/usr/bin/python3"
-
-
-def raises(kind, call, *arguments, **options):
-    try:
-        call(*arguments, **options)
-    except kind as error:
-        return error
-    raise cluster.Failure(f"{call.__name__}{arguments} raises no {kind.__name__}")
 
 
 def files(fs, mnt):
