@@ -81,6 +81,10 @@ static const char *inside(const char *path, const aiori_mod_opt_t *given)
         bytes--;
     if (bytes == 0)
         return path;
+    const size_t length = strlen(path);
+    if (length < bytes && strncmp(path, prefix, length) == 0 &&
+        (length <= 1 || prefix[length] == '/' || prefix[length - 1] == '/'))
+        return "/"; /* io500 makes sure of each directory above its own */
     if (strncmp(path, prefix, bytes) != 0 || (path[bytes] != '/' && path[bytes] != '\0'))
         ERRF("claudefs: %s does not begin with claudefs.prefix, %s", path, prefix);
     return path[bytes] ? path + bytes : "/";

@@ -135,6 +135,21 @@ class RawFile(io.RawIOBase):
             session.call("close", self.name, self._fd)
 
 
+class _Buffered(io.BufferedIOBase):
+    """A buffered file. NumPy before 1.25 takes a BufferedReader or BufferedWriter for a file of the kernel."""
+
+    def __init__(self, file):
+        self._file, self.raw, self.name, self.mode = file, file.raw, file.name, file.mode
+        for name in ("read read1 readinto readinto1 readline peek write seek tell truncate flush close readable "
+                     "writable seekable").split():
+            if hasattr(file, name):
+                setattr(self, name, getattr(file, name))
+
+    @property
+    def closed(self):
+        return self._file.closed
+
+
 class Connection:
     """A session with a cluster. Its methods do what those of the module os do. Any thread may call them."""
 
@@ -174,7 +189,7 @@ class Connection:
             return raw
         buffered = io.BufferedRandom if "+" in kind else io.BufferedReader if kind == "r" else io.BufferedWriter
         file = buffered(raw, buffering if buffering > 1 else _BUFFER_BYTES)
-        return file if "b" in mode else io.TextIOWrapper(file, encoding, errors, newline, buffering == 1)
+        return _Buffered(file) if "b" in mode else io.TextIOWrapper(file, encoding, errors, newline, buffering == 1)
 
     def stat(self, path, follow_symlinks=True):
         raw = _abi.Stat()

@@ -15,13 +15,16 @@ _URL = re.compile(r"claudefs://(?P<cluster>[^/]*:\d+(?=/|$))?(?P<path>.*)", re.S
 
 
 class ClaudeFileSystem(fsspec.AbstractFileSystem):
-    """The arguments are those of claudefs.connect. With auto_mkdir, the directories of a new file are made, too."""
+    """The arguments are those of claudefs.connect. With auto_mkdir, the directories of a new file are made, too.
+
+    That is the default, since Zarr 3 expects it of every store that is not local.
+    """
 
     protocol = "claudefs"
     root_marker = "/"
 
     def __init__(self, cluster=None, *, key=None, root=None, connect_timeout=10, io_timeout=60, times=True, stale=False,
-                 stale_seconds=1, auto_mkdir=False, **options):
+                 stale_seconds=1, auto_mkdir=True, **options):
         super().__init__(**options)
         self.auto_mkdir = auto_mkdir
         self.connection = connect(cluster, key=key, root=root, connect_timeout=connect_timeout, io_timeout=io_timeout,

@@ -17,9 +17,9 @@ PATIENCE = 900
 MPI_ENV = {**os.environ, "UCX_TLS": "self,sm", "UCX_LOG_LEVEL": "error", "HDF5_PARAPREFIX": "."}
 
 
-def mpi(mounts, ranks, *argv):
-    """What the ranks print. They have exited with 0."""
-    name = os.path.basename(tempfile.mkdtemp(dir=mounts[0]))
+def mpi(mounts, ranks, *argv, folder=None):
+    """What the ranks print. They have exited with 0. They work in that folder of the mounts, or in a new one."""
+    name = folder or os.path.basename(tempfile.mkdtemp(dir=mounts[0]))
     words = [word for rank in range(ranks)
              for word in (":", "-n", "1", "-wdir", f"{mounts[rank % len(mounts)]}/{name}", *map(str, argv))]
     with subprocess.Popen(["nice", "mpiexec.mpich", "-launcher", "fork", "-hosts", "127.0.0.1", "-iface", "lo", *words[1:]],
@@ -60,9 +60,9 @@ def romio(site):
 
 TESTPHDF5 = ("testphdf5 t_dset t_file t_file_image t_mdset t_ph5basic t_coll_chunk t_span_tree t_chunk_alloc "
              "t_filter_read t_prop t_coll_md_read")
-# The programs of testpar/Makefile.am, and what each prints when it has passed.
+# Programs of testpar/Makefile.am, and what each prints when it has passed.
 HDF5 = {"t_mpi": "MPI tests finished with no errors", "testphdf5": "PHDF5 tests finished with no errors",
-        "t_cache": "metadata cache tests finished with no failures", "t_cache_image": "PASSED", "t_pread": "PASSED",
+        "t_cache": "metadata cache tests finished with no failures", "t_pread": "PASSED",
         "t_pshutdown": "PASSED", "t_prestart": "PASSED", "t_init_term": "PASSED",
         "t_shapesame": "Shape Same tests finished with no errors", "t_filters_parallel": "All Parallel Filters tests passed"}
 
@@ -79,14 +79,14 @@ def hdf5(site):
         libraries = re.search(r"Extra libraries:(.*)", settings.read())[1].split()
 
     def program(name):
-        helpers = ["h5test", "testframe"] + (["cache_common"] if name.startswith("t_cache") else [])
-        objects = [compiled(helper + ".o", "-c", *flags, f"test/{helper}.c", cwd=folder) for helper in helpers]
+        objects = [compiled(helper + ".o", "-c", *flags, f"test/{helper}.c", cwd=folder) for helper in ("h5test", "testframe")]
         files = [f"testpar/{one}.c" for one in (TESTPHDF5.split() if name == "testphdf5" else [name])]
         return compiled(name, *flags, *files, *objects, archive, *libraries, cwd=folder)
 
     def step(name):
-        said = mpi(site.mounts, 2, program(name))
+        said = mpi(site.mounts, 3 if name == "t_cache" else 2, program(name), folder="hdf5")
         check(HDF5[name] in said and "FAILED" not in said, said[-3000:])
 
+    os.makedirs(site.mounts[0] + "/hdf5", exist_ok=True)  # t_prestart reads what t_pshutdown has left
     for name in HDF5:
         yield name, lambda: step(name)

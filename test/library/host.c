@@ -101,10 +101,14 @@ static void *keep_reading(void *arg)
     return NULL;
 }
 
+/* The allocator of AddressSanitizer takes no locks for a fork. A child would wait for ever for one
+ * that a thread of the program held. So with it, only the library's threads allocate meanwhile. */
+extern void __asan_init(void) __attribute__((weak));
+
 /* So that forks meet handshakes. */
 static void *keep_connecting(void *arg)
 {
-    while (!stop)
+    while (!stop && !__asan_init)
         OK(cfs_disconnect(connect_with((struct cfs_options){0})));
     return NULL;
 }

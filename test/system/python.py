@@ -56,6 +56,11 @@ def arrays(fs, mnt):
         tracemalloc.stop()
         raises(TypeError, file.pread_into, got[:, ::2], 0)
     check((got == wrote).all() and (numpy.fromfile(mnt + "/array", numpy.float32) == wrote.ravel()).all(), "its numbers")
+    with fs.open("/saved.npy", "wb") as file:
+        numpy.save(file, wrote[0])
+    with fs.open("/saved.npy", "rb") as file:
+        check((numpy.load(file) == wrote[0]).all(), "save and load need no descriptor of the kernel")
+    check(file.closed and file.raw.closed, "the block closes the file")
 
 
 def workers(fs, mnt):
