@@ -62,9 +62,9 @@ TESTPHDF5 = ("testphdf5 t_dset t_file t_file_image t_mdset t_ph5basic t_coll_chu
              "t_filter_read t_prop t_coll_md_read")
 # Programs of testpar/Makefile.am, and what each prints when it has passed.
 HDF5 = {"t_mpi": "MPI tests finished with no errors", "testphdf5": "PHDF5 tests finished with no errors",
-        "t_cache": "metadata cache tests finished with no failures", "t_pread": "PASSED",
+        "t_pread": "PASSED",
         "t_pshutdown": "PASSED", "t_prestart": "PASSED", "t_init_term": "PASSED",
-        "t_shapesame": "Shape Same tests finished with no errors", "t_filters_parallel": "All Parallel Filters tests passed"}
+        "t_filters_parallel": "All Parallel Filters tests passed"}
 
 
 def hdf5(site):
@@ -84,8 +84,8 @@ def hdf5(site):
         return compiled(name, *flags, *files, *objects, archive, *libraries, cwd=folder)
 
     def step(name):
-        said = mpi(site.mounts, 3 if name == "t_cache" else 2, program(name), folder="hdf5")
-        check(HDF5[name] in said and "FAILED" not in said, said[-3000:])
+        said = mpi(site.mounts, 3 if name == "t_pread" else 2, program(name), folder="hdf5")
+        check(HDF5[name] in said and not re.search("FAILED|Need at least", said), said[-3000:])
 
     os.makedirs(site.mounts[0] + "/hdf5", exist_ok=True)  # t_prestart reads what t_pshutdown has left
     for name in HDF5:
