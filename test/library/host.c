@@ -91,24 +91,24 @@ void case_guest(void)
 
 /* ---- fork ------------------------------------------------------------------------------------ */
 
-static atomic_bool stop;
+static atomic_bool stop, reading;
 
 static void *keep_reading(void *arg)
 {
     char text[8];
-    while (!stop)
+    for (; !stop; reading = true)
         IS(cfs_pread(fs, *(int *)arg, text, sizeof text, 0), 4);
     return NULL;
 }
 
 /* The allocator of AddressSanitizer takes no locks for a fork. A child would wait for ever for one
- * that a thread of the program held. So with it, only the library's threads allocate meanwhile. */
+ * that a thread of the program held. So with it, no thread connects, begins or ends meanwhile. */
 extern void __asan_init(void) __attribute__((weak));
 
 /* So that forks meet handshakes. */
 static void *keep_connecting(void *arg)
 {
-    while (!stop && !__asan_init)
+    while (!stop)
         OK(cfs_disconnect(connect_with((struct cfs_options){0})));
     return NULL;
 }
@@ -150,7 +150,10 @@ void case_fork(void)
     OK(cfs_ring_new(fs, 1, 0, &ring));
     const int ring_fd = OK(cfs_ring_fd(ring));
     IS(pthread_create(&threads[0], NULL, keep_reading, &fd), 0);
-    IS(pthread_create(&threads[1], NULL, keep_connecting, NULL), 0);
+    if (!__asan_init)
+        IS(pthread_create(&threads[1], NULL, keep_connecting, NULL), 0);
+    while (!reading)
+        usleep(1000);
     for (int i = 0; i < 8; i++) {
         pid_t pid = OK(fork());
         if (pid == 0)
@@ -159,7 +162,8 @@ void case_fork(void)
     }
     stop = true;
     IS(pthread_join(threads[0], NULL), 0);
-    IS(pthread_join(threads[1], NULL), 0);
+    if (!__asan_init)
+        IS(pthread_join(threads[1], NULL), 0);
     OK(cfs_ring_free(ring));
 }
 
