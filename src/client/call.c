@@ -58,6 +58,12 @@ bool client_patience_over(uint64_t deadline_ns)
     return (deadline_ns && env_now_ns() >= deadline_ns) || (patience && patience->dropped);
 }
 
+void client_patience_in_vain(void)
+{
+    if (patience_now())
+        patience_now()->in_vain = true;
+}
+
 uint64_t client_duty_end_ns(const struct client *client)
 {
     uint64_t now_ns = env_now_ns(), deadline_ns = client_deadline_ns(client, now_ns);
@@ -97,8 +103,8 @@ static may_yield int ask_patiently(struct client *client, struct map_ask *ask)
                      rpc_row(ask->type)->name, error_text(result),
                      over ? "the call fails" : "programs wait");
         client->tier_ns = env_now_ns();
-        if (over && patience_now())
-            patience_now()->in_vain = true;
+        if (over)
+            client_patience_in_vain();
         if (over)
             return result == -ERR_FLASH_FULL ? -ERR_NO_SPACE : -EIO;
         map_ask_fini(ask);

@@ -107,8 +107,10 @@ struct client {
 uint64_t client_deadline_ns(const struct client *client, uint64_t now_ns);
 /* Has the deadline passed, or does nobody want the result of this fiber any more? */
 bool client_patience_over(uint64_t deadline_ns);
-/* The same for what keeps open files and locks alive: no program waits for it, and giving up would
- * lose them though the servers still have our session. */
+/* Another fiber has waited for this one until its deadline. */
+void client_patience_in_vain(void);
+/* As client_deadline_ns, for what keeps open files and locks alive: no program waits for it, and
+ * giving up would lose them though the servers still have our session. */
 uint64_t client_duty_end_ns(const struct client *client);
 /* map_ask for a client, which counts the call and sets its own deadline unless the request has one.
  * Returns >= 0 or the callee's final error; -EIO after the deadline. Call map_ask_fini in any
@@ -245,9 +247,10 @@ struct client_file {
     uint64_t open_id;
     uint32_t access; /* META_READS, ... */
     struct wire_cap cap;
-    uint32_t group;   /* where the open is registered, */
-    uint32_t epoch;   /* when, */
-    uint32_t primary; /* and with whom */
+    uint32_t group;      /* where the open is registered, */
+    uint32_t epoch;      /* when, */
+    uint32_t primary;    /* and with whom */
+    uint32_t pages_asks; /* under way (H13 in held.c) */
     bool reasserting;
     bool closing;     /* no new use; registered until its writes have ended */
     bool name_leased; /* by the request that made it */

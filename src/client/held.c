@@ -54,6 +54,9 @@
  * H12. After the death of our process, servers may recall a lease that only it knew of, while a
  *     request that the kernel has sent it still locks pages. So until the adapter has dropped all
  *     pages, we ask whether the lease is still ours, which does not wait for that recall.
+ * H13. H5 also holds for a read that has asked for pages before a recall came. Its answer may wait
+ *     for that recall, and the recall for its page: to drop it, or for an earlier read that drops
+ *     it. So another fiber waits for the answer, and the read goes on when a recall begins.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -61,11 +64,13 @@
 
 #include "base/assert.h"
 #include "base/log.h"
+#include "base/mem.h"
 #include "base/plant.h"
 
-#define BUSY_NS  (400 * NS_PER_MS)
-#define PART_NS  (50 * NS_PER_MS) /* the next part of an append comes within this time */
-#define GRANT_NS (20 * NS_PER_MS)
+#define BUSY_NS   (400 * NS_PER_MS)
+#define PART_NS   (50 * NS_PER_MS) /* the next part of an append comes within this time */
+#define GRANT_NS  (20 * NS_PER_MS)
+#define WANTED_NS (100 * NS_PER_MS) /* then a read that waits looks whether it is still wanted */
 
 void held_init(struct client_held *held)
 {
@@ -216,25 +221,6 @@ int held_end(struct client_inode *inode, bool was_mixed)
     return result == -ESTALE ? 0 : result; /* its last name went, and the inode with it */
 }
 
-/* The file's registration says that we have pages from now on. */
-static may_yield int ask_for_pages(struct client_file *file)
-{
-    struct client_inode *inode = file->inode;
-    struct meta_call meta = {
-        .type = RPC_OPEN,
-        .req = {.ino = inode->ino,
-                .flags = META_OPEN | META_IS_OPEN | META_PAGES | file->access,
-                .open_id = file->open_id,
-                .cap = file->cap},
-    };
-    struct wire_attr attr;
-    uint64_t asked_ns = env_now_ns();
-    int result = meta_call_attr(inode->client, NULL, &meta, &attr);
-    if (result == 0 && !known_is_recalled(inode->client, inode->ino, asked_ns, attr.change))
-        inode->held.pages = true;
-    return result;
-}
-
 static may_yield void wait_for_recall(struct client_held *held)
 {
     while (held->drains > 0)
@@ -352,6 +338,62 @@ static may_yield void await_writes(struct client_inode *inode, uint64_t offset, 
         (void)waitq_wait(&held->wait, 0); /* writes end */
 }
 
+/* A request for pages. It may outlive the read that has made it (H13). */
+struct pages_ask {
+    struct client_file *file;
+    uint64_t deadline_ns;
+    int result;
+    bool done;
+    bool left; /* by the read */
+};
+
+/* The file's registration says that we have pages from now on. */
+static may_yield void pages_ask_fiber(void *arg)
+{
+    struct pages_ask *ask = arg;
+    struct client_file *file = ask->file;
+    struct client_inode *inode = file->inode;
+    struct meta_call meta = {
+        .type = RPC_OPEN,
+        .req = {.ino = inode->ino,
+                .flags = META_OPEN | META_IS_OPEN | META_PAGES | file->access,
+                .open_id = file->open_id,
+                .cap = file->cap},
+        .deadline_ns = ask->deadline_ns,
+    };
+    struct wire_attr attr;
+    uint64_t asked_ns = env_now_ns();
+    ask->result = meta_call_attr(inode->client, NULL, &meta, &attr);
+    if (ask->result == 0 && !known_is_recalled(inode->client, inode->ino, asked_ns, attr.change))
+        inode->held.pages = true;
+    ask->done = true;
+    file->pages_asks--;
+    waitq_wake_all(&inode->held.wait);
+    if (ask->left)
+        mem_free(ask);
+}
+
+/* Ask, and wait for the answer or for a recall. */
+static may_yield int ask_for_pages(struct client_file *file)
+{
+    struct client_inode *inode = file->inode;
+    struct pages_ask *ask = mem_alloc(sizeof *ask);
+    *ask = (struct pages_ask){.file = file,
+                              .deadline_ns = client_deadline_ns(inode->client, env_now_ns())};
+    file->pages_asks++;
+    fiber_spawn("client-pages", pages_ask_fiber, ask);
+    while (!ask->done && inode->held.recalls == 0 && !client_patience_over(0))
+        (void)waitq_wait(&inode->held.wait, env_now_ns() + WANTED_NS);
+    ask->left = !ask->done;
+    if (ask->left)
+        return client_patience_over(0) ? -EIO : 0;
+    const int result = ask->result;
+    if (result == -EIO && client_patience_over(ask->deadline_ns))
+        client_patience_in_vain();
+    mem_free(ask);
+    return result;
+}
+
 int held_take_pages(struct client_file *file, uint64_t offset, uint64_t end)
 {
     struct client_inode *inode = file->inode;
@@ -444,6 +486,7 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
     known_recalled(client, inode->ino, req->change);
     uint64_t deadline_ns = env_now_ns() + (writer ? BUSY_NS : CLIENT_PAGES_NS);
     held->recalls++;
+    waitq_wake_all(&held->wait); /* H13 */
     behind_hurry(inode);
     if (client->forget && has_pages(inode, writer))
         client->forget(client->forget_context, inode->ino, (struct slice){0}, true);

@@ -152,7 +152,7 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
 
 static may_yield void await_calls(const struct client_file *file)
 {
-    while (file->reasserting) /* it holds the file; it ends, for every call does */
+    while (file->reasserting || file->pages_asks > 0) /* they hold the file; every call ends */
         fiber_sleep(CLIENT_BACKOFF_MIN_NS);
 }
 

@@ -16,7 +16,7 @@ int sharer_add(struct meta_txn *txn, const struct txn_inode *inode, uint64_t ses
     int result = txn_get(txn, key_slice(&key), &nothing, sizeof nothing);
     if (result == -ENOENT)
         txn_put(txn, key_slice(&key), slice_of("", 0));
-    return result == -ENOENT ? 0 : MIN(result, 0);
+    return result == -ENOENT ? 1 : MIN(result, 0);
 }
 
 int sharer_remove(struct meta_txn *txn, const struct txn_inode *inode, uint64_t session)

@@ -8,7 +8,8 @@
 #include "meta/recall.h"
 #include "meta/txn.h"
 
-/* The session is one of them, or is not any more. Nothing happens if that is so already. */
+/* The session is one of them, or is not any more. Nothing happens if that is so already.
+ * sharer_add returns 1 if it was none. */
 may_yield must_check int sharer_add(struct meta_txn *txn, const struct txn_inode *inode,
                                     uint64_t session);
 may_yield must_check int sharer_remove(struct meta_txn *txn, const struct txn_inode *inode,

@@ -38,6 +38,8 @@
  * L6. Those rows go after what silent sharers had written behind the end has been cut. If the
  *     primary dies before the inode's row says that nobody writes, the next one may find none of
  *     them, and cuts nothing.
+ * L7. Who was the first to share a lease still keeps bytes of the file: his own request has not
+ *     recalled them. So each one who joins has them recalled, before he writes.
  *
  * Crash cases. The rows are in the group's log, so a new primary knows all writers. The holder
  * dies, or does not answer: after META_LEASE_NS and a margin it no longer tells its programs that
@@ -248,5 +250,8 @@ int writer_grant(struct meta_op *op, struct meta_txn *txn, struct txn_inode *ino
         inode->dirty = true;
         inode->data = true; /* L1 */
     }
-    return row->writer == META_WRITERS ? sharer_add(txn, inode, session) : 0;
+    int joins = row->writer == META_WRITERS ? sharer_add(txn, inode, session) : 0;
+    if (joins > 0)
+        inode->dirty = inode->data = true; /* L7 */
+    return MIN(joins, 0);
 }
