@@ -85,6 +85,7 @@ static may_yield void map_fiber(void *arg)
             continue;
         }
         version = view->header->version;
+        client_passes_void(client, 0);
         waitq_wake_all(&client->lost_wait);
     }
 }

@@ -6,6 +6,7 @@
 #include "client/accessed.h"
 #include "client/behind.h"
 #include "client/client_adapter.h"
+#include "client/client_pass.h"
 #include "client/data_io.h"
 #include "client/dirty.h"
 #include "client/file_lock.h"
@@ -15,6 +16,7 @@
 #include "client/past.h"
 #include "client/relaxed.h"
 #include "client/slot.h"
+#include "client/release.h"
 #include "env/gather.h"
 
 enum {
@@ -100,6 +102,8 @@ struct client {
     bool silent;           /* the root's server did not answer, and none has since */
     uint64_t tier_ns;      /* when a server last said that a call has to wait for the tier */
     struct client_stats stats;
+    client_void_fn pass_void; /* NULL: nobody makes passes */
+    void *pass_context;
 };
 
 /* ---- calls (call.c) ------------------------------------------------------------------------ */
@@ -193,6 +197,7 @@ struct client_inode {
     uint32_t unsettled; /* requests of an earlier process that write here (kept.c) */
     bool restored;      /* open since an earlier process: who knows what an adapter has of it? */
     bool lost;
+    bool passed; /* there may be a pass for it (pass.c) */
 };
 
 struct client_inode *client_inode_find(struct client *client, uint64_t ino);
@@ -265,17 +270,5 @@ struct client_file {
 struct client_file *client_file_new(struct client_inode *inode, const struct meta_call *answer);
 /* Register open files again after a new epoch or a broken connection, as fibers are free. */
 void client_reassert(struct client *client);
-
-/* ---- closed files (release.c) ---------------------------------------------------------------- */
-
-void client_closed_init(struct client *client);
-/* A row of the next RELEASE. False: there is no room. */
-bool client_closed_put(struct client *client, const struct wire_release *row);
-/* The registration open_id of inode ino is no longer wanted; its primary is told soon. */
-may_yield void client_closed_add(struct client *client, uint64_t ino, uint64_t open_id);
-/* Tell the group of inode ino now, first. */
-void client_closed_send(struct client *client, uint64_t ino);
-/* Tell all groups, and wait for their answers or until the deadline. */
-may_yield void client_closed_drain(struct client *client, uint64_t deadline_ns);
 
 #endif

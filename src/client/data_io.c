@@ -8,12 +8,10 @@
 #include "pack/bundle.h"
 
 #define WISH_NS NS_PER_S /* after that, servers may have time again */
-enum { READ_MISLED = 1 };
 
-/* Take the blocks out of the answer, or get them from where it leads. READ_MISLED: they are not to
- * be had there (G2 in data/direct.c). */
-static may_yield int read_take(struct client_inode *inode, const struct split_piece *piece,
-                               const struct rpc_call *rpc, struct buf_slice *ret_payload)
+int client_read_take(const struct client_reader *reader, uint64_t ino,
+                     const struct split_piece *piece, const struct rpc_call *rpc,
+                     struct buf_slice *ret_payload)
 {
     struct wire_obj_rep rep;
     struct slice tail;
@@ -21,7 +19,7 @@ static may_yield int read_take(struct client_inode *inode, const struct split_pi
     if (!rpc_reply_body(rpc, &rep, sizeof rep, &tail) || rep.bytes > piece->bytes)
         return -ERR_CORRUPT_WIRE;
     if (rep.leads > 0)
-        return client_read_direct(inode->client, &rep, tail, ret_payload) ? READ_MISLED : 0;
+        return client_read_direct(reader, &rep, tail, ret_payload) ? CLIENT_READ_MISLED : 0;
     uint32_t bytes = msg->payload_bytes;
     uint32_t blocks = bytes / DATA_BLOCK_BYTES;
     if (bytes > piece->bytes || bytes % DATA_BLOCK_BYTES || tail.bytes < blocks * sizeof(uint32_t))
@@ -31,10 +29,21 @@ static may_yield int read_take(struct client_inode *inode, const struct split_pi
         *ret_payload = (struct buf_slice){bytes ? buf_get(msg->payload) : NULL, 0, bytes};
         return 0;
     }
-    inode->client->stats.checksum_errors++;
+    reader->stats->checksum_errors++;
     log_warn("client-checksum", "ino=%llx object=%u offset=%u effect=\"read again\"",
-             (unsigned long long)inode->ino, piece->index, piece->offset + good * DATA_BLOCK_BYTES);
+             (unsigned long long)ino, piece->index, piece->offset + good * DATA_BLOCK_BYTES);
     return -ERR_CORRUPT_DATA;
+}
+
+static may_yield int read_take(struct client_inode *inode, const struct split_piece *piece,
+                               const struct rpc_call *rpc, struct buf_slice *ret_payload)
+{
+    struct client *client = inode->client;
+    struct map_view *view = map_view_get(map_client_view(client->map)); /* the call went by one */
+    const struct client_reader reader = {client->rpc, view, client->session, &client->stats};
+    int result = client_read_take(&reader, inode->ino, piece, rpc, ret_payload);
+    map_view_put(view);
+    return result;
 }
 
 int client_read_piece(struct client_inode *inode, const struct split_piece *piece, uint64_t change,
@@ -53,9 +62,9 @@ int client_read_piece(struct client_inode *inode, const struct split_piece *piec
         .cap = inode->reads,
     };
     int result = -ERR_CORRUPT_DATA;
-    for (uint32_t tries = 0;
-         result == READ_MISLED || (result == -ERR_CORRUPT_DATA && tries < CLIENT_CHECKSUM_TRIES);
-         tries += result != READ_MISLED) {
+    for (uint32_t tries = 0; result == CLIENT_READ_MISLED ||
+                             (result == -ERR_CORRUPT_DATA && tries < CLIENT_CHECKSUM_TRIES);
+         tries += result != CLIENT_READ_MISLED) {
         struct map_ask call = {
             .type = RPC_OBJ_READ,
             .route = MAP_ROUTE_OBJECT,

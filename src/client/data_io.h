@@ -8,16 +8,48 @@
 #include "format/split.h"
 
 struct client;
+struct client_data;
 struct client_inode;
+struct rpc_call;
 
 /* change: the change number that the known size belongs to; 0: read in any case. -ERR_TRUNCATED:
  * the object was cut since. */
 may_yield must_check int client_read_piece(struct client_inode *inode,
                                            const struct split_piece *piece, uint64_t change,
                                            struct buf_slice *ret_payload);
+/* Who reads: a client, or one of its lanes (pass.c). */
+struct client_reader {
+    struct rpc *rpc;
+    const struct map_view *view; /* the caller keeps it */
+    uint64_t session;
+    struct client_stats *stats;
+};
+/* Take the blocks out of the answer to an OBJ_READ, or get them from where it leads.
+ * CLIENT_READ_MISLED: they are not to be had there (G2 in data/direct.c). -ERR_CORRUPT_WIRE,
+ * -ERR_CORRUPT_DATA. */
+enum { CLIENT_READ_MISLED = 1 };
+may_yield must_check int client_read_take(const struct client_reader *reader, uint64_t ino,
+                                          const struct split_piece *piece,
+                                          const struct rpc_call *call,
+                                          struct buf_slice *ret_payload);
 /* The blocks to which an OBJ_READ has led; rep->leads > 0. Any error: ask its server for them. */
-may_yield must_check int client_read_direct(struct client *client, const struct wire_obj_rep *rep,
-                                            struct slice tail, struct buf_slice *ret_payload);
+may_yield must_check int client_read_direct(const struct client_reader *reader,
+                                            const struct wire_obj_rep *rep, struct slice tail,
+                                            struct buf_slice *ret_payload);
+/* A read of objects. piece is as client_read_piece. */
+typedef may_yield int (*client_piece_fn)(void *context, const struct split_piece *piece,
+                                         uint64_t change, struct buf_slice *ret_payload);
+struct client_objects {
+    client_piece_fn piece;
+    void *context;
+    struct buf *zeroes; /* DATA_IO_MAX of them */
+    uint64_t offset;
+    struct client_data *data;
+};
+/* Add the bytes up to end to the data of a struct client_objects. Errors of its piece. */
+may_yield must_check int client_read_objects(void *objects, uint64_t end, uint64_t change);
+/* P2 in pass.c. ino 0: all. */
+void client_passes_void(struct client *client, uint64_t ino);
 /* The end of a file, as the holder of its write lease knew it. */
 struct client_end {
     uint64_t change;        /* of the inode then */

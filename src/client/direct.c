@@ -14,7 +14,7 @@
 enum { LEAD_FIBERS = 4 };
 
 struct direct {
-    struct client *client;
+    const struct client_reader *reader;
     uint32_t blocks; /* of the answer */
     struct slice crcs;
     uint32_t lead_count;
@@ -60,11 +60,10 @@ static bool parse(struct direct *direct, const struct wire_obj_rep *rep, struct 
 static may_yield int read_lead(void *context, uint32_t index)
 {
     struct direct *direct = context;
-    struct client *client = direct->client;
+    const struct client_reader *reader = direct->reader;
     const struct wire_lead *lead = &direct->leads[index];
-    const struct map_view *view = map_client_view(client->map);
-    const struct map_node *node = view ? map_view_node(view, lead->target) : NULL;
-    const struct wire_cell_read_req body = {.session = client->session, .lead = *lead};
+    const struct map_node *node = map_view_node(reader->view, lead->target);
+    const struct wire_cell_read_req body = {.session = reader->session, .lead = *lead};
     const uint32_t bytes = direct->at[index + 1] - direct->at[index];
     struct rpc_call call = {
         .type = RPC_CELL_READ, .body = &body, .deadline_ns = env_now_ns() + LEAD_NS};
@@ -72,7 +71,7 @@ static may_yield int read_lead(void *context, uint32_t index)
     if (!node)
         return -ESRCH;
     map_node_addr(node, &addr);
-    int result = rpc_call(client->rpc, &addr, &call);
+    int result = rpc_call(reader->rpc, &addr, &call);
     if (result >= 0 && call.reply->payload_bytes != bytes)
         result = -ERR_CORRUPT_WIRE;
     if (result >= 0 && direct->lead_count == 1)
@@ -119,14 +118,14 @@ static int put_together(struct direct *direct, struct buf_slice *ret_payload)
         buf_put(payload.buf);
     else
         *ret_payload = payload;
-    direct->client->stats.direct_bytes += result < 0 ? 0 : bytes;
+    direct->reader->stats->direct_bytes += result < 0 ? 0 : bytes;
     return result;
 }
 
-int client_read_direct(struct client *client, const struct wire_obj_rep *rep, struct slice tail,
-                       struct buf_slice *ret_payload)
+int client_read_direct(const struct client_reader *reader, const struct wire_obj_rep *rep,
+                       struct slice tail, struct buf_slice *ret_payload)
 {
-    struct direct direct = {.client = client, .blocks = rep->bytes / DATA_BLOCK_BYTES};
+    struct direct direct = {.reader = reader, .blocks = rep->bytes / DATA_BLOCK_BYTES};
     if (rep->bytes % DATA_BLOCK_BYTES != 0 || !parse(&direct, rep, tail))
         return -ERR_CORRUPT_WIRE;
     if (direct.lead_count > 1)

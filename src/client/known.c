@@ -65,6 +65,7 @@ void known_recalled(struct client *client, uint64_t ino, uint64_t change)
     if (row->ino == ino)
         change = MAX(change, row->change);
     *row = (struct client_recall){ino, env_now_ns(), change};
+    client_passes_void(client, ino);
 }
 
 void known_change_begins(struct client *client, uint64_t ino)
@@ -181,6 +182,8 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
     if (attr->size > inode->attr.size && !is_our_growth(inode, meta))
         inode->held.grown_to = attr->size;
     inode->held.grown_to = MIN(inode->held.grown_to, attr->size);
+    if (life != inode->attr_life || attr->change != inode->attr.change)
+        client_passes_void(inode->client, inode->ino);
     inode->attr = *attr;
     inode->attr.flags &= ATTR_LASTING | ATTR_LEASED;
     inode->attr_life = life;
@@ -214,6 +217,12 @@ bool known_size(const struct client_inode *inode)
     return !known_outlived(inode) && usable(inode->client, &inode->attr, inode->attr_at_ns, WHOLE);
 }
 
+uint64_t known_size_until_ns(const struct client_inode *inode)
+{
+    const bool leased = inode->attr.flags & ATTR_LEASED;
+    return until_ns(inode->client, inode->ino, leased, inode->attr_at_ns, WHOLE);
+}
+
 /* ---- bytes of small files ---------------------------------------------------------------- */
 
 void known_forget(struct client *client, uint64_t ino)
@@ -221,6 +230,7 @@ void known_forget(struct client *client, uint64_t ino)
     struct client_inode *inode = client_inode_find(client, ino);
     if (inode)
         inode->attr_at_ns = 0;
+    client_passes_void(client, ino);
 }
 
 void known_learn_bytes(struct client_inode *inode, struct slice data, uint64_t asked_ns)

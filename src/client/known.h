@@ -32,6 +32,8 @@ bool known_attr(struct client *client, uint64_t ino, struct wire_attr *ret_attr)
 bool known_alone(const struct client_inode *inode, struct wire_attr *ret_attr);
 /* May reads and writes go by the size in inode->attr? */
 bool known_size(const struct client_inode *inode);
+/* Until when that is so, unless something is recalled. */
+uint64_t known_size_until_ns(const struct client_inode *inode);
 /* Was the adapter told the present state of the inode, its size above all? */
 bool known_told(const struct client_inode *inode);
 /* Are the small file's bytes at hand, true or younger than stale_ns? *ret_data: all of them, until

@@ -61,6 +61,8 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
     inode->small_writes = inode->files ? inode->small_writes : 0;
     inode->files++;
     inode->writing_files += (file->access & META_WRITES) != 0;
+    if (file->access & META_WRITES)
+        client_passes_void(file->client, inode->ino);
     return file;
 }
 

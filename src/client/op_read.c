@@ -77,7 +77,7 @@ static may_yield int read_inline(struct client_inode *inode, uint64_t offset, ui
 
 struct read_piece {
     struct gather *gather;
-    struct client_inode *inode;
+    const struct client_objects *objects;
     void *work; /* of the fiber that reads */
     uint64_t change;
     struct split_piece piece;   /* as wanted */
@@ -89,14 +89,14 @@ static may_yield void read_piece_fiber(void *arg)
 {
     struct read_piece *read = arg;
     fiber_set_work(read->work);
-    gather_done(read->gather,
-                client_read_piece(read->inode, &read->aligned, read->change, &read->payload));
+    gather_done(read->gather, read->objects->piece(read->objects->context, &read->aligned,
+                                                   read->change, &read->payload));
 }
 
 /* Add the wanted part of a piece: the bytes that came, then zeroes. Takes over the payload. */
-static void read_piece_emit(struct client *client, struct read_piece *read,
-                            struct client_data *data)
+static void read_piece_emit(struct read_piece *read)
 {
+    struct client_data *data = read->objects->data;
     uint32_t skip = read->piece.offset - read->aligned.offset;
     uint32_t have = MAX(read->payload.bytes, skip) - skip;
     uint32_t run = MIN(have, read->piece.bytes);
@@ -106,20 +106,12 @@ static void read_piece_emit(struct client *client, struct read_piece *read,
     else
         buf_put(read->payload.buf);
     if (zeroes)
-        data_add(data, (struct buf_slice){buf_get(client->zeroes), 0, zeroes});
+        data_add(data, (struct buf_slice){buf_get(read->objects->zeroes), 0, zeroes});
 }
 
-/* A read of objects. */
-struct read {
-    struct client_inode *inode;
-    uint64_t offset;
-    struct client_data *data;
-};
-
-static may_yield int read_objects(void *context, uint64_t end, uint64_t change)
+int client_read_objects(void *objects, uint64_t end, uint64_t change)
 {
-    const struct read *read = context;
-    struct client_inode *inode = read->inode;
+    const struct client_objects *read = objects;
     struct split_piece pieces[SPLIT_PIECES_MAX];
     struct read_piece reads[SPLIT_PIECES_MAX];
     struct gather gather;
@@ -130,7 +122,7 @@ static may_yield int read_objects(void *context, uint64_t end, uint64_t change)
     for (uint32_t i = 0; i < count; i++) {
         reads[i] = (struct read_piece){
             .gather = &gather,
-            .inode = inode,
+            .objects = read,
             .work = fiber_work(),
             .change = change,
             .piece = pieces[i],
@@ -143,7 +135,7 @@ static may_yield int read_objects(void *context, uint64_t end, uint64_t change)
     int result = gather_wait(&gather);
     for (uint32_t i = 0; i < count; i++) {
         if (result == 0)
-            read_piece_emit(inode->client, &reads[i], read->data);
+            read_piece_emit(&reads[i]);
         else
             buf_put(reads[i].payload.buf);
     }
@@ -175,6 +167,12 @@ int client_below_end(struct client_inode *inode, uint64_t offset, uint64_t end, 
     }
 }
 
+static may_yield int read_own_piece(void *inode, const struct split_piece *piece, uint64_t change,
+                                    struct buf_slice *ret_payload)
+{
+    return client_read_piece(inode, piece, change, ret_payload);
+}
+
 static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uint32_t bytes,
                                 uint64_t stale_ns, struct client_data *data)
 {
@@ -203,8 +201,8 @@ static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uin
         if (result < 0)
             return result;
     }
-    struct read read = {.inode = inode, .offset = offset, .data = data};
-    return client_below_end(inode, offset, end, read_objects, &read);
+    struct client_objects read = {read_own_piece, inode, inode->client->zeroes, offset, data};
+    return client_below_end(inode, offset, end, client_read_objects, &read);
 }
 
 int client_read(struct client_file *file, uint64_t offset, uint32_t bytes,

@@ -46,6 +46,7 @@ struct server {
     struct disk *device;         /* if it is in slices: open for its lock */
     struct node *node;
     struct targets *targets;
+    struct numa_map numa;
     struct format_uuid cluster; /* that the disk has to belong to, if has_cluster */
     bool has_cluster;
     struct monitor_options monitor;
@@ -75,6 +76,7 @@ static void fenced(void *context, int why)
     if (supervisor_present())
         _exit(EX_TEMPFAIL); /* only the next process of the service may open the disk */
     (void)close_range(3, ~0u, CLOSE_RANGE_CLOEXEC); /* 5.11; all of ours are so anyway */
+    numa_unbind(&server->numa);
     int result = process_exec("/proc/self/exe", server->argv);
     log_error("server-restart",
               "error=\"%s\" effect=\"this node does not run\" "
@@ -208,7 +210,9 @@ static may_yield int start_targets(struct server *server)
                   server->options.disk_path, error_name(result), error_text(result));
         return result;
     }
-    result = targets_start(&server->options, &targets);
+    numa_map_read(NUMA_SYSFS, &server->numa);
+    targets_bind(&server->options, &server->numa);
+    result = targets_start(&server->options, &server->numa, &targets);
     if (result == 0)
         result = node_start(&server->options, &node);
     if (result == 0)

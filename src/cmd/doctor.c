@@ -152,6 +152,7 @@ static enum status_health examine(const struct command_line *line, struct doctor
     doctor_check_clocks(doctor);
     doctor_check_devices(doctor, line->arguments, line->count);
     doctor_check_network(doctor);
+    doctor_check_devmem(doctor);
     check_cluster(doctor, why_not_asked); /* last: its problems may follow from the others */
     if (command_flag(line, "json"))
         print_json(doctor);

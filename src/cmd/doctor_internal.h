@@ -45,5 +45,7 @@ void doctor_check_limits(struct doctor *doctor);
 void doctor_check_devices(struct doctor *doctor, char *const *candidates, int candidate_count);
 /* doctor_net.c: the checks of ports and MTU. Takes some seconds if servers are silent. */
 void doctor_check_network(struct doctor *doctor);
+/* doctor_devmem.c: it only tells, and finds no problem. */
+void doctor_check_devmem(struct doctor *doctor);
 
 #endif

@@ -165,6 +165,9 @@ CHECK("kernel", "The doctor compares the kernel's version with the oldest one th
 CHECK("io-uring", "The doctor makes an io_uring, by which ClaudeFS does its I/O.",
       "Without one, no server starts. Mounts and commands use epoll.",
       "The doctor says what forbids it: a sysctl, a seccomp profile or a limit.")
+CHECK("devmem", "The doctor asks whether the kernel and a network card have Device Memory TCP.",
+      "None. ClaudeFS checks each byte that it receives, so it does not receive into a device.",
+      "There is nothing to repair.")
 CHECK("fuse", "The doctor opens /dev/fuse, looks for fusermount3, and asks each mount's process.",
       "Without FUSE nothing can be mounted. Servers and claudefs cp work. On a dead mount, every "
       "call fails.",

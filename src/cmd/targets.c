@@ -45,6 +45,7 @@ struct report_line {
 struct target {
     struct targets *targets;
     struct node_options options;
+    const struct numa_map *numa;
     int main_fd; /* of the socket pair: the main thread's end */
     int own_fd;  /* the target's */
     /* main thread only */
@@ -96,10 +97,20 @@ static may_yield void target_fiber(void *arg)
     linux_reactor_stop(run->reactor);
 }
 
+void targets_bind(const struct node_options *options, const struct numa_map *numa)
+{
+    const int device_node = numa_node_of_device(NUMA_SYSFS, options->disk_path);
+    const int node =
+        numa_bind_reactor(numa, device_node, options->slice.index, options->slice.count);
+    if (node >= 0)
+        log_info("target-numa", "slice=%u numa_node=%d", options->slice.index, node);
+}
+
 static void target_main(void *arg)
 {
     struct run run = {.target = arg};
     program_log_start();
+    targets_bind(&run.target->options, run.target->numa);
     int result = linux_reactor_new_uring(&run.reactor);
     if (result < 0) {
         report(run.target, REPORT_STARTED, result);
@@ -150,7 +161,8 @@ static int target_start(struct target *target)
     return result;
 }
 
-int targets_start(const struct node_options *first, struct targets **ret_targets)
+int targets_start(const struct node_options *first, const struct numa_map *numa,
+                  struct targets **ret_targets)
 {
     uint32_t count = MAX(first->slice.count, 1u) - 1;
     struct targets *targets = mem_zalloc(sizeof *targets);
@@ -162,6 +174,7 @@ int targets_start(const struct node_options *first, struct targets **ret_targets
         struct target *target = &targets->list[i];
         target->targets = targets;
         target->options = *first;
+        target->numa = numa;
         target->options.slice.index = i + 1;
         int result = target_start(target);
         if (result < 0)

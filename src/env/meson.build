@@ -1,13 +1,14 @@
-env_core_sources = files('conn.c', 'disk.c', 'disk_cipher.c', 'disk_key.c', 'disk_zone.c', 'fiber.c', 'fiber_switch.S', 'gather.c', 'http.c', 'key.c', 'msg.c',
+env_core_sources = files('conn.c', 'disk.c', 'disk_cipher.c', 'disk_key.c', 'disk_zone.c', 'fiber.c', 'fiber_switch.S', 'gather.c', 'http.c', 'key.c', 'metrics.c', 'msg.c',
                          'net_addr.c', 'reactor.c', 'seal.c', 'timer.c')
 env_sim_sources = files('sim/sim.c', 'sim/sim_backing.c', 'sim/sim_disk.c', 'sim/sim_http.c', 'sim/sim_key.c', 'sim/sim_net.c', 'sim/sim_fault.c')
 env_linux_sources = files('linux/linux_conn.c', 'linux/linux_disk.c', 'linux/linux_fd.c', 'linux/linux_http.c', 'linux/linux_key.c', 'linux/linux_nvme.c',
                           'linux/linux_net.c', 'linux/linux_reactor.c', 'linux/linux_record.c', 'linux/linux_thread.c', 'linux/linux_tls.c',
-                          'linux/linux_blocking.c', 'linux/linux_epoll.c', 'linux/linux_guest.c', 'linux/linux_uring.c')
+                          'linux/linux_blocking.c', 'linux/linux_epoll.c', 'linux/linux_guest.c', 'linux/linux_uring.c',
+                          'linux/linux_arena.c', 'linux/linux_numa.c', 'linux/linux_send.c')
 env_lib = static_library('env', env_core_sources + env_sim_sources + env_linux_sources,
   include_directories: inc, link_with: [base_lib, format_lib], dependencies: [uring, openssl, curl])
 
-foreach name : ['reactor', 'cipher', 'engine', 'gather', 'key', 'record', 'seal', 'sim', 'zone', 'linux']
+foreach name : ['reactor', 'cipher', 'engine', 'fast', 'gather', 'key', 'record', 'seal', 'sim', 'zone', 'linux']
   program = executable('env_@0@_test'.format(name), files(name + '_test.c'),
     include_directories: inc, link_with: [env_lib, format_lib, base_lib], dependencies: [cmocka, uring, openssl])
   test('env-' + name, program, suite: 'unit', timeout: 120)

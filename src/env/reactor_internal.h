@@ -50,6 +50,17 @@ may_yield void fiber_main(void);
 
 /* ---- reactor ----------------------------------------------------------------------------- */
 
+/* For env_metrics. The simulator counts nothing. */
+struct env_counts {
+    uint64_t in_place_bytes;            /* file data that was sent from its own buffer */
+    uint64_t zerocopy_bytes;            /* the kernel was asked not to copy them, and has not, */
+    uint64_t zerocopy_copied_bytes;     /* or has */
+    uint64_t zerocopy_registered_bytes; /* of both: those in registered memory */
+    uint64_t zerocopy_refusals;
+    uint64_t registered_bytes;
+    uint32_t ring_entries;
+};
+
 struct reactor {
     const struct env_backend *backend;
     struct mem_heap *heap;  /* current while anything of this reactor runs; NULL: default */
@@ -77,6 +88,7 @@ struct reactor {
     uint64_t switches;      /* fibers resumed, ever */
     uint64_t backlog_bytes; /* of all connections */
     bool readable_data;     /* net_encrypt_data */
+    struct env_counts counts;
     const struct disk_keyring *keyring;
     struct list ciphers; /* of open disks */
 };

@@ -43,6 +43,20 @@ METRIC(REFUSED, 18, "refused_messages", COUNTER, COUNT, "",
 METRIC(CLOCK_ERROR, 19, "clock_error_seconds", PEAK, SECONDS, "",
        "How far the clock is from those of other servers, if that is too far; else 0.")
 
+/* its buffers and its ring */
+METRIC(SENT_IN_PLACE, 24, "sent_in_place_bytes", COUNTER, BYTES, "",
+       "File data that went to the kernel from the buffer in which it lay.")
+METRIC(ZERO_COPY, 25, "zero_copy_bytes", COUNTER, BYTES, "result",
+       "What the kernel was asked to send without a copy, and has sent so, or has copied.")
+METRIC(ZERO_COPY_REGISTERED, 26, "zero_copy_registered_bytes", COUNTER, BYTES, "",
+       "The part of these that lay in registered memory.")
+METRIC(ZERO_COPY_REFUSED, 27, "zero_copy_refused", COUNTER, COUNT, "",
+       "Sends without a copy that the kernel has refused. They were repeated in a plainer way.")
+METRIC(REGISTERED, 28, "registered_bytes", GAUGE, BYTES, "",
+       "Buffers that are registered with io_uring, and so are locked in memory.")
+METRIC(RING_ENTRIES, 29, "ring_entries", GAUGE, COUNT, "",
+       "Requests for which the io_uring has room.")
+
 /* its part of the device */
 METRIC(DEVICE_SIZE, 30, "device_size_bytes", GAUGE, BYTES, "",
        "Size of the device.")

@@ -16,8 +16,9 @@ struct wire_hello_req {
     uint64_t incarnation; /* of the calling process */
     uint64_t session;     /* client session, 0 for a node */
     uint64_t connection;  /* grows with every connection of the caller; 0: it does not count */
+    uint64_t lane_of;     /* without a session: the one for which it reads file data; or 0 */
 };
-FORMAT_SIZE(struct wire_hello_req, 56);
+FORMAT_SIZE(struct wire_hello_req, 64);
 
 struct wire_hello_rep {
     struct wire_body body;

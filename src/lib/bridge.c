@@ -27,7 +27,8 @@
  * Failures. The program exits: at_exit ends each session, so what was written is not lost. It is
  * killed: servers drop the session, as that of a mount.
  *
- * Not here. What the verbs do: the other files. Rules of the file system: client/. */
+ * Not here. Further reactors for reads: lanes.c. What the verbs do: the other files.
+ * Rules of the file system: client/. */
 #include "lib/lib_internal.h"
 
 #include <poll.h>
@@ -42,6 +43,7 @@
 #include "base/mem.h"
 #include "base/mem_thread.h"
 #include "env/guest.h"
+#include "lib/lanes.h"
 #include "session/session.h"
 
 enum { RING_FIBERS_MAX = 128, THREAD_STACK_BYTES = 1 << 20 };
@@ -189,7 +191,7 @@ static void begin_calls(struct cfs *fs, struct list *calls)
     }
 }
 
-static void loans_free(struct list *loans)
+void lib_loans_free(struct list *loans)
 {
     struct list *link;
     while ((link = list_pop_front(loans)) != NULL) {
@@ -226,7 +228,7 @@ static may_yield void bell_fiber(void *arg)
         const bool forking = process.forking;
         fs->ending = fs->state == LIB_ENDING;
         lib_unlock();
-        loans_free(&loans);
+        lib_loans_free(&loans);
         begin_calls(fs, &calls);
         if (fs->ending)
             waitq_wake_all(&fs->changed);
@@ -295,16 +297,39 @@ static void calls_fail(struct cfs *fs)
     lib_lock();
 }
 
-static void *thread_main(void *arg)
+void lib_thread_begin(void)
 {
-    struct start start = {.fs = arg};
-    struct cfs *fs = start.fs;
-    struct reactor *reactor = NULL;
     is_reactor = true;
     mem_thread_begin();
     lib_lock();
     busy_begin();
     lib_unlock();
+}
+
+void lib_thread_look(void)
+{
+    lib_lock();
+    const bool forking = process.forking;
+    lib_unlock();
+    if (forking)
+        stand_still();
+}
+
+void lib_thread_end(const struct cfs *fs)
+{
+    busy_end();
+    while (fs->state == LIB_UP || fs->visitors > 0 || process.exiting)
+        await_change(); /* B6 */
+    lib_unlock();
+    mem_thread_end();
+}
+
+static void *thread_main(void *arg)
+{
+    struct start start = {.fs = arg};
+    struct cfs *fs = start.fs;
+    struct reactor *reactor = NULL;
+    lib_thread_begin();
     int result = lib_find_cluster(fs, &start.seeds);
     if (result == 0)
         result = guest_reactor_new(&reactor);
@@ -341,8 +366,10 @@ static void before_fork(void)
     while (process.forking)
         await_change();
     process.forking = true;
-    list_for_each (fs, &process.all, link)
+    list_for_each (fs, &process.all, link) {
         ring_bell(fs);
+        (void)lib_lanes_ring(fs);
+    }
     while (process.busy > 0)
         await_change();
 }
@@ -363,6 +390,7 @@ static void after_fork_child(void)
             guest_disown(fs->reactor);
         if (fs->bell >= 0)
             close(fs->bell);
+        lib_lanes_disown(fs);
         fs->reactor = NULL;
         fs->bell = -1;
         fs->state = LIB_OFF;
@@ -394,6 +422,7 @@ static bool end_all(void)
     bool any = false;
     list_for_each (fs, &process.all, link) {
         end_begin(fs);
+        any |= lib_lanes_ring(fs);
         any |= fs->state == LIB_STARTING || fs->state == LIB_ENDING;
     }
     return any;
@@ -416,7 +445,7 @@ static void at_exit(void)
 /* ---- the program ----------------------------------------------------------------------------- */
 
 /* B2 */
-static int thread_start(struct cfs *fs)
+int lib_thread_start(pthread_t *thread, void *(*fn)(void *arg), void *arg)
 {
     pthread_attr_t attr;
     sigset_t all;
@@ -428,7 +457,7 @@ static int thread_start(struct cfs *fs)
     if (result == 0)
         result = pthread_attr_setsigmask_np(&attr, &all);
     if (result == 0)
-        result = pthread_create(&fs->thread, &attr, thread_main, fs);
+        result = pthread_create(thread, &attr, fn, arg);
     pthread_attr_destroy(&attr);
     return -result;
 }
@@ -447,7 +476,7 @@ static int start(struct cfs *fs)
     fs->rung = false;
     fs->why[0] = '\0';
     fs->bell = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    int result = fs->bell < 0 ? -errno : thread_start(fs);
+    int result = fs->bell < 0 ? -errno : lib_thread_start(&fs->thread, thread_main, fs);
     if (result == 0) {
         state_set(fs, LIB_STARTING);
         return 0;
@@ -500,6 +529,8 @@ int lib_stop(struct cfs *fs, bool *ret_ended)
         end_begin(fs);
         await_change();
     }
+    while (lib_lanes_ring(fs))
+        await_change();
     const bool joins = fs->state == LIB_ENDED && !process.exiting;
     const int result = fs->state == LIB_ENDED ? fs->result : 0;
     while (fs->visitors > 0 && !process.exiting)
@@ -508,8 +539,10 @@ int lib_stop(struct cfs *fs, bool *ret_ended)
     list_remove(&fs->link);
     pthread_cond_broadcast(&process.changed);
     lib_unlock();
-    if (joins)
+    if (joins) {
         pthread_join(fs->thread, NULL);
+        lib_lanes_free(fs);
+    }
     return result;
 }
 

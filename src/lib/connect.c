@@ -13,6 +13,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "lib/lanes.h"
 #include "session/demo_dir.h"
 #include "session/keys.h"
 #include "session/session.h"
@@ -71,12 +72,17 @@ static bool is_dir(const char *cluster)
     return cluster[0] == '/' || cluster[0] == '.';
 }
 
+void lib_thread_adopt(struct cfs *fs, const char *name)
+{
+    (void)pthread_setname_np(pthread_self(), name); /* for people only */
+    log_set_sink(log_line, &fs->options);
+    keys_choose(fs->options.key);
+}
+
 int lib_find_cluster(struct cfs *fs, struct session_seeds *ret_seeds)
 {
     const char *addresses = fs->cluster, *why = NULL;
-    (void)pthread_setname_np(pthread_self(), "claudefs"); /* for people only */
-    log_set_sink(log_line, &fs->options);
-    keys_choose(fs->options.key);
+    lib_thread_adopt(fs, "claudefs");
     if (!fs->cluster || is_dir(fs->cluster)) {
         struct demo demo;
         int result = session_locate(fs->cluster, &demo, &addresses, &why);

@@ -17,6 +17,7 @@
 #include "base/mem.h"
 #include "client/client_lock.h"
 #include "env/gather.h"
+#include "lib/lanes.h"
 
 enum { FILES_MAX = 1 << 20, CLOSERS = 32, FD_FIRST = 1 << 20 }; /* the kernel's are mostly lower */
 
@@ -100,6 +101,7 @@ int cfs_open(struct cfs *fs, const char *path, uint64_t flags, uint32_t mode)
 static may_yield int file_close(struct cfs *fs, struct lib_file *file)
 {
     htable_remove(&fs->files, &file->node);
+    lib_pass_end(fs, file);
     lib_locks_interrupt(file);
     while (file->users > 0)
         (void)waitq_wait(&file->unused, 0);

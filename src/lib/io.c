@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "lib/lanes.h"
 
 _Static_assert(CFS_IO_MAX <= CLIENT_IO_MAX, "a part is one call of the client");
 
@@ -44,6 +45,8 @@ int64_t lib_serve_read(struct cfs *fs, struct lib_call *call)
         fiber_mutex_unlock(&file->position_lock);
     } else {
         result = read_at(file, (uint64_t)call->offset, call);
+        if (result >= 0)
+            lib_pass_offer(fs, file);
     }
     lib_file_put(file);
     return result;
@@ -158,13 +161,19 @@ static void cursor_copy(struct cursor *cursor, uint8_t *to, const uint8_t *from,
 static int64_t read_part(struct cfs *fs, struct lib_call *call, struct cursor *cursor)
 {
     call->serve = lib_serve_read;
-    const int64_t result = lib_ask(fs, call);
+    struct lib_lane *lane = NULL;
+    int64_t result = lib_lane_read(fs, call, &lane);
+    if (!lane)
+        result = lib_ask(fs, call);
     if (result <= 0)
         return result;
     const struct client_data *data = &call->loan->data;
     for (uint32_t i = 0; i < data->part_count; i++)
         cursor_copy(cursor, NULL, buf_slice_data(&data->parts[i]), data->parts[i].bytes);
-    lib_return(fs, call->loan);
+    if (lane)
+        lib_lane_return(lane, call->loan);
+    else
+        lib_return(fs, call->loan);
     return result;
 }
 

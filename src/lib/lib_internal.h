@@ -33,6 +33,7 @@ struct cfs {
     int bell;             /* an eventfd that wakes the reactor; -1: there is no thread */
     bool rung;            /* the reactor is going to look */
     struct reactor *reactor;
+    struct lib_lanes *lanes; /* NULL: no two threads have read at once yet */
     pthread_t thread;
     int result; /* of the thread's start, and then of its end */
     char why[LIB_WHY_BYTES];
@@ -109,6 +110,8 @@ int64_t lib_ask(struct cfs *fs, struct lib_call *call);
 int64_t lib_run(struct cfs *fs, struct lib_call *call);
 /* Program. Give a loan back. */
 void lib_return(struct cfs *fs, struct lib_loan *loan);
+/* On the reactor that has made them. */
+void lib_loans_free(struct list *loans);
 /* Is this a thread of the library? */
 bool lib_is_reactor(void);
 
@@ -138,6 +141,8 @@ struct lib_file {
     int flags; /* of the open */
     bool is_dir;
     bool flocked; /* it may have a lock of flock(2) */
+    bool was_read;
+    bool passless; /* no lane may read it */
     struct client_file *file;
     uint32_t users; /* calls */
     struct waitq unused;

@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "client/client_lock.h"
+#include "lib/lanes.h"
 
 struct lock_wait {
     struct list link;
@@ -80,6 +81,7 @@ static may_yield int64_t serve_setlock(struct cfs *fs, struct lib_call *call)
     result = fs->ending ? -ENOTCONN : lib_file_get(fs, call->fd, need, &file);
     if (result < 0)
         return result;
+    lib_pass_end(fs, file); /* V3 in lanes.c */
     file->flocked |= lock.flock;
     result = call->offset == 0 ? client_lock(file->file, &lock, NULL)
                                : lock_waiting(file, &lock, call->offset);

@@ -7,7 +7,12 @@
  *
  * The side that makes a connection says HELLO, as a node or as a client with a session. The other
  * end answers with its own identity. The connections of one caller are gathered in a session. A
- * newer one ends the older ones (I6), and requests to a client go over the newest. */
+ * newer one ends the older ones (I6), and requests to a client go over the newest.
+ *
+ * A *lane* is a connection from another reactor of a client. It reads file data in the name of the
+ * session, and may do nothing else in that name. It is not among the session's connections: it ends
+ * none, gets no recall, and does not keep the session alive. */
+#include "net/lane.h"
 #include "net/rpc_internal.h"
 
 #include "base/assert.h"
@@ -106,6 +111,13 @@ static void drop_older(struct rpc_conn *rconn)
     }
 }
 
+struct rpc *rpc_new_lane(const struct format_uuid *cluster, uint64_t session)
+{
+    struct rpc *rpc = rpc_new(&(struct rpc_identity){.cluster = *cluster});
+    rpc->lane_of = session;
+    return rpc;
+}
+
 /* ---- keys ----------------------------------------------------------------------------------- */
 
 void rpc_set_gate(struct rpc *rpc, const struct rpc_gate *gate)
@@ -161,6 +173,7 @@ void rpc_hello_send(struct rpc_conn *rconn)
         .incarnation = rpc->identity.incarnation,
         .session = rpc->identity.session,
         .connection = ++rpc->connections,
+        .lane_of = rpc->lane_of,
     };
     struct wire_header header = {.type = RPC_HELLO, .request_id = HELLO_REQUEST_ID};
     uint32_t head_bytes = rpc_encode(rpc, &header, &hello, sizeof hello, NULL, 0);
@@ -203,6 +216,7 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
     }
     rconn->peer_node = hello.node;
     rconn->peer_incarnation = hello.incarnation;
+    rconn->lane_of = hello.lane_of;
     if (!hello.node && rpc_door_full(rpc, true))
         return -ERR_BUSY;
     if (!session_join(rconn, &hello))

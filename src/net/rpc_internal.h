@@ -79,6 +79,7 @@ struct rpc_conn {
     struct rpc_peer *peer;       /* we made it, to call this one; NULL: it was made to us */
     struct rpc_session *session; /* of the caller that made it to us, after its HELLO */
     struct list session_link;
+    uint64_t lane_of;  /* the session for which it reads, without being one of its connections */
     struct list calls; /* sent over it, not answered yet */
     uint32_t refs;
     bool greeted;             /* HELLO, or the answer to ours, has come */
@@ -125,6 +126,7 @@ struct rpc {
     struct rpc_identity identity;
     uint64_t map_version;
     uint64_t next_request_id;
+    uint64_t lane_of;     /* rpc_new_lane */
     uint64_t connections; /* made to others so far */
     struct rpc_handler handlers[RPC_TYPE_MAX + 1];
     struct htable peers;

@@ -143,12 +143,14 @@ static int admit(struct rpc *rpc, const struct rpc_conn *rconn, const struct msg
 }
 
 /* Nobody does anything in the name of another session, but nodes. */
-static bool speaks_for(const struct rpc_conn *rconn, const void *body)
+static bool speaks_for(const struct rpc_conn *rconn, uint32_t type, const void *body)
 {
+    const bool reads = type == RPC_OBJ_READ || type == RPC_CELL_READ;
     uint64_t session;
     memcpy(&session, (const uint8_t *)body + RPC_SESSION_AT, sizeof session);
     return rconn->caller.role == KEY_NODE || session == 0 ||
-           (rconn->session && rconn->session->id == session);
+           (rconn->session && rconn->session->id == session) ||
+           (reads && rconn->lane_of == session);
 }
 
 static void refuse(struct rpc *rpc, struct rpc_conn *rconn, struct msg *msg, int error)
@@ -183,7 +185,7 @@ void rpc_serve(struct rpc_conn *rconn, struct msg *msg, uint32_t held_bytes)
     struct rpc_request *request = request_new(rpc);
     request->body = request->fixed;
     result = rpc_split_body(msg, request->fixed, row->request_bytes, &request->tail);
-    if (result == 0 && row->in_session && !speaks_for(rconn, request->fixed))
+    if (result == 0 && row->in_session && !speaks_for(rconn, msg->header->type, request->fixed))
         result = -EPERM;
     if (result < 0) {
         mem_free(request);
@@ -197,7 +199,9 @@ void rpc_serve(struct rpc_conn *rconn, struct msg *msg, uint32_t held_bytes)
     request->payload = (struct buf_slice){msg->payload, 0, msg->payload_bytes};
     request->peer_node = rconn->peer_node;
     request->peer_incarnation = rconn->peer_incarnation;
-    request->peer_session = rconn->session ? rconn->session->id : 0;
+    request->peer_session = rconn->session   ? rconn->session->id
+                            : row->file_data ? rconn->lane_of
+                                             : 0;
     request->peer_addr = rconn->peer_addr;
     request->caller = rconn->caller;
     request->msg = msg;

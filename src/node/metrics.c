@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* The samples of one target. What STATUS says anyway is taken from its reply. */
+#include "env/metrics.h"
 #include "format/metric.h"
 #include "format/wire_status.h"
 #include "node/node_internal.h"
@@ -55,6 +56,7 @@ void node_metrics(struct node *node, const struct wire_status_rep *status,
     metric_put(samples, METRIC_MEMORY, status->memory_bytes);
     metric_put(samples, METRIC_SEND_QUEUE, net_backlog());
     metric_put(samples, METRIC_CLOCK_ERROR, (uint64_t)MAX(ahead_ms, -ahead_ms) * NS_PER_MS);
+    env_metrics(samples);
     put_device(node, status, samples);
     group_host_metrics(node->host, samples);
     metric_put(samples, METRIC_PACKED, status->packed_bytes);

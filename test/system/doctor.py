@@ -16,7 +16,7 @@ import cluster
 from cluster import CLAUDEFS, Cluster, check, kill_servers, run, server_pid, start_ticks, wait_for
 from network import PREFIX, address, drop, inside, ip, network
 
-CHECKS = ["kernel", "io-uring", "fuse", "limits", "clocks", "devices", "ports", "mtu", "cluster"]
+CHECKS = ["kernel", "io-uring", "fuse", "limits", "clocks", "devices", "ports", "mtu", "devmem", "cluster"]
 LEVELS = ["ok", "warn", "error"]
 NO_IO_URING = """
 #include <errno.h>

@@ -35,7 +35,6 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/ioctl.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
 #include <sys/sysmacros.h>
@@ -44,7 +43,6 @@
 #include "base/log.h"
 
 enum {
-    ARENA_BYTES = 24 << 20,
     SUBMIT_EAGERLY = 4, /* requests; the rest goes at the end of the turn */
 };
 
@@ -152,31 +150,6 @@ static int size_up(struct linux_disk *disk, uint64_t size_bytes, uint32_t flags)
     return 0;
 }
 
-/* Register the buffers' memory: the kernel pins its pages once, and not for each direct request.
- * Memory beyond the locked-memory limit or beyond the arena is used without registration. */
-static void arena_init(struct linux_reactor *linux_reactor)
-{
-    if (linux_reactor->arena_tried || linux_reactor->epoll)
-        return;
-    linux_reactor->arena_tried = true;
-    uint8_t *memory = buf_arena(); /* of an earlier reactor of this thread */
-    bool fresh = !memory;
-    if (fresh)
-        memory = mmap(NULL, ARENA_BYTES, PROT_READ | PROT_WRITE,
-                      MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0);
-    if (memory == MAP_FAILED)
-        return;
-    const struct iovec whole = {.iov_base = memory, .iov_len = ARENA_BYTES};
-    if (io_uring_register_buffers(&linux_reactor->ring, &whole, 1) < 0) {
-        if (fresh)
-            munmap(memory, ARENA_BYTES);
-        return;
-    }
-    if (fresh)
-        buf_arena_set(memory, ARENA_BYTES);
-    linux_reactor->arena_registered = true;
-}
-
 static void disk_free(struct linux_disk *disk)
 {
     if (disk->nvme)
@@ -207,7 +180,7 @@ int linux_disk_open(struct reactor *reactor, const char *given, uint64_t size_by
 {
     char nvme[sizeof((struct disk_info *)0)->path];
     const char *path = nvme_name(given, nvme, sizeof nvme) ? nvme : given;
-    arena_init(linux_of(reactor));
+    linux_arena_begin(linux_of(reactor));
     if (strlen(path) >= sizeof nvme)
         return -ENAMETOOLONG;
     bool read_only = flags & DISK_READ_ONLY;
@@ -276,7 +249,7 @@ static void prep_transfer(struct linux_disk *disk, struct io_uring_sqe *sqe,
     uint32_t bytes = io->bytes - done_bytes;
     uint8_t *data = (uint8_t *)io->data + done_bytes;
     bool read = io->op == DISK_READ;
-    if (linux_of(disk->base.reactor)->arena_registered && buf_in_arena(data, bytes)) {
+    if (linux_arena_has(linux_of(disk->base.reactor), data, bytes)) {
         if (read)
             io_uring_prep_read_fixed(sqe, disk->fd, data, bytes, offset, 0);
         else

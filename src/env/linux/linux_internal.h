@@ -39,17 +39,20 @@ struct linux_reactor {
     struct signal_row signals[LINUX_SIGNALS_MAX];
     uint32_t signal_count;
     struct linux_op signal_op;
-    bool passthrough;                    /* the ring and the kernel take NVMe commands */
-    bool zerocopy;                       /* the kernel has IORING_OP_SENDMSG_ZC */
-    bool zerocopy_always;                /* for tests: even to this host, where it is slower */
+    bool passthrough;        /* the ring and the kernel take NVMe commands */
+    bool zerocopy;           /* the kernel has IORING_OP_SENDMSG_ZC */
+    bool zerocopy_always;    /* for tests: even to this host, where it is slower */
+    uint16_t zerocopy_lacks; /* flags of such a send that the kernel has refused */
+    bool ring_grows;         /* the kernel resizes the ring, and it is not at its maximum */
+    bool ring_was_full;      /* in this turn */
     struct io_uring_buf_ring *recv_ring; /* NULL: each connection has its own buffer */
     uint8_t *recv_buffers;
     struct linux_ring *keys;       /* NULL: none yet */
     struct linux_ring *guest_keys; /* of another cluster; the same */
     struct list senders;           /* connections with something new to send in this turn */
     struct list quiet;             /* connections with a quiet send submitted in this turn */
-    bool arena_tried;              /* arena_init has run */
-    bool arena_registered;         /* buffers of buf_arena_set can be used as registered ones */
+    bool arena_tried;
+    uint64_t arena_bytes_max; /* that may be registered */
     struct list free_disk_ops;
     struct list free_parts;
     bool *dialed; /* by descriptor (G1 in linux_guest.c) */
@@ -67,6 +70,11 @@ static inline struct linux_reactor *linux_of(struct reactor *reactor)
 struct io_uring_sqe *linux_sqe(struct linux_reactor *linux_reactor, struct linux_op *op);
 /* A received buffer goes back to the kernel. */
 void linux_recv_give(struct linux_reactor *linux_reactor, uint16_t index);
+
+/* linux_arena.c. From now on, the thread's buffers come from memory that can be registered. */
+void linux_arena_begin(struct linux_reactor *linux_reactor);
+/* Does the run lie in registered buffer 0? More is registered if that helps. */
+bool linux_arena_has(struct linux_reactor *linux_reactor, const void *data, uint64_t bytes);
 
 /* linux_guest.c. Note a socket that is about to connect; close any socket; close the noted ones. */
 void linux_socket_note(struct linux_reactor *linux_reactor, int fd);
@@ -161,6 +169,9 @@ void linux_records_begin(struct linux_tls *tls);
 void linux_records_end(struct linux_tls *tls);
 /* Put data into tls->out, in encrypted records, or, if the connection has them, readable ones. */
 void linux_tls_seal(struct linux_tls *tls, const uint8_t *data, uint32_t bytes, bool readable);
+/* Put out only the frame of one readable record, of at most RECORD_BYTES. Returns the place in
+ * tls->out at which the data has to be sent. */
+uint32_t linux_tls_frame(struct linux_tls *tls, const uint8_t *data, uint32_t bytes);
 /* The room that so many bytes in so many pieces take when sealed. */
 uint32_t linux_tls_room(uint32_t bytes, uint32_t pieces);
 /* How much has at least to be received until the next so many bytes can be opened. */
@@ -170,7 +181,7 @@ uint32_t linux_tls_missing(const struct linux_tls *tls, uint32_t bytes);
  * -EKEYREJECTED: the other end says that our key is not accepted. */
 int linux_tls_open(struct linux_tls *tls, uint8_t *room);
 
-/* linux_net.c, linux_conn.c */
+/* linux_net.c, linux_conn.c, linux_send.c */
 may_yield int linux_net_connect(struct reactor *reactor, const struct net_addr *addr,
                                 uint64_t deadline_ns, bool guest, struct conn **ret_conn);
 int linux_net_listen(struct reactor *reactor, const struct net_addr *addr,

@@ -320,7 +320,7 @@ static void prep_transfer(struct disk_request *request, struct io_uring_sqe *sqe
         command->cdw12 |= NVME_DIRECTIVE_PLACEMENT << 20;
         command->cdw13 = (uint32_t)nvme->placement[io->stream] << 16;
     }
-    if (linux_of(request->disk->base.reactor)->arena_registered && buf_in_arena(data, bytes))
+    if (linux_arena_has(linux_of(request->disk->base.reactor), data, bytes))
         sqe->rw_flags = IORING_URING_CMD_FIXED; /* sqe->buf_index is 0 */
 }
 

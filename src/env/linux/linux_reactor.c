@@ -176,6 +176,8 @@ static int reactor_new(int (*engine_init)(struct linux_reactor *), struct reacto
         return result;
     }
     reactor_init(&linux_reactor->base, &linux_backend, NULL);
+    if (!linux_reactor->epoll)
+        linux_reactor->base.counts.ring_entries = linux_reactor->ring.sq.ring_entries;
     linux_reactor->signal_fd = -1;
     list_init(&linux_reactor->senders);
     list_init(&linux_reactor->quiet);

@@ -130,8 +130,9 @@ uint32_t linux_tls_room(uint32_t bytes, uint32_t pieces)
     return bytes + records * RECORD_OVERHEAD + RECORD_OVERHEAD + KEY_UPDATE_BYTES;
 }
 
-/* One record, of at most RECORD_BYTES. */
-static void seal_one(struct linux_tls *tls, uint8_t holds, const uint8_t *data, uint32_t bytes)
+/* One record, of at most RECORD_BYTES. apart: it is readable, and only its frame is put out. */
+static void seal_one(struct linux_tls *tls, uint8_t holds, const uint8_t *data, uint32_t bytes,
+                     bool apart)
 {
     EVP_CIPHER_CTX *cipher = tls->sends.cipher;
     struct buf *out = tls->out;
@@ -139,39 +140,56 @@ static void seal_one(struct linux_tls *tls, uint8_t holds, const uint8_t *data, 
     bool readable = holds == HOLDS_READABLE;
     uint32_t text_bytes = bytes + !readable;
     uint32_t length = text_bytes + TAG_BYTES;
+    uint32_t out_bytes = HEADER_BYTES + (apart ? TAG_BYTES : length);
     int done;
-    assert(bytes <= RECORD_BYTES && HEADER_BYTES + length <= out->size - out->bytes);
+    assert(bytes <= RECORD_BYTES && out_bytes <= out->size - out->bytes);
     at[0] = readable ? HOLDS_READABLE : HOLDS_DATA;
     at[1] = at[2] = 3;
     at[3] = (uint8_t)(length >> 8);
     at[4] = (uint8_t)length;
     bool sealed = record_begin(&tls->sends, at);
     at += HEADER_BYTES;
-    if (readable) {
+    if (apart) {
+        sealed = sealed && EVP_CipherUpdate(cipher, NULL, &done, data, (int)bytes);
+    } else if (readable) {
         memcpy(at, data, bytes);
         sealed = sealed && EVP_CipherUpdate(cipher, NULL, &done, at, (int)bytes);
     } else {
         sealed = sealed && EVP_CipherUpdate(cipher, at, &done, data, (int)bytes) &&
                  EVP_CipherUpdate(cipher, at + bytes, &done, &holds, 1);
     }
-    at += text_bytes;
+    at += apart ? 0 : text_bytes;
     sealed = sealed && EVP_CipherFinal_ex(cipher, at, &done) &&
              EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_GET_TAG, TAG_BYTES, at);
     assert(sealed); /* nothing in it depends on the data */
-    out->bytes += HEADER_BYTES + length;
+    out->bytes += out_bytes;
+}
+
+/* R4 */
+static void key_renew(struct linux_tls *tls)
+{
+    static const uint8_t update[KEY_UPDATE_BYTES] = {KEY_UPDATE, 0, 0, 1, 0};
+    if (tls->sends.number >= KEY_RECORDS || tls->update_asked) {
+        seal_one(tls, HOLDS_HANDSHAKE, update, sizeof update, false);
+        key_next(&tls->sends);
+        tls->update_asked = false;
+    }
+}
+
+uint32_t linux_tls_frame(struct linux_tls *tls, const uint8_t *data, uint32_t bytes)
+{
+    assert(tls->readable);
+    key_renew(tls);
+    seal_one(tls, HOLDS_READABLE, data, bytes, true);
+    return tls->out->bytes - TAG_BYTES;
 }
 
 void linux_tls_seal(struct linux_tls *tls, const uint8_t *data, uint32_t bytes, bool readable)
 {
-    static const uint8_t update[KEY_UPDATE_BYTES] = {KEY_UPDATE, 0, 0, 1, 0};
-    if (tls->sends.number >= KEY_RECORDS || tls->update_asked) { /* R4 */
-        seal_one(tls, HOLDS_HANDSHAKE, update, sizeof update);
-        key_next(&tls->sends);
-        tls->update_asked = false;
-    }
+    key_renew(tls);
     while (bytes > 0) {
         uint32_t count = MIN(bytes, (uint32_t)RECORD_BYTES);
-        seal_one(tls, readable ? HOLDS_READABLE : HOLDS_DATA, data, count);
+        seal_one(tls, readable ? HOLDS_READABLE : HOLDS_DATA, data, count, false);
         data += count;
         bytes -= count;
     }

@@ -10,7 +10,8 @@
  *     caller keeps an argument to a thread until the thread has ended.
  * T3. A log line is one write to standard error under stdio's lock: lines do not mix.
  *
- * Threads are not pinned to cores: the kernel's scheduler knows better which core is idle. */
+ * Threads are not pinned to cores: the kernel's scheduler knows better which core is idle. They
+ * may be kept on a NUMA node (linux_numa.c). */
 #include "env/linux.h"
 
 #include <pthread.h>

@@ -4,20 +4,29 @@
  * U1. The ring belongs to this thread alone (SINGLE_ISSUER). Completions are processed inside our
  *     own io_uring_enter (DEFER_TASKRUN), so nothing interrupts a running fiber.
  * U2. The user_data of an entry is its linux_op. NULL: nobody waits for the completion.
+ * U3. A ring begins small, and doubles after each turn that has filled it. It is resized only while
+ *     it is empty. A kernel that cannot do that (before 6.13) gets one of middle size at once. A
+ *     ring that is too small only costs system calls.
  *
  * A kernel that makes such a ring (6.1) has all requests that we use. An older one fails only when
  * it meets them, so its ring is not taken. If shared receive buffers cannot be registered, each
  * connection has a buffer of its own.
  *
  * Not here. Requests that only a ring has are prepared by their users, with linux_sqe: those of
- * disks, and the shared receives, quiet sends and sends without a copy of linux_conn.c. */
+ * disks, and the shared receives of linux_conn.c, and some sends of linux_send.c. */
 #include "env/linux/linux_internal.h"
 
 #include <sys/mman.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 enum {
-    RING_ENTRIES = 1024,
+    RING_ENTRIES_MIN = 64,
+    RING_ENTRIES_FIXED = 1024,
+    RING_ENTRIES_MAX = 4096,
+    COMPLETIONS_PER_ENTRY = 4,
+    COMPLETION_BYTES = 32,
+    REGISTER_RESIZE_RINGS = 33, /* our liburing lacks it */
     RECV_RING_BYTES = 4096,
     RECV_MEMORY_BYTES = RECV_RING_BYTES + RECV_BUFFERS * RECV_BUFFER_BYTES,
 };
@@ -29,6 +38,7 @@ struct io_uring_sqe *linux_sqe(struct linux_reactor *linux_reactor, struct linux
 {
     struct io_uring_sqe *sqe;
     while ((sqe = io_uring_get_sqe(&linux_reactor->ring)) == NULL) {
+        linux_reactor->ring_was_full = true;
         int submitted = io_uring_submit(&linux_reactor->ring);
         assert(submitted >= 0 || submitted == -EINTR || submitted == -EBUSY ||
                submitted == -EAGAIN);
@@ -92,6 +102,46 @@ static may_yield int64_t ring_writev_apart(struct linux_reactor *reactor, int fd
     return linux_wait(&wait, 0);
 }
 
+/* ---- size ----------------------------------------------------------------------------------- */
+
+/* U3. 1; 0: the kernel refuses, and the ring is as it was; -errno: the ring is lost. */
+static int ring_double(struct io_uring *ring)
+{
+    const struct io_uring old = *ring;
+    struct io_uring_params params = {.flags = IORING_SETUP_CQSIZE,
+                                     .sq_entries = 2 * old.sq.ring_entries,
+                                     .cq_entries = 2 * old.cq.ring_entries};
+    if (syscall(SYS_io_uring_register, old.ring_fd, REGISTER_RESIZE_RINGS, &params, 1) < 0)
+        return 0;
+    params.flags = old.flags;
+    params.features = old.features;
+    if (params.sq_off.array == 0) /* some kernels do not say it; it lies behind the completions */
+        params.sq_off.array = (uint32_t)((uint8_t *)old.sq.array - (uint8_t *)old.sq.ring_ptr) +
+                              old.cq.ring_entries * COMPLETION_BYTES;
+    struct io_uring mapped;
+    int result = io_uring_queue_mmap(old.ring_fd, &params, &mapped);
+    if (result < 0)
+        return result;
+    munmap(old.sq.sqes, 2 * sizeof *old.sq.sqes * old.sq.ring_entries);
+    munmap(old.sq.ring_ptr, old.sq.ring_sz); /* it has the completions, too */
+    ring->sq = mapped.sq;
+    ring->cq = mapped.cq;
+    ring->sq.sqe_head = ring->sq.sqe_tail = old.sq.sqe_tail;
+    for (uint32_t i = 0; i < params.sq_entries; i++)
+        ring->sq.array[i] = i;
+    return 1;
+}
+
+/* 0, or the error with which the ring is lost. */
+static int ring_grow(struct linux_reactor *reactor)
+{
+    struct io_uring *ring = &reactor->ring;
+    int result = ring_double(ring);
+    reactor->ring_was_full = false;
+    reactor->ring_grows = result > 0 && ring->sq.ring_entries < RING_ENTRIES_MAX;
+    return MIN(result, 0);
+}
+
 /* ---- the end of a turn ---------------------------------------------------------------------- */
 
 static void completions(struct linux_reactor *linux_reactor)
@@ -125,28 +175,36 @@ static int submit_and_wait(struct io_uring *ring, bool sleeps, uint64_t deadline
 
 static int ring_wait(struct linux_reactor *reactor, bool sleeps, uint64_t deadline_ns)
 {
-    int result = submit_and_wait(&reactor->ring, sleeps, deadline_ns);
+    struct io_uring *ring = &reactor->ring;
+    int result = submit_and_wait(ring, sleeps, deadline_ns);
     /* Timeouts and signals end a wait; EBUSY and EAGAIN ask us to take completions first. */
     if (result < 0 && result != -ETIME && result != -EINTR && result != -EBUSY && result != -EAGAIN)
         return result;
-    bool submitted = io_uring_sq_ready(&reactor->ring) == 0;
+    bool submitted = io_uring_sq_ready(ring) == 0;
+    reactor->ring_was_full |= io_uring_cq_ready(ring) == ring->cq.ring_entries;
     completions(reactor);
     if (submitted)
         linux_conns_settle(reactor);
-    return 0;
+    if (!reactor->ring_grows || !reactor->ring_was_full)
+        return 0;
+    (void)!io_uring_submit(ring); /* what completions have asked for; else after the next turn */
+    completions(reactor);
+    result = io_uring_sq_ready(ring) == 0 ? ring_grow(reactor) : 0;
+    reactor->base.counts.ring_entries = ring->sq.ring_entries;
+    return result;
 }
 
 /* ---- start and end -------------------------------------------------------------------------- */
 
-static int ring_init(struct linux_reactor *linux_reactor)
+static int ring_init(struct linux_reactor *linux_reactor, uint32_t entries)
 {
     /* Entries of double size are for passthrough (linux_nvme.c); others use half of each. */
     struct io_uring_params params = {
         .flags = IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN | IORING_SETUP_CQSIZE |
                  IORING_SETUP_SQE128 | IORING_SETUP_CQE32,
-        .cq_entries = 4 * RING_ENTRIES,
+        .cq_entries = COMPLETIONS_PER_ENTRY * entries,
     };
-    int result = io_uring_queue_init_params(RING_ENTRIES, &linux_reactor->ring, &params);
+    int result = io_uring_queue_init_params(entries, &linux_reactor->ring, &params);
     if (result < 0)
         return result;
     result = io_uring_get_events(&linux_reactor->ring); /* a filter may forbid only this call */
@@ -154,6 +212,17 @@ static int ring_init(struct linux_reactor *linux_reactor)
         return 0;
     io_uring_queue_exit(&linux_reactor->ring);
     return result;
+}
+
+/* U3. The first doubling tells whether the kernel can. */
+static int ring_begin(struct linux_reactor *reactor)
+{
+    int result = ring_init(reactor, RING_ENTRIES_MIN / 2);
+    if (result < 0 || (ring_grow(reactor) == 0 && reactor->ring_grows))
+        return result;
+    io_uring_queue_exit(&reactor->ring);
+    result = ring_init(reactor, RING_ENTRIES_FIXED);
+    return result == -ENOMEM ? ring_init(reactor, RING_ENTRIES_MIN) : result;
 }
 
 void linux_recv_give(struct linux_reactor *linux_reactor, uint16_t index)
@@ -224,7 +293,7 @@ static const struct linux_engine ring_engine = {
 
 int linux_uring_init(struct linux_reactor *reactor)
 {
-    int result = ring_init(reactor);
+    int result = ring_begin(reactor);
     if (result < 0)
         return result;
     reactor->engine = &ring_engine;
