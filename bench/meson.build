@@ -5,3 +5,5 @@ executable('store_bench', files('store_bench.c', 'store_bench_data.c', 'store_be
 executable('wire_bench', files('wire_bench.c'), include_directories: inc,
   link_with: [env_lib, format_lib, base_lib])
 executable('pack_bench', files('pack_bench.c'), include_directories: inc, link_with: [pack_lib, base_lib])
+executable('fast_bench', files('fast_bench.c'), include_directories: include_directories('../include'),
+  link_with: libclaudefs, dependencies: dependency('threads'))
