@@ -88,7 +88,6 @@ static may_yield int walk_run(struct walk *walk, bool follow)
 /* Remembered names say only what kind of thing they lead to. So the attributes come last. */
 static may_yield int walk_stale(struct walk *walk, bool follow)
 {
-    walk->stack[0] = (struct wire_attr){.ino = walk->client->root_ino, .mode = S_IFDIR};
     int result = walk_run(walk, follow);
     struct wire_attr *last = &walk->stack[walk->depth - 1];
     if (result == 0)
@@ -100,8 +99,10 @@ static may_yield int walk_stale(struct walk *walk, bool follow)
 
 static may_yield int walk_exact(struct walk *walk, bool follow)
 {
-    int result = client_getattr(walk->client, walk->cred, walk->client->root_ino, &walk->stack[0]);
-    return result < 0 ? result : walk_run(walk, follow);
+    int result = walk_run(walk, follow);
+    if (result == 0 && walk->depth == 1) /* only then the root's attributes are needed */
+        result = client_getattr(walk->client, walk->cred, walk->client->root_ino, &walk->stack[0]);
+    return result;
 }
 
 int client_walk(struct client *client, const struct client_cred *cred, const char *path,
@@ -114,7 +115,9 @@ int client_walk(struct client *client, const struct client_cred *cred, const cha
     walk->client = client;
     walk->cred = cred;
     memcpy(walk->rest, path, bytes);
+    walk->stack[0] = (struct wire_attr){.ino = client->root_ino, .mode = S_IFDIR};
     walk->depth = 1;
+    walk->links = 0;
     int result = cred && cred->stale_ns ? walk_stale(walk, follow) : walk_exact(walk, follow);
     if (result == 0)
         *ret_attr = walk->stack[walk->depth - 1];
