@@ -29,6 +29,7 @@ cmocka = dependency('cmocka')
 jansson = dependency('jansson')
 blkid = dependency('blkid')
 curl = dependency('libcurl').partial_dependency(compile_args: true, includes: true) # env/linux/linux_http.c loads it
+fabric = dependency('libfabric').partial_dependency(compile_args: true, includes: true) # env/fabric/fabric_load.c loads it
 resolv = meson.get_compiler('c').find_library('resolv') # of the C library
 xxhash = dependency('libxxhash')
 lz4 = dependency('liblz4')

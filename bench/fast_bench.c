@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -59,6 +60,7 @@ static const struct row *row;
 static uint64_t end_ns;
 static char hot_path[PATH_BYTES];
 static char (*name_paths)[PATH_BYTES];
+static sem_t fabric_up;
 static uint8_t *memory; /* what memcpy reads */
 
 static uint64_t clock_ns(clockid_t clock)
@@ -284,6 +286,23 @@ static void measure(uint64_t duration_ns)
         must(cfs_ring_free(workers[0].ring), "free a ring");
 }
 
+static void on_log(void *context, int priority, const char *line)
+{
+    if (strstr(line, "fabric-up"))
+        sem_post(&fabric_up);
+}
+
+/* A connection goes by TLS until its fabric is there. One server is waited for. */
+static void await_fabric(void)
+{
+    const char *wanted = getenv("CLAUDEFS_FABRIC");
+    struct timespec deadline = {.tv_sec = time(NULL) + 20};
+    if (!fs || !wanted || strcmp(wanted, "off") == 0)
+        return;
+    stat_file("/");
+    must(sem_timedwait(&fabric_up, &deadline) < 0 ? -errno : 0, "get the fabric");
+}
+
 static void prepare(void)
 {
     char name[32];
@@ -310,7 +329,8 @@ int main(int argc, char **argv)
         return 64;
     }
     directory = argv[2];
-    const struct cfs_options options = {.size = sizeof options, .root = directory};
+    const struct cfs_options options = {.size = sizeof options, .root = directory, .log = on_log};
+    sem_init(&fabric_up, 0, 0);
     if (strcmp(argv[1], "posix") != 0 && cfs_connect(argv[1], &options, &fs) < 0) {
         fprintf(stderr, "fast_bench: %s\n", cfs_connect_error());
         return 1;
@@ -322,6 +342,7 @@ int main(int argc, char **argv)
         puts("{}");
     } else {
         prepare();
+        await_fabric();
         measure(strtoull(argv[4], NULL, 10) * 1000000);
     }
     return fs ? (int)must(cfs_disconnect(fs), "disconnect") : 0;

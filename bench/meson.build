@@ -7,3 +7,4 @@ executable('wire_bench', files('wire_bench.c'), include_directories: inc,
 executable('pack_bench', files('pack_bench.c'), include_directories: inc, link_with: [pack_lib, base_lib])
 executable('fast_bench', files('fast_bench.c'), include_directories: include_directories('../include'),
   link_with: libclaudefs, dependencies: dependency('threads'))
+executable('onesided_bench', files('onesided_bench.c'), include_directories: inc, link_with: [env_lib, format_lib, base_lib])

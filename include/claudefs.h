@@ -246,8 +246,10 @@ int cfs_ring_reap(struct cfs_ring *ring, struct cfs_completion *completions, int
                   int timeout_ms);
 /* An eventfd of the kernel that is readable while completions wait. Only poll it. */
 int cfs_ring_fd(struct cfs_ring *ring);
-/* The library's thread may use this memory itself. It must not be a mapping of a file on ClaudeFS.
- * flags: 0. Returns its number, from 1. -ENOSPC: a ring has 64 at most. */
+#define CFS_BUFFER_CUDA 0x1 /* the memory is from cudaMalloc or cuMemAlloc */
+/* The library's thread, and servers on a fabric, may use this memory. It must not be a mapping of a
+ * file on ClaudeFS. Returns its number, from 1. -ENOSPC: a ring has 64 at most. With
+ * CFS_BUFFER_CUDA: -ENODEV (the program has no CUDA driver), -EFAULT (it is not a GPU's). */
 int cfs_ring_register(struct cfs_ring *ring, void *memory, size_t bytes, uint32_t flags);
 /* -EBUSY: a request that uses the buffer has not been reaped. */
 int cfs_ring_unregister(struct cfs_ring *ring, int buffer);

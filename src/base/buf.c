@@ -30,6 +30,11 @@ uint8_t *buf_arena(void)
     return arena.memory;
 }
 
+uint64_t buf_arena_bytes(void)
+{
+    return arena.bytes;
+}
+
 bool buf_in_arena(const void *data, uint64_t bytes)
 {
     uint64_t offset = (uint64_t)((const uint8_t *)data - arena.memory);

@@ -34,6 +34,7 @@ void buf_put(struct buf *buf); /* NULL is fine */
 void buf_arena_set(uint8_t *memory, uint64_t bytes);
 /* The arena's memory, NULL if there is none. */
 uint8_t *buf_arena(void);
+uint64_t buf_arena_bytes(void);
 /* Whether the run lies in this thread's arena. */
 bool buf_in_arena(const void *data, uint64_t bytes);
 

@@ -50,4 +50,10 @@ may_yield must_check int client_truncate(struct client_file *file, const struct 
 may_yield must_check int client_list_visible(struct client *client, const struct client_cred *cred,
                                              uint64_t ino, struct client_bytes *names);
 
+/* As client_read. A fabric may put the bytes at place, which has room for all, meanwhile. */
+may_yield must_check int client_read_to(struct client_file *file, uint64_t offset, uint32_t bytes,
+                                        void *place, struct client_data *ret_data);
+/* Has it put the part at that place? client_data_copy skips such parts. */
+bool client_part_is_at(const struct buf_slice *part, const void *place);
+
 #endif

@@ -47,7 +47,7 @@ static may_yield int read_take(struct client_inode *inode, const struct split_pi
 }
 
 int client_read_piece(struct client_inode *inode, const struct split_piece *piece, uint64_t change,
-                      struct buf_slice *ret_payload)
+                      void *place, struct buf_slice *ret_payload)
 {
     assert(piece->offset % DATA_BLOCK_BYTES == 0 && piece->bytes % DATA_BLOCK_BYTES == 0);
     struct client *client = inode->client;
@@ -71,6 +71,7 @@ int client_read_piece(struct client_inode *inode, const struct split_piece *piec
             .file = req.file,
             .index = piece->index,
             .body = &req,
+            .room = {place, piece->bytes},
         };
         result = client_call(client, &call);
         if (result >= 0)

@@ -13,10 +13,10 @@ struct client_inode;
 struct rpc_call;
 
 /* change: the change number that the known size belongs to; 0: read in any case. -ERR_TRUNCATED:
- * the object was cut since. */
+ * the object was cut since. place: NULL, or as for client_read_to. */
 may_yield must_check int client_read_piece(struct client_inode *inode,
                                            const struct split_piece *piece, uint64_t change,
-                                           struct buf_slice *ret_payload);
+                                           void *place, struct buf_slice *ret_payload);
 /* Who reads: a client, or one of its lanes (pass.c). */
 struct client_reader {
     struct rpc *rpc;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "client/client_posix.h"
 
 #define CUT_PATIENCE_NS (4 * NS_PER_S) /* the last pause; all together twice that */
 
@@ -25,11 +26,17 @@ void client_data_fini(struct client_data *data)
     data->bytes = 0;
 }
 
+bool client_part_is_at(const struct buf_slice *part, const void *place)
+{
+    return part->buf->owner == place && part->offset == 0;
+}
+
 void client_data_copy(const struct client_data *data, void *out)
 {
     uint8_t *place = out;
     for (uint32_t i = 0; i < data->part_count; i++) {
-        memcpy(place, buf_slice_data(&data->parts[i]), data->parts[i].bytes);
+        if (!client_part_is_at(&data->parts[i], place))
+            memcpy(place, buf_slice_data(&data->parts[i]), data->parts[i].bytes);
         place += data->parts[i].bytes;
     }
 }
@@ -82,6 +89,7 @@ struct read_piece {
     uint64_t change;
     struct split_piece piece;   /* as wanted */
     struct split_piece aligned; /* as asked */
+    void *place;
     struct buf_slice payload;
 };
 
@@ -90,7 +98,7 @@ static may_yield void read_piece_fiber(void *arg)
     struct read_piece *read = arg;
     fiber_set_work(read->work);
     gather_done(read->gather, read->objects->piece(read->objects->context, &read->aligned,
-                                                   read->change, &read->payload));
+                                                   read->change, read->place, &read->payload));
 }
 
 /* Add the wanted part of a piece: the bytes that came, then zeroes. Takes over the payload. */
@@ -119,7 +127,7 @@ int client_read_objects(void *objects, uint64_t end, uint64_t change)
     assert(count > 0);
     gather_init(&gather);
     gather.pending = count;
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0, at = 0; i < count; at += pieces[i++].bytes) {
         reads[i] = (struct read_piece){
             .gather = &gather,
             .objects = read,
@@ -128,6 +136,8 @@ int client_read_objects(void *objects, uint64_t end, uint64_t change)
             .piece = pieces[i],
             .aligned = split_align(&pieces[i]),
         };
+        if (read->place && reads[i].aligned.bytes == pieces[i].bytes)
+            reads[i].place = read->place + at;
         if (i > 0)
             fiber_spawn("client-read", read_piece_fiber, &reads[i]);
     }
@@ -168,13 +178,13 @@ int client_below_end(struct client_inode *inode, uint64_t offset, uint64_t end, 
 }
 
 static may_yield int read_own_piece(void *inode, const struct split_piece *piece, uint64_t change,
-                                    struct buf_slice *ret_payload)
+                                    void *place, struct buf_slice *ret_payload)
 {
-    return client_read_piece(inode, piece, change, ret_payload);
+    return client_read_piece(inode, piece, change, place, ret_payload);
 }
 
 static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uint32_t bytes,
-                                uint64_t stale_ns, struct client_data *data)
+                                uint64_t stale_ns, void *place, struct client_data *data)
 {
     uint64_t end = offset + bytes;
     int settled = behind_hides(inode, offset, end) ? behind_settle(inode) : 0;
@@ -201,12 +211,18 @@ static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uin
         if (result < 0)
             return result;
     }
-    struct client_objects read = {read_own_piece, inode, inode->client->zeroes, offset, data};
+    struct client_objects read = {read_own_piece, inode, inode->client->zeroes, offset, data, place};
     return client_below_end(inode, offset, end, client_read_objects, &read);
 }
 
 int client_read(struct client_file *file, uint64_t offset, uint32_t bytes,
                 struct client_data *ret_data)
+{
+    return client_read_to(file, offset, bytes, NULL, ret_data);
+}
+
+int client_read_to(struct client_file *file, uint64_t offset, uint32_t bytes, void *place,
+                   struct client_data *ret_data)
 {
     if (bytes > CLIENT_IO_MAX)
         return -EINVAL;
@@ -214,7 +230,7 @@ int client_read(struct client_file *file, uint64_t offset, uint32_t bytes,
     struct client_inode *inode = client_inode_get(file->inode); /* the file may be closed */
     int result = 0;
     if (bytes > 0 && offset < META_FILE_SIZE_MAX)
-        result = read_inode(inode, offset, bytes, file->stale_ns, &data);
+        result = read_inode(inode, offset, bytes, file->stale_ns, place, &data);
     inode->client->stats.read_bytes += data.bytes;
     if (result == 0 && !file->quiet) {
         struct wire_attr attr = inode->attr;

@@ -31,6 +31,7 @@
 #include "cmd/serve.h"
 #include "cmd/supervisor.h"
 #include "cmd/targets.h"
+#include "env/fabric.h"
 #include "env/linux.h"
 #include "format/disk_node.h"
 #include "node/node.h"
@@ -212,6 +213,7 @@ static may_yield int start_targets(struct server *server)
     }
     numa_map_read(NUMA_SYSFS, &server->numa);
     targets_bind(&server->options, &server->numa);
+    fabric_start(FABRIC_SERVER);
     result = targets_start(&server->options, &server->numa, &targets);
     if (result == 0)
         result = node_start(&server->options, &node);

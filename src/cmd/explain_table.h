@@ -510,6 +510,9 @@ EVENT("monitor-listen", "The address for the page or for /metrics is taken, or n
 EVENT("supervisor", "The server cannot send its state to systemd.",
       "systemd may take the server for hung, and start it again.",
       "Compare the unit with the one that was installed: systemctl cat claudefsd@.service.")
+EVENT("fabric-unknown",
+      "CLAUDEFS_FABRIC or CLAUDEFS_FABRIC_POLL_US has a value that means nothing.",
+      "The variable is ignored.", "Set it as the line says, or unset it.")
 EVENT("engine-unknown", "CLAUDEFS_ENGINE has a value that means nothing.",
       "The variable is ignored.", "Set it to epoll, or unset it.")
 EVENT("store-check", "A check of the store has found an inconsistency. The line says where.",

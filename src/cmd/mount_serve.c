@@ -173,6 +173,7 @@ static may_yield int serve_fiber(void *context)
         .context = serving,
     };
     serving->reactor = reactor_self();
+    fabric_start(FABRIC_MOUNT);
     /* Who goes on with a mount serves at once: programs may unmount while servers are away. */
     uint64_t timeout_ns = fuse_keep_serves(serving->keep) ? 0 : CONNECT_TIMEOUT_NS;
     int result = linux_reactor_on_signal(reactor_self(), SIGTERM, on_signal, serving);

@@ -167,6 +167,9 @@ may_yield void status_site_ask(struct rpc *rpc, struct status_answers *answers);
 void status_site_judge(struct status_view *view);
 void status_site_print(const struct status_view *view);
 void status_site_metrics(const struct status_view *view, struct writer *samples);
+/* Lines only if a client has asked for a fabric. */
+void status_fabric_print(const struct status_view *view);
+struct json_t *status_fabric_json(const struct status_view *view);
 /* What a line about a job begins with. *any: there was one before. */
 const char *status_job_head(bool *any);
 /* What is being done about packs: lines of the text, and elements of the list of jobs. */

@@ -271,6 +271,7 @@ void status_print_text(const struct status_view *view)
                totals.voters_up, totals.voters);
         printf("  clients   %u%s%.50s\n", view->client_count, view->client_count ? "   " : "",
                view->client_count ? view->clients[0].name : "");
+        status_fabric_print(view);
         printf("  damage    found %" PRIu64 " data blocks, %" PRIu64
                " metadata nodes; repaired %" PRIu64 ", %" PRIu64 "; lost %" PRIu64 "\n",
                totals.data_errors, totals.node_errors, totals.data_repairs, totals.node_repairs,
@@ -478,6 +479,7 @@ json_t *status_json(const struct status_view *view)
     json_object_set_new(root, "halted", json_halts(view));
     json_object_set_new(root, "jobs", json_jobs(view));
     json_object_set_new(root, "clients", json_clients(view));
+    json_object_set_new(root, "fabric", status_fabric_json(view));
     json_object_set_new(root, "fixes", json_fixes(view));
     return root;
 }

@@ -32,6 +32,7 @@
 #include "base/mem.h"
 #include "cmd/keys.h"
 #include "cmd/program_log.h"
+#include "env/fabric.h"
 #include "env/linux.h"
 
 enum { ORDER_PING, ORDER_STOP, ORDER_HAND_OVER }; /* one byte, from the main thread */
@@ -85,6 +86,7 @@ static may_yield void target_fiber(void *arg)
     struct node *node;
     char order = ORDER_STOP;
     disk_use_keyring(&keys_of_disks);
+    fabric_start(FABRIC_SERVER);
     int result = node_start(&target->options, &node);
     report(target, REPORT_STARTED, result);
     if (result == 0) {

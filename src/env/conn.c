@@ -66,6 +66,12 @@ void conn_over(struct conn *conn, int error)
         conn->ops->closed(conn, conn->context, error);
 }
 
+void conn_abort(struct conn *conn, int error)
+{
+    conn_over(conn, error);
+    conn->reactor->backend->conn_close(conn);
+}
+
 int conn_ask_room(struct conn *conn, const struct wire_header *header)
 {
     assert(!conn->over && !conn->paused);
@@ -156,6 +162,14 @@ const struct key_owner *conn_owner(const struct conn *conn)
     return &conn->owner;
 }
 
+void conn_send_plain(struct conn *conn, const void *head, uint32_t head_bytes,
+                     struct buf_slice payload)
+{
+    conn->backlog_bytes += head_bytes + payload.bytes;
+    conn->reactor->backlog_bytes += head_bytes + payload.bytes;
+    conn->reactor->backend->conn_send(conn, head, head_bytes, &payload);
+}
+
 void conn_send(struct conn *conn, const void *head, uint32_t head_bytes, struct buf_slice payload)
 {
     const struct wire_header *header = head;
@@ -163,9 +177,10 @@ void conn_send(struct conn *conn, const void *head, uint32_t head_bytes, struct 
     assert(header->magic == WIRE_MAGIC && header->payload_bytes == payload.bytes);
     assert(head_bytes == sizeof *header + header->body_bytes);
     assert(payload.bytes == 0 || payload.offset + payload.bytes <= payload.buf->size);
-    conn->backlog_bytes += head_bytes + payload.bytes;
-    conn->reactor->backlog_bytes += head_bytes + payload.bytes;
-    conn->reactor->backend->conn_send(conn, head, head_bytes, &payload);
+    if (conn->detour)
+        conn->detour->send(conn->detour, head, head_bytes, payload);
+    else
+        conn_send_plain(conn, head, head_bytes, payload);
 }
 
 uint64_t conn_backlog(const struct conn *conn)
@@ -198,6 +213,8 @@ void conn_close(struct conn *conn)
 {
     assert(conn->reactor == reactor_self());
     assert(!conn->over);
+    if (conn->detour)
+        conn->detour->close(conn->detour);
     end(conn);
     conn->reactor->backend->conn_close(conn);
 }
@@ -209,21 +226,33 @@ uint64_t net_backlog(void)
 
 void conn_pause(struct conn *conn)
 {
-    assert(conn->reactor == reactor_self() && !conn->over && !conn->paused);
-    conn->paused = true;
+    assert(conn->reactor == reactor_self() && !conn->over && (conn->detour || !conn->paused));
+    if (conn->detour)
+        conn->detour->pause(conn->detour, true);
+    else
+        conn->paused = true;
 }
 
-void conn_resume(struct conn *conn)
+void conn_resume_plain(struct conn *conn)
 {
     assert(conn->reactor == reactor_self() && !conn->over && conn->paused);
     conn->paused = false;
     conn->reactor->backend->conn_resume(conn);
 }
 
+void conn_resume(struct conn *conn)
+{
+    if (conn->detour)
+        conn->detour->pause(conn->detour, false);
+    else
+        conn_resume_plain(conn);
+}
+
 void conn_progress(struct conn *conn, struct conn_progress *ret_progress)
 {
     assert(!conn->over);
     conn->reactor->backend->conn_progress(conn, ret_progress);
+    ret_progress->bytes += conn->detour ? conn->detour->bytes : 0;
 }
 
 static void ignore_message(struct conn *conn, void *context, struct msg *msg)

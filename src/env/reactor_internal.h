@@ -90,7 +90,8 @@ struct reactor {
     bool readable_data;     /* net_encrypt_data */
     struct env_counts counts;
     const struct disk_keyring *keyring;
-    struct list ciphers; /* of open disks */
+    struct list ciphers;   /* of open disks */
+    struct fabric *fabric; /* NULL: it uses none */
 };
 
 /* What an implementation supplies. All is called with the reactor current. */
@@ -229,10 +230,21 @@ struct listener {
     struct net_addr addr;
 };
 
+/* Something that stands between a connection and its owner (fabric/fabric_link.c). It gets the
+ * owner's calls of these names, and has made itself the connection's ops. */
+struct conn_detour {
+    void (*send)(struct conn_detour *detour, const void *head, uint32_t head_bytes,
+                 struct buf_slice payload);
+    void (*pause)(struct conn_detour *detour, bool paused);
+    void (*close)(struct conn_detour *detour); /* the connection is closed after it */
+    uint64_t bytes;                            /* that went another way, for conn_progress */
+};
+
 struct conn {
     struct reactor *reactor;
     const struct conn_ops *ops;
     void *context;
+    struct conn_detour *detour; /* NULL: none */
     struct net_addr peer;
     struct key_owner owner; /* who has the other end; known before the first message */
     uint64_t backlog_bytes;
@@ -248,6 +260,11 @@ void conn_resized(struct conn *conn, uint64_t old_bytes, uint64_t new_bytes);
 void conn_sent(struct conn *conn, uint64_t bytes);
 /* The connection ended by itself: tell the owner, once. The backend frees it afterwards. */
 void conn_over(struct conn *conn, int error);
+/* For a detour: as conn_send and conn_resume without it, and an end of which the owner hears. */
+void conn_send_plain(struct conn *conn, const void *head, uint32_t head_bytes,
+                     struct buf_slice payload);
+void conn_resume_plain(struct conn *conn);
+void conn_abort(struct conn *conn, int error);
 /* As ops->room, which is asked unless the message is small. Sets paused if there is no room. */
 int conn_ask_room(struct conn *conn, const struct wire_header *header);
 /* Give a message to the owner. */

@@ -4,6 +4,7 @@
 #include "format/wire_backup.h"
 #include "format/wire_cell.h"
 #include "format/wire_data.h"
+#include "format/wire_fabric.h"
 #include "format/wire_files.h"
 #include "format/wire_group.h"
 #include "format/wire_hold.h"

@@ -13,7 +13,9 @@ X(HELLO, hello, 1, INLINE)
 X(PING, ping, 2, INLINE)
 X(RELAY, relay, 3, INLINE)
 X(TRACE, trace, 4, INLINE) /* administrator to each target */
-X(TOP, top, 9, FIBER)      /* administrator to each target */
+X(FABRIC, fabric, 5, FIBER)
+X(FABRIC_NOTE, fabric_note, 6, INLINE) /* only env sees it */
+X(TOP, top, 9, FIBER)                  /* administrator to each target */
 
 /* raft and map group */
 X(RAFT, raft, 10, INLINE)

@@ -4,6 +4,7 @@
 
 #include "format/map_job.h"
 #include "format/rpc.h"
+#include "format/wire_fabric.h"
 
 /* STATUS: a node answers for itself; the asker puts the status of the cluster together. Payload of
  * the reply: struct wire_status_group[group_count]. Tail: struct
@@ -70,8 +71,9 @@ struct wire_status_rep {
     uint32_t sample_bytes;
     uint64_t wall_ns;             /* by the machine's own clock */
     uint64_t job_bytes[MAP_JOBS]; /* done since start */
+    struct wire_fabric_status fabric;
 };
-FORMAT_SIZE(struct wire_status_rep, 392);
+FORMAT_SIZE(struct wire_status_rep, 440);
 
 enum wire_status_group_state {
     STATUS_GROUP_SERVING = 0,

@@ -23,6 +23,9 @@
  * B5. During a fork every thread of the library stands still outside OpenSSL (`busy` is 0). So the
  *     child finds no lock taken, and knows which descriptors to close.
  * B6. All that the reactor's thread allocates is freed when it ends, after the last visitor.
+ * B7. While the reactor polls a fabric, nobody sleeps for a call: the reactor looks in each
+ *     turn, and a caller waits for AWAIT_NS by offering its processor to others. The reactor takes
+ *     `polls` back under the lock before it sleeps, and looks once more.
  *
  * Failures. The program exits: at_exit ends each session, so what was written is not lost. It is
  * killed: servers drop the session, as that of a mount.
@@ -32,6 +35,7 @@
 #include "lib/lib_internal.h"
 
 #include <poll.h>
+#include <sched.h>
 #include <semaphore.h>
 #include <signal.h>
 #include <string.h>
@@ -47,6 +51,7 @@
 #include "session/session.h"
 
 enum { RING_FIBERS_MAX = 128, THREAD_STACK_BYTES = 1 << 20 };
+#define AWAIT_NS NS_PER_MS
 
 static struct {
     pthread_mutex_t lock;
@@ -201,6 +206,31 @@ void lib_loans_free(struct list *loans)
     }
 }
 
+/* polls: the reactor is going to look again without the bell. True: there were calls. */
+static bool calls_take(struct cfs *fs, bool polls)
+{
+    struct list calls, loans;
+    list_init(&calls);
+    list_init(&loans);
+    lib_lock();
+    fs->polls = polls;
+    fs->posted = false;
+    list_move_all(&calls, &fs->calls);
+    list_move_all(&loans, &fs->returned);
+    lib_unlock();
+    const bool any = !list_empty(&calls);
+    lib_loans_free(&loans);
+    begin_calls(fs, &calls);
+    return any;
+}
+
+/* B7 */
+static bool look(void *context, bool goes_on)
+{
+    struct cfs *fs = context;
+    return (fs->posted || fs->polls != goes_on) && calls_take(fs, goes_on);
+}
+
 /* B5 */
 static may_yield void stand_still(void)
 {
@@ -215,21 +245,15 @@ static may_yield void bell_fiber(void *arg)
 {
     struct cfs *fs = arg;
     for (;;) {
-        struct list calls, loans;
         eventfd_t count;
-        list_init(&calls);
-        list_init(&loans);
         (void)linux_fd_poll(fs->bell, POLLIN, 0); /* we look in any case */
         const bool broken = eventfd_read(fs->bell, &count) < 0 && errno != EAGAIN;
         lib_lock();
         fs->rung = false;
-        list_move_all(&calls, &fs->calls);
-        list_move_all(&loans, &fs->returned);
         const bool forking = process.forking;
         fs->ending = fs->state == LIB_ENDING;
         lib_unlock();
-        lib_loans_free(&loans);
-        begin_calls(fs, &calls);
+        (void)calls_take(fs, fs->polls);
         if (fs->ending)
             waitq_wake_all(&fs->changed);
         if (forking)
@@ -265,6 +289,8 @@ static may_yield int main_fiber(void *context)
     waitq_init(&fs->changed);
     fs->running = fs->ring_fibers = 0;
     fs->ending = false;
+    fabric_start(FABRIC_LIBRARY);
+    fabric_set_looker(&(struct fabric_looker){look, fs});
     fiber_spawn("lib-bell", bell_fiber, fs);
     int result = lib_begin_session(fs, &start->seeds);
     if (result == 0) {
@@ -474,6 +500,7 @@ static int start(struct cfs *fs)
     list_init(&fs->backlog);
     list_init(&fs->active);
     fs->rung = false;
+    fs->polls = false;
     fs->why[0] = '\0';
     fs->bell = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     int result = fs->bell < 0 ? -errno : lib_thread_start(&fs->thread, thread_main, fs);
@@ -577,8 +604,36 @@ int lib_post(struct cfs *fs, struct list *calls)
     if (fs->state != LIB_UP)
         return -ENOTCONN;
     list_move_all(&fs->calls, calls);
-    ring_bell(fs);
+    fs->posted = true;
+    if (!fs->polls) /* B7 */
+        ring_bell(fs);
     return 0;
+}
+
+static uint64_t monotonic_ns(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
+}
+
+/* B7 */
+bool lib_await(struct cfs *fs, bool (*is_done)(void *context), void *context)
+{
+    const uint64_t end_ns = fs->polls ? monotonic_ns() + AWAIT_NS : 0;
+    while (fs->polls) {
+        (void)sched_yield(); /* it cannot fail */
+        if (is_done(context))
+            return true;
+        if (monotonic_ns() >= end_ns)
+            break;
+    }
+    return false;
+}
+
+static bool is_answered(void *context)
+{
+    return sem_trywait(context) == 0;
 }
 
 int64_t lib_ask(struct cfs *fs, struct lib_call *call)
@@ -593,7 +648,8 @@ int64_t lib_ask(struct cfs *fs, struct lib_call *call)
     lib_lock();
     int result = lib_post(fs, &calls);
     lib_unlock();
-    while (result == 0 && sem_wait(&waiter.done) < 0)
+    const bool waits = result == 0 && !lib_await(fs, is_answered, &waiter.done);
+    while (waits && sem_wait(&waiter.done) < 0)
         continue; /* a signal does not end a call */
     sem_destroy(&waiter.done);
     call->loan = waiter.call.loan;

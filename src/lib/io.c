@@ -15,10 +15,37 @@ _Static_assert(CFS_IO_MAX <= CLIENT_IO_MAX, "a part is one call of the client");
 
 /* ---- reactor --------------------------------------------------------------------------------- */
 
+static int copy_from_gpu(const struct fabric_memory *memory, void *to, const void *from,
+                         size_t bytes)
+{
+    return lib_gpu_copy(to, from, bytes, false);
+}
+
+static void buffer_make_known(struct lib_buffer *buffer)
+{
+    if (!buffer || buffer->known)
+        return;
+    buffer->known = mem_alloc(sizeof *buffer->known);
+    *buffer->known = (struct fabric_memory){.start = buffer->start,
+                                            .bytes = buffer->bytes,
+                                            .copy_out = buffer->on_gpu ? copy_from_gpu : NULL,
+                                            .device = buffer->device};
+    fabric_memory_add(buffer->known);
+}
+
+int64_t lib_serve_forget(struct cfs *fs, struct lib_call *call)
+{
+    fabric_memory_remove(call->buffer->known);
+    mem_free(call->buffer->known);
+    return 0;
+}
+
 static may_yield int read_at(const struct lib_file *file, uint64_t offset, struct lib_call *call)
 {
     struct client_data data;
-    int result = client_read(file->file, offset, (uint32_t)call->bytes, &data);
+    buffer_make_known(call->buffer);
+    int result = client_read_to(file->file, offset, (uint32_t)call->bytes,
+                                call->buffer ? call->out : NULL, &data);
     if (result < 0)
         return result;
     result = (int)data.bytes;
@@ -117,6 +144,7 @@ int64_t lib_serve_write(struct cfs *fs, struct lib_call *call)
 {
     struct lib_file *file = NULL;
     struct wrap *wrap = wrap_new(call);
+    buffer_make_known(call->buffer);
     int result = lib_file_get(fs, call->fd, LIB_WRITES, &file);
     if (result == 0 && call->bytes > 0) {
         result = lib_change_begins(fs, file);

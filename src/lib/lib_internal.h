@@ -8,6 +8,7 @@
 
 #include <claudefs.h>
 #include <pthread.h>
+#include <stdatomic.h>
 
 #include "base/htable.h"
 #include "client/client_posix.h"
@@ -32,6 +33,8 @@ struct cfs {
     struct list returned; /* loans, for the reactor */
     int bell;             /* an eventfd that wakes the reactor; -1: there is no thread */
     bool rung;            /* the reactor is going to look */
+    atomic_bool polls;    /* it looks in each turn; also read without the lock */
+    atomic_bool posted;   /* `calls` has some; also read without the lock */
     struct reactor *reactor;
     struct lib_lanes *lanes; /* NULL: no two threads have read at once yet */
     pthread_t thread;
@@ -63,6 +66,16 @@ struct lib_loan {
     struct client_data data;
 };
 
+/* Memory that a ring has registered. */
+struct lib_buffer {
+    uint8_t *start; /* NULL: its number is free */
+    size_t bytes;
+    uint32_t users; /* requests; under the lock */
+    bool on_gpu;
+    int device;
+    struct fabric_memory *known; /* the reactor's, from the first request on */
+};
+
 /* One request. Each verb uses some of the arguments. */
 struct lib_call {
     struct list link;
@@ -82,7 +95,8 @@ struct lib_call {
     uint64_t bytes;
     const void *in;
     void *out;
-    struct lib_loan *loan; /* a result */
+    struct lib_buffer *buffer; /* NULL, or a read may go straight to `out`, which lies in it */
+    struct lib_loan *loan;     /* a result */
 };
 
 /* The one lock of the process. lib_wait releases it until the condition is signalled. */
@@ -108,6 +122,9 @@ must_check int lib_post(struct cfs *fs, struct list *calls);
 int64_t lib_ask(struct cfs *fs, struct lib_call *call);
 /* Program. The same with a visit of its own. The result is for the program. */
 int64_t lib_run(struct cfs *fs, struct lib_call *call);
+/* Program, without the lock. While the reactor polls, wait a moment for is_done without sleeping.
+ * False: it is not done yet. */
+bool lib_await(struct cfs *fs, bool (*is_done)(void *context), void *context);
 /* Program. Give a loan back. */
 void lib_return(struct cfs *fs, struct lib_loan *loan);
 /* On the reactor that has made them. */
@@ -186,6 +203,16 @@ may_yield int64_t lib_serve_stat(struct cfs *fs, struct lib_call *call);
 may_yield int64_t lib_serve_read(struct cfs *fs, struct lib_call *call);
 /* The bytes are at out. Without LIB_LENT it frees them. */
 may_yield int64_t lib_serve_write(struct cfs *fs, struct lib_call *call);
+
+/* call->buffer is to be registered no more. */
+int64_t lib_serve_forget(struct cfs *fs, struct lib_call *call);
+
+/* ---- gpu.c ----------------------------------------------------------------------------------- */
+
+/* Program, without the lock. -ENODEV: there is no driver. -EFAULT: the memory is not a GPU's. */
+must_check int lib_gpu_find(const void *memory, int *ret_device);
+/* Any thread, outside fibers, after lib_gpu_find. 0 or -EIO. */
+must_check int lib_gpu_copy(void *to, const void *from, size_t bytes, bool to_device);
 
 /* ---- attr.c ---------------------------------------------------------------------------------- */
 

@@ -8,7 +8,8 @@
  * R1. The lists and counts of a ring are under the lock of the process. Copies are made without it.
  * R2. The eventfd is readable exactly while `complete` has slots.
  * R3. The bytes of a request without a registered buffer are copied by the program's threads: of a
- *     write by the one that submits it, of a read by the one that reaps it (B3 in bridge.c).
+ *     write by the one that submits it, of a read by the one that reaps it (B3 in bridge.c). So are
+ *     those in a GPU, unless a fabric has put them there.
  * R4. A ring belongs to one life of its connection. In the child of a fork it can only be freed.
  *
  * Programs see no memory of the ring. So it may move into memory that a mount's daemon shares. */
@@ -21,16 +22,10 @@
 
 enum { ENTRIES_MAX = 65536, BUFFERS_MAX = 64 };
 
-struct buffer {
-    uintptr_t start; /* 0: the number is free */
-    size_t bytes;
-    uint32_t users; /* slots */
-};
-
 struct slot {
     struct lib_call call;
     struct cfs_ring *ring;
-    struct buffer *buffer;
+    struct lib_buffer *buffer;
     void *data;
     uint64_t tag;
 };
@@ -42,10 +37,10 @@ struct cfs_ring {
     pthread_cond_t completed;
     struct list free;
     struct list complete;
-    uint32_t complete_count;
-    uint32_t under_way; /* neither free nor complete, nor being reaped */
-    uint32_t wake_at;   /* who waits needs so many completions */
-    struct buffer buffers[BUFFERS_MAX];
+    _Atomic uint32_t complete_count; /* also read without the lock */
+    uint32_t under_way;              /* neither free nor complete, nor being reaped */
+    uint32_t wake_at;                /* who waits needs so many completions */
+    struct lib_buffer buffers[BUFFERS_MAX];
     struct slot slots[];
 };
 
@@ -126,6 +121,13 @@ int cfs_ring_new(struct cfs *fs, uint32_t entries, uint32_t flags, struct cfs_ri
     return 0;
 }
 
+/* Without the lock. No request uses the buffer. Servers lose their keys to it. */
+static void buffer_forget(struct cfs *fs, struct lib_buffer *buffer)
+{
+    if (buffer->start && buffer->known) /* it fails only if the links are ending anyway */
+        (void)lib_run(fs, &(struct lib_call){.serve = lib_serve_forget, .buffer = buffer});
+}
+
 int cfs_ring_free(struct cfs_ring *ring)
 {
     int state;
@@ -140,6 +142,10 @@ int cfs_ring_free(struct cfs_ring *ring)
             if (slot->call.loan)
                 list_push_back(&ring->fs->returned, &slot->call.loan->link);
         }
+        lib_unlock();
+        for (uint32_t i = 0; i < BUFFERS_MAX; i++)
+            buffer_forget(ring->fs, &ring->buffers[i]);
+        lib_lock();
         ring->fs->rings--;
         pthread_cond_destroy(&ring->completed);
         ring_unlock(state);
@@ -163,23 +169,27 @@ int cfs_ring_fd(struct cfs_ring *ring)
 
 int cfs_ring_register(struct cfs_ring *ring, void *memory, size_t bytes, uint32_t flags)
 {
+    struct lib_buffer buffer = {.start = memory, .bytes = bytes, .on_gpu = flags & CFS_BUFFER_CUDA};
     int state;
-    if (!memory || bytes == 0 || bytes > UINTPTR_MAX - (uintptr_t)memory || flags != 0)
+    if (!memory || bytes == 0 || bytes > UINTPTR_MAX - (uintptr_t)memory ||
+        (flags & ~CFS_BUFFER_CUDA))
         return -EINVAL;
-    int result = ring_lock(ring, &state);
+    int result = buffer.on_gpu ? lib_gpu_find(memory, &buffer.device) : 0;
+    if (result == 0)
+        result = ring_lock(ring, &state);
     if (result < 0)
         return result;
     int index = 0;
     while (index < BUFFERS_MAX && ring->buffers[index].start)
         index++;
     if (index < BUFFERS_MAX)
-        ring->buffers[index] = (struct buffer){(uintptr_t)memory, bytes, 0};
+        ring->buffers[index] = buffer;
     ring_unlock(state);
     return index < BUFFERS_MAX ? index + 1 : -ENOSPC;
 }
 
 /* Under the lock. NULL: there is none of that number. */
-static struct buffer *buffer_find(struct cfs_ring *ring, uint32_t number)
+static struct lib_buffer *buffer_find(struct cfs_ring *ring, uint32_t number)
 {
     const bool exists = number >= 1 && number <= BUFFERS_MAX && ring->buffers[number - 1].start;
     return exists ? &ring->buffers[number - 1] : NULL;
@@ -191,11 +201,14 @@ int cfs_ring_unregister(struct cfs_ring *ring, int buffer)
     int result = ring_lock(ring, &state);
     if (result < 0)
         return result;
-    struct buffer *found = buffer_find(ring, (uint32_t)buffer);
+    struct lib_buffer gone = {0}, *found = buffer_find(ring, (uint32_t)buffer);
     result = !found ? -EINVAL : found->users > 0 ? -EBUSY : 0;
-    if (result == 0)
-        found->start = 0;
+    if (result == 0) {
+        gone = *found;
+        found->start = NULL;
+    }
     ring_unlock(state);
+    buffer_forget(ring->fs, &gone);
     return result;
 }
 
@@ -204,7 +217,7 @@ int cfs_ring_unregister(struct cfs_ring *ring, int buffer)
 static int prepare_io(struct slot *slot, const struct cfs_request *request)
 {
     struct lib_call *call = &slot->call;
-    const struct buffer *buffer = slot->buffer;
+    struct lib_buffer *buffer = slot->buffer;
     if (request->flags || request->offset < 0 || request->bytes > CFS_IO_MAX ||
         (request->bytes > 0 && !request->data) || (request->buffer && !buffer))
         return -EINVAL;
@@ -212,16 +225,23 @@ static int prepare_io(struct slot *slot, const struct cfs_request *request)
     call->offset = request->offset;
     call->bytes = request->bytes;
     if (buffer) {
-        const uintptr_t at = (uintptr_t)request->data - buffer->start;
-        call->flags = LIB_LENT;
+        const uintptr_t at = (uintptr_t)request->data - (uintptr_t)buffer->start;
+        if (at > buffer->bytes || request->bytes > buffer->bytes - at)
+            return -EFAULT;
+    }
+    if (buffer && (!buffer->on_gpu || request->op == CFS_OP_READ)) {
+        call->flags = buffer->on_gpu ? 0 : LIB_LENT;
         call->out = request->data;
-        return at <= buffer->bytes && request->bytes <= buffer->bytes - at ? 0 : -EFAULT;
+        call->buffer = buffer;
+        return 0;
     }
     if (request->op == CFS_OP_READ || request->bytes == 0)
         return 0;
     call->out = malloc(request->bytes); /* R3 */
     if (!call->out)
         return -ENOMEM;
+    if (buffer)
+        return lib_gpu_copy(call->out, request->data, request->bytes, false);
     memcpy(call->out, request->data, request->bytes);
     return 0;
 }
@@ -321,6 +341,34 @@ int cfs_ring_submit(struct cfs_ring *ring, const struct cfs_request *requests, i
 
 /* ---- reap ------------------------------------------------------------------------------------ */
 
+/* R3 */
+static void loan_copy(struct slot *slot)
+{
+    const struct client_data *data = &slot->call.loan->data;
+    uint8_t *place = slot->data;
+    if (!slot->buffer) {
+        client_data_copy(data, place);
+        return;
+    }
+    for (uint32_t i = 0; i < data->part_count; place += data->parts[i++].bytes) {
+        const struct buf_slice *part = &data->parts[i];
+        if (!client_part_is_at(part, place) &&
+            lib_gpu_copy(place, buf_slice_data(part), part->bytes, true) < 0)
+            slot->call.result = -EIO;
+    }
+}
+
+struct wanted {
+    const struct cfs_ring *ring;
+    uint32_t least;
+};
+
+static bool has_enough(void *context)
+{
+    const struct wanted *wanted = context;
+    return wanted->ring->complete_count >= wanted->least;
+}
+
 /* Under the lock. */
 static void await_completions(struct cfs_ring *ring, uint32_t least, int timeout_ms)
 {
@@ -328,6 +376,12 @@ static void await_completions(struct cfs_ring *ring, uint32_t least, int timeout
     clock_gettime(CLOCK_MONOTONIC, &deadline);
     const uint64_t ns = (uint64_t)deadline.tv_nsec + (uint64_t)MAX(timeout_ms, 0) * NS_PER_MS;
     deadline = (struct timespec){deadline.tv_sec + (time_t)(ns / NS_PER_S), (long)(ns % NS_PER_S)};
+    if (timeout_ms != 0 && ring->complete_count < least && ring->fs->polls) {
+        struct wanted wanted = {ring, MIN(least, ring->complete_count + ring->under_way)};
+        lib_unlock();
+        (void)lib_await(ring->fs, has_enough, &wanted); /* we look again in any case */
+        lib_lock();
+    }
     while (timeout_ms != 0 && ring->complete_count < least && ring->under_way > 0) {
         ring->wake_at = MIN(ring->wake_at, least);
         if (lib_wait(&ring->completed, timeout_ms < 0 ? NULL : &deadline) < 0)
@@ -355,7 +409,7 @@ int cfs_ring_reap(struct cfs_ring *ring, struct cfs_completion *completions, int
     lib_unlock();
     list_for_each (slot, &reaped, call.link) {
         if (slot->call.loan)
-            client_data_copy(&slot->call.loan->data, slot->data); /* R3 */
+            loan_copy(slot);
         completions[count++] =
             (struct cfs_completion){.tag = slot->tag, .result = lib_errno(slot->call.result)};
     }

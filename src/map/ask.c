@@ -196,6 +196,7 @@ static may_yield int send(struct map_asker *asker, struct map_ask *ask, const st
         .body = ask->body,
         .tail = {ask->tail[0], ask->tail[1]},
         .payload = ask->payload,
+        .room = ask->room,
         .deadline_ns = ask->deadline_ns ? MIN(try_ns, ask->deadline_ns) : try_ns,
     };
     rpc_send(asker->rpc, &place->addr, &flight->async);
@@ -203,6 +204,7 @@ static may_yield int send(struct map_asker *asker, struct map_ask *ask, const st
         (void)waitq_wait(&flight->wait, 0); /* the call has a deadline of its own */
         if (!flight->done && (flight_hopeless(flight) || is_dropped(ask))) {
             flight->abandoned = true;
+            rpc_withdraw(&flight->async);
             list_remove(&flight->link);
             return -ERR_STALE_MAP;
         }

@@ -134,7 +134,6 @@ bool map_client_leader(struct map_client *client, struct net_addr *ret_addr);
 
 /* ---- asking the primary of a group (ask.c) --------------------------------------------------- */
 
-/* Which group a request is for. */
 enum map_route {
     MAP_ROUTE_GROUP,  /* named by id */
     MAP_ROUTE_INO,    /* the inode's meta group */
@@ -159,6 +158,7 @@ struct map_ask {
     const void *body;
     struct slice tail[2]; /* as in struct rpc_call */
     struct buf_slice payload;
+    struct fabric_room room;
     uint64_t deadline_ns; /* 0: none */
     int final; /* an error that ends the request though its class is not NEVER; 0: none */
     /* The map version by which something was asked for that the request leans on (0: nothing). If

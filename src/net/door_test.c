@@ -100,8 +100,8 @@ static void start_server(struct world *world)
         enum rpc_mode mode = rpc_row(type)->mode;
         if (mode == RPC_MODE_INLINE && type != RPC_HELLO && type != RPC_TRACE)
             rpc_register_inline(world->server, type, serve_any, world);
-        else if (mode != RPC_MODE_INLINE && mode != RPC_MODE_NONE &&
-                 type != RPC_TOP) /* net's own */
+        else if (mode != RPC_MODE_INLINE && mode != RPC_MODE_NONE && type != RPC_TOP &&
+                 type != RPC_FABRIC) /* net's own */
             rpc_register(world->server, type, handler, world);
     }
     assert_int_equal(net_addr_parse("127.0.0.1:0", &world->addr), 0);

@@ -12,7 +12,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/htable.h"
-#include "env/env.h"
+#include "env/fabric.h"
 #include "format/rpc.h"
 #include "format/wire_header.h"
 
@@ -51,6 +51,7 @@ struct rpc_call {
     const void *body;     /* fixed struct; its struct wire_body is filled in by rpc_call */
     struct slice tail[2]; /* appended to the body, in order */
     struct buf_slice payload;
+    struct fabric_room room; /* for the reply's payload; in use until the call ends */
     uint64_t deadline_ns;
     /* out */
     int status;        /* as returned */
@@ -86,6 +87,8 @@ struct rpc_async {
     bool late; /* its deadline passed while this process slept */
 };
 void rpc_send(struct rpc *rpc, const struct net_addr *to, struct rpc_async *async);
+/* The call is under way, and its room is the caller's again. That may end its connection. */
+void rpc_withdraw(struct rpc_async *async);
 
 /* The same two for requests to a client that has called us. session names it
  * (rpc_request.peer_session). The request goes over the client's own connection. -ERR_CONN_LOST:
@@ -232,6 +235,8 @@ struct rpc_stats {
     uint32_t conns;
 };
 void rpc_stats(const struct rpc *rpc, struct rpc_stats *ret_stats);
+/* The fabrics of the connections that were made to us. */
+void rpc_fabric_status(const struct rpc *rpc, struct wire_fabric_status *ret_status);
 /* Append samples (format/metric.h) of what has been served since rpc_listen. */
 void rpc_metrics(const struct rpc *rpc, struct writer *samples);
 

@@ -50,6 +50,12 @@ static struct rpc_peer *peer_find_or_new(struct rpc *rpc, const struct net_addr 
     return peer;
 }
 
+void rpc_withdraw(struct rpc_async *async)
+{
+    if (async->conn && async->conn->conn)
+        conn_withdraw(async->conn->conn, async->node.hash);
+}
+
 /* I1: the one place where a call ends. */
 static void call_end(struct rpc_async *async, int status, struct msg *reply)
 {
@@ -157,6 +163,7 @@ static void deadline_passed(struct timer *timer)
         timer_arm(timer, now_ns + CATCH_UP_NS);
         return;
     }
+    rpc_withdraw(async);
     call_end(async, -ERR_TIMED_OUT, NULL);
 }
 
@@ -200,7 +207,11 @@ void rpc_send(struct rpc *rpc, const struct net_addr *to, struct rpc_async *asyn
     if (peer->way.several)
         rpc_links_watch(peer);
     if (peer->conn) {
-        conn_send(peer->conn->conn, rpc->scratch, head_bytes, call->payload);
+        if (call->room.bytes > 0)
+            conn_send_offer(peer->conn->conn, rpc->scratch, head_bytes, call->room);
+        else
+            conn_send(peer->conn->conn, rpc->scratch, head_bytes, call->payload);
+        rpc_fabric_count(peer->conn, call);
         return;
     }
     list_push_back(&peer->waiting, &async->link);

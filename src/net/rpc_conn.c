@@ -37,6 +37,7 @@ static void detach(struct rpc_conn *rconn)
     else
         rconn->rpc->accepted--;
     rpc_door_leave(rconn);
+    rpc_fabric_leave(rconn);
 }
 
 void rpc_conn_drop(struct rpc_conn *rconn, int error)
@@ -177,6 +178,7 @@ int rpc_listen(struct rpc *rpc, const struct net_addr *addr)
     if (result == 0 && !rpc->listener) {
         rpc_door_open(rpc);
         rpc_count_start(rpc);
+        rpc_register(rpc, RPC_FABRIC, rpc_fabric_serve, rpc);
     }
     if (result == 0)
         rpc->listener = listener;

@@ -4,7 +4,7 @@
 
 #include "env/key.h"
 #include "format/metric.h"
-#include "net/rpc.h"
+#include "net/rpc_fabric_internal.h"
 #include "net/stamp.h"
 
 enum {
@@ -69,6 +69,7 @@ struct rpc_peer {
     uint32_t peer_node;    /* who answered there last; 0: nobody yet */
     struct list waiting;   /* calls to send once connected */
     struct rpc_way way;
+    uint32_t fabric_asks; /* its connections that have asked for a fabric */
 };
 
 /* A connection, whoever made it. Lives while connected or while a request of it is served. */
@@ -102,6 +103,7 @@ struct rpc_conn {
     struct list crowd_link;
     uint32_t ahead; /* cost of those that have a fiber which has not run yet */
     struct rpc_pace pace;
+    struct rpc_fabric fabric;
 };
 
 /* A process that has made connections to us: a client (id) or a node (node, incarnation). The

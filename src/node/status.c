@@ -36,6 +36,8 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
     store_scrub_progress(node->store, &scrub_done, &scrub_total);
     struct map_view *view = map_client_view(node->map);
     uint64_t repairs = health.node_repairs + health.super_repairs + health.journal_repairs;
+    struct wire_fabric_status fabric;
+    rpc_fabric_status(node->rpc, &fabric);
     *reply = (struct wire_status_rep){
         .map_version = view ? view->header->version : 0,
         .incarnation = node->identity.incarnation,
@@ -57,6 +59,7 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
         .data_losses = data.losses,
         .node_errors = repairs + health.node_losses,
         .node_repairs = repairs,
+        .fabric = fabric,
         .wire_refused = rpc.refused,
         .scrub_done_bytes = scrub_done,
         .scrub_total_bytes = scrub_total,

@@ -41,7 +41,8 @@ def exports():
         missing = declared - set(re.findall(r"cfs_\w+", text))
         check(not missing, f"not in {place} of docs/man3: {missing}")
     used = run("nm", "-D", "--undefined-only", LIB + "/libclaudefs.so.0")
-    banned = re.findall(r"\b(?:_?exit|signal|sigaction|fork|printf|puts|setenv|umask|chdir)@", used)
+    # sigaction only puts back what libfabric has changed: test/library/fabric.c checks that.
+    banned = re.findall(r"\b(?:_?exit|signal|fork|printf|puts|setenv|umask|chdir)@", used)
     check(not banned, f"the library calls {banned}")
 
 

@@ -8,6 +8,7 @@
  * the sockets down. Each connection then fails and is freed in the usual way.
  *
  * G1. dialed[fd] is true from socket(2) until close(2) of a connection that was made here. */
+#include "env/fabric/fabric_internal.h"
 #include "env/guest.h"
 #include "env/linux/linux_internal.h"
 
@@ -61,13 +62,14 @@ void guest_hang_up(void)
     struct linux_reactor *linux_reactor = linux_of(reactor_self());
     const uint64_t deadline_ns = env_now_ns() + HANG_UP_NS; /* a paused one notices nothing */
     linux_reactor->hung_up = true;
+    fabric_cancel(linux_reactor->base.fabric);
     while (sockets_shut(linux_reactor) && env_now_ns() < deadline_ns)
         fiber_sleep(LOOK_NS);
 }
 
 void guest_await_helpers(void)
 {
-    while (linux_tls_is_busy(linux_of(reactor_self())))
+    while (linux_tls_is_busy(linux_of(reactor_self())) || fabric_is_busy(fabric_self()))
         fiber_sleep(LOOK_NS);
 }
 

@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "env/fabric/fabric_internal.h"
 #include "env/guest.h"
 
 #define ENGINE_VARIABLE "CLAUDEFS_ENGINE"
@@ -235,6 +236,7 @@ void linux_reactor_stop(struct reactor *reactor)
 void linux_reactor_free(struct reactor *reactor)
 {
     struct linux_reactor *linux_reactor = linux_of(reactor);
+    fabric_free(reactor->fabric);
     linux_reactor->engine->fini(linux_reactor);
     linux_keys_free(linux_reactor);
     linux_sockets_close(linux_reactor);

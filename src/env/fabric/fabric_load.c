@@ -1,0 +1,171 @@
+/* SPDX-License-Identifier: MIT */
+/* libfabric is loaded when the first endpoint is opened, and two of its habits are curbed.
+ *
+ * Locks. The provider shm of release 1.17 has a spin lock in each endpoint's shared memory, and
+ * both processes take it. A client that is killed or stopped with the lock would make the server
+ * spin for ever. No function of the library can look at the lock first. So the library's entry for
+ * pthread_spin_lock in its table of imports is set to a function that gives up after LOCK_NS. That
+ * function lets the call end as if it had the lock, and the port is closed then. An endpoint serves
+ * one peer, so nobody else suffers.
+ *
+ * Signals. shm, and the libraries of PSM that libfabric pulls in, take over SIGINT, SIGTERM and
+ * SIGSEGV. Those belong to the program. What loading has set is put back, and shm's calls of
+ * sigaction do nothing.
+ *
+ * I1. Both replacements act as the originals outside libfabric_enter and libfabric_leave. The
+ *     program may use the same library for its MPI. */
+#include "env/fabric/fabric_port.h"
+
+#include <dlfcn.h>
+#include <link.h>
+#include <pthread.h>
+#include <sched.h>
+#include <signal.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <time.h>
+#include <unistd.h>
+
+#define LIBRARY "libfabric.so.1"
+#define LOCK_NS (400 * NS_PER_MS) /* well below the lease of a server */
+enum {
+    LOCK_TRIES = 256, /* before the processor is offered to the holder */
+    LOCK_YIELDS = 16, /* at least: the time may have passed while this process was stopped */
+};
+
+static _Thread_local struct {
+    bool inside;
+    bool gave_up;
+} guard;
+
+static const struct libfabric *loaded;
+
+void libfabric_enter(void)
+{
+    guard.inside = true;
+    guard.gave_up = false;
+}
+
+bool libfabric_leave(void)
+{
+    guard.inside = false;
+    return !guard.gave_up;
+}
+
+static uint64_t monotonic_ns(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
+}
+
+static bool lock_soon(pthread_spinlock_t *lock)
+{
+    for (uint32_t i = 0; i < LOCK_TRIES; i++) {
+        if (pthread_spin_trylock(lock) == 0)
+            return true;
+    }
+    return false;
+}
+
+static int bounded_lock(pthread_spinlock_t *lock)
+{
+    if (!guard.inside) /* I1 */
+        return pthread_spin_lock(lock);
+    uint64_t end_ns = 0;
+    for (uint32_t yields = 0; !lock_soon(lock) && !guard.gave_up; yields++) {
+        const uint64_t now_ns = monotonic_ns();
+        end_ns = end_ns ? end_ns : now_ns + LOCK_NS;
+        guard.gave_up = yields >= LOCK_YIELDS && now_ns >= end_ns;
+        (void)sched_yield(); /* it cannot fail */
+    }
+    return 0;
+}
+
+static int no_sigaction(int signo, const struct sigaction *action, struct sigaction *ret_old)
+{
+    return sigaction(signo, guard.inside ? NULL : action, ret_old); /* I1 */
+}
+
+/* ---- the table of imports -------------------------------------------------------------------- */
+
+static uintptr_t dynamic_value(const struct link_map *map, ElfW(Sxword) tag)
+{
+    const ElfW(Dyn) *entry = map->l_ld;
+    while (entry->d_tag != DT_NULL && entry->d_tag != tag)
+        entry++;
+    return entry->d_tag == tag ? entry->d_un.d_val : 0;
+}
+
+/* The C library has made these addresses absolute, but on some processors. */
+static const void *dynamic_table(const struct link_map *map, ElfW(Sxword) tag)
+{
+    const uintptr_t value = dynamic_value(map, tag);
+    return (const void *)(value && value < map->l_addr ? value + map->l_addr : value);
+}
+
+/* Functions are imported by the first table, or by the second if the library has no PLT. The page
+ * stays writable: whether it was is not known here, and it may hold variables. */
+static bool import_replace(const struct link_map *map, const char *name, uintptr_t function)
+{
+    static const ElfW(Sxword) tables[][2] = {{DT_JMPREL, DT_PLTRELSZ}, {DT_RELA, DT_RELASZ}};
+    const ElfW(Sym) *symbols = dynamic_table(map, DT_SYMTAB);
+    const char *names = dynamic_table(map, DT_STRTAB);
+    const uintptr_t page_bytes = (uintptr_t)getpagesize();
+    for (size_t t = 0; t < ARRAY_COUNT(tables); t++) {
+        const ElfW(Rela) *rows = dynamic_table(map, tables[t][0]);
+        for (size_t i = 0; i < dynamic_value(map, tables[t][1]) / sizeof *rows; i++) {
+            const uintptr_t place = map->l_addr + rows[i].r_offset;
+            if (strcmp(names + symbols[ELF64_R_SYM(rows[i].r_info)].st_name, name) != 0)
+                continue;
+            if (mprotect((void *)(place - place % page_bytes), 1, PROT_READ | PROT_WRITE) < 0)
+                return false;
+            __atomic_store_n((uintptr_t *)place, function, __ATOMIC_RELEASE);
+        }
+    }
+    return true;
+}
+
+/* ---- loading --------------------------------------------------------------------------------- */
+
+/* Another thread of the program may have set a handler meanwhile: that one stays. */
+static bool is_of_psm(const struct sigaction *action)
+{
+    Dl_info info;
+    return dladdr((void *)(uintptr_t)action->sa_handler, &info) && info.dli_fname &&
+           (strstr(info.dli_fname, "infinipath") || strstr(info.dli_fname, "libpsm"));
+}
+
+static void *open_library(void)
+{
+    struct sigaction before[SIGSYS + 1] = {0}, now;
+    for (int signo = 1; signo <= SIGSYS; signo++)
+        (void)sigaction(signo, NULL, &before[signo]); /* each of these can be read */
+    void *library = dlopen(LIBRARY, RTLD_NOW | RTLD_NODELETE);
+    for (int signo = 1; signo <= SIGSYS; signo++) {
+        if (sigaction(signo, NULL, &now) == 0 && is_of_psm(&now))
+            (void)sigaction(signo, &before[signo], NULL); /* it could be set a moment ago */
+    }
+    return library;
+}
+
+#define FIND(name) (*(void **)&found.name = dlsym(library, "fi_" #name))
+
+static void load(void)
+{
+    static struct libfabric found;
+    struct link_map *map;
+    void *library = open_library();
+    if (library && FIND(getinfo) && FIND(freeinfo) && FIND(dupinfo) && FIND(fabric) &&
+        FIND(strerror) && dlinfo(library, RTLD_DI_LINKMAP, &map) == 0 &&
+        import_replace(map, "pthread_spin_lock", (uintptr_t)bounded_lock) &&
+        import_replace(map, "sigaction", (uintptr_t)no_sigaction))
+        loaded = &found;
+}
+
+const struct libfabric *libfabric_load(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, load);
+    return loaded;
+}
