@@ -39,7 +39,7 @@ inc = include_directories('src', 'include')
 
 # One static library per layer, in the order of src/layers.txt: each may use only those above it here.
 foreach layer : ['base', 'format', 'pack', 'env', 'object', 'net', 'store', 'raft', 'map', 'group', 'data', 'meta', 'backup',
-                 'client', 'session', 'lib', 'site', 'node', 'front/fuse', 'front/http', 'cmd']
+                 'client', 'session', 'lib', 'preload', 'site', 'node', 'front/fuse', 'front/http', 'cmd']
   subdir('src' / layer)
 endforeach
 subdir('docs/man3')
@@ -52,3 +52,4 @@ subdir('test/twin')
 subdir('test/s3')
 subdir('test/fuzz')
 subdir('test/library')
+subdir('test/preload')

@@ -68,7 +68,7 @@ The header, the man pages and the examples of libclaudefs.
 %set_build_flags
 meson setup build --buildtype=plain --prefix=%{_prefix} --sbindir=%{_sbindir} --libdir=%{_libdir} \
     -Dwerror=false -Db_pie=true -Dmount_helper_dir=%{_sbindir}
-ninja -C build %{?_smp_mflags} src/cmd/claudefs src/cmd/claudefsd libclaudefs man
+ninja -C build %{?_smp_mflags} src/cmd/claudefs src/cmd/claudefsd libclaudefs preload man
 
 %install
 meson install -C build --no-rebuild --destdir %{buildroot}
@@ -90,6 +90,7 @@ fi
 %{_mandir}/man1/claudefs.1*
 
 %files client
+%{_libdir}/claudefs
 %{_sbindir}/mount.*
 %{_mandir}/man8/mount.*
 

@@ -80,4 +80,29 @@ void client_read_elsewhere(struct client_file *file);
 /* Has another file of its inode been opened here for that use? */
 bool client_file_beside(const struct client_file *file, enum client_use use);
 
+/* ---- past the adapter's kernel ------------------------------------------------------------- */
+
+/* META_READS, META_WRITES, ..., as it was opened. */
+uint32_t client_file_access(const struct client_file *file);
+/* Can a program store into mapped pages of it, by this or another open file? */
+bool client_file_is_mixed(const struct client_file *file);
+/* Until then no other client changes the file, unless the adapter is told to forget it first. */
+struct client_lease {
+    uint64_t size;
+    uint64_t until_ns; /* 0: there is none */
+    uint32_t news;     /* while it is open: the same number, if no other client has changed it */
+};
+/* Errors of client_getattr. */
+may_yield must_check int client_file_lease(struct client_file *file,
+                                           struct client_lease *ret_lease);
+/* Get the write lease. -EAGAIN: others share it; errors of client_write. */
+may_yield must_check int client_file_await_alone(struct client_file *file);
+/* Take a write over that the adapter's kernel does not see. False: nothing was done, and
+ * client_write has to do it, or to say why not. */
+may_yield must_check bool client_write_aside(struct client_file *file, uint64_t offset,
+                                             struct buf_slice data);
+/* As client_data_copy, for up to so many bytes from an offset in data. Returns how many. */
+uint32_t client_data_copy_range(const struct client_data *data, uint32_t offset, uint32_t bytes,
+                                void *out);
+
 #endif

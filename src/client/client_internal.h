@@ -165,6 +165,7 @@ struct client_inode {
     uint64_t server_ino; /* the same, unless a snapshot sees it (past.c) */
     uint32_t refs;       /* files, and fibers at work */
     uint32_t files;
+    uint32_t news;           /* counts changes of attr that may be of others */
     uint32_t writing_files;  /* of them, those open for writing, */
     uint32_t mixed_files;    /* and those that an adapter has open for reading and writing */
     uint32_t no_times_files; /* of those for writing: client_file_no_times */
@@ -242,8 +243,7 @@ may_yield void client_lazy_fiber(void *arg);
 
 /* ---- open files (op_open.c) ------------------------------------------------------------------ */
 
-/* What an open asks for, as flags of the request. */
-uint32_t client_access(const struct client_cred *cred);
+uint32_t client_access(const struct client_cred *cred); /* what an open asks for, as flags */
 
 struct client_file {
     struct list link; /* in client->files */

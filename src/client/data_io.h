@@ -38,13 +38,15 @@ may_yield must_check int client_read_direct(const struct client_reader *reader,
                                             struct buf_slice *ret_payload);
 /* A read of objects. piece is as client_read_piece. */
 typedef may_yield int (*client_piece_fn)(void *context, const struct split_piece *piece,
-                                         uint64_t change, struct buf_slice *ret_payload);
+                                         uint64_t change, void *place,
+                                         struct buf_slice *ret_payload);
 struct client_objects {
     client_piece_fn piece;
     void *context;
     struct buf *zeroes; /* DATA_IO_MAX of them */
     uint64_t offset;
     struct client_data *data;
+    uint8_t *place; /* as of client_read_to */
 };
 /* Add the bytes up to end to the data of a struct client_objects. Errors of its piece. */
 may_yield must_check int client_read_objects(void *objects, uint64_t end, uint64_t change);

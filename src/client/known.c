@@ -179,6 +179,8 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
         carry_on(inode->client->told, inode, attr->change);
         carry_on(inode->client->held, inode, attr->change);
     }
+    inode->news +=
+        life != inode->attr_life || (attr->change != inode->attr.change && !is_ours(inode, meta));
     if (attr->size > inode->attr.size && !is_our_growth(inode, meta))
         inode->held.grown_to = attr->size;
     inode->held.grown_to = MIN(inode->held.grown_to, attr->size);

@@ -31,14 +31,24 @@ bool client_part_is_at(const struct buf_slice *part, const void *place)
     return part->buf->owner == place && part->offset == 0;
 }
 
+uint32_t client_data_copy_range(const struct client_data *data, uint32_t offset, uint32_t bytes,
+                                void *out)
+{
+    uint32_t done = 0;
+    for (uint32_t i = 0; i < data->part_count && done < bytes; i++) {
+        const uint32_t skip = MIN(offset, data->parts[i].bytes);
+        const uint32_t run = MIN(data->parts[i].bytes - skip, bytes - done);
+        if (skip > 0 || !client_part_is_at(&data->parts[i], (uint8_t *)out + done))
+            memcpy((uint8_t *)out + done, (uint8_t *)buf_slice_data(&data->parts[i]) + skip, run);
+        offset -= skip;
+        done += run;
+    }
+    return done;
+}
+
 void client_data_copy(const struct client_data *data, void *out)
 {
-    uint8_t *place = out;
-    for (uint32_t i = 0; i < data->part_count; i++) {
-        if (!client_part_is_at(&data->parts[i], place))
-            memcpy(place, buf_slice_data(&data->parts[i]), data->parts[i].bytes);
-        place += data->parts[i].bytes;
-    }
+    (void)client_data_copy_range(data, 0, data->bytes, out);
 }
 
 /* The part of whole (the file's bytes) that [offset, offset + count) asks for. */
@@ -211,7 +221,8 @@ static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uin
         if (result < 0)
             return result;
     }
-    struct client_objects read = {read_own_piece, inode, inode->client->zeroes, offset, data, place};
+    struct client_objects read = {read_own_piece, inode, inode->client->zeroes,
+                                  offset,         data,  place};
     return client_below_end(inode, offset, end, client_read_objects, &read);
 }
 

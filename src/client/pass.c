@@ -90,7 +90,7 @@ struct client_lane *client_lane_new(uint64_t session)
 }
 
 static may_yield int read_piece(void *context, const struct split_piece *piece, uint64_t change,
-                                struct buf_slice *ret_payload)
+                                void *place, struct buf_slice *ret_payload)
 {
     const struct lane_read *read = context;
     struct client_lane *lane = read->lane;
@@ -131,7 +131,7 @@ int client_lane_read(struct client_lane *lane, const struct client_pass *pass, u
 {
     struct lane_read read = {lane, pass};
     struct client_data data = {0};
-    struct client_objects objects = {read_piece, &read, lane->zeroes, offset, &data};
+    struct client_objects objects = {read_piece, &read, lane->zeroes, offset, &data, NULL};
     assert(bytes <= CLIENT_IO_MAX);
     if (!lane->rpc)
         lane->rpc = rpc_new_lane(&pass->view->header->cluster, lane->session);

@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: MIT */
-/* The tool: finds the subcommand in one table and hands over to it. */
-#include <stdio.h>
-#include <string.h>
-#include <sysexits.h>
-
-#include "base/log.h"
+/* The tool's subcommands, in one table. */
 #include "cmd/command.h"
-#include "cmd/complete.h"
 #include "cmd/copies_admin.h"
 #include "cmd/demo.h"
 #include "cmd/device.h"
+#include "cmd/dispatch.h"
 #include "cmd/doctor.h"
 #include "cmd/explain.h"
 #include "cmd/files.h"
@@ -23,7 +18,7 @@
 #include "cmd/node_admin.h"
 #include "cmd/object_options.h"
 #include "cmd/quota_admin.h"
-#include "cmd/report.h"
+#include "cmd/run.h"
 #include "cmd/serve.h"
 #include "cmd/session.h"
 #include "cmd/site_admin.h"
@@ -151,6 +146,8 @@ static const struct command_option mount_options[] = {
 };
 static const struct command_option umount_options[] = {
     {"force", 0, NULL, "also while files are open; what is under way there fails"}, OPTIONS_END};
+static const struct command_option run_options[] = {
+    {"stats", 0, NULL, "each process says at its end what was served, and how"}, OPTIONS_END};
 static const struct command_option ls_options[] = {
     {"long", 'l', NULL, "mode, links, owner, size and time too"}, SESSION_OPTIONS, OPTIONS_END};
 static const struct command_option info_options[] = {
@@ -658,6 +655,7 @@ static const struct command commands[] = {
      "example.\n"
      "private: for the user who mounts only. log=PATH. channels=N: device descriptors (1).\n"
      "In fstab and for mount(8), which has its own \"private\", write no_allow_other.\n"
+     "shared_cache=SIZE or off: for pages that claudefs run reads (a sixteenth of the memory).\n"
      "key=FILE: use this key, and no other.\n"
      "metrics=[HOST:]PORT or off: where /metrics is served (127.0.0.1, a free port from 17500 "
      "on).\n"
@@ -689,6 +687,12 @@ static const struct command commands[] = {
      command_mount},
     {"umount", "PATH", "Unmount", NULL, "claudefs umount /mnt/cfs", umount_options, 1, 1,
      command_umount},
+    {"run", "PROGRAM [ARGUMENT...]", "Run a program with faster small reads, writes and stats",
+     "All after PROGRAM is the program's. It and its children load libclaudefs-preload.so, which\n"
+     "answers frequent calls on any mount from memory that the mount shares. They get the same\n"
+     "answers as without it. All else goes to the kernel. CLAUDEFS_PRELOAD_STATS=1 does what\n"
+     "--stats does.",
+     "claudefs run python3 train.py", run_options, 1, -1, command_run_program},
     {"ls", "cfs:/PATH...", "List directories", NULL, "claudefs ls -l cfs:/", ls_options, 1, -1,
      command_ls},
     {"stat", "cfs:/PATH...", "Show attributes", NULL, "claudefs stat cfs:/file", session_options, 1,
@@ -729,71 +733,7 @@ static const struct command commands[] = {
      mkdir_options, 1, -1, command_mkdir},
 };
 
-static void print_overview(FILE *out)
-{
-    fprintf(out, "usage: claudefs COMMAND [OPTIONS] [ARGUMENTS]\n\n");
-    for (size_t i = 0; i < ARRAY_COUNT(commands); i++)
-        fprintf(out, "  %-17s  %s\n", commands[i].name, commands[i].summary);
-    fprintf(out, "\n\"claudefs COMMAND --help\" says more. First time here: claudefs demo up\n");
-}
-
-/* "node" alone, say, stands for several commands. */
-static int unknown(const char *word)
-{
-    const char *what = report_text("%s: what with it?", word), *first = NULL;
-    size_t bytes = strlen(word);
-    for (size_t i = 0; i < ARRAY_COUNT(commands); i++) {
-        const char *name = commands[i].name;
-        if (strncmp(name, word, bytes) != 0 || name[bytes] != ' ')
-            continue;
-        what = report_text("%s%s %s", what, first ? "," : "", name + bytes + 1);
-        first = first ? first : name;
-    }
-    return report_error(
-        EX_USAGE,
-        &(struct report){.what = first ? what : report_text("there is no command '%s'", word),
-                         .fix = first ? report_text("claudefs %s --help", word)
-                                      : "claudefs --help lists all"});
-}
-
-static bool asks_help(const char *word)
-{
-    return strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0 || strcmp(word, "help") == 0;
-}
-
-/* Of all commands, of one, or of a group of them. */
-static int help(int count, char **words)
-{
-    int used;
-    const struct command *command =
-        command_find(commands, ARRAY_COUNT(commands), count, words, &used);
-    if (command)
-        command_help("claudefs", command);
-    else if (count == 0)
-        print_overview(stdout);
-    else if (!command_group_help("claudefs", commands, ARRAY_COUNT(commands), words[0]))
-        return unknown(words[0]);
-    return EX_OK;
-}
-
 int main(int argc, char **argv)
 {
-    int words = 1;
-    log_set_level(LOG_WARN); /* what the layers below note is for logs; mount sets its own */
-    const char *slash = argc > 0 ? strrchr(argv[0], '/') : NULL;
-    if (argc > 0 && strncmp(slash ? slash + 1 : argv[0], "mount.", 6) == 0)
-        return mount_helper(argc, argv);
-    if (argc < 2) {
-        print_overview(stderr);
-        return EX_USAGE;
-    }
-    if (asks_help(argv[1]))
-        return help(argc - 2, argv + 2);
-    if (strcmp(argv[1], "--complete") == 0)
-        return complete(commands, ARRAY_COUNT(commands), argc - 2, argv + 2);
-    const struct command *command =
-        command_find(commands, ARRAY_COUNT(commands), argc - 1, argv + 1, &words);
-    if (!command)
-        return argc > 2 && asks_help(argv[2]) ? help(1, argv + 1) : unknown(argv[1]);
-    return command_run("claudefs", command, argc - words, argv + words);
+    return dispatch(commands, ARRAY_COUNT(commands), argc, argv);
 }

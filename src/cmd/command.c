@@ -84,6 +84,8 @@ static void make_tables(const struct command *command, struct option *longs, cha
 {
     const struct command_option *rows = rows_of(command);
     int count = row_count(command);
+    if (strncmp(command->arguments, "PROGRAM", 7) == 0) /* all after it is its own */
+        *shorts++ = '+';
     *shorts++ = ':';
     for (int i = 0; i < count; i++) {
         longs[i] = (struct option){rows[i].name, rows[i].value ? required_argument : no_argument,
@@ -142,7 +144,7 @@ int command_run(const char *program, const struct command *command, int argc, ch
 {
     struct command_line line = {.command = command};
     struct option longs[COMMAND_OPTIONS_MAX + 2];
-    char shorts[2 * COMMAND_OPTIONS_MAX + 2];
+    char shorts[2 * COMMAND_OPTIONS_MAX + 3];
     make_tables(command, longs, shorts);
     optind = 0;
     opterr = 0;

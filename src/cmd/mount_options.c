@@ -7,11 +7,12 @@
 #include <string.h>
 #include <strings.h>
 #include <sys/mount.h>
+#include <unistd.h>
 
 #include "cmd/report.h"
 #include "client/client.h"
 
-enum { CHANNELS_MAX = 16 };
+enum { CHANNELS_MAX = 16, SHARED_DIVISOR = 16 };
 #define CTO_NS  NS_PER_S
 #define LAZY_NS (30 * NS_PER_S)
 
@@ -33,6 +34,7 @@ enum kind {
     KEY,
     ROOT,
     METRICS,
+    SHARED_CACHE,
 };
 
 /* Those who mount for users cannot be trusted with more. */
@@ -100,6 +102,7 @@ static const struct {
     {"io_timeout", IO_TIMEOUT, .has_value = true},
     {"coherence", COHERENCE, .has_value = true},
     {"channels", CHANNELS, .has_value = true},
+    {"shared_cache", SHARED_CACHE, .has_value = true},
     {"log", LOG, .has_value = true},
     {"key", KEY, .has_value = true},
     {"root", ROOT, .has_value = true},
@@ -154,6 +157,10 @@ static bool take(struct mount_options *options, enum kind kind, const char *valu
     case CHANNELS:
         options->channels = (uint32_t)strtoul(value, NULL, 10);
         return options->channels >= 1 && options->channels <= CHANNELS_MAX;
+    case SHARED_CACHE:
+        options->share_bytes = 0;
+        return strcmp(value, "off") == 0 || (command_parse_size(value, &options->share_bytes) &&
+                                             options->share_bytes >= 2 * MIB);
     case LOG:
         options->log_path = report_text("%s", value);
         return value[0] == '/';
@@ -195,6 +202,7 @@ int mount_options_parse(const char *list, struct mount_options *ret_options, con
 {
     struct mount_options options = {
         .flags = MS_NOSUID | MS_NODEV,
+        .share_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)getpagesize() / SHARED_DIVISOR,
     };
     for (const char *at = list; at && *at;) {
         size_t bytes = strcspn(at, ",");

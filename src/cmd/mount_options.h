@@ -22,6 +22,7 @@ struct mount_options {
     uint64_t io_timeout_ns; /* 0: default */
     uint64_t believe_ns;    /* client_options.believe_ns */
     const char *root;       /* the directory of the cluster that is mounted; NULL: the root */
+    uint64_t share_bytes;   /* fuse_options.share_bytes */
     uint32_t channels;
     struct monitor_place metrics;
 };

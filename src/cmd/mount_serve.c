@@ -166,6 +166,7 @@ static may_yield int serve_fiber(void *context)
         .private = serving->options.private_mount,
         .idmap = serving->options.idmap,
         .channels = serving->options.channels,
+        .share_bytes = serving->options.share_bytes,
         .keep = serving->keep,
         .notifier = serving->notifier,
         .ready = ready,

@@ -6,6 +6,7 @@
  * (env/linux, env/sim) share. Nobody outside env includes this. */
 
 #include "base/mem.h"
+#include "env/counts.h"
 #include "env/disk_cipher.h"
 #include "env/http.h"
 #include "env/key.h"
@@ -49,17 +50,6 @@ void fiber_entry(void);
 may_yield void fiber_main(void);
 
 /* ---- reactor ----------------------------------------------------------------------------- */
-
-/* For env_metrics. The simulator counts nothing. */
-struct env_counts {
-    uint64_t in_place_bytes;            /* file data that was sent from its own buffer */
-    uint64_t zerocopy_bytes;            /* the kernel was asked not to copy them, and has not, */
-    uint64_t zerocopy_copied_bytes;     /* or has */
-    uint64_t zerocopy_registered_bytes; /* of both: those in registered memory */
-    uint64_t zerocopy_refusals;
-    uint64_t registered_bytes;
-    uint32_t ring_entries;
-};
 
 struct reactor {
     const struct env_backend *backend;

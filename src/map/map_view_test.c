@@ -436,7 +436,7 @@ static void test_volume_copies(void **state)
     }
     assert_int_equal(fixture_apply(&view, &set_trash, &none, sizeof none), 0);
     assert_int_equal(view->volumes[1].limits, 0);
-    set_trash.op = MAP_VOLUME_EVICT_AFTER + 1;
+    set_trash.op = MAP_VOLUME_SEEDED + 1;
     assert_int_equal(fixture_apply(&view, &set_trash, &trash, sizeof trash), -EINVAL);
     uint32_t wanted[MAP_COPIES_MAX + 1];
     map_view_copies(view, wanted);

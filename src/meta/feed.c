@@ -26,8 +26,9 @@
  * F3. The applier's changes get no marks, and it changes nothing that has one.
  * F4. A group takes changes of one applier: the session that has claimed the highest term.
  * F5. A transaction that began before a volume was sent, and so has no marks, is not appended.
- * F6. The feed has rows only for inodes that the other site has, or that are here, and for the names
- *     that these have had. What is made and removed between two looks of the applier leaves no row.
+ * F6. The feed has rows only for inodes that the other site has, or that are here, and for the
+ *     names that these have had. What is made and removed between two looks of the applier leaves
+ *     no row.
  *
  * Limits. A truncation cuts the bytes before it changes the inode. If its primary and its client
  * both die in between, the zeroes have no mark.

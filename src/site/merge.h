@@ -99,8 +99,8 @@ may_yield must_check int merge_evict(struct merge *merge, uint64_t ino, struct c
 
 /* ---- merge_border.c -------------------------------------------------------------------------- */
 
-/* Make the directory begin a volume, or none, as theirs does. MERGE_NEXT: it does. -EBUSY: it has to
- * stay a volume. */
+/* Make the directory begin a volume, or none, as theirs does. MERGE_NEXT: it does. -EBUSY: it has
+ * to stay a volume. */
 may_yield must_check int merge_border(struct merge *merge);
 
 /* ---- conflict.c ------------------------------------------------------------------------------ */

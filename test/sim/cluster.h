@@ -63,7 +63,8 @@ void cluster_start_hosts(struct cluster *cluster, uint64_t seed, uint32_t hosts,
 void cluster_start_restored(struct cluster *cluster, struct sim *sim, uint32_t node_count,
                             const struct backup_restore *restore);
 /* The same at another site (from 1) of a world. The first cluster keeps the world. */
-void cluster_start_beside(struct cluster *cluster, struct sim *sim, uint32_t site, uint32_t node_count);
+void cluster_start_beside(struct cluster *cluster, struct sim *sim, uint32_t site,
+                          uint32_t node_count);
 /* A host at its site, outside of fibers. number: from 1. */
 struct sim_node *cluster_host(struct cluster *cluster, uint32_t number);
 /* The authority by which hosts get keys for it. */

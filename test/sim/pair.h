@@ -57,7 +57,8 @@ typedef may_yield void (*pair_visit_fn)(void *context, struct client *client, co
 may_yield void pair_walk(struct pair *pair, struct client *client, pair_visit_fn fn, void *context);
 /* All bytes of a file, with a zero behind them; free(3) them. NULL: an error. */
 may_yield char *pair_read(struct client *client, uint64_t ino, uint64_t *ret_bytes);
-may_yield int pair_write(struct client_file *file, uint64_t offset, struct slice bytes, bool appends);
+may_yield int pair_write(struct client_file *file, uint64_t offset, struct slice bytes,
+                         bool appends);
 /* Fail unless both trees are equal: names, numbers, attributes, bytes. */
 may_yield void pair_compare(struct pair *pair);
 

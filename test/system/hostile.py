@@ -32,7 +32,7 @@ FROM_NODES = {"RAFT", "NODE_BEAT", "GROUP_CHANGE", "MOUNT_FENCE", "PREPARE", "RE
 CHANGES = ("OBJ_WRITE", "OBJ_PUNCH", "OBJ_ALLOCATE", "OBJ_COPY")
 FROM_ADMINS = {"NODE_CHANGE", "NODE_INVITE", "GROUP_SKIP", "KEY_ADD", "KEY_REVOKE", "VOLUME_ADD", "VOLUME_REMOVE",
                "VOLUME", "COPIES_RAISE", "BUCKET_ADD", "BUCKET_KEY", "TIER_CHECK", "TIER_WARM", "BACKUP_NOW",
-               "JOB_ORDER"}
+               "JOB_ORDER", "SITE_SET"}
 
 
 def types():
@@ -110,7 +110,7 @@ def strangers(address, key):
     check(Caller(address, "", node=1).reply is None, "nor can a stranger")
     refused = 0
     for name, number in TYPES.items():
-        for who, allowed in ((key, set(TYPES) - FROM_NODES - FROM_ADMINS), ("", {"HELLO", "NODE_ADD"})):
+        for who, allowed in ((key, set(TYPES) - FROM_NODES - FROM_ADMINS), ("", {"HELLO", "NODE_ADD", "SITE_JOIN"})):
             if name in allowed:
                 continue
             status = Caller(address, who).ask(number, struct.pack("<HHHH", 512, 0, 0, 0) + bytes(504))

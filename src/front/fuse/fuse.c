@@ -56,6 +56,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "env/linux.h"
+#include "front/fuse/share.h"
 
 #define END_WAIT_NS       (2 * NS_PER_S)
 #define FULL_POLL_NS      (250 * NS_PER_MS)
@@ -420,6 +421,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     assert(options->keep);
     *front = (struct fuse_front){.client = client, .options = *options};
     front->handles.keep = options->keep;
+    front->share = share_new(front);
     options->keep->front = front;
     waitq_init(&front->idle);
     list_init(&front->waiting);

@@ -74,8 +74,9 @@ struct fuse_options {
     /* It may be mounted again with other user and group numbers (mount_setattr(2)). The kernel then
      * tells who asks only if something is made, so opens take longer (again.c). */
     bool idmap;
-    bool inode32;      /* show inode numbers of 32 bits */
-    uint32_t channels; /* device descriptors served; 0: one */
+    bool inode32;         /* show inode numbers of 32 bits */
+    uint32_t channels;    /* device descriptors served; 0: one */
+    uint64_t share_bytes; /* for pages that programs read (share.c); 0: nothing is shared */
     struct fuse_keep *keep;
     int notifier; /* of fuse_notifier_start */
     void (*ready)(void *context);

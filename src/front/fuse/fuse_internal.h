@@ -11,6 +11,7 @@
 #include "front/fuse/fuse_op.h"
 #include "front/fuse/moved.h"
 #include "front/fuse/names.h"
+#include "front/fuse/notify.h"
 #include "front/fuse/sizes.h"
 
 enum {
@@ -77,6 +78,7 @@ struct fuse_handles {
 };
 uint64_t fuse_handle_add(struct fuse_handles *handles, struct client_file *file);
 /* NULL: no such handle. */
+struct fuse_handle *fuse_handle_row(const struct fuse_handles *handles, uint64_t fh);
 struct client_file *fuse_handle_find(const struct fuse_handles *handles, uint64_t fh);
 struct client_file *fuse_handle_remove(struct fuse_handles *handles, uint64_t fh);
 
@@ -112,6 +114,7 @@ struct fuse_front {
     struct client *client;
     struct fuse_options options;
     struct fuse_handles handles;
+    struct fuse_share *share;
     struct fuse_dir_end dir_ends[FUSE_DIR_ENDS];
     struct fuse_again again[FUSE_AGAIN_COUNT]; /* by number */
     uint64_t named_ns[FUSE_NAMED];             /* see fuse_named_ns */
@@ -166,8 +169,9 @@ struct fuse_request {
     bool replied;
     uint32_t *answer; /* keep_request.answer; NULL: the next daemon will not see the request */
     struct client_patience patience;
-    bool again;                   /* an earlier daemon may have answered it, */
-    struct client_inode *written; /* and has written to this file; or NULL */
+    struct share_touches *touches; /* while its handler runs */
+    bool again;                    /* an earlier daemon may have answered it, */
+    struct client_inode *written;  /* and has written to this file; or NULL */
 };
 
 /* ---- reading (fuse.c) ------------------------------------------------------------------------ */
@@ -208,42 +212,6 @@ void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *att
 void fuse_attr_out_encode(struct fuse_request *request, const struct wire_attr *attr,
                           struct fuse_attr_out *ret_attr);
 
-/* ---- notifications (notify.c) ---------------------------------------------------------------- */
-
-/* Have the kernel ask for the attributes of an inode when it needs them next. */
-may_yield void fuse_forget_attr(struct fuse_request *request, uint64_t ino);
-/* Have the kernel drop the pages of a range, bytes 0: from there on, and wait until it has. Not for
- * the writer of such a page, which may be locked until its answer comes. */
-may_yield void fuse_forget_pages(struct fuse_request *request, uint64_t ino, uint64_t from,
-                                 uint32_t bytes);
-/* For an answer to a change of an inode that the kernel knows: it must not keep these attributes.
- * It would, even if a notification has come since they were sent. */
-static inline void fuse_use_once(struct wire_attr *attr)
-{
-    attr->flags &= ~(uint32_t)ATTR_LEASED;
-}
-/* When the kernel was last told a name of the inode, or of another one with its place. */
-uint64_t *fuse_named_ns(struct fuse_front *front, uint64_t ino);
-/* Have the kernel forget a name, or with FUSE_EXPIRE_ONLY ask before it uses it. It waits until
- * nobody changes names in the directory. The caller puts the notice in the end. */
-struct fuse_notice;
-struct fuse_notice *fuse_forget_name(struct fuse_front *front, uint64_t dir, struct slice name,
-                                     uint32_t flags);
-/* Has it forgotten the name, by the deadline? */
-may_yield bool fuse_notice_await(struct fuse_notice *notice, uint64_t deadline_ns);
-void fuse_notice_put(struct fuse_notice *notice);
-/* While the kernel drops pages of an inode. */
-struct fuse_drop {
-    struct list link; /* in front->drops */
-    uint64_t ino;
-};
-void fuse_drop_begins(struct fuse_front *front, struct fuse_drop *drop, uint64_t ino);
-void fuse_drop_ends(struct fuse_front *front, struct fuse_drop *drop);
-/* Wait until the kernel has dropped what it is dropping of the inode. */
-may_yield void fuse_await_drops(struct fuse_front *front, uint64_t ino);
-/* For client_on_forget; context: the front. */
-may_yield void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool pages);
-
 /* ---- second tries (again.c) ------------------------------------------------------------------ */
 
 /* The request is answered with ESTALE: its thread will walk the path again. */
@@ -274,6 +242,7 @@ struct fuse_row {
     const char *name;
     fuse_handler_fn serve;
     enum fuse_kind kind;
+    bool shows; /* stat(2) of its inode may say something else afterwards */
 };
 const struct fuse_row *fuse_row(uint32_t opcode); /* NULL: -ENOSYS */
 

@@ -42,6 +42,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "front/fuse/share.h"
 
 #define ANSWER_LATE_NS (20 * NS_PER_MS)
 #define STORE_NS       (5 * NS_PER_MS)
@@ -232,6 +233,16 @@ static may_yield bool tell_growth(struct fuse_request *request, const struct wir
     return true;
 }
 
+void fuse_drop_attr(struct fuse_front *front, uint64_t ino)
+{
+    (void)forget_inode(front, front->devices[0], ino, -1, 0);
+}
+
+int fuse_drop_pages(struct fuse_front *front, uint64_t ino)
+{
+    return (int)MIN(forget_inode(front, front->devices[0], ino, 0, 0), (int64_t)0);
+}
+
 /* A store makes the kernel drop the answer, and cannot make a file shorter. So it is sent only if
  * the file has grown, or if the answer is surely dropped anyway. */
 void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr, bool by_file)
@@ -300,6 +311,7 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
     struct fuse_front *front = context;
     struct fuse_drop drop;
     uint64_t pause_ns = AGAIN_MIN_NS;
+    share_recall(front->share, ino);
     fuse_drop_begins(front, &drop, pages ? ino : 0);
     while (forget_inode(front, front->devices[0], ino, pages ? 0 : -1, 0) == -ENOENT &&
            env_now_ns() < *fuse_named_ns(front, ino) + ANSWER_LATE_NS) {

@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "front/fuse/share.h"
 
 /* ---- handles ----------------------------------------------------------------------------- */
 
@@ -34,7 +35,7 @@ uint64_t fuse_handle_add(struct fuse_handles *handles, struct client_file *file)
     return (uint64_t)row->generation << 32 | index;
 }
 
-static struct fuse_handle *handle_row(const struct fuse_handles *handles, uint64_t fh)
+struct fuse_handle *fuse_handle_row(const struct fuse_handles *handles, uint64_t fh)
 {
     uint32_t index = (uint32_t)fh;
     if (index >= handles->room)
@@ -45,13 +46,13 @@ static struct fuse_handle *handle_row(const struct fuse_handles *handles, uint64
 
 struct client_file *fuse_handle_find(const struct fuse_handles *handles, uint64_t fh)
 {
-    struct fuse_handle *row = handle_row(handles, fh);
+    struct fuse_handle *row = fuse_handle_row(handles, fh);
     return row ? row->file : NULL;
 }
 
 struct client_file *fuse_handle_remove(struct fuse_handles *handles, uint64_t fh)
 {
-    struct fuse_handle *row = handle_row(handles, fh);
+    struct fuse_handle *row = fuse_handle_row(handles, fh);
     if (!row)
         return NULL;
     struct client_file *file = row->file;
@@ -146,11 +147,12 @@ static void open_encode(struct fuse_front *front, struct client_file *file, uint
     } else {
         client_file_use(file, mode == O_RDONLY ? CLIENT_USE_READ : CLIENT_USE_WRITE);
     }
+    share_opened(front->share, file);
     if (flags & O_NOATIME)
         client_file_quiet(file);
     if (client_pages_same(file) && !read_again(file, mode))
         ret_open->open_flags |= FOPEN_KEEP_CACHE;
-    struct fuse_handle *row = handle_row(&front->handles, ret_open->fh);
+    struct fuse_handle *row = fuse_handle_row(&front->handles, ret_open->fh);
     row->direct = ret_open->open_flags & FOPEN_DIRECT_IO;
     row->sync = flags & O_DSYNC;
 }
@@ -163,6 +165,7 @@ static may_yield int open_truncate(struct fuse_request *request, struct client_f
     struct client_cred cred = request->cred;
     struct wire_attr attr;
     cred.access = 0; /* the open was judged */
+    share_writes(request, client_file_ino(file));
     if (open_flags & FUSE_OPEN_KILL_SUIDGID)
         set.valid |= CLIENT_KILL_PRIV;
     int result = client_setattr(request->front->client, &cred, client_file_ino(file), &set, &attr);
@@ -343,6 +346,7 @@ int fuse_op_release(struct fuse_request *request)
     if (result < 0)
         return result;
     (void)fuse_handle_remove(&request->front->handles, in.fh);
+    share_closes(request->front->share, in.fh);
     return reply_empty(request, client_release(file));
 }
 
@@ -449,7 +453,7 @@ static may_yield int drop_capability(struct fuse_request *request, const struct 
  * we have opened the file for direct I/O. */
 static bool is_sync(const struct fuse_request *request, const struct fuse_write_in *in)
 {
-    const struct fuse_handle *row = handle_row(&request->front->handles, in->fh);
+    const struct fuse_handle *row = fuse_handle_row(&request->front->handles, in->fh);
     return row && row->direct && (in->flags & O_DSYNC) && !(in->write_flags & FUSE_WRITE_CACHE);
 }
 
@@ -666,7 +670,7 @@ int fuse_op_copy(struct fuse_request *request)
     struct fuse_write_out out = {.size = (uint32_t)result};
     fuse_note_end(request->front, in.nodeid_out, in.off_out + out.size);
     result = drop_capability(request, to); /* it may bring news, as a write does */
-    const struct fuse_handle *row = handle_row(&request->front->handles, in.fh_out);
+    const struct fuse_handle *row = fuse_handle_row(&request->front->handles, in.fh_out);
     if (result == 0 && row && row->sync)
         result = client_fsync(to);
     return result < 0 ? result : fuse_reply(request, &out, sizeof out);

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "client/client_quota.h"
+#include "front/fuse/share.h"
 
 /* The same in the two languages of the kernel. */
 static const struct {
@@ -87,6 +88,7 @@ static may_yield int set(struct fuse_request *request, const struct fuse_ioctl_i
     if (flags || extended.fsx_extsize || extended.fsx_cowextsize)
         return -EOPNOTSUPP;
     request->cred.uid = fuse_caller_uid(request);
+    share_writes(request, request->head.nodeid);
     result = is_extended ? set_project(request, extended.fsx_projid) : 0;
     if (result == 0)
         result = client_protect(request->front->client, &request->cred, request->head.nodeid, ours);
@@ -107,5 +109,5 @@ int fuse_op_ioctl(struct fuse_request *request)
         return get(request, &in);
     if (in.cmd == FS_IOC_SETFLAGS || in.cmd == FS_IOC_FSSETXATTR)
         return set(request, &in);
-    return -ENOTTY;
+    return share_ioctl(request, &in);
 }

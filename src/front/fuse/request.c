@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "client/past.h"
 #include "front/fuse/metrics.h"
+#include "front/fuse/share.h"
 #include "map/rights.h"
 
 static may_yield int op_nothing(struct fuse_request *request)
@@ -40,49 +41,49 @@ static int op_batch_forget(struct fuse_request *request)
 }
 
 static const struct fuse_row rows[FUSE_OPCODE_MAX + 1] = {
-    [FUSE_LOOKUP] = {"lookup", fuse_op_lookup, FUSE_ASKS},
-    [FUSE_FORGET] = {"forget", op_forget, FUSE_SILENT},
-    [FUSE_BATCH_FORGET] = {"batch-forget", op_batch_forget, FUSE_SILENT},
-    [FUSE_INTERRUPT] = {"interrupt", fuse_op_interrupt, FUSE_SILENT},
-    [FUSE_GETATTR] = {"getattr", fuse_op_getattr, FUSE_ASKS},
-    [FUSE_SETATTR] = {"setattr", fuse_op_setattr, FUSE_CHANGES},
-    [FUSE_READLINK] = {"readlink", fuse_op_readlink, FUSE_ASKS},
-    [FUSE_SYMLINK] = {"symlink", fuse_op_symlink, FUSE_CHANGES},
-    [FUSE_MKNOD] = {"mknod", fuse_op_mknod, FUSE_CHANGES},
-    [FUSE_MKDIR] = {"mkdir", fuse_op_mkdir, FUSE_CHANGES},
-    [FUSE_UNLINK] = {"unlink", fuse_op_unlink, FUSE_CHANGES},
-    [FUSE_RMDIR] = {"rmdir", fuse_op_rmdir, FUSE_CHANGES},
-    [FUSE_RENAME] = {"rename", fuse_op_rename, FUSE_CHANGES},
-    [FUSE_RENAME2] = {"rename2", fuse_op_rename2, FUSE_CHANGES},
-    [FUSE_LINK] = {"link", fuse_op_link, FUSE_CHANGES},
-    [FUSE_OPEN] = {"open", fuse_op_open, FUSE_ASKS},
-    [FUSE_CREATE] = {"create", fuse_op_create, FUSE_CHANGES},
-    [FUSE_TMPFILE] = {"tmpfile", fuse_op_tmpfile, FUSE_CHANGES},
-    [FUSE_STATX] = {"statx", fuse_op_statx, FUSE_ASKS},
-    [FUSE_LSEEK] = {"lseek", fuse_op_lseek, FUSE_ASKS},
-    [FUSE_READ] = {"read", fuse_op_read, FUSE_ASKS},
-    [FUSE_WRITE] = {"write", fuse_op_write, FUSE_CHANGES},
-    [FUSE_FLUSH] = {"flush", fuse_op_flush, FUSE_CHANGES},
-    [FUSE_FSYNC] = {"fsync", fuse_op_fsync, FUSE_ASKS},
-    [FUSE_RELEASE] = {"release", fuse_op_release, FUSE_CHANGES},
-    [FUSE_GETLK] = {"getlk", fuse_op_getlk, FUSE_ASKS},
-    [FUSE_SETLK] = {"setlk", fuse_op_setlk, FUSE_CHANGES},
-    [FUSE_SETLKW] = {"setlkw", fuse_op_setlkw, FUSE_WAITS},
-    [FUSE_FALLOCATE] = {"fallocate", fuse_op_fallocate, FUSE_CHANGES},
-    [FUSE_IOCTL] = {"ioctl", fuse_op_ioctl, FUSE_CHANGES},
-    [FUSE_COPY_FILE_RANGE] = {"copy", fuse_op_copy, FUSE_CHANGES},
-    [FUSE_STATFS] = {"statfs", fuse_op_statfs, FUSE_ASKS},
-    [FUSE_GETXATTR] = {"getxattr", fuse_op_getxattr, FUSE_ASKS},
-    [FUSE_SETXATTR] = {"setxattr", fuse_op_setxattr, FUSE_CHANGES},
-    [FUSE_LISTXATTR] = {"listxattr", fuse_op_listxattr, FUSE_ASKS},
-    [FUSE_REMOVEXATTR] = {"removexattr", fuse_op_removexattr, FUSE_CHANGES},
-    [FUSE_INIT] = {"init", fuse_op_init, FUSE_CHANGES},
-    [FUSE_DESTROY] = {"destroy", op_nothing, FUSE_CHANGES},
-    [FUSE_OPENDIR] = {"opendir", fuse_op_opendir, FUSE_CHANGES},
-    [FUSE_READDIR] = {"readdir", fuse_op_readdir, FUSE_ASKS},
-    [FUSE_READDIRPLUS] = {"readdirplus", fuse_op_readdirplus, FUSE_ASKS},
-    [FUSE_RELEASEDIR] = {"releasedir", fuse_op_releasedir, FUSE_CHANGES},
-    [FUSE_FSYNCDIR] = {"fsyncdir", fuse_op_fsyncdir, FUSE_ASKS},
+    [FUSE_LOOKUP] = {"lookup", fuse_op_lookup, .kind = FUSE_ASKS},
+    [FUSE_FORGET] = {"forget", op_forget, .kind = FUSE_SILENT},
+    [FUSE_BATCH_FORGET] = {"batch-forget", op_batch_forget, .kind = FUSE_SILENT},
+    [FUSE_INTERRUPT] = {"interrupt", fuse_op_interrupt, .kind = FUSE_SILENT},
+    [FUSE_GETATTR] = {"getattr", fuse_op_getattr, .kind = FUSE_ASKS},
+    [FUSE_SETATTR] = {"setattr", fuse_op_setattr, FUSE_CHANGES, true},
+    [FUSE_READLINK] = {"readlink", fuse_op_readlink, FUSE_ASKS, true},
+    [FUSE_SYMLINK] = {"symlink", fuse_op_symlink, FUSE_CHANGES, true},
+    [FUSE_MKNOD] = {"mknod", fuse_op_mknod, FUSE_CHANGES, true},
+    [FUSE_MKDIR] = {"mkdir", fuse_op_mkdir, FUSE_CHANGES, true},
+    [FUSE_UNLINK] = {"unlink", fuse_op_unlink, FUSE_CHANGES, true},
+    [FUSE_RMDIR] = {"rmdir", fuse_op_rmdir, FUSE_CHANGES, true},
+    [FUSE_RENAME] = {"rename", fuse_op_rename, FUSE_CHANGES, true},
+    [FUSE_RENAME2] = {"rename2", fuse_op_rename2, FUSE_CHANGES, true},
+    [FUSE_LINK] = {"link", fuse_op_link, FUSE_CHANGES, true},
+    [FUSE_OPEN] = {"open", fuse_op_open, FUSE_ASKS, true},
+    [FUSE_CREATE] = {"create", fuse_op_create, FUSE_CHANGES, true},
+    [FUSE_TMPFILE] = {"tmpfile", fuse_op_tmpfile, .kind = FUSE_CHANGES},
+    [FUSE_STATX] = {"statx", fuse_op_statx, .kind = FUSE_ASKS},
+    [FUSE_LSEEK] = {"lseek", fuse_op_lseek, .kind = FUSE_ASKS},
+    [FUSE_READ] = {"read", fuse_op_read, FUSE_ASKS, true},
+    [FUSE_WRITE] = {"write", fuse_op_write, FUSE_CHANGES, true},
+    [FUSE_FLUSH] = {"flush", fuse_op_flush, .kind = FUSE_CHANGES},
+    [FUSE_FSYNC] = {"fsync", fuse_op_fsync, .kind = FUSE_ASKS},
+    [FUSE_RELEASE] = {"release", fuse_op_release, .kind = FUSE_CHANGES},
+    [FUSE_GETLK] = {"getlk", fuse_op_getlk, .kind = FUSE_ASKS},
+    [FUSE_SETLK] = {"setlk", fuse_op_setlk, .kind = FUSE_CHANGES},
+    [FUSE_SETLKW] = {"setlkw", fuse_op_setlkw, .kind = FUSE_WAITS},
+    [FUSE_FALLOCATE] = {"fallocate", fuse_op_fallocate, FUSE_CHANGES, true},
+    [FUSE_IOCTL] = {"ioctl", fuse_op_ioctl, .kind = FUSE_CHANGES},
+    [FUSE_COPY_FILE_RANGE] = {"copy", fuse_op_copy, FUSE_CHANGES, true},
+    [FUSE_STATFS] = {"statfs", fuse_op_statfs, .kind = FUSE_ASKS},
+    [FUSE_GETXATTR] = {"getxattr", fuse_op_getxattr, .kind = FUSE_ASKS},
+    [FUSE_SETXATTR] = {"setxattr", fuse_op_setxattr, FUSE_CHANGES, true},
+    [FUSE_LISTXATTR] = {"listxattr", fuse_op_listxattr, .kind = FUSE_ASKS},
+    [FUSE_REMOVEXATTR] = {"removexattr", fuse_op_removexattr, FUSE_CHANGES, true},
+    [FUSE_INIT] = {"init", fuse_op_init, .kind = FUSE_CHANGES},
+    [FUSE_DESTROY] = {"destroy", op_nothing, .kind = FUSE_CHANGES},
+    [FUSE_OPENDIR] = {"opendir", fuse_op_opendir, .kind = FUSE_CHANGES},
+    [FUSE_READDIR] = {"readdir", fuse_op_readdir, FUSE_ASKS, true},
+    [FUSE_READDIRPLUS] = {"readdirplus", fuse_op_readdirplus, FUSE_ASKS, true},
+    [FUSE_RELEASEDIR] = {"releasedir", fuse_op_releasedir, .kind = FUSE_CHANGES},
+    [FUSE_FSYNCDIR] = {"fsyncdir", fuse_op_fsyncdir, .kind = FUSE_ASKS},
     /* The rest is answered with -ENOSYS: the kernel then does without, or does it itself (access
      * checks, poll, bmap), or asks in the older way (copies of more than 4 GiB at once). */
 };
@@ -152,12 +153,15 @@ void fuse_request_serve(struct fuse_request *request)
 {
     const struct fuse_row *row = fuse_row(request->head.opcode);
     bool asks = row && row->kind != FUSE_SILENT;
-    if (asks)
+    struct share_touches touches;
+    if (asks) {
         complete_cred(request);
-    if (asks)
         fuse_patience_begin(request);
+        share_begin(request, &touches);
+    }
     int result = row ? row->serve(request) : -ENOSYS;
     if (asks) {
+        share_end(request);
         fuse_patience_end(request);
         fuse_count_answer(request, request->replied ? 0 : MIN(result, 0));
     }

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_FRONT_FUSE_NOTIFY_H
+#define CFS_FRONT_FUSE_NOTIFY_H
+
+/* What the kernel is to forget (theory in notify.c). */
+
+#include "client/client.h"
+
+struct fuse_front;
+struct fuse_request;
+
+/* Have the kernel ask for the attributes of an inode when it needs them next. */
+may_yield void fuse_forget_attr(struct fuse_request *request, uint64_t ino);
+/* Have the kernel drop the pages of a range, bytes 0: from there on, and wait until it has. Not for
+ * the writer of such a page, which may be locked until its answer comes. */
+may_yield void fuse_forget_pages(struct fuse_request *request, uint64_t ino, uint64_t from,
+                                 uint32_t bytes);
+/* The same two without a request, and for all pages. 0 or the device's error. */
+may_yield void fuse_drop_attr(struct fuse_front *front, uint64_t ino);
+may_yield must_check int fuse_drop_pages(struct fuse_front *front, uint64_t ino);
+/* For an answer to a change of an inode that the kernel knows: it must not keep these attributes.
+ * It would, even if a notification has come since they were sent. */
+static inline void fuse_use_once(struct wire_attr *attr)
+{
+    attr->flags &= ~(uint32_t)ATTR_LEASED;
+}
+/* When the kernel was last told a name of the inode, or of another one with its place. */
+uint64_t *fuse_named_ns(struct fuse_front *front, uint64_t ino);
+/* Have the kernel forget a name, or with FUSE_EXPIRE_ONLY ask before it uses it. It waits until
+ * nobody changes names in the directory. The caller puts the notice in the end. */
+struct fuse_notice;
+struct fuse_notice *fuse_forget_name(struct fuse_front *front, uint64_t dir, struct slice name,
+                                     uint32_t flags);
+/* Has it forgotten the name, by the deadline? */
+may_yield bool fuse_notice_await(struct fuse_notice *notice, uint64_t deadline_ns);
+void fuse_notice_put(struct fuse_notice *notice);
+/* While the kernel drops pages of an inode. */
+struct fuse_drop {
+    struct list link; /* in front->drops */
+    uint64_t ino;
+};
+void fuse_drop_begins(struct fuse_front *front, struct fuse_drop *drop, uint64_t ino);
+void fuse_drop_ends(struct fuse_front *front, struct fuse_drop *drop);
+/* Wait until the kernel has dropped what it is dropping of the inode. */
+may_yield void fuse_await_drops(struct fuse_front *front, uint64_t ino);
+/* For client_on_forget; context: the front. */
+may_yield void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool pages);
+
+#endif
