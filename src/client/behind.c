@@ -260,7 +260,7 @@ static bool may_take(const struct client_inode *inode)
            !client_is_fixed(inode->client, &inode->attr);
 }
 
-static may_yield bool wait_for_room(struct client_inode *inode)
+bool behind_await_room(struct client_inode *inode)
 {
     struct behind_room *room = &inode->client->behind_room;
     struct client_behind *behind = &inode->behind;
@@ -280,7 +280,7 @@ bool behind_take(struct client_inode *inode, uint64_t offset, struct buf_slice d
     struct client_behind *behind = &inode->behind;
     bool appends = offset == BEHIND_AT_END;
     struct behind_run *run;
-    if (data.bytes > KEPT_LARGE_BYTES || !is_plenty(inode->client) || !wait_for_room(inode))
+    if (data.bytes > KEPT_LARGE_BYTES || !is_plenty(inode->client) || !behind_await_room(inode))
         return false;
     if (appends)
         offset = MAX(inode->attr.size, behind->end);

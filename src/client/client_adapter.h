@@ -95,7 +95,8 @@ struct client_lease {
 /* Errors of client_getattr. */
 may_yield must_check int client_file_lease(struct client_file *file,
                                            struct client_lease *ret_lease);
-/* Get the write lease. -EAGAIN: others share it; errors of client_write. */
+/* Get the write lease and room, so that client_write_aside does not wait. -EAGAIN: others share
+ * the lease; errors of client_write. */
 may_yield must_check int client_file_await_alone(struct client_file *file);
 /* Take a write over that the adapter's kernel does not see. False: nothing was done, and
  * client_write has to do it, or to say why not. */

@@ -38,13 +38,13 @@ int client_file_lease(struct client_file *file, struct client_lease *ret_lease)
 int client_file_await_alone(struct client_file *file)
 {
     struct client_inode *inode = file->inode;
-    if (held_alone(inode))
-        return 0;
-    int result = held_take_writer(inode, inode->mixed_files > 0);
-    if (result < 0)
-        return result;
-    held_give(inode);
-    return held_alone(inode) ? 0 : -EAGAIN;
+    if (!held_alone(inode)) {
+        int result = held_take_writer(inode, inode->mixed_files > 0);
+        if (result < 0)
+            return result;
+        held_give(inode);
+    }
+    return behind_await_room(inode) ? 0 : -EAGAIN;
 }
 
 bool client_write_aside(struct client_file *file, uint64_t offset, struct buf_slice data)

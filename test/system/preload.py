@@ -188,7 +188,10 @@ def hostile(demo):
         reader, writer = os.open("readable", os.O_RDONLY), os.open("writable", os.O_WRONLY)
         (number, fds), (its_number, its_fds) = attach(reader), attach(writer)
         ring, its_ring = mmap.mmap(fds[1], 0), mmap.mmap(its_fds[1], 0)
-        return {"a writer has no window": len(its_fds) == 2,
+        neither = os.open("both", 3)  # also a read-only mount allows that
+        neither_number, neither_fds = attach(neither)
+        return {"access mode 3 writes nothing": post(neither, neither_number, mmap.mmap(neither_fds[1], 0), 2, 0, 5) < 0,
+                "a writer has no window": len(its_fds) == 2,
                 "a reader reads": post(reader, number, ring, 1, 0, 5, (4096, 0)) == 5 and ring[4096:4101] == b"sssss",
                 "a reader writes nothing": post(reader, number, ring, 2, 0, 5) < 0,
                 "a writer reads nothing": post(writer, its_number, its_ring, 1, 0, 5) < 0,
@@ -201,7 +204,7 @@ def hostile(demo):
     if os.geteuid() != 0:
         return
     os.chdir(folder(demo, "hostile"))
-    for name, mode in (("readable", 0o644), ("writable", 0o622)):
+    for name, mode in (("readable", 0o644), ("writable", 0o622), ("both", 0o666)):
         with open(name, "wb") as file:
             file.write(b"s" * 10000)
         os.chmod(name, mode)

@@ -67,6 +67,7 @@ struct fuse_handle {
     struct client_file *file; /* NULL: free */
     bool direct;              /* open with FOPEN_DIRECT_IO, */
     bool sync;                /* with O_DSYNC */
+    bool writes_plainly;      /* the descriptor can write, and neither appends nor syncs */
     uint32_t generation;
     uint32_t next_free;
 };

@@ -155,6 +155,7 @@ static void open_encode(struct fuse_front *front, struct client_file *file, uint
     struct fuse_handle *row = fuse_handle_row(&front->handles, ret_open->fh);
     row->direct = ret_open->open_flags & FOPEN_DIRECT_IO;
     row->sync = flags & O_DSYNC;
+    row->writes_plainly = (mode == O_WRONLY || mode == O_RDWR) && !(flags & (O_DSYNC | O_APPEND));
 }
 
 /* O_TRUNC. The kernel's FUSE_OPEN_KILL_SUIDGID comes along. */

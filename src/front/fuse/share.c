@@ -102,10 +102,13 @@ void share_writes(struct fuse_request *request, uint64_t ino)
     touch(request, ino, WRITES);
 }
 
-/* A write that is not direct leaves its pages in the kernel, as a read does. */
+/* A write that is not direct leaves its pages in the kernel, as a read does. Only writes tell of
+ * flags that came after the open, by fcntl or by a remount. */
 static uint32_t kinds_of_write(const struct fuse_request *request, const struct fuse_write_in *in)
 {
-    const struct fuse_handle *row = fuse_handle_row(&request->front->handles, in->fh);
+    struct fuse_handle *row = fuse_handle_row(&request->front->handles, in->fh);
+    if (row && (in->flags & (O_DSYNC | O_APPEND)))
+        row->writes_plainly = false;
     return WRITES | (row && row->direct && !(in->write_flags & FUSE_WRITE_CACHE) ? 0 : READS);
 }
 
@@ -159,6 +162,8 @@ void share_opened(struct fuse_share *share, const struct client_file *file)
     struct window *window = window_find(share, client_file_ino(file));
     if (window && !window->is_alone && client_file_is_mixed(file))
         window_close(window, true); /* W3 */
+    else if (window && client_options_of(share->front->client)->believe_ns)
+        window_close(window, false); /* nobody recalls, and an open sees what was closed */
 }
 
 /* ---- memory ---------------------------------------------------------------------------------- */
@@ -360,7 +365,7 @@ int share_ioctl(struct fuse_request *request, const struct fuse_ioctl_in *in)
     if (result == 0 && !share->board)
         result = make_board(share);
     if (result == 0)
-        result = waits                     ? ring_wait(share, in->fh, &out.wait)
+        result = waits                     ? ring_wait(request, in->fh, &out.wait)
                  : in->cmd == SHARE_ATTACH ? attach_to(request, in->fh, &out.attach)
                                            : watch_path(request, &out.watch);
     out.magic = ~SHARE_MAGIC; /* another file system would not answer so */

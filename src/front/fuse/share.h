@@ -32,6 +32,7 @@ struct fuse_share {
     uint64_t pages;        /* that have memory */
     struct htable rings;   /* struct ring by handle, */
     struct list polled;    /* and those that are looked at without being asked */
+    uint32_t jobs;         /* of all rings, under way */
     uint64_t crowded_ns;   /* none is before that */
     bool polls;            /* a fiber does */
 };
@@ -108,7 +109,7 @@ may_yield must_check int window_read(struct window *window, struct client_file *
  * -ENOMEM. */
 must_check int ring_attach(struct fuse_share *share, uint64_t fh, struct share_attach *attach,
                            int ret_fds[2]);
-may_yield must_check int ring_wait(struct fuse_share *share, uint64_t fh,
+may_yield must_check int ring_wait(const struct fuse_request *request, uint64_t fh,
                                    const struct share_wait *wait);
 
 #endif

@@ -15,11 +15,14 @@
  * R3. The kernel forgets size and times before a write is done. It does not ask for the size when a
  *     program touches a mapping. So a write makes a file longer only if nobody can have one.
  * R4. A ring lives as long as its handle. A dead program keeps a slot at most, and who finds no
- *     slot asks the kernel. */
+ *     slot asks the kernel.
+ * R5. A program can hold the lock of the ring's file while it waits for this mount. So the daemon
+ *     makes no call that takes this lock: it punches no hole. */
 #include "front/fuse/share.h"
 
 #include <sched.h>
 #include <sys/mman.h>
+#include <sys/mount.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -29,6 +32,7 @@
 #include "client/kept.h"
 
 enum { RINGS_MAX = 1024, FDS_PER_RING = 8 }; /* two of them; servers need some, too */
+enum { JOBS_MAX = 256 };
 #define POLL_NS      (200 * NS_PER_US)
 #define BUSY_NS      NS_PER_MS
 #define CROWDED_NS   (100 * NS_PER_MS)
@@ -48,10 +52,10 @@ struct ring {
     struct job {
         struct ring *ring; /* NULL: the slot is not being served */
         struct share_slot slot;
+        const struct fuse_request *waiter; /* or NULL */
     } jobs[SHARE_SLOTS];
     uint32_t users; /* fibers */
     int fd;
-    bool may_write;
     bool closes;
 };
 
@@ -89,9 +93,7 @@ static struct ring *make(struct fuse_share *share, uint64_t fh, const struct fus
                           .file = row->file,
                           .fh = fh,
                           .id = env_entropy_u64(),
-                          .fd = fd,
-                          .may_write =
-                              (access & META_WRITES) && !(access & META_APPENDS) && !row->sync};
+                          .fd = fd};
     list_init(&ring->link);
     waitq_init(&ring->done);
     htable_insert(&share->rings, &ring->node, hash_u64(fh));
@@ -128,8 +130,7 @@ void share_closes(struct fuse_share *share, uint64_t fh)
     while (ring->users > 0)
         (void)waitq_wait(&ring->done, 0); /* calls to servers have deadlines */
     window_put(ring->window);
-    (void)!madvise(ring->shared, sizeof *ring->shared, MADV_REMOVE); /* it may stay */
-    munmap(ring->shared, sizeof *ring->shared);
+    munmap(ring->shared, sizeof *ring->shared); /* R5 */
     close(ring->fd);
     mem_free(ring);
 }
@@ -148,28 +149,35 @@ static bool is_sound(const struct share_slot *slot)
             (slot->fill_offset | slot->fill_bytes) % SHARE_PAGE_BYTES == 0);
 }
 
-/* The kernel takes privileges away from a file that is written. */
-static bool may_write_to(const struct ring *ring, const struct wire_attr *attr, uint64_t end)
+/* The kernel takes privileges away from a file that is written. The write of a program that was
+ * killed must not come after those of its successor. */
+static bool may_write(const struct job *job, const struct wire_attr *attr)
 {
+    const struct ring *ring = job->ring;
+    const struct fuse_front *front = ring->share->front;
+    const struct fuse_handle *row = fuse_handle_row(&front->handles, ring->fh);
+    if (!row || !row->writes_plainly || (front->options.flags & MS_SYNCHRONOUS) ||
+        (job->waiter && job->waiter->replied))
+        return false;
     return !(attr->mode & (S_ISUID | S_ISGID)) && !(attr->flags & ATTR_CAPABLE) &&
-           (end <= attr->size ||
+           (job->slot.offset + job->slot.bytes <= attr->size ||
             (client_file_only(ring->file) && !client_file_is_mixed(ring->file))); /* R3 */
 }
 
-static may_yield int serve_write(struct ring *ring, const struct share_slot *slot,
-                                 const uint8_t *data)
+/* No other fiber runs between the last check and the write. */
+static may_yield int serve_write(const struct job *job, const uint8_t *data)
 {
-    struct fuse_front *front = ring->share->front;
+    const struct share_slot *slot = &job->slot;
+    struct ring *ring = job->ring;
     struct window *window = ring->window;
     struct share_busy *busy = &ring->share->busy[share_word(window->ino)];
-    const uint64_t end = slot->offset + slot->bytes;
     struct wire_attr attr;
     client_file_attr(ring->file, &attr);
-    if (!ring->may_write || !may_write_to(ring, &attr, end) || !window_make_alone(window) ||
+    if (!may_write(job, &attr) || !window_make_alone(window) ||
         client_file_await_alone(ring->file) < 0)
         return -EAGAIN;
     client_file_attr(ring->file, &attr);
-    if (!may_write_to(ring, &attr, end) || !window->is_alone)
+    if (!may_write(job, &attr) || !window->is_alone)
         return -EAGAIN;
     struct buf *buf = buf_new(slot->bytes);
     memcpy(buf->data, data, slot->bytes);
@@ -179,12 +187,10 @@ static may_yield int serve_write(struct ring *ring, const struct share_slot *slo
         client_write_aside(ring->file, slot->offset, (struct buf_slice){buf, 0, slot->bytes});
     buf_put(buf);
     window_void_range(window, slot->offset, slot->bytes);
-    if (end > attr.size)
+    if (slot->offset + slot->bytes > attr.size)
         window_close(window, true);
-    if (is_taken && window->is_alone)
-        fuse_drop_attr(front, window->ino);
-    else if (is_taken)
-        (void)!fuse_drop_pages(front, window->ino); /* it came back while we waited for room */
+    if (is_taken)
+        fuse_drop_attr(ring->share->front, window->ino);
     busy->changes--;
     return is_taken ? (int)slot->bytes : -EAGAIN;
 }
@@ -210,9 +216,8 @@ static may_yield void job_fiber(void *arg)
     if (result == 0 && job->slot.op == SHARE_READ && (client_file_access(ring->file) & META_READS))
         result = window_read(ring->window, ring->file, &job->slot, ring->shared->data[index]);
     else if (result == 0)
-        result = job->slot.op == SHARE_WRITE
-                     ? serve_write(ring, &job->slot, ring->shared->data[index])
-                     : -EINVAL;
+        result =
+            job->slot.op == SHARE_WRITE ? serve_write(job, ring->shared->data[index]) : -EINVAL;
     ring->used_ns = env_now_ns();
     if (is_busy && !ring->closes)
         poll_ring(ring);
@@ -220,6 +225,7 @@ static may_yield void job_fiber(void *arg)
     if (!change_state(shared, SHARE_SERVED, SHARE_DONE))
         (void)change_state(shared, SHARE_LEFT, SHARE_FREE);
     job->ring = NULL;
+    ring->share->jobs--;
     ring->users--;
     waitq_wake_all(&ring->done);
 }
@@ -234,7 +240,13 @@ static bool begin_jobs(struct ring *ring)
             __atomic_load_n(&shared->state, __ATOMIC_RELAXED) != SHARE_POSTED ||
             !change_state(shared, SHARE_POSTED, SHARE_SERVED))
             continue;
-        ring->jobs[i] = (struct job){ring, *(volatile struct share_slot *)shared}; /* R1 */
+        if (ring->share->jobs == JOBS_MAX) {
+            __atomic_store_n(&shared->result, -EAGAIN, __ATOMIC_RELAXED);
+            __atomic_store_n(&shared->state, SHARE_DONE, __ATOMIC_RELEASE);
+            continue;
+        }
+        ring->jobs[i] = (struct job){ring, *(volatile struct share_slot *)shared, NULL}; /* R1 */
+        ring->share->jobs++;
         ring->users++;
         fiber_spawn("fuse-ring", job_fiber, &ring->jobs[i]);
         any = true;
@@ -279,18 +291,21 @@ static void poll_ring(struct ring *ring)
     share->polls = true;
 }
 
-int ring_wait(struct fuse_share *share, uint64_t fh, const struct share_wait *wait)
+int ring_wait(const struct fuse_request *request, uint64_t fh, const struct share_wait *wait)
 {
-    struct ring *ring = find(share, fh);
+    struct ring *ring = find(request->front->share, fh);
     int result = 0;
     if (!ring || ring->id != wait->ring || wait->slot >= SHARE_SLOTS)
         return -ESTALE;
-    const struct job *job = &ring->jobs[wait->slot];
+    struct job *job = &ring->jobs[wait->slot];
     (void)begin_jobs(ring);
+    job->waiter = request;
     const uint64_t deadline_ns = job->slot.op == SHARE_READ ? env_now_ns() + READ_WAIT_NS : 0;
     ring->users++;
     while (job->ring && result == 0)
         result = waitq_wait(&ring->done, deadline_ns);
+    if (job->waiter == request)
+        job->waiter = NULL;
     if (--ring->users == 0 && ring->closes)
         waitq_wake_all(&ring->done);
     return result < 0 ? -ETIMEDOUT : 0;
