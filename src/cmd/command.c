@@ -84,7 +84,8 @@ static void make_tables(const struct command *command, struct option *longs, cha
 {
     const struct command_option *rows = rows_of(command);
     int count = row_count(command);
-    if (strncmp(command->arguments, "PROGRAM", 7) == 0) /* all after it is its own */
+    if (command->arguments &&
+        strncmp(command->arguments, "PROGRAM", 7) == 0) /* the rest is its own */
         *shorts++ = '+';
     *shorts++ = ':';
     for (int i = 0; i < count; i++) {

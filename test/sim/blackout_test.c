@@ -26,6 +26,8 @@ struct danger {
     may_yield int (*flush)(struct client *client, uint32_t data_group);
 };
 
+enum { RETRY_SEEDS = 1000000 };
+
 struct run {
     struct cluster cluster;
     const struct danger *danger;
@@ -215,6 +217,11 @@ static bool run_user(uint64_t seed, const struct danger *danger)
     reactor_spawn(sim_node_reactor(host), "user", danger ? endangered_user : lost_inode_user, run);
     uint64_t end_ns = sim_now_ns(run->cluster.sim) + 3600 * NS_PER_S;
     (void)sim_run_until(run->cluster.sim, is_over, run, end_ns);
+    if (!danger && run->done && !run->failed && run->at_risk == 0 && seed < 8ull * RETRY_SEEDS) {
+        cluster_free(&run->cluster); /* the disks have kept it by luck: that shows nothing */
+        free(run);
+        return run_user(seed + RETRY_SEEDS, NULL);
+    }
     bool good = run->done && !run->failed && run->at_risk > 0;
     printf("seed %llu, %s: %s%s %s, %u of %u files at risk, %u gone\n", (unsigned long long)seed,
            danger ? danger->name : "inode number", good ? "good" : "FAILED ",

@@ -173,6 +173,8 @@ static bool finish(struct run *run, fiber_fn fn, uint64_t limit_ns)
 static bool step(struct run *run, uint32_t victim, uint64_t after_ns, bool silent)
 {
     struct sim *sim = run->cluster.sim;
+    /* All get a lease from the present leader. Else this death would be the second of two. */
+    sim_run_for(sim, 400 * NS_PER_MS);
     run->done = false;
     reactor_spawn(sim_node_reactor(run->host), "verb", verb_fiber, run);
     sim_run_for(sim, after_ns);

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "client/client_test_util.h"
-#include "front/fuse/fuse_internal.h"
+#include "front/fuse/share.h"
 
 static struct fuse_front front;
 static struct fuse_notify_inval_entry_out told;
@@ -53,6 +53,7 @@ static void body(void)
     static struct fuse_device device = {.writev = test_writev, .notify = test_writev};
     front.client = fake_client(&(struct client_options){0});
     front.devices[0] = &device;
+    front.share = share_new(&front);
     list_init(&front.drops);
     waitq_init(&front.dropped);
     note(1, "file", 10, S_IFREG);
