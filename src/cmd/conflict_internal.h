@@ -34,8 +34,8 @@ may_yield must_check int conflict_place(struct file_job *job, const struct confl
 may_yield must_check int conflict_kept_place(struct file_job *job, const struct conflict *conflict,
                                              struct client_place *ret_place);
 /* May this site change the conflict's volume? An exit code, after a report. */
-may_yield must_check int conflict_check_writable(struct file_job *job,
-                                                 const struct conflict *conflict, const char *what);
+must_check int conflict_check_writable(struct file_job *job, const struct conflict *conflict,
+                                       const char *what);
 /* Report an error of the cluster. fix may be NULL. The exit code. */
 may_yield int conflict_failed(struct file_job *job, const char *what, const char *path, int result,
                               const char *fix);
