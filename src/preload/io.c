@@ -200,7 +200,7 @@ static ssize_t ask_kernel(struct file *file, const struct io *io, uint64_t offse
     preload_count(io->writes ? COUNT_WRITES_KERNEL : COUNT_READS_KERNEL);
     if (io->writes)
         return result;
-    const uint64_t wait_ns = MIN(took_ns - MIN(took_ns, copy_ns), 4 * SLOW_NS);
+    const uint64_t wait_ns = MIN(took_ns > copy_ns ? took_ns - copy_ns : 0, 4 * SLOW_NS);
     NOTE(file->kernel_ns, (GUESS(file->kernel_ns) * 3 + wait_ns) / 4);
     if (offset >= GUESS(file->top))
         NOTE(file->top, offset + io->bytes);
