@@ -294,6 +294,10 @@ static may_yield void serve_wait(struct site *site, struct rpc_request *request)
 static may_yield void serve_lag(struct site *site, struct rpc_request *request)
 {
     struct site_state state;
+    if (!map_lease_valid(site->options.lease)) { /* this node answers, but its site cannot work */
+        rpc_reply_status(request, -ERR_NO_LEASE);
+        return;
+    }
     site_await_client(site);
     int result = site_sum_feeds(site->client, env_now_ns() + LAG_NS, &state);
     const struct wire_site_lag_rep rep = {.partial = state.out.partial};
