@@ -65,9 +65,10 @@ struct reader {
     bool failed;
 };
 
+/* data may be NULL if bytes is 0. */
 static inline void reader_init(struct reader *reader, const void *data, size_t bytes)
 {
-    reader->cursor = data;
+    reader->cursor = data ? data : (const void *)""; /* C forbids even NULL + 0 */
     reader->end = reader->cursor + bytes;
     reader->failed = false;
 }
