@@ -12,7 +12,8 @@
  * Invariants.
  * H1. A connection has one request, of at most WEB_HEAD_BYTES_MAX, and no body is read.
  * H2. There are at most WEB_CONNECTIONS_MAX connections, and each has deadlines. A further one
- *     ends the oldest, so peers that stay silent or do not read keep nobody out.
+ *     ends the one that has waited longest for its peer, so peers that stay silent or do not read
+ *     keep nobody out. One that waits for its body is not ended: the delay is ours.
  * H3. A route makes one body at a time, and pauses before the next. All who asked before it began
  *     get that body. So an answer is never older than its request, and a flood costs no more work.
  * H4. At a loopback address, Host has to name loopback. A site that points its own name at
@@ -67,9 +68,9 @@ struct web {
     struct web_options options;
     int socket;
     int epoll;
-    struct list connections; /* the oldest first */
+    struct list connections; /* those that wait for their peers, the oldest first */
     uint32_t connection_count;
-    struct waitq closed;
+    struct waitq changed;
     struct maker makers[WEB_ROUTES_MAX];
 };
 
@@ -195,8 +196,20 @@ static may_yield void refuse(const struct connection *connection, int why, bool 
     }
 }
 
+/* H2 */
+static may_yield struct body *await_body(struct connection *connection,
+                                         const struct web_route *route)
+{
+    struct web *web = connection->web;
+    list_remove(&connection->link);
+    struct body *body = body_get(web, route);
+    list_push_back(&web->connections, &connection->link);
+    waitq_wake_all(&web->changed);
+    return body;
+}
+
 /* 0, or why it is refused. */
-static may_yield int serve(const struct connection *connection, const struct web_request *request)
+static may_yield int serve(struct connection *connection, const struct web_request *request)
 {
     const struct web_options *options = &connection->web->options;
     if (is_loopback(&options->addr) && !request->names_loopback) /* H4 */
@@ -205,7 +218,7 @@ static may_yield int serve(const struct connection *connection, const struct web
         const struct web_route *route = &options->routes[i];
         if (!slice_equal(request->path, slice_of(route->path, strlen(route->path))))
             continue;
-        struct body *body = route->make ? body_get(connection->web, route) : NULL;
+        struct body *body = route->make ? await_body(connection, route) : NULL;
         answer(connection, "200 OK", route->type,
                body ? slice_of(body->text.data, body->text.bytes)
                     : slice_of(route->file, strlen(route->file)),
@@ -230,7 +243,7 @@ static may_yield void connection_fiber(void *arg)
     list_remove(&connection->link);
     mem_free(connection);
     web->connection_count--;
-    waitq_wake_all(&web->closed);
+    waitq_wake_all(&web->changed);
 }
 
 /* ---- listening ------------------------------------------------------------------------------- */
@@ -238,11 +251,11 @@ static may_yield void connection_fiber(void *arg)
 /* H2 */
 static may_yield void make_room(struct web *web)
 {
-    if (web->connection_count < WEB_CONNECTIONS_MAX)
-        return;
-    (void)shutdown(list_first(&web->connections, struct connection, link)->fd, SHUT_RDWR);
-    while (web->connection_count == WEB_CONNECTIONS_MAX)
-        (void)waitq_wait(&web->closed, 0); /* its fiber fails at the next read or write */
+    while (web->connection_count == WEB_CONNECTIONS_MAX) {
+        if (!list_empty(&web->connections)) /* its fiber fails at the next read or write */
+            (void)shutdown(list_first(&web->connections, struct connection, link)->fd, SHUT_RDWR);
+        (void)waitq_wait(&web->changed, 0);
+    }
 }
 
 static may_yield void accept_fiber(void *arg)
@@ -326,7 +339,7 @@ int web_start(const struct web_options *options, uint16_t *ret_port)
     struct web *web = mem_alloc(sizeof *web); /* lives as long as the process */
     *web = (struct web){.options = *options, .socket = fd, .epoll = epoll};
     list_init(&web->connections);
-    waitq_init(&web->closed);
+    waitq_init(&web->changed);
     for (uint32_t i = 0; i < options->route_count; i++)
         fiber_mutex_init(&web->makers[i].mutex);
     fiber_spawn("web-accept", accept_fiber, web);
