@@ -267,7 +267,7 @@ static void print_text(const struct info *info, const json_t *root)
     const json_t *metadata = json_object_get(root, "metadata");
     const json_t *holders = json_object_get(root, "holders"), *runs = json_object_get(root, "runs");
     printf("path       %s\ninode      %#llx in volume %llu, %s\nmetadata   group %llu",
-           text_at(root, "path"), number_at(root, "inode"), number_at(root, "volume"),
+           report_safe(text_at(root, "path")), number_at(root, "inode"), number_at(root, "volume"),
            S_ISDIR(info->attr.mode) ? "a directory" : report_bytes(info->attr.size),
            number_at(metadata, "group"));
     print_targets(metadata, "copies", ": ");

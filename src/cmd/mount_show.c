@@ -23,7 +23,8 @@
 
 /* ---- in the mount's process ----------------------------------------------------------------- */
 
-/* Append a line. What does not fit is cut off. */
+/* Append a line. What does not fit is cut off. A value cannot begin another line: commands believe
+ * them. */
 static void printf_like(3, 4) add(char *text, const char *name, const char *format, ...)
 {
     size_t used = strlen(text);
@@ -34,6 +35,7 @@ static void printf_like(3, 4) add(char *text, const char *name, const char *form
     va_start(args, format);
     (void)vsnprintf(text + used, FUSE_DESCRIPTION_MAX - 1 - used, format, args);
     va_end(args);
+    report_tame(text + used);
     used = strlen(text);
     memcpy(text + used, "\n", 2);
 }

@@ -127,6 +127,16 @@ const char *report_safe(const char *text)
     return safe;
 }
 
+void report_tame(char *text)
+{
+    while (*text) {
+        const size_t bytes = printable_bytes((const uint8_t *)text);
+        if (bytes == 0 && *text != '\\')
+            *text = '?';
+        text += MAX(bytes, (size_t)1);
+    }
+}
+
 json_t *report_json_text(const char *text)
 {
     json_t *string = text ? json_string(text) : json_null();

@@ -34,6 +34,8 @@ const char *report_latency(uint64_t ns);
 /* A text that others have chosen, for a terminal: control characters, backslashes and bytes that
  * are not UTF-8 become \xNN. */
 const char *report_safe(const char *text);
+/* The same where the text must not grow: such bytes become '?', and backslashes stay. */
+void report_tame(char *text);
 
 struct json_t;
 /* A JSON string of any bytes, as paths have them: unless the text is UTF-8, its bytes above 127

@@ -161,6 +161,7 @@ static void take_clients(struct status_view *view, const struct status_target *n
         if (!reader_ok(tail))
             return;
         client.name[sizeof client.name - 1] = '\0';
+        report_tame(client.name); /* any user of a mount's machine can choose it */
         if (view->nameless)
             client.name[strcspn(client.name, ":")] = '\0'; /* HOST:PATH */
         bool known = false;

@@ -40,6 +40,7 @@ void status_packs_add(struct status_view *view, const struct status_target *targ
         struct wire_status_file file;
         reader_copy(tail, &file, sizeof file);
         file.name[sizeof file.name - 1] = '\0';
+        report_tame(file.name);
         if (reader_ok(tail) && i < reply->file_count && !view->nameless)
             add_file(packs, file.name);
     }

@@ -13,17 +13,11 @@
 enum { MOUNT_COLUMNS = 24 };
 #define COLUMNS "%-12s %-24s %5s %-12s %-9s %8s  "
 
-/* Replaces the control characters of ASCII and of UTF-8. */
 static const char *harmless(const char *text)
 {
-    unsigned char *copy = (unsigned char *)mem_strdup(text);
-    for (unsigned char *at = copy; *at; at++) {
-        if (at[0] == 0xc2 && at[1] >= 0x80 && at[1] < 0xa0)
-            at[0] = at[1] = '?';
-        if (*at < ' ' || *at == 0x7f)
-            *at = '?';
-    }
-    return (const char *)copy;
+    char *copy = mem_strdup(text);
+    report_tame(copy);
+    return copy;
 }
 
 static const char *operation_of(const struct wire_trace_event *head)

@@ -90,6 +90,22 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
         reply->job_bytes[kind] = group_job_done_bytes(node->host, kind);
 }
 
+/* A key for mounting may be that of one user, or of one volume. Its owner learns no path of a file
+ * or of a mount, and no text that a bucket has sent. */
+static void withhold_names(struct wire_status_rep *reply, struct status_tail *tail)
+{
+    reply->file_count = 0;
+    memset(tail->files, 0, sizeof tail->files);
+    if (tail->tier.error[0]) /* strncpy fills the rest with zeroes */
+        strncpy(tail->tier.error, "a bucket has failed: an admin's claudefs status says why",
+                sizeof tail->tier.error);
+    for (uint32_t i = 0; i < reply->client_count; i++) {
+        char *name = tail->clients[i].name;
+        const size_t host_bytes = strcspn(name, ":"); /* HOST:PATH */
+        memset(name + host_bytes, 0, sizeof tail->clients[i].name - host_bytes);
+    }
+}
+
 static void serve_status(void *service, struct rpc_request *request)
 {
     struct node *node = service;
@@ -109,6 +125,8 @@ static void serve_status(void *service, struct rpc_request *request)
     if (node->map_server)
         reply.client_count =
             map_server_clients(node->map_server, tail->clients, STATUS_CLIENTS_MAX);
+    if (request->caller.role == KEY_MOUNT)
+        withhold_names(&reply, tail);
     const size_t tail_bytes =
         offsetof(struct status_tail, clients) + reply.client_count * sizeof tail->clients[0];
     struct writer samples;

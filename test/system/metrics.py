@@ -8,6 +8,7 @@ import re
 import signal
 import socket
 import subprocess
+import tempfile
 import urllib.parse
 
 import cluster
@@ -127,6 +128,34 @@ def tells_no_names(demo):
         check(False, "it listens at more than 127.0.0.1")
 
 
+def odd_mount(demo):
+    """Any user can choose the path of a mount. It must not steer a terminal, and other tenants must not learn it."""
+    key = os.path.join(demo.scratch, "tenant.key")
+    demo.claudefs("key", "add", "tenant", key, "--volume", "/secret-volume")
+    top = tempfile.mkdtemp(prefix="cfs", dir="/tmp")  # short
+    place = top + os.fsdecode(b"/\x1b[2J\xff\nprocess 1\n")
+    os.mkdir(place)
+    run(CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], place)
+
+    def names(**options):
+        return [client["name"] for client in json.loads(demo.claudefs("status", "--json", ok=None, **options))["clients"]]
+
+    def tenant_sees_hosts():
+        seen = names(env={**os.environ, "CLAUDEFS_KEY": key})
+        check(set(seen) - {"claudefs"} == {socket.gethostname()[:63]}, f"a key for mounting learns of {seen}")
+
+    try:
+        wanted = f"{socket.gethostname()}:{top}/?[2J??process 1?"[:63]
+        eventually(lambda: check(wanted in names(), f"the status has no mount {wanted}"))
+        shown = run(CLAUDEFS, "mount", "--show", place)
+        check(len(re.findall(r"^process ", shown, re.M)) == 1 and "\x1b" not in shown, f"a forged line: {shown}")
+        eventually(tenant_sees_hosts)
+    finally:
+        run(CLAUDEFS, "umount", "--force", place)
+        os.rmdir(place)
+        os.rmdir(top)
+
+
 def port_of(url):
     return urllib.parse.urlsplit(url).port
 
@@ -145,6 +174,13 @@ def survives_peers(demo):
             peer.sendall([b"", b"GET / HT", b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n"][number % 3])
         check(get(page)[0] == 200, "silent peers keep nobody out")
         check(sockets() < before + 64, "the server keeps few of them")
+    with contextlib.ExitStack() as stack:
+        get(page + "metrics")  # the next answer is made after a pause
+        honest = stack.enter_context(socket.create_connection(address, timeout=30))
+        honest.sendall(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        for _ in range(64):
+            stack.enter_context(socket.create_connection(address))
+        check(honest.makefile("rb").read().endswith(b"# EOF\n"), "silent peers end no request that waits for its answer")
     for junk in (os.urandom(100000), b"GET /" + b"a" * 100000, b"\r\n\r\n", b"GET /../../etc/passwd HTTP/1.0\r\n\r\n"):
         with socket.create_connection(address, timeout=30) as peer, contextlib.suppress(ConnectionError):
             peer.sendall(junk)
@@ -222,6 +258,7 @@ def test():
     counts_work(demo)
     top_finds_the_busy(demo)
     tells_no_names(demo)
+    odd_mount(demo)
     survives_peers(demo)
     shows_a_death(demo)
     mount_takes_its_port(demo)

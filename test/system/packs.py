@@ -108,8 +108,17 @@ def first_error(top, names):
 
 def too_many(demo, ours, node):
     """One more than the packs have parity: files cannot be read, and that is told, but nothing is lost."""
+    key = os.path.join(demo.scratch, "tenant.key")
+    demo.claudefs("key", "add", "tenant", key)
     demo.kill(node)
     wait_for(lambda: packed(demo)["unreadable_files"], 20, "status to name files", 0.2)
+
+    def tenant_is_told():
+        text = demo.claudefs("status", "--json", ok=None, env={**os.environ, "CLAUDEFS_KEY": key})
+        check("/rest/" not in text, f"a key for mounting learns the paths of others: {text}")
+        return "cannot be read until" in text
+
+    wait_for(tenant_is_told, 20, "the status of a key for mounting", 0.2)
     status = demo.status()
     check(any("cannot be read until more nodes are back" in reason for reason in status["reasons"]),
           f"status says why: {status['reasons']}")
