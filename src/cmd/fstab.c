@@ -83,9 +83,9 @@ static int edit(char *text, const struct fstab_line *line, FILE *out)
 /* ---- the file -------------------------------------------------------------------------------- */
 
 /* text has FILE_BYTES_MAX zeroes. A file that is missing is empty. */
-static int load(const char *path, char *text, uint32_t *ret_mode)
+static int load(const char *path, char *text, struct stat *ret_status)
 {
-    struct stat status = {.st_mode = 0644};
+    struct stat status = {.st_mode = 0644, .st_uid = (uid_t)-1, .st_gid = (gid_t)-1};
     FILE *file = fopen(path, "re");
     int result = file || errno == ENOENT ? 0 : -errno;
     if (file) {
@@ -96,7 +96,7 @@ static int load(const char *path, char *text, uint32_t *ret_mode)
             result = -EINVAL;
         (void)fclose(file);
     }
-    *ret_mode = status.st_mode & 0777;
+    *ret_status = status;
     return result;
 }
 
@@ -104,15 +104,17 @@ static int rewrite(const char *path, const char *folder, const struct fstab_line
 {
     char *before = mem_zalloc(FILE_BYTES_MAX), *after = NULL;
     size_t bytes;
-    uint32_t mode;
-    int result = load(path, before, &mode);
+    struct stat status;
+    int result = load(path, before, &status);
     FILE *out = open_memstream(&after, &bytes);
     if (result == 0 && out)
         result = edit(before, line, out);
     if (!out || fclose(out) != 0)
         result = -ENOMEM;
     if (result == 0 && strcmp(before, after) != 0) {
-        result = access(folder, W_OK) < 0 ? -errno : dry ? 0 : text_file_write(path, after, mode);
+        result = access(folder, W_OK) < 0 ? -errno : 0;
+        if (result == 0 && !dry)
+            result = text_file_write_like(path, after, &status);
         result = result < 0 ? result : 1;
     }
     free(after);

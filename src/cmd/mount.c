@@ -211,8 +211,8 @@ int command_umount(const struct command_line *line)
         &(struct report){.what = "cannot unmount",
                          .where = path,
                          .why = result == -EINVAL  ? "no ClaudeFS is mounted there"
-                                : result == -EBUSY ? "files are open there, or it is somebody's "
-                                                     "working directory"
+                                : result == -EBUSY ? "files are open there, it is somebody's "
+                                                     "working directory, or has another mount on it"
                                                    : strerror(-result),
                          .effect = "nothing was changed",
                          .fix = result == -EBUSY ? "end those programs (fuser -vm PATH), or --force"

@@ -35,6 +35,11 @@ static const char *from_root(const char *path)
     return demo_dir_resolve(path, dir) == 0 ? report_text("%s", dir) : path;
 }
 
+static bool has_comma(const char *path)
+{
+    return path && strchr(from_root(path), ',');
+}
+
 /* The boot does not wait for the cluster, and has none of this process's environment. */
 static const char *boot_options(const struct mount_start *start)
 {
@@ -106,6 +111,11 @@ int mount_start_for_good(const struct mount_start *given)
     if (strpbrk(start.addresses, "@?#"))
         return refuse(EX_USAGE, NULL, "the address may hold a secret, and anybody can read " FSTAB,
                       "name servers as HOST:PORT, or by an address without @, ? and #");
+    if (has_comma(start.log_path) || has_comma(getenv("CLAUDEFS_KEY")) ||
+        strchr(start.options, '"'))
+        return refuse(EX_USAGE, report_safe(start.options),
+                      "a boot would read other options: a path has a comma, or there is a quote",
+                      "give the log and the key plain paths");
     if (mount_options_parse(start.options, &options, &why) < 0)
         return refuse(EX_USAGE, start.path, why, "claudefs mount --help lists the options");
     if (options.private_mount && !strstr(start.options, "no_allow_other"))

@@ -44,6 +44,12 @@ int mount_helper(int argc, char **argv)
     while ((answer = getopt(argc, argv, "sfnvrwN:t:o:")) != -1) {
         if (answer == '?')
             return usage();
+        if (answer == 'N') /* to ignore it would mount in the wrong namespace */
+            return report_error(MOUNT_EX_USAGE,
+                                &(struct report){.what = "cannot mount in another namespace",
+                                                 .where = optarg,
+                                                 .effect = "nothing was mounted",
+                                                 .fix = "run mount in it, by nsenter --mount"});
         if (answer == 'f')
             fake = true;
         if (answer == 's')

@@ -235,8 +235,11 @@ static int run_fusermount(const char *path, enum mount_end how)
 
 int mount_end(const char *path, enum mount_end how)
 {
+    char top[PATH_MAX];
     if (!mount_present(path))
         return -EINVAL;
+    if (!mount_around(path, top)) /* the kernel would unmount what lies on top */
+        return -EBUSY;
     if (geteuid() != 0)
         return run_fusermount(path, how);
     int flags = UMOUNT_NOFOLLOW | (how == MOUNT_END_FORCE ? MNT_FORCE : 0);

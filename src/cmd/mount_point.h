@@ -41,7 +41,8 @@ enum mount_end {
     MOUNT_END_ORDERLY, /* -EBUSY while files are open there */
     MOUNT_END_FORCE,   /* whatever is under way there fails */
 };
-/* 0, -EINVAL or -ENOENT (nothing is mounted there), -EBUSY, -EPERM. */
+/* 0, -EINVAL or -ENOENT (nothing is mounted there), -EPERM; -EBUSY, also while another file system
+ * is mounted over it. */
 int mount_end(const char *path, enum mount_end how);
 /* Take away dead mounts. 0, also if there are none, or an error: one is another user's. */
 must_check int mount_clear(const char *path);

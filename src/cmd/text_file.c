@@ -22,7 +22,7 @@ static int sync_folder(const char *path)
     return result;
 }
 
-int text_file_write(const char *path, const char *text, uint32_t mode)
+int text_file_write_like(const char *path, const char *text, const struct stat *like)
 {
     const char *part = report_text("%s.part", path);
     (void)unlink(part);
@@ -30,8 +30,12 @@ int text_file_write(const char *path, const char *text, uint32_t mode)
     if (fd < 0)
         return -errno;
     size_t bytes = strlen(text);
-    bool done = write(fd, text, bytes) == (ssize_t)bytes && fchmod(fd, mode) == 0 && fsync(fd) == 0;
-    int result = done ? 0 : -EIO;
+    errno = ENOSPC; /* of a short write */
+    bool done = write(fd, text, bytes) == (ssize_t)bytes &&
+                ((like->st_uid == (uid_t)-1 && like->st_gid == (gid_t)-1) ||
+                 fchown(fd, like->st_uid, like->st_gid) == 0) &&
+                fchmod(fd, like->st_mode & 0777) == 0 && fsync(fd) == 0;
+    int result = done ? 0 : -errno;
     close(fd);
     if (result == 0 && rename(part, path) < 0)
         result = -errno;
@@ -40,4 +44,10 @@ int text_file_write(const char *path, const char *text, uint32_t mode)
     if (result < 0)
         (void)unlink(part);
     return result;
+}
+
+int text_file_write(const char *path, const char *text, uint32_t mode)
+{
+    const struct stat like = {.st_mode = mode, .st_uid = (uid_t)-1, .st_gid = (gid_t)-1};
+    return text_file_write_like(path, text, &like);
 }

@@ -2,11 +2,12 @@
 """claudefs mount --fstab, each usual option of a line of fstab, and such lines for ordinary users."""
 import os
 import shutil
+import signal
 import subprocess
 import sys
 
 import cluster
-from cluster import CLAUDEFS, SKIPPED, Cluster, check, run
+from cluster import CLAUDEFS, SKIPPED, Cluster, check, run, wait_for
 from own_mounts import NOBODY, detach_all, home_of_nobody, install_helper, mounts, own_etc
 
 OTHERS = "# a comment\n\nUUID=1\t/none  ext4 noauto 0 1"  # with no end of line
@@ -47,23 +48,34 @@ def add(demo, addresses):
 
     table(OTHERS)
     os.chmod("/etc/fstab", 0o640)
+    os.chown("/etc/fstab", 0, 4)
     add_line(env=None, code=69)  # a boot would not find the key
     add_line("-o", "frobnicate", code=64)
     add_line(source="https://me:secret@localhost/list", code=64)
+    add_line("--log", demo.scratch + "/log,suid", code=64)
+    add_line("-o", 'comment="', code=64)
     check(table() == OTHERS and not mounts(shown), "a mount that fails gets no line")
     add_line()
     line = f"{addresses} {shown} claudefs _netdev,nofail,key={demo.key()} 0 0\n"
     check(table() == OTHERS + "\n" + line, table())
     check(os.stat("/etc/fstab").st_mode & 0o777 == 0o640, "the file keeps its mode")
+    check(os.stat("/etc/fstab").st_gid == 4, "and its group")
     inode = os.stat("/etc/fstab").st_ino
     check("already" in add_line() and os.stat("/etc/fstab").st_ino == inode, "once more changes nothing")
     run("mount", "-a")
     check(len(mounts(shown)) == 1, "mount -a knows the mount")
 
+    before = table()
+    for room, code in ((20, 73), (0, -signal.SIGXFSZ)):  # a full disk, and a crash
+        run("prlimit", f"--fsize={room}", "--core=0", CLAUDEFS, "mount", addresses, mnt, "--fstab", "-o", "ro",
+            env=env, ok=(code,))
+        check(table() == before, "a write that ends in the middle leaves the file as it was")
+
     last = f"tmpfs {demo.scratch}/ tmpfs noauto 0 0\n"
     table(table() + last)
     add_line("-o", "ro,private")
     check(table() == OTHERS + "\n" + line.replace(" 0 0", ",ro,private,no_allow_other 0 0") + last, table())
+    check(not os.path.exists("/etc/fstab.part"), "what the crash has left is gone")
     add_line(place=demo.scratch, code=73)
     check(table().endswith(last) and not mounts(demo.scratch), "another's line stays")
     run("umount", mnt)
@@ -77,6 +89,27 @@ def add(demo, addresses):
     check([adder.wait() for adder in adders] == [0] * 4, "four at once")
     check(sorted(row.split()[1] for row in table().splitlines()) == places, table())
     run("umount", *places)
+
+
+def odd_place(demo, addresses):
+    """The path has all that ends a field or a line."""
+    place = os.path.join(demo.scratch, "a b\tc\\040#\nnone / tmpfs")
+    table("")
+    run(CLAUDEFS, "mount", addresses, place, "--fstab", "-o", f"key={demo.key()}")
+    check([len(row.split()) for row in table().splitlines()] == [6], table())
+    run("umount", place)
+    run("mount", "-a")
+    device = os.stat(place).st_dev
+    check(os.path.ismount(place), "the line mounts there")
+    ahead = f"/sys/class/bdi/{os.major(device)}:{os.minor(device)}/read_ahead_kb"
+    if os.access(ahead, os.W_OK):
+        wait_for(lambda: int(run("cat", ahead)) > 128, 30, "it to read ahead as other mounts do")
+    run("mount", "-t", "tmpfs", "none", place)
+    run(CLAUDEFS, "umount", place, ok=(69,))
+    check(os.stat(place).st_dev != device, "what lies over it is not ours to unmount")
+    run("umount", place)
+    run("umount", place)
+    run("/sbin/mount.claudefs", addresses, place, "-N", "/proc/1/ns/mnt", ok=(1,))
 
 
 def matrix(addresses, mnt):
@@ -130,6 +163,7 @@ def test():
     install_helper(demo)
     try:
         add(demo, addresses)
+        odd_place(demo, addresses)
         matrix(addresses, mnt)
         user(demo, addresses)
     finally:

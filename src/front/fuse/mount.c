@@ -207,6 +207,20 @@ int fuse_mount(const struct fuse_options *options, int *ret_fd)
     return result;
 }
 
+/* The mount table has octal escapes for blanks, tabs, ends of lines and backslashes. */
+static bool names_place(const char *listed, const char *place)
+{
+    for (; *place; place++) {
+        char text[5];
+        const bool escaped = strchr(" \t\n\\", *place);
+        const int bytes = snprintf(text, sizeof text, escaped ? "\\%03o" : "%c", (uint8_t)*place);
+        if (strncmp(listed, text, (size_t)bytes) != 0)
+            return false;
+        listed += bytes;
+    }
+    return *listed == '\0';
+}
+
 /* The mount's device number as text. By the mount table: a stat would ask ourselves. */
 static int device_number(const char *mountpoint, char text[32])
 {
@@ -217,7 +231,7 @@ static int device_number(const char *mountpoint, char text[32])
         return -errno;
     while (fgets(line, sizeof line, table)) { /* the last one lies on top */
         if (sscanf(line, "%*u %*u %31s %*s %4095s", number, place) == 2 &&
-            strcmp(place, mountpoint) == 0) {
+            names_place(place, mountpoint)) {
             memcpy(text, number, sizeof number);
             result = 0;
         }
