@@ -199,6 +199,9 @@ bool device_objects(const char *path, bool force, uint64_t size_bytes, struct re
     struct stat info;
     struct device_probe probe;
     bool exists = stat(path, &info) == 0;
+    if (!exists && strncmp(path, "/dev/", 5) == 0 && strncmp(path, "/dev/shm/", 9) != 0)
+        return object(ret_report, "there is no such device, and a file there would lie in memory",
+                      "claudefs device list shows the devices");
     if (!exists || (S_ISREG(info.st_mode) && info.st_size == 0)) {
         if (size_bytes > 0)
             return false; /* to be made */

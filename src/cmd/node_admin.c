@@ -198,6 +198,27 @@ static may_yield int act_token(struct talk *talk, struct map_client *map)
     return EX_OK;
 }
 
+/* The port of a dead device is free on the machine, but not in the map. */
+static const char *further_addrs(const struct map_view *view, const struct map_node *node)
+{
+    struct net_addrs addrs;
+    char text[NET_ADDRS_TEXT_MAX];
+    map_node_addrs(node, &addrs);
+    for (uint32_t port = addrs.at[0].port + 1u; port <= UINT16_MAX; port++) {
+        bool free = true;
+        for (uint32_t i = 0; i < addrs.count && free; i++) {
+            addrs.at[i].port = (uint16_t)port;
+            free = !map_node_at(view->nodes, view->header->node_count, &addrs.at[i]) &&
+                   join_addr_try(&addrs.at[i]) == 0;
+        }
+        if (free) {
+            net_addrs_print(&addrs, text);
+            return report_text("%s", text);
+        }
+    }
+    return NULL;
+}
+
 static may_yield int act_token_device(struct talk *talk, struct map_client *map)
 {
     const struct map_view *view = map_client_view(map);
@@ -208,11 +229,11 @@ static may_yield int act_token_device(struct talk *talk, struct map_client *map)
                             &(struct report){.what = "the cluster has no node at this address",
                                              .where = talk->seeds.text,
                                              .effect = "nothing was changed"});
-    talk->host = node->host;
+    talk->vacancy = (struct node_vacancy){.addrs = further_addrs(view, node), .host = node->host};
     return act_token(talk, map);
 }
 
-int node_invite_device(const char *addrs, struct join_token *ret_token, uint32_t *ret_host)
+int node_invite_device(const char *addrs, struct node_vacancy *ret_vacancy)
 {
     struct talk talk = {.act = act_token_device};
     const char *why = NULL;
@@ -221,8 +242,9 @@ int node_invite_device(const char *addrs, struct join_token *ret_token, uint32_t
                                                         .where = addrs,
                                                         .why = why});
     int exit_code = talk_go(&talk);
-    *ret_token = talk.token;
-    *ret_host = talk.host;
+    talk.vacancy.token = talk.token;
+    if (exit_code == EX_OK)
+        *ret_vacancy = talk.vacancy;
     return exit_code;
 }
 

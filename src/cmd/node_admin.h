@@ -12,11 +12,8 @@ int command_node_add(const struct command_line *line);
 int command_node_drain(const struct command_line *line);
 int command_node_remove(const struct command_line *line);
 int command_demo_add(const struct command_line *line);
-/* A token for one more device of the node with these addresses, and its number. The exit code. */
-must_check int node_invite_device(const char *addrs, struct join_token *ret_token,
-                                  uint32_t *ret_host);
 
-/* The place of a dead device. */
+/* The place of a dead device, or of a further one. */
 struct node_vacancy {
     struct join_token token;
     const char *addrs; /* lives as long as the program */
@@ -27,6 +24,10 @@ struct node_vacancy {
  * is no such device, if it is up, or if packed files need it. */
 must_check int node_invite_successor(const struct session_seeds *seeds, const struct net_addr *addr,
                                      struct node_vacancy *ret_vacancy);
+
+/* A token for one more device of the node with these addresses. The vacancy has the addresses of
+ * the node with the next port that is free; NULL if none is. The exit code. */
+must_check int node_invite_device(const char *addrs, struct node_vacancy *ret_vacancy);
 
 /* What a cluster says of one of its servers. */
 struct node_standing {

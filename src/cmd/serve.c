@@ -272,10 +272,33 @@ static int server_spawn(const struct server *server, const char *disk)
                                                          .fix = report_text("read %s", log)});
 }
 
+/* The name of a disk may lead to another one some day. */
+static void note_store(const struct server *server)
+{
+    struct device_probe probe;
+    char cluster[37], store[37];
+    device_probe_now(server->disk, &probe);
+    uuid_print(&probe.identity.cluster, cluster);
+    uuid_print(&probe.identity.store, store);
+    if (probe.ours)
+        note(server->dir, "store-id", report_text("%s %s", cluster, store));
+    else
+        (void)unlink(report_text("%s/store-id", server->dir)); /* of the disk before */
+}
+
+bool serve_noted_store(const char *dir, struct format_uuid *ret_cluster,
+                       struct format_uuid *ret_store)
+{
+    const char *text = serve_noted(dir, "store-id"), *store = text ? strchr(text, ' ') : NULL;
+    return store && uuid_parse(report_text("%.*s", (int)(store - text), text), ret_cluster) == 0 &&
+           uuid_parse(store + 1, ret_store) == 0;
+}
+
 static int server_start(const struct server *server)
 {
     const char *disk = device_lasting_name("/dev/disk", server->disk);
     const char *link = report_text("%s/device", server->dir);
+    note_store(server);
     (void)unlink(link); /* of the disk before */
     if (symlink(disk, link) < 0)
         return cannot("cannot note the server's disk", link, -errno);
@@ -429,56 +452,33 @@ static const char *free_dir(const char *dir)
     return device.dir;
 }
 
-/* The server's own addresses, with the next port that is free. NULL: there is none. */
-static const char *further_addrs(const char *first)
-{
-    struct net_addrs addrs;
-    char text[NET_ADDRS_TEXT_MAX];
-    int result = net_addrs_parse(first, &addrs);
-    while (result == 0 && addrs.at[0].port < UINT16_MAX) {
-        int free = 0;
-        for (uint32_t i = 0; i < addrs.count && free == 0; i++) {
-            addrs.at[i].port++;
-            free = join_addr_try(&addrs.at[i]);
-        }
-        for (uint32_t i = 1; i < addrs.count; i++)
-            addrs.at[i].port = addrs.at[0].port;
-        if (free == 0) {
-            net_addrs_print(&addrs, text);
-            return report_text("%s", text);
-        }
-    }
-    return NULL;
-}
-
 int command_device_add(const struct command_line *line)
 {
     struct server server;
-    struct join_token token;
+    struct node_vacancy vacancy;
     struct place place = wanted_place(line);
-    const char *first = serve_noted(place.dir, "address");
-    uint32_t host, node;
-    if (!first)
+    uint32_t node;
+    if (!serve_address(place.dir))
         return report_error(
             EX_UNAVAILABLE,
             &(struct report){.what = "there is no server that could have one more device",
                              .where = place.dir,
                              .effect = "nothing was changed",
                              .fix = "claudefs join makes this machine one; or name its --dir DIR"});
-    int exit_code = node_invite_device(serve_addresses(place.dir), &token, &host);
+    int exit_code = node_invite_device(serve_addresses(place.dir), &vacancy);
     if (exit_code != EX_OK)
         return exit_code;
     place.dir = free_dir(place.dir);
-    place.addrs = place.addrs ? place.addrs : further_addrs(first);
+    place.addrs = place.addrs ? place.addrs : vacancy.addrs;
     exit_code = server_plan(line, line->count > 0 ? line->arguments[0] : NULL, &place,
-                            &token.seeds.addrs[0], &server);
+                            &vacancy.token.seeds.addrs[0], &server);
     if (exit_code == EX_OK)
-        exit_code = server_join(line, &server, &token, host, &node);
+        exit_code = server_join(line, &server, &vacancy.token, vacancy.host, &node);
     if (exit_code != EX_OK)
         return exit_code;
-    printf("node %u has one more device; %s there\n", host,
+    printf("node %u has one more device; %s there\n", vacancy.host,
            server.dense ? "packed files move" : "its share of the data moves");
-    print_server(&server, &token.cluster);
+    print_server(&server, &vacancy.token.cluster);
     return EX_OK;
 }
 
@@ -526,8 +526,16 @@ int command_device_replace(const struct command_line *line)
         return exit_code;
     const char *dir = command_value(line, "dir");
     const char *first = report_text("%.*s", (int)strcspn(vacancy.addrs, ","), vacancy.addrs);
-    const struct place place = {serve_find_device(dir, first, &old) ? old.dir : free_dir(dir),
-                                vacancy.addrs, .taken_over = true};
+    /* Below another server's directory, it would be erased together with that one. */
+    if (!serve_find_device(dir, first, &old) && serve_device_of(dir, 1, &old))
+        return report_error(
+            EX_USAGE,
+            &(struct report){.what = report_text("the device at %s is not of this server", first),
+                             .where = old.dir,
+                             .effect = "nothing was changed",
+                             .fix = "run this on its machine, with its server's --dir DIR, or with "
+                                    "a new directory"});
+    const struct place place = {old.dir, vacancy.addrs, .taken_over = true};
     exit_code = server_plan(line, line->arguments[1], &place, NULL, &server);
     if (exit_code != EX_OK)
         return exit_code;

@@ -10,6 +10,7 @@
  *     DIR/log, pid, audit     unless it is a service (service.h)
  *     DIR/address    where it serves
  *     DIR/path       of its device or file
+ *     DIR/store-id   the ids of its cluster, and of the store on that device
  *
  * DIR is /var/lib/claudefs for root, ~/.claudefs/server for others. They return the exit code. */
 
@@ -35,5 +36,9 @@ int command_device_replace(const struct command_line *line);
 /* The device of the server in DIR (NULL: where init puts it) with this path, or with this first
  * address. False: it has none. */
 bool serve_find_device(const char *dir, const char *name, struct serve_device *ret_device);
+/* What DIR/store-id says. False: there is no such note. */
+struct format_uuid;
+bool serve_noted_store(const char *dir, struct format_uuid *ret_cluster,
+                       struct format_uuid *ret_store);
 
 #endif

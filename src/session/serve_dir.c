@@ -26,10 +26,25 @@ const char *serve_noted(const char *dir, const char *name)
     return read ? text_format("%.*s", (int)strcspn(text, "\n"), text) : NULL;
 }
 
+/* The directory of the further device with this number, or else the first free one. */
+static const char *further_dir(const char *dir, uint32_t number)
+{
+    char path[DEMO_PATH_MAX + sizeof "/device256/address"];
+    uint32_t name = 2, seen = 1, free = 0;
+    for (; name <= SERVE_DEVICES_MAX; name++) {
+        (void)snprintf(path, sizeof path, "%s/device%u/address", dir, name);
+        if (access(path, F_OK) < 0)
+            free = free ? free : name;
+        else if (++seen == number)
+            return text_format("%s/device%u", dir, name);
+    }
+    return text_format("%s/device%u", dir, free ? free : name);
+}
+
 bool serve_device_of(const char *dir, uint32_t number, struct serve_device *ret_device)
 {
     dir = dir ? dir : serve_default_dir();
-    dir = number == 1 ? dir : text_format("%s/device%u", dir, number);
+    dir = number == 1 ? dir : further_dir(dir, number);
     *ret_device = (struct serve_device){dir, serve_noted(dir, "address"), serve_noted(dir, "path")};
     return ret_device->addrs != NULL;
 }

@@ -19,8 +19,11 @@ struct serve_device {
     const char *addrs;
     const char *path; /* NULL: not noted */
 };
-/* number: from 1. What the process of a further device keeps is below what the server keeps. False:
- * there is no such device yet, and only its dir is set. */
+/* What the process of a further device keeps is below what the server keeps: in device2, device3,
+ * and so on up to this number. A device that has left leaves a gap. */
+enum { SERVE_DEVICES_MAX = 256 };
+/* number: from 1, without gaps. False: there is no such device, and only a dir is set: the first
+ * one that is free. */
 bool serve_device_of(const char *dir, uint32_t number, struct serve_device *ret_device);
 /* The addresses of all the server's devices, for one may be dead. NULL: there is no server. */
 const char *serve_addresses(const char *dir);

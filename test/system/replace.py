@@ -106,7 +106,7 @@ class Servers:
 
     def stop(self):
         subprocess.run(["umount", "-l", self.mnt], capture_output=True, check=False)
-        kill_servers([*self.folders, self.dense])
+        kill_servers([*self.folders, self.dense, *(f"{self.folders[0]}/device{number}" for number in (2, 3))])
         for folder in [*self.folders, self.dense] if "CLAUDEFS_TEST_LOGS" in os.environ else []:
             run("cp", f"{folder}/log", f"{os.environ['CLAUDEFS_TEST_LOGS']}/{os.path.basename(folder)}.log", ok=None)
 
@@ -147,11 +147,29 @@ def further_device(servers):
     node = servers.wait_lost(servers.dense, 2)
     check([target["state"] for target in node["targets"]] == ["up", "down"] and start_ticks(pid),
           f"one target is lost, not the node: {node}")
-    replace(old, f"{servers.base}/new2", "--dir", folder, "--size", "2G")
+    new, address = f"{servers.base}/new2", node["targets"][1]["addr"]
+    replace(address, new, "--dir", servers.folders[1], "--cluster", servers.all, "--size", "2G", ok=(64,))  # another's
+    replace(old, f"{folder}/disk", "--dir", folder, "--force", ok=(65,))  # in use
+    replace(old, "/dev/claudefs-typo", "--dir", folder, "--size", "2G", ok=(65,))
+    replace(old, new, "--dir", folder, "--size", "2G")
+    wait_for(lambda: "fix" not in servers.status()["nodes"][2], SECONDS, "the new device to be up", 0.1)
+    replace(address, new, "--dir", folder, "--force", ok=(75,))  # twice
     servers.wait_whole("the further device to be whole again")
     targets = servers.status()["nodes"][2]["targets"]
     check([(target["class"], target["addr"]) for target in targets] ==
           [(target["class"], target["addr"]) for target in node["targets"]], f"the same class and address: {targets}")
+
+
+def gap(servers):
+    """A device is added while another one is dead. Then the dead one leaves, and the later one is still known."""
+    folder = servers.folders[0]
+    dead, later = (f"{folder}/device{number}" for number in (2, 3))
+    run(CLAUDEFS, "device", "add", "--dir", folder, "--size", "1G", "--class", "dense")
+    kill_servers([dead])
+    run(CLAUDEFS, "device", "add", "--dir", folder, "--size", "1G", "--class", "dense")
+    run(CLAUDEFS, "uninstall", "--dir", dead, "--yes", "--force")
+    check(not os.path.exists(dead), "the dead one has left a gap")
+    replace(f"{later}/disk", f"{servers.base}/new3", "--dir", folder, ok=(69, 75))  # it is found, and it runs
 
 
 def test():
@@ -164,6 +182,7 @@ def test():
             further_device(servers)
             kill_servers(servers.folders[1:2])  # now all that is left of the packs is on new devices
             servers.compare("from the new devices")
+            gap(servers)
         finally:
             servers.stop()
 
