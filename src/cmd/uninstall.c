@@ -11,7 +11,8 @@
  * Invariants.
  *  X1 Without --force, a disk is erased only if its cluster has said that it needs nothing of it.
  *  X2 The map leader has the last word: a drained node is removed from the map before it stops.
- *  X3 A disk that holds something else by now is left alone, also with --force.
+ *  X3 A disk that holds something else by now is left alone, also with --force. That may be the
+ *     store of another server: the server's directory has a note of its own one.
  *  X4 The key of encrypted disks goes only if the map shows no other server on this machine.
  *
  * Crash cases. Each step can be repeated. Once the server has stopped, that takes --cluster.
@@ -127,7 +128,8 @@ static int remove_traces(const struct traces *traces)
         int result = mount_end(traces->mounts[i], MOUNT_END_ORDERLY);
         if (result < 0 && result != -EINVAL)
             return stopped_at(traces->mounts[i], result,
-                              "end the programs that use it (fuser -vm PATH), and try again");
+                              "end the programs that use it (fuser -vm PATH), unmount what is "
+                              "mounted on it, and try again");
     }
     int result = traces->line_count > 0 ? fstab_clear(FSTAB) : 0;
     if (result < 0)

@@ -2,7 +2,6 @@
 #include "cmd/uninstall_server.h"
 
 #include <errno.h>
-#include <glob.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -30,11 +29,41 @@ static const char *disk_of(const char *dir)
     return disk ? disk : realpath(report_text("%s/disk", dir), NULL);
 }
 
+/* Other directories have entries of such names, too: /dev has disk and log. */
+static bool is_of_server(const char *dir, const char *disk)
+{
+    const char *address = serve_address(dir);
+    struct net_addrs addrs;
+    struct format_uuid cluster, store;
+    struct device_probe probe = {0};
+    if ((address && net_addrs_parse(address, &addrs) == 0) || service_exists(dir) ||
+        serve_noted_store(dir, &cluster, &store))
+        return true;
+    if (disk)
+        device_probe_now(disk, &probe);
+    return probe.ours || probe.encrypted || probe.result == -EBUSY;
+}
+
+/* X3. store: NULL if the disk's key is missing. */
+static bool is_as_noted(const char *dir, const struct format_uuid *cluster,
+                        const struct format_uuid *store)
+{
+    struct format_uuid noted_cluster, noted_store;
+    return !serve_noted_store(dir, &noted_cluster, &noted_store) ||
+           (memcmp(cluster, &noted_cluster, sizeof *cluster) == 0 &&
+            (!store || memcmp(store, &noted_store, sizeof *store) == 0));
+}
+
+static bool is_own(const char *dir, const struct device_probe *probe)
+{
+    return (probe->ours || probe->encrypted) &&
+           is_as_noted(dir, &probe->identity.cluster, probe->ours ? &probe->identity.store : NULL);
+}
+
 static void add_device(struct leaver *leaver, const char *dir)
 {
     const char *disk = disk_of(dir);
-    if (leaver->device_count == LEAVER_DEVICES_MAX ||
-        (!disk && !serve_address(dir) && !service_exists(dir)))
+    if (!is_of_server(dir, disk))
         return;
     leaver->devices[leaver->device_count].dir = report_text("%s", dir);
     leaver->devices[leaver->device_count++].disk = disk;
@@ -57,7 +86,7 @@ static void spare_foreign_disks(struct leaver *leaver, const struct format_uuid 
         device_probe_now(leaver->devices[i].disk, &probe);
         if (probe.result == -EBUSY) /* started by hand, maybe; the erasure will refuse it */
             continue;
-        if (!(probe.ours || probe.encrypted) ||
+        if (!is_own(leaver->devices[i].dir, &probe) ||
             (cluster && memcmp(cluster, &probe.identity.cluster, sizeof *cluster) != 0))
             leaver->devices[i].disk = NULL;
     }
@@ -70,6 +99,7 @@ static void ask(struct leaver *leaver, const char *dir, const char *addresses)
     const char *own = serve_address(dir);
     if (leaver->devices[0].disk)
         device_probe_now(leaver->devices[0].disk, &probe);
+    probe.ours = probe.ours && is_own(dir, &probe);
     if (probe.result == -EBUSY && own) {
         leaver->addresses = report_text("%s", own);
         leaver->asked = node_ask_standing(leaver->addresses, 0, &leaver->standing) == EX_OK;
@@ -103,14 +133,11 @@ static void judge(struct leaver *leaver)
 
 int leaver_look(const char *dir, const char *addresses, struct leaver *leaver)
 {
-    glob_t further = {0};
     add_device(leaver, dir);
     if (leaver->device_count == 0)
         return EX_OK;
-    (void)glob(report_text("%s/device[0-9]*", dir), GLOB_ONLYDIR, NULL, &further); /* or none */
-    for (size_t i = 0; i < further.gl_pathc; i++)
-        add_device(leaver, further.gl_pathv[i]);
-    globfree(&further);
+    for (uint32_t name = 2; name <= SERVE_DEVICES_MAX; name++) /* also half-made ones */
+        add_device(leaver, report_text("%s/device%u", dir, name));
     ask(leaver, dir, addresses);
     if (leaver->asked && leaver->standing.further)
         return report_error(
@@ -160,11 +187,18 @@ static may_yield int erase_device(struct disk *disk, bool encrypted)
     return result;
 }
 
-/* 1: it holds no store. A disk that was in use could not be looked at before (X3). */
+struct erasure {
+    const char *dir;
+    const char *disk;
+};
+
+/* 1: it holds no store of this server. A disk that was in use could not be looked at before (X3). */
 static may_yield int erase_fiber(void *context)
 {
-    const char *path = *(const char **)context;
+    const struct erasure *erasure = context;
+    const char *path = erasure->disk;
     struct store_identity identity;
+    struct format_uuid cluster;
     struct stat status;
     struct disk *disk;
     bool ours = node_device_open(path, 0, &disk, &identity) == 0; /* waits for a server that ends */
@@ -173,8 +207,10 @@ static may_yield int erase_fiber(void *context)
     int result = disk_open(path, 0, 0, &disk);
     if (result < 0)
         return result;
-    bool encrypted = disk_cipher_look(disk, &identity.cluster) > 0;
-    if (!ours && !encrypted)
+    bool encrypted = disk_cipher_look(disk, &cluster) > 0;
+    bool own = ours ? is_as_noted(erasure->dir, &identity.cluster, &identity.store)
+                    : encrypted && is_as_noted(erasure->dir, &cluster, NULL);
+    if (!own)
         result = 1;
     else if (stat(path, &status) == 0 && S_ISREG(status.st_mode))
         result = unlink(path) < 0 ? -errno : 0;
@@ -184,13 +220,13 @@ static may_yield int erase_fiber(void *context)
     return result;
 }
 
-static int erase(const char *disk)
+static int erase(const char *dir, const char *disk)
 {
-    int result = session_run("erase", erase_fiber, &disk);
+    int result = session_run("erase", erase_fiber, &(struct erasure){dir, disk});
     if (result < 0)
         return left_over("cannot erase the disk", disk, result);
     if (result > 0)
-        printf("%s stays as it is: no store can be found on it\n", disk);
+        printf("%s stays as it is: no store of this server can be found on it\n", disk);
     else if (access(disk, F_OK) == 0 && !device_is_blank(disk))
         printf("%s has no store any more, but it cannot discard: old blocks stay until they are "
                "overwritten\n",
@@ -201,7 +237,8 @@ static int erase(const char *disk)
 /* By name: other files stay. The address goes last, since it marks the directory as a server's. */
 static void remove_files(const char *dir)
 {
-    static const char *const names[] = {"device", "log", "pid", "audit", "address", "path"};
+    static const char *const names[] = {"device", "log",      "pid",    "audit",
+                                        "path",   "store-id", "address"};
     for (size_t i = 0; i < ARRAY_COUNT(names); i++)
         (void)unlink(report_text("%s/%s", dir, names[i])); /* not all are there */
     if (rmdir(dir) < 0 && errno != ENOENT)
@@ -217,7 +254,7 @@ int leaver_remove(const struct leaver *leaver)
         exit_code = stop(leaver->devices[i].dir);
     for (uint32_t i = leaver->device_count; i-- > 0 && exit_code == EX_OK;) {
         if (leaver->devices[i].disk)
-            exit_code = erase(leaver->devices[i].disk);
+            exit_code = erase(leaver->devices[i].dir, leaver->devices[i].disk);
         if (exit_code == EX_OK)
             remove_files(leaver->devices[i].dir);
     }

@@ -5,15 +5,14 @@
 /* The part of claudefs uninstall that is about a server (theory: uninstall.c). */
 
 #include "cmd/node_admin.h"
-
-enum { LEAVER_DEVICES_MAX = 256 };
+#include "session/serve_dir.h"
 
 /* A server of this machine that is to go. */
 struct leaver {
     struct {
         const char *dir;
         const char *disk; /* NULL: it has none, or none that holds a store of this server */
-    } devices[LEAVER_DEVICES_MAX];
+    } devices[SERVE_DEVICES_MAX];
     uint32_t device_count; /* 0: there is no server */
     const char *addresses; /* at which its cluster was asked */
     bool asked;            /* and has answered: */

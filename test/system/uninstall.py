@@ -87,6 +87,36 @@ def foreign_disk(leaver, disk):
     check(os.path.getsize(disk) == 4 << 20 and not os.path.exists(leaver.folder), "the disk is spared")
 
 
+def not_ours(base):
+    """What only looks like a part of a server stays."""
+    def init(folder, *more):
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            listen = f"127.0.0.1:{free.getsockname()[1]}"
+        run(CLAUDEFS, "init", *more, "--dir", folder, "--size", "1G", "--listen", listen)
+
+    def remove(folder):
+        return run(CLAUDEFS, "uninstall", "--dir", folder, "--yes", "--force")
+
+    like_dev, pattern, match, disk = (f"{base}/{name}" for name in ("dev", "server[1]", "server1", "shared"))
+    os.makedirs(like_dev + "/disk")
+    run("touch", like_dev + "/log")
+    check("nothing to remove" in remove(like_dev) and os.path.exists(like_dev + "/log"), "this is no server")
+    others = [match + "/device2", pattern + "/device2.old"]
+    try:
+        init(pattern, disk)
+        kill_servers([pattern])
+        init(others[0], disk, "--force")  # the disk has another store now
+        kill_servers(others[:1])
+        init(others[1])
+        remove(pattern)
+        check(os.path.exists(disk) and os.listdir(others[0]), "another server's disk and directory stay")
+        check(os.listdir(pattern) == ["device2.old"] and start_ticks(server_pid(others[1])), "and so does this one")
+        remove(others[0])
+        check(not os.path.exists(disk), "the disk goes with the server whose store it has")
+    finally:
+        kill_servers([pattern, *others])
+
+
 def last(first, mnt):
     """A cluster of one server, and the whole machine."""
     said = first("init", "--size", "1G", "--encrypt").split()
@@ -99,6 +129,10 @@ def last(first, mnt):
     check("all files would be lost" in said and "--force" in said, said)
     with open(os.path.join(mnt, "open"), "w"):
         check(mnt in first.uninstall("--yes", "--force", code=74), "a busy mount stops it")
+    run("mount", "-t", "tmpfs", "none", mnt)
+    first.uninstall("--yes", "--force", code=74)
+    check(len(mounts(mnt)) == 2, "a file system that lies over ours stays")
+    run("umount", mnt)
     check(first.runs() and os.listdir(mnt) == ["open"], "nothing is lost then")
     first.uninstall("--yes", "--force")
     check(not mounts(mnt) and not start_ticks(pid), "the mount and the server have ended")
@@ -120,6 +154,7 @@ def test():
     with network(5) as names:
         first, second, third, fourth, fifth = map(Machine, names, folders)
         try:
+            not_ours(base)
             first("init", "--size", "1G")
             for machine, named in ((second, [disk]), (third, []), (fourth, []), (fifth, [])):
                 token = next(word for word in first("node", "add").split() if word.startswith("cfs1."))
