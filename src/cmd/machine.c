@@ -31,6 +31,20 @@ static size_t read_command(int pid, char words[COMMAND_BYTES])
     return bytes;
 }
 
+uid_t machine_user_of(int pid)
+{
+    char line[256];
+    uid_t user = (uid_t)-1;
+    FILE *file = fopen(report_text("/proc/%d/status", pid), "re");
+    while (file && user == (uid_t)-1 && fgets(line, sizeof line, file)) {
+        if (strncmp(line, "Uid:", 4) == 0)
+            user = (uid_t)strtoul(line + 4, NULL, 10);
+    }
+    if (file)
+        (void)fclose(file);
+    return user;
+}
+
 const char *machine_command_of(int pid)
 {
     char words[COMMAND_BYTES];
@@ -125,15 +139,12 @@ static void find_demo_nodes(struct machine *machine)
                    node->addr, demo_command(demo, report_text("demo start %u", node->id)));
 }
 
-/* The directories are those that serve.c makes. */
 static void find_servers(struct machine *machine, const char *top)
 {
-    const char *name = "server", *dir = top, *addrs;
-    while (machine->server_count < MACHINE_SERVERS_MAX && (addrs = serve_address(dir))) {
-        add_server(machine, name, dir, addrs, NULL);
-        name = report_text("device%u", machine->server_count + 1);
-        dir = report_text("%s/%s", top, name);
-    }
+    struct serve_device device;
+    for (uint32_t i = 1; i <= MACHINE_SERVERS_MAX && serve_device_of(top, i, &device); i++)
+        add_server(machine, i == 1 ? "server" : strrchr(device.dir, '/') + 1, device.dir,
+                   device.addrs, NULL);
 }
 
 int machine_find(const struct command_line *line, struct machine *ret_machine)

@@ -5,6 +5,8 @@
 /* What there is of ClaudeFS on this machine, for commands that also work where there is nothing.
  * Texts live as long as the program. */
 
+#include <sys/types.h>
+
 #include "cmd/command.h"
 #include "cmd/demo_dir.h"
 #include "cmd/mount_point.h"
@@ -34,6 +36,8 @@ struct machine {
 /* Find the cluster as session_addresses does, or else by the first mount that answers. It is no
  * error that there is none, unless --dir names one. EX_OK, or an exit code after a report. */
 must_check int machine_find(const struct command_line *line, struct machine *ret_machine);
+/* The user who has started a process, also if its program is set-uid. -1: it is gone. */
+uid_t machine_user_of(int pid);
 /* The command line of a process; "" if it is gone. */
 const char *machine_command_of(int pid);
 /* The value of an option on the command line of a process. NULL: it has none, or is gone. */

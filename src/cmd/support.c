@@ -11,7 +11,8 @@
  * B1. Only what this file names goes in. No directory is copied, and no key file is opened.
  * B2. Every byte passes through redact() (add_member).
  * B3. A log is a regular file, and is not reached by a link. A server without root's rights may own
- *     its directory, and must not make root pack another file.
+ *     its directory, and must not make root pack another file. Any user can start a process that
+ *     looks like a server. So a file that a process names must belong to the user who started it.
  * B4. The archive is a new file with mode 0600. It is removed if it cannot be completed.
  * B5. If --dir or --cluster names a cluster, the mounts of other clusters stay out.
  *
@@ -41,6 +42,7 @@
 #include "cmd/mount_show.h"
 #include "cmd/redact.h"
 #include "cmd/report.h"
+#include "cmd/service.h"
 #include "cmd/session.h"
 #include "format/disk_store.h"
 #include "format/wire_header.h"
@@ -155,17 +157,16 @@ static void add_server(struct bundle *bundle, const struct machine_server *serve
 {
     const bool runs = server->process.state != PROCESS_GONE;
     const char *audit = runs ? machine_option_of(server->process.pid, "--audit") : NULL;
-    struct stat process;
+    const char *usual = service_exists(server->dir) ? service_audit_path(server->dir)
+                                                    : report_text("%s/audit", server->dir);
+    const uid_t user = machine_user_of(server->process.pid);
     add_text(bundle, report_text("%s/settings.txt", server->name),
              report_text("directory  %s\naddress    %s\ndisk       %s\ncommand    %s\n",
                          server->dir, server->addrs, server->disk ? server->disk : "not known",
                          runs ? machine_command_of(server->process.pid) : "it does not run"));
     add_log(bundle, report_text("%s/log", server->name), report_text("%s/log", server->dir), NULL);
-    if (audit && stat(report_text("/proc/%d", server->process.pid), &process) == 0)
-        add_log(bundle, report_text("%s/audit", server->name), audit, &process.st_uid);
-    else
-        add_log(bundle, report_text("%s/audit", server->name), report_text("%s/audit", server->dir),
-                NULL);
+    add_log(bundle, report_text("%s/audit", server->name), audit ? audit : usual,
+            audit ? &user : NULL);
 }
 
 static may_yield int ask_cluster(void *context)
@@ -221,7 +222,6 @@ static bool add_mount(struct bundle *bundle, uint32_t number, const char *place)
     const char *name = report_text("mount%u", number);
     char log[PATH_MAX] = "";
     struct mount_told told;
-    struct stat process;
     const int result = mount_hear(place, &told);
     if (result < 0) {
         note(bundle, name, report_text("%s: %s", place, error_text(result)));
@@ -230,9 +230,9 @@ static bool add_mount(struct bundle *bundle, uint32_t number, const char *place)
     if (is_foreign(bundle, &told))
         return false;
     add_text(bundle, report_text("%s/settings.txt", name), told.text);
-    if (stat(report_text("/proc/%d", told.pid), &process) == 0 &&
-        readlink(report_text("/proc/%d/fd/2", told.pid), log, sizeof log - 1) > 0)
-        add_log(bundle, report_text("%s/log", name), log, &process.st_uid);
+    const uid_t user = machine_user_of(told.pid);
+    if (readlink(report_text("/proc/%d/fd/2", told.pid), log, sizeof log - 1) > 0)
+        add_log(bundle, report_text("%s/log", name), log, &user);
     return true;
 }
 

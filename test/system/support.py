@@ -6,6 +6,7 @@ looked for in the archive."""
 import json
 import os
 import re
+import shutil
 import stat
 import subprocess
 import tarfile
@@ -89,13 +90,19 @@ def test():
         os.unlink(os.path.join(demo.dir, f"node{node}", "log"))
         make(os.path.join(demo.dir, f"node{node}", "log"))
     path = os.path.join(demo.scratch, "down.tar")
+    os.symlink(shutil.which("cat"), os.path.join(demo.scratch, "claudefsd"))  # as if it were set-uid root
+    impostor = subprocess.Popen([os.path.join(demo.scratch, "claudefsd"), "--", "-", "--disk", demo.disk(2), "--audit", plain],
+                                stdin=subprocess.PIPE, preexec_fn=lambda: os.setresuid(65534, 0, 0))
     try:
         members = bundle(path, *ours)
     finally:
+        impostor.kill()
+        impostor.wait()
         os.unlink(os.path.join(demo.dir, "node3", "log"))
     lacks(path, secrets + ["without a form"])
     has(members, {"status.txt": "no-answer", "doctor.txt": "node1 does not run", "node1/log": "behind the secrets",
                   "volumes.txt.errors": "cannot reach the cluster", "notes.txt": "node3/log is not a log file"})
+    has(members, {"notes.txt": f"node2/audit: {plain} is not a log file"})
 
     demo.destroy()
     told = run(CLAUDEFS, "support", "bundle", cwd=STATE)
