@@ -640,6 +640,9 @@ static void test_safe_texts(void **state)
     (void)state;
     for (size_t i = 0; i < ARRAY_COUNT(pairs); i++)
         assert_string_equal(report_safe(pairs[i][0]), pairs[i][1]);
+    char name[] = "a\\\033\n\303\244\302\233\303"; /* the last character is cut */
+    report_tame(name);
+    assert_string_equal(name, "a\\??\303\244???");
 }
 
 /* -1: null. */

@@ -192,7 +192,7 @@ struct erasure {
     const char *disk;
 };
 
-/* 1: it holds no store of this server. A disk that was in use could not be looked at before (X3). */
+/* 1: it holds no store of this server. One that was in use could not be looked at before (X3). */
 static may_yield int erase_fiber(void *context)
 {
     const struct erasure *erasure = context;
