@@ -55,7 +55,6 @@ function bar(part, whole, tone = "") {
 
 const ends = (left, right) => element("div.ends", left, element("span.dim", right));
 
-// Commands stand between backquotes.
 function showList(id, items, none) {
   const more = items.length - LIST_MAX;
   show(id, ...items.slice(0, LIST_MAX),
@@ -297,7 +296,7 @@ function showStatus(status) {
 function showSilence() {
   showBanner("error", "No contact", [[
     `${last?.served_by ?? "the node"}, which serves this page, does not answer`,
-    "The cluster may be working without it. `claudefs status` says so, and names the page of " +
+    "The cluster may be working without it. The command claudefs status says so, and names the page of " +
     "another node. What you see below is old."]]);
 }
 
