@@ -115,8 +115,10 @@ def own_mount_table():
     run("mount", "--make-rprivate", "/")
     with open("/proc/self/mounts", "rb") as table:
         rows = [line.split() for line in table]
+    # The way to what lies in a ClaudeFS may hang. It goes with that mount.
+    inside = tuple(place + b"/" for _, place, kind, *_ in rows if kind == b"fuse.claudefs")
     for _, place, kind, *_ in reversed(rows):
-        if kind in (b"fuse.claudefs", b"nsfs") or b"/claudefs-" in place:
+        if (kind in (b"fuse.claudefs", b"nsfs") or b"/claudefs-" in place) and not place.startswith(inside):
             libc.umount2(place.decode("unicode_escape").encode("latin-1"), mnt_detach)
 
 
