@@ -11,6 +11,7 @@ csi.py --systemd: the node is this machine, and mounts are units of its systemd.
 """
 import atexit
 import concurrent.futures
+import contextlib
 import errno
 import glob
 import json
@@ -207,7 +208,8 @@ class World:
 
     def stage(self, volume, **fields):
         path = f"{self.base}/kubelet/stage-{volume[:8]}"
-        os.makedirs(path, exist_ok=True)
+        with contextlib.suppress(FileExistsError):  # exist_ok would look at it, and it may be a dead mount
+            os.makedirs(path)
         return {"volume_id": volume, "staging_target_path": path, "volume_capability": capability(), **fields}
 
     def publish(self, volume, pod, **fields):
