@@ -2,18 +2,28 @@
 /* libfabric is loaded when the first endpoint is opened, and two of its habits are curbed.
  *
  * Locks. The provider shm of release 1.17 has a spin lock in each endpoint's shared memory, and
- * both processes take it. A client that is killed or stopped with the lock would make the server
- * spin for ever. No function of the library can look at the lock first. So the library's entry for
- * pthread_spin_lock in its table of imports is set to a function that gives up after LOCK_NS. That
- * function lets the call end as if it had the lock, and the port is closed then. An endpoint serves
- * one peer, so nobody else suffers.
+ * both processes take it. The client holds it during each copy of RMA. A client that is killed or
+ * stopped then would make the server spin for ever. No function of the library can look at the lock
+ * first. So the library's entry for pthread_spin_lock in its table of imports is set to a function
+ * that gives up after LOCK_NS. That function lets the call end as if it had the lock, and the port
+ * is closed then. An endpoint serves one peer, so nobody else suffers.
  *
- * Signals. shm, and the libraries of PSM that libfabric pulls in, take over SIGINT, SIGTERM and
- * SIGSEGV. Those belong to the program. What loading has set is put back, and shm's calls of
- * sigaction do nothing.
+ * Signals. shm takes over SIGINT, SIGTERM, SIGSEGV and SIGBUS with its first endpoint, and has no
+ * option against that. The signals belong to the program. So shm's calls of sigaction set nothing.
+ * The libraries of PSM, which libfabric pulls in, set handlers while they load. Those are put back.
  *
  * I1. Both replacements act as the originals outside libfabric_enter and libfabric_leave. The
- *     program may use the same library for its MPI. */
+ *     program may use the same library for its MPI.
+ * I2. Each entry changes by one store, so another thread may be inside the library meanwhile.
+ * I3. A page that the loader has made read-only is read-only again afterwards.
+ * I4. The entries point into our code, so that is never unloaded (nodelete in lib/meson.build).
+ *
+ * Rejected. Symbols of our own with these names would replace them for the whole program. A thread
+ * that may hang for each endpoint would cost each message a switch.
+ *
+ * Limits. The call that has given up works on queues that the peer has left half changed. Only the
+ * server's own user can be that peer. If we open the first shm endpoint of a process, its MPI gets
+ * no handlers either, and leaves its files in /dev/shm after a signal. */
 #include "env/fabric/fabric_port.h"
 
 #include <dlfcn.h>
@@ -104,23 +114,48 @@ static const void *dynamic_table(const struct link_map *map, ElfW(Sxword) tag)
     return (const void *)(value && value < map->l_addr ? value + map->l_addr : value);
 }
 
-/* Functions are imported by the first table, or by the second if the library has no PLT. The page
- * stays writable: whether it was is not known here, and it may hold variables. */
+static uintptr_t page_of(uintptr_t place)
+{
+    return round_down(place, (uintptr_t)getpagesize());
+}
+
+/* For dl_iterate_phdr. 1: the loader has made the page read-only after it had filled it. */
+static int is_sealed_by(struct dl_phdr_info *object, size_t bytes, void *page)
+{
+    for (size_t i = 0; i < object->dlpi_phnum; i++) {
+        const ElfW(Phdr) *part = &object->dlpi_phdr[i];
+        const uintptr_t start = object->dlpi_addr + part->p_vaddr;
+        if (part->p_type == PT_GNU_RELRO && (uintptr_t)page >= page_of(start) &&
+            (uintptr_t)page < page_of(start + part->p_memsz))
+            return 1;
+    }
+    return 0;
+}
+
+/* I2, I3 */
+static bool entry_set(uintptr_t place, uintptr_t function)
+{
+    void *page = (void *)page_of(place);
+    const bool sealed = dl_iterate_phdr(is_sealed_by, page) == 1;
+    if (sealed && mprotect(page, 1, PROT_READ | PROT_WRITE) < 0)
+        return false;
+    __atomic_store_n((uintptr_t *)place, function, __ATOMIC_RELEASE);
+    return !sealed || mprotect(page, 1, PROT_READ) == 0;
+}
+
+/* Functions are imported by the first table, or by the second if the library has no PLT. A library
+ * that does not import the function has no such habit. */
 static bool import_replace(const struct link_map *map, const char *name, uintptr_t function)
 {
     static const ElfW(Sxword) tables[][2] = {{DT_JMPREL, DT_PLTRELSZ}, {DT_RELA, DT_RELASZ}};
     const ElfW(Sym) *symbols = dynamic_table(map, DT_SYMTAB);
     const char *names = dynamic_table(map, DT_STRTAB);
-    const uintptr_t page_bytes = (uintptr_t)getpagesize();
     for (size_t t = 0; t < ARRAY_COUNT(tables); t++) {
         const ElfW(Rela) *rows = dynamic_table(map, tables[t][0]);
         for (size_t i = 0; i < dynamic_value(map, tables[t][1]) / sizeof *rows; i++) {
-            const uintptr_t place = map->l_addr + rows[i].r_offset;
-            if (strcmp(names + symbols[ELF64_R_SYM(rows[i].r_info)].st_name, name) != 0)
-                continue;
-            if (mprotect((void *)(place - place % page_bytes), 1, PROT_READ | PROT_WRITE) < 0)
+            if (strcmp(names + symbols[ELF64_R_SYM(rows[i].r_info)].st_name, name) == 0 &&
+                !entry_set(map->l_addr + rows[i].r_offset, function))
                 return false;
-            __atomic_store_n((uintptr_t *)place, function, __ATOMIC_RELEASE);
         }
     }
     return true;
