@@ -111,7 +111,7 @@ int client_walk(struct client *client, const struct client_cred *cred, const cha
     size_t bytes = strlen(path) + 1;
     if (bytes > PATH_BYTES_MAX)
         return -ENAMETOOLONG;
-    struct walk *walk = mem_zalloc(sizeof *walk); /* too large for a fiber's stack */
+    struct walk *walk = mem_alloc(sizeof *walk); /* too large for a stack, and slow to clear */
     walk->client = client;
     walk->cred = cred;
     memcpy(walk->rest, path, bytes);
