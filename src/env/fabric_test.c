@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: libfabric cannot halt a server, and leaves the process as it was (fabric/fabric_load.c).
  * Method: this process and a child have shm endpoints. The child takes the right to write away from
- * its own slots. So its next frame faults inside the provider, which holds the shared lock then. */
+ * its own slots. So its next frame faults inside the provider, which holds the shared lock then.
+ *
+ * Goal: a client keeps the processor only where that pays (fabric/fabric_hold.h).
+ * Method: requests to servers of different speed, on a clock that the test moves. */
 #include <link.h>
 #include <signal.h>
 #include <string.h>
@@ -12,6 +15,7 @@
 #include <unistd.h>
 
 #include "env/env_test_util.h"
+#include "env/fabric/fabric_hold.h"
 #include "env/fabric/fabric_port.h"
 
 #include <rdma/fabric.h> /* last: it defines container_of if nobody has */
@@ -156,6 +160,44 @@ static void a_client_stops_with_the_lock(void **state)
     outlive_client(SIGSTOP);
 }
 
+/* ---- holds ----------------------------------------------------------------------------------- */
+
+enum { REQUESTS = 10000, QUICK_US = 10, SLOW_US = 100 };
+
+/* For how many microseconds is the processor kept during these requests? */
+static uint64_t held_us(struct hold *hold, uint32_t requests, uint32_t answer_us)
+{
+    uint64_t held = 0;
+    for (uint64_t i = 0; i < requests; i++) {
+        hold_ask(hold, i * NS_PER_S);
+        for (uint64_t us = 0; us < answer_us; us++)
+            held += hold_goes_on(hold, i * NS_PER_S + us * NS_PER_US);
+        hold_hear(hold);
+        assert_false(hold_goes_on(hold, i * NS_PER_S)); /* the caller must get the core now */
+    }
+    return held;
+}
+
+static void holds_follow_the_server(void **state)
+{
+    struct hold hold = {0};
+    assert_int_equal(held_us(&hold, REQUESTS, QUICK_US), REQUESTS * QUICK_US);
+    assert_true(held_us(&hold, REQUESTS, SLOW_US) < REQUESTS / 4);
+    assert_true(held_us(&hold, REQUESTS, QUICK_US) >= (REQUESTS - HOLD_REST_MAX) * QUICK_US);
+    for (uint32_t i = 0; i < 100; i++) { /* a slow answer now and then stops nothing */
+        assert_int_equal(held_us(&hold, 1, SLOW_US), HOLD_NS / NS_PER_US);
+        assert_int_equal(held_us(&hold, 3, QUICK_US), 3 * QUICK_US);
+    }
+}
+
+static void more_requests_make_no_hold_longer(void **state)
+{
+    struct hold hold = {0};
+    hold_ask(&hold, 0);
+    hold_ask(&hold, HOLD_NS - 1);
+    assert_false(hold_goes_on(&hold, HOLD_NS));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -163,6 +205,8 @@ int main(void)
         cmocka_unit_test(imports_stay_read_only),
         cmocka_unit_test_setup(a_client_dies_with_the_lock, name_choose),
         cmocka_unit_test_setup(a_client_stops_with_the_lock, name_choose),
+        cmocka_unit_test(holds_follow_the_server),
+        cmocka_unit_test(more_requests_make_no_hold_longer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -5,6 +5,7 @@
 /* The theory is in fabric_link.c. */
 
 #include "env/fabric.h"
+#include "env/fabric/fabric_hold.h"
 #include "env/fabric/fabric_port.h"
 #include "env/linux/linux_internal.h"
 
@@ -35,10 +36,10 @@ struct fabric {
     struct fabric_looker looker;
     uint64_t poll_ns;
     bool insists;      /* it polls also if other threads want the processor */
-    bool spins;        /* the timer is due in each turn */
     uint64_t calm_ns;  /* until then it does not spin */
     uint64_t heard_ns; /* the last message of any link */
     uint32_t streak;   /* messages that came close after each other */
+    struct hold hold;
 };
 
 enum window_state {
@@ -172,7 +173,8 @@ bool windows_poll(struct fabric_link *link);
 void poll_init(struct fabric *fabric);
 /* The link is polled from the next turn on, for as long as it needs that. */
 void poll_link(struct fabric_link *link);
-/* A message comes or goes. The link may wake up. */
-void poll_traffic(struct fabric_link *link);
+/* A message goes, or has come. The link may wake up. */
+void poll_sends(struct fabric_link *link);
+void poll_hears(struct fabric_link *link);
 
 #endif

@@ -183,7 +183,7 @@ static bool fits_frames(const struct fabric_link *link, uint32_t bytes)
 void link_send(struct fabric_link *link, const void *head, uint32_t head_bytes,
                struct buf_slice payload)
 {
-    poll_traffic(link);
+    poll_sends(link);
     if (fits_frames(link, head_bytes + payload.bytes)) {
         struct slice parts[2] = {
             slice_of(head, head_bytes),
@@ -264,7 +264,7 @@ static void message_take(struct fabric_link *link, struct msg *msg)
 {
     struct wire_fabric_note_req note;
     struct slice tail;
-    poll_traffic(link);
+    poll_hears(link);
     if (msg->header->type != RPC_FABRIC_NOTE) {
         if (msg->header->flags & WIRE_REPLY)
             windows_answered(link, msg->header->request_id);

@@ -4,10 +4,11 @@
  * Problem. A fabric wakes nobody: shm has no descriptor, and tcp moves data only inside our calls.
  * Polling costs a core. Sleeping costs up to 80 us for each message.
  *
- *     asleep --poll_traffic: dense, or the peer is awake--> awake --quiet for poll_ns--> asleep
+ *     asleep --traffic: dense, or the peer is awake--> awake --quiet for poll_ns--> asleep
  *
- * P1. A client wakes up when STREAK messages have come or gone within poll_ns of each other. A
- *     server wakes up with a message from a client that is awake. Each change is told by TLS.
+ * P1. A client wakes up when STREAK messages have come or gone within poll_ns of each other. With
+ *     a window open they may be WINDOW_POLLS times as far apart. A server wakes up with a message
+ *     from a client that is awake. Each change is told by TLS.
  * P2. Frames go only between two ends that are awake. Other messages go by TLS, which wakes the
  *     receiver as always. So sparse traffic costs what it costs without a fabric.
  * P3. A link that is awake is polled in each turn, and the reactor does not sleep. A turn without
@@ -16,7 +17,8 @@
  * P4. A link that is asleep is polled only while a frame or RMA is under way. The pauses grow with
  *     the wait, up to PAUSE_MAX_NS. If nothing moves for STUCK_NS, the link breaks. A client that
  *     only waits for a reply has the deadline of its call for that.
- * P5. With nothing under way, the timer is not armed. */
+ * P5. With nothing under way, the timer is not armed.
+ * P6. A client that has just sent a frame may keep the processor for a moment (fabric_hold.h). */
 #include "env/fabric/fabric_internal.h"
 
 #include <sched.h>
@@ -36,7 +38,7 @@ enum {
 
 static void timer_soon(struct fabric *fabric)
 {
-    if (!fabric->timer.heap_index || !fabric->spins)
+    if (!fabric->timer.heap_index || !fabric->reactor->spins)
         timer_arm(&fabric->timer, env_now_ns() + 1);
 }
 
@@ -48,12 +50,23 @@ void poll_link(struct fabric_link *link)
     timer_soon(link->fabric);
 }
 
+static bool has_windows(const struct fabric_link *link)
+{
+    return link->window_count > 0 || link->fetch.state != WINDOW_FREE;
+}
+
+/* After so long without a message, the link is quiet. */
+static uint64_t patience_ns(const struct fabric_link *link)
+{
+    return link->fabric->poll_ns * (has_windows(link) ? WINDOW_POLLS : 1);
+}
+
 /* P1 */
-void poll_traffic(struct fabric_link *link)
+static void traffic(struct fabric_link *link)
 {
     struct fabric *fabric = link->fabric;
     const uint64_t now_ns = env_now_ns();
-    if (now_ns - fabric->heard_ns < fabric->poll_ns)
+    if (now_ns - fabric->heard_ns < patience_ns(link))
         fabric->streak += fabric->streak < STREAK;
     else
         fabric->streak -= MIN(fabric->streak, 2u); /* a slow reply is no end of the work */
@@ -66,16 +79,27 @@ void poll_traffic(struct fabric_link *link)
     poll_link(link);
 }
 
+void poll_sends(struct fabric_link *link)
+{
+    traffic(link);
+    if (!link->serves && link->awake && link->peer_awake) /* P6 */
+        hold_ask(&link->fabric->hold, link->active_ns);
+}
+
+void poll_hears(struct fabric_link *link)
+{
+    traffic(link);
+    hold_hear(&link->fabric->hold);
+}
+
 /* When is the link to be polled again? 0: in the next turn. UINT64_MAX: never. */
 static uint64_t pause_of(struct fabric_link *link, uint64_t now_ns)
 {
     const struct fabric *fabric = link->fabric;
     const uint64_t quiet_ns = now_ns - MIN(link->active_ns, now_ns);
     const bool has_duty = link_has_duty(link);
-    const bool has_windows = link->window_count > 0 || link->fetch.state != WINDOW_FREE;
-    const bool is_awaited = has_duty || (has_windows && !link->serves);
-    if ((link->awake || is_awaited) && now_ns >= fabric->calm_ns &&
-        quiet_ns < fabric->poll_ns * (has_windows ? WINDOW_POLLS : 1))
+    const bool is_awaited = has_duty || (has_windows(link) && !link->serves);
+    if ((link->awake || is_awaited) && now_ns >= fabric->calm_ns && quiet_ns < patience_ns(link))
         return 0; /* P3 */
     if (link->awake) {
         link->awake = false;
@@ -126,10 +150,10 @@ static void poll_all(struct timer *timer)
             list_remove(&link->poll_link); /* P5 */
         pause_ns = MIN(pause_ns, own_ns);
     }
-    if (fabric->spins || pause_ns == 0)
+    if (fabric->reactor->spins || pause_ns == 0)
         worked |= look(fabric, pause_ns == 0);
-    fabric->spins = pause_ns == 0;
-    if (fabric->spins && !worked)
+    fabric->reactor->spins = pause_ns == 0;
+    if (fabric->reactor->spins && !worked && !hold_goes_on(&fabric->hold, now_ns))
         offer_processor(fabric, now_ns);
     if (pause_ns != UINT64_MAX)
         timer_arm(timer, now_ns + pause_ns + 1);

@@ -19,8 +19,9 @@
  * killed process would hold the lock some 40 ms longer, until the kernel has torn down its ring.
  *
  * A file in memory (tmpfs) is read and written by plain system calls in disk_submit. io_uring would
- * hand each request to a worker thread, which takes a hundred times as long as the copy. Only the
- * completion goes through the engine, so that done is never called from inside disk_submit.
+ * hand each request to a worker thread, which takes a hundred times as long as the copy. done is
+ * never called from inside disk_submit. A read ends with the turn, which saves a system call. Other
+ * completions go through the engine: their done may submit more, and the turn must end.
  * With epoll every disk is treated so. That is good enough for commands, but not for a server.
  *
  * NVMe character devices, and zoned NVMe block devices through them, are opened here. linux_nvme.c
@@ -287,6 +288,12 @@ static void prep_discard(const struct linux_disk *disk, struct io_uring_sqe *sqe
     sqe->addr3 = io->bytes;
 }
 
+static void plain_read_ends(struct turn_hook *hook)
+{
+    struct linux_op *op = &container_of(hook, struct disk_request, read)->op;
+    op->complete(op, 0, 0);
+}
+
 static void op_submit(struct disk_request *op)
 {
     struct linux_disk *disk = op->disk;
@@ -294,7 +301,10 @@ static void op_submit(struct disk_request *op)
     struct linux_reactor *linux_reactor = linux_of(disk->base.reactor);
     if (disk->plain) {
         op->plain_result = plain_perform(disk, io, op->done_bytes);
-        linux_reactor->engine->nop(linux_reactor, &op->op);
+        if (io->op == DISK_READ)
+            turn_hook_schedule(&op->read);
+        else
+            linux_reactor->engine->nop(linux_reactor, &op->op);
         return;
     }
     struct io_uring_sqe *sqe = linux_sqe(linux_reactor, &op->op);
@@ -384,7 +394,9 @@ static void op_complete(struct linux_op *linux_op, int result, uint32_t flags)
     if (io->op == DISK_DISCARD && (result == -EOPNOTSUPP || result == -ENOSYS))
         result = 0;
     io->result = MIN(result, 0);
-    list_push_front(&linux_of(op->disk->base.reactor)->free_disk_ops, &op->link);
+    struct linux_reactor *linux_reactor = linux_of(op->disk->base.reactor);
+    linux_reactor->disk_ops--;
+    list_push_front(&linux_reactor->free_disk_ops, &op->link);
     io->done(io);
 }
 
@@ -398,6 +410,8 @@ void linux_disk_submit(struct disk *base, struct disk_io *io)
     *op = (struct disk_request){.op.complete = op_complete, .disk = disk, .io = io};
     list_init(&op->link);
     timer_init(&op->retry, retry_fired);
+    turn_hook_init(&op->read, plain_read_ends);
+    linux_reactor->disk_ops++;
     op_submit(op);
     /* Many completions at once wake many fibers, each of which submits more. The device should not
      * wait until the last fiber has run. Requests that the kernel refuses now are submitted later.

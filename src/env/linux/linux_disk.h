@@ -32,9 +32,10 @@ struct disk_request {
     struct linux_disk *disk;
     struct disk_io *io;
     uint32_t done_bytes;
-    uint32_t part_bytes; /* nvme: of the command in flight */
-    int plain_result;    /* of a plain disk: what the completion says */
-    struct timer retry;  /* the file system below is full */
+    uint32_t part_bytes;   /* nvme: of the command in flight */
+    int plain_result;      /* of a plain disk: what the completion says */
+    struct turn_hook read; /* of a plain disk: completes a read */
+    struct timer retry;    /* the file system below is full */
     struct nvme_range range;
 };
 

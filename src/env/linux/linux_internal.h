@@ -45,6 +45,8 @@ struct linux_reactor {
     uint16_t zerocopy_lacks; /* flags of such a send that the kernel has refused */
     bool ring_grows;         /* the kernel resizes the ring, and it is not at its maximum */
     bool ring_was_full;      /* in this turn */
+    bool spins;              /* it polls a fabric, and does not sleep (U4) */
+    uint64_t entered_ns;     /* when it has last asked the kernel, while it spins */
     struct io_uring_buf_ring *recv_ring; /* NULL: each connection has its own buffer */
     uint8_t *recv_buffers;
     struct linux_ring *keys;       /* NULL: none yet */
@@ -53,6 +55,7 @@ struct linux_reactor {
     struct list quiet;             /* connections with a quiet send submitted in this turn */
     bool arena_tried;
     uint64_t arena_bytes_max; /* that may be registered */
+    uint32_t disk_ops;        /* under way */
     struct list free_disk_ops;
     struct list free_parts;
     bool *dialed; /* by descriptor (G1 in linux_guest.c) */

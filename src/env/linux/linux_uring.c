@@ -7,6 +7,9 @@
  * U3. A ring begins small, and doubles after each turn that has filled it. It is resized only while
  *     it is empty. A kernel that cannot do that (before 6.13) gets one of middle size at once. A
  *     ring that is too small only costs system calls.
+ * U4. A reactor that polls a fabric has turns that are shorter than a system call. If it has
+ *     nothing to submit and waits for no disk, it asks for completions only every SPIN_ENTER_NS.
+ *     A message by TCP waits less for that than for a reactor that sleeps.
  *
  * A kernel that makes such a ring (6.1) has all requests that we use. An older one fails only when
  * it meets them, so its ring is not taken. If shared receive buffers cannot be registered, each
@@ -20,6 +23,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#define SPIN_ENTER_NS (20 * NS_PER_US)
 enum {
     RING_ENTRIES_MIN = 64,
     RING_ENTRIES_FIXED = 1024,
@@ -173,9 +177,23 @@ static int submit_and_wait(struct io_uring *ring, bool sleeps, uint64_t deadline
     return io_uring_submit_and_wait_timeout(ring, &cqe, 1, &timeout, NULL);
 }
 
+/* U4 */
+static bool enter_is_due(struct linux_reactor *reactor)
+{
+    if (!reactor->spins || reactor->disk_ops > 0)
+        return true;
+    const uint64_t now_ns = env_now_ns();
+    if (io_uring_sq_ready(&reactor->ring) == 0 && now_ns - reactor->entered_ns < SPIN_ENTER_NS)
+        return false;
+    reactor->entered_ns = now_ns;
+    return true;
+}
+
 static int ring_wait(struct linux_reactor *reactor, bool sleeps, uint64_t deadline_ns)
 {
     struct io_uring *ring = &reactor->ring;
+    if (!enter_is_due(reactor))
+        return 0;
     int result = submit_and_wait(ring, sleeps, deadline_ns);
     /* Timeouts and signals end a wait; EBUSY and EAGAIN ask us to take completions first. */
     if (result < 0 && result != -ETIME && result != -EINTR && result != -EBUSY && result != -EAGAIN)
