@@ -9,6 +9,7 @@ import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -36,8 +37,10 @@ class Server:
 def server(ip, *options, before=()):
     base = tempfile.mkdtemp(prefix="claudefs-test-")
     one = Server(os.path.join(base, "server"), None, before)
+    with socket.create_server(("127.0.0.1", 0)) as free:  # a killed server keeps its port for a moment
+        port = free.getsockname()[1]
     try:
-        one.claudefs("init", "--size", "1G", "--listen", f"{ip}:{20000 + os.getpid() % 9000}", *options)
+        one.claudefs("init", "--size", "1G", "--listen", f"{ip}:{port}", *options)
         one.address = json.loads(one.claudefs("status", "--json", ok=(0, 1, 2)))["nodes"][0]["addr"]
         yield one
     finally:
