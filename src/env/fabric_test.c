@@ -190,12 +190,15 @@ static void holds_follow_the_server(void **state)
     }
 }
 
-static void more_requests_make_no_hold_longer(void **state)
+static void several_callers_get_the_processor(void **state)
 {
     struct hold hold = {0};
     hold_ask(&hold, 0);
-    hold_ask(&hold, HOLD_NS - 1);
-    assert_false(hold_goes_on(&hold, HOLD_NS));
+    hold_ask(&hold, 1);
+    assert_false(hold_goes_on(&hold, 2));
+    hold_hear(&hold);
+    assert_int_equal(held_us(&hold, HOLD_REST_SHARED - 1, QUICK_US), 0);
+    assert_int_equal(held_us(&hold, 1, QUICK_US), QUICK_US); /* one caller is left */
 }
 
 int main(void)
@@ -206,7 +209,7 @@ int main(void)
         cmocka_unit_test_setup(a_client_dies_with_the_lock, name_choose),
         cmocka_unit_test_setup(a_client_stops_with_the_lock, name_choose),
         cmocka_unit_test(holds_follow_the_server),
-        cmocka_unit_test(more_requests_make_no_hold_longer),
+        cmocka_unit_test(several_callers_get_the_processor),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
