@@ -427,6 +427,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->waiting);
     list_init(&front->holds);
     list_init(&front->drops);
+    htable_init(&front->tails);
     waitq_init(&front->dropped);
     list_init(&front->interrupted);
     for (uint32_t i = 0; i < FUSE_PLACES; i++)

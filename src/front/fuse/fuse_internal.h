@@ -4,6 +4,7 @@
 
 #include <sys/uio.h>
 
+#include "base/htable.h"
 #include "client/client_adapter.h"
 #include "client/client_lock.h"
 #include "front/fuse/fuse.h"
@@ -121,6 +122,7 @@ struct fuse_front {
     uint64_t named_ns[FUSE_NAMED];             /* see fuse_named_ns */
     uint64_t forgot_ns[FUSE_NAMED];            /* by inode: when the kernel forgot something */
     struct fuse_size sizes[FUSE_NAMED];        /* by inode */
+    struct htable tails;                       /* by inode (tail.c) */
     struct fuse_waited waited_threads[FUSE_WAITED];
     struct fuse_waited waited_inodes[FUSE_WAITED];
     struct fuse_try tries[FUSE_LOOKED];     /* by number */

@@ -32,7 +32,9 @@
  *
  * Limits. Nothing can tell the kernel a smaller size in place of an answer that it drops. So if a
  * file was cut, and changes again during the lseek(SEEK_END) that asks first, that call may give
- * the old end. */
+ * the old end.
+ *
+ * Not here. What the kernel zeroes in its pages because its size is old (tail.c). */
 #include "front/fuse/root.h"
 
 #include <string.h>
@@ -43,6 +45,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "front/fuse/share.h"
+#include "front/fuse/tail.h"
 
 #define ANSWER_LATE_NS (20 * NS_PER_MS)
 #define STORE_NS       (5 * NS_PER_MS)
@@ -137,6 +140,12 @@ void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end)
         size->size = MAX(size->size, end);
 }
 
+uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    return size->ino == ino ? size->size : 0;
+}
+
 /* May the kernel still drop an answer that made the file longer? */
 static bool is_under_way(const struct fuse_size *size)
 {
@@ -156,6 +165,12 @@ static may_yield void store_size(struct fuse_device *device, uint64_t ino, uint6
                 (struct iovec){NULL, 1});
     (void)fuse_notice_await(notice, env_now_ns() + patience_ns);
     fuse_notice_put(notice);
+}
+
+void fuse_store_size(struct fuse_front *front, uint64_t ino, uint64_t size)
+{
+    store_size(front->devices[0], ino, size, GROWTH_NS);
+    fuse_note_end(front, ino, size);
 }
 
 void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told)
@@ -178,7 +193,7 @@ static may_yield void push_size(struct fuse_front *front, struct fuse_device *de
 
 /* from < 0: no pages; bytes 0: all from there on. */
 static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device *device,
-                                    uint64_t ino, int64_t from, uint32_t bytes)
+                                    uint64_t ino, int64_t from, int64_t bytes)
 {
     struct fuse_notify_inval_inode_out what = {
         .ino = fuse_node_of(front, ino), .off = from, .len = bytes};
@@ -196,7 +211,7 @@ static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device
 }
 
 static may_yield int64_t forget_inode(struct fuse_front *front, struct fuse_device *device,
-                                      uint64_t ino, int64_t from, uint32_t bytes)
+                                      uint64_t ino, int64_t from, int64_t bytes)
 {
     push_size(front, device, ino);
     return invalidate(front, device, ino, from, bytes);
@@ -215,21 +230,30 @@ void fuse_forget_pages(struct fuse_request *request, uint64_t ino, uint64_t from
 /* Questions that come while the store is under way send one, too: they may be dropped as well.
  * longer: than the kernel has heard. It would drop its pages for such an answer, and will not now.
  * The one at the old end has zeroes behind it, so they go before the size comes.
- * True: it was told. */
+ * old_size: what it has heard; 0 if that is not known. True: it was told. */
 static may_yield bool tell_growth(struct fuse_request *request, const struct wire_attr *attr,
-                                  bool by_file, bool longer)
+                                  bool by_file, bool longer, uint64_t old_size)
 {
-    struct fuse_drop drop;
-    struct client *client = request->front->client;
+    struct fuse_drop drop, hold;
+    struct fuse_front *front = request->front;
+    struct client *client = front->client;
     if (attr->size == 0 || !client_has_grown(client, attr->ino, !by_file))
         return false;
+    struct fuse_tail *tail =
+        attr->size > old_size ? fuse_tail_growth_begins(front, attr->ino, old_size) : NULL;
+    const bool holds = tail != NULL; /* T4 in tail.c */
+    if (holds)
+        fuse_drop_begins(front, &hold, attr->ino);
     if (longer) {
-        fuse_drop_begins(request->front, &drop, attr->ino);
-        (void)invalidate(request->front, request->device, attr->ino, 0, 0);
-        fuse_drop_ends(request->front, &drop);
+        fuse_drop_begins(front, &drop, attr->ino);
+        (void)invalidate(front, request->device, attr->ino, 0, 0);
+        fuse_drop_ends(front, &drop);
     }
     store_size(request->device, attr->ino, attr->size, GROWTH_NS);
     client_growth_told(client, attr->ino, attr->size);
+    fuse_tail_growth_ends(tail, old_size, attr->size);
+    if (holds)
+        fuse_drop_ends(front, &hold);
     return true;
 }
 
@@ -243,6 +267,11 @@ int fuse_drop_pages(struct fuse_front *front, uint64_t ino)
     return (int)MIN(forget_inode(front, front->devices[0], ino, 0, 0), (int64_t)0);
 }
 
+void fuse_drop_range(struct fuse_front *front, uint64_t ino, uint64_t from, uint64_t to)
+{
+    (void)forget_inode(front, front->devices[0], ino, (int64_t)from, (int64_t)(to - from));
+}
+
 /* A store makes the kernel drop the answer, and cannot make a file shorter. So it is sent only if
  * the file has grown, or if the answer is surely dropped anyway. */
 void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr, bool by_file)
@@ -253,8 +282,9 @@ void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr, 
     struct fuse_size *size = size_row(request->front, attr->ino);
     const bool known = size->ino == attr->ino, grown = known && attr->size > size->size;
     const bool news = !known || grown || is_under_way(size);
+    const uint64_t old_size = known ? size->size : 0;
     *size = (struct fuse_size){attr->ino, attr->size, news ? env_now_ns() : 0};
-    if (tell_growth(request, attr, by_file, grown) && known)
+    if (tell_growth(request, attr, by_file, grown, old_size) && known)
         return;
     if (grown ? forgot_ns + ASKED_NS >= request->begun_ns : !known && forgot_ns > request->begun_ns)
         fuse_forget_pages(request, attr->ino, 0, 0); /* as if it had heard of the size */
@@ -319,6 +349,8 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
         pause_ns *= 2;
     }
     fuse_drop_ends(front, &drop);
+    if (pages)
+        fuse_tail_dropped(front, ino);
     if (name.bytes == 0 && !pages)
         fuse_expire_name(front, ino);
     if (name.bytes == 0 || name.bytes > META_NAME_MAX)

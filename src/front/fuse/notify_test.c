@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: after an answer with a file's size, the kernel has that size, also if it was told to forget
- * the file's attributes at about the same time, or if a program writes meanwhile.
+ * the file's attributes at about the same time, or if a program writes meanwhile. Nobody reads
+ * pages that a writer with an old size has zeroed (tail.c).
  * Method: a device that keeps one file's size by the rules of Linux (fuse_change_attributes,
  * fuse_notify_store, fuse_reverse_inval_inode). */
 #include <setjmp.h>
@@ -24,6 +25,7 @@ static struct {
     uint64_t fh;     /* of the file that was made last */
     uint64_t answer; /* the size that GETATTR was told last */
     uint32_t opcode; /* of the request that is served */
+    uint64_t zeroed; /* the place of a page that has wrong zeroes; 0: none has */
 } test;
 
 static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts, int count)
@@ -44,6 +46,11 @@ static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts
         const struct fuse_notify_store_out *store = parts[1].iov_base;
         test.size = MAX(test.size, store->offset + store->size);
         test.stores++;
+    } else if (head->unique == 0 && head->error == FUSE_NOTIFY_INVAL_INODE) {
+        const struct fuse_notify_inval_inode_out *drop = parts[1].iov_base;
+        const int64_t zeroed = (int64_t)test.zeroed;
+        if (drop->off >= 0 && drop->off <= zeroed && (!drop->len || zeroed < drop->off + drop->len))
+            test.zeroed = 0;
     }
     return head->len;
 }
@@ -254,8 +261,89 @@ static void writes(void **state)
     fake_free();
 }
 
+/* ---- writers that zero the last page by an old size ------------------------------------------ */
+
+#define WOKEN_NS (10 * NS_PER_MS) /* until such a writer runs */
+
+static void kernel_read(uint64_t offset)
+{
+    const struct fuse_read_in in = {.fh = test.fh, .offset = offset, .size = 4096};
+    kernel_send(FUSE_READ, test.ino, &in, sizeof in);
+}
+
+/* It has read the size at arg, and waited for the last page. */
+static void late_writer(void *arg)
+{
+    const uint64_t *old_size = arg;
+    fiber_sleep(WOKEN_NS);
+    test.zeroed = *old_size;
+    kernel_write(*old_size + 50000);
+    test.size = *old_size + 50008;
+}
+
+/* Returns the kernel's size. Another mount has added so many bytes to it. */
+static uint64_t grown_by(uint64_t bytes)
+{
+    struct wire_attr attr;
+    other_mount_resizes(test.size + bytes);
+    CHECK(client_getattr(test.front.client, &fake_cred, test.ino, &attr) == 0); /* no recall came */
+    kernel_read(0);
+    return test.size;
+}
+
+static uint64_t question_ns(void)
+{
+    const uint64_t began_ns = env_now_ns();
+    (void)kernel_ask_in_vain(FUSE_GETATTR_FH);
+    return env_now_ns() - began_ns;
+}
+
+static void tails_body(void)
+{
+    begin();
+    kernel_create(0);
+    kernel_write(5000);
+    test.size = 5008;
+
+    uint64_t old_size = grown_by(100); /* T4, T5: a reader goes on when the zeroes are gone */
+    fiber_spawn("writer", late_writer, &old_size);
+    CHECK(question_ns() >= WOKEN_NS && test.zeroed == 0);
+
+    old_size = grown_by(100); /* T3: a writer that is later still leaves no zeroes behind */
+    CHECK(question_ns() < 10 * WOKEN_NS);
+    late_writer(&old_size);
+    fiber_sleep(NS_PER_MS);
+    CHECK(test.zeroed == 0);
+    const uint64_t version = test.version;
+    kernel_write(test.size + 5000); /* the next one pays nothing */
+    test.size += 5008;
+    fiber_sleep(NS_PER_MS);
+    CHECK(test.version == version);
+
+    old_size = grown_by(100); /* T1 */
+    kernel_read(old_size / 4096 * 4096);
+    late_writer(&old_size);
+    CHECK(test.zeroed == 0);
+
+    (void)grown_by(round_up(test.size, 4096) - test.size); /* nobody waits without a cause */
+    fiber_sleep(10 * WOKEN_NS);
+    CHECK(question_ns() < WOKEN_NS);
+    CHECK(grown_by(100) % 4096 == 0 && question_ns() < WOKEN_NS);
+    kernel_reopen(O_RDONLY);
+    (void)grown_by(100);
+    CHECK(question_ns() < WOKEN_NS && test.front.tails.count == 0);
+}
+
+static void tails(void **state)
+{
+    fake_start(22);
+    fake_run(tails_body);
+    fake_free();
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(sizes), cmocka_unit_test(writes)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(sizes), cmocka_unit_test(writes),
+                                       cmocka_unit_test(tails)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

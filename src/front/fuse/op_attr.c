@@ -13,6 +13,7 @@
 #include "client/client_quota.h"
 #include "format/metric.h"
 #include "front/fuse/metrics.h"
+#include "front/fuse/tail.h"
 
 /* by_file: Linux names the open file if it wants the size for itself (a read, lseek), not for
  * stat(2). It drops the file's pages if it sees a new time. Those that it has written through are
@@ -153,6 +154,7 @@ int fuse_op_setattr(struct fuse_request *request)
         request->cred.access = META_WRITES;
         request->cred.judged_age_ns = fuse_judged_age_ns(request);
     }
+    fuse_tail_secure(request->front, request->head.nodeid);
     fuse_forget_attr(request, request->head.nodeid); /* other mounts may see the new ones first */
     result =
         client_setattr(request->front->client, &request->cred, request->head.nodeid, &set, &attr);

@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "front/fuse/share.h"
+#include "front/fuse/tail.h"
 
 /* ---- handles ----------------------------------------------------------------------------- */
 
@@ -180,6 +181,7 @@ static may_yield int open_undo(struct fuse_request *request, uint64_t fh, int re
 {
     struct client_file *file = fuse_handle_remove(&request->front->handles, fh);
     assert(file);
+    fuse_tail_release(request->front, file);
     (void)client_release(file);
     return result;
 }
@@ -348,6 +350,7 @@ int fuse_op_release(struct fuse_request *request)
         return result;
     (void)fuse_handle_remove(&request->front->handles, in.fh);
     share_closes(request->front->share, in.fh);
+    fuse_tail_release(request->front, file);
     return reply_empty(request, client_release(file));
 }
 
@@ -393,14 +396,20 @@ int fuse_op_read(struct fuse_request *request)
         return result;
     if (in.size > FUSE_IO_MAX)
         return -EINVAL;
+    struct fuse_tail *tail = fuse_tail_read_begins(request->front, file);
     result = client_pages_take(file, in.offset, in.size, &pages);
-    if (result < 0)
+    if (result < 0) {
+        fuse_tail_read_ends(tail);
         return result;
+    }
     result = read_fresh(file, &in, pages, &data);
     if (result == 0) {
+        if (data.bytes > 0)
+            fuse_tail_read_gives(tail, in.offset + data.bytes, client_pages_last(pages));
         result = fuse_reply_data(request, &data);
         client_data_fini(&data);
     }
+    fuse_tail_read_ends(tail);
     pages_end(request, pages, in.offset, in.size);
     return result;
 }
@@ -529,6 +538,9 @@ static may_yield int write_data(struct fuse_request *request, struct client_file
 {
     bool leaves = leaves_pages(file, in);
     struct fuse_drop drop;
+    struct fuse_tail_write *tail_write = NULL;
+    if (!is_direct(file, in) && !(in->write_flags & FUSE_WRITE_CACHE))
+        tail_write = fuse_tail_write_begins(request->front, request->head.nodeid, in);
     if (leaves)
         fuse_drop_begins(request->front, &drop, request->head.nodeid);
     int result = write_part(request, file, in, data);
@@ -536,6 +548,7 @@ static may_yield int write_data(struct fuse_request *request, struct client_file
         drop_pages(request, file, in);
     if (leaves)
         fuse_drop_ends(request->front, &drop);
+    fuse_tail_write_ends(tail_write);
     return result;
 }
 
@@ -630,6 +643,8 @@ int fuse_op_fallocate(struct fuse_request *request)
     struct client_file *file;
     int result = take_file(request, &in, sizeof in, &file);
     if (result == 0)
+        fuse_tail_secure(request->front, request->head.nodeid);
+    if (result == 0)
         result = client_fallocate(file, in.mode, in.offset, in.length);
     if (result == 0 && !(in.mode & FALLOC_FL_KEEP_SIZE))
         fuse_note_end(request->front, request->head.nodeid, in.offset + in.length);
@@ -664,6 +679,8 @@ int fuse_op_copy(struct fuse_request *request)
         result = drop_capability(request, to);
     if (result == 0 && destroys_others(to, &in))
         result = -EOPNOTSUPP;
+    if (result == 0)
+        fuse_tail_secure(request->front, in.nodeid_out);
     if (result == 0)
         result = client_copy(from, in.off_in, to, in.off_out, in.len);
     if (result < 0)

@@ -13,6 +13,10 @@ struct fuse_request;
 void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr);
 /* The kernel takes a file to reach this far at least: it has written there, or listed the file. */
 void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end);
+/* The size that the kernel has, or is being told. 0 also if that is not known. */
+uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino);
+/* Tell the kernel that the file has so many bytes at least. size > 0. */
+may_yield void fuse_store_size(struct fuse_front *front, uint64_t ino, uint64_t size);
 /* The answer to a question has a file's size. The kernel drops such an answer if it had to forget
  * something meanwhile, or if a program writes. So it is told a greater size in another way.
  * by_file: it asks for a read or an lseek. */
