@@ -82,8 +82,9 @@ FORMAT_SIZE(struct share_ring, SHARE_PAGE_BYTES + SHARE_SLOTS * SHARE_IO_MAX);
 
 /* ---- ioctls ---------------------------------------------------------------------------------- */
 
-/* The daemon sends a datagram with the proof, and the descriptors of board, ring and window, as far
- * as there are any. The abstract address is SHARE_SOCKET with `socket`. */
+/* The program listens with SOCK_SEQPACKET at the abstract address SHARE_SOCKET with `socket`. The
+ * daemon connects. It sends the proof, and the descriptors of board, ring and window, as far as
+ * there are any. EPERM: another user listens there, or has the descriptor's ring. */
 struct share_attach {
     uint64_t magic;
     uint64_t socket;
@@ -99,7 +100,7 @@ FORMAT_SIZE(struct share_attach, 56);
 #define SHARE_SOCKET "claudefs-share-%016llx"
 #define SHARE_ATTACH _IOWR(0xcf, 1, struct share_attach)
 
-/* Serve the ring, and answer when the slot is done. ETIMEDOUT: a read takes long. ESTALE: this
+/* Serve the slot, and answer when it is done. ETIMEDOUT: a read takes long. ESTALE: this
  * daemon has no such ring. */
 struct share_wait {
     uint64_t ring;

@@ -48,9 +48,11 @@ static long open_socket(uint64_t *ret_name)
     memcpy(address.sun_path + 1, SHARE_SOCKET, fixed);
     for (uint32_t i = 0; i < 16; i++) /* snprintf is not for signal handlers */
         address.sun_path[1 + fixed + i] = "0123456789abcdef"[*ret_name >> (60 - 4 * i) & 15];
-    const long fd = preload_call(SYS_socket, AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC);
+    const long fd =
+        preload_call(SYS_socket, AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK);
     const long bytes = (long)(offsetof(struct sockaddr_un, sun_path) + 1 + fixed + 16);
-    if (fd < 0 || preload_call(SYS_bind, fd, (long)&address, bytes) == 0)
+    if (fd < 0 || (preload_call(SYS_bind, fd, (long)&address, bytes) == 0 &&
+                   preload_call(SYS_listen, fd, 1) == 0))
         return fd;
     (void)preload_call(SYS_close, fd);
     return -EADDRINUSE;
@@ -65,7 +67,7 @@ static void close_all(int fds[MEMORIES])
     }
 }
 
-/* Anybody may send to the socket. Only the daemon knows the proof. */
+/* Anybody may connect to the socket. Only the daemon knows the proof. */
 static bool receive(long socket, uint64_t proof, int fds[MEMORIES])
 {
     uint64_t heard = 0;
@@ -77,8 +79,12 @@ static bool receive(long socket, uint64_t proof, int fds[MEMORIES])
                              .msg_iovlen = 1,
                              .msg_control = &control,
                              .msg_controllen = CMSG_LEN(MEMORIES * sizeof *fds)};
+    const long from = preload_call(SYS_accept4, socket, 0, 0, SOCK_CLOEXEC);
+    if (from < 0)
+        return false;
     const long bytes =
-        preload_call(SYS_recvmsg, socket, (long)&message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+        preload_call(SYS_recvmsg, from, (long)&message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+    (void)preload_call(SYS_close, from);
     if (bytes >= 0 && message.msg_controllen >= CMSG_LEN(0) && control.head.cmsg_type == SCM_RIGHTS)
         memcpy(fds, CMSG_DATA(&control.head), control.head.cmsg_len - CMSG_LEN(0));
     return bytes == sizeof heard && heard == proof && !(message.msg_flags & MSG_CTRUNC);

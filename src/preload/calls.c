@@ -166,6 +166,7 @@ static void moves(const struct words *words)
     preload.epoch++;
 }
 
+/* Also for a new user: he must not keep the rings of the old one (R7 of share_ring.c). */
 static void changes_all(const struct words *words)
 {
     files_forget(0, UINT_MAX);
@@ -188,6 +189,7 @@ static void walks(const struct words *words)
 static void ends(const struct words *words)
 {
     preload.is_on = false;
+    files_forget(0, UINT_MAX);
 }
 
 static void may_confine(const struct words *words)
@@ -201,7 +203,8 @@ static void may_confine(const struct words *words)
     X(close, closes_one) X(dup2, closes_second) X(dup3, closes_second) X(close_range, closes_from) \
     X(fcntl, may_set_flags) X(prctl, may_confine) X(unshare, ends) X(setns, ends)                  \
     X(chdir, moves) X(fchdir, moves) X(chroot, moves) X(mount, moves) X(umount2, moves)            \
-    X(setuid, moves) X(setreuid, moves) X(setresuid, moves) X(setfsuid, moves) X(setgid, moves)    \
+    X(setuid, changes_all) X(setreuid, changes_all) X(setresuid, changes_all)                      \
+    X(setfsuid, moves) X(setgid, moves)                                                            \
     X(setregid, moves) X(setresgid, moves) X(setfsgid, moves) X(setgroups, moves) X(capset, moves) \
     X(setrlimit, changes_all) X(prlimit64, changes_all)
 #define LIBRARY_EFFECTS(X)                                                                         \

@@ -7,6 +7,7 @@ usage: preload.py [CASE...]
 import fcntl
 import mmap
 import os
+import random
 import re
 import shutil
 import signal
@@ -22,7 +23,7 @@ from cluster import BUILD, CLAUDEFS, ROOT, check, run, say, wait_for
 
 CHECK = os.path.join(BUILD, "test", "preload", "preload_check")
 EAGER = {**os.environ, "CLAUDEFS_PRELOAD_EAGER": "1"}
-ATTACH, WAIT, MAGIC = 0xc038cf01, 0x4010cf02, 0x3165726168536643  # format/share.h
+ATTACH, WAIT, WATCH, MAGIC = 0xc038cf01, 0x4010cf02, 0xc1c0cf03, 0x3165726168536643  # format/share.h
 
 
 def served(*argv, env=EAGER, **options):
@@ -160,13 +161,17 @@ def deaths(demo):
     wait_for(lambda: rings(demo) == 0, 20, "the memory of a dead program to go")
 
 
-def attach(fd):
-    """The ring's number, and the descriptors of board, ring and window."""
-    name = int.from_bytes(os.urandom(8), "little")
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as door:
+def attach(fd, listener=None):
+    """The ring's number, and the descriptors of board, ring and window. listener: the user who has the socket."""
+    name, own = int.from_bytes(os.urandom(8), "little"), os.geteuid()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as door:
         door.bind(f"\0claudefs-share-{name:016x}")
+        os.seteuid(listener or own)
+        door.listen()
+        os.seteuid(own)
         answer = fcntl.ioctl(fd, ATTACH, struct.pack("QQII4Q", MAGIC, name, 1, 0, 0, 0, 0, 0))
-        return struct.unpack("QQII4Q", answer)[6], socket.recv_fds(door, 8, 3)[1]
+        with door.accept()[0] as daemon:
+            return struct.unpack("QQII4Q", answer)[6], socket.recv_fds(daemon, 8, 3)[1]
 
 
 def refuses(work):
@@ -175,6 +180,14 @@ def refuses(work):
     except OSError:
         return True
     return False
+
+
+DROPS = """import os
+os.pread(os.open("readable", os.O_RDONLY), 5, 0)
+for uid in (0, 4321):
+    uid and os.setuid(uid)
+    print("claudefs-ring" in open("/proc/self/maps").read())
+"""
 
 
 def hostile(demo):
@@ -189,8 +202,8 @@ def hostile(demo):
         (number, fds), (its_number, its_fds) = attach(reader), attach(writer)
         ring, its_ring = mmap.mmap(fds[1], 0), mmap.mmap(its_fds[1], 0)
         neither = os.open("both", 3)  # also a read-only mount allows that
-        neither_number, neither_fds = attach(neither)
-        return {"access mode 3 writes nothing": post(neither, neither_number, mmap.mmap(neither_fds[1], 0), 2, 0, 5) < 0,
+        return {"access mode 3 has no ring": refuses(lambda: attach(neither)),
+                "root's ring is not his": refuses(lambda: attach(inherited)),
                 "a writer has no window": len(its_fds) == 2,
                 "a reader reads": post(reader, number, ring, 1, 0, 5, (4096, 0)) == 5 and ring[4096:4101] == b"sssss",
                 "a reader writes nothing": post(reader, number, ring, 2, 0, 5) < 0,
@@ -208,14 +221,70 @@ def hostile(demo):
         with open(name, "wb") as file:
             file.write(b"s" * 10000)
         os.chmod(name, mode)
-    found = cluster.as_user(4321, [], stranger)()
-    os.chdir(tempfile.gettempdir())
+    with open("readable", "rb") as file:
+        inherited = file.fileno()
+        check(refuses(lambda: attach(inherited, listener=4321)), "root's memory does not go to a socket of another user")
+        for fd in attach(inherited)[1]:
+            os.close(fd)
+        found = cluster.as_user(4321, [], stranger)()
     check(all(found.values()), f"{found}")
+    said, _ = served(sys.executable, "-c", DROPS)
+    check(said.split() == [b"True", b"False"], f"a process that becomes another user gives its rings up: {said}")
+    os.chdir(tempfile.gettempdir())
+
+
+def hidden(demo):
+    """A watch tells a stranger nothing that stat(2) refuses."""
+    def is_told(path):
+        return not refuses(lambda: fcntl.ioctl(top, WATCH, struct.pack("Q440s", MAGIC, path.encode())))
+
+    if os.geteuid() != 0:
+        return
+    base = folder(demo, "hidden")
+    demo.claudefs("volume", "create", "/hidden/private")
+    for name in ("public", "private/file"):
+        os.mkdir(f"{base}/{name}")
+    os.symlink("private", base + "/link")
+    demo.claudefs("snapshot", "create", "/hidden/private", "open")
+    os.chmod(base + "/private", 0o700)
+    top = os.open(base, os.O_RDONLY)
+    wait_for(lambda: is_told("private/file"), 20, "root to be told")
+    paths = ("private/file", "private/./file", "link/file", "public/../private/file", "private/.snapshots",
+             "private/.snapshots/open/file")
+
+    def stranger():
+        wait_for(lambda: is_told("public"), 20, "the stranger to be told")
+        return {path: is_told(path) for path in paths}
+
+    told = cluster.as_user(4321, [], stranger)()
+    os.close(top)
+    check(not any(told.values()), f"{told}")
+
+
+def garbage(demo):
+    """Slots change while the daemon reads them. The file is open for reading only."""
+    path, daemon, dice = folder(demo, "garbage") + "/file", demo.mount_pid(), random.Random(1)
+    content = dice.randbytes(300000)
+    with open(path, "wb") as file:
+        file.write(content)
+    with open(path, "rb") as file:
+        number, fds = attach(file.fileno())
+        with mmap.mmap(fds[1], 0) as ring:
+            for turn in range(5000):
+                at = 64 + 64 * dice.randrange(8)
+                sizes = [dice.choice((0, 1, 4096, 65536, 1 << 20, dice.getrandbits(dice.randrange(1, 33)))) for _ in range(4)]
+                ring[at:at + 32] = struct.pack("IIQIIQ", dice.choice((2, 2, 2, 3, 5, 99)), dice.randrange(4), *sizes)
+                if turn % 4 == 0:
+                    refuses(lambda: fcntl.ioctl(file, WAIT, struct.pack("QQ", number, dice.randrange(9))))
+        for fd in fds:
+            os.close(fd)
+    said, _ = served("dd", f"if={path}", "bs=3000", "status=none")
+    check(said == content and demo.mount_pid() == daemon, "the file and the daemon are the same")
 
 
 def test():
     demo = cluster.Cluster()
-    for case in (command, matrix, changes, programs, hostile, deaths):
+    for case in (command, matrix, changes, programs, hostile, hidden, garbage, deaths):
         if case.__name__ in sys.argv[1:] or not sys.argv[1:]:
             begin = time.monotonic()
             case(demo)

@@ -142,10 +142,11 @@ static void open_encode(struct fuse_front *front, struct client_file *file, uint
                                        client_file_beside(file, CLIENT_USE_DIRECT));
     bool wanted =
         (flags & O_APPEND) || alone || beside || ((flags & O_DIRECT) && front->direct_maps);
-    if (wanted && (front->direct_maps || mode == O_WRONLY)) {
+    /* Access mode 3 neither reads nor writes, so it has no use, and gets no ring. */
+    if (wanted && mode != O_ACCMODE && (front->direct_maps || mode == O_WRONLY)) {
         ret_open->open_flags |= FOPEN_DIRECT_IO;
         client_file_use(file, CLIENT_USE_DIRECT);
-    } else {
+    } else if (mode != O_ACCMODE) {
         client_file_use(file, mode == O_RDONLY ? CLIENT_USE_READ : CLIENT_USE_WRITE);
     }
     share_opened(front->share, file);
@@ -338,6 +339,7 @@ int fuse_op_releasedir(struct fuse_request *request)
     if (result < 0)
         return result;
     struct client_file *file = fuse_handle_remove(&request->front->handles, in.fh);
+    share_closes(request->front->share, in.fh); /* I2: it may be a file's */
     return reply_empty(request, file ? client_release(file) : -EBADF);
 }
 

@@ -24,6 +24,8 @@
  * Q2. Each promise ends with its lease, so a daemon that stands still leaves nothing true.
  * Q3. Each promise ends with its daemon, before the next one can begin: Linux marks the board.
  * Q4. Whatever the daemon refuses, the kernel does. So errors are always the kernel's.
+ * Q5. Memory goes only to a socket of the user who asks. The socket's name proves nothing: anybody
+ *     reads it in /proc, and may take it here if the program is in another network namespace.
  *
  * Limits. Inodes that share a word end each other's promises. Everybody sees words grow. */
 #include "front/fuse/share.h"
@@ -221,44 +223,58 @@ static int make_board(struct fuse_share *share)
     return 0;
 }
 
-static int send_fds(const struct share_attach *attach, const int *fds, uint32_t count)
+/* Q5. A connection to the program's socket, or -errno. */
+static int connect_to(uint64_t name, uint32_t uid)
 {
     struct sockaddr_un to = {.sun_family = AF_UNIX};
-    const int bytes = snprintf(to.sun_path + 1, sizeof to.sun_path - 1, SHARE_SOCKET,
-                               (unsigned long long)attach->socket);
-    uint64_t proof = attach->proof;
+    const int bytes =
+        snprintf(to.sun_path + 1, sizeof to.sun_path - 1, SHARE_SOCKET, (unsigned long long)name);
+    const socklen_t to_bytes = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + bytes);
+    struct ucred peer;
+    socklen_t peer_bytes = sizeof peer;
+    const int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0)
+        return -errno;
+    if (connect(fd, (const struct sockaddr *)&to, to_bytes) == 0 &&
+        getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &peer_bytes) == 0 && peer.uid == uid)
+        return fd;
+    close(fd);
+    return -EPERM;
+}
+
+static int send_fds(int to, uint64_t proof, const int *fds, uint32_t count)
+{
     union {
         struct cmsghdr head;
         char bytes[CMSG_SPACE(3 * sizeof *fds)];
     } control = {.head = {.cmsg_len = CMSG_LEN(count * sizeof *fds),
                           .cmsg_level = SOL_SOCKET,
                           .cmsg_type = SCM_RIGHTS}};
-    const struct msghdr message = {
-        .msg_name = &to,
-        .msg_namelen = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + bytes),
-        .msg_iov = &(struct iovec){&proof, sizeof proof},
-        .msg_iovlen = 1,
-        .msg_control = &control,
-        .msg_controllen = CMSG_SPACE(count * sizeof *fds)};
+    const struct msghdr message = {.msg_iov = &(struct iovec){&proof, sizeof proof},
+                                   .msg_iovlen = 1,
+                                   .msg_control = &control,
+                                   .msg_controllen = CMSG_SPACE(count * sizeof *fds)};
     memcpy(CMSG_DATA(&control.head), fds, count * sizeof *fds);
-    const int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    const int result =
-        fd < 0 || sendmsg(fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL) < 0 ? -errno : 0;
-    if (fd >= 0)
-        close(fd);
-    return result;
+    return sendmsg(to, &message, MSG_NOSIGNAL) < 0 ? -errno : 0;
 }
 
 static int attach_to(struct fuse_request *request, uint64_t fh, struct share_attach *attach)
 {
     struct fuse_share *share = request->front->share;
     int fds[3] = {share->board_fd, -1, -1};
+    const uint32_t uid = fuse_caller_uid(request);
+    const int to = connect_to(attach->socket, uid);
+    if (to < 0)
+        return to;
     attach->page_count = 0;
-    int result = attach->wants_file ? ring_attach(share, fh, attach, fds + 1) : 0;
+    int result = attach->wants_file ? ring_attach(share, fh, uid, attach, fds + 1) : 0;
     attach->proof = env_entropy_u64();
     attach->board = share->board_id;
     attach->now_ns = env_now_ns();
-    return result < 0 ? result : send_fds(attach, fds, 1 + (fds[1] >= 0) + (fds[2] >= 0));
+    if (result == 0)
+        result = send_fds(to, attach->proof, fds, 1 + (fds[1] >= 0) + (fds[2] >= 0));
+    close(to);
+    return result;
 }
 
 /* ---- watches --------------------------------------------------------------------------------- */

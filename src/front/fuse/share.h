@@ -10,7 +10,7 @@
 #include "format/share.h"
 #include "front/fuse/fuse_internal.h"
 
-enum { SHARE_TOUCHES_MAX = 4 };
+enum { SHARE_TOUCHES_MAX = 4, SHARE_JOBS_MAX = 256 };
 
 /* Requests under way, for the inodes that have one word of the board. */
 struct share_busy {
@@ -105,10 +105,12 @@ may_yield must_check int window_read(struct window *window, struct client_file *
                                      const struct share_slot *slot, uint8_t *data);
 
 /* share_ring.c */
-/* The ring of a handle, which is made if need be: its descriptor and its window's, or -1. -EBADF,
- * -ENOMEM. */
-must_check int ring_attach(struct fuse_share *share, uint64_t fh, struct share_attach *attach,
-                           int ret_fds[2]);
+/* The ring of a handle, which is made if need be: its descriptor and its window's, or -1. Both
+ * stay the daemon's. -EBADF: the handle neither reads nor writes; -EPERM: another user has its
+ * ring; -ENOMEM: there is no room for another ring of this user. */
+must_check int ring_attach(struct fuse_share *share, uint64_t fh, uint32_t uid,
+                           struct share_attach *attach, int ret_fds[2]);
+/* SHARE_WAIT of format/share.h, with its errors. */
 may_yield must_check int ring_wait(const struct fuse_request *request, uint64_t fh,
                                    const struct share_wait *wait);
 

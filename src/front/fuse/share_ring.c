@@ -17,7 +17,12 @@
  * R4. A ring lives as long as its handle. A dead program keeps a slot at most, and who finds no
  *     slot asks the kernel.
  * R5. A program can hold the lock of the ring's file while it waits for this mount. So the daemon
- *     makes no call that takes this lock: it punches no hole. */
+ *     makes no call that takes this lock: it punches no hole.
+ * R6. The write of a program that was killed does not come after those of its successor, who may
+ *     have the same ring. So a slot is begun by its own SHARE_WAIT, or if it was posted while the
+ *     ring was polled. And a write that has waited is done only if its program still waits.
+ * R7. A ring is of one user. Another user may have got the descriptor, and could forge answers.
+ * R8. A user gets no more rings when he has USER_SHARE times as many as are left. */
 #include "front/fuse/share.h"
 
 #include <sched.h>
@@ -32,7 +37,7 @@
 #include "client/kept.h"
 
 enum { RINGS_MAX = 1024, FDS_PER_RING = 8 }; /* two of them; servers need some, too */
-enum { JOBS_MAX = 256 };
+enum { USER_SHARE = 3 };
 #define POLL_NS      (200 * NS_PER_US)
 #define BUSY_NS      NS_PER_MS
 #define CROWDED_NS   (100 * NS_PER_MS)
@@ -52,8 +57,11 @@ struct ring {
     struct job {
         struct ring *ring; /* NULL: the slot is not being served */
         struct share_slot slot;
+        uint64_t begun_ns;
         const struct fuse_request *waiter; /* or NULL */
     } jobs[SHARE_SLOTS];
+    uint32_t unpolled; /* a bit for each slot that was posted before the polling began (R6) */
+    uint32_t uid;
     uint32_t users; /* fibers */
     int fd;
     bool closes;
@@ -71,13 +79,25 @@ static struct ring *find(const struct fuse_share *share, uint64_t fh)
     return NULL;
 }
 
-static struct ring *make(struct fuse_share *share, uint64_t fh, const struct fuse_handle *row)
+/* R8 */
+static bool has_room(const struct fuse_share *share, uint32_t uid)
+{
+    struct rlimit limit;
+    uint64_t own = 0;
+    if (getrlimit(RLIMIT_NOFILE, &limit) < 0)
+        return false;
+    const uint64_t most = MIN(limit.rlim_cur / FDS_PER_RING, (rlim_t)RINGS_MAX);
+    for (struct htable_node *node = NULL; (node = htable_walk(&share->rings, node));)
+        own += container_of(node, struct ring, node)->uid == uid;
+    return share->rings.count < most && own < USER_SHARE * (most - share->rings.count);
+}
+
+static struct ring *make(struct fuse_share *share, uint64_t fh, const struct fuse_handle *row,
+                         uint32_t uid)
 {
     const uint32_t access = client_file_access(row->file);
-    struct rlimit limit;
     int fd;
-    if (getrlimit(RLIMIT_NOFILE, &limit) < 0 ||
-        share->rings.count >= MIN(limit.rlim_cur / FDS_PER_RING, (rlim_t)RINGS_MAX))
+    if (!has_room(share, uid))
         return NULL;
     struct window *window = window_get(share, row->file, access & META_READS);
     struct share_ring *shared =
@@ -93,6 +113,7 @@ static struct ring *make(struct fuse_share *share, uint64_t fh, const struct fus
                           .file = row->file,
                           .fh = fh,
                           .id = env_entropy_u64(),
+                          .uid = uid,
                           .fd = fd};
     list_init(&ring->link);
     waitq_init(&ring->done);
@@ -100,14 +121,18 @@ static struct ring *make(struct fuse_share *share, uint64_t fh, const struct fus
     return ring;
 }
 
-int ring_attach(struct fuse_share *share, uint64_t fh, struct share_attach *attach, int ret_fds[2])
+int ring_attach(struct fuse_share *share, uint64_t fh, uint32_t uid, struct share_attach *attach,
+                int ret_fds[2])
 {
     const struct fuse_handle *row = fuse_handle_row(&share->front->handles, fh);
-    if (!row || client_file_used(row->file) == CLIENT_USE_UNSAID) /* a directory */
+    if (!row ||
+        client_file_used(row->file) == CLIENT_USE_UNSAID) /* a directory, or access mode 3 */
         return -EBADF;
     struct ring *ring = find(share, fh);
-    if (!ring && !(ring = make(share, fh, row)))
+    if (!ring && !(ring = make(share, fh, row, uid)))
         return -ENOMEM;
+    if (ring->uid != uid)
+        return -EPERM; /* R7 */
     const bool reads = client_file_access(ring->file) & META_READS;
     attach->ring = ring->id;
     attach->page_count = reads ? ring->window->page_count : 0;
@@ -149,15 +174,19 @@ static bool is_sound(const struct share_slot *slot)
             (slot->fill_offset | slot->fill_bytes) % SHARE_PAGE_BYTES == 0);
 }
 
-/* The kernel takes privileges away from a file that is written. The write of a program that was
- * killed must not come after those of its successor. */
+/* R6. A program that lives spins for POLL_NS at most, and then calls SHARE_WAIT. */
+static bool is_wanted(const struct job *job)
+{
+    return job->waiter ? !job->waiter->replied : env_now_ns() < job->begun_ns + POLL_NS;
+}
+
+/* The kernel takes privileges away from a file that is written. */
 static bool may_write(const struct job *job, const struct wire_attr *attr)
 {
     const struct ring *ring = job->ring;
     const struct fuse_front *front = ring->share->front;
     const struct fuse_handle *row = fuse_handle_row(&front->handles, ring->fh);
-    if (!row || !row->writes_plainly || (front->options.flags & MS_SYNCHRONOUS) ||
-        (job->waiter && job->waiter->replied))
+    if (!row || !row->writes_plainly || (front->options.flags & MS_SYNCHRONOUS) || !is_wanted(job))
         return false;
     return !(attr->mode & (S_ISUID | S_ISGID)) && !(attr->flags & ATTR_CAPABLE) &&
            (job->slot.offset + job->slot.bytes <= attr->size ||
@@ -230,22 +259,23 @@ static may_yield void job_fiber(void *arg)
     waitq_wake_all(&ring->done);
 }
 
-/* Returns whether there was one. */
-static bool begin_jobs(struct ring *ring)
+/* slots: a bit for each that may begin. Returns whether one did. */
+static bool begin_jobs(struct ring *ring, uint32_t slots)
 {
     bool any = false;
     for (uint32_t i = 0; i < SHARE_SLOTS; i++) {
         struct share_slot *shared = &ring->shared->slots[i];
-        if (ring->jobs[i].ring ||
+        if (!(slots & 1u << i) || ring->jobs[i].ring ||
             __atomic_load_n(&shared->state, __ATOMIC_RELAXED) != SHARE_POSTED ||
             !change_state(shared, SHARE_POSTED, SHARE_SERVED))
             continue;
-        if (ring->share->jobs == JOBS_MAX) {
+        if (ring->share->jobs == SHARE_JOBS_MAX) {
             __atomic_store_n(&shared->result, -EAGAIN, __ATOMIC_RELAXED);
             __atomic_store_n(&shared->state, SHARE_DONE, __ATOMIC_RELEASE);
             continue;
         }
-        ring->jobs[i] = (struct job){ring, *(volatile struct share_slot *)shared, NULL}; /* R1 */
+        const struct share_slot copy = *(volatile struct share_slot *)shared; /* R1 */
+        ring->jobs[i] = (struct job){.ring = ring, .slot = copy, .begun_ns = env_now_ns()};
         ring->share->jobs++;
         ring->users++;
         fiber_spawn("fuse-ring", job_fiber, &ring->jobs[i]);
@@ -265,9 +295,10 @@ static may_yield void poll_fiber(void *arg)
         list_for_each_safe (ring, next, &share->polled, link) {
             if (env_now_ns() >= ring->used_ns + POLL_NS) {
                 __atomic_store_n(&ring->shared->is_polled, 0, __ATOMIC_SEQ_CST);
-                list_remove(&ring->link);
+                list_remove(&ring->link); /* who has posted meanwhile calls SHARE_WAIT */
+            } else {
+                any |= begin_jobs(ring, ~ring->unpolled);
             }
-            any |= begin_jobs(ring);
         }
         const uint64_t yielded_ns = env_now_ns();
         if (!any)
@@ -284,6 +315,11 @@ static void poll_ring(struct ring *ring)
     struct fuse_share *share = ring->share;
     if (!list_empty(&ring->link) || env_now_ns() < share->crowded_ns)
         return;
+    ring->unpolled = 0;
+    for (uint32_t i = 0; i < SHARE_SLOTS; i++) {
+        if (__atomic_load_n(&ring->shared->slots[i].state, __ATOMIC_RELAXED) == SHARE_POSTED)
+            ring->unpolled |= 1u << i;
+    }
     list_push_back(&share->polled, &ring->link);
     __atomic_store_n(&ring->shared->is_polled, 1, __ATOMIC_RELEASE);
     if (!share->polls)
@@ -298,7 +334,8 @@ int ring_wait(const struct fuse_request *request, uint64_t fh, const struct shar
     if (!ring || ring->id != wait->ring || wait->slot >= SHARE_SLOTS)
         return -ESTALE;
     struct job *job = &ring->jobs[wait->slot];
-    (void)begin_jobs(ring);
+    ring->unpolled &= ~(1u << wait->slot);
+    (void)begin_jobs(ring, 1u << wait->slot);
     job->waiter = request;
     const uint64_t deadline_ns = job->slot.op == SHARE_READ ? env_now_ns() + READ_WAIT_NS : 0;
     ring->users++;
