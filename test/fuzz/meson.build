@@ -1,5 +1,5 @@
 # Bytes that others choose, against the code that reads them; see README.md.
-fuzz_files = files('disk.c', 'fuse.c', 'fuzz.c', 'map.c', 'packed.c', 'reply.c', 'request.c', 'row.c', 'stage.c', 'table.c',
+fuzz_files = files('disk.c', 'fuse.c', 'fuzz.c', 'map.c', 'packed.c', 'reply.c', 'request.c', 'ring.c', 'row.c', 'stage.c', 'table.c',
   'object.c', 'offer.c', 'text.c', 'wire.c',
   '../crash/machine.c', '../crash/owner.c', '../crash/workload.c', '../sim/cluster.c')
 fuzz_link_args = ['-Wl,--wrap=conn_send', '-Wl,--wrap=crc32c', '-Wl,--wrap=getaddrinfo',
