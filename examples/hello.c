@@ -4,6 +4,7 @@
  *     cc hello.c -o hello $(pkg-config --cflags --libs claudefs)
  *     ./hello [CLUSTER]
  *
+ * docs/fast.md has the flags for a source tree that is not installed.
  * CLUSTER is HOST:PORT or the directory of a demo. Without it, `claudefs demo up` is enough. */
 #include <claudefs.h>
 #include <errno.h>

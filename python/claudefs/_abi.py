@@ -6,7 +6,7 @@ from ctypes import POINTER, Structure, c_char, c_char_p, c_int, c_int64, c_size_
 try:
     lib = ctypes.CDLL("libclaudefs.so.0")
 except OSError as error:
-    raise ImportError(f"{error}: install the package libclaudefs0") from None
+    raise ImportError(f"{error}: install the package libclaudefs0, or put build/src/lib of a source tree in LD_LIBRARY_PATH") from None
 
 NOTIMES, STALE = 0x4, 0x8
 O_NOTIMES, O_STALE = 1 << 32, 1 << 33
