@@ -149,6 +149,9 @@ class _Buffered(io.BufferedIOBase):
     def closed(self):
         return self._file.closed
 
+    def __del__(self):
+        """Our methods are the inner file's, and outlive us in open(...).read(). It closes by itself."""
+
 
 class Connection:
     """A session with a cluster. Its methods do what those of the module os do. Any thread may call them."""

@@ -42,6 +42,8 @@ def files(fs, mnt):
         raises(TypeError, file.pread_into, b"constant", 0)
         check(file.truncate(2) == 2 and file.read() == "é".encode(), "what is left")
     raises(ValueError, file.seek, 0)
+    fs.open("/notes", "wb").write(b"brief")
+    check(fs.open("/notes", "rb").read() == b"brief", "a file without a variable lives until its call has ended")
 
 
 def arrays(fs, mnt):
