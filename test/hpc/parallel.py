@@ -9,27 +9,30 @@ import signal
 import subprocess
 import tempfile
 
-from cluster import check, run
-from sources import compiled, installed, source
+from cluster import ROOT, check, run
+from sources import TOP, compiled, installed, source
 
-PATIENCE = 900
+PATIENCE = 3600
 # On one machine, ranks need no network.
 MPI_ENV = {**os.environ, "UCX_TLS": "self,sm", "UCX_LOG_LEVEL": "error", "HDF5_PARAPREFIX": "."}
 
 
-def mpi(mounts, ranks, *argv, folder=None):
-    """What the ranks print. They have exited with 0. They work in that folder of the mounts, or in a new one."""
+def mpi(mounts, ranks, *argv, folder=None, fails=False):
+    """What the ranks print. They have exited with 0, unless fails. They work in that folder of the mounts, or in a new one."""
+    os.makedirs(TOP, exist_ok=True)
     name = folder or os.path.basename(tempfile.mkdtemp(dir=mounts[0]))
+    helper = compiled("yield.so", "-D_GNU_SOURCE", "-shared", "-fPIC", os.path.join(ROOT, "test", "hpc", "yield.c"), cwd=TOP)
     words = [word for rank in range(ranks)
              for word in (":", "-n", "1", "-wdir", f"{mounts[rank % len(mounts)]}/{name}", *map(str, argv))]
-    with subprocess.Popen(["nice", "mpiexec.mpich", "-launcher", "fork", "-hosts", "127.0.0.1", "-iface", "lo", *words[1:]],
+    with subprocess.Popen(["nice", "mpiexec.mpich", "-launcher", "fork", "-hosts", "127.0.0.1", "-iface", "lo",
+                           "-genv", "LD_PRELOAD", helper, *words[1:]],
                           stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                           errors="replace", env=MPI_ENV) as job:
         try:
             said = job.communicate(timeout=PATIENCE)[0]
         finally:
             job.send_signal(signal.SIGTERM)  # it ends its ranks
-    check(job.returncode == 0, f"exit code {job.returncode}\n{said[-3000:]}")
+    check(fails or job.returncode == 0, f"exit code {job.returncode}\n{said[-3000:]}")
     return said
 
 
@@ -64,7 +67,12 @@ TESTPHDF5 = ("testphdf5 t_dset t_file t_file_image t_mdset t_ph5basic t_coll_chu
 HDF5 = {"t_mpi": "MPI tests finished with no errors", "testphdf5": "PHDF5 tests finished with no errors",
         "t_pread": "PASSED",
         "t_pshutdown": "PASSED", "t_prestart": "PASSED", "t_init_term": "PASSED",
-        "t_filters_parallel": "All Parallel Filters tests passed"}
+        "t_filters_parallel": "All Parallel Filters tests passed",
+        "t_bigio": "Read Testing Dataset4", "t_pflush1": "PASSED", "t_pflush2": "PASSED",
+        "t_cache": "metadata cache tests finished with no failures",
+        "t_cache_image": "metadata cache image tests finished with no failures",
+        "t_shapesame": "Shape Same tests finished with no errors"}
+HDF5_RANKS = {"t_pread": 3, "t_cache": 3}  # the least that they take; others have 2
 
 
 def hdf5(site):
@@ -79,14 +87,18 @@ def hdf5(site):
         libraries = re.search(r"Extra libraries:(.*)", settings.read())[1].split()
 
     def program(name):
-        objects = [compiled(helper + ".o", "-c", *flags, f"test/{helper}.c", cwd=folder) for helper in ("h5test", "testframe")]
+        helpers = ["h5test", "testframe", *(["cache_common", "genall5"] if name == "t_cache_image" else [])]
+        objects = [compiled(helper + ".o", "-c", *flags, f"test/{helper}.c", cwd=folder) for helper in helpers]
         files = [f"testpar/{one}.c" for one in (TESTPHDF5.split() if name == "testphdf5" else [name])]
         return compiled(name, *flags, *files, *objects, archive, *libraries, cwd=folder)
 
     def step(name):
-        said = mpi(site.mounts, 3 if name == "t_pread" else 2, program(name), folder="hdf5")
-        check(HDF5[name] in said and not re.search("FAILED|Need at least", said), said[-3000:])
+        if name == "t_cache_image":  # it starts itself from its working directory
+            os.symlink(program(name), f"{site.mounts[0]}/hdf5/{name}")
+        said = mpi(site.mounts, HDF5_RANKS.get(name, 2), program(name), folder="hdf5",
+                   fails=name == "t_pflush1")  # it plays a crash
+        check(HDF5[name] in said and not re.search("FAILED|ERROR|Need at least", said), said[-3000:])
 
-    os.makedirs(site.mounts[0] + "/hdf5", exist_ok=True)  # t_prestart reads what t_pshutdown has left
+    os.makedirs(site.mounts[0] + "/hdf5", exist_ok=True)  # t_prestart and t_pflush2 read what the step before has left
     for name in HDF5:
         yield name, lambda: step(name)
