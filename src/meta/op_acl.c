@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* Access control lists of inodes (acl.h has the rules).
+/* Access control lists of inodes (format/posix_acl.h has the rules).
  *
  * A list is one row among the inode's extended attributes, under the inode's lock. ATTR_ACL and
  * ATTR_ACL_NEW in the inode say that there is one, so nobody else reads the rows. A list that says
@@ -14,7 +14,7 @@
  * (op_check_open). */
 #include <sys/stat.h>
 
-#include "meta/acl.h"
+#include "format/posix_acl.h"
 #include "meta/op.h"
 
 _Static_assert((int)META_ACL_MAX <= (int)META_XATTR_PIECE, "a list is one row");
@@ -90,7 +90,10 @@ int op_judge(struct meta_op *op, uint64_t ino, const struct disk_inode *row, uin
     if (!(row->flags & ATTR_ACL) || op->cred.uid == 0 || op->cred.uid == row->uid)
         return cred_judge(&op->cred, row, want);
     int result = load(op, ino, ACCESS, &acl);
-    return result < 0 ? result : acl_judge(&acl, &op->cred, row, want);
+    const struct meta_cred *cred = &op->cred;
+    const struct acl_case who = {cred->uid,         cred->gid, cred->groups,
+                                 cred->group_count, row->uid,  row->gid};
+    return result < 0 ? result : acl_judge(&acl, &who, want);
 }
 
 int op_access(struct meta_op *op, uint64_t ino, const struct disk_inode *row, uint32_t want)

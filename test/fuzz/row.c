@@ -3,7 +3,7 @@
 #include "data/extent.h"
 #include "format/disk_data.h"
 #include "fuzz.h"
-#include "meta/acl.h"
+#include "format/posix_acl.h"
 #include "meta/key.h"
 #include "store/store_internal.h"
 
@@ -220,13 +220,12 @@ void fuzz_acl(struct slice input)
 {
     uint8_t room[META_ACL_MAX];
     struct acl acl, again;
-    const struct meta_cred cred = {.uid = 7, .gid = 8, .groups = {9}, .group_count = 1};
-    const struct disk_inode inode = {.uid = 1, .gid = 9};
+    const struct acl_case who = {7, 8, (const uint32_t[]){9}, 1, .owner = 1, .owner_group = 9};
     if (acl_decode(input, &acl) < 0)
         return;
     uint32_t bytes = acl_encode(&acl, room);
     assert(bytes == input.bytes && memcmp(room, input.data, bytes) == 0);
-    (void)acl_judge(&acl, &cred, &inode, CRED_READ | CRED_WRITE);
+    (void)acl_judge(&acl, &who, 6);
     (void)acl_is_plain(&acl);
     uint32_t mode = acl_mode(&acl, 0777);
     acl_set_mode(&acl, mode);

@@ -13,7 +13,7 @@
 #include "env/key.h"
 #include "map/admin.h"
 #include "map/rights.h"
-#include "meta/acl.h"
+#include "format/posix_acl.h"
 
 enum { NODES = 3, KEYS = 6, SECRET_BYTES = 100, TRIES = 5, OUTSIDE = 100000 };
 #define PATIENCE_NS (10 * NS_PER_S)

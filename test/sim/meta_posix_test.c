@@ -9,7 +9,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "cluster_fsck.h"
-#include "meta/acl.h"
+#include "format/posix_acl.h"
 #include "node/node_internal.h"
 
 #define SILENCE_NS (2 * 3600 * NS_PER_S) /* then results of requests are forgotten */

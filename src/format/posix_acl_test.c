@@ -12,11 +12,10 @@
 #include <errno.h>
 #include <sys/stat.h>
 
-#include "meta/acl.h"
+#include "format/posix_acl.h"
 
 enum { USER_OBJ = 1, USER = 2, GROUP_OBJ = 4, GROUP = 8, MASK = 16, OTHER = 32 };
-
-static const struct disk_inode inode = {.uid = 1, .gid = 10, .mode = S_IFREG | 0660};
+enum { EXEC = 1, WRITE = 2, READ = 4 };
 
 static struct acl list(const struct acl_entry *entries, uint32_t count)
 {
@@ -37,26 +36,26 @@ static struct acl full(void)
 
 static int judge(const struct acl *acl, uint32_t uid, uint32_t gid, uint32_t more, uint32_t want)
 {
-    const struct meta_cred cred = {.uid = uid, .gid = gid, .groups = {more}, .group_count = 1};
-    return acl_judge(acl, &cred, &inode, want);
+    const struct acl_case who = {uid, gid, &more, 1, .owner = 1, .owner_group = 10};
+    return acl_judge(acl, &who, want);
 }
 
 static void test_judge(void **state)
 {
     const struct acl acl = full();
-    assert_int_equal(judge(&acl, 1, 99, 99, CRED_READ | CRED_WRITE), 0);
-    assert_int_equal(judge(&acl, 1, 99, 99, CRED_EXEC), -EACCES); /* the owner, not the others */
-    assert_int_equal(judge(&acl, 5, 99, 99, CRED_READ | CRED_WRITE), 0);
-    assert_int_equal(judge(&acl, 5, 99, 99, CRED_EXEC), -EACCES); /* the mask */
-    assert_int_equal(judge(&acl, 6, 10, 20, CRED_READ), -EACCES); /* by name, whatever his groups */
-    assert_int_equal(judge(&acl, 7, 10, 99, CRED_READ), 0);
-    assert_int_equal(judge(&acl, 7, 10, 99, CRED_WRITE), -EACCES);
-    assert_int_equal(judge(&acl, 7, 10, 20, CRED_WRITE), 0);
+    assert_int_equal(judge(&acl, 1, 99, 99, READ | WRITE), 0);
+    assert_int_equal(judge(&acl, 1, 99, 99, EXEC), -EACCES); /* the owner, not the others */
+    assert_int_equal(judge(&acl, 5, 99, 99, READ | WRITE), 0);
+    assert_int_equal(judge(&acl, 5, 99, 99, EXEC), -EACCES); /* the mask */
+    assert_int_equal(judge(&acl, 6, 10, 20, READ), -EACCES); /* by name, whatever his groups */
+    assert_int_equal(judge(&acl, 7, 10, 99, READ), 0);
+    assert_int_equal(judge(&acl, 7, 10, 99, WRITE), -EACCES);
+    assert_int_equal(judge(&acl, 7, 10, 20, WRITE), 0);
     /* One group has to allow all of it. */
-    assert_int_equal(judge(&acl, 7, 10, 20, CRED_READ | CRED_WRITE), -EACCES);
-    assert_int_equal(judge(&acl, 7, 21, 99, CRED_EXEC), -EACCES);
-    assert_int_equal(judge(&acl, 7, 99, 99, CRED_EXEC), 0);
-    assert_int_equal(judge(&acl, 7, 99, 99, CRED_READ), -EACCES);
+    assert_int_equal(judge(&acl, 7, 10, 20, READ | WRITE), -EACCES);
+    assert_int_equal(judge(&acl, 7, 21, 99, EXEC), -EACCES);
+    assert_int_equal(judge(&acl, 7, 99, 99, EXEC), 0);
+    assert_int_equal(judge(&acl, 7, 99, 99, READ), -EACCES);
 }
 
 static void test_modes(void **state)

@@ -2,7 +2,7 @@
 /* The rules are those of POSIX 1003.1e, draft 17, as in fs/posix_acl.c of Linux: entries come in
  * the order of their tags, and the mask limits all but the owner and the others. With a mask, the
  * group's permission bits show the mask. */
-#include "meta/acl.h"
+#include "format/posix_acl.h"
 
 #include <errno.h>
 #include <string.h>
@@ -119,21 +119,29 @@ uint32_t acl_inherit(struct acl *acl, uint32_t mode)
     return acl_mode(acl, mode);
 }
 
-int acl_judge(const struct acl *acl, const struct meta_cred *cred, const struct disk_inode *inode,
-              uint32_t want)
+static bool is_member(const struct acl_case *who, uint32_t gid)
+{
+    for (uint32_t i = 0; i < who->group_count; i++) {
+        if (who->groups[i] == gid)
+            return true;
+    }
+    return who->gid == gid;
+}
+
+int acl_judge(const struct acl *acl, const struct acl_case *who, uint32_t want)
 {
     const struct acl_entry *mask = find(acl, MASK);
     uint32_t limit = mask ? mask->want : 7;
     bool in_group = false;
-    if (cred->uid == inode->uid)
+    if (who->uid == who->owner)
         return (find(acl, USER_OBJ)->want & want) == want ? 0 : -EACCES;
     for (uint32_t i = 0; i < acl->count; i++) {
         const struct acl_entry *entry = &acl->entries[i];
         bool allows = (entry->want & limit & want) == want;
-        if (entry->tag == USER && entry->id == cred->uid)
+        if (entry->tag == USER && entry->id == who->uid)
             return allows ? 0 : -EACCES;
-        bool his = entry->tag == GROUP_OBJ ? cred_in_group(cred, inode->gid)
-                                           : entry->tag == GROUP && cred_in_group(cred, entry->id);
+        bool his = entry->tag == GROUP_OBJ ? is_member(who, who->owner_group)
+                                           : entry->tag == GROUP && is_member(who, entry->id);
         if (his && allows)
             return 0;
         in_group |= his;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef CFS_META_ACL_H
-#define CFS_META_ACL_H
+#ifndef CFS_FORMAT_POSIX_ACL_H
+#define CFS_FORMAT_POSIX_ACL_H
 
 /* POSIX access control lists (acl(5)), without I/O. On the wire and on disk they have the form that
  * Linux gives to the extended attributes system.posix_acl_access and system.posix_acl_default
@@ -8,13 +8,13 @@
 
 #include "base/bytes.h"
 #include "format/map_format.h"
-#include "meta/cred.h"
+#include "format/wire_meta.h"
 
 enum { ACL_ENTRIES_MAX = (META_ACL_MAX - 4) / 8 };
 
 struct acl_entry {
-    uint16_t tag;
-    uint16_t want; /* CRED_READ, CRED_WRITE, CRED_EXEC */
+    uint16_t tag;  /* as in linux/posix_acl.h */
+    uint16_t want; /* read 4, write 2, execute 1 */
     uint32_t id;   /* of a named user or group */
 };
 struct acl {
@@ -39,8 +39,17 @@ void acl_set_mode(struct acl *acl, uint32_t mode);
 /* The list is a directory's default for something new there, for which mode was asked: make it that
  * one's list. Returns its mode. */
 uint32_t acl_inherit(struct acl *acl, uint32_t mode);
-/* May he, with the list of this inode? He is not root. 0 or -EACCES. */
-int acl_judge(const struct acl *acl, const struct meta_cred *cred, const struct disk_inode *inode,
-              uint32_t want);
+
+/* Who asks, and whose inode it is. He is not root. */
+struct acl_case {
+    uint32_t uid;
+    uint32_t gid;
+    const uint32_t *groups;
+    uint32_t group_count;
+    uint32_t owner;
+    uint32_t owner_group;
+};
+/* May he do all that he wants, by the list of that inode? 0 or -EACCES. */
+int acl_judge(const struct acl *acl, const struct acl_case *who, uint32_t want);
 
 #endif
