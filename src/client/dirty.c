@@ -56,6 +56,7 @@
 enum { CLIENT_LINGERING_MAX = 65536, CLIENT_LOST_MAX = 65536 };
 #define CLIENT_LINGER_NS NS_PER_S
 #define CLIENT_ROOM_NS   (3 * NS_PER_S)
+#define REJECTED_NS      (60 * NS_PER_S)
 #define LIFE_TOLD        UINT32_MAX /* a client_dirty.life: its losses have been reported */
 
 uint32_t client_cold_starts(struct client *client, uint32_t group)
@@ -240,11 +241,14 @@ static may_yield void flush_fiber(void *arg)
     struct client_flushed *flushed = &client->flushed[flush->group];
     uint64_t covers = client->changes;
     uint32_t cold_starts;
-    if (client_sync_group(client, flush->group, &cold_starts) >= 0) {
+    const int result = client_sync_group(client, flush->group, &cold_starts);
+    if (result >= 0) {
         flushed->covers = covers;
         flushed->cold_starts = cold_starts;
         kept_dirty_flushed(client, flush->group, covers, cold_starts);
     }
+    if (result == -EKEYREJECTED)
+        fiber_sleep(REJECTED_NS); /* a gateway keeps such a client, and each try is a handshake */
     flushed->asking = false;
     mem_free(flush);
 }

@@ -87,12 +87,12 @@ void conn_deliver(struct conn *conn, struct msg *msg)
     conn->ops->message(conn, conn->context, msg);
 }
 
-static may_yield int connect_as(const struct net_addr *addr, uint64_t deadline_ns, bool guest,
-                                const struct conn_ops *ops, void *context, struct conn **ret_conn)
+int net_connect_by(struct net_dial dial, const struct net_addr *addr, uint64_t deadline_ns,
+                   const struct conn_ops *ops, void *context, struct conn **ret_conn)
 {
     struct reactor *reactor = fiber_running()->reactor;
     struct conn *conn;
-    int error = reactor->backend->net_connect(reactor, addr, deadline_ns, guest, &conn);
+    int error = reactor->backend->net_connect(reactor, addr, deadline_ns, dial, &conn);
     if (error)
         return error;
     conn_set_ops(conn, ops, context);
@@ -103,13 +103,7 @@ static may_yield int connect_as(const struct net_addr *addr, uint64_t deadline_n
 int net_connect(const struct net_addr *addr, uint64_t deadline_ns, const struct conn_ops *ops,
                 void *context, struct conn **ret_conn)
 {
-    return connect_as(addr, deadline_ns, false, ops, context, ret_conn);
-}
-
-int net_connect_guest(const struct net_addr *addr, uint64_t deadline_ns, const struct conn_ops *ops,
-                      void *context, struct conn **ret_conn)
-{
-    return connect_as(addr, deadline_ns, true, ops, context, ret_conn);
+    return net_connect_by((struct net_dial){0}, addr, deadline_ns, ops, context, ret_conn);
 }
 
 void net_encrypt_data(bool encrypt)

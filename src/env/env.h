@@ -234,10 +234,13 @@ extern const struct conn_ops conn_ops_ignore;
 may_yield must_check int net_connect(const struct net_addr *addr, uint64_t deadline_ns,
                                      const struct conn_ops *ops, void *context,
                                      struct conn **ret_conn);
-/* The same to a server of another cluster, by the key of net_use_guest_key. */
-may_yield must_check int net_connect_guest(const struct net_addr *addr, uint64_t deadline_ns,
-                                           const struct conn_ops *ops, void *context,
-                                           struct conn **ret_conn);
+struct net_dial {
+    struct net_key *key; /* the one to show (env/key.h); NULL: one of the reactor's */
+    bool far;            /* to another site: by several paths, if the kernel can */
+};
+may_yield must_check int net_connect_by(struct net_dial dial, const struct net_addr *addr,
+                                        uint64_t deadline_ns, const struct conn_ops *ops,
+                                        void *context, struct conn **ret_conn);
 
 /* Whether file data is encrypted on connections that are made to this reactor from now on. It is,
  * unless the cluster was made to do without: then it is readable on the way, but nobody can change

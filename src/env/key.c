@@ -3,8 +3,10 @@
 #include "env/key.h"
 
 #include <openssl/evp.h>
+#include <string.h>
 
 #include "base/assert.h"
+#include "base/mem.h"
 #include "env/reactor_internal.h"
 
 int key_new_authority(const struct format_uuid *cluster, char text[KEY_TEXT_MAX])
@@ -50,11 +52,31 @@ void key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY_PRI
 int net_use_keys(const char *const *texts, uint32_t count)
 {
     struct reactor *reactor = reactor_self();
-    return reactor->backend->net_use_keys(reactor, texts, count, false);
+    return reactor->backend->net_use_keys(reactor, texts, count, NULL);
 }
 
-int net_use_guest_key(const char *text)
+int net_key_get(const char *text, struct net_key **ret_key)
 {
     struct reactor *reactor = reactor_self();
-    return reactor->backend->net_use_keys(reactor, &text, 1, true);
+    struct net_key *key = reactor->named_keys;
+    while (key && strcmp(key->text, text) != 0)
+        key = key->next;
+    if (!key) {
+        key = mem_zalloc(sizeof *key + strlen(text) + 1);
+        memcpy(key->text, text, strlen(text));
+        int result = reactor->backend->net_use_keys(reactor, &text, 1, key);
+        if (result < 0) {
+            mem_free(key);
+            return result;
+        }
+        key->next = reactor->named_keys;
+        reactor->named_keys = key;
+    }
+    *ret_key = key;
+    return 0;
+}
+
+void **net_key_context(struct net_key *key)
+{
+    return &key->context;
 }

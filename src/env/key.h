@@ -44,8 +44,14 @@ void key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY_PRI
  * cluster that it meets. Who listens from now on has one key, and keeps it. -EINVAL: one of them is
  * no key. */
 must_check int net_use_keys(const char *const *texts, uint32_t count);
-/* The key by which net_connect_guest reaches another cluster from now on. No other connection shows
- * it, or believes its authority. -EINVAL: it is no key. */
-must_check int net_use_guest_key(const char *text);
+
+/* A key beside those, of any cluster. Only connections that name it (net_connect_by) show it, or
+ * believe its authority. */
+struct net_key;
+/* It lives as long as the running reactor, and the same text gives the same one. text is copied.
+ * -EINVAL: it is no key; -EMFILE. */
+must_check int net_key_get(const char *text, struct net_key **ret_key);
+/* A place for what its user keeps with the key. NULL at first. */
+void **net_key_context(struct net_key *key);
 
 #endif

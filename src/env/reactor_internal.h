@@ -10,6 +10,7 @@
 #include "env/disk_cipher.h"
 #include "env/http.h"
 #include "env/key.h"
+#include "env/key_internal.h"
 #include "format/wire_header.h"
 
 struct env_backend;
@@ -61,6 +62,7 @@ struct reactor {
     struct list hooks;
     struct list fibers; /* all that live */
     struct list pool;   /* stacks to use again */
+    struct net_key *named_keys;
     uint32_t pool_count;
     uint32_t fiber_count;
     uint32_t colour; /* next stack colour */
@@ -107,11 +109,13 @@ struct env_backend {
                     uint8_t ret_print[KEY_PRINT_BYTES]);
     void (*key_stranger)(const struct format_uuid *cluster, const uint8_t print[KEY_PRINT_BYTES],
                          char text[KEY_TEXT_MAX]);
+    /* named NULL: they are the reactor's from now on. */
     int (*net_use_keys)(struct reactor *reactor, const char *const *texts, uint32_t count,
-                        bool guest);
+                        struct net_key *named);
 
     may_yield int (*net_connect)(struct reactor *reactor, const struct net_addr *addr,
-                                 uint64_t deadline_ns, bool guest, struct conn **ret_conn);
+                                 uint64_t deadline_ns, struct net_dial dial,
+                                 struct conn **ret_conn);
     int (*net_listen)(struct reactor *reactor, const struct net_addr *addr,
                       struct listener **ret_listener);
     void (*listener_close)(struct listener *listener);

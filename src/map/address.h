@@ -7,6 +7,7 @@
 #include "env/net_addr.h"
 #include "format/map_format.h"
 
+struct map_client;
 struct map_view;
 struct rpc;
 
@@ -25,5 +26,8 @@ bool map_node_is_replaced(const struct map_node *node);
 bool map_node_same_device(const struct map_node *one, const struct map_node *other);
 /* Of count nodes, the first target of a host, whose address people know it by; or NULL. */
 const struct map_node *map_node_first(const struct map_node *nodes, uint32_t count, uint32_t host);
+
+/* Ask at these addresses from now on, not at those that the client began with. */
+void map_client_set_seeds(struct map_client *client, const struct net_addr *seeds, uint32_t count);
 
 #endif

@@ -40,10 +40,11 @@ struct map_client {
     uint64_t failed_until_ns;
 
     bool poking;
-    bool wants_whole;  /* a delta did not fit */
-    uint32_t failures; /* polls in a row that brought nothing */
-    int refusal;       /* why servers that were asked last do not want us; 0: they do */
-    uint32_t suspects; /* reports under way */
+    bool wants_whole;    /* a delta did not fit */
+    uint32_t failures;   /* polls in a row that brought nothing */
+    int refusal;         /* why servers that were asked last do not want us; 0: they do */
+    uint32_t rejections; /* polls in a row whose key did not count */
+    uint32_t suspects;   /* reports under way */
 };
 
 /* Wait until another leader is known, or there is other news for him, or the deadline. */

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "env/gather.h"
 #include "format/wire_raft.h"
+#include "map/address.h"
 #include "map/map_delta.h"
 #include "map/rights.h"
 
@@ -19,6 +20,8 @@
 
 #define RETRY_FIRST_NS    (20 * NS_PER_MS)
 #define RETRY_MAX_NS      (300 * NS_PER_MS)
+#define REJECTIONS_MAX    32 /* in a row; then the key will hardly count again */
+#define REJECTED_NS       (10 * NS_PER_S)
 #define ASK_TIMEOUT_NS    (400 * NS_PER_MS)
 #define HEARSAY_NS        (700 * NS_PER_MS) /* more than an election takes */
 #define SEEK_TRIES        8
@@ -222,6 +225,7 @@ static may_yield void poll_fiber(void *arg)
             client->leader_known = false;
         bool refused = result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM;
         client->refusal = refused ? result : 0;
+        client->rejections = result == -EKEYREJECTED ? client->rejections + 1 : 0;
         bool settled = result == 0 && client->leader_known && client->view;
         if (settled) {
             client->failures = 0;
@@ -231,7 +235,8 @@ static may_yield void poll_fiber(void *arg)
         client->failures++;
         if (refused)
             waitq_wake_all(&client->newer);
-        map_client_wait_leader(client, env_now_ns() + MIN(pause, RETRY_MAX_NS));
+        pause = client->rejections > REJECTIONS_MAX ? REJECTED_NS : MIN(pause, RETRY_MAX_NS);
+        map_client_wait_leader(client, env_now_ns() + pause);
     }
 }
 
@@ -307,16 +312,21 @@ int map_client_wait_newer(struct map_client *client, uint64_t version, uint64_t 
     return 0;
 }
 
+void map_client_set_seeds(struct map_client *client, const struct net_addr *seeds, uint32_t count)
+{
+    assert(count > 0);
+    client->seed_count = MIN(count, (uint32_t)CLIENT_SEEDS_MAX);
+    memcpy(client->seeds, seeds, client->seed_count * sizeof *seeds);
+}
+
 struct map_client *map_client_start(struct rpc *rpc, const struct net_addr *seeds,
                                     uint32_t seed_count,
                                     may_yield void (*changed)(void *context, struct map_view *view),
                                     void *context)
 {
-    assert(seed_count > 0);
     struct map_client *client = mem_zalloc(sizeof *client);
     client->rpc = rpc;
-    client->seed_count = MIN(seed_count, (uint32_t)CLIENT_SEEDS_MAX);
-    memcpy(client->seeds, seeds, client->seed_count * sizeof *seeds);
+    map_client_set_seeds(client, seeds, seed_count);
     client->next_candidate = (uint32_t)(env_entropy_u64() % client->seed_count);
     client->changed = changed;
     client->context = context;

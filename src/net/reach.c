@@ -55,6 +55,7 @@ struct attempt {
 
 struct reach {
     struct attempt attempts[NET_ADDRS_MAX];
+    struct net_dial dial;
     struct waitq wait;
     uint64_t deadline_ns;
     struct conn *conn; /* the first that was made */
@@ -100,7 +101,8 @@ static may_yield void attempt_fiber(void *arg)
     struct attempt *attempt = arg;
     struct reach *reach = attempt->reach;
     struct conn *conn;
-    int result = net_connect(&attempt->addr, reach->deadline_ns, &early_ops, reach, &conn);
+    int result =
+        net_connect_by(reach->dial, &attempt->addr, reach->deadline_ns, &early_ops, reach, &conn);
     if (result < 0)
         note_error(reach, result);
     else if (reach->over || reach->conn)
@@ -120,13 +122,15 @@ static void attempt_begin(struct reach *reach, const struct net_addr *addr)
     fiber_spawn("rpc-reach", attempt_fiber, attempt);
 }
 
-int rpc_reach(const struct net_addrs *addrs, uint64_t deadline_ns, const struct conn_ops *ops,
-              void *context, struct conn **ret_conn)
+int rpc_reach(const struct rpc *rpc, const struct net_addrs *addrs, uint64_t deadline_ns,
+              const struct conn_ops *ops, void *context, struct conn **ret_conn)
 {
     if (addrs->count == 1)
-        return net_connect(&addrs->at[0], deadline_ns, ops, context, ret_conn);
+        return net_connect_by(rpc->identity.dial, &addrs->at[0], deadline_ns, ops, context,
+                              ret_conn);
     struct reach *reach = mem_zalloc(sizeof *reach);
     reach->deadline_ns = deadline_ns;
+    reach->dial = rpc->identity.dial;
     reach->users = 1;
     waitq_init(&reach->wait);
     uint32_t begun = 0;
@@ -163,7 +167,7 @@ int rpc_probe(const struct rpc *rpc, const struct net_addr *name, uint64_t deadl
     struct net_addrs addrs;
     struct conn *conn;
     rpc_addrs(rpc, name, &addrs);
-    int result = rpc_reach(&addrs, deadline_ns, &conn_ops_ignore, NULL, &conn);
+    int result = rpc_reach(rpc, &addrs, deadline_ns, &conn_ops_ignore, NULL, &conn);
     if (result == 0)
         conn_close(conn);
     return result;
@@ -211,8 +215,8 @@ static may_yield void back_fiber(void *arg)
     int result = -ERR_TIMED_OUT;
     fiber_sleep(peer->way.back_ns);
     while (result < 0 && is_away(peer)) {
-        result =
-            net_connect(&peer->way.first, env_now_ns() + TRY_NS, &conn_ops_ignore, NULL, &conn);
+        result = net_connect_by(peer->rpc->identity.dial, &peer->way.first, env_now_ns() + TRY_NS,
+                                &conn_ops_ignore, NULL, &conn);
         if (result < 0)
             fiber_sleep(peer->way.back_ns);
     }
@@ -238,7 +242,7 @@ static may_yield void change_fiber(void *arg)
         }
     }
     if (others.count > 0 &&
-        rpc_reach(&others, env_now_ns() + TRY_NS, &conn_ops_ignore, NULL, &conn) < 0)
+        rpc_reach(peer->rpc, &others, env_now_ns() + TRY_NS, &conn_ops_ignore, NULL, &conn) < 0)
         conn = NULL;
     peer->way.changing = false;
     if (conn && peer->conn == before && is_silent(peer)) /* R2 */

@@ -190,7 +190,8 @@ static may_yield void connect_fiber(void *arg)
     struct conn *far = NULL;
     struct net_addrs addrs;
     rpc_addrs(relay->rpc, &relay->addr, &addrs);
-    int result = rpc_reach(&addrs, env_now_ns() + RPC_CONNECT_TIMEOUT_NS, &ops, &relay->far, &far);
+    int result = rpc_reach(relay->rpc, &addrs, env_now_ns() + RPC_CONNECT_TIMEOUT_NS, &ops,
+                           &relay->far, &far);
     relay->connecting = false;
     relay->far.conn = far;
     if (result < 0 || !relay->near.conn) {

@@ -63,6 +63,11 @@ void rpc_set_cluster(struct rpc *rpc, const struct format_uuid *cluster)
     rpc->identity.cluster = *cluster;
 }
 
+void rpc_set_key(struct rpc *rpc, struct net_key *key)
+{
+    rpc->identity.dial.key = key;
+}
+
 void rpc_set_map_version(struct rpc *rpc, uint64_t version)
 {
     rpc->map_version = version;

@@ -22,13 +22,15 @@ struct rpc_identity {
     struct format_uuid cluster; /* all zero: not known yet; learned from the first peer */
     uint32_t node;              /* 0: a client */
     uint64_t incarnation;
-    uint64_t session; /* clients */
-    bool guest;       /* a client of another cluster than its process is of: net_connect_guest */
+    uint64_t session;     /* clients */
+    struct net_dial dial; /* how a client connects; one that is far takes no other ways */
 };
 
 struct rpc *rpc_new(const struct rpc_identity *identity);
 const struct rpc_identity *rpc_identity(const struct rpc *rpc);
 void rpc_set_cluster(struct rpc *rpc, const struct format_uuid *cluster);
+/* The key that new connections show. */
+void rpc_set_key(struct rpc *rpc, struct net_key *key);
 /* Stamped into every header we send. */
 void rpc_set_map_version(struct rpc *rpc, uint64_t version);
 

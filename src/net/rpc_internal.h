@@ -278,8 +278,8 @@ void rpc_way_watch(struct rpc_peer *peer);
 bool rpc_way_is_awaited(const struct rpc_peer *peer);
 
 /* reach.c. Connect to whichever address answers first; errors as net_connect. */
-may_yield must_check int rpc_reach(const struct net_addrs *addrs, uint64_t deadline_ns,
-                                   const struct conn_ops *ops, void *context,
+may_yield must_check int rpc_reach(const struct rpc *rpc, const struct net_addrs *addrs,
+                                   uint64_t deadline_ns, const struct conn_ops *ops, void *context,
                                    struct conn **ret_conn);
 void rpc_links_init(struct rpc_peer *peer);
 /* The peer has a new connection, or more may be known of its addresses. */

@@ -34,7 +34,7 @@ enum { RELAY_TRIES = 3 };
 #define TRY_NS     (1500 * NS_PER_MS) /* for a connection */
 #define RETURN_NS  (2 * NS_PER_S)     /* between two attempts to go back */
 #define REFUSED_NS (3 * NS_PER_S)     /* a process that died is out of the map by then */
-#define GUEST_NS   (3 * NS_PER_S)     /* more, for a connection to another site */
+#define FAR_NS     (3 * NS_PER_S)     /* more, for a connection to another site */
 #define UNUSED_NS  (60 * NS_PER_S)
 
 bool rpc_way_is_awaited(const struct rpc_peer *peer)
@@ -94,7 +94,7 @@ static may_yield int connect_by_relay(struct rpc_peer *peer, struct conn **ret)
         if (!rpc->guide.relay(rpc->guide.context, &peer->addr, peer->way.turn, &via, &req.node))
             break;
         rpc_addrs(rpc, &via, &addrs);
-        if (rpc_reach(&addrs, env_now_ns() + TRY_NS, &rpc_conn_ops, NULL, ret) == 0) {
+        if (rpc_reach(rpc, &addrs, env_now_ns() + TRY_NS, &rpc_conn_ops, NULL, ret) == 0) {
             struct wire_header header = {.type = RPC_RELAY};
             uint32_t head_bytes = rpc_encode(rpc, &header, &req, sizeof req, NULL, 0);
             conn_send(*ret, rpc->scratch, head_bytes, (struct buf_slice){0});
@@ -122,11 +122,11 @@ int rpc_way_connect(struct rpc_peer *peer, struct conn **ret_conn)
     if (!way->relayed) {
         const uint64_t deadline_ns = env_now_ns() + RPC_CONNECT_TIMEOUT_NS;
         struct net_addrs addrs;
-        if (peer->rpc->identity.guest)
-            return net_connect_guest(&peer->addr, deadline_ns + GUEST_NS, &rpc_conn_ops, NULL,
-                                     ret_conn);
+        if (peer->rpc->identity.dial.far)
+            return net_connect_by(peer->rpc->identity.dial, &peer->addr, deadline_ns + FAR_NS,
+                                  &rpc_conn_ops, NULL, ret_conn);
         rpc_addrs(peer->rpc, &peer->addr, &addrs);
-        result = rpc_reach(&addrs, deadline_ns, &rpc_conn_ops, NULL, ret_conn);
+        result = rpc_reach(peer->rpc, &addrs, deadline_ns, &rpc_conn_ops, NULL, ret_conn);
         bool refused = result == -ERR_CONN_REFUSED;
         uint64_t now_ns = env_now_ns();
         if (!refused)

@@ -1,9 +1,13 @@
 /* SPDX-License-Identifier: MIT */
 #include "session/session.h"
 
+#include "base/assert.h"
+#include "base/mem.h"
 #include "client/client.h"
 #include "client/kept.h"
+#include "env/key.h"
 #include "env/linux.h"
+#include "map/address.h"
 #include "map/rights.h"
 #include "session/demo_dir.h"
 #include "session/keys.h"
@@ -71,6 +75,19 @@ const char *session_why(int result)
                                        : error_text(result);
 }
 
+static struct client *client_at_root(struct rpc *rpc, struct map_client *map,
+                                     const struct client_options *options)
+{
+    const struct client_kept *kept = options->kept;
+    struct client *client = client_new(rpc, map, options);
+    const struct map_view *view = map_client_view(map);
+    const struct map_volume *volume =
+        view ? map_view_volume(view, map_client_rights(map)->volume) : NULL;
+    if (volume && volume->id != 0 && (!kept || kept->root == 0))
+        client_set_root(client, volume->root);
+    return client;
+}
+
 int session_client(const struct session_seeds *seeds, const char *name, uint64_t timeout_ns,
                    const struct client_options *options, struct client **ret_client)
 {
@@ -84,13 +101,72 @@ int session_client(const struct session_seeds *seeds, const char *name, uint64_t
     struct map_client *map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
     map_client_set_name(map, name);
     result = timeout_ns ? map_client_wait_newer(map, 0, env_now_ns() + timeout_ns) : 0;
+    if (result == 0)
+        *ret_client = client_at_root(rpc, map, options);
+    return result;
+}
+
+/* ---- with a key of its own ------------------------------------------------------------------- */
+
+/* Neither of the two can be ended. So an attempt that has failed stays with its key, and the next
+ * one goes on with it: who tries again and again takes no more memory. */
+struct attempt {
+    struct rpc *rpc;
+    struct map_client *map;
+    struct attempt *next;
+};
+
+static struct attempt *attempt_take(struct net_key *key, const struct session_seeds *seeds)
+{
+    struct attempt *attempt = *net_key_context(key);
+    if (attempt) {
+        *net_key_context(key) = attempt->next;
+        map_client_set_seeds(attempt->map, seeds->addrs, seeds->count);
+        return attempt;
+    }
+    attempt = mem_zalloc(sizeof *attempt);
+    attempt->rpc =
+        rpc_new(&(struct rpc_identity){.session = env_entropy_u64() | 1, .dial.key = key});
+    attempt->map = map_client_start(attempt->rpc, seeds->addrs, seeds->count, NULL, NULL);
+    return attempt;
+}
+
+/* The first map may be older than the key. It would not tell its limits, nor its volume. */
+static may_yield int await_key(struct map_client *map, const struct key_owner *owner,
+                               uint64_t deadline_ns)
+{
+    int result = map_client_wait_newer(map, 0, deadline_ns);
+    while (result == 0) {
+        const struct map_view *view = map_client_view(map);
+        const struct map_key *key = map_view_key(view, owner->number);
+        if (key || owner->role != KEY_MOUNT)
+            return key && key->revoked ? -EKEYREJECTED : 0;
+        result = map_client_wait_newer(map, view->header->version, deadline_ns);
+    }
+    return result;
+}
+
+int session_client_as(const struct session_seeds *seeds, const char *key, const char *name,
+                      uint64_t timeout_ns, const struct client_options *options,
+                      struct client **ret_client)
+{
+    struct key_owner owner;
+    struct net_key *named = NULL;
+    assert(!options->kept && timeout_ns > 0);
+    int result = key_read(key, &owner);
+    if (result == 0)
+        result = net_key_get(key, &named);
     if (result < 0)
         return result;
-    *ret_client = client_new(rpc, map, options);
-    const struct map_view *view = map_client_view(map);
-    const struct map_volume *volume =
-        view ? map_view_volume(view, map_client_rights(map)->volume) : NULL;
-    if (volume && volume->id != 0 && (!kept || kept->root == 0))
-        client_set_root(*ret_client, volume->root);
+    struct attempt *attempt = attempt_take(named, seeds);
+    map_client_set_name(attempt->map, name);
+    result = await_key(attempt->map, &owner, env_now_ns() + timeout_ns);
+    if (result < 0) {
+        attempt->next = *net_key_context(named);
+        *net_key_context(named) = attempt;
+        return result;
+    }
+    *ret_client = client_at_root(attempt->rpc, attempt->map, options);
+    mem_free(attempt);
     return 0;
 }

@@ -45,6 +45,15 @@ must_check int session_rpc(uint64_t session, struct rpc **ret_rpc);
 may_yield must_check int session_client(const struct session_seeds *seeds, const char *name,
                                         uint64_t timeout_ns, const struct client_options *options,
                                         struct client **ret_client);
+/* The same with this key (its text, which is copied) and no other. Clients with different keys can
+ * live on one reactor. The map has the key then, so client_rights and client_root are true.
+ * timeout_ns is not 0, and options->kept is NULL. -EINVAL: it is no key; -EKEYREJECTED: it does not
+ * count, or is of another cluster; -ERR_TIMED_OUT. Repeating a call that failed takes no more
+ * memory. A client whose key has ceased to count asks for a map every 10 s. */
+may_yield must_check int session_client_as(const struct session_seeds *seeds, const char *key,
+                                           const char *name, uint64_t timeout_ns,
+                                           const struct client_options *options,
+                                           struct client **ret_client);
 /* Why the cluster cannot be reached, after an error of session_client. A constant text. */
 const char *session_why(int result);
 /* Is the key to blame for that error? Then keys_advice says what to do. */

@@ -539,16 +539,18 @@ static int use_key(struct site *site)
 {
     const struct map_site *row = map_client_view(site->options.map)->site;
     struct line *line = &site->line;
+    struct net_dial dial = {.far = true};
     char key[KEY_TEXT_MAX];
     if (line->key_nonce == row->nonce && line->lanes[0])
         return 0;
     int result =
-        map_site_open(row, site->options.authority, key) ? net_use_guest_key(key) : -ENOKEY;
+        map_site_open(row, site->options.authority, key) ? net_key_get(key, &dial.key) : -ENOKEY;
     for (uint32_t i = 0; i < SITE_LANES && result == 0; i++) {
         const struct rpc_identity identity = {
-            .cluster = row->settings.peer, .session = env_entropy_u64() | 1, .guest = true};
+            .cluster = row->settings.peer, .session = env_entropy_u64() | 1, .dial = dial};
         if (line->lanes[i]) {
             rpc_set_cluster(line->lanes[i], &identity.cluster);
+            rpc_set_key(line->lanes[i], dial.key);
             rpc_cut(line->lanes[i], &line->addr);
             continue;
         }

@@ -49,10 +49,10 @@ struct linux_reactor {
     uint64_t entered_ns;     /* when it has last asked the kernel, while it spins */
     struct io_uring_buf_ring *recv_ring; /* NULL: each connection has its own buffer */
     uint8_t *recv_buffers;
-    struct linux_ring *keys;       /* NULL: none yet */
-    struct linux_ring *guest_keys; /* of another cluster; the same */
-    struct list senders;           /* connections with something new to send in this turn */
-    struct list quiet;             /* connections with a quiet send submitted in this turn */
+    struct linux_ring *keys;     /* NULL: none yet */
+    struct linux_shaker *shaker; /* the same */
+    struct list senders;         /* connections with something new to send in this turn */
+    struct list quiet;           /* connections with a quiet send submitted in this turn */
     bool arena_tried;
     uint64_t arena_bytes_max; /* that may be registered */
     uint32_t disk_ops;        /* under way */
@@ -145,7 +145,7 @@ struct linux_tls {
     bool update_asked; /* the other end wants us to take a new key */
 };
 int linux_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count,
-                       bool guest);
+                       struct net_key *named);
 void linux_keys_free(struct linux_reactor *linux_reactor);
 /* -ENOKEY: ring is NULL, or has no key to serve with. */
 must_check int linux_tls_init(struct linux_tls *tls, struct linux_ring *ring, bool connects);
@@ -186,7 +186,7 @@ int linux_tls_open(struct linux_tls *tls, uint8_t *room);
 
 /* linux_net.c, linux_conn.c, linux_send.c */
 may_yield int linux_net_connect(struct reactor *reactor, const struct net_addr *addr,
-                                uint64_t deadline_ns, bool guest, struct conn **ret_conn);
+                                uint64_t deadline_ns, struct net_dial dial, struct conn **ret_conn);
 int linux_net_listen(struct reactor *reactor, const struct net_addr *addr,
                      struct listener **ret_listener);
 void linux_listener_close(struct listener *listener);

@@ -310,11 +310,11 @@ static bool met_itself(int fd, const struct net_addr *to)
 }
 
 int linux_net_connect(struct reactor *reactor, const struct net_addr *addr, uint64_t deadline_ns,
-                      bool guest, struct conn **ret_conn)
+                      struct net_dial dial, struct conn **ret_conn)
 {
     union sockaddr_any sockaddr;
     socklen_t bytes = to_sockaddr(addr, &sockaddr);
-    int fd = linux_of(reactor)->hung_up ? -ENETUNREACH : socket_open(&sockaddr, guest);
+    int fd = linux_of(reactor)->hung_up ? -ENETUNREACH : socket_open(&sockaddr, dial.far);
     if (fd < 0)
         return fd;
     linux_socket_note(linux_of(reactor), fd);
@@ -326,7 +326,7 @@ int linux_net_connect(struct reactor *reactor, const struct net_addr *addr, uint
         linux_socket_close(linux_of(reactor), fd);
         return connect_error(result);
     }
-    struct linux_ring *ring = guest ? linux_of(reactor)->guest_keys : linux_of(reactor)->keys;
+    struct linux_ring *ring = dial.key ? dial.key->ring : linux_of(reactor)->keys;
     result = conn_start(reactor, fd, addr, ring, true, ret_conn);
     return result < 0 ? result : linux_conn_shake(*ret_conn, deadline_ns);
 }

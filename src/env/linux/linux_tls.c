@@ -41,6 +41,13 @@ struct linux_ring {
     uint32_t count;
     SSL_CTX *client;
     SSL_CTX *server; /* NULL: a stranger cannot be one */
+    struct linux_shaker *shaker;
+    struct linux_ring *before;
+};
+
+/* What the rings of a reactor share. */
+struct linux_shaker {
+    struct linux_ring *rings; /* all that were made, the newest first: connections may use each */
     BIO_METHOD *method;
     struct linux_thread *thread;
     int to_thread[2];
@@ -48,7 +55,6 @@ struct linux_ring {
     struct linux_op op;
     struct tls_step *ended; /* read from the pipe */
     uint32_t under_way;
-    struct linux_ring *before; /* connections may still use it */
 };
 
 /* ---- memory as a file ------------------------------------------------------------------------ */
@@ -245,153 +251,168 @@ static int shake(struct linux_tls *tls, struct key_owner *ret_owner)
 
 static void thread_main(void *arg)
 {
-    const struct linux_ring *ring = arg;
+    const struct linux_shaker *shaker = arg;
     struct tls_step *step;
-    while (read(ring->to_thread[0], &step, sizeof step) == sizeof step) {
+    while (read(shaker->to_thread[0], &step, sizeof step) == sizeof step) {
         step->result = shake(step->tls, &step->owner);
         ERR_clear_error();
-        if (write(ring->to_reactor[1], &step, sizeof step) != sizeof step)
+        if (write(shaker->to_reactor[1], &step, sizeof step) != sizeof step)
             return;
     }
 }
 
-static void await_steps(struct linux_reactor *linux_reactor, struct linux_ring *ring)
+static void await_steps(struct linux_reactor *linux_reactor, struct linux_shaker *shaker)
 {
-    const struct iovec room = {&ring->ended, sizeof ring->ended};
-    linux_reactor->engine->read(linux_reactor, &ring->op, ring->to_reactor[0], room);
+    const struct iovec room = {&shaker->ended, sizeof shaker->ended};
+    linux_reactor->engine->read(linux_reactor, &shaker->op, shaker->to_reactor[0], room);
 }
 
 static void step_ended(struct linux_op *op, int result, uint32_t flags)
 {
-    struct linux_ring *ring = container_of(op, struct linux_ring, op);
+    struct linux_shaker *shaker = container_of(op, struct linux_shaker, op);
     struct linux_reactor *linux_reactor = linux_of(reactor_self());
     (void)flags;
-    assert(result == sizeof ring->ended && ring->under_way > 0);
-    struct tls_step *step = ring->ended;
-    if (--ring->under_way > 0)
-        await_steps(linux_reactor, ring);
+    assert(result == sizeof shaker->ended && shaker->under_way > 0);
+    struct tls_step *step = shaker->ended;
+    if (--shaker->under_way > 0)
+        await_steps(linux_reactor, shaker);
     step->done(step);
 }
 
 bool linux_tls_step(struct linux_reactor *linux_reactor, struct tls_step *step)
 {
-    struct linux_ring *ring = step->tls->ring;
-    if (ring->under_way >= STEPS_MAX)
+    struct linux_shaker *shaker = linux_reactor->shaker;
+    if (shaker->under_way >= STEPS_MAX)
         return false;
-    ssize_t sent = write(ring->to_thread[1], &step, sizeof step);
+    ssize_t sent = write(shaker->to_thread[1], &step, sizeof step);
     assert(sent == sizeof step); /* STEPS_MAX of them fit into a pipe */
-    if (ring->under_way++ == 0)
-        await_steps(linux_reactor, ring);
+    if (shaker->under_way++ == 0)
+        await_steps(linux_reactor, shaker);
     return true;
 }
 
 bool linux_tls_is_busy(const struct linux_reactor *linux_reactor)
 {
-    for (const struct linux_ring *ring = linux_reactor->keys; ring; ring = ring->before) {
-        if (ring->under_way > 0)
-            return true;
-    }
-    return false;
+    return linux_reactor->shaker && linux_reactor->shaker->under_way > 0;
 }
 
 void linux_tls_disown(const struct linux_reactor *linux_reactor)
 {
-    for (const struct linux_ring *ring = linux_reactor->keys; ring; ring = ring->before) {
-        for (uint32_t i = 0; i < 2; i++) {
-            close(ring->to_thread[i]);
-            close(ring->to_reactor[i]);
-        }
+    const struct linux_shaker *shaker = linux_reactor->shaker;
+    for (uint32_t i = 0; shaker && i < 2; i++) {
+        close(shaker->to_thread[i]);
+        close(shaker->to_reactor[i]);
     }
 }
 
 static void ring_free(struct linux_ring *ring)
 {
-    if (ring->thread) {
-        close(ring->to_thread[1]); /* ends it */
-        linux_thread_join(ring->thread);
-        close(ring->to_thread[0]);
-        close(ring->to_reactor[0]);
-        close(ring->to_reactor[1]);
-    }
     SSL_CTX_free(ring->client);
     SSL_CTX_free(ring->server);
-    BIO_meth_free(ring->method);
     for (uint32_t i = 0; i < ring->count; i++)
         linux_key_free(&ring->keys[i]);
     mem_free(ring);
 }
 
-static void rings_free(struct linux_ring **newest)
-{
-    while (*newest) {
-        struct linux_ring *ring = *newest;
-        *newest = ring->before;
-        ring_free(ring);
-    }
-}
-
 void linux_keys_free(struct linux_reactor *linux_reactor)
 {
-    rings_free(&linux_reactor->keys);
-    rings_free(&linux_reactor->guest_keys);
+    struct linux_shaker *shaker = linux_reactor->shaker;
+    struct reactor *reactor = &linux_reactor->base;
+    if (!shaker)
+        return;
+    close(shaker->to_thread[1]); /* ends the thread */
+    linux_thread_join(shaker->thread);
+    close(shaker->to_thread[0]);
+    close(shaker->to_reactor[0]);
+    close(shaker->to_reactor[1]);
+    while (shaker->rings) {
+        struct linux_ring *ring = shaker->rings;
+        shaker->rings = ring->before;
+        ring_free(ring);
+    }
+    while (reactor->named_keys) {
+        struct net_key *key = reactor->named_keys;
+        reactor->named_keys = key->next;
+        mem_free(key);
+    }
+    BIO_meth_free(shaker->method);
+    mem_free(shaker);
+    linux_reactor->shaker = NULL;
+    linux_reactor->keys = NULL;
 }
 
-static int thread_start(struct linux_ring *ring)
+static int thread_start(struct linux_shaker *shaker)
 {
-    if (pipe2(ring->to_thread, O_CLOEXEC) < 0)
+    if (pipe2(shaker->to_thread, O_CLOEXEC) < 0)
         return -errno;
-    if (pipe2(ring->to_reactor, O_CLOEXEC) < 0) {
+    if (pipe2(shaker->to_reactor, O_CLOEXEC) < 0) {
         int error = -errno;
-        close(ring->to_thread[0]);
-        close(ring->to_thread[1]);
+        close(shaker->to_thread[0]);
+        close(shaker->to_thread[1]);
         return error;
     }
     sigset_t all, before;
     sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before); /* signals are for the reactor's thread */
-    int result = linux_thread_start("cfs-handshake", thread_main, ring, &ring->thread);
+    int result = linux_thread_start("cfs-handshake", thread_main, shaker, &shaker->thread);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (result < 0) {
         for (uint32_t i = 0; i < 2; i++) {
-            close(ring->to_thread[i]);
-            close(ring->to_reactor[i]);
+            close(shaker->to_thread[i]);
+            close(shaker->to_reactor[i]);
         }
     }
     return result;
 }
 
+static int shaker_start(struct linux_reactor *linux_reactor)
+{
+    struct linux_shaker *shaker = mem_zalloc(sizeof *shaker);
+    shaker->op.complete = step_ended;
+    int result = thread_start(shaker);
+    if (result < 0) {
+        mem_free(shaker);
+        return result;
+    }
+    shaker->method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "connection");
+    assert(shaker->method);
+    BIO_meth_set_read(shaker->method, memory_read);
+    BIO_meth_set_write(shaker->method, memory_write);
+    BIO_meth_set_ctrl(shaker->method, memory_ctrl);
+    linux_reactor->shaker = shaker;
+    return 0;
+}
+
 int linux_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count,
-                       bool guest)
+                       struct net_key *named)
 {
     struct linux_reactor *linux_reactor = linux_of(reactor);
     struct linux_ring *ring = mem_zalloc(sizeof *ring);
     int result = count == 0 || count > KEYS_MAX ? -EINVAL : 0;
-    ring->op.complete = step_ended;
     for (uint32_t i = 0; i < count && result == 0; i++) {
         result = linux_key_read(texts[i], &ring->keys[i]);
         ring->count += result == 0;
         if (result == 0 && ring->keys[i].cert && !ring->keys[i].authority)
             result = -EINVAL; /* an authority signs keys, and does nothing else */
     }
-    if (result == 0)
-        result = thread_start(ring);
+    if (result == 0 && !linux_reactor->shaker)
+        result = shaker_start(linux_reactor);
     if (result < 0) {
         ring_free(ring);
         return result;
     }
-    ring->method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "connection");
-    assert(ring->method);
-    BIO_meth_set_read(ring->method, memory_read);
-    BIO_meth_set_write(ring->method, memory_write);
-    BIO_meth_set_ctrl(ring->method, memory_ctrl);
     ring->client = context_new(ring);
     SSL_CTX_set_client_cert_cb(ring->client, choose);
     int offered = SSL_CTX_set_alpn_protos(ring->client, readable, READABLE_BYTES);
     assert(offered == 0);
     ring->server = server_context_new(ring);
-    struct linux_ring **newest = guest ? &linux_reactor->guest_keys : &linux_reactor->keys;
-    ring->before = *newest;
-    *newest = ring;
+    ring->shaker = linux_reactor->shaker;
+    ring->before = ring->shaker->rings;
+    ring->shaker->rings = ring;
+    if (named)
+        named->ring = ring;
+    else
+        linux_reactor->keys = ring;
     return 0;
 }
 
@@ -402,7 +423,7 @@ int linux_tls_init(struct linux_tls *tls, struct linux_ring *ring, bool connects
     SSL_CTX *context = !ring ? NULL : connects ? ring->client : ring->server;
     if (!context)
         return -ENOKEY;
-    BIO *bio = BIO_new(ring->method);
+    BIO *bio = BIO_new(ring->shaker->method);
     *tls = (struct linux_tls){.ssl = SSL_new(context), .ring = ring};
     assert(bio && tls->ssl);
     BIO_set_data(bio, tls);

@@ -79,8 +79,6 @@ struct sim_node {
     struct list disk_ops;  /* struct sim_disk_op in flight */
     struct list listeners; /* struct sim_listener */
     struct list attempts;  /* struct sim_attempt made here */
-    struct sim_key guest_key;
-    bool has_guest_key;
     uint32_t site;
     struct sim_key keys[SIM_KEYS_MAX];
     uint32_t key_count;
@@ -180,18 +178,20 @@ int sim_key_new(const char *authority, const struct format_uuid *cluster, enum k
 int sim_key_look(const char *text, struct key_owner *ret_owner, uint8_t ret_print[KEY_PRINT_BYTES]);
 void sim_key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY_PRINT_BYTES],
                       char text[KEY_TEXT_MAX]);
-int sim_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count, bool guest);
+int sim_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count,
+                     struct net_key *named);
 /* No machine loses a disk key. */
 void sim_keyring_init(struct sim *sim);
 /* The key of a node that was given none. */
 void sim_keys_init(struct sim_node *node);
 /* The handshake: who is who. -ENOKEY: to cannot be called; -EKEYREJECTED. */
-must_check int sim_keys_meet(const struct sim_node *from, const struct sim_node *to, bool guest,
-                             struct key_owner *ret_from, struct key_owner *ret_to);
+must_check int sim_keys_meet(const struct sim_node *from, const struct sim_node *to,
+                             const struct net_key *named, struct key_owner *ret_from,
+                             struct key_owner *ret_to);
 
 /* sim_net.c */
 may_yield int sim_net_connect(struct reactor *reactor, const struct net_addr *addr,
-                              uint64_t deadline_ns, bool guest, struct conn **ret_conn);
+                              uint64_t deadline_ns, struct net_dial dial, struct conn **ret_conn);
 int sim_net_listen(struct reactor *reactor, const struct net_addr *addr,
                    struct listener **ret_listener);
 void sim_listener_close(struct listener *listener);

@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/mem.h"
 #include "env/sim/sim_internal.h"
 
 static void uuid_text(const struct format_uuid *cluster, char text[33])
@@ -89,7 +90,8 @@ void sim_key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY
     snprintf(text, KEY_TEXT_MAX, "stranger %s %llx", id, (unsigned long long)authority);
 }
 
-int sim_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count, bool guest)
+int sim_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count,
+                     struct net_key *named)
 {
     struct sim_node *node = sim_node_of(reactor);
     struct sim_key keys[SIM_KEYS_MAX];
@@ -99,9 +101,9 @@ int sim_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t
         if (sim_key_read(texts[i], &keys[i]) < 0 || keys[i].signs)
             return -EINVAL;
     }
-    if (guest) {
-        node->guest_key = keys[0];
-        node->has_guest_key = true;
+    if (named) {
+        named->ring = mem_alloc(sizeof keys[0]); /* it goes with the node's heap */
+        memcpy(named->ring, keys, sizeof keys[0]);
         return 0;
     }
     memcpy(node->keys, keys, count * sizeof keys[0]);
@@ -113,7 +115,7 @@ void sim_keys_init(struct sim_node *node)
 {
     node->keys[0] = (struct sim_key){.owner.role = KEY_NODE};
     node->key_count = 1;
-    node->has_guest_key = false;
+    node->reactor.named_keys = NULL;
 }
 
 /* ---- disk keys ------------------------------------------------------------------------------- */
@@ -152,14 +154,14 @@ void sim_keyring_init(struct sim *sim)
 
 /* ---- the handshake --------------------------------------------------------------------------- */
 
-int sim_keys_meet(const struct sim_node *from, const struct sim_node *to, bool guest,
-                  struct key_owner *ret_from, struct key_owner *ret_to)
+int sim_keys_meet(const struct sim_node *from, const struct sim_node *to,
+                  const struct net_key *named, struct key_owner *ret_from, struct key_owner *ret_to)
 {
     const struct sim_key *server = &to->keys[0];
     if (to->key_count != 1 || server->stranger)
         return -ENOKEY;
-    for (uint32_t i = 0; i < (guest ? from->has_guest_key : from->key_count); i++) {
-        const struct sim_key *client = guest ? &from->guest_key : &from->keys[i];
+    for (uint32_t i = 0; i < (named ? 1 : from->key_count); i++) {
+        const struct sim_key *client = named ? named->ring : &from->keys[i];
         if (client->authority != server->authority)
             continue;
         *ret_from = client->stranger ? (struct key_owner){0} : client->owner;

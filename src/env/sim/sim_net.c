@@ -94,7 +94,7 @@ struct sim_attempt {
     struct waitq waiter;
     struct sim_conn *conn;
     int result; /* 1: not known yet */
-    bool guest;
+    const struct net_key *key;
 };
 
 static struct sim_end *other(struct sim_end *end)
@@ -506,7 +506,7 @@ static void attempt_arrived(struct sim *sim, struct sim_event *event)
         sim->now_ns + delay_ns(sim) + (is_far(attempt->node, server) ? 4 * sim->net.far_ns : 0);
     struct key_owner owners[2];
     int met =
-        server ? sim_keys_meet(attempt->node, server, attempt->guest, &owners[0], &owners[1]) : 0;
+        server ? sim_keys_meet(attempt->node, server, attempt->key, &owners[0], &owners[1]) : 0;
     if (!server) {
         attempt->result = -EHOSTUNREACH;
     } else if (!server->up || !listener_find(server, &attempt->target)) {
@@ -538,7 +538,7 @@ static void attempt_end(struct sim *sim, struct sim_attempt *attempt)
 }
 
 may_yield int sim_net_connect(struct reactor *reactor, const struct net_addr *addr,
-                              uint64_t deadline_ns, bool guest, struct conn **ret_conn)
+                              uint64_t deadline_ns, struct net_dial dial, struct conn **ret_conn)
 {
     struct sim_node *node = sim_node_of(reactor);
     struct sim *sim = node->sim;
@@ -547,7 +547,7 @@ may_yield int sim_net_connect(struct reactor *reactor, const struct net_addr *ad
     attempt->node = node;
     attempt->target = *addr;
     attempt->result = 1;
-    attempt->guest = guest;
+    attempt->key = dial.key;
     waitq_init(&attempt->waiter);
     list_push_back(&node->attempts, &attempt->link);
     sim_event_init(&attempt->event, NULL, attempt_arrived);
