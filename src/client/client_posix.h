@@ -50,6 +50,13 @@ may_yield must_check int client_truncate(struct client_file *file, const struct 
 may_yield must_check int client_list_visible(struct client *client, const struct client_cred *cred,
                                              uint64_t ino, struct client_bytes *names);
 
+/* Which of R_OK, W_OK and X_OK he has for the inode, each by itself, as servers would judge: by
+ * mode, access control list, the limits of the key, chattr(1), retention, snapshots and sites. Asks
+ * no server unless attr has ATTR_ACL. Under a key with an id map, nobody counts as the user or
+ * group 65534: all who have no number show as that. Errors as client_getxattr. */
+may_yield must_check int client_may(struct client *client, const struct client_cred *cred,
+                                    const struct wire_attr *attr, uint32_t *ret_may);
+
 /* As client_read. A fabric may put the bytes at place, which has room for all, meanwhile. */
 may_yield must_check int client_read_to(struct client_file *file, uint64_t offset, uint32_t bytes,
                                         void *place, struct client_data *ret_data);

@@ -29,7 +29,8 @@ enum { ACCESS = META_READS | META_WRITES | META_APPENDS | META_EXECS | META_STAY
 
 uint32_t client_access(const struct client_cred *cred)
 {
-    return cred->access ? cred->access & ACCESS : META_READS | META_WRITES;
+    const uint32_t access = cred->access & ACCESS;
+    return (access ? access : META_READS | META_WRITES) | (cred->access & META_BY_OWNER);
 }
 
 /* Note where the open is registered, and what it allows. */

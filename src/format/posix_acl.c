@@ -113,6 +113,15 @@ void acl_set_mode(struct acl *acl, uint32_t mode)
     }
 }
 
+void acl_of_mode(uint32_t mode, struct acl *ret_acl)
+{
+    static const enum tag tags[] = {USER_OBJ, GROUP_OBJ, OTHER};
+    ret_acl->count = ARRAY_COUNT(tags);
+    for (uint32_t i = 0; i < ret_acl->count; i++)
+        ret_acl->entries[i] = (struct acl_entry){.tag = (uint16_t)tags[i], .id = UINT32_MAX};
+    acl_set_mode(ret_acl, mode);
+}
+
 uint32_t acl_inherit(struct acl *acl, uint32_t mode)
 {
     acl_set_mode(acl, acl_mode(acl, 0) & mode);

@@ -32,6 +32,8 @@ enum map_id_kind acl_names(const struct acl_entry *entry);
 
 /* Does it say no more than permission bits do? */
 bool acl_is_plain(const struct acl *acl);
+/* The plain list that says what these permissions do. */
+void acl_of_mode(uint32_t mode, struct acl *ret_acl);
 /* mode, with the permissions that the list shows as. */
 uint32_t acl_mode(const struct acl *acl, uint32_t mode);
 /* The permissions are set to those of mode: change the list. */

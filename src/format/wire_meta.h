@@ -57,11 +57,12 @@ enum wire_attr_flags {
 #define ATTR_LASTING                                                                               \
     (ATTR_INLINE | ATTR_ACL | ATTR_ACL_NEW | ATTR_SPARSE | ATTR_CAPABLE | ATTR_LABELS | ATTR_FIXED)
 /* Names of extended attributes. */
-#define META_ACL_ACCESS  "system.posix_acl_access"
-#define META_ACL_DEFAULT "system.posix_acl_default"
-#define META_CAPABILITY  "security.capability"
-#define META_BELOW       "claudefs." /* with files, dirs, bytes: what is below a directory */
-#define META_LEASE_NS    (1000ull * 1000 * 1000)
+#define META_ACL_ACCESS    "system.posix_acl_access"
+#define META_ACL_DEFAULT   "system.posix_acl_default"
+#define META_CAPABILITY    "security.capability"
+#define META_BELOW         "claudefs."      /* with files, dirs, bytes: what is below a directory */
+#define META_LOCK_LASTS_NS (120 * NS_PER_S) /* beyond its session (meta/range_row.c) */
+#define META_LEASE_NS      (1000ull * 1000 * 1000)
 
 struct wire_attr {
     uint64_t ino;
@@ -145,6 +146,10 @@ enum wire_meta_flags {
     META_UNCHANGED = 8388608,    /* GROW, INLINE_WRITE: only if change is still that of the inode */
     META_LOCK_FLOCK = 1 << 24,   /* of flock(2), not fcntl(2): these do not know of each other */
     META_LOCK_WAITS = 1 << 25,
+    META_LOCK_LASTS = 2,      /* the owner's locks outlive the session (meta/range_row.c) */
+    META_LOCK_TAKES = 128,    /* with that, RANGE_FREE: in his other sessions, too */
+    META_LOCK_RECLAIMS = 256, /* with that: -ENOENT unless he has the range already */
+    META_BY_OWNER = 1 << 25,  /* OPEN, CREATE, TRUNCATE: the file's owner may, whatever its mode */
     META_INSIDE = 1 << 27,    /* GROW: the bytes were written below the end of the file */
     META_YIELDS = 1 << 28,    /* rather -ERR_CROSSED than two clients that wait for each other */
     META_ASK = 1 << 26,       /* did this request happen? If not, it does not now: -ERR_CANCELED */

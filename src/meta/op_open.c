@@ -25,12 +25,13 @@ static bool has_open(const struct meta_op *op, uint64_t ino, const struct disk_i
            op_check_use(op, ino, row, needs & CRED_WRITE ? CAP_WRITES : CAP_READS) == 0;
 }
 
-/* Who makes a file opens it whatever its mode, also if he has to ask again. That is believed of its
- * owner, who could change the mode. */
-static bool makes_again(const struct meta_op *op, const struct disk_inode *row)
+/* Who makes a file opens it whatever its mode, also if he has to ask again. Clients of NFS go on
+ * with a file that they have opened, and no server has seen that. Both are believed of its owner,
+ * who could change the mode. */
+static bool is_believed(const struct meta_op *op, const struct disk_inode *row)
 {
-    return map_rights_renumber(&op->rights) && (op->req->flags & META_RETRY) &&
-           op->cred.uid == row->uid;
+    const bool makes_again = map_rights_renumber(&op->rights) && (op->req->flags & META_RETRY);
+    return (makes_again || (op->req->flags & META_BY_OWNER)) && op->cred.uid == row->uid;
 }
 
 int op_check_open(struct meta_op *op, uint64_t ino, const struct disk_inode *row, uint32_t needs)
@@ -39,7 +40,7 @@ int op_check_open(struct meta_op *op, uint64_t ino, const struct disk_inode *row
     uint32_t want = op->cred.checked || has_open(op, ino, row, needs) ? 0 : needs;
     if ((req->flags & META_WRITES) && op->rights.read_only)
         return -EROFS;
-    if (makes_again(op, row))
+    if (is_believed(op, row))
         return check_fixed(req, row);
     if (req->flags & META_READS)
         want |= CRED_READ;
