@@ -10,16 +10,26 @@ struct client_lock {
     uint64_t owner; /* a process or an open file, by the adapter's number */
     uint32_t pid;   /* for client_getlock of others */
     bool flock;     /* of flock(2); others are of fcntl(2) and do not know of these */
+    /* The lock stays for META_LOCK_LASTS_NS after the session has died, for another session with
+     * the same key. All locks of an owner last, or none. Such owners with the same number and key
+     * are one: what he has in another session does not block him, and is gone from there in the
+     * range that he locks or unlocks. */
+    bool lasts;
+    /* With lasts: only if he has the whole range in this mode at least, in any sessions, dead or
+     * alive. Else -ENOENT. It never waits, and can be repeated. */
+    bool reclaims;
     struct range_lock range;
 };
 /* Lock or unlock (RANGE_FREE) a range. patience: wait for it; NULL: -EAGAIN if another owner has
- * it. -EINTR: patience has ended; -EDEADLK; -ENOLCK; -EIO: the owner has lost locks. */
+ * it. -EINTR: patience has ended; -EDEADLK; -ENOLCK; -EIO: the owner has lost locks,
+ * also to himself in another session; -ENOENT: see reclaims; -EINVAL: his other locks do not last as
+ * this one, or it lasts and the client has options.kept. */
 may_yield must_check int client_lock(struct client_file *file, const struct client_lock *lock,
                                      struct client_patience *patience);
 /* Replace lock->range by a lock of another owner that excludes it, or its mode by RANGE_FREE. pid:
  * 0 if the other owner is on another mount. */
 may_yield must_check int client_getlock(struct client_file *file, struct client_lock *lock);
-/* The owner closes a descriptor of the file: his fcntl locks end. Asks nobody if he has none. If no
+/* The owner closes a descriptor of the file: his fcntl locks in this session end. Asks nobody if he has none. If no
  * server answers within io_timeout, they end as soon as one does: that is no error of close(2). */
 may_yield void client_unlock(struct client_file *file, uint64_t owner);
 bool client_has_locks(const struct client_file *file, uint64_t owner);

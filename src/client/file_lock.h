@@ -17,6 +17,7 @@ struct client_locker {
     uint64_t ino;
     uint64_t owner;
     bool flock;
+    bool lasts;
     struct kept_locker *row;   /* what he has */
     uint32_t refs;             /* fibers at work */
     struct fiber_mutex asking; /* one request at a time, so that row says what the server has */

@@ -140,7 +140,9 @@ struct client_locker *locker_new(struct client *client, uint64_t ino,
     if (!row)
         return NULL;
     kept_locker_begin(row, ino, lock);
-    return locker_add(client, row);
+    struct client_locker *locker = locker_add(client, row);
+    locker->lasts = lock->lasts;
+    return locker;
 }
 
 /* Has he anything, or may he? */

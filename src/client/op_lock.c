@@ -21,6 +21,8 @@
  *     that he locked by, until he closes it.
  * F4. Who gets a lock reads what others wrote before they gave it back. So a late modification time
  *     is sent before the unlock: by it, other mounts know that their pages are old.
+ * F5. A lasting owner who takes a range to another session has lost it here, as in F3. When he
+ *     closes the file here, he keeps what he has there (L7 in meta/range_row.c).
  *
  * Failures. A request without an answer may have given the lock or not. Such a locker counts as
  * lost. Giving locks back is repeated until a server has answered, or the session is over.
@@ -98,7 +100,8 @@ static struct meta_call request_of(const struct client_locker *locker, enum rpc_
         .type = type,
         .req = {.ino = locker->ino,
                 .open_id = locker->owner,
-                .flags = locker->flock ? META_LOCK_FLOCK : 0,
+                .flags =
+                    (locker->flock ? META_LOCK_FLOCK : 0) | (locker->lasts ? META_LOCK_LASTS : 0),
                 .offset = range->first,
                 .size = range->last,
                 .mode = range->mode},
@@ -120,7 +123,7 @@ static may_yield int send(struct client_locker *locker, struct meta_call *meta)
     return MIN(result, 0);
 }
 
-/* One LOCK. flags: 0, META_LOCK_WAITS. */
+/* One LOCK. flags: META_LOCK_WAITS, META_LOCK_TAKES, META_LOCK_RECLAIMS. */
 static may_yield int ask(struct client_locker *locker, const struct range_lock *range,
                          uint32_t flags)
 {
@@ -164,18 +167,19 @@ static bool any_ending(const struct client *client, uint64_t ino)
 
 /* Without waiting for others. But a program may have closed the file here before, and the kernel
  * has not waited until its lock was given back. */
-static may_yield int try_once(struct client_locker *locker, const struct range_lock *range)
+static may_yield int try_once(struct client_locker *locker, const struct range_lock *range,
+                              uint32_t flags)
 {
     struct client *client = locker->client;
     uint64_t deadline_ns = client_deadline_ns(client, env_now_ns());
-    int result = ask(locker, range, 0);
+    int result = ask(locker, range, flags);
     if (result != -EAGAIN || !any_ending(client, locker->ino))
         return result;
     while (any_ending(client, locker->ino)) {
         if (waitq_wait(&client->locks.ended, deadline_ns) < 0)
             return result;
     }
-    return ask(locker, range, 0);
+    return ask(locker, range, flags);
 }
 
 /* ---- locking ------------------------------------------------------------------------------ */
@@ -209,7 +213,8 @@ static may_yield int wait_for(struct client_lock_wait *wait)
 int client_lock(struct client_file *file, const struct client_lock *lock,
                 struct client_patience *patience)
 {
-    if (!range_lock_is_valid(&lock->range))
+    if (!range_lock_is_valid(&lock->range) || (lock->lasts && file->client->options.kept) ||
+        (lock->reclaims && (!lock->lasts || lock->range.mode == RANGE_FREE)))
         return -EINVAL;
     if (client_is_past(file->inode->ino))
         return 0; /* nobody changes what a snapshot sees */
@@ -220,7 +225,11 @@ int client_lock(struct client_file *file, const struct client_lock *lock,
     int result;
     if (!locker)
         return -ENOLCK;
-    if (patience && lock->range.mode != RANGE_FREE) {
+    if (locker->lasts != lock->lasts) {
+        result = -EINVAL;
+    } else if (lock->reclaims) {
+        result = ask(locker, &lock->range, META_LOCK_RECLAIMS);
+    } else if (patience && lock->range.mode != RANGE_FREE) {
         struct client_lock_wait wait = {
             .locker = locker,
             .range = lock->range,
@@ -231,7 +240,7 @@ int client_lock(struct client_file *file, const struct client_lock *lock,
         result = wait_for(&wait);
         list_remove(&wait.link);
     } else {
-        result = try_once(locker, &lock->range);
+        result = try_once(locker, &lock->range, lock->lasts ? META_LOCK_TAKES : 0);
     }
     locker_put(locker);
     return result;
@@ -248,7 +257,7 @@ int client_getlock(struct client_file *file, struct client_lock *lock)
     struct client *client = file->client;
     struct wire_lock found;
     const struct client_locker self = {
-        .ino = file->inode->ino, .owner = lock->owner, .flock = lock->flock};
+        .ino = file->inode->ino, .owner = lock->owner, .flock = lock->flock, .lasts = lock->lasts};
     struct meta_call meta = request_of(&self, RPC_GETLOCK, &lock->range);
     int result = meta_call(client, NULL, &meta);
     if (result == 0 && meta.tail.bytes != 0 && meta.tail.bytes != sizeof found)

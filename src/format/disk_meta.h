@@ -26,6 +26,7 @@
  * LIMIT     u32 volume, u32 kind, u32 id          struct quota_amount: in the group of the volume's
  *                                                 directory (meta/quota.c)
  * LOCK      u64 ino, u64 session, u64 owner, u8 flock   struct range_lock[]: what he has locked
+ *           behind it, if his locks last: u64 number of his key
  * SHARER    u64 ino, u64 session                  empty: the session shares the write lease
  * PAST      u32 volume, u8 table, then as there   what a row of that table was (meta/past.c).
  *                                                 Behind the inode number, or a name: u32, the last

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The part of the check about file locks (L1 in range_row.c) and shared write leases (L5 in
+/* The part of the check about file locks (L1 and L6 in range_row.c) and shared write leases (L5 in
  * writer.c). A lock whose file has gone is no finding, because it is swept away when the cluster
  * runs. */
 #include "meta/fsck_internal.h"
@@ -8,10 +8,13 @@
 
 enum { OWNERS_MAX = 64 }; /* compared with those that follow them */
 
-static bool excluded(const struct range_locks *one, const struct range_locks *other)
+/* are_kin: they may not even share a byte. */
+static bool excluded(const struct range_locks *one, const struct range_locks *other, bool are_kin)
 {
     for (uint32_t i = 0; i < one->count; i++) {
-        if (range_locks_against(other->list, other->count, &one->list[i]))
+        struct range_lock range = one->list[i];
+        range.mode = are_kin ? RANGE_EXCLUSIVE : range.mode;
+        if (range_locks_against(other->list, other->count, &range))
             return true;
     }
     return false;
@@ -51,7 +54,8 @@ static void add_lock(void *context, struct slice key, struct slice value)
     locks->count = value.bytes / sizeof locks->list[0];
     memcpy(locks->list, value.data, value.bytes);
     for (uint32_t i = 0; i < pass->count; i++) {
-        if (pass->owners[i].flock == owner->flock && excluded(&pass->locks[i], locks))
+        if (pass->owners[i].flock == owner->flock &&
+            excluded(&pass->locks[i], locks, range_owner_is_kin(&pass->owners[i], owner)))
             fsck_tell(pass->fsck, FSCK_LOCKS, "inode %llx, sessions %llx and %llx",
                       (unsigned long long)ino, (unsigned long long)pass->owners[i].session,
                       (unsigned long long)owner->session);

@@ -72,18 +72,26 @@ void key_request(struct meta_key *key, uint32_t group, uint64_t session, uint32_
 
 void key_lock(struct meta_key *key, uint32_t group, uint64_t ino, const struct range_owner *owner)
 {
-    uint8_t *place = begin(key, group, META_TABLE_LOCK, LOCK_KEY_BYTES);
+    uint8_t *place =
+        begin(key, group, META_TABLE_LOCK, owner->lasts ? LASTING_KEY_BYTES : LOCK_KEY_BYTES);
     be64_store(place, ino);
     be64_store(place + 8, owner->session);
     be64_store(place + 16, owner->id);
     place[24] = owner->flock;
+    if (owner->lasts)
+        be64_store(place + LOCK_KEY_BYTES, owner->key);
 }
 
 void key_lock_owner(struct slice key, struct range_owner *ret_owner)
 {
-    assert(key.bytes == META_KEY_PREFIX + LOCK_KEY_BYTES);
+    const bool lasts = key.bytes == META_KEY_PREFIX + LASTING_KEY_BYTES;
+    assert(lasts || key.bytes == META_KEY_PREFIX + LOCK_KEY_BYTES);
     const uint8_t *place = (const uint8_t *)key.data + META_KEY_PREFIX;
-    *ret_owner = (struct range_owner){be64_load(place + 8), be64_load(place + 16), place[24]};
+    *ret_owner = (struct range_owner){.session = be64_load(place + 8),
+                                      .id = be64_load(place + 16),
+                                      .flock = place[24],
+                                      .lasts = lasts,
+                                      .key = lasts ? be64_load(place + LOCK_KEY_BYTES) : 0};
 }
 
 void key_sharer(struct meta_key *key, uint32_t group, uint64_t ino, uint64_t session)

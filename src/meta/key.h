@@ -11,7 +11,7 @@
 #include "format/wire_txn.h"
 #include "meta/range_wait.h"
 
-enum { LOCK_KEY_BYTES = 25 }; /* of a LOCK row, behind the prefix */
+enum { LOCK_KEY_BYTES = 25, LASTING_KEY_BYTES = 33 }; /* of a LOCK row, behind the prefix */
 
 struct meta_key {
     uint32_t bytes;

@@ -143,7 +143,9 @@ struct meta_group {
     struct timer purge_timer;
     bool purging;
     struct range_waits waits; /* for file locks (range_row.c) */
-    bool sweeping;            /* a fiber removes those that are left */
+    struct htable absent;     /* sessions that have ended, and whose locks last */
+    struct timer absent_timer;
+    bool sweeping; /* a fiber removes those that are left */
     bool sweep_wanted;
     struct list orphans;         /* struct meta_orphan */
     struct htable orphan_inodes; /* the same by inode number */

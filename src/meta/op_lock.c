@@ -7,16 +7,29 @@
 #include "meta/open.h"
 #include "meta/range_row.h"
 
-enum { OWNERS_MAX = 4096, BLOCKERS_MAX = 16 };
+enum { OWNERS_MAX = 4096, BLOCKERS_MAX = 16, KIN_MAX = 8 };
 
 static int take_range(const struct meta_op *op, struct range_owner *ret_owner,
                       struct range_lock *ret_range)
 {
     const struct wire_meta_req *req = op->req;
-    *ret_owner = (struct range_owner){req->session, req->open_id, req->flags & META_LOCK_FLOCK};
+    const bool lasts = req->flags & META_LOCK_LASTS;
+    *ret_owner = (struct range_owner){.session = req->session,
+                                      .id = req->open_id,
+                                      .flock = req->flags & META_LOCK_FLOCK,
+                                      .lasts = lasts,
+                                      .key = lasts ? op->request->caller.key : 0};
     *ret_range = (struct range_lock){.first = req->offset, .last = req->size, .mode = req->mode};
+    if ((req->flags & META_LOCK_RECLAIMS) && (!lasts || ret_range->mode == RANGE_FREE))
+        return -ERR_CORRUPT_WIRE;
     return range_lock_is_valid(ret_range) ? 0 : -ERR_CORRUPT_WIRE;
 }
+
+/* The row of the same lasting owner in another session. */
+struct kin {
+    struct range_owner owner;
+    struct range_locks locks;
+};
 
 /* What stands against a lock, and what its owner has already. */
 struct look {
@@ -27,13 +40,47 @@ struct look {
     uint32_t blocker_count;
     struct range_owner blockers[BLOCKERS_MAX]; /* the first of them */
     struct range_lock blocked_by;              /* a range of the first */
+    uint32_t kin_count;                        /* rows that have some of the range */
+    struct kin *kin;                           /* the first KIN_MAX of them */
 };
+
+static void look_free(struct look *look)
+{
+    mem_free(look->kin);
+    mem_free(look);
+}
+
+/* How many bytes of the range are locked in this mode at least. */
+static uint64_t bytes_held(const struct range_locks *locks, const struct range_lock *range,
+                           uint32_t mode)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < locks->count; i++) {
+        const struct range_lock *lock = &locks->list[i];
+        const uint64_t first = MAX(lock->first, range->first), last = MIN(lock->last, range->last);
+        bytes += first <= last && lock->mode >= mode ? last - first + 1 : 0;
+    }
+    return bytes;
+}
+
+static void look_at_kin(struct look *look, const struct range_rows *rows)
+{
+    if (bytes_held(&rows->locks, &look->range, RANGE_SHARED) == 0 || ++look->kin_count > KIN_MAX)
+        return;
+    look->kin = mem_realloc(look->kin, look->kin_count * sizeof *look->kin);
+    look->kin[look->kin_count - 1].owner = rows->owner;
+    look->kin[look->kin_count - 1].locks = rows->locks;
+}
 
 static void look_at(struct look *look, const struct range_rows *rows)
 {
     look->owner_count++;
     if (range_owner_is(&rows->owner, &look->owner)) {
         look->own = rows->locks;
+        return;
+    }
+    if (range_owner_is_kin(&rows->owner, &look->owner)) {
+        look_at_kin(look, rows);
         return;
     }
     if (rows->owner.flock != look->owner.flock)
@@ -47,7 +94,7 @@ static void look_at(struct look *look, const struct range_rows *rows)
     look->blockers[look->blocker_count++] = rows->owner;
 }
 
-/* 0; -EIO: the owner has not what it believes to have (L4). End *ret_look with mem_free. */
+/* 0; -EIO: the owner has not what it believes to have (L4). End *ret_look with look_free. */
 static may_yield int look_up(struct meta_op *op, uint64_t *seen_seq, struct look **ret_look)
 {
     struct look *look = mem_zalloc(sizeof *look);
@@ -63,29 +110,67 @@ static may_yield int look_up(struct meta_op *op, uint64_t *seen_seq, struct look
         !PLANT(META_LOCK_LOSS_HIDDEN))
         result = -EIO;
     if (result < 0)
-        mem_free(look);
+        look_free(look);
     else
         *ret_look = look;
     return result;
 }
 
-static int change_row(struct meta_op *op, struct meta_txn *txn, struct look *look)
+static void put_row(struct meta_op *op, struct meta_txn *txn, const struct range_owner *owner,
+                    const struct range_locks *locks)
 {
-    uint64_t before = range_locks_digest(look->own.list, look->own.count);
-    if (before == 0 && look->range.mode != RANGE_FREE && look->owner_count >= OWNERS_MAX)
-        return -ENOLCK;
-    int result = range_locks_set(&look->own, &look->range);
-    if (result < 0 || range_locks_digest(look->own.list, look->own.count) == before)
-        return result;
     struct meta_key key;
-    key_lock(&key, op->mg->id, op->req->ino, &look->owner);
-    if (look->own.count > 0)
-        txn_put(txn, key_slice(&key),
-                slice_of(look->own.list, look->own.count * sizeof look->own.list[0]));
+    key_lock(&key, op->mg->id, op->req->ino, owner);
+    if (locks->count > 0)
+        txn_put(txn, key_slice(&key), slice_of(locks->list, locks->count * sizeof locks->list[0]));
     else
         txn_del(txn, key_slice(&key));
-    if (look->range.mode != RANGE_EXCLUSIVE) /* perhaps there is less than before */
+    if (op->req->mode != RANGE_EXCLUSIVE) /* perhaps there is less than before */
         txn->unlocked_ino = op->req->ino;
+}
+
+/* Has he the whole range already? By L6 no byte is counted twice. */
+static bool has_range(const struct look *look)
+{
+    const struct range_lock *range = &look->range;
+    uint64_t bytes = bytes_held(&look->own, range, range->mode);
+    for (uint32_t i = 0; i < look->kin_count; i++)
+        bytes += bytes_held(&look->kin[i].locks, range, range->mode);
+    return bytes == range->last - range->first + 1;
+}
+
+/* L6. Take the range out of his other rows, as look has them. */
+static int trim_kin(const struct meta_op *op, struct look *look)
+{
+    const struct range_lock gone = {.first = look->range.first, .last = look->range.last};
+    int result = 0;
+    if (look->range.mode == RANGE_FREE && !(op->req->flags & META_LOCK_TAKES))
+        look->kin_count = 0; /* L7 */
+    if (look->kin_count > KIN_MAX)
+        return -ENOLCK;
+    if ((op->req->flags & META_LOCK_RECLAIMS) && !has_range(look))
+        return -ENOENT;
+    for (uint32_t i = 0; i < look->kin_count && result == 0; i++)
+        result = range_locks_set(&look->kin[i].locks, &gone);
+    return result;
+}
+
+static int change_rows(struct meta_op *op, struct meta_txn *txn, struct look *look)
+{
+    const uint64_t before = range_locks_digest(look->own.list, look->own.count);
+    const uint32_t owners_max = look->kin_count ? 2 * OWNERS_MAX : OWNERS_MAX; /* all can move */
+    int result = trim_kin(op, look);
+    if (result == 0 && before == 0 && look->range.mode != RANGE_FREE &&
+        look->owner_count >= owners_max)
+        return -ENOLCK;
+    if (result == 0)
+        result = range_locks_set(&look->own, &look->range);
+    if (result < 0)
+        return result;
+    for (uint32_t i = 0; i < look->kin_count; i++)
+        put_row(op, txn, &look->kin[i].owner, &look->kin[i].locks);
+    if (range_locks_digest(look->own.list, look->own.count) != before)
+        put_row(op, txn, &look->owner, &look->own);
     return 0;
 }
 
@@ -113,14 +198,14 @@ may_yield int op_lock(struct meta_op *op, struct meta_txn *txn)
     if (op->mg->dead) {
         result = -ERR_NOT_PRIMARY;
     } else if (look->blocker_count > 0 && !PLANT(META_LOCKS_SHARED)) { /* L1 */
-        result = -EAGAIN;
+        result = op->req->flags & META_LOCK_RECLAIMS ? -ENOENT : -EAGAIN;
         if (op->req->flags & META_LOCK_WAITS)
             range_waits_add(&op->mg->waits, op->req->ino, &look->owner, &look->range);
     } else {
         range_waits_remove(&op->mg->waits, op->req->ino, &look->owner, &look->range);
-        result = change_row(op, txn, look);
+        result = change_rows(op, txn, look);
     }
-    mem_free(look);
+    look_free(look);
     return result;
 }
 
@@ -145,7 +230,7 @@ may_yield int op_getlock(struct meta_op *op)
         };
         memcpy(peer_bytes_add(&op->tail, sizeof found), &found, sizeof found);
     }
-    mem_free(look);
+    look_free(look);
     return 0;
 }
 
@@ -188,7 +273,7 @@ may_yield int op_lock_chase(struct meta_op *op)
         else
             ask_holder(op, holder, &chase);
     }
-    mem_free(look);
+    look_free(look);
     memcpy(peer_bytes_add(&op->tail, sizeof chase), &chase, sizeof chase);
     return 0;
 }

@@ -63,7 +63,7 @@ static void session_expired(struct timer *timer)
         struct meta_group *mg = open->mg;
         open_free(open);
         meta_reaper_kick(mg);
-        range_sweep(mg);
+        range_session_ended(mg, session->id);
         count++;
     }
     if (count > 0)

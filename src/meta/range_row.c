@@ -14,6 +14,17 @@
  *     client: LOCK <---- LOCK_CALL: try now
  *        `-------------> a row
  *
+ * Locks that last. The programs behind an NFS gateway outlive it, and go on at another one. So an
+ * owner can say that his locks last. His rows then have the number of the session's key, too. Rows
+ * with the same owner and key are *kin*: they are of one owner, whatever their sessions.
+ *
+ *     session A: LOCK ---> row (A, owner, key)
+ *     A ends               the row stays, and refuses others, for META_LOCK_LASTS_NS
+ *     session B: LOCK ---> the range moves to row (B, owner, key), in one record
+ *
+ * A reclaim is such a LOCK that fails unless he has the whole range already. So it proves that
+ * nobody else has had the range meanwhile.
+ *
  * Invariants.
  * L1. Locks of different owners that exclude each other are never in the table together.
  * L2. Who has a lock has the file open, and its session has registered that (open.c). A row whose
@@ -23,17 +34,25 @@
  *     asks for its locks. So it hears of each that it has lost.
  * L4. Each LOCK and GETLOCK says what the client believes to have (a digest). If that is not so,
  *     the answer is EIO.
+ * L5. A lasting row is swept no earlier than META_LOCK_LASTS_NS after its session last ended. That
+ *     time is in the primary's memory. The next primary begins it anew, so it only grows.
+ * L6. Kin do not exclude each other, and no byte is in two of their rows. The key in a row is that
+ *     of the connection: session and owner are no secrets, since GETLOCK tells them.
+ * L7. Who closes a file gives back what he has in that session only. The gateway that he has left
+ *     does that some day, and must not end what he has reclaimed elsewhere.
  *
  * Crash cases. The client dies: its session ends after META_SESSION_GRACE_NS, then the sweep comes.
  * The primary dies: the next one has the rows; clients ask again when they get the new map. All
  * servers die: locks that were not yet on disk are lost, and L4 tells their owners.
  *
  * Limits. RANGE_LOCKS_MAX ranges of an owner, OWNERS_MAX owners of locks on a file: ENOLCK. A call
- * that is lost costs who waits some seconds: clients ask again by themselves.
+ * that is lost costs who waits some seconds: clients ask again by themselves. A range that lies in
+ * more than KIN_MAX other sessions is not moved: ENOLCK. A lasting lock does not keep a file that has lost its last name.
  *
  * Not here. The verbs (op_lock.c), deadlocks (client/deadlock.c). */
 #include "meta/range_row.h"
 
+#include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
@@ -41,6 +60,7 @@
 #include "meta/txn.h"
 
 enum { CALLS_MAX = 16, SWEPT_MAX = 1024 /* rows in one record */ };
+enum { ABSENT_MAX = 65536 };
 #define CALL_NS        NS_PER_S
 #define SWEEP_RETRY_NS (2 * NS_PER_S)
 
@@ -142,11 +162,99 @@ void range_wake(struct meta_group *mg, uint64_t ino)
     fiber_spawn("meta-lock-wake", wake_fiber, waker);
 }
 
+/* ---- sessions whose locks last --------------------------------------------------------------- */
+
+struct absent {
+    struct htable_node node; /* in mg->absent */
+    uint64_t session;
+    uint64_t until_ns;
+};
+
+static struct absent *absent_find(const struct meta_group *mg, uint64_t session)
+{
+    struct htable_node *node;
+    for (node = htable_first(&mg->absent, hash_u64(session)); node; node = htable_next(node)) {
+        struct absent *absent = container_of(node, struct absent, node);
+        if (absent->session == session)
+            return absent;
+    }
+    return NULL;
+}
+
+static void absent_free(struct meta_group *mg, struct absent *absent)
+{
+    htable_remove(&mg->absent, &absent->node);
+    mem_free(absent);
+}
+
+/* L5. Its time begins when a sweep first finds it gone, and there is room to note that. */
+static bool has_run_out(struct meta_group *mg, uint64_t session)
+{
+    struct absent *absent = absent_find(mg, session);
+    if (!absent && mg->absent.count < ABSENT_MAX) {
+        absent = mem_zalloc(sizeof *absent);
+        absent->session = session;
+        absent->until_ns = env_now_ns() + META_LOCK_LASTS_NS;
+        htable_insert(&mg->absent, &absent->node, hash_u64(session));
+    }
+    return absent && env_now_ns() >= absent->until_ns;
+}
+
+/* A whole sweep began at swept_ns. Forget those whose time was over by then, and sweep again when
+ * that of the next one is. */
+static void absent_review(struct meta_group *mg, uint64_t swept_ns)
+{
+    uint64_t next_ns = UINT64_MAX;
+    struct htable_node *node = htable_walk(&mg->absent, NULL);
+    const bool was_full = mg->absent.count == ABSENT_MAX;
+    while (node) {
+        struct absent *absent = container_of(node, struct absent, node);
+        node = htable_walk(&mg->absent, node);
+        if (absent->until_ns <= swept_ns)
+            absent_free(mg, absent);
+        else
+            next_ns = MIN(next_ns, absent->until_ns);
+    }
+    mg->sweep_wanted |= was_full && mg->absent.count < ABSENT_MAX; /* others found no room */
+    if (next_ns != UINT64_MAX)
+        timer_arm(&mg->absent_timer, next_ns);
+}
+
+static void absent_due(struct timer *timer)
+{
+    range_sweep(container_of(timer, struct meta_group, absent_timer));
+}
+
+void range_absent_init(struct meta_group *mg)
+{
+    htable_init(&mg->absent);
+    timer_init(&mg->absent_timer, absent_due);
+}
+
+void range_absent_forget(struct meta_group *mg)
+{
+    struct htable_node *node;
+    assert(mg->dead);
+    timer_cancel(&mg->absent_timer);
+    while ((node = htable_walk(&mg->absent, NULL)))
+        absent_free(mg, container_of(node, struct absent, node));
+}
+
+void range_session_ended(struct meta_group *mg, uint64_t session)
+{
+    struct absent *absent = absent_find(mg, session);
+    if (absent && !PLANT(META_LOCKS_OLD_ABSENCE))
+        absent_free(mg, absent); /* L5: it was back meanwhile */
+    range_sweep(mg);
+}
+
 /* ---- sweeping ----------------------------------------------------------------------------- */
 
-static bool is_left(const struct meta_group *mg, uint64_t ino, const struct range_owner *owner)
+static bool is_left(struct meta_group *mg, uint64_t ino, const struct range_owner *owner)
 {
-    return !meta_open_by(mg, ino, owner->session) && !PLANT(META_LOCKS_OF_DEAD);
+    if (mg->dead || meta_open_by(mg, ino, owner->session) || PLANT(META_LOCKS_OF_DEAD))
+        return false;
+    return !owner->lasts || has_run_out(mg, owner->session);
 }
 
 /* Remove what is left on an inode, which may be gone itself. 1: there may be more; 0: that was all;
@@ -201,7 +309,7 @@ static may_yield int find_left(struct meta_group *mg, uint64_t *ino)
             break;
         }
         key_lock_owner(key, &owner);
-        if (!mg->dead && is_left(mg, key_ino(key), &owner)) {
+        if (is_left(mg, key_ino(key), &owner)) {
             *ino = key_ino(key);
             break;
         }
@@ -234,7 +342,10 @@ static may_yield void sweep_fiber(void *arg)
             continue;
         }
         mg->sweep_wanted = false;
+        const uint64_t begun_ns = env_now_ns();
         int result = sweep(mg);
+        if (result == 0 && !mg->dead)
+            absent_review(mg, begun_ns);
         if (result == 0 || mg->dead)
             continue;
         log_info("meta-locks-sweep", "group=%u error=%s effect=\"tried again later\"", mg->id,

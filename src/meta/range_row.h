@@ -23,8 +23,13 @@ may_yield must_check int range_rows_next(struct range_rows *rows, uint64_t *seen
 /* Locks on the inode have gone, and that is in the log: have those who wait for them try. */
 void range_wake(struct meta_group *mg, uint64_t ino);
 
-/* Remove the locks of sessions that no longer have the file open. Call it when a session has ended,
- * and when a new primary finds locks. */
+/* Remove the locks of sessions that no longer have the file open; lasting ones when their time is
+ * over. Call it when a new primary finds locks. */
 void range_sweep(struct meta_group *mg);
+/* The same when a session has ended. */
+void range_session_ended(struct meta_group *mg, uint64_t session);
+/* What the group notes of such sessions: when it begins to serve, and once it is dead. */
+void range_absent_init(struct meta_group *mg);
+void range_absent_forget(struct meta_group *mg);
 
 #endif

@@ -13,6 +13,7 @@
 #include "meta/range_wait.h"
 
 #include "base/mem.h"
+#include "base/plant.h"
 
 void range_waits_init(struct range_waits *waits)
 {
@@ -35,7 +36,14 @@ void range_waits_free(struct range_waits *waits)
 
 bool range_owner_is(const struct range_owner *one, const struct range_owner *other)
 {
-    return one->session == other->session && one->id == other->id && one->flock == other->flock;
+    return one->session == other->session && one->id == other->id && one->flock == other->flock &&
+           one->lasts == other->lasts && one->key == other->key;
+}
+
+bool range_owner_is_kin(const struct range_owner *one, const struct range_owner *other)
+{
+    return one->lasts && other->lasts && one->id == other->id && one->flock == other->flock &&
+           (one->key == other->key || PLANT(META_LOCKS_OF_ANY_KEY));
 }
 
 static struct range_wait *wait_find(const struct range_waits *waits, uint64_t ino,
@@ -93,7 +101,7 @@ void range_waits_hold(struct range_waits *waits, uint64_t round, uint64_t ino,
     struct range_wait *wait;
     list_for_each (wait, &waits->list, link) {
         if (wait->ino == ino && wait->owner.flock == holder->flock &&
-            !range_owner_is(&wait->owner, holder) &&
+            !range_owner_is(&wait->owner, holder) && !range_owner_is_kin(&wait->owner, holder) &&
             range_locks_against(locks->list, locks->count, &wait->range))
             wait->blocked = round;
     }

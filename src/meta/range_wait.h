@@ -13,8 +13,12 @@ struct range_owner {
     uint64_t session;
     uint64_t id;
     bool flock;
+    bool lasts;   /* his locks outlive the session, */
+    uint64_t key; /* for those who have the key with this number; else 0 */
 };
 bool range_owner_is(const struct range_owner *one, const struct range_owner *other);
+/* Are the two one lasting owner, in whatever sessions? */
+bool range_owner_is_kin(const struct range_owner *one, const struct range_owner *other);
 
 struct range_wait {
     struct list link; /* in the order of their coming */

@@ -70,7 +70,8 @@ bool meta_row_is_valid(struct slice key, struct slice value)
     case META_TABLE_LIMIT:
         return bytes == 12 && is_sized(value, sizeof(struct quota_amount));
     case META_TABLE_LOCK:
-        return bytes == LOCK_KEY_BYTES && (!value.data || locks_are_valid(value));
+        return (bytes == LOCK_KEY_BYTES || bytes == LASTING_KEY_BYTES) &&
+               (!value.data || locks_are_valid(value));
     case META_TABLE_SHARER:
         return bytes == 16 && is_sized(value, 0);
     case META_TABLE_PAST:

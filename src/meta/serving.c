@@ -52,6 +52,7 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     htable_init(&mg->opens);
     htable_init(&mg->writer_recalls);
     range_waits_init(&mg->waits);
+    range_absent_init(mg);
     snapshot_hold_init(&mg->hold);
     waitq_init(&mg->changed);
     waitq_init(&mg->schedule_wait);
@@ -87,6 +88,7 @@ void meta_group_put(struct meta_group *mg)
     assert(mg->locks.count == 0 && mg->opens.count == 0 && mg->prepared_count == 0);
     htable_fini(&mg->locks);
     htable_fini(&mg->opens);
+    htable_fini(&mg->absent);
     assert(mg->writer_recalls.count == 0);
     htable_fini(&mg->writer_recalls);
     snapshots_fini(&mg->snapshots);
@@ -104,6 +106,7 @@ static void die(struct meta_group *mg)
     timer_cancel(&mg->purge_timer);
     meta_open_forget(mg);
     range_waits_free(&mg->waits);
+    range_absent_forget(mg);
     orphan_forget_all(mg);
     meta_replay_wake_all(mg);
     meta_lock_wake_all(mg);
