@@ -7,6 +7,7 @@
 #include "cmd/dispatch.h"
 #include "cmd/doctor.h"
 #include "cmd/explain.h"
+#include "cmd/export_admin.h"
 #include "cmd/files.h"
 #include "cmd/format.h"
 #include "cmd/fsck.h"
@@ -263,6 +264,19 @@ static const struct command_option key_add_options[] = {
     OPTIONS_END,
 };
 
+static const struct command_option export_add_options[] = {
+    EXPORT_OPTIONS,
+    EXPORT_KEYS_OPTION,
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
+
+static const struct command_option export_keys_options[] = {
+    EXPORT_KEYS_OPTION,
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
+
 static const struct command_option node_drain_options[] = {
     {"wait", 0, NULL, "return when nothing depends on it any more"},
     {"undo", 0, NULL, "use it again"},
@@ -410,6 +424,19 @@ static const struct command commands[] = {
      "Servers close the connections of its owner within a second or so. Every key has a number:\n"
      "openssl x509 -noout -subject -in FILE.key shows it.",
      "claudefs key revoke lab", session_options, 1, 1, command_key_revoke},
+    {"export add", "NAME", "Let clients of NFS mount the cluster, or a volume",
+     "An export is a key for mounting, which gateways (claudefs-nfs) use for their clients. The\n"
+     "command puts it into the gateway's folder. For more gateways, copy that folder. The first\n"
+     "export also makes the volume /.gateways and the key nfs-gateways.\n"
+     "With --sec sys, each machine of --clients is believed when it says who its users are.\n"
+     "An export cannot be changed: remove it, and add it again.",
+     "claudefs export add home --volume /home --clients 10.0.0.0/24", export_add_options, 1, 1,
+     command_export_add},
+    {"export ls", "", "Show the exports", NULL, "claudefs export ls", session_options, 0, 0,
+     command_export_list},
+    {"export remove", "NAME", "End an export",
+     "Its key is taken back, so no gateway serves it any more. Its files stay.",
+     "claudefs export remove home", export_keys_options, 1, 1, command_export_remove},
     {"bucket add", "NAME", "Add a bucket of an S3 store, for data that flash has no room for",
      "The bucket must exist. The command tries it with a small object. Only servers can read the\n"
      "credentials afterwards. To change credentials or limits, repeat the command with new ones.\n"

@@ -10,6 +10,7 @@
 
 #include "base/errors.h"
 #include "client/client.h"
+#include "cmd/export_terms.h"
 #include "cmd/key_rights.h"
 #include "cmd/keys.h"
 #include "cmd/report.h"
@@ -44,7 +45,7 @@ static int run_order(const struct command_line *line,
     return exit_code;
 }
 
-static const char *why_not(int result)
+const char *key_why_not(int result)
 {
     if (result == -EPERM)
         return "your key is not an admin's";
@@ -53,6 +54,20 @@ static const char *why_not(int result)
     if (result == -ENOSPC)
         return "the cluster lists as many keys as it can; revoke keys for mounting to make room";
     return error_text(result);
+}
+
+const struct map_key *key_named(const struct map_view *view, const char *name)
+{
+    for (uint32_t i = 0; i < view->header->key_count; i++) {
+        if (!view->keys[i].revoked && strcmp(view->keys[i].name, name) == 0)
+            return &view->keys[i];
+    }
+    return NULL;
+}
+
+bool key_has_ended(const struct map_key *key)
+{
+    return key->rights.ends_ns && env_wall_ns() >= key->rights.ends_ns;
 }
 
 /* ---- add ------------------------------------------------------------------------------------- */
@@ -107,7 +122,7 @@ static may_yield int act_add(void *context, struct map_client *map)
         return report_error(report_exit_code(result),
                             &(struct report){.what = "cannot add a key",
                                              .where = order->name,
-                                             .why = why_not(result),
+                                             .why = key_why_not(result),
                                              .effect = "no new key can be used"});
     printf("%s: a key to %s. Carry it to its owner, into ~/.claudefs/keys or /etc/claudefs/keys\n"
            "(mode 0600, a name that ends with .key). To take it back: claudefs key revoke %s\n",
@@ -146,10 +161,13 @@ static int act_list(void *context, struct map_client *map)
         const struct map_key *key = &view->keys[i];
         char limits[KEY_RIGHTS_TEXT];
         key_rights_print(&key->rights, limits);
-        bool ended = key->rights.ends_ns && env_wall_ns() >= key->rights.ends_ns;
-        printf("%-32s  %-5s  %016llx  %-7s  %s\n", key->name[0] ? key->name : "-",
+        printf("%-32s  %-5s  %016llx  %-7s  %s%s%s\n", key->name[0] ? key->name : "-",
                role_names[key->role], (unsigned long long)key->number,
-               key->revoked ? "revoked" : (ended ? "expired" : "ok"), limits);
+               key->revoked ? "revoked" : (key_has_ended(key) ? "expired" : "ok"), limits,
+               limits[0] && key->export.flags ? " " : "",
+               key->export.flags ? report_text("nfs=%s %s", export_clients_text(&key->export),
+                                               export_ways_text(&key->export))
+                                 : "");
     }
     return EX_OK;
 }
@@ -166,10 +184,9 @@ int command_key_list(const struct command_line *line)
 static uint64_t find_key(const struct map_view *view, const char *text)
 {
     char *end;
-    for (uint32_t i = 0; i < view->header->key_count; i++) {
-        if (!view->keys[i].revoked && strcmp(view->keys[i].name, text) == 0)
-            return view->keys[i].number;
-    }
+    const struct map_key *key = key_named(view, text);
+    if (key)
+        return key->number;
     uint64_t number = strtoull(text, &end, 16);
     return strlen(text) == 16 && *end == '\0' ? number : 0;
 }
@@ -180,13 +197,13 @@ static may_yield int act_revoke(void *context, struct map_client *map)
     uint64_t number = find_key(map_client_view(map), order->name);
     int result = number ? map_client_revoke_key(map, number, env_now_ns() + ORDER_TIMEOUT_NS) : 0;
     if (number == 0 || result < 0)
-        return report_error(
-            number ? report_exit_code(result) : EX_USAGE,
-            &(struct report){.what = "cannot take the key back",
-                             .where = order->name,
-                             .why = number ? why_not(result) : "no key that counts has this name",
-                             .effect = "nothing was changed",
-                             .fix = "claudefs key ls shows all"});
+        return report_error(number ? report_exit_code(result) : EX_USAGE,
+                            &(struct report){.what = "cannot take the key back",
+                                             .where = order->name,
+                                             .why = number ? key_why_not(result)
+                                                           : "no key that counts has this name",
+                                             .effect = "nothing was changed",
+                                             .fix = "claudefs key ls shows all"});
     printf("%s does not count any more: servers close its connections\n", order->name);
     return EX_OK;
 }

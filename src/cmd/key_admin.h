@@ -9,4 +9,13 @@ int command_key_add(const struct command_line *line);
 int command_key_list(const struct command_line *line);
 int command_key_revoke(const struct command_line *line);
 
+struct map_key;
+struct map_view;
+/* The key of that name that was not taken back, or NULL. Borrowed as the view. */
+const struct map_key *key_named(const struct map_view *view, const char *name);
+/* Is its time over? On a reactor. */
+bool key_has_ended(const struct map_key *key);
+/* Why the leader has not given out a key, or taken one back. */
+const char *key_why_not(int result);
+
 #endif

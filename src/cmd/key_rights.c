@@ -31,6 +31,8 @@ static bool parse_squash(const char *text, struct map_rights *rights)
 {
     size_t bytes = strcspn(text, ":");
     const char *rest = text + bytes;
+    if (strcmp(text, "none") == 0)
+        return true;
     if (bytes == 4 && memcmp(text, "root", 4) == 0)
         rights->squash = MAP_SQUASH_ROOT;
     else if (bytes == 3 && memcmp(text, "all", 3) == 0)
@@ -86,7 +88,8 @@ struct option_parser {
 
 _Static_assert(MAP_ID_RANGES_MAX == 8, "as this says");
 static const struct option_parser parsers[] = {
-    {"squash", parse_squash, "write root or all, and perhaps UID:GID: --squash all:1000:100"},
+    {"squash", parse_squash,
+     "write none, or root or all and perhaps UID:GID: --squash all:1000:100"},
     {"idmap", parse_ids,
      "write where a range begins in the mount and in the cluster, and how many it has, at most 8 "
      "ranges: --idmap 0:100000:65536"},

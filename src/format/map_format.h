@@ -254,6 +254,29 @@ static inline uint32_t map_redundancy_copies(uint32_t pack_m)
     return pack_m < MAP_COPIES_USUAL ? 1 : pack_m + 1;
 }
 
+enum map_export_flags {
+    MAP_EXPORT_SYS = 1, /* how NFS clients may say who they are: AUTH_SYS, or by Kerberos */
+    MAP_EXPORT_KRB5 = 2,
+    MAP_EXPORT_KRB5I = 4,
+    MAP_EXPORT_KRB5P = 8,
+    MAP_EXPORT_TLS = 16,      /* only over TLS */
+    MAP_EXPORT_LABELS = 32,   /* with security labels */
+    MAP_EXPORT_ANY_PORT = 64, /* AUTH_SYS also from source ports of 1024 and above */
+};
+#define MAP_EXPORT_KERBEROS (MAP_EXPORT_KRB5 | MAP_EXPORT_KRB5I | MAP_EXPORT_KRB5P)
+enum { MAP_EXPORT_NETS_MAX = 4 };
+struct map_net {
+    uint8_t ip[16];  /* as in struct net_addr; zero behind the prefix */
+    uint32_t prefix; /* of the 128 bits */
+};
+/* To whom NFS gateways serve what a key allows, under the key's name. */
+struct map_export {
+    uint32_t flags; /* enum map_export_flags; 0: the key is no export */
+    uint32_t net_count;
+    struct map_net nets[MAP_EXPORT_NETS_MAX];
+};
+FORMAT_SIZE(struct map_export, 88);
+
 /* A key that was given out, or taken back (env/key.h). The keys of nodes, and the one that a
  * cluster was made with, are here only if they were taken back. */
 struct map_key {
@@ -262,8 +285,9 @@ struct map_key {
     uint32_t revoked;
     char name[MAP_NAME_BYTES]; /* "": none was given */
     struct map_rights rights;
+    struct map_export export;
 };
-FORMAT_SIZE(struct map_key, 200);
+FORMAT_SIZE(struct map_key, 288);
 
 /* What the client with this session has sent by a map older than version is refused (map/fence.c).
  */

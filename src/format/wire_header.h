@@ -48,7 +48,7 @@ enum {
     WIRE_MAGIC = 0x31534643, /* "CFS1" */
     WIRE_VERSION = 1,
     WIRE_BODY_MAX = 128 << 10,
-    WIRE_PAYLOAD_MAX = 5 << 20, /* the largest map, and an object */
+    WIRE_PAYLOAD_MAX = (5 << 20) + (64 << 10), /* the largest map, and an object */
 };
 
 enum wire_flags {

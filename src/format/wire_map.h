@@ -142,9 +142,9 @@ FORMAT_SIZE(struct wire_node_add_rep, 24);
 /* KEY_ADD: a new key. The payload of the answer is its text, which ends with a zero byte. */
 struct wire_key_add_req {
     struct wire_body body;
-    struct map_key key; /* role, name and rights */
+    struct map_key key; /* role, name, rights and export */
 };
-FORMAT_SIZE(struct wire_key_add_req, 208);
+FORMAT_SIZE(struct wire_key_add_req, 296);
 struct wire_key_add_rep {
     struct wire_body body;
     uint64_t map_version;

@@ -88,7 +88,8 @@ uint64_t machine_key_next(uint64_t newest, uint64_t entropy)
 bool machine_key_wanted(const struct map_key *key)
 {
     return (key->role == KEY_MOUNT || key->role == KEY_ADMIN) && key->name[0] != 0 &&
-           memchr(key->name, 0, sizeof key->name) && map_rights_valid(&key->rights, key->role);
+           memchr(key->name, 0, sizeof key->name) && map_rights_valid(&key->rights, key->role) &&
+           map_export_valid(key);
 }
 
 int machine_key_add(const struct map_view *view, const struct map_key *key, bool in_order,

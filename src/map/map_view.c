@@ -278,7 +278,8 @@ static bool keys_valid(const struct map_view *view)
     for (uint32_t i = 0; i < view->header->key_count; i++) {
         const struct map_key *key = &view->keys[i];
         if (key->number <= before || key->role > KEY_NODE || key->revoked > 1 ||
-            !text_ends(key->name) || !map_rights_valid(&key->rights, key->role))
+            !text_ends(key->name) || !map_rights_valid(&key->rights, key->role) ||
+            !map_export_valid(key))
             return false;
         before = key->number;
     }

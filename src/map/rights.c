@@ -13,6 +13,7 @@
  *                         bytes (data/cap.c)
  *     squash, ids         metadata servers, where a request is decoded and where its answer leaves
  *                         (meta/op_caller.c); for access control lists, meta/op_acl.c
+ *     export              NFS gateways, which have the key: they alone know who their clients are
  *
  * Invariants.
  * A1. A number stands in the map with the same rights for ever. For others, give out another key.
@@ -27,6 +28,7 @@
  *
  * Not here. Data servers know no users: who may use the bytes of a file, the server that opens it
  * says (data/cap.c). */
+#include "base/assert.h"
 #include "base/errors.h"
 #include "base/plant.h"
 #include "map/rights.h"
@@ -214,4 +216,62 @@ bool map_rights_valid(const struct map_rights *rights, uint32_t role)
            rights->squash_uid != MAP_ID_NONE && rights->squash_gid != MAP_ID_NONE &&
            (squashes || (rights->squash_uid == 0 && rights->squash_gid == 0)) &&
            map_id_ranges_valid(rights->ids);
+}
+
+/* ---- exports --------------------------------------------------------------------------------- */
+
+struct map_net map_net_of(const uint8_t ip[16], uint32_t prefix)
+{
+    struct map_net net = {.prefix = prefix};
+    assert(prefix <= 8 * sizeof net.ip);
+    memcpy(net.ip, ip, prefix / 8);
+    if (prefix % 8)
+        net.ip[prefix / 8] = (uint8_t)(ip[prefix / 8] & 0xff00 >> prefix % 8);
+    return net;
+}
+
+static bool net_has(const struct map_net *net, const uint8_t ip[16])
+{
+    const struct map_net around = map_net_of(ip, net->prefix);
+    return memcmp(around.ip, net->ip, sizeof net->ip) == 0;
+}
+
+bool map_export_admits(const struct map_export *export, const struct net_addr *addr)
+{
+    for (uint32_t i = 0; i < export->net_count; i++) {
+        if (net_has(&export->nets[i], addr->ip))
+            return true;
+    }
+    return false;
+}
+
+bool map_export_name_valid(const char *name)
+{
+    size_t count = 0;
+    for (; name[count]; count++) {
+        const char c = name[count];
+        const bool plain =
+            (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_';
+        if (!plain && (count == 0 || (c != '.' && c != '-')))
+            return false;
+    }
+    return count > 0 && count < MAP_NAME_BYTES;
+}
+
+bool map_export_valid(const struct map_key *key)
+{
+    const uint32_t flavours = MAP_EXPORT_SYS | MAP_EXPORT_KERBEROS;
+    const uint32_t known = flavours | MAP_EXPORT_TLS | MAP_EXPORT_LABELS | MAP_EXPORT_ANY_PORT;
+    const struct map_export *export = &key->export;
+    for (uint32_t i = 0; i < MAP_EXPORT_NETS_MAX; i++) {
+        const struct map_net *net = &export->nets[i];
+        if (net->prefix > (i < export->net_count ? 8 * sizeof net->ip : 0) ||
+            !net_has(net, net->ip))
+            return false;
+    }
+    if (export->flags == 0)
+        return export->net_count == 0;
+    return key->role == KEY_MOUNT && map_export_name_valid(key->name) &&
+           (export->flags & flavours) && !(export->flags & ~known) && export->net_count > 0 &&
+           export->net_count <= MAP_EXPORT_NETS_MAX;
 }

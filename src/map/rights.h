@@ -23,6 +23,15 @@ bool map_id_ranges_valid(const struct map_id_range *ranges);
 /* Can a key with this role have them? */
 bool map_rights_valid(const struct map_rights *rights, uint32_t role);
 
+/* Is the key no export, or one that gateways can serve? Its name ends with a zero byte. */
+bool map_export_valid(const struct map_key *key);
+/* Letters, digits, '_', and behind the first one also '.' and '-'; fewer than MAP_NAME_BYTES. */
+bool map_export_name_valid(const char *name);
+/* Is the address in one of its networks? The port does not count. */
+bool map_export_admits(const struct map_export *export, const struct net_addr *addr);
+/* The network of that size which has the address. prefix: at most 128. */
+struct map_net map_net_of(const uint8_t ip[16], uint32_t prefix);
+
 /* Is there such a volume for him? */
 static inline bool map_rights_see(const struct map_rights *rights, const struct map_view *view,
                                   uint32_t volume)

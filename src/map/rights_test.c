@@ -9,6 +9,8 @@
 
 #include <cmocka.h>
 
+#include <arpa/inet.h>
+
 #include "base/errors.h"
 #include "map/map_internal.h"
 #include "map/rights.h"
@@ -170,10 +172,65 @@ static void test_valid(void **state)
     assert_false(map_rights_valid(&(struct map_rights){.read_only = 1}, KEY_ADMIN));
 }
 
+static bool admits(const struct map_export *export, const char *text)
+{
+    struct net_addr addr = {.port = 2000};
+    assert_int_equal(inet_pton(AF_INET6, text, addr.ip), 1);
+    return map_export_admits(export, &addr);
+}
+
+static const struct map_key exported = {
+    .role = KEY_MOUNT,
+    .name = "home",
+    .export = {MAP_EXPORT_SYS,
+               2,
+               {{{[10] = 0xff, 0xff, 10, 16}, 96 + 12}, {{0xfd, [15] = 1}, 128}}},
+};
+
+static void test_export_admits(void **state)
+{
+    const struct map_export *export = &exported.export;
+    const struct map_export all = {.flags = MAP_EXPORT_SYS, .net_count = 1}, none = {0};
+    assert_true(admits(export, "::ffff:10.16.0.0") && admits(export, "::ffff:10.31.255.255"));
+    assert_false(admits(export, "::ffff:10.15.255.255") || admits(export, "::ffff:10.32.0.0"));
+    assert_true(admits(export, "fd00::1"));
+    assert_false(admits(export, "fd00::3") || admits(export, "::a10:1"));
+    assert_true(admits(&all, "::ffff:1.2.3.4") && admits(&all, "::1"));
+    assert_false(admits(&none, "::ffff:1.2.3.4"));
+}
+
+static void test_export_valid(void **state)
+{
+    static const char *const names[] = {"", ".", "..", "a/b", "-a", "a b", "a\n"};
+    struct map_key bad[8];
+    assert_true(map_export_valid(&exported));
+    assert_true(map_export_valid(&(struct map_key){.role = KEY_ADMIN, .name = "a/b"}));
+    for (size_t i = 0; i < ARRAY_COUNT(bad); i++)
+        bad[i] = exported;
+    bad[0].role = KEY_ADMIN;
+    bad[1].export.flags = 0;
+    bad[2].export.flags = MAP_EXPORT_TLS;
+    bad[3].export.flags |= 128;
+    bad[4].export.net_count = 1; /* the second one is not empty */
+    bad[5].export.net_count = MAP_EXPORT_NETS_MAX + 1;
+    bad[6].export.nets[1].prefix = 129;
+    bad[7].export.nets[0].prefix--; /* its last bit is set */
+    for (size_t i = 0; i < ARRAY_COUNT(bad); i++)
+        assert_false(map_export_valid(&bad[i]));
+    for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
+        struct map_key key = exported;
+        memcpy(key.name, names[i], strlen(names[i]) + 1);
+        assert_false(map_export_valid(&key));
+    }
+    assert_true(map_export_name_valid("Home_2.old-1"));
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_admit), cmocka_unit_test(test_changes),
-                                       cmocka_unit_test(test_ids), cmocka_unit_test(test_ids_cross),
-                                       cmocka_unit_test(test_valid)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_export_admits), cmocka_unit_test(test_export_valid),
+        cmocka_unit_test(test_admit),         cmocka_unit_test(test_changes),
+        cmocka_unit_test(test_ids),           cmocka_unit_test(test_ids_cross),
+        cmocka_unit_test(test_valid)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -35,12 +35,22 @@ int keys_read(const char *path, char *text, size_t bytes)
     return result;
 }
 
-const char *keys_folder(void)
+static const char *own_folder(const char *name)
 {
     const char *state = secure_getenv("XDG_STATE_HOME");
     const char *home = secure_getenv("HOME");
-    return state && state[0] == '/' ? text_format("%s/claudefs/keys", state)
-                                    : text_format("%s/.claudefs/keys", home ? home : "/root");
+    return state && state[0] == '/' ? text_format("%s/claudefs/%s", state, name)
+                                    : text_format("%s/.claudefs/%s", home ? home : "/root", name);
+}
+
+const char *keys_folder(void)
+{
+    return own_folder("keys");
+}
+
+const char *keys_nfs_folder(void)
+{
+    return geteuid() == 0 ? KEYS_NFS_MACHINE : own_folder("nfs");
 }
 
 static _Thread_local const char *unused; /* why not; NULL: nothing was left aside */

@@ -15,6 +15,15 @@
 #define KEYS_MACHINE_TOP "/etc/claudefs"
 #define KEYS_MACHINE     KEYS_MACHINE_TOP "/keys"
 
+/* The files in the folder of an NFS gateway, all secret: the key for the volume in which gateways
+ * note their clients, that of each export by its name, and a line with the cluster's addresses. */
+#define KEYS_NFS_MACHINE   KEYS_MACHINE_TOP "/nfs"
+#define KEYS_GATEWAY       "gateway.key"
+#define KEYS_EXPORT_SUFFIX ".export"
+#define KEYS_CLUSTER       "cluster"
+
+/* That folder, as a text of text_format: KEYS_NFS_MACHINE for root, else "nfs" beside his keys. */
+const char *keys_nfs_folder(void);
 /* The folder of this user's keys, as a text of text_format. */
 const char *keys_folder(void);
 /* Read a secret file. -EACCES: others can read it, too; -errno; -EINVAL: it is too long. */

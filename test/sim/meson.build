@@ -32,6 +32,8 @@ foreach name : ['sites', 'site_line', 'site_rules']
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
 endforeach
+test('sim-exports', executable('exports_test', files('exports_test.c'), include_directories: inc,
+  link_with: [session_lib] + sim_libs, dependencies: [isal, xxhash, jansson, resolv]), suite: 'unit', timeout: 120)
 world_lib = static_library('world', files('atlas.c', 'blackout.c', 'cell.c', 'changes.c',
   'files.c', 'files_lossy.c', 'kernel.c', 'kernel_device.c', 'linear.c', 'load_append.c', 'load_durable.c',
   'load_copies.c', 'load_entries.c', 'load_fill.c', 'load_files.c', 'load_locks.c', 'load_mounts.c', 'load_names.c', 'load_packs.c', 'load_readers.c', 'load_scratch.c', 'load_snapshots.c',

@@ -1,0 +1,81 @@
+/* SPDX-License-Identifier: MIT */
+#include "cmd/export_folder.h"
+
+#include <errno.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cmd/demo_nodes.h"
+#include "cmd/key_admin.h"
+#include "cmd/keys.h"
+#include "cmd/report.h"
+#include "env/key.h"
+
+enum { NOTED_MAX = 8 }; /* addresses */
+
+const char *export_folder_of(const struct command_line *line)
+{
+    const char *given = command_value(line, "keys");
+    return given ? given : keys_nfs_folder();
+}
+
+const char *export_folder_path(const char *folder, const char *name)
+{
+    return strcmp(name, EXPORT_GATEWAYS_KEY) == 0
+               ? report_text("%s/" KEYS_GATEWAY, folder)
+               : report_text("%s/%s" KEYS_EXPORT_SUFFIX, folder, name);
+}
+
+enum export_file export_folder_judge(const struct map_view *view, const char *folder,
+                                     const char *name)
+{
+    char text[KEY_TEXT_MAX];
+    struct key_owner owner;
+    int result = keys_read(export_folder_path(folder, name), text, sizeof text);
+    if (result == -ENOENT || result == -ENOTDIR)
+        return EXPORT_FILE_MISSING;
+    if (result == -EACCES)
+        return EXPORT_FILE_OPEN;
+    if (result < 0 || key_read(text, &owner) < 0)
+        return EXPORT_FILE_DAMAGED;
+    if (memcmp(&owner.cluster, &view->header->cluster, sizeof owner.cluster) != 0)
+        return EXPORT_FILE_FOREIGN;
+    const struct map_key *key = key_named(view, name);
+    return key && key->number == owner.number ? EXPORT_FILE_GOOD : EXPORT_FILE_OLD;
+}
+
+int export_folder_make(const char *folder)
+{
+    if (folder[0] == '\0')
+        return -ENOENT;
+    if (access(folder, F_OK) < 0) {
+        int result = demo_make_dirs(folder);
+        if (result < 0)
+            return result;
+        if (chmod(folder, 0700) < 0)
+            return -errno;
+    }
+    return access(report_text("%s/.", folder), W_OK) < 0 ? -errno : 0;
+}
+
+int export_folder_note_cluster(const struct map_view *view, const char *folder, const char *given)
+{
+    const char *path = report_text("%s/" KEYS_CLUSTER, folder), *line = "";
+    struct net_addr addr;
+    uint32_t count = 0;
+    if (access(path, F_OK) == 0)
+        return 0;
+    if (net_addr_parse(report_text("%.*s", (int)strcspn(given, ","), given), &addr) < 0)
+        return keys_write(path, report_text("%s\n", given));
+    for (uint32_t i = 0; i < view->header->node_count && count < NOTED_MAX; i++) {
+        const struct map_node *node = &view->nodes[i];
+        char text[NET_ADDR_TEXT_MAX];
+        if (node->target != 0 || node->port == 0 || node->intent != MAP_NODE_KEEP)
+            continue;
+        map_node_addr(node, &addr);
+        net_addr_print(&addr, text);
+        line = report_text("%s%s%s", line, count++ ? "," : "", text);
+    }
+    return keys_write(path, report_text("%s\n", count ? line : given));
+}
