@@ -216,7 +216,7 @@ X(SITE_TOMBSTONE_EARLY, "sites", 4, "the marks of a removed inode go when they a
 X(SITE_STAMP_BACK, "sites", 4, "a second change of a file keeps the stamp of the first one")
 X(SITE_LOSER_DROPPED, "sites", 4, "the version that loses is overwritten without a copy")
 X(SITE_NAME_FIRST, "sites", 4, "a name is applied before the data that it had")
-X(SITE_SENT_UNSAFE, "sites", 32, "a change is sent before it is on media")
+X(SITE_SENT_UNSAFE, "site-line", 1, "a change is sent before it is on media")
 /* front */
 X(FUSE_FORGETS_LATER, "lease", 4, "a recall is answered before the kernel has forgotten the name")
 X(FUSE_MOVED_TWICE, "lease", 4, "two mounts move one file to the same name, and both succeed")

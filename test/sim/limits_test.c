@@ -234,7 +234,7 @@ static void mapped(struct user *user)
     struct run *run = user->run;
     const struct client_cred inside = {.uid = 5, .gid = 5, .checked = true};
     const struct client_cred outside = {.uid = 5000, .gid = 5, .checked = true};
-    const struct acl_entry named = {.tag = 2, .want = CRED_READ, .id = 6};
+    const struct acl_entry named = {.tag = 2, .want = 4, .id = 6};
     const struct acl acl = {5, {{1, 6, 0}, named, {4, 0, 0}, {16, 4, 0}, {32, 0, 0}}};
     uint8_t value[META_ACL_MAX], back[META_ACL_MAX];
     struct client_bytes bytes = {.data = back, .room = sizeof back};

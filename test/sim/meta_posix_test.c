@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "cluster_fsck.h"
+#include "format/disk_meta.h"
 #include "format/posix_acl.h"
 #include "node/node_internal.h"
 

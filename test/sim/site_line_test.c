@@ -312,6 +312,33 @@ static may_yield void a_small_change_is_there_soon(struct pair *pair)
     EXPECT(pair, env_now_ns() < began_ns + 500 * NS_PER_MS);
 }
 
+static void configure_disks(struct pair *pair, const struct sim_disk_config *config)
+{
+    for (uint32_t i = 0; i < PAIR_NODES; i++)
+        sim_disk_configure(pair->sim, pair->sites[0]->cluster.members[i].disk, config);
+}
+
+/* S4 of site/site.c. A flush takes longer than the way to the other site. */
+static may_yield void nothing_leaves_before_its_flush(struct pair *pair)
+{
+    const struct sim_disk_config usual =
+        *sim_disk_config(pair->sim, pair->sites[0]->cluster.members[0].disk);
+    const struct client_place place = in_root("unflushed");
+    struct sim_disk_config slow = usual;
+    struct wire_attr attr;
+    slow.flush_min_ns = slow.flush_max_ns = NS_PER_S;
+    pair_hold(pair, 30 * NS_PER_S);
+    configure_disks(pair, &slow);
+    const uint64_t began_ns = env_now_ns();
+    PAIR_CHECK(pair, client_mknod(mount_of(pair, 0), &pair_root, &place, S_IFIFO | 0644, 0, &attr));
+    while (client_walk(mount_of(pair, 1), &pair_root, "/unflushed", false, &attr) < 0 &&
+           env_now_ns() < began_ns + ADMIN_NS)
+        fiber_sleep(10 * NS_PER_MS);
+    EXPECT(pair, env_now_ns() >= began_ns + slow.flush_min_ns);
+    EXPECT(pair, env_now_ns() < began_ns + ADMIN_NS);
+    configure_disks(pair, &usual);
+}
+
 /* How many requests site 1 needs for what has waited. */
 static may_yield uint64_t heal(struct pair *pair)
 {
@@ -497,7 +524,8 @@ static may_yield void nobody_else_speaks(struct pair *pair)
 
 static may_yield void run_fiber(void *arg)
 {
-    static may_yield void (*const cases[])(struct pair *) = {bytes_travel_once,
+    static may_yield void (*const cases[])(struct pair *) = {nothing_leaves_before_its_flush,
+                                                             bytes_travel_once,
                                                              holes_stay_holes,
                                                              a_log_follows,
                                                              a_small_change_is_there_soon,
