@@ -62,6 +62,15 @@ static const struct command_option demo_down_options[] = {
     {"wipe", 0, NULL, "also remove the cluster's files"}, DEMO_DIR, OPTIONS_END};
 static const struct command_option status_options[] = {
     {"json", 0, NULL, "for programs"}, SESSION_OPTIONS, OPTIONS_END};
+static const struct command_option doctor_nfs_options[] = {
+    EXPORT_KEYS_OPTION,
+    {"listen", 0, "HOST:PORT", "where the gateway serves (default [::]:2049)"},
+    {"portmap", 0, "auto|off|PORT", "where the portmapper is (default auto: port 111)"},
+    {"keytab", 0, "FILE", "the gateway's keys for Kerberos"},
+    {"json", 0, NULL, "for programs"},
+    SESSION_OPTIONS,
+    OPTIONS_END,
+};
 static const struct command_option stats_options[] = {
     {"for", 0, "TIME", "watch for so long (10s, 1m), and count only what happens meanwhile"},
     {"node", 0, "N", "of this node alone"},
@@ -315,7 +324,7 @@ static const struct command commands[] = {
     {"uninstall", "", "Remove this machine's server, its data, mounts and keys",
      "It shows what will go, and asks. It refuses a server that its cluster still needs: drain it\n"
      "first (claudefs node drain). A drained one leaves the cluster, and its disks are erased.\n"
-     "Services and lines of /etc/fstab go, too. The programs stay.",
+     "Services, the keys of an NFS gateway and lines of /etc/fstab go, too. The programs stay.",
      "claudefs uninstall --dry-run", uninstall_options, 0, 0, command_uninstall},
     {"status", "", "Show the health of a cluster",
      "The exit code is 0 (ok), 1 (warn: works, but something is to be looked at) or 2 (error).",
@@ -334,6 +343,10 @@ static const struct command commands[] = {
      "Each line is a request that a server has answered. What a mount answers from its cache is\n"
      "not shown. Requests through an open file name no user. It needs an admin's key.",
      "claudefs trace /mnt/cfs/home/anna", trace_options, 1, 1, command_trace},
+    {"doctor nfs", "", "Check the NFS gateway of this machine, and say how to fix it",
+     "It checks the gateway's keys, the exports, who has the ports, and the keytab. Give it the\n"
+     "options that the gateway has. It changes nothing. Exit codes are as those of doctor.",
+     "claudefs doctor nfs", doctor_nfs_options, 0, 0, command_doctor_nfs},
     {"doctor", "[DEVICE...]", "Check this machine and its network, and say how to fix them",
      "It checks the kernel, io_uring, FUSE, limits, clocks, devices, ports and the MTU. It "
      "changes\n"

@@ -142,6 +142,15 @@ static void print_json(const struct doctor *doctor)
                           level_names[doctor->health], "findings", list));
 }
 
+enum status_health doctor_print(const struct doctor *doctor, const struct command_line *line)
+{
+    if (command_flag(line, "json"))
+        print_json(doctor);
+    else
+        print_text(doctor);
+    return doctor->health;
+}
+
 static enum status_health examine(const struct command_line *line, struct doctor *doctor)
 {
     const char *why_not_asked = ask_cluster(doctor);
@@ -154,11 +163,7 @@ static enum status_health examine(const struct command_line *line, struct doctor
     doctor_check_network(doctor);
     doctor_check_devmem(doctor);
     check_cluster(doctor, why_not_asked); /* last: its problems may follow from the others */
-    if (command_flag(line, "json"))
-        print_json(doctor);
-    else
-        print_text(doctor);
-    return doctor->health;
+    return doctor_print(doctor, line);
 }
 
 int command_doctor(const struct command_line *line)

@@ -34,6 +34,8 @@ void doctor_find(struct doctor *doctor, enum status_health level, const char *te
                  const char *fix);
 /* End it. text says what it has seen, and is shown if it has found no problem. */
 void doctor_end(struct doctor *doctor, const char *text);
+/* Print all findings, with --json for programs. Returns the worst level. */
+enum status_health doctor_print(const struct doctor *doctor, const struct command_line *line);
 
 /* doctor_machine.c */
 void doctor_check_kernel(struct doctor *doctor);

@@ -195,6 +195,27 @@ CHECK("ports",
 CHECK("mtu", "The doctor sends one packet of the full size to each server.",
       "Where large packets get lost, connections open and then hang.",
       "Set the same MTU on all machines and on the switches between them.")
+CHECK("nfs-keys",
+      "claudefs doctor nfs reads the gateway's folder, and asks the cluster with the key in it.",
+      "A gateway does not start without its key, and does not use a file that others can read.",
+      "Copy the folder from another gateway, with mode 0600 for each file. The first claudefs "
+      "export add makes it.")
+CHECK("exports",
+      "claudefs doctor nfs compares the exports of the cluster with the files of this gateway.",
+      "A gateway serves an export only if it has its key, and that still counts.",
+      "Copy NAME.export from where the export was added, or remove the export and add it again.")
+CHECK("nfs-port", "claudefs doctor nfs calls the gateway's port, and looks who has it.",
+      "Clients cannot mount, or they reach another server.",
+      "Start the gateway. Stop the kernel's nfsd, or give one of them another port.")
+CHECK("portmap", "claudefs doctor nfs asks the portmapper where NFS, MOUNT, NLM and NSM are.",
+      "Clients of NFS 3 cannot mount, or their locks go to this machine's kernel and exclude "
+      "nobody else. NFS 4 works.",
+      "Do not use NFS 3 of the kernel on a gateway, neither as a client nor as a server. Restart "
+      "the gateway after rpcbind.")
+CHECK("keytab",
+      "claudefs doctor nfs looks for a key of nfs/HOST, if an export here wants Kerberos.",
+      "Without one, clients cannot mount with sec=krb5, krb5i or krb5p.",
+      "Add the principal by kadmin's ktadd, and restart the gateway.")
 CHECK("cluster", "The doctor asks for claudefs status, and adds a fix to each problem.",
       "That depends on the problem.",
       "Repair what the other checks have found first: it may be the cause.")

@@ -26,8 +26,8 @@
 #include "cmd/files_internal.h"
 #include "cmd/key_admin.h"
 #include "cmd/key_rights.h"
-#include "cmd/keys.h"
 #include "cmd/report.h"
+#include "cmd/service.h"
 #include "map/admin.h"
 #include "map/rights.h"
 #include "site/admin.h"
@@ -131,7 +131,7 @@ static may_yield int give_key(struct file_job *job, const char *folder, const st
     int result = map_client_add_key(map, key, env_now_ns() + ORDER_TIMEOUT_NS, text);
     if (result < 0)
         return not_added(report_exit_code(result), key->name, key_why_not(result), NULL);
-    result = keys_write(path, text);
+    result = export_folder_write(folder, path, text);
     if (result == 0)
         return EX_OK;
     const bool is_back =
@@ -184,12 +184,12 @@ static void tell_next(const struct file_job *job, const char *folder, const stru
 {
     const char *path = export_folder_path(folder, key->name);
     const char *keys = command_value(job->line, "keys") ? report_text(" --keys %s", folder) : "";
-    const bool is_system = strcmp(folder, KEYS_NFS_MACHINE) == 0;
+    const bool is_system = strcmp(folder, KEYS_NFS_MACHINE) == 0 && service_nfs_is_installed();
     printf("%s is exported to %s. Its key is %s\n", key->name, export_clients_text(&key->export),
            path);
     if (had_gateways)
-        printf("Copy that file into the folder of each other gateway (mode 0600). Gateways notice "
-               "it by themselves.\n");
+        printf("Copy that file into the folder of each other gateway (mode 0600). If that is a "
+               "service: systemctl reload " SERVICE_NFS "\n");
     if (export_folder_judge(view_of(job), folder, EXPORT_GATEWAYS_KEY) != EXPORT_FILE_GOOD &&
         had_gateways)
         printf("warning: no gateway can run from this folder: it lacks a good " KEYS_GATEWAY
@@ -198,7 +198,7 @@ static void tell_next(const struct file_job *job, const char *folder, const stru
                "revoke " EXPORT_GATEWAYS_KEY ", and the next export add\n  makes a new one.\n");
     else
         printf("To serve it here, if no gateway runs yet: %s\n",
-               is_system ? "systemctl enable --now claudefs-nfs"
+               is_system ? "systemctl enable --now " SERVICE_NFS
                          : report_text("claudefs-nfs%s", keys));
     printf("On a client: mount -t nfs %sGATEWAY:/%s /mnt\n", export_mount_options(&key->export),
            key->name);

@@ -2,6 +2,7 @@
 #include "cmd/export_folder.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -45,6 +46,44 @@ enum export_file export_folder_judge(const struct map_view *view, const char *fo
     return key && key->number == owner.number ? EXPORT_FILE_GOOD : EXPORT_FILE_OLD;
 }
 
+const char *export_file_text(enum export_file file)
+{
+    static const char *const texts[] = {
+        [EXPORT_FILE_GOOD] = "is good",
+        [EXPORT_FILE_MISSING] = "is missing",
+        [EXPORT_FILE_OPEN] = "can be read by others, or not by you",
+        [EXPORT_FILE_DAMAGED] = "has no key",
+        [EXPORT_FILE_FOREIGN] = "is of another cluster",
+        [EXPORT_FILE_OLD] = "has another key",
+    };
+    return texts[file];
+}
+
+void export_folder_list(const char *folder, glob_t *ret_found)
+{
+    static const char *const names[] = {KEYS_CLUSTER, KEYS_GATEWAY, "*" KEYS_EXPORT_SUFFIX};
+    const char *plain = "";
+    for (const char *at = folder; *at; at++)
+        plain = report_text("%s%s%c", plain, strchr("*?[\\", *at) ? "\\" : "", *at);
+    *ret_found = (glob_t){0};
+    for (size_t i = 0; i < ARRAY_COUNT(names); i++) /* there may be none */
+        (void)glob(report_text("%s/%s", plain, names[i]), i ? GLOB_APPEND : 0, NULL, ret_found);
+}
+
+int export_folder_write(const char *folder, const char *path, const char *text)
+{
+    const char *draft = report_text("%s.new", path);
+    struct stat about;
+    if (geteuid() != 0 || stat(folder, &about) < 0 || about.st_uid == 0)
+        return keys_write(path, text);
+    int result = keys_write(draft, text); /* no gateway is to see a file that it cannot read */
+    if (result == 0 && (lchown(draft, about.st_uid, about.st_gid) < 0 || rename(draft, path) < 0))
+        result = -errno;
+    if (result < 0)
+        (void)unlink(draft);
+    return result;
+}
+
 int export_folder_make(const char *folder)
 {
     if (folder[0] == '\0')
@@ -67,7 +106,7 @@ int export_folder_note_cluster(const struct map_view *view, const char *folder, 
     if (access(path, F_OK) == 0)
         return 0;
     if (net_addr_parse(report_text("%.*s", (int)strcspn(given, ","), given), &addr) < 0)
-        return keys_write(path, report_text("%s\n", given));
+        return export_folder_write(folder, path, report_text("%s\n", given));
     for (uint32_t i = 0; i < view->header->node_count && count < NOTED_MAX; i++) {
         const struct map_node *node = &view->nodes[i];
         char text[NET_ADDR_TEXT_MAX];
@@ -77,5 +116,5 @@ int export_folder_note_cluster(const struct map_view *view, const char *folder, 
         net_addr_print(&addr, text);
         line = report_text("%s%s%s", line, count++ ? "," : "", text);
     }
-    return keys_write(path, report_text("%s\n", count ? line : given));
+    return export_folder_write(folder, path, report_text("%s\n", count ? line : given));
 }

@@ -5,6 +5,8 @@
 /* The folder with the keys of an NFS gateway (session/keys.h names its files). Texts live as long
  * as the program. */
 
+#include <glob.h>
+
 #include "cmd/command.h"
 #include "map/map.h"
 #include "session/keys.h"
@@ -29,6 +31,13 @@ enum export_file {
 /* How is it with that file? On a reactor. */
 enum export_file export_folder_judge(const struct map_view *view, const char *folder,
                                      const char *name);
+/* What is wrong, to follow the file's name: "is missing". */
+const char *export_file_text(enum export_file file);
+/* The paths of the files that are ours. End *ret_found with globfree. */
+void export_folder_list(const char *folder, glob_t *ret_found);
+/* Make or replace a secret file in it, for the folder's owner: a gateway may run as that user. 0 or
+ * -errno. */
+must_check int export_folder_write(const char *folder, const char *path, const char *text);
 
 /* Make the folder if it is not there, and see that we can write to it. 0 or -errno. */
 must_check int export_folder_make(const char *folder);

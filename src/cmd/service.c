@@ -231,3 +231,33 @@ void service_fstab_changed(const char *gone)
         (void)systemctl("stop", automount); /* systemctl says what fails */
     (void)systemctl("daemon-reload", NULL);
 }
+
+/* ---- the NFS gateway ------------------------------------------------------------------------- */
+
+#define NFS_UNIT    SERVICE_NFS ".service"
+#define NFS_AT_BOOT "/etc/systemd/system/multi-user.target.wants/" NFS_UNIT
+
+bool service_nfs_is_installed(void)
+{
+    return systemd_runs() && (access("/lib/systemd/system/" NFS_UNIT, F_OK) == 0 ||
+                              access("/usr/local/lib/systemd/system/" NFS_UNIT, F_OK) == 0);
+}
+
+bool service_nfs_is_used(void)
+{
+    struct stat link;
+    return lstat(NFS_AT_BOOT, &link) == 0 || (systemd_runs() && systemctl("is-active", NFS_UNIT));
+}
+
+int service_nfs_remove(void)
+{
+    if (systemd_runs() && !systemctl("stop", NFS_UNIT) && systemctl("is-active", NFS_UNIT))
+        return report_error(EX_UNAVAILABLE,
+                            &(struct report){.what = "cannot stop the NFS gateway",
+                                             .fix = "systemctl status " SERVICE_NFS});
+    if (systemd_runs() && systemctl("is-failed", NFS_UNIT))
+        (void)systemctl("reset-failed", NFS_UNIT);
+    if (unlink(NFS_AT_BOOT) == 0 && systemd_runs()) /* by name, as in service_remove */
+        (void)systemctl("daemon-reload", NULL);
+    return EX_OK;
+}

@@ -25,6 +25,15 @@ must_check int service_start(const char *dir, const char *disk);
 /* Stop it, and remove all that service_start and the service have made. The same results. */
 must_check int service_remove(const char *dir);
 
+/* The NFS gateway: dist/systemd/claudefs-nfs.service. */
+#define SERVICE_NFS "claudefs-nfs"
+/* Does systemd run, and have that unit? */
+bool service_nfs_is_installed(void);
+/* Does it run, or start at boot? */
+bool service_nfs_is_used(void);
+/* Stop it, and do not start it at boot. EX_OK, or an exit code after a report. */
+must_check int service_nfs_remove(void);
+
 /* Have systemd, if it runs, read /etc/fstab again. gone: NULL, or a mount point whose line has
  * been removed. */
 void service_fstab_changed(const char *gone);

@@ -50,7 +50,7 @@
 #define SELF "/proc/self/exe"
 #define TOP  "claudefs-support/"
 
-enum { MEMBER_BYTES_MAX = 4 << 20, TIMEOUT_MS = 60000, STEP_MS = 20, WORDS_MAX = 5 };
+enum { MEMBER_BYTES_MAX = 4 << 20, TIMEOUT_MS = 60000, STEP_MS = 20, WORDS_MAX = 6 };
 #define ASK_NS (3 * NS_PER_S)
 
 struct bundle {
@@ -270,10 +270,12 @@ static const struct source {
     {"buckets.txt", OF_CLUSTER, {"claudefs", "bucket", "ls"}},
     {"jobs.txt", OF_CLUSTER, {"claudefs", "job", "ls"}},
     {"key-names.txt", OF_CLUSTER, {"claudefs", "key", "ls"}},
+    {"exports.txt", OF_CLUSTER, {"claudefs", "export", "ls"}},
     {"devices.txt", OF_MACHINE, {"claudefs", "device", "list"}},
     {"journal.txt",
      OF_SYSTEM,
-     {"journalctl", "--quiet", "--lines=20000", "--identifier=claudefsd", "--identifier=claudefs"}},
+     {"journalctl", "--quiet", "--lines=20000", "--identifier=claudefsd", "--identifier=claudefs",
+      "--identifier=claudefs-nfs"}},
 };
 
 struct running {

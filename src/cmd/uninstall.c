@@ -6,7 +6,7 @@
  *
  * Picture. Look, refuse, ask, and only then remove. Mounts go first, since a busy one stops all.
  *
- *     mounts -> lines of fstab -> the node in the map -> processes -> disks -> files -> keys
+ *     mounts -> fstab -> NFS gateway -> the node in the map -> processes -> disks -> files -> keys
  *
  * Invariants.
  *  X1 Without --force, a disk is erased only if its cluster has said that it needs nothing of it.
@@ -17,7 +17,7 @@
  *
  * Crash cases. Each step can be repeated. Once the server has stopped, that takes --cluster.
  *
- * Not here: the programs and the user claudefs, which belong to the packages. */
+ * Not here: the programs and the users claudefs and claudefs-nfs, which belong to the packages. Exports, which other gateways may serve. */
 #include "cmd/uninstall.h"
 
 #include <errno.h>
@@ -29,6 +29,7 @@
 #include "base/errors.h"
 #include "base/mem.h"
 #include "cmd/demo_dir.h"
+#include "cmd/export_folder.h"
 #include "cmd/fstab.h"
 #include "cmd/keys.h"
 #include "cmd/mount_point.h"
@@ -43,6 +44,8 @@ struct traces {
     const char *lines[FSTAB_PLACES_MAX];
     const char *keys[KEYS_LISTED_MAX + 1];
     uint32_t mount_count, line_count, key_count;
+    bool has_gateway; /* as a service */
+    glob_t gateway_files;
 };
 
 /* ---- look, refuse, ask ----------------------------------------------------------------------- */
@@ -70,6 +73,8 @@ static int look_at_machine(struct traces *traces)
     traces->mount_count = mount_list(traces->mounts);
     traces->line_count = geteuid() == 0 ? fstab_places(FSTAB, traces->lines) : 0;
     traces->key_count = keys_list(traces->keys);
+    traces->has_gateway = geteuid() == 0 && service_nfs_is_used();
+    export_folder_list(keys_nfs_folder(), &traces->gateway_files);
     const char *disk_key = server->asked ? keys_disk_path(&server->standing.cluster) : NULL;
     if (disk_key) /* X4 */
         traces->keys[traces->key_count++] = disk_key;
@@ -91,6 +96,10 @@ static void print_traces(const struct traces *traces)
     }
     for (uint32_t i = 0; i < traces->key_count; i++)
         printf("  key      %s\n", traces->keys[i]);
+    if (traces->has_gateway)
+        printf("  service  " SERVICE_NFS "\n");
+    for (size_t i = 0; i < traces->gateway_files.gl_pathc; i++)
+        printf("  gateway  %s\n", traces->gateway_files.gl_pathv[i]);
     if (server->loss)
         printf("by force: %s\n", server->loss);
 }
@@ -122,6 +131,17 @@ static int stopped_at(const char *where, int result, const char *fix)
                          .fix = fix});
 }
 
+static int remove_gateway(const struct traces *traces)
+{
+    const glob_t *files = &traces->gateway_files;
+    int exit_code = traces->has_gateway ? service_nfs_remove() : EX_OK;
+    for (size_t i = 0; i < files->gl_pathc && exit_code == EX_OK; i++) {
+        if (unlink(files->gl_pathv[i]) < 0)
+            exit_code = stopped_at(files->gl_pathv[i], -errno, NULL);
+    }
+    return exit_code;
+}
+
 static int remove_traces(const struct traces *traces)
 {
     for (uint32_t i = 0; i < traces->mount_count; i++) {
@@ -136,7 +156,9 @@ static int remove_traces(const struct traces *traces)
         return stopped_at(FSTAB, result, NULL);
     for (uint32_t i = 0; i < traces->line_count; i++)
         service_fstab_changed(traces->lines[i]);
-    int exit_code = leaver_remove(&traces->server);
+    int exit_code = remove_gateway(traces);
+    if (exit_code == EX_OK)
+        exit_code = leaver_remove(&traces->server);
     for (uint32_t i = 0; i < traces->key_count && exit_code == EX_OK; i++) {
         if (unlink(traces->keys[i]) < 0)
             exit_code = stopped_at(traces->keys[i], -errno, NULL);
@@ -149,6 +171,8 @@ static void print_rest(const struct leaver *server, bool whole)
     if (server->loss && (!server->asked || server->standing.other_hosts > 0))
         printf("the cluster still waits for this server; on another one: claudefs node remove %s\n",
                server->asked ? report_text("%u", server->standing.host) : "N");
+    if (whole && rmdir(keys_nfs_folder()) < 0 && errno != ENOENT)
+        printf("%s stays: it has other files, such as a keytab\n", keys_nfs_folder());
     const char *kept = whole ? keys_remove_folders() : NULL;
     if (kept)
         printf("%s stays: it has other files, such as keys of disks that may still be in use\n",
@@ -171,7 +195,9 @@ int command_uninstall(const struct command_line *line)
         exit_code = look_at_machine(traces);
     if (exit_code != EX_OK)
         return exit_code;
-    if (server->device_count + traces->mount_count + traces->line_count + traces->key_count == 0) {
+    if (server->device_count + traces->mount_count + traces->line_count + traces->key_count +
+            traces->has_gateway + traces->gateway_files.gl_pathc ==
+        0) {
         printf("there is nothing to remove\n");
         return EX_OK;
     }

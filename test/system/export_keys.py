@@ -1,13 +1,19 @@
 # SPDX-License-Identifier: MIT
-"""claudefs export: what it makes, what it says, and what it refuses. No gateway runs."""
+"""claudefs export: what it makes, what it says, and what it refuses. claudefs doctor nfs, beside servers that play a gateway."""
+import contextlib
+import json
 import os
 import shutil
+import socket
+import struct
 import subprocess
+import threading
 
 import cluster
-from cluster import CLAUDEFS, Cluster, check
+from cluster import CLAUDEFS, Cluster, check, run
 
 USAGE, CANTCREAT = 64, 73
+PORTMAP, NFS, MOUNT, NLM, NSM = 100000, 100003, 100005, 100021, 100024
 
 
 def tool(demo, *argv, code=0, key=None):
@@ -77,6 +83,88 @@ def other_machine(demo, folder, other):
     shutil.copy(f"{other}/all.export", folder)
 
 
+@contextlib.contextmanager
+def rpc_server(programs, ports=None):
+    """Its port. It answers NULL for these programs, and GETPORT by ports. programs None: it speaks HTTP."""
+    def serve():
+        with contextlib.suppress(OSError):
+            while True:
+                with listener.accept()[0] as peer:
+                    data = peer.recv(struct.unpack(">I", peer.recv(4, socket.MSG_WAITALL))[0] & 0xffff, socket.MSG_WAITALL)
+                    call = struct.unpack(f">{len(data) // 4}I", data)
+                    words = [call[0], 1, 0, 0, 0, int(call[3] not in (programs or []))]
+                    words += [ports.get(call[10], 0)] if call[5] == 3 else []
+                    peer.sendall(struct.pack(f">{len(words) + 1}I", 1 << 31 | 4 * len(words), *words) if programs else
+                                 b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        thread = threading.Thread(target=serve)
+        thread.start()
+        try:
+            yield listener.getsockname()[1]
+        finally:
+            listener.shutdown(socket.SHUT_RDWR)
+            thread.join()
+
+
+def doctor(folder, port, portmap, problems):
+    """Without an administrator's key. problems: {check: a part of its findings}; all others are ok."""
+    found = json.loads(run(CLAUDEFS, "doctor", "nfs", "--json", "--keys", folder, "--listen", f"0.0.0.0:{port}", "--portmap",
+                           portmap, "--keytab", f"{folder}/keytab", ok=(1, 2) if problems else (0,),
+                           env={**os.environ, "CLAUDEFS_KEY": "/absent"}))["findings"]
+    bad = [each for each in found if each["level"] != "ok"]
+    check({each["check"] for each in bad} == set(problems) and all(each["fix"] for each in bad), f"{problems}: {found}")
+    for name, part in problems.items():
+        check(any(each["check"] == name and part in each["text"] for each in bad), f"{name}: {part}: {found}")
+
+
+def write_keytab(path, *services):
+    def counted(text):
+        return struct.pack(">H", len(text)) + text.encode()
+    entries = [b"\0\2" + counted("EXAMPLE.ORG") + counted(name) + counted("gateway") + bytes(30) for name in services]
+    with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        file.write(b"\5\2" + struct.pack(">i", -8) + bytes(8) + b"".join(struct.pack(">i", len(e)) + e for e in entries))
+
+
+def doctor_of_files(folder, other, port):
+    doctor(folder, port, "off", {"keytab": "wants Kerberos"})
+    write_keytab(f"{folder}/keytab", "host")
+    doctor(folder, port, "off", {"keytab": "no key of a principal"})
+    write_keytab(f"{folder}/keytab", "host", "nfs")
+    doctor(folder, port, "off", {})
+    doctor(folder + "-absent", port, "off", {"nfs-keys": "No such"})
+    doctor(other, port, "off", {"nfs-keys": "gateway.key"})
+    os.rename(f"{folder}/home.export", f"{folder}/old.export")
+    doctor(folder, port, "off", {"exports": "home.export is missing"})
+    doctor(folder, port, "off", {"exports": "old.export is of no export"})
+    os.rename(f"{folder}/old.export", f"{folder}/home.export")
+    os.chmod(f"{folder}/home.export", 0o640)
+    doctor(folder, port, "off", {"nfs-keys": "others can read", "exports": "home is not served"})
+    os.chmod(f"{folder}/home.export", 0o600)
+
+
+def doctor_of_ports(folder, port):
+    ours = {NFS: port, MOUNT: port, NLM: port, NSM: port}
+    for ports, problems in ((ours, {}), ({**ours, NLM: 4045}, {"portmap": "lockd"}), ({}, {"portmap": "not know MOUNT"})):
+        with rpc_server([PORTMAP], ports) as portmap:
+            doctor(folder, port, portmap, problems)
+    with rpc_server([NFS]) as nfsd, rpc_server(None) as web, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        nobody = closed.getsockname()[1]
+        doctor(folder, nfsd, nobody, {"nfs-port": f"(process {os.getpid()}) has port {nfsd}, and is no gateway"})
+        doctor(folder, web, web, {"nfs-port": "is no gateway", "portmap": "does not answer as a portmapper"})
+        doctor(folder, nobody, nobody, {"nfs-port": "no gateway runs"})
+        doctor(folder, port, nobody, {"portmap": "nobody has port"})
+
+
+def of_a_service(demo, folder, port):
+    """The folder belongs to the gateway's user."""
+    os.chown(folder, 61001, 61001)
+    doctor(folder, port, "off", {"nfs-keys": "another owner"})
+    run("chown", "-R", "61001", folder)
+    tool(demo, "export", "add", "later", "--clients", "any", "--keys", folder)
+    doctor(folder, port, "off", {})
+
+
 def removal(demo, folder, other):
     for name in ("nfs-gateways", "absent", "../nfs/home"):
         check("no export has" in tool(demo, "export", "remove", name, "--keys", folder, code=USAGE), name)
@@ -86,6 +174,7 @@ def removal(demo, folder, other):
     tool(demo, "export", "remove", "all", "--keys", folder)
     check("all.export" not in modes(folder), "the same command removes the copy")
     demo.claudefs("key", "revoke", "nfs-gateways")
+    doctor(folder, 1, "off", {"nfs-keys": "does not count", "nfs-port": "no gateway"})
     tool(demo, "export", "add", "all", "--clients", "any", "--keys", folder)
     tool(demo, "ls", "cfs:/", key=f"{folder}/gateway.key")
 
@@ -96,6 +185,11 @@ def test():
     mistakes(demo, folder)
     first_export(demo, folder)
     other_machine(demo, folder, other)
+    with rpc_server([NFS, NLM]) as port:
+        doctor_of_files(folder, other, port)
+        doctor_of_ports(folder, port)
+        if os.getuid() == 0:
+            of_a_service(demo, folder, port)
     removal(demo, folder, other)
 
 

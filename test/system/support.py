@@ -39,9 +39,12 @@ def make_secrets(demo):
     demo.claudefs("bucket", "add", "cold", *store.options(), "--bucket", store.bucket)
     user = os.path.join(demo.dir, "node1", "user.key")
     demo.claudefs("key", "add", "anna", user)
+    nfs = os.path.join(demo.dir, "node1", "nfs")
+    demo.claudefs("export", "add", "share", "--clients", "10.9.0.0/16", "--keys", nfs)
     run(CLAUDEFS, "key", "authority", os.path.join(demo.dir, "authority"))
     folder = os.path.join(STATE, "claudefs", "keys")
     files = [user, os.path.join(demo.dir, "authority"), *(os.path.join(folder, name) for name in os.listdir(folder))]
+    files += [f"{nfs}/gateway.key", f"{nfs}/share.export"]
     check(any(name.endswith(".disks") for name in files), f"the disks have a key: {files}")
     texts = [open(name).read() for name in files] + [demo.claudefs("bucket", "key", "cold")]
     parts = [line[:24] for text in texts for line in text.splitlines() if len(line) >= 24 and line[0] != "-"]
@@ -76,6 +79,7 @@ def test():
     check(len(json.loads(members["status.json"])["nodes"]) == 3, "the status is whole")
     has(members, {"versions.txt": os.uname().release, "doctor.txt": "io-uring", "status.txt": "node3",
                   "nodes.txt": "node3", "volumes.txt": "/home", "buckets.txt": "cold", "key-names.txt": "anna",
+                  "exports.txt": "10.9.0.0/16",
                   "node1/log": "behind the secrets", "node2/log": "the last line", "node3/settings.txt": "--disk",
                   "mount1/settings.txt": "io_timeout=33s", "mount1/log": "/other", "notes.txt": "node2/log: only its"})
     check(len(members["node2/log"]) <= 4 << 20 and members["node2/log"].startswith("an old line\n"), "whole lines")

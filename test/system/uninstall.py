@@ -17,6 +17,7 @@ from network import address, network
 from own_mounts import mounts, own_etc
 
 FIRST = "/var/lib/claudefs"
+GATEWAY_AT_BOOT = "/etc/systemd/system/multi-user.target.wants/claudefs-nfs.service"
 SEED = address(0) + ":7400"
 
 
@@ -124,6 +125,10 @@ def last(first, mnt):
                if name.endswith(".key"))
     run("sh", "-c", "echo 'none /none tmpfs noauto 0 0' >/etc/fstab")
     first("mount", said[said.index("address") + 1], mnt, "--fstab", "-o", f"key={key}")
+    first("export", "add", "all", "--clients", "any")
+    os.makedirs(os.path.dirname(GATEWAY_AT_BOOT), exist_ok=True)
+    os.symlink("/lib/systemd/system/claudefs-nfs.service", GATEWAY_AT_BOOT)
+    check("/etc/claudefs/nfs/all.export" in first.uninstall("--force", "--dry-run"), "it lists the gateway's keys")
     pid = server_pid(FIRST)
     said = first.uninstall("--yes", code=69)
     check("all files would be lost" in said and "--force" in said, said)
@@ -138,6 +143,7 @@ def last(first, mnt):
     check(not mounts(mnt) and not start_ticks(pid), "the mount and the server have ended")
     check(run("cat", "/etc/fstab") == "none /none tmpfs noauto 0 0\n", "only our line has gone")
     check(not os.listdir(STATE) and not os.listdir("/var/lib"), "no key and no file is left")
+    check(not os.path.exists("/etc/claudefs") and not os.path.lexists(GATEWAY_AT_BOOT), "nor a gateway")
     check("nothing to remove" in first.uninstall(), "once more")
 
 
