@@ -31,6 +31,8 @@ blkid = dependency('blkid')
 curl = dependency('libcurl').partial_dependency(compile_args: true, includes: true) # env/linux/linux_http.c loads it
 fabric = dependency('libfabric').partial_dependency(compile_args: true, includes: true) # env/fabric/fabric_load.c loads it
 resolv = meson.get_compiler('c').find_library('resolv') # of the C library
+tirpc = dependency('libtirpc', include_type: 'system') # only its XDR routines
+gssapi = cc.find_library('gssapi_krb5') # its pkg-config file would add a run path
 xxhash = dependency('libxxhash')
 lz4 = dependency('liblz4')
 zstd = dependency('libzstd')
@@ -39,7 +41,7 @@ inc = include_directories('src', 'include')
 
 # One static library per layer, in the order of src/layers.txt: each may use only those above it here.
 foreach layer : ['base', 'format', 'pack', 'env', 'object', 'net', 'store', 'raft', 'map', 'group', 'data', 'meta', 'backup',
-                 'client', 'session', 'lib', 'preload', 'site', 'node', 'front/fuse', 'front/http', 'cmd']
+                 'client', 'session', 'lib', 'preload', 'site', 'node', 'front/fuse', 'front/http', 'front/nfs', 'cmd']
   subdir('src' / layer)
 endforeach
 subdir('docs/man3')

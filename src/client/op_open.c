@@ -25,7 +25,9 @@ struct teller {
     uint32_t group;
 };
 
-enum { ACCESS = META_READS | META_WRITES | META_APPENDS | META_EXECS | META_STAYS };
+enum {
+    ACCESS = META_READS | META_WRITES | META_APPENDS | META_EXECS | META_STAYS | META_UNWRITTEN
+};
 
 uint32_t client_access(const struct client_cred *cred)
 {
@@ -126,7 +128,7 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
     };
     if (meta.req.flags & META_READS)
         meta.req.flags |= META_WANT_DATA;
-    if (client->forget && (meta.req.flags & ACCESS) == META_READS)
+    if (client->forget && (meta.req.flags & ACCESS & ~META_UNWRITTEN) == META_READS)
         meta.req.flags |= META_PAGES;
     uint64_t asked_ns = env_now_ns();
     int result = meta_call(client, cred, &meta);

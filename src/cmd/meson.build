@@ -28,6 +28,8 @@ foreach type : ['claudefs', 'fuse.claudefs'] # as in fstab; as the kernel says, 
 endforeach
 executable('claudefsd', files('claudefsd.c'), include_directories: inc, link_with: cmd_libs,
   dependencies: cmd_deps, install: true, install_dir: get_option('sbindir'))
+executable('claudefs-nfs', files('claudefs_nfs.c'), include_directories: inc, link_with: [front_nfs_lib] + cmd_libs,
+  dependencies: cmd_deps, install: true, install_dir: get_option('sbindir'))
 
 test('cmd', executable('cmd_test', files('cmd_test.c'), include_directories: inc,
   link_with: cmd_libs, dependencies: cmd_deps + [cmocka]),

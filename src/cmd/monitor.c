@@ -297,31 +297,43 @@ void monitor_server(struct node *node, uint32_t reactors, const struct monitor_o
 
 /* ---- a mount --------------------------------------------------------------------------------- */
 
-struct mount {
-    const struct fuse_keep *keep;
+struct process {
+    struct monitor_source source;
     struct text labels;
 };
 
-static may_yield void make_mount_metrics(void *context, struct text *body)
+static may_yield void make_process_metrics(void *context, struct text *body)
 {
-    const struct mount *mount = context;
+    const struct process *process = context;
     struct writer samples;
     writer_init(&samples, mem_alloc(METRIC_SAMPLES_BYTES_MAX), METRIC_SAMPLES_BYTES_MAX);
-    fuse_metrics(mount->keep, &samples);
-    const struct openmetrics_source source = {mount->labels,
+    process->source.put(process->source.context, &samples);
+    const struct openmetrics_source source = {process->labels,
                                               slice_of(samples.start, writer_bytes(&samples))};
     openmetrics_write(&source, 1, body);
     mem_free(samples.start);
 }
 
+struct monitor *monitor_process(const struct monitor_source *source,
+                                const struct monitor_place *place)
+{
+    static const struct web_route route = {"/metrics", OPENMETRICS_TYPE,
+                                           .make = make_process_metrics};
+    struct process *process = mem_zalloc(sizeof *process);
+    process->source = *source;
+    openmetrics_label(&process->labels, source->label, source->value);
+    const struct monitor wanted = {.web = {.routes = &route, .route_count = 1, .context = process}};
+    return monitor_new(&wanted, place, MOUNT_PORT_FIRST);
+}
+
+static void put_mount(const void *keep, struct writer *samples)
+{
+    fuse_metrics(keep, samples);
+}
+
 struct monitor *monitor_mount(const struct fuse_keep *keep, const char *path,
                               const struct monitor_place *place)
 {
-    static const struct web_route route = {"/metrics", OPENMETRICS_TYPE,
-                                           .make = make_mount_metrics};
-    struct mount *mount = mem_zalloc(sizeof *mount);
-    mount->keep = keep;
-    openmetrics_label(&mount->labels, "mount", path); /* /proc/mounts tells it, too */
-    const struct monitor wanted = {.web = {.routes = &route, .route_count = 1, .context = mount}};
-    return monitor_new(&wanted, place, MOUNT_PORT_FIRST);
+    /* /proc/mounts tells the path, too. */
+    return monitor_process(&(struct monitor_source){"mount", path, put_mount, keep}, place);
 }

@@ -23,12 +23,22 @@ struct monitor_options {
 must_check bool monitor_options(const struct command_line *line,
                                 struct monitor_options *ret_options);
 
-/* Both serve on the running reactor until the process ends, and borrow their arguments for so long.
+/* All serve on the running reactor until the process ends, and borrow their arguments for so long.
  * They cannot fail: if a port is taken, they log it and try again from time to time.
  *
  * node: the first target of the process, which runs on this reactor. */
 struct node;
 void monitor_server(struct node *node, uint32_t reactors, const struct monitor_options *options);
+/* A process with one reactor, whose samples all have this label. */
+struct writer;
+struct monitor_source {
+    const char *label;
+    const char *value;
+    void (*put)(const void *context, struct writer *samples);
+    const void *context;
+};
+struct monitor *monitor_process(const struct monitor_source *source,
+                                const struct monitor_place *place);
 struct fuse_keep;
 struct monitor *monitor_mount(const struct fuse_keep *keep, const char *path,
                               const struct monitor_place *place);

@@ -169,4 +169,26 @@ METRIC(MOUNT_DAMAGED, 129, "mount_checksum_errors", COUNTER, COUNT, "",
 METRIC(MOUNT_OPEN_FILES, 130, "mount_open_files", GAUGE, COUNT, "",
        "Open files.")
 
+/* gateways for NFS */
+METRIC(NFS_DURATION, 140, "nfs_duration_seconds", HISTOGRAM, SECONDS, "op",
+       "Time for a procedure of NFS 3 (v3_...) or an operation of NFS 4.")
+METRIC(NFS_ERRORS, 141, "nfs_errors", COUNTER, COUNT, "op",
+       "Procedures and operations of NFS that were answered with an error.")
+METRIC(NFS_PENDING, 142, "nfs_pending", GAUGE, COUNT, "",
+       "Calls that a gateway is serving.")
+METRIC(NFS_CONNECTIONS, 143, "nfs_connections", GAUGE, COUNT, "",
+       "Connections to a gateway.")
+METRIC(NFS_READ, 144, "nfs_read_bytes", COUNTER, BYTES, "",
+       "File data read by a gateway.")
+METRIC(NFS_WRITTEN, 145, "nfs_written_bytes", COUNTER, BYTES, "",
+       "File data written by a gateway.")
+METRIC(NFS_REFUSALS, 146, "nfs_refusals", COUNTER, COUNT, "",
+       "Calls that were refused for their address, their port, or the lack of TLS.")
+METRIC(NFS_CLIENTS, 147, "nfs_clients", GAUGE, COUNT, "",
+       "Clients of NFS 4.")
+METRIC(NFS_STATES, 148, "nfs_states", GAUGE, COUNT, "kind",
+       "Opens, owners with locks, delegations and layouts of clients of NFS 4.")
+METRIC(NFS_AWAITED, 149, "nfs_awaited", GAUGE, COUNT, "",
+       "Clients of a dead gateway that have not come back in the grace period yet.")
+
 /* clang-format on */

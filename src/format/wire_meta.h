@@ -145,6 +145,9 @@ enum wire_meta_flags {
     META_WRITER_STILL = 4194304, /* GROW: he has it, and asks whether that is still so */
     META_UNCHANGED = 8388608,    /* GROW, INLINE_WRITE: only if change is still that of the inode */
     META_LOCK_FLOCK = 1 << 24,   /* of flock(2), not fcntl(2): these do not know of each other */
+    /* OPEN for reading: -EAGAIN if another session has the file open for writing. Before one gets
+     * it so, the caller's pages are recalled. */
+    META_UNWRITTEN = 1 << 24,
     META_LOCK_WAITS = 1 << 25,
     META_LOCK_LASTS = 2,      /* the owner's locks outlive the session (meta/range_row.c) */
     META_LOCK_TAKES = 128,    /* with that, RANGE_FREE: in his other sessions, too */

@@ -5,6 +5,7 @@
 #include "meta/clone.h"
 #include "meta/op.h"
 #include "meta/open.h"
+#include "meta/recall.h"
 #include "meta/stranger.h"
 
 #define AGE_MAX_NS (86400 * NS_PER_S)
@@ -142,6 +143,30 @@ static may_yield int open_past(struct meta_op *op)
     return 0;
 }
 
+static bool is_open_elsewhere(const struct meta_op *op, uint32_t access)
+{
+    uint64_t session;
+    return !op->mg->dead &&
+           meta_open_sessions(op->mg, op->req->ino, op->req->session, access, &session, 1) > 0;
+}
+
+/* Who has a delegation of NFS takes shared locks without asking, so he must hear of a writer before
+ * that one can lock. Both are registered before they look, so one of them sees the other. */
+static may_yield int meet_unwritten(struct meta_op *op, struct disk_inode *row)
+{
+    const uint32_t flags = op->req->flags;
+    struct lease_change change = {.session = op->req->session};
+    if ((flags & META_UNWRITTEN) && !(flags & META_IS_OPEN) && is_open_elsewhere(op, META_WRITES))
+        return -EAGAIN;
+    if (!(flags & META_WRITES) || !is_open_elsewhere(op, META_UNWRITTEN))
+        return 0;
+    lease_change_add(&change, &(struct lease_item){.ino = op->req->ino, .data = true});
+    const int result = recall_leases(op->mg, &change, false);
+    if (result < 0 || op->mg->dead)
+        return result < 0 ? result : -ERR_NOT_PRIMARY;
+    return open_read(op, row); /* it may have changed meanwhile */
+}
+
 may_yield int op_open(struct meta_op *op)
 {
     uint64_t ino = op->req->ino, open_id = 0;
@@ -155,6 +180,8 @@ may_yield int op_open(struct meta_op *op)
         result = op->mg->dead ? -ERR_NOT_PRIMARY : register_and_read(op, &row, &open_id);
     while (result == 0 && (op->req->flags & META_PAGES) && open_id &&
            !meta_open_has_pages(op->mg, op->req->session, ino, open_id));
+    if (result == 0 && (op->req->flags & (META_UNWRITTEN | META_WRITES)))
+        result = meet_unwritten(op, &row);
     if (result < 0) {
         if (open_id && !op->mg->dead)
             meta_open_remove(op->mg, op->req->session, ino, open_id);

@@ -1,0 +1,429 @@
+/* SPDX-License-Identifier: MIT */
+/* The life of clients of NFS 4.
+ *
+ *   SETCLIENTID, EXCHANGE_ID --> unconfirmed --SETCLIENTID_CONFIRM, CREATE_SESSION--> confirmed
+ *   confirmed --silent for a lease and a half, DESTROY_CLIENTID, a later boot is confirmed--> ended
+ *
+ * Invariants.
+ * K1. A name has at most one confirmed client, and one that is not.
+ * K2. A client may reclaim for one lease, if the roster has its name and its boot.
+ * K3. A client of 4.1 whose gateway lives is passed on to it, so it has one id at all gateways.
+ * K4. A name that has state belongs to its principal. AUTH_SYS has none.
+ * K5. A client whose call is being served does not expire: the cluster may be what it waits for. */
+#include "base/hash.h"
+#include "base/log.h"
+#include "base/mem.h"
+#include "front/nfs/link.h"
+#include "front/nfs/roster.h"
+#include "front/nfs/v4.h"
+
+enum { CLIENTS_MAX = 1 << 16, UNCONFIRMED_MAX = 1024 };
+enum {
+    EXCHANGE_METADATA_SERVER = 0x20000,
+    EXCHANGE_UPDATE = 0x40000000,
+    EXCHANGE_KNOWN = 0x40070107
+};
+#define EXCHANGE_CONFIRMED 0x80000000u
+
+struct v4_clients {
+    struct htable by_id, by_name;
+    struct list confirmed, unconfirmed;
+    uint32_t unconfirmed_count;
+    bool sweeps;
+};
+
+struct v4_clients *clients_new(void)
+{
+    struct v4_clients *clients = mem_zalloc(sizeof *clients);
+    htable_init(&clients->by_id);
+    htable_init(&clients->by_name);
+    list_init(&clients->confirmed);
+    list_init(&clients->unconfirmed);
+    return clients;
+}
+
+uint32_t clients_count(const struct v4_clients *clients)
+{
+    return (uint32_t)clients->by_id.count - clients->unconfirmed_count;
+}
+
+struct v4_client *v4_client_get(struct v4_client *client)
+{
+    client->refs++;
+    return client;
+}
+
+void v4_client_put(struct v4_client *client)
+{
+    if (!client || --client->refs > 0)
+        return;
+    assert(client->ended);
+    owners_forget(client, UINT64_MAX);
+    assert(client->owner_count == 0 && client->state_count == 0);
+    link_end(client->callback_link);
+    mem_free(client);
+}
+
+struct v4_client *v4_client_find(struct nfs_gateway *gateway, uint64_t id)
+{
+    struct htable_node *node = htable_first(&gateway->clients->by_id, hash_u64(id));
+    return node ? container_of(node, struct v4_client, by_id) : NULL;
+}
+
+static struct v4_client *named(struct nfs_gateway *gateway, uint64_t name, bool confirmed)
+{
+    struct htable_node *node = htable_first(&gateway->clients->by_name, name);
+    for (; node; node = htable_next(node)) {
+        struct v4_client *client = container_of(node, struct v4_client, by_name);
+        if (client->confirmed == confirmed)
+            return client;
+    }
+    return NULL;
+}
+
+struct v4_client *v4_client_named(struct nfs_gateway *gateway, uint64_t name)
+{
+    return named(gateway, name, true);
+}
+
+void v4_client_renew(struct v4_client *client)
+{
+    client->renewed_ns = env_now_ns();
+    if (client->ended || !client->confirmed)
+        return;
+    list_remove(&client->link);
+    list_push_back(&client->gateway->clients->confirmed, &client->link);
+}
+
+bool v4_client_may_reclaim(const struct v4_client *client)
+{
+    return !client->reclaimed && env_now_ns() < client->reclaims_until_ns;
+}
+
+/* ---- ending ---------------------------------------------------------------------------------- */
+
+/* The caller gets the reference of the tables. */
+static void unlist(struct v4_client *client)
+{
+    struct v4_clients *clients = client->gateway->clients;
+    client->ended = true;
+    htable_remove(&clients->by_id, &client->by_id);
+    htable_remove(&clients->by_name, &client->by_name);
+    list_remove(&client->link);
+    clients->unconfirmed_count -= !client->confirmed;
+    sessions_end(client);
+}
+
+/* One that is not confirmed has nothing. NULL is fine. */
+static void drop(struct v4_client *client)
+{
+    if (client)
+        unlist(client);
+    v4_client_put(client);
+}
+
+static may_yield void end(struct v4_client *client, bool leaves_roster)
+{
+    unlist(client);
+    while (!list_empty(&client->states))
+        state_end(list_first(&client->states, struct v4_state, link));
+    if (leaves_roster && !named(client->gateway, client->name, true) &&
+        !named(client->gateway, client->name, false))
+        roster_remove(client->gateway, (struct roster_key){ROSTER_V4, client->name});
+    v4_client_put(client);
+}
+
+static struct v4_client *oldest(struct list *list, uint64_t silent_ns)
+{
+    struct v4_client *client = list_empty(list) ? NULL : list_first(list, struct v4_client, link);
+    return client && env_now_ns() >= client->renewed_ns + silent_ns ? client : NULL;
+}
+
+static may_yield void sweep_fiber(void *arg)
+{
+    struct nfs_gateway *gateway = arg;
+    struct v4_clients *clients = gateway->clients;
+    const uint64_t lease_ns = gateway->options.lease_ns;
+    struct v4_client *client;
+    while (clients->by_id.count > 0) {
+        fiber_sleep(lease_ns / 8);
+        while ((client = oldest(&clients->unconfirmed, lease_ns)))
+            drop(client);
+        while ((client = oldest(&clients->confirmed, lease_ns + lease_ns / 2))) {
+            char peer[NET_ADDR_TEXT_MAX];
+            if (client->calls > 0) { /* K5 */
+                v4_client_renew(client);
+                continue;
+            }
+            net_addr_print(&client->way.peer, peer);
+            if (client->state_count > 0)
+                log_info("nfs-expired", "client=%s states=%u", peer, client->state_count);
+            end(client, true);
+        }
+    }
+    clients->sweeps = false;
+}
+
+/* ---- beginning ------------------------------------------------------------------------------- */
+
+/* NULL: there are too many. */
+static struct v4_client *client_new_for(struct nfs_call *call, uint64_t name, uint64_t boot)
+{
+    struct nfs_gateway *gateway = call->gateway;
+    struct v4_clients *clients = gateway->clients;
+    uint64_t id;
+    drop(named(gateway, name, false)); /* K1 */
+    if (clients->unconfirmed_count == UNCONFIRMED_MAX)
+        drop(oldest(&clients->unconfirmed, 0));
+    if (clients->by_id.count == CLIENTS_MAX)
+        return NULL;
+    do
+        id = (uint64_t)gateway->number << 32 | (uint32_t)env_entropy_u64();
+    while (v4_client_find(gateway, id));
+    struct v4_client *client = mem_alloc(sizeof *client);
+    *client = (struct v4_client){.gateway = gateway,
+                                 .id = id,
+                                 .name = name,
+                                 .boot = boot,
+                                 .principal = call->caller.principal,
+                                 .way = call->caller.way,
+                                 .refs = 1,
+                                 .renewed_ns = env_now_ns(),
+                                 .has_sessions = call->compound->head.minor > 0};
+    fiber_mutex_init(&client->confirming);
+    list_init(&client->states);
+    list_init(&client->owners);
+    list_init(&client->sessions);
+    htable_insert(&clients->by_id, &client->by_id, hash_u64(id));
+    htable_insert(&clients->by_name, &client->by_name, name);
+    list_push_back(&clients->unconfirmed, &client->link);
+    clients->unconfirmed_count++;
+    if (!clients->sweeps)
+        fiber_spawn("nfs-sweep", sweep_fiber, gateway);
+    clients->sweeps = true;
+    return client;
+}
+
+int v4_client_enter(struct v4_client *client)
+{
+    const struct roster_entry entry = {.flags = client->denies ? ROSTER_DENIES : 0,
+                                       .former = client->former,
+                                       .boot = client->boot,
+                                       .principal = client->principal,
+                                       .way = client->way};
+    return roster_write(client->gateway, (struct roster_key){ROSTER_V4, client->name}, entry) < 0
+               ? V4_DELAY
+               : 0;
+}
+
+int v4_client_confirm(struct v4_client *client)
+{
+    struct nfs_gateway *gateway = client->gateway;
+    struct v4_client *earlier;
+    struct roster_entry entry;
+    int result = roster_read(gateway, (struct roster_key){ROSTER_V4, client->name}, &entry);
+    if (result < 0 && result != -ENOENT)
+        return V4_DELAY;
+    if (result == 0 && entry.gateway != gateway->number && entry.boot == client->boot &&
+        entry.principal == client->principal) { /* K2 */
+        client->reclaims_until_ns = env_now_ns() + gateway->options.lease_ns;
+        client->denies = entry.flags & ROSTER_DENIES;
+        client->former =
+            client->has_sessions ? entry.gateway : 0; /* 4.0 does not say when it ends */
+    }
+    const bool was_elsewhere = client->reclaims_until_ns != 0;
+    result = v4_client_enter(client);
+    if (was_elsewhere && !trunk_reach(gateway, entry.gateway, &entry.way.local))
+        roster_mourn(gateway, entry.gateway, &entry.way.local);
+    while (result == 0 && !client->ended && (earlier = named(gateway, client->name, true)))
+        end(earlier, false);
+    if (result != 0 || client->ended)
+        return result != 0 ? result : V4_STALE_CLIENTID;
+    client->confirmed = true;
+    gateway->clients->unconfirmed_count--;
+    v4_client_renew(client);
+    return 0;
+}
+
+/* The secret keeps a stranger from making up a name with the hash of another one. */
+static may_yield int name_of(struct nfs_call *call, struct slice text, uint64_t *ret_name)
+{
+    const struct seal_key *secret = &call->gateway->options.secret;
+    if (text.bytes == 0 || text.bytes > V4_OPAQUE_MAX)
+        return -EINVAL;
+    const struct seal_key digest = seal_derive(slice_of(secret, sizeof *secret), text);
+    *ret_name = hash_bytes(&digest, sizeof digest, call->compound->head.minor > 0);
+    return exports_know(call) ? 0 : -EACCES;
+}
+
+/* K4 */
+static bool is_taken(const struct nfs_call *call, const struct v4_client *client)
+{
+    return client && client->principal != call->caller.principal && client->state_count > 0;
+}
+
+/* ---- 4.0 ------------------------------------------------------------------------------------- */
+
+int v4_op_setclientid(struct nfs_call *call, const void *in)
+{
+    const struct setclientid4 *args = in;
+    uint64_t name = 0;
+    const int result = name_of(call, args->name, &name);
+    if (result != 0)
+        return result;
+    struct v4_client *client = named(call->gateway, name, true);
+    if (is_taken(call, client)) {
+        call_put(call, netaddr4, &(struct netaddr4){.netid = {NULL, 0}});
+        return V4_CLID_INUSE;
+    }
+    if (!client || client->boot != args->verifier || client->principal != call->caller.principal)
+        client = client_new_for(call, name, args->verifier);
+    if (!client)
+        return V4_RESOURCE;
+    /* Only its own machine is called, so that nobody has the gateway connect elsewhere. */
+    client->callback_addr = call->caller.way.peer;
+    client->callback_addr.port = call->caller.principal ? 0 : universal_port(args->callback.addr);
+    client->callback_program = args->program_number;
+    client->callback_ident = args->ident;
+    client->confirm = env_entropy_u64();
+    call_put(call, clientid4, &(struct clientid4){client->id, client->confirm});
+    return 0;
+}
+
+static may_yield void probe_fiber(void *arg)
+{
+    struct v4_client *client = arg;
+    struct link_ask ask = {.program = client->callback_program, .version = 1};
+    struct nfs_link *link = NULL;
+    if (link_connect(client->gateway, &client->callback_addr, &client->way.local, &link) == 0 &&
+        link_ask_for(link, &ask, XDR_VOID) == 0) {
+        link_end(client->callback_link);
+        client->callback_link = link;
+    } else {
+        link_end(link);
+    }
+    client->probes = false;
+    v4_client_put(client);
+}
+
+void v4_client_probe(struct v4_client *client)
+{
+    if (client->probes || client->callback_addr.port == 0)
+        return;
+    client->probes = true;
+    client->probed_ns = env_now_ns();
+    fiber_spawn("nfs-probe", probe_fiber, v4_client_get(client));
+}
+
+int v4_op_confirm_client(struct nfs_call *call, const void *in)
+{
+    const struct clientid4 *args = in;
+    struct v4_client *client = v4_client_find(call->gateway, args->client);
+    if (!client || client->has_sessions || client->confirm != args->confirm)
+        return V4_STALE_CLIENTID;
+    if (client->principal != call->caller.principal)
+        return V4_CLID_INUSE;
+    fiber_mutex_lock(&v4_client_get(client)->confirming);
+    const int result = client->confirmed ? 0 : v4_client_confirm(client);
+    fiber_mutex_unlock(&client->confirming);
+    if (result == 0)
+        v4_client_probe(client);
+    v4_client_put(client);
+    return result;
+}
+
+int v4_op_renew(struct nfs_call *call, const void *in)
+{
+    struct v4_client *client;
+    const int result = v4_client_of(call, *(const uint64_t *)in, &client);
+    if (result != 0 || v4_client_hears(client))
+        return result;
+    if (env_now_ns() >= client->probed_ns + call->gateway->options.lease_ns)
+        v4_client_probe(client);
+    return v4_client_is_called(client) ? V4_CB_PATH_DOWN : 0;
+}
+
+/* ---- 4.1 ------------------------------------------------------------------------------------- */
+
+/* K3. 0: the client is to be ours. */
+static may_yield int pass_home(struct nfs_call *call, uint64_t name, uint64_t boot)
+{
+    struct roster_entry entry;
+    if (call->passed ||
+        roster_read(call->gateway, (struct roster_key){ROSTER_V4, name}, &entry) < 0 ||
+        entry.gateway == call->gateway->number || entry.boot != boot ||
+        !trunk_reach(call->gateway, entry.gateway, &entry.way.local))
+        return 0;
+    return v4_pass(call, entry.gateway, 0);
+}
+
+static void put_exchange(struct nfs_call *call, const struct v4_client *client)
+{
+    const struct seal_key *secret = &call->gateway->options.secret;
+    const struct seal_key owner = seal_derive(slice_of(secret, sizeof *secret), slice_of("", 1));
+    struct exchange4_res res = {.client = client->id,
+                                .sequence = client->sequence + 1,
+                                .flags = EXCHANGE_METADATA_SERVER |
+                                         (client->confirmed ? EXCHANGE_CONFIRMED : 0),
+                                .owner_major = slice_of(&owner, 16),
+                                .scope = slice_of(&owner, 16)};
+    call_put(call, exchange4_res, &res);
+}
+
+int v4_op_exchange_id(struct nfs_call *call, const void *in)
+{
+    const struct exchange4 *args = in;
+    struct makers4 makers = {0};
+    uint64_t name = 0;
+    if (args->protection.kind > 1)
+        return V4_ENCR_ALG_UNSUPP;
+    const bool is_whole = xdr_makers4(&call->in, &makers);
+    xdr_item_fini(XDR_ITEM(makers4, &makers));
+    if (!is_whole || (args->flags & ~(uint32_t)EXCHANGE_KNOWN))
+        return is_whole ? -EINVAL : V4_BADXDR;
+    int result = name_of(call, args->name, &name);
+    if (result == 0 && !named(call->gateway, name, true))
+        result = pass_home(call, name, args->verifier);
+    if (result != 0)
+        return result;
+    struct v4_client *client = named(call->gateway, name, true);
+    const bool is_his = client && client->principal == call->caller.principal;
+    const bool is_same = is_his && client->boot == args->verifier;
+    if ((args->flags & EXCHANGE_UPDATE) && !is_same)
+        return !client ? -ENOENT : is_his ? V4_NOT_SAME : -EPERM;
+    if (is_taken(call, client))
+        return V4_CLID_INUSE;
+    if (!is_same)
+        client = client_new_for(call, name, args->verifier);
+    if (client)
+        put_exchange(call, client);
+    return client ? 0 : V4_DELAY;
+}
+
+int v4_op_destroy_client(struct nfs_call *call, const void *in)
+{
+    const uint64_t id = *(const uint64_t *)in;
+    struct v4_client *client = v4_client_find(call->gateway, id);
+    if (!client || !client->has_sessions)
+        return v4_pass(call, (uint32_t)(id >> 32), V4_STALE_CLIENTID);
+    if (client->principal != call->caller.principal)
+        return V4_WRONG_CRED;
+    if (client->session_count > 0 || client->state_count > client->revoked_count)
+        return V4_CLIENTID_BUSY;
+    end(client, client->confirmed);
+    return 0;
+}
+
+int v4_op_reclaim_complete(struct nfs_call *call, const void *in)
+{
+    struct v4_client *client = call->compound->client;
+    if (*(const uint32_t *)in) /* of one file system, after a migration */
+        return call->compound->current.is_set ? 0 : V4_NOFILEHANDLE;
+    if (client->reclaimed)
+        return V4_COMPLETE_ALREADY;
+    const bool was_awaited = client->former != 0;
+    client->former = 0;
+    const int result = was_awaited ? v4_client_enter(client) : 0;
+    client->reclaimed = result == 0;
+    return result;
+}

@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: MIT */
+/* Replies that are kept for clients without sessions.
+ *
+ * A client that gets no reply sends its call again, perhaps on another connection. A second REMOVE
+ * would fail. So a call is known by the client's address, the user, its xid and its first bytes. A
+ * repetition waits for the first one, and gets its results.
+ *
+ * Limits. KEPT_MAX replies of up to BYTES_MAX, for KEPT_NS, in this gateway alone. */
+#include "base/hash.h"
+#include "base/mem.h"
+#include "front/nfs/nfs_internal.h"
+
+enum { KEPT_MAX = 16384, BYTES_MAX = 2048, HASHED_BYTES = 512 };
+#define KEPT_NS (300 * NS_PER_S)
+
+struct nfs_replays {
+    struct htable table;
+    struct list kept; /* the oldest first */
+    uint32_t kept_count;
+    struct waitq ended;
+};
+
+struct nfs_replay {
+    struct htable_node node;
+    struct list link;
+    uint64_t ended_ns;
+    void *results; /* NULL: it is being served */
+    uint32_t bytes;
+};
+
+struct nfs_replays *replays_new(void)
+{
+    struct nfs_replays *replays = mem_zalloc(sizeof *replays);
+    htable_init(&replays->table);
+    list_init(&replays->kept);
+    waitq_init(&replays->ended);
+    return replays;
+}
+
+static uint64_t key_of(struct nfs_call *call)
+{
+    const struct slice arguments = call_rest(call);
+    const struct nfs_caller *caller = &call->caller;
+    const uint64_t words[] = {call->head.xid, call->head.program_version, call->head.procedure,
+                              caller->uid,    caller->principal,          caller->proof,
+                              arguments.bytes};
+    uint64_t key = hash_bytes(words, sizeof words, call->gateway->number);
+    key = hash_bytes(caller->way.peer.ip, sizeof caller->way.peer.ip, key);
+    return hash_bytes(arguments.data, MIN(arguments.bytes, (uint32_t)HASHED_BYTES), key);
+}
+
+static void forget(struct nfs_replays *replays, struct nfs_replay *replay)
+{
+    replays->kept_count -= replay->results != NULL;
+    htable_remove(&replays->table, &replay->node);
+    list_remove(&replay->link);
+    mem_free(replay->results);
+    mem_free(replay);
+}
+
+static void forget_old(struct nfs_replays *replays)
+{
+    while (!list_empty(&replays->kept)) {
+        struct nfs_replay *oldest = list_first(&replays->kept, struct nfs_replay, link);
+        if (replays->kept_count < KEPT_MAX && env_now_ns() < oldest->ended_ns + KEPT_NS)
+            return;
+        forget(replays, oldest);
+    }
+}
+
+struct nfs_replay *replay_begin(struct nfs_call *call)
+{
+    struct nfs_replays *replays = call->gateway->replays;
+    const uint64_t key = key_of(call);
+    struct htable_node *node;
+    forget_old(replays);
+    while ((node = htable_first(&replays->table, key))) {
+        const struct nfs_replay *first = container_of(node, struct nfs_replay, node);
+        if (first->results) {
+            call_put(call, encoded, &(struct encoded){slice_of(first->results, first->bytes)});
+            return NULL;
+        }
+        (void)waitq_wait(&replays->ended, 0); /* no deadline */
+    }
+    struct nfs_replay *replay = mem_zalloc(sizeof *replay);
+    list_init(&replay->link);
+    htable_insert(&replays->table, &replay->node, key);
+    return replay;
+}
+
+void replay_end(struct nfs_call *call, struct nfs_replay *replay, bool keep)
+{
+    struct nfs_replays *replays = call->gateway->replays;
+    const struct slice results = call_since(call, call->body_at);
+    waitq_wake_all(&replays->ended);
+    if (!keep || results.bytes > BYTES_MAX) {
+        forget(replays, replay);
+        return;
+    }
+    replay->results = memcpy(mem_alloc(results.bytes + 1), results.data, results.bytes);
+    replay->bytes = results.bytes;
+    replay->ended_ns = env_now_ns();
+    list_push_back(&replays->kept, &replay->link);
+    replays->kept_count++;
+}
