@@ -528,6 +528,20 @@ EVENT("device-gone", "The device of this server was pulled, or its file was dele
 EVENT("monitor-listen", "The address for the page or for /metrics is taken, or not allowed.",
       "Files are served as usual, but no HTTP is served there.",
       "Free the address, or name another one.")
+EVENT("nfs-export", "A gateway cannot use the key of an export.", "It does not serve that export.",
+      "Run claudefs doctor nfs on the gateway. Copy the file again from where the export was made.")
+EVENT("nfs-portmap",
+      "A gateway can neither be the portmapper nor register with the one that is there.",
+      "Clients of NFS 3 cannot mount without port= and mountport=, or find no locks. NFS 4 works.",
+      "Run claudefs doctor nfs on the gateway.")
+EVENT("nfs-refused",
+      "A client of NFS has come from an address or port that the export does not allow, or without "
+      "TLS.",
+      "It gets no files.",
+      "Compare the message with claudefs export ls. Mount with resvport, or add the export anew.")
+EVENT("nfs-roster", "A gateway cannot note a client in the volume /.gateways.",
+      "New clients of NFS 4 wait, and those of NFS 3 get no locks. The others go on.",
+      "Make room in the cluster. If the key nfs-gateways was revoked, add an export anew.")
 EVENT("supervisor", "The server cannot send its state to systemd.",
       "systemd may take the server for hung, and start it again.",
       "Compare the unit with the one that was installed: systemctl cat claudefsd@.service.")

@@ -22,6 +22,7 @@ struct fuzz_target {
     X(reply)   /* answers of every type to a client */                                             \
     X(fuse)    /* requests of a kernel to the daemon of a mount */                                 \
     X(ring)    /* what a program writes into memory that it shares with that daemon */             \
+    X(nfs)     /* calls of all programs to a gateway for NFS */                                    \
     X(raft)    /* messages to a member of the map group */                                         \
     X(map)     /* a whole map */                                                                   \
     X(delta)   /* the changes since a map that we have */                                          \

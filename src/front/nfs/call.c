@@ -219,9 +219,9 @@ static const struct program {
     struct onc_range versions;
     may_yield int (*serve)(struct nfs_call *call);
 } programs[] = {
-    {ONC_NFS, {3, 3}, v3_serve},      {ONC_NFS, {4, 4}, v4_serve},
+    {ONC_NFS, {3, 3}, v3_serve},       {ONC_NFS, {4, 4}, v4_serve},
     {ONC_MOUNT, {3, 3}, mountd_serve}, {ONC_NLM, {4, 4}, nlm_serve},
-    {ONC_NSM, {1, 1}, nsm_serve},     {ONC_PORTMAP, {2, 4}, portmap_serve},
+    {ONC_NSM, {1, 1}, nsm_serve},      {ONC_PORTMAP, {2, 4}, portmap_serve},
     {ONC_TRUNK, {1, 1}, trunk_serve},
 };
 
