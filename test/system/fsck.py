@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """claudefs fsck: a cluster that was used is clean, however it ended; damage is found and named; the
 disks are not changed. (Damage of single rows: test/sim/fsck_test.c.)"""
+import fcntl
 import json
 import os
 
@@ -39,7 +40,15 @@ def workload(mnt, tag):
     os.sync()
 
 
+def await_rest(disk):
+    """Writes that a killed server had submitted still arrive. Its ring keeps the disk's lock until then."""
+    with open(disk, "rb") as file:
+        fcntl.flock(file, fcntl.LOCK_SH)
+
+
 def check_clean(demo, how):
+    for node in demo.nodes():
+        await_rest(demo.disk(node))
     before = [digest(demo.disk(node)) for node in demo.nodes()]
     report = fsck(demo, "--data")
     after = [digest(demo.disk(node)) for node in demo.nodes()]
