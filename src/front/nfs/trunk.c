@@ -18,7 +18,7 @@
 #include "base/mem.h"
 #include "front/nfs/link.h"
 
-enum { TRUNKS_MAX = 1024, TRUNK_PASS = 1 };
+enum { TRUNKS_MAX = 1024, TRUNK_PASS = 1, ENVELOPE_BYTES = 1024 };
 #define PASS_NS (300 * NS_PER_S)
 #define PING_NS (2 * NS_PER_S)
 
@@ -234,8 +234,8 @@ int trunk_pass(struct nfs_call *call, uint32_t number, struct slice compound)
     struct nfs_trunks *trunks = call->gateway->trunks;
     struct watch watch = {.gateway = call->gateway, .number = number};
     assert(!call->passed); /* T3 */
-    if (!trunk_knows(call->gateway, number))
-        return -EHOSTDOWN;
+    if (!trunk_knows(call->gateway, number) || compound.bytes > NFS_RECORD_MAX - ENVELOPE_BYTES)
+        return -EHOSTDOWN; /* a record that is too long would end the link for all */
     timer_init(&watch.timer, on_slow);
     timer_arm(&watch.timer, env_now_ns() + PING_NS);
     const int result = exchange(trunks, find(trunks, number)->connection, number, call, compound);
