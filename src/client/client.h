@@ -60,7 +60,8 @@ struct client_cred {
     uint32_t group_count; /* <= META_GROUPS_MAX */
     bool checked;
     /* What an open asks for: META_READS, _WRITES, _APPENDS (beside _WRITES), _EXECS, _STAYS; 0:
-     * reading and writing. With META_WRITES, the server checks a truncation like an open. Beside them, META_BY_OWNER: the mode does not hinder the file's owner. */
+     * reading and writing. With META_WRITES, the server checks a truncation like an open.
+     * With META_BY_OWNER, the mode does not hinder the file's owner. */
     uint32_t access;
     /* A change of names may fail with -ERR_CROSSED. The caller then lets go of the directories, so
      * that names can be forgotten there, and begins anew. */

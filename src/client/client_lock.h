@@ -22,15 +22,16 @@ struct client_lock {
 };
 /* Lock or unlock (RANGE_FREE) a range. patience: wait for it; NULL: -EAGAIN if another owner has
  * it. -EINTR: patience has ended; -EDEADLK; -ENOLCK; -EIO: the owner has lost locks,
- * also to himself in another session; -ENOENT: see reclaims; -EINVAL: his other locks do not last as
- * this one, or it lasts and the client has options.kept. */
+ * also to himself in another session; -ENOENT: see reclaims; -EINVAL: his other locks do not last
+ * as this one, or it lasts and the client has options.kept. */
 may_yield must_check int client_lock(struct client_file *file, const struct client_lock *lock,
                                      struct client_patience *patience);
 /* Replace lock->range by a lock of another owner that excludes it, or its mode by RANGE_FREE. pid:
  * 0 if the other owner is on another mount. */
 may_yield must_check int client_getlock(struct client_file *file, struct client_lock *lock);
-/* The owner closes a descriptor of the file: his fcntl locks in this session end. Asks nobody if he has none. If no
- * server answers within io_timeout, they end as soon as one does: that is no error of close(2). */
+/* The owner closes a descriptor of the file: his fcntl locks in this session end. Asks nobody if
+ * he has none. If no server answers within io_timeout, they end as soon as one does: that is no
+ * error of close(2). */
 may_yield void client_unlock(struct client_file *file, uint64_t owner);
 bool client_has_locks(const struct client_file *file, uint64_t owner);
 /* Have locks been lost that were made by this file? Then it must not be read or written. */

@@ -18,7 +18,7 @@ enum {
 /* Call the procedure NULL. 0; -EPROTONOSUPPORT: the server lacks the program or the version;
  * -EPROTO: it speaks something else; -ETIMEDOUT; errors of connect(2). */
 must_check int onc_ping(const struct net_addr *addr, uint32_t program, uint32_t version);
-/* Ask the portmapper for the TCP port of a program. The port, 0 if there is none, or those errors. */
+/* Ask the portmapper for the TCP port of a program. The port, 0 (none), or those errors. */
 must_check int onc_find_port(const struct net_addr *portmap, uint32_t program, uint32_t version);
 
 #define ONC_KERNEL_NFSD "the kernel's nfsd"

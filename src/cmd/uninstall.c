@@ -17,7 +17,8 @@
  *
  * Crash cases. Each step can be repeated. Once the server has stopped, that takes --cluster.
  *
- * Not here: the programs and the users claudefs and claudefs-nfs, which belong to the packages. Exports, which other gateways may serve. */
+ * Not here: the programs and the users claudefs and claudefs-nfs, which belong to the packages.
+ * Exports, which other gateways may serve. */
 #include "cmd/uninstall.h"
 
 #include <errno.h>

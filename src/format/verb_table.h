@@ -141,7 +141,8 @@ META_VERB(TRUNCATE, truncate, 64, CHANGE, META_VERB_FREEING)
 /* ino, open_id = owner, META_LOCK_FLOCK, offset = first byte, size = last byte, mode = enum
  * range_mode, META_LOCK_WAITS, change = digest of what the owner has locked; 0: do not compare ->
  * nothing. -EAGAIN: another owner excludes it. With META_LOCK_WAITS, the client is then called when
- * it may try again. -EIO: the owner has lost locks. -ENOLCK. META_LOCK_LASTS, META_LOCK_TAKES, META_LOCK_RECLAIMS (-ENOENT). */
+ * it may try again. -EIO: the owner has lost locks. -ENOLCK. For locks that last:
+ * META_LOCK_LASTS, META_LOCK_TAKES, META_LOCK_RECLAIMS (-ENOENT). */
 META_VERB(LOCK, lock, 70, CHANGE, META_VERB_FREEING)
 /* As LOCK, but changes nothing -> tail: struct wire_lock that excludes it, or nothing */
 META_VERB(GETLOCK, getlock, 71, READ, 0)

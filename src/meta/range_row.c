@@ -47,7 +47,8 @@
  *
  * Limits. RANGE_LOCKS_MAX ranges of an owner, OWNERS_MAX owners of locks on a file: ENOLCK. A call
  * that is lost costs who waits some seconds: clients ask again by themselves. A range that lies in
- * more than KIN_MAX other sessions is not moved: ENOLCK. A lasting lock does not keep a file that has lost its last name.
+ * more than KIN_MAX other sessions is not moved: ENOLCK. A lasting lock does not keep a file that
+ * has lost its last name.
  *
  * Not here. The verbs (op_lock.c), deadlocks (client/deadlock.c). */
 #include "meta/range_row.h"

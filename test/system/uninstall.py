@@ -138,7 +138,7 @@ def last(first, mnt):
     first.uninstall("--yes", "--force", code=74)
     check(len(mounts(mnt)) == 2, "a file system that lies over ours stays")
     run("umount", mnt)
-    check(first.runs() and os.listdir(mnt) == ["open"], "nothing is lost then")
+    check(first.runs() and sorted(os.listdir(mnt)) == [".gateways", "open"], "nothing is lost then")
     first.uninstall("--yes", "--force")
     check(not mounts(mnt) and not start_ticks(pid), "the mount and the server have ended")
     check(run("cat", "/etc/fstab") == "none /none tmpfs noauto 0 0\n", "only our line has gone")
