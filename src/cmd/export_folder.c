@@ -61,7 +61,7 @@ const char *export_file_text(enum export_file file)
 
 void export_folder_list(const char *folder, glob_t *ret_found)
 {
-    static const char *const names[] = {KEYS_CLUSTER, KEYS_GATEWAY, "*" KEYS_EXPORT_SUFFIX};
+    static const char *const names[] = {KEYS_CLUSTER, KEYS_GATEWAY, ("*" KEYS_EXPORT_SUFFIX)};
     const char *plain = "";
     for (const char *at = folder; *at; at++)
         plain = report_text("%s%s%c", plain, strchr("*?[\\", *at) ? "\\" : "", *at);
