@@ -11,6 +11,7 @@ ExclusiveArch:  x86_64 aarch64
 BuildRequires:  gcc meson python3 systemd-rpm-macros systemtap-sdt-devel
 BuildRequires:  pkgconfig(blkid) pkgconfig(cmocka) pkgconfig(jansson) pkgconfig(libcurl) pkgconfig(libfabric) pkgconfig(libisal)
 BuildRequires:  pkgconfig(liblz4) pkgconfig(liburing) pkgconfig(libxxhash) pkgconfig(libzstd) pkgconfig(openssl)
+BuildRequires:  pkgconfig(krb5-gssapi) pkgconfig(libtirpc) rpcgen
 
 %description
 ClaudeFS joins the disks of several machines into one file system.
@@ -37,6 +38,14 @@ Requires:       python3 >= 3.9, python3-grpcio, python3-protobuf, protobuf-compi
 
 %description csi
 The plugin that gives volumes to Kubernetes, for its container image.
+
+%package nfs
+Summary:        Distributed POSIX file system: NFS gateway
+Requires:       %{name}-common = %{version}-%{release}
+
+%description nfs
+The gateway claudefs-nfs and its systemd service, by which any client of
+NFS 3 or 4 mounts a cluster. No gateway runs before the service is enabled.
 
 %package server
 Summary:        Distributed POSIX file system: server
@@ -68,7 +77,7 @@ The header, the man pages and the examples of libclaudefs.
 %set_build_flags
 meson setup build --buildtype=plain --prefix=%{_prefix} --sbindir=%{_sbindir} --libdir=%{_libdir} \
     -Dwerror=false -Db_pie=true -Dmount_helper_dir=%{_sbindir}
-ninja -C build %{?_smp_mflags} src/cmd/claudefs src/cmd/claudefsd libclaudefs preload man
+ninja -C build %{?_smp_mflags} src/cmd/claudefs src/cmd/claudefsd src/cmd/claudefs-nfs libclaudefs preload man
 
 %install
 meson install -C build --no-rebuild --destdir %{buildroot}
@@ -77,6 +86,11 @@ meson install -C build --no-rebuild --destdir %{buildroot}
 %preun server
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
     systemctl stop 'claudefsd@*.service' || :
+fi
+
+%preun nfs
+if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
+    systemctl disable --now claudefs-nfs.service || :
 fi
 
 %files common
@@ -97,6 +111,12 @@ fi
 %files csi
 %doc dist/kubernetes docs/kubernetes.md
 %{_datadir}/claudefs/csi
+
+%files nfs
+%{_sbindir}/claudefs-nfs
+%{_prefix}/lib/systemd/system/claudefs-nfs.service
+%{_prefix}/lib/sysusers.d/claudefs-nfs.conf
+%{_mandir}/man8/claudefs-nfs.8*
 
 %files server
 %{_sbindir}/claudefsd

@@ -2,10 +2,14 @@
 configure_file(input: 'systemd/claudefsd@.service.in', output: 'claudefsd@.service',
   configuration: {'sbindir': get_option('prefix') / get_option('sbindir')},
   install_dir: 'lib/systemd/system')
+configure_file(input: 'systemd/claudefs-nfs.service.in', output: 'claudefs-nfs.service',
+  configuration: {'sbindir': get_option('prefix') / get_option('sbindir')},
+  install_dir: 'lib/systemd/system')
+install_data('systemd/sysusers-nfs.conf', rename: 'claudefs-nfs.conf', install_dir: 'lib/sysusers.d')
 install_data('systemd/sysusers.conf', rename: 'claudefs.conf', install_dir: 'lib/sysusers.d')
 install_data('systemd/tmpfiles.conf', rename: 'claudefs.conf', install_dir: 'lib/tmpfiles.d')
 
-foreach program : ['claudefs', 'claudefsd']
+foreach program : ['claudefs', 'claudefsd', 'claudefs-nfs']
   install_data('completion/claudefs.bash', rename: program,
     install_dir: get_option('datadir') / 'bash-completion/completions')
   install_data('completion/claudefs.fish', rename: program + '.fish',
@@ -16,8 +20,8 @@ install_data('completion/claudefs.zsh', rename: '_claudefs',
 
 # The compiler only preprocesses for these, and nothing that it makes is run. So a cross build has them, too.
 man_pages = []
-foreach program, section : {'claudefs': '1', 'claudefsd': '8'}
-  man_pages += custom_target(input: '..' / 'src/cmd' / program + '.c', output: program + '.' + section,
+foreach program, section : {'claudefs': '1', 'claudefsd': '8', 'claudefs-nfs': '8'}
+  man_pages += custom_target(input: '..' / 'src/cmd' / program.underscorify() + '.c', output: program + '.' + section,
     depfile: program + '.d',
     command: [find_program('../tools/make-man'), '@OUTPUT@', '@INPUT@', cc.cmd_array(), '-std=gnu17', '-D_GNU_SOURCE',
       '-I' + meson.project_source_root() / 'src', '-I' + meson.project_source_root() / 'include',

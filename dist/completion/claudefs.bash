@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-# Completion of claudefs and claudefsd for bash. The program says what fits (src/cmd/complete.h).
+# Completion of claudefs, claudefsd and claudefs-nfs for bash. The program says what fits (src/cmd/complete.h).
 
 _claudefs() {
     local cur prev words cword word
@@ -13,4 +13,4 @@ _claudefs() {
     done < <("${1/#\~\//$HOME/}" --complete "${words[@]:1:cword-1}" "$cur" 2>/dev/null)
 }
 
-complete -F _claudefs claudefs claudefsd
+complete -F _claudefs claudefs claudefsd claudefs-nfs

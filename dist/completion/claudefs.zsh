@@ -1,4 +1,4 @@
-#compdef claudefs claudefsd
+#compdef claudefs claudefsd claudefs-nfs
 # SPDX-License-Identifier: MIT
 # Completion for zsh. The program says what fits (src/cmd/complete.h).
 

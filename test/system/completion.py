@@ -35,7 +35,7 @@ def offers(*words, program=CLAUDEFS):
 def tables():
     names = re.findall(r"^  (\S+(?: \S+)?)  ", run(CLAUDEFS, "--help"), re.MULTILINE)
     check(offers("") == list(dict.fromkeys(name.split()[0] for name in names)), "all first words, once")
-    for program, words in [(CLAUDEFS, name.split()) for name in names] + [(CLAUDEFSD, [])]:
+    for program, words in [(CLAUDEFS, name.split()) for name in names] + [(CLAUDEFSD, []), (CLAUDEFS + "-nfs", [])]:
         check(len(words) < 2 or words[1] in offers(words[0], ""), f"{words} is offered")
         options = re.findall(r"^  (?:-., |    )(--[\w-]+)", run(program, *words, "--help"), re.MULTILINE)
         check(offers(*words, "-", program=program) == options + ["--help"], f"the options of {words}")
