@@ -8,3 +8,7 @@ executable('pack_bench', files('pack_bench.c'), include_directories: inc, link_w
 executable('fast_bench', files('fast_bench.c'), include_directories: include_directories('../include'),
   link_with: libclaudefs, dependencies: dependency('threads'))
 executable('onesided_bench', files('onesided_bench.c'), include_directories: inc, link_with: [env_lib, format_lib, base_lib])
+libnfs = dependency('libnfs', required: false, include_type: 'system') # ./dev deps installs it
+if libnfs.found()
+  executable('nfs_bench', files('nfs_bench.c'), dependencies: libnfs)
+endif
