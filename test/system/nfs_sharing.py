@@ -1,0 +1,286 @@
+# SPDX-License-Identifier: MIT
+"""Two NFS gateways and a FUSE mount on one file: contents, delegations, locks, trunking, and silent clients."""
+import concurrent.futures
+import fcntl
+import itertools
+import os
+
+import cluster
+from cluster import Failure, check, wait_for
+from nfs_lab import MIB, Lab, LocalLocks, contents, meanwhile, put_file, same
+from nfs_rpc import PATIENCE_S, user
+from nfs_wire3 import DIR, NLM, NSM, UNSTABLE, LockHost, expect, next_of, sattr
+from nfs_wire4 import ALL, ANONYMOUS, NO_DELEGATION, READ, WRITE, Client4, Owner, create, op
+
+SHORT_LEASE_S = 2  # of gateway 3
+REVOKED_RECALLABLE = 0x40
+
+
+def coherence(lab):
+    """What one has closed, all others read."""
+    path, third, fourth = lab.folder("coherence") + "/file", lab.gateways[1].v3(), lab.gateways[2].v4(2)
+    top = third.mount("/data/coherence")
+    fh = third.create(top, "file")
+
+    def write3(data):
+        expect(third.SETATTR(fh, sattr(size=0), None))
+        expect(third.write(fh, 0, data, UNSTABLE))
+        expect(third.COMMIT(fh, 0, 0))
+
+    def write4(data):
+        file = fourth.open(top, "file", WRITE, how=create({"size": 0}))
+        fourth.write(file, 0, data, UNSTABLE)
+        expect(fourth.at(fh, op.COMMIT(0, 0)))
+        fourth.close(file)
+
+    def read4():
+        file = fourth.open(top, "file", READ)
+        data = fourth.read(file)
+        fourth.close(file)
+        return data
+    for size, write in zip(itertools.cycle((10, MIB, 5000, 5000)),
+                           [write3, write4, lambda data: put_file(path, data)] * 4):
+        data = os.urandom(size)
+        write(data)
+        same((third.attr(fh).size, fourth.attrs(fh, "size")["size"]), (size, size), "the size at both gateways")
+        same([third.read(fh) == data, read4() == data, contents(path) == data], [True] * 3,
+             f"who reads {size} new bytes")
+    expect(third.LOOKUP(top, "new"), "NOENT")
+    expect(fourth.at(top, op.SAVEFH(), op.RENAME("file", "new")))
+    same(third.find(top, "new"), fh, "a name that the other gateway made")
+    expect(third.LOOKUP(top, "file"), "NOENT")
+
+
+def delegated(client, top, name):
+    """An open file with a delegation. A gateway may try the way back first."""
+    files = []
+
+    def got():
+        files.append(client.open(top, name, READ))
+        return files[-1].delegation or client.close(files[-1])
+    wait_for(got, PATIENCE_S, f"a delegation of {name}")
+    return files[-1]
+
+
+def recalls(lab, minor):
+    """Nobody changes a file before its delegation is back."""
+    path, holder = lab.folder(f"recalls{minor}"), lab.gateways[1].v4(minor, callbacks=True)
+    top = holder.find(f"data/recalls{minor}")
+
+    def overwrite(name):
+        with open(f"{path}/{name}", "r+b") as file:
+            file.write(b"new")
+    changes = [("write", overwrite), ("chmod", lambda name: os.chmod(f"{path}/{name}", 0o600)),
+               ("rename", lambda name: os.rename(f"{path}/{name}", f"{path}/{name} moved")),
+               ("unlink", lambda name: os.unlink(f"{path}/{name}"))]
+    for number in (1, 2):
+        third, fourth = lab.gateways[number].v3(source="127.0.0.2"), lab.gateways[number].v4(1, source="127.0.0.2")
+        changes += [
+            (f"write {number}", lambda name, by=third: expect(by.write(by.find(top, name), 0, b"new"))),
+            (f"write after open {number}", lambda name, by=fourth: by.write(by.open(top, name, WRITE), 0, b"new")),
+            (f"chmod {number}", lambda name, by=third: expect(by.SETATTR(by.find(top, name), sattr(0o600), None))),
+            (f"rename {number}", lambda name,
+             by=fourth: expect(by.at(top, op.SAVEFH(), op.RENAME(name, name + " moved")))),
+            (f"unlink {number}", lambda name, by=third: expect(by.REMOVE(top, name)))]
+    for name, change in changes:
+        put_file(f"{path}/{name}", b"old")
+        file = delegated(holder, top, name)
+        holder.close(file)
+        changing = meanwhile(change, name)
+        try:
+            kind, recall = next_of(holder.calls, f"the recall by {name}")
+        except Failure:
+            raise Failure(f"no recall by {name}: {changing}, {holder.connection.failure}") from None
+        same((kind, recall.stateid, recall.fh), ("RECALL", file.delegation, file.fh), f"the recall by {name}")
+        same(expect(holder.at(file.fh, op.READ(file.delegation, 0, 3))).READ.data, b"old",
+             f"a read during the recall by {name}")
+        check(not concurrent.futures.wait([changing], 0.03).done, f"{name} does not wait for the delegation")
+        claimed = holder.open(file.fh, (5, file.delegation),
+                              READ) if minor else holder.open(top, (2, file.delegation, name), READ)
+        expect(holder.at(file.fh, op.DELEGRETURN(file.delegation)))
+        changing.result(PATIENCE_S)
+        same(holder.read(claimed), b"new" if name.startswith("write") else b"old", f"a read after {name}")
+        expect(holder.at(file.fh, op.READ(file.delegation, 0, 3)), "BAD_STATEID")
+        holder.close(claimed)
+
+
+def granting(lab):
+    path, gateway = lab.folder("granting"), lab.gateways[1]
+    one, two, far = gateway.v4(1, callbacks=True), gateway.v4(0, callbacks=True), lab.gateways[2].v4(2, callbacks=True)
+    top = one.find("data/granting")
+    for name in ("file", "busy", "unwanted"):
+        put_file(f"{path}/{name}", b"text")
+    files = {client: delegated(client, top, "file") for client in (one, two, far)}
+    same((contents(path + "/file"), gateway.v3().read(files[one].fh)), (b"text", b"text"), "others read")
+    check(all(client.calls.empty() for client in files), "a reader causes a recall")
+    for minor in (0, 1):
+        same(gateway.v4(minor).open(top, "file", READ).delegation, None, "a delegation without a way back")
+    same(one.open(top, "unwanted", READ | NO_DELEGATION).delegation, None, "a delegation that is not wanted")
+    same(two.open(top, "busy").delegation, None, "a delegation for a writer")
+    same(one.open(top, "busy", READ).delegation, None, "a delegation beside a writer")
+    expect(one.at(files[one].fh, op.WRITE(files[one].delegation, 0, UNSTABLE, b"x")), "OPENMODE", "BAD_STATEID")
+    expect(one.at(files[one].fh, op.DELEGRETURN(files[one].stateid)), "BAD_STATEID")
+    changing = meanwhile(os.chmod, path + "/file", 0o600)
+    for client, file in files.items():
+        same(next_of(client.calls, "one of three recalls")[1].stateid, file.delegation, "the recall")
+        check(not changing.done(), "chmod waits for all delegations")
+        expect(client.at(file.fh, op.DELEGRETURN(file.delegation)))
+    changing.result(PATIENCE_S)
+
+
+def keeping(lab):
+    """A client that keeps a recalled delegation loses it."""
+    path, client = lab.folder("keeping"), lab.gateways[3].v4(1, callbacks=True)
+    put_file(path + "/file", b"old")
+    file = delegated(client, client.find("data/keeping"), "file")
+    changing = meanwhile(put_file, path + "/file", b"new")
+    wait_for(lambda: expect(client.run()).SEQUENCE.flags & REVOKED_RECALLABLE, PATIENCE_S, "the flag of revoked state")
+    wait_for(lambda: expect(client.run()) and changing.done(), PATIENCE_S, "the write")
+    changing.result()
+    same(expect(client.run(op.TEST_STATEID([file.delegation, file.stateid]))).TEST_STATEID.statuses,
+         ["DELEG_REVOKED", "OK"], "its state")
+    expect(client.run(op.FREE_STATEID(file.delegation)))
+    same((expect(client.run()).SEQUENCE.flags & REVOKED_RECALLABLE, client.read(file)), (0, b"new"),
+         "after FREE_STATEID")
+
+
+def locks(lab):
+    """Each kind of holder keeps each other kind out."""
+    with LocalLocks(lab.folder("locks") + "/file") as local:
+        fh = lab.gateways[1].v3().find(lab.gateways[1].v3().mount("/data/locks"), "file")
+        holders = {"FUSE": (lambda offset, shared: local.lock(offset, 10, fcntl.F_RDLCK if shared else fcntl.F_WRLCK),
+                            local.unlock)}
+        for number in (1, 2):
+            host = LockHost(f"127.0.0.5{number}").connect(lab.gateways[number].address, udp=number == 2)
+            client = lab.gateways[number].v4(number - 1)
+            file, owner = client.open(client.find("data/locks"), "file"), Owner()
+            holders[f"NLM at {number}"] = (
+                lambda offset, shared, host=host: expect(
+                    host.lock(fh, offset, 10, exclusive=not shared), "GRANTED", "DENIED").status == "GRANTED",
+                lambda host=host: expect(host.unlock(fh, 0, 0), "GRANTED"))
+            holders[f"NFS 4 at {number}"] = (
+                lambda offset, shared, its=(client, file, owner): expect(
+                    its[0].lock(*its[1:], offset, 10, READ if shared else WRITE), "OK", "DENIED").status == "OK",
+                lambda its=(client, file, owner): its[0].unlock(*its[1:], 0, ALL))
+        for (first, (lock, unlock)), (second, (lock_too, unlock_too)) in itertools.permutations(holders.items(), 2):
+            got = [lock(100, False), lock(200, True), lock_too(109, True), lock_too(110, False), lock_too(205, False),
+                   lock_too(205, True)]
+            same(got, [True, True, False, True, False, True], f"{first}, then {second}")
+            unlock()
+            check(lock_too(100, False), f"{second} after {first} has unlocked")
+            unlock_too()
+        local.lock(5, 7)
+        same(expect(client.test_lock(fh, 0, ALL), "DENIED").LOCKT[1:4], (5, 7, WRITE), "LOCKT of the mount's lock")
+        found = expect(host.test(fh, 0, 0), "DENIED")
+        same((found.exclusive, found.offset, found.length), (True, 5, 7), "NLM's TEST of the mount's lock")
+
+
+def waiting(lab):
+    """NLM: locks that wait, calls that are answered by calls, and hosts that reboot."""
+    with LocalLocks(lab.folder("waiting") + "/file") as local:
+        third = lab.gateways[1].v3()
+        fh = third.find(third.mount("/data/waiting"), "file")
+        host, other = (LockHost(f"127.0.0.6{number}").connect(lab.gateways[1].address) for number in (1, 2))
+        local.lock(0, 20)
+        for _ in range(2):  # a client asks again now and then
+            expect(host.lock(fh, 0, 10, block=True), "BLOCKED")
+        expect(other.lock(fh, 10, 10, block=True), "BLOCKED")
+        expect(other.call("CANCEL", True, True, other.range(fh, 10, 10)), "GRANTED")
+        local.unlock()
+        same(host.granted()[1:], host.range(fh, 0, 10)[1:], "the lock that is granted")
+        same((local.is_free(0, 10), local.is_free(10, 10), other.calls.empty()), (False, True, True), "after the wait")
+        expect(host.lock(fh, 0, 10), "GRANTED")
+        expect(host.lock(fh, 0, 10, svid=2), "DENIED")
+        expect(host.test(fh, 0, 10), "GRANTED")
+        expect(other.unlock(fh, 0, 0), "GRANTED")
+        waiter = meanwhile(local.lock, 0, 10, fcntl.F_WRLCK, True)
+        expect(other.test(fh, 0, 10), "DENIED")
+        expect(host.unlock(fh, 0, 10), "GRANTED")
+        check(waiter.result(PATIENCE_S), "the mount gets the lock")
+        local.unlock()
+        expect(host.lock(b"no handle", 0, 1), "STALE_FH", "FAILED")
+
+        for name, values, status in (("LOCK", (False, True, host.range(fh, 0, 0), False, 1), "GRANTED"),
+                                     ("TEST", (True, host.range(fh, 1 << 40, 1, svid=2)), "DENIED"),
+                                     ("UNLOCK", (host.range(fh, 10, 0),), "GRANTED")):
+            host.connection.begin(NLM, name + "_MSG", name.encode(), *values)
+            kind, told = next_of(host.calls, name + "_RES")
+            same((kind, told.cookie, told.test.status if name == "TEST" else told.status),
+                 (name + "_RES", name.encode(), status), name)
+
+        expect(other.lock(fh, 10, 10), "GRANTED")
+        other.connection.call(NSM, "NOTIFY", host.name, 3)
+        lab.gateways[1].connect(source=host.host, port=0).call(NLM, "FREE_ALL", host.name, 3, auth=user(1000))
+        check(not local.is_free(0, 10), "a stranger frees the locks of a host")
+        lab.gateways[1].connect(source=host.host, udp=True).call(NSM, "NOTIFY", host.name, 3)
+        wait_for(lambda: local.is_free(0, 10), PATIENCE_S, "the end of the locks of a host that has rebooted")
+        check(not local.is_free(10, 10), "another host's lock is gone, too")
+        other.connection.call(NLM, "FREE_ALL", other.name, 3)
+        wait_for(lambda: local.is_free(0, 0), PATIENCE_S, "FREE_ALL")
+
+
+def trunking(lab):
+    """One session has connections to two gateways."""
+    path, client = lab.folder("trunking"), lab.gateways[1].v4(1)
+    top, near, far = client.find("data/trunking"), client.connection, lab.gateways[2].connect()
+    there = expect(client.exchange_id(connection=far)).EXCHANGE_ID
+    same((there.clientid, there.flags >> 31, there.major, there.minor, there.scope),
+         (client.clientid, 1, client.identity.major, client.identity.minor, client.identity.scope),
+         "the other gateway's EXCHANGE_ID")
+    expect(client.bare(op.BIND_CONN_TO_SESSION(client.session, 1, False), connection=far))
+    file, owner, blob = client.open(top, "file", how=create()), Owner(), os.urandom(MIB)
+    verifiers = set()
+    for index, client.connection in enumerate((far, near, far)):
+        verifiers.add(client.write(file, index * MIB, blob, UNSTABLE).verifier)
+        expect(client.lock(file, owner, index, 1))
+    check(client.read(file, MIB) == blob, "1 MiB by way of the other gateway")
+    same({expect(client.at(file.fh, op.COMMIT(0, 0))).COMMIT.verifier}, verifiers, "one verifier")
+    check(contents(path + "/file") == blob * 3, "the mount reads it")
+    operations = op.SEQUENCE(client.session, 1, 1, 1, True), op.PUTFH(top), op.CREATE((DIR,), "once", {})
+    same(client.bare(*operations, connection=far), expect(client.bare(*operations, connection=near)),
+         "a replay at the other gateway")
+    os.chmod(path + "/file", 0o600)
+    expect(client.at(file.fh, op.READ(ANONYMOUS, 0, 1), auth=user(1000)), "ACCES")
+    expect(client.at(file.fh, op.READ(ANONYMOUS, 0, 1), connection=lab.gateways[2].connect(port=0)), "ACCES", "PERM",
+           "WRONGSEC")
+    client.unlock(file, owner, 0, ALL)
+    client.close(file)
+    expect(client.run(op.FREE_STATEID(owner.stateid)), "OK", "BAD_STATEID")
+    client.leave()
+    expect(client.run(connection=near), "BADSESSION")
+
+
+def expiring(lab):
+    """The locks of a silent client end with its lease. Those of a client that renews it stay."""
+    with LocalLocks(lab.folder("expiring") + "/file") as local:
+        clients = [lab.gateways[3].v4(minor) for minor in (0, 1, 0, 1)]
+        top, files = clients[0].find("data/expiring"), []
+        same(clients[0].attrs(top, "lease_time"), {"lease_time": SHORT_LEASE_S}, "--lease")
+        for index, client in enumerate(clients):
+            files.append(client.open(top, "file"))
+            expect(client.lock(files[-1], Owner(), index, 1))
+
+        def silent_ones_are_gone():
+            expect(clients[0].run(op.RENEW(clients[0].clientid)))
+            expect(clients[1].run())
+            return local.is_free(2, 2)
+        wait_for(silent_ones_are_gone, PATIENCE_S, "the end of two leases", 0.1)
+        same([local.is_free(0, 1), local.is_free(1, 1)], [False, False], "the locks of those who renew")
+        expect(clients[2].run(op.RENEW(clients[2].clientid)), "EXPIRED", "STALE_CLIENTID")
+        expect(clients[2].at(files[2].fh, op.WRITE(files[2].stateid, 0, UNSTABLE, b"late")), "EXPIRED", "BAD_STATEID",
+               "STALE_STATEID")
+        expect(clients[3].at(files[3].fh, op.WRITE(files[3].stateid, 0, UNSTABLE, b"late")), "BADSESSION", "EXPIRED")
+        again = Client4(lab.gateways[2].connect(), 1, clients[3].name).register(complete=False)
+        expect(again.try_open(files[3].fh, (1, 0)), "NO_GRACE")
+
+
+def test():
+    lab = Lab()
+    lab.export("data", "--squash", "none")
+    lab.gateway(1)
+    lab.gateway(2)
+    lab.gateway(3, "--lease", f"{SHORT_LEASE_S}s")
+    lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, waiting, trunking, keeping, expiring)
+
+
+cluster.main(test)
