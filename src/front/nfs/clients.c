@@ -8,7 +8,8 @@
  * K1. A name has at most one confirmed client, and one that is not.
  * K2. A client may reclaim for one lease, if the roster has its name and its boot.
  * K3. A client of 4.1 whose gateway lives is passed on to it, so it has one id at all gateways.
- * K4. A name that has state belongs to its principal. AUTH_SYS has none.
+ * K4. A name that has state belongs to its principal. Names are easy to guess, so under AUTH_SYS
+ *     the user counts, and whether his port vouches for him.
  * K5. A client whose call is being served does not expire: the cluster may be what it waits for. */
 #include "base/hash.h"
 #include "base/log.h"
@@ -93,6 +94,15 @@ void v4_client_renew(struct v4_client *client)
         return;
     list_remove(&client->link);
     list_push_back(&client->gateway->clients->confirmed, &client->link);
+}
+
+/* K4. Those of Kerberos are odd. */
+uint64_t v4_principal(const struct nfs_call *call)
+{
+    const struct nfs_caller *caller = &call->caller;
+    if (caller->principal)
+        return caller->principal;
+    return (uint64_t)caller->uid << 2 | (caller->way.peer.port >= NFS_PORT_OF_USERS ? 2 : 0);
 }
 
 bool v4_client_may_reclaim(const struct v4_client *client)
@@ -185,7 +195,7 @@ static struct v4_client *client_new_for(struct nfs_call *call, uint64_t name, ui
                                  .id = id,
                                  .name = name,
                                  .boot = boot,
-                                 .principal = call->caller.principal,
+                                 .principal = v4_principal(call),
                                  .way = call->caller.way,
                                  .refs = 1,
                                  .renewed_ns = env_now_ns(),
@@ -259,7 +269,7 @@ static may_yield int name_of(struct nfs_call *call, struct slice text, uint64_t 
 /* K4 */
 static bool is_taken(const struct nfs_call *call, const struct v4_client *client)
 {
-    return client && client->principal != call->caller.principal && client->state_count > 0;
+    return client && client->principal != v4_principal(call) && client->state_count > 0;
 }
 
 /* ---- 4.0 ------------------------------------------------------------------------------------- */
@@ -276,7 +286,7 @@ int v4_op_setclientid(struct nfs_call *call, const void *in)
         call_put(call, netaddr4, &(struct netaddr4){.netid = {NULL, 0}});
         return V4_CLID_INUSE;
     }
-    if (!client || client->boot != args->verifier || client->principal != call->caller.principal)
+    if (!client || client->boot != args->verifier || client->principal != v4_principal(call))
         client = client_new_for(call, name, args->verifier);
     if (!client)
         return V4_RESOURCE;
@@ -321,7 +331,7 @@ int v4_op_confirm_client(struct nfs_call *call, const void *in)
     struct v4_client *client = v4_client_find(call->gateway, args->client);
     if (!client || client->has_sessions || client->confirm != args->confirm)
         return V4_STALE_CLIENTID;
-    if (client->principal != call->caller.principal)
+    if (client->principal != v4_principal(call))
         return V4_CLID_INUSE;
     fiber_mutex_lock(&v4_client_get(client)->confirming);
     const int result = client->confirmed ? 0 : v4_client_confirm(client);
@@ -387,7 +397,7 @@ int v4_op_exchange_id(struct nfs_call *call, const void *in)
     if (result != 0)
         return result;
     struct v4_client *client = named(call->gateway, name, true);
-    const bool is_his = client && client->principal == call->caller.principal;
+    const bool is_his = client && client->principal == v4_principal(call);
     const bool is_same = is_his && client->boot == args->verifier;
     if ((args->flags & EXCHANGE_UPDATE) && !is_same)
         return !client ? -ENOENT : is_his ? V4_NOT_SAME : -EPERM;
@@ -406,7 +416,7 @@ int v4_op_destroy_client(struct nfs_call *call, const void *in)
     struct v4_client *client = v4_client_find(call->gateway, id);
     if (!client || !client->has_sessions)
         return v4_pass(call, (uint32_t)(id >> 32), V4_STALE_CLIENTID);
-    if (client->principal != call->caller.principal)
+    if (client->principal != v4_principal(call))
         return V4_WRONG_CRED;
     if (client->session_count > 0 || client->state_count > client->revoked_count)
         return V4_CLIENTID_BUSY;

@@ -21,8 +21,7 @@
 
 #define SEEK_PAUSE_NS (100 * NS_PER_MS)
 #define LOG_PAUSE_NS  NS_PER_S
-enum { PORT_OF_USERS = 1024 };
-#define PROOFS (MAP_EXPORT_SYS | MAP_EXPORT_KRB5 | MAP_EXPORT_KRB5I | MAP_EXPORT_KRB5P)
+#define PROOFS        (MAP_EXPORT_SYS | MAP_EXPORT_KRB5 | MAP_EXPORT_KRB5I | MAP_EXPORT_KRB5P)
 
 static bool counts(const struct map_key *key)
 {
@@ -139,7 +138,7 @@ int export_admit(struct nfs_call *call, const struct nfs_export *export)
     if (flags & ~caller->proof & MAP_EXPORT_TLS)
         return refuse(call, key->name, "the export needs TLS (xprtsec=tls)", -EKEYREJECTED);
     if ((caller->proof & MAP_EXPORT_SYS) && !(flags & MAP_EXPORT_ANY_PORT) &&
-        caller->way.peer.port >= PORT_OF_USERS) /* X4 */
+        caller->way.peer.port >= NFS_PORT_OF_USERS) /* X4 */
         return refuse(call, key->name, "the port is not below 1024 (resvport, --any-port)",
                       -EACCES);
     link_trust(call->link);

@@ -18,6 +18,7 @@ enum {
     NFS_SERVED_V4 = 22,  /* served[] has the procedures of version 3, then the operations of 4 */
     NFS_SERVED_MAX = 100,
     NFS_NOBODY = 65534,
+    NFS_PORT_OF_USERS = 1024, /* lower ones need root */
 };
 
 struct nfs_served {

@@ -198,7 +198,7 @@ int v4_op_create_session(struct nfs_call *call, const void *in)
     struct v4_client *client = v4_client_find(call->gateway, args->client);
     if (!client || !client->has_sessions)
         return v4_pass(call, (uint32_t)(args->client >> 32), V4_STALE_CLIENTID);
-    if (client->principal != call->caller.principal)
+    if (client->principal != v4_principal(call))
         return V4_CLID_INUSE;
     fiber_mutex_lock(&v4_client_get(client)->confirming);
     const int result = create_session(call, client, args);
@@ -219,7 +219,7 @@ int v4_op_destroy_session(struct nfs_call *call, const void *in)
         return result;
     if (session == compound->session && compound->index + 1 < compound->head.count)
         return V4_NOT_ONLY_OP;
-    if (session->client->principal != call->caller.principal)
+    if (session->client->principal != v4_principal(call))
         return V4_WRONG_CRED;
     session_end(session);
     return 0;

@@ -59,6 +59,8 @@ may_yield must_check int v4_client_confirm(struct v4_client *client);
 /* 4.0: connect for callbacks, in the background. */
 void v4_client_probe(struct v4_client *client);
 bool v4_client_may_reclaim(const struct v4_client *client);
+/* Stands for the caller, as the one to whom a client belongs. */
+uint64_t v4_principal(const struct nfs_call *call);
 
 /* ---- sessions (session.c) -------------------------------------------------------------------- */
 
