@@ -259,11 +259,39 @@ int v4_op_downgrade(struct nfs_call *call, const void *in)
     return 0;
 }
 
+/* 4.0: the owner whose last call was this one. Its state has gone, but its results name it. */
+static struct v4_owner *has_closed(struct nfs_call *call, const struct close4 *args)
+{
+    const struct stateid4 *id = &args->stateid;
+    struct v4_client *client =
+        v4_client_find(call->gateway, (uint64_t)id->gateway << 32 | id->number >> 32);
+    struct v4_owner *owner;
+    if (!client || client->has_sessions)
+        return NULL;
+    list_for_each (owner, &client->owners, link) {
+        struct stateid4 closed = {0};
+        XDR xdr;
+        if (owner->last.op != call->compound->op || owner->seqid != args->seqid)
+            continue;
+        xdr_read(&xdr, slice_of(owner->last_results, owner->last_bytes));
+        if (xdr_stateid4(&xdr, &closed) && closed.number == id->number)
+            return owner;
+    }
+    return NULL;
+}
+
 int v4_op_close(struct nfs_call *call, const void *in)
 {
     const struct close4 *args = in;
     struct v4_state *state, *layout;
     const int result = v4_state_turn(call, &args->stateid, args->seqid, V4_OPEN, &state);
+    const bool is_gone = result == V4_BAD_STATEID && call->compound->head.minor == 0;
+    const struct v4_owner *closer = is_gone ? has_closed(call, args) : NULL;
+    if (closer) { /* RFC 7530, 9.10.1 */
+        call_put(call, encoded,
+                 &(struct encoded){slice_of(closer->last_results, closer->last_bytes)});
+        return 0;
+    }
     if (result != 0)
         return result;
     state_end(state);
