@@ -284,6 +284,16 @@ static bool has_layouts(const struct nfs_node *node, const struct granting *gran
            !client_is_past(node->ino) && (!(attr->flags & ATTR_INLINE) || will_grow);
 }
 
+static bool may_write(const struct v4_client *client, const struct nfs_node *node)
+{
+    struct v4_state *open = NULL;
+    while ((open = state_next(client->gateway, node->ino, V4_OPEN, open))) {
+        if (open->client == client && open->node.export == node->export && open->writer)
+            return true;
+    }
+    return false;
+}
+
 int v4_op_layoutget(struct nfs_call *call, const void *in)
 {
     const struct layoutget4 *args = in;
@@ -295,6 +305,8 @@ int v4_op_layoutget(struct nfs_call *call, const void *in)
     if (result == 0)
         result = v4_state_at(call, place, &args->stateid,
                              V4_OPEN | V4_LOCK | V4_DELEGATION | V4_LAYOUT, &shown);
+    if (result == 0 && args->iomode == IOMODE4_WRITE && !may_write(shown->client, &place->node))
+        result = V4_OPENMODE;
     if (result == 0)
         result = nfs_node_getattr(call, &place->node, &granting.attr);
     if (result != 0 || !has_layouts(&place->node, &granting) || call->caller.principal)
