@@ -41,6 +41,7 @@ enum {
 };
 enum { HOSTS_MAX = 16384, HOLDS_MAX = 1 << 17, WAITS_MAX = 4096, TELLERS_MAX = 256 };
 enum { OPAQUE_MAX = 1024, MESSAGE_BYTES = 5 * OPAQUE_MAX };
+#define STATE_STEP_NS (25 * NS_PER_MS) /* no gateway that has served is replaced faster */
 
 struct nlm_hosts {
     struct htable hosts;
@@ -48,6 +49,7 @@ struct nlm_hosts {
     struct list waits;
     uint32_t wait_count;
     uint32_t tellers;
+    uint32_t state; /* of NSM: odd, and higher than that of an earlier gateway, until it wraps */
 };
 
 struct host {
@@ -86,6 +88,7 @@ struct nlm_hosts *nlm_new(void)
     htable_init(&nlm->hosts);
     htable_init(&nlm->holds);
     list_init(&nlm->waits);
+    nlm->state = (uint32_t)(env_wall_ns() / STATE_STEP_NS * 2 + 1) & INT32_MAX;
     return nlm;
 }
 
@@ -509,7 +512,7 @@ static may_yield int serve_notice(struct nfs_call *call, const void *in)
 int nlm_notify(struct nfs_gateway *gateway, const struct stream_way *way)
 {
     char name[NET_ADDR_TEXT_MAX];
-    struct nsm_notice notice = {ip_print(&way->local, name), (gateway->number | 1) & INT32_MAX};
+    struct nsm_notice notice = {ip_print(&way->local, name), gateway->nlm->state};
     struct link_ask ask = {.program = ONC_NSM,
                            .version = 1,
                            .procedure = NSM_NOTIFY,
