@@ -17,6 +17,8 @@
  *     has stood still for longest in the middle of a record.
  * N4. At LINKS_MAX, a new connection closes the stranger that is idle for longest; if there is none,
  *     another link. Clients connect again by themselves.
+ * N5. At most STRANGERS_MAX strangers are in the middle of a large record. So they cannot use up
+ *     the room, and who waits for his turn among them closes only strangers.
  *
  * Limits. Datagrams serve the small programs only, DATAGRAMS_MAX at a time. */
 #include "front/nfs/link.h"
@@ -29,6 +31,7 @@ enum {
     LINKS_MAX = 8192,
     LINK_CALLS_MAX = 48,
     CALLS_MAX = 256,
+    STRANGERS_MAX = 16,
     DATAGRAMS_MAX = 32,
     DATAGRAM_BYTES = 4096,
     AHEAD_BYTES = 4096,
@@ -50,6 +53,8 @@ struct nfs_links {
     uint32_t xid;
     uint64_t held_bytes;
     struct waitq room;
+    uint32_t strangers; /* N5 */
+    struct waitq strangers_turn;
 };
 
 struct nfs_link {
@@ -88,6 +93,7 @@ struct nfs_links *links_new(void)
     struct nfs_links *links = mem_zalloc(sizeof *links);
     list_init(&links->all);
     waitq_init(&links->room);
+    waitq_init(&links->strangers_turn);
     links->xid = (uint32_t)env_entropy_u64();
     return links;
 }
@@ -265,11 +271,11 @@ static may_yield bool receive(struct nfs_link *link, uint8_t *data, uint32_t byt
     return true;
 }
 
-static void close_stalled(struct nfs_links *links)
+static void close_stalled(struct nfs_links *links, bool only_strangers)
 {
     struct nfs_link *link, *worst = NULL;
     list_for_each (link, &links->all, link) {
-        if ((link->receiving || !list_empty(&link->queue)) &&
+        if ((link->receiving || !list_empty(&link->queue)) && !(only_strangers && link->trusted) &&
             (!worst || link->moved_ns < worst->moved_ns))
             worst = link;
     }
@@ -281,17 +287,36 @@ static void close_stalled(struct nfs_links *links)
 static may_yield void await_room(struct nfs_link *link)
 {
     struct nfs_links *links = link->gateway->links;
+    uint64_t look_ns = env_now_ns() + STALLED_NS / 8;
     while (link->accepted && !link->closed) {
         const bool is_full = links->held_bytes >= (link->calls == 0 ? 2 * HELD_MAX : HELD_MAX);
         if (!is_full && link->calls < LINK_CALLS_MAX && links->serving < CALLS_MAX)
             return;
-        if (waitq_wait(&links->room, is_full ? env_now_ns() + STALLED_NS / 8 : 0) < 0)
-            close_stalled(links);
+        if (is_full && env_now_ns() >= look_ns) { /* others' calls may wake it all the time */
+            close_stalled(links, false);
+            look_ns = env_now_ns() + STALLED_NS / 8;
+        } else {
+            (void)waitq_wait(&links->room, is_full ? look_ns : 0); /* either ends the wait */
+        }
     }
 }
 
-/* Held. NULL: the connection is of no more use. */
-static may_yield struct buf *receive_record(struct nfs_link *link)
+/* N5. Returns whether it has taken a turn. */
+static may_yield bool await_turn(struct nfs_link *link, uint32_t bytes)
+{
+    struct nfs_links *links = link->gateway->links;
+    while (link->accepted && !link->trusted && !link->closed && bytes > AHEAD_BYTES) {
+        if (links->strangers < STRANGERS_MAX) {
+            links->strangers++;
+            return true;
+        }
+        if (waitq_wait(&links->strangers_turn, env_now_ns() + STALLED_NS) < 0)
+            close_stalled(links, true);
+    }
+    return false;
+}
+
+static may_yield struct buf *receive_fragments(struct nfs_link *link, bool *ret_has_turn)
 {
     struct buf *buf = NULL;
     uint32_t at = 0;
@@ -302,8 +327,10 @@ static may_yield struct buf *receive_record(struct nfs_link *link)
         if (bytes > NFS_RECORD_MAX - at) /* N1 */
             break;
         if (!buf) {
+            const uint32_t room = last ? MAX(bytes, 1u) : NFS_RECORD_MAX;
+            *ret_has_turn = await_turn(link, room);
             await_room(link);
-            buf = hold(link, buf_new(last ? MAX(bytes, 1u) : NFS_RECORD_MAX));
+            buf = hold(link, buf_new(room));
             link->moved_ns = env_now_ns();
         }
         link->receiving = true;
@@ -318,6 +345,18 @@ static may_yield struct buf *receive_record(struct nfs_link *link)
     }
     release(link, buf);
     return NULL;
+}
+
+/* Held. NULL: the connection is of no more use. */
+static may_yield struct buf *receive_record(struct nfs_link *link)
+{
+    struct nfs_links *links = link->gateway->links;
+    bool has_turn = false;
+    struct buf *buf = receive_fragments(link, &has_turn);
+    links->strangers -= has_turn;
+    if (has_turn)
+        waitq_wake_one(&links->strangers_turn);
+    return buf;
 }
 
 static may_yield void call_fiber(void *arg)
