@@ -38,13 +38,26 @@ static uint32_t label_flag(struct slice name)
     return begins(name, "security.") ? ATTR_LABELS : 0;
 }
 
+#define SELINUX_LABEL "security.selinux"
+
+/* The clients of an export with labels have a security module, which has judged an owner's label. */
+static bool may_label(const struct meta_op *op, struct slice name, const struct disk_inode *row)
+{
+    if (op->cred.checked || op->cred.uid == 0)
+        return true;
+    const struct map_view *view = map_client_view(op->service->map);
+    const struct map_key *key = view ? map_view_key(view, op->request->caller.key) : NULL;
+    return key && (key->export.flags & MAP_EXPORT_LABELS) && op->cred.uid == row->uid &&
+           slice_equal(name, slice_of(SELINUX_LABEL, strlen(SELINUX_LABEL)));
+}
+
 /* Namespaces that mean something here. */
 static may_yield int check_namespace(struct meta_op *op, const struct disk_inode *row, bool writing)
 {
     if (begins(op->name, "trusted."))
         return op->cred.checked || op->cred.uid == 0 ? 0 : writing ? -EPERM : -ENODATA;
     if (begins(op->name, "security."))
-        return writing && !op->cred.checked && op->cred.uid != 0 ? -EPERM : 0;
+        return writing && !may_label(op, op->name, row) ? -EPERM : 0;
     if (op_names_acl(op) && !writing)
         return 0;
     if (!begins(op->name, "user."))
@@ -240,7 +253,7 @@ int op_set_label(struct meta_op *op, struct meta_txn *txn, struct txn_inode *ino
     const struct slice name = slice_of(op->name2.data, strlen(op->name2.data)); /* decode looked */
     const char *value = (const char *)name.data + name.bytes + 1;
     uint32_t bytes = op->name2.bytes - name.bytes - 1;
-    if (!begins(name, "security.") || (!op->cred.checked && op->cred.uid != 0))
+    if (!begins(name, "security.") || !may_label(op, name, &inode->row))
         return -EPERM;
     if (bytes > META_LABEL_MAX)
         return -E2BIG;

@@ -437,16 +437,6 @@ int v4_make(struct nfs_call *call, const struct v4_setting *setting, struct nfs_
     return result;
 }
 
-/* The client's security module has judged a new label. The owner is believed, as on a mount. */
-static may_yield int set_label(struct nfs_call *call, const struct nfs_node *node,
-                               const struct wire_attr *attr, struct slice label)
-{
-    struct client_cred cred = call->cred;
-    cred.checked = cred.uid == attr->uid;
-    return client_setxattr(node->export->client, &cred, node->ino, slice_of_text(LABEL_NAME), label,
-                           0);
-}
-
 int v4_op_setattr(struct nfs_call *call, const void *in)
 {
     const struct setattr4 *args = in;
@@ -467,7 +457,8 @@ int v4_op_setattr(struct nfs_call *call, const void *in)
     if (result == 0 && setting.acl.bytes > 0)
         result = acl_set(call, &place->node, &attr, setting.acl);
     if (result == 0 && setting.label.bytes > 0)
-        result = set_label(call, &place->node, &attr, setting.label);
+        result = client_setxattr(place->node.export->client, &call->cred, place->node.ino,
+                                 slice_of_text(LABEL_NAME), setting.label, 0);
     call_put(call, bits, &setting.which);
     return result;
 }
