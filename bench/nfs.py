@@ -82,7 +82,7 @@ def main():
     show("1 MiB reads, MB/s", [arguments.megabytes * MIB / one / 1e6 for one in times], ".0f")
     show_ratio("  of the mount's", times[0], times, 0.7)
     times = medians("create", arguments.creates)
-    show("creates with 4 KiB, 1/s", [arguments.creates / one for one in times], ".0f")
+    show("creates with 3 KiB, 1/s", [arguments.creates / one for one in times], ".0f")
     show_ratio("  of the mount's", times[0], times, 0.5)
     (synced,) = medians("create-fsync", arguments.creates, ["fuse"])
     show_ratio("  of the mount's + fsync", synced, [synced, *times[1:]], 0.5)

@@ -5,7 +5,7 @@
  *     nfs_bench nfs://HOST/EXPORT/DIRECTORY?version=N ROW COUNT
  *
  * read: COUNT MiB of the file "large", by one call each. Each MiB begins with its number.
- * create: COUNT new files of 4 KiB, each written and closed. create-fsync: with fsync, too.
+ * create: COUNT new files of 3 KiB, each written and closed. create-fsync: with fsync, too.
  * list: the directory "many" with the size of each name. It must have COUNT files.
  *
  * One call is under way at a time. It prints the nanoseconds that the row took. */
@@ -25,7 +25,7 @@
 #include <nfsc/libnfs.h> /* needs sys/time.h */
 
 enum {
-    SMALL_BYTES = 4096,
+    SMALL_BYTES = 3072, /* by NFS 4, libnfs 4.0.0 cannot encode a write of 4 KiB */
     MIB_BYTES = 1 << 20,
     NAME_BYTES = 32,
 };

@@ -77,17 +77,17 @@ def records(lab):
         connection = gateway.connect()
         with contextlib.suppress(ConnectionError):
             connection.socket.sendall(data)
-        print(what)
-        raises(Closed, read_record, connection.socket)
+        with contextlib.suppress(Closed):
+            check(not read_record(connection.socket), f"{what} is answered")
     null = message_of(NFS3, "NULL")
     for udp in (False, True):
         for data in [null[:size] for size in range(0, len(null), 3)] + [pack("xid:u32 reply:u32", 1, 1) + bytes(16)]:
             connection = gateway.connect(port=0, udp=udp)
             connection.send(data)
             connection.close()
-    for auth in (Auth(99), Auth(AUTH_SYS, b"abc"), Auth(AUTH_SYS, bytes(404)), user(0, 0, range(17)),
+    for auth in (Auth(99), Auth(AUTH_SYS, b"abc"), Auth(AUTH_SYS, bytes(404)), user(0, 0, range(64)),
                  Auth(6, bytes(20))):
-        raises((Refused, Closed), gateway.connect().call, NFS3, "GETATTR", b"", auth=auth)
+        raises(Refused, gateway.connect().call, NFS3, "GETATTR", b"", auth=auth)
     with crowd(lab, 1) as connections:
         pour(connections, frame(b"", False) * 250000)
         serves_others(lab)
@@ -181,6 +181,8 @@ def mutants(lab):
             with contextlib.suppress(Refused):
                 client.connection.exchange(program, procedure, arguments, ROOT, client.connection.new_xid())
     for *before, operation in in_session:
+        # The time of a DEALLOCATE or a COPY grows with its range, as on a mount. So the file gets small again.
+        expect(client.at(client.find("data/mutants/file"), op.SETATTR(ANONYMOUS, {"size": 9000})))
         for arguments in changed(operation[4:] + bytes(8)):
             count += 1
             with contextlib.suppress(Refused):
@@ -201,6 +203,10 @@ def not_finishing(lab):
     with crowd(lab, 1000, port=0) as connections:
         pour(connections, put("u32", LAST_FRAGMENT | MIB) + bytes(MIB - 1))
         serves_others(lab)
+        waiter = select.poll()
+        for connection in connections:
+            waiter.register(connection.socket, select.POLLIN)
+        check(len(waiter.poll(0)) < 800, "others have to wait until the strangers were thrown out")
 
 
 def hoarding(lab):
@@ -215,10 +221,9 @@ def hoarding(lab):
         for call in calls:
             call()
     hoarder = lab.gateways[1].v4(1, source=STRANGER)
-    for made in range(1000):
-        if hoarder.create_session(hoarder.identity.sequence + 1 + made, (0, *[0xffffffff] * 5, [])).status != "OK":
-            break
-    check(made < 999, "a client gets sessions without end")
+    made = [hoarder.create_session(hoarder.identity.sequence + 1 + index, (0, *[0xffffffff] * 5, []))
+            for index in range(200)]
+    check(made[-1].status != "OK" or hoarder.run().status == "BADSESSION", "a client keeps sessions without end")
     same(len(honest.read(file)), MIB, "a read of the older client")
     serves_others(lab)
 

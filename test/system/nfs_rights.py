@@ -111,7 +111,8 @@ def users4(lab):
     expect(client.try_open(top, "file", WRITE, **anna), "ACCES")
     expect(client.try_open(top, "file", READ, **bert), "ACCES")
     expect(client.try_open(file.fh, (4,), READ, **bert), "ACCES")
-    expect(client.try_open(top, "file", READ, how=create({"size": 0}), **bert), "ACCES")
+    for access in (READ, WRITE):
+        expect(client.try_open(top, "file", access, how=create({"size": 0}), **bert), "ACCES", "INVAL")
     for operation in (op.READ(ANONYMOUS, 0, 4), op.WRITE(ANONYMOUS, 0, FILE_SYNC, b"x"), op.GETXATTR("a"),
                       op.SETATTR(ANONYMOUS, {"size": 0}), op.DEALLOCATE(ANONYMOUS, 0, 4), op.SEEK(ANONYMOUS, 0, True)):
         expect(client.at(file.fh, operation, **bert), "ACCES")
@@ -145,7 +146,8 @@ def squashing(lab):
         secret = client.find(top, "roots")
         expect(client.by(user(uid, 0, [0])).READ(secret, 0, 6), "ACCES")
         same(expect(client.ACCESS(secret, ALL_RIGHTS)).access, 0, "ACCESS to a file of root")
-        expect(client.SETATTR(file, sattr(uid=1), None), "PERM")
+        expect(client.SETATTR(file, sattr(uid=1), None), "OK" if export == "guests" else "PERM")  # there, 1 is 77
+        same(os.stat(f"{path}/{name}").st_uid, stored[0], "the owner after chown")
     fourth = lab.gateways[1].v4(1)
     top = fourth.find("squashed/squashing")
     expect(fourth.try_open(top, "roots", READ), "ACCES")

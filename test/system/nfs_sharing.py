@@ -209,7 +209,7 @@ def waiting(lab):
                  (name + "_RES", name.encode(), status), name)
 
         expect(other.lock(fh, 10, 10), "GRANTED")
-        other.connection.call(NSM, "NOTIFY", host.name, 3)
+        lab.gateways[1].connect(source="127.0.0.66").call(NSM, "NOTIFY", host.name, 3)
         lab.gateways[1].connect(source=host.host, port=0).call(NLM, "FREE_ALL", host.name, 3, auth=user(1000))
         check(not local.is_free(0, 10), "a stranger frees the locks of a host")
         lab.gateways[1].connect(source=host.host, udp=True).call(NSM, "NOTIFY", host.name, 3)

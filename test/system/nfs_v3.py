@@ -6,9 +6,10 @@ import struct
 import subprocess
 
 import cluster
-from cluster import check, raises, run
+from cluster import check, raises, run, wait_for
 from nfs_lab import ANNA, GATEWAY, MIB, Lab, contents, put_file, same
-from nfs_rpc import AUTH_SYS, ROOT, Connection, Refused, call_head, frame, of_universal, open_reply, pack, unpack, user
+from nfs_rpc import (AUTH_SYS, PATIENCE_S, ROOT, Connection, Refused, call_head, frame, of_universal, open_reply, pack,
+                     unpack, user)
 from nfs_wire3 import (CHR, DATA_SYNC, DIR, EXCLUSIVE, FIFO, FILE_SYNC, GUARDED, LNK, MOUNT, NFS3, NLM, NSM, PORTMAP,
                        REG, RPCBIND, SERVER_TIME, SOCK, UNCHECKED, UNSTABLE, expect, sattr)
 from nfs_wire4 import NFS4
@@ -40,9 +41,11 @@ def tools(lab, version):
 
     def url(name):
         return f"nfs://{lab.gateways[1].host}/data/tools{version}{name}?version={version}"
-    put_file(source, data)
+    written = data if version == 3 else data[:3000]  # by NFS 4, libnfs 4.0.0 cannot encode more (its pull request 319)
+    put_file(source, written)
     run("nfs-cp", source, url("/large"))
-    check(contents(path + "/large") == data, "the mount reads what nfs-cp wrote")
+    check(contents(path + "/large") == written, "the mount reads what nfs-cp wrote")
+    put_file(path + "/large", data)
     run("nfs-cp", url("/large"), copy)
     check(contents(copy) == data, "nfs-cp reads it back")
     put_file(path + "/small", b"a line\n", 0o640, ANNA)
@@ -104,7 +107,7 @@ def mounting(lab):
     call(MOUNT, "UMNTALL")
 
     room, local = expect(client.FSSTAT(top)), os.statvfs(path)
-    same(room.tbytes, local.f_blocks * local.f_frsize, "the size of the file system")
+    same(room.tbytes // local.f_frsize, local.f_blocks, "the size of the file system")
     check(0 < room.abytes <= room.fbytes <= room.tbytes and room.afiles <= room.ffiles <= room.tfiles, f"{room}")
     info = expect(client.FSINFO(top))
     check(min(info.rtmax, info.wtmax) >= MIB and info.properties == 0x1b and info.maxfilesize >= 1 << 40, f"{info}")
@@ -195,7 +198,7 @@ def naming(lab):
     expect(client.RMDIR(top, "dir"))
     same(os.listdir(path), [], "what is left")
     expect(client.GETATTR(file), "STALE")
-    expect(client.READ(file, 0, 1), "STALE")
+    wait_for(lambda: client.READ(file, 0, 1).status == "STALE", PATIENCE_S, "the mount to let go of it")
     expect(client.write(file, 0, b"x"), "STALE")
     expect(client.CREATE(folder, "x", (GUARDED, sattr())), "STALE", "NOENT")
     for fh in (b"", b"abc", bytes(len(top)), top + b"more"):

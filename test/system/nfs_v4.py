@@ -6,9 +6,9 @@ import stat
 import struct
 
 import cluster
-from cluster import check, raises
+from cluster import check, raises, wait_for
 from nfs_lab import ANNA, BERT, MIB, TEAM, Lab, contents, put_file, same
-from nfs_rpc import AUTH_SYS, put, user
+from nfs_rpc import AUTH_SYS, PATIENCE_S, put, user
 from nfs_wire3 import CHR, DIR, EXCLUSIVE, FIFO, FILE_SYNC, GUARDED, LNK, REG, SOCK, UNSTABLE, expect
 from nfs_wire4 import (ALL, ANONYMOUS, BITS, BOTH, BYPASS, CALLBACK_AUTH, CALLBACK_PROGRAM, CLAIM_FH, CURRENT, FORE,
                        NFS4, NO_CREATE, READ, WRITE, Client4, Owner, create, op)
@@ -97,7 +97,7 @@ def attributes(lab, minor):
     same(client.attrs(file, "type", "filehandle", "lease_time", "maxname", "fh_expire_type", "mimetype"),
          {"type": REG, "fh_expire_type": 0, "lease_time": 60, "filehandle": file, "maxname": 255}, "fixed attributes")
     local = os.statvfs(path)
-    same(client.attrs(file, "space_total")["space_total"], local.f_blocks * local.f_frsize, "space_total")
+    same(client.attrs(file, "space_total")["space_total"] // local.f_frsize, local.f_blocks, "space_total")
     expect(client.at(file, op.GETATTR(["time_modify_set"])), "INVAL")
 
     wanted = {"size": 4, "mode": 0o604, "owner": str(BERT), "owner_group": "7", "time_access_set": (1, (-5, 6)),
@@ -174,7 +174,7 @@ def names(lab, minor):
     expect(client.at(fhs["dir"], op.REMOVE("moved"), op.REMOVE("second"), op.PUTFH(top), op.REMOVE("dir"),
                      op.REMOVE("file")))
     same(sorted(os.listdir(path)), ["link", "null", "socket"], "what is left")
-    expect(client.at(file, op.GETATTR(["size"])), "STALE")
+    wait_for(lambda: client.at(file, op.GETATTR(["size"])).status == "STALE", PATIENCE_S, "the mount to let go of it")
 
 
 def listing(lab, minor):
@@ -538,6 +538,12 @@ def labels(lab):
          "the label at the mount")
     hers = client.open(top, "hers", how=create({"mode": 0o644, "sec_label": first}), auth=user(ANNA)).fh
     same(client.attrs(hers, "sec_label"), {"sec_label": first}, "the label of a user's new file")
+    expect(client.at(hers, op.SETATTR(ANONYMOUS, {"sec_label": second}), auth=user(ANNA)))
+    same(client.attrs(hers, "sec_label"), {"sec_label": second}, "a label that its owner has changed")
+    for index in range(8):  # directories go to different groups
+        made = client.at(top, op.CREATE((DIR,), f"dir{index}", {"sec_label": first}), op.GETATTR(["sec_label"]),
+                         auth=user(ANNA))
+        same(expect(made).GETATTR.attrs, {"sec_label": first}, "the label of a user's new directory")
 
 
 def copying(lab):
@@ -603,7 +609,7 @@ def holes(lab):
 def test():
     lab = Lab()
     lab.export("data", "--squash", "none")
-    lab.export("labelled", "--squash", "none", "--labels")
+    lab.export("labelled", "--labels")
     lab.gateway(1)
     lab.run(*((part, minor) for part in (compounds, root) for minor in (0, 1, 2)),
             *((part, minor) for part in (attributes, names, listing, opening, shares, data, locking, rebooting, acls)

@@ -264,7 +264,7 @@ class Client4:
         if self.minor == 0:
             return self.bare(*operations, **options)
         reply = self.bare(op.SEQUENCE(self.session, self.sequence + 1, 0, 0, False), *operations, **options)
-        self.sequence += reply.names[:1] == ["SEQUENCE"] and reply.SEQUENCE.status == "OK"
+        self.sequence += reply.names[:1] == ["SEQUENCE"] and (len(reply.names) > 1 or reply.status == "OK")
         return reply
 
     def run(self, *operations, **options):
