@@ -11,7 +11,8 @@
  * O1. A file is borrowed only while its mode and owners are those by which it was opened, and for
  *     AGE_NS at most. So a change of its ACL counts after that time.
  * O2. A commit succeeds only if no write to the inode was lost. Any loss changes the verifier, since
- *     the cluster tells it once, and it may be another client's.
+ *     the cluster tells it once, and it may be another client's. Nothing else does: all clients
+ *     then write again. Who wants a stable write compares no verifiers, so the gateway does that.
  * O3. A file that was written stays in the table until its bytes are durable, or lost. So O2 holds
  *     for a commit that comes while it is being closed.
  * O4. A file for writing is in the table before delegations are recalled, and none is granted while
@@ -38,6 +39,7 @@ struct nfs_files {
     struct list idle; /* by close_ns */
     uint32_t idle_count;
     uint32_t closers;
+    uint64_t changes; /* of bytes, so far */
     bool closer_waits;
     struct waitq due;
 };
@@ -332,16 +334,22 @@ int nfs_file_disarm(struct nfs_call *call, struct nfs_file *file)
     if (client_lock_lost(file->open))
         return -EIO;
     client_file_attr(file->open, &attr);
-    file->written = true;
+    file->written = ++call->gateway->files->changes;
     struct client_cred cred = call->cred;
     if (client_rights(file->node.export->client)->squash != MAP_SQUASH_NONE && cred.uid == 0)
         cred.uid = NFS_NOBODY; /* his writes take set-id bits away, too */
     return client_disarm(file->node.export->client, &cred, &attr);
 }
 
+int nfs_file_hear(struct nfs_file *file)
+{
+    return note_loss(file->node.export->gateway, client_file_error(file->open));
+}
+
 int nfs_file_write(struct nfs_call *call, struct nfs_file *file, uint64_t offset, struct slice data,
                    uint32_t stable)
 {
+    const uint64_t verifier = call->gateway->verifier;
     if (data.bytes > NFS_IO_MAX || stable > NFS_FILE_SYNC)
         return -EINVAL;
     if (data.bytes == 0)
@@ -349,27 +357,36 @@ int nfs_file_write(struct nfs_call *call, struct nfs_file *file, uint64_t offset
     if (offset > META_FILE_SIZE_MAX - data.bytes)
         return -EFBIG;
     int result = nfs_file_disarm(call, file);
+    if (result == 0)
+        result = nfs_file_hear(file);
     if (result < 0)
         return result;
     result = client_write(file->open, offset, call_payload(call, data));
-    file->written = true; /* a commit may have come in between */
-    if (result < 0)       /* it may tell of an earlier write */
-        return note_loss(call->gateway, result);
-    return stable == NFS_UNSTABLE ? 0 : nfs_file_commit(call, &file->node);
+    file->written = ++call->gateway->files->changes; /* a commit may have come in between */
+    return result < 0 || stable == NFS_UNSTABLE ? result : nfs_file_settle(call, file, verifier);
 }
 
 int nfs_file_commit(struct nfs_call *call, const struct nfs_node *node)
 {
+    const uint64_t covers = call->gateway->files->changes;
     struct nfs_file *file;
-    for_each_file(file, call->gateway, node->ino) file->written &=
-        file->node.export != node->export;
+    bool any = false;
     int result = client_sync_inode(node->export->client, node->ino);
     for_each_file(file, call->gateway, node->ino)
     {
         const int error = file->open ? client_file_error(file->open) : 0;
         result = result < 0 ? result : error;
+        any |= file->written != 0;
+        if (file->node.export == node->export && file->written <= covers)
+            file->written = 0; /* O3: not before it is durable, or its loss is heard */
     }
-    return note_loss(call->gateway, result);
+    return any ? note_loss(call->gateway, result) : result;
+}
+
+int nfs_file_settle(struct nfs_call *call, const struct nfs_file *file, uint64_t verifier)
+{
+    const int result = nfs_file_commit(call, &file->node);
+    return result == 0 && call->gateway->verifier != verifier ? -EAGAIN : result; /* O2 */
 }
 
 /* ---- share reservations ---------------------------------------------------------------------- */

@@ -22,7 +22,7 @@ struct nfs_file {
     uint64_t rights; /* mode and owners when it was opened */
     uint64_t opened_ns;
     uint64_t close_ns;
-    bool written; /* since the last commit */
+    uint64_t written; /* the number of its last change; 0: that is durable */
 };
 
 struct nfs_files *files_new(void);
@@ -49,11 +49,16 @@ may_yield must_check int nfs_file_read(struct nfs_file *file, uint64_t offset, u
                                        struct client_data *ret_data, bool *ret_eof);
 /* Call before its bytes change. */
 may_yield must_check int nfs_file_disarm(struct nfs_call *call, struct nfs_file *file);
-/* data lies in the arguments. stable: not NFS_UNSTABLE: durable when it returns. */
+/* Call right before client_write or client_copy: the error of an earlier write that was lost. */
+must_check int nfs_file_hear(struct nfs_file *file);
+/* data lies in the arguments. stable: not NFS_UNSTABLE: as nfs_file_settle. */
 may_yield must_check int nfs_file_write(struct nfs_call *call, struct nfs_file *file,
                                         uint64_t offset, struct slice data, uint32_t stable);
 /* All that this gateway has written to the inode is durable, or the verifier has changed. */
 may_yield must_check int nfs_file_commit(struct nfs_call *call, const struct nfs_node *node);
+/* A change is durable. verifier: as it was before that. -EAGAIN: the change may be lost. */
+may_yield must_check int nfs_file_settle(struct nfs_call *call, const struct nfs_file *file,
+                                         uint64_t verifier);
 
 /* A share reservation. */
 struct nfs_share {

@@ -101,6 +101,7 @@ int v4_op_commit(struct nfs_call *call, const void *in)
 
 static may_yield int allocate(struct nfs_call *call, const struct range4 *args, uint32_t mode)
 {
+    const uint64_t verifier = call->gateway->verifier;
     struct nfs_file *file;
     if (args->bytes == 0 || args->bytes > UINT64_MAX - args->offset)
         return -EINVAL;
@@ -111,7 +112,7 @@ static may_yield int allocate(struct nfs_call *call, const struct range4 *args, 
     if (result == 0)
         result = client_fallocate(file->open, mode, args->offset, args->bytes);
     if (result == 0)
-        result = nfs_file_commit(call, &file->node);
+        result = nfs_file_settle(call, file, verifier);
     nfs_file_put(file);
     return result;
 }
@@ -172,7 +173,7 @@ static may_yield int copy(struct nfs_call *call, const struct clone4 *what, bool
                           uint64_t *ret_done)
 {
     const struct compound *compound = call->compound;
-    const uint64_t end_ns = env_now_ns() + COPY_NS;
+    const uint64_t end_ns = env_now_ns() + COPY_NS, verifier = call->gateway->verifier;
     struct nfs_file *from = NULL, *to = NULL;
     uint64_t bytes = 0, done = 0;
     int result = v4_file_at(call, &compound->saved, &what->from, NFS_READS, &from);
@@ -183,6 +184,9 @@ static may_yield int copy(struct nfs_call *call, const struct clone4 *what, bool
     if (result == 0)
         result = nfs_file_disarm(call, to);
     while (result == 0 && done < bytes && (is_clone || done == 0 || env_now_ns() < end_ns)) {
+        result = nfs_file_hear(to);
+        if (result < 0)
+            break;
         const int copied = client_copy(from->open, what->from_offset + done, to->open,
                                        what->offset + done, bytes - done);
         result = MIN(copied, 0);
@@ -191,7 +195,7 @@ static may_yield int copy(struct nfs_call *call, const struct clone4 *what, bool
         done += (uint32_t)copied;
     }
     if (result == 0)
-        result = nfs_file_commit(call, &to->node);
+        result = nfs_file_settle(call, to, verifier);
     nfs_file_put(from);
     nfs_file_put(to);
     *ret_done = done;
