@@ -255,14 +255,11 @@ int v4_client_confirm(struct v4_client *client)
     return 0;
 }
 
-/* The secret keeps a stranger from making up a name with the hash of another one. */
 static may_yield int name_of(struct nfs_call *call, struct slice text, uint64_t *ret_name)
 {
-    const struct seal_key *secret = &call->gateway->options.secret;
     if (text.bytes == 0 || text.bytes > V4_OPAQUE_MAX)
         return -EINVAL;
-    const struct seal_key digest = seal_derive(slice_of(secret, sizeof *secret), text);
-    *ret_name = hash_bytes(&digest, sizeof digest, call->compound->head.minor > 0);
+    *ret_name = nfs_digest(call->gateway, call->compound->head.minor > 0, text);
     return exports_know(call) ? 0 : -EACCES;
 }
 

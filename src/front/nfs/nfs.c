@@ -52,6 +52,16 @@ struct nfs_gateway *nfs_new(const struct nfs_options *options)
     return gateway;
 }
 
+uint64_t nfs_digest(const struct nfs_gateway *gateway, uint64_t seed, struct slice bytes)
+{
+    const struct {
+        struct seal_key secret;
+        uint64_t seed;
+    } key = {gateway->options.secret, seed};
+    const struct seal_key digest = seal_derive(slice_of(&key, sizeof key), bytes);
+    return be64_load(digest.bytes);
+}
+
 void nfs_add_export(struct nfs_gateway *gateway, uint64_t key, struct client *client)
 {
     struct nfs_export *export = mem_alloc(sizeof *export);

@@ -83,6 +83,10 @@ struct nfs_call {
     struct sec_cred sec;
 };
 
+/* A number for bytes that a client has chosen; the same at all gateways. He cannot choose them so
+ * that it is another one's, as he could with hash_bytes. */
+uint64_t nfs_digest(const struct nfs_gateway *gateway, uint64_t seed, struct slice bytes);
+
 /* ---- call.c: arguments and results --------------------------------------------------------- */
 
 /* Answer a message. request is borrowed. Returns as nfs_answer. */

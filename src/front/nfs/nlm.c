@@ -97,21 +97,21 @@ struct nlm_hosts *nlm_new(void)
 /* M1 */
 static uint64_t host_name(const struct nfs_call *call, struct slice caller)
 {
-    const struct net_addr *peer = &call->caller.way.peer;
-    return hash_bytes(caller.data, caller.bytes, hash_bytes(peer->ip, sizeof peer->ip, ROSTER_NLM));
+    const struct slice ip = slice_of(call->caller.way.peer.ip, sizeof call->caller.way.peer.ip);
+    return nfs_digest(call->gateway, nfs_digest(call->gateway, ROSTER_NLM, ip), caller);
 }
 
 /* M2 */
 static uint64_t owner_of(const struct nfs_call *call, const struct nlm_lock *lock)
 {
-    return hash_bytes(lock->owner.data, lock->owner.bytes,
-                      host_name(call, lock->caller) + lock->pid);
+    return nfs_digest(call->gateway, host_name(call, lock->caller) + lock->pid, lock->owner);
 }
 
 static struct host *host_take(struct nfs_call *call, struct slice caller)
 {
     struct nlm_hosts *nlm = call->gateway->nlm;
-    struct htable_node *node = htable_first(&nlm->hosts, host_name(call, caller));
+    const uint64_t name = host_name(call, caller);
+    struct htable_node *node = htable_first(&nlm->hosts, name);
     struct host *host = node ? container_of(node, struct host, node) : NULL;
     if (!host && nlm->hosts.count < HOSTS_MAX) {
         host = mem_alloc(sizeof *host);
@@ -119,7 +119,7 @@ static struct host *host_take(struct nfs_call *call, struct slice caller)
         host->way.local.port = call->gateway->addr.port;
         fiber_mutex_init(&host->entering);
         list_init(&host->holds);
-        htable_insert(&nlm->hosts, &host->node, host_name(call, caller));
+        htable_insert(&nlm->hosts, &host->node, name);
     }
     if (host)
         host->refs++;
@@ -213,6 +213,13 @@ static void unshare_hold(struct hold *hold)
     hold->shares = false;
 }
 
+/* M1. Not any user of the machine speaks for it. */
+static bool may_end(struct nfs_call *call, const struct hold *hold)
+{
+    const int result = export_admit(call, hold->file->node.export);
+    return result == 0 || result == -ESTALE;
+}
+
 /* The machine has restarted. Holds that it makes meanwhile are left alone. */
 static may_yield void host_forget(struct nfs_call *call, struct host *host)
 {
@@ -220,7 +227,7 @@ static may_yield void host_forget(struct nfs_call *call, struct host *host)
     struct hold *hold;
     uint32_t count = 0;
     list_for_each (wait, &host->gateway->nlm->waits, link) {
-        if (wait->hold->host == host)
+        if (wait->hold->host == host && may_end(call, wait->hold))
             client_patience_end(&wait->patience);
     }
     list_for_each (hold, &host->holds, link)
@@ -229,7 +236,7 @@ static may_yield void host_forget(struct nfs_call *call, struct host *host)
         hold = list_first(&host->holds, struct hold, link);
         list_remove(&hold->link);
         list_push_back(&host->holds, &hold->link);
-        if (export_admit(call, hold->file->node.export) == -EACCES)
+        if (!may_end(call, hold))
             continue;
         hold->refs++;
         unshare_hold(hold);
@@ -493,13 +500,14 @@ static may_yield int serve_notice(struct nfs_call *call, const void *in)
 {
     const struct nsm_notice *args = in;
     const bool by_name = call->head.program_number == ONC_NLM;
+    const uint64_t name = host_name(call, args->name);
     uint64_t count;
     struct htable_node **nodes = htable_nodes(&call->gateway->nlm->hosts, &count);
     for (uint64_t i = 0; i < count; i++)
         container_of(nodes[i], struct host, node)->refs++;
     for (uint64_t i = 0; i < count; i++) {
         struct host *host = container_of(nodes[i], struct host, node);
-        if (by_name ? host->node.hash == host_name(call, args->name)
+        if (by_name ? host->node.hash == name
                     : memcmp(host->way.peer.ip, call->caller.way.peer.ip, 16) == 0 &&
                           host->state != args->state)
             host_forget(call, host);
