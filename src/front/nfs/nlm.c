@@ -14,6 +14,7 @@
  * M1. A machine is its address and its name together. Only that address can end its locks.
  * M2. An owner has the same number at every gateway.
  * M3. A hold lives while it has locks, a reservation, or a call or fiber that uses it.
+ * M4. A wait that was cancelled gives back what it has got. Its owner's next lock comes after that.
  *
  * Limits. The locks of a machine that never comes back stay until this gateway ends. */
 #include "front/nfs/nlm.h"
@@ -42,12 +43,14 @@ enum {
 enum { HOSTS_MAX = 16384, HOLDS_MAX = 1 << 17, WAITS_MAX = 4096, TELLERS_MAX = 256 };
 enum { OPAQUE_MAX = 1024, MESSAGE_BYTES = 5 * OPAQUE_MAX };
 #define STATE_STEP_NS (25 * NS_PER_MS) /* no gateway that has served is replaced faster */
+#define ASK_AGAIN_NS  (90 * NS_PER_S)  /* a client that waits asks again within that time */
 
 struct nlm_hosts {
     struct htable hosts;
     struct htable holds;
     struct list waits;
     uint32_t wait_count;
+    struct waitq wait_ended;
     uint32_t tellers;
     uint32_t state; /* of NSM: odd, and higher than that of an earlier gateway, until it wraps */
 };
@@ -79,6 +82,7 @@ struct wait {
     struct hold *hold;
     struct client_lock lock;
     struct client_patience patience;
+    bool has_lock;
     struct slice grant; /* the arguments of the call that tells the client; they lie behind this */
 };
 
@@ -88,6 +92,7 @@ struct nlm_hosts *nlm_new(void)
     htable_init(&nlm->hosts);
     htable_init(&nlm->holds);
     list_init(&nlm->waits);
+    waitq_init(&nlm->wait_ended);
     nlm->state = (uint32_t)(env_wall_ns() / STATE_STEP_NS * 2 + 1) & INT32_MAX;
     return nlm;
 }
@@ -337,22 +342,36 @@ static may_yield int tell(struct nfs_gateway *gateway, const struct stream_way *
     return result == 0 && res.status != NLM_GRANTED ? -ECANCELED : result;
 }
 
-/* A client that was not reached asks again by itself, and then has the lock. */
+/* False: the client does not want it. One that was not reached asks again by itself, and then has the
+ * lock; or it cancels. */
+static may_yield bool grant_lock(struct wait *wait)
+{
+    const struct host *host = wait->hold->host;
+    const int result =
+        wait->patience.over ? -ECANCELED : tell(host->gateway, &host->way, NLM_GRANT, wait->grant);
+    const uint64_t deadline_ns = env_now_ns() + ASK_AGAIN_NS;
+    if (result == 0 || result == -ECANCELED)
+        return result == 0;
+    while (!wait->patience.over && waitq_wait(&wait->patience.wait, deadline_ns) == 0)
+        continue;
+    return !wait->patience.over;
+}
+
 static may_yield void wait_fiber(void *arg)
 {
     struct wait *wait = arg;
     struct hold *hold = wait->hold;
     struct nfs_gateway *gateway = hold->host->gateway;
-    if (client_lock(hold->file->open, &wait->lock, &wait->patience) == 0 &&
-        (wait->patience.over ||
-         tell(gateway, &hold->host->way, NLM_GRANT, wait->grant) == -ECANCELED) &&
-        !wait->patience.dropped) {
+    wait->has_lock = client_lock(hold->file->open, &wait->lock, &wait->patience) == 0;
+    if (wait->has_lock && !grant_lock(wait) && !wait->patience.dropped) {
+        client_patience_end(&wait->patience); /* M4 */
         wait->lock.range.mode = RANGE_FREE;
         if (client_lock(hold->file->open, &wait->lock, NULL) < 0)
             client_unlock(hold->file->open, hold->owner);
     }
     list_remove(&wait->link);
     gateway->nlm->wait_count--;
+    waitq_wake_all(&gateway->nlm->wait_ended);
     hold_put(hold);
     mem_free(wait);
 }
@@ -369,16 +388,38 @@ static struct wait *wait_find(struct nlm_hosts *nlm, const struct hold *hold,
     return NULL;
 }
 
+/* It gives nothing back. NULL is fine. */
+static void wait_drop(struct wait *wait)
+{
+    if (!wait)
+        return;
+    wait->patience.dropped = true;
+    client_patience_end(&wait->patience);
+}
+
+/* M4 */
+static bool has_cancelled(const struct nlm_hosts *nlm, const struct hold *hold)
+{
+    const struct wait *wait;
+    list_for_each (wait, &nlm->waits, link) {
+        if (wait->hold == hold && wait->patience.over && !wait->patience.dropped)
+            return true;
+    }
+    return false;
+}
+
 static uint32_t block(struct nfs_call *call, const struct nlm_cancel *args, struct hold *hold,
                       const struct client_lock *lock)
 {
     struct nlm_hosts *nlm = call->gateway->nlm;
     struct nlm_test grant = {args->cookie, args->exclusive, args->lock};
-    if (wait_find(nlm, hold, lock))
+    struct wait *wait = wait_find(nlm, hold, lock);
+    if (wait && !wait->has_lock)
         return NLM_BLOCKED;
     if (nlm->wait_count == WAITS_MAX || args->cookie.bytes > OPAQUE_MAX)
         return NLM_NO_LOCKS;
-    struct wait *wait = mem_alloc(sizeof *wait + MESSAGE_BYTES);
+    wait_drop(wait); /* its lock has been given back since */
+    wait = mem_alloc(sizeof *wait + MESSAGE_BYTES);
     *wait = (struct wait){.hold = hold, .lock = *lock};
     wait->grant = xdr_write(wait + 1, MESSAGE_BYTES, XDR_ITEM(nlm_test, &grant));
     client_patience_init(&wait->patience);
@@ -405,13 +446,12 @@ static may_yield int serve_lock(struct nfs_call *call, const void *in)
             host_forget(call, hold->host);
     }
     lock.reclaims = args->reclaims;
+    while (result == 0 && has_cancelled(call->gateway->nlm, hold))
+        (void)waitq_wait(&call->gateway->nlm->wait_ended, 0); /* no deadline */
     if (result == 0)
         result = client_lock(hold->file->open, &lock, NULL);
-    struct wait *wait = result == 0 ? wait_find(call->gateway->nlm, hold, &lock) : NULL;
-    if (wait) { /* it has asked again, so the lock is wanted whatever it says to a grant */
-        wait->patience.dropped = true;
-        client_patience_end(&wait->patience);
-    }
+    if (result == 0) /* it has asked again, so the lock is wanted whatever it says to a grant */
+        wait_drop(wait_find(call->gateway->nlm, hold, &lock));
     const bool blocks = result == -EAGAIN && ask->blocks && !args->reclaims;
     const uint32_t status = blocks ? block(call, ask, hold, &lock) : status_of(result);
     hold_put(hold);
