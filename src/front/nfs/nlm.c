@@ -153,6 +153,24 @@ static may_yield int host_enter(struct host *host)
     return result;
 }
 
+/* Make room: one that has nothing leaves the roster. */
+static may_yield void host_evict(struct nlm_hosts *nlm)
+{
+    struct htable_node *node = NULL;
+    while ((node = htable_walk(&nlm->hosts, node)) &&
+           container_of(node, struct host, node)->refs > 0)
+        continue;
+    if (!node)
+        return;
+    struct host *host = container_of(node, struct host, node);
+    host->refs++;
+    fiber_mutex_lock(&host->entering); /* who comes back meanwhile enters after this */
+    host->entered = false;
+    roster_remove(host->gateway, (struct roster_key){ROSTER_NLM, host->node.hash});
+    fiber_mutex_unlock(&host->entering);
+    host_put(host);
+}
+
 static uint64_t hold_key(const struct nfs_node *node, uint64_t owner)
 {
     return hash_u64(hash_u64(node->ino) + node->export->key) ^ owner;
@@ -191,6 +209,8 @@ static may_yield int hold_take(struct nfs_call *call, const struct nlm_lock *loc
     int result = handle_admit(call, lock->handle, &node);
     if (result < 0)
         return result;
+    if (nlm->hosts.count == HOSTS_MAX)
+        host_evict(nlm);
     struct host *host = nlm->holds.count < HOLDS_MAX ? host_take(call, lock->caller) : NULL;
     if (!host)
         return -ENOLCK;
