@@ -10,7 +10,10 @@
  * K3. A client of 4.1 whose gateway lives is passed on to it, so it has one id at all gateways.
  * K4. A name that has state belongs to its principal. Names are easy to guess, so under AUTH_SYS
  *     the user counts, and whether his port vouches for him.
- * K5. A client whose call is being served does not expire: the cluster may be what it waits for. */
+ * K5. A client whose call is being served does not expire: the cluster may be what it waits for.
+ *     Nor does any while the gateway hears nobody.
+ * K6. A client is confirmed only when earlier ones with its name have ended. Their owners have the
+ *     same numbers, so they would give back its locks. */
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -28,7 +31,8 @@ enum {
 
 struct v4_clients {
     struct htable by_id, by_name;
-    struct list confirmed, unconfirmed;
+    struct list confirmed, unconfirmed, ending;
+    struct waitq ended;
     uint32_t unconfirmed_count;
     bool sweeps;
 };
@@ -40,6 +44,8 @@ struct v4_clients *clients_new(void)
     htable_init(&clients->by_name);
     list_init(&clients->confirmed);
     list_init(&clients->unconfirmed);
+    list_init(&clients->ending);
+    waitq_init(&clients->ended);
     return clients;
 }
 
@@ -132,15 +138,51 @@ static void drop(struct v4_client *client)
     v4_client_put(client);
 }
 
-static may_yield void end(struct v4_client *client, bool leaves_roster)
+static void end_begin(struct v4_client *client)
 {
     unlist(client);
+    list_push_back(&client->gateway->clients->ending, &client->link);
+}
+
+static may_yield void end_finish(struct v4_client *client, bool leaves_roster)
+{
     while (!list_empty(&client->states))
         state_end(list_first(&client->states, struct v4_state, link));
     if (leaves_roster && !named(client->gateway, client->name, true) &&
         !named(client->gateway, client->name, false))
         roster_remove(client->gateway, (struct roster_key){ROSTER_V4, client->name});
+    list_remove(&client->link);
+    waitq_wake_all(&client->gateway->clients->ended);
     v4_client_put(client);
+}
+
+static may_yield void end(struct v4_client *client, bool leaves_roster)
+{
+    end_begin(client);
+    end_finish(client, leaves_roster);
+}
+
+/* It may wait for a group that is down. Other clients expire meanwhile. */
+static may_yield void expire_fiber(void *arg)
+{
+    end_finish(arg, true);
+}
+
+static bool is_ending(const struct v4_clients *clients, uint64_t name)
+{
+    const struct v4_client *client;
+    list_for_each (client, &clients->ending, link) {
+        if (client->name == name)
+            return true;
+    }
+    return false;
+}
+
+/* K6 */
+static may_yield void await_ends(const struct v4_client *client)
+{
+    while (is_ending(client->gateway->clients, client->name))
+        (void)waitq_wait(&client->gateway->clients->ended, 0); /* no deadline */
 }
 
 static struct v4_client *oldest(struct list *list, uint64_t silent_ns)
@@ -157,6 +199,11 @@ static may_yield void sweep_fiber(void *arg)
     struct v4_client *client;
     while (clients->by_id.count > 0) {
         fiber_sleep(lease_ns / 8);
+        const bool is_deaf = links_are_stuck(gateway->links);
+        list_for_each (client, &clients->confirmed, link) {
+            owners_forget(client, env_now_ns() - MIN(env_now_ns(), lease_ns)); /* S4 in state.c */
+            client->renewed_ns = is_deaf ? env_now_ns() : client->renewed_ns;  /* K5 */
+        }
         while ((client = oldest(&clients->unconfirmed, lease_ns)))
             drop(client);
         while ((client = oldest(&clients->confirmed, lease_ns + lease_ns / 2))) {
@@ -168,7 +215,9 @@ static may_yield void sweep_fiber(void *arg)
             net_addr_print(&client->way.peer, peer);
             if (client->state_count > 0)
                 log_info("nfs-expired", "client=%s states=%u", peer, client->state_count);
-            end(client, true);
+            end_begin(client);
+            fiber_spawn("nfs-expire", expire_fiber, client);
+            fiber_yield();
         }
     }
     clients->sweeps = false;
@@ -230,7 +279,8 @@ int v4_client_confirm(struct v4_client *client)
 {
     struct nfs_gateway *gateway = client->gateway;
     struct v4_client *earlier;
-    struct roster_entry entry;
+    struct roster_entry entry = {0};
+    await_ends(client); /* they may remove the entry */
     int result = roster_read(gateway, (struct roster_key){ROSTER_V4, client->name}, &entry);
     if (result < 0 && result != -ENOENT)
         return V4_DELAY;
@@ -247,6 +297,7 @@ int v4_client_confirm(struct v4_client *client)
         roster_mourn(gateway, entry.gateway, &entry.way.local);
     while (result == 0 && !client->ended && (earlier = named(gateway, client->name, true)))
         end(earlier, false);
+    await_ends(client);
     if (result != 0 || client->ended)
         return result != 0 ? result : V4_STALE_CLIENTID;
     client->confirmed = true;

@@ -49,6 +49,7 @@ struct nfs_links {
     struct list all; /* accepted and open; the one that is idle for longest first */
     uint32_t count;
     uint32_t serving;
+    uint64_t served_ns; /* when a call ended last */
     uint32_t datagrams;
     uint32_t xid;
     uint64_t held_bytes;
@@ -102,6 +103,11 @@ void links_metrics(const struct nfs_links *links, struct writer *samples)
 {
     metric_put(samples, METRIC_NFS_CONNECTIONS, links->count);
     metric_put(samples, METRIC_NFS_PENDING, links->serving);
+}
+
+bool links_are_stuck(const struct nfs_links *links)
+{
+    return links->serving >= CALLS_MAX && env_now_ns() >= links->served_ns + STALLED_NS;
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
@@ -369,6 +375,7 @@ static may_yield void call_fiber(void *arg)
     else
         link->calls--;
     link->gateway->links->serving--;
+    link->gateway->links->served_ns = env_now_ns();
     record_free(link, record);
     link_put(link);
 }
@@ -420,6 +427,15 @@ static may_yield void take_call(struct nfs_link *link, struct buf *buf)
         shake_hands(link);
 }
 
+/* N2. Others may have taken the room while the record came. False: the link is closed. */
+static may_yield bool await_place(struct nfs_link *link)
+{
+    struct nfs_links *links = link->gateway->links;
+    while (!link->closed && links->serving >= CALLS_MAX)
+        (void)waitq_wait(&links->room, 0); /* no deadline */
+    return !link->closed;
+}
+
 static may_yield void reader_fiber(void *arg)
 {
     struct nfs_link *link = arg;
@@ -427,7 +443,7 @@ static may_yield void reader_fiber(void *arg)
     for (uint32_t i = 1; !link->closed && (buf = receive_record(link)); i++) {
         if (buf->bytes >= 8 && be32_load(buf->data + 4) == ONC_REPLY)
             take_reply(link, buf);
-        else if (link->accepted && !link->closed)
+        else if (link->accepted && await_place(link))
             take_call(link, buf);
         else
             release(link, buf);

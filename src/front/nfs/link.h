@@ -10,6 +10,8 @@ struct nfs_links *links_new(void);
 /* Serve TCP and UDP there. Errors and addr as of stream_listen. */
 must_check int links_listen(struct nfs_gateway *gateway, struct net_addr *addr);
 void links_metrics(const struct nfs_links *links, struct writer *samples);
+/* All places for calls are taken, and none has become free for a while: no client is heard. */
+bool links_are_stuck(const struct nfs_links *links);
 
 struct nfs_link *link_get(struct nfs_link *link);
 void link_put(struct nfs_link *link);           /* NULL is fine */
