@@ -243,6 +243,8 @@ static int translate(struct rules *rules)
         entry->want = evaluate(rules, entry);
         mask |= entry->tag == ACL_USER || is_group(entry->tag) ? entry->want : 0;
     }
+    if (mask == 0) /* then Linux would not read the list, and treat all as others */
+        mask = evaluate(rules, &(struct acl_entry){ACL_OTHER, 0, UINT32_MAX});
     if (acl->count > 3)
         acl->entries[acl->count++] = (struct acl_entry){ACL_MASK, mask, UINT32_MAX};
     qsort(acl->entries, acl->count, sizeof *acl->entries, compare);
