@@ -396,6 +396,8 @@ uint32_t stream_port_receive(struct stream_port *port, void *data, uint32_t room
         const ssize_t bytes = recvmsg(port->socket.fd, &message, 0);
         if (bytes < 0)
             await_next(&port->socket);
+        else if (message.msg_flags & MSG_TRUNC)
+            fiber_yield(); /* a flood of them would never wait */
         if (bytes < 0 || (message.msg_flags & MSG_TRUNC))
             continue;
         *ret_way = (struct stream_way){addr_of(&name), port->addr};
