@@ -285,9 +285,12 @@ int nfs_file_borrow(struct nfs_call *call, const struct nfs_node *node, uint32_t
         file->user = 0;
     nfs_file_put(file);
     const int result = nfs_file_open(call, node, access, true, ret_file);
-    if (result == 0)
+    if (result < 0)
+        return result;
+    client_file_attr((*ret_file)->open, &attr);
+    if (attr.nlink > 0) /* else a client that goes on reading would keep it alive for ever */
         (*ret_file)->user = user_of(call);
-    return result;
+    return 0;
 }
 
 int nfs_file_create(struct nfs_call *call, const struct nfs_node *dir, struct slice name,
