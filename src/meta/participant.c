@@ -235,6 +235,7 @@ static int check_changes(const struct meta_part *part, struct slice changes)
         if (!meta_row_is_valid(key, value) || !meta_row_is_shared(key))
             return -ERR_CORRUPT_WIRE;
         bool is_covered = key_table(key) == META_TABLE_ORPHAN ||
+                          key_table(key) == META_TABLE_XATTR ||
                           key_table(key) == META_TABLE_TRASH || key_table(key) == META_TABLE_FEED;
         if (!is_covered && !meta_lock_held(&part->locks, key)) /* by the lock of the inode */
             return -ERR_TXN_ABORTED;
