@@ -16,7 +16,8 @@ from nfs_wire3 import (CHR, FILE_SYNC, GUARDED, LNK, MOUNT, NFS3, NLM, NSM, PORT
 from nfs_wire4 import (ALL, ANONYMOUS, BACK, BOTH, CALLBACK_AUTH, FLEX_FILES, FORE, NFS4, READ, WRITE, Client4, create,
                        op)
 
-MEMORY_MAX = 400 * MIB  # each flood below offers or asks for 1 GiB and more
+# 96 MiB of records, and 256 calls with their data and their replies. Each flood offers or asks for 1 GiB and more.
+MEMORY_MAX = 640 * MIB
 STRANGER = "127.0.0.66"
 ODD_WORDS = (0, 1, 2, 3, 7, 64, 255, 256, 4097, 1 << 20, 0x7fffffff, 0x80000000, 0xfffffffc, 0xffffffff)
 

@@ -4,6 +4,7 @@ import errno
 import os
 import stat
 import struct
+import time
 
 import cluster
 from cluster import check, raises, wait_for
@@ -14,8 +15,8 @@ from nfs_wire4 import (ALL, ANONYMOUS, BITS, BOTH, BYPASS, CALLBACK_AUTH, CALLBA
                        NFS4, NO_CREATE, READ, WRITE, Client4, Owner, create, op)
 
 STAT = ("mode", "numlinks", "owner", "owner_group", "size", "fileid", "time_modify", "time_metadata")
-REQUIRED = ("supported_attrs type fh_expire_type change size link_support symlink_support named_attr fsid unique_handles "
-            "lease_time rdattr_error filehandle").split()
+REQUIRED = ("supported_attrs type fh_expire_type change size link_support symlink_support named_attr fsid "
+            "unique_handles lease_time rdattr_error filehandle").split()
 ALLOW, DENY, INHERITED_ONLY, GROUP = 0, 1, 1 | 2 | 8, 0x40
 READ_DATA, WRITE_DATA, EXECUTE = 1, 2 | 4, 0x20
 
@@ -449,6 +450,15 @@ def posix_acl(path, name="access"):
     return [(tag, rights, who if tag in (2, 8) else None) for tag, rights, who in rows]
 
 
+def directories(client, top, attrs, asked):
+    """That attribute of many new ones. They go to other groups than their parent, and their attributes with them."""
+    deadline = time.monotonic() + PATIENCE_S
+    for index in range(32):
+        made = client.at(top, op.CREATE((DIR,), f"dir{index}", attrs), op.GETATTR([asked]), auth=user(ANNA))
+        check(time.monotonic() < deadline, f"{index} directories take {PATIENCE_S} s")
+        yield expect(made).GETATTR.attrs
+
+
 def acls(lab, minor):
     client, top, path = begin(lab, "acls", minor)
     put_file(path + "/file", b"text", 0o640, ANNA)
@@ -487,6 +497,8 @@ def acls(lab, minor):
     check((2, 4, BERT) in posix_acl(path, "default"), "the default ACL at the mount")
     attrs = {"mode_umask": (0o666, 0o077)} if minor == 2 else {"mode": 0o666}
     same(allowed(client.open(top, "heir", how=create(attrs)).fh)[str(BERT)], READ_DATA, "what a new file inherits")
+    for made in directories(client, top, attrs, "acl"):
+        check(str(BERT) in {ace.who for ace in made["acl"]}, f"what a new directory inherits: {made}")
     if minor == 2:
         plain = client.open(client.find("data"), "umask", how=create(attrs))
         same(client.attrs(plain.fh, "mode"), {"mode": 0o600}, "the umask counts where no ACL is inherited")
@@ -540,10 +552,8 @@ def labels(lab):
     same(client.attrs(hers, "sec_label"), {"sec_label": first}, "the label of a user's new file")
     expect(client.at(hers, op.SETATTR(ANONYMOUS, {"sec_label": second}), auth=user(ANNA)))
     same(client.attrs(hers, "sec_label"), {"sec_label": second}, "a label that its owner has changed")
-    for index in range(8):  # directories go to different groups
-        made = client.at(top, op.CREATE((DIR,), f"dir{index}", {"sec_label": first}), op.GETATTR(["sec_label"]),
-                         auth=user(ANNA))
-        same(expect(made).GETATTR.attrs, {"sec_label": first}, "the label of a user's new directory")
+    for attrs in directories(client, top, {"sec_label": first}, "sec_label"):
+        same(attrs, {"sec_label": first}, "the label of a user's new directory")
 
 
 def copying(lab):
