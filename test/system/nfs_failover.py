@@ -16,7 +16,7 @@ from nfs_wire4 import (ALL, ANONYMOUS, FF_DEVICE, FF_LAYOUT, FLEX_FILES, NO_DELE
 
 SESSION_S = 10  # the cluster keeps the session of a dead gateway so long
 CLAIM_PREVIOUS = (1, 0)
-OBJECT, OBJECTS = 4 * MIB, 24
+OBJECT, OBJECTS = 4 * MIB, 60  # so many that each node has one
 PNFS_MDS = 0x20000
 
 

@@ -4,6 +4,7 @@ import concurrent.futures
 import fcntl
 import itertools
 import os
+import time
 
 import cluster
 from cluster import Failure, check, wait_for
@@ -12,7 +13,8 @@ from nfs_rpc import PATIENCE_S, user
 from nfs_wire3 import DIR, NLM, NSM, UNSTABLE, LockHost, expect, next_of, sattr
 from nfs_wire4 import ALL, ANONYMOUS, NO_DELEGATION, READ, WRITE, Client4, Owner, create, op
 
-SHORT_LEASE_S = 2  # of gateway 3
+SHORT_LEASE_S = 4  # of gateway 3
+RECALL_S = 0.9  # a little less than the cluster waits for a delegation
 REVOKED_RECALLABLE = 0x40
 
 
@@ -62,6 +64,38 @@ def delegated(client, top, name):
     return files[-1]
 
 
+def within_patience(attempt):
+    """The cluster waits only so long for a delegation. So a failure counts only if this machine was fast enough.
+    attempt gets a suffix for its names."""
+    deadline = time.monotonic() + PATIENCE_S
+    for number in itertools.count():
+        begun = time.monotonic()
+        try:
+            return attempt(f" #{number}")
+        except Failure:
+            if time.monotonic() < begun + RECALL_S or time.monotonic() > deadline:
+                raise
+
+
+def recall_by(holder, top, path, name, change):
+    put_file(f"{path}/{name}", b"old")
+    file = delegated(holder, top, name)
+    holder.close(file)
+    changing = meanwhile(change, name)
+    while (told := next_of(holder.calls, f"the recall by {name}"))[1].fh != file.fh:
+        pass  # of an earlier attempt
+    same((told[0], told[1].stateid), ("RECALL", file.delegation), f"the recall by {name}")
+    same(expect(holder.at(file.fh, op.READ(file.delegation, 0, 3))).READ.data, b"old", f"a read before {name}")
+    check(not concurrent.futures.wait([changing], 0.03).done, f"{name} does not wait for the delegation")
+    place, claim = (file.fh, (5, file.delegation)) if holder.minor else (top, (2, file.delegation, name))
+    claimed = holder.open(place, claim, READ)
+    expect(holder.at(file.fh, op.DELEGRETURN(file.delegation)))
+    changing.result(PATIENCE_S)
+    same(holder.read(claimed), b"new" if name.startswith("write") else b"old", f"a read after {name}")
+    expect(holder.at(file.fh, op.READ(file.delegation, 0, 3)), "BAD_STATEID")
+    holder.close(claimed)
+
+
 def recalls(lab, minor):
     """Nobody changes a file before its delegation is back."""
     path, holder = lab.folder(f"recalls{minor}"), lab.gateways[1].v4(minor, callbacks=True)
@@ -83,25 +117,7 @@ def recalls(lab, minor):
              by=fourth: expect(by.at(top, op.SAVEFH(), op.RENAME(name, name + " moved")))),
             (f"unlink {number}", lambda name, by=third: expect(by.REMOVE(top, name)))]
     for name, change in changes:
-        put_file(f"{path}/{name}", b"old")
-        file = delegated(holder, top, name)
-        holder.close(file)
-        changing = meanwhile(change, name)
-        try:
-            kind, recall = next_of(holder.calls, f"the recall by {name}")
-        except Failure:
-            raise Failure(f"no recall by {name}: {changing}, {holder.connection.failure}") from None
-        same((kind, recall.stateid, recall.fh), ("RECALL", file.delegation, file.fh), f"the recall by {name}")
-        same(expect(holder.at(file.fh, op.READ(file.delegation, 0, 3))).READ.data, b"old",
-             f"a read during the recall by {name}")
-        check(not concurrent.futures.wait([changing], 0.03).done, f"{name} does not wait for the delegation")
-        claimed = holder.open(file.fh, (5, file.delegation),
-                              READ) if minor else holder.open(top, (2, file.delegation, name), READ)
-        expect(holder.at(file.fh, op.DELEGRETURN(file.delegation)))
-        changing.result(PATIENCE_S)
-        same(holder.read(claimed), b"new" if name.startswith("write") else b"old", f"a read after {name}")
-        expect(holder.at(file.fh, op.READ(file.delegation, 0, 3)), "BAD_STATEID")
-        holder.close(claimed)
+        within_patience(lambda suffix: recall_by(holder, top, path, name + suffix, change))
 
 
 def granting(lab):
@@ -120,10 +136,10 @@ def granting(lab):
     same(one.open(top, "busy", READ).delegation, None, "a delegation beside a writer")
     expect(one.at(files[one].fh, op.WRITE(files[one].delegation, 0, UNSTABLE, b"x")), "OPENMODE", "BAD_STATEID")
     expect(one.at(files[one].fh, op.DELEGRETURN(files[one].stateid)), "BAD_STATEID")
-    changing = meanwhile(os.chmod, path + "/file", 0o600)
+    late, changing = time.monotonic() + RECALL_S, meanwhile(os.chmod, path + "/file", 0o600)
     for client, file in files.items():
         same(next_of(client.calls, "one of three recalls")[1].stateid, file.delegation, "the recall")
-        check(not changing.done(), "chmod waits for all delegations")
+        check(not changing.done() or time.monotonic() > late, "chmod waits for all delegations")
         expect(client.at(file.fh, op.DELEGRETURN(file.delegation)))
     changing.result(PATIENCE_S)
 
