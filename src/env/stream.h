@@ -3,7 +3,8 @@
 #define CFS_ENV_STREAM_H
 
 /* TCP, TLS and UDP for protocols that are not ours, on a Linux reactor. Not in the simulator.
- * One fiber may read a stream while another one writes it. The process ignores SIGPIPE. */
+ * One fiber may read a stream while another one writes it. With TLS, the process has to ignore
+ * SIGPIPE. */
 
 #include <sys/uio.h>
 

@@ -6,7 +6,7 @@
  * and an idle server must cost nothing.
  *
  * Picture.
- *   socket -> epoll -> accept fiber -> fiber per connection: read the head, answer, close
+ *   env/stream.h ----> accept fiber -> fiber per connection: read the head, answer, close
  *                                                                            |
  *                                          a route's file, or its last body <-'
  * Invariants.
@@ -18,30 +18,20 @@
  *     get that body. So an answer is never older than its request, and a flood costs no more work.
  * H4. At a loopback address, Host has to name loopback. A site that points its own name at
  *     127.0.0.1 (DNS rebinding) sends that name, and is refused. Other sites cannot read answers.
- * H5. The reactor waits for an epoll descriptor, not for the socket. A ring holds what it waits for
- *     until some time after its process has died, and the successor wants the port at once.
  *
  * Limits. A flood of connections delays others, since they are accepted at a fixed pace.
  *
  * Not here. TLS, logins, and requests that change something. What the texts say: cmd/monitor.c. */
 #include "front/http/web.h"
 
-#include <netinet/in.h>
-#include <poll.h>
-#include <sys/epoll.h>
-#include <sys/socket.h>
-#include <unistd.h>
-
 #include "base/mem.h"
-#include "env/linux.h"
+#include "env/stream.h"
 #include "front/http/request.h"
 
-#define READ_NS         (10 * NS_PER_S)
-#define WRITE_NS        (30 * NS_PER_S)
-#define MAKE_PAUSE_NS   (250 * NS_PER_MS)
-#define STEP_PAUSE_NS   (2 * NS_PER_MS) /* after each accept, and each part of a head */
-#define ACCEPT_RETRY_NS NS_PER_S        /* when the process has no more descriptors */
-enum { BACKLOG = 128 };
+#define READ_NS       (10 * NS_PER_S)
+#define WRITE_NS      (30 * NS_PER_S)
+#define MAKE_PAUSE_NS (250 * NS_PER_MS)
+#define STEP_PAUSE_NS (2 * NS_PER_MS) /* after each accept, and each part of a head */
 
 #define FIXED_HEADERS                                                                              \
     "Connection: close\r\n"                                                                        \
@@ -66,8 +56,7 @@ struct maker {
 
 struct web {
     struct web_options options;
-    int socket;
-    int epoll;
+    struct stream_listener *listener;
     struct list connections; /* those that wait for their peers, the oldest first */
     uint32_t connection_count;
     struct waitq changed;
@@ -77,21 +66,15 @@ struct web {
 struct connection {
     struct list link;
     struct web *web;
-    int fd;
+    struct stream *stream;
     char head[WEB_HEAD_BYTES_MAX];
 };
-
-static const uint8_t ipv4_prefix[12] = {[10] = 0xff, 0xff};
-
-static bool is_ipv4(const struct net_addr *addr)
-{
-    return memcmp(addr->ip, ipv4_prefix, sizeof ipv4_prefix) == 0;
-}
 
 static bool is_loopback(const struct net_addr *addr)
 {
     static const uint8_t ipv6[16] = {[15] = 1};
-    return is_ipv4(addr) ? addr->ip[12] == 127 : memcmp(addr->ip, ipv6, sizeof ipv6) == 0;
+    return stream_addr_is_ipv4(addr) ? addr->ip[12] == 127
+                                     : memcmp(addr->ip, ipv6, sizeof ipv6) == 0;
 }
 
 /* ---- bodies ---------------------------------------------------------------------------------- */
@@ -135,13 +118,11 @@ static may_yield int receive(struct connection *connection, struct web_request *
     const uint64_t deadline_ns = env_now_ns() + READ_NS;
     size_t bytes = 0;
     while (bytes < sizeof connection->head) {
-        if (env_now_ns() >= deadline_ns || linux_fd_poll(connection->fd, POLLIN, deadline_ns) < 0)
+        const int64_t got = stream_read(connection->stream, connection->head + bytes,
+                                        sizeof connection->head - bytes, deadline_ns);
+        if (got < 0 || env_now_ns() >= deadline_ns)
             return -ERR_CONN_LOST;
-        ssize_t got =
-            read(connection->fd, connection->head + bytes, sizeof connection->head - bytes);
-        if (got == 0 || (got < 0 && errno != EAGAIN))
-            return -ERR_CONN_LOST;
-        bytes += got > 0 ? (size_t)got : 0;
+        bytes += (size_t)got;
         int result = web_request_parse(slice_of(connection->head, bytes), ret_request);
         if (result != -EAGAIN)
             return result;
@@ -150,15 +131,14 @@ static may_yield int receive(struct connection *connection, struct web_request *
     return -E2BIG;
 }
 
-static may_yield bool send_all(int fd, struct slice bytes, uint64_t deadline_ns)
+static may_yield bool send_all(struct stream *stream, struct slice bytes, uint64_t deadline_ns)
 {
     for (size_t done = 0; done < bytes.bytes;) {
-        ssize_t put = send(fd, (const char *)bytes.data + done, bytes.bytes - done, MSG_NOSIGNAL);
-        if (put >= 0)
-            done += (size_t)put;
-        else if (errno != EAGAIN || env_now_ns() >= deadline_ns ||
-                 linux_fd_poll(fd, POLLOUT, deadline_ns) < 0)
+        struct iovec rest = {(void *)((uintptr_t)bytes.data + done), bytes.bytes - done};
+        const int64_t put = stream_write(stream, &rest, 1, deadline_ns);
+        if (put < 0 || env_now_ns() >= deadline_ns)
             return false;
+        done += (size_t)put;
     }
     return true;
 }
@@ -170,8 +150,8 @@ static may_yield void answer(const struct connection *connection, const char *st
     struct text head = {0};
     text_print(&head, "HTTP/1.1 %s\r\nContent-Type: %s\r\nContent-Length: %u\r\n%s\r\n", status,
                type, body.bytes, FIXED_HEADERS);
-    if (send_all(connection->fd, slice_of(head.data, head.bytes), deadline_ns) && !head_only)
-        (void)send_all(connection->fd, body, deadline_ns); /* the connection ends in any case */
+    if (send_all(connection->stream, slice_of(head.data, head.bytes), deadline_ns) && !head_only)
+        (void)send_all(connection->stream, body, deadline_ns); /* the connection ends in any case */
     text_fini(&head);
 }
 
@@ -239,7 +219,7 @@ static may_yield void connection_fiber(void *arg)
         result = serve(connection, &request);
     if (result < 0)
         refuse(connection, result, request.head_only);
-    close(connection->fd);
+    stream_free(connection->stream);
     list_remove(&connection->link);
     mem_free(connection);
     web->connection_count--;
@@ -253,7 +233,7 @@ static may_yield void make_room(struct web *web)
 {
     while (web->connection_count == WEB_CONNECTIONS_MAX) {
         if (!list_empty(&web->connections)) /* its fiber fails at the next read or write */
-            (void)shutdown(list_first(&web->connections, struct connection, link)->fd, SHUT_RDWR);
+            stream_end(list_first(&web->connections, struct connection, link)->stream);
         (void)waitq_wait(&web->changed, 0);
     }
 }
@@ -262,17 +242,11 @@ static may_yield void accept_fiber(void *arg)
 {
     struct web *web = arg;
     for (;;) {
-        int fd = accept4(web->socket, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
-        if (fd < 0) {
-            const bool empty = errno == EAGAIN || errno == ECONNABORTED;
-            if (!empty || linux_fd_poll(web->epoll, POLLIN, 0) < 0)
-                fiber_sleep(ACCEPT_RETRY_NS);
-            continue;
-        }
+        struct stream *stream = stream_accept(web->listener);
         make_room(web);
         struct connection *connection = mem_alloc(sizeof *connection);
         connection->web = web;
-        connection->fd = fd;
+        connection->stream = stream;
         list_init(&connection->link);
         list_push_back(&web->connections, &connection->link);
         web->connection_count++;
@@ -281,68 +255,21 @@ static may_yield void accept_fiber(void *arg)
     }
 }
 
-/* A socket, or -errno. */
-static int listen_at(const struct net_addr *addr, uint16_t *ret_port)
-{
-    union {
-        struct sockaddr any;
-        struct sockaddr_in in;
-        struct sockaddr_in6 in6;
-    } name = {.in6 = {.sin6_family = AF_INET6, .sin6_port = __builtin_bswap16(addr->port)}};
-    socklen_t bytes = sizeof name;
-    const int on = 1;
-    if (is_ipv4(addr)) {
-        name.in.sin_family = AF_INET; /* the port lies at the same place */
-        memcpy(&name.in.sin_addr, addr->ip + sizeof ipv4_prefix, sizeof name.in.sin_addr);
-    } else {
-        memcpy(&name.in6.sin6_addr, addr->ip, sizeof addr->ip);
-    }
-    int fd = socket(name.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return -errno;
-    if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) < 0 ||
-        bind(fd, &name.any, bytes) < 0 || listen(fd, BACKLOG) < 0 ||
-        getsockname(fd, &name.any, &bytes) < 0) {
-        int result = -errno;
-        close(fd);
-        return result;
-    }
-    *ret_port = __builtin_bswap16(name.in6.sin6_port);
-    return fd;
-}
-
-/* H5. A descriptor that is readable while fd is, or -errno. */
-static int watch(int fd)
-{
-    struct epoll_event event = {.events = EPOLLIN};
-    int epoll = epoll_create1(EPOLL_CLOEXEC);
-    if (epoll >= 0 && epoll_ctl(epoll, EPOLL_CTL_ADD, fd, &event) == 0)
-        return epoll;
-    int result = -errno;
-    if (epoll >= 0)
-        close(epoll);
-    return result;
-}
-
 int web_start(const struct web_options *options, uint16_t *ret_port)
 {
-    uint16_t port = 0;
+    struct net_addr addr = options->addr;
+    struct stream_listener *listener;
     assert(options->route_count <= WEB_ROUTES_MAX);
-    int fd = listen_at(&options->addr, &port);
-    if (fd < 0)
-        return fd;
-    int epoll = watch(fd);
-    if (epoll < 0) {
-        close(fd);
-        return epoll;
-    }
+    const int result = stream_listen(&addr, &listener);
+    if (result < 0)
+        return result;
     struct web *web = mem_alloc(sizeof *web); /* lives as long as the process */
-    *web = (struct web){.options = *options, .socket = fd, .epoll = epoll};
+    *web = (struct web){.options = *options, .listener = listener};
     list_init(&web->connections);
     waitq_init(&web->changed);
     for (uint32_t i = 0; i < options->route_count; i++)
         fiber_mutex_init(&web->makers[i].mutex);
     fiber_spawn("web-accept", accept_fiber, web);
-    *ret_port = port;
+    *ret_port = addr.port;
     return 0;
 }
