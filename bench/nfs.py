@@ -19,7 +19,7 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "test", "system"))
-from cluster import BUILD, run  # noqa: E402
+from cluster import BUILD, main, run  # noqa: E402
 from nfs_lab import MIB, Lab, put_file  # noqa: E402
 
 PROGRAM = os.path.join(BUILD, "bench", "nfs_bench")
@@ -48,7 +48,7 @@ def seconds(lab, column, row, count):
         gateway.end(signal.SIGTERM)
 
 
-def main():
+def bench():
     parser = argparse.ArgumentParser(prog="./dev bench nfs", description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--megabytes", type=int, default=512, help="of the file that is read (default: 512)")
@@ -91,4 +91,4 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    main(bench)

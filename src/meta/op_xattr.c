@@ -40,7 +40,7 @@ static uint32_t label_flag(struct slice name)
 
 #define SELINUX_LABEL "security.selinux"
 
-/* The clients of an export with labels have a security module, which has judged an owner's label. */
+/* Clients of an export with labels have a security module, which has judged an owner's label. */
 static bool may_label(const struct meta_op *op, struct slice name, const struct disk_inode *row)
 {
     if (op->cred.checked || op->cred.uid == 0)
