@@ -70,7 +70,7 @@ static may_yield void load_export(struct program *program, const char *name)
                  error_text(result));
         return;
     }
-    nfs_add_export(program->gateway, owner.number, client);
+    nfs_add_export(program->gateway, owner.number, text, client);
     log_info("nfs-export", "file=%s", path);
 }
 

@@ -223,6 +223,11 @@ def forging(lab):
             continue
         check(reply.status != "OK" or reply.attr.fileid in inside - hidden,
               f"the handle {fh.hex()} leads out of the export: {reply}")
+    os.mkdir(lab.path("data", "closed"), 0o700)
+    put_file(lab.path("data", "closed", "letter"), b"secret")
+    guessed = own.replace(*(os.stat(lab.path("data", path)).st_ino.to_bytes(8, sys.byteorder)
+                            for path in ("forging", "closed/letter")))
+    expect(client.by(user(BERT)).READ(guessed, 0, 6), "STALE")
 
     above = client.LOOKUP(top, "..")
     check(above.status != "OK" or above.fh == top, "the parent of an export")

@@ -6,9 +6,10 @@
  * has proved who he is.
  *
  * Invariants.
- * X1. Each call is admitted by the newest map. So a handle is no right, and need not be secret.
+ * X1. Each call is admitted by the newest map. Servers judge the user by the inode alone.
  * X2. A handle is the key's number and the inode's number. All gateways make the same one, for ever.
- *     Servers refuse an inode that lies outside the key's volume.
+ *     It is signed by the export's key: who could guess one would need no right to the directories
+ *     above. Servers refuse an inode that lies outside the key's volume.
  * X3. The map is that of the roster's client. The client of a removed export gets no newer one.
  * X4. AUTH_SYS counts only from a port that needs root, unless the export says otherwise. Else any
  *     user of a client machine could claim to be another one. */
@@ -171,14 +172,23 @@ bool export_hides(const struct nfs_export *export, uint64_t ino)
 
 /* ---- handles --------------------------------------------------------------------------------- */
 
+/* X2 */
+static uint64_t signature_of(const struct nfs_export *export, const struct nfs_handle *handle)
+{
+    const uint64_t words[] = {handle->ino, (uint64_t)handle->volume << 32 | handle->snapshot};
+    return siphash(&export->signs, words, ARRAY_COUNT(words));
+}
+
 struct slice handle_make(const struct nfs_node *node, struct nfs_handle *room)
 {
     struct past_id past = {.ino = node->ino};
     *room = (struct nfs_handle){0};
     if (node->export && client_is_past(node->ino))
         (void)client_past_find(node->export->client, node->ino, &past); /* else it is stale */
-    if (node->export)
-        *room = (struct nfs_handle){node->export->key, past.ino, past.volume, past.snapshot};
+    if (node->export) {
+        *room = (struct nfs_handle){node->export->key, past.ino, past.volume, past.snapshot, 0};
+        room->signature = signature_of(node->export, room);
+    }
     return slice_of(room, sizeof *room);
 }
 
@@ -196,8 +206,9 @@ int handle_take(struct nfs_call *call, struct slice bytes, struct nfs_node *ret_
     if (!numbered(call->gateway, handle.key))
         exports_refresh(call->gateway);
     struct nfs_node node = {numbered(call->gateway, handle.key), handle.ino};
-    if (!node.export || !export_key(node.export) || handle.ino == 0 || client_is_past(handle.ino) ||
-        export_hides(node.export, handle.ino))
+    if (!node.export || !export_key(node.export) ||
+        handle.signature != signature_of(node.export, &handle) || handle.ino == 0 ||
+        client_is_past(handle.ino) || export_hides(node.export, handle.ino))
         return -ESTALE;
     if (handle.snapshot != 0 && export_is_for(call, node.export))
         node.ino = client_past_number(

@@ -4,6 +4,7 @@
 
 /* Exports, who may use them, and file handles (theory in export.c). */
 
+#include "base/siphash.h"
 #include "front/nfs/nfs_internal.h"
 
 struct nfs_export {
@@ -11,6 +12,7 @@ struct nfs_export {
     struct nfs_gateway *gateway;
     uint64_t key; /* its number; also the fsid */
     struct client *client;
+    struct siphash_key signs; /* its handles */
 };
 
 /* An inode. export NULL: the root of NFS 4, which lists the exports. */
@@ -44,6 +46,7 @@ struct nfs_handle {
     uint64_t ino;
     uint32_t volume; /* with snapshot: it is an inode of the past */
     uint32_t snapshot;
+    uint64_t signature;
 };
 struct slice handle_make(const struct nfs_node *node, struct nfs_handle *room);
 /* -EBADF: it is none of ours; -ESTALE. The caller is not admitted yet. */

@@ -62,10 +62,13 @@ uint64_t nfs_digest(const struct nfs_gateway *gateway, uint64_t seed, struct sli
     return be64_load(digest.bytes);
 }
 
-void nfs_add_export(struct nfs_gateway *gateway, uint64_t key, struct client *client)
+void nfs_add_export(struct nfs_gateway *gateway, uint64_t key, const char *secret,
+                    struct client *client)
 {
+    const struct seal_key signs = seal_derive(slice_of_text(secret), slice_of_text("nfs handles"));
     struct nfs_export *export = mem_alloc(sizeof *export);
     *export = (struct nfs_export){.gateway = gateway, .key = key, .client = client};
+    memcpy(&export->signs, &signs, sizeof export->signs);
     list_push_back(&gateway->exports, &export->link);
     client_on_forget(client, delegations_forget, gateway);
 }
