@@ -202,7 +202,8 @@ void state_revoke(struct v4_state *state)
 static may_yield void end_lock(struct v4_state *lock)
 {
     unlist(lock);
-    client_unlock(lock->file->open, lock->owner->number);
+    if (export_key(lock->node.export)) /* else it may wait for ever: X3 in export.c */
+        client_unlock(lock->file->open, lock->owner->number);
     state_put(lock);
 }
 
