@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Who may do what through an NFS gateway: users, squashing, addresses, ports, forged handles, Kerberos and TLS."""
 import atexit
+import itertools
 import os
 import pwd
 import ssl
@@ -243,6 +244,18 @@ def forging(lab):
         expect(trusted.CREATE(found.fh, "x", (GUARDED, sattr())), "ACCES")
 
 
+def refusing(lab):
+    """One user's refused write does not make all clients write again."""
+    lab.demo.claudefs("quota", "set", "/data", "--user", "1077", "bytes=1M")
+    client = lab.gateways[1].v3(user(1077))
+    fh = client.create(client.mount("/data"), "refusing")
+    offsets = itertools.count(0, MIB)
+    wait_for(lambda: client.write(fh, next(offsets), bytes(MIB)).status == "DQUOT", PATIENCE_S, "the quota")
+    before = expect(client.COMMIT(fh, 0, 0)).verifier
+    expect(client.write(fh, 1 << 30, bytes(MIB)), "DQUOT")
+    same(expect(client.COMMIT(fh, 0, 0)).verifier, before, "the verifier after a refused write")
+
+
 def removing(lab):
     """A gateway notices new exports, and those that are gone, also if it still has their keys."""
     client, fourth = lab.gateways[1].v3(), lab.gateways[1].v4(1)
@@ -431,7 +444,7 @@ def test():
         "-addext", "subjectAltName=IP:127.0.0.11", "-keyout", key, "-out", certificate)
     lab.gateway(1, "--keytab", start_kdc(lab.demo.scratch), "--tls-cert", certificate, "--tls-key", key)
     lab.gateway(2)
-    lab.run(users3, users4, squashing, read_only, addresses, forging, (kerberos, Gss.NONE), (kerberos, Gss.INTEGRITY),
+    lab.run(users3, users4, squashing, read_only, addresses, forging, refusing, (kerberos, Gss.NONE), (kerberos, Gss.INTEGRITY),
             (kerberos, Gss.PRIVACY), flavors, tampering, tls, removing)
 
 

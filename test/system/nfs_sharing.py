@@ -235,6 +235,27 @@ def waiting(lab):
         wait_for(lambda: local.is_free(0, 0), PATIENCE_S, "FREE_ALL")
 
 
+def cancelling(lab):
+    """NLM: a grant that reaches nobody, and a user who speaks for his machine."""
+    with LocalLocks(lab.folder("cancelling") + "/file") as local:
+        third = lab.gateways[1].v3()
+        fh = third.find(third.mount("/data/cancelling"), "file")
+        host = LockHost("127.0.0.63").connect(lab.gateways[1].address)
+        local.lock(0, 10)
+        expect(host.lock(fh, 0, 10, block=True), "BLOCKED")
+        lab.gateways[1].connect(source=host.host, port=0).call(NLM, "FREE_ALL", host.name, 3, auth=user(1000))
+        local.unlock()
+        same(host.granted()[1:], host.range(fh, 0, 10)[1:], "the lock that is granted after a user's notice")
+
+        hidden, wanted = lab.gateways[1].connect(source="127.0.0.64"), host.range(fh, 10, 10)  # it has no portmapper
+        local.lock(10, 10)
+        expect(hidden.call(NLM, "LOCK", b"1", True, True, wanted, False, 1), "BLOCKED")
+        local.unlock()
+        wait_for(lambda: host.test(fh, 10, 10).status == "DENIED", PATIENCE_S, "the lock of the hidden machine")
+        expect(hidden.call(NLM, "CANCEL", b"2", True, True, wanted), "GRANTED")
+        wait_for(lambda: local.is_free(10, 10), PATIENCE_S, "the end of a lock whose wait is cancelled")
+
+
 def trunking(lab):
     """One session has connections to two gateways."""
     path, client = lab.folder("trunking"), lab.gateways[1].v4(1)
@@ -296,7 +317,7 @@ def test():
     lab.gateway(1)
     lab.gateway(2)
     lab.gateway(3, "--lease", f"{SHORT_LEASE_S}s")
-    lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, waiting, trunking, keeping, expiring)
+    lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, waiting, cancelling, trunking, keeping, expiring)
 
 
 cluster.main(test)

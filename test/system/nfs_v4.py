@@ -487,6 +487,8 @@ def acls(lab, minor):
     expect(client.at(file, op.SETATTR(ANONYMOUS,
                                       {"acl": [(DENY, 0, READ_DATA, str(BERT)), (ALLOW, 0, READ_DATA, "EVERYONE@")]})))
     same([reads(user(BERT)), reads(user(1003))], [False, True], "who reads after a DENY")
+    expect(client.at(file, op.SETATTR(ANONYMOUS, {"acl": [(DENY, GROUP, 7, str(TEAM)), (ALLOW, 0, 1, "EVERYONE@")]})))
+    check(os.stat(path + "/file").st_mode & 0o070, "the mask is empty, so Linux skips the ACL")
     expect(client.at(file, op.SETATTR(ANONYMOUS, {"acl": [(2, 0x10, READ_DATA, "EVERYONE@")]})), "ATTRNOTSUPP")
     expect(client.at(file, op.SETATTR(ANONYMOUS, {"acl": [(ALLOW, 0, READ_DATA, "no such@user")]})), "BADOWNER")
     expect(client.at(file, op.SETATTR(ANONYMOUS, {"acl": [(ALLOW, 0, 7, "OWNER@")]})))
