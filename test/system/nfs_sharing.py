@@ -16,6 +16,7 @@ from nfs_wire4 import ALL, ANONYMOUS, NO_DELEGATION, READ, WRITE, Client4, Owner
 SHORT_LEASE_S = 4  # of gateway 3
 RECALL_S = 0.9  # a little less than the cluster waits for a delegation
 REVOKED_RECALLABLE = 0x40
+RANGES_MAX = 250  # of an owner in a file
 
 
 def coherence(lab):
@@ -191,6 +192,17 @@ def locks(lab):
         same((found.exclusive, found.offset, found.length), (True, 5, 7), "NLM's TEST of the mount's lock")
 
 
+def many_ranges(lab):
+    """An owner at the limit hears an error, not that he should wait."""
+    lab.folder("ranges")
+    client, owner = lab.gateways[1].v4(1), Owner()
+    file = client.open(client.find("data/ranges"), "file", how=create())
+    for index in range(RANGES_MAX):
+        expect(client.lock(file, owner, 2 * index, 1))
+    expect(client.lock(file, owner, 2 * RANGES_MAX, 1), "SERVERFAULT")
+    client.close(file)
+
+
 def waiting(lab):
     """NLM: locks that wait, calls that are answered by calls, and hosts that reboot."""
     with LocalLocks(lab.folder("waiting") + "/file") as local:
@@ -317,7 +329,8 @@ def test():
     lab.gateway(1)
     lab.gateway(2)
     lab.gateway(3, "--lease", f"{SHORT_LEASE_S}s")
-    lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, waiting, cancelling, trunking, keeping, expiring)
+    lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, many_ranges, waiting, cancelling, trunking,
+            keeping, expiring)
 
 
 cluster.main(test)

@@ -81,7 +81,9 @@ static may_yield int take(struct nfs_call *call, struct v4_state *state, struct 
     }
     if (lock->reclaims && (result == -ENOENT || result == -EAGAIN))
         return result == -ENOENT ? V4_RECLAIM_BAD : V4_RECLAIM_CONFLICT;
-    return result == -ENOLCK ? V4_DELAY : result == 0 && state->ended ? V4_BAD_STATEID : result;
+    if (result == -ENOLCK) /* after V4_DELAY, a client would ask for ever */
+        return V4_SERVERFAULT;
+    return result == 0 && state->ended ? V4_BAD_STATEID : result;
 }
 
 int v4_op_lock(struct nfs_call *call, const void *in)
