@@ -329,6 +329,7 @@ int v4_op_setclientid(struct nfs_call *call, const void *in)
     const int result = name_of(call, args->name, &name);
     if (result != 0)
         return result;
+    call->compound->changes = true; /* not before: a stranger would push out the kept replies */
     struct v4_client *client = named(call->gateway, name, true);
     if (is_taken(call, client)) {
         call_put(call, netaddr4, &(struct netaddr4){.netid = {NULL, 0}});
