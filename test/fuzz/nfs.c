@@ -164,13 +164,16 @@ static void finish(const char *name)
 
 /* clang-format off */
 #define CALL(memory, program, version, ...) \
-    call(memory, program, version, (const uint32_t[]){__VA_ARGS__}, ARRAY_COUNT(((const uint32_t[]){__VA_ARGS__})))
+    call(memory, program, version, (const uint32_t[]){__VA_ARGS__}, \
+            ARRAY_COUNT(((const uint32_t[]){__VA_ARGS__})))
 #define V3(memory, ...)  CALL(memory, ONC_NFS, 3, __VA_ARGS__)
 #define NLM(number, ...) CALL(7, ONC_NLM, 4, number, 0, __VA_ARGS__)
 #define V4(memory, minor, count, ...) CALL(memory, ONC_NFS, 4, 1, 0, minor, count, __VA_ARGS__)
 #define IN_SLOT(memory, count, ...) \
-    V4(memory, 2, (count) + 1, 53, ID(1, 0), ID(1, 1), ID(1, 2), ID(1, 3), sequence, 0, 0, 1, __VA_ARGS__), sequence++
-#define FH(m)        32, HANDLE(m, 0), HANDLE(m, 1), HANDLE(m, 2), HANDLE(m, 3), HANDLE(m, 4), HANDLE(m, 5), \
+    V4(memory, 2, (count) + 1, 53, ID(1, 0), ID(1, 1), ID(1, 2), ID(1, 3), sequence, 0, 0, 1, \
+            __VA_ARGS__), sequence++
+#define FH(m)        32, HANDLE(m, 0), HANDLE(m, 1), HANDLE(m, 2), HANDLE(m, 3), HANDLE(m, 4), \
+            HANDLE(m, 5), \
                      HANDLE(m, 6), HANDLE(m, 7)
 #define NAME(letter) 1, (uint32_t)(letter) << 24
 #define CLIENT       ID(0, 2), ID(0, 3)
@@ -225,7 +228,8 @@ static void make_4_0(void)
     V4(7, 0, 2, 39, CLIENT, NAME('l'), 30, CLIENT);
     V4(2, 0, 2, 22, FH(2), 21, STATE(2), 3, 1, 0);
     V4(7, 0, 2, 22, FH(2), 4, 4, STATE(2));
-    V4(7, 0, 6, 24, 26, 0, 0, 0, 0, 99, 4096, ALL4, 33, NAME('e'), 15, NAME('e'), 26, 0, 0, 0, 0, 99, 9000, ALL4, 16);
+    V4(7, 0, 6, 24, 26, 0, 0, 0, 0, 99, 4096, ALL4, 33, NAME('e'), 15, NAME('e'), 26, 0, 0, 0,
+            0, 99, 9000, ALL4, 16);
     finish("v4.0");
 }
 
@@ -237,18 +241,25 @@ static void make_4_2(void)
     IN_SLOT(4, 6, 58, 0, 24, 15, NAME('e'), 10, 3, 511, 52, 0);
     IN_SLOT(7, 5, 22, FH(4), 18, 0, 3, 0, CLIENT, NAME('o'), 1, 3, 0, 1, MODE4, 0, NAME('f'),
             38, 1, 0, 0, 0, 0, 9000, 2, NAME('x'), 59, 1, 0, 0, 0, RANGE, 69, 1, 0, 0, 0, 0, 0, 1);
-    IN_SLOT(7, 8, 22, FH(4), 15, NAME('f'), 32, 22, FH(4), 18, 0, 3, 0, CLIENT, NAME('o'), 1, 1, MODE4, 0, NAME('g'),
-            71, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 60, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 1, 0, 9, 1, 1, 0,
+    IN_SLOT(7, 8, 22, FH(4), 15, NAME('f'), 32, 22, FH(4), 18, 0, 3, 0, CLIENT, NAME('o'), 1,
+            1, MODE4, 0, NAME('g'),
+            71, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 60, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0,
+            1, 0, 9, 1, 1, 0,
             62, 1, 0, 0, 0, RANGE);
-    IN_SLOT(7, 7, 22, FH(4), 6, 2, NAME('d'), MODE4, 73, 0, NAME('x'), NAME('v'), 72, NAME('x'), 74, 0, 0, 99, 75, NAME('x'),
+    IN_SLOT(7, 7, 22, FH(4), 6, 2, NAME('d'), MODE4, 73, 0, NAME('x'), NAME('v'), 72,
+            NAME('x'), 74, 0, 0, 99, 75, NAME('x'),
             34, 0, 0, 0, 0, 1, 1 << 12, 44, 2, 0, 3, 0x27, NAME('5'), 1, 0x40, 1, NAME('6'));
     IN_SLOT(7, 6, 22, FH(4), 15, NAME('d'), 9, ALL4, 37, 1, 1 << 1, 4, 2, 17, 1, 1 << 1, 4, 1,
-            34, 0, 0, 0, 0, 3, 0, 1 << 4 | 1 << 22, 1 << 16, 40, NAME('5'), 1, 0, 5, 5, 0, 0, NAME('l'));
-    IN_SLOT(7, 8, 22, FH(4), 32, 29, NAME('g'), NAME('h'), 28, NAME('h'), 6, 5, NAME('f'), NAME('s'), 0, 0, 27,
+            34, 0, 0, 0, 0, 3, 0, 1 << 4 | 1 << 22, 1 << 16, 40, NAME('5'), 1, 0, 5, 5, 0, 0,
+            NAME('l'));
+    IN_SLOT(7, 8, 22, FH(4), 32, 29, NAME('g'), NAME('h'), 28, NAME('h'), 6, 5, NAME('f'),
+            NAME('s'), 0, 0, 27,
             55, 1, 1, 2, 3, 4, 51, 0, 4, 3, 3);
-    IN_SLOT(7, 6, 22, FH(4), 15, NAME('f'), 18, 0, 1, 0, CLIENT, NAME('p'), 0, 4, 12, 1, 0, RANGE, 1, 0, 1, 0, 0, 0, 0, CLIENT,
+    IN_SLOT(7, 6, 22, FH(4), 15, NAME('f'), 18, 0, 1, 0, CLIENT, NAME('p'), 0, 4, 12, 1, 0,
+            RANGE, 1, 0, 1, 0, 0, 0, 0, CLIENT,
             NAME('l'), 14, 1, 0, 1, 0, 0, 0, RANGE, 45, 1, 0, 0, 0);
-    IN_SLOT(7, 4, 40, 7, 1, 0, 47, 0, ID(0, 2), 0, 0, 4, 4096, 0, 22, FH(4), 64, RANGE, 0, 0, 0, 0, 1, 1, 2, 0, 0, 5, 25);
+    IN_SLOT(7, 4, 40, 7, 1, 0, 47, 0, ID(0, 2), 0, 0, 4, 4096, 0, 22, FH(4), 64, RANGE, 0, 0,
+            0, 0, 1, 1, 2, 0, 0, 5, 25);
     V4(7, 2, 1, 41, ID(1, 0), ID(1, 1), ID(1, 2), ID(1, 3), 1, 0);
     V4(7, 2, 1, 44, ID(1, 0), ID(1, 1), ID(1, 2), ID(1, 3));
     finish("v4.2");

@@ -38,8 +38,10 @@ def test():
     try:
         install(demo, mnt)
         use(mnt)
-    finally:
-        run("umount", mnt)
+    except BaseException:
+        run("umount", "--lazy", mnt)  # debootstrap may still be in there
+        raise
+    run("umount", mnt)
     demo.wait_ok(10)
 
 

@@ -3,7 +3,8 @@
  * it must.
  *
  * The reactor waits for an epoll descriptor instead of a listening socket. A ring holds what it
- * waits for until some time after its process has died, and the successor wants the port at once. */
+ * waits for until some time after its process has died, and the successor wants the port at
+ * once. */
 #include "env/stream.h"
 
 #include <netinet/in.h>

@@ -4,9 +4,9 @@
  * Problem. A client with a delegation uses a file's bytes and attributes, and takes shared locks on
  * it, without asking. It has to hear of any change first, wherever that is made.
  *
- * Way. The gateway has a lease of the cluster on the file, and a fiber renews it. Its open says that
- * nobody else may have the file open for writing (META_UNWRITTEN). When a server recalls either, the
- * gateway recalls the delegation, and answers when that is back.
+ * Way. The gateway has a lease of the cluster on the file, and a fiber renews it. Its open says
+ * that nobody else may have the file open for writing (META_UNWRITTEN). When a server recalls
+ * either, the gateway recalls the delegation, and answers when that is back.
  *
  *     granted --a change, no lease, LIFE_NS--> recalled --DELEGRETURN--> ended
  *                                                       `--a lease of NFS--> revoked
@@ -15,9 +15,9 @@
  * D1. A delegation is in the tables before its lease is asked for, so no recall is missed.
  * D2. Changes by this gateway wait until it has ended or is revoked.
  *
- * Limits. The cluster waits for a second at most. After that, a slow client reads old bytes until it
- * has given the delegation back. So does one whose gateway has died, until it notices. Renewals cost,
- * so there are DELEGATIONS_MAX. */
+ * Limits. The cluster waits for a second at most. After that, a slow client reads old bytes until
+ * it has given the delegation back. So does one whose gateway has died, until it notices. Renewals
+ * cost, so there are DELEGATIONS_MAX. */
 #include "front/nfs/delegation.h"
 
 #include "client/client_adapter.h"

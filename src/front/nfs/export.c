@@ -2,14 +2,14 @@
 /* Exports and file handles.
  *
  * An export is a key for mounting. Servers hold its client to the key's volume, squash and id map,
- * as they do with any mount. The gateway adds what only it can see: the caller's address, and how he
- * has proved who he is.
+ * as they do with any mount. The gateway adds what only it can see: the caller's address, and how
+ * he has proved who he is.
  *
  * Invariants.
  * X1. Each call is admitted by the newest map. Servers judge the user by the inode alone.
- * X2. A handle is the key's number and the inode's number. All gateways make the same one, for ever.
- *     It is signed by the export's key: who could guess one would need no right to the directories
- *     above. Servers refuse an inode that lies outside the key's volume.
+ * X2. A handle is the key's number and the inode's number. All gateways make the same one, for
+ *     ever. It is signed by the export's key: who could guess one would need no right to the
+ *     directories above. Servers refuse an inode that lies outside the key's volume.
  * X3. The map is that of the roster's client. The client of a removed export gets no newer one.
  * X4. AUTH_SYS counts only from a port that needs root, unless the export says otherwise. Else any
  *     user of a client machine could claim to be another one. */

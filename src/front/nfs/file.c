@@ -10,9 +10,10 @@
  * Invariants.
  * O1. A file is borrowed only while its mode and owners are those by which it was opened, and for
  *     AGE_NS at most. So a change of its ACL counts after that time.
- * O2. A commit succeeds only if no write to the inode was lost. Any loss changes the verifier, since
- *     the cluster tells it once, and it may be another client's. Nothing else does: all clients
- *     then write again. Who wants a stable write compares no verifiers, so the gateway does that.
+ * O2. A commit succeeds only if no write to the inode was lost. Any loss changes the verifier,
+ *     since the cluster tells it once, and it may be another client's. Nothing else does: all
+ *     clients then write again. Who wants a stable write compares no verifiers, so the gateway does
+ *     that.
  * O3. A file that was written stays in the table until its bytes are durable, or lost. So O2 holds
  *     for a commit that comes while it is being closed.
  * O4. A file for writing is in the table before delegations are recalled, and none is granted while

@@ -4,8 +4,9 @@
  * Problem. All bytes of a client would pass one gateway, and cross the network twice.
  *
  * Way. A gateway on a server of the cluster is that server's *data server*. A layout has a segment
- * for each object, which names the data server of the object's primary. It has one mirror: the group
- * replicates. The client speaks NFS 3 there, with the file's ordinary handle and its own user.
+ * for each object, which names the data server of the object's primary. It has one mirror: the
+ * group replicates. The client speaks NFS 3 there, with the file's ordinary handle and its own
+ * user.
  *
  * Invariants.
  * P1. A data server is a gateway like any other. It takes any offset, and judges the user. So a
@@ -15,8 +16,8 @@
  * P4. A segment whose server has no gateway that answers names this one. A layout with only such
  *     segments is not given.
  *
- * Limits. Exports that need Kerberos or TLS have no layouts. The client of Linux uses only the first
- * segment of a reply. */
+ * Limits. Exports that need Kerberos or TLS have no layouts. The client of Linux uses only the
+ * first segment of a reply. */
 #include <sys/stat.h>
 
 #include "base/mem.h"

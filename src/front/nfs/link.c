@@ -10,13 +10,13 @@
  *
  * Invariants.
  * N1. A record has at most NFS_RECORD_MAX bytes. A longer one ends the connection.
- * N2. A link has at most LINK_CALLS_MAX calls whose reply has not left, and all links together serve
- *     CALLS_MAX. A session has fewer slots than that, so replies to callbacks get through.
+ * N2. A link has at most LINK_CALLS_MAX calls whose reply has not left, and all links together
+ *     serve CALLS_MAX. A session has fewer slots than that, so replies to callbacks get through.
  * N3. Records and queued replies count as held. While HELD_MAX is reached, no further call is read,
  *     but for one of each idle link, up to twice that. Whoever waits for room closes the link that
  *     has stood still for longest in the middle of a record.
- * N4. At LINKS_MAX, a new connection closes the stranger that is idle for longest; if there is none,
- *     another link. Clients connect again by themselves.
+ * N4. At LINKS_MAX, a new connection closes the stranger that is idle for longest; if there is
+ *     none, another link. Clients connect again by themselves.
  * N5. At most STRANGERS_MAX strangers are in the middle of a large record. So they cannot use up
  *     the room, and who waits for his turn among them closes only strangers.
  *

@@ -1,24 +1,24 @@
 /* SPDX-License-Identifier: MIT */
 /* The gateway for NFS.
  *
- * Problem. Many machines can mount nothing but NFS. Their users are to have the same files, locks and
- * rights as those of any mount, and a gateway's death is to cost them only a pause.
+ * Problem. Many machines can mount nothing but NFS. Their users are to have the same files, locks
+ * and rights as those of any mount, and a gateway's death is to cost them only a pause.
  *
  * Picture.
- *   link.c -> call.c (kerberos.c) -> v3.c, mount.c, nlm.c, portmap.c   v4.c -> op_*.c, attr.c, layout.c
- *                                          |                                  |      state.c, session.c
- *                                   export.c, node.c, file.c  <---------------'
- *                                          |
- *                              one client for each export        roster.c: one more, for what gateways share
+ *   link.c -> call.c (kerberos.c) -> v3.c, mount.c, nlm.c      v4.c -> op_*.c, state.c, session.c
+ *                                       |                                |
+ *                                    export.c, node.c, file.c <----------'
+ *                                       |
+ *                           a client for each export, and one for the roster
  *
  * Invariants.
- * W1. A gateway keeps nothing that outlives it. Handles name inodes, locks are the cluster's, and the
- *     roster lies in the cluster.
+ * W1. A gateway keeps nothing that outlives it. Handles name inodes, locks are the cluster's, and
+ *     the roster lies in the cluster.
  * W2. It has no more rights than the keys of its exports give. Servers judge each user.
  * W3. A call waits for the cluster for as long as that takes, as a client of NFS expects.
  *
- * Crash cases. The gateway dies: writes that were not committed may be gone, and the next gateway has
- * another verifier, so clients send them again. Opens and locks are reclaimed (roster.c).
+ * Crash cases. The gateway dies: writes that were not committed may be gone, and the next gateway
+ * has another verifier, so clients send them again. Opens and locks are reclaimed (roster.c).
  *
  * Limits. One reactor serves all. A change of names is acknowledged when all members of its group
  * have it in memory, as on a mount. */

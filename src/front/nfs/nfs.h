@@ -30,7 +30,8 @@ struct nfs_options {
 /* It serves nobody yet. */
 struct nfs_gateway *nfs_new(const struct nfs_options *options);
 /* Serve the export of this key by a client that shows it. The map says what the export is, and
- * whether it still counts. The client lives for ever, and is used by nobody else. secret: the key's text. */
+ * whether it still counts. The client lives for ever, and is used by nobody else. secret: the key's
+ * text. */
 void nfs_add_export(struct nfs_gateway *gateway, uint64_t key, const char *secret,
                     struct client *client);
 bool nfs_has_export(const struct nfs_gateway *gateway, uint64_t key);

@@ -159,7 +159,8 @@ may_yield int kerberos_begin(struct nfs_call *call, struct slice signed_head,
 /* After 0: sign or encrypt the results, if there are some. False: that has failed. */
 bool kerberos_end(struct nfs_call *call, bool has_results);
 
-/* ---- portmap.c, nlm.c, trunk.c ----------------------------------------------------------------- */
+/* ---- portmap.c, nlm.c, trunk.c
+ * ----------------------------------------------------------------- */
 
 /* RFC 5665: "1.2.3.4.8.1", and "tcp" or "tcp6". */
 enum { UNIVERSAL_TEXT_MAX = NET_ADDR_TEXT_MAX + 8 };

@@ -4,11 +4,11 @@
  * Problem. NLM has no leases and no opens. A lock lasts until its owner gives it back, or its
  * machine says that it has restarted. A client reclaims its locks only when it is told to.
  *
- * Way. An owner that has locks on a file has a *hold*: an open file, by which his locks are those of
- * the cluster. They outlast the gateway. A machine with holds has an entry in the roster, so the
+ * Way. An owner that has locks on a file has a *hold*: an open file, by which his locks are those
+ * of the cluster. They outlast the gateway. A machine with holds has an entry in the roster, so the
  * next gateway at this address tells it to reclaim them.
  *
- *     LOCK -> refused -> BLOCKED; a fiber waits for the lock -> GRANTED is called -> not wanted: unlock
+ *     LOCK -> refused -> BLOCKED; a fiber waits -> GRANTED is called -> not wanted: unlock
  *
  * Invariants.
  * M1. A machine is its address and its name together. Only that address can end its locks.
@@ -131,7 +131,8 @@ static struct host *host_take(struct nfs_call *call, struct slice caller)
     return host;
 }
 
-/* It keeps its entry while it is idle: a program that locks often would pay two flushes each time. */
+/* It keeps its entry while it is idle: a program that locks often would pay two flushes each
+ * time. */
 static void host_put(struct host *host)
 {
     if (--host->refs > 0 || host->entered)
@@ -362,8 +363,8 @@ static may_yield int tell(struct nfs_gateway *gateway, const struct stream_way *
     return result == 0 && res.status != NLM_GRANTED ? -ECANCELED : result;
 }
 
-/* False: the client does not want it. One that was not reached asks again by itself, and then has the
- * lock; or it cancels. */
+/* False: the client does not want it. One that was not reached asks again by itself, and then has
+ * the lock; or it cancels. */
 static may_yield bool grant_lock(struct wait *wait)
 {
     const struct host *host = wait->hold->host;

@@ -8,16 +8,16 @@
  * Picture.
  *   a client has state     -> its entry names the gateway, and the address that it uses
  *   a client comes back, or an address has another gateway than its entry says
- *                          -> grace: NLM clients are told; entries of the former gateway are awaited
+ *                          -> grace: NLM clients are told; the former gateway's clients are awaited
  *   none is left, or a lease has passed -> those that are left are removed; grace ends
  *
  * Invariants.
  * R1. An entry is durable before its client gets state. Only who has one may reclaim opens.
  * R2. Locks need no grace. They stay in the cluster when their gateway dies, and a reclaim takes
- *     them over (client_lock.h). So a grace period holds up nobody, unless an awaited client has made
- *     share reservations.
- * R3. No gateway has to be dead for sure. If one is taken for dead and lives, its state of that client
- *     expires, and the cluster has given the locks to the other one.
+ *     them over (client_lock.h). So a grace period holds up nobody, unless an awaited client has
+ *     made share reservations.
+ * R3. No gateway has to be dead for sure. If one is taken for dead and lives, its state of that
+ *     client expires, and the cluster has given the locks to the other one.
  *
  * Limits. A grace period reads all entries of clients twice a second. */
 #include "front/nfs/roster.h"

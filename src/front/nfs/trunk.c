@@ -13,8 +13,8 @@
  * T2. A reply names the nonce of its call. A call that an eavesdropper repeats meets its slot.
  * T3. A passed compound is not passed again.
  *
- * Limits. Callbacks reach a client only by a connection to the session's own gateway. Bandwidth grows
- * by layouts, not by trunking. */
+ * Limits. Callbacks reach a client only by a connection to the session's own gateway. Bandwidth
+ * grows by layouts, not by trunking. */
 #include "base/mem.h"
 #include "front/nfs/link.h"
 

@@ -7,7 +7,8 @@
  * Invariants.
  * C1. An operation is decoded when its turn comes, and freed after it. With V4_OPS_MAX, a compound
  *     costs its request, its reply, and one operation.
- * C2. The export of the current handle admits the caller before each operation that uses the handle.
+ * C2. The export of the current handle admits the caller before each operation that uses the
+ *     handle.
  * C3. Results that do not fit are replaced by an error, for which there is always room.
  * C4. An operation holds the states that it uses. They may end meanwhile, but stay in memory.
  *

@@ -56,7 +56,8 @@ struct xdr_item {
 #define XDR_VOID ((struct xdr_item){0})
 
 /* Encode or decode. False: there is no room, or the bytes are no such value. What is decoded into
- * must be zero. If its type has arrays or optional parts, end it with xdr_item_fini, in any case. */
+ * must be zero. If its type has arrays or optional parts, end it with xdr_item_fini, in any
+ * case. */
 must_check bool xdr_item(XDR *xdr, struct xdr_item item);
 void xdr_item_fini(struct xdr_item item);
 /* bytes are borrowed, and begin at a multiple of 4. */
