@@ -172,9 +172,8 @@ static void finish(const char *name)
 #define IN_SLOT(memory, count, ...) \
     V4(memory, 2, (count) + 1, 53, ID(1, 0), ID(1, 1), ID(1, 2), ID(1, 3), sequence, 0, 0, 1, \
             __VA_ARGS__), sequence++
-#define FH(m)        32, HANDLE(m, 0), HANDLE(m, 1), HANDLE(m, 2), HANDLE(m, 3), HANDLE(m, 4), \
-            HANDLE(m, 5), \
-                     HANDLE(m, 6), HANDLE(m, 7)
+#define FH(m)        32, HANDLE(m, 0), HANDLE(m, 1), HANDLE(m, 2), HANDLE(m, 3), \
+                     HANDLE(m, 4), HANDLE(m, 5), HANDLE(m, 6), HANDLE(m, 7)
 #define NAME(letter) 1, (uint32_t)(letter) << 24
 #define CLIENT       ID(0, 2), ID(0, 3)
 #define STATE(m)     ID(m, 1), ID(m, 2), ID(m, 3), ID(m, 4)
