@@ -3,6 +3,7 @@
 
 A check is named WHAT-KIND, such as tree-4.1. WHAT alone names all its kinds, and KIND all its checks.
 """
+import base64
 import contextlib
 import errno
 import fcntl
@@ -11,13 +12,16 @@ import random
 import re
 import select
 import sqlite3
+import subprocess
 
-from cluster import CLAUDEFS, ROOT, STATE, check, note, run, wait_for
+from cluster import CLAUDEFS, ROOT, STATE, Failure, check, note, raises, run, wait_for
 
 MIB = 1 << 20
 OBJECT = 4 * MIB
 KINDS = {"3": "vers=3", "4.0": "vers=4.0", "4.1": "vers=4.1", "4.2": "vers=4.2"}
+EXPECTED = r"not responding|server \S+ OK|^NFSD: "
 CHECKS = {}
+unused = globals().get("unused") or iter(range(101, 254))  # addresses; --stay loads this file again
 
 
 def lab_check(*kinds):
@@ -37,7 +41,12 @@ def named(words):
 
 
 def run_check(lab, name):
+    """The kernel hides many mistakes of a server from programs, but tells its log."""
+    lab.process().shell("dmesg -C")
     CHECKS[name](lab, name.split("-")[1])
+    complaints = [line for line in lab.process().shell("dmesg -t").splitlines()
+                  if re.match(r"nfs|lockd|rpc|warning", line, re.I) and not re.search(EXPECTED, line)]
+    check(not complaints, f"the kernel says: {complaints}")
 
 
 class Mount:
@@ -199,6 +208,31 @@ def locks(lab, kind):
     check(is_locked(path, 2), "the other process keeps his")
 
 
+@lab_check("3", "4.0", "4.2")
+def two_gateways(lab, kind):
+    """One machine mounts at two gateways. For NLM it counts its owners anew for each address."""
+    new = {number: next(unused) for number in (1, 2)}
+    for number in (1, 2):
+        run(*lab.at(number, "ip", "addr", "add", f"{lab.address(new[number])}/24", "dev", "eth"))
+    one, other = (opener(Mount(lab, kind, new[number]), "file") for number in (1, 2))
+    check(lock(one, 1) and lock(other, 2), "a lock for each")
+    check(not lock(other, 1) and not lock(one, 2), "a process takes the lock of another one")
+    other("os.write(fd, b'other'), os.fsync(fd)")
+    check(lock(one, 3) and one("os.pread(fd, 9, 0)") == "other", "a lock shows what the other one has written")
+    lab.kill_gateway(1)
+    lab.start_gateway(1)
+    wait_for(lambda: " clients=1" in lab.log(1), lab.patience, "the gateway to await its client")
+    check(lock(one, 4) and not lock(other, 1), "the lock is lost")
+
+
+@lab_check(*KINDS)
+def shuffle(lab, kind):
+    """Random changes by all ways of the kernel, around the end of an object, beside a model (nfs_shuffle.py)."""
+    mount = Mount(lab, kind)
+    mount.shell(f"/usr/bin/python3 -BS {ROOT}/test/lab/nfs_shuffle.py {lab.rounds} 150 file model")
+    check(read(f"{lab.here}/file") == read(f"{lab.here}/model"), "the FUSE mount has other bytes")
+
+
 # ---- deaths
 
 def survives(lab, mount, event):
@@ -236,7 +270,7 @@ def restart(lab, kind):
 @lab_check(*KINDS)
 def takeover(lab, kind):
     """The gateway is killed, and one that runs on another machine gets its address."""
-    floating = 10 + lab.rounds
+    floating = next(unused)
 
     def address(server, verb):
         run(*lab.at(server, "ip", "addr", verb, f"{lab.address(floating)}/24", "dev", "eth"))
@@ -264,6 +298,50 @@ def server_dies(lab, kind):
         survives(lab, mount, event)
         mount.shell("dd if=before of=after iflag=direct bs=1M")
         check(read(f"{lab.here}/after") == data, "a copy without that server")
+
+
+@lab_check("4.2")
+def data_server(lab, kind):
+    """Data servers are killed while they have bytes that are not committed. One comes back."""
+    write(f"{lab.here}/source", data := noise(8 * 65536))
+    mount = Mount(lab, kind)
+    guest = opener(mount, "file")
+    guest(f"(data := open('source', 'rb').read()) and [os.pwrite(fd, data[n << 16:][:65536], n * {OBJECT}) for n in range(8)]")
+    guest("__import__('ctypes').CDLL(None).sync_file_range(fd, 0, 0, 3)")
+    check(len(traffic(guest, "bytes_acked")) > 1, "no data server has got bytes")
+    lab.kill_gateway(2)
+    lab.kill_gateway(3)
+    lab.start_gateway(3)
+    guest("os.fsync(fd)")
+    found = read(f"{lab.here}/file")
+    check(b"".join(found[n * OBJECT:][:65536] for n in range(8)) == data, "bytes are lost")
+
+
+@lab_check("4.0", "4.2")
+def silence(lab, kind):
+    """A client that is cut off loses its lock. When it is back, the holder gets an error, and others go on."""
+    mount, path = Mount(lab, kind), f"{lab.here}/file"
+    holder = opener(mount, "file")
+    check(lock(holder, 1), "a lock")
+    cut = ["route", "blackhole", lab.address(100)]
+    run(*lab.at(1, "ip", cut[0], "add", *cut[1:]))
+    try:
+        wait_for(lambda: not is_locked(path, 1), lab.patience, "the lease to end", 0.5)
+    finally:
+        run(*lab.at(1, "ip", cut[0], "del", *cut[1:]))
+    mount.shell("echo back >other")
+    check(holder("os.write(fd, b'late'), os.fsync(fd)", errors=(errno.EIO,)) == -errno.EIO, "a write without the lock")
+    check(read(path) == b"" and read(f"{lab.here}/other") == b"back\n", "the files")
+    check("lost 1 locks" in mount.shell("dmesg -c"), "the kernel knows of the loss")
+
+
+@lab_check("3")
+def reboot(lab, kind):
+    """The notice that a client sends after a restart ends its locks."""
+    mount, path = Mount(lab, kind), f"{lab.here}/file"
+    check(lock(opener(mount, "file"), 1) and is_locked(path, 1), "a lock")
+    mount.shell("sm-notify -f -d -m 1")
+    wait_for(lambda: not is_locked(path, 1), lab.patience, "the lock to end")
 
 
 # ---- several connections and gateways
@@ -378,6 +456,63 @@ def acl(lab, kind):
         user = mount.process()
         user(f"os.setgroups([]), os.setgid({uid}), os.setuid({uid})")
         check(user("text_of('file')", errors=(errno.EACCES,)) == wanted, f"user {uid}")
+
+
+@contextlib.contextmanager
+def realm(lab):
+    """A KDC on the host, gateway 1 with a key, and rpc.gssd in the machine. The user daemon has a ticket."""
+    folder, kdc = f"{lab.base}/{lab.name}", lab.address(254)
+    os.mkdir(folder)
+    settings = (f"[libdefaults]\ndefault_realm = LAB\nrdns = false\n[realms]\nLAB = {{\nkdc = {kdc}\n"
+                f"database_name = {folder}/db\nkey_stash_file = {folder}/stash\n}}\n")
+    write(f"{folder}/krb5.conf", settings.encode())
+    os.environ["KRB5_CONFIG"] = os.environ["KRB5_KDC_PROFILE"] = f"{folder}/krb5.conf"
+    run("kdb5_util", "create", "-s", "-P", "lab")
+    for name, keytab in (("nfs/gateway.lab", "gateway"), ("host/vm1", "client"), ("daemon", "client")):
+        run("kadmin.local", "addprinc", "-randkey", name)
+        run("kadmin.local", "ktadd", "-k", f"{folder}/{keytab}", name)
+    lab.kill_gateway(1)
+    lab.start_gateway(1, "--keytab", f"{folder}/gateway")
+    with subprocess.Popen(["krb5kdc", "-n"], stderr=subprocess.DEVNULL) as server:
+        try:
+            wait_for(lambda: run("ss", "-Hltn", "sport", "88"), lab.patience, "the KDC")
+            lab.process().shell(f"""echo '{settings}' >/etc/krb5.conf; modprobe rpcsec_gss_krb5
+                base64 -d >/etc/krb5.keytab <<<{base64.b64encode(read(f"{folder}/client")).decode()}
+                echo '{lab.address(1)} gateway.lab' >>/etc/hosts; rm -f /tmp/krb5cc*
+                mkdir -p /run/rpc_pipefs; mountpoint -q /run/rpc_pipefs || mount -t rpc_pipefs pipes /run/rpc_pipefs
+                kinit -k -c /tmp/krb5cc_1 daemon; chown 1 /tmp/krb5cc_1
+                rpc.gssd -f -vv -p /run/rpc_pipefs >/run/gssd.log 2>&1 &
+                until [ -n "$(find /proc/$!/fd -lname '/run/rpc_pipefs/gssd/*')" ]; do sleep 0.2; done""")
+            yield f"{folder}/gateway"
+        finally:
+            server.kill()
+            del os.environ["KRB5_CONFIG"], os.environ["KRB5_KDC_PROFILE"]
+
+
+@lab_check("3", "4.0", "4.2")
+def kerberos(lab, kind):
+    """A ticket decides who the user is, under krb5, krb5i and krb5p. It counts again after the gateway's restart."""
+    os.chmod(lab.here, 0o777)
+    export, data = f"secure{lab.rounds}", noise(MIB + 12345)
+    write(f"{lab.here}/given", data)
+    lab.claudefs("export", "add", export, "--clients", lab.address(100), "--sec", "krb5,krb5i,krb5p", "--keys", lab.keys)
+    with realm(lab) as keytab:
+        said = raises(Failure, Mount, lab, kind, 1, "sec=sys", export)
+        check(re.search("denied|not permitted", str(said)), f"{said}")
+        for flavor in ("krb5", "krb5i", "krb5p"):
+            mount = Mount(lab, kind, 1, f"sec={flavor}", export)
+            user, stranger = mount.guest, mount.process()
+            user("os.setgroups([]), os.setgid(1), os.setuid(1)")
+            user.shell(f"dd if=given of={flavor} bs=1M")
+            check(read(f"{lab.here}/{flavor}") == data and os.stat(f"{lab.here}/{flavor}").st_uid == 1, flavor)
+            stranger("os.setuid(1001)")
+            check(stranger("open('given').close()", errors=(errno.EACCES,)) == -errno.EACCES, "a user without a ticket")
+        user("(fd := os.open('krb5p', os.O_RDWR))")
+        check(lock(user, 1), "a lock")
+        lab.kill_gateway(1)
+        lab.start_gateway(1, "--keytab", keytab)
+        user("os.write(fd, b'again'), os.fsync(fd)")
+        check(read(f"{lab.here}/krb5p")[:5] == b"again" and is_locked(f"{lab.here}/krb5p", 1), "after the restart")
 
 
 # ---- the kernel's server
