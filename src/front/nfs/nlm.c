@@ -11,8 +11,9 @@
  *     LOCK -> refused -> BLOCKED; a fiber waits -> GRANTED is called -> not wanted: unlock
  *
  * Invariants.
- * M1. A machine is its address and its name together. Only that address can end its locks.
- * M2. An owner has the same number at every gateway.
+ * M1. A machine is its address, its name, and the address that it calls, together. Only its address
+ *     can end its locks. Linux numbers its owners anew for each address that it calls.
+ * M2. An owner has the same number at every gateway that gets that address.
  * M3. A hold lives while it has locks, a reservation, or a call or fiber that uses it.
  * M4. A wait that was cancelled gives back what it has got. Its owner's next lock comes after that.
  *
@@ -102,8 +103,11 @@ struct nlm_hosts *nlm_new(void)
 /* M1 */
 static uint64_t host_name(const struct nfs_call *call, struct slice caller)
 {
-    const struct slice ip = slice_of(call->caller.way.peer.ip, sizeof call->caller.way.peer.ip);
-    return nfs_digest(call->gateway, nfs_digest(call->gateway, ROSTER_NLM, ip), caller);
+    const struct stream_way *way = &call->caller.way;
+    uint64_t name = ROSTER_NLM;
+    name = nfs_digest(call->gateway, name, slice_of(way->peer.ip, sizeof way->peer.ip));
+    name = nfs_digest(call->gateway, name, slice_of(way->local.ip, sizeof way->local.ip));
+    return nfs_digest(call->gateway, name, caller);
 }
 
 /* M2 */
