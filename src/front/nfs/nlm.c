@@ -145,12 +145,14 @@ static void host_put(struct host *host)
     mem_free(host);
 }
 
-/* R1 in roster.c */
+/* R1 in roster.c. The next gateway looks for the machine only if the address has an entry. */
 static may_yield int host_enter(struct host *host)
 {
     int result = 0;
     fiber_mutex_lock(&host->entering);
     if (!host->entered)
+        result = roster_take_address(host->gateway, &host->way.local);
+    if (!host->entered && result == 0)
         result = roster_write(host->gateway, (struct roster_key){ROSTER_NLM, host->node.hash},
                               (struct roster_entry){.way = host->way});
     host->entered = result == 0;

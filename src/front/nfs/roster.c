@@ -277,15 +277,21 @@ bool roster_awaits_denier(const struct nfs_gateway *gateway)
 
 /* ---- addresses and hosts --------------------------------------------------------------------- */
 
-static may_yield void take_address(struct nfs_gateway *gateway, const struct net_addr *addr)
+int roster_take_address(struct nfs_gateway *gateway, const struct net_addr *addr)
 {
     const struct roster_key key = {ROSTER_ADDRESS, hash_bytes(addr, sizeof *addr, 0)};
     struct roster_entry entry;
     const int result = roster_read(gateway, key, &entry);
     if (result == 0)
         roster_mourn(gateway, entry.gateway, addr);
-    if ((result == -ENOENT || (result == 0 && entry.gateway != gateway->number)) &&
-        roster_write(gateway, key, (struct roster_entry){.way.local = *addr}) < 0)
+    if (result == -ENOENT || (result == 0 && entry.gateway != gateway->number))
+        return roster_write(gateway, key, (struct roster_entry){.way.local = *addr});
+    return result;
+}
+
+static may_yield void take_address(struct nfs_gateway *gateway, const struct net_addr *addr)
+{
+    if (roster_take_address(gateway, addr) < 0)
         log_debug("nfs-roster", "effect=\"the next connection tries again\"");
 }
 

@@ -38,7 +38,10 @@ may_yield must_check int roster_write(struct nfs_gateway *gateway, struct roster
 /* Remove it, unless another gateway has taken it. */
 may_yield void roster_remove(struct nfs_gateway *gateway, struct roster_key key);
 
-/* Somebody has connected to this address of ours. */
+/* Enter this address as ours, and mourn the gateway that had it. */
+may_yield must_check int roster_take_address(struct nfs_gateway *gateway,
+                                             const struct net_addr *addr);
+/* The same in the background: somebody has connected to this address of ours. */
 void roster_greet(struct nfs_gateway *gateway, const struct net_addr *local);
 /* That gateway does not serve at that address any more: a grace period begins, unless it has. */
 void roster_mourn(struct nfs_gateway *gateway, uint32_t number, const struct net_addr *addr);
