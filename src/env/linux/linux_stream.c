@@ -7,6 +7,7 @@
  * once. */
 #include "env/stream.h"
 
+#include <ifaddrs.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <openssl/err.h>
@@ -16,6 +17,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/hash.h"
 #include "base/mem.h"
 #include "env/linux.h"
 
@@ -139,6 +141,23 @@ bool stream_addr_is_local(const struct net_addr *addr)
     if (fd >= 0)
         close(fd);
     return fd >= 0;
+}
+
+uint64_t stream_addrs_mark(void)
+{
+    struct ifaddrs *all;
+    uint64_t mark = 0;
+    if (getifaddrs(&all) < 0)
+        return 0;
+    for (const struct ifaddrs *one = all; one; one = one->ifa_next) {
+        const int family = one->ifa_addr ? one->ifa_addr->sa_family : AF_UNSPEC;
+        if (family == AF_INET)
+            mark += hash_bytes(one->ifa_addr, sizeof(struct sockaddr_in), 0);
+        if (family == AF_INET6)
+            mark += hash_bytes(one->ifa_addr, sizeof(struct sockaddr_in6), 0);
+    }
+    freeifaddrs(all);
+    return mark;
 }
 
 static int watch(int fd, struct stream_listener *ret_listener)

@@ -40,6 +40,7 @@ enum {
 #define GREET_PAUSE_NS NS_PER_S
 #define LOOK_PAUSE_NS  (500 * NS_PER_MS)
 #define TELL_PAUSE_NS  (5 * NS_PER_S)
+#define WATCH_PAUSE_NS (2 * NS_PER_S)
 
 struct nfs_roster {
     uint64_t greeted_ns[GREETED_MAX]; /* by a hash of the address */
@@ -342,14 +343,29 @@ static may_yield void enter_hosts(struct nfs_gateway *gateway)
     map_view_put(view);
 }
 
+/* An idle client of NFS 3 connects to nobody, so the gateway has to notice a new address by itself.
+ * It looks twice: an address of IPv6 is listed a second before it can be used. */
+static may_yield void watch_addresses(struct nfs_gateway *gateway)
+{
+    uint64_t mark = stream_addrs_mark();
+    for (uint32_t looks = 1;; fiber_sleep(WATCH_PAUSE_NS)) {
+        const uint64_t before = mark;
+        mark = stream_addrs_mark();
+        if (mark != before)
+            looks = 2;
+        if (looks > 0 && scan(gateway, "a", take_if_ours, gateway) == 0)
+            looks--;
+    }
+}
+
 static may_yield void start_fiber(void *arg)
 {
     struct nfs_gateway *gateway = arg;
     enter_hosts(gateway);
-    if (!stream_addr_is_any(&gateway->addr))
+    if (stream_addr_is_any(&gateway->addr))
+        watch_addresses(gateway);
+    else
         take_address(gateway, &gateway->addr);
-    else if (scan(gateway, "a", take_if_ours, gateway) < 0)
-        log_debug("nfs-roster", "effect=\"the first connection to an address takes it over\"");
 }
 
 void roster_start(struct nfs_gateway *gateway)
