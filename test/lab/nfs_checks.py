@@ -19,7 +19,7 @@ from cluster import CLAUDEFS, ROOT, STATE, Failure, check, note, raises, run, wa
 MIB = 1 << 20
 OBJECT = 4 * MIB
 KINDS = {"3": "vers=3", "4.0": "vers=4.0", "4.1": "vers=4.1", "4.2": "vers=4.2"}
-EXPECTED = r"not responding|server \S+ OK|^NFSD: "
+EXPECTED = r"not responding|server \S+ OK|trunking succeeded|already in xprt switch|^NFSD: "
 CHECKS = {}
 unused = globals().get("unused") or iter(range(101, 254))  # addresses; --stay loads this file again
 
@@ -50,18 +50,23 @@ def run_check(lab, name):
 
 
 class Mount:
-    """The check's folder, mounted in the virtual machine. guest is a process whose directory it is."""
+    """The check's folder, mounted in the virtual machine. guest is a process whose directory it is.
 
-    def __init__(self, lab, kind, gateway=1, options="", export="all"):
+    top: mount this export as a whole; "" is the root of NFS 4.
+    """
+
+    def __init__(self, lab, kind, gateway=1, options="", top=None):
         self.lab, self.path = lab, f"/run/nfs/{lab.name}.{len(lab.processes)}"
+        top, below = (f"all/{lab.name}", "") if top is None else (top, lab.name if top else f"all/{lab.name}")
+        self.address, self.below = lab.address(gateway), below
         lab.process().shell(f"mkdir -p {self.path}; mount -t nfs -o {KINDS[kind]},retry=0,timeo=100,{options} "
-                            f"{lab.address(gateway)}:/{export}/{lab.name} {self.path}")
+                            f"{self.address}:/{top} {self.path}")
         self.guest = self.process()
         self.shell = self.guest.shell
 
     def process(self):
         process = self.lab.process()
-        process(f"os.chdir({self.path!r})")
+        process(f"os.chdir('{self.path}/{self.below}')")
         return process
 
     def stats(self):
@@ -235,11 +240,18 @@ def shuffle(lab, kind):
 
 # ---- deaths
 
+def send_unstable(process):
+    """Begin to write back, and wait for that. Both in one call would commit."""
+    check(process("[__import__('ctypes').CDLL(None).sync_file_range(fd, 0, 0, flag) for flag in (2, 1)]") == [0, 0],
+          "sync_file_range")
+
+
 def survives(lab, mount, event):
     """An open file with a lock and with bytes that are not committed outlives event()."""
     path, holder = f"{lab.here}/file", opener(mount, "file")
     check(lock(holder, 1), "a lock")
-    holder("os.write(fd, b'a' * 99999), __import__('ctypes').CDLL(None).sync_file_range(fd, 0, 0, 3)")
+    holder("os.write(fd, b'a' * 99999)")
+    send_unstable(holder)
     event()
     check(is_locked(path, 1), "the lock is lost")
     holder("os.write(fd, b'b' * 99999), os.fsync(fd)")
@@ -249,13 +261,12 @@ def survives(lab, mount, event):
 
 def survives_gateway(lab, mount, successor, event):
     holder, path = survives(lab, mount, event), f"{lab.here}/file"
-    address = re.escape(mount.guest("text_of('/proc/mounts')").split(f":/all/{lab.name} ")[0].split("\n")[-1])
-    ended = rf"nfs-grace-ends address={address}:2049 missing=(\d+)"
+    ended = rf"nfs-grace-ends address={mount.address}:2049 missing=(\d+)"
     wait_for(lambda: re.search(ended, lab.log(successor)), lab.patience, "the end of grace")
     holder("os.pwrite(fd, b'c', 0), os.fsync(fd)")  # the kernel says EIO if it has lost a lock
     check(is_locked(path, 1) and not lock(opener(mount, "file"), 1), "the lock is lost after grace")
     check(lock(holder, 1, "LOCK_UN") and not is_locked(path, 1), "the lock is given back")
-    note(f"clients that grace has missed: {re.findall(ended, lab.log(successor))}")
+    check(re.findall(ended, lab.log(successor))[-1] == "0", "grace has not ended with the client's return")
 
 
 @lab_check(*KINDS)
@@ -280,6 +291,9 @@ def takeover(lab, kind):
         lab.kill_gateway(1)
         address(2, "add")
         lab.process().shell("ip neigh flush dev eth0")  # in place of a gratuitous ARP
+        if kind == "3":  # an idle client of NFS 3 connects to nobody
+            wait_for(lambda: f"nfs-grace-ends address={lab.address(floating)}:" in lab.log(2), lab.patience,
+                     "the gateway to notice its new address")
     address(1, "add")
     survives_gateway(lab, Mount(lab, kind, floating), 2, event)
 
@@ -307,7 +321,7 @@ def data_server(lab, kind):
     mount = Mount(lab, kind)
     guest = opener(mount, "file")
     guest(f"(data := open('source', 'rb').read()) and [os.pwrite(fd, data[n << 16:][:65536], n * {OBJECT}) for n in range(8)]")
-    guest("__import__('ctypes').CDLL(None).sync_file_range(fd, 0, 0, 3)")
+    send_unstable(guest)
     check(len(traffic(guest, "bytes_acked")) > 1, "no data server has got bytes")
     lab.kill_gateway(2)
     lab.kill_gateway(3)
@@ -321,17 +335,17 @@ def data_server(lab, kind):
 def silence(lab, kind):
     """A client that is cut off loses its lock. When it is back, the holder gets an error, and others go on."""
     mount, path = Mount(lab, kind), f"{lab.here}/file"
+    write(path, b"old")  # it has no layout; Linux does not look at its locks when it writes by one
     holder = opener(mount, "file")
     check(lock(holder, 1), "a lock")
-    cut = ["route", "blackhole", lab.address(100)]
-    run(*lab.at(1, "ip", cut[0], "add", *cut[1:]))
+    run(*lab.at(1, "ip", "route", "add", "blackhole", lab.address(100)))
     try:
         wait_for(lambda: not is_locked(path, 1), lab.patience, "the lease to end", 0.5)
     finally:
-        run(*lab.at(1, "ip", cut[0], "del", *cut[1:]))
+        run(*lab.at(1, "ip", "route", "del", "blackhole", lab.address(100)))
     mount.shell("echo back >other")
     check(holder("os.write(fd, b'late'), os.fsync(fd)", errors=(errno.EIO,)) == -errno.EIO, "a write without the lock")
-    check(read(path) == b"" and read(f"{lab.here}/other") == b"back\n", "the files")
+    check(read(path) == b"old" and read(f"{lab.here}/other") == b"back\n", "the files")
     check("lost 1 locks" in mount.shell("dmesg -c"), "the kernel knows of the loss")
 
 
@@ -366,6 +380,20 @@ def trunking(lab, kind):
     check(lock(opener(mount, "1"), 1) and is_locked(f"{lab.here}/1", 1), "a lock")
 
 
+@lab_check("4.2")
+def trunk_dies(lab, kind):
+    """The gateway that has the session is killed, and starts again. Calls arrive at both addresses meanwhile."""
+    def event():
+        lab.kill_gateway(1)
+        lab.start_gateway(1)
+    mount = Mount(lab, kind, 1, "max_connect=2")
+    Mount(lab, kind, 2, "max_connect=2")
+    check(len(mount.calls()) == 2, "two connections")
+    holder = survives(lab, mount, event)
+    check(not lock(opener(mount, "file"), 1), "another process gets the lock")
+    check(lock(holder, 1, "LOCK_UN") and not is_locked(f"{lab.here}/file", 1), "the lock is given back")
+
+
 def traffic(guest, field):
     """Bytes of the client's connections, by gateway."""
     found = {}
@@ -376,7 +404,7 @@ def traffic(guest, field):
 
 @lab_check("4.1", "4.2")
 def pnfs(lab, kind):
-    """Reads and writes go to the data servers, and none to the gateway that is mounted."""
+    """Reads and writes go by layouts. mountstats counts them, and TCP tells where their bytes have gone."""
     data = noise(8 * OBJECT + 12345)
     write(f"{lab.here}/large", data)
     mount = Mount(lab, kind)
@@ -445,6 +473,31 @@ def operations(lab, kind):
         check(mount.count(operation) > 0, f"the kernel has sent no {operation}")
 
 
+@lab_check("3", "4.2")
+def exports(lab, kind):
+    """What an export forbids, and what a client learns of the exports."""
+    os.chmod(lab.here, 0o777)
+    names = {what: f"{what}{lab.rounds}" for what in ("squashed", "fixed", "foreign")}
+    for what, options in (("squashed", [lab.address(100)]), ("fixed", [lab.address(100), "--read-only"]),
+                          ("foreign", [lab.address(99)])):
+        lab.claudefs("export", "add", names[what], "--keys", lab.keys, "--clients", *options)
+    squashed = Mount(lab, kind, top=names["squashed"])
+    squashed.shell(f"dd if=/dev/zero of=file bs=4k count=1 seek={3 * OBJECT // 4096}; chmod 600 file; echo x >>file")
+    made = os.stat(f"{lab.here}/file")
+    check((made.st_uid, made.st_size) == (65534, 3 * OBJECT + 4098), f"a file of the squashed root: {made}")
+    size = squashed.guest("(found := os.statvfs('.')).f_blocks * found.f_frsize")
+    check(abs(size - os.statvfs(lab.here).f_blocks * os.statvfs(lab.here).f_frsize) <= MIB, f"df says {size}")
+    fixed = Mount(lab, kind, top=names["fixed"])
+    check(fixed.guest("os.mkdir('new')", errors=(errno.EROFS, errno.EACCES)), "a change of a read-only export")
+    raises(Failure, Mount, lab, kind, top=names["foreign"])
+    listed = fixed.shell(f"showmount -e {fixed.address}") if kind == "3" else Mount(lab, kind, top="").shell("ls ../..")
+    check(names["fixed"] in listed and names["foreign"] not in listed, f"the list of exports: {listed}")
+    for name in names.values():
+        lab.claudefs("export", "remove", name, "--keys", lab.keys)
+    wait_for(lambda: squashed.guest("os.utime('file')", errors=(errno.ESTALE, errno.EACCES)), lab.patience,
+             "the export to end")
+
+
 @lab_check("4.2")
 def acl(lab, kind):
     write(f"{lab.here}/file", b"text")
@@ -508,11 +561,12 @@ def kerberos(lab, kind):
             stranger("os.setuid(1001)")
             check(stranger("open('given').close()", errors=(errno.EACCES,)) == -errno.EACCES, "a user without a ticket")
         user("(fd := os.open('krb5p', os.O_RDWR))")
-        check(lock(user, 1), "a lock")
+        locks = kind != "3"  # Linux sends no ticket to NLM
+        check(not locks or lock(user, 1), "a lock")
         lab.kill_gateway(1)
         lab.start_gateway(1, "--keytab", keytab)
         user("os.write(fd, b'again'), os.fsync(fd)")
-        check(read(f"{lab.here}/krb5p")[:5] == b"again" and is_locked(f"{lab.here}/krb5p", 1), "after the restart")
+        check(read(f"{lab.here}/krb5p")[:5] == b"again" and is_locked(f"{lab.here}/krb5p", 1) == locks, "after the restart")
 
 
 # ---- the kernel's server
