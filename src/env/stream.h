@@ -16,7 +16,8 @@ bool stream_addr_is_ipv4(const struct net_addr *addr);
 bool stream_addr_is_any(const struct net_addr *addr);
 /* Does this machine have the address? The port does not count. */
 bool stream_addr_is_local(const struct net_addr *addr);
-/* A number that changes when this machine gains or loses an address. 0: the kernel does not tell. */
+/* A number that changes when this machine gains or loses an address. 0: the kernel does not
+ * tell. */
 uint64_t stream_addrs_mark(void);
 
 /* ---- TCP --------------------------------------------------------------------------------- */
