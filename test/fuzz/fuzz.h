@@ -23,6 +23,7 @@ struct fuzz_target {
     X(fuse)    /* requests of a kernel to the daemon of a mount */                                 \
     X(ring)    /* what a program writes into memory that it shares with that daemon */             \
     X(nfs)     /* calls of all programs to a gateway for NFS */                                    \
+    X(marks)   /* a connection's bytes there, cut into records */ \
     X(raft)    /* messages to a member of the map group */                                         \
     X(map)     /* a whole map */                                                                   \
     X(delta)   /* the changes since a map that we have */                                          \

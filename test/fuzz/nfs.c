@@ -8,6 +8,7 @@
 
 #include <sys/stat.h>
 
+#include "front/nfs/link.h"
 #include "front/nfs/v4.h"
 #include "map/admin.h"
 #include "stage.h"
@@ -121,6 +122,116 @@ static void speak(void)
 void fuzz_nfs(struct slice input)
 {
     stage_play(&(struct stage){.input = input, .speak = speak});
+}
+
+/* ---- target marks: a connection's bytes, cut into records -------------------------------------
+ *
+ * The linker puts these functions in the place of env/stream.h. There is one connection. Its input
+ * is a list of what arrives at once. */
+
+static struct {
+    struct reader input;
+    struct slice arrived;
+    bool accepted, ended, freed;
+    uint64_t sent_bytes;
+} line;
+
+#define WRAP(type, name, ...)                                                                      \
+    type __wrap_stream_##name(__VA_ARGS__);                                                        \
+    type __wrap_stream_##name(__VA_ARGS__)
+
+WRAP(int, listen, struct net_addr *addr, struct stream_listener **ret_listener)
+{
+    return 0;
+}
+
+WRAP(int, port_open, const struct net_addr *addr, struct stream_port **ret_port)
+{
+    return -EADDRINUSE;
+}
+
+WRAP(void *, accept, struct stream_listener *listener)
+{
+    while (line.accepted)
+        fiber_sleep(3600 * NS_PER_S);
+    line.accepted = true;
+    return &line;
+}
+
+WRAP(void, addrs, const struct stream *stream, struct net_addr *ret_peer,
+     struct net_addr *ret_local)
+{
+    *ret_peer = *ret_local = (struct net_addr){.port = 700};
+}
+
+WRAP(int64_t, read, struct stream *stream, void *data, size_t bytes, uint64_t deadline_ns)
+{
+    while (line.arrived.bytes == 0) {
+        fiber_sleep(NS_PER_MS);
+        if (line.ended || !fuzz_next(&line.input, &line.arrived))
+            return -ERR_CONN_LOST;
+    }
+    bytes = MIN(bytes, (size_t)line.arrived.bytes);
+    memcpy(data, line.arrived.data, bytes);
+    line.arrived = slice_of((const uint8_t *)line.arrived.data + bytes, line.arrived.bytes - bytes);
+    return (int64_t)bytes;
+}
+
+/* It takes a little at a time. */
+WRAP(int64_t, write, struct stream *stream, struct iovec *parts, uint32_t count,
+     uint64_t deadline_ns)
+{
+    const size_t bytes = parts->iov_len / 2 + 1;
+    line.sent_bytes += bytes;
+    return line.ended ? -ERR_CONN_LOST : (int64_t)bytes;
+}
+
+WRAP(void, end, struct stream *stream)
+{
+    line.ended = true;
+}
+
+WRAP(void, free, struct stream *stream)
+{
+    assert(!line.freed);
+    line.freed = true;
+}
+
+static void speak_bytes(void)
+{
+    struct net_addr addr = {0};
+    start_gateway();
+    memset(&line, 0, sizeof line);
+    reader_init(&line.input, stage->input.data, stage->input.bytes);
+    const int result = links_listen(world.gateway, &addr);
+    assert(result == -EADDRINUSE); /* of UDP */
+    while (!line.ended)
+        fiber_sleep(10 * NS_PER_MS);
+    fiber_sleep(5 * NS_PER_S);
+    assert(line.freed);
+}
+
+void fuzz_marks(struct slice input)
+{
+    stage_play(&(struct stage){.input = input, .speak = speak_bytes});
+}
+
+/* Two calls of NULL: one whole, and one in three fragments. They arrive in pieces of 7 bytes. */
+void fuzz_marks_make(void)
+{
+    enum { PIECE = 7, REPLY_BYTES = 28 };
+    static const uint32_t words[] = {0x80000028, 1, ONC_CALL,   2, ONC_NFS, 3, 0, 0, 0, 0, 0, 8, 2,
+                                     ONC_CALL,   0, 0x80000020, 2, ONC_NFS, 4, 0, 0, 0, 0, 0};
+    uint8_t bytes[sizeof words], input[2 * sizeof words];
+    struct writer writer;
+    writer_init(&writer, input, sizeof input);
+    for (size_t i = 0; i < ARRAY_COUNT(words); i++)
+        be32_store(bytes + 4 * i, words[i]);
+    for (size_t at = 0; at < sizeof bytes; at += PIECE)
+        fuzz_put(&writer, bytes + at, MIN(sizeof bytes - at, (size_t)PIECE));
+    fuzz_marks(slice_of(input, writer_bytes(&writer)));
+    assert(line.sent_bytes == 2 * REPLY_BYTES);
+    fuzz_keep("null", input, writer_bytes(&writer));
 }
 
 /* ---- true calls ------------------------------------------------------------------------------ */
