@@ -42,6 +42,11 @@ static const struct client_options waits_for_ever = {.hard = true};
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
+static const char *why_not(int result)
+{
+    return result == -EACCES ? "the file must be this user's, with mode 0600" : error_text(result);
+}
+
 static bool counts(const struct program *program, uint64_t number)
 {
     const struct map_key *key =
@@ -67,7 +72,7 @@ static may_yield void load_export(struct program *program, const char *name)
     if (result < 0) {
         log_warn("nfs-export",
                  "file=%s why=\"%s\" effect=\"it is not served\" fix=\"claudefs doctor nfs\"", path,
-                 error_text(result));
+                 why_not(result));
         return;
     }
     nfs_add_export(program->gateway, owner.number, text, client);
@@ -99,7 +104,7 @@ static may_yield int join(struct program *program)
             &(struct report){
                 .what = "cannot read the key of the gateways",
                 .where = path,
-                .why = result == -EACCES ? "it is not this user's alone" : error_text(result),
+                .why = why_not(result),
                 .effect = "nothing is served",
                 .fix = "claudefs export add makes it; on a further gateway, copy that folder"});
     result = session_client_as(&program->seeds, text, "claudefs-nfs", START_NS, &waits_for_ever,

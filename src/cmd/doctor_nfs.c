@@ -295,6 +295,9 @@ static void check_portmap(struct visit *visit)
     doctor_begin(visit->doctor, "portmap");
     if (port && result == 0 && visit->serves)
         check_registered(visit);
+    else if (result < 0 && holder && strstr(holder, "claudefs-nfs"))
+        warn(visit, report_text("%s has port %u at another address", holder, port),
+             "name the gateway's address here, too: --listen");
     else if (result < 0 && holder)
         warn(visit,
              report_text("%s has port %u, and does not answer as a portmapper", holder, port),

@@ -118,9 +118,12 @@ struct nfs_export *export_named(struct nfs_call *call, struct slice name)
     struct nfs_export *export;
     exports_refresh(call->gateway);
     list_for_each (export, &call->gateway->exports, link) {
-        if (export_is_for(call, export) &&
-            slice_equal(name, slice_of_text(export_key(export)->name)))
+        const struct map_key *key = export_key(export);
+        if (!key || !slice_equal(name, slice_of_text(key->name)))
+            continue;
+        if (export_is_for(call, export))
             return export;
+        (void)refuse(call, key->name, "the export is not for this address", 0); /* for the log */
     }
     return NULL;
 }
