@@ -58,10 +58,6 @@ static struct fiber *fiber_map(uint32_t colour)
     assert(mapping != MAP_FAILED);
     int guarded = mprotect(mapping, GUARD_BYTES, PROT_NONE);
     assert(guarded == 0);
-#if WITH_ASAN
-    /* The addresses may have been a fiber's before, whose poison outlives the mapping. */
-    __asan_unpoison_memory_region(mapping + GUARD_BYTES, MAPPING_BYTES - GUARD_BYTES);
-#endif
     size_t top = MAPPING_BYTES - round_up(sizeof(struct fiber), 64) - colour * COLOUR_BYTES;
     struct fiber *fiber = (struct fiber *)(void *)(mapping + top);
     assert((uintptr_t)fiber % 64 == 0);
@@ -71,6 +67,11 @@ static struct fiber *fiber_map(uint32_t colour)
 
 void fiber_unmap(struct fiber *fiber)
 {
+#if WITH_ASAN
+    /* Poison outlives the mapping, and any later one may get these addresses. */
+    __asan_unpoison_memory_region((uint8_t *)fiber->mapping + GUARD_BYTES,
+                                  MAPPING_BYTES - GUARD_BYTES);
+#endif
     int unmapped = munmap(fiber->mapping, MAPPING_BYTES);
     assert(unmapped == 0);
 }
