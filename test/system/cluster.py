@@ -69,13 +69,14 @@ def run(*argv, ok=(0,), timeout=120, cwd=None, env=None, stdin=subprocess.DEVNUL
 
 
 def start_ticks(pid):
-    """Start time of a living process (None: gone or a zombie)."""
+    """Start time of a living process. None if it is gone, or a zombie whose threads have all ended."""
     try:
         with open(f"/proc/{pid}/stat") as stat:
             fields = stat.read().rsplit(")", 1)[1].split()
     except (FileNotFoundError, ProcessLookupError):
         return None
-    return None if fields[0] in "ZX" else int(fields[19])
+    state, threads, started = fields[0], int(fields[17]), int(fields[19])
+    return None if state == "X" or (state == "Z" and threads <= 1) else started
 
 
 def child(pid):
