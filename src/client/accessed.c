@@ -99,6 +99,7 @@ void client_accessed(struct client *client, const struct wire_attr *attr)
         list_remove(&row->link); /* lost */
     /* By our clock the read may seem to come before the change that it has seen. */
     row->atime.ns = MAX(client_now(client).ns, attr->ctime.ns + 1);
+    delegated_accessed(client, attr->ino, row->atime);
     row->change = attr->change;
     row->ino = attr->ino;
     if (!list_empty(&row->link))

@@ -238,8 +238,7 @@ static may_yield void ask_room_fiber(void *arg)
     room->asking = false;
 }
 
-/* Have servers room for whatever we take? */
-static bool is_plenty(struct client *client)
+bool behind_is_plenty(struct client *client)
 {
     struct behind_room *room = &client->behind_room;
     uint64_t now_ns = env_now_ns();
@@ -280,7 +279,8 @@ bool behind_take(struct client_inode *inode, uint64_t offset, struct buf_slice d
     struct client_behind *behind = &inode->behind;
     bool appends = offset == BEHIND_AT_END;
     struct behind_run *run;
-    if (data.bytes > KEPT_LARGE_BYTES || !is_plenty(inode->client) || !behind_await_room(inode))
+    if (data.bytes > KEPT_LARGE_BYTES || !behind_is_plenty(inode->client) ||
+        !behind_await_room(inode))
         return false;
     if (appends)
         offset = MAX(inode->attr.size, behind->end);

@@ -66,6 +66,8 @@ struct client_behind {
 void behind_init(struct client_behind *behind);
 /* The client begins; runs of an earlier process are sent first. */
 void behind_begin(struct client *client);
+/* Have servers room for whatever the client keeps back? */
+bool behind_is_plenty(struct client *client);
 /* True: behind_take does not wait, if it comes next. False: it would take nothing. */
 may_yield must_check bool behind_await_room(struct client_inode *inode);
 /* Take over the bytes of a write. False: write them through, after behind_settle. The write lease

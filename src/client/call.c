@@ -10,6 +10,7 @@
 /* A server that waits for the tier (data/tier.c) is alive, and a store's outage often lasts for
  * minutes. So such a call waits TIER_TIMEOUTS times as long as one that reaches no server. */
 enum { TIER_TIMEOUTS = 5 };
+#define WANTED_NS     (100 * NS_PER_MS) /* then a wait looks whether it is still wanted */
 #define TIER_PAUSE_NS (200 * NS_PER_MS)
 
 static int give_up(struct client *client, const struct map_ask *ask)
@@ -62,6 +63,18 @@ void client_patience_in_vain(void)
 {
     if (patience_now())
         patience_now()->in_vain = true;
+}
+
+bool client_wait(struct waitq *wait, uint64_t deadline_ns)
+{
+    if (client_patience_over(deadline_ns)) {
+        if (deadline_ns != 0 && env_now_ns() >= deadline_ns)
+            client_patience_in_vain();
+        return false;
+    }
+    const uint64_t look_ns = env_now_ns() + WANTED_NS;
+    (void)waitq_wait(wait, deadline_ns ? MIN(deadline_ns, look_ns) : look_ns);
+    return true;
 }
 
 uint64_t client_duty_end_ns(const struct client *client)

@@ -14,6 +14,7 @@
  *   release.c     reports closed files to the servers, many at once
  *   accessed.c    times of access
  *   known.c       what may be used without asking: attributes, sizes, bytes of small files
+ *   delegated.c   directories in which the client answers by itself
  *   held.c        write leases, and pages that a kernel may keep
  *   inode.c       inodes that are open or changed, lazy modification times
  *   dirty.c       what an fsync has to cover, also of closed files
@@ -86,6 +87,7 @@ static may_yield void map_fiber(void *arg)
         }
         version = view->header->version;
         client_passes_void(client, 0);
+        delegated_map_changed(client);
         waitq_wake_all(&client->lost_wait);
     }
 }
@@ -155,6 +157,7 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
     client->root_ino = options->kept && options->kept->root ? options->kept->root : CFS_ROOT_INO;
     map_client_on_fenced(map, held_void, client);
     client_kept_begin(client);
+    delegated_begin(client);
     behind_begin(client);
     rpc_on_peer_lost(rpc, peer_lost, client);
     rpc_register(rpc, RPC_RECALL, client_serve_recall, client);
@@ -254,6 +257,8 @@ void client_flush_all(struct client *client)
             (void)waitq_wait(&flush->wait, deadline_ns);
         flush_all_put(flush);
     }
+    client->ends = true;
+    delegated_end(client, deadline_ns);
     client_accesses_send(client);
     client_closed_drain(client, deadline_ns);
 }

@@ -29,6 +29,7 @@ struct client_options {
      * clients do; an open still sees what was closed before. */
     uint64_t believe_ns;
     bool brief;      /* a command: it takes no leases, for which others would have to wait */
+    bool delegates;  /* it answers by itself in directories that only it works in (delegated.c) */
     bool applies;    /* it brings the changes of the other site (client_feed.h) */
     bool noatime;    /* reads change no time of access, */
     bool nodiratime; /* or not that of directories */
@@ -250,8 +251,7 @@ int client_file_error(struct client_file *file);
 /* Have a directory stay usable until client_release, even if it is removed. Its server hears of
  * that at once, and nobody waits for the answer: a request that is sent later comes later. */
 struct client_file *client_open_dir(struct client *client, uint64_t ino);
-/* Is this the only open file of its inode here? */
-bool client_file_only(const struct client_file *file);
+bool client_file_only(const struct client_file *file); /* the only open one of its inode here? */
 /* Consumes file, whatever the result. */
 may_yield int client_release(struct client_file *file);
 

@@ -8,6 +8,7 @@
 #include "client/client_adapter.h"
 #include "client/client_pass.h"
 #include "client/data_io.h"
+#include "client/delegated.h"
 #include "client/dirty.h"
 #include "client/file_lock.h"
 #include "client/held.h"
@@ -89,8 +90,9 @@ struct client {
     uint64_t told_ns[CLIENT_RECALLS];  /* by inode: when a server had a time that was kept back */
     uint64_t fenced_ns;                /* what was asked for until then is void */
     struct behind_room behind_room;
-    bool ends;        /* whatever is open: write leases are given back */
-    int64_t clock_ns; /* how much servers' clocks are ahead of ours */
+    struct delegated *delegated; /* NULL: it takes no directories */
+    bool ends;                   /* whatever is open: write leases are given back */
+    int64_t clock_ns;            /* how much servers' clocks are ahead of ours */
     client_forget_fn forget;
     void *forget_context;
     struct wire_statfs statfs;
@@ -113,6 +115,8 @@ uint64_t client_deadline_ns(const struct client *client, uint64_t now_ns);
 bool client_patience_over(uint64_t deadline_ns);
 /* Another fiber has waited for this one until its deadline. */
 void client_patience_in_vain(void);
+/* Wait for the queue, or for a moment. False at once if the caller's patience is over. */
+may_yield bool client_wait(struct waitq *wait, uint64_t deadline_ns);
 /* As client_deadline_ns, for what keeps open files and locks alive: no program waits for it, and
  * giving up would lose them though the servers still have our session. */
 uint64_t client_duty_end_ns(const struct client *client);
@@ -133,6 +137,7 @@ struct meta_call {
     uint64_t leans_on;      /* as in struct map_ask */
     struct kept_call *kept; /* where to note it for the next process; NULL: with the work */
     /* out */
+    bool is_local;     /* no server has been asked (delegated.c) */
     uint64_t asked_ns; /* the answer is as of then, or later; 0: long ago */
     struct wire_meta_rep rep;
     struct slice tail;
@@ -151,6 +156,10 @@ may_yield must_check int meta_call_plain(struct client *client, const struct cli
 /* Only GETATTR (client_getattr sends a lazy modification time first). */
 may_yield must_check int client_getattr_plain(struct client *client, const struct client_cred *cred,
                                               uint64_t ino, struct wire_attr *ret_attr);
+/* A server has answered at that time of its clock. */
+void client_learn_clock(struct client *client, struct file_time then, uint64_t asked_ns);
+/* The next entry in the tail of READDIR or DELEGATE, as client_dir_next. */
+must_check int client_dirent_take(struct reader *reader, struct client_dirent *ret_entry);
 /* 0, -ENAMETOOLONG, -EINVAL. */
 must_check int name_check(struct slice name);
 
@@ -194,9 +203,12 @@ struct client_inode {
     struct client_dirty *dirty;
     uint32_t dirty_count;
     uint32_t dirty_room;
-    bool lingers;       /* closed, and dirty */
-    uint32_t unsettled; /* requests of an earlier process that write here (kept.c) */
-    bool restored;      /* open since an earlier process: who knows what an adapter has of it? */
+    bool lingers;          /* closed, and dirty */
+    uint32_t unsettled;    /* requests of an earlier process that write here (kept.c) */
+    bool restored;         /* open since an earlier process: who knows what an adapter has of it? */
+    uint32_t unregistered; /* of its files (V5 in delegated.c) */
+    uint64_t lease_step;   /* the step that took its write lease, */
+    bool unplaced;         /* whose answer says what attr.place is */
     bool lost;
     bool passed; /* there may be a pass for it (pass.c) */
 };
@@ -252,10 +264,11 @@ struct client_file {
     uint64_t open_id;
     uint32_t access; /* META_READS, ... */
     struct wire_cap cap;
-    uint32_t group;      /* where the open is registered, */
-    uint32_t epoch;      /* when, */
-    uint32_t primary;    /* and with whom */
-    uint32_t pages_asks; /* under way (H13 in held.c) */
+    uint32_t group;    /* where the open is registered, */
+    uint32_t epoch;    /* when, */
+    uint32_t primary;  /* and with whom */
+    uint32_t waiters;  /* for pages (H13 in held.c), or for its registration */
+    bool unregistered; /* the image has opened it (delegated.c) */
     bool reasserting;
     bool closing;     /* no new use; registered until its writes have ended */
     bool name_leased; /* by the request that made it */
@@ -268,6 +281,12 @@ struct client_file {
 };
 /* answer: of the request that opened it. */
 struct client_file *client_file_new(struct client_inode *inode, const struct meta_call *answer);
+/* Register the files that the image has opened and no longer answers for: those of an inode, or
+ * with ino 0 of the group. False: the caller's patience has ended. */
+may_yield bool client_files_hand_over(struct client *client, uint32_t group, uint64_t ino,
+                                      uint64_t deadline_ns);
+/* Register the file now. 0, -EIO: the caller's patience has ended. */
+may_yield must_check int client_file_register(struct client_file *file);
 /* Register open files again after a new epoch or a broken connection, as fibers are free. */
 void client_reassert(struct client *client);
 

@@ -135,13 +135,17 @@ static may_yield struct client_slot *take_slot(struct client *client, uint64_t *
     return slot;
 }
 
-/* Change an object, exactly once: this function puts in session and slot. */
+/* Change an object, exactly once: this function puts in file, session and slot. */
 static may_yield int change_piece(struct client_inode *inode, enum rpc_type type,
                                   struct wire_obj_req *req, struct slice tail,
                                   struct buf_slice payload, uint64_t end_version)
 {
     struct client *client = inode->client;
     struct client_slot *slot = NULL;
+    int result = delegated_await_objects(inode);
+    if (result < 0)
+        return result;
+    req->file = client_inode_object(inode, req->index);
     struct map_ask call = {
         .type = type,
         .route = MAP_ROUTE_OBJECT,
@@ -172,7 +176,7 @@ static may_yield int change_piece(struct client_inode *inode, enum rpc_type type
         req->slot_seq = slot->seq;
         kept = kept_note_obj(type, req);
     }
-    int result = send_change(inode, &call, req, end_version != 0);
+    result = send_change(inode, &call, req, end_version != 0);
     kept_answer(kept, result, &call, NULL);
     if (slot && call.rpc.reply)
         slot_give(&client->data_slots, slot);
@@ -211,7 +215,6 @@ int client_write_piece(struct client_inode *inode, const struct split_piece *pie
         data = bundle.data;
     }
     struct wire_obj_req req = {
-        .file = client_inode_object(inode, piece->index),
         .index = piece->index,
         .offset = piece->offset,
         .bytes = piece->bytes,
@@ -228,7 +231,6 @@ int client_copy_piece(struct client_inode *inode, const struct split_piece *piec
 {
     assert(piece->offset + piece->bytes <= OBJECT_BYTES);
     struct wire_obj_req req = {
-        .file = client_inode_object(inode, piece->index),
         .index = piece->index,
         .offset = piece->offset,
         .bytes = piece->bytes,
@@ -247,7 +249,6 @@ static may_yield int change_range(struct client_inode *inode, enum rpc_type type
 {
     assert(piece->offset + piece->bytes <= OBJECT_BYTES);
     struct wire_obj_req req = {
-        .file = client_inode_object(inode, piece->index),
         .index = piece->index,
         .offset = piece->offset,
         .bytes = piece->bytes,

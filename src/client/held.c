@@ -85,8 +85,9 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
     struct client_held *held = &inode->held;
     if ((attr->flags & ATTR_WRITER) && !inode->behind.fenced)
         inode->behind.change = attr->change;
-    if (known_is_recalled(inode->client, inode->ino, asked_ns, attr->change) || held->ends > 0 ||
-        asked_ns <= inode->client->fenced_ns)
+    const bool overtaken = known_is_recalled(inode->client, inode->ino, asked_ns, attr->change) ||
+                           asked_ns <= inode->client->fenced_ns;
+    if ((overtaken && !meta->is_local) || held->ends > 0)
         return; /* H3 */
     bool grants =
         (meta->type == RPC_GROW || meta->type == RPC_CREATE) && (meta->req.flags & META_WRITER);
@@ -110,6 +111,7 @@ void held_void(void *context)
     struct client *client = context;
     struct htable_node *node;
     client->fenced_ns = env_now_ns();
+    delegated_void(client);
     for (node = htable_walk(&client->inodes, NULL); node;
          node = htable_walk(&client->inodes, node)) {
         struct client_inode *inode = container_of(node, struct client_inode, node);
@@ -353,6 +355,7 @@ static may_yield void pages_ask_fiber(void *arg)
     struct pages_ask *ask = arg;
     struct client_file *file = ask->file;
     struct client_inode *inode = file->inode;
+    ask->result = file->unregistered ? client_file_register(file) : 0;
     struct meta_call meta = {
         .type = RPC_OPEN,
         .req = {.ino = inode->ino,
@@ -361,13 +364,14 @@ static may_yield void pages_ask_fiber(void *arg)
                 .cap = file->cap},
         .deadline_ns = ask->deadline_ns,
     };
-    struct wire_attr attr;
+    struct wire_attr attr = {0};
     uint64_t asked_ns = env_now_ns();
-    ask->result = meta_call_attr(inode->client, NULL, &meta, &attr);
+    if (ask->result == 0)
+        ask->result = meta_call_attr(inode->client, NULL, &meta, &attr);
     if (ask->result == 0 && !known_is_recalled(inode->client, inode->ino, asked_ns, attr.change))
         inode->held.pages = true;
     ask->done = true;
-    file->pages_asks--;
+    file->waiters--;
     waitq_wake_all(&inode->held.wait);
     if (ask->left)
         mem_free(ask);
@@ -380,7 +384,7 @@ static may_yield int ask_for_pages(struct client_file *file)
     struct pages_ask *ask = mem_alloc(sizeof *ask);
     *ask = (struct pages_ask){.file = file,
                               .deadline_ns = client_deadline_ns(inode->client, env_now_ns())};
-    file->pages_asks++;
+    file->waiters++;
     fiber_spawn("client-pages", pages_ask_fiber, ask);
     while (!ask->done && inode->held.recalls == 0 && !client_patience_over(0))
         (void)waitq_wait(&inode->held.wait, env_now_ns() + WANTED_NS);

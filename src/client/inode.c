@@ -213,7 +213,7 @@ static may_yield int flush_all(struct client *client)
         client_inode_put(inode);
     }
     mem_free(nodes);
-    return result;
+    return delegated_flush(client, until_ns) ? result : -ERR_BUSY;
 }
 
 void client_serve_recall(void *context, struct rpc_request *request)
@@ -223,8 +223,8 @@ void client_serve_recall(void *context, struct rpc_request *request)
     struct client *client = context;
     struct client_inode *inode = client_inode_find(client, req->ino);
     int result = 0;
-    if (req->flags & RECALL_FLUSH) {
-        result = flush_all(client);
+    if (req->flags & (RECALL_FLUSH | RECALL_DIRECTORY)) {
+        result = req->flags & RECALL_FLUSH ? flush_all(client) : delegated_recall(client, req);
         rpc_reply(request, result, result < 0 ? NULL : &reply, (struct slice){0},
                   (struct buf_slice){0});
         return;

@@ -166,6 +166,9 @@ void client_work_reserve(struct client *client, struct kept_work *kept)
 {
     append_settle(client, kept);
     for (uint32_t i = 0; i < kept->count; i++) {
+        const bool is_valid = kept->calls[i].step <= client->options.kept->steps.count;
+        if (kept->calls[i].state == KEPT_STEP)
+            publish(&kept->calls[i].state, is_valid ? KEPT_ANSWERED : KEPT_NONE);
         if (holds_slot(&kept->calls[i]))
             slot_reserve(&client->meta_slots, kept->calls[i].req.meta.slot);
     }
@@ -279,7 +282,7 @@ const struct wire_meta_req *kept_was(enum rpc_type type, uint64_t ino, uint32_t 
     return NULL;
 }
 
-void kept_ask(struct client *client, struct kept_call *call)
+void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_ns)
 {
     struct wire_meta_req req = call->req.meta;
     req.flags |= META_RETRY | META_ASK;
@@ -290,6 +293,7 @@ void kept_ask(struct client *client, struct kept_call *call)
         .route = MAP_ROUTE_INO,
         .ino = req.ino,
         .body = &req,
+        .deadline_ns = deadline_ns,
     };
     int result = client_call(client, &ask);
     map_ask_fini(&ask);
@@ -315,7 +319,7 @@ int kept_written(struct client_inode *inode)
             continue;
         work->used |= 1u << i;
         if (call->state == KEPT_SENT)
-            kept_ask(work->client, call);
+            kept_ask(work->client, call, 0);
         int result = call->status;
         if (result == 0) /* it may have happened after we asked for the attributes */
             result = client_inode_refresh(inode);
@@ -372,7 +376,8 @@ static void fill(struct kept_call *call, enum rpc_type type, const void *req, si
     publish(&call->state, KEPT_SENT);
 }
 
-static struct kept_call *note(enum rpc_type type, const void *req, size_t bytes)
+/* The place of a new call of the fiber's work, with state KEPT_NONE. NULL: nobody wants to know. */
+static struct kept_call *call_new(void)
 {
     struct client_work *work = work_now();
     if (!work)
@@ -380,10 +385,35 @@ static struct kept_call *note(enum rpc_type type, const void *req, size_t bytes)
     struct kept_work *kept = work->kept;
     uint32_t place = place_for_call(work);
     struct kept_call *call = &kept->calls[place];
-    fill(call, type, req, bytes);
+    publish(&call->state, KEPT_NONE);
     if (place == kept->count)
         publish(&kept->count, place + 1);
     work->used |= 1u << place;
+    return call;
+}
+
+static struct kept_call *note(enum rpc_type type, const void *req, size_t bytes)
+{
+    struct kept_call *call = call_new();
+    if (call)
+        fill(call, type, req, bytes);
+    return call;
+}
+
+struct kept_call *kept_note_step(const struct meta_call *meta, uint64_t number)
+{
+    struct kept_call *call = is_of_lease(meta->type, &meta->req) ? NULL : call_new();
+    if (!call)
+        return NULL;
+    call->type = meta->type;
+    call->status = 0;
+    call->group = meta->call.answered_by_group;
+    call->epoch = 0;
+    call->cold_starts = meta->call.cold_starts;
+    call->step = number;
+    call->req.meta = meta->req;
+    call->rep = meta->rep;
+    publish(&call->state, KEPT_STEP);
     return call;
 }
 
@@ -575,7 +605,12 @@ void client_pages_dropped(struct client *client, uint64_t ino)
 int client_file_ready(struct client_file *file)
 {
     struct client_inode *inode = client_inode_get(file->inode); /* the file may be closed */
-    int result = inode->attr.ino ? 0 : client_inode_refresh(inode);
+    /* An image of an earlier process has opened it. */
+    const bool lacks_cap = file->client->delegated && !file->unregistered &&
+                           (file->lost || file->reasserting) && file->cap.mac == 0;
+    int result = lacks_cap ? client_file_register(file) : 0;
+    if (result == 0 && inode->attr.ino == 0)
+        result = client_inode_refresh(inode);
     client_inode_put(inode);
     return result;
 }

@@ -9,7 +9,7 @@
 #include "format/map_format.h"
 #include "format/range_lock.h"
 #include "format/wire_data.h"
-#include "format/wire_meta.h"
+#include "format/wire_delegation.h"
 
 struct client;
 struct client_file;
@@ -22,6 +22,7 @@ enum kept_state {
     KEPT_NONE,
     KEPT_SENT, /* it may have happened */
     KEPT_ANSWERED,
+    KEPT_STEP, /* answered, if its step is valid (steps.c) */
 };
 
 /* A changing request to a server. */
@@ -32,6 +33,7 @@ struct kept_call {
     uint32_t group; /* who answered, */
     uint32_t epoch; /* when, */
     uint32_t cold_starts;
+    uint64_t step; /* its number, of KEPT_STEP */
     union {
         struct wire_meta_req meta;
         struct wire_obj_req obj;
@@ -108,6 +110,26 @@ struct kept_behind {
     uint8_t small[KEPT_SMALL_RUNS][KEPT_SMALL_BYTES];
 };
 
+/* Steps in delegated directories that servers do not have yet (steps.c). */
+struct kept_batch {
+    uint32_t group; /* written last; 0: none */
+    uint32_t sent;  /* of bytes */
+    uint32_t flying;
+    uint32_t used;
+    uint32_t before; /* what used was before its last step */
+    uint32_t zero;
+    uint64_t first; /* numbers of its steps */
+    uint64_t last;
+    struct kept_call call;
+    uint8_t bytes[BATCH_BYTES_MAX];
+};
+enum { KEPT_BATCHES = 32 };
+struct kept_steps {
+    uint64_t count;                      /* of steps, ever */
+    uint64_t groups[MAP_GROUPS_MAX + 1]; /* an inode of each in which we may have directories */
+    struct kept_batch batches[KEPT_BATCHES];
+};
+
 /* All zero: a new session. */
 struct client_kept {
     uint64_t session;
@@ -120,6 +142,7 @@ struct client_kept {
     struct kept_mtime mtimes[KEPT_MTIMES];       /* by hash of the inode */
     struct kept_dirty dirty[MAP_GROUPS_MAX + 1]; /* by group */
     struct kept_locker lockers[KEPT_LOCKERS];
+    struct kept_steps steps;
     struct kept_behind behind;
 };
 

@@ -9,6 +9,7 @@
 struct client_dirty;
 struct client_inode;
 struct map_ask;
+struct meta_call;
 
 /* The client begins: with a session that it continues, or a new one. */
 void client_kept_begin(struct client *client);
@@ -35,12 +36,15 @@ uint64_t kept_write_change(uint64_t ino, uint64_t change);
 struct kept_call *kept_note_meta(enum rpc_type type, const struct wire_meta_req *req,
                                  struct kept_call *own);
 struct kept_call *kept_note_obj(enum rpc_type type, const struct wire_obj_req *req);
+/* The same for a call that the step with this number has answered. Its state is KEPT_STEP. */
+struct kept_call *kept_note_step(const struct meta_call *meta, uint64_t number);
 /* It has ended, and its changes are noted. rep may be NULL, and so may call. */
 void kept_answer(struct kept_call *call, int status, const struct map_ask *ask,
                  const struct wire_meta_rep *rep);
 /* Has a call that an earlier process sent happened? If not, it never will. Its status is known
- * then: that of the call, -ERR_CANCELED (it has not), or errors of client_call. */
-may_yield void kept_ask(struct client *client, struct kept_call *call);
+ * then: that of the call, -ERR_CANCELED (it has not), or errors of client_call. deadline_ns 0: by
+ * io_timeout. */
+may_yield void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_ns);
 /* A number for a file that is being opened. */
 uint64_t kept_open_id(struct client *client);
 /* The inode has a modification time to be sent. */

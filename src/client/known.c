@@ -98,7 +98,7 @@ void known_time_told(struct client *client, uint64_t ino)
 bool known_lacks_time(struct client *client, uint64_t ino, uint64_t asked_ns)
 {
     const struct client_inode *inode = client_inode_find(client, ino);
-    return (inode && inode->mtime_lazy.ns) ||
+    return (inode && inode->mtime_lazy.ns) || delegated_hides(client, ino) ||
            client->told_ns[hash_u64(ino) % CLIENT_RECALLS] >= asked_ns;
 }
 
@@ -289,6 +289,17 @@ void known_forget_dir(struct client *client, uint64_t ino)
     struct client_dir_attr *row = dir_row(client, ino);
     if (row->attr.ino == ino)
         row->at_ns = 0; /* its change number stays: an older answer may be on its way */
+}
+
+void known_disown(struct client *client, uint64_t ino)
+{
+    struct client_inode *inode = client_inode_find(client, ino);
+    struct client_dir_attr *row = dir_row(client, ino);
+    known_forget(client, ino);
+    if (inode)
+        inode->attr.change = 0;
+    if (row->attr.ino == ino)
+        *row = (struct client_dir_attr){0};
 }
 
 void known_forget_other_dirs(struct client *client, uint64_t dir)

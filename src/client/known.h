@@ -51,6 +51,8 @@ void known_learn(struct client *client, const struct meta_call *meta, uint64_t a
 void known_learn_inode(struct client_inode *inode, const struct meta_call *meta, uint64_t asked_ns);
 /* The known attributes are old: a server refused a request that was made by them. */
 void known_forget(struct client *client, uint64_t ino);
+/* They were never true: take the next answer, whatever its change number (K1). */
+void known_disown(struct client *client, uint64_t ino);
 /* All bytes of a small file, as of inode->attr. */
 void known_learn_bytes(struct client_inode *inode, struct slice data, uint64_t asked_ns);
 void known_forget_bytes(struct client_inode *inode);
@@ -77,7 +79,7 @@ void known_change_begins(struct client *client, uint64_t ino);
 void known_change_ends(struct client *client, uint64_t ino);
 /* A server has got a modification time of the inode that was kept back. */
 void known_time_told(struct client *client, uint64_t ino);
-/* May the answer to a question sent at asked_ns lack such a time? */
+/* May the answer to a question sent at asked_ns lack such a time, or steps (delegated.c)? */
 bool known_lacks_time(struct client *client, uint64_t ino, uint64_t asked_ns);
 /* May a lease have been recalled that the answer to a question sent at asked_ns grants? change: the
  * inode's, in the answer; 0: not known. */

@@ -167,7 +167,7 @@ void locker_begin(struct client_locker *locker)
     fiber_mutex_lock(&locker->asking);
     if (locker->row->call.state != KEPT_SENT)
         return;
-    kept_ask(locker->client, &locker->row->call); /* O1 */
+    kept_ask(locker->client, &locker->row->call, 0); /* O1 */
     kept_locker_learn(locker->row);
 }
 

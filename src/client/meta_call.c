@@ -96,9 +96,8 @@ static void note_changes(struct client *client, const struct meta_call *meta, bo
         note_change(client, attr->ino, &meta->call, &end);
 }
 
-/* A directory that we have changed has the time at which a server did it: between our question and
- * now. */
-static void learn_clock(struct client *client, struct file_time then, uint64_t asked_ns)
+/* That was between our question and now. */
+void client_learn_clock(struct client *client, struct file_time then, uint64_t asked_ns)
 {
     uint64_t ahead_ns = then.ns - file_time_at(env_wall_ns()).ns; /* whatever a server says */
     int64_t earliest = (int64_t)ahead_ns, latest = (int64_t)(ahead_ns + env_now_ns() - asked_ns);
@@ -116,7 +115,8 @@ static void learn_dirs(struct client *client, const struct meta_call *meta, bool
     if (answered && meta->rep.dir_attr_valid && attr->ino == meta->req.ino &&
         attr_plausible(attr) && S_ISDIR(attr->mode)) {
         known_learn_dir(client, attr, asked_ns);
-        learn_clock(client, attr->mtime, asked_ns);
+        if (!meta->is_local) /* a directory has the time at which a server has changed it */
+            client_learn_clock(client, attr->mtime, asked_ns);
     }
 }
 
@@ -178,29 +178,13 @@ static void show_cap(struct client *client, struct meta_call *meta)
         meta->req.cap = reads && inode->reads.mac ? inode->reads : inode->writes;
 }
 
-/* With inode numbers as servers know them. */
-static may_yield int call_servers(struct client *client, const struct client_cred *cred,
-                                  struct meta_call *meta)
+/* kept: the same call of an earlier process, or NULL. */
+static may_yield int call_servers(struct client *client, struct meta_call *meta, struct slice names,
+                                  struct kept_call *kept)
 {
-    uint64_t asked_ns = env_now_ns();
-    uint8_t room[NAMES_MAX];
-    struct slice names = slice_of(room, pack_names(meta, cred, room));
+    const uint64_t asked_ns = meta->asked_ns;
     struct client_slot *slot = NULL;
-    struct kept_call *kept = NULL;
-    meta->asked_ns = asked_ns;
-    meta->req.session = client->session;
-    if (!client->options.believe_ns && !client->options.brief)
-        meta->req.flags |= META_LEASE;
-    if (client->options.applies)
-        meta->req.flags |= META_APPLIES;
-    if ((meta->req.flags & META_OPEN) && !meta->req.open_id)
-        meta->req.open_id = kept_open_id(client);
     if (is_mutating(meta->type)) {
-        if (!meta->deadline_ns)
-            meta->deadline_ns = client_deadline_ns(client, asked_ns); /* I2: waits count */
-        kept = meta->kept ? NULL : kept_find_meta(meta->type, &meta->req);
-        if (kept && kept->state == KEPT_ANSWERED)
-            return answered_before(meta, kept);
         slot = number_request(client, meta, &kept);
         if (!slot)
             return -EIO;
@@ -241,13 +225,50 @@ static may_yield int call_servers(struct client *client, const struct client_cre
     return result;
 }
 
+/* With inode numbers as servers know them. */
+static may_yield int call(struct client *client, const struct client_cred *cred,
+                          struct meta_call *meta)
+{
+    const bool changes = is_mutating(meta->type);
+    uint8_t room[NAMES_MAX];
+    struct slice names = slice_of(room, pack_names(meta, cred, room));
+    meta->asked_ns = env_now_ns();
+    meta->req.session = client->session;
+    if (!client->options.believe_ns && !client->options.brief)
+        meta->req.flags |= META_LEASE;
+    if (client->options.applies)
+        meta->req.flags |= META_APPLIES;
+    if ((meta->req.flags & META_OPEN) && !meta->req.open_id)
+        meta->req.open_id = kept_open_id(client);
+    if (changes && !meta->deadline_ns)
+        meta->deadline_ns = client_deadline_ns(client, meta->asked_ns); /* I2: waits count */
+    struct kept_call *kept = changes && !meta->kept ? kept_find_meta(meta->type, &meta->req) : NULL;
+    if (kept && kept->state == KEPT_ANSWERED)
+        return answered_before(meta, kept);
+    int result = kept ? DELEGATED_ASK : delegated_answer(client, cred, meta, names);
+    if (result == 0 && changes) {
+        learn_dirs(client, meta, true, meta->asked_ns);
+        relaxed_changed(client, meta);
+    }
+    if (result != DELEGATED_ASK)
+        return result;
+    result = delegated_before(client, meta, changes);
+    if (result < 0 && !kept) /* else its slot has to be given back */
+        return result;
+    const bool is_counted = result == 0;
+    result = call_servers(client, meta, names, kept);
+    if (is_counted)
+        delegated_after(client, meta, changes, result);
+    return result;
+}
+
 int meta_call(struct client *client, const struct client_cred *cred, struct meta_call *meta)
 {
     uint64_t ino = meta->req.ino;
     show_cap(client, meta);
     int result = client_past_ask(client, meta, is_mutating(meta->type));
     if (result == 0)
-        result = call_servers(client, cred, meta);
+        result = call(client, cred, meta);
     client_past_answered(client, meta, ino, result);
     return result;
 }

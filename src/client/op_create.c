@@ -56,6 +56,10 @@ static may_yield int make_file(struct client *client, const struct client_cred *
     if (attr.size == 0 && client_inode_inline(inode))
         known_learn_bytes(inode, (struct slice){0}, meta->asked_ns);
     *ret_file = client_file_new(inode, meta);
+    if (meta->call.answered_by_epoch == 0 && !meta->is_local) { /* by an earlier process's image */
+        inode->unplaced = (*ret_file)->lost = true;
+        waitq_wake_all(&client->lost_wait);
+    }
     return 0;
 }
 

@@ -121,6 +121,8 @@ static may_yield int sync_inode(struct client *client, uint64_t ino, bool times)
     uint64_t began = client->changes;
     int result = times ? client_inode_flush(inode) : behind_settle(inode);
     if (result == 0)
+        result = delegated_sync(client, ino);
+    if (result == 0)
         result = sync_before(client);
     if (result == 0)
         result = sync_groups(inode);

@@ -57,6 +57,9 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
     file->inode = inode;
     file->access = answer->req.flags & ACCESS;
     file->name_leased = answer->rep.attr.flags & ATTR_NAME_LEASED;
+    file->unregistered = answer->is_local;
+    inode->unregistered += file->unregistered;
+    inode->unplaced |= file->unregistered;
     file_place(file, answer);
     list_push_back(&file->client->files, &file->link);
     file->client->stats.open_files++;
@@ -157,17 +160,40 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
 
 static may_yield void await_calls(const struct client_file *file)
 {
-    while (file->reasserting || file->pages_asks > 0) /* they hold the file; every call ends */
+    while (file->reasserting || file->waiters > 0) /* they hold the file; every call ends */
         fiber_sleep(CLIENT_BACKOFF_MIN_NS);
 }
 
 /* The file stays registered until its last writes are with the servers. A primary that has no
  * connection to us cannot recall the write lease. It has us fenced, and the writes are lost. */
-int client_release(struct client_file *file)
+static may_yield int release_rest(struct client_file *file, bool was_mixed)
 {
     struct client *client = file->client;
-    client_linger_room(client);
     struct client_inode *inode = file->inode;
+    int result = held_end(inode, was_mixed);
+    await_calls(file);
+    list_remove(&file->link);
+    client->stats.open_files--;
+    inode->unregistered -= file->unregistered;
+    if (!file->unregistered)
+        client_closed_add(client, inode->ino, file->open_id);
+    mem_free(file);
+    client_inode_put(inode);
+    return result;
+}
+
+/* To send the bytes at once would hurry the steps, a few at a time. */
+static may_yield void release_fiber(void *arg)
+{
+    struct client_file *file = arg;
+    delegated_await_lease(file->inode);
+    (void)release_rest(file, false); /* nobody is left to tell */
+}
+
+int client_release(struct client_file *file)
+{
+    struct client_inode *inode = file->inode;
+    client_linger_room(file->client);
     client_locks_close(file);
     await_calls(file);
     file->closing = true;
@@ -179,14 +205,10 @@ int client_release(struct client_file *file)
         inode->uses[file->use]--;
     if (inode->files == 0)
         inode->held.pages = false;
-    int result = held_end(inode, was_mixed);
-    await_calls(file);
-    list_remove(&file->link);
-    client->stats.open_files--;
-    client_closed_add(client, inode->ino, file->open_id);
-    mem_free(file);
-    client_inode_put(inode);
-    return result;
+    if (!file->unregistered || inode->files > 0 || inode->behind.end <= META_INLINE_MAX)
+        return release_rest(file, was_mixed);
+    fiber_spawn("client-release", release_fiber, file);
+    return 0;
 }
 
 static const struct map_group *file_group(const struct client_file *file)
@@ -206,7 +228,7 @@ static void file_place_by_map(struct client_file *file)
 
 static bool needs_reassert(const struct client_file *file, const struct map_group *group)
 {
-    if (file->reasserting)
+    if (file->reasserting || file->unregistered)
         return false;
     return file->lost ||
            (group->primary && (group->id != file->group || group->epoch != file->epoch));
@@ -219,7 +241,8 @@ static may_yield void register_again(struct client_file *file)
     struct meta_call meta = {
         .type = RPC_OPEN,
         .req = {.ino = file->inode->ino,
-                .flags = META_OPEN | META_IS_OPEN | file->access,
+                .flags = META_OPEN | META_IS_OPEN | file->access |
+                         (file->unregistered ? META_HANDS_OVER : 0),
                 .open_id = file->open_id,
                 .cap = file->cap},
         .deadline_ns = client_duty_end_ns(file->client),
@@ -235,7 +258,9 @@ static may_yield void register_again(struct client_file *file)
     if (result < 0 && !is_gone)
         log_warn("client-reopen", "ino=%llx error=%s effect=\"open file is not registered\"",
                  (unsigned long long)file->inode->ino, error_name(result));
-    file->reasserting = false;
+    file->inode->unregistered -= file->unregistered;
+    file->reasserting = file->unregistered = false;
+    waitq_wake_all(&file->inode->held.wait);
 }
 
 static may_yield void register_fiber(void *arg)
@@ -243,13 +268,65 @@ static may_yield void register_fiber(void *arg)
     register_again(arg);
 }
 
+/* A fiber of its own does it, which no program can interrupt. The file may be gone afterwards. */
+static may_yield bool await_registration(struct client_file *file, uint64_t deadline_ns)
+{
+    struct client_inode *inode = client_inode_get(file->inode);
+    if (!file->reasserting)
+        fiber_spawn("client-register", register_fiber, file);
+    file->reasserting = true;
+    const bool waited = client_wait(&inode->held.wait, deadline_ns);
+    client_inode_put(inode);
+    return waited;
+}
+
+int client_file_register(struct client_file *file)
+{
+    const uint64_t deadline_ns = client_deadline_ns(file->client, env_now_ns());
+    bool waited;
+    file->waiters++;
+    do
+        waited = await_registration(file, deadline_ns);
+    while (waited && file->reasserting);
+    file->waiters--;
+    return waited ? 0 : -EIO;
+}
+
+static struct client_file *find_unregistered(struct client *client, uint32_t group, uint64_t ino)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    struct client_file *file;
+    if (ino != 0 && (!inode || inode->unregistered == 0))
+        return NULL;
+    list_for_each (file, &client->files, link) {
+        if (file->unregistered && file_group(file)->id == group &&
+            (ino == 0 || file->inode == inode) && !delegated_is_ours(client, file->inode->ino))
+            return file;
+    }
+    return NULL;
+}
+
+bool client_files_hand_over(struct client *client, uint32_t group, uint64_t ino,
+                            uint64_t deadline_ns)
+{
+    struct client_file *file;
+    while ((file = find_unregistered(client, group, ino)) != NULL) {
+        if (!await_registration(file, deadline_ns))
+            return false;
+    }
+    return true;
+}
+
 struct client_file *client_open_dir(struct client *client, uint64_t ino)
 {
     const struct meta_call answer = {
         .req.flags = META_STAYS,
+        .is_local = delegated_is_ours(client, ino),
         .rep.open_id = kept_open_id(client),
     };
     struct client_file *file = client_file_new(client_inode_take(client, ino), &answer);
+    if (file->unregistered)
+        return file;
     file->lost = true;
     if (map_client_view(client->map)) { /* else the first one wakes client_reassert */
         file->reasserting = true;

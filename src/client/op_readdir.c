@@ -58,13 +58,13 @@ static void number_past(const struct client_dir_page *page, struct client_dirent
         entry->ino = entry->attr.ino = client_past_number(page->client, &id);
 }
 
-int client_dir_next(struct client_dir_page *page, struct client_dirent *ret_entry)
+int client_dirent_take(struct reader *reader, struct client_dirent *ret_entry)
 {
-    if (reader_left(&page->reader) == 0)
+    if (reader_left(reader) == 0)
         return 0;
     struct wire_dirent head;
-    reader_copy(&page->reader, &head, sizeof head);
-    const void *name = reader_take(&page->reader, round_up(head.name_bytes, 8));
+    reader_copy(reader, &head, sizeof head);
+    const void *name = reader_take(reader, round_up(head.name_bytes, 8));
     struct client_dirent entry = {
         .ino = head.ino,
         .cookie = head.cookie,
@@ -73,13 +73,23 @@ int client_dir_next(struct client_dir_page *page, struct client_dirent *ret_entr
         .attr_valid = head.attr_bytes != 0,
     };
     if (head.attr_bytes) {
-        uint8_t const *attr = reader_take(&page->reader, head.attr_bytes);
+        uint8_t const *attr = reader_take(reader, head.attr_bytes);
         if (attr)
             memcpy(&entry.attr, attr, MIN(sizeof entry.attr, (size_t)head.attr_bytes));
     }
-    if (!reader_ok(&page->reader) || name_check(entry.name) < 0 || entry.ino == 0 ||
+    if (!reader_ok(reader) || name_check(entry.name) < 0 || entry.ino == 0 ||
         client_is_past(entry.ino))
         return -ERR_CORRUPT_WIRE;
+    *ret_entry = entry;
+    return 1;
+}
+
+int client_dir_next(struct client_dir_page *page, struct client_dirent *ret_entry)
+{
+    struct client_dirent entry;
+    const int more = client_dirent_take(&page->reader, &entry);
+    if (more <= 0)
+        return more;
     if (page->snapshot)
         number_past(page, &entry);
     if (entry.attr_valid && is_old(page, &entry.attr))

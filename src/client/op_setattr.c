@@ -14,15 +14,6 @@ enum {
                 META_SET_ATIME_NOW | META_SET_MTIME_NOW,
 };
 
-/* The set-id bits that POSIX and the kernel want gone. */
-static uint32_t mode_without_privilege(uint32_t mode)
-{
-    mode &= ~(uint32_t)S_ISUID;
-    if (mode & S_IXGRP)
-        mode &= ~(uint32_t)S_ISGID;
-    return mode;
-}
-
 /* A truncation of ours begins or ends. */
 static void note_cut(struct client *client, uint64_t ino)
 {
@@ -71,7 +62,7 @@ static may_yield int add_kill_priv(struct client *client, uint64_t ino, struct c
     int result = client_getattr_plain(client, NULL, ino, &attr);
     if (result < 0 || S_ISDIR(attr.mode))
         return result;
-    uint32_t mode = mode_without_privilege(attr.mode);
+    uint32_t mode = wire_mode_unprivileged(attr.mode);
     if (mode != attr.mode) {
         set->valid |= META_SET_MODE;
         set->mode = mode & 07777;

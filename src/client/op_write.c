@@ -190,11 +190,12 @@ int client_write_inode(struct client_inode *inode, uint64_t offset, struct buf_s
 /* The first small write after an open goes to the inode's primary at once: for most files there is
  * no second one, and a lease costs two requests. But if programs can map the file, the kernel would
  * have to drop the page after such a write, and would drop an answer about the size with it. What
- * is then stored behind the old size is lost. */
+ * is then stored behind the old size is lost. In a delegated directory the lease costs nothing. */
 static bool wants_lease(struct client_inode *inode, uint64_t end)
 {
     bool is_small = client_inode_inline(inode) && end <= META_INLINE_MAX;
-    return !is_small || inode->mixed_files > 0 || inode->small_writes++ > 0;
+    return !is_small || inode->mixed_files > 0 || inode->small_writes++ > 0 ||
+           delegated_is_ours(inode->client, inode->ino);
 }
 
 static may_yield int write_behind(struct client_inode *inode, uint64_t offset,
@@ -254,7 +255,14 @@ int client_write(struct client_file *file, uint64_t offset, struct buf_slice dat
 
 static may_yield int write_alone(struct client_inode *inode, uint64_t offset, struct buf_slice data)
 {
-    return known_told(inode) && behind_take(inode, offset, data) ? 0 : 1;
+    const bool asks = !held_alone(inode) && delegated_is_ours(inode->client, inode->ino);
+    const int result = asks ? held_take_writer(inode, true) : 0;
+    if (result < 0)
+        return result;
+    const bool taken = known_told(inode) && behind_take(inode, offset, data);
+    if (asks)
+        held_give(inode);
+    return taken ? 0 : 1;
 }
 
 int client_write_alone(struct client_file *file, uint64_t offset, struct buf_slice data)

@@ -233,6 +233,14 @@ EVENT("client-checksum", "A block has arrived with a wrong checksum.",
 EVENT("client-write", "The mount had accepted a write, and servers have refused it later.",
       "Those bytes are lost. The next write, fsync or close of the file fails.",
       "Explain the line's error= value, and remove that cause. Then write the file again.")
+EVENT("client-step", "The mount had made a change by itself, and servers have refused it later.",
+      "That change is lost, and so are those that build on it. The next fsync of its file or "
+      "directory fails.",
+      "If the mount was cut off, another one has changed the same name meanwhile. Else explain "
+      "the line's error= value. Then repeat the work.")
+EVENT("client-steps", "The mount's process has ended with changes that servers did not take.",
+      "If the file system was unmounted, these changes are lost. None of them had had an fsync.",
+      "See that the servers run (claudefs status). Then repeat the last moments of work.")
 EVENT("client-lost", "Writes that fsync had not confirmed may be gone. The line says why.",
       "The next fsync of each such file fails with EIO. Files that are counted as forgotten do not "
       "tell.",

@@ -26,6 +26,7 @@ enum kind {
     PUBLIC,
     IDMAP,
     HARD,
+    NO_DELEGATE,
     NO_TIMES,
     IO_TIMEOUT,
     COHERENCE,
@@ -98,6 +99,7 @@ static const struct {
     {"allow_other", .kind = PUBLIC},
     {"idmap", .kind = IDMAP},
     {"hard", .kind = HARD},
+    {"nodelegate", .kind = NO_DELEGATE},
     {"notimes", NO_TIMES, .set = MS_NOATIME, .clear = MS_RELATIME},
     {"io_timeout", IO_TIMEOUT, .has_value = true},
     {"coherence", COHERENCE, .has_value = true},
@@ -143,6 +145,9 @@ static bool take(struct mount_options *options, enum kind kind, const char *valu
         return true;
     case IDMAP:
         options->idmap = true;
+        return true;
+    case NO_DELEGATE:
+        options->no_delegate = true;
         return true;
     case HARD:
         options->hard = true;

@@ -17,6 +17,7 @@ struct mount_options {
     bool inode32;           /* programs see inode numbers of 32 bits */
     bool private_mount;     /* only for the user who mounts */
     bool idmap;             /* fuse_options.idmap */
+    bool no_delegate;       /* servers make each change of a name */
     bool hard;              /* wait for ever instead of failing after io_timeout */
     bool no_times;          /* client_options.no_times */
     uint64_t io_timeout_ns; /* 0: default */

@@ -153,6 +153,8 @@ static may_yield int serve_fiber(void *context)
         .io_timeout_ns = serving->options.io_timeout_ns,
         .hard = serving->options.hard,
         .believe_ns = serving->options.believe_ns,
+        .delegates = !serving->options.no_delegate &&
+                     !(serving->options.flags & (MS_RDONLY | MS_SYNCHRONOUS | MS_DIRSYNC)),
         .noatime = serving->options.flags & (MS_NOATIME | MS_RDONLY),
         .nodiratime = serving->options.flags & MS_NODIRATIME,
         .no_times = serving->options.no_times,

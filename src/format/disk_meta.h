@@ -14,7 +14,8 @@
  * INLINE    u64 ino                               the file's bytes, or a symlink's target
  * ORPHAN    u64 ino                               struct disk_orphan: no name is left
  * REQUEST   u64 session, u32 slot                 struct disk_request: what the slot did last;
- *                                                 slot META_LEASE_SLOT: the session takes leases
+ *                                                 slot META_LEASE_SLOT: the session takes leases;
+ *                                                 META_DELEGATE_SLOT: it has delegations
  * PREPARED  u32 group, u32 epoch, u64 number      changes of a transaction, as in store_batch
  * DECIDED   u32 group, u32 epoch, u64 number      struct disk_decided, u32 group per participant
  * ALLOC     -                                     u64: file inode numbers below it may be in use
@@ -79,6 +80,7 @@ enum {
     META_KEY_MAX = META_KEY_PREFIX + 16 + META_NAME_MAX + META_PAST_MORE,
     META_PARTS_MAX = 8, /* groups that take part in a transaction besides the coordinator's */
     META_LEASE_SLOT = META_SLOTS_PER_SESSION,
+    META_DELEGATE_SLOT,
     META_XATTR_PIECE = 4096, /* bytes of a full one */
     META_XATTR_PIECES_MAX = META_XATTR_VALUE_MAX / META_XATTR_PIECE,
     META_XATTR_ROWS_MAX = META_XATTR_NAMES_MAX / (META_XATTR_NAME_MAX + 1), /* of an inode */

@@ -168,3 +168,18 @@ META_VERB(FEED_WAIT, feed_wait, 119, READ, META_VERB_ANY_INO)
 /* Any ino, to any group -> tail: struct wire_feed_sum[]; eof 0: there is more; open_id = the
  * applier's node, cookie = how many reports of conflicts the group has. */
 META_VERB(FEED_SUM, feed_sum, 120, READ, META_VERB_ANY_INO)
+/* Delegated directories (meta/delegation.c, format/wire_delegation.h). mode = enum
+ * wire_delegation_flags. The tail of each answer begins with struct wire_delegations.
+ * ino dir, size = how many names the caller takes, offset = cookie -> attr, project, ahead = not 0
+ * if it has extended attributes, eof, cookie; tail: struct wire_dirent[], with attributes where the
+ * inode is the caller's, too. No attr: it has more names, and cookie says how many. -EAGAIN: it
+ * stays with the server. After an error the caller may have the directory, and gives it back. */
+META_VERB(DELEGATE, delegate, 128, READ, 0)
+/* Any ino of the group, value = u64[]: size inodes that the caller goes on using as by a lease,
+ * then directories that he gives back -> nothing more */
+META_VERB(DELEGATIONS, delegations, 129, READ, META_VERB_ANY_INO)
+/* Any ino of the group, value = struct wire_step[] -> tail: struct wire_leased[]. The answer to a
+ * repetition has no tail. All steps happen, or none: the error is that of one of them.
+ * -ERR_CHANGED: something is not as a step says, or there are several and a directory is not the
+ * caller's. -E2BIG, -EXDEV: they do not fit one record. */
+META_VERB(BATCH, batch, 130, CHANGE, META_VERB_ANY_INO | META_VERB_FREEING)

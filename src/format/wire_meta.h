@@ -90,6 +90,11 @@ static inline struct file_id attr_object(const struct wire_attr *attr, uint32_t 
     file.spread_proof = attr->spread_proof;
     return file;
 }
+/* The mode without the set-id bits that a new owner or a write takes away. */
+static inline uint32_t wire_mode_unprivileged(uint32_t mode)
+{
+    return mode & ~(uint32_t)(mode & 0010 ? 06000 : 04000);
+}
 /* relatime: a read counts only if there was none since the last change, or for a day. */
 static inline bool wire_read_counts(const struct wire_attr *attr, struct file_time now)
 {
@@ -118,6 +123,7 @@ enum wire_meta_flags {
     META_IS_OPEN = 4, /* OPEN: by a program that has it open already */
     META_STRAYS = 4,  /* GROW: the caller failed to write, and may have left bytes behind the end */
     META_CREATE_EXCL = 8, /* CREATE: -EEXIST if there; else open what is there */
+    META_HANDS_OVER = 8,  /* OPEN: it was opened under a delegation that is about to end */
     META_ROOM = 8,        /* GROW: size is how far room will be promised, and not a new size */
     META_OPEN = 16,       /* CREATE, OPEN: register an open file for the session */
     META_WANT_DATA = 32,  /* OPEN for reading: return inline data in the tail */

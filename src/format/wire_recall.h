@@ -14,6 +14,9 @@ enum wire_recall_flags {
     /* Send all that you keep back, and keep nothing back for SNAPSHOT_FLUSHED_NS. -ERR_BUSY: that
      * takes longer, ask again. ino does not count. */
     RECALL_FLUSH = 8,
+    /* Give the directory back that was delegated to you; ino 0: all that you have in the group.
+     * -ERR_BUSY: that takes longer, ask again. */
+    RECALL_DIRECTORY = 16,
 };
 /* RECALL: do so, then answer. Tail: a name in the directory ino, or nothing. */
 struct wire_recall_req {
@@ -21,7 +24,7 @@ struct wire_recall_req {
     uint64_t ino;
     uint64_t change; /* of the inode now; 0: not told. Grants of that time or before are recalled */
     uint32_t flags;  /* enum wire_recall_flags */
-    uint32_t zero;
+    uint32_t group;  /* of RECALL_DIRECTORY */
 };
 FORMAT_SIZE(struct wire_recall_req, 32);
 struct wire_recall_rep {

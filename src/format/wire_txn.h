@@ -22,8 +22,9 @@ struct wire_txn_lock_req {
     struct wire_txn_id txn;
     uint32_t key_count;
     uint32_t wait_ms;
+    uint64_t session; /* whose change it is: delegations are recalled; 0: none is */
 };
-FORMAT_SIZE(struct wire_txn_lock_req, 32);
+FORMAT_SIZE(struct wire_txn_lock_req, 40);
 struct wire_txn_lock_rep {
     struct wire_body body;
 };

@@ -47,6 +47,13 @@ bool map_view_receives(const struct map_view *view, uint32_t volume)
            map_view_volume_send(view, volume) == MAP_SEND_IN;
 }
 
+bool map_view_delegates(const struct map_view *view, uint32_t volume)
+{
+    const struct map_volume *row = map_view_volume(view, volume);
+    return (!row || row->limits == 0) && !map_view_retains(view, volume) &&
+           !map_view_sends(view, volume) && !map_view_receives(view, volume);
+}
+
 bool map_view_refuses_locks(const struct map_view *view, uint32_t id)
 {
     if (view->site->settings.state != MAP_SITE_PAIRED || !map_view_sends(view, id))

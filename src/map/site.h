@@ -24,6 +24,9 @@ static inline bool map_view_sends(const struct map_view *view, uint32_t volume)
 bool map_view_sends_inode(const struct map_view *view, uint64_t ino, uint32_t volume);
 /* May only the other site change the volume? */
 bool map_view_receives(const struct map_view *view, uint32_t volume);
+/* May mounts change the volume before servers hear of it (meta/delegation.c)? Not if it has limits
+ * or a date, or if the other site has a part in it. */
+bool map_view_delegates(const struct map_view *view, uint32_t volume);
 bool map_view_refuses_locks(const struct map_view *view, uint32_t volume);
 /* Has a volume that is sent files which are not in the feeds yet? */
 bool map_view_is_unseeded(const struct map_view *view);

@@ -6,6 +6,7 @@
 
 #include "base/htable.h"
 #include "base/list.h"
+#include "format/wire_delegation.h"
 #include "meta/key.h"
 
 struct meta_group;
@@ -17,7 +18,7 @@ struct below_change {
     struct below_news {
         uint64_t dir;
         struct disk_usage more; /* a loss is a great number */
-    } rows[16];                 /* two parents for each inode of a transaction */
+    } rows[BATCH_DIRS_MAX];
 };
 /* What the parent of an inode has to know of it. */
 struct disk_usage below_of_inode(uint64_t ino, const struct disk_inode *row);

@@ -13,11 +13,15 @@ static const struct meta_verb verbs[RPC_TYPE_MAX + 1] = {
 #undef VERB_READ
 };
 
+const struct meta_verb *meta_verb(uint32_t type)
+{
+    assert(type <= RPC_TYPE_MAX && verbs[type].type != 0);
+    return &verbs[type];
+}
+
 static may_yield void serve(void *context, struct rpc_request *request)
 {
-    const struct meta_verb *verb = &verbs[request->header->type];
-    assert(verb->type != 0); /* registered for types of the table only */
-    meta_serve(context, verb, request);
+    meta_serve(context, meta_verb(request->header->type), request);
 }
 
 void meta_register_verbs(struct meta_service *service)

@@ -176,8 +176,8 @@ bool lease_grant(struct leases *leases, uint64_t ino, uint64_t session, uint64_t
 void lease_keep(struct leases *leases, const struct lease_item *item, uint64_t session,
                 uint64_t now_ns)
 {
-    assert(item->name.bytes > 0);
-    keep(leases, name_key(item), session, now_ns);
+    drop_ended(leases, now_ns);
+    keep(leases, item->name.bytes > 0 ? name_key(item) : item->ino, session, now_ns);
 }
 
 static bool held(const struct leases *leases, uint64_t key, uint64_t session, uint64_t now_ns)
@@ -256,6 +256,15 @@ uint32_t lease_holders(const struct leases *leases, const struct lease_item *ite
     if (item->name.bytes > 0)
         add_holders(leases, name_key(item), &found);
     return found.count;
+}
+
+bool lease_held_elsewhere(const struct leases *leases, const struct lease_item *item, uint64_t but,
+                          uint64_t now_ns)
+{
+    struct lease_holder one;
+    struct holders found = {.all = &one, .room = 1, .but = but, .now_ns = now_ns};
+    add_holders(leases, item->name.bytes > 0 ? name_key(item) : item->ino, &found);
+    return found.count > 0;
 }
 
 void lease_rest(struct leases *leases, uint64_t ino, uint64_t now_ns)

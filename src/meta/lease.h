@@ -27,11 +27,14 @@ struct lease_change {
     uint64_t written; /* an inode of which another client has the write lease; 0: none */
     /* The change has begun to show, and who was granted something since is told after it. */
     bool shows;
+    bool is_alone; /* nobody else can have a lease on any item: none is noted */
     uint32_t count;
     struct lease_item items[LEASE_ITEMS_MAX];
 };
 static inline void lease_change_add(struct lease_change *change, const struct lease_item *item)
 {
+    if (change->is_alone)
+        return;
     assert(change->count < LEASE_ITEMS_MAX);
     change->items[change->count++] = *item;
 }
@@ -61,7 +64,11 @@ void lease_drop(struct leases *leases, uint64_t ino, uint64_t session);
 /* May the session still use what it knows of the item? */
 bool lease_held(const struct leases *leases, const struct lease_item *item, uint64_t session,
                 uint64_t now_ns);
-/* The session has made this name by moving another one, and goes on using it (E6). */
+/* Has another session a lease on the inode, or on that name alone (E6)? */
+bool lease_held_elsewhere(const struct leases *leases, const struct lease_item *item, uint64_t but,
+                          uint64_t now_ns);
+/* The session goes on using the item, also if the inode rests. It has made the name by moving
+ * another one (E6), or has had the inode by a delegation. */
 void lease_keep(struct leases *leases, const struct lease_item *item, uint64_t session,
                 uint64_t now_ns);
 

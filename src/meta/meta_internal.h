@@ -19,6 +19,7 @@ enum {
     META_INO_RESERVE = 1 << 24, /* file inode numbers reserved by one row */
     META_INO_FIRST = 16,
     META_LEAVERS = 1024,
+    META_RECALLED_DIRS = 4096,
 };
 #define META_OP_PATIENCE_NS    (9 * NS_PER_S) /* then -ERR_BUSY: the client asks again */
 #define META_LOCK_PATIENCE_NS  (200 * NS_PER_MS)
@@ -48,7 +49,8 @@ struct meta_service {
     struct htable sessions;    /* struct meta_session */
     struct leases leases;      /* of all groups */
     struct meta_leaver leavers[META_LEAVERS];
-    struct meta_leaver fenced[META_LEAVERS]; /* and not granted a write lease since */
+    struct meta_leaver fenced[META_LEAVERS];    /* and not granted a write lease since */
+    uint64_t recalled_dirs[META_RECALLED_DIRS]; /* by hash: not delegated before that time */
     struct list bound;     /* struct meta_op that change other groups' data, the oldest first */
     uint64_t bound_number; /* of the newest */
     struct waitq unbound;  /* one has ended */
@@ -58,6 +60,15 @@ struct meta_service {
     uint64_t feed_news;            /* counts what comes into the feeds of all groups (feed.c), */
     struct waitq feed_wait;        /* and has grown */
     struct fiber_mutex snapshot_mutex; /* one snapshot is taken or removed at a time */
+};
+
+/* Of a group (delegation.c). */
+struct delegations {
+    struct htable dirs;
+    struct htable delegates;
+    struct list inherited;     /* delegates of the last primary */
+    struct waitq ended;        /* a delegation has, or a recall */
+    struct fiber_mutex naming; /* rows of delegates are written one after the other */
 };
 
 /* A group while it is served here: from the serving hook to ceased. A fiber with a reference may
@@ -132,6 +143,7 @@ struct meta_group {
     uint64_t ino_limit;
     struct fiber_mutex ino_mutex;
 
+    struct delegations delegations;
     struct list recalls;          /* of leases, under way (recall.c) */
     struct list rivals;           /* changes that wait for leases (op.c), */
     struct waitq rival_gone;      /* and one has ended */
@@ -235,6 +247,8 @@ may_yield must_check int meta_root_make(struct meta_group *mg);
 /* Get a number for a new file in slot, or a guess for a new directory (to be checked). slot: the
  * parent's; first: the parent has no other subdirectory. */
 may_yield must_check int meta_ino_new(struct meta_group *mg, uint32_t slot, uint64_t *ret_ino);
+/* Get so many numbers in a row, without a slot. The first one is a multiple of count. */
+may_yield must_check int meta_ino_range(struct meta_group *mg, uint32_t count, uint64_t *ret_first);
 uint64_t meta_ino_guess_dir(struct meta_group *mg, uint32_t slot, bool first);
 
 /* dispatch.c */

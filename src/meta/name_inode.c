@@ -75,7 +75,7 @@ static may_yield bool read_inode(struct meta_service *service, uint64_t ino,
     if (meta_group_of_ino(service, ino, &group) < 0)
         return false;
     key_of_ino(&key, group, META_TABLE_INODE, ino);
-    return peer_lock_get(service, &nobody, key_slice(&key), ret_row, sizeof *ret_row) ==
+    return peer_lock_get(service, &nobody, 0, key_slice(&key), ret_row, sizeof *ret_row) ==
            sizeof *ret_row;
 }
 

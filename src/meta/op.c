@@ -69,7 +69,7 @@ static int check_list_name(const struct meta_op *op, uint64_t dir, struct slice 
     return slice_equal(name, list) && map_view_volume_at(view, dir) ? -EPERM : 0;
 }
 
-static int decode(struct meta_op *op, const struct meta_verb *verb, struct slice tail)
+int op_decode(struct meta_op *op, const struct meta_verb *verb, struct slice tail)
 {
     const struct wire_meta_req *req = op->req;
     struct reader reader;
@@ -167,6 +167,27 @@ int op_peek_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
     return result < 0 ? result : 0;
 }
 
+/* A mount that registers its open files for a recall waits for no other recall. */
+static struct delegation_asker reader_of(const struct meta_op *op)
+{
+    const bool hands_over =
+        op->request && op->request->header->type == RPC_OPEN && (op->req->flags & META_HANDS_OVER);
+    const uint64_t session = op->req->session ? op->req->session : DELEGATION_SERVER;
+    return (struct delegation_asker){.session = hands_over || op->req->snapshot ? 0 : session};
+}
+
+int op_await_dir(struct meta_op *op, uint64_t dir)
+{
+    const struct delegation_asker asker = reader_of(op);
+    return delegation_await(op->mg, &asker, dir, op->deadline_ns);
+}
+
+bool op_is_delegated(const struct meta_op *op, uint64_t ino, const struct disk_inode *row)
+{
+    const struct delegation_asker asker = reader_of(op);
+    return delegation_hides(op->mg, &asker, delegation_dir_of(ino, row));
+}
+
 int op_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
 {
     if (op->req->snapshot)
@@ -174,6 +195,10 @@ int op_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
     (void)op_lease(op, ino);
     for (;;) {
         int result = op_peek_inode(op, ino, ret_row);
+        if (result == 0)
+            result = op_await_dir(op, delegation_dir_of(ino, ret_row)); /* G1 of delegation.c */
+        if (result > 0)
+            continue;
         if (result < 0 || !writer_is_other(ret_row, op->req->session) || writer_shares(op, ret_row))
             return result;
         /* The holder is about to change the row, and must not have to ask us first. */
@@ -341,6 +366,7 @@ static may_yield int attempt(struct meta_op *op, const struct meta_verb *verb)
     txn_begin(&txn, op->mg, op->req->session, op->deadline_ns);
     txn.sender = &op->sender;
     txn.rights = &op->rights;
+    txn.asker = (struct delegation_asker){reader_of(op).session, op->req->ino, true};
     int result = op->applies ? feed_admit(op, &txn, verb->type) : 0;
     if (result == 0)
         result = verb->change(op, &txn);
@@ -573,7 +599,7 @@ void meta_serve(struct meta_service *service, const struct meta_verb *verb,
     if (result == 0) {
         result = op_admit(&op);
         if (result == 0)
-            result = decode(&op, verb, request->tail);
+            result = op_decode(&op, verb, request->tail);
         if (result == 0)
             result = run(&op, verb);
         unbind(&op);

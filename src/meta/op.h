@@ -47,6 +47,7 @@ struct meta_op {
     bool tight;       /* which is not to be: there is no room for that */
     bool grows;       /* the verb is GROW: it is for those who share a write lease, too */
     uint64_t shallow; /* after -ERR_SHALLOW: what has to be filled (clone.c) */
+    uint64_t made;    /* the number of the inode that a step makes (op_batch.c); 0: choose one */
     bool applies;     /* it brings a change of the other site (feed.c) */
     bool flushes;     /* its change is on media before the answer */
     bool waits;       /* for others, rather than to fence a silent mount, say: -ERR_BUSY */
@@ -61,6 +62,7 @@ struct meta_verb {
     may_yield int (*change)(struct meta_op *op, struct meta_txn *txn);
 };
 
+const struct meta_verb *meta_verb(uint32_t type);
 /* From the request to the reply (op.c). */
 may_yield void meta_serve(struct meta_service *service, const struct meta_verb *verb,
                           struct rpc_request *request);
@@ -72,6 +74,9 @@ may_yield int meta_serve_self(struct meta_group *mg, const struct meta_verb *ver
 
 /* ---- for verbs ---------------------------------------------------------------------------- */
 
+/* Set names, value and caller by op->req and its tail. -ERR_CORRUPT_WIRE, errors of op_check_name.
+ */
+must_check int op_decode(struct meta_op *op, const struct meta_verb *verb, struct slice tail);
 bool op_name_is_parent(struct slice name);
 /* Can a file have this name? 0, -ENAMETOOLONG, -ENOENT: it is empty, -EINVAL. */
 must_check int op_check_name(struct slice name);
@@ -85,6 +90,14 @@ may_yield must_check int op_inode(struct meta_op *op, uint64_t ino, struct disk_
 /* The same without a lease and without a recall: size and times may be behind. */
 may_yield must_check int op_peek_inode(struct meta_op *op, uint64_t ino,
                                        struct disk_inode *ret_row);
+/* Wait until no other client has the directory delegated. As delegation_await. */
+may_yield must_check int op_await_dir(struct meta_op *op, uint64_t dir);
+/* Has another client the inode delegated? Then the row may be old. */
+bool op_is_delegated(const struct meta_op *op, uint64_t ino, const struct disk_inode *row);
+/* Begin the tail with struct wire_delegations. Errors of meta_ino_range. */
+may_yield must_check int op_reply_delegations(struct meta_op *op);
+/* What shows that the asker was given this inode number (struct wire_numbers). */
+uint64_t op_numbers_proof(const struct meta_op *op, uint64_t number);
 /* What the request's name means, if the caller may search its directory. Errors of LOOKUP. */
 may_yield must_check int op_find_name(struct meta_op *op, struct disk_dentry *ret_dentry);
 /* Give the asker a lease on an inode of this group, if he takes leases, before the rows are read or

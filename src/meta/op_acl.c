@@ -53,7 +53,7 @@ static may_yield int load(struct meta_op *op, uint64_t ino, enum which which, st
     key_xattr(&key, group, ino, name_of(which), 0);
     result = group == op->mg->id
                  ? op_get(op, key_slice(&key), value, sizeof value)
-                 : peer_lock_get(op->service, &nobody, key_slice(&key), value, sizeof value);
+                 : peer_lock_get(op->service, &nobody, 0, key_slice(&key), value, sizeof value);
     if (result == -ERR_BUSY)
         return -ERR_TXN_ABORTED;
     if (result < 0)

@@ -73,7 +73,8 @@ may_yield int op_lookup(struct meta_op *op)
 {
     const bool is_past = op->req->snapshot != 0;
     uint32_t leased = is_past || op_lease(op, op->req->ino) ? ATTR_NAME_LEASED : 0;
-    int result = op->cred.checked ? 0 : check_dir(op);
+    int result = op->cred.checked ? op_await_dir(op, op->req->ino) : check_dir(op);
+    result = MIN(result, 0);
     for (uint32_t i = 0; result == 0 && i < LOOKUP_TRIES; i++) {
         struct disk_dentry dentry;
         struct disk_inode row;

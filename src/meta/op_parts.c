@@ -131,7 +131,9 @@ int op_make_inode(struct meta_op *op, struct meta_txn *txn, const struct txn_ino
     int result = 0;
     if (op->cred.uid == MAP_ID_NONE || op->cred.gid == MAP_ID_NONE)
         return -EOVERFLOW; /* nobody could own it */
-    if (S_ISDIR(mode))
+    if (op->made)
+        ino = op->made;
+    else if (S_ISDIR(mode))
         ino = meta_ino_guess_dir(txn->mg, ino_slot(dir->ino), dir->row.nlink == 2);
     else
         result = meta_ino_new(txn->mg, ino_slot(dir->ino), &ino);

@@ -32,7 +32,7 @@ static may_yield bool entry_attr(struct meta_op *op, uint64_t ino, struct wire_a
     bool leased = op_lease_one(op, ino);
     if (meta_lock_wait(op->mg, key_slice(&key), false, env_now_ns()) < 0 ||
         group_get(op->mg->group, key_slice(&key), &row, sizeof row, &op->seen_seq) != sizeof row ||
-        writer_is_other(&row, op->req->session))
+        writer_is_other(&row, op->req->session) || op_is_delegated(op, ino, &row))
         return false;
     meta_attr(op, ino, &row, ret_attr);
     op_show_owner(op, ret_attr);

@@ -91,7 +91,7 @@ static may_yield int read_parent(struct meta_txn *txn, uint64_t ino, uint64_t *r
         if (result == 0)
             result = txn_get(txn, key_slice(&key), &row, sizeof row);
     } else {
-        result = peer_lock_get(mg->service, &nobody, key_slice(&key), &row, sizeof row);
+        result = peer_lock_get(mg->service, &nobody, 0, key_slice(&key), &row, sizeof row);
     }
     if (result == -ERR_BUSY)
         return -ERR_TXN_ABORTED;

@@ -50,11 +50,8 @@ static int set_owner(struct meta_op *op, struct disk_inode *row)
         row->uid = op->new_uid;
     if (sets_gid)
         row->gid = op->new_gid;
-    if (!S_ISDIR(row->mode) && !(req->valid & META_SET_MODE)) {
-        row->mode &= ~(uint32_t)S_ISUID; /* a new owner does not inherit privileges */
-        if (row->mode & S_IXGRP)
-            row->mode &= ~(uint32_t)S_ISGID;
-    }
+    if (!S_ISDIR(row->mode) && !(req->valid & META_SET_MODE))
+        row->mode = wire_mode_unprivileged(row->mode);
     return 0;
 }
 

@@ -90,7 +90,7 @@ void orphan_make(struct meta_txn *txn, struct txn_inode *inode)
     key_of_ino(&key, inode->group, META_TABLE_ORPHAN, inode->ino);
     txn_put(txn, key_slice(&key), slice_of(&row, sizeof row));
     if (inode->group == txn->mg->id) {
-        assert(txn->orphan_count < TXN_ORPHANS_MAX);
+        assert(txn->orphan_count < MAX(txn->steps, 1u) * TXN_ORPHANS_MAX);
         txn->orphans[txn->orphan_count++] = inode;
     }
 }

@@ -5,9 +5,12 @@
  * prepared share waits for its record. FINISH of an unknown share has been done before. */
 #include "meta/participant.h"
 
+#include <sys/stat.h>
+
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/plant.h"
 #include "meta/lock.h"
 #include "meta/orphan.h"
 #include "meta/quota.h"
@@ -153,8 +156,25 @@ static int check_key(const struct meta_group *mg, struct slice key)
                                                                              : -ERR_CORRUPT_WIRE;
 }
 
-static may_yield int read_row(struct meta_group *mg, struct slice key, uint64_t *seen_seq,
-                              struct peer_bytes *values)
+/* G1 of delegation.c */
+static int check_delegation(struct meta_group *mg, uint64_t session, struct slice key,
+                            struct slice value)
+{
+    struct delegation_asker asker = {.session = session, .changes = true};
+    struct disk_inode row;
+    if (key.bytes < META_KEY_PREFIX + 8 || PLANT(META_DELEGATED_LOCKED))
+        return 0;
+    if (key_table(key) == META_TABLE_DENTRY)
+        return delegation_check(mg, &asker, key_ino(key));
+    if (key_table(key) != META_TABLE_INODE || value.bytes != sizeof row)
+        return 0;
+    memcpy(&row, value.data, sizeof row);
+    asker.changes = S_ISDIR(row.mode);
+    return delegation_check(mg, &asker, delegation_dir_of(key_ino(key), &row));
+}
+
+static may_yield int read_row(struct meta_group *mg, uint64_t session, struct slice key,
+                              uint64_t *seen_seq, struct peer_bytes *values)
 {
     uint8_t value[STORE_VALUE_MAX];
     int bytes = group_get(mg->group, key, value, sizeof value, seen_seq);
@@ -164,7 +184,7 @@ static may_yield int read_row(struct meta_group *mg, struct slice key, uint64_t 
     memcpy(peer_bytes_add(values, sizeof length), &length, sizeof length);
     if (bytes > 0)
         memcpy(peer_bytes_add(values, (uint32_t)bytes), value, (size_t)bytes);
-    return 0;
+    return check_delegation(mg, session, key, slice_of(value, (size_t)MAX(bytes, 0)));
 }
 
 static may_yield int lock_keys(struct meta_group *mg, struct meta_part *part, struct slice keys,
@@ -187,7 +207,7 @@ static may_yield int lock_keys(struct meta_group *mg, struct meta_part *part, st
             result = -ERR_TXN_ABORTED;
         }
         if (result == 0)
-            result = read_row(mg, key, &seen_seq, values);
+            result = read_row(mg, req->session, key, &seen_seq, values);
         if (result < 0)
             return result;
     }

@@ -159,14 +159,34 @@ static may_yield int keep_inode(struct keep *keep, struct slice live)
     return result;
 }
 
+/* The row of a directory that the batch makes, as group_get. If the batch removes the directory
+ * again, any row will do: it leaves no names. */
+static int get_made(const struct store_batch *batch, struct slice wanted, struct disk_inode *row)
+{
+    struct slice key, value;
+    uint32_t cursor = 0;
+    while (store_batch_next(slice_of(batch->bytes, batch->used), &cursor, &key, &value) > 0) {
+        if (!slice_equal(key, wanted))
+            continue;
+        *row = (struct disk_inode){0};
+        if (value.data)
+            memcpy(row, value.data, sizeof *row);
+        return sizeof *row;
+    }
+    return -ENOENT;
+}
+
 /* The newest snapshot of a directory's volume. */
-static may_yield int newest_of_dir(struct meta_group *mg, uint64_t dir, struct snapshot_id *ret_id)
+static may_yield int newest_of_dir(struct meta_group *mg, const struct store_batch *batch,
+                                   uint64_t dir, struct snapshot_id *ret_id)
 {
     struct disk_inode row;
     struct meta_key key;
     uint64_t seen_seq = 0;
     key_of_ino(&key, mg->id, META_TABLE_INODE, dir);
     int result = group_get(mg->group, key_slice(&key), &row, sizeof row, &seen_seq);
+    if (result == -ENOENT)
+        result = get_made(batch, key_slice(&key), &row);
     if (result != sizeof row)
         return result < 0 && result != -ENOENT ? result : -ERR_CORRUPT_DISK;
     *ret_id = (struct snapshot_id){row.volume, snapshots_newest(&mg->snapshots, row.volume)};
@@ -212,7 +232,7 @@ static may_yield int keep_change(struct keep *keep, struct store_batch *batch, s
     }
     if (key_table(key) != META_TABLE_DENTRY)
         return 0;
-    result = newest_of_dir(mg, key_ino(key), &last);
+    result = newest_of_dir(mg, batch, key_ino(key), &last);
     if (result < 0 || last.number == 0)
         return result;
     if (value.data) {

@@ -118,8 +118,8 @@ static may_yield int local_lock(struct meta_group *mg, struct peer_call *call)
     return participant_lock(mg, &req->txn, call->tail, req, from, &call->bytes);
 }
 
-int peer_lock_get(struct meta_service *service, const struct wire_txn_id *txn, struct slice key,
-                  void *value, uint32_t capacity)
+int peer_lock_get(struct meta_service *service, const struct wire_txn_id *txn, uint64_t session,
+                  struct slice key, void *value, uint32_t capacity)
 {
     uint8_t tail[sizeof(uint16_t) + META_KEY_MAX];
     struct writer writer;
@@ -131,6 +131,7 @@ int peer_lock_get(struct meta_service *service, const struct wire_txn_id *txn, s
         .txn = *txn,
         .key_count = 1,
         .wait_ms = META_PEER_LOCK_WAIT_MS,
+        .session = session,
     };
     struct peer_call call = {
         .group = key_group(key),

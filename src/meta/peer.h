@@ -17,9 +17,11 @@ struct peer_bytes {
 void peer_bytes_fini(struct peer_bytes *bytes);
 void *peer_bytes_add(struct peer_bytes *bytes, uint32_t count);
 
-/* Lock one key and read it; txn->number 0: only read. Length or -ENOENT. -ERR_TXN_ABORTED. */
+/* Lock one key and read it; txn->number 0: only read. session: as in wire_txn.h. Length or -ENOENT.
+ * -ERR_TXN_ABORTED. */
 may_yield must_check int peer_lock_get(struct meta_service *service, const struct wire_txn_id *txn,
-                                       struct slice key, void *value, uint32_t capacity);
+                                       uint64_t session, struct slice key, void *value,
+                                       uint32_t capacity);
 /* As in wire_txn.h. */
 struct peer_prepare {
     struct slice changes;

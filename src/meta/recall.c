@@ -338,11 +338,22 @@ static may_yield int fence_one(void *context, uint32_t index)
     return result;
 }
 
+void recall_unfence(struct meta_service *service, uint64_t session)
+{
+    struct meta_leaver *fenced = &service->fenced[hash_u64(session) % META_LEAVERS];
+    if (fenced->session == session)
+        fenced->session = 0;
+}
+
 int recall_writers(struct meta_group *mg, const struct lease_item *item, struct recall_asked *asked,
                    uint64_t deadline_ns)
 {
     const struct wire_recall_req what = {
-        .ino = item->ino, .change = item->change, .flags = RECALL_WRITER};
+        .ino = item->ino,
+        .change = item->change,
+        .flags = asked->delegated_in ? RECALL_DIRECTORY : RECALL_WRITER,
+        .group = asked->delegated_in,
+    };
     struct recalls recalls = {0};
     struct silent silent = {mg, deadline_ns, 0,
                             mem_alloc((asked->count + 1) * sizeof asked->sessions[0])};

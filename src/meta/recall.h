@@ -10,7 +10,8 @@
 struct recall_asked {
     uint64_t *sessions;
     uint32_t count;
-    bool waits; /* for who is silent, as long as he has the inode open: -ERR_BUSY */
+    bool waits;            /* for who is silent, as long as he has the inode open: -ERR_BUSY */
+    uint32_t delegated_in; /* the group, if it is a delegation that they have; else 0 */
 };
 
 /* May other clients still use what the change concerns? Then it must not be appended. */
@@ -31,5 +32,8 @@ may_yield uint32_t recall_flush(struct meta_group *mg, bool everybody);
  * -ERR_BUSY: one still sends at the deadline. asked: in and out, who has not answered yet. */
 may_yield must_check int recall_writers(struct meta_group *mg, const struct lease_item *item,
                                         struct recall_asked *asked, uint64_t deadline_ns);
+
+/* The session is granted something that a fence has to take away. An earlier fence does not. */
+void recall_unfence(struct meta_service *service, uint64_t session);
 
 #endif

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "meta/clone.h"
+#include "meta/delegation.h"
 #include "meta/feed.h"
 #include "meta/meta_internal.h"
 #include "meta/open.h"
@@ -62,6 +63,7 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     usages_init(&mg->usages);
     dues_init(&mg->dues);
     quota_init(mg);
+    delegations_init(mg);
     timer_init(&mg->purge_timer, meta_replay_purge);
     orphan_init(mg);
     feed_init(mg);
@@ -95,6 +97,7 @@ void meta_group_put(struct meta_group *mg)
     usages_fini(&mg->usages);
     dues_fini(&mg->dues);
     quota_fini(mg);
+    delegations_fini(mg);
     mem_free(mg);
 }
 
@@ -113,6 +116,7 @@ static void die(struct meta_group *mg)
     waitq_wake_all(&mg->hold.over);
     waitq_wake_all(&mg->schedule_wait);
     waitq_wake_all(&mg->changed);
+    waitq_wake_all(&mg->delegations.ended);
     meta_group_put(mg);
 }
 
@@ -351,19 +355,35 @@ static uint64_t site_bits(const struct meta_group *mg)
     return (uint64_t)map_client_view(mg->service->map)->site->settings.number << INO_SITE_SHIFT;
 }
 
-int meta_ino_new(struct meta_group *mg, uint32_t slot, uint64_t *ret_ino)
+static bool has_range(const struct meta_group *mg, uint32_t count)
 {
-    assert(slot < MAP_META_SLOTS);
-    if (mg->ino_next == mg->ino_limit) {
+    return round_up(mg->ino_next, (uint64_t)count) + count <= mg->ino_limit;
+}
+
+int meta_ino_range(struct meta_group *mg, uint32_t count, uint64_t *ret_first)
+{
+    if (!has_range(mg, count)) {
         fiber_mutex_lock(&mg->ino_mutex);
-        int result = mg->ino_next == mg->ino_limit ? reserve_inos(mg) : 0;
+        int result = has_range(mg, count) ? 0 : reserve_inos(mg);
         fiber_mutex_unlock(&mg->ino_mutex);
         if (result < 0)
             return result;
-        assert(mg->ino_next < mg->ino_limit);
+        assert(has_range(mg, count));
     }
-    *ret_ino = (uint64_t)slot << META_INO_BITS | site_bits(mg) | mg->ino_next++;
+    const uint64_t first = round_up(mg->ino_next, (uint64_t)count);
+    mg->ino_next = first + count;
+    *ret_first = site_bits(mg) | first;
     return 0;
+}
+
+int meta_ino_new(struct meta_group *mg, uint32_t slot, uint64_t *ret_ino)
+{
+    uint64_t number;
+    assert(slot < MAP_META_SLOTS);
+    int result = meta_ino_range(mg, 1, &number);
+    if (result == 0)
+        *ret_ino = (uint64_t)slot << META_INO_BITS | number;
+    return result;
 }
 
 /* Directories are spread over all groups. Where other members mean flushes (T5), the first one in a

@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "meta/delegation.h"
 #include "meta/replay.h"
 
 struct meta_lessee {
@@ -48,14 +49,13 @@ static struct meta_lessee *lessee_take(struct meta_group *mg, uint64_t session)
     return lessee;
 }
 
-/* Write the session's row, or remove it. */
-static may_yield int write_row(struct meta_group *mg, uint64_t session, bool there)
+int stranger_write_row(struct meta_group *mg, uint64_t session, uint32_t slot, bool there)
 {
     const struct disk_request row = {0};
     struct store_batch batch;
     struct meta_key key;
     uint64_t seq;
-    key_request(&key, mg->id, session, META_LEASE_SLOT);
+    key_request(&key, mg->id, session, slot);
     store_batch_init(&batch);
     if (there)
         store_batch_put(&batch, key_slice(&key), slice_of(&row, sizeof row));
@@ -77,7 +77,7 @@ static may_yield void name_fiber(void *arg)
 {
     struct naming *naming = arg;
     struct meta_group *mg = naming->mg;
-    int result = write_row(mg, naming->session, true);
+    int result = stranger_write_row(mg, naming->session, META_LEASE_SLOT, true);
     struct meta_lessee *lessee = mg->dead ? NULL : lessee_find(mg, naming->session);
     if (lessee) {
         lessee->asking = false;
@@ -110,7 +110,8 @@ int stranger_leaves(struct meta_group *mg, uint64_t session)
         return 0;
     lessee->named = false;
     lessee->asking = true; /* so it is given nothing meanwhile (S1) */
-    int result = PLANT(META_LEAVER_NAMED) ? 0 : write_row(mg, session, false);
+    int result =
+        PLANT(META_LEAVER_NAMED) ? 0 : stranger_write_row(mg, session, META_LEASE_SLOT, false);
     lessee = mg->dead ? NULL : lessee_find(mg, session);
     if (lessee) {
         htable_remove(&mg->lessees, &lessee->node);
@@ -119,7 +120,7 @@ int stranger_leaves(struct meta_group *mg, uint64_t session)
     return result;
 }
 
-/* Rows come in order of session and slot, so the row wanted is the last one of its session. */
+/* Rows come in order of session and slot, so the rows wanted are the last ones of a session. */
 int strangers_find(struct meta_group *mg)
 {
     struct group_iter *iter = group_iter_new(mg->group);
@@ -145,7 +146,10 @@ int strangers_find(struct meta_group *mg)
             mg->stranger = session;
             mg->strangers++;
         }
-        key_request(&from, mg->id, session, slot < META_LEASE_SLOT ? META_LEASE_SLOT : UINT32_MAX);
+        if (slot == META_DELEGATE_SLOT)
+            delegation_inherit(mg, session);
+        const uint32_t next = slot < META_DELEGATE_SLOT ? slot + 1 : UINT32_MAX;
+        key_request(&from, mg->id, session, MAX(next, (uint32_t)META_LEASE_SLOT));
     }
     group_iter_free(iter);
     return result;

@@ -21,4 +21,9 @@ uint32_t strangers_list(const struct meta_group *mg, uint64_t *ret_sessions, uin
 /* The group has ceased. */
 void strangers_forget(struct meta_group *mg);
 
+/* Write the row of the session in such a slot (format/disk_meta.h), or remove it, and wait until
+ * that has committed. Errors of meta_append. */
+may_yield must_check int stranger_write_row(struct meta_group *mg, uint64_t session, uint32_t slot,
+                                            bool there);
+
 #endif

@@ -58,6 +58,8 @@
  * who runs verbs again (op.c). */
 #include "meta/txn.h"
 
+#include "base/hash.h"
+#include "base/mem.h"
 #include "base/plant.h"
 #include "meta/peer.h"
 
@@ -93,6 +95,24 @@ void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, ui
     txn->unlocked_ino = 0;
     txn->named_ino = 0;
     txn->shallow = 0;
+    txn->delegated = txn->change.is_alone = false;
+    txn->steps = 0;
+    txn->asker = (struct delegation_asker){0};
+    txn->inodes = txn->room.inodes;
+    txn->dentries = txn->room.dentries;
+    txn->orphans = txn->room.orphans;
+    txn->inodes_max = TXN_INODES_MAX;
+}
+
+void txn_take_steps(struct meta_txn *txn, uint32_t steps, uint32_t inodes)
+{
+    assert(steps > 0 && txn->inode_count == 0 && txn->dentry_count == 0);
+    txn->steps = steps;
+    txn->delegated = txn->change.is_alone = true; /* G2 of delegation.c */
+    txn->inodes_max = steps * inodes;
+    txn->inodes = mem_alloc(txn->inodes_max * sizeof *txn->inodes);
+    txn->dentries = mem_alloc(steps * sizeof txn->room.dentries);
+    txn->orphans = mem_alloc(steps * sizeof txn->room.orphans);
 }
 
 /* Its own lock deadline: soon, so that a deadlock costs little. */
@@ -133,7 +153,7 @@ static may_yield int remote_lock_get(struct meta_txn *txn, struct slice key, voi
         part->group = group;
         store_batch_init(&part->batch);
     }
-    return peer_lock_get(txn->mg->service, &txn->id, key, value, capacity);
+    return peer_lock_get(txn->mg->service, &txn->id, txn->asker.session, key, value, capacity);
 }
 
 int txn_lock_get(struct meta_txn *txn, struct slice key, void *value, uint32_t capacity)
@@ -145,9 +165,30 @@ int txn_lock_get(struct meta_txn *txn, struct slice key, void *value, uint32_t c
     return result < 0 ? result : group_get(txn->mg->group, key, value, capacity, &txn->seen_seq);
 }
 
+/* The last change of the row in this transaction. False: there is none. */
+static bool find_change(const struct meta_txn *txn, struct slice wanted, struct slice *ret_value)
+{
+    struct slice key, value;
+    uint32_t cursor = 0;
+    bool found = false;
+    while (store_batch_next(slice_of(txn->batch.bytes, txn->batch.used), &cursor, &key, &value) > 0)
+        if (slice_equal(key, wanted)) {
+            *ret_value = value;
+            found = true;
+        }
+    return found;
+}
+
 int txn_get(struct meta_txn *txn, struct slice key, void *value, uint32_t capacity)
 {
+    struct slice changed;
     assert(key_group(key) == txn->mg->id);
+    if (txn->steps > 1 && find_change(txn, key, &changed)) {
+        if (!changed.data || changed.bytes > capacity)
+            return changed.data ? -ERANGE : -ENOENT;
+        memcpy(value, changed.data, changed.bytes);
+        return (int)changed.bytes;
+    }
     return group_get(txn->mg->group, key, value, capacity, &txn->seen_seq);
 }
 
@@ -174,4 +215,39 @@ void txn_del(struct meta_txn *txn, struct slice key)
         lease_change_add(&txn->change, &gone);
     }
     store_batch_del(batch_of(txn, key), key);
+}
+
+struct change {
+    struct htable_node node;
+    struct slice key;
+    struct slice value;
+    bool overwritten;
+};
+
+void txn_drop_overwritten(struct meta_txn *txn)
+{
+    struct store_batch all = txn->batch;
+    struct change *changes = mem_zalloc((all.count + 1) * sizeof *changes), *end = changes;
+    struct htable by_key;
+    uint32_t cursor = 0;
+    htable_init(&by_key);
+    for (; store_batch_next(slice_of(all.bytes, all.used), &cursor, &end->key, &end->value) > 0;
+         end++) {
+        const uint64_t hash = hash_bytes(end->key.data, end->key.bytes, 0);
+        for (struct htable_node *n = htable_first(&by_key, hash); n; n = htable_next(n)) {
+            struct change *earlier = container_of(n, struct change, node);
+            earlier->overwritten |= slice_equal(earlier->key, end->key);
+        }
+        htable_insert(&by_key, &end->node, hash);
+    }
+    store_batch_init(&txn->batch);
+    for (const struct change *change = changes; change < end; change++) {
+        if (!change->overwritten && change->value.data)
+            store_batch_put(&txn->batch, change->key, change->value);
+        else if (!change->overwritten)
+            store_batch_del(&txn->batch, change->key);
+    }
+    htable_fini(&by_key);
+    mem_free(changes);
+    store_batch_fini(&all);
 }

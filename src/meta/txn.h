@@ -11,6 +11,7 @@
  * run the verb again), -ERR_NOT_PRIMARY and the like of the coordinator's group, -ERR_STALE_MAP,
  * -ERR_CORRUPT_DISK, -EIO. */
 
+#include "meta/delegation.h"
 #include "meta/lock.h"
 
 enum { TXN_INODES_MAX = 8, TXN_DENTRIES_MAX = 2, TXN_ORPHANS_MAX = 2 };
@@ -85,6 +86,9 @@ struct meta_txn {
     bool begun;       /* snapshots wait for its end (take.h) */
     bool unlimited;   /* whatever limits say (quota.c) */
     bool flushes;     /* it has to be on media before the answer */
+    bool delegated;   /* all that it has locked is delegated to who asks */
+    uint32_t steps;   /* verbs that run in it, if it is a batch; else 0 */
+    struct delegation_asker asker;
     struct feed_terms terms;
     struct lease_change change; /* in the coordinator's group */
     struct below_news told;     /* to a directory (below.c); dir 0: nothing */
@@ -92,13 +96,23 @@ struct meta_txn {
     uint64_t named_ino;         /* it gets its first name (orphan.h); 0: none */
     uint64_t shallow;           /* after -ERR_SHALLOW: what has to be filled */
     struct txn_part parts[META_PARTS_MAX];
-    struct txn_inode inodes[TXN_INODES_MAX];
-    struct txn_dentry dentries[TXN_DENTRIES_MAX];
-    struct txn_inode *orphans[TXN_ORPHANS_MAX]; /* made in the coordinator's group */
+    struct txn_inode *inodes;
+    struct txn_dentry *dentries;
+    struct txn_inode **orphans; /* made in the coordinator's group */
+    uint32_t inodes_max;        /* the others have room for one verb, or for each step */
+    struct {
+        struct txn_inode inodes[TXN_INODES_MAX];
+        struct txn_dentry dentries[TXN_DENTRIES_MAX];
+        struct txn_inode *orphans[TXN_ORPHANS_MAX];
+    } room; /* for one verb */
 };
 
 /* session: whose request it is, or 0. */
 void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, uint64_t deadline_ns);
+/* So many verbs will run in it, each with so many inodes at most (op_batch.c). Each reads what
+ * those before it have written. Call it before the first lock. From then on all functions that lock
+ * may return -ERR_CHANGED: there are several verbs, and the row is not delegated to who asks. */
+void txn_take_steps(struct meta_txn *txn, uint32_t steps, uint32_t inodes);
 /* Unlock; abort if it was not committed. */
 void txn_end(struct meta_txn *txn);
 
@@ -127,6 +141,8 @@ may_yield must_check int txn_dentry(struct meta_txn *txn, uint64_t dir, struct s
 void txn_dentry_set(struct meta_txn *txn, struct txn_dentry *dentry, uint64_t ino, uint32_t mode);
 void txn_dentry_remove(struct meta_txn *txn, struct txn_dentry *dentry);
 
+/* Keep only the last change of each row. */
+void txn_drop_overwritten(struct meta_txn *txn);
 /* Nothing to be written? */
 bool txn_empty(const struct meta_txn *txn);
 /* Make the changes happen, all or none. On 0 the decision is in the coordinator's log at seen_seq:

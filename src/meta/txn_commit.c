@@ -319,6 +319,8 @@ int txn_commit(struct meta_txn *txn)
         return result;
     feed_mark(txn);
     write_inodes(txn);
+    if (txn->steps > 1)
+        txn_drop_overwritten(txn);
     if (txn->part_count > 0 && recall_due(txn->mg, &txn->change))
         return -ERR_LEASED; /* before others have work with it */
     result = prepare_parts(txn, false);
@@ -351,6 +353,11 @@ void txn_end(struct meta_txn *txn)
     for (uint32_t i = 0; i < txn->part_count; i++)
         store_batch_fini(&txn->parts[i].batch);
     store_batch_fini(&txn->batch);
+    if (txn->steps > 0) {
+        mem_free(txn->inodes);
+        mem_free(txn->dentries);
+        mem_free(txn->orphans);
+    }
 }
 
 int txn_find_outcome(struct meta_group *mg, const struct wire_txn_id *id,

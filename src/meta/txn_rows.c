@@ -9,10 +9,23 @@
 
 static struct txn_inode *add_inode(struct meta_txn *txn, uint64_t ino, uint32_t group)
 {
-    assert(txn->inode_count < TXN_INODES_MAX);
+    assert(txn->inode_count < txn->inodes_max);
     struct txn_inode *inode = &txn->inodes[txn->inode_count++];
     *inode = (struct txn_inode){.ino = ino, .group = group};
     return inode;
+}
+
+/* G1 of delegation.c, for a row of the coordinator's group that a delegation of dir would cover. */
+static int check_delegation(struct meta_txn *txn, uint64_t dir, bool is_file)
+{
+    struct delegation_asker asker = txn->asker;
+    if (txn->delegated && delegation_is_held(txn->mg, asker.session, dir))
+        return 0;
+    if (txn->steps > 1)
+        return -ERR_CHANGED;
+    txn->delegated = txn->change.is_alone = false;
+    asker.changes &= !is_file && txn->steps == 0; /* G6 */
+    return delegation_check(txn->mg, &asker, dir);
 }
 
 int txn_inode(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
@@ -42,6 +55,10 @@ int txn_inode(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
         return -EACCES;
     if (row.nlink == 0 && !txn->reaping && orphan_is_deleting(txn->mg, ino))
         return -ESTALE;
+    if (group == txn->mg->id)
+        result = check_delegation(txn, delegation_dir_of(ino, &row), !S_ISDIR(row.mode));
+    if (result < 0)
+        return result;
     struct txn_inode *inode = add_inode(txn, ino, group);
     inode->row = row;
     inode->row.flags &= ~(DISK_INODE_NEW | DISK_INODE_QUIET);
@@ -82,7 +99,7 @@ int txn_dentry(struct meta_txn *txn, uint64_t dir, struct slice name,
             return 0;
         }
     }
-    assert(txn->dentry_count < TXN_DENTRIES_MAX);
+    assert(txn->dentry_count < MAX(txn->steps, 1u) * TXN_DENTRIES_MAX);
     uint32_t group;
     int result = meta_group_of_ino(txn->mg->service, dir, &group);
     if (result < 0)
@@ -96,6 +113,9 @@ int txn_dentry(struct meta_txn *txn, uint64_t dir, struct slice name,
         return result == -ERANGE ? -ERR_CORRUPT_DISK : result;
     else if (result != sizeof dentry->row || dentry->row.ino == 0)
         return -ERR_CORRUPT_DISK;
+    result = group == txn->mg->id ? check_delegation(txn, dir, false) : 0;
+    if (result < 0)
+        return result;
     dentry->dir = dir;
     dentry->name = name;
     dentry->was = dentry->row.ino;

@@ -238,9 +238,7 @@ int writer_grant(struct meta_op *op, struct meta_txn *txn, struct txn_inode *ino
     }
     if (!(op->req->flags & META_WRITER))
         return 0;
-    struct meta_leaver *fenced = &op->service->fenced[hash_u64(session) % META_LEAVERS];
-    if (fenced->session == session)
-        fenced->session = 0; /* the fence was before this grant, also if others share it */
+    recall_unfence(op->service, session); /* also if others share it */
     if (row->writer == 0) {
         bool wanted = lease_rests(&op->service->leases, inode->ino, env_now_ns()) &&
                       meta_open_sessions(op->mg, inode->ino, session, META_WRITES, &other, 1) > 0;

@@ -2,10 +2,12 @@
 #include "cluster.h"
 
 #include <stdio.h>
+#include <sys/mman.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
 #include "base/log.h"
+#include "client/kept.h"
 #include "base/mem.h"
 #include "format/wire_map.h"
 #include "map/admin.h"
@@ -361,8 +363,8 @@ struct client *cluster_client_as(struct cluster *cluster, const struct client_op
 {
     const struct rpc_identity identity = {
         .cluster = cluster->header.cluster,
-        .incarnation = 1,
-        .session = env_entropy_u64() | 1,
+        .incarnation = options->kept ? options->kept->life : 1,
+        .session = options->kept ? options->kept->session : env_entropy_u64() | 1,
     };
     struct rpc *rpc = rpc_new(&identity);
     struct net_addr seeds[NET_ADDRS_MAX * CLUSTER_NODES_MAX];
@@ -376,6 +378,20 @@ struct client *cluster_client_as(struct cluster *cluster, const struct client_op
     struct map_client *map = map_client_start(rpc, seeds, seed_count, NULL, NULL);
     *ret_map = map;
     return client_new(rpc, map, options);
+}
+
+struct client_kept *cluster_kept_new(uint64_t session)
+{
+    struct client_kept *kept =
+        mmap(NULL, sizeof *kept, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    assert(kept != MAP_FAILED);
+    kept->session = session | 1;
+    return kept;
+}
+
+void cluster_kept_free(struct client_kept *kept)
+{
+    munmap(kept, sizeof *kept);
 }
 
 struct client *cluster_client(struct cluster *cluster, struct map_client **ret_map)

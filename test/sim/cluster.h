@@ -97,6 +97,9 @@ may_yield struct client *cluster_client(struct cluster *cluster, struct map_clie
 may_yield struct client *cluster_client_as(struct cluster *cluster,
                                            const struct client_options *options,
                                            struct map_client **ret_map);
+/* Memory for client_options.kept, which outlives the host. Each process raises its life first. */
+struct client_kept *cluster_kept_new(uint64_t session);
+void cluster_kept_free(struct client_kept *kept);
 /* The newest map knows every node that was not removed in its present life, and all copies are in
  * sync: the next death is not a second one. */
 bool cluster_is_whole(const struct cluster *cluster, struct map_client *map);

@@ -32,6 +32,8 @@ foreach name : ['sites', 'site_line', 'site_rules']
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
 endforeach
+test('sim-delegation', executable('delegation_test', files('delegation_storm.c', 'delegation_test.c'),
+  include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit', timeout: 300)
 test('sim-exports', executable('exports_test', files('exports_test.c'), include_directories: inc,
   link_with: [session_lib] + sim_libs, dependencies: [isal, xxhash, jansson, resolv]), suite: 'unit', timeout: 120)
 world_lib = static_library('world', files('atlas.c', 'blackout.c', 'cell.c', 'changes.c',

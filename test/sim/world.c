@@ -274,9 +274,15 @@ static void client_fiber(void *arg)
     struct world_client *client = arg;
     struct map_client *mount_map;
     struct load_run runs[LOAD_KINDS];
+    /* A mount that is fenced loses its last steps, and the histories of names do not allow that.
+     * delegation_test.c has such mounts. */
+    const uint32_t harmless = 1u << FAULT_CRASH | 1u << FAULT_JOIN | 1u << FAULT_DRAIN |
+                              1u << FAULT_SLOW_DISK | 1u << FAULT_MEMORY;
+    const struct client_options options = {.delegates =
+                                               !(client->world->scenario.faults & ~harmless)};
     client->client = cluster_client(&client->world->cluster, &client->map);
     if (client->world->scenario.loads >> LOAD_READERS)
-        client->mount = cluster_client(&client->world->cluster, &mount_map);
+        client->mount = cluster_client_as(&client->world->cluster, &options, &mount_map);
     if (client->kernel)
         kernel_mount(client->kernel, client->mount);
     for (uint32_t i = 0; i < LOAD_KINDS; i++) {

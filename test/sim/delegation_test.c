@@ -1,0 +1,313 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: nobody can tell that a mount answers by itself in delegated directories.
+ * Method: three mounts take turns in one tree, and keep names and attributes as a kernel would. A
+ * client without delegations does the same in a twin tree, and every outcome has to be equal. It
+ * also looks at the first tree, and has to see what the mounts were told. Between any two calls a
+ * server may die, a mount's process may die and be replaced, or the other mounts may freeze. Then
+ * come scenes that chance seldom brings about, and a hostile mount sends steps. Virtual time;
+ * arguments: seeds. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "cluster_fsck.h"
+#include "delegation_storm.h"
+
+/* ---- scenes that chance seldom brings about -------------------------------------------------- */
+
+static uint32_t group_of(const struct mount *mount, uint64_t ino)
+{
+    return map_view_of_ino(map_client_view(mount->map), ino)->id;
+}
+
+static may_yield int make_file(struct mount *mount, uint32_t name)
+{
+    const struct client_place place = {mount->root, name_of(name)};
+    return client_mknod(mount->client, &root, &place, S_IFREG | 0644, 0, &mount->attr);
+}
+
+/* A new root for all mounts, in another group than its name. */
+static void stage_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    do {
+        snprintf(run->stage, sizeof run->stage, "stage%u", run->stages++);
+        const struct client_place place = {CFS_ROOT_INO, slice_of(run->stage, strlen(run->stage))};
+        CHECK(client_mknod(mount->client, &root, &place, S_IFDIR | 0755, 0, &mount->attr));
+    } while (!run->failed && group_of(mount, mount->attr.ino) == group_of(mount, CFS_ROOT_INO));
+    for (uint32_t i = 0; i < MOUNTS; i++)
+        run->mounts[i].root = mount->attr.ino;
+    mount->done = true;
+}
+
+/* One small thing that a mount does on the stage. The file is that of the last MAKES. */
+static may_yield int act_now(struct mount *mount, enum act act, uint32_t name)
+{
+    struct run *run = mount->run;
+    struct client *client = mount->client;
+    const struct client_setattr set = {.valid = META_SET_MODE, .mode = 0600};
+    int result = 0;
+    switch (act) {
+    case TAKES:
+        for (uint32_t i = 0; i < 100 && result == 0 && !delegated_is_ours(client, mount->root);
+             i++) {
+            fiber_sleep(50 *
+                        NS_PER_MS); /* a group that has a new epoch delegates nothing at first */
+            result =
+                make_file(mount, name) + client_unlink(client, &root, mount->root, name_of(name));
+        }
+        return delegated_is_ours(client, mount->root) ? result : -EAGAIN;
+    case MAKES:
+        result = make_file(mount, name);
+        run->file = mount->attr.ino;
+        return result;
+    case UNLINKS:
+        return client_unlink(client, &root, mount->root, name_of(name));
+    case LOOKS_UP:
+        return client_lookup(client, &root, mount->root, name_of(name), &mount->attr);
+    case CHMODS:
+        return client_setattr(client, &root, run->file, &set, &mount->attr);
+    case STATS:
+        result = get_attr(mount, run->file, &mount->attr);
+        return result < 0 ? result : (int)(mount->attr.mode & 07777);
+    case SYNCS:
+        return client_sync_inode(client, mount->root);
+    case RMDIRS:
+        return client_rmdir(client, &root, CFS_ROOT_INO, slice_of(run->stage, strlen(run->stage)));
+    }
+    return -EINVAL;
+}
+
+static void act_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    mount->outcome.result = act_now(mount, mount->act, mount->name);
+    mount->done = true;
+}
+
+static void act_begins(struct mount *mount, enum act act, uint32_t name)
+{
+    mount->act = act;
+    mount->name = name;
+    if (!mount->run->failed)
+        begin(mount, act_fiber);
+}
+
+static void act_ends(struct mount *mount, int result)
+{
+    struct run *run = mount->run;
+    if (run->failed)
+        return;
+    await(mount);
+    if (mount->outcome.result != result)
+        printf("%s: act %d gives %d, not %d\n", run->stage, mount->act, mount->outcome.result,
+               result);
+    CHECK(mount->outcome.result == result ? 0 : -EBADMSG);
+}
+
+static void act(struct mount *mount, enum act act, uint32_t name, int result)
+{
+    act_begins(mount, act, name);
+    act_ends(mount, result);
+}
+
+/* The others cannot send their steps for a while. */
+static void act_ahead(struct mount *mount, enum act act, uint32_t name, int result)
+{
+    freeze_others(mount->run, mount, true);
+    act_begins(mount, act, name);
+    (void)ends_within(mount, 700 * NS_PER_MS);
+    freeze_others(mount->run, mount, false);
+    act_ends(mount, result);
+}
+
+static void pass_time(struct run *run)
+{
+    sim_run_for(run->cluster.sim, 3 * NS_PER_S); /* all leases and rests end */
+}
+
+static void next_stage(struct run *run)
+{
+    pass_time(run);
+    perform(&run->mounts[0], stage_fiber);
+    act(&run->mounts[0], TAKES, 6, 0);
+}
+
+static void cut_off(struct run *run, const struct mount *mount, bool deaf, bool on)
+{
+    for (uint32_t i = 0; i < NODES; i++)
+        (deaf ? sim_partition_one_way : sim_partition)(run->cluster.members[i].sim_node,
+                                                       mount->host, on);
+}
+
+static void scenes_of_leases(struct run *run, struct mount *holder, struct mount *other)
+{
+    next_stage(run); /* a file that is known by its number */
+    act(holder, MAKES, 0, 0);
+    act(holder, SYNCS, 0, 0);
+    act(holder, CHMODS, 0, 0);
+    act_ahead(other, STATS, 0, 0600);
+
+    next_stage(run); /* what the holder's kernel keeps */
+    act(holder, MAKES, 0, 0);
+    act(holder, STATS, 0, 0644);
+    act(other, LOOKS_UP, 0, 0);
+    act(other, CHMODS, 0, 0);
+    act(holder, STATS, 0, 0600);
+
+    next_stage(run); /* what another kernel keeps */
+    act(holder, MAKES, 0, 0);
+    pass_time(run);
+    act(other, STATS, 0, 0644);
+    act(holder, TAKES, 6, 0);
+    act(holder, CHMODS, 0, 0);
+    act(other, STATS, 0, 0600);
+
+    next_stage(run);                   /* a transaction of another group */
+    for (uint32_t i = 0; i < 2; i++) { /* the holder's ordinary lease ends */
+        sim_run_for(run->cluster.sim, 700 * NS_PER_MS);
+        act(holder, MAKES, 0, 0);
+        act(holder, UNLINKS, 0, 0);
+    }
+    sim_run_for(run->cluster.sim, 20 * NS_PER_MS);
+    act(holder, MAKES, 0, 0);
+    act_ahead(other, RMDIRS, 0, -ENOTEMPTY);
+}
+
+static void scenes_of_deaths(struct run *run, struct mount *holder, struct mount *other)
+{
+    next_stage(run); /* the process, when its step has happened and it has not heard of that */
+    act(holder, SYNCS, 0, 0);
+    act(holder, MAKES, 0, 0);
+    cut_off(run, holder, true, true);
+    sim_run_for(run->cluster.sim, 50 * NS_PER_MS);
+    replace_process(holder);
+    cut_off(run, holder, true, false);
+    await(holder);
+    act(holder, SYNCS, 0, 0);
+    act(other, LOOKS_UP, 0, 0);
+
+    next_stage(run); /* the primary */
+    act(holder, MAKES, 0, 0);
+    if (run->failed)
+        return;
+    const uint32_t primary = map_view_of_ino(map_client_view(holder->map), holder->root)->primary;
+    uint32_t index = 0;
+    while (run->cluster.members[index].id != primary)
+        index++;
+    cluster_crash(&run->cluster, index);
+    act_ahead(other, LOOKS_UP, 0, 0);
+    cluster_restart(&run->cluster, index);
+    sim_run_for(run->cluster.sim, 20 * NS_PER_S);
+}
+
+/* Late steps happen where nobody has been in their way, and destroy nothing. */
+static void scene_of_a_fence(struct run *run, struct mount *late, struct mount *other)
+{
+    next_stage(run);
+    act(late, MAKES, 0, 0);
+    act(late, MAKES, 1, 0);
+    act(late, SYNCS, 0, 0);
+    cut_off(run, late, false, true);
+    act(late, UNLINKS, 0, 0);
+    act(late, MAKES, 2, 0);
+    act(other, UNLINKS, 0, 0);
+    act(other, MAKES, 0, 0);
+    act(other, UNLINKS, 1, 0);
+    act_begins(late, LOOKS_UP, 1);
+    sim_run_for(run->cluster.sim, 300 * NS_PER_MS);
+    cut_off(run, late, false, false);
+    act_ends(late, -ENOENT);
+    act(late, SYNCS, 0, -EIO); /* the unlink */
+    act(late, SYNCS, 0, 0);
+    act(other, LOOKS_UP, 0, 0);
+    act(late, LOOKS_UP, 2, 0);
+}
+
+/* ---- a hostile mount ------------------------------------------------------------------------- */
+
+static may_yield int send_step(struct mount *mount, struct wire_step step, uint32_t cut)
+{
+    uint8_t bytes[sizeof step + 8] = {0};
+    step.now = client_now(mount->client);
+    step.req.ino = mount->root;
+    step.req.name_bytes = 1;
+    step.bytes = MAX(step.bytes, 1u);
+    memcpy(bytes, &step, sizeof step);
+    bytes[sizeof step] = 'z';
+    struct meta_call meta = {
+        .type = RPC_BATCH, .req.ino = mount->root, .value = slice_of(bytes, sizeof bytes - cut)};
+    return meta_call_plain(mount->client, NULL, &meta);
+}
+
+static void hostile_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    const struct {
+        struct wire_step step;
+        uint32_t cut;
+        int error;
+    } tries[] = {
+        {{.type = RPC_MKNOD, .made = run->mounts[0].attr.ino}, 0, -EACCES}, /* another one's file */
+        {{.type = RPC_MKNOD, .made = run->mounts[0].attr.ino + 5000}, 0, -EACCES},
+        {{.type = RPC_MKDIR, .made = 0}, 0, -EACCES},
+        {{.type = RPC_BATCH}, 0, -ERR_CORRUPT_WIRE},
+        {{.type = RPC_VOLUME}, 0, -ERR_CORRUPT_WIRE},
+        {{.type = UINT32_MAX}, 0, -ERR_CORRUPT_WIRE},
+        {{.type = RPC_RENAME}, 0, -ENOENT},
+        {{.type = RPC_SETATTR}, 0, -ERR_CORRUPT_WIRE},
+        {{.type = RPC_UNLINK, .bytes = UINT32_MAX}, 0, -ERR_CORRUPT_WIRE},
+        {{.type = RPC_UNLINK}, 9, -ERR_CORRUPT_WIRE},
+        {{.type = RPC_UNLINK, .named = mount->root}, 0, -ERR_CHANGED},
+    };
+    for (uint32_t i = 0; i < ARRAY_COUNT(tries); i++)
+        CHECK(send_step(mount, tries[i].step, tries[i].cut) == tries[i].error ? 0 : -(int)(i + 1));
+    mount->done = true;
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    struct run *run = calloc(1, sizeof *run);
+    struct fsck_counts counts;
+    char ip[16];
+    random_init(&run->random, seed);
+    cluster_start(&run->cluster, seed, NODES, 3);
+    struct sim *sim = run->cluster.sim;
+    for (uint32_t i = 0; i <= MOUNTS; i++) {
+        struct mount *mount = i < MOUNTS ? &run->mounts[i] : &run->twin;
+        snprintf(ip, sizeof ip, "10.0.0.%u", 100 + i);
+        mount->run = run;
+        mount->host = sim_node_new(sim, ip);
+        mount->kept = i < MOUNTS ? cluster_kept_new(random_u64(&run->random)) : NULL;
+        perform(mount, connect_fiber);
+    }
+    perform(&run->twin, root_fiber);
+    perform(&run->mounts[0], root_fiber);
+    run->mounts[1].root = run->mounts[2].root = run->mounts[0].root;
+    storm(run);
+    sim_run_for(sim, 20 * NS_PER_S);
+    scenes_of_leases(run, &run->mounts[0], &run->mounts[1]);
+    scenes_of_deaths(run, &run->mounts[0], &run->mounts[1]);
+    scene_of_a_fence(run, &run->mounts[0], &run->mounts[1]);
+    run->twin.root = run->mounts[0].root;
+    perform(&run->twin, hostile_fiber);
+    sim_run_for(sim, 20 * NS_PER_S);
+    CHECK(run->failed || cluster_fsck(&run->cluster, true, &counts) == 0 ? 0 : -ERR_CORRUPT_DISK);
+    const bool passed = !run->failed;
+    printf("%s seed %llu, %llu steps %s %s, virtual %.1f s\n", passed ? "ok" : "FAILED",
+           (unsigned long long)seed, (unsigned long long)run->steps, passed ? "" : run->failed,
+           passed ? "" : error_name(run->error), (double)sim_now_ns(sim) / 1e9);
+    cluster_free(&run->cluster);
+    for (uint32_t i = 0; i < MOUNTS; i++)
+        cluster_kept_free(run->mounts[i].kept);
+    free(run);
+    return passed;
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, 4, run_seed);
+}
