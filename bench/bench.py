@@ -9,7 +9,8 @@ all servers and the mount's process used together, which a noisy machine spoils 
 dropped before phases that read (as root). Every phase is one run of fsbench (fsbench.c).
 
 With --peers (moosefs, gluster, fuse) these run beside it, phase by phase, and the table shows rate and
-CPU of each, and ours as a part of the best peer's CPU.
+CPU of each, and ours as a part of the best peer's CPU. With fuse among them, rows that have a goal show it,
+and our ratio to FUSE alone: of the time for programs, else of the rate. The rows of programs (sources.py) count files.
 """
 import argparse
 import json
@@ -25,8 +26,13 @@ sys.path.insert(0, os.path.join(HERE, "..", "test", "system"))
 sys.dont_write_bytecode = True
 from cluster import BUILD, Cluster, cpu_ns  # noqa: E402
 import peers  # noqa: E402
+import sources  # noqa: E402
 
 FSBENCH = os.path.join(BUILD, "bench", "fsbench")
+LATE_S = 0.3  # what a mount sends after the program has ended counts as its CPU time
+TIME_GOALS = {"cp -r": 1.5, "rm -rf": 1.5, "git clone": 1.5, "tar out": 1.2, "find with stat": 1, "npm install": 1.5}
+RATE_GOALS = {"mkdir": 0.5, "rmdir": 0.5, "create 4k t1 shared": 0.6, "stat 4k t1 shared": 1, "rename 4k t1 shared": 0.6,
+              "unlink 4k t1 shared": 0.6}
 
 
 class Target:
@@ -37,19 +43,26 @@ class Target:
         self.path = tempfile.mkdtemp(prefix="bench-", dir=path)
         self.pids = pids
 
-    def phase(self, folder, name, count, threads=1, size=0, layout="shared", cold=False):
-        path = os.path.join(self.path, folder)
-        os.makedirs(path, exist_ok=True)
+    def run(self, command, cold, result_of):
         if cold:
             drop_caches()
-        before = [cpu_ns(pid) for pid in self.pids]
-        done = subprocess.run([FSBENCH, path, name, str(count), str(threads), str(size), layout],
-                              check=True, capture_output=True, text=True)
-        result = json.loads(done.stdout)
+        before, began = [cpu_ns(pid) for pid in self.pids], time.monotonic()
+        done = subprocess.run(command, check=True, capture_output=True, text=True, cwd=self.path)
+        result = result_of(done.stdout, time.monotonic() - began)
+        time.sleep(LATE_S if self.pids else 0)
         used = sum(cpu_ns(pid) - then for pid, then in zip(self.pids, before))
         result["rate"] = result["ops"] / result["seconds"]
         result["cpu_us"] = used / 1e3 / result["ops"] if self.pids else None
         return result
+
+    def phase(self, folder, name, count, threads=1, size=0, layout="shared", cold=False):
+        path = os.path.join(self.path, folder)
+        os.makedirs(path, exist_ok=True)
+        return self.run([FSBENCH, path, name, str(count), str(threads), str(size), layout], cold,
+                        lambda output, _: json.loads(output))
+
+    def program(self, line, files, cold=False):
+        return self.run(["sh", "-c", line], cold, lambda _, seconds: {"ops": files, "seconds": seconds})
 
     def remove(self):
         shutil.rmtree(self.path, ignore_errors=True)
@@ -73,11 +86,55 @@ def metadata_rows(quick):
             for layout in layouts:
                 folder = f"md-{label}-{threads}-{layout}"
                 count = per_thread * (2 if threads == 1 else 1)
-                for phase in ("create", "stat", "read", "unlink"):
+                for phase in ("create", "stat", "read", "rename", "unlink"):
                     name = f"{'open+read' if phase == 'read' else phase} {label} t{threads} {layout}"
                     yield name, "ops/s", lambda target, p=phase, f=folder, c=count, t=threads, \
                         s=size, lay=layout: target.phase(f, p, c, t, s, lay,
                                                          cold=p in ("stat", "read"))
+    for phase in ("mkdir", "rmdir"):
+        yield phase, "ops/s", lambda target, p=phase: target.phase("dirs", p, 2 * per_thread)
+
+
+def program_rows(quick, scratch):
+    """scratch: an empty directory in memory. What a row needs is made there when it is first wanted."""
+    files = 3000 if quick else 12000
+    tree, repository, packages = (os.path.join(scratch, name) for name in ("tree", "tree.git", "packages"))
+
+    def copy(target):
+        if not os.path.exists(tree):
+            sources.make_tree(tree, files)
+        return target.program(f"cp -r {tree} tree", files)
+
+    def on_copy(line, cold):
+        def run_it(target):
+            if not os.path.exists(os.path.join(target.path, "tree")):
+                copy(target)
+            return target.program(line, files, cold)
+        return run_it
+
+    def clone(target):
+        if not os.path.exists(tree):
+            sources.make_tree(tree, files)
+        if not os.path.exists(repository):
+            sources.make_repository(repository, tree)
+        return target.program(f"git clone -q file://{repository} clone", files)
+
+    def install(target):
+        line = f"npm install --offline --no-audit --no-fund --no-update-notifier --cache {scratch}/npm"
+        if not os.path.exists(packages):
+            with open(os.path.join(scratch, "package.json"), "w") as file:
+                file.write(sources.make_packages(packages))
+            subprocess.run(line, shell=True, check=True, capture_output=True, cwd=scratch)  # fills npm's cache
+        return target.program(f"mkdir project && cd project && cp {scratch}/package.json . && {line}",
+                              sources.PACKAGES * sources.FILES_OF_A_PACKAGE)
+
+    yield "cp -r", "files/s", copy
+    yield "find with stat", "files/s", on_copy("find tree -size +1000M", True)
+    yield "tar out", "files/s", on_copy("tar -cf - tree | cat >/dev/null", True)
+    yield "rm -rf", "files/s", on_copy("rm -rf tree", True)
+    yield "git clone", "files/s", clone
+    if shutil.which("npm"):
+        yield "npm install", "files/s", install
 
 
 def data_rows(quick):
@@ -113,35 +170,44 @@ def cell(result, unit):
 def measured(targets, rows, only):
     """The rows that are wanted, each with what it gave, by target."""
     for name, unit, runner in rows:
-        if not only or only in name:
+        if not only or any(part in name for part in only.split(",")):
             yield name, unit, {target.name: runner(target) for target in targets}
+
+
+def verdict(name, line):
+    if "fuse" not in line or name not in {**TIME_GOALS, **RATE_GOALS}:
+        return ""
+    ratio = line["claudefs"]["rate"] / line["fuse"]["rate"]
+    if name in TIME_GOALS:
+        return f"  time {1 / ratio:.2f}, at most {TIME_GOALS[name]}: {'met' if 1 / ratio <= TIME_GOALS[name] else 'MISSED'}"
+    return f"  rate {ratio:.2f}, at least {RATE_GOALS[name]}: {'met' if ratio >= RATE_GOALS[name] else 'MISSED'}"
 
 
 def peer_table(targets, rows, only):
     """Rate and CPU of each; returns the results."""
-    print(f"{'':<30} {'unit':<6}" + "".join(f"{target.name:>20}" for target in targets) +
+    print(f"{'':<30} {'unit':<7}" + "".join(f"{target.name:>20}" for target in targets) +
           f"{'of best peer':>14}")
     results = []
     for name, unit, line in measured(targets, rows, only):
         cpus = [line[target.name]["cpu_us"] for target in targets]
         cells = "".join(f"{cell(line[target.name], unit):>12} {cpu:>7.0f}"
                         for target, cpu in zip(targets, cpus))
-        print(f"{name:<30} {unit:<6}{cells}{cpus[0] / min(cpus[1:]):>14.2f}", flush=True)
+        print(f"{name:<30} {unit:<7}{cells}{cpus[0] / min(cpus[1:]):>14.2f}{verdict(name, line)}", flush=True)
         results.append({"name": name, "unit": unit, "results": line})
     return results
 
 
 def table(targets, rows, only):
-    print(f"{'':<30} {'unit':<6}" + "".join(f"{target.name:>11}" for target in targets) +
+    print(f"{'':<30} {'unit':<7}" + "".join(f"{target.name:>11}" for target in targets) +
           f"{'CPU us/op':>11} {'p50 us':>9} {'p99 us':>9}")
     results = []
     for name, unit, line in measured(targets, rows, only):
         last = line[targets[-1].name]
         cpu = last["cpu_us"]
-        print(f"{name:<30} {unit:<6}" +
+        p50, p99 = (format(last[key], ".0f") if key in last else "-" for key in ("p50_us", "p99_us"))
+        print(f"{name:<30} {unit:<7}" +
               "".join(f"{cell(line[target.name], unit):>11}" for target in targets) +
-              f"{'-' if cpu is None else format(cpu, '.0f'):>11} {last['p50_us']:>9.0f} "
-              f"{last['p99_us']:>9.0f}", flush=True)
+              f"{'-' if cpu is None else format(cpu, '.0f'):>11} {p50:>9} {p99:>9}", flush=True)
         results.append({"name": name, "unit": unit, "results": line})
     return results
 
@@ -151,7 +217,7 @@ def main():
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quick", action="store_true", help="smaller runs: about a minute")
     parser.add_argument("--json", metavar="FILE", help="also write the figures there")
-    parser.add_argument("--only", metavar="TEXT", help="rows whose name has it")
+    parser.add_argument("--only", metavar="TEXT", help="rows whose name has it, or one of several with commas between")
     parser.add_argument("--local", metavar="DIR", default=BUILD,
                         help="a directory on the local file system to compare with")
     parser.add_argument("--peers", metavar="NAME,...", default="",
@@ -177,7 +243,8 @@ def run(arguments, wanted):
     load = os.getloadavg()[0]
     print(f"{time.strftime('%Y-%m-%d %H:%M')}  {os.cpu_count()} cpus, load {load:.1f}, 3 nodes, "
           f"2 copies, one FUSE mount{'' if os.geteuid() == 0 else '; not root: reads are warm'}")
-    rows = list(metadata_rows(arguments.quick)) + list(data_rows(arguments.quick))
+    scratch = tempfile.mkdtemp(prefix="claudefs-bench-", dir="/dev/shm")
+    rows = [*metadata_rows(arguments.quick), *program_rows(arguments.quick, scratch), *data_rows(arguments.quick)]
     try:
         if wanted:
             print("for each: rate, and CPU us/op of all its servers and its mount together")
@@ -193,6 +260,7 @@ def run(arguments, wanted):
                         Target("claudefs", demo.mnt, demo.pids())]
             results = table(targets, rows, arguments.only)
     finally:
+        shutil.rmtree(scratch)
         for target in targets:
             target.remove()
         for peer in others:

@@ -4,6 +4,7 @@
  *     fsbench DIR PHASE COUNT THREADS BYTES LAYOUT
  *
  * PHASE    create stat read unlink              COUNT files of BYTES per thread
+ *          rename mkdir rmdir                   each of those files, and back; COUNT directories
  *          seqwrite seqread                     one file of COUNT MiB per thread, 1 MiB at a time
  *          randwrite randread                   COUNT operations of 4 KiB in a file of BYTES
  *          append                               COUNT records of BYTES, each with fsync
@@ -131,6 +132,41 @@ static void run_unlink(struct worker *worker)
     }
 }
 
+static void run_rename(struct worker *worker)
+{
+    char paths[2][600];
+    for (uint64_t i = 0; i < count; i++) {
+        file_path(worker, i / 2, paths[i % 2]);
+        file_path(worker, count + i / 2, paths[1 - i % 2]);
+        uint64_t begin_ns = now_ns();
+        if (rename(paths[0], paths[1]) < 0)
+            die("rename", paths[0]);
+        note_op(worker, begin_ns);
+    }
+}
+
+static void run_dirs(struct worker *worker, int makes)
+{
+    char path[600];
+    for (uint64_t i = 0; i < count; i++) {
+        file_path(worker, i, path);
+        uint64_t begin_ns = now_ns();
+        if ((makes ? mkdir(path, 0755) : rmdir(path)) < 0)
+            die(makes ? "make" : "remove", path);
+        note_op(worker, begin_ns);
+    }
+}
+
+static void run_mkdir(struct worker *worker)
+{
+    run_dirs(worker, 1);
+}
+
+static void run_rmdir(struct worker *worker)
+{
+    run_dirs(worker, 0);
+}
+
 /* ---- data ----------------------------------------------------------------------------------- */
 
 static int open_big(struct worker *worker, int flags, char path[600])
@@ -218,6 +254,7 @@ static const struct phase phases[] = {
     {"create", run_create},       {"stat", run_stat},         {"read", run_read},
     {"unlink", run_unlink},       {"seqwrite", run_seqwrite}, {"seqread", run_seqread},
     {"randwrite", run_randwrite}, {"randread", run_randread}, {"append", run_append},
+    {"rename", run_rename},       {"mkdir", run_mkdir},       {"rmdir", run_rmdir},
 };
 
 static void *worker_main(void *arg)
