@@ -148,14 +148,18 @@ static int ring_grow(struct linux_reactor *reactor)
 
 /* ---- the end of a turn ---------------------------------------------------------------------- */
 
+/* liburing enters the kernel for a look at an empty ring if IORING_SQ_TASKRUN is set. A resize sets
+ * that flag for good. So it is asked only if there is something. */
 static void completions(struct linux_reactor *linux_reactor)
 {
+    struct io_uring *ring = &linux_reactor->ring;
     struct io_uring_cqe *cqe;
-    while (io_uring_peek_cqe(&linux_reactor->ring, &cqe) == 0) {
+    while ((io_uring_cq_ready(ring) > 0 || io_uring_cq_has_overflow(ring)) &&
+           io_uring_peek_cqe(ring, &cqe) == 0) {
         struct linux_op *op = io_uring_cqe_get_data(cqe);
         int result = cqe->res;
         uint32_t flags = cqe->flags;
-        io_uring_cqe_seen(&linux_reactor->ring, cqe); /* before complete, which may submit */
+        io_uring_cqe_seen(ring, cqe); /* before complete, which may submit */
         if (op)
             op->complete(op, result, flags);
     }
