@@ -188,6 +188,14 @@ static void test_mount_options(void **state)
     assert_int_equal(options.flags, MS_SYNCHRONOUS | MS_NOATIME);
     assert_int_equal(mount_options_parse("inode32", &options, &why), 0);
     assert_true(options.inode32);
+    assert_int_equal(options.switched, 0);
+    assert_int_equal(mount_options_parse("noreaddirplus,inc_epoch,large_requests,nofuse_uring,"
+                                         "noparallel_writes,parallel_writes",
+                                         &options, &why),
+                     0);
+    assert_int_equal(options.switched, fuse_feature_bit(FUSE_FEATURE_READDIRPLUS) |
+                                           fuse_feature_bit(FUSE_FEATURE_EPOCH));
+    assert_int_equal(mount_options_parse("fuse_uring=off", &options, &why), -EINVAL);
     assert_int_equal(mount_options_parse("sloppy,frobnicate,remount", &options, &why), 0);
     assert_true(options.remount);
     static const char *const wrong[] = {"log=here",    "rox",          "io_timeout",

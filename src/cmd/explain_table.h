@@ -273,6 +273,11 @@ EVENT("fuse-read", "The mount cannot read requests from the kernel any more.",
 EVENT("fuse-clone", "The kernel has refused a further descriptor of /dev/fuse.",
       "The mount works with fewer channels than channels= asks for.",
       "Raise the limit of open files, or leave the option out.")
+EVENT(
+    "fuse-uring",
+    "A mount with the option fuse_uring cannot go on in another process, or got no queues.",
+    "The line says whether the mount stays as it is, or ends. What programs have written is sent.",
+    "Unmount, and mount again. Without the option, a mount outlives its process.")
 EVENT("fuse-end", "The mount's process has ended while requests were under way.",
       "The next process takes them over. If there is none, they fail.",
       "Nothing, if somebody has unmounted or upgraded it. Else read the lines before this one.")

@@ -177,6 +177,21 @@ static bool take(struct mount_options *options, enum kind kind, const char *valu
     }
 }
 
+/* "NAME" or "noNAME" of a feature of FUSE. False: it is none. */
+static bool take_feature(struct mount_options *options, const char *text)
+{
+    const bool wanted = strncmp(text, "no", 2) != 0;
+    for (enum fuse_feature feature = 0; feature < FUSE_FEATURES; feature++) {
+        const uint32_t bit = fuse_feature_bit(feature);
+        if (strcmp(wanted ? text : text + 2, fuse_feature_name(feature)) != 0)
+            continue;
+        const bool by_default = !(FUSE_FEATURES_ON_REQUEST & bit);
+        options->switched = (options->switched & ~bit) | (wanted != by_default ? bit : 0);
+        return true;
+    }
+    return false;
+}
+
 /* One option out of the list; it may be changed. */
 static const char *parse_one(struct mount_options *options, char *text)
 {
@@ -195,6 +210,8 @@ static const char *parse_one(struct mount_options *options, char *text)
         options->flags = (options->flags & ~rows[i].clear) | rows[i].set;
         return NULL;
     }
+    if (take_feature(options, text))
+        return value ? report_text("option '%s' takes no value", text) : NULL;
     return options->sloppy ? NULL : report_text("unknown option '%s'", text);
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/defs.h"
 #include "cmd/monitor.h"
+#include "front/fuse/feature.h"
 
 /* What "-o a,b=c" asks for; of options that exclude each other the last counts. The usual ones of
  * mount(8) are all understood, so that lines of /etc/fstab work. Devices and setuid programs of a
@@ -23,6 +24,7 @@ struct mount_options {
     uint64_t believe_ns;    /* client_options.believe_ns */
     const char *root;       /* the directory of the cluster that is mounted; NULL: the root */
     uint64_t share_bytes;   /* fuse_options.share_bytes */
+    uint32_t switched;      /* fuse_options.switched */
     uint32_t channels;
     struct monitor_place metrics;
 };

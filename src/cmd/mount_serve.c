@@ -52,6 +52,7 @@ static void describe(void *context, const struct fuse_load *load, char *text)
 {
     const struct serving *serving = context;
     mount_describe(serving->serve, serving->client, load, monitor_url(serving->monitor), text);
+    mount_describe_features(fuse_keep_features(serving->keep), text);
 }
 
 /* Whoever stops a mount waits for its end: programs that still use it lose it. */
@@ -165,6 +166,7 @@ static may_yield int serve_fiber(void *context)
         .inode32 = serving->options.inode32,
         .private = serving->options.private_mount,
         .idmap = serving->options.idmap,
+        .switched = serving->options.switched,
         .channels = serving->options.channels,
         .share_bytes = serving->options.share_bytes,
         .keep = serving->keep,

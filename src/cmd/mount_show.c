@@ -95,6 +95,29 @@ void mount_describe(const struct mount_serve *serve, const struct client *client
         (unsigned long long)stats.timeouts);
 }
 
+void mount_describe_features(const struct fuse_features *features, char *text)
+{
+    static const char *const prices[FUSE_FEATURES] = {
+        [FUSE_FEATURE_EPOCH] = "what is mounted inside this mount may get unmounted",
+        [FUSE_FEATURE_QUEUES] = "the mount ends if its process dies",
+    };
+    for (enum fuse_feature feature = 0; feature < FUSE_FEATURES; feature++) {
+        const char *name = fuse_feature_name(feature);
+        if (!(features->offered & fuse_feature_bit(feature)))
+            add(text, "fuse", "%s: not available%s", name,
+                feature == FUSE_FEATURE_QUEUES ? " (it needs fuse.enable_uring=1, and io_uring)"
+                                               : " in this kernel");
+        else if (!fuse_features_use(features, feature))
+            add(text, "fuse", "%s: off", name);
+        else if (feature == FUSE_FEATURE_LARGE_REQUESTS)
+            add(text, "fuse", "%s: on, %u KiB", name, features->io_bytes >> 10);
+        else if (prices[feature])
+            add(text, "fuse", "%s: on, %s", name, prices[feature]);
+        else
+            add(text, "fuse", "%s: on", name);
+    }
+}
+
 /* ---- in the command ------------------------------------------------------------------------- */
 
 /* The value of a line of the text; "" if there is none. */

@@ -11,6 +11,8 @@
 /* Write what is in force: less than FUSE_DESCRIPTION_MAX bytes, ended by a zero. */
 void mount_describe(const struct mount_serve *serve, const struct client *client,
                     const struct fuse_load *load, const char *metrics_url, char *text);
+/* Append a line for each feature of FUSE. */
+void mount_describe_features(const struct fuse_features *features, char *text);
 
 /* What commands have to know of the mount in which path lies. Texts live as long as the program. */
 struct mount_told {

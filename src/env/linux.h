@@ -57,4 +57,15 @@ may_yield int64_t linux_fd_writev_apart(int fd, const struct iovec *parts, int p
 /* Wait for events (POLLIN, ...). The events, or -errno; -ERR_TIMED_OUT. deadline_ns 0: never. */
 may_yield int linux_fd_poll(int fd, uint32_t events, uint64_t deadline_ns);
 
+/* A command of io_uring to the driver behind a descriptor (IORING_OP_URING_CMD). Only for a reactor
+ * that uses io_uring. done is called once for each send, outside fibers, with the driver's result.
+ * It lives as long as the process. */
+struct linux_command;
+struct linux_command *linux_command_new(int fd, void (*done)(void *context, int result),
+                                        void *context);
+/* The driver has seen it on return. parts stay until done is called; bytes, at most 80, are
+ * copied. One send at a time. */
+void linux_command_send(struct linux_command *command, uint32_t op, const struct iovec *parts,
+                        uint32_t part_count, struct slice bytes);
+
 #endif

@@ -36,13 +36,14 @@
  *     (close-to-open); the kernel uses names and attributes until their timeouts.
  * I8. An INTERRUPT comes after its request: one thread reads all channels, and a request is in the
  *     table before the next read. So an INTERRUPT whose request is unknown came too late, and is
- *     dropped.
+ *     dropped. Requests of queues are seen when a turn ends, so there an INTERRUPT waits for that.
  *
  * Limits. FUSE_SERVING_MAX requests are served at once, others wait in the order of their coming.
  * Reading pauses when keep.c has no buffer left: that takes 512 programs that write 1 MiB each, or
  * 16384 that ask. Requests that wait for locks are not among those served.
  *
- * Not here. The kernel's writeback cache, passthrough, FUSE over io_uring. */
+ * Not here. INIT (feature.c), FUSE over io_uring (queues.c). The kernel's writeback cache and
+ * passthrough are not used (ADR-0017, ADR-0058). */
 #include "front/fuse/keep.h"
 #include "front/fuse/patience.h"
 
@@ -56,6 +57,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "env/linux.h"
+#include "front/fuse/queues.h"
 #include "front/fuse/share.h"
 
 #define END_WAIT_NS       (2 * NS_PER_S)
@@ -63,62 +65,6 @@
 #define INTERRUPT_SOON_NS (200 * NS_PER_MS)
 #define INTERRUPT_WAIT_NS (5 * NS_PER_S)
 #define INTERRUPT_STEP_NS (100 * NS_PER_MS)
-
-int fuse_op_init(struct fuse_request *request)
-{
-    struct fuse_front *front = request->front;
-    struct fuse_init_in in;
-    uint32_t flags2 = 0;
-    int result = fuse_take(request, &in, sizeof in);
-    if (result == 0 && (in.flags & FUSE_INIT_EXT))
-        result = fuse_take(request, &flags2, sizeof flags2);
-    if (result < 0)
-        return result;
-    if (in.major < FUSE_MAJOR || (in.major == FUSE_MAJOR && in.minor < FUSE_MINOR_MIN)) {
-        log_error("fuse-init", "kernel=%u.%u needed=%u.%u effect=\"not mounted\"", in.major,
-                  in.minor, FUSE_MAJOR, FUSE_MINOR_MIN);
-        front->result = -EPROTO;
-        return -EPROTO;
-    }
-    /* AUTO_INVAL_DATA: before a read of pages, the kernel asks for attributes that are too old. So
-     * it reads no pages while we are stopped, when others may change the file. With
-     * EXPLICIT_INVAL_DATA it would, and programs would get old bytes. */
-    const uint32_t wanted = FUSE_ASYNC_READ | FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS |
-                            FUSE_ATOMIC_O_TRUNC | FUSE_EXPORT_SUPPORT | FUSE_BIG_WRITES |
-                            FUSE_AUTO_INVAL_DATA | FUSE_DO_READDIRPLUS | FUSE_ASYNC_DIO |
-                            FUSE_PARALLEL_DIROPS | FUSE_MAX_PAGES | FUSE_CACHE_SYMLINKS |
-                            FUSE_HANDLE_KILLPRIV_V2 | FUSE_INIT_EXT | FUSE_DONT_MASK |
-                            FUSE_POSIX_ACL | FUSE_SETXATTR_EXT;
-    struct fuse_init_out out = {
-        .major = FUSE_MAJOR,
-        .minor = FUSE_MINOR,
-        .max_readahead = in.max_readahead,
-        .flags = in.major == FUSE_MAJOR ? in.flags & wanted : 0, /* a newer major asks again */
-        .max_background = FUSE_BACKGROUND_MAX,
-        .congestion_threshold = FUSE_BACKGROUND_MAX / 4 * 3,
-        .max_write = FUSE_IO_MAX,
-        .time_gran = 1,
-        .max_pages = FUSE_PAGES_MAX,
-        .flags2 = flags2 & (FUSE_HAS_EXPIRE_ONLY | FUSE_DIRECT_IO_ALLOW_MMAP | FUSE_SECURITY_CTX |
-                            (front->options.idmap ? FUSE_ALLOW_IDMAP : 0)),
-    };
-    struct keep_memory *memory = front->options.keep->memory;
-    memory->direct_maps = out.flags2 & FUSE_DIRECT_IO_ALLOW_MMAP;
-    memory->short_setxattr = !(out.flags & FUSE_SETXATTR_EXT);
-    memory->expires = (out.flags2 & FUSE_HAS_EXPIRE_ONLY) != 0;
-    result = fuse_reply(request, &out, sizeof out);
-    bool answered_before = request->again && result == -ENOENT;
-    if ((result < 0 && !answered_before) || in.major != FUSE_MAJOR)
-        return result;
-    memory->started = true;
-    front->direct_maps = memory->direct_maps;
-    front->expires = memory->expires;
-    front->started = true;
-    waitq_wake_all(&front->idle);
-    log_info("fuse-init", "mountpoint=%s kernel=%u.%u flags=%x refused=%x",
-             front->options.mountpoint, in.major, in.minor, out.flags, wanted & ~in.flags);
-    return 0;
-}
 
 /* ---- interrupts -------------------------------------------------------------------------- */
 
@@ -239,6 +185,11 @@ void fuse_keep_leave(struct fuse_keep *keep)
 {
     if (!keep->front || !fuse_keep_is_kept(keep))
         return; /* nobody would go on */
+    if (fuse_features_use(&keep->front->features, FUSE_FEATURE_QUEUES)) {
+        log_warn("fuse-uring", "mountpoint=%s effect=\"this daemon stays\"",
+                 keep->front->options.mountpoint);
+        return;
+    }
     keep->front->leaves = true;
     waitq_wake_all(&keep->front->idle);
 }
@@ -340,7 +291,7 @@ static may_yield void request_start(struct fuse_channel *channel, struct buf **b
 void fuse_request_again(struct fuse_front *front, struct buf *buf)
 {
     const struct keep_request *row = fuse_keep_row(buf);
-    struct fuse_channel channel = {front, front->devices[row->channel]};
+    struct fuse_channel channel = {.front = front, .device = front->devices[row->channel]};
     struct fuse_in_header head;
     memcpy(&head, buf->data, sizeof head);
     if (request_find(front, head.unique) || done_at_once(&channel, buf, head.len)) {
@@ -392,6 +343,15 @@ static void reader_end(struct fuse_channel *channel, struct buf *buf)
     waitq_wake_all(&front->idle);
 }
 
+static may_yield void reader_got(struct fuse_channel *channel, struct buf **buf, uint32_t count)
+{
+    struct fuse_in_header head;
+    memcpy(&head, (*buf)->data, sizeof head);
+    if (head.opcode == FUSE_INTERRUPT && channel->front->devices[FUSE_QUEUES_CHANNEL])
+        fiber_yield(); /* I8 */
+    request_start(channel, buf, count);
+}
+
 static may_yield void reader_fiber(void *arg)
 {
     struct fuse_channel *channel = arg;
@@ -402,7 +362,7 @@ static may_yield void reader_fiber(void *arg)
             (void)waitq_wait(&front->idle, 0);
         int64_t count = channel->device->read(channel->device, buf->data, FUSE_READ_BUFFER);
         if (count > 0) {
-            request_start(channel, &buf, (uint32_t)count);
+            reader_got(channel, &buf, (uint32_t)count);
             continue;
         }
         if (read_may_go_on(count))
@@ -420,6 +380,8 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
 {
     assert(options->keep);
     *front = (struct fuse_front){.client = client, .options = *options};
+    front->machine.pages_max = FUSE_PAGES_MAX;
+    front->features.io_bytes = FUSE_IO_MAX;
     front->handles.keep = options->keep;
     front->share = share_new(front);
     options->keep->front = front;
@@ -437,8 +399,8 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
 void fuse_channel_start(struct fuse_front *front, struct fuse_device *device)
 {
     struct fuse_channel *channel = mem_zalloc(sizeof *channel);
-    *channel = (struct fuse_channel){front, device};
-    assert(device->channel < FUSE_DEVICES_MAX);
+    *channel = (struct fuse_channel){.front = front, .device = device};
+    assert(device->channel < FUSE_CHANNELS);
     front->devices[device->channel] = device;
     if (front->readers == 0)
         client_on_forget(front->client, fuse_serve_forget, front);
@@ -475,9 +437,16 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
     if (channel == 0)
         fuse_notifier_open(&front->notifier, front->options.notifier, fd);
     struct fuse_device *device = mem_zalloc(sizeof *device); /* lives as long as the process */
-    *device = (struct fuse_device){device_read, device_writev,       device_notify,
-                                   device_gone, fuse_thread_renames, fd,
-                                   channel,     &front->notifier};
+    *device = (struct fuse_device){
+        .read = device_read,
+        .writev = device_writev,
+        .notify = device_notify,
+        .gone = device_gone,
+        .renames = fuse_thread_renames,
+        .fd = fd,
+        .channel = channel,
+        .notifier = &front->notifier,
+    };
     return device;
 }
 
@@ -526,9 +495,13 @@ static may_yield void front_start(struct fuse_front *front)
     const struct fuse_options *options = &front->options;
     while (!front->started && !front->ended && front->result == 0)
         (void)waitq_wait(&front->idle, 0); /* the kernel asks at once */
-    if (!front->started)
+    if (!front->started || front->ended)
         return;
     channels_start(front);
+    if (fuse_features_use(&front->features, FUSE_FEATURE_QUEUES))
+        front->result = fuse_queues_start(front);
+    if (front->result < 0)
+        return;
     int result = fuse_readahead_set(options->mountpoint);
     if (result < 0)
         log_debug("fuse-readahead", "error=%s effect=\"the kernel's default\"", error_name(result));
@@ -542,8 +515,13 @@ static may_yield void front_resume(struct fuse_front *front)
 {
     struct fuse_keep *keep = front->options.keep;
     front->started = keep->memory->started;
+    front->features = keep->memory->features;
     front->direct_maps = keep->memory->direct_maps;
     front->expires = keep->memory->expires;
+    if (fuse_features_use(&front->features, FUSE_FEATURE_QUEUES)) {
+        fuse_queues_lost(front);
+        return;
+    }
     for (uint32_t i = 0; i < keep->device_count; i++)
         front->devices[i] = device_new(front, keep->devices[i], i);
     fuse_keep_resume(front);
@@ -561,6 +539,7 @@ int fuse_front_run(struct client *client, const struct fuse_options *options)
     /* Never freed: fibers that wait for servers may outlive the mount, the process does not. */
     struct fuse_front *front = mem_zalloc(sizeof *front);
     fuse_front_init(front, client, options);
+    fuse_machine_look(&front->machine);
     if (resumes)
         front_resume(front);
     else

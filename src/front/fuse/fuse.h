@@ -14,9 +14,10 @@
  * shortly after, even if servers do not answer.
  *
  * If a daemon dies, its mount lives on in the next one, provided that a keeper process holds what
- * both need (struct fuse_keep_fds). */
+ * both need (struct fuse_keep_fds), and that it does not use FUSE_FEATURE_QUEUES. */
 
 #include "client/client.h"
+#include "front/fuse/feature.h"
 
 /* Whoever reads this extended attribute of any file of the mount gets the text of
  * fuse_options.describe. No server is asked for it. */
@@ -47,6 +48,8 @@ struct fuse_keep;
 must_check int fuse_keep_open(const struct fuse_keep_fds *fds, struct fuse_keep **ret_keep);
 /* For client_options.kept. */
 struct client_kept *fuse_keep_client(struct fuse_keep *keep);
+/* All zero until the mount works. */
+const struct fuse_features *fuse_keep_features(const struct fuse_keep *keep);
 /* Does it continue an earlier daemon's mount? */
 bool fuse_keep_serves(const struct fuse_keep *keep);
 /* Have fuse_front_run return soon, without an unmount: another daemon is to go on. For signal
@@ -75,6 +78,7 @@ struct fuse_options {
      * tells who asks only if something is made, so opens take longer (again.c). */
     bool idmap;
     bool inode32;         /* show inode numbers of 32 bits */
+    uint32_t switched;    /* features that the user wants otherwise than they are by default */
     uint32_t channels;    /* device descriptors served; 0: one */
     uint64_t share_bytes; /* for pages that programs read (share.c); 0: nothing is shared */
     struct fuse_keep *keep;

@@ -415,6 +415,26 @@ struct fuse_init_out {
 };
 FORMAT_SIZE(struct fuse_init_out, 64);
 
+/* FUSE over io_uring: what an entry has beside its payload. */
+struct fuse_uring_head {
+    uint8_t in_out[128]; /* struct fuse_in_header, then struct fuse_out_header */
+    uint8_t op_in[128];  /* the first argument of a request; the others are the payload */
+    uint64_t flags;
+    uint64_t commit_id;
+    uint32_t payload_bytes;
+    uint32_t padding;
+    uint64_t reserved;
+};
+FORMAT_SIZE(struct fuse_uring_head, 288);
+
+struct fuse_uring_command {
+    uint64_t flags;
+    uint64_t commit_id;
+    uint16_t queue;
+    uint8_t padding[6];
+};
+FORMAT_SIZE(struct fuse_uring_command, 24);
+
 /* A reply with request 0 and a notification code in place of the error.
  * off < 0: attributes only. */
 struct fuse_notify_inval_inode_out {

@@ -18,8 +18,10 @@
 enum {
     FUSE_IO_MAX = 1 << 20,
     FUSE_PAGES_MAX = FUSE_IO_MAX / 4096,
-    FUSE_READ_BUFFER = FUSE_IO_MAX + 4096, /* the largest request */
-    FUSE_SERVING_MAX = 512,                /* served at once; others wait for their turn */
+    FUSE_READ_BUFFER = FUSE_IO_MAX + 4096,  /* the largest request */
+    FUSE_SERVING_MAX = 512,                 /* served at once; others wait for their turn */
+    FUSE_QUEUES_CHANNEL = FUSE_DEVICES_MAX, /* all queues of io_uring are one channel */
+    FUSE_CHANNELS,
     FUSE_PLACES = 256,
     FUSE_BACKGROUND_MAX = 128,
     FUSE_DIR_ENDS = 64,
@@ -61,6 +63,8 @@ struct fuse_device {
     int fd;
     uint32_t channel; /* its number */
     struct fuse_notifier *notifier;
+    /* May this request stay without an answer for long? NULL: all may. */
+    bool (*may_wait)(struct fuse_device *device, uint64_t unique);
 };
 
 /* Open files by the number the kernel knows them by. */
@@ -112,9 +116,17 @@ struct fuse_size {
     uint64_t grown_ns; /* when an answer that it may drop made the file longer; 0: none did */
 };
 
+/* What INIT does not tell. */
+struct fuse_machine {
+    uint32_t pages_max;   /* of a request */
+    uint32_t queue_count; /* that FUSE over io_uring needs; 0: this process cannot serve them */
+};
+
 struct fuse_front {
     struct client *client;
     struct fuse_options options;
+    struct fuse_machine machine;
+    struct fuse_features features;
     struct fuse_handles handles;
     struct fuse_share *share;
     struct fuse_dir_end dir_ends[FUSE_DIR_ENDS];
@@ -134,8 +146,8 @@ struct fuse_front {
     struct list drops;    /* of pages (notify.c), */
     struct waitq dropped; /* and one has ended */
     uint32_t readers;
-    uint32_t serving;                              /* fibers of requests */
-    struct fuse_device *devices[FUSE_DEVICES_MAX]; /* by channel */
+    uint32_t serving;                           /* fibers of requests */
+    struct fuse_device *devices[FUSE_CHANNELS]; /* by channel */
     struct fuse_notifier notifier;
     int result;
     bool started;     /* INIT has been answered */
@@ -253,6 +265,8 @@ const struct fuse_row *fuse_row(uint32_t opcode); /* NULL: -ENOSYS */
 
 /* Mount; *ret_fd is the device. Errors as fuse_front_run. Blocks for some milliseconds. */
 must_check int fuse_mount(const struct fuse_options *options, int *ret_fd);
+/* Look at the running kernel, and at the reactor. */
+void fuse_machine_look(struct fuse_machine *ret_machine);
 /* Let the kernel read ahead as much as one request carries. 0 or -errno (not root). */
 must_check int fuse_readahead_set(const char *mountpoint);
 /* The next message of one byte on a socket, and the device's descriptor that came with it, or -EIO:

@@ -62,6 +62,13 @@ enum fuse_notify_code {
     FUSE_NOTIFY_INVAL_INODE = 2,
     FUSE_NOTIFY_INVAL_ENTRY = 3,
     FUSE_NOTIFY_STORE = 4,
+    FUSE_NOTIFY_INC_EPOCH = 8,
+};
+
+/* Commands of io_uring to the device. */
+enum fuse_uring_op {
+    FUSE_URING_REGISTER = 1,
+    FUSE_URING_COMMIT_AND_FETCH = 2,
 };
 
 /* INIT */
@@ -86,6 +93,7 @@ enum fuse_notify_code {
 #define FUSE_HAS_EXPIRE_ONLY      (1u << 3)
 #define FUSE_DIRECT_IO_ALLOW_MMAP (1u << 4)
 #define FUSE_ALLOW_IDMAP          (1u << 8)
+#define FUSE_OVER_IO_URING        (1u << 9)
 
 /* SETATTR: fuse_setattr_in.valid */
 #define FATTR_MODE         (1u << 0)

@@ -16,7 +16,7 @@ enum {
     KEEP_FILES = 1 << 20,
     KEEP_CLOSED = 1024,   /* more than a client ever has to tell (CLIENT_CLOSED_MAX) */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
-    KEEP_VERSION = 2,     /* of these structs: +1 if a field means something else */
+    KEEP_VERSION = 3,     /* of these structs: +1 if a field means something else */
 };
 
 enum keep_state {
@@ -54,6 +54,7 @@ struct keep_memory {
     uint32_t files_top; /* no handle beyond was ever used */
     uint32_t closed_count;
     uint32_t short_setxattr; /* the kernel lacks FUSE_SETXATTR_EXT */
+    struct fuse_features features;
     struct client_kept client;
     struct client_opened closed[KEEP_CLOSED]; /* the last ones, in a ring */
     struct keep_request requests[KEEP_REQUESTS];

@@ -1,11 +1,12 @@
 front_fuse_lib = static_library('front_fuse', files(
-  'again.c', 'fuse.c', 'keep.c', 'keep_fd.c', 'keep_resume.c', 'label.c', 'metrics.c', 'mount.c', 'moved.c', 'names.c', 'notifier.c', 'notify.c',
-  'op_attr.c', 'op_dir.c', 'op_file.c', 'op_ioctl.c', 'op_lock.c', 'op_name.c', 'patience.c', 'request.c',
+  'again.c', 'feature.c', 'fuse.c', 'keep.c', 'keep_fd.c', 'keep_resume.c', 'label.c', 'metrics.c', 'mount.c', 'moved.c', 'names.c', 'notifier.c', 'notify.c',
+  'op_attr.c', 'op_dir.c', 'op_file.c', 'op_ioctl.c', 'op_lock.c', 'op_name.c', 'patience.c', 'queues.c', 'request.c',
   'share.c', 'share_ring.c', 'share_window.c', 'tail.c',
 ), include_directories: inc)
 
 foreach name, file : {'front-fuse': 'fuse_test.c', 'front-fuse-caller': 'caller_test.c', 'front-fuse-lock': 'lock_test.c',
     'front-keep': 'keep_test.c', 'front-fuse-label': 'label_test.c', 'front-fuse-names': 'names_test.c',
+    'front-fuse-feature': 'feature_test.c',
     'front-fuse-open': 'open_test.c', 'front-fuse-notify': 'notify_test.c', 'front-fuse-share': 'share_test.c'}
   test(name, executable(name.underscorify() + '_test', files(file) + fake_server, include_directories: inc,
     link_with: [front_fuse_lib, client_lib, net_lib, map_lib, env_lib, format_lib, base_lib],

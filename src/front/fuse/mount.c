@@ -15,6 +15,7 @@
 
 #include "base/assert.h"
 #include "base/log.h"
+#include "env/linux.h"
 
 #define FUSE_DEVICE "/dev/fuse"
 #define HELPER      "fusermount3"
@@ -255,6 +256,31 @@ int fuse_readahead_set(const char *mountpoint)
     result = count < 0 ? -errno : 0;
     close(fd);
     return result;
+}
+
+/* The last number in a file of /proc or /sys, such as "256" or "0-63". -1: there is none. */
+static long last_number(const char *path)
+{
+    char line[256];
+    FILE *file = fopen(path, "re");
+    if (!file)
+        return -1;
+    size_t at = fgets(line, sizeof line, file) ? strcspn(line, "\n") : 0;
+    const size_t end = at;
+    fclose(file);
+    while (at > 0 && line[at - 1] >= '0' && line[at - 1] <= '9')
+        at--;
+    return at < end ? strtol(line + at, NULL, 10) : -1;
+}
+
+void fuse_machine_look(struct fuse_machine *ret_machine)
+{
+    const long pages = last_number("/proc/sys/fs/fuse/max_pages_limit"); /* since Linux 6.13 */
+    const long last_core = last_number("/sys/devices/system/cpu/possible");
+    *ret_machine = (struct fuse_machine){
+        .pages_max = pages > 0 ? (uint32_t)pages : FUSE_PAGES_MAX,
+        .queue_count = linux_reactor_why_epoll(reactor_self()) ? 0 : (uint32_t)(last_core + 1),
+    };
 }
 
 int fuse_device_clone(int fd)

@@ -7,6 +7,10 @@
  * notification. So these leave through a thread of the kernel (device->notify), and a recall waits
  * for a name only as long as the kernel may use it anyway.
  *
+ * With FUSE_FEATURE_EPOCH a recall waits for a name only for a moment. Then the kernel is told to
+ * forget all names, which takes no lock. But Linux then unmounts what is mounted on any of them
+ * (d_invalidate), so the user has to ask for this.
+ *
  * While the kernel drops pages, it also drops answers about the inode that were under way. A
  * program that waits for such an answer would read pages that are not dropped yet. So it waits.
  *
@@ -51,6 +55,7 @@
 #define STORE_NS       (5 * NS_PER_MS)
 #define GROWTH_NS      NS_PER_S  /* a store has begun by then, and only waits for its page */
 #define ASKED_NS       NS_PER_MS /* a request was sent so long before we read it, at most */
+#define EPOCH_NS       (20 * NS_PER_MS)
 #define AGAIN_MIN_NS   (50 * NS_PER_US)
 
 static void note_failure(uint64_t ino, int64_t sent)
@@ -336,6 +341,24 @@ void fuse_await_drops(struct fuse_front *front, uint64_t ino)
         (void)waitq_wait(&front->dropped, 0); /* its pages are locked by requests that we serve */
 }
 
+/* True: the kernel uses no name that it has now. */
+static may_yield bool forget_all_names(struct fuse_front *front)
+{
+    struct fuse_out_header head = {.len = sizeof head, .error = FUSE_NOTIFY_INC_EPOCH};
+    const struct iovec part = {&head, sizeof head};
+    return front->devices[0]->writev(front->devices[0], &part, 1) >= 0;
+}
+
+static may_yield void await_name(struct fuse_front *front, struct fuse_notice *notice,
+                                 uint64_t deadline_ns)
+{
+    if (fuse_features_use(&front->features, FUSE_FEATURE_EPOCH) &&
+        (fuse_notice_await(notice, MIN(env_now_ns() + EPOCH_NS, deadline_ns)) ||
+         forget_all_names(front)))
+        return;
+    (void)fuse_notice_await(notice, deadline_ns);
+}
+
 void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool pages)
 {
     struct fuse_front *front = context;
@@ -358,6 +381,6 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
     uint64_t deadline_ns = env_now_ns() + client_keep_max_ns(front->client);
     struct fuse_notice *notice = fuse_forget_name(front, ino, name, 0);
     if (!PLANT(FUSE_FORGETS_LATER))
-        (void)fuse_notice_await(notice, deadline_ns);
+        await_name(front, notice, deadline_ns);
     fuse_notice_put(notice);
 }

@@ -124,9 +124,10 @@ static bool read_again(struct client_file *file, uint32_t mode)
 static void open_encode(struct fuse_front *front, struct client_file *file, uint32_t flags,
                         struct fuse_open_out *ret_open)
 {
+    const bool parallel = fuse_features_use(&front->features, FUSE_FEATURE_PARALLEL_WRITES);
     *ret_open = (struct fuse_open_out){
         .fh = fuse_handle_add(&front->handles, file),
-        .open_flags = FOPEN_PARALLEL_DIRECT_WRITES,
+        .open_flags = parallel ? FOPEN_PARALLEL_DIRECT_WRITES : 0,
     };
     /* Direct I/O goes around the kernel's pages. Appends need it: their place is known only after
      * the write. So do files that are only written to: their pages would be locked while a write
@@ -511,7 +512,7 @@ static may_yield int write_part(struct fuse_request *request, struct client_file
     bool appends = wants_append(request, file, in); /* another mount may have moved the end */
     in->flags = appends ? in->flags | O_APPEND : in->flags & ~(uint32_t)O_APPEND;
     /* The kernel also cuts a write through pages at the end of a page that it lacks. */
-    bool more = in->size > FUSE_IO_MAX - 4096 ||
+    bool more = in->size > request->front->features.io_bytes - 4096 ||
                 (!is_direct(file, in) && (in->offset + in->size) % 4096 == 0);
     return appends ? client_append(file, data, more) : client_write(file, in->offset, data);
 }

@@ -75,5 +75,9 @@ int fuse_op_setlk(struct fuse_request *request)
 
 int fuse_op_setlkw(struct fuse_request *request)
 {
-    return set_lock(request, &request->patience);
+    struct fuse_device *device = request->device;
+    if (!device->may_wait || device->may_wait(device, request->head.unique))
+        return set_lock(request, &request->patience);
+    int result = set_lock(request, NULL);
+    return result == -EAGAIN ? -ENOLCK : result;
 }

@@ -1,0 +1,213 @@
+# SPDX-License-Identifier: MIT
+"""Features of FUSE: a mount works with and without each, uses what --show says, and nothing else.
+
+FUSE over io_uring needs a parameter of the kernel. The test sets it, and puts it back.
+"""
+import contextlib
+import errno
+import fcntl
+import mmap
+import os
+import random
+import re
+import signal
+import time
+import urllib.request
+
+import cluster
+from cluster import CLAUDEFS, Cluster, check, cpu_ns, note, raises, reads, run, start_ticks, wait_for
+
+MIB = 1 << 20
+URING = "/sys/module/fuse/parameters/enable_uring"
+WAITING_MAX = 96  # of front/fuse/queues.c
+
+
+class Mount:
+    def __init__(self, path):
+        self.path = path
+        text = run(CLAUDEFS, "mount", "--show", path)
+        self.features = dict(re.findall(r"^fuse +(\w+): (.*)$", text, re.M))
+        self.pid, self.keeper = map(int, re.search(r"^process +(\d+), kept by (\d+)", text, re.M).groups())
+        self.url = re.search(r"^metrics +(\S+)", text, re.M)[1]
+
+    def uses(self, name):
+        return self.features[name].startswith("on")
+
+    def lacks(self, name):
+        return self.features[name].startswith("not available")
+
+    def answered(self, op):
+        with urllib.request.urlopen(self.url, timeout=30) as answer:
+            found = re.search(rf'^claudefs_mount_duration_seconds_count{{.*op="{op}"}} (\d+)',
+                              answer.read().decode(), re.M)
+        return int(found[1]) if found else 0
+
+
+def work(mount, first, name):
+    """Requests of all shapes. The first mount has to see the same."""
+    place = os.path.join(mount.path, name)
+    os.mkdir(place)
+    data = mmap.mmap(-1, 2 * MIB)  # whole pages, so that the kernel cuts it evenly
+    data.write(random.randbytes(2 * MIB))
+    writes = mount.answered("write")
+    file = os.open(place + "/new", os.O_CREAT | os.O_WRONLY)
+    check(os.write(file, data) == 2 * MIB, "a whole write")
+    os.close(file)
+    kib = int(re.search(r"\d+", mount.features["large_requests"])[0]) if mount.uses("large_requests") else 128
+    writes = mount.answered("write") - writes
+    check(writes == -(-2048 // kib), f"2 MiB came in {writes} requests of {kib} KiB")
+    os.rename(place + "/new", place + "/data")
+    os.symlink("data", place + "/link")
+    os.setxattr(place + "/data", "user.k", b"v" * 3000)
+    for top in (mount.path, first):
+        check(sorted(os.listdir(f"{top}/{name}")) == ["data", "link"], "the names")
+        check(os.getxattr(f"{top}/{name}/link", "user.k") == b"v" * 3000, "the attribute")
+        with open(f"{top}/{name}/link", "rb") as file:
+            check(file.read() == data[:], "the bytes")
+    check((mount.answered("readdirplus") > 0) == mount.uses("readdirplus"), "READDIRPLUS as --show says")
+    check((mount.answered("readdir") > 0) != mount.uses("readdirplus"), "READDIR as --show says")
+    os.unlink(f"{first}/{name}/link")
+    check(not os.path.lexists(place + "/link"), "a name that the other mount has removed")
+
+
+def reads_per_request(mount):
+    """Of a program that works alone. No server is asked."""
+    file = os.open(mount.path, os.O_RDONLY)
+    before = reads(mount.pid)
+    for _ in range(500):
+        raises(OSError, os.getxattr, file, "none.such")
+    os.close(file)
+    return (reads(mount.pid) - before) / 500
+
+
+def plain(demo):
+    mount = Mount(demo.mnt)
+    for name in ("readdirplus", "parallel_writes", "large_requests"):
+        check(mount.uses(name) or mount.lacks(name), f"{name} is {mount.features[name]} by default")
+    check(not mount.uses("inc_epoch") and not mount.uses("fuse_uring"), f"by default: {mount.features}")
+    work(mount, demo.mnt, "default")
+    with demo.second_mount("noreaddirplus,noparallel_writes,nolarge_requests,inc_epoch") as path:
+        other = Mount(path)
+        for name in ("readdirplus", "parallel_writes", "large_requests", "inc_epoch"):
+            check(other.lacks(name) or other.uses(name) != mount.uses(name), f"{name} was not switched")
+        work(other, demo.mnt, "switched")
+
+
+# ---- FUSE over io_uring
+
+@contextlib.contextmanager
+def uring_offered():
+    """True if the kernel offers it to new mounts, until the block ends."""
+    try:
+        knob = os.open(URING, os.O_RDWR)
+    except OSError:
+        yield False
+        return
+    fcntl.flock(knob, fcntl.LOCK_EX)  # against another run of this test
+    before = os.pread(knob, 1, 0)
+    try:
+        os.pwrite(knob, b"Y", 0)
+        yield True
+    finally:
+        os.pwrite(knob, before, 0)
+        os.close(knob)
+
+
+def lock_waiters(mount):
+    """More programs wait on one core than its queue has entries. The holder can still unlock."""
+    cores, count = os.sched_getaffinity(0), 140
+    path = mount.path + "/lock"
+    holder = os.open(path, os.O_CREAT | os.O_RDWR)
+    fcntl.lockf(holder, fcntl.LOCK_EX)
+    os.sched_setaffinity(0, {min(cores)})
+    waiters, ends = set(), []
+    for _ in range(count):
+        pid = os.fork()
+        if pid == 0:
+            try:
+                fcntl.lockf(holder, fcntl.LOCK_SH)
+                os._exit(0)
+            except OSError as error:
+                os._exit(error.errno)
+        waiters.add(pid)
+
+    def ended(wanted):
+        for pid in list(waiters):
+            done, status = os.waitpid(pid, os.WNOHANG)
+            if done:
+                waiters.remove(pid)
+                ends.append(os.waitstatus_to_exitcode(status))
+        return len(ends) >= wanted
+
+    wait_for(lambda: ended(count - WAITING_MAX), 60, "those that find no place")
+    check(ends == [errno.ENOLCK] * (count - WAITING_MAX), f"they ended with {ends}")
+    os.kill(min(waiters), signal.SIGKILL)  # its INTERRUPT comes by the descriptor
+    wait_for(lambda: ended(count - WAITING_MAX + 1), 60, "a waiter that was killed")
+    fcntl.lockf(holder, fcntl.LOCK_UN)
+    wait_for(lambda: ended(count), 60, "the others to get the lock")
+    check(ends.count(0) == WAITING_MAX - 1, f"they ended with {ends}")
+    os.sched_setaffinity(0, cores)
+    os.close(holder)
+
+
+def death(demo, mount):
+    """The daemon is not replaced. If it dies the mount ends, and what was written is there."""
+    os.kill(mount.keeper, signal.SIGUSR2)
+
+    def refused():
+        with open(os.path.join(demo.dir, "other.log")) as log:
+            return "this daemon stays" in log.read()
+
+    wait_for(refused, 30, "the refusal of SIGUSR2")
+    data = random.randbytes(100_000)
+    file = os.open(mount.path + "/last", os.O_CREAT | os.O_WRONLY)
+    for at in range(0, len(data), 10_000):
+        os.write(file, data[at:at + 10_000])
+    os.kill(mount.pid, signal.SIGKILL)
+    wait_for(lambda: start_ticks(mount.keeper) is None, 60, "the keeper's end")
+    check(raises(OSError, os.close, file).errno in (errno.ENOTCONN, errno.ECONNABORTED), "the mount is over")
+    with open(demo.mnt + "/last", "rb") as file:
+        check(file.read() == data, "what was written before the death")
+
+
+def queues(demo):
+    with demo.second_mount() as path:  # who does not ask for it is as before
+        mount = Mount(path)
+        if mount.lacks("fuse_uring"):
+            note("fuse_uring: skipped, the mount cannot have it")
+            return
+        check(not mount.uses("fuse_uring"), "fuse_uring without the option")
+        with open(path + "/open", "wb", buffering=0) as file:
+            os.kill(mount.pid, signal.SIGKILL)
+            file.write(b"goes on")
+    with demo.second_mount("fuse_uring") as path:
+        mount = Mount(path)
+        check(mount.uses("fuse_uring"), f"fuse_uring is {mount.features['fuse_uring']}")
+        cores = os.sched_getaffinity(0)
+        for core in {min(cores), max(cores)}:
+            os.sched_setaffinity(0, {core})
+            work(mount, demo.mnt, f"core{core}")
+        os.sched_setaffinity(0, cores)
+        count = reads_per_request(mount)
+        check(count < 0.2, f"{count} reads of the device for a request")
+        lock_waiters(mount)
+        before, began = cpu_ns(mount.pid), time.monotonic_ns()
+        time.sleep(0.5)
+        check(cpu_ns(mount.pid) - before < (time.monotonic_ns() - began) / 5, "an idle mount polls")
+        death(demo, mount)
+    with demo.second_mount("fuse_uring") as path:
+        mount = Mount(path)
+    wait_for(lambda: start_ticks(mount.keeper) is None, 60, "the end after an unmount")
+
+
+def test():
+    demo = Cluster(nodes=1, copies=1)
+    plain(demo)
+    with uring_offered() as offered:
+        if offered:
+            queues(demo)
+        else:
+            note("fuse_uring: skipped, the kernel lacks it or we may not switch it on")
+
+
+cluster.main(test)
