@@ -86,6 +86,8 @@ def plain(demo):
         check(mount.uses(name) or mount.lacks(name), f"{name} is {mount.features[name]} by default")
     check(not mount.uses("inc_epoch") and not mount.uses("fuse_uring"), f"by default: {mount.features}")
     work(mount, demo.mnt, "default")
+    count = reads_per_request(mount)
+    check(0.9 < count < 1.2, f"{count} reads of the device for a request")
     with demo.second_mount("noreaddirplus,noparallel_writes,nolarge_requests,inc_epoch") as path:
         other = Mount(path)
         for name in ("readdirplus", "parallel_writes", "large_requests", "inc_epoch"):

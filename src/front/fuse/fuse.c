@@ -343,6 +343,17 @@ static void reader_end(struct fuse_channel *channel, struct buf *buf)
     waitq_wake_all(&front->idle);
 }
 
+/* Is one program at work alone? Then nothing comes before it has its answer, and a read would be in
+ * vain. Requests that nobody waits for (RELEASE, FORGET) name no thread. */
+static bool is_alone(struct fuse_channel *channel, uint32_t thread)
+{
+    const bool same = thread == channel->thread;
+    if (thread == 0)
+        return false;
+    channel->thread = thread;
+    return same && channel->front->serving == 1;
+}
+
 static may_yield void reader_got(struct fuse_channel *channel, struct buf **buf, uint32_t count)
 {
     struct fuse_in_header head;
@@ -350,6 +361,8 @@ static may_yield void reader_got(struct fuse_channel *channel, struct buf **buf,
     if (head.opcode == FUSE_INTERRUPT && channel->front->devices[FUSE_QUEUES_CHANNEL])
         fiber_yield(); /* I8 */
     request_start(channel, buf, count);
+    if (is_alone(channel, head.pid) && channel->device->await)
+        channel->device->await(channel->device);
 }
 
 static may_yield void reader_fiber(void *arg)
@@ -415,6 +428,11 @@ static may_yield int64_t device_read(struct fuse_device *device, void *data, siz
     return linux_fd_read(device->fd, data, bytes);
 }
 
+static may_yield void device_await(struct fuse_device *device)
+{
+    (void)linux_fd_poll(device->fd, POLLIN, 0); /* the next read meets the same error */
+}
+
 static may_yield int64_t device_writev(struct fuse_device *device, const struct iovec *parts,
                                        int count)
 {
@@ -446,6 +464,7 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
         .fd = fd,
         .channel = channel,
         .notifier = &front->notifier,
+        .await = device_await,
     };
     return device;
 }

@@ -63,6 +63,8 @@ struct fuse_device {
     int fd;
     uint32_t channel; /* its number */
     struct fuse_notifier *notifier;
+    /* Wait until there is something to read. NULL: a read that finds nothing costs nothing. */
+    may_yield void (*await)(struct fuse_device *device);
     /* May this request stay without an answer for long? NULL: all may. */
     bool (*may_wait)(struct fuse_device *device, uint64_t unique);
 };
@@ -165,6 +167,7 @@ struct fuse_front {
 struct fuse_channel {
     struct fuse_front *front;
     struct fuse_device *device;
+    uint32_t thread; /* that has asked last */
 };
 
 struct fuse_request {

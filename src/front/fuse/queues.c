@@ -182,6 +182,7 @@ static struct queues *queues_new(struct fuse_device *plain, uint32_t queue_count
     queues->device.channel = FUSE_QUEUES_CHANNEL;
     queues->device.read = queues_read;
     queues->device.writev = queues_writev;
+    queues->device.await = NULL;
     queues->device.may_wait = queues_may_wait;
     queues->waiting = mem_zalloc(queue_count * sizeof queues->waiting[0]);
     list_init(&queues->arrived);
