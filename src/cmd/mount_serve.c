@@ -230,6 +230,7 @@ int mount_serve(const struct mount_serve *serve)
         setenv("CLAUDEFS_KEY", serving.options.key_path, 1);
     program_log_start();
     signal(SIGPIPE, SIG_IGN);
+    linux_thread_wake_soon();
     if (result == 0)
         result = fuse_keep_open(&serve->fds, &serving.keep);
     if (result == -ERR_WRONG_VERSION)

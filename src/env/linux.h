@@ -36,6 +36,10 @@ must_check int linux_thread_start(const char *name, void (*fn)(void *arg), void 
                                   struct linux_thread **ret_thread);
 /* Wait for its end and free it. Blocks the calling thread. */
 void linux_thread_join(struct linux_thread *thread);
+/* Ask the scheduler for short turns for the calling thread, and for those that it starts. On a busy
+ * machine it then runs sooner after it is woken; its share of the processor stays (ADR-0059). No
+ * effect before Linux 6.12. Reactors of servers have it by themselves. */
+void linux_thread_wake_soon(void);
 /* How many threads this process may run at once. At least 1. */
 uint32_t linux_core_count(void);
 

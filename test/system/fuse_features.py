@@ -95,6 +95,24 @@ def plain(demo):
         work(other, demo.mnt, "switched")
 
 
+def slice_ns(pid):
+    """0: the kernel does not show it."""
+    with contextlib.suppress(FileNotFoundError), open(f"/proc/{pid}/sched") as file:
+        found = re.search(r"^se\.slice +: +(\d+)", file.read(), re.M)
+        return int(found[1]) if found else 0
+    return 0
+
+
+def slices(demo):
+    """Those for whom programs wait ask the scheduler for short turns."""
+    release = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
+    if release < (6, 12) or slice_ns(os.getpid()) <= 500_000 or os.sched_getscheduler(0) != os.SCHED_OTHER:
+        note("slices: skipped, the scheduler has none to ask for")
+        return
+    for pid in (demo.mount_pid(), demo.pid(1)):
+        check(slice_ns(pid) == 500_000, f"process {pid} has a slice of {slice_ns(pid)} ns")
+
+
 # ---- FUSE over io_uring
 
 @contextlib.contextmanager
@@ -205,6 +223,7 @@ def queues(demo):
 def test():
     demo = Cluster(nodes=1, copies=1)
     plain(demo)
+    slices(demo)
     with uring_offered() as offered:
         if offered:
             queues(demo)

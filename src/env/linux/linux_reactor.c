@@ -202,6 +202,7 @@ int linux_reactor_new(struct reactor **ret_reactor)
 int linux_reactor_new_uring(struct reactor **ret_reactor)
 {
     descriptors_raise();
+    linux_thread_wake_soon();
     return reactor_new(linux_uring_init, ret_reactor);
 }
 

@@ -17,6 +17,8 @@
 #include <pthread.h>
 #include <sched.h>
 #include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
@@ -54,6 +56,24 @@ void linux_thread_join(struct linux_thread *thread)
     int result = pthread_join(thread->thread, NULL);
     assert(result == 0);
     mem_free(thread);
+}
+
+#define SLICE_NS (500 * NS_PER_US) /* the kernel's own is 0.7 to 3 ms, by the number of cores */
+
+void linux_thread_wake_soon(void)
+{
+    struct { /* struct sched_attr, which glibc lacks before 2.41 */
+        uint32_t size, policy;
+        uint64_t flags;
+        int32_t nice;
+        uint32_t priority;
+        uint64_t runtime_ns, deadline_ns, period_ns;
+    } attr = {0};
+    if (syscall(SYS_sched_getattr, 0, &attr, sizeof attr, 0) < 0 || attr.policy != SCHED_OTHER ||
+        attr.runtime_ns <= SLICE_NS)
+        return; /* the kernel has no slices, or the administrator has chosen */
+    attr.runtime_ns = SLICE_NS;
+    (void)syscall(SYS_sched_setattr, 0, &attr, 0); /* a refusal costs only time */
 }
 
 uint32_t linux_core_count(void)
