@@ -239,11 +239,13 @@ def without_keeper(demo):
         with open(pid_file) as file:
             keeper = int(file.read().split()[0])
         daemon = cluster.child(keeper)
+        notifier = cluster.child(daemon)  # it holds the device, too
         file = os.open(os.path.join(mnt, "alone"), os.O_CREAT | os.O_WRONLY)
         for number in range(1000):
             os.write(file, b"%7d\n" % number)
         os.kill(keeper, signal.SIGKILL)
         wait_for(lambda: start_ticks(daemon) is None, 5, "the daemon to end")
+        wait_for(lambda: start_ticks(notifier) is None, 5, "its notifier to end")
         for call in (lambda: os.listdir(mnt), lambda: os.close(file)):
             try:
                 call()
