@@ -36,6 +36,10 @@ must_check int linux_thread_start(const char *name, void (*fn)(void *arg), void 
                                   struct linux_thread **ret_thread);
 /* Wait for its end and free it. Blocks the calling thread. */
 void linux_thread_join(struct linux_thread *thread);
+/* Ask the scheduler for short turns for the calling thread, and for those that it starts. On a busy
+ * machine it then runs sooner after it is woken; its share of the processor stays (ADR-0059). No
+ * effect before Linux 6.12. Reactors of servers have it by themselves. */
+void linux_thread_wake_soon(void);
 /* How many threads this process may run at once. At least 1. */
 uint32_t linux_core_count(void);
 
@@ -56,5 +60,16 @@ may_yield int64_t linux_fd_writev(int fd, const struct iovec *parts, int part_co
 may_yield int64_t linux_fd_writev_apart(int fd, const struct iovec *parts, int part_count);
 /* Wait for events (POLLIN, ...). The events, or -errno; -ERR_TIMED_OUT. deadline_ns 0: never. */
 may_yield int linux_fd_poll(int fd, uint32_t events, uint64_t deadline_ns);
+
+/* A command of io_uring to the driver behind a descriptor (IORING_OP_URING_CMD). Only for a reactor
+ * that uses io_uring. done is called once for each send, outside fibers, with the driver's result.
+ * It lives as long as the process. */
+struct linux_command;
+struct linux_command *linux_command_new(int fd, void (*done)(void *context, int result),
+                                        void *context);
+/* The driver has seen it on return. parts stay until done is called; bytes, at most 80, are
+ * copied. One send at a time. */
+void linux_command_send(struct linux_command *command, uint32_t op, const struct iovec *parts,
+                        uint32_t part_count, struct slice bytes);
 
 #endif
