@@ -246,7 +246,8 @@ void conn_progress(struct conn *conn, struct conn_progress *ret_progress)
 {
     assert(!conn->over);
     conn->reactor->backend->conn_progress(conn, ret_progress);
-    ret_progress->bytes += conn->detour ? conn->detour->bytes : 0;
+    if (conn->detour)
+        conn->detour->progress(conn->detour, ret_progress);
 }
 
 static void ignore_message(struct conn *conn, void *context, struct msg *msg)

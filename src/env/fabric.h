@@ -13,7 +13,7 @@
 #include "format/wire_fabric.h"
 
 enum fabric_role {
-    FABRIC_SERVER,  /* takes what clients ask for */
+    FABRIC_SERVER,  /* gives shm and verbs to clients that ask */
     FABRIC_LIBRARY, /* asks for shm and verbs, when a connection has become busy */
     FABRIC_MOUNT,   /* asks only for what the environment names */
 };
@@ -76,8 +76,9 @@ struct fabric_memory {
     struct list link; /* private */
 };
 void fabric_memory_add(struct fabric_memory *memory);
-/* No request may use it. Servers lose their keys to it. */
-void fabric_memory_remove(struct fabric_memory *memory);
+/* Servers lose their keys to it. It waits for requests whose bytes lie in it: memories may overlap,
+ * and a request takes the key of any of them. */
+may_yield void fabric_memory_remove(struct fabric_memory *memory);
 
 /* ---- polling --------------------------------------------------------------------------------- */
 

@@ -7,16 +7,21 @@
  * Method: requests to servers of different speed, on a clock that the test moves. */
 #include <link.h>
 #include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "env/env_test_util.h"
 #include "env/fabric/fabric_hold.h"
 #include "env/fabric/fabric_port.h"
+#include "env/linux.h"
+#include "env/reactor_internal.h"
 
 #include <rdma/fabric.h> /* last: it defines container_of if nobody has */
 
@@ -150,6 +155,21 @@ static void imports_stay_read_only(void **state)
     assert_int_equal(writable_pages, 0);
 }
 
+/* Else a page that is touched later, when /dev/shm is full, is a SIGBUS. */
+static void shared_memory_has_no_holes(void **state)
+{
+    struct fabric_port port;
+    struct stat file;
+    char path[64];
+    port_prepare(&port, true);
+    assert_int_equal(port_open(&port), 0);
+    (void)snprintf(path, sizeof path, "/dev/shm/claudefs-fabric-%016llx-s",
+                   (unsigned long long)name);
+    const int result = stat(path, &file);
+    port_close(&port);
+    assert_true(result == 0 && file.st_size > 0 && file.st_blocks * 512 >= file.st_size);
+}
+
 static void a_client_dies_with_the_lock(void **state)
 {
     outlive_client(SIGKILL);
@@ -158,6 +178,32 @@ static void a_client_dies_with_the_lock(void **state)
 static void a_client_stops_with_the_lock(void **state)
 {
     outlive_client(SIGSTOP);
+}
+
+static int asks_for_a_fabric(void)
+{
+    struct reactor *reactor;
+    assert(linux_reactor_new(&reactor) == 0);
+    struct reactor_scope before = reactor_enter(reactor);
+    fabric_start(FABRIC_LIBRARY);
+    const bool asks = fabric_ask_after() > 0;
+    reactor_leave(before);
+    linux_reactor_free(reactor);
+    return asks;
+}
+
+static void a_set_id_program_asks_for_none(void **state)
+{
+    int status;
+    if (geteuid() != 0)
+        skip();
+    assert_true(unsetenv("CLAUDEFS_FABRIC") == 0 && asks_for_a_fabric());
+    const pid_t child = fork();
+    if (child == 0 && setegid(getgid() + 1) == 0)
+        execl("/proc/self/exe", "env_fabric_test", "asks", NULL);
+    if (child == 0)
+        _exit(2);
+    assert_true(waitpid(child, &status, 0) == child && status == 0);
 }
 
 /* ---- holds ----------------------------------------------------------------------------------- */
@@ -201,13 +247,17 @@ static void several_callers_get_the_processor(void **state)
     assert_int_equal(held_us(&hold, 1, QUICK_US), QUICK_US); /* one caller is left */
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
+    if (argc > 1)
+        _exit(asks_for_a_fabric()); /* a sanitizer cannot look for leaks in such a process */
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup(signals_stay_the_programs, name_choose),
         cmocka_unit_test(imports_stay_read_only),
+        cmocka_unit_test_setup(shared_memory_has_no_holes, name_choose),
         cmocka_unit_test_setup(a_client_dies_with_the_lock, name_choose),
         cmocka_unit_test_setup(a_client_stops_with_the_lock, name_choose),
+        cmocka_unit_test(a_set_id_program_asks_for_none),
         cmocka_unit_test(holds_follow_the_server),
         cmocka_unit_test(several_callers_get_the_processor),
     };

@@ -231,7 +231,8 @@ struct conn_detour {
                  struct buf_slice payload);
     void (*pause)(struct conn_detour *detour, bool paused);
     void (*close)(struct conn_detour *detour); /* the connection is closed after it */
-    uint64_t bytes;                            /* that went another way, for conn_progress */
+    /* Add what goes the other way. */
+    void (*progress)(struct conn_detour *detour, struct conn_progress *progress);
 };
 
 struct conn {

@@ -205,7 +205,7 @@ may_yield int64_t lib_serve_read(struct cfs *fs, struct lib_call *call);
 may_yield int64_t lib_serve_write(struct cfs *fs, struct lib_call *call);
 
 /* call->buffer is to be registered no more. */
-int64_t lib_serve_forget(struct cfs *fs, struct lib_call *call);
+may_yield int64_t lib_serve_forget(struct cfs *fs, struct lib_call *call);
 
 /* ---- gpu.c ----------------------------------------------------------------------------------- */
 

@@ -118,6 +118,9 @@ def ends(one):
 
 
 def falls_back(one):
+    with client(one, "tcp", "copy", "off at the server"):  # its bytes could crash the server
+        pass
+    wait_for(lambda: one.fabric()["fallbacks"] == 0, 30, "the end of that connection")
     if os.path.isdir("/sys/class/infiniband") and os.listdir("/sys/class/infiniband"):
         return
     with client(one, "verbs", "copy", "fabric-fallback"):
@@ -134,9 +137,11 @@ def test():
         return
     with server("127.0.0.1") as one:
         copies(one, "shm", True, "gpu", wish="auto")
-        copies(one, "tcp", False)  # file data is to be encrypted
         ends(one)
         falls_back(one)
+    os.environ["CLAUDEFS_FABRIC"] = "tcp"
+    with server("127.0.0.1") as one:
+        copies(one, "tcp", False)  # file data is to be encrypted
     with server("127.0.0.1", "--readable-data") as one:
         copies(one, "tcp", True)
 

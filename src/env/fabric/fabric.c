@@ -2,7 +2,12 @@
 /* What a reactor may use, and the life of its ports (other theory in fabric_link.c).
  *
  * Loading libfabric takes 0.4 s, and opening an endpoint up to some tenths. A server would lose its
- * lease by such pauses. So a thread does it for the port, and the connection goes on by TLS. */
+ * lease by such pauses. So a thread does it for the port, and the connection goes on by TLS.
+ *
+ * The provider tcp believes the bytes on its socket, which no TLS protects: 16 of them crash it. So
+ * a server, too, uses it only if the environment names it.
+ *
+ * libfabric loads code from a path that the environment names. A set-id program gets none of it. */
 #include "env/fabric/fabric_internal.h"
 
 #include <glob.h>
@@ -10,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/auxv.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -37,7 +43,7 @@ const char *fabric_why(int error)
     switch (error) {
     case -EOPNOTSUPP:
     case -ERR_UNKNOWN_RPC:
-        return "fabrics are off at the server";
+        return "this fabric is off at the server";
     case -EXDEV:
         return "no RDMA device, and another host or user";
     case -ELIBACC:
@@ -95,7 +101,7 @@ static void providers_choose(struct fabric *fabric, enum fabric_role role)
 {
     const char *wanted = secure_getenv(VARIABLE);
     const bool is_auto = wanted && strcmp(wanted, "auto") == 0;
-    if (wanted && strcmp(wanted, "off") == 0)
+    if ((wanted && strcmp(wanted, "off") == 0) || (role == FABRIC_LIBRARY && getauxval(AT_SECURE)))
         return;
     for (uint32_t provider = 0; wanted && provider < FABRIC_PROVIDERS; provider++) {
         if (strcmp(wanted, fabric_name(provider)) != 0)
@@ -108,8 +114,7 @@ static void providers_choose(struct fabric *fabric, enum fabric_role role)
         ignore_variable(VARIABLE, "auto, off, shm, verbs or tcp");
     if (role == FABRIC_MOUNT && !is_auto)
         return;
-    fabric->providers = 1u << FABRIC_SHM | (uint32_t)has_rdma_device() << FABRIC_VERBS |
-                        (uint32_t)(role == FABRIC_SERVER) << FABRIC_TCP;
+    fabric->providers = 1u << FABRIC_SHM | (uint32_t)has_rdma_device() << FABRIC_VERBS;
     fabric->ask_after = role == FABRIC_SERVER ? 0 : ASK_AFTER_CALLS;
 }
 
@@ -243,7 +248,7 @@ int fabric_listen(const struct wire_fabric_req *wish, struct wire_fabric_terms *
     const bool near = fabric->host && wish->host == fabric->host && wish->pid != env_pid();
     const uint32_t common = fabric->providers & wish->providers & ~((uint32_t)!near << FABRIC_SHM);
     if (!common)
-        return -EXDEV;
+        return wish->providers == 1u << FABRIC_TCP ? -EOPNOTSUPP : -EXDEV;
     random_fill(&terms, sizeof terms);
     terms.provider = (uint32_t)__builtin_ctz(common);
     terms.port = 0;

@@ -75,6 +75,7 @@ struct fabric_link {
     bool serves;
     bool sealed;
     bool owner_paused;
+    uint64_t moved_bytes; /* both ways, in frames and by RMA */
 
     /* Sending. Counts are those of frames, and wrap around. */
     uint32_t filled;

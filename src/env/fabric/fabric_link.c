@@ -24,6 +24,8 @@
  *     key end the connection. Any failure of the endpoint ends the connection, too.
  * F6. Nothing that the other end says is believed. What does not fit these rules ends the link.
  * F7. Only the turn hook frees a link, so a caller may look at `port` after any delivery.
+ * F8. Room that the owner has granted is for a message that the owner gets. Until then the
+ *     connection is unfinished (conn_progress), so the owner can end one that stands still.
  *
  * Not here. Who polls: fabric_poll.c. libfabric: fabric_port.h. The terms: net/rpc_fabric.c. */
 #include "env/fabric/fabric_internal.h"
@@ -170,7 +172,7 @@ static void frame_fill(struct fabric_link *link, struct slice parts[2])
     }
     link->frame_bytes[link->filled++ % PORT_SLOTS] = (uint16_t)bytes;
     link->told = link->taken;
-    link->detour.bytes += bytes;
+    link->moved_bytes += bytes;
 }
 
 /* F3 */
@@ -245,11 +247,11 @@ void link_deliver(struct fabric_link *link, struct msg *msg)
     link->ops->message(link->conn, link->context, msg);
 }
 
-/* A later release may have a longer note. */
+/* A later release may have a longer note. A large one may have begun before the link: F8. */
 static bool note_read(const struct msg *msg, struct wire_fabric_note_req *ret_note,
                       struct slice *ret_tail)
 {
-    if (msg->body_bytes < sizeof *ret_note || msg->payload_bytes > 0)
+    if (msg->body_bytes < sizeof *ret_note || msg->payload_bytes > 0 || !msg_is_small(msg->header))
         return false;
     memcpy(ret_note, msg->body, sizeof *ret_note);
     const uint32_t fixed_bytes = ret_note->body.fixed_bytes;
@@ -309,7 +311,7 @@ static int frame_open(struct fabric_link *link)
     link->cursor = text + sizeof frame;
     link->left = (size_t)bytes - sizeof frame;
     link->in_frame = true;
-    link->detour.bytes += op->bytes;
+    link->moved_bytes += op->bytes;
     return credit_take(link, frame.taken) ? 1 : -ERR_CORRUPT_WIRE;
 }
 
@@ -320,8 +322,11 @@ static int frame_take(struct fabric_link *link)
     if (msg_parser_waits(&link->parser))
         msg_parser_begin(&link->parser);
     int result = msg_parser_feed(&link->parser, &link->cursor, &link->left, &msg);
+    const struct wire_header *header = &link->parser.header;
+    if (result == PARSED_ROOM && header->body_bytes + header->payload_bytes > FRAMED_BYTES_MAX)
+        return -ERR_CORRUPT_WIRE;
     if (result == PARSED_ROOM)
-        return MIN(ask_room(link, &link->parser.header), 0);
+        return MIN(ask_room(link, header), 0);
     if (result < 0)
         return result;
     link->in_frame = false;
@@ -471,6 +476,15 @@ static void owner_closes(struct conn_detour *detour)
     link_detach(link_of(detour));
 }
 
+/* F8 */
+static void owner_looks(struct conn_detour *detour, struct conn_progress *progress)
+{
+    const struct fabric_link *link = link_of(detour);
+    const bool in_message = link->parser.header_have > 0 || link->fetch.state != WINDOW_FREE;
+    progress->unfinished |= in_message && !link->owner_paused;
+    progress->bytes += link->moved_bytes;
+}
+
 static void records_begin(struct fabric_link *link, const struct wire_fabric_terms *terms)
 {
     _Static_assert(sizeof terms->keys[0].frames == TLS_SECRET_BYTES, "a secret of TLS");
@@ -485,7 +499,7 @@ void fabric_attach(struct fabric_port *port, struct conn *conn)
     static const struct conn_ops ops = {tls_message, tls_closed, tls_room, tls_sent};
     struct fabric_link *link = mem_zalloc(sizeof *link);
     assert(!conn->detour && !conn->over);
-    link->detour = (struct conn_detour){owner_sends, owner_pauses, owner_closes, 0};
+    link->detour = (struct conn_detour){owner_sends, owner_pauses, owner_closes, owner_looks};
     link->fabric = fabric_self();
     link->conn = conn;
     link->port = port;

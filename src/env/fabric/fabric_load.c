@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* libfabric is loaded when the first endpoint is opened, and two of its habits are curbed.
+/* libfabric is loaded when the first endpoint is opened, and four of its habits are curbed.
  *
  * Locks. The provider shm of release 1.17 has a spin lock in each endpoint's shared memory, and
  * both processes take it. The client holds it during each copy of RMA. A client that is killed or
@@ -12,7 +12,14 @@
  * option against that. The signals belong to the program. So shm's calls of sigaction set nothing.
  * The libraries of PSM, which libfabric pulls in, set handlers while they load. Those are put back.
  *
- * I1. Both replacements act as the originals outside libfabric_enter and libfabric_leave. The
+ * Keys. verbs has a cache of registered memory. It gives the peer all rights to what it registers,
+ * whatever was asked for, and a key can be guessed. A client could then read and write a server's
+ * buffers. So for a server, getenv says that the cache has no room, whatever the environment says.
+ *
+ * Room. shm makes its file sparse. If anybody fills /dev/shm later, the next new page kills the
+ * process by SIGBUS. So its ftruncate allocates the pages, or fails.
+ *
+ * I1. All replacements act as the originals outside libfabric_enter and libfabric_leave. The
  *     program may use the same library for its MPI.
  * I2. Each entry changes by one store, so another thread may be inside the library meanwhile.
  * I3. A page that the loader has made read-only is read-only again afterwards.
@@ -27,10 +34,12 @@
 #include "env/fabric/fabric_port.h"
 
 #include <dlfcn.h>
+#include <fcntl.h>
 #include <link.h>
 #include <pthread.h>
 #include <sched.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <time.h>
@@ -46,6 +55,7 @@ enum {
 static _Thread_local struct {
     bool inside;
     bool gave_up;
+    bool serves;
 } guard;
 
 static const struct libfabric *loaded;
@@ -54,6 +64,11 @@ void libfabric_enter(void)
 {
     guard.inside = true;
     guard.gave_up = false;
+}
+
+void libfabric_serve(void)
+{
+    guard.serves = true;
 }
 
 bool libfabric_leave(void)
@@ -95,6 +110,17 @@ static int bounded_lock(pthread_spinlock_t *lock)
 static int no_sigaction(int signo, const struct sigaction *action, struct sigaction *ret_old)
 {
     return sigaction(signo, guard.inside ? NULL : action, ret_old); /* I1 */
+}
+
+static const char *no_cache_getenv(const char *name)
+{
+    const bool hides = guard.inside && guard.serves && strcmp(name, "FI_MR_CACHE_MAX_COUNT") == 0;
+    return hides ? "0" : getenv(name); /* I1 */
+}
+
+static int allocating_ftruncate(int fd, off_t bytes)
+{
+    return guard.inside ? fallocate(fd, 0, 0, bytes) : ftruncate(fd, bytes); /* I1 */
 }
 
 /* ---- the table of imports -------------------------------------------------------------------- */
@@ -194,7 +220,9 @@ static void load(void)
     if (library && FIND(getinfo) && FIND(freeinfo) && FIND(dupinfo) && FIND(fabric) &&
         FIND(strerror) && dlinfo(library, RTLD_DI_LINKMAP, &map) == 0 &&
         import_replace(map, "pthread_spin_lock", (uintptr_t)bounded_lock) &&
-        import_replace(map, "sigaction", (uintptr_t)no_sigaction))
+        import_replace(map, "sigaction", (uintptr_t)no_sigaction) &&
+        import_replace(map, "getenv", (uintptr_t)no_cache_getenv) &&
+        import_replace(map, "ftruncate", (uintptr_t)allocating_ftruncate))
         loaded = &found;
 }
 

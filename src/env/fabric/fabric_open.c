@@ -15,7 +15,8 @@
  *     the next port that their user opens removes the files.
  * O4. The server's RMA is carried out by the client's provider, which checks the key. The provider
  *     has a faster mode in which the server writes into the client by itself. That mode checks no
- *     key: a server that was stopped could write long after the client has given up. */
+ *     key: a server that was stopped could write long after the client has given up.
+ * O5. A server does not use iWARP. There, memory that RMA reads into can be written by the peer. */
 #include "env/fabric/fabric_port.h"
 
 #include <arpa/inet.h>
@@ -169,6 +170,8 @@ static bool shm_bind(struct fabric_port *port)
 static bool endpoint_open(struct fabric_port *port, struct fi_info *info)
 {
     struct fi_cq_attr cq = {.size = 2 * QUEUE_ENTRIES, .format = FI_CQ_FORMAT_MSG};
+    if (port->serves && info->ep_attr->protocol == FI_PROTO_IWARP) /* O5 */
+        return step(port, "iWARP", -FI_EOPNOTSUPP);
     return step(port, "fi_domain", fi_domain(port->fabric, info, &port->domain, NULL)) &&
            step(port, "fi_cq_open", fi_cq_open(port->domain, &cq, &port->cq, NULL)) &&
            step(port, "fi_endpoint", fi_endpoint(port->domain, info, &port->ep, NULL)) &&
@@ -214,6 +217,8 @@ int port_open(struct fabric_port *port)
     if (!libfabric_load())
         return -ELIBACC;
     port->peer = FI_ADDR_UNSPEC;
+    if (port->serves)
+        libfabric_serve();
     libfabric_enter();
     const bool good = port_begin(port);
     return libfabric_leave() && good ? 0 : -ENODEV;

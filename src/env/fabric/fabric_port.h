@@ -113,5 +113,7 @@ const struct libfabric *libfabric_load(void);
 /* Bracket calls of the library. False: a peer has kept a lock, and the port must not be used. */
 void libfabric_enter(void);
 bool libfabric_leave(void);
+/* This thread opens the port of a server. The first port of a process decides for all. */
+void libfabric_serve(void);
 
 #endif

@@ -72,10 +72,24 @@ void fabric_memory_add(struct fabric_memory *memory)
     list_push_back(&fabric_self()->memories, &memory->link);
 }
 
+static bool memory_has_windows(const struct fabric_memory *memory)
+{
+    const struct fabric_link *link;
+    list_for_each (link, &fabric_self()->links, link) {
+        for (uint32_t i = 0; i < WINDOWS_MAX; i++) {
+            if (link->windows[i].memory == memory)
+                return true;
+        }
+    }
+    return false;
+}
+
 void fabric_memory_remove(struct fabric_memory *memory)
 {
     struct fabric_link *link;
     list_remove(&memory->link);
+    while (memory_has_windows(memory)) /* each call has a deadline */
+        fiber_sleep(NS_PER_MS);
     list_for_each (link, &fabric_self()->links, link) {
         for (uint32_t i = 0; i < KEYS_MAX; i++) {
             if (link->keys[i].memory != memory)
@@ -348,7 +362,7 @@ static int placed_take(struct fabric_link *link, const struct wire_fabric_note_r
     window_give(link, window);
     if (result < 0)
         return -ERR_CONN_LOST;
-    link->detour.bytes += (*msg)->payload_bytes;
+    link->moved_bytes += (*msg)->payload_bytes;
     return tag_fits(link, *msg, note) ? 0 : -ERR_CORRUPT_WIRE;
 }
 
@@ -436,7 +450,7 @@ static void placed_tell(struct fabric_link *link, struct window *window)
     window_give(link, window);
     link->moving_count--;
     link->fabric->status.written_bytes += note.bytes;
-    link->detour.bytes += note.bytes;
+    link->moved_bytes += note.bytes;
     conn_sent(link->conn, note.bytes);
     link_send_note(link, &note, reply->header);
     msg_free(reply);
@@ -464,7 +478,7 @@ static void fetch_end(struct fabric_link *link, struct window *fetch)
     fetch->msg = NULL;
     window_clear(fetch);
     link->fabric->status.read_bytes += msg->payload_bytes;
-    link->detour.bytes += msg->payload_bytes;
+    link->moved_bytes += msg->payload_bytes;
     link_deliver(link, msg);
 }
 
