@@ -41,6 +41,7 @@ void case_files(void);
 void case_attributes(void);
 void case_listing(void);
 void case_arguments(void);
+void case_extremes(void);
 void case_ring(void);
 void case_threads(void);
 void case_growth(void);
