@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "data/tier_internal.h"
+#include "env/gather.h"
 #include "env/seal.h"
 #include "object/object.h"
 
@@ -287,21 +288,46 @@ int blob_probe(struct data_service *service, const struct data_pack *pack)
     return get_kept(service, pack, LANE_PROGRAMS, bytes - 1, bytes, NULL);
 }
 
+struct sealing {
+    struct data_service *service;
+    const struct data_pack *pack;
+    const struct blob *blob;
+    struct buf *plain;
+    uint8_t *sealed;
+    struct object_body *body;
+    uint32_t from; /* all before it is sealed */
+};
+
+/* While the next run is read and sealed, the one before it is hashed. */
+static may_yield int seal_step(void *context, uint32_t index)
+{
+    const struct sealing *sealing = context;
+    const uint32_t from = sealing->from, to = MIN(sealing->blob->bytes, from + DATA_IO_MAX);
+    uint8_t *plain = sealing->plain->data;
+    if (index == 1) {
+        object_body_grow(sealing->body, sealed_bytes(from));
+        return 0;
+    }
+    int result = data_pack_read(sealing->service, sealing->pack, from, to, plain);
+    for (uint32_t at = from; at < to && result == 0; at += BLOB_PIECE_BYTES)
+        seal(&sealing->blob->key, at / BLOB_PIECE_BYTES,
+             slice_of(plain + (at - from), MIN(to - at, (uint32_t)BLOB_PIECE_BYTES)),
+             sealing->sealed + sealed_bytes(at));
+    return result;
+}
+
 /* Make the blob's body from the pack's cells. */
 static may_yield int seal_pack(struct data_service *service, const struct data_pack *pack,
-                               const struct blob *blob, uint8_t *body)
+                               const struct blob *blob, uint8_t *sealed, struct object_body *body)
 {
-    struct buf *buf = buf_new(DATA_IO_MAX);
+    struct sealing sealing = {service, pack, blob, buf_new(DATA_IO_MAX), sealed, body, 0};
     int result = 0;
-    for (uint32_t from = 0, to; from < blob->bytes && result == 0; from = to) {
-        to = MIN(blob->bytes, from + DATA_IO_MAX);
-        result = data_pack_read(service, pack, from, to, buf->data);
-        for (uint32_t at = from; at < to && result == 0; at += BLOB_PIECE_BYTES)
-            seal(&blob->key, at / BLOB_PIECE_BYTES,
-                 slice_of(buf->data + (at - from), MIN(to - at, (uint32_t)BLOB_PIECE_BYTES)),
-                 body + sealed_bytes(at));
-    }
-    buf_put(buf);
+    *body = (struct object_body){.data = sealed};
+    for (; sealing.from < blob->bytes && result == 0; sealing.from += DATA_IO_MAX)
+        result = gather_each(2, (struct gather_width){"data-blob-hash", 2}, seal_step, &sealing);
+    buf_put(sealing.plain);
+    if (result == 0)
+        object_body_grow(body, sealed_bytes(blob->bytes));
     return result;
 }
 
@@ -313,15 +339,15 @@ int blob_put(struct data_service *service, const struct data_pack *pack, bool tr
     int result = blob_open(service, pack, pack->row.blob.sent, LANE_BACKGROUND, &blob);
     if (result < 0)
         return result;
-    uint8_t *body = mem_alloc(sealed_bytes(blob.bytes));
-    result = seal_pack(service, pack, &blob, body);
+    uint8_t *sealed = mem_alloc(sealed_bytes(blob.bytes));
+    struct object_body body;
+    result = seal_pack(service, pack, &blob, sealed, &body);
     if (result == 0 && env_now_ns() >= deadline_ns)
         result = -ERR_TIMED_OUT; /* B4 */
     if (result == 0 &&
-        object_put_watched(blob.client, blob.name, slice_of(body, sealed_bytes(blob.bytes)),
-                           deadline_ns, &repeated) < 0)
+        object_put_watched(blob.client, blob.name, &body, deadline_ns, &repeated) < 0)
         result = -ERR_NO_BUCKET;
-    mem_free(body);
+    mem_free(sealed);
     blob.deadline_ns = env_now_ns() + blob_patience_ns(&pack->row);
     if (result == 0 && !PLANT(DATA_BLOB_UNVERIFIED))
         result = get_range(&blob, 0, blob.bytes, NULL);                     /* B3 */

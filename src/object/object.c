@@ -6,7 +6,7 @@
  *
  * Picture:
  *
- *     verb -> hash the body -> credentials -> limits -> sign, send -> accept -> result
+ *     hash the body -> verb -> credentials -> limits -> sign, send -> accept -> result
  *                                   ^                        |
  *                                   +-- at once: redirect, clock, expired role
  *                                   +-- after a pause: away, throttled, nonsense
@@ -183,7 +183,7 @@ may_yield int object_run(struct object_client *client, const struct object_order
     call->order = order;
     waitq_init(&call->turn);
     client->call_count++;
-    sign_hash_body(order->body, call->body_hash);
+    sign_hash_body(&order->body, call->body_hash);
     int result = repeat(call);
     client->call_count--;
     mem_free(call);

@@ -107,9 +107,19 @@ may_yield must_check int object_get(struct object_client *client, const char *ke
  * change during the call. After an error, the object may exist or not. */
 may_yield must_check int object_put(struct object_client *client, const char *key, const void *data,
                                     uint32_t bytes, uint64_t deadline_ns);
-/* The same. *ret_repeated: an earlier attempt has failed, and may still take effect. */
+
+/* No byte of a PUT can leave before all are hashed. Who waits while he makes a body can hash it
+ * meanwhile. It begins with `data` set, and the rest zero. */
+struct object_body {
+    const void *data;
+    uint32_t bytes;     /* that are hashed */
+    uint64_t state[14]; /* private */
+};
+/* The first `bytes` change no more: hash those that are new. Other fibers run meanwhile. */
+may_yield void object_body_grow(struct object_body *body, uint32_t bytes);
+/* As object_put. *ret_repeated: an earlier attempt has failed, and may still take effect. */
 may_yield must_check int object_put_watched(struct object_client *client, const char *key,
-                                            struct slice body, uint64_t deadline_ns,
+                                            const struct object_body *body, uint64_t deadline_ns,
                                             bool *ret_repeated);
 /* Returns 0 also if there was no such key. */
 may_yield must_check int object_delete(struct object_client *client, const char *key,

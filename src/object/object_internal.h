@@ -49,7 +49,7 @@ struct object_order {
     const char *key;   /* NULL: the bucket itself */
     const char *query; /* NULL: none */
     const char *etag;  /* NULL: any version */
-    struct slice body;
+    struct object_body body;
     void *room; /* NULL: the answer's body is of no interest */
     uint32_t room_bytes;
     bool ranged; /* ask for room_bytes from offset on */

@@ -158,10 +158,12 @@ static void repeated_puts_are_told(struct world *world)
     static const struct object_sim_faults cases[] = {
         {0}, {.throttle_ppm = ALWAYS}, {.error_ppm = ALWAYS}, {.lost_answer_ppm = ALWAYS}};
     for (size_t i = 0; i < ARRAY_COUNT(cases); i++) {
+        struct object_body body = {.data = "v"};
         bool repeated;
+        object_body_grow(&body, 1);
         object_sim_set_faults(world->store, &cases[i]);
         fiber_spawn("end-faults", end_faults_soon, world);
-        assert(object_put_watched(world->client, "k", slice_of("v", 1), in_s(100), &repeated) == 0);
+        assert(object_put_watched(world->client, "k", &body, in_s(100), &repeated) == 0);
         assert(repeated == (cases[i].error_ppm || cases[i].lost_answer_ppm));
         fiber_sleep(NS_PER_S);
     }

@@ -91,7 +91,7 @@ may_yield int object_send(struct object_call *call)
         .method = order->method,
         .url = call->url,
         .headers = call->headers,
-        .body = order->body,
+        .body = slice_of(order->body.data, order->body.bytes),
         .room = order->room ? order->room : call->small_body,
         .room_bytes = order->room ? order->room_bytes : sizeof call->small_body,
         .bytes_per_s = client->config.limits.bytes_per_s,

@@ -36,16 +36,33 @@ static void hash_end(SHA256_CTX *context, char text[SIGN_HASH_TEXT])
     to_hex(hash, text);
 }
 
-may_yield void sign_hash_body(struct slice body, char ret_hash[SIGN_HASH_TEXT])
+static SHA256_CTX context_of(const struct object_body *body)
 {
     SHA256_CTX context;
-    SHA256_Init(&context);
-    for (size_t at = 0; at < body.bytes; at += HASH_STEP_BYTES) {
+    _Static_assert(sizeof context == sizeof body->state, "the state is a context");
+    memcpy(&context, body->state, sizeof context);
+    if (body->bytes == 0)
+        SHA256_Init(&context);
+    return context;
+}
+
+may_yield void object_body_grow(struct object_body *body, uint32_t bytes)
+{
+    SHA256_CTX context = context_of(body);
+    assert(bytes >= body->bytes && bytes <= OBJECT_BODY_MAX);
+    for (uint32_t at = body->bytes; at < bytes; at += HASH_STEP_BYTES) {
         if (at > 0)
             fiber_yield();
-        SHA256_Update(&context, (const uint8_t *)body.data + at,
-                      MIN(body.bytes - at, (size_t)HASH_STEP_BYTES));
+        SHA256_Update(&context, (const uint8_t *)body->data + at,
+                      MIN(bytes - at, (uint32_t)HASH_STEP_BYTES));
     }
+    memcpy(body->state, &context, sizeof context);
+    body->bytes = bytes;
+}
+
+void sign_hash_body(const struct object_body *body, char ret_hash[SIGN_HASH_TEXT])
+{
+    SHA256_CTX context = context_of(body);
     hash_end(&context, ret_hash);
 }
 

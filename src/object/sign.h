@@ -12,8 +12,8 @@ enum {
     SIGN_AUTHORIZATION_MAX = 512,
 };
 
-/* The SHA-256 of a body. Other fibers run between the steps of a large one. */
-may_yield void sign_hash_body(struct slice body, char ret_hash[SIGN_HASH_TEXT]);
+/* The SHA-256 of a body, as far as it has grown. */
+void sign_hash_body(const struct object_body *body, char ret_hash[SIGN_HASH_TEXT]);
 /* wall_s: seconds since 1970, before the year 10000. */
 void sign_time(int64_t wall_s, char ret_time[SIGN_TIME_TEXT]);
 /* Percent-encode all but the unreserved characters, and '/' only outside a path. ret_encoded needs

@@ -21,7 +21,9 @@ static void expect(struct sign_request request, const char *body, const char *be
         "AWS4-HMAC-SHA256 "
         "Credential=AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/aws4_request,SignedHeaders=";
     char hash[SIGN_HASH_TEXT], time[SIGN_TIME_TEXT], headers[512], value[SIGN_AUTHORIZATION_MAX];
-    sign_hash_body(slice_of(body, strlen(body)), hash);
+    struct object_body hashed = {.data = body};
+    object_body_grow(&hashed, (uint32_t)strlen(body));
+    sign_hash_body(&hashed, hash);
     sign_time(1369353600, time);
     snprintf(headers, sizeof headers, "%sx-amz-content-sha256:%s\nx-amz-date:%s\n%s", before, hash,
              time, after);

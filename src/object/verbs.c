@@ -85,20 +85,21 @@ static int accept_put(const struct object_order *order, const struct http_answer
     return http_header(answer->headers, "etag", etag, sizeof etag) ? 0 : -EBADMSG;
 }
 
-may_yield int object_put_watched(struct object_client *client, const char *key, struct slice body,
-                                 uint64_t deadline_ns, bool *ret_repeated)
+may_yield int object_put_watched(struct object_client *client, const char *key,
+                                 const struct object_body *body, uint64_t deadline_ns,
+                                 bool *ret_repeated)
 {
     bool repeated = false;
     const struct object_order order = {.method = "PUT",
                                        .key = key,
-                                       .body = body,
+                                       .body = *body,
                                        .deadline_ns = deadline_ns,
                                        .accept = accept_put,
                                        .repeated = &repeated};
     int result = object_run(client, &order);
     if (result == 0) {
         client->counters.puts++;
-        client->counters.put_bytes += body.bytes;
+        client->counters.put_bytes += body->bytes;
         *ret_repeated = repeated;
     }
     return result;
@@ -107,8 +108,10 @@ may_yield int object_put_watched(struct object_client *client, const char *key, 
 may_yield int object_put(struct object_client *client, const char *key, const void *data,
                          uint32_t bytes, uint64_t deadline_ns)
 {
+    struct object_body body = {.data = data};
     bool repeated;
-    return object_put_watched(client, key, slice_of(data, bytes), deadline_ns, &repeated);
+    object_body_grow(&body, bytes);
+    return object_put_watched(client, key, &body, deadline_ns, &repeated);
 }
 
 static int accept_delete(const struct object_order *order, const struct http_answer *answer)

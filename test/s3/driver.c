@@ -21,6 +21,7 @@ struct driver {
     struct object_client *client;
     struct timer cancel;
     void *body;
+    struct object_body hashed;
 };
 
 static void cancel(struct timer *timer)
@@ -41,6 +42,14 @@ static may_yield int64_t obey(struct driver *driver, const char *line)
     uint64_t deadline_ns = env_now_ns() + timeout_ms * NS_PER_MS;
     if (strcmp(verb, "put") == 0)
         return object_put(driver->client, key, driver->body, bytes, deadline_ns);
+    if (strcmp(verb, "hash") == 0) {
+        driver->hashed = (struct object_body){.data = driver->body};
+        object_body_grow(&driver->hashed, bytes);
+        return 0;
+    }
+    if (strcmp(verb, "send") == 0) /* what was hashed */
+        return object_put_watched(driver->client, key, &driver->hashed, deadline_ns,
+                                  &(bool){false});
     if (strcmp(verb, "get") == 0)
         return object_get(driver->client, key, offset, driver->body, bytes, deadline_ns);
     if (strcmp(verb, "delete") == 0)
