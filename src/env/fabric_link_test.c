@@ -3,7 +3,7 @@
  * The server's owner gets nothing of the lie, and no room that it has granted is lost.
  * Method: both ends of a link lie in one reactor. The test speaks for the client, past its rules.
  *
- *     env_fabric_link_test [IP]      by the provider tcp; or by verbs, at the address of a device */
+ *     env_fabric_link_test [IP]    by the provider tcp; or by verbs, at the address of a device */
 #include <stdlib.h>
 
 #include "env/env_test_util.h"
