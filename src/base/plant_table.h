@@ -179,6 +179,8 @@ X(CLIENT_CUT_UNASKED, "trim", 4, "a write does not notice that the file was trun
 X(CLIENT_PUNCH_OLD, "client", 1, "a hole ends where the file ended for this mount")
 X(CLIENT_SIZE_FIRST, "client", 1, "a file is longer before its bytes are there")
 X(CLIENT_LISTING_OLD, "client", 1, "listings have times that a write has changed since")
+X(CLIENT_AHEAD_OWN, "ahead", 1, "names that were read ahead survive the mount's own changes")
+X(CLIENT_AHEAD_YOUNG, "ahead", 1, "a kernel keeps what was read ahead beyond its lease")
 X(CLIENT_DROPPED_SENT, "client-failure", 1, "a killed program's write is sent again")
 X(CLIENT_SIZE_UNSENT, "client", 1, "the new size of a file is not sent")
 X(CLIENT_LOCKERS_FORGOTTEN, "front-keep", 1, "the next process does not know who has file locks")

@@ -126,6 +126,8 @@ int client_call(struct client *client, struct map_ask *ask)
     client->stats.repeats += MAX(ask->attempts, 1u) - 1;
     if (ask->rpc.reply)
         client->silent = false;
+    if (result == -ERR_TIMED_OUT && ask->optional)
+        return -EIO;
     if (result == -ERR_TIMED_OUT && patience)
         patience->in_vain = true;
     if (result == -ERR_TIMED_OUT)

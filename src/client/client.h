@@ -12,6 +12,7 @@
  * errno. Outputs are untouched on failure. */
 
 #include "base/buf.h"
+#include "client/client_dir.h"
 #include "client/patience.h"
 #include "format/wire_data.h"
 #include "format/wire_meta.h"
@@ -191,41 +192,6 @@ may_yield must_check int client_statfs(struct client *client, struct wire_statfs
 /* How many inodes there are. Asks all groups, for a quarter of a second at most; one that does not
  * answer counts as it did last. */
 may_yield uint64_t client_count_inodes(struct client *client);
-
-/* ---- directories ------------------------------------------------------------------------- */
-
-struct client_dir_page {
-    struct client *client; /* private, as what follows: */
-    struct msg *reply;
-    struct reader reader;
-    uint64_t asked_ns;
-    uint64_t cookie; /* where to go on */
-    uint32_t snapshot;
-    uint32_t volume;
-    bool eof;
-};
-struct client_dirent {
-    uint64_t ino;
-    uint64_t cookie; /* of the entry after this one */
-    uint32_t mode;   /* type bits */
-    struct slice name;
-    bool attr_valid; /* attr is as new as that of client_getattr */
-    struct wire_attr attr;
-};
-/* One page of entries. "." and ".." are not among them. End ret_page with client_dir_page_fini. */
-struct client_readdir {
-    uint64_t dir;
-    uint64_t cookie; /* 0: from the start */
-    uint32_t bytes;  /* about how much */
-    bool want_attr;
-};
-may_yield must_check int client_readdir(struct client *client, const struct client_cred *cred,
-                                        const struct client_readdir *what,
-                                        struct client_dir_page *ret_page);
-/* 1 and the next entry (its name lives as long as the page), 0 at the end of the page,
- * -ERR_CORRUPT_WIRE. */
-must_check int client_dir_next(struct client_dir_page *page, struct client_dirent *ret_entry);
-void client_dir_page_fini(struct client_dir_page *page);
 
 /* ---- files ------------------------------------------------------------------------------- */
 

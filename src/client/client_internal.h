@@ -4,6 +4,7 @@
 
 #include "base/list.h"
 #include "client/accessed.h"
+#include "client/ahead.h"
 #include "client/behind.h"
 #include "client/client_adapter.h"
 #include "client/client_pass.h"
@@ -35,6 +36,7 @@ enum {
 #define CLIENT_ROOT_NS        NS_PER_S          /* how long df waits for news of the root, */
 #define CLIENT_STATFS_NS      (250 * NS_PER_MS) /* of space, */
 #define CLIENT_SILENT_NS      (50 * NS_PER_MS)  /* and of both if no server answers */
+#define CLIENT_OPTIONAL_NS    (250 * NS_PER_MS)
 #define CLIENT_DUTY_NS        (30 * NS_PER_S)
 #define CLIENT_END_NS         (2 * NS_PER_S) /* client_flush_all */
 #define CLIENT_LEAVE_NS       NS_PER_S       /* client_leave */
@@ -70,6 +72,7 @@ struct client {
     struct client_accesses accesses;
     struct client_pasts pasts;
     struct client_recent *recent; /* relaxed.c; or NULL */
+    struct client_ahead *ahead;   /* ahead.c; or NULL */
     uint64_t flushed_until_ns;    /* nothing is kept back before that: a snapshot is taken */
     struct client_locks locks;
     uint64_t open_ids;      /* chosen for registrations: a repeated OPEN is the same one */
@@ -85,9 +88,10 @@ struct client {
     struct client_state told[CLIENT_STATES]; /* the attributes that an adapter was told last */
     struct client_state held[CLIENT_STATES]; /* the pages that it may have */
     struct client_recall recalled[CLIENT_RECALLS];
-    uint32_t changing[CLIENT_RECALLS]; /* by inode: changes of attributes under way */
-    uint64_t told_ns[CLIENT_RECALLS];  /* by inode: when a server had a time that was kept back */
-    uint64_t fenced_ns;                /* what was asked for until then is void */
+    struct client_own own[CLIENT_RECALLS]; /* by inode: our changing requests */
+    uint32_t changing[CLIENT_RECALLS];     /* by inode: changes of attributes under way */
+    uint64_t told_ns[CLIENT_RECALLS]; /* by inode: when a server had a time that was kept back */
+    uint64_t fenced_ns;               /* what was asked for until then is void */
     struct behind_room behind_room;
     bool ends;        /* whatever is open: write leases are given back */
     int64_t clock_ns; /* how much servers' clocks are ahead of ours */
@@ -132,6 +136,7 @@ struct meta_call {
     uint64_t deadline_ns;   /* 0: by io_timeout */
     uint64_t leans_on;      /* as in struct map_ask */
     struct kept_call *kept; /* where to note it for the next process; NULL: with the work */
+    bool optional;          /* see meta_call_optional */
     /* out */
     uint64_t asked_ns; /* the answer is as of then, or later; 0: long ago */
     struct wire_meta_rep rep;
@@ -142,6 +147,9 @@ struct meta_call {
 may_yield must_check int meta_call(struct client *client, const struct client_cred *cred,
                                    struct meta_call *meta);
 void meta_call_fini(struct meta_call *meta);
+/* The caller can do without: the call ends after CLIENT_OPTIONAL_NS, and nobody hears of that. */
+void meta_call_optional(struct meta_call *meta);
+bool attr_plausible(const struct wire_attr *attr);
 /* meta_call for a verb that answers with attributes (validated) and nothing else. */
 may_yield must_check int meta_call_attr(struct client *client, const struct client_cred *cred,
                                         struct meta_call *meta, struct wire_attr *ret_attr);

@@ -12,6 +12,7 @@
  *   answers about an open inode    client_inode.attr        its size (K2), GETATTR (K3)
  *   bytes of a small file          client_inode.inline_data reads (K2)
  *   answers to changes of names    client.dir_attrs         GETATTR of their directory (K3, K4)
+ *   names that were read ahead     ahead.c, a page's rest   LOOKUP, READDIR (K8)
  *   what an adapter was told       client.told, client.held whether it has to ask again (K5)
  *
  * Invariants.
@@ -33,6 +34,8 @@
  * K7. If others have made an open file longer, that is noted until an adapter says that it knows.
  *     The size alone would not show it: a write of ours may have gone beyond theirs. Growth of ours
  *     counts, too, if we share the write lease or lose it: others may fill a gap that we have left.
+ * K8. What was read ahead is used only under a lease, and not if we have changed it since. It may
+ *     be older than K3 allows, so its flags say its age. Adapters keep it that much shorter.
  *
  * With believe_ns (relaxed mounts) there are no leases: answers are used for that long. Commands
  * take none, either (client_options.brief): servers name those who have leases in their tables,
@@ -53,6 +56,9 @@
 #include "base/plant.h"
 
 enum { WHOLE = 1, TO_PASS_ON = 10 };
+enum { AGE_SHIFT = 24 }; /* the flags from there on count AGE_NS; servers set none of them */
+#define AGE_NS    (META_LEASE_NS / 250)
+#define ANY_LINKS 0 /* in place of an inode: those that lose a name, which no request names */
 
 uint64_t client_keep_max_ns(const struct client *client)
 {
@@ -88,6 +94,35 @@ bool known_is_recalled(const struct client *client, uint64_t ino, uint64_t asked
         return true;
     bool later = row->ino == ino && row->change != 0 && change > row->change;
     return row->at_ns >= asked_ns && !later && !PLANT(CLIENT_RECALL_LATE);
+}
+
+static void own_note(struct client *client, const struct meta_call *meta, int step)
+{
+    const bool unlinks = meta->type == RPC_UNLINK || meta->type == RPC_RMDIR ||
+                         meta->type == RPC_RENAME || meta->type == RPC_RESTORE;
+    const uint64_t inos[] = {meta->req.ino, meta->req.ino2 ? meta->req.ino2 : meta->req.ino,
+                             unlinks ? ANY_LINKS : meta->req.ino};
+    for (uint32_t i = 0; i < ARRAY_COUNT(inos); i++) {
+        struct client_own *row = &client->own[hash_u64(inos[i]) % CLIENT_RECALLS];
+        row->under_way += (uint32_t)step;
+        row->ended_ns = env_now_ns();
+    }
+}
+
+void known_own_begins(struct client *client, const struct meta_call *meta)
+{
+    own_note(client, meta, 1);
+}
+
+void known_own_ends(struct client *client, const struct meta_call *meta)
+{
+    own_note(client, meta, -1);
+}
+
+bool known_touched(const struct client *client, uint64_t ino, uint64_t since_ns)
+{
+    const struct client_own *row = &client->own[hash_u64(ino) % CLIENT_RECALLS];
+    return row->under_way > 0 || row->ended_ns >= since_ns;
 }
 
 void known_time_told(struct client *client, uint64_t ino)
@@ -339,6 +374,54 @@ bool known_attr(struct client *client, uint64_t ino, struct wire_attr *ret_attr)
     return true;
 }
 
+/* ---- what was read ahead (K8) ------------------------------------------------------------- */
+
+bool known_lasts(const struct client *client, uint64_t ino, uint64_t asked_ns)
+{
+    return env_now_ns() < asked_ns + KNOWN_AHEAD_NS &&
+           !known_is_recalled(client, ino, asked_ns, 0) &&
+           (!known_touched(client, ino, asked_ns) || PLANT(CLIENT_AHEAD_OWN));
+}
+
+/* The inode may be open here, have bytes on their way, or have been changed here since. An adapter
+ * that learns a size must find the bytes below it, so the caller asks again then. */
+bool known_is_old(struct client *client, const struct wire_attr *attr, uint64_t asked_ns)
+{
+    const struct client_inode *inode = client_inode_find(client, attr->ino);
+    bool is_older =
+        inode && (inode->files > 0 || inode->behind.end > 0 || inode->attr.change > attr->change);
+    return (is_older || (attr->flags & ATTR_SPARSE) ||
+            known_lacks_time(client, attr->ino, asked_ns)) &&
+           !PLANT(CLIENT_LISTING_OLD);
+}
+
+/* The caller knows that the name is still there. But a file may have lost another one. */
+bool known_again(struct client *client, struct wire_attr *attr, uint64_t asked_ns)
+{
+    const bool has_others = attr->nlink > 1 && !S_ISDIR(attr->mode);
+    if (!(attr->flags & ATTR_LEASED) || !known_lasts(client, attr->ino, asked_ns) ||
+        known_is_old(client, attr, asked_ns) ||
+        (has_others && known_touched(client, ANY_LINKS, asked_ns)))
+        return false;
+    if (!PLANT(CLIENT_AHEAD_YOUNG))
+        attr->flags |= (uint32_t)((env_now_ns() - asked_ns) / AGE_NS + 1) << AGE_SHIFT;
+    return true;
+}
+
+/* When a server was asked for what answers a question that came at asked_ns. */
+static uint64_t first_asked_ns(const struct wire_attr *attr, uint64_t asked_ns)
+{
+    return asked_ns - MIN(asked_ns, (attr->flags >> AGE_SHIFT) * AGE_NS);
+}
+
+/* A kernel asks for them after each listing, since that may have changed the time of access. */
+void known_learn_listed(struct client *client, const struct wire_attr *attr, uint64_t asked_ns)
+{
+    if (S_ISDIR(attr->mode) && !known_touched(client, attr->ino, asked_ns) && /* K4 */
+        !known_touched(client, ANY_LINKS, asked_ns))
+        known_learn_dir(client, attr, asked_ns);
+}
+
 /* ---- what adapters keep (K5) ------------------------------------------------------------- */
 
 static uint64_t keep_ns(const struct client *client, uint64_t ino, bool leased, uint64_t asked_ns)
@@ -353,7 +436,7 @@ uint64_t client_keep_attr_ns(const struct client *client, const struct wire_attr
 {
     if (client_is_past(attr->ino))
         return client_past_keep_ns(client, attr->ino);
-    return keep_ns(client, attr->ino, attr->flags & ATTR_LEASED, asked_ns);
+    return keep_ns(client, attr->ino, attr->flags & ATTR_LEASED, first_asked_ns(attr, asked_ns));
 }
 
 uint64_t client_keep_name_ns(const struct client *client, uint64_t dir,
@@ -361,7 +444,7 @@ uint64_t client_keep_name_ns(const struct client *client, uint64_t dir,
 {
     if (client_is_past(dir))
         return client_past_keep_ns(client, dir);
-    return keep_ns(client, dir, attr->flags & ATTR_NAME_LEASED, asked_ns);
+    return keep_ns(client, dir, attr->flags & ATTR_NAME_LEASED, first_asked_ns(attr, asked_ns));
 }
 
 void client_on_forget(struct client *client, client_forget_fn fn, void *context)
@@ -392,7 +475,7 @@ void client_hide_own_writes(const struct client *client, struct wire_attr *attr)
 
 bool client_told(struct client *client, const struct wire_attr *attr, uint64_t asked_ns)
 {
-    return note_state(client->told, attr, asked_ns);
+    return note_state(client->told, attr, first_asked_ns(attr, asked_ns));
 }
 
 bool client_has_grown(struct client *client, uint64_t ino, bool if_written)

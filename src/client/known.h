@@ -11,6 +11,9 @@ struct client;
 struct client_inode;
 struct meta_call;
 
+/* What was read ahead is used for so long. The rest of its lease is too short for a kernel. */
+#define KNOWN_AHEAD_NS (META_LEASE_NS / 10 * 8)
+
 /* Rows of tables in struct client. */
 /* attr.ino 0: free; at_ns 0: out of date. */
 struct client_dir_attr {
@@ -75,6 +78,24 @@ void known_recalled(struct client *client, uint64_t ino, uint64_t change);
  * it, so nothing is kept meanwhile. */
 void known_change_begins(struct client *client, uint64_t ino);
 void known_change_ends(struct client *client, uint64_t ino);
+/* A changing request of ours is sent, and has ended. Servers recall nothing from who asks. */
+void known_own_begins(struct client *client, const struct meta_call *meta);
+void known_own_ends(struct client *client, const struct meta_call *meta);
+struct client_own {
+    uint64_t ended_ns;
+    uint32_t under_way;
+};
+/* May we have changed the inode, or a name in it, since then? */
+bool known_touched(const struct client *client, uint64_t ino, uint64_t since_ns);
+/* An answer to a question sent at asked_ns has granted a lease on the inode. Is what it said still
+ * true, and worth passing on (K8)? */
+bool known_lasts(const struct client *client, uint64_t ino, uint64_t asked_ns);
+/* Are attributes that came beside a name older than what is known, or less than GETATTR says? */
+bool known_is_old(struct client *client, const struct wire_attr *attr, uint64_t asked_ns);
+/* May such attributes answer a later question? If so, they now say their age. */
+bool known_again(struct client *client, struct wire_attr *attr, uint64_t asked_ns);
+/* Learn a directory's attributes from a page of its names. */
+void known_learn_listed(struct client *client, const struct wire_attr *attr, uint64_t asked_ns);
 /* A server has got a modification time of the inode that was kept back. */
 void known_time_told(struct client *client, uint64_t ino);
 /* May the answer to a question sent at asked_ns lack such a time? */

@@ -8,7 +8,7 @@
 #include "base/assert.h"
 #include "base/plant.h"
 
-static bool attr_plausible(const struct wire_attr *attr)
+bool attr_plausible(const struct wire_attr *attr)
 {
     return attr->ino != 0 && attr->size <= META_FILE_SIZE_MAX && (attr->mode & S_IFMT) != 0 &&
            (!(attr->flags & ATTR_INLINE) || attr->size <= META_INLINE_MAX || !S_ISREG(attr->mode));
@@ -204,6 +204,7 @@ static may_yield int call_servers(struct client *client, const struct client_cre
         slot = number_request(client, meta, &kept);
         if (!slot)
             return -EIO;
+        known_own_begins(client, meta);
     }
     meta->call = (struct map_ask){
         .type = meta->type,
@@ -215,6 +216,7 @@ static may_yield int call_servers(struct client *client, const struct client_cre
         .retry_flag = META_RETRY,
         .deadline_ns = meta->deadline_ns,
         .leans_on = meta->leans_on,
+        .optional = meta->optional,
     };
     if (meta->req.age_ns) { /* an age as of now: it grows until the request is sent */
         meta->call.age_ns = &meta->req.age_ns;
@@ -236,7 +238,7 @@ static may_yield int call_servers(struct client *client, const struct client_cre
         kept_answer(kept, result, &meta->call, &meta->rep);
         slot_give(&client->meta_slots, slot);
         learn_dirs(client, meta, result == 0, asked_ns);
-        relaxed_changed(client, meta);
+        known_own_ends(client, meta);
     }
     return result;
 }
@@ -250,6 +252,12 @@ int meta_call(struct client *client, const struct client_cred *cred, struct meta
         result = call_servers(client, cred, meta);
     client_past_answered(client, meta, ino, result);
     return result;
+}
+
+void meta_call_optional(struct meta_call *meta)
+{
+    meta->optional = true;
+    meta->deadline_ns = env_now_ns() + CLIENT_OPTIONAL_NS;
 }
 
 void meta_call_fini(struct meta_call *meta)

@@ -180,6 +180,9 @@ int client_lookup(struct client *client, const struct client_cred *cred, uint64_
     uint64_t list = client_past_list(client, dir, name);
     if (list)
         return client_getattr(client, cred, list, ret_attr);
+    const struct client_place place = {dir, name};
+    if (ahead_find(client, cred, &place, ret_attr))
+        return 0;
     for (uint32_t tries = 0; tries < CLIENT_LOOKUP_TRIES; tries++) {
         uint64_t asked_ns = env_now_ns();
         result = lookup_once(client, cred, dir, name, &attr);
@@ -194,6 +197,7 @@ int client_lookup(struct client *client, const struct client_cred *cred, uint64_
     }
     if (result < 0)
         return result;
+    ahead_missed(client, cred, &place, &attr);
     *ret_attr = attr;
     return 0;
 }

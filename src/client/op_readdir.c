@@ -4,7 +4,30 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/mem.h"
 #include "base/plant.h"
+
+/* The inodes of subdirectories lie in other groups, as do those of files that were moved here.
+ * These groups are asked all at once. */
+static may_yield void ask_others(struct client_dir_page *page)
+{
+    struct reader reader = page->reader;
+    uint64_t *inos =
+        mem_alloc(reader_left(&reader) / sizeof(struct wire_dirent) * sizeof *inos + 1);
+    uint32_t count = 0;
+    while (reader_left(&reader) >= sizeof(struct wire_dirent) && reader_ok(&reader)) {
+        struct wire_dirent head;
+        reader_copy(&reader, &head, sizeof head);
+        if (head.attr_bytes == 0)
+            inos[count++] = head.ino;
+        (void)!reader_take(&reader, round_up(head.name_bytes, 8) + head.attr_bytes);
+    }
+    if (count > 0) {
+        page->others = mem_alloc(count * sizeof page->others[0]);
+        client_attrs_at_hand(page->client, inos, count, page->others);
+    }
+    mem_free(inos);
+}
 
 int client_readdir(struct client *client, const struct client_cred *cred,
                    const struct client_readdir *what, struct client_dir_page *ret_page)
@@ -16,36 +39,35 @@ int client_readdir(struct client *client, const struct client_cred *cred,
     };
     if (what->want_attr)
         meta.req.flags |= META_WANT_ATTR;
-    ret_page->asked_ns = env_now_ns();
+    if (what->ahead)
+        meta_call_optional(&meta);
+    const uint64_t asked_ns = env_now_ns();
     int result = meta_call(client, cred, &meta);
     if (result < 0) {
         meta_call_fini(&meta);
         return result;
     }
-    if (meta.rep.attr_valid && meta.rep.attr.ino == what->dir)
+    const bool has_attr = meta.rep.attr_valid && meta.rep.attr.ino == what->dir;
+    if (has_attr && !what->ahead)
         client_accessed(client, &meta.rep.attr);
-    ret_page->client = client;
-    ret_page->snapshot = meta.req.snapshot;
-    ret_page->volume = meta.req.volume;
-    ret_page->reply = meta.call.rpc.reply;
+    *ret_page = (struct client_dir_page){
+        .client = client,
+        .reply = meta.call.rpc.reply,
+        .dir = what->dir,
+        .asked_ns = asked_ns,
+        .cookie = meta.rep.cookie,
+        .snapshot = meta.req.snapshot,
+        .volume = meta.req.volume,
+        .leased = has_attr && (meta.rep.attr.flags & ATTR_LEASED) && !meta.req.snapshot,
+        .eof = meta.rep.eof != 0,
+    };
     meta.call.rpc.reply = NULL;
     reader_init(&ret_page->reader, meta.tail.data, meta.tail.bytes);
-    ret_page->cookie = meta.rep.cookie;
-    ret_page->eof = meta.rep.eof != 0;
+    if (ret_page->leased)
+        known_learn_listed(client, &meta.rep.attr, asked_ns);
+    if (what->want_attr && !meta.req.snapshot)
+        ask_others(ret_page);
     return 0;
-}
-
-/* Are these attributes older than what is known? That is possible if the inode is open here, has
- * bytes on their way, or was changed here since the page was made. An adapter that learns a size
- * must find the bytes below it, so the caller asks again then. */
-static bool is_old(const struct client_dir_page *page, const struct wire_attr *attr)
-{
-    const struct client_inode *inode = client_inode_find(page->client, attr->ino);
-    bool is_older =
-        inode && (inode->files > 0 || inode->behind.end > 0 || inode->attr.change > attr->change);
-    return (is_older || (attr->flags & ATTR_SPARSE) ||
-            known_lacks_time(page->client, attr->ino, page->asked_ns)) &&
-           !PLANT(CLIENT_LISTING_OLD);
 }
 
 /* In the list of snapshots, the cookies tell which one an entry is. */
@@ -80,17 +102,33 @@ int client_dir_next(struct client_dir_page *page, struct client_dirent *ret_entr
     if (!reader_ok(&page->reader) || name_check(entry.name) < 0 || entry.ino == 0 ||
         client_is_past(entry.ino))
         return -ERR_CORRUPT_WIRE;
+    if (!head.attr_bytes && page->others) {
+        entry.attr = page->others[page->other_count++];
+        entry.attr.flags |= page->leased ? ATTR_NAME_LEASED : 0;
+        entry.attr_valid = entry.attr.ino != 0;
+    }
     if (page->snapshot)
         number_past(page, &entry);
-    if (entry.attr_valid && is_old(page, &entry.attr))
-        entry.attr_valid = false;
+    if (entry.attr_valid && page->resumed)
+        entry.attr_valid = known_again(page->client, &entry.attr, page->asked_ns);
+    else if (entry.attr_valid)
+        entry.attr_valid = !known_is_old(page->client, &entry.attr, page->asked_ns);
     client_access_show(page->client, &entry.attr);
     *ret_entry = entry;
     return 1;
 }
 
+bool client_dir_resume(struct client_dir_page *page)
+{
+    page->resumed = true;
+    return page->leased && known_lasts(page->client, page->dir, page->asked_ns);
+}
+
 void client_dir_page_fini(struct client_dir_page *page)
 {
+    mem_free(page->others);
+    page->others = NULL;
+    page->leased = false;
     if (page->reply)
         msg_free(page->reply);
     page->reply = NULL;

@@ -96,8 +96,7 @@ struct recent_name {
 };
 
 struct client_recent {
-    uint64_t void_ns;          /* what was asked for until then is forgotten */
-    uint64_t changed_ns[ROWS]; /* by inode: our last change of it has ended (X3) */
+    uint64_t void_ns; /* what was asked for until then is forgotten */
     struct client_dir_attr attrs[ROWS];
     struct recent_name names[ROWS];
 };
@@ -109,13 +108,6 @@ static struct client_recent *recent_of(struct client *client)
     return client->recent;
 }
 
-void relaxed_changed(struct client *client, const struct meta_call *meta)
-{
-    const uint64_t inos[] = {meta->req.ino, meta->req.ino2};
-    for (uint32_t i = 0; client->recent && i < ARRAY_COUNT(inos); i++)
-        client->recent->changed_ns[hash_u64(inos[i]) % ROWS] = env_now_ns();
-}
-
 void relaxed_forget(struct client *client)
 {
     recent_of(client)->void_ns = env_now_ns();
@@ -123,10 +115,9 @@ void relaxed_forget(struct client *client)
 
 /* May a row about ino be used? client_getattr may have answered from memory, for a tenth of the
  * bound (K3 in known.c). That tenth is taken off here. */
-static bool counts(const struct client_recent *recent, uint64_t ino, uint64_t asked_ns,
-                   uint64_t stale_ns)
+static bool counts(const struct client *client, uint64_t ino, uint64_t asked_ns, uint64_t stale_ns)
 {
-    return asked_ns > MAX(recent->void_ns, recent->changed_ns[hash_u64(ino) % ROWS]) &&
+    return asked_ns > client->recent->void_ns && !known_touched(client, ino, asked_ns) && /* X3 */
            env_now_ns() < asked_ns + stale_ns - stale_ns / 10 && !client_is_past(ino);
 }
 
@@ -134,7 +125,7 @@ void client_file_stale(struct client_file *file, uint64_t stale_ns)
 {
     file->stale_ns = stale_ns;
     if (stale_ns > 0)
-        (void)recent_of(file->client); /* from now on, our changes are noted */
+        (void)recent_of(file->client);
 }
 
 int client_file_getattr(struct client_file *file, const struct client_cred *cred,
@@ -144,7 +135,7 @@ int client_file_getattr(struct client_file *file, const struct client_cred *cred
     const struct client_inode *inode = file->inode;
     const bool is_ours = inode->mtime_lazy.ns || inode->attr_at_ns <= client->links_changed_ns;
     if (file->stale_ns == 0 || is_ours || known_outlived(inode) || /* X3 */
-        !counts(client->recent, inode->ino, inode->attr_at_ns, file->stale_ns))
+        !counts(client, inode->ino, inode->attr_at_ns, file->stale_ns))
         return client_getattr(client, cred, inode->ino, ret_attr);
     client_file_attr(file, ret_attr);
     return 0;
@@ -165,7 +156,7 @@ int relaxed_lookup(struct client *client, const struct client_cred *cred, uint64
     struct recent_name *row = &recent->names[hash_bytes(name.data, name.bytes, dir) % ROWS];
     if (row->dir == dir && row->uid == cred->uid &&
         slice_equal(name, slice_of(row->name, row->bytes)) &&
-        counts(recent, dir, row->asked_ns, cred->stale_ns)) {
+        counts(client, dir, row->asked_ns, cred->stale_ns)) {
         *ret_attr = (struct wire_attr){.ino = row->ino, .mode = row->kind};
         return 0;
     }
@@ -194,7 +185,7 @@ int relaxed_getattr(struct client *client, const struct client_cred *cred, uint6
     const struct client_inode *inode = client_inode_find(client, ino);
     const bool is_written = inode && (client_inode_is_written(inode) || inode->mtime_lazy.ns);
     if (row->attr.ino == ino && !is_written && row->at_ns > client->links_changed_ns && /* X3 */
-        counts(recent, ino, row->at_ns, cred->stale_ns)) {
+        counts(client, ino, row->at_ns, cred->stale_ns)) {
         *ret_attr = row->attr;
         client_access_show(client, ret_attr);
         return 0;

@@ -8,7 +8,6 @@
 #include "client/client.h"
 
 struct client_inode;
-struct meta_call;
 
 /* A write has changed bytes at `now`, and no request has said so. Keeps that time back for the
  * server, unless it may be left out. inside: the write has not made the file longer. */
@@ -27,8 +26,6 @@ may_yield must_check int relaxed_lookup(struct client *client, const struct clie
 /* As client_getattr, or from memory if cred->stale_ns allows. */
 may_yield must_check int relaxed_getattr(struct client *client, const struct client_cred *cred,
                                          uint64_t ino, struct wire_attr *ret_attr);
-/* A request of ours that changes something has ended, with or without an answer. */
-void relaxed_changed(struct client *client, const struct meta_call *meta);
 /* A remembered name has led to an inode that is gone: forget all names and attributes. */
 void relaxed_forget(struct client *client);
 

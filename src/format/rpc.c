@@ -56,7 +56,7 @@
 /* All that share struct wire_meta_req or struct wire_obj_req, but what nodes ask each other. */
 #define IS_IN_SESSION(number)                                                                      \
     (((number) >= 40 && (number) <= 74) || ((number) >= RPC_TRASH && (number) <= RPC_CLONE) ||     \
-     ((number) >= 100 && (number) <= RPC_FEED_SUM))
+     ((number) >= 100 && (number) <= RPC_FEED_SUM) || (number) == RPC_GETATTRS)
 FORMAT_OFFSET(struct wire_meta_req, session, RPC_SESSION_AT);
 FORMAT_OFFSET(struct wire_obj_req, session, RPC_SESSION_AT);
 

@@ -10,7 +10,7 @@ enum rpc_type {
 #include "format/rpc_table.h"
 #undef X
 };
-enum { RPC_TYPE_MAX = 127 };
+enum { RPC_TYPE_MAX = 143 };
 
 enum rpc_mode {
     RPC_MODE_NONE, /* number not in the table */

@@ -18,6 +18,9 @@
 META_VERB(LOOKUP, lookup, 40, READ, META_VERB_NAME | META_VERB_PARENT)
 /* ino -> attr */
 META_VERB(GETATTR, getattr, 41, READ, 0)
+/* ino, value = u64[] of inodes of its group, META_ATTRS_MAX at most -> tail: struct wire_attr[].
+ * It waits for nothing and recalls nothing: ino is 0 in those that are not at hand. */
+META_VERB(GETATTRS, getattrs, 127, READ, META_VERB_ANY_INO)
 /* ino, valid mode uid2 gid2 size atime mtime -> attr */
 META_VERB(SETATTR, setattr, 42, CHANGE, META_VERB_FREEING)
 /* ino, mode = ATTR_IMMUTABLE | ATTR_APPEND_ONLY, or less -> attr */

@@ -20,24 +20,32 @@ struct listing {
 };
 
 /* Attributes, if they can be had without waiting. */
-static may_yield bool entry_attr(struct meta_op *op, uint64_t ino, struct wire_attr *ret_attr)
+static may_yield bool attr_at_hand(struct meta_op *op, uint64_t ino, struct wire_attr *ret_attr)
 {
     uint32_t group;
     struct meta_key key;
     struct disk_inode row;
-    if (!(op->req->flags & META_WANT_ATTR) || meta_group_of_ino(op->service, ino, &group) < 0 ||
-        group != op->mg->id)
+    if (meta_group_of_ino(op->service, ino, &group) < 0 || group != op->mg->id)
         return false;
     key_of_ino(&key, group, META_TABLE_INODE, ino);
     bool leased = op_lease_one(op, ino);
     if (meta_lock_wait(op->mg, key_slice(&key), false, env_now_ns()) < 0 ||
         group_get(op->mg->group, key_slice(&key), &row, sizeof row, &op->seen_seq) != sizeof row ||
-        writer_is_other(&row, op->req->session))
+        writer_is_other(&row, op->req->session) || row.writer == META_WRITERS || row.nlink == 0 ||
+        !map_rights_see(&op->rights, map_client_view(op->service->map), row.volume))
         return false;
+    meta_note_fixed(op->service, op->applies, &row);
     meta_attr(op, ino, &row, ret_attr);
     op_show_owner(op, ret_attr);
     ret_attr->flags |= leased ? ATTR_LEASED : 0;
-    ret_attr->flags |= op_lease(op, op->req->ino) ? ATTR_NAME_LEASED : 0;
+    return true;
+}
+
+static may_yield bool entry_attr(struct meta_op *op, uint64_t ino, struct wire_attr *ret_attr)
+{
+    if (!(op->req->flags & META_WANT_ATTR) || !attr_at_hand(op, ino, ret_attr))
+        return false;
+    ret_attr->flags |= op->rep.attr.flags & ATTR_LEASED ? ATTR_NAME_LEASED : 0;
     return true;
 }
 
@@ -168,8 +176,7 @@ may_yield int op_readdir(struct meta_op *op)
         result = clone_fill(op->mg, op->req->ino, op->deadline_ns);
     if (result < 0)
         return result;
-    meta_attr(op, op->req->ino, &dir, &op->rep.attr);
-    op->rep.attr_valid = 1;
+    op_reply_attr(op, op->req->ino, &dir); /* its lease is that of the names, too */
     uint64_t bytes = MAX(op->req->size, (uint64_t)READDIR_BYTES_MIN);
     struct listing listing = {
         .op = op,
@@ -181,4 +188,21 @@ may_yield int op_readdir(struct meta_op *op)
     result = list_names(&listing, iter);
     group_iter_free(iter);
     return result;
+}
+
+/* For the names of a page whose inodes are not in the directory's group. */
+may_yield int op_getattrs(struct meta_op *op)
+{
+    const uint32_t count = op->value.bytes / sizeof(uint64_t);
+    if (count > META_ATTRS_MAX || op->req->snapshot)
+        return -EINVAL;
+    for (uint32_t i = 0; i < count; i++) {
+        uint64_t ino;
+        struct wire_attr attr = {0};
+        memcpy(&ino, (const uint8_t *)op->value.data + i * sizeof ino, sizeof ino);
+        if (ino != 0)
+            (void)attr_at_hand(op, ino, &attr);
+        memcpy(peer_bytes_add(&op->tail, sizeof attr), &attr, sizeof attr);
+    }
+    return 0;
 }

@@ -22,7 +22,7 @@ enum {
     FUSE_SERVING_MAX = 512,                /* served at once; others wait for their turn */
     FUSE_PLACES = 256,
     FUSE_BACKGROUND_MAX = 128,
-    FUSE_DIR_ENDS = 64,
+    FUSE_DIR_RESTS = 64,
     FUSE_AGAIN_COUNT = 1024,
     FUSE_NAMED = 4096,
     FUSE_WAITED = 1024,
@@ -84,10 +84,12 @@ struct fuse_handle *fuse_handle_row(const struct fuse_handles *handles, uint64_t
 struct client_file *fuse_handle_find(const struct fuse_handles *handles, uint64_t fh);
 struct client_file *fuse_handle_remove(struct fuse_handles *handles, uint64_t fh);
 
-/* An open directory whose last page has been read, and the offset behind it. */
-struct fuse_dir_end {
+/* How far the kernel has read an open directory (op_dir.c). */
+struct fuse_dir_rest {
     uint64_t fh; /* 0: free */
     uint64_t offset;
+    struct client_dir_page page; /* what it has not got of the last page */
+    bool at_end;                 /* it has all */
 };
 
 /* A thread that got ESTALE and will try again, and the attributes that it got since. */
@@ -117,7 +119,7 @@ struct fuse_front {
     struct fuse_options options;
     struct fuse_handles handles;
     struct fuse_share *share;
-    struct fuse_dir_end dir_ends[FUSE_DIR_ENDS];
+    struct fuse_dir_rest dir_rests[FUSE_DIR_RESTS];
     struct fuse_again again[FUSE_AGAIN_COUNT]; /* by number */
     uint64_t named_ns[FUSE_NAMED];             /* see fuse_named_ns */
     uint64_t forgot_ns[FUSE_NAMED];            /* by inode: when the kernel forgot something */

@@ -560,7 +560,7 @@ static void directory_body(void)
     struct fuse_read_in whole = {.fh = opened.fh, .size = 64 << 10};
     uint32_t asked = fake.calls[RPC_READDIR];
     CHECK(serve(&(struct call){FUSE_READDIRPLUS, 1, {OF(whole)}}) == 0 && device.reply_bytes > 16);
-    whole.offset = front.dir_ends[opened.fh % FUSE_DIR_ENDS].offset;
+    whole.offset = front.dir_rests[opened.fh % FUSE_DIR_RESTS].offset;
     CHECK(serve(&(struct call){FUSE_READDIRPLUS, 1, {OF(whole)}}) == 0 && device.reply_bytes == 16);
     CHECK(fake.calls[RPC_READDIR] == asked + 1);
     CHECK(serve(&(struct call){FUSE_READDIRPLUS, 1, {OF(whole)}}) == 0 && device.reply_bytes == 16);

@@ -4,7 +4,11 @@
  *
  * The kernel is given attributes with all names. It offers to ask for them only if they are used
  * (FUSE_READDIRPLUS_AUTO), but judges that by the first page. Programs like find and du read all
- * names first, then look at each file: they would cost a request a file. */
+ * names first, then look at each file: they would cost a request a file.
+ *
+ * The kernel takes 25 names at a time, or 200 since Linux 6.16. Servers are asked for just that
+ * many at first: the program may only want to know whether there is a name. If it reads on, they
+ * are asked for full pages, and the rest of a page waits here while its lease lasts. */
 #include "front/fuse/fuse_internal.h"
 
 #include <string.h>
@@ -72,60 +76,80 @@ static void listing_add_dots(struct listing *listing, const struct fuse_front *f
         *offset = FUSE_DIR_PARENT;
 }
 
-/* Entries of one page, while there is room. 0 or an error. */
+/* Entries of one page, while there is room. The page keeps the others. 0 or an error. */
 static int listing_add_page(struct listing *listing, struct client_dir_page *page)
 {
-    struct client_dirent entry;
-    int more;
-    while ((more = client_dir_next(page, &entry)) > 0) {
-        if (!listing_add(listing, &entry, entry.cookie + FUSE_DIR_FIRST))
-            break;
+    for (;;) {
+        const struct client_dir_page before = *page;
+        struct client_dirent entry;
+        const int more = client_dir_next(page, &entry);
+        if (more <= 0)
+            return more;
+        entry.attr_valid &= listing->plus;
+        if (!listing_add(listing, &entry, entry.cookie + FUSE_DIR_FIRST)) {
+            *page = before;
+            return 0;
+        }
     }
-    return more < 0 ? more : 0;
 }
 
-static may_yield int listing_fill(struct listing *listing, struct fuse_request *request,
-                                  uint64_t offset)
+/* page: what is left of the last one, or nothing; afterwards, of the one that is last now. */
+static may_yield int listing_fill(struct listing *listing, uint64_t offset,
+                                  struct client_dir_page *page)
 {
-    struct client *client = request->front->client;
-    uint64_t dir = request->head.nodeid;
+    struct fuse_request *request = listing->request;
+    const uint64_t dir = request->head.nodeid;
     listing_add_dots(listing, request->front, dir, &offset);
     struct client_readdir what = {
         .dir = dir,
         .cookie = offset - MIN(offset, (uint64_t)FUSE_DIR_FIRST),
         .want_attr = listing->plus,
     };
-    bool eof = false;
-    int result = 0;
-    while (result == 0 && !eof && !listing->full) {
-        struct client_dir_page page;
-        size_t before = writer_bytes(&listing->writer);
+    const size_t before = writer_bytes(&listing->writer);
+    const bool goes_on = client_dir_resume(page);
+    bool eof = goes_on && page->eof;
+    int result = goes_on ? listing_add_page(listing, page) : 0;
+    if (goes_on)
+        what.cookie = page->cookie;
+    /* Some is enough: the kernel asks again for more. */
+    while (result == 0 && !eof && !listing->full && writer_bytes(&listing->writer) == before) {
         /* With attributes an entry here is about 4/3 of one on the wire. */
-        size_t left = writer_left(&listing->writer);
+        const size_t left = writer_left(&listing->writer);
         what.bytes = (uint32_t)(listing->plus ? left - left / 4 : left);
-        result = client_readdir(client, &request->cred, &what, &page);
+        if (goes_on)
+            what.bytes = CLIENT_DIR_PAGE_BYTES;
+        client_dir_page_fini(page);
+        result = client_readdir(request->front->client, &request->cred, &what, page);
         if (result < 0)
             break;
-        result = listing_add_page(listing, &page);
-        eof = page.eof || page.cookie == what.cookie;
-        what.cookie = page.cookie;
-        client_dir_page_fini(&page);
-        if (writer_bytes(&listing->writer) > before)
-            break; /* some is enough: the kernel asks again for more */
+        result = listing_add_page(listing, page);
+        eof = page->eof || page->cookie == what.cookie;
+        what.cookie = page->cookie;
     }
     listing->at_end = eof && !listing->full;
     return result;
 }
 
-/* Programs read on until nothing comes. Servers are not asked for that if they have said so with
- * the last page. Once: who then asks again wants to know what is new. */
-static bool take_end(struct fuse_front *front, const struct fuse_read_in *in)
+static void rest_put(struct fuse_front *front, const struct fuse_dir_rest *rest)
 {
-    struct fuse_dir_end *end = &front->dir_ends[in->fh % FUSE_DIR_ENDS];
-    bool known = in->fh != 0 && end->fh == in->fh && end->offset == in->offset;
-    if (end->fh == in->fh)
-        *end = (struct fuse_dir_end){0};
-    return known;
+    struct fuse_dir_rest *row = &front->dir_rests[rest->fh % FUSE_DIR_RESTS];
+    client_dir_page_fini(&row->page);
+    *row = *rest;
+}
+
+/* What the last answer has left for this question. It is the caller's then. */
+static struct fuse_dir_rest rest_take(struct fuse_front *front, const struct fuse_read_in *in)
+{
+    struct fuse_dir_rest *row = &front->dir_rests[in->fh % FUSE_DIR_RESTS];
+    struct fuse_dir_rest rest = {.fh = in->fh};
+    if (in->fh == 0 || row->fh != in->fh)
+        return rest;
+    if (row->offset == in->offset)
+        rest = *row;
+    else
+        client_dir_page_fini(&row->page);
+    *row = (struct fuse_dir_rest){0};
+    return rest;
 }
 
 static may_yield int list(struct fuse_request *request, bool plus)
@@ -135,18 +159,26 @@ static may_yield int list(struct fuse_request *request, bool plus)
     int result = fuse_take(request, &in, sizeof in);
     if (result < 0)
         return result;
-    if (take_end(front, &in))
+    /* Programs read on until nothing comes. Servers are not asked for that if they have said so
+     * with the last page. Once: who then asks again wants to know what is new. */
+    struct fuse_dir_rest rest = rest_take(front, &in);
+    if (rest.at_end)
         return fuse_reply(request, NULL, 0);
     uint32_t room = MIN(in.size, (uint32_t)WIRE_BODY_MAX);
     struct buf *buf = buf_new(room);
     struct listing listing = {.request = request, .plus = plus};
     writer_init(&listing.writer, buf->data, room);
-    result = listing_fill(&listing, request, in.offset);
+    result = listing_fill(&listing, in.offset, &rest.page);
     uint32_t bytes = (uint32_t)writer_bytes(&listing.writer);
     if (result == 0 && bytes == 0 && listing.full)
         result = -EINVAL; /* not even one entry fits */
-    if (result == 0 && bytes > 0 && listing.at_end)
-        front->dir_ends[in.fh % FUSE_DIR_ENDS] = (struct fuse_dir_end){in.fh, listing.next};
+    rest.offset = listing.next;
+    rest.at_end = listing.at_end;
+    const bool keeps = result == 0 && bytes > 0;
+    if (!keeps || rest.at_end)
+        client_dir_page_fini(&rest.page);
+    if (keeps)
+        rest_put(front, &rest);
     if (result == 0 || bytes > 0)
         result = fuse_reply(request, buf->data, bytes);
     buf_put(buf);
