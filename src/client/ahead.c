@@ -12,6 +12,11 @@
  *     LOOKUP --> a row that lasts? --no--> enough misses? --yes--> read a page, look again
  *                                                 `--no--> ask the server, count a miss
  *
+ * A path costs a kernel two round trips for each directory, one for the name and one for the inode,
+ * and again whenever their leases have ended. So a *way* remembers where the name of a directory
+ * has led, and which directory was entered from there last. When the kernel asks for such a name
+ * again, all names and inodes along the way are asked for at once, and become rows (ADR-0056).
+ *
  * Invariants.
  * A1. A row answers only while the leases on its directory and on its inode last, and we have
  *     changed neither (K8 in known.c). So the answer is the one that a server would give.
@@ -19,8 +24,9 @@
  * A3. Only names that exist are kept. A new name needs no recall.
  * A4. Reading ahead changes no time of access, recalls no write lease of a file, and waits for
  *     CLIENT_OPTIONAL_NS at most at each step.
+ * A5. A way only says what to ask. It may be wrong in every respect.
  *
- * Limits. ROWS_MAX rows. A directory that cannot be read within a lease is left alone for REST_NS.
+ * Limits. ROWS_MAX rows, WAYS ways. A directory that cannot be read within a lease is left alone for REST_NS.
  * Other mounts have more leases to recall when they change files of such a directory. */
 #include "client/client_internal.h"
 
@@ -30,9 +36,11 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "format/wire_names.h"
 #include "map/rights.h"
 
 enum { ROWS_MAX = 65536, SWEEPS = 64, MISSES = 8, GROUPS_AT_ONCE = 32 };
+enum { WAYS = 2048, WAY_STEPS_MAX = 16 };
 #define REST_NS (30 * NS_PER_S)
 #define LEASED  (ATTR_LEASED | ATTR_NAME_LEASED)
 
@@ -57,10 +65,20 @@ struct sweep {
     bool reads;
 };
 
+struct way {
+    uint64_t dir; /* 0: free */
+    uint64_t ino;
+    uint64_t asked_ns; /* when it was followed last */
+    uint32_t bytes;
+    char name[META_NAME_MAX];
+};
+
 struct client_ahead {
     struct htable rows;
     struct list by_age;
     struct sweep sweeps[SWEEPS]; /* by directory */
+    struct way ways[WAYS];       /* by directory and name */
+    uint16_t last_ways[WAYS];    /* by directory */
 };
 
 /* ---- attributes of many inodes --------------------------------------------------------------- */
@@ -252,6 +270,87 @@ static may_yield void sweep_read(struct client *client, const struct client_cred
     client_dir_page_fini(&page);
 }
 
+/* ---- directories along a path ---------------------------------------------------------------- */
+
+static struct client_place way_place(const struct way *way)
+{
+    return (struct client_place){way->dir, slice_of(way->name, way->bytes)};
+}
+
+static void way_note(struct client_ahead *ahead, const struct client_place *place,
+                     const struct wire_attr *attr)
+{
+    const uint16_t index = place_hash(place) % WAYS;
+    struct way *way = &ahead->ways[index];
+    if (!S_ISDIR(attr->mode) || slice_equal(place->name, slice_of("..", 2)))
+        return;
+    if (way->dir != place->dir || way->ino != attr->ino)
+        way->asked_ns = env_now_ns();
+    way->dir = place->dir;
+    way->ino = attr->ino;
+    way->bytes = place->name.bytes;
+    memcpy(way->name, place->name.data, place->name.bytes);
+    ahead->last_ways[hash_u64(place->dir) % WAYS] = index;
+}
+
+struct journey {
+    struct client *client;
+    const struct client_cred *cred;
+    uint32_t count;
+    struct way steps[WAY_STEPS_MAX];
+    uint64_t inos[WAY_STEPS_MAX];
+    struct wire_attr attrs[WAY_STEPS_MAX];
+    bool leads[WAY_STEPS_MAX]; /* the name does so still, and is leased */
+};
+
+/* Each step's name; behind the last one, all inodes. */
+static may_yield int journey_ask(void *context, uint32_t index)
+{
+    struct journey *journey = context;
+    if (index == journey->count) {
+        client_attrs_at_hand(journey->client, journey->inos, journey->count, journey->attrs);
+        return 0;
+    }
+    const struct way *way = &journey->steps[index];
+    struct meta_call meta = {.type = RPC_LOOKUP, .req.ino = way->dir, .name = way_place(way).name};
+    meta_call_optional(&meta);
+    journey->leads[index] = meta_call_plain(journey->client, journey->cred, &meta) == 0 &&
+                            meta.rep.attr.ino == way->ino &&
+                            (meta.rep.attr.flags & ATTR_NAME_LEASED);
+    return 0;
+}
+
+/* Once in a lease at most: a directory that others change gives none, and asking is in vain. */
+static may_yield void way_follow(struct client *client, const struct client_cred *cred,
+                                 const struct client_place *place)
+{
+    struct client_ahead *ahead = client->ahead;
+    const uint64_t asked_ns = env_now_ns();
+    struct way *way = &ahead->ways[place_hash(place) % WAYS];
+    if (way->dir != place->dir || !slice_equal(way_place(way).name, place->name) ||
+        asked_ns < way->asked_ns + KNOWN_AHEAD_NS)
+        return;
+    struct journey *journey = mem_zalloc(sizeof *journey);
+    journey->client = client;
+    journey->cred = cred;
+    for (uint64_t dir = place->dir; way->dir == dir && journey->count < WAY_STEPS_MAX &&
+                                    asked_ns >= way->asked_ns + KNOWN_AHEAD_NS;) {
+        way->asked_ns = asked_ns;
+        journey->steps[journey->count] = *way;
+        dir = journey->inos[journey->count++] = way->ino;
+        way = &ahead->ways[ahead->last_ways[hash_u64(dir) % WAYS]];
+    }
+    (void)gather_each(journey->count + 1, (struct gather_width){"client-way", WAY_STEPS_MAX + 1},
+                      journey_ask, journey); /* it has no errors */
+    for (uint32_t i = 0; i < journey->count; i++) {
+        const struct client_place step = way_place(&journey->steps[i]);
+        journey->attrs[i].flags |= ATTR_NAME_LEASED;
+        if (journey->leads[i])
+            row_put(ahead, &step, &journey->attrs[i], asked_ns);
+    }
+    mem_free(journey);
+}
+
 /* ---- lookups --------------------------------------------------------------------------------- */
 
 /* A2 */
@@ -265,13 +364,19 @@ bool ahead_find(struct client *client, const struct client_cred *cred,
 {
     if (!client->ahead || !may_answer(client, cred))
         return false;
-    if (row_answers(client, place, ret_attr))
-        return true;
-    struct sweep *sweep = sweep_of(client->ahead, place->dir);
-    if (sweep->dir == place->dir && sweep->misses >= MISSES && !sweep->reads &&
-        known_lasts(client, place->dir, sweep->counted_ns))
-        sweep_read(client, cred, sweep);
-    return row_answers(client, place, ret_attr);
+    bool found = row_answers(client, place, ret_attr);
+    if (!found) {
+        struct sweep *sweep = sweep_of(client->ahead, place->dir);
+        if (sweep->dir == place->dir && sweep->misses >= MISSES && !sweep->reads &&
+            known_lasts(client, place->dir, sweep->counted_ns))
+            sweep_read(client, cred, sweep);
+        else
+            way_follow(client, cred, place);
+        found = row_answers(client, place, ret_attr);
+    }
+    if (found)
+        way_note(client->ahead, place, ret_attr);
+    return found;
 }
 
 void ahead_missed(struct client *client, const struct client_cred *cred,
@@ -285,4 +390,5 @@ void ahead_missed(struct client *client, const struct client_cred *cred,
         list_init(&client->ahead->by_age);
     }
     sweep_count(client, place->dir);
+    way_note(client->ahead, place, attr);
 }

@@ -1,14 +1,21 @@
 /* SPDX-License-Identifier: MIT */
-/* Paths for callers that have no kernel to walk them. */
+/* Paths for callers that have no kernel to walk them.
+ *
+ * Several plain names in a row go to one server as a WALK, which finds them all (meta/op_walk.c).
+ * This file keeps the rules: dots, symbolic links, snapshots. Where a WALK ends early or gets no
+ * answer, the remaining names are looked up one by one. */
 #include "client/client_internal.h"
 
 #include <string.h>
 #include <sys/stat.h>
 
 #include "base/assert.h"
+#include "base/hash.h"
 #include "base/mem.h"
+#include "format/wire_names.h"
 
 enum { PATH_BYTES_MAX = 4096, DEPTH_MAX = 256, PATH_PAGE_BYTES = 64 << 10 };
+#define LEAP_NS (2 * NS_PER_S) /* a failover takes less */
 
 /* A walk in progress: the directories entered so far (for ".."), and the text still to go. */
 struct walk {
@@ -17,6 +24,13 @@ struct walk {
     struct wire_attr stack[DEPTH_MAX]; /* stack[depth - 1] is where we are */
     uint32_t depth;
     uint32_t links;
+    bool whole[DEPTH_MAX]; /* by depth: all attributes are there, not only inode and kind */
+    bool wants_attr;
+    bool plods;                              /* no more WALK */
+    struct wire_walked found[META_WALK_MAX]; /* by the last WALK */
+    uint32_t found_count;
+    uint32_t found_used;
+    struct wire_attr found_attr;   /* of the last of them; ino 0: none */
     char rest[2 * PATH_BYTES_MAX]; /* symbolic links are put in front */
     char target[META_SYMLINK_MAX + 1];
 };
@@ -41,6 +55,107 @@ static may_yield int put_link_in_front(struct walk *walk, const char *after,
     return 0;
 }
 
+/* ---- many names at once ---------------------------------------------------------------------- */
+
+static bool is_plain(struct slice name)
+{
+    return name_check(name) == 0 && !slice_equal(name, slice_of(".", 1)) &&
+           !slice_equal(name, slice_of("..", 2)) &&
+           !slice_equal(name, slice_of(META_SNAPSHOTS_NAME, strlen(META_SNAPSHOTS_NAME)));
+}
+
+/* An inode of the group that is to walk. Paths into one directory go to the same one, since it
+ * remembers the way. Others go elsewhere, or the root's server would walk for everybody. */
+static uint64_t walker_of(struct client *client, uint64_t dir, struct slice way)
+{
+    const struct map_view *view = map_client_view(client->map);
+    const uint64_t ino = hash_bytes(way.data, way.bytes, dir) >> 1 | 1;
+    return view && map_view_of_ino(view, ino)->primary ? ino : dir;
+}
+
+static void take_found(struct walk *walk, const struct meta_call *meta, uint32_t asked)
+{
+    const uint32_t count = MIN(meta->tail.bytes / (uint32_t)sizeof walk->found[0], asked);
+    if (count == 0)
+        return;
+    memcpy(walk->found, meta->tail.data, count * sizeof walk->found[0]);
+    for (uint32_t i = 0; i < count; i++) {
+        if (walk->found[i].ino == 0 || client_is_past(walk->found[i].ino))
+            return;
+    }
+    const struct wire_attr *attr = &meta->rep.attr;
+    walk->found_count = count;
+    if (meta->rep.attr_valid && attr->ino == walk->found[count - 1].ino && attr_plausible(attr) &&
+        !known_is_old(walk->client, attr, meta->asked_ns)) {
+        walk->found_attr = *attr;
+        client_access_show(walk->client, &walk->found_attr);
+    }
+}
+
+/* Have a server find the plain names with which rest begins. 0, or the error of one of them. */
+static may_yield int leap(struct walk *walk, uint64_t dir, const char *rest)
+{
+    struct client *client = walk->client;
+    struct writer names;
+    uint32_t count = 0;
+    size_t before_last = 0;
+    writer_init(&names, walk->target, sizeof walk->target);
+    while (*rest && count < META_WALK_MAX) {
+        const struct slice name = slice_of(rest, strcspn(rest, "/"));
+        if (!is_plain(name) || name.bytes >= writer_left(&names))
+            break;
+        before_last = writer_bytes(&names);
+        writer_put(&names, name.data, name.bytes);
+        writer_put(&names, "/", 1);
+        count++;
+        rest += name.bytes + strspn(rest + name.bytes, "/");
+    }
+    walk->found_count = walk->found_used = 0;
+    walk->found_attr.ino = 0;
+    if (count < 2)
+        return 0;
+    const bool wants_attr = walk->wants_attr && !*rest;
+    const struct slice way =
+        slice_of(walk->target, wants_attr ? before_last : writer_bytes(&names));
+    struct meta_call meta = {
+        .type = RPC_WALK,
+        .req = {.ino = walker_of(client, dir, way),
+                .ino2 = dir,
+                .flags = wants_attr ? META_WANT_ATTR : 0},
+        .value = slice_of(walk->target, writer_bytes(&names)),
+        .optional = true,
+        .deadline_ns = env_now_ns() + MIN(LEAP_NS, client->options.io_timeout_ns / 4),
+    };
+    const int result = meta_call(client, walk->cred, &meta);
+    if (result == 0)
+        take_found(walk, &meta, count);
+    meta_call_fini(&meta);
+    const uint32_t found = walk->found_count;
+    walk->plods = found == 0 || (found < count && S_ISDIR(walk->found[found - 1].mode));
+    return result == -ENOENT || result == -EACCES ? result : 0;
+}
+
+/* What the next name leads to. name points into walk->rest. */
+static may_yield int find(struct walk *walk, uint64_t dir, struct slice name,
+                          struct wire_attr *ret_attr, bool *ret_whole)
+{
+    if (walk->found_used == walk->found_count && !walk->plods && !client_is_past(dir)) {
+        const int result = leap(walk, dir, name.data);
+        if (result < 0)
+            return result;
+    }
+    *ret_whole = true;
+    if (walk->found_used == walk->found_count)
+        return relaxed_lookup(walk->client, walk->cred, dir, name, ret_attr);
+    const struct wire_walked *found = &walk->found[walk->found_used++];
+    *ret_whole = walk->found_used == walk->found_count && walk->found_attr.ino != 0;
+    *ret_attr =
+        *ret_whole ? walk->found_attr : (struct wire_attr){.ino = found->ino, .mode = found->mode};
+    return 0;
+}
+
+/* ---- the rules ------------------------------------------------------------------------------- */
+
 /* One component. *ret_restart: a link was put in front, start over with walk->rest. */
 static may_yield int step(struct walk *walk, struct slice name, const char *after, bool follow,
                           bool *ret_restart)
@@ -55,16 +170,19 @@ static may_yield int step(struct walk *walk, struct slice name, const char *afte
         return 0;
     }
     struct wire_attr attr;
-    int result = relaxed_lookup(walk->client, walk->cred, here->ino, name, &attr);
+    bool whole;
+    int result = find(walk, here->ino, name, &attr, &whole);
     if (result < 0)
         return result;
     bool last = after[strspn(after, "/")] == 0;
     if (S_ISLNK(attr.mode) && (!last || follow)) {
         *ret_restart = true;
+        walk->found_used = walk->found_count;
         return put_link_in_front(walk, after, &attr);
     }
     if (walk->depth == DEPTH_MAX)
         return -ENAMETOOLONG;
+    walk->whole[walk->depth] = whole;
     walk->stack[walk->depth++] = attr;
     return 0;
 }
@@ -100,29 +218,51 @@ static may_yield int walk_stale(struct walk *walk, bool follow)
 static may_yield int walk_exact(struct walk *walk, bool follow)
 {
     int result = walk_run(walk, follow);
-    if (result == 0 && walk->depth == 1) /* only then the root's attributes are needed */
-        result = client_getattr(walk->client, walk->cred, walk->client->root_ino, &walk->stack[0]);
+    struct wire_attr *last = &walk->stack[walk->depth - 1];
+    if (result == 0 && walk->wants_attr && !walk->whole[walk->depth - 1])
+        result = client_getattr(walk->client, walk->cred, last->ino, last);
+    return result;
+}
+
+static void walk_begin(struct walk *walk, const char *path, bool plods)
+{
+    memcpy(walk->rest, path, strlen(path) + 1);
+    walk->stack[0] = (struct wire_attr){.ino = walk->client->root_ino, .mode = S_IFDIR};
+    walk->whole[0] = false;
+    walk->depth = 1;
+    walk->links = 0;
+    walk->plods = plods;
+    walk->found_count = walk->found_used = 0;
+}
+
+/* Without wants_attr, only inode and kind are sure to be there. */
+static may_yield int walk_path(struct client *client, const struct client_cred *cred,
+                               const char *path, bool follow, bool wants_attr,
+                               struct wire_attr *ret_attr)
+{
+    if (strlen(path) >= PATH_BYTES_MAX)
+        return -ENAMETOOLONG;
+    const bool stale = cred && cred->stale_ns;   /* relaxed.c remembers each name */
+    struct walk *walk = mem_alloc(sizeof *walk); /* too large for a stack, and slow to clear */
+    walk->client = client;
+    walk->cred = cred;
+    walk->wants_attr = wants_attr;
+    walk_begin(walk, path, stale);
+    int result = stale ? walk_stale(walk, follow) : walk_exact(walk, follow);
+    if (result == -ESTALE && !stale) { /* it was removed since: what does the name say now? */
+        walk_begin(walk, path, true);
+        result = walk_exact(walk, follow);
+    }
+    if (result == 0)
+        *ret_attr = walk->stack[walk->depth - 1];
+    mem_free(walk);
     return result;
 }
 
 int client_walk(struct client *client, const struct client_cred *cred, const char *path,
                 bool follow, struct wire_attr *ret_attr)
 {
-    size_t bytes = strlen(path) + 1;
-    if (bytes > PATH_BYTES_MAX)
-        return -ENAMETOOLONG;
-    struct walk *walk = mem_alloc(sizeof *walk); /* too large for a stack, and slow to clear */
-    walk->client = client;
-    walk->cred = cred;
-    memcpy(walk->rest, path, bytes);
-    walk->stack[0] = (struct wire_attr){.ino = client->root_ino, .mode = S_IFDIR};
-    walk->depth = 1;
-    walk->links = 0;
-    int result = cred && cred->stale_ns ? walk_stale(walk, follow) : walk_exact(walk, follow);
-    if (result == 0)
-        *ret_attr = walk->stack[walk->depth - 1];
-    mem_free(walk);
-    return result;
+    return walk_path(client, cred, path, follow, true, ret_attr);
 }
 
 int client_walk_parent(struct client *client, const struct client_cred *cred, const char *path,
@@ -144,7 +284,7 @@ int client_walk_parent(struct client *client, const struct client_cred *cred, co
     memcpy(parent, path, start);
     parent[start] = 0;
     struct wire_attr attr;
-    int result = client_walk(client, cred, parent, true, &attr);
+    int result = walk_path(client, cred, parent, true, false, &attr);
     mem_free(parent);
     if (result == 0 && !S_ISDIR(attr.mode))
         result = -ENOTDIR;

@@ -34,9 +34,9 @@
     ((number) == RPC_RAFT || (number) == RPC_NODE_BEAT || (number) == RPC_GROUP_CHANGE ||          \
      (number) == RPC_MOUNT_FENCE || ((number) >= RPC_PREPARE && (number) <= RPC_OBJ_FETCH) ||      \
      (number) == RPC_OBJ_TRUNCATE || (number) == RPC_RELOCATE || (number) == RPC_VOLUMES_MOVED ||  \
-     (number) == RPC_CLONE || (number) == RPC_RECALL || (number) == RPC_LOCK_CALL ||               \
-     (number) == RPC_FEED_CLAIM || (number) == RPC_FEED_STEP || (number) == RPC_FEED_WAIT ||       \
-     ((number) >= RPC_TXN_LOCK && (number) <= RPC_BACKUP_PART))
+     (number) == RPC_WALK_STEP || (number) == RPC_CLONE || (number) == RPC_RECALL ||               \
+     (number) == RPC_LOCK_CALL || (number) == RPC_FEED_CLAIM || (number) == RPC_FEED_STEP ||       \
+     (number) == RPC_FEED_WAIT || ((number) >= RPC_TXN_LOCK && (number) <= RPC_BACKUP_PART))
 #define IS_OF_ADMINS(number)                                                                       \
     ((number) == RPC_NODE_CHANGE || (number) == RPC_NODE_INVITE || (number) == RPC_GROUP_SKIP ||   \
      (number) == RPC_KEY_ADD || (number) == RPC_KEY_REVOKE || (number) == RPC_VOLUME_ADD ||        \
@@ -56,7 +56,8 @@
 /* All that share struct wire_meta_req or struct wire_obj_req, but what nodes ask each other. */
 #define IS_IN_SESSION(number)                                                                      \
     (((number) >= 40 && (number) <= 74) || ((number) >= RPC_TRASH && (number) <= RPC_CLONE) ||     \
-     ((number) >= 100 && (number) <= RPC_FEED_SUM) || (number) == RPC_GETATTRS)
+     ((number) >= 100 && (number) <= RPC_FEED_SUM) || (number) == RPC_GETATTRS ||                  \
+     (number) == RPC_WALK)
 FORMAT_OFFSET(struct wire_meta_req, session, RPC_SESSION_AT);
 FORMAT_OFFSET(struct wire_obj_req, session, RPC_SESSION_AT);
 

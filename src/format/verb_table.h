@@ -16,11 +16,20 @@
 /* ino dir, name or ".." -> attr. The entry's inode number and mode type even when the inode
  * lives in another group: attr_valid is 0 then and the caller asks that group with GETATTR. */
 META_VERB(LOOKUP, lookup, 40, READ, META_VERB_NAME | META_VERB_PARENT)
+/* Any ino, to any group; ino2 dir, value = names with a slash behind each, META_WALK_MAX at most,
+ * META_WANT_ATTR -> tail: struct wire_walked[], for as many names as were found: it ends behind
+ * what is no directory, or where a server is silent. attr: of the last name, if it is at hand. No
+ * leases. -ENOENT, -EACCES: of a name behind directories. */
+META_VERB(WALK, walk, 141, READ, META_VERB_ANY_INO)
+/* Only servers, among themselves (meta/op_walk.c). ino dir, name, volume = that of the walker's key,
+ * META_WANT_ATTR -> attr as of LOOKUP, cookie = the same for as long as the name and who may look
+ * it up are. Without a name: attr of ino, if it is at hand. */
+META_VERB(WALK_STEP, walk_step, 142, READ, 0)
 /* ino -> attr */
 META_VERB(GETATTR, getattr, 41, READ, 0)
 /* ino, value = u64[] of inodes of its group, META_ATTRS_MAX at most -> tail: struct wire_attr[].
  * It waits for nothing and recalls nothing: ino is 0 in those that are not at hand. */
-META_VERB(GETATTRS, getattrs, 127, READ, META_VERB_ANY_INO)
+META_VERB(GETATTRS, getattrs, 140, READ, META_VERB_ANY_INO)
 /* ino, valid mode uid2 gid2 size atime mtime -> attr */
 META_VERB(SETATTR, setattr, 42, CHANGE, META_VERB_FREEING)
 /* ino, mode = ATTR_IMMUTABLE | ATTR_APPEND_ONLY, or less -> attr */

@@ -85,7 +85,7 @@ static void test_changes(void **state)
         RPC_GETLOCK,  RPC_LOCK_CHASE, RPC_OBJ_READ,  RPC_OBJ_SYNC,    RPC_OBJ_MAP,   RPC_TRASH,
         RPC_CHANGED,  RPC_USAGE,      RPC_LIMITS,    RPC_CLONE,       RPC_CELL_READ, RPC_OBJ_WHERE,
         RPC_HOLDERS,  RPC_FEED_CLAIM, RPC_FEED_LIST, RPC_FEED_GET,    RPC_FEED_WAIT, RPC_FEED_SUM,
-        RPC_GETATTRS};
+        RPC_GETATTRS, RPC_WALK};
     for (uint32_t type = 0; type <= RPC_TYPE_MAX; type++) {
         bool is_read = !rpc_row(type)->in_session || memchr(reads, (int)type, sizeof reads);
         assert_int_equal(rpc_changes(type), !is_read);

@@ -44,9 +44,10 @@ struct meta_service {
     struct group_host *host;
     struct map_client *map;
     struct map_asker asker;
-    struct siphash_key secret; /* signs capabilities */
-    struct htable sessions;    /* struct meta_session */
-    struct leases leases;      /* of all groups */
+    struct siphash_key secret;  /* signs capabilities */
+    struct htable sessions;     /* struct meta_session */
+    struct leases leases;       /* of all groups */
+    struct walk_guess *guesses; /* op_walk.c; or NULL */
     struct meta_leaver leavers[META_LEAVERS];
     struct meta_leaver fenced[META_LEAVERS]; /* and not granted a write lease since */
     struct list bound;     /* struct meta_op that change other groups' data, the oldest first */

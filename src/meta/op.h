@@ -85,6 +85,9 @@ may_yield must_check int op_inode(struct meta_op *op, uint64_t ino, struct disk_
 /* The same without a lease and without a recall: size and times may be behind. */
 may_yield must_check int op_peek_inode(struct meta_op *op, uint64_t ino,
                                        struct disk_inode *ret_row);
+/* Attributes of an inode, with a lease, if it is of this group and they can be had without waiting
+ * for a lock or for a writer. */
+may_yield bool op_attr_at_hand(struct meta_op *op, uint64_t ino, struct wire_attr *ret_attr);
 /* What the request's name means, if the caller may search its directory. Errors of LOOKUP. */
 may_yield must_check int op_find_name(struct meta_op *op, struct disk_dentry *ret_dentry);
 /* Give the asker a lease on an inode of this group, if he takes leases, before the rows are read or

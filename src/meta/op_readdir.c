@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "base/mem.h"
+#include "format/wire_names.h"
 #include "meta/clone.h"
 #include "meta/past.h"
 #include "meta/writer.h"
@@ -19,8 +20,7 @@ struct listing {
     uint32_t count;
 };
 
-/* Attributes, if they can be had without waiting. */
-static may_yield bool attr_at_hand(struct meta_op *op, uint64_t ino, struct wire_attr *ret_attr)
+bool op_attr_at_hand(struct meta_op *op, uint64_t ino, struct wire_attr *ret_attr)
 {
     uint32_t group;
     struct meta_key key;
@@ -43,7 +43,7 @@ static may_yield bool attr_at_hand(struct meta_op *op, uint64_t ino, struct wire
 
 static may_yield bool entry_attr(struct meta_op *op, uint64_t ino, struct wire_attr *ret_attr)
 {
-    if (!(op->req->flags & META_WANT_ATTR) || !attr_at_hand(op, ino, ret_attr))
+    if (!(op->req->flags & META_WANT_ATTR) || !op_attr_at_hand(op, ino, ret_attr))
         return false;
     ret_attr->flags |= op->rep.attr.flags & ATTR_LEASED ? ATTR_NAME_LEASED : 0;
     return true;
@@ -201,7 +201,7 @@ may_yield int op_getattrs(struct meta_op *op)
         struct wire_attr attr = {0};
         memcpy(&ino, (const uint8_t *)op->value.data + i * sizeof ino, sizeof ino);
         if (ino != 0)
-            (void)attr_at_hand(op, ino, &attr);
+            (void)op_attr_at_hand(op, ino, &attr);
         memcpy(peer_bytes_add(&op->tail, sizeof attr), &attr, sizeof attr);
     }
     return 0;
