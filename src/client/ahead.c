@@ -244,14 +244,13 @@ static may_yield void sweep_read(struct client *client, const struct client_cred
     const struct client_readdir what = {.dir = sweep->dir,
                                         .cookie = sweep->cookie,
                                         .bytes = CLIENT_DIR_PAGE_BYTES,
-                                        .want_attr = true,
-                                        .ahead = true};
+                                        .want_attr = true};
     struct client_dir_page page = {0};
     struct client_dirent entry;
     if (sweep->cookie == 0)
         sweep->began_ns = env_now_ns();
     sweep->reads = true;
-    const bool has_page = client_readdir(client, cred, &what, &page) == 0;
+    const bool has_page = client_readdir_ahead(client, cred, &what, &page) == 0;
     while (has_page && client_dir_next(&page, &entry) == 1) {
         if (entry.attr_valid && entry.attr.ino == entry.ino)
             row_put(client->ahead, &(struct client_place){what.dir, entry.name}, &entry.attr,

@@ -147,6 +147,7 @@ static struct behind_run *run_new(struct client_inode *inode, uint64_t offset, b
     run->kept->order = ++client->behind_room.order;
     run->kept->version = map_client_acting_version(client->map);
     run->kept->change = inode->attr.change;
+    run->kept->cap = inode->writes;
     list_push_back(&inode->behind.runs, &run->link);
     inode->behind.count++;
     return run;
@@ -423,7 +424,13 @@ static void restore(struct client *client, struct behind_run *run)
     behind->taken++;
     behind->end = MAX(behind->end, end_of(run));
     behind->change = run->kept->change;
-    client_inode_lazy_mtime(inode, run->kept->mtime);
+    inode->writes = run->kept->cap;
+    if (run->kept->mtime.ns > inode->mtime_lazy.ns) {
+        client_inode_lazy_mtime(inode, run->kept->mtime);
+        inode->mtime_at_ns = client_when_ns(client, run->kept->mtime);
+    }
+    behind->told_mtime = inode->mtime_lazy; /* it may have died before the answer came */
+    behind->told_end = behind->end;
     if (!behind->ships) {
         behind->ships = true;
         held_use(inode);

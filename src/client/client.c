@@ -14,6 +14,8 @@
  *   release.c     reports closed files to the servers, many at once
  *   accessed.c    times of access
  *   known.c       what may be used without asking: attributes, sizes, bytes of small files
+ *   ahead.c       names that are asked for before a program wants them
+ *   cache.c       file data on a local disk
  *   held.c        write leases, and pages that a kernel may keep
  *   inode.c       inodes that are open or changed, lazy modification times
  *   dirty.c       what an fsync has to cover, also of closed files
@@ -57,7 +59,7 @@
  * for an answer are abandoned and repeated (map/ask.c). Reply lost: repeated with a flag. The
  * client registers its open files again with a new primary, and also with the same one after a lost
  * connection or in a new epoch. The client dies: the next process continues its session
- * (kept.c), or servers drop it. A client keeps nothing on disk.
+ * (kept.c), or servers drop it.
  *
  * Limits. 256 changes of metadata and 256 of objects at once (more wait); CLIENT_IO_MAX per read or
  * write.
@@ -153,6 +155,7 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
     client->zeroes = buf_new(DATA_IO_MAX);
     memset(client->zeroes->data, 0, DATA_IO_MAX);
     client->root_ino = options->kept && options->kept->root ? options->kept->root : CFS_ROOT_INO;
+    client->cache = options->cache ? cache_log_new(options->cache, &client->stats) : NULL;
     map_client_on_fenced(map, held_void, client);
     client_kept_begin(client);
     behind_begin(client);
@@ -256,6 +259,7 @@ void client_flush_all(struct client *client)
     }
     client_accesses_send(client);
     client_closed_drain(client, deadline_ns);
+    cache_log_drain(client->cache, deadline_ns);
 }
 
 struct leaving {

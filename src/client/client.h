@@ -37,6 +37,8 @@ struct client_options {
     /* What the next process needs to continue the session of this one (kept.h); NULL: there will be
      * none. Its session is that of the rpc's identity. */
     struct client_kept *kept;
+    struct disk
+        *cache; /* for file data (cache.c), 2 MiB at least; or NULL. It outlives the client */
 };
 
 /* rpc: must have an identity, to which the session belongs. Starts fibers. rpc and map outlive the
@@ -83,6 +85,9 @@ struct client_stats {
     uint64_t read_bytes;
     uint64_t direct_bytes; /* of these, from the hosts that keep cells of packs */
     uint64_t write_bytes;
+    uint64_t cache_read_bytes;
+    uint64_t cache_written_bytes;
+    uint64_t cache_errors;
     uint32_t open_files;
 };
 void client_stats(const struct client *client, struct client_stats *ret_stats);

@@ -42,11 +42,14 @@ struct client_readdir {
     uint64_t cookie; /* 0: from the start */
     uint32_t bytes;  /* about how much */
     bool want_attr;
-    bool ahead; /* no program has asked for it: it is no access, and waits for a moment at most */
 };
 may_yield must_check int client_readdir(struct client *client, const struct client_cred *cred,
                                         const struct client_readdir *what,
                                         struct client_dir_page *ret_page);
+/* The same if no program has asked for it: it is no access, and waits for a moment at most. */
+may_yield must_check int client_readdir_ahead(struct client *client, const struct client_cred *cred,
+                                              const struct client_readdir *what,
+                                              struct client_dir_page *ret_page);
 /* 1 and the next entry (its name lives as long as the page), 0 at the end of the page,
  * -ERR_CORRUPT_WIRE. */
 must_check int client_dir_next(struct client_dir_page *page, struct client_dirent *ret_entry);

@@ -6,6 +6,7 @@
 #include "client/accessed.h"
 #include "client/ahead.h"
 #include "client/behind.h"
+#include "client/cache.h"
 #include "client/client_adapter.h"
 #include "client/client_pass.h"
 #include "client/data_io.h"
@@ -72,6 +73,7 @@ struct client {
     struct client_accesses accesses;
     struct client_pasts pasts;
     struct client_recent *recent; /* relaxed.c; or NULL */
+    struct cache_log *cache;      /* or NULL */
     struct client_ahead *ahead;   /* ahead.c; or NULL */
     uint64_t flushed_until_ns;    /* nothing is kept back before that: a snapshot is taken */
     struct client_locks locks;
@@ -205,6 +207,7 @@ struct client_inode {
     bool lingers;       /* closed, and dirty */
     uint32_t unsettled; /* requests of an earlier process that write here (kept.c) */
     bool restored;      /* open since an earlier process: who knows what an adapter has of it? */
+    bool unwritten;     /* nobody had the write lease when attr was the truth */
     bool lost;
     bool passed; /* there may be a pass for it (pass.c) */
 };
@@ -244,6 +247,8 @@ may_yield must_check int client_inode_grow(struct client_inode *inode, uint64_t 
 void client_inode_told(struct client_inode *inode, struct file_time mtime);
 /* The present time by the clock of servers. */
 struct file_time client_now(const struct client *client);
+/* When that time was, by env_now_ns. Only its distance from now means something. */
+uint64_t client_when_ns(const struct client *client, struct file_time then);
 /* Serve a server's RECALL. */
 may_yield void client_serve_recall(void *context, struct rpc_request *request);
 /* Fiber: sends lazy modification times. */

@@ -410,7 +410,7 @@ static void large_file(void **state)
 /* Does a listing of the root have the attributes of its only name? */
 static bool listed_with_attr(struct client *client)
 {
-    struct client_readdir what = {CFS_ROOT_INO, 0, 1000, true, false};
+    struct client_readdir what = {CFS_ROOT_INO, 0, 1000, true};
     struct client_dir_page page;
     struct client_dirent entry = {0};
     CHECK(client_readdir(client, &fake_cred, &what, &page) == 0);
@@ -621,7 +621,7 @@ static void readdir_body(void)
         CHECK(client_mknod(client, &fake_cred, &place, S_IFIFO | 0600, 0, &attr) == 0);
     }
     uint32_t seen = 0, pages = 0;
-    struct client_readdir what = {CFS_ROOT_INO, 0, 1000, true, false};
+    struct client_readdir what = {CFS_ROOT_INO, 0, 1000, true};
     bool eof = false;
     while (!eof) {
         struct client_dir_page page;

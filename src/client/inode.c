@@ -271,6 +271,12 @@ struct file_time client_now(const struct client *client)
     return file_time_at(env_wall_ns() + (uint64_t)client->clock_ns);
 }
 
+uint64_t client_when_ns(const struct client *client, struct file_time then)
+{
+    const struct file_time now = client_now(client);
+    return env_now_ns() - (now.ns > then.ns ? now.ns - then.ns : 0);
+}
+
 void client_inode_told(struct client_inode *inode, struct file_time mtime)
 {
     if (mtime.ns == 0 || inode->mtime_lazy.ns != mtime.ns)

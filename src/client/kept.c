@@ -467,7 +467,7 @@ static void mtimes_restore(struct client *client)
             continue;
         struct client_inode *inode = client_inode_take(client, row.ino);
         client_inode_lazy_mtime(inode, row.mtime);
-        inode->mtime_at_ns = row.at_ns;
+        inode->mtime_at_ns = row.at_ns ? row.at_ns : client_when_ns(client, row.mtime);
         inode->mtime_change = row.change;
         kept_mtime_note(inode);
         client_inode_put(inode);
@@ -475,6 +475,23 @@ static void mtimes_restore(struct client *client)
 }
 
 /* ---- sessions ------------------------------------------------------------------------------ */
+
+bool kept_has_unsent(const struct client_kept *kept)
+{
+    bool any = false;
+    for (uint32_t i = 0; i < KEPT_RUNS; i++)
+        any |= kept->behind.runs[i].ino != 0;
+    for (uint32_t i = 0; kept->mtime_any && i < KEPT_MTIMES; i++)
+        any |= kept->mtimes[i].ino != 0;
+    return any;
+}
+
+void kept_inherit(struct client_kept *kept)
+{
+    kept->root = 0;
+    for (uint32_t i = 0; kept->mtime_any && i < KEPT_MTIMES; i++)
+        kept->mtimes[i].at_ns = 0;
+}
 
 void client_kept_begin(struct client *client)
 {

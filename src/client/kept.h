@@ -63,7 +63,7 @@ struct kept_dirty {
 struct kept_mtime {
     uint64_t ino; /* written last; 0: none */
     struct file_time mtime;
-    uint64_t at_ns;  /* by env_now_ns */
+    uint64_t at_ns;  /* by env_now_ns; 0: not known */
     uint64_t change; /* of the inode then */
 };
 enum { KEPT_MTIMES = 4096 };
@@ -92,6 +92,7 @@ struct kept_run {
     uint64_t version; /* map version by which the client had the write lease, */
     uint64_t change;  /* and the inode's change number then */
     struct file_time mtime;
+    struct wire_cap cap; /* the next mount has no open file for them */
     uint32_t bytes;
     uint32_t appended; /* they came to where the file ended */
 };
@@ -111,6 +112,7 @@ struct kept_behind {
 /* All zero: a new session. */
 struct client_kept {
     uint64_t session;
+    struct format_uuid cluster;
     uint64_t root;      /* client_root; 0: that of the cluster */
     uint64_t life;      /* how many processes have had it, this one included */
     uint32_t dirty_top; /* the greatest group that was ever dirty */
@@ -122,6 +124,12 @@ struct client_kept {
     struct kept_locker lockers[KEPT_LOCKERS];
     struct kept_behind behind;
 };
+
+/* Is there something that a program was told is done, and that servers may not have? */
+bool kept_has_unsent(const struct client_kept *kept);
+/* Another mount is to continue the session, perhaps after a restart of the machine. It calls
+ * client_files_restored, without any file. */
+void kept_inherit(struct client_kept *kept);
 
 /* Work on one request of an adapter, in this process. */
 struct client_work {

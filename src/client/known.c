@@ -223,6 +223,7 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
         client_passes_void(inode->client, inode->ino);
     inode->attr = *attr;
     inode->attr.flags &= ATTR_LASTING | ATTR_LEASED;
+    inode->unwritten = !(attr->flags & (ATTR_WRITER | ATTR_WRITERS));
     inode->attr_life = life;
     inode->attr_at_ns = asked_ns;
     held_learn(inode, meta, asked_ns);

@@ -190,7 +190,7 @@ int client_below_end(struct client_inode *inode, uint64_t offset, uint64_t end, 
 static may_yield int read_own_piece(void *inode, const struct split_piece *piece, uint64_t change,
                                     void *place, struct buf_slice *ret_payload)
 {
-    return client_read_piece(inode, piece, change, place, ret_payload);
+    return cache_read_piece(inode, piece, change, place, ret_payload);
 }
 
 static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uint32_t bytes,

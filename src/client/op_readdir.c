@@ -29,8 +29,9 @@ static may_yield void ask_others(struct client_dir_page *page)
     mem_free(inos);
 }
 
-int client_readdir(struct client *client, const struct client_cred *cred,
-                   const struct client_readdir *what, struct client_dir_page *ret_page)
+static may_yield int read_page(struct client *client, const struct client_cred *cred,
+                               const struct client_readdir *what, bool ahead,
+                               struct client_dir_page *ret_page)
 {
     uint32_t bytes = MIN(what->bytes, (uint32_t)WIRE_BODY_MAX / 2);
     struct meta_call meta = {
@@ -39,7 +40,7 @@ int client_readdir(struct client *client, const struct client_cred *cred,
     };
     if (what->want_attr)
         meta.req.flags |= META_WANT_ATTR;
-    if (what->ahead)
+    if (ahead)
         meta_call_optional(&meta);
     const uint64_t asked_ns = env_now_ns();
     int result = meta_call(client, cred, &meta);
@@ -48,7 +49,7 @@ int client_readdir(struct client *client, const struct client_cred *cred,
         return result;
     }
     const bool has_attr = meta.rep.attr_valid && meta.rep.attr.ino == what->dir;
-    if (has_attr && !what->ahead)
+    if (has_attr && !ahead)
         client_accessed(client, &meta.rep.attr);
     *ret_page = (struct client_dir_page){
         .client = client,
@@ -68,6 +69,18 @@ int client_readdir(struct client *client, const struct client_cred *cred,
     if (what->want_attr && !meta.req.snapshot)
         ask_others(ret_page);
     return 0;
+}
+
+int client_readdir(struct client *client, const struct client_cred *cred,
+                   const struct client_readdir *what, struct client_dir_page *ret_page)
+{
+    return read_page(client, cred, what, false, ret_page);
+}
+
+int client_readdir_ahead(struct client *client, const struct client_cred *cred,
+                         const struct client_readdir *what, struct client_dir_page *ret_page)
+{
+    return read_page(client, cred, what, true, ret_page);
 }
 
 /* In the list of snapshots, the cookies tell which one an entry is. */

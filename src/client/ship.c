@@ -95,6 +95,14 @@ static uint32_t holes_in(const struct batch *batch)
     return size + written < batch->end ? META_HOLES : 0;
 }
 
+/* A process hears only of fences that come after its first map. */
+static bool was_fenced_before(const struct batch *batch)
+{
+    const struct client *client = batch->inode->client;
+    const struct map_sender then = {.session = client->session, .map_version = batch->held.version};
+    return batch->inode->behind.left && map_view_refuses(map_client_view(client->map), &then);
+}
+
 static may_yield int send_batch(struct batch *batch)
 {
     struct client_inode *inode = batch->inode;
@@ -102,6 +110,8 @@ static may_yield int send_batch(struct batch *batch)
     int result = inode->attr.ino ? 0 : client_inode_refresh(inode); /* 0: of an earlier process */
     if (result < 0)
         return result;
+    if (was_fenced_before(batch))
+        return -ERR_REVOKED;
     bool is_small = client_inode_inline(inode) && batch->end <= META_INLINE_MAX;
     if (is_small || known_outlived(inode))
         return send_slowly(batch);
@@ -221,8 +231,10 @@ static void batch_end(struct batch *batch)
     for (uint32_t i = batch->sent; i < batch->count; i++)
         behind_run_free(batch->runs[i]);
     behind->end = 0;
-    list_for_each (run, &behind->runs, link)
+    list_for_each (run, &behind->runs, link) {
         behind->end = MAX(behind->end, run->kept->offset + run->kept->bytes);
+        run->kept->change = behind->change; /* a next process shall not take our size for news */
+    }
     if (list_empty(&behind->runs)) {
         behind->left = false;
         behind->fenced = false;

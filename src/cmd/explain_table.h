@@ -290,6 +290,17 @@ EVENT("keeper-version", "The newly installed program cannot take over the runnin
 EVENT("keeper-end", "The keeper has given up starting a process for its mount.",
       "The mount has ended. Files that were open there cannot be used.",
       "Remove the cause that the lines before this one name. Then mount again.")
+EVENT("mount-cache", "A file in the mount's cache_dir cannot be made or used any more.",
+      "The mount works without it. The line says what is missing then.",
+      "Make room on that disk, or repair it. After a failure of the disk, unmount and empty the "
+      "directory. Then mount again.")
+EVENT("mount-unsent", "The mount has ended before servers had all that programs have written.",
+      "Those writes lie in its cache_dir. Other mounts do not see them yet.",
+      "Mount the same cluster again with that cache_dir, before others change these files.")
+EVENT("client-cache",
+      "The disk of the mount's cache_dir has failed, was slow, or gave wrong bytes.",
+      "The mount reads from the servers instead. Programs get the right bytes.",
+      "A few such lines after a crash are harmless. If they go on, check that disk.")
 EVENT("mount-stop", "The mount was told to end while files were open.",
       "Calls on these files fail.", "Mount it again, and restart the programs.")
 EVENT("mount-signal", "The keeper of a mount was killed.",

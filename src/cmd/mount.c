@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cmd/keeper.h"
+#include "cmd/mount_cache.h"
 #include "cmd/mount_options.h"
 #include "cmd/mount_point.h"
 #include "cmd/mount_serve.h"
@@ -149,6 +150,25 @@ static const char *absolute(const char *path)
     return NULL;
 }
 
+/* This process is the keeper. */
+static int keep(const struct mount_serve *serve)
+{
+    struct mount_options options;
+    int exit_code = parse_options(serve->options, serve->path, &options);
+    if (exit_code == EX_OK)
+        exit_code = make_way(serve->path);
+    if (exit_code != EX_OK)
+        return exit_code;
+    const char *why = options.cache_dir ? mount_cache_claim(options.cache_dir, serve->path) : NULL;
+    if (!why)
+        return keeper_run(serve);
+    process_ready_say(serve->ready_fd, why);
+    return report_error(EX_CANTCREAT, &(struct report){.what = "cannot mount",
+                                                       .where = serve->path,
+                                                       .why = why,
+                                                       .effect = "nothing is mounted there"});
+}
+
 int command_mount(const struct command_line *line)
 {
     const char *shown = command_value(line, "show");
@@ -181,11 +201,7 @@ int command_mount(const struct command_line *line)
         const char *keeper = command_value(line, "keeper");
         if (keeper)
             return keeper_parse(keeper, &serve.fds) == 0 ? mount_serve(&serve) : EX_USAGE;
-        struct mount_options options;
-        int exit_code = parse_options(serve.options, path, &options);
-        if (exit_code == EX_OK)
-            exit_code = make_way(path);
-        return exit_code == EX_OK ? keeper_run(&serve) : exit_code;
+        return keep(&serve);
     }
     const struct mount_start start = {
         .addresses = line->arguments[0],

@@ -13,8 +13,11 @@
 #include "client/client.h"
 
 enum { CHANNELS_MAX = 16, SHARED_DIVISOR = 16 };
-#define CTO_NS  NS_PER_S
-#define LAZY_NS (30 * NS_PER_S)
+#define CTO_NS            NS_PER_S
+#define LAZY_NS           (30 * NS_PER_S)
+#define CACHE_MIN_BYTES   (16ull << 20)
+#define CACHE_USUAL_BYTES (10ull << 30)
+#define CACHE_MAX_BYTES   (4ull << 40)
 
 enum kind {
     IGNORED = 0, /* said to mount(8) or systemd, not to us; or without effect here */
@@ -35,6 +38,8 @@ enum kind {
     ROOT,
     METRICS,
     SHARED_CACHE,
+    CACHE_DIR,
+    CACHE_SIZE,
 };
 
 /* Those who mount for users cannot be trusted with more. */
@@ -103,6 +108,8 @@ static const struct {
     {"coherence", COHERENCE, .has_value = true},
     {"channels", CHANNELS, .has_value = true},
     {"shared_cache", SHARED_CACHE, .has_value = true},
+    {"cache_dir", CACHE_DIR, .has_value = true},
+    {"cache_size", CACHE_SIZE, .has_value = true},
     {"log", LOG, .has_value = true},
     {"key", KEY, .has_value = true},
     {"root", ROOT, .has_value = true},
@@ -161,6 +168,12 @@ static bool take(struct mount_options *options, enum kind kind, const char *valu
         options->share_bytes = 0;
         return strcmp(value, "off") == 0 || (command_parse_size(value, &options->share_bytes) &&
                                              options->share_bytes >= 2 * MIB);
+    case CACHE_DIR:
+        options->cache_dir = report_text("%s", value);
+        return value[0] == '/';
+    case CACHE_SIZE:
+        return command_parse_size(value, &options->cache_bytes) &&
+               options->cache_bytes >= CACHE_MIN_BYTES && options->cache_bytes <= CACHE_MAX_BYTES;
     case LOG:
         options->log_path = report_text("%s", value);
         return value[0] == '/';
@@ -220,6 +233,11 @@ int mount_options_parse(const char *list, struct mount_options *ret_options, con
         }
         at += bytes + (at[bytes] == ',');
     }
+    if (options.cache_bytes && !options.cache_dir) {
+        *ret_why = "option 'cache_size' needs 'cache_dir'";
+        return -EINVAL;
+    }
+    options.cache_bytes = options.cache_bytes ? options.cache_bytes : CACHE_USUAL_BYTES;
     *ret_options = options;
     return 0;
 }

@@ -23,6 +23,8 @@ struct mount_options {
     uint64_t believe_ns;    /* client_options.believe_ns */
     const char *root;       /* the directory of the cluster that is mounted; NULL: the root */
     uint64_t share_bytes;   /* fuse_options.share_bytes */
+    const char *cache_dir;  /* NULL: none */
+    uint64_t cache_bytes;
     uint32_t channels;
     struct monitor_place metrics;
 };

@@ -15,6 +15,8 @@
 #include "base/errors.h"
 #include "base/log.h"
 #include "client/client.h"
+#include "client/kept.h"
+#include "cmd/mount_cache.h"
 #include "cmd/mount_options.h"
 #include "cmd/mount_show.h"
 #include "cmd/process.h"
@@ -32,6 +34,7 @@ struct serving {
     struct mount_options options;
     struct session_seeds seeds;
     struct fuse_keep *keep;
+    struct client_kept *kept;
     struct client *client;
     struct monitor *monitor;
     struct reactor *reactor;
@@ -156,7 +159,8 @@ static may_yield int serve_fiber(void *context)
         .noatime = serving->options.flags & (MS_NOATIME | MS_RDONLY),
         .nodiratime = serving->options.flags & MS_NODIRATIME,
         .no_times = serving->options.no_times,
-        .kept = fuse_keep_client(serving->keep),
+        .kept = serving->kept,
+        .cache = serving->options.cache_dir ? mount_cache_disk(serving->options.cache_bytes) : NULL,
     };
     struct fuse_options fuse_options = {
         .mountpoint = serving->serve->path,
@@ -187,6 +191,8 @@ static may_yield int serve_fiber(void *context)
     if (result == 0)
         result = session_client(&serving->seeds, mount_name(serving->serve->path), timeout_ns,
                                 &client_options, &client);
+    if (result == 0 && !fuse_keep_serves(serving->keep))
+        client_files_restored(client); /* of an earlier mount, none is open */
     if (result == 0)
         result = find_root(serving, client);
     if (result < 0)
@@ -208,6 +214,8 @@ static const char *why_not(int result)
         return report_text("you have no key for it: %s", keys_advice());
     if (result == -ENOENT || result == -ENOTDIR)
         return "the cluster has no such directory (root=PATH)";
+    if (result == -ERR_WRONG_CLUSTER)
+        return "cache_dir has writes for another cluster: mount that one with it first";
     if (result == -ENODEV)
         return "there is no /dev/fuse (modprobe fuse; in a container, pass it in)";
     if (result == -EACCES || result == -EPERM)
@@ -235,7 +243,16 @@ int mount_serve(const struct mount_serve *serve)
     if (result == 0)
         result = serving.notifier = fuse_notifier_start();
     if (result >= 0)
+        serving.kept = fuse_keep_client(serving.keep);
+    if (result >= 0 && serving.options.cache_dir) {
+        why = mount_cache_open(serving.options.cache_dir, fuse_keep_serves(serving.keep),
+                               &serving.kept);
+        result = why ? -EIO : 0;
+    }
+    if (result >= 0)
         result = session_run("mount", serve_fiber, &serving);
+    if (result <= 0)
+        mount_cache_close();
     if (result >= 0)
         return result == 0 ? EX_OK : EX_TEMPFAIL;
     if (!why)

@@ -166,6 +166,12 @@ METRIC(MOUNT_TIMEOUTS, 128, "mount_timeouts", COUNTER, COUNT, "",
        "Calls that were given up for want of an answer, also those that no program waits for.")
 METRIC(MOUNT_DAMAGED, 129, "mount_checksum_errors", COUNTER, COUNT, "",
        "Reads whose data arrived with a wrong checksum.")
+METRIC(MOUNT_CACHE_READ, 131, "mount_cache_read_bytes", COUNTER, BYTES, "",
+       "Bytes that a mount has read from its cache_dir, and not from servers.")
+METRIC(MOUNT_CACHE_WRITTEN, 132, "mount_cache_written_bytes", COUNTER, BYTES, "",
+       "Bytes of files that a mount has put into its cache_dir.")
+METRIC(MOUNT_CACHE_ERRORS, 133, "mount_cache_errors", COUNTER, COUNT, "",
+       "Reads and writes of a cache_dir that failed, took too long, or gave damaged bytes.")
 METRIC(MOUNT_OPEN_FILES, 130, "mount_open_files", GAUGE, COUNT, "",
        "Open files.")
 

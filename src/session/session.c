@@ -101,6 +101,12 @@ int session_client(const struct session_seeds *seeds, const char *name, uint64_t
     struct map_client *map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
     map_client_set_name(map, name);
     result = timeout_ns ? map_client_wait_newer(map, 0, env_now_ns() + timeout_ns) : 0;
+    if (result == 0 && kept && timeout_ns) {
+        const struct format_uuid *cluster = &map_client_view(map)->header->cluster;
+        if (kept->life > 1 && memcmp(&kept->cluster, cluster, sizeof *cluster) != 0)
+            return -ERR_WRONG_CLUSTER;
+        kept->cluster = *cluster;
+    }
     if (result == 0)
         *ret_client = client_at_root(rpc, map, options);
     return result;

@@ -44,6 +44,9 @@ static void put_client(const struct client *client, struct writer *samples)
     metric_put(samples, METRIC_MOUNT_REPEATS, stats.repeats);
     metric_put(samples, METRIC_MOUNT_TIMEOUTS, stats.timeouts);
     metric_put(samples, METRIC_MOUNT_DAMAGED, stats.checksum_errors);
+    metric_put(samples, METRIC_MOUNT_CACHE_READ, stats.cache_read_bytes);
+    metric_put(samples, METRIC_MOUNT_CACHE_WRITTEN, stats.cache_written_bytes);
+    metric_put(samples, METRIC_MOUNT_CACHE_ERRORS, stats.cache_errors);
     metric_put(samples, METRIC_MOUNT_OPEN_FILES, stats.open_files);
 }
 

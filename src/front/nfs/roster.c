@@ -151,7 +151,7 @@ static may_yield int scan(struct nfs_gateway *gateway, const char *kinds, visit_
     struct client_dir_page page = {0};
     struct client_dirent dirent;
     while (!page.eof) {
-        const struct client_readdir what = {client_root(client), page.cookie, PAGE_BYTES, false, false};
+        const struct client_readdir what = {client_root(client), page.cookie, PAGE_BYTES, false};
         const int result = client_readdir(client, &root, &what, &page);
         if (result < 0)
             return result;

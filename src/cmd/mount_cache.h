@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_CMD_MOUNT_CACHE_H
+#define CFS_CMD_MOUNT_CACHE_H
+
+/* The directory that -o cache_dir names (theory in mount_cache.c). */
+
+#include "base/defs.h"
+
+struct client_kept;
+struct disk;
+
+/* For the keeper: make the directory if need be, and have it for as long as this process lives.
+ * NULL, or why that cannot be. */
+const char *mount_cache_claim(const char *path, const char *mountpoint);
+
+/* For the daemon, once. *kept: what the keeper holds; afterwards, what the client is to use.
+ * resumes: an earlier daemon has served this mount. NULL, or why it cannot be served. */
+const char *mount_cache_open(const char *path, bool resumes, struct client_kept **kept);
+/* The disk for file data, of that size, for the calling reactor. NULL: the log says why there is
+ * none. */
+struct disk *mount_cache_disk(uint64_t bytes);
+/* The mount has ended, and no fiber runs any more. Does nothing without mount_cache_open. */
+void mount_cache_close(void);
+
+#endif
