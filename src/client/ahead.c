@@ -26,8 +26,8 @@
  *     CLIENT_OPTIONAL_NS at most at each step.
  * A5. A way only says what to ask. It may be wrong in every respect.
  *
- * Limits. ROWS_MAX rows, WAYS ways. A directory that cannot be read within a lease is left alone for REST_NS.
- * Other mounts have more leases to recall when they change files of such a directory. */
+ * Limits. ROWS_MAX rows, WAYS ways. A directory that cannot be read within a lease is left alone
+ * for REST_NS. Other mounts have more leases to recall in a directory that was read ahead. */
 #include "client/client_internal.h"
 
 #include <stdlib.h>

@@ -23,8 +23,8 @@
  *     shows that, or else a new answer.
  * C5. Only an open file is read. So servers have judged the reader, as without a cache.
  *
- * Limits. Any change of a file, also of its mode or its links, makes all its chunks useless. A small
- * read that misses fetches a whole chunk. Files of up to 4 KiB come with their open.
+ * Limits. Any change of a file, also of its mode or its links, makes all its chunks useless. A
+ * small read that misses fetches a whole chunk. Files of up to 4 KiB come with their open.
  *
  * Not here. Writes that servers do not have yet (cmd/mount_cache.c). */
 #include "client/cache.h"

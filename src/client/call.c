@@ -115,7 +115,7 @@ static may_yield int ask_patiently(struct client *client, struct map_ask *ask)
     }
 }
 
-int client_call(struct client *client, struct map_ask *ask)
+static may_yield int call(struct client *client, struct map_ask *ask, bool optional)
 {
     struct client_patience *patience = patience_now();
     if (!ask->deadline_ns)
@@ -126,7 +126,7 @@ int client_call(struct client *client, struct map_ask *ask)
     client->stats.repeats += MAX(ask->attempts, 1u) - 1;
     if (ask->rpc.reply)
         client->silent = false;
-    if (result == -ERR_TIMED_OUT && ask->optional)
+    if (result == -ERR_TIMED_OUT && optional)
         return -EIO;
     if (result == -ERR_TIMED_OUT && patience)
         patience->in_vain = true;
@@ -134,4 +134,14 @@ int client_call(struct client *client, struct map_ask *ask)
         return give_up(client, ask);
     bool dropped = result == -ERR_CANCELED && !ask->rpc.reply; /* else a server says so */
     return dropped ? -EIO : result;
+}
+
+int client_call(struct client *client, struct map_ask *ask)
+{
+    return call(client, ask, false);
+}
+
+int client_call_optional(struct client *client, struct map_ask *ask)
+{
+    return call(client, ask, true);
 }

@@ -126,6 +126,8 @@ uint64_t client_duty_end_ns(const struct client *client);
  * Returns >= 0 or the callee's final error; -EIO after the deadline. Call map_ask_fini in any
  * case. */
 may_yield must_check int client_call(struct client *client, struct map_ask *ask);
+/* The same if the caller does without an answer: a timeout is neither counted nor logged. */
+may_yield must_check int client_call_optional(struct client *client, struct map_ask *ask);
 
 /* ---- metadata requests (meta_call.c) --------------------------------------------------------- */
 

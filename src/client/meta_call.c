@@ -216,13 +216,13 @@ static may_yield int call_servers(struct client *client, const struct client_cre
         .retry_flag = META_RETRY,
         .deadline_ns = meta->deadline_ns,
         .leans_on = meta->leans_on,
-        .optional = meta->optional,
     };
     if (meta->req.age_ns) { /* an age as of now: it grows until the request is sent */
         meta->call.age_ns = &meta->req.age_ns;
         meta->call.happened_ns = asked_ns - meta->req.age_ns;
     }
-    int result = client_call(client, &meta->call);
+    int result = meta->optional ? client_call_optional(client, &meta->call)
+                                : client_call(client, &meta->call);
     if (result == -ERR_REVOKED && slot && meta->call.attempts > 0 && !PLANT(CLIENT_DONE_UNASKED))
         result = ask_if_done(client, meta);
     bool acknowledged = result >= 0;

@@ -2,10 +2,10 @@
 /* The directory that -o cache_dir names (ADR-0057).
  *
  * Problem. The keeper's memory has what programs were told is written, and servers have not got.
- * It goes with the keeper: when both processes are killed, or the mount ends while servers are away.
+ * It goes with the keeper: when both processes are killed, or the mount ends without servers.
  *
  * Way. With a cache_dir, the client's kept memory (client/kept.h) is a mapped file. The next mount
- * finds it, and continues that session as a next daemon would. So the rules for late bytes are those
+ * finds it, and continues that session as a next daemon would. So late bytes follow the rules
  * of client/ship.c.
  *
  *     data   chunks of files (client/cache.c)
@@ -18,9 +18,9 @@
  * D1. The directory is the user's own, and closed to others. Files are opened relative to it.
  * D2. The keeper locks the directory, so it is one mount's. The daemon locks `kept`, since it may
  *     outlive its keeper for a moment.
- * D3. The kernel writes a mapped file back in any order. So a file that is in use counts only in the
- *     same boot. A sealed one was flushed and has a checksum. It is unsealed on the disk before it
- *     is changed.
+ * D3. The kernel writes a mapped file back in any order. So a file that is in use counts only in
+ *     the same boot. A sealed one was flushed and has a checksum. It is unsealed on the disk before
+ *     it is changed.
  * D4. The file has its room before it is mapped, but for locks. If there is none, the keeper's
  *     memory serves.
  * D5. If a store into the file fails (SIGBUS), the daemon copies it to the keeper's memory and

@@ -21,7 +21,7 @@ META_VERB(LOOKUP, lookup, 40, READ, META_VERB_NAME | META_VERB_PARENT)
  * what is no directory, or where a server is silent. attr: of the last name, if it is at hand. No
  * leases. -ENOENT, -EACCES: of a name behind directories. */
 META_VERB(WALK, walk, 141, READ, META_VERB_ANY_INO)
-/* Only servers, among themselves (meta/op_walk.c). ino dir, name, volume = that of the walker's key,
+/* Only servers, among themselves (meta/op_walk.c). ino dir, name, volume = that of the asker's key,
  * META_WANT_ATTR -> attr as of LOOKUP, cookie = the same for as long as the name and who may look
  * it up are. Without a name: attr of ino, if it is at hand. */
 META_VERB(WALK_STEP, walk_step, 142, READ, 0)

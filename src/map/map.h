@@ -173,7 +173,6 @@ struct map_ask {
     /* NULL, or: when it is true, and map_asker_look was called, the request ends with
      * -ERR_CANCELED. It may have happened. */
     const bool *dropped;
-    bool optional; /* its sender does without an answer: a timeout is no failure */
     /* out */
     uint32_t attempts;
     uint32_t answered_by_group;

@@ -28,7 +28,7 @@ GROUPS, EPOCHS = range(1, 400), range(1, 12)
 FROM_NODES = {"RAFT", "NODE_BEAT", "GROUP_CHANGE", "MOUNT_FENCE", "PREPARE", "RECONCILE", "CATCH_UP",
               "INSTALL", "GROUP_FLUSH", "OBJ_FETCH", "RECALL", "LOCK_CALL", "TXN_LOCK", "TXN_PREPARE",
               "TXN_FINISH", "TXN_STATUS", "OBJ_TRUNCATE", "CELL_PUT", "CELL_GET", "CELL_DROP",
-              "CELLS", "CELL_LOOK", "JOB", "BACKUP_PART"}
+              "CELLS", "CELL_LOOK", "JOB", "BACKUP_PART", "WALK_STEP"}
 CHANGES = ("OBJ_WRITE", "OBJ_PUNCH", "OBJ_ALLOCATE", "OBJ_COPY")
 FROM_ADMINS = {"NODE_CHANGE", "NODE_INVITE", "GROUP_SKIP", "KEY_ADD", "KEY_REVOKE", "VOLUME_ADD", "VOLUME_REMOVE",
                "VOLUME", "COPIES_RAISE", "BUCKET_ADD", "BUCKET_KEY", "TIER_CHECK", "TIER_WARM", "BACKUP_NOW",
@@ -80,8 +80,8 @@ class Caller:
         self.slot_seq += 1
         row = [META.size, 0, 0, 0, self.session, self.slot_seq, 0, fields.get("flags", 0), ino,
                fields.get("ino2", 0), fields.get("offset", 0), fields.get("size", 0), 0, 0, 0, 0, 0o755, 0,
-               0, 0, 0, 0, len(name), len(name2), 0, 0, 0, 0, 0, bytes(16)]
-        return self.ask(TYPES[kind], META.pack(*row) + name + name2, *at)
+               0, 0, 0, 0, len(name), len(name2), 0, 0, len(fields.get("value", b"")), 0, 0, bytes(16)]
+        return self.ask(TYPES[kind], META.pack(*row) + name + name2 + fields.get("value", b""), *at)
 
     def open(self, at, ino, access=READS | WRITES):
         """The capability that this gives."""
@@ -130,6 +130,27 @@ def only_reads(demo, addresses, ino):
         answers += [caller.meta(kind, (1, 1), ROOT_INO, b"kept") for kind in ("UNLINK", "SETATTR", "GROW")]
     check(set(answers) == {-errno.EROFS}, f"changes by a key that only reads: {answers}")
     return len(answers)
+
+
+def many_names(demo, addresses):
+    """A key for one volume learns nothing of another one by the verbs that take any inode."""
+    keys = {"outside": os.path.join(demo.scratch, "outside.key"), "inside": os.path.join(demo.scratch, "inside.key")}
+    for name, key in keys.items():
+        demo.claudefs("volume", "create", "/" + name)
+        demo.claudefs("key", "add", name, key, "--volume", "/" + name)
+    os.makedirs(os.path.join(demo.mnt, "inside", "a", "b"))
+    top, below = (os.stat(os.path.join(demo.mnt, "inside", name)).st_ino for name in (".", "a"))
+    number = struct.pack("<Q", below)
+    callers = [Caller(address, keys["inside"], session=81) for address in addresses]
+    inside, at = place_of(callers, lambda caller, at: caller.meta("GETATTR", at, below))
+    outside = Caller(inside.address, keys["outside"], session=82)
+    cluster.wait_for(lambda: outside.meta("GETATTR", at, below) == -errno.EACCES, 30, "the key to be known")
+    for caller, sees in ((inside, True), (outside, False)):
+        check(caller.meta("GETATTRS", at, below, value=number) == 0 and (number in caller.body) == sees, "GETATTRS")
+        caller.meta("WALK", at, below, ino2=top, value=b"a/b/")
+        check((number in caller.body) == sees, "WALK")
+    for value in (b"", b"a", b"//", b"../", b"a/" * 33):
+        check(inside.meta("WALK", at, below, ino2=top, value=value) == -errno.EINVAL, f"WALK of {value}")
 
 
 def refused_names(caller, at):
@@ -266,6 +287,7 @@ def test():
     status = demo.status()
     check(demo.pids() == pids and status["health"] == "ok", f"the servers are well: {status['reasons']}")
     check_audit(demo)
+    many_names(demo, addresses)
     note(f"{asked} requests refused")
 
 
