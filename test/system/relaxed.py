@@ -116,7 +116,7 @@ def savings(demo, asked, connect):
         for name, look in (("stat", lambda: fs.stat(path)), ("stale stat", lambda: loose.stat(path)),
                            ("open", lambda: fs.open(path).close()),
                            ("stale open", lambda: fs.open(path, stale=True).close())):
-            with asked("lookup", "getattr") as counts[name]:
+            with asked("lookup", "getattr", "walk") as counts[name]:
                 for _ in range(ROUNDS):
                     look()
         for name, stale in (("read", False), ("stale read", True)):
