@@ -15,7 +15,7 @@
  *     and writes need no order: what is torn, lost or overwritten is a miss.
  * G2. No read waits for a write. A read waits for the disk for SLOW_NS at most.
  * G3. After a read that took longer, or FAILURES_MAX failures in a row, the disk is left alone for
- *     REST_NS.
+ *     REST_NS. Damage does not count: a crash leaves much of it, and each chunk is dropped once.
  * G4. The file does not grow while its file system is nearly full: the head goes back to the start.
  *
  * Limits. QUEUE_MAX chunks wait; further ones are not kept. The oldest segment goes first, however
@@ -79,8 +79,11 @@ static void failed(struct cache_log *log, int error)
 {
     const uint64_t now_ns = env_now_ns();
     log->stats->cache_errors++;
-    if (++log->failures >= FAILURES_MAX || error == -ERR_TIMED_OUT) /* G3 */
+    log->failures += error != -ERR_CORRUPT_DATA;
+    if (log->failures >= FAILURES_MAX || error == -ERR_TIMED_OUT) { /* G3 */
         log->rests_ns = now_ns + REST_NS;
+        log->failures = 0;
+    }
     if (now_ns < log->quiet_ns)
         return;
     log->quiet_ns = now_ns + REST_NS;

@@ -231,7 +231,7 @@ static int take_names(const struct meta_op *op, struct walk *walk)
     if (walk->count == 0 || op->req->ino2 == 0 || op->req->snapshot)
         return -EINVAL;
     if (wants_attr)
-        walk->steps[walk->count++] = (struct step){.op = op, .name = {""}, .wants_attr = true};
+        walk->steps[walk->count++] = (struct step){.op = op, .name = {"", 0}, .wants_attr = true};
     walk->steps[0].dir = op->req->ino2;
     return 0;
 }

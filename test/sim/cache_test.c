@@ -257,10 +257,9 @@ static void check_fault(struct run *run, uint32_t fault)
     EXPECT(run->errors > 0 || fault == 6);
     sim_disk_configure(sim, DISK, &good);
     run->cached = 0;
-    for (uint32_t i = 0; i < 5 && run->cached < FILE_BYTES; i++) {
-        sim_run_for(sim, 31 * NS_PER_S); /* each reading may find damage that makes it rest */
+    sim_run_for(sim, 31 * NS_PER_S); /* it may rest */
+    for (uint32_t i = 0; i < 5 && run->cached < FILE_BYTES; i++)
         (void)read_all(run);
-    }
     EXPECT(run->cached >= FILE_BYTES); /* it has healed */
     remount(run, false);
 }
