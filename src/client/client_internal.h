@@ -4,7 +4,9 @@
 
 #include "base/list.h"
 #include "client/accessed.h"
+#include "client/ahead.h"
 #include "client/behind.h"
+#include "client/cache.h"
 #include "client/client_adapter.h"
 #include "client/client_pass.h"
 #include "client/data_io.h"
@@ -36,6 +38,7 @@ enum {
 #define CLIENT_ROOT_NS        NS_PER_S          /* how long df waits for news of the root, */
 #define CLIENT_STATFS_NS      (250 * NS_PER_MS) /* of space, */
 #define CLIENT_SILENT_NS      (50 * NS_PER_MS)  /* and of both if no server answers */
+#define CLIENT_OPTIONAL_NS    (250 * NS_PER_MS)
 #define CLIENT_DUTY_NS        (30 * NS_PER_S)
 #define CLIENT_END_NS         (2 * NS_PER_S) /* client_flush_all */
 #define CLIENT_LEAVE_NS       NS_PER_S       /* client_leave */
@@ -71,6 +74,8 @@ struct client {
     struct client_accesses accesses;
     struct client_pasts pasts;
     struct client_recent *recent; /* relaxed.c; or NULL */
+    struct cache_log *cache;      /* or NULL */
+    struct client_ahead *ahead;   /* ahead.c; or NULL */
     uint64_t flushed_until_ns;    /* nothing is kept back before that: a snapshot is taken */
     struct client_locks locks;
     uint64_t open_ids;      /* chosen for registrations: a repeated OPEN is the same one */
@@ -86,9 +91,10 @@ struct client {
     struct client_state told[CLIENT_STATES]; /* the attributes that an adapter was told last */
     struct client_state held[CLIENT_STATES]; /* the pages that it may have */
     struct client_recall recalled[CLIENT_RECALLS];
-    uint32_t changing[CLIENT_RECALLS]; /* by inode: changes of attributes under way */
-    uint64_t told_ns[CLIENT_RECALLS];  /* by inode: when a server had a time that was kept back */
-    uint64_t fenced_ns;                /* what was asked for until then is void */
+    struct client_own own[CLIENT_RECALLS]; /* by inode: our changing requests */
+    uint32_t changing[CLIENT_RECALLS];     /* by inode: changes of attributes under way */
+    uint64_t told_ns[CLIENT_RECALLS]; /* by inode: when a server had a time that was kept back */
+    uint64_t fenced_ns;               /* what was asked for until then is void */
     struct behind_room behind_room;
     struct delegated *delegated; /* NULL: it takes no directories */
     bool ends;                   /* whatever is open: write leases are given back */
@@ -124,6 +130,8 @@ uint64_t client_duty_end_ns(const struct client *client);
  * Returns >= 0 or the callee's final error; -EIO after the deadline. Call map_ask_fini in any
  * case. */
 may_yield must_check int client_call(struct client *client, struct map_ask *ask);
+/* The same if the caller does without an answer: a timeout is neither counted nor logged. */
+may_yield must_check int client_call_optional(struct client *client, struct map_ask *ask);
 
 /* ---- metadata requests (meta_call.c) --------------------------------------------------------- */
 
@@ -136,6 +144,7 @@ struct meta_call {
     uint64_t deadline_ns;   /* 0: by io_timeout */
     uint64_t leans_on;      /* as in struct map_ask */
     struct kept_call *kept; /* where to note it for the next process; NULL: with the work */
+    bool optional;          /* see meta_call_optional */
     /* out */
     bool is_local;     /* no server has been asked (delegated.c) */
     uint64_t asked_ns; /* the answer is as of then, or later; 0: long ago */
@@ -147,6 +156,9 @@ struct meta_call {
 may_yield must_check int meta_call(struct client *client, const struct client_cred *cred,
                                    struct meta_call *meta);
 void meta_call_fini(struct meta_call *meta);
+/* The caller can do without: the call ends after CLIENT_OPTIONAL_NS, and nobody hears of that. */
+void meta_call_optional(struct meta_call *meta);
+bool attr_plausible(const struct wire_attr *attr);
 /* meta_call for a verb that answers with attributes (validated) and nothing else. */
 may_yield must_check int meta_call_attr(struct client *client, const struct client_cred *cred,
                                         struct meta_call *meta, struct wire_attr *ret_attr);
@@ -209,6 +221,7 @@ struct client_inode {
     uint32_t unregistered; /* of its files (V5 in delegated.c) */
     uint64_t lease_step;   /* the step that took its write lease, */
     bool unplaced;         /* whose answer says what attr.place is */
+    bool unwritten;        /* nobody had the write lease when attr was the truth */
     bool lost;
     bool passed; /* there may be a pass for it (pass.c) */
 };
@@ -248,6 +261,8 @@ may_yield must_check int client_inode_grow(struct client_inode *inode, uint64_t 
 void client_inode_told(struct client_inode *inode, struct file_time mtime);
 /* The present time by the clock of servers. */
 struct file_time client_now(const struct client *client);
+/* When that time was, by env_now_ns. Only its distance from now means something. */
+uint64_t client_when_ns(const struct client *client, struct file_time then);
 /* Serve a server's RECALL. */
 may_yield void client_serve_recall(void *context, struct rpc_request *request);
 /* Fiber: sends lazy modification times. */

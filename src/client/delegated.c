@@ -202,8 +202,8 @@ struct delegated_group *delegated_group_of(struct client *client, uint64_t ino, 
 
 void delegated_begin(struct client *client)
 {
-    if (!client->options.delegates)
-        return;
+    if (!client->options.delegates && !(client->options.kept && client->options.kept->steps.count))
+        return; /* else an earlier mount may have left steps in a cache_dir */
     struct delegated *all = client->delegated = mem_zalloc(sizeof *all);
     htable_init(&all->inodes);
     htable_init(&all->names);
@@ -294,15 +294,6 @@ static may_yield bool prepare_change(struct client *client, struct meta_call *me
     return !inode || inode->home->state == IMAGE_HELD || let_go(client, req->ino, deadline_ns);
 }
 
-static void count_flight(struct delegated *all, const struct meta_call *meta, bool begins)
-{
-    const uint64_t inos[] = {meta->req.ino, meta->req.ino2};
-    for (uint32_t i = 0; i < ARRAY_COUNT(inos) && inos[i] != 0; i++) {
-        all->flying[delegated_hash(inos[i])] += begins ? 1 : UINT32_MAX;
-        all->landed_ns[delegated_hash(inos[i])] = env_now_ns();
-    }
-}
-
 int delegated_before(struct client *client, struct meta_call *meta, bool changes)
 {
     if (!client->delegated || is_of_delegations(meta) || meta->req.snapshot)
@@ -312,11 +303,7 @@ int delegated_before(struct client *client, struct meta_call *meta, bool changes
         const bool is_plain = meta->type == RPC_STATFS || meta->type == RPC_RELEASE;
         return is_plain || send_steps_of(client, meta->req.ino, deadline_ns) ? 0 : -EIO;
     }
-    count_flight(client->delegated, meta, true); /* V8 */
-    if (prepare_change(client, meta, deadline_ns))
-        return 0;
-    delegated_after(client, meta, true, -ERR_CANCELED);
-    return -EIO;
+    return prepare_change(client, meta, deadline_ns) ? 0 : -EIO;
 }
 
 /* False: the answer does not say what the directory is now. */
@@ -337,13 +324,13 @@ static bool learn_name(struct image_dir *dir, const struct meta_call *meta)
     return removes || (rep->attr_valid && rep->attr.ino != 0);
 }
 
-void delegated_after(struct client *client, const struct meta_call *meta, bool changes, int result)
+void delegated_after(struct client *client, const struct meta_call *meta, int result)
 {
     struct delegated *all = client->delegated;
-    if (!all || !changes || is_of_delegations(meta) || meta->req.snapshot)
+    if (!all || is_of_delegations(meta) || meta->req.snapshot)
         return;
-    count_flight(all, meta, false);
-    const bool is_unknown = error_to_errno(result < 0 ? result : -EINVAL) == EIO;
+    const bool is_unknown =
+        meta->call.attempts > 0 && error_to_errno(result < 0 ? result : -EINVAL) == EIO;
     if (is_unknown)
         all->not_before_ns = MAX(all->not_before_ns, env_now_ns() + DOUBT_NS); /* V8 */
     struct image_inode *inode = image_find(all, meta->req.ino);

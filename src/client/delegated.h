@@ -22,10 +22,11 @@ enum { DELEGATED_ASK = 1 };
 may_yield must_check int delegated_answer(struct client *client, const struct client_cred *cred,
                                           struct meta_call *meta, struct slice names);
 /* Before a request goes to its server: send the steps that it concerns, and stop answering for what
- * it changes. 0, and delegated_after has to follow; -EIO: the caller's patience has ended. */
+ * it changes. 0; -EIO: the caller's patience has ended. */
 may_yield must_check int delegated_before(struct client *client, struct meta_call *meta,
                                           bool changes);
-void delegated_after(struct client *client, const struct meta_call *meta, bool changes, int result);
+/* After that, in any case, if it is a change. */
+void delegated_after(struct client *client, const struct meta_call *meta, int result);
 
 /* Is it a directory of which servers may have old attributes? */
 bool delegated_hides(const struct client *client, uint64_t ino);

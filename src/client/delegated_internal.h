@@ -129,9 +129,7 @@ struct delegated {
     struct waitq batch_wait;
     /* By hash of an inode: */
     struct delegated_heat heat[DELEGATED_HASHES];
-    uint32_t flying[DELEGATED_HASHES];    /* changes that servers are making, */
-    uint64_t landed_ns[DELEGATED_HASHES]; /* and when the last one ended */
-    uint64_t refused[DELEGATED_HASHES];   /* the inode, if a step for it was */
+    uint64_t refused[DELEGATED_HASHES]; /* the inode, if a step for it was */
 };
 
 static inline uint32_t delegated_hash(uint64_t ino)

@@ -297,12 +297,6 @@ bool delegation_renew(struct delegated_group *group, uint64_t deadline_ns)
 
 /* ---- asking ---------------------------------------------------------------------------------- */
 
-/* V8 */
-static bool is_quiet(const struct delegated *all, uint64_t ino, uint64_t since_ns)
-{
-    return all->flying[delegated_hash(ino)] == 0 && all->landed_ns[delegated_hash(ino)] <= since_ns;
-}
-
 /* An empty directory that came with the names of dir. Its recall may have overtaken it, and has
  * then made dir unwanted. */
 static void take_empty_dir(const struct image_dir *dir, const struct wire_attr *attr, bool is_fresh)
@@ -326,7 +320,7 @@ static int take_names(struct image_dir *dir, struct slice names, uint64_t began_
         image_name_set(dir, entry.name, entry.ino, entry.mode);
         if (!entry.attr_valid || entry.attr.ino != entry.ino || image_find(all, entry.ino))
             continue;
-        const bool is_fresh = is_quiet(all, entry.ino, began_ns - 1);
+        const bool is_fresh = !known_touched(dir->group->client, entry.ino, began_ns); /* V8 */
         if (S_ISDIR(entry.attr.mode))
             take_empty_dir(dir, &entry.attr, is_fresh);
         else if (is_fresh)
@@ -421,8 +415,9 @@ void delegation_consider(struct client *client, uint64_t ino, uint32_t flags, ui
     const bool is_at_work = all->stepped_ns != 0 && now_ns < all->stepped_ns + HEAT_NS;
     if (heat->count < MAX(heat->wanted, is_at_work ? 1u : CHANGES_MIN) ||
         now_ns < MAX(heat->not_before_ns, all->not_before_ns) || all->fenced_groups > 0 ||
-        client->ends || all->dir_count >= DELEGATED_DIRS_MAX || image_find(all, ino) ||
-        !is_quiet(all, ino, now_ns) || map_rights_renumber(client_rights(client)))
+        client->ends || !client->options.delegates || all->dir_count >= DELEGATED_DIRS_MAX ||
+        image_find(all, ino) || known_touched(client, ino, now_ns + 1) ||
+        map_rights_renumber(client_rights(client)))
         return;
     struct delegated_group *group = delegated_group_of(client, ino, true);
     const uint64_t names_max = (uint64_t)MAX(heat->count, (uint32_t)CHANGES_MIN) * NAMES_PER_CHANGE;

@@ -8,7 +8,7 @@
 #include "base/assert.h"
 #include "base/plant.h"
 
-static bool attr_plausible(const struct wire_attr *attr)
+bool attr_plausible(const struct wire_attr *attr)
 {
     return attr->ino != 0 && attr->size <= META_FILE_SIZE_MAX && (attr->mode & S_IFMT) != 0 &&
            (!(attr->flags & ATTR_INLINE) || attr->size <= META_INLINE_MAX || !S_ISREG(attr->mode));
@@ -204,7 +204,8 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
         meta->call.age_ns = &meta->req.age_ns;
         meta->call.happened_ns = asked_ns - meta->req.age_ns;
     }
-    int result = client_call(client, &meta->call);
+    int result = meta->optional ? client_call_optional(client, &meta->call)
+                                : client_call(client, &meta->call);
     if (result == -ERR_REVOKED && slot && meta->call.attempts > 0 && !PLANT(CLIENT_DONE_UNASKED))
         result = ask_if_done(client, meta);
     bool acknowledged = result >= 0;
@@ -220,8 +221,19 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
         kept_answer(kept, result, &meta->call, &meta->rep);
         slot_give(&client->meta_slots, slot);
         learn_dirs(client, meta, result == 0, asked_ns);
-        relaxed_changed(client, meta);
     }
+    return result;
+}
+
+static may_yield int pass_image(struct client *client, struct meta_call *meta, struct slice names,
+                                struct kept_call *kept)
+{
+    const bool changes = is_mutating(meta->type);
+    int result = delegated_before(client, meta, changes);
+    if (result == 0 || kept) /* its slot has to be given back */
+        result = call_servers(client, meta, names, kept);
+    if (changes)
+        delegated_after(client, meta, result);
     return result;
 }
 
@@ -246,19 +258,16 @@ static may_yield int call(struct client *client, const struct client_cred *cred,
     if (kept && kept->state == KEPT_ANSWERED)
         return answered_before(meta, kept);
     int result = kept ? DELEGATED_ASK : delegated_answer(client, cred, meta, names);
-    if (result == 0 && changes) {
+    const bool is_own =
+        changes && meta->type != RPC_BATCH && (result == 0 || result == DELEGATED_ASK);
+    if (is_own)
+        known_own_begins(client, meta);
+    if (result == DELEGATED_ASK)
+        result = pass_image(client, meta, names, kept);
+    else if (is_own)
         learn_dirs(client, meta, true, meta->asked_ns);
-        relaxed_changed(client, meta);
-    }
-    if (result != DELEGATED_ASK)
-        return result;
-    result = delegated_before(client, meta, changes);
-    if (result < 0 && !kept) /* else its slot has to be given back */
-        return result;
-    const bool is_counted = result == 0;
-    result = call_servers(client, meta, names, kept);
-    if (is_counted)
-        delegated_after(client, meta, changes, result);
+    if (is_own)
+        known_own_ends(client, meta);
     return result;
 }
 
@@ -271,6 +280,12 @@ int meta_call(struct client *client, const struct client_cred *cred, struct meta
         result = call(client, cred, meta);
     client_past_answered(client, meta, ino, result);
     return result;
+}
+
+void meta_call_optional(struct meta_call *meta)
+{
+    meta->optional = true;
+    meta->deadline_ns = env_now_ns() + CLIENT_OPTIONAL_NS;
 }
 
 void meta_call_fini(struct meta_call *meta)

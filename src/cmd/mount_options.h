@@ -26,6 +26,8 @@ struct mount_options {
     const char *root;       /* the directory of the cluster that is mounted; NULL: the root */
     uint64_t share_bytes;   /* fuse_options.share_bytes */
     uint32_t switched;      /* fuse_options.switched */
+    const char *cache_dir;  /* NULL: none */
+    uint64_t cache_bytes;
     uint32_t channels;
     struct monitor_place metrics;
 };

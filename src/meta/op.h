@@ -98,6 +98,9 @@ bool op_is_delegated(const struct meta_op *op, uint64_t ino, const struct disk_i
 may_yield must_check int op_reply_delegations(struct meta_op *op);
 /* What shows that the asker was given this inode number (struct wire_numbers). */
 uint64_t op_numbers_proof(const struct meta_op *op, uint64_t number);
+/* Attributes of an inode, with a lease, if it is of this group and they can be had without waiting
+ * for a lock or for a writer. */
+may_yield bool op_attr_at_hand(struct meta_op *op, uint64_t ino, struct wire_attr *ret_attr);
 /* What the request's name means, if the caller may search its directory. Errors of LOOKUP. */
 may_yield must_check int op_find_name(struct meta_op *op, struct disk_dentry *ret_dentry);
 /* Give the asker a lease on an inode of this group, if he takes leases, before the rows are read or
