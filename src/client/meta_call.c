@@ -136,6 +136,20 @@ static int answered_before(struct meta_call *meta, const struct kept_call *kept)
     return kept->status;
 }
 
+/* Other changes may wait for a recall, and the recall for a batch of steps. So they leave a slot
+ * for each batch. */
+static bool may_take_slot(const struct client *client, const struct meta_call *meta)
+{
+    const struct list *free = &client->meta_slots.free;
+    uint32_t count = 0;
+    if (!client->delegated || meta->type == RPC_BATCH)
+        return true;
+    for (const struct list *link = free->next; link != free && count <= KEPT_BATCHES;
+         link = link->next)
+        count++;
+    return count > KEPT_BATCHES;
+}
+
 /* Give the request a slot: a new one, or that with which it was sent before. NULL: there is none
  * until the deadline. */
 static may_yield struct client_slot *number_request(struct client *client, struct meta_call *meta,
@@ -147,6 +161,11 @@ static may_yield struct client_slot *number_request(struct client *client, struc
         return slot_by_index(&client->meta_slots, meta->req.slot);
     }
     client_linger_room(client);
+    while (!may_take_slot(client, meta)) {
+        if (waitq_wait(&client->meta_slots.wait, meta->deadline_ns) < 0 &&
+            !may_take_slot(client, meta))
+            return NULL;
+    }
     struct client_slot *slot = slot_take(&client->meta_slots, meta->deadline_ns);
     if (!slot)
         return NULL;

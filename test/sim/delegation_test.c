@@ -226,6 +226,32 @@ static void scene_of_a_fence(struct run *run, struct mount *late, struct mount *
     act(late, LOOKS_UP, 2, 0);
 }
 
+static void remover_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    const int result = act_now(mount, RMDIRS, 0);
+    if (result != -ENOTEMPTY)
+        mount->outcome.result = result < 0 ? result : -EBADMSG;
+    mount->done = --mount->name == 0;
+}
+
+/* More changes than there are slots wait for a recall, and the recall waits for a step. */
+static void crowd_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    mount->client->delegated->not_before_ns = env_now_ns() + NS_PER_S; /* not the parent */
+    mount->outcome.result = make_file(mount, 0);
+    for (mount->name = 0; mount->name <= CLIENT_SLOTS; mount->name++)
+        fiber_spawn("remover", remover_fiber, mount);
+}
+
+static void scene_of_a_crowd(struct run *run, struct mount *holder)
+{
+    next_stage(run);
+    perform(holder, crowd_fiber);
+    act_ends(holder, 0);
+}
+
 /* ---- a hostile mount ------------------------------------------------------------------------- */
 
 static may_yield int send_step(struct mount *mount, struct wire_step step, uint32_t cut)
@@ -292,6 +318,7 @@ static bool run_seed(uint64_t seed, bool asked)
     scenes_of_leases(run, &run->mounts[0], &run->mounts[1]);
     scenes_of_deaths(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_fence(run, &run->mounts[0], &run->mounts[1]);
+    scene_of_a_crowd(run, &run->mounts[0]);
     run->twin.root = run->mounts[0].root;
     perform(&run->twin, hostile_fiber);
     sim_run_for(sim, 20 * NS_PER_S);
