@@ -89,6 +89,18 @@ static may_yield int check_name(struct meta_txn *txn, uint64_t dir, struct slice
     return result < 0 || dentry->row.ino == ino ? result : -ERR_CHANGED;
 }
 
+/* No directory gets another parent by a step. The check for loops does not see what earlier steps
+ * have moved. */
+static may_yield int check_rename(struct meta_op *op, struct meta_txn *txn,
+                                  const struct wire_step *step)
+{
+    struct txn_dentry *from;
+    const int result = txn_dentry(txn, step->req.ino, op->name, &from);
+    if (result == 0 && S_ISDIR(from->row.mode) && step->req.ino != step->req.ino2)
+        return -ERR_CORRUPT_WIRE;
+    return result < 0 ? result : check_name(txn, step->req.ino2, op->name2, step->named2);
+}
+
 /* Is all as the mount has found it? */
 static may_yield int check_step(struct meta_op *op, struct meta_txn *txn,
                                 const struct wire_step *step)
@@ -108,7 +120,7 @@ static may_yield int check_step(struct meta_op *op, struct meta_txn *txn,
     if (result == 0 && has_name)
         result = check_name(txn, req->ino, op->name, step->named);
     if (result == 0 && step->type == RPC_RENAME)
-        result = check_name(txn, req->ino2, op->name2, step->named2);
+        result = check_rename(op, txn, step);
     if (result < 0 || subject == 0)
         return result;
     result = txn_inode(txn, subject, &inode);

@@ -294,6 +294,42 @@ static void hostile_fiber(void *arg)
     mount->done = true;
 }
 
+/* Two steps move two directories into each other. The root's group has the lock for such moves. */
+static void loop_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    struct client *client = mount->client;
+    struct wire_attr dirs[2] = {0};
+    struct {
+        struct wire_step step;
+        char names[8];
+    } moves[2] = {0};
+    mount->root = CFS_ROOT_INO;
+    CHECK(act_now(mount, TAKES, 6));
+    for (uint32_t i = 0; i < 2; i++) {
+        moves[i].names[0] = moves[i].names[1] = (char)('x' + i);
+        const struct client_place place = {CFS_ROOT_INO, slice_of(moves[i].names, 1)};
+        client->delegated->credit = 0;
+        client->delegated->credit_ns = env_now_ns();
+        CHECK(client_mknod(client, &root, &place, S_IFDIR | 0755, 0, &dirs[i]));
+    }
+    CHECK(act_now(mount, SYNCS, 0));
+    for (uint32_t i = 0; i < 2; i++)
+        moves[i].step = (struct wire_step){
+            .type = RPC_RENAME,
+            .bytes = 2,
+            .now = client_now(client),
+            .named = dirs[i].ino,
+            .req = {
+                .ino = CFS_ROOT_INO, .ino2 = dirs[1 - i].ino, .name_bytes = 1, .name2_bytes = 1}};
+    struct meta_call meta = {
+        .type = RPC_BATCH, .req.ino = CFS_ROOT_INO, .value = slice_of(moves, sizeof moves)};
+    const int result = meta_call_plain(client, NULL, &meta);
+    CHECK(result == -ERR_CORRUPT_WIRE ? 0 : result < 0 ? result : -ELOOP);
+    mount->done = true;
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     struct run *run = calloc(1, sizeof *run);
@@ -321,6 +357,8 @@ static bool run_seed(uint64_t seed, bool asked)
     scene_of_a_crowd(run, &run->mounts[0]);
     run->twin.root = run->mounts[0].root;
     perform(&run->twin, hostile_fiber);
+    pass_time(run);
+    perform(&run->mounts[0], loop_fiber);
     sim_run_for(sim, 20 * NS_PER_S);
     CHECK(run->failed || cluster_fsck(&run->cluster, true, &counts) == 0 ? 0 : -ERR_CORRUPT_DISK);
     const bool passed = !run->failed;
