@@ -89,6 +89,13 @@ static may_yield int check_name(struct meta_txn *txn, uint64_t dir, struct slice
     return result < 0 || dentry->row.ino == ino ? result : -ERR_CHANGED;
 }
 
+/* Else the error of a step would tell a key for one volume which names another volume has. */
+static may_yield bool is_hidden(struct meta_op *op, uint64_t ino)
+{
+    struct disk_inode row;
+    return op->rights.volume != 0 && ino != 0 && op_peek_inode(op, ino, &row) == -EACCES;
+}
+
 /* No directory gets another parent by a step. The check for loops does not see what earlier steps
  * have moved. */
 static may_yield int check_rename(struct meta_op *op, struct meta_txn *txn,
@@ -114,6 +121,8 @@ static may_yield int check_step(struct meta_op *op, struct meta_txn *txn,
         (kinds[step->type].makes && (step->named != 0 || req->name2_bytes > 0)) ||
         (step->type == RPC_RENAME && req->ino2 == 0))
         return -ERR_CORRUPT_WIRE;
+    if (is_hidden(op, req->ino) || is_hidden(op, req->ino2))
+        return -EACCES;
     int result = kinds[step->type].makes ? check_made(op, txn, step) : 0;
     if (PLANT(META_STEP_BLIND))
         return result;

@@ -227,11 +227,12 @@ may_yield int op_delegations(struct meta_op *op)
     reader_init(&reader, op->value.data, op->value.bytes);
     for (uint32_t i = 0; i < count; i++) {
         const struct lease_item item = {.ino = reader_u64(&reader)};
+        struct disk_inode row;
         if (item.ino == 0)
             return -ERR_CORRUPT_WIRE;
         if (i >= op->req->size)
             delegation_end(op->mg, session, item.ino);
-        else if (keeps)
+        else if (keeps && (op->rights.volume == 0 || op_peek_inode(op, item.ino, &row) != -EACCES))
             lease_keep(&op->service->leases, &item, session, env_now_ns()); /* G5 */
     }
     if (op->req->mode & DELEGATION_ENDS_ALL)
