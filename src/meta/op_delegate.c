@@ -102,6 +102,9 @@ static may_yield bool is_covered(struct meta_op *op, const struct disk_inode *di
     if (meta_lock_wait(op->mg, key_slice(&key), true, env_now_ns()) < 0 ||
         op_peek_inode(op, ino, ret_row) < 0)
         return false;
+    if ((ret_row->flags & DISK_INODE_FILLED) && (ret_row->flags & ATTR_INLINE) &&
+        ret_row->size == 0)
+        return false; /* its write lease waits for a group of data (op_clean_objects) */
     return ret_row->parent == op->req->ino && ret_row->nlink == 1 && ret_row->writer == 0 &&
            ret_row->xattr_rows == 0 && !(ret_row->flags & NOT_SIMPLE) &&
            ret_row->volume == dir->volume && ret_row->project == dir->project &&
