@@ -19,7 +19,7 @@ static struct txn_inode *add_inode(struct meta_txn *txn, uint64_t ino, uint32_t 
 static int check_delegation(struct meta_txn *txn, uint64_t dir, bool is_file)
 {
     struct delegation_asker asker = txn->asker;
-    if (txn->delegated && delegation_is_held(txn->mg, asker.session, dir))
+    if (txn->delegated && dir != 0 && delegation_is_held(txn->mg, asker.session, dir))
         return 0;
     if (txn->steps > 1)
         return -ERR_CHANGED;
