@@ -425,8 +425,10 @@ static int grow(struct verb *verb)
     file->writer = takes || (file->writer && !ends);
     file->attr.change += takes;
     struct client_inode *open = takes ? client_inode_find(verb->client, req->ino) : NULL;
-    if (open)
+    if (open) {
         open->lease_step = file->last;
+        open->unplaced = true; /* this answer replaces its place, and the image may lack that */
+    }
     reply_attr(verb, file);
     return 0;
 }
