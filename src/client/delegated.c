@@ -124,6 +124,8 @@ void image_dir_free(struct image_dir *dir)
     while (!list_empty(&dir->files))
         image_file_free(list_first(&dir->files, struct image_inode, link));
     known_time_told(client, dir->inode.attr.ino); /* an answer on its way may lack our steps */
+    /* Such an answer may also bring the directory, by a grant that we have just ended. */
+    client->delegated->landed_ns[delegated_hash(dir->inode.attr.ino)] = env_now_ns();
     list_remove(&dir->link);
     list_remove(&dir->group_link);
     htable_remove(&client->delegated->inodes, &dir->inode.node);
