@@ -102,6 +102,9 @@ static may_yield bool is_covered(struct meta_op *op, const struct disk_inode *di
     if (meta_lock_wait(op->mg, key_slice(&key), true, env_now_ns()) < 0 ||
         op_peek_inode(op, ino, ret_row) < 0)
         return false;
+    if ((ret_row->flags & DISK_INODE_FILLED) && (ret_row->flags & ATTR_INLINE) &&
+        ret_row->size == 0)
+        return false; /* its write lease waits for a group of data (op_clean_objects) */
     return ret_row->parent == op->req->ino && ret_row->nlink == 1 && ret_row->writer == 0 &&
            ret_row->xattr_rows == 0 && !(ret_row->flags & NOT_SIMPLE) &&
            ret_row->volume == dir->volume && ret_row->project == dir->project &&
@@ -227,11 +230,12 @@ may_yield int op_delegations(struct meta_op *op)
     reader_init(&reader, op->value.data, op->value.bytes);
     for (uint32_t i = 0; i < count; i++) {
         const struct lease_item item = {.ino = reader_u64(&reader)};
+        struct disk_inode row;
         if (item.ino == 0)
             return -ERR_CORRUPT_WIRE;
         if (i >= op->req->size)
             delegation_end(op->mg, session, item.ino);
-        else if (keeps)
+        else if (keeps && (op->rights.volume == 0 || op_peek_inode(op, item.ino, &row) != -EACCES))
             lease_keep(&op->service->leases, &item, session, env_now_ns()); /* G5 */
     }
     if (op->req->mode & DELEGATION_ENDS_ALL)
