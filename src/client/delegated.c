@@ -123,9 +123,8 @@ void image_dir_free(struct image_dir *dir)
         name_free(list_first(&dir->names, struct image_name, link));
     while (!list_empty(&dir->files))
         image_file_free(list_first(&dir->files, struct image_inode, link));
-    known_time_told(client, dir->inode.attr.ino); /* an answer on its way may lack our steps */
-    /* Such an answer may also bring the directory, by a grant that we have just ended. */
-    client->delegated->landed_ns[delegated_hash(dir->inode.attr.ino)] = env_now_ns();
+    /* An answer on its way may lack our steps, or bring the directory by the grant that has ended. */
+    known_time_told(client, dir->inode.attr.ino);
     list_remove(&dir->link);
     list_remove(&dir->group_link);
     htable_remove(&client->delegated->inodes, &dir->inode.node);

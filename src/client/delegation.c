@@ -322,7 +322,8 @@ static int take_names(struct image_dir *dir, struct slice names, uint64_t began_
             continue;
         const bool is_fresh = !known_touched(dir->group->client, entry.ino, began_ns); /* V8 */
         if (S_ISDIR(entry.attr.mode))
-            take_empty_dir(dir, &entry.attr, is_fresh);
+            take_empty_dir(dir, &entry.attr,
+                           is_fresh && !known_lacks_time(dir->group->client, entry.ino, began_ns));
         else if (is_fresh)
             (void)image_file_new(dir, &entry.attr);
     }

@@ -17,7 +17,8 @@
  *
  * Invariants.
  * G1. Whoever uses a row for somebody else looks for a delegation after he has read or locked the
- *     row. A reader then waits. A transaction aborts, since a batch may need its locks.
+ *     row. A reader then waits, and reads again if one has ended while he read.
+ *     A transaction aborts, since a batch may need its locks.
  * G2. A delegation is in the table before its holder is told anything. He is told only of inodes
  *     that nobody has locked, leased or opened by then. So a batch recalls nothing, and waits for
  *     no client.
@@ -145,6 +146,7 @@ void delegation_end(struct meta_group *mg, uint64_t session, uint64_t dir)
         drop(mg, list_first(&delegate->dirs, struct delegation, link));
     if (delegate && dir == 0)
         list_remove(&delegate->link);
+    mg->delegations.ends += delegate != NULL;
     waitq_wake_all(&mg->delegations.ended);
 }
 

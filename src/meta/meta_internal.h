@@ -68,6 +68,7 @@ struct delegations {
     struct htable dirs;
     struct htable delegates;
     struct list inherited;     /* delegates of the last primary */
+    uint64_t ends;             /* counts those that have ended */
     struct waitq ended;        /* a delegation has, or a recall */
     struct fiber_mutex naming; /* rows of delegates are written one after the other */
 };

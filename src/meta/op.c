@@ -194,10 +194,11 @@ int op_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
         return op_peek_inode(op, ino, ret_row);
     (void)op_lease(op, ino);
     for (;;) {
+        const uint64_t ends = op->mg->delegations.ends;
         int result = op_peek_inode(op, ino, ret_row);
         if (result == 0)
             result = op_await_dir(op, delegation_dir_of(ino, ret_row)); /* G1 of delegation.c */
-        if (result > 0)
+        if (result > 0 || (result == 0 && ends != op->mg->delegations.ends))
             continue;
         if (result < 0 || !writer_is_other(ret_row, op->req->session) || writer_shares(op, ret_row))
             return result;
