@@ -50,7 +50,7 @@ void client_hide_own_writes(const struct client *client, struct wire_attr *attr)
  * keeps what it gets, and client_pages_use when a client_write has ended; client_pages_give when
  * the adapter has its answer, and may have released the file. If client_pages_last is false then,
  * the adapter first has to forget the bytes that it got. client_pages_take: 0, or errors of
- * client_read. */
+ * client_read. client_pages_use may return NULL, which the other two take. */
 struct client_inode;
 may_yield must_check int client_pages_take(struct client_file *file, uint64_t offset,
                                            uint32_t bytes, struct client_inode **ret_pages);
@@ -79,6 +79,10 @@ bool client_read_counts(const struct client_file *file);
 void client_read_elsewhere(struct client_file *file);
 /* Has another file of its inode been opened here for that use? */
 bool client_file_beside(const struct client_file *file, enum client_use use);
+/* How many files of the inode are open here for that use? */
+uint32_t client_uses(struct client *client, uint64_t ino, enum client_use use);
+/* Can a program store into mapped pages of the inode? */
+bool client_is_mixed(struct client *client, uint64_t ino);
 
 /* ---- past the adapter's kernel ------------------------------------------------------------- */
 

@@ -103,6 +103,18 @@ bool client_file_beside(const struct client_file *file, enum client_use use)
     return file->inode->uses[use] > (file->use == use);
 }
 
+uint32_t client_uses(struct client *client, uint64_t ino, enum client_use use)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return inode ? inode->uses[use] : 0;
+}
+
+bool client_is_mixed(struct client *client, uint64_t ino)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return inode && inode->mixed_files > 0;
+}
+
 bool client_file_only(const struct client_file *file)
 {
     return file->inode->files == 1;

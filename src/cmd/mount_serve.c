@@ -233,7 +233,7 @@ int mount_serve(const struct mount_serve *serve)
     if (result == -ERR_WRONG_VERSION)
         return EX_CONFIG;
     if (result == 0)
-        result = serving.notifier = fuse_notifier_start();
+        result = serving.notifier = fuse_notifier_start(serve->path);
     if (result >= 0)
         result = session_run("mount", serve_fiber, &serving);
     if (result >= 0)

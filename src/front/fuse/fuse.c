@@ -258,13 +258,29 @@ static may_yield void request_fiber(void *arg)
             fuse_request_serve(request);
         client_work_end(&work);
         request_free(request);
-        if (list_empty(&front->waiting))
+        if (list_empty(&front->waiting) || front->serving > FUSE_SERVING_MAX)
             break;
         request = list_first(&front->waiting, struct fuse_request, waiting);
         list_remove(&request->waiting);
     }
     front->serving--;
     waitq_wake_all(&front->idle);
+}
+
+void fuse_serving_pauses(struct fuse_front *front)
+{
+    if (list_empty(&front->waiting) || front->serving > FUSE_SERVING_MAX) {
+        front->serving--;
+        return;
+    }
+    struct fuse_request *next = list_first(&front->waiting, struct fuse_request, waiting);
+    list_remove(&next->waiting);
+    fiber_spawn("fuse-request", request_fiber, next);
+}
+
+void fuse_serving_resumes(struct fuse_front *front)
+{
+    front->serving++;
 }
 
 /* It may wait for a program whose next request has to be served: it takes no place of those. */
@@ -318,7 +334,7 @@ static void request_begin(struct fuse_front *front, struct buf *own, bool again)
         fiber_spawn("fuse-waiting", waiting_fiber, request);
         return;
     }
-    if (front->serving == FUSE_SERVING_MAX) {
+    if (front->serving >= FUSE_SERVING_MAX) {
         list_push_back(&front->waiting, &request->waiting);
         return;
     }
@@ -427,7 +443,8 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->waiting);
     list_init(&front->holds);
     list_init(&front->drops);
-    htable_init(&front->tails);
+    list_init(&front->probes);
+    list_init(&front->visits);
     waitq_init(&front->dropped);
     list_init(&front->interrupted);
     for (uint32_t i = 0; i < FUSE_PLACES; i++)
@@ -465,6 +482,12 @@ static may_yield int64_t device_notify(struct fuse_device *device, const struct 
     return fuse_notifier_write(device->notifier, parts, count);
 }
 
+static may_yield void device_visit(struct fuse_device *device, const char *name,
+                                   const char *attribute)
+{
+    fuse_notifier_visit(device->notifier, name, attribute);
+}
+
 static may_yield bool device_gone(struct fuse_device *device)
 {
     return linux_fd_poll(device->fd, POLLERR, env_now_ns() + NS_PER_MS) > 0;
@@ -475,9 +498,17 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
     if (channel == 0)
         fuse_notifier_open(&front->notifier, front->options.notifier, fd);
     struct fuse_device *device = mem_zalloc(sizeof *device); /* lives as long as the process */
-    *device = (struct fuse_device){device_read, device_writev,       device_notify,
-                                   device_gone, fuse_thread_renames, fd,
-                                   channel,     &front->notifier};
+    *device = (struct fuse_device){
+        .read = device_read,
+        .writev = device_writev,
+        .notify = device_notify,
+        .gone = device_gone,
+        .renames = fuse_thread_renames,
+        .visit = device_visit,
+        .fd = fd,
+        .channel = channel,
+        .notifier = &front->notifier,
+    };
     return device;
 }
 

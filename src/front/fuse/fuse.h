@@ -62,7 +62,7 @@ void fuse_keep_hear(int socket, struct fuse_keep_fds *fds, bool *ret_ready);
 
 /* Start the process that makes the kernel forget things. Call it before there is a reactor. A
  * descriptor for fuse_options, or -errno. */
-must_check int fuse_notifier_start(void);
+must_check int fuse_notifier_start(const char *mountpoint);
 
 struct fuse_options {
     const char *mountpoint; /* absolute, an existing directory */

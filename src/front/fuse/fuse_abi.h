@@ -433,6 +433,16 @@ struct fuse_notify_store_out {
 };
 FORMAT_SIZE(struct fuse_notify_store_out, 24);
 
+/* The kernel answers by FUSE_NOTIFY_REPLY, with a struct fuse_write_in and its bytes. */
+struct fuse_notify_retrieve_out {
+    uint64_t notify_unique;
+    uint64_t nodeid;
+    uint64_t offset;
+    uint32_t size;
+    uint32_t padding;
+};
+FORMAT_SIZE(struct fuse_notify_retrieve_out, 32);
+
 /* The name follows, with a zero that namelen does not count. */
 enum { FUSE_EXPIRE_ONLY = 1 }; /* flags: it stays, but is to be looked up before its next use */
 struct fuse_notify_inval_entry_out {

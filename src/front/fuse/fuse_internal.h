@@ -4,7 +4,6 @@
 
 #include <sys/uio.h>
 
-#include "base/htable.h"
 #include "client/client_adapter.h"
 #include "client/client_lock.h"
 #include "front/fuse/fuse.h"
@@ -45,6 +44,9 @@ void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int device);
 /* writev to the device. */
 may_yield int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *parts,
                                       int count);
+/* struct fuse_device.visit. */
+may_yield void fuse_notifier_visit(struct fuse_notifier *notifier, const char *name,
+                                   const char *attribute);
 
 /* Device access, so that tests can feed bytes and look at replies. */
 struct fuse_device {
@@ -58,6 +60,9 @@ struct fuse_device {
     may_yield bool (*gone)(struct fuse_device *device);
     /* Is the thread at a rename? True also if nobody knows. May be NULL: nobody does. */
     may_yield bool (*renames)(struct fuse_device *device, uint32_t thread);
+    /* Look up a name in the root of the mount, and remove that attribute unless it is NULL, as a
+     * program does. Returns when that has ended in any way. May be NULL: nobody can. */
+    may_yield void (*visit)(struct fuse_device *device, const char *name, const char *attribute);
     int fd;
     uint32_t channel; /* its number */
     struct fuse_notifier *notifier;
@@ -110,6 +115,13 @@ struct fuse_size {
     uint64_t ino;
     uint64_t size;
     uint64_t grown_ns; /* when an answer that it may drop made the file longer; 0: none did */
+    bool cut;          /* such an answer made it shorter */
+};
+
+/* A file in which a writer may still zero by an old size (T4 in tail.c). */
+struct fuse_late {
+    uint64_t ino;
+    uint64_t from;
 };
 
 struct fuse_front {
@@ -122,7 +134,7 @@ struct fuse_front {
     uint64_t named_ns[FUSE_NAMED];             /* see fuse_named_ns */
     uint64_t forgot_ns[FUSE_NAMED];            /* by inode: when the kernel forgot something */
     struct fuse_size sizes[FUSE_NAMED];        /* by inode */
-    struct htable tails;                       /* by inode (tail.c) */
+    struct fuse_late lates[FUSE_WAITED];       /* by inode */
     struct fuse_waited waited_threads[FUSE_WAITED];
     struct fuse_waited waited_inodes[FUSE_WAITED];
     struct fuse_try tries[FUSE_LOOKED];     /* by number */
@@ -133,6 +145,10 @@ struct fuse_front {
     uint32_t hold_count;
     struct list drops;    /* of pages (notify.c), */
     struct waitq dropped; /* and one has ended */
+    struct list probes;   /* questions for a page (notify.c) */
+    uint64_t last_probe;
+    struct list visits; /* visit.c, */
+    uint64_t secret[2]; /* and what their names have in them */
     uint32_t readers;
     uint32_t serving;                              /* fibers of requests */
     struct fuse_device *devices[FUSE_DEVICES_MAX]; /* by channel */
@@ -183,6 +199,9 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
                      const struct fuse_options *options);
 /* Read requests of the device and serve them until it ends. Both outlive the call. */
 void fuse_channel_start(struct fuse_front *front, struct fuse_device *device);
+/* Around a wait of a request for later ones. It takes no place of those served meanwhile. */
+void fuse_serving_pauses(struct fuse_front *front);
+void fuse_serving_resumes(struct fuse_front *front);
 /* Serve the request that *buf holds, which an earlier daemon has read. */
 may_yield void fuse_request_again(struct fuse_front *front, struct buf *buf);
 

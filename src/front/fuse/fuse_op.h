@@ -11,6 +11,8 @@ struct fuse_request;
 may_yield int fuse_op_init(struct fuse_request *request);
 int fuse_op_interrupt(struct fuse_request *request);
 
+may_yield int fuse_op_notify_reply(struct fuse_request *request);
+
 may_yield int fuse_op_lookup(struct fuse_request *request);
 may_yield int fuse_op_readlink(struct fuse_request *request);
 may_yield int fuse_op_symlink(struct fuse_request *request);

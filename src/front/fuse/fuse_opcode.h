@@ -47,6 +47,7 @@ enum fuse_opcode {
     FUSE_INTERRUPT = 36, /* no reply */
     FUSE_DESTROY = 38,
     FUSE_IOCTL = 39,
+    FUSE_NOTIFY_REPLY = 41, /* the kernel's answer to FUSE_NOTIFY_RETRIEVE */
     FUSE_BATCH_FORGET = 42, /* no reply */
     FUSE_FALLOCATE = 43,
     FUSE_READDIRPLUS = 44,
@@ -62,6 +63,7 @@ enum fuse_notify_code {
     FUSE_NOTIFY_INVAL_INODE = 2,
     FUSE_NOTIFY_INVAL_ENTRY = 3,
     FUSE_NOTIFY_STORE = 4,
+    FUSE_NOTIFY_RETRIEVE = 5,
 };
 
 /* INIT */

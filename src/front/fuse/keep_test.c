@@ -108,8 +108,8 @@ static may_yield int64_t kernel_writev(struct fuse_device *self, const struct io
         writer_put(&writer, parts[i].iov_base, parts[i].iov_len);
     CHECK(writer_ok(&writer));
     memcpy(&head, answer, sizeof head);
-    if (head.unique == 0)
-        return head.len;
+    if (head.unique == 0) /* it has no pages */
+        return head.error == FUSE_NOTIFY_RETRIEVE ? -ENOENT : (int64_t)head.len;
     for (uint32_t i = 0; i < PROGRAMS; i++) {
         struct program *program = &kernel.programs[i];
         if (program->over || !program->sent || program->unique != head.unique)

@@ -7,27 +7,36 @@
  *
  * Way. The daemon starts a *notifier* and sends it these messages. The notifier writes them to the
  * device, each by a thread of the kernel, and says how that ended. If the daemon dies, the notifier
- * ends when the next daemon has answered what the kernel waits for.
+ * ends when the next daemon has answered what the kernel waits for. The notifier also makes the
+ * system calls of visits (visit.c), which wait for the daemon in the same way.
  *
  * Limits. If there is no next daemon, it may stay until the connection is aborted (umount -f). */
 #include "front/fuse/fuse_internal.h"
 
 #include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "env/blocking.h"
 #include "env/linux.h"
 
-enum { MESSAGE_BYTES = 512 }; /* a name and some numbers */
+enum {
+    MESSAGE_BYTES = 512, /* a name and some numbers */
+    VISITORS_MAX = 256,  /* threads */
+};
 
 struct message {
     uint64_t id;
     int64_t result; /* in the answer */
     uint32_t bytes;
     uint32_t missing; /* bytes after them that cannot be read */
+    bool visits;      /* data has a name and an attribute, each ended by a zero */
     uint8_t data[MESSAGE_BYTES];
 };
 
@@ -36,15 +45,33 @@ struct message {
 struct job {
     int socket;
     int device;
+    const char *mountpoint;
+    struct blocking *visitors; /* NULL: none was needed yet */
     struct message message;
 };
+
+static int64_t do_visit(void *arg)
+{
+    const struct job *job = arg;
+    const char *name = (const char *)job->message.data, *attribute = name + strlen(name) + 1;
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/%s", job->mountpoint, name);
+    if (*attribute)
+        return lremovexattr(path, attribute);
+    const int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    return fd < 0 ? -1 : close(fd);
+}
 
 static may_yield void job_fiber(void *arg)
 {
     struct job *job = arg;
     const struct iovec data[2] = {{job->message.data, job->message.bytes},
                                   {NULL, job->message.missing}};
-    job->message.result = linux_fd_writev_apart(job->device, data, job->message.missing ? 2 : 1);
+    if (!job->message.visits)
+        job->message.result =
+            linux_fd_writev_apart(job->device, data, job->message.missing ? 2 : 1);
+    else if (job->visitors)
+        job->message.result = blocking_call(job->visitors, do_visit, job);
     const struct iovec answer = {&job->message, offsetof(struct message, data)};
     (void)linux_fd_writev(job->socket, &answer, 1); /* nobody may be there any more */
     mem_free(job);
@@ -52,21 +79,24 @@ static may_yield void job_fiber(void *arg)
 
 static may_yield void notifier_fiber(void *arg)
 {
-    const struct job *origin = arg;
+    struct job *origin = arg;
     for (;;) {
         struct job *job = mem_alloc(sizeof *job);
         *job = *origin;
         if (linux_fd_read(job->socket, &job->message, sizeof job->message) <= 0)
             _exit(0); /* the daemon has ended */
+        if (job->message.visits && !origin->visitors &&
+            blocking_new(1, VISITORS_MAX, &origin->visitors) == 0)
+            job->visitors = origin->visitors;
         fiber_spawn("fuse-notify", job_fiber, job);
     }
 }
 
-static no_return void notifier_run(int socket)
+static no_return void notifier_run(int socket, const char *mountpoint)
 {
     char kind;
     struct reactor *reactor;
-    struct job origin = {.socket = STDERR_FILENO + 1};
+    struct job origin = {.socket = STDERR_FILENO + 1, .mountpoint = mountpoint};
     if (socket != origin.socket)
         dup2(socket, origin.socket);
     closefrom(origin.socket + 1); /* others wait for their end */
@@ -78,14 +108,14 @@ static no_return void notifier_run(int socket)
     _exit(linux_reactor_run(reactor) < 0);
 }
 
-int fuse_notifier_start(void)
+int fuse_notifier_start(const char *mountpoint)
 {
     int sockets[2];
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, sockets) < 0)
         return -errno;
     pid_t pid = fork();
     if (pid == 0)
-        notifier_run(sockets[1]);
+        notifier_run(sockets[1], mountpoint);
     close(sockets[1]);
     if (pid > 0 && fcntl(sockets[0], F_SETFL, O_NONBLOCK) == 0)
         return sockets[0];
@@ -136,9 +166,10 @@ void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int device)
     fiber_spawn("fuse-notices", answers_fiber, notifier);
 }
 
-int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *parts, int count)
+static may_yield int64_t ask(struct fuse_notifier *notifier, bool visits, const struct iovec *parts,
+                             int count)
 {
-    struct message message = {.id = ++notifier->ids};
+    struct message message = {.id = ++notifier->ids, .visits = visits};
     struct notice notice = {.id = message.id};
     struct writer writer;
     writer_init(&writer, message.data, sizeof message.data);
@@ -161,4 +192,18 @@ int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *
     while (!notice.done)
         (void)waitq_wait(&notice.wait, 0);
     return notice.result;
+}
+
+int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *parts, int count)
+{
+    return ask(notifier, false, parts, count);
+}
+
+void fuse_notifier_visit(struct fuse_notifier *notifier, const char *name, const char *attribute)
+{
+    const struct iovec parts[2] = {
+        {(void *)(uintptr_t)name, strlen(name) + 1},
+        {(void *)(uintptr_t)attribute, attribute ? strlen(attribute) + 1 : 0},
+    };
+    (void)ask(notifier, true, parts, 2); /* its requests tell how far it has come */
 }

@@ -30,9 +30,12 @@
  * answer later. So it is told again, for ANSWER_LATE_NS after that answer. About an inode that it
  * knows, it drops such answers itself.
  *
- * Limits. Nothing can tell the kernel a smaller size in place of an answer that it drops. So if a
- * file was cut, and changes again during the lseek(SEEK_END) that asks first, that call may give
- * the old end.
+ * No notification tells a smaller size. A read finds the end by itself, and stat(2) gets our
+ * answer. But lseek(SEEK_END) would give the old end. So before the first one after a cut, a visit
+ * brings the size (visit.c), again and again until the kernel had nothing to forget meanwhile.
+ *
+ * Limits. That lseek may give the old end if its answer is dropped, and no visit has succeeded
+ * within CUT_NS, or /proc does not show the call.
  *
  * Not here. What the kernel zeroes in its pages because its size is old (tail.c). */
 #include "front/fuse/root.h"
@@ -44,12 +47,15 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "front/fuse/patience.h"
 #include "front/fuse/share.h"
 #include "front/fuse/tail.h"
+#include "front/fuse/visit.h"
 
 #define ANSWER_LATE_NS (20 * NS_PER_MS)
 #define STORE_NS       (5 * NS_PER_MS)
 #define GROWTH_NS      NS_PER_S  /* a store has begun by then, and only waits for its page */
+#define CUT_NS         NS_PER_S  /* a visit may wait for the lseek, by the lock of the root */
 #define ASKED_NS       NS_PER_MS /* a request was sent so long before we read it, at most */
 #define AGAIN_MIN_NS   (50 * NS_PER_US)
 
@@ -140,6 +146,14 @@ void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end)
         size->size = MAX(size->size, end);
 }
 
+/* A read may have been overtaken by a write of ours. That does not matter if others write, too. */
+void fuse_note_short(struct fuse_front *front, uint64_t ino, uint64_t end)
+{
+    struct fuse_size *size = size_row(front, ino);
+    if (size->ino == ino && end < size->size && fuse_tail_at_risk(front, ino))
+        *size = (struct fuse_size){.ino = ino, .size = end, .cut = true};
+}
+
 uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino)
 {
     const struct fuse_size *size = size_row(front, ino);
@@ -155,7 +169,7 @@ static bool is_under_way(const struct fuse_size *size)
 /* The kernel takes the file to have so many bytes at least. If it did so before, nothing changes,
  * and it drops no answer. */
 static may_yield void store_size(struct fuse_device *device, uint64_t ino, uint64_t size,
-                                 uint64_t patience_ns)
+                                 uint64_t deadline_ns)
 {
     struct fuse_notice *notice = notice_new(device, ino);
     notice->what.store =
@@ -163,14 +177,8 @@ static may_yield void store_size(struct fuse_device *device, uint64_t ino, uint6
     notice_send(notice, FUSE_NOTIFY_STORE,
                 (struct iovec){&notice->what.store, sizeof notice->what.store},
                 (struct iovec){NULL, 1});
-    (void)fuse_notice_await(notice, env_now_ns() + patience_ns);
+    (void)fuse_notice_await(notice, deadline_ns);
     fuse_notice_put(notice);
-}
-
-void fuse_store_size(struct fuse_front *front, uint64_t ino, uint64_t size)
-{
-    store_size(front->devices[0], ino, size, GROWTH_NS);
-    fuse_note_end(front, ino, size);
 }
 
 void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told)
@@ -188,7 +196,7 @@ static may_yield void push_size(struct fuse_front *front, struct fuse_device *de
 {
     const struct fuse_size *size = size_row(front, ino);
     if (size->ino == ino && size->size > 0 && is_under_way(size))
-        store_size(device, ino, size->size, STORE_NS);
+        store_size(device, ino, size->size, env_now_ns() + STORE_NS);
 }
 
 /* from < 0: no pages; bytes 0: all from there on. */
@@ -227,33 +235,34 @@ void fuse_forget_pages(struct fuse_request *request, uint64_t ino, uint64_t from
     (void)forget_inode(request->front, request->device, ino, (int64_t)from, bytes);
 }
 
-/* Questions that come while the store is under way send one, too: they may be dropped as well.
- * longer: than the kernel has heard. It would drop its pages for such an answer, and will not now.
- * The one at the old end has zeroes behind it, so they go before the size comes.
- * old_size: what it has heard; 0 if that is not known. True: it was told. */
-static may_yield bool tell_growth(struct fuse_request *request, const struct wire_attr *attr,
-                                  bool by_file, bool longer, uint64_t old_size)
+void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr, uint32_t flags)
 {
-    struct fuse_drop drop, hold;
     struct fuse_front *front = request->front;
-    struct client *client = front->client;
-    if (attr->size == 0 || !client_has_grown(client, attr->ino, !by_file))
-        return false;
-    struct fuse_tail *tail =
-        attr->size > old_size ? fuse_tail_growth_begins(front, attr->ino, old_size) : NULL;
-    const bool holds = tail != NULL; /* T4 in tail.c */
-    if (holds)
-        fuse_drop_begins(front, &hold, attr->ino);
-    if (longer) {
+    struct fuse_drop drop;
+    if (flags & FUSE_STORE_DROPS) {
         fuse_drop_begins(front, &drop, attr->ino);
         (void)invalidate(front, request->device, attr->ino, 0, 0);
         fuse_drop_ends(front, &drop);
     }
-    store_size(request->device, attr->ino, attr->size, GROWTH_NS);
-    client_growth_told(client, attr->ino, attr->size);
-    fuse_tail_growth_ends(tail, old_size, attr->size);
-    if (holds)
-        fuse_drop_ends(front, &hold);
+    store_size(request->device, attr->ino, attr->size,
+               flags & FUSE_STORE_BRIEFLY ? env_now_ns() + GROWTH_NS : 0);
+    client_growth_told(front->client, attr->ino, attr->size);
+    fuse_note_end(front, attr->ino, attr->size);
+}
+
+/* Questions that come while the store is under way send one, too: they may be dropped as well.
+ * longer: than the kernel has heard. It would drop its pages for such an answer, and will not now.
+ * The one at the old end has zeroes behind it, so they go before the size comes.
+ * known: what it has heard is known. True: it was told. */
+static may_yield bool tell_growth(struct fuse_request *request, const struct wire_attr *attr,
+                                  bool by_file, bool longer, bool known)
+{
+    if (attr->size == 0 || !client_has_grown(request->front->client, attr->ino, !by_file))
+        return false;
+    const bool guarded = fuse_tail_at_risk(request->front, attr->ino); /* T1 in tail.c */
+    const bool drops = longer || (guarded && !known);
+    fuse_store_size(request, attr,
+                    (drops ? FUSE_STORE_DROPS : 0) | (guarded ? 0 : FUSE_STORE_BRIEFLY));
     return true;
 }
 
@@ -282,13 +291,86 @@ void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr, 
     struct fuse_size *size = size_row(request->front, attr->ino);
     const bool known = size->ino == attr->ino, grown = known && attr->size > size->size;
     const bool news = !known || grown || is_under_way(size);
-    const uint64_t old_size = known ? size->size : 0;
-    *size = (struct fuse_size){attr->ino, attr->size, news ? env_now_ns() : 0};
-    if (tell_growth(request, attr, by_file, grown, old_size) && known)
+    const bool cut = known && (size->cut || attr->size < size->size);
+    *size = (struct fuse_size){attr->ino, attr->size, news ? env_now_ns() : 0, cut};
+    if (tell_growth(request, attr, by_file, grown, known) && known)
         return;
     if (grown ? forgot_ns + ASKED_NS >= request->begun_ns : !known && forgot_ns > request->begun_ns)
         fuse_forget_pages(request, attr->ino, 0, 0); /* as if it had heard of the size */
 }
+
+/* The lseek has the lock of the inode, so no write makes the kernel drop the visit's answer. */
+void fuse_tell_cut(struct fuse_request *request)
+{
+    struct fuse_front *front = request->front;
+    const uint64_t ino = request->head.nodeid;
+    struct fuse_size *size = size_row(front, ino);
+    if (size->ino != ino || !size->cut)
+        return;
+    const bool seeks = fuse_caller_lock(request, true) == FUSE_HAS_LOCK;
+    const uint64_t end_ns = env_now_ns() + CUT_NS;
+    while (seeks && size->ino == ino && size->cut) {
+        const uint64_t began_ns = env_now_ns();
+        if (!fuse_visit_look(front, ino, end_ns))
+            return;
+        if (size->ino == ino && front->forgot_ns[hash_u64(ino) % FUSE_NAMED] < began_ns)
+            size->cut = false;
+    }
+}
+
+/* ---- pages that the kernel has --------------------------------------------------------------- */
+
+#define PROBE_UNIQUE (1ULL << 62) /* the kernel's own numbers do not get there */
+
+struct probe {
+    struct list link; /* in front->probes, until the answer */
+    uint64_t unique;
+    bool has_page;
+    struct waitq wait;
+};
+
+bool fuse_has_page(struct fuse_request *request, uint64_t ino, uint64_t offset)
+{
+    struct fuse_front *front = request->front;
+    front->last_probe = MAX(front->last_probe + 1, env_now_ns()); /* not of an earlier daemon */
+    struct probe probe = {.unique = PROBE_UNIQUE + 2 * front->last_probe};
+    struct fuse_notify_retrieve_out what = {
+        .notify_unique = probe.unique, .nodeid = ino, .offset = offset, .size = 1};
+    struct fuse_out_header head = {.len = sizeof head + sizeof what, .error = FUSE_NOTIFY_RETRIEVE};
+    const struct iovec parts[2] = {{&head, sizeof head}, {&what, sizeof what}};
+    waitq_init(&probe.wait);
+    list_push_back(&front->probes, &probe.link);
+    const int64_t sent = request->device->writev(request->device, parts, 2);
+    note_failure(ino, sent);
+    fuse_serving_pauses(front);
+    while (sent >= 0 && !list_empty(&probe.link) &&
+           waitq_wait(&probe.wait, request->patience.until_ns) == 0)
+        continue;
+    fuse_serving_resumes(front);
+    list_remove(&probe.link);
+    return probe.has_page;
+}
+
+/* The kernel waits for no answer to this, and ignores ours. */
+int fuse_op_notify_reply(struct fuse_request *request)
+{
+    struct fuse_write_in in;
+    struct probe *probe, *after;
+    int result = fuse_take(request, &in, sizeof in);
+    if (result < 0)
+        return result;
+    list_for_each_safe (probe, after, &request->front->probes, link) {
+        if (probe->unique != request->head.unique)
+            continue;
+        probe->has_page = in.size > 0;
+        list_remove(&probe->link);
+        waitq_wake_all(&probe->wait);
+    }
+    (void)fuse_reply(request, NULL, 0);
+    return 0;
+}
+
+/* ---- names and recalls ----------------------------------------------------------------------- */
 
 struct fuse_notice *fuse_forget_name(struct fuse_front *front, uint64_t dir, struct slice name,
                                      uint32_t flags)
@@ -349,8 +431,6 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
         pause_ns *= 2;
     }
     fuse_drop_ends(front, &drop);
-    if (pages)
-        fuse_tail_dropped(front, ino);
     if (name.bytes == 0 && !pages)
         fuse_expire_name(front, ino);
     if (name.bytes == 0 || name.bytes > META_NAME_MAX)

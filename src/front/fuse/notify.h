@@ -20,6 +20,8 @@ may_yield void fuse_drop_attr(struct fuse_front *front, uint64_t ino);
 may_yield must_check int fuse_drop_pages(struct fuse_front *front, uint64_t ino);
 /* The same for the pages that have bytes of from..to; from < to. */
 may_yield void fuse_drop_range(struct fuse_front *front, uint64_t ino, uint64_t from, uint64_t to);
+/* Has the kernel the page at this offset, valid and within its size? That waits for no lock. */
+may_yield bool fuse_has_page(struct fuse_request *request, uint64_t ino, uint64_t offset);
 /* For an answer to a change of an inode that the kernel knows: it must not keep these attributes.
  * It would, even if a notification has come since they were sent. */
 static inline void fuse_use_once(struct wire_attr *attr)

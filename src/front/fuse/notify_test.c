@@ -3,7 +3,8 @@
  * the file's attributes at about the same time, or if a program writes meanwhile. Nobody reads
  * pages that a writer with an old size has zeroed (tail.c).
  * Method: a device that keeps one file's size by the rules of Linux (fuse_change_attributes,
- * fuse_notify_store, fuse_reverse_inval_inode). */
+ * fuse_notify_store, fuse_reverse_inval_inode), and the lock of its inode. /proc tells nothing of
+ * the callers here; test/system/late_writer.py has real ones. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <string.h>
@@ -14,6 +15,8 @@
 #include "base/hash.h"
 #include "client/client_test_util.h"
 #include "front/fuse/keep.h"
+
+enum { ASKER = 2, OTHERS = 4 }; /* numbers of requests: answers to the first are looked at */
 
 static struct {
     struct fuse_front front;
@@ -26,11 +29,32 @@ static struct {
     uint64_t answer; /* the size that GETATTR was told last */
     uint32_t opcode; /* of the request that is served */
     uint64_t zeroed; /* the place of a page that has wrong zeroes; 0: none has */
+    bool locked;     /* the inode */
+    bool page_valid; /* the one that a write goes to; else that write has it locked */
+    uint32_t visits;
+    uint32_t loose_stores; /* that made the file longer while nobody had the lock */
+    struct waitq unlocked;
 } test;
+
+static void kernel_send_as(uint32_t opcode, uint64_t node, uint64_t unique, struct slice in);
+
+static void retrieve_fiber(void *arg)
+{
+    const struct fuse_write_in in = {.size = test.page_valid};
+    kernel_send_as(FUSE_NOTIFY_REPLY, test.ino, *(uint64_t *)arg, slice_of(&in, sizeof in));
+}
 
 static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts, int count)
 {
     const struct fuse_out_header *head = parts[0].iov_base;
+    static uint64_t retrieved;
+    if (head->unique == 0 && head->error == FUSE_NOTIFY_RETRIEVE) {
+        retrieved = ((const struct fuse_notify_retrieve_out *)parts[1].iov_base)->notify_unique;
+        fiber_spawn("retrieve", retrieve_fiber, &retrieved);
+        return head->len;
+    }
+    if (head->unique > ASKER)
+        return head->len;
     CHECK(head->unique == 0 || head->error == 0);
     if (head->unique != 0 && test.opcode == FUSE_CREATE) {
         const struct fuse_entry_out *entry = parts[1].iov_base;
@@ -44,6 +68,7 @@ static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts
     test.version += head->unique == 0;
     if (head->unique == 0 && head->error == FUSE_NOTIFY_STORE) {
         const struct fuse_notify_store_out *store = parts[1].iov_base;
+        test.loose_stores += !test.locked && store->offset + store->size > test.size;
         test.size = MAX(test.size, store->offset + store->size);
         test.stores++;
     } else if (head->unique == 0 && head->error == FUSE_NOTIFY_INVAL_INODE) {
@@ -70,21 +95,50 @@ static void displace(void)
     fuse_note_size(&test.front, &other);
 }
 
-static void kernel_send(uint32_t opcode, uint64_t node, const void *in, uint32_t bytes)
+static void kernel_send_as(uint32_t opcode, uint64_t node, uint64_t unique, struct slice in)
 {
-    const struct fuse_in_header head = {
-        .len = (uint32_t)sizeof head + bytes, .opcode = opcode, .unique = 2, .nodeid = node};
+    const struct fuse_in_header head = {.len = (uint32_t)(sizeof head + in.bytes),
+                                        .opcode = opcode,
+                                        .unique = unique,
+                                        .nodeid = node};
     struct fuse_request request = request_now();
     struct client_work work;
     struct buf *buf = buf_new(head.len);
     memcpy(buf->data, &head, sizeof head);
-    memcpy(buf->data + sizeof head, in, bytes);
-    test.opcode = opcode;
+    memcpy(buf->data + sizeof head, in.data, in.bytes);
     client_work_begin(&work, test.front.client, NULL);
     CHECK(fuse_request_begin(&request, buf, head.len) == 0);
     fuse_request_serve(&request);
     client_work_end(&work);
     buf_put(buf);
+}
+
+static void kernel_send(uint32_t opcode, uint64_t node, const void *in, uint32_t bytes)
+{
+    test.opcode = opcode;
+    kernel_send_as(opcode, node, ASKER, slice_of(in, bytes));
+}
+
+static void lock(void)
+{
+    while (test.locked)
+        (void)waitq_wait(&test.unlocked, 0);
+    test.locked = true;
+}
+
+static void unlock(void)
+{
+    test.locked = false;
+    waitq_wake_all(&test.unlocked);
+}
+
+static void kernel_visit(struct fuse_device *self, const char *name, const char *attribute)
+{
+    test.visits++;
+    kernel_send_as(FUSE_LOOKUP, 1, OTHERS, slice_of(name, strlen(name) + 1));
+    lock();
+    kernel_send_as(FUSE_REMOVEXATTR, test.ino, OTHERS, slice_of(attribute, strlen(attribute) + 1));
+    unlock();
 }
 
 /* A program opens the file by CREATE, and writes so many bytes. Nothing else is known of it. */
@@ -144,7 +198,9 @@ static void begin(void)
     const struct fuse_keep_fds fds = {.memory = -1, .keeper = -1};
     struct fuse_options fuse_options = {.mountpoint = "/mnt"};
     CHECK(fuse_keep_open(&fds, &fuse_options.keep) == 0);
-    test.device = (struct fuse_device){.writev = kernel_writev, .notify = kernel_writev};
+    test.device = (struct fuse_device){
+        .writev = kernel_writev, .notify = kernel_writev, .visit = kernel_visit};
+    waitq_init(&test.unlocked);
     fuse_front_init(&test.front, fake_client(&options), &fuse_options);
     test.front.devices[0] = &test.device;
 }
@@ -191,7 +247,7 @@ static void kernel_write(uint64_t offset)
         struct fuse_write_in in;
         char bytes[8];
     } call = {{.fh = test.fh, .offset = offset, .size = 8}, "written"};
-    kernel_send(FUSE_WRITE, test.ino, &call, sizeof call);
+    kernel_send_as(FUSE_WRITE, test.ino, OTHERS, slice_of(&call, sizeof call));
 }
 
 static void kernel_reopen(uint32_t flags)
@@ -232,7 +288,7 @@ static void writes_body(void)
     }
     kernel_reopen(O_RDWR);
     (void)kernel_ask_in_vain(FUSE_GETATTR_FH);
-    CHECK(test.stores == 0);
+    CHECK(test.stores == 0 && test.visits == 0);
 
     other_mount_resizes(20000);
     CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 20000);
@@ -263,39 +319,88 @@ static void writes(void **state)
 
 /* ---- writers that zero the last page by an old size ------------------------------------------ */
 
-#define WOKEN_NS (10 * NS_PER_MS) /* until such a writer runs */
+struct writer_plan {
+    uint64_t stall_ns;
+    uint64_t gap; /* between the size that it has read and its write */
+};
 
-static void kernel_read(uint64_t offset)
-{
-    const struct fuse_read_in in = {.fh = test.fh, .offset = offset, .size = 4096};
-    kernel_send(FUSE_READ, test.ino, &in, sizeof in);
-}
-
-/* It has read the size at arg, and waited for the last page. */
 static void late_writer(void *arg)
 {
-    const uint64_t *old_size = arg;
-    fiber_sleep(WOKEN_NS);
-    test.zeroed = *old_size;
-    kernel_write(*old_size + 50000);
-    test.size = *old_size + 50008;
+    const struct writer_plan *plan = arg;
+    lock();
+    const uint64_t old_size = test.size;
+    fiber_sleep(plan->stall_ns);
+    test.zeroed = old_size;
+    kernel_write(old_size + plan->gap);
+    test.size = MAX(test.size, old_size + plan->gap + 8);
+    unlock();
 }
 
-/* Returns the kernel's size. Another mount has added so many bytes to it. */
+/* Returns the file's size. Another mount has added so many bytes to what the kernel knows. */
 static uint64_t grown_by(uint64_t bytes)
 {
     struct wire_attr attr;
     other_mount_resizes(test.size + bytes);
     CHECK(client_getattr(test.front.client, &fake_cred, test.ino, &attr) == 0); /* no recall came */
-    kernel_read(0);
-    return test.size;
+    return attr.size;
 }
 
-static uint64_t question_ns(void)
+/* T1, T4 */
+static void questions_wait(void)
 {
-    const uint64_t began_ns = env_now_ns();
-    (void)kernel_ask_in_vain(FUSE_GETATTR_FH);
-    return env_now_ns() - began_ns;
+    struct writer_plan plan = {10 * NS_PER_MS, 50};
+    uint64_t size = grown_by(100);
+    fiber_spawn("writer", late_writer, &plan);
+    fiber_sleep(NS_PER_US);
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == size);
+    CHECK(test.zeroed == 0 && test.loose_stores == 0 && test.visits == 1 && !test.locked);
+
+    size = grown_by(100); /* an answer about a name brings no size */
+    const uint64_t version = test.version;
+    kernel_send(FUSE_LOOKUP, test.ino, ".", 2);
+    CHECK(test.version > version && test.size < size);
+    CHECK(fuse_kernel_size(&test.front, test.ino) == test.size);
+
+    plan.stall_ns = 100 * NS_PER_MS; /* the asker may be who has the lock */
+    fiber_spawn("writer", late_writer, &plan);
+    fiber_sleep(NS_PER_US);
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == size && test.locked);
+    fiber_sleep(2 * plan.stall_ns);
+    CHECK(test.zeroed == 0 && !test.locked);
+    CHECK(list_empty(&test.front.visits));
+}
+
+/* T2 */
+static void writes_wait(void)
+{
+    struct writer_plan plan = {0, 50000};
+    const uint64_t version = test.version;
+    late_writer(&plan); /* a mount that is alone pays nothing */
+    CHECK(test.version == version);
+
+    (void)grown_by(100);
+    late_writer(&plan);
+    CHECK(test.zeroed == 0);
+
+    plan.gap = 50; /* into the last page */
+    for (uint32_t valid = 0; valid < 2; valid++) {
+        test.page_valid = valid;
+        (void)grown_by(100);
+        late_writer(&plan);
+        CHECK((test.zeroed == 0) == valid); /* else the drop would wait for the write's own lock */
+    }
+}
+
+/* T3 */
+static void verbs_are_told(void)
+{
+    const struct fuse_setattr_in changes[] = {{.valid = FATTR_MODE, .mode = 0600},
+                                              {.valid = FATTR_SIZE | FATTR_FH, .size = 1 << 20}};
+    for (uint32_t i = 0; i < ARRAY_COUNT(changes); i++) {
+        const uint64_t size = grown_by(100);
+        kernel_send(FUSE_SETATTR, test.ino, &changes[i], sizeof changes[i]);
+        CHECK(test.size == size);
+    }
 }
 
 static void tails_body(void)
@@ -304,34 +409,10 @@ static void tails_body(void)
     kernel_create(0);
     kernel_write(5000);
     test.size = 5008;
-
-    uint64_t old_size = grown_by(100); /* T4, T5: a reader goes on when the zeroes are gone */
-    fiber_spawn("writer", late_writer, &old_size);
-    CHECK(question_ns() >= WOKEN_NS && test.zeroed == 0);
-
-    old_size = grown_by(100); /* T3: a writer that is later still leaves no zeroes behind */
-    CHECK(question_ns() < 10 * WOKEN_NS);
-    late_writer(&old_size);
-    fiber_sleep(NS_PER_MS);
-    CHECK(test.zeroed == 0);
-    const uint64_t version = test.version;
-    kernel_write(test.size + 5000); /* the next one pays nothing */
-    test.size += 5008;
-    fiber_sleep(NS_PER_MS);
-    CHECK(test.version == version);
-
-    old_size = grown_by(100); /* T1 */
-    kernel_read(old_size / 4096 * 4096);
-    late_writer(&old_size);
-    CHECK(test.zeroed == 0);
-
-    (void)grown_by(round_up(test.size, 4096) - test.size); /* nobody waits without a cause */
-    fiber_sleep(10 * WOKEN_NS);
-    CHECK(question_ns() < WOKEN_NS);
-    CHECK(grown_by(100) % 4096 == 0 && question_ns() < WOKEN_NS);
-    kernel_reopen(O_RDONLY);
-    (void)grown_by(100);
-    CHECK(question_ns() < WOKEN_NS && test.front.tails.count == 0);
+    test.page_valid = true;
+    questions_wait();
+    writes_wait();
+    verbs_are_told();
 }
 
 static void tails(void **state)

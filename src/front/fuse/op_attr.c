@@ -14,11 +14,12 @@
 #include "format/metric.h"
 #include "front/fuse/metrics.h"
 #include "front/fuse/tail.h"
+#include "front/fuse/visit.h"
 
 /* by_file: Linux names the open file if it wants the size for itself (a read, lseek), not for
  * stat(2). It drops the file's pages if it sees a new time. Those that it has written through are
  * right. */
-static may_yield int get_attr(struct fuse_request *request, bool by_file,
+static may_yield int ask_attr(struct fuse_request *request, bool by_file,
                               struct wire_attr *ret_attr)
 {
     struct client *client = request->front->client;
@@ -27,11 +28,43 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
         client_hide_own_writes(client, ret_attr);
     else if (result == 0)
         result = client_count_blocks(client, ret_attr);
+    return result;
+}
+
+static may_yield void tell_attr(struct fuse_request *request, bool by_file,
+                                const struct wire_attr *attr)
+{
+    fuse_await_drops(request->front, attr->ino);
+    fuse_tell_size(request, attr, by_file);
+}
+
+/* T1 in tail.c. Who had the lock before may have changed the file. */
+static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file,
+                                      struct wire_attr *ret_attr)
+{
+    struct fuse_guard guard;
+    int result = fuse_tail_guard(request, by_file, &guard);
     if (result < 0)
         return result;
-    fuse_await_drops(request->front, ret_attr->ino);
-    fuse_tell_size(request, ret_attr, by_file);
-    return 0;
+    result = ask_attr(request, by_file, ret_attr);
+    if (result == 0)
+        tell_attr(request, by_file, ret_attr);
+    fuse_tail_unguard(request, &guard);
+    return result;
+}
+
+static may_yield int get_attr(struct fuse_request *request, bool by_file,
+                              struct wire_attr *ret_attr)
+{
+    int result = ask_attr(request, by_file, ret_attr);
+    if (result == 0 && fuse_tail_at_risk(request->front, ret_attr->ino) &&
+        fuse_tail_withholds(request->front, ret_attr))
+        result = get_attr_guarded(request, by_file, ret_attr);
+    else if (result == 0)
+        tell_attr(request, by_file, ret_attr);
+    if (result == 0 && by_file)
+        fuse_tell_cut(request);
+    return result;
 }
 
 int fuse_op_getattr(struct fuse_request *request)
@@ -154,13 +187,16 @@ int fuse_op_setattr(struct fuse_request *request)
         request->cred.access = META_WRITES;
         request->cred.judged_age_ns = fuse_judged_age_ns(request);
     }
-    fuse_tail_secure(request->front, request->head.nodeid);
+    result = in.valid & FATTR_SIZE ? fuse_tail_before_cut(request) : 0;
     fuse_forget_attr(request, request->head.nodeid); /* other mounts may see the new ones first */
-    result =
-        client_setattr(request->front->client, &request->cred, request->head.nodeid, &set, &attr);
+    if (result == 0)
+        result = client_setattr(request->front->client, &request->cred, request->head.nodeid, &set,
+                                &attr);
     fuse_again_end(request);
     if (result < 0)
         return result;
+    if (!(in.valid & FATTR_SIZE))
+        fuse_tail_secure(request, &attr);
     fuse_use_once(&attr);
     fuse_note_size(request->front, &attr);
     fuse_attr_out_encode(request, &attr, &out);
@@ -377,6 +413,9 @@ int fuse_op_removexattr(struct fuse_request *request)
     int result = fuse_take_name(request, &name);
     if (result < 0)
         return result;
+    struct fuse_visit *visit = fuse_visit_of(request, name);
+    if (visit)
+        return fuse_visit_stay(request, visit);
     result = xattr_check_change(request, name);
     if (result < 0)
         return result;

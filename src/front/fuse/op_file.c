@@ -182,7 +182,6 @@ static may_yield int open_undo(struct fuse_request *request, uint64_t fh, int re
 {
     struct client_file *file = fuse_handle_remove(&request->front->handles, fh);
     assert(file);
-    fuse_tail_release(request->front, file);
     (void)client_release(file);
     return result;
 }
@@ -352,7 +351,6 @@ int fuse_op_release(struct fuse_request *request)
         return result;
     (void)fuse_handle_remove(&request->front->handles, in.fh);
     share_closes(request->front->share, in.fh);
-    fuse_tail_release(request->front, file);
     return reply_empty(request, client_release(file));
 }
 
@@ -398,20 +396,16 @@ int fuse_op_read(struct fuse_request *request)
         return result;
     if (in.size > FUSE_IO_MAX)
         return -EINVAL;
-    struct fuse_tail *tail = fuse_tail_read_begins(request->front, file);
     result = client_pages_take(file, in.offset, in.size, &pages);
-    if (result < 0) {
-        fuse_tail_read_ends(tail);
+    if (result < 0)
         return result;
-    }
     result = read_fresh(file, &in, pages, &data);
     if (result == 0) {
-        if (data.bytes > 0)
-            fuse_tail_read_gives(tail, in.offset + data.bytes, client_pages_last(pages));
+        if (data.bytes < in.size)
+            fuse_note_short(request->front, request->head.nodeid, in.offset + data.bytes);
         result = fuse_reply_data(request, &data);
         client_data_fini(&data);
     }
-    fuse_tail_read_ends(tail);
     pages_end(request, pages, in.offset, in.size);
     return result;
 }
@@ -540,9 +534,6 @@ static may_yield int write_data(struct fuse_request *request, struct client_file
 {
     bool leaves = leaves_pages(file, in);
     struct fuse_drop drop;
-    struct fuse_tail_write *tail_write = NULL;
-    if (!is_direct(file, in) && !(in->write_flags & FUSE_WRITE_CACHE))
-        tail_write = fuse_tail_write_begins(request->front, request->head.nodeid, in);
     if (leaves)
         fuse_drop_begins(request->front, &drop, request->head.nodeid);
     int result = write_part(request, file, in, data);
@@ -550,7 +541,6 @@ static may_yield int write_data(struct fuse_request *request, struct client_file
         drop_pages(request, file, in);
     if (leaves)
         fuse_drop_ends(request->front, &drop);
-    fuse_tail_write_ends(tail_write);
     return result;
 }
 
@@ -580,14 +570,19 @@ int fuse_op_write(struct fuse_request *request)
     if (result < 0)
         return result;
     struct buf_slice data = {request->buf, (uint32_t)(bytes - request->buf->data), in.size};
+    const bool by_pages = !is_direct(file, &in) && !(in.write_flags & FUSE_WRITE_CACHE);
+    const uint64_t zeroed =
+        by_pages ? fuse_tail_zeroed(request->front, request->head.nodeid) : UINT64_MAX;
     result = write_data(request, file, &in, data);
     if (result >= 0 && is_direct(file, &in)) /* it may bring news: another mount gave it one */
         result = drop_capability(request, file);
     bool kept = client_file_used(file) != CLIENT_USE_DIRECT; /* by the kernel */
     bool misplaced = result >= 0 && is_misplaced(file, &in);
+    /* Before any drop: it may wait for a read that needs our lease (H5 of client/held.c). */
+    struct client_inode *pages = client_pages_use(file);
+    fuse_tail_mend(request, &in, zeroed);
     if (misplaced)
         drop_misplaced(request, &in);
-    struct client_inode *pages = client_pages_use(file);
     if (result >= 0 && is_sync(request, &in) && !PLANT(FUSE_DIRECT_VOLATILE))
         result = (in.flags & O_SYNC) == O_SYNC ? client_fsync(file) : client_fdatasync(file);
     if (result >= 0) {
@@ -639,15 +634,22 @@ static may_yield int kill_as_by_write(struct fuse_request *request, struct clien
     return fuse_caller_uid(request) != 0 ? kill_privilege(request, file) : 0;
 }
 
+static may_yield void secure_tail(struct fuse_request *request, const struct client_file *file)
+{
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    fuse_tail_secure(request, &attr);
+}
+
 int fuse_op_fallocate(struct fuse_request *request)
 {
     struct fuse_fallocate_in in;
     struct client_file *file;
     int result = take_file(request, &in, sizeof in, &file);
     if (result == 0)
-        fuse_tail_secure(request->front, request->head.nodeid);
-    if (result == 0)
         result = client_fallocate(file, in.mode, in.offset, in.length);
+    if (result == 0)
+        secure_tail(request, file);
     if (result == 0 && !(in.mode & FALLOC_FL_KEEP_SIZE))
         fuse_note_end(request->front, request->head.nodeid, in.offset + in.length);
     if (result == 0)
@@ -682,12 +684,11 @@ int fuse_op_copy(struct fuse_request *request)
     if (result == 0 && destroys_others(to, &in))
         result = -EOPNOTSUPP;
     if (result == 0)
-        fuse_tail_secure(request->front, in.nodeid_out);
-    if (result == 0)
         result = client_copy(from, in.off_in, to, in.off_out, in.len);
     if (result < 0)
         return result;
     struct fuse_write_out out = {.size = (uint32_t)result};
+    secure_tail(request, to);
     fuse_note_end(request->front, in.nodeid_out, in.off_out + out.size);
     result = drop_capability(request, to); /* it may bring news, as a write does */
     const struct fuse_handle *row = fuse_handle_row(&request->front->handles, in.fh_out);

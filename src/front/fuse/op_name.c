@@ -6,6 +6,9 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "front/fuse/tail.h"
+#include "front/fuse/visit.h"
+
 /* Arguments about something that is to be made: all that follow its own. */
 static int take_new(struct fuse_request *request, uint32_t umask, struct client_place *ret_place)
 {
@@ -28,6 +31,9 @@ int fuse_op_lookup(struct fuse_request *request)
     int result = take_place(request, &place);
     if (result < 0)
         return result;
+    struct fuse_visit *visit = fuse_visit_of(request, place.name);
+    if (visit)
+        return fuse_visit_lookup(request, visit);
     struct client *client = request->front->client;
     /* The kernel asks for these two when it resolves a file handle (open_by_handle_at, NFS). */
     bool itself = slice_equal(place.name, slice_of(".", 1));
@@ -44,7 +50,9 @@ int fuse_op_lookup(struct fuse_request *request)
         result = client_count_blocks(client, &attr);
     if (result == 0)
         fuse_await_drops(request->front, attr.ino);
-    if (result == 0)
+    if (result == 0 && fuse_tail_withholds(request->front, &attr))
+        fuse_forget_attr(request, attr.ino); /* the kernel drops ours, and asks again */
+    else if (result == 0)
         fuse_tell_size(request, &attr, false);
     return result < 0 ? result : fuse_reply_entry(request, &attr);
 }

@@ -20,6 +20,10 @@ enum fuse_wish fuse_caller_wish(const struct fuse_request *request);
 bool fuse_caller_exits(const struct fuse_request *request);
 /* The number of the system call that it is in; -1: not known. */
 may_yield long fuse_caller_call(const struct fuse_request *request);
+/* Has that call the lock of the inode whose attributes it asks for? by_file: the kernel has named
+ * an open file. */
+enum fuse_lock_state { FUSE_HAS_LOCK, FUSE_HAS_NO_LOCK, FUSE_MAY_HAVE_LOCK };
+may_yield enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool by_file);
 /* The flags of its pwritev2(2): RWF_APPEND, ... 0: it is in another call, or not known. */
 may_yield int fuse_caller_rwf(const struct fuse_request *request);
 #ifndef RWF_NOAPPEND

@@ -45,6 +45,7 @@ static const struct fuse_row rows[FUSE_OPCODE_MAX + 1] = {
     [FUSE_FORGET] = {"forget", op_forget, .kind = FUSE_SILENT},
     [FUSE_BATCH_FORGET] = {"batch-forget", op_batch_forget, .kind = FUSE_SILENT},
     [FUSE_INTERRUPT] = {"interrupt", fuse_op_interrupt, .kind = FUSE_SILENT},
+    [FUSE_NOTIFY_REPLY] = {"notify-reply", fuse_op_notify_reply, .kind = FUSE_ASKS},
     [FUSE_GETATTR] = {"getattr", fuse_op_getattr, .kind = FUSE_ASKS},
     [FUSE_SETATTR] = {"setattr", fuse_op_setattr, FUSE_CHANGES, true},
     [FUSE_READLINK] = {"readlink", fuse_op_readlink, FUSE_ASKS, true},
@@ -281,7 +282,8 @@ void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *att
     *ret_entry = (struct fuse_entry_out){.nodeid = fuse_node_of(request->front, attr->ino)};
     client_past_hold(client, attr->ino);
     *fuse_named_ns(request->front, attr->ino) = env_now_ns();
-    fuse_note_end(request->front, attr->ino, attr->size);
+    if (request->head.opcode != FUSE_LOOKUP) /* that one may have the kernel drop the size */
+        fuse_note_end(request->front, attr->ino, attr->size);
     duration_encode(name_ns, &ret_entry->entry_valid, &ret_entry->entry_valid_nsec);
     if (request->head.opcode == FUSE_TMPFILE) /* an overlay goes on by this name, which is none */
         ret_entry->entry_valid = UINT32_MAX;

@@ -15,13 +15,23 @@ void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr);
 void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end);
 /* The size that the kernel has, or is being told. 0 also if that is not known. */
 uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino);
-/* Tell the kernel that the file has so many bytes at least. size > 0. */
-may_yield void fuse_store_size(struct fuse_front *front, uint64_t ino, uint64_t size);
+/* A READ has found the end of the file here. The kernel may take that for its size. */
+void fuse_note_short(struct fuse_front *front, uint64_t ino, uint64_t end);
+/* Tell the kernel that the file has the size of attr at least, which is not 0. */
+enum fuse_store {
+    FUSE_STORE_DROPS = 1,   /* all pages go first */
+    FUSE_STORE_BRIEFLY = 2, /* the last page is waited for, but for a second at most */
+};
+may_yield void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr,
+                               uint32_t flags);
 /* The answer to a question has a file's size. The kernel drops such an answer if it had to forget
  * something meanwhile, or if a program writes. So it is told a greater size in another way.
  * by_file: it asks for a read or an lseek. */
 may_yield void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr,
                               bool by_file);
+/* Before the answer to a question by an open file. If an lseek asks, and the kernel may have missed
+ * that the file was cut, it is told the size in another way. */
+may_yield void fuse_tell_cut(struct fuse_request *request);
 /* The file was opened. told: the kernel was given its present attributes. */
 void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told);
 

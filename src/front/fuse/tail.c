@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The tail of a file's last page: bytes of other mounts that the kernel takes for a hole.
+/* The tail of a file: bytes of other mounts that the kernel takes for a hole.
  *
  * Problem. If a write through pages begins behind the end that the kernel knows, the kernel zeroes
  * its pages between that end and the write (truncate_pagecache_range in fuse_perform_write, since
@@ -12,271 +12,142 @@
  *     last page    |aaaaaaaaaa|bbbbbbbbbbbbb|......|    |cccc
  *                             `-- zeroed ---------'
  *
- * Way. No request tells of a write before the kernel has zeroed. So we note from where on the
- * kernel may zero true bytes, and have those pages dropped when the WRITE comes.
+ * No request tells of a write before the kernel has zeroed. A writer may stand still for any time
+ * between reading the size and zeroing, and again before its WRITE.
  *
- * Invariants.
- * T1. If a READ has given bytes behind the kernel's size, a WRITE behind that size is answered when
- *     their page is gone. The kernel writes a changed page back first, but only up to its size.
- * T2. Before other verbs that zero, the kernel is told a size that covers those bytes. It writes no
- *     page back during a truncation, so T1 would not work there.
- * T3. A writer reads the size first, and then waits for the last page while a READ has it locked.
- *     So it may zero by the old size after we have stored a new one, also in a page that was read
- *     anew. The first WRITE after such a store drops those pages, too.
- * T4. Readers ask for the size after a store. They get no answer while such a writer may exist:
- *     until a WRITE comes, or until WRITER_RUNS_NS after the last READ. Writes of a file exclude
- *     each other, so any WRITE proves that no other writer has an old size. A size of whole pages
- *     has no last page to wait for, so most databases never wait here.
- * T5. From such a WRITE until its pages are gone, questions for the size wait (fuse_await_drops).
+ * Way. Zeroes behind the kernel's size do no harm: no read gets them, and the kernel writes a page
+ * back only up to its size. So the size grows over the bytes of others only while no writer can be
+ * under way, and only when zeroed pages are gone. A writer has the lock of the inode all the time.
+ * Direct I/O would need none of this, but the kernel cannot change to it once a file is open.
  *
- * Limits. A writer may stand still for longer than T4 waits. Readers may then get zeroes until its
- * WRITE comes. A program that stores into the last page between a late zeroing (T3) and the drop
- * has the zeroes written back. A listing may bring the new size without T3 and T4.
+ * Invariants. T1 and T2 hold while the file is open for writing through pages.
+ * T1. A question brings such a size only while the inode's lock is taken: by a visit (visit.c), or
+ *     by the lseek that asks. The kernel drops its pages first. No answer about a name brings one.
+ * T2. A WRITE behind the kernel's size is answered when the pages in between are gone.
+ * T3. Before the kernel zeroes for other verbs, it is told the true size. Those verbs have the
+ *     lock. The kernel writes no page back during a truncation, so no page is dropped then.
+ * T4. Other calls ask while they have the lock, too. So a question waits only UNKNOWN_NS for a
+ *     visit, unless /proc says that its call has no lock. If a size came without the lock, the next
+ *     WRITE counts as one behind the old size.
+ *
+ * Limits. After T4, or if no visit is possible, a writer that stands still may zero true bytes.
+ * T3 does not cover what another mount writes into the range that the verb is just adding. A CREATE
+ * that finds a file which is open here brings its size without the lock.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
-#include "front/fuse/fuse_internal.h"
+#include "front/fuse/patience.h"
 
 #include <unistd.h>
 
-#include "base/assert.h"
 #include "base/hash.h"
-#include "base/mem.h"
+#include "front/fuse/visit.h"
 
-#define WRITER_RUNS_NS (20 * NS_PER_MS) /* a program that was woken has run by then */
-#define PATIENCE_NS    NS_PER_S
-#define LOCKED_NS      (200 * NS_PER_MS) /* patience for a page that our own answer may unlock */
-#define NOWHERE        UINT64_MAX
+#define UNKNOWN_NS (20 * NS_PER_MS)
+#define NOWHERE    UINT64_MAX
 
-/* Of an open file that programs write through pages, from its first READ on. */
-struct fuse_tail {
-    struct htable_node node; /* in front->tails, while the file is open */
-    struct fuse_front *front;
-    uint64_t ino;
-    uint32_t refs;
-    uint32_t reads;  /* under way */
-    uint32_t writes; /* under way */
-    uint32_t drops;  /* under way, for writes */
-    uint64_t writes_begun;
-    uint64_t read_ns;   /* when the last READ ended; 0: before the last WRITE */
-    uint64_t from;      /* the next write may have zeroed true bytes from here on; or NOWHERE */
-    uint64_t ahead_end; /* T1: the kernel keeps bytes up to here, behind its size; 0: none */
-    struct waitq changed;
-};
+/* ---- questions for the size ------------------------------------------------------------------ */
 
-struct fuse_tail_write {
-    struct fuse_tail *tail;
-    struct fuse_drop drop;
-    uint32_t refs;
-    uint64_t from, to;  /* what the kernel may have zeroed; nothing unless from < to */
-    uint64_t ahead_end; /* the part of that which goes before the answer; 0: none, or it is gone */
-    uint64_t end;       /* of the write */
-};
-
-/* ---- the table ------------------------------------------------------------------------------- */
-
-static struct fuse_tail *find(const struct fuse_front *front, uint64_t ino)
+static bool has_writers(struct fuse_front *front, uint64_t ino)
 {
-    for (struct htable_node *node = htable_first(&front->tails, hash_u64(ino)); node;
-         node = htable_next(node)) {
-        struct fuse_tail *tail = container_of(node, struct fuse_tail, node);
-        if (tail->ino == ino)
-            return tail;
-    }
-    return NULL;
+    return client_uses(front->client, ino, CLIENT_USE_WRITE) > 0;
 }
 
-static void put(struct fuse_tail *tail)
+bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino)
 {
-    assert(tail->refs > 0);
-    waitq_wake_all(&tail->changed);
-    if (--tail->refs == 0)
-        mem_free(tail);
+    return has_writers(front, ino) && client_has_grown(front->client, ino, false);
 }
 
-void fuse_tail_release(struct fuse_front *front, const struct client_file *file)
+/* A listing has no attributes of open files (client/op_readdir.c). */
+bool fuse_tail_withholds(struct fuse_front *front, const struct wire_attr *attr)
 {
-    struct fuse_tail *tail = find(front, client_file_ino(file));
-    if (!tail || !client_file_only(file))
-        return;
-    htable_remove(&front->tails, &tail->node);
-    put(tail);
+    return has_writers(front, attr->ino) && attr->size > fuse_kernel_size(front, attr->ino);
 }
 
-void fuse_tail_dropped(struct fuse_front *front, uint64_t ino)
+static struct fuse_late *late_row(struct fuse_front *front, uint64_t ino)
 {
-    struct fuse_tail *tail = find(front, ino);
-    if (tail)
-        tail->ahead_end = 0;
+    return &front->lates[hash_u64(ino) % FUSE_WAITED];
 }
 
-/* ---- reads ----------------------------------------------------------------------------------- */
-
-struct fuse_tail *fuse_tail_read_begins(struct fuse_front *front, const struct client_file *file)
+/* T4 */
+static void note_late(struct fuse_front *front, uint64_t ino, uint64_t from)
 {
-    if (client_file_used(file) != CLIENT_USE_WRITE && !client_file_beside(file, CLIENT_USE_WRITE))
-        return NULL;
-    const uint64_t ino = client_file_ino(file);
-    struct fuse_tail *tail = find(front, ino);
-    if (!tail) {
-        tail = mem_alloc(sizeof *tail);
-        *tail = (struct fuse_tail){.front = front, .ino = ino, .refs = 1, .from = NOWHERE};
-        waitq_init(&tail->changed);
-        htable_insert(&front->tails, &tail->node, hash_u64(ino));
-    }
-    tail->refs++;
-    tail->reads++;
-    return tail;
+    struct fuse_late *late = late_row(front, ino);
+    if (from != NOWHERE)
+        *late = (struct fuse_late){ino, late->ino == ino ? MIN(late->from, from) : from};
 }
 
-void fuse_tail_read_gives(struct fuse_tail *tail, uint64_t end, bool kept)
+int fuse_tail_guard(struct fuse_request *request, bool by_file, struct fuse_guard *ret_guard)
 {
-    if (!tail || !client_has_grown(tail->front->client, tail->ino, false))
-        return;
-    const uint64_t size = fuse_kernel_size(tail->front, tail->ino);
-    if (end <= size)
-        return;
-    tail->from = MIN(tail->from, size);
-    if (kept)
-        tail->ahead_end = MAX(tail->ahead_end, end);
+    struct fuse_front *front = request->front;
+    struct fuse_guard guard = {.late_from = NOWHERE};
+    const uint64_t ino = request->head.nodeid;
+    const enum fuse_lock_state state = fuse_caller_lock(request, by_file);
+    const uint64_t end_ns =
+        state == FUSE_HAS_NO_LOCK ? request->patience.until_ns : env_now_ns() + UNKNOWN_NS;
+    int result = state == FUSE_HAS_LOCK ? 0 : fuse_visit_lock(front, ino, end_ns, &guard.visit);
+    if (result == -ERR_TIMED_OUT && state == FUSE_HAS_NO_LOCK)
+        return -EIO;
+    if (result < 0)
+        guard.late_from = fuse_kernel_size(front, ino);
+    note_late(front, ino, guard.late_from);
+    *ret_guard = guard;
+    return 0;
 }
 
-void fuse_tail_read_ends(struct fuse_tail *tail)
+void fuse_tail_unguard(struct fuse_request *request, const struct fuse_guard *guard)
 {
-    if (!tail)
-        return;
-    assert(tail->reads > 0);
-    tail->reads--;
-    tail->read_ns = env_now_ns();
-    put(tail);
+    /* A WRITE may have come before the size. */
+    note_late(request->front, request->head.nodeid, guard->late_from);
+    if (guard->visit)
+        fuse_visit_unlock(guard->visit);
 }
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
-struct fuse_tail_write *fuse_tail_write_begins(struct fuse_front *front, uint64_t ino,
-                                               const struct fuse_write_in *in)
+/* Writes of a file exclude each other. So any WRITE proves that no other writer has an old size. */
+uint64_t fuse_tail_zeroed(struct fuse_front *front, uint64_t ino)
 {
-    struct fuse_tail *tail = find(front, ino);
-    if (!tail)
-        return NULL;
-    struct fuse_tail_write *write = mem_alloc(sizeof *write);
-    *write = (struct fuse_tail_write){.tail = tail,
-                                      .refs = 1,
-                                      .from = tail->from,
-                                      .to = in->offset,
-                                      .end = in->offset + in->size};
-    if (write->from < write->to) {
-        fuse_drop_begins(front, &write->drop, ino); /* T5 */
-        write->ahead_end = MIN(tail->ahead_end, write->to);
-        tail->drops++;
+    struct fuse_late *late = late_row(front, ino);
+    uint64_t from = fuse_tail_at_risk(front, ino) ? fuse_kernel_size(front, ino) : NOWHERE;
+    if (late->ino == ino) {
+        from = MIN(from, late->from);
+        *late = (struct fuse_late){0};
     }
-    if (write->from < write->to || tail->ahead_end <= write->end) { /* nothing stays ahead */
-        tail->from = NOWHERE;
-        tail->ahead_end = 0;
-    }
-    tail->refs++;
-    tail->writes++;
-    tail->writes_begun++;
-    waitq_wake_all(&tail->changed);
-    return write;
+    return from;
 }
 
-static void write_put(struct fuse_tail_write *write)
+/* T2. A write has its last page locked until our answer if, and only if, that page is not valid.
+ * Nobody could drop it then, and nobody needs to. */
+void fuse_tail_mend(struct fuse_request *request, const struct fuse_write_in *in, uint64_t from)
 {
-    if (--write->refs > 0)
-        return;
-    put(write->tail);
-    mem_free(write);
+    const uint64_t ino = request->head.nodeid, page_bytes = (uint64_t)getpagesize();
+    const uint64_t page = in->offset / page_bytes * page_bytes;
+    uint64_t to = in->offset;
+    if (from < to && page < to && to + in->size <= page + page_bytes &&
+        !fuse_has_page(request, ino, page))
+        to = page;
+    if (from < to)
+        fuse_drop_range(request->front, ino, from, to);
 }
 
-/* The write's own page may be locked until the answer, so the request does not wait for all this.
- */
-static may_yield void drop_fiber(void *arg)
+/* ---- other verbs (T3) ------------------------------------------------------------------------ */
+
+/* Pages into which programs may store are read under the write lease, so they are right. */
+int fuse_tail_before_cut(struct fuse_request *request)
 {
-    struct fuse_tail_write *write = arg;
-    struct fuse_tail *tail = write->tail;
-    if (write->ahead_end > write->from)
-        fuse_drop_range(tail->front, tail->ino, write->from, write->ahead_end);
-    write->ahead_end = 0;
-    waitq_wake_all(&tail->changed);
-    fuse_drop_range(tail->front, tail->ino, write->from, write->to);
-    fuse_drop_ends(tail->front, &write->drop);
-    tail->drops--;
-    waitq_wake_all(&tail->changed);
-    write_put(write);
+    struct client *client = request->front->client;
+    struct wire_attr attr;
+    if (!client_is_mixed(client, request->head.nodeid))
+        return 0;
+    int result = client_getattr(client, &request->cred, request->head.nodeid, &attr);
+    if (result == 0 && attr.size > 0 && client_has_grown(client, attr.ino, false))
+        fuse_store_size(request, &attr, FUSE_STORE_BRIEFLY);
+    return result;
 }
 
-/* T1. If the kernel has lost that page since, and the write lies in it, the write has locked it. */
-static may_yield void await_ahead(const struct fuse_tail_write *write)
+void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr)
 {
-    const bool may_be_locked = write->end <= round_up(write->ahead_end, (uint64_t)getpagesize());
-    const uint64_t end_ns = env_now_ns() + (may_be_locked ? LOCKED_NS : PATIENCE_NS);
-    while (write->ahead_end > 0 && waitq_wait(&write->tail->changed, end_ns) == 0)
-        continue;
-}
-
-void fuse_tail_write_ends(struct fuse_tail_write *write)
-{
-    if (!write)
-        return;
-    if (write->from < write->to) {
-        write->refs++;
-        fiber_spawn("fuse-tail", drop_fiber, write);
-        await_ahead(write);
-    }
-    assert(write->tail->writes > 0);
-    write->tail->writes--;
-    write->tail->read_ns = 0;
-    write_put(write);
-}
-
-/* ---- new sizes ------------------------------------------------------------------------------- */
-
-struct fuse_tail *fuse_tail_growth_begins(struct fuse_front *front, uint64_t ino, uint64_t old_size)
-{
-    struct fuse_tail *tail = find(front, ino);
-    if (!tail)
-        return NULL;
-    tail->refs++;
-    tail->from = MIN(tail->from, old_size); /* T3 */
-    return tail;
-}
-
-/* T4 */
-static may_yield void await_writer(struct fuse_tail *tail, uint64_t end_ns)
-{
-    const uint64_t begun = tail->writes_begun;
-    while (tail->writes == 0 && tail->writes_begun == begun) {
-        uint64_t until_ns = tail->read_ns ? MIN(end_ns, tail->read_ns + WRITER_RUNS_NS) : 0;
-        if (tail->reads > 0)
-            until_ns = end_ns;
-        if (env_now_ns() >= until_ns)
-            return;
-        (void)waitq_wait(&tail->changed, until_ns); /* the state tells */
-    }
-}
-
-void fuse_tail_growth_ends(struct fuse_tail *tail, uint64_t old_size, uint64_t size)
-{
-    if (!tail)
-        return;
-    const uint64_t end_ns = env_now_ns() + PATIENCE_NS;
-    tail->from = MIN(tail->from, old_size); /* a WRITE may have come before the store's effect */
-    if (tail->ahead_end <= size)
-        tail->ahead_end = 0;
-    if (old_size == 0 || old_size % (uint64_t)getpagesize() != 0)
-        await_writer(tail, end_ns);
-    while (tail->drops > 0 && waitq_wait(&tail->changed, end_ns) == 0)
-        continue;
-    put(tail);
-}
-
-void fuse_tail_secure(struct fuse_front *front, uint64_t ino)
-{
-    struct fuse_tail *tail = find(front, ino);
-    if (!tail || tail->ahead_end == 0)
-        return;
-    const uint64_t end = tail->ahead_end;
-    tail->ahead_end = 0;
-    fuse_store_size(front, ino, end); /* T2 */
+    if (attr->size > 0 && client_has_grown(request->front->client, attr->ino, false))
+        fuse_store_size(request, attr, FUSE_STORE_DROPS);
 }

@@ -2,41 +2,39 @@
 #ifndef CFS_FRONT_FUSE_TAIL_H
 #define CFS_FRONT_FUSE_TAIL_H
 
-/* Bytes of other mounts that the kernel may zero in its pages (theory in tail.c). No function here
- * fails. Each function that takes a tail also takes NULL, and does nothing then. */
+/* Bytes of other mounts that the kernel may zero in its pages (theory in tail.c). */
 
 #include "client/client_adapter.h"
 
 struct fuse_front;
-struct fuse_tail;
+struct fuse_request;
+struct fuse_visit;
 struct fuse_write_in;
 
-/* Around a READ. The result is NULL unless programs write the file through pages. */
-struct fuse_tail *fuse_tail_read_begins(struct fuse_front *front, const struct client_file *file);
-/* The answer will have bytes up to end. kept: the kernel may keep their pages. */
-void fuse_tail_read_gives(struct fuse_tail *tail, uint64_t end, bool kept);
-/* After the answer. Consumes tail. */
-void fuse_tail_read_ends(struct fuse_tail *tail);
+/* Do programs write the file through pages, and may the kernel's size lack bytes of others? */
+bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino);
+/* Must the kernel not take these attributes from an answer about a name? */
+bool fuse_tail_withholds(struct fuse_front *front, const struct wire_attr *attr);
+/* If both hold, these keep writers out around the answer to a GETATTR or STATX. by_file: as for
+ * fuse_tell_size. The file may change meanwhile. -EIO: a writer has stood still for io_timeout. */
+struct fuse_guard {
+    struct fuse_visit *visit; /* NULL: none has the lock */
+    uint64_t late_from;       /* T4; UINT64_MAX: writers are kept out */
+};
+may_yield must_check int fuse_tail_guard(struct fuse_request *request, bool by_file,
+                                         struct fuse_guard *ret_guard);
+may_yield void fuse_tail_unguard(struct fuse_request *request, const struct fuse_guard *guard);
 
-/* Around a program's write through pages. The result may be NULL. */
-struct fuse_tail_write;
-struct fuse_tail_write *fuse_tail_write_begins(struct fuse_front *front, uint64_t ino,
-                                               const struct fuse_write_in *in);
-/* After the client has taken or refused the bytes, and before the answer. Consumes write. */
-may_yield void fuse_tail_write_ends(struct fuse_tail_write *write);
+/* When a program's write through pages comes. Returns from where on the kernel may have zeroed true
+ * bytes; UINT64_MAX: nowhere. */
+uint64_t fuse_tail_zeroed(struct fuse_front *front, uint64_t ino);
+/* After the client has taken or refused the bytes, and before the answer. from: that place. */
+may_yield void fuse_tail_mend(struct fuse_request *request, const struct fuse_write_in *in,
+                              uint64_t from);
 
-/* Around a store that makes the file longer. The kernel's size is old_size, or 0 if that is not
- * known. The result may be NULL. */
-struct fuse_tail *fuse_tail_growth_begins(struct fuse_front *front, uint64_t ino,
-                                          uint64_t old_size);
-/* Returns when programs may read up to size, after a second at most. Consumes tail. */
-may_yield void fuse_tail_growth_ends(struct fuse_tail *tail, uint64_t old_size, uint64_t size);
-
-/* Before a verb other than WRITE whose answer may make the kernel's file longer. */
-may_yield void fuse_tail_secure(struct fuse_front *front, uint64_t ino);
-/* The kernel has dropped all pages of the inode. */
-void fuse_tail_dropped(struct fuse_front *front, uint64_t ino);
-/* Before the file is released. */
-void fuse_tail_release(struct fuse_front *front, const struct client_file *file);
+/* Before a truncation. 0, or errors of client_getattr. */
+may_yield must_check int fuse_tail_before_cut(struct fuse_request *request);
+/* Before the answer to another verb that may make the kernel's file longer, to this size. */
+may_yield void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr);
 
 #endif

@@ -1,0 +1,200 @@
+/* SPDX-License-Identifier: MIT */
+/* Visits: system calls of our own on a file of the mount.
+ *
+ * Problem. No notification keeps writers out of a file (tail.c), and none tells the kernel a
+ * smaller size (notify.c). A program can do both.
+ *
+ * Way. The notifier is that program. It finds the file by a secret name in the root of the mount.
+ * Then it removes an extended attribute whose name is secret, too. Linux has the lock of the inode
+ * until we answer, and we refuse when the lock has served.
+ *
+ *     a request -> notifier: removexattr(MOUNT/NAME) -> LOOKUP -> lock -> REMOVEXATTR
+ *         `-- waits ----------------------------------------------------------'-> works -> answer
+ *
+ * Invariants.
+ * V1. A secret name means something only while a visit of its inode is under way. No listing has
+ *     it, and the kernel may not keep it.
+ * V2. An inode has at most one visit that waits for the lock, however many requests want it.
+ * V3. A request that waits for a visit does not count among those that are served. The visit's own
+ *     requests, and those of who has the lock, must not wait for it.
+ * V4. The call has ended before the program has its answer. It would keep the mount busy.
+ *
+ * Crash. The next daemon has another secret, so it refuses both requests, and the lock is free.
+ *
+ * Limits. The notifier goes by the path of the mount. It does not get to the file if the mount was
+ * moved, covered or detached, or if its user may not search the root. */
+#include "front/fuse/visit.h"
+#include "front/fuse/fuse_internal.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/mem.h"
+
+#define ATTRIBUTE "system" /* before the name. Linux asks for no rights in this class. */
+#define RETURN_NS NS_PER_S /* V4 */
+
+enum { NAME_BYTES = 80 };
+
+struct fuse_visit {
+    struct list link; /* in front->visits, until the call has ended */
+    struct fuse_front *front;
+    uint64_t ino;
+    uint32_t refs;
+    uint32_t users; /* requests that want the lock, or use it */
+    bool locks;     /* else it only looks the file up */
+    bool arrived;   /* its last request has come */
+    bool ended;
+    struct waitq changed;
+    char attribute[NAME_BYTES];
+};
+
+static const char *name_of(const struct fuse_visit *visit)
+{
+    return visit->attribute + strlen(ATTRIBUTE);
+}
+
+static void put(struct fuse_visit *visit)
+{
+    assert(visit->refs > 0);
+    waitq_wake_all(&visit->changed);
+    if (--visit->refs == 0)
+        mem_free(visit);
+}
+
+static may_yield void call_fiber(void *arg)
+{
+    struct fuse_visit *visit = arg;
+    struct fuse_device *device = visit->front->devices[0];
+    if (device->visit)
+        device->visit(device, name_of(visit), visit->locks ? visit->attribute : NULL);
+    list_remove(&visit->link);
+    visit->ended = true;
+    put(visit);
+}
+
+/* The caller puts it. */
+static struct fuse_visit *visit_new(struct fuse_front *front, uint64_t ino, bool locks)
+{
+    struct fuse_visit *visit = mem_alloc(sizeof *visit);
+    *visit = (struct fuse_visit){.front = front, .ino = ino, .refs = 2, .locks = locks};
+    while (front->secret[0] == 0) {
+        front->secret[0] = env_entropy_u64();
+        front->secret[1] = env_entropy_u64();
+    }
+    snprintf(visit->attribute, sizeof visit->attribute, ATTRIBUTE ".claudefs-%llx-%llx-%llx%s",
+             (unsigned long long)front->secret[0], (unsigned long long)front->secret[1],
+             (unsigned long long)ino, locks ? "" : "-look");
+    waitq_init(&visit->changed);
+    list_push_back(&front->visits, &visit->link);
+    fiber_spawn("fuse-visit", call_fiber, visit);
+    return visit;
+}
+
+/* V3. Returns when *done is true, or the call has ended, or at the deadline. */
+static may_yield void await(struct fuse_visit *visit, const bool *done, uint64_t deadline_ns)
+{
+    fuse_serving_pauses(visit->front);
+    while (!*done && !visit->ended && waitq_wait(&visit->changed, deadline_ns) == 0)
+        continue;
+    fuse_serving_resumes(visit->front);
+}
+
+/* V2 */
+static struct fuse_visit *join(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_visit *visit;
+    list_for_each (visit, &front->visits, link) {
+        if (visit->ino == ino && visit->locks && !visit->arrived) {
+            visit->refs++;
+            return visit;
+        }
+    }
+    return visit_new(front, ino, true);
+}
+
+int fuse_visit_lock(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns,
+                    struct fuse_visit **ret_visit)
+{
+    struct fuse_visit *visit = join(front, ino);
+    visit->users++;
+    await(visit, &visit->arrived, deadline_ns);
+    if (visit->arrived) {
+        *ret_visit = visit;
+        return 0;
+    }
+    const int result = visit->ended ? -EOPNOTSUPP : -ERR_TIMED_OUT;
+    visit->users--;
+    put(visit);
+    return result;
+}
+
+void fuse_visit_unlock(struct fuse_visit *visit)
+{
+    assert(visit->arrived && visit->users > 0);
+    if (--visit->users == 0) {
+        waitq_wake_all(&visit->changed);
+        await(visit, &visit->ended, env_now_ns() + RETURN_NS);
+    }
+    put(visit);
+}
+
+bool fuse_visit_look(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
+{
+    struct fuse_visit *visit = visit_new(front, ino, false);
+    visit->users++;
+    await(visit, &visit->ended, deadline_ns);
+    const bool looked = visit->arrived && visit->ended;
+    visit->users--;
+    put(visit);
+    return looked;
+}
+
+/* ---- its requests ---------------------------------------------------------------------------- */
+
+struct fuse_visit *fuse_visit_of(const struct fuse_request *request, struct slice name)
+{
+    const bool looks = request->head.opcode == FUSE_LOOKUP;
+    struct fuse_visit *visit;
+    list_for_each (visit, &request->front->visits, link) {
+        const char *own = looks ? name_of(visit) : visit->attribute;
+        const uint64_t node = looks ? client_root(request->front->client) : visit->ino;
+        if (!visit->arrived && node == request->head.nodeid &&
+            slice_equal(name, slice_of(own, strlen(own))))
+            return visit;
+    }
+    return NULL;
+}
+
+int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
+{
+    struct wire_attr attr;
+    struct fuse_entry_out entry;
+    visit->refs++;
+    int result = client_getattr(request->front->client, &request->cred, visit->ino, &attr);
+    if (result == 0 && !visit->locks)
+        fuse_await_drops(request->front, visit->ino);
+    const bool tells = result == 0 && !visit->locks && visit->users > 0;
+    visit->arrived = visit->arrived || tells;
+    put(visit);
+    if (result < 0)
+        return result;
+    if (!tells)
+        fuse_forget_attr(request, attr.ino);             /* so the kernel drops the size */
+    entry = (struct fuse_entry_out){.nodeid = attr.ino}; /* valid for no time (V1) */
+    fuse_attr_encode(&attr, &entry.attr);
+    entry.attr.ino = fuse_shown_ino(request->front, attr.ino);
+    return fuse_reply(request, &entry, sizeof entry);
+}
+
+int fuse_visit_stay(struct fuse_request *request, struct fuse_visit *visit)
+{
+    visit->refs++;
+    visit->arrived = true;
+    waitq_wake_all(&visit->changed);
+    while (visit->users > 0)
+        (void)waitq_wait(&visit->changed, 0); /* they have their own patience */
+    put(visit);
+    return -EOPNOTSUPP;
+}

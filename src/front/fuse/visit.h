@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_FRONT_FUSE_VISIT_H
+#define CFS_FRONT_FUSE_VISIT_H
+
+/* System calls of our own on a file of the mount (theory in visit.c). */
+
+#include "client/client.h"
+
+struct fuse_front;
+struct fuse_request;
+struct fuse_visit;
+
+/* Have the notifier take the lock of the inode in the kernel, and wait until it has, or until the
+ * deadline (0: none). The caller passes *ret_visit to fuse_visit_unlock. -ERR_TIMED_OUT;
+ * -EOPNOTSUPP: the notifier does not get to the file. */
+may_yield must_check int fuse_visit_lock(struct fuse_front *front, uint64_t ino,
+                                         uint64_t deadline_ns, struct fuse_visit **ret_visit);
+may_yield void fuse_visit_unlock(struct fuse_visit *visit);
+/* Have the notifier look the file up, so that the kernel is given its attributes. The caller's
+ * program has the lock of the inode. False: that has not happened by the deadline. */
+may_yield bool fuse_visit_look(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns);
+
+/* Is this LOOKUP or REMOVEXATTR one of a visit? NULL: no. The result is good until the next yield.
+ */
+struct fuse_visit *fuse_visit_of(const struct fuse_request *request, struct slice name);
+/* Their handlers, as those of fuse_op.h. */
+may_yield int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit);
+may_yield int fuse_visit_stay(struct fuse_request *request, struct fuse_visit *visit);
+
+#endif

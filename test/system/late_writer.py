@@ -1,0 +1,164 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""A writer has read the kernel's old size of a file, and then stands still. Another mount has made the file longer.
+The writer's zeroes never replace that mount's bytes, however late they come (front/fuse/tail.c).
+
+The writer waits for the last page, which a READ of the stopped daemon has locked. When the page is free, a real-time
+process has the writer's core. Meanwhile a third program brings the new size to the kernel, and stores into the page.
+"""
+import contextlib
+import mmap
+import os
+import signal
+import sys
+import time
+
+import cluster
+from cluster import Cluster, check, wait_for
+
+PAGE = mmap.PAGESIZE
+STALL_S = 0.15  # a busy machine may hide the fault, but cannot fail the test
+
+
+def start(work):
+    """The process that does the work."""
+    pid = os.fork()
+    if pid == 0:
+        try:
+            os._exit(0 if work() is not False else 2)
+        finally:
+            os._exit(1)
+    return pid
+
+
+def end(pid, what):
+    check(os.waitpid(pid, 0)[1] == 0, f"{what} has failed")
+
+
+def state(pid):
+    with open(f"/proc/{pid}/stat") as stat:
+        return stat.read().rsplit(")", 1)[1].split()[0]
+
+
+def await_sleep(pid):
+    wait_for(lambda: state(pid) in "DSZ", 30, "a program to wait for the mount", step=0.001)
+
+
+@contextlib.contextmanager
+def stopped(pid):
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        wait_for(lambda: state(pid) == "T", 30, "the daemon to stop", step=0.001)
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+def occupy(core, has_begun, written):
+    os.sched_setaffinity(0, {core})
+    os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))
+    os.write(has_begun, b"!")
+    until = time.monotonic() + STALL_S
+    while time.monotonic() < until:
+        pass
+    os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))
+    os.read(written, 1)  # the end of a process writes its mapped pages back
+
+
+def write(core, fd, offset):
+    os.sched_setaffinity(0, {core})
+    return os.pwrite(fd, b"c", offset) == 1
+
+
+# Ways by which a size comes to the kernel. False: the call has given something wrong.
+ASKING = {
+    "a read": lambda fd, path, page: os.pread(fd, 100, page + 100) == b"b" * 100,
+    "fstat": lambda fd, path, page: os.fstat(fd).st_size >= page + 200,
+    "stat": lambda fd, path, page: os.stat(path).st_size >= page + 200,
+    "an open": lambda fd, path, page: os.close(os.open(path, os.O_RDONLY)),
+}
+
+
+def stall(demo, core, paths, name, offset):
+    page = 2 * PAGE
+    here, there = (os.open(path, os.O_RDWR | os.O_CREAT) for path in paths)
+    os.pwrite(here, b"a" * (page + 100), 0)
+    (begun, has_begun), (written, has_written) = os.pipe(), os.pipe()
+    with mmap.mmap(here, page + 100) as mapped:
+        os.pwrite(here, b"a", 0)  # the next write does not ask for capabilities first
+        os.pwrite(there, b"b" * 100, page + 100)
+        os.fsync(there)
+
+        def ask_and_store():
+            mapped[page]  # the READ has its answer then
+            right = ASKING[name](here, paths[0], page)
+            mapped[page] = ord("A")
+            os.read(written, 1)
+            return right
+
+        with stopped(demo.mount_pid()):
+            asker = start(ask_and_store)
+            await_sleep(asker)
+            writer = start(lambda: write(core, here, page + offset))
+            await_sleep(writer)
+            occupier = start(lambda: occupy(core, has_begun, written))
+            os.read(begun, 1)
+        try:
+            end(writer, "the write")
+        finally:
+            os.write(has_written, b"!!")
+        end(occupier, "the real-time process")
+        end(asker, name)
+        mapped.flush()
+    for who, fd in (("this", here), ("the other", there)):
+        got = os.pread(fd, 200, page)
+        check(got == b"A" + b"a" * 99 + b"b" * 100, f"after {name}, {who} mount reads {got}")
+    for fd in (here, there, begun, has_begun, written, has_written):
+        os.close(fd)
+    os.unlink(paths[0])
+
+
+def late_seeker(demo, core, paths):
+    """The other mount has cut the file. It changes the file again before the lseek uses its answer (front/fuse/notify.c)."""
+    here, there = (os.open(path, os.O_RDWR | os.O_CREAT) for path in paths)
+    os.pwrite(here, b"a" * (2 * PAGE), 0)
+    with mmap.mmap(here, PAGE) as mapped:
+        os.ftruncate(there, PAGE)
+        mapped.madvise(mmap.MADV_RANDOM)  # no READ finds the end
+        mapped[0]  # so this mount is told of the next change
+    (begun, has_begun), (sought, has_sought) = os.pipe(), os.pipe()
+
+    def seek():
+        os.sched_setaffinity(0, {core})
+        return os.lseek(here, 0, os.SEEK_END) == PAGE
+
+    with stopped(demo.mount_pid()):
+        seeker = start(seek)
+        await_sleep(seeker)
+        occupier = start(lambda: occupy(core, has_begun, sought))
+        os.read(begun, 1)
+    time.sleep(STALL_S / 3)  # the answer is there, most likely
+    os.pwrite(there, b"b", 0)
+    try:
+        end(seeker, "lseek after a cut")
+    finally:
+        os.write(has_sought, b"!")
+    end(occupier, "the real-time process")
+
+
+def test():
+    cores = os.sched_getaffinity(0)
+    if len(cores) < 2 or os.waitpid(start(lambda: os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))), 0)[1]:
+        print("no second core, or no real-time processes here: skipped")
+        sys.exit(cluster.SKIPPED)
+    core = cores.pop()
+    os.sched_setaffinity(0, cores)  # also for the cluster
+    demo = Cluster(nodes=1, copies=1)
+    with demo.second_mount() as other:
+        paths = [f"{mnt}/tail" for mnt in (demo.mnt, other)]
+        for number, name in enumerate(ASKING):
+            stall(demo, core, paths, name, (2 * PAGE, 300)[number % 2])
+        late_seeker(demo, core, paths)
+
+
+cluster.main(test)
