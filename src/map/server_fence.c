@@ -112,7 +112,9 @@ static may_yield int mount_fence(struct map_server *server, const struct rpc_req
         *ret_version = body->version;
     else
         result = -ERR_BUSY; /* a former leader said so, and we have not caught up yet */
-    return result < 0 ? result : server_await_settled(server, *ret_version, deadline_ns);
+    if (result < 0 || PLANT(MAP_FENCE_UNAWAITED))
+        return MIN(result, 0);
+    return server_await_settled(server, *ret_version, deadline_ns);
 }
 
 static may_yield void handle_mount_fence(void *service, struct rpc_request *request)

@@ -296,7 +296,7 @@ int recall_leases(struct meta_group *mg, const struct lease_change *change, bool
 {
     struct lease_recall *recall;
     list_for_each (recall, &mg->recalls, link) {
-        if (!crosses(recall, change))
+        if (!crosses(recall, change) || PLANT(META_CROSSING_UNSEEN))
             continue;
         if (yields)
             return -ERR_CROSSED;
@@ -332,7 +332,9 @@ static may_yield int fence_one(void *context, uint32_t index)
     struct meta_leaver *fenced = &mg->service->fenced[hash_u64(session) % META_LEAVERS];
     if (fenced->session == session && fenced->at_ns > mg->since_ns)
         return 0; /* once is enough for all files of a dead mount */
-    int result = map_client_fence(mg->service->map, session, silent->deadline_ns);
+    int result = PLANT(META_FENCE_FORGOTTEN)
+                     ? 0
+                     : map_client_fence(mg->service->map, session, silent->deadline_ns);
     if (result == 0)
         *fenced = (struct meta_leaver){session, env_now_ns()};
     return result;

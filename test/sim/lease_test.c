@@ -145,6 +145,7 @@ static void replaced(struct run *run)
 struct claim {
     struct call call;
     uint64_t pause_ns;
+    uint64_t took_ns;
     int result;
     bool done;
 };
@@ -153,7 +154,9 @@ static void claim_fiber(void *arg)
 {
     struct claim *claim = arg;
     fiber_sleep(claim->pause_ns);
-    claim->result = move(claim->call.kernel, &claim->call);
+    const uint64_t began_ns = env_now_ns();
+    claim->result = claim->call.act(claim->call.kernel, &claim->call);
+    claim->took_ns = env_now_ns() - began_ns;
     claim->done = true;
 }
 
@@ -169,8 +172,10 @@ static void claimed(struct run *run)
         (void)on(run, i % MOUNTS, make, file);
         for (uint32_t k = 0; k < MOUNTS; k++) {
             claims[k] = (struct claim){.pause_ns = k * i * CLAIM_STEP_NS};
-            claims[k].call = (struct call){
-                .kernel = run->kernels[k], .place = file.place, .to = in(run->dirs[1], names[1])};
+            claims[k].call = (struct call){.kernel = run->kernels[k],
+                                           .act = move,
+                                           .place = file.place,
+                                           .to = in(run->dirs[1], names[1])};
             reactor_spawn(sim_node_reactor(run->programs[k]), "claim", claim_fiber, &claims[k]);
         }
         wait_ns(run, REST_NS);
@@ -182,6 +187,38 @@ static void claimed(struct run *run)
         }
         expect(run, winners == 1, "not one mount has the file that both have moved");
     }
+}
+
+/* Each mount removes a name that the other one knows. Its kernel holds the directory meanwhile, and
+ * so cannot forget the other name. One begins anew, so neither waits until a lease ends
+ * (meta/recall.c). They still do if both second tries lock the directory before their kernels have
+ * forgotten, as in one round of ten here (docs/limits.md). */
+static void crossed(struct run *run)
+{
+    char names[MOUNTS][8];
+    uint32_t stalls = 0;
+    for (uint32_t i = 0; i < ROUNDS && !run->failed; i++) {
+        struct claim claims[MOUNTS];
+        for (uint32_t k = 0; k < MOUNTS; k++) {
+            (void)snprintf(names[k], sizeof names[k], "x%u", k);
+            claims[k] = (struct claim){.pause_ns = k * i * CLAIM_STEP_NS};
+            claims[k].call = (struct call){.kernel = run->kernels[k],
+                                           .act = take_away,
+                                           .place = in(run->dirs[0], names[k]),
+                                           .mode = S_IFREG | 0644};
+            (void)on(run, k, make, claims[k].call);
+        }
+        wait_ns(run, REST_NS);
+        for (uint32_t k = 0; k < MOUNTS; k++)
+            (void)on(run, 1 - k, look, claims[k].call);
+        for (uint32_t k = 0; k < MOUNTS; k++)
+            reactor_spawn(sim_node_reactor(run->programs[k]), "claim", claim_fiber, &claims[k]);
+        wait_ns(run, REST_NS);
+        for (uint32_t k = 0; k < MOUNTS; k++)
+            expect(run, claims[k].done && claims[k].result == 0, "a name is not removed");
+        stalls += MAX(claims[0].took_ns, claims[1].took_ns) > META_LEASE_NS / 2;
+    }
+    expect(run, stalls <= ROUNDS / 2, "two removals wait for each other");
 }
 
 /* The primary that gave the lease has died when the file is changed. */
@@ -251,6 +288,7 @@ static bool in_turns(uint64_t seed)
     removed(run);
     replaced(run);
     claimed(run);
+    crossed(run);
     stopped(run);
     taken_over(run);
     bool passed = !run->failed;
