@@ -187,6 +187,7 @@ X(CLIENT_SIZE_UNSENT, "client", 1, "the new size of a file is not sent")
 X(CLIENT_LOCKERS_FORGOTTEN, "front-keep", 1, "the next process does not know who has file locks")
 X(CLIENT_BEHIND_UNREAD, "client-behind", 1, "a read does not wait for bytes that are on their way")
 X(CLIENT_WRITER_KEPT, "mapped", 4, "a write lease is used after its recall was answered")
+X(CLIENT_DROP_AWAITED, "client-behind", 1, "a recall waits for a page that waits for the recall")
 X(CLIENT_BEHIND_BLIND, "trim", 4, "after a fence, old bytes are written over those of others")
 X(CLIENT_LEASE_DROPPED, "client-behind", 1,
   "a close gives back the write lease that another program uses")

@@ -541,6 +541,28 @@ static void writes_to_a_full_disk_fail_at_once(void **state)
     run(scarce_body);
 }
 
+/* H14 in held.c. A read has the page locked, and waits for the lease that is recalled. */
+static void unleased_body(void)
+{
+    struct client *client = fake_client(&options);
+    struct client_file *file = prepare(client, "unleased");
+    const struct wire_recall_req recall = {.ino = client_file_ino(file), .flags = RECALL_WRITER};
+    client_file_use(file, CLIENT_USE_WRITE);
+    struct client_inode *pages = client_pages_use(file);
+    CHECK(held_recall(file->inode, &recall) == -ERR_BUSY); /* with the lease, the read is served */
+    client_pages_give(pages);
+    CHECK(held_recall(file->inode, &recall) == 0);
+    pages = client_pages_use(file);
+    CHECK(!client_pages_last(pages) && held_recall(file->inode, &recall) == 0);
+    client_pages_give(pages);
+    CHECK(client_release(file) == 0);
+}
+
+static void recall_does_not_wait_for_a_write_without_the_lease(void **state)
+{
+    run(unleased_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -560,6 +582,7 @@ int main(void)
         cmocka_unit_test(many_runs_are_sent_early),
         cmocka_unit_test(killed_writer_does_not_wait_for_room),
         cmocka_unit_test(writes_to_a_full_disk_fail_at_once),
+        cmocka_unit_test(recall_does_not_wait_for_a_write_without_the_lease),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -57,6 +57,8 @@
  * H13. H5 also holds for a read that has asked for pages before a recall came. Its answer may wait
  *     for that recall, and the recall for its page: to drop it, or for an earlier read that drops
  *     it. So another fiber waits for the answer, and the read goes on when a recall begins.
+ * H14. A small write may end without the write lease. The adapter drops its page then, and may wait
+ *     for a read that waits for the lease. A recall of that lease does not wait for such a write.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -520,17 +522,22 @@ int client_pages_take(struct client_file *file, uint64_t offset, uint32_t bytes,
 
 struct client_inode *client_pages_use(struct client_file *file)
 {
+    if (stores_unseen(file->inode) && file->inode->held.writer != CLIENT_WRITES_ALONE &&
+        !PLANT(CLIENT_DROP_AWAITED))
+        return NULL; /* H14 */
     held_use(file->inode);
     return client_inode_get(file->inode);
 }
 
 bool client_pages_last(const struct client_inode *pages)
 {
-    return held_pages_last(pages);
+    return pages && held_pages_last(pages);
 }
 
 void client_pages_give(struct client_inode *pages)
 {
+    if (!pages)
+        return;
     held_give(pages);
     client_inode_put(pages);
 }
