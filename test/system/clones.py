@@ -105,9 +105,9 @@ class Postgres:
     def run(self, program, *argv, **options):
         return run("setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups", program_of(program), *argv, **options)
 
-    def start(self):
+    def start(self, buffers="16MB"):
         self.run("pg_ctl", "-D", self.data, "-w", "-t", "100", "-l", f"{self.data}/log", "-o",
-                 f"-p {self.port} -k {self.sockets} -c listen_addresses= -c shared_buffers=16MB", "start", timeout=120)
+                 f"-p {self.port} -k {self.sockets} -c listen_addresses= -c shared_buffers={buffers}", "start", timeout=120)
 
     def stop(self):
         self.run("pg_ctl", "-D", self.data, "-w", "-m", "immediate", "stop")
