@@ -380,7 +380,7 @@ int group_wait(struct group *group, uint64_t seq)
     while (group->applied_seq < seq && !PLANT(GROUP_REPLIES_EARLY)) {
         if (!group_is_primary(group) || group->reign != reign)
             return -ERR_NOT_PRIMARY;
-        (void)waitq_wait(&group->applied_waitq, 0); /* ends with the record or with the role */
+        group_await_applied(group, seq);
     }
     /* Applied by us, but in a later life: then it may not be what was appended. */
     if (!group_is_primary(group) || group->reign != reign)
@@ -408,7 +408,7 @@ void group_host_settle(struct group_host *host)
     for (uint32_t i = 0; i < count; i++) {
         struct group *group = all[i].group;
         while (group->reign == all[i].reign && group->applied_seq < all[i].seq)
-            (void)waitq_wait(&group->applied_waitq, 0); /* ends with the record or with the role */
+            group_await_applied(group, all[i].seq);
     }
     mem_free(all);
 }

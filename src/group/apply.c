@@ -54,6 +54,39 @@ void group_host_watch(struct group_host *host, group_watch_fn fn, void *context)
     host->watch_context = context;
 }
 
+/* A busy group has hundreds of them. If each answer of a member woke all, a request would cost the
+ * more the more there are. */
+struct applied_waiter {
+    struct list link; /* in group->applied_waiters */
+    uint64_t seq;
+    struct waitq wait;
+};
+
+void group_await_applied(struct group *group, uint64_t seq)
+{
+    struct applied_waiter waiter = {.seq = seq};
+    struct list *before = group->applied_waiters.prev;
+    while (before != &group->applied_waiters &&
+           list_entry(before, struct applied_waiter, link)->seq > seq)
+        before = before->prev;
+    waitq_init(&waiter.wait);
+    list_add_between(&waiter.link, before, before->next);
+    (void)waitq_wait(&waiter.wait, 0); /* no deadline */
+    list_remove(&waiter.link);
+}
+
+void group_wake_applied(struct group *group, uint64_t seq)
+{
+    while (!list_empty(&group->applied_waiters)) {
+        struct applied_waiter *first =
+            list_first(&group->applied_waiters, struct applied_waiter, link);
+        if (first->seq > seq)
+            break;
+        list_remove(&first->link);
+        waitq_wake_all(&first->wait);
+    }
+}
+
 static bool more(const struct group *group)
 {
     return !group->halted_seq && group->applied_seq < MIN(group->commit_seq, group->apply_limit);
@@ -78,7 +111,7 @@ static may_yield void apply_fiber(void *arg)
         record_put(record);
         uint64_t share = group->host->options.log_memory_bytes / MAX(group->host->group_count, 1u);
         log_trim(&group->log, group_needed_seq(group), MAX(share, (uint64_t)GROUP_LOG_BYTES_MIN));
-        waitq_wake_all(&group->applied_waitq);
+        group_wake_applied(group, group->applied_seq);
         waitq_wake_all(&group->room_waitq);
     }
     group->applying = false;

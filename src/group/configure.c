@@ -159,7 +159,7 @@ void group_configure(struct group *group, const struct map_group *map_group, str
     group->primary = map_group->primary;
     group->role = role;
     group_skip_in_new_epoch(group);
-    waitq_wake_all(&group->applied_waitq);
+    group_wake_applied(group, UINT64_MAX);
     waitq_wake_all(&group->room_waitq);
     waitq_wake_all(&group->state_waitq);
     if (map_group_member_state(map_group, group->host->options.node) == 0)

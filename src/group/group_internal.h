@@ -115,8 +115,8 @@ struct group {
     uint32_t history_count;
     struct member members[MAP_MEMBERS_MAX]; /* others than us */
     uint32_t member_count;
-    uint32_t in_sync_count;     /* with us */
-    struct waitq applied_waitq; /* group_wait */
+    uint32_t in_sync_count;      /* with us */
+    struct list applied_waiters; /* of group_await_applied, by the record that they wait for */
     struct waitq room_waitq;
     struct waitq state_waitq; /* commit, role or epoch changed */
     struct fiber_mutex flush_mutex;
@@ -212,6 +212,10 @@ may_yield int group_replay_apply(void *context, uint32_t group, uint64_t seq);
 /* Apply all records held, in memory: of a store opened to be read only. Errors of the content. */
 may_yield must_check int group_apply_held(struct group *group);
 void group_apply_kick(struct group *group);
+/* Wait until record seq is applied, or until group_wake_applied says that the role has changed. */
+may_yield void group_await_applied(struct group *group, uint64_t seq);
+/* Wake those who wait for records up to seq; UINT64_MAX: all. */
+void group_wake_applied(struct group *group, uint64_t seq);
 
 /* check.c: may the record enter the group's log? Of extents only the number of blocks counts. 0 or
  * -ERR_CORRUPT_WIRE. */

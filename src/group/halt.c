@@ -97,7 +97,7 @@ void group_halt(struct group *group, int error)
         group->recover_epoch = 0;
         fiber_spawn("group-recover", recover_fiber, group);
     }
-    waitq_wake_all(&group->applied_waitq);
+    group_wake_applied(group, UINT64_MAX);
     waitq_wake_all(&group->room_waitq);
     waitq_wake_all(&group->state_waitq);
     if (group->halt_runs)

@@ -78,7 +78,7 @@ struct group *group_new(struct group_host *host, uint32_t id)
     group->apply_limit = UINT64_MAX;
     log_init(&group->log, 0);
     overlay_init(&group->overlay);
-    waitq_init(&group->applied_waitq);
+    list_init(&group->applied_waiters);
     waitq_init(&group->room_waitq);
     waitq_init(&group->state_waitq);
     fiber_mutex_init(&group->flush_mutex);

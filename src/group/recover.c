@@ -209,7 +209,7 @@ void recover_fiber(void *arg)
     while (still(group, epoch) && group_append(group, &noop, &seq) < 0)
         fiber_sleep(GROUP_RETRY_NS); /* no lease at the moment */
     while (still(group, epoch) && group->applied_seq < seq)
-        (void)waitq_wait(&group->applied_waitq, 0); /* ends with the record or the epoch */
+        group_await_applied(group, seq);
     while (seq == 1 && still(group, epoch) && group_flush(group) < 0)
         fiber_sleep(GROUP_RETRY_NS);
     if (!still(group, epoch))
