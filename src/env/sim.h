@@ -73,6 +73,8 @@ void sim_node_set_clock(struct sim_node *node, int64_t offset_ns, int32_t drift_
 void sim_node_jump_wall(struct sim_node *node, int64_t by_ns);
 /* A slow host: after each turn the node computes for so long (0: takes no time, the default). */
 void sim_node_set_turn(struct sim_node *node, uint64_t turn_ns);
+/* A host with a limit: it also computes for so long each time that a fiber has run in the turn. */
+void sim_node_set_work(struct sim_node *node, uint64_t work_ns);
 
 /* ---- network ------------------------------------------------------------------------------ */
 

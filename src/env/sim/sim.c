@@ -187,10 +187,12 @@ struct reactor_scope sim_node_begin(struct sim_node *node)
 
 void sim_node_end(struct sim_node *node, struct reactor_scope before_scope)
 {
+    const uint64_t switches = node->reactor.switches;
     reactor_turn(&node->reactor);
     reactor_leave(before_scope);
-    node->busy_until_ns = node->sim->now_ns + node->turn_ns;
-    node->cpu_ns += node->turn_ns;
+    const uint64_t took_ns = node->turn_ns + node->work_ns * (node->reactor.switches - switches);
+    node->busy_until_ns = node->sim->now_ns + took_ns;
+    node->cpu_ns += took_ns;
     turn_plan(node);
 }
 
@@ -371,6 +373,12 @@ void sim_node_set_turn(struct sim_node *node, uint64_t turn_ns)
 {
     assert(turn_ns < NS_PER_S);
     node->turn_ns = turn_ns;
+}
+
+void sim_node_set_work(struct sim_node *node, uint64_t work_ns)
+{
+    assert(work_ns < NS_PER_MS);
+    node->work_ns = work_ns;
 }
 
 /* ---- the world ---------------------------------------------------------------------------- */

@@ -72,6 +72,7 @@ struct sim_node {
     int32_t clock_drift_ppm;
     int64_t wall_offset_ns;
     uint64_t turn_ns;       /* what a turn takes */
+    uint64_t work_ns;       /* and more, for each fiber that has run */
     uint64_t cpu_ns;        /* what all turns have taken */
     uint64_t busy_until_ns; /* events wait until then */
     struct sim_event turn;
