@@ -44,3 +44,4 @@ X(ERR_FLASH_FULL, 2083, ENOSPC, NEVER, "flash is full until more data have moved
 X(ERR_NO_BUCKET, 2084, EIO, NEVER, "the bucket that has the data is slow or not available")
 X(ERR_CHANGED, 2085, EAGAIN, NEVER, "a program here has changed it meanwhile")
 X(ERR_NOT_APPLIER, 2086, EIO, NEVER, "another server brings the changes of the other site now")
+X(ERR_ELSEWHERE, 2087, EIO, NEVER, "another shard of the directory has the name")

@@ -148,6 +148,7 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
     client_closed_init(client);
     client_accesses_init(client);
     client_pasts_init(&client->pasts);
+    shards_init(&client->shards);
     client_locks_init(client);
     waitq_init(&client->lost_wait);
     client->zeroes = buf_new(DATA_IO_MAX);

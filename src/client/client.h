@@ -13,7 +13,6 @@
 
 #include "base/buf.h"
 #include "client/patience.h"
-#include "format/wire_data.h"
 #include "format/wire_meta.h"
 #include "map/map.h"
 #include "net/rpc.h"
@@ -66,6 +65,7 @@ struct client_cred {
     /* A change of names may fail with -ERR_CROSSED. The caller then lets go of the directories, so
      * that names can be forgotten there, and begins anew. */
     bool yields;
+    bool passes; /* of a split directory only the rights are needed: attr has ATTR_SPLIT then */
     /* Of what is made: a directory's default ACL may count instead of the umask; label as of
      * META_VERB_LABEL, borrowed, or nothing. */
     uint32_t umask;

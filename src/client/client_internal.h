@@ -15,6 +15,7 @@
 #include "client/known.h"
 #include "client/past.h"
 #include "client/relaxed.h"
+#include "client/shards.h"
 #include "client/slot.h"
 #include "client/release.h"
 #include "env/gather.h"
@@ -69,6 +70,7 @@ struct client {
     struct client_closed closed;
     struct client_accesses accesses;
     struct client_pasts pasts;
+    struct client_shards shards;
     struct client_recent *recent; /* relaxed.c; or NULL */
     uint64_t flushed_until_ns;    /* nothing is kept back before that: a snapshot is taken */
     struct client_locks locks;
@@ -141,6 +143,9 @@ struct meta_call {
 /* cred NULL: the client itself. As client_call; the reply is validated. */
 may_yield must_check int meta_call(struct client *client, const struct client_cred *cred,
                                    struct meta_call *meta);
+/* The same for shards.c: attributes may be those of one shard, and GETATTR goes to req.shard. */
+may_yield must_check int meta_call_shard(struct client *client, const struct client_cred *cred,
+                                         struct meta_call *meta);
 void meta_call_fini(struct meta_call *meta);
 /* meta_call for a verb that answers with attributes (validated) and nothing else. */
 may_yield must_check int meta_call_attr(struct client *client, const struct client_cred *cred,

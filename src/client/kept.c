@@ -288,7 +288,7 @@ void kept_ask(struct client *client, struct kept_call *call)
     struct map_ask ask = {
         .type = (enum rpc_type)call->type,
         .route = MAP_ROUTE_INO,
-        .ino = req.ino,
+        .ino = shard_ino(req.ino, req.shard),
         .body = &req,
     };
     int result = client_call(client, &ask);

@@ -298,6 +298,7 @@ void known_forget_other_dirs(struct client *client, uint64_t dir)
         if (row->attr.ino != dir)
             row->at_ns = 0;
     }
+    shards_forget_others(client, dir);
 }
 
 void known_links_changed(struct client *client)
@@ -334,7 +335,7 @@ bool known_attr(struct client *client, uint64_t ino, struct wire_attr *ret_attr)
     const struct client_dir_attr *row = dir_row(client, ino);
     if (row->attr.ino != ino || row->at_ns == 0 ||
         !usable(client, &row->attr, row->at_ns, TO_PASS_ON))
-        return false;
+        return shards_known(client, ino, ret_attr);
     *ret_attr = row->attr;
     return true;
 }

@@ -55,7 +55,7 @@ static uint32_t pack_names(struct meta_call *meta, const struct client_cred *cre
     if (cred && cred->yields)
         meta->req.flags |= META_YIELDS;
     if (cred) {
-        meta->req.group_count = (uint16_t)MIN(cred->group_count, (uint32_t)META_GROUPS_MAX);
+        meta->req.group_count = (uint8_t)MIN(cred->group_count, (uint32_t)META_GROUPS_MAX);
         writer_put(&writer, cred->groups, meta->req.group_count * sizeof(uint32_t));
         meta->req.uid = cred->uid;
         meta->req.gid = cred->gid;
@@ -113,11 +113,13 @@ static void learn_dirs(struct client *client, const struct meta_call *meta, bool
     known_forget_dir(client, meta->req.ino);
     if (meta->req.ino2)
         known_forget_dir(client, meta->req.ino2);
-    if (answered && meta->rep.dir_attr_valid && attr->ino == meta->req.ino &&
-        attr_plausible(attr) && S_ISDIR(attr->mode)) {
+    const bool told = answered && meta->rep.dir_attr_valid && attr->ino == meta->req.ino &&
+                      attr_plausible(attr) && S_ISDIR(attr->mode);
+    shards_changed(client, meta, told ? attr : NULL);
+    if (told && !(attr->flags & ATTR_SPLIT))
         known_learn_dir(client, attr, asked_ns);
+    if (told)
         learn_clock(client, attr->mtime, asked_ns);
-    }
 }
 
 /* A process before this one had the answer already. */
@@ -125,8 +127,8 @@ static int answered_before(struct meta_call *meta, const struct kept_call *kept)
 {
     meta->asked_ns = 0;
     meta->rep = kept->rep;
-    meta->rep.tail_bytes = 0;            /* changes are answered without */
-    meta->rep.attr.flags &= ATTR_INLINE; /* leases may have been recalled since */
+    meta->rep.tail_bytes = 0;                         /* changes are answered without */
+    meta->rep.attr.flags &= ATTR_INLINE | ATTR_SPLIT; /* leases may have been recalled since */
     meta->tail = (struct slice){0};
     meta->call = (struct map_ask){
         .answered_by_group = kept->group,
@@ -178,9 +180,30 @@ static void show_cap(struct client *client, struct meta_call *meta)
         meta->req.cap = reads && inode->reads.mac ? inode->reads : inode->writes;
 }
 
-/* With inode numbers as servers know them. */
+/* Send the request until a shard takes it (X1 of shards.c). kept: its note, or NULL. */
+static may_yield int call_shards(struct client *client, uint64_t dir, struct meta_call *meta,
+                                 struct kept_call *kept)
+{
+    for (uint32_t bounces = 0;; bounces++) {
+        meta->call.ino = shard_ino(meta->req.ino, meta->req.shard);
+        int result = client_call(client, &meta->call);
+        if (result == -ERR_REVOKED && is_mutating(meta->type) && meta->call.attempts > 0 &&
+            !PLANT(CLIENT_DONE_UNASKED))
+            return ask_if_done(client, meta);
+        if (result != -ERR_ELSEWHERE || meta->type == RPC_GETATTR)
+            return result;
+        if (!shards_bounced(client, dir, meta, bounces))
+            return -EIO;
+        map_ask_fini(&meta->call);
+        meta->req.shard = shards_route(client, dir, meta);
+        if (kept)
+            kept->req.meta.shard = meta->req.shard;
+    }
+}
+
+/* With inode numbers as servers know them. dir: what the caller had in req.ino. */
 static may_yield int call_servers(struct client *client, const struct client_cred *cred,
-                                  struct meta_call *meta)
+                                  uint64_t dir, struct meta_call *meta)
 {
     uint64_t asked_ns = env_now_ns();
     uint8_t room[NAMES_MAX];
@@ -189,6 +212,7 @@ static may_yield int call_servers(struct client *client, const struct client_cre
     struct kept_call *kept = NULL;
     meta->asked_ns = asked_ns;
     meta->req.session = client->session;
+    meta->req.shard = shards_route(client, dir, meta);
     if (!client->options.believe_ns && !client->options.brief)
         meta->req.flags |= META_LEASE;
     if (client->options.applies)
@@ -208,7 +232,6 @@ static may_yield int call_servers(struct client *client, const struct client_cre
     meta->call = (struct map_ask){
         .type = meta->type,
         .route = MAP_ROUTE_INO,
-        .ino = meta->req.ino,
         .body = &meta->req,
         .tail = {names, meta->value},
         .retry_flags = &meta->req.flags,
@@ -220,14 +243,12 @@ static may_yield int call_servers(struct client *client, const struct client_cre
         meta->call.age_ns = &meta->req.age_ns;
         meta->call.happened_ns = asked_ns - meta->req.age_ns;
     }
-    int result = client_call(client, &meta->call);
-    if (result == -ERR_REVOKED && slot && meta->call.attempts > 0 && !PLANT(CLIENT_DONE_UNASKED))
-        result = ask_if_done(client, meta);
+    int result = call_shards(client, dir, meta, kept);
     bool acknowledged = result >= 0;
     if (acknowledged)
         result = unpack_reply(meta);
     if (result == 0 && (meta->req.flags & META_LEASE))
-        client->lessors[meta->call.answered_by_group] = meta->req.ino;
+        client->lessors[meta->call.answered_by_group] = meta->call.ino;
     if (result == 0 && meta->rep.flush_ms > 0)
         client_flush_ahead(client, meta->rep.flush_ms * NS_PER_MS);
     if (slot) {
@@ -241,15 +262,36 @@ static may_yield int call_servers(struct client *client, const struct client_cre
     return result;
 }
 
-int meta_call(struct client *client, const struct client_cred *cred, struct meta_call *meta)
+int meta_call_shard(struct client *client, const struct client_cred *cred, struct meta_call *meta)
 {
     uint64_t ino = meta->req.ino;
     show_cap(client, meta);
     int result = client_past_ask(client, meta, is_mutating(meta->type));
     if (result == 0)
-        result = call_servers(client, cred, meta);
+        result = call_servers(client, cred, ino, meta);
     client_past_answered(client, meta, ino, result);
     return result;
+}
+
+int meta_call(struct client *client, const struct client_cred *cred, struct meta_call *meta)
+{
+    if (meta->type == RPC_GETATTR)
+        meta->req.shard = shards_near(client, meta->req.ino);
+    int result = meta_call_shard(client, cred, meta);
+    if (result == -ERR_ELSEWHERE) { /* only GETATTR is not sent on */
+        meta_call_fini(meta);
+        meta->req.shard = 0;
+        result = meta_call_shard(client, cred, meta);
+    }
+    if (result < 0 || !meta->rep.attr_valid || !(meta->rep.attr.flags & ATTR_SPLIT))
+        return result;
+    if (cred && cred->passes)
+        return 0;
+    if (meta->type == RPC_READDIR && meta->req.offset > 0) { /* the first page has told them */
+        meta->rep.attr_valid = 0;
+        return 0;
+    }
+    return shards_sum(client, meta->deadline_ns, &meta->rep.attr);
 }
 
 void meta_call_fini(struct meta_call *meta)

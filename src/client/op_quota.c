@@ -103,7 +103,7 @@ static may_yield int ask_group(void *context, uint32_t index)
         .ino = CFS_ROOT_INO,
         .uid = cred->uid,
         .gid = cred->gid,
-        .group_count = (uint16_t)MIN(cred->group_count, (uint32_t)META_GROUPS_MAX),
+        .group_count = (uint8_t)MIN(cred->group_count, (uint32_t)META_GROUPS_MAX),
         .volume = census->whose.volume,
         .mode = census->whose.kind,
         .rdev = census->whose.id,

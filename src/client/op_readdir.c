@@ -6,8 +6,8 @@
 #include "base/assert.h"
 #include "base/plant.h"
 
-int client_readdir(struct client *client, const struct client_cred *cred,
-                   const struct client_readdir *what, struct client_dir_page *ret_page)
+static may_yield int read_page(struct client *client, const struct client_cred *cred,
+                               const struct client_readdir *what, struct client_dir_page *ret_page)
 {
     uint32_t bytes = MIN(what->bytes, (uint32_t)WIRE_BODY_MAX / 2);
     struct meta_call meta = {
@@ -35,6 +35,21 @@ int client_readdir(struct client *client, const struct client_cred *cred,
     return 0;
 }
 
+/* A page ends with its shard. Callers take an empty one for the end. */
+int client_readdir(struct client *client, const struct client_cred *cred,
+                   const struct client_readdir *what, struct client_dir_page *ret_page)
+{
+    struct client_readdir next = *what;
+    for (;;) {
+        int result = read_page(client, cred, &next, ret_page);
+        if (result < 0 || ret_page->eof || reader_left(&ret_page->reader) > 0 ||
+            ret_page->cookie <= next.cookie)
+            return result;
+        next.cookie = ret_page->cookie;
+        client_dir_page_fini(ret_page);
+    }
+}
+
 /* Are these attributes older than what is known? That is possible if the inode is open here, has
  * bytes on their way, or was changed here since the page was made. An adapter that learns a size
  * must find the bytes below it, so the caller asks again then. */
@@ -43,7 +58,7 @@ static bool is_old(const struct client_dir_page *page, const struct wire_attr *a
     const struct client_inode *inode = client_inode_find(page->client, attr->ino);
     bool is_older =
         inode && (inode->files > 0 || inode->behind.end > 0 || inode->attr.change > attr->change);
-    return (is_older || (attr->flags & ATTR_SPARSE) ||
+    return (is_older || (attr->flags & (ATTR_SPARSE | ATTR_SPLIT)) ||
             known_lacks_time(page->client, attr->ino, page->asked_ns)) &&
            !PLANT(CLIENT_LISTING_OLD);
 }

@@ -97,9 +97,18 @@ static may_yield int walk_stale(struct walk *walk, bool follow)
     return result;
 }
 
+/* The shards of a split directory on the way are not asked for its times. */
 static may_yield int walk_exact(struct walk *walk, bool follow)
 {
+    const struct client_cred *cred = walk->cred;
+    struct client_cred passing = cred ? *cred : (struct client_cred){.checked = true};
+    passing.passes = true;
+    walk->cred = &passing;
     int result = walk_run(walk, follow);
+    struct wire_attr *last = &walk->stack[walk->depth - 1];
+    walk->cred = cred;
+    if (result == 0 && (last->flags & ATTR_SPLIT) && !(cred && cred->passes))
+        result = client_getattr(walk->client, cred, last->ino, last);
     if (result == 0 && walk->depth == 1) /* only then the root's attributes are needed */
         result = client_getattr(walk->client, walk->cred, walk->client->root_ino, &walk->stack[0]);
     return result;
@@ -143,8 +152,10 @@ int client_walk_parent(struct client *client, const struct client_cred *cred, co
     char *parent = mem_alloc(start + 1);
     memcpy(parent, path, start);
     parent[start] = 0;
+    struct client_cred passing = cred ? *cred : (struct client_cred){.checked = true};
     struct wire_attr attr;
-    int result = client_walk(client, cred, parent, true, &attr);
+    passing.passes = passing.stale_ns == 0; /* else the attributes are remembered */
+    int result = client_walk(client, &passing, parent, true, &attr);
     mem_free(parent);
     if (result == 0 && !S_ISDIR(attr.mode))
         result = -ENOTDIR;

@@ -636,6 +636,8 @@ ERROR(ERR_FLASH_FULL, "Flash is full until more data have moved to the bucket.",
       "Look at the tier's queue and last error in claudefs status.")
 ERROR(ERR_CHANGED, "A program has changed a file while a change of the other site was merged.",
       "Nothing was overwritten. The two changes are compared anew.", FIX_NOTHING)
+ERROR(ERR_ELSEWHERE, "A request went to a shard of a split directory that does not have the name.",
+      "Nothing was changed. The client asks the right shard.", FIX_NOTHING)
 ERROR(ERR_NOT_APPLIER, "Another server has taken the line to the other site over.",
       "This one stops merging, and the other one goes on.", FIX_NOTHING)
 ERROR(ERR_NO_BUCKET, "The data are only in a bucket, and its store does not serve them.",

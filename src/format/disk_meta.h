@@ -2,13 +2,15 @@
 #ifndef CFS_FORMAT_DISK_META_H
 #define CFS_FORMAT_DISK_META_H
 
+#include "format/shard.h"
 #include "format/wire_feed.h"
 
 /* The namespace as rows of a meta group's table. Keys: u32 group, u8 table, then as below; numbers
  * in keys are big-endian.
  *
  * table     key                                   value
- * INODE     u64 ino                               struct disk_inode
+ * INODE     u64 ino                               struct disk_inode; a split directory has one in
+ *                                                 the group of each shard (meta/shard.c)
  * DENTRY    u64 dir, u64 hash of name, name       struct disk_dentry
  * XATTR     u64 ino, name, u8 0, u8 piece         bytes of the value; all but the last are full
  * INLINE    u64 ino                               the file's bytes, or a symlink's target
@@ -77,7 +79,8 @@ enum {
     META_KEY_PREFIX = 5,
     META_PAST_MORE = 9, /* bytes of a key in PAST that the key of the present row does not have */
     META_KEY_MAX = META_KEY_PREFIX + 16 + META_NAME_MAX + META_PAST_MORE,
-    META_PARTS_MAX = 8, /* groups that take part in a transaction besides the coordinator's */
+    /* Groups in a transaction besides the coordinator's. A rename may lock all shards of two. */
+    META_PARTS_MAX = 8 + 2 * SHARDS_MAX,
     META_LEASE_SLOT = META_SLOTS_PER_SESSION,
     META_XATTR_PIECE = 4096, /* bytes of a full one */
     META_XATTR_PIECES_MAX = META_XATTR_VALUE_MAX / META_XATTR_PIECE,
@@ -102,7 +105,10 @@ struct disk_usage {
 FORMAT_SIZE(struct disk_usage, 24);
 
 struct disk_inode {
-    uint64_t size;
+    union {
+        uint64_t size;
+        struct dir_split split; /* directories */
+    };
     uint64_t change;
     struct file_time rights;      /* when mode, uid or gid changed last, by the clock here */
     uint64_t modified;            /* change, as of the event that mtime tells of, */
@@ -134,7 +140,10 @@ struct disk_inode {
         struct disk_usage below; /* of directories: all that they have heard of (meta/below.c) */
     };
     uint64_t atime_set; /* change, as of when somebody set atime */
-    struct file_place place;
+    union {
+        struct file_place place;
+        struct shard_set shards; /* directories that are split */
+    };
     uint32_t born; /* the volume's newest snapshot when this row was written; 0: there was none */
     /* The second since 1970 in which it was put into the trash, as in its row there. It may have
      * been given up since: then it is an orphan. 0: it was not. */
@@ -162,6 +171,23 @@ FORMAT_SIZE(struct disk_inode, 200);
 #define DISK_INODE_RECEIVED 0x02000000u
 #define DISK_INODE_APPLIED  0x01000000u
 #define DISK_INODE_NOTED    (DISK_INODE_RETAINED | DISK_INODE_RECEIVED | DISK_INODE_APPLIED)
+
+/* Is it a directory whose names lie in several groups (meta/shard.c)? True of each shard's row. */
+static inline bool inode_is_split(const struct disk_inode *row)
+{
+    return row->flags & ATTR_SPLIT;
+}
+/* Is the row only a further shard of such a directory, and no inode? */
+static inline bool inode_is_shard(const struct disk_inode *row)
+{
+    return inode_is_split(row) && row->split.index > 0;
+}
+
+static inline struct shard_map inode_shard_map(const struct disk_inode *row)
+{
+    return inode_is_split(row) ? (struct shard_map){row->split, row->shards}
+                               : (struct shard_map){0};
+}
 
 /* What an inode of a clone was made from. */
 struct disk_origin {

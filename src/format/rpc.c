@@ -36,7 +36,7 @@
      (number) == RPC_OBJ_TRUNCATE || (number) == RPC_RELOCATE || (number) == RPC_VOLUMES_MOVED ||  \
      (number) == RPC_CLONE || (number) == RPC_RECALL || (number) == RPC_LOCK_CALL ||               \
      (number) == RPC_FEED_CLAIM || (number) == RPC_FEED_STEP || (number) == RPC_FEED_WAIT ||       \
-     ((number) >= RPC_TXN_LOCK && (number) <= RPC_BACKUP_PART))
+     (number) == RPC_SHARD_JOIN || ((number) >= RPC_TXN_LOCK && (number) <= RPC_BACKUP_PART))
 #define IS_OF_ADMINS(number)                                                                       \
     ((number) == RPC_NODE_CHANGE || (number) == RPC_NODE_INVITE || (number) == RPC_GROUP_SKIP ||   \
      (number) == RPC_KEY_ADD || (number) == RPC_KEY_REVOKE || (number) == RPC_VOLUME_ADD ||        \

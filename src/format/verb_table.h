@@ -11,12 +11,15 @@
  *
  * All verbs share struct wire_meta_req and struct wire_meta_rep. The comment above each verb says
  * what it takes, and after -> what it answers. Fields not named are 0; name, name2 and value are in
- * the tail. */
+ * the tail.
+ *
+ * Verbs about a name, and READDIR, go to the shard that has it, if the directory is split. Another
+ * shard answers -ERR_ELSEWHERE, with its struct shard_map. */
 
 /* ino dir, name or ".." -> attr. The entry's inode number and mode type even when the inode
  * lives in another group: attr_valid is 0 then and the caller asks that group with GETATTR. */
 META_VERB(LOOKUP, lookup, 40, READ, META_VERB_NAME | META_VERB_PARENT)
-/* ino -> attr */
+/* ino -> attr; with ATTR_SPLIT, cookie = how many names the shard has */
 META_VERB(GETATTR, getattr, 41, READ, 0)
 /* ino, valid mode uid2 gid2 size atime mtime -> attr */
 META_VERB(SETATTR, setattr, 42, CHANGE, META_VERB_FREEING)
@@ -73,6 +76,9 @@ META_VERB(CLONE, clone, 79, READ, META_VERB_ANY_INO)
 /* Only servers, of themselves: ino -> eof: nothing is left to do. The next part of the file's
  * objects goes to where the map wants them. */
 META_VERB(RELOCATE, relocate, 66, CHANGE, 0)
+/* Only servers, among themselves: ino, shard -> nothing. The shard gives names back to shard 0, for
+ * some seconds at most (meta/splitter.c). */
+META_VERB(SHARD_JOIN, shard_join, 127, READ, 0)
 /* ino dir, name, mode, META_OPEN [open_id], META_CREATE_EXCL, access -> attr, open_id. A file that
  * is there is opened as by OPEN; -ESTALE also if that cannot be done here. */
 META_VERB(CREATE, create, 43, CHANGE, META_VERB_NAME | META_VERB_LABEL)

@@ -51,6 +51,7 @@ enum wire_attr_flags {
     /* chattr(1) has made it so (meta/op_protect.c): */
     ATTR_IMMUTABLE = 1024,
     ATTR_APPEND_ONLY = 2048,
+    ATTR_SPLIT = 4096, /* these are of one shard of a directory (meta/shard.c); place: all shards */
 };
 #define ATTR_FIXED (ATTR_IMMUTABLE | ATTR_APPEND_ONLY)
 /* What is true of the inode, whoever asks. */
@@ -199,7 +200,8 @@ struct wire_meta_req {
     uint32_t gid2;
     uint16_t name_bytes; /* tail: name, name2, group_count * u32, value */
     uint16_t name2_bytes;
-    uint16_t group_count;
+    uint8_t group_count;
+    uint8_t shard;  /* of the directory ino, to whose group this goes; else -ERR_ELSEWHERE */
     uint16_t umask; /* of what is made: counts if dir has no META_ACL_DEFAULT */
     uint32_t value_bytes;
     uint64_t change; /* GROW: of the inode, as the caller knows it; 0: whatever it is */

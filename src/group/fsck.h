@@ -30,6 +30,7 @@ struct fsck_counts {
     uint64_t cloned;       /* rows that say what inodes have become in clones */
     uint64_t late_names;   /* later than their inodes: clocks were wrong */
     uint64_t shallow_dirs; /* of clones: their names are in the origin */
+    uint64_t split_dirs;   /* their names lie in several groups */
     uint64_t past_rows;    /* names and inodes that only snapshots see, */
     uint64_t past_bytes;   /* and data of one copy */
     uint32_t passes;       /* over all rows */

@@ -50,6 +50,8 @@
     X(DIR_LOOP, PROBLEM, "a directory is below itself", "it cannot be reached", FSCK_REPORT)       \
     X(DIR_BELOW, PROBLEM, "a directory's sum of what is below it is wrong",                        \
       "claudefs.bytes is wrong", FSCK_REPORT)                                                      \
+    X(DIR_SHARDS, PROBLEM, "the shards of a split directory do not fit together",                  \
+      "names are not found, or are judged by old rights", FSCK_REPORT)                             \
     X(FILE_LINKS, PROBLEM, "a file's link count is wrong", "it is deleted too early, or never",    \
       FSCK_COPY)                                                                                   \
     X(ORPHAN_UNKNOWN, PROBLEM, "an inode without names is not on the list of those to delete",     \

@@ -226,7 +226,7 @@ static may_yield int tell(void *context, uint32_t index)
         return -ERR_NOT_PRIMARY;
     txn_begin(&txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
     txn.reaping = true; /* Z4 */
-    int result = txn_inode(&txn, dir, &inode);
+    int result = txn_shard(&txn, dir, 0, &inode);
     txn.told = (struct below_news){PLANT(META_BELOW_TWICE) ? 0 : dir, dues_get(&mg->dues, dir)};
     if (result == 0 && S_ISDIR(inode->row.mode)) {
         add(&inode->row.below, &txn.told.more, true);

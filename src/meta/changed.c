@@ -60,6 +60,8 @@ static may_yield int tell(struct meta_op *op, uint64_t ino, uint32_t last)
     int is = was < 0 ? was : row_as_of(op, ino, (uint32_t)op->req->size, &newer);
     if (is < 0)
         return is;
+    if (!(was && is) && map_view_of_ino(map_client_view(op->service->map), ino)->id != op->mg->id)
+        return 0; /* a shard that came or went: shard 0 has changed, too */
     changed.flags = (was ? CHANGED_WAS : 0) | (is ? CHANGED_IS : 0);
     if (was && is)
         changed.flags |= compare(&older, &newer);

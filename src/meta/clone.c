@@ -50,6 +50,7 @@
 #include "meta/op.h"
 #include "meta/past.h"
 #include "meta/relocate.h"
+#include "meta/shard.h"
 
 enum {
     RECORD_BYTES = 24 << 10,
@@ -165,6 +166,9 @@ static may_yield int make_inode(struct making *making, uint64_t ino)
     struct disk_inode row;
     struct meta_key key;
     int result = past_inode(op, ino, &row);
+    if (result == 0 && inode_is_split(&row))
+        result =
+            shard_ask_sum(op->service, ino, (struct snapshot_id){req->volume, req->snapshot}, &row);
     if (result == 0)
         result = new_number(op->mg, ino, &making->ino);
     if (result == 0)
@@ -409,14 +413,8 @@ static may_yield int fill_names(struct naming *naming)
     int result = 0;
     while (result == 0 && !rep.eof) {
         struct slice tail;
-        struct map_ask call = {
-            .type = RPC_READDIR,
-            .route = MAP_ROUTE_INO,
-            .ino = req.ino,
-            .body = &req,
-            .deadline_ns = env_now_ns() + ASK_NS,
-        };
-        result = ask(naming, &call, &rep, &tail);
+        struct map_ask call = {.type = RPC_READDIR, .deadline_ns = env_now_ns() + ASK_NS};
+        result = shard_ask_page(naming->mg->service, &req, &call, &rep, &tail);
         req.offset = rep.cookie;
         if (result == 0)
             result = take_page(naming, slice_of(tail.data, rep.tail_bytes), &req.offset);

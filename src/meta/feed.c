@@ -229,6 +229,7 @@ void feed_mark(struct meta_txn *txn)
     for (uint32_t i = 0; i < txn->inode_count; i++) {
         const struct txn_inode *inode = &txn->inodes[i];
         if (inode->dirty && !inode->quiet && !(inode->row.flags & DISK_INODE_NAMELESS) &&
+            !inode_is_shard(&inode->row) && /* its times are marked when it is joined */
             map_view_sends_inode(view, inode->ino, inode->row.volume))
             mark_inode(txn, inode);
     }

@@ -41,8 +41,10 @@ struct found_inode {
     uint64_t size;
     uint64_t row_entries;
     uint64_t entries;
-    uint64_t behind;  /* data blocks behind the end */
-    uint64_t foreign; /* data blocks of what has none */
+    uint64_t behind;        /* data blocks behind the end */
+    uint64_t foreign;       /* data blocks of what has none */
+    struct dir_split split; /* all 0: it is not split */
+    uint32_t shards;        /* further ones, that fit */
     uint32_t nlink;
     uint32_t names;
     uint32_t subdirs;
@@ -149,9 +151,9 @@ static may_yield void add_inode(struct pass *pass, struct slice key, struct slic
         return;
     }
     uint64_t ino = key_ino(key);
-    if (!in_place(pass, key) || !in_part(pass, ino))
-        return;
     memcpy(&row, value.data, sizeof row);
+    if (inode_is_shard(&row) || !in_place(pass, key) || !in_part(pass, ino))
+        return;
     if (row.mode == 0)
         tell_inode(pass, FSCK_ROW, ino, "no type");
     struct found_inode *found = slot_of(pass, ino);
@@ -168,7 +170,8 @@ static may_yield void add_inode(struct pass *pass, struct slice key, struct slic
         .size = S_ISDIR(row.mode) ? 0 : MAX(row.size, row.promised),
         .below = S_ISDIR(row.mode) ? row.below : (struct disk_usage){0},
         .row_entries = row.entries,
-        .nlink = row.nlink,
+        .split = inode_is_split(&row) ? row.split : (struct dir_split){0},
+        .nlink = row.nlink - (inode_is_split(&row) ? SHARD_LINKS : 0),
         .row_xattrs = row.xattr_rows,
         .mode = row.mode,
         .volume = row.volume,
@@ -177,6 +180,53 @@ static may_yield void add_inode(struct pass *pass, struct slice key, struct slic
         .shallow = row.flags & DISK_INODE_SHALLOW,
         .is_inline = S_ISLNK(row.mode) || (S_ISREG(row.mode) && (row.flags & ATTR_INLINE)),
     };
+}
+
+/* A further shard adds its counts to the directory's. All else is as shard 0 says (shard.c). */
+static may_yield void add_shard(struct pass *pass, struct slice key, struct slice value)
+{
+    struct disk_inode row, home;
+    if (key.bytes != META_KEY_PREFIX + 8 || value.bytes != sizeof row)
+        return; /* add_inode tells */
+    memcpy(&row, value.data, sizeof row);
+    const uint64_t ino = key_ino(key);
+    const uint32_t index = row.split.index;
+    if (!inode_is_shard(&row) || !in_part(pass, ino))
+        return;
+    struct found_inode *found = find(pass, ino);
+    if (!found || index >= found->split.shards || meta_fsck_inode(pass->fsck, ino, &home) < 0 ||
+        map_view_of_ino(pass->fsck->view, shard_ino(ino, shard_number(&home.shards, index)))->id !=
+            key_group(key) ||
+        row.split.shards != home.split.shards ||
+        memcmp(&row.shards, &home.shards, sizeof row.shards) ||
+        row.split.border != shard_border(home.split, index) || row.mode != home.mode ||
+        row.uid != home.uid || row.gid != home.gid || row.volume != home.volume ||
+        row.project != home.project || row.parent != home.parent ||
+        ((row.flags ^ home.flags) & ATTR_LASTING)) {
+        fsck_tell(pass->fsck, FSCK_DIR_SHARDS, "directory %llx, shard %u in group %u",
+                  (unsigned long long)ino, index, key_group(key));
+        return;
+    }
+    found->shards++;
+    found->row_entries += row.entries;
+    found->nlink += row.nlink - 2 - SHARD_LINKS;
+}
+
+/* Is the name in the group of the shard that has its place? */
+static may_yield bool name_in_place(struct pass *pass, struct slice key, uint64_t hash)
+{
+    const uint64_t dir = key_ino(key);
+    const struct found_inode *found = in_part(pass, dir) ? find(pass, dir) : NULL;
+    struct shard_map home = {0};
+    struct disk_inode row;
+    if ((found ? found->split.shards : pass->fsck->counts.split_dirs) > 0 &&
+        meta_fsck_inode(pass->fsck, dir, &row) == 0)
+        home = inode_shard_map(&row);
+    const uint64_t place = shard_ino(dir, shard_of(&home, shard_place(hash)));
+    if (map_view_of_ino(pass->fsck->view, place)->id == key_group(key))
+        return true;
+    tell_row(pass, FSCK_ROW_PLACE, key);
+    return false;
 }
 
 static void name_in_dir(struct pass *pass, uint64_t dir, const struct disk_dentry *row,
@@ -229,7 +279,7 @@ static may_yield void add_name(struct pass *pass, struct slice key, struct slice
     memcpy(&row, value.data, sizeof row);
     if (pass->part == 0)
         pass->fsck->counts.names++;
-    if (!in_place(pass, key))
+    if (!name_in_place(pass, key, hash))
         return;
     uint8_t copy[META_NAME_MAX]; /* telling reads other rows: the iterator stays, its slices too */
     memcpy(copy, name.data, name.bytes);
@@ -353,6 +403,7 @@ static may_yield void add_row(struct pass *pass, struct slice key, struct slice 
     switch (key_table(key)) {
     case META_TABLE_INODE:
         add_below(pass, key, value);
+        add_shard(pass, key, value);
         break;
     case META_TABLE_DENTRY:
         add_name(pass, key, value);
@@ -543,6 +594,8 @@ static may_yield void judge_dir(struct pass *pass, const struct found_inode *fou
         return;
     if (found->nlink != (alive ? 2 + found->subdirs : 0))
         tell_counts(pass, FSCK_DIR_LINKS, found->ino, found->nlink, 2 + found->subdirs);
+    if (found->split.shards > 0 && found->split.shards != found->shards + 1)
+        tell_counts(pass, FSCK_DIR_SHARDS, found->ino, found->split.shards, found->shards + 1);
     if (found->row_entries != found->entries)
         tell_counts(pass, FSCK_DIR_ENTRIES, found->ino, found->row_entries, found->entries);
     if (found->names != wanted && !(found->names == 0 && may_lack_names(pass, found)))

@@ -96,10 +96,10 @@ int meta_fsck_inode(struct fsck *fsck, uint64_t ino, struct disk_inode *ret_row)
     return bytes == sizeof *ret_row ? 0 : -ERR_CORRUPT_DISK;
 }
 
-/* The name of ino in dir, and its length; 0: it has none there. */
-static may_yield uint32_t name_in(struct fsck *fsck, uint64_t dir, uint64_t ino, uint8_t *ret_name)
+static may_yield uint32_t name_in_shard(struct fsck *fsck, uint64_t dir, uint32_t shard,
+                                        uint64_t ino, uint8_t *ret_name)
 {
-    uint32_t group = map_view_of_ino(fsck->view, dir)->id;
+    uint32_t group = map_view_of_ino(fsck->view, shard_ino(dir, shard))->id;
     struct store *store = fsck_store(fsck, group);
     struct meta_key from, end;
     struct slice key, value, name;
@@ -122,6 +122,18 @@ static may_yield uint32_t name_in(struct fsck *fsck, uint64_t dir, uint64_t ino,
         }
     }
     store_iter_free(iter);
+    return bytes;
+}
+
+/* The name of ino in dir, and its length; 0: it has none there. */
+static may_yield uint32_t name_in(struct fsck *fsck, uint64_t dir, uint64_t ino, uint8_t *ret_name)
+{
+    struct disk_inode row;
+    uint32_t bytes = name_in_shard(fsck, dir, 0, ino, ret_name);
+    if (bytes > 0 || meta_fsck_inode(fsck, dir, &row) < 0 || !inode_is_split(&row))
+        return bytes;
+    for (uint32_t i = 1; i < row.split.shards && bytes == 0; i++)
+        bytes = name_in_shard(fsck, dir, shard_number(&row.shards, i), ino, ret_name);
     return bytes;
 }
 

@@ -58,6 +58,8 @@ static void add_inode(void *context, struct slice key, struct slice value)
     if (key.bytes != META_KEY_PREFIX + 8 || value.bytes != sizeof row)
         return; /* fsck.c tells */
     memcpy(&row, value.data, sizeof row);
+    tally->fsck->counts.inodes -= inode_is_shard(&row);
+    tally->fsck->counts.split_dirs += inode_is_split(&row) && !inode_is_shard(&row);
     tally->fsck->counts.shallow_dirs += S_ISDIR(row.mode) && (row.flags & DISK_INODE_SHALLOW);
     const struct usage_owner owner = {row.volume, row.uid, row.gid, row.project};
     const struct disk_usage usage = usage_of_inode(&row, true);

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 #include "meta/key.h"
 
-#include "base/hash.h"
+#include "base/assert.h"
 
 enum {
-    NAME_HASH_SEED = 0x636673,
     DENTRY_NAME_AT = META_KEY_PREFIX + 16,
     XATTR_NAME_AT = META_KEY_PREFIX + 8,
     LINK_NAME_AT = 17, /* in a key of FEED, behind the prefix */
@@ -28,12 +27,6 @@ void key_table_only(struct meta_key *key, uint32_t group, enum meta_table table)
 void key_of_ino(struct meta_key *key, uint32_t group, enum meta_table table, uint64_t ino)
 {
     be64_store(begin(key, group, table, 8), ino);
-}
-
-uint64_t name_hash(struct slice name)
-{
-    uint64_t hash = hash_bytes(name.data, name.bytes, NAME_HASH_SEED) >> 1;
-    return MIN(MAX(hash, 1ull), (uint64_t)INT64_MAX - 1);
 }
 
 void key_dentry(struct meta_key *key, uint32_t group, uint64_t dir, struct slice name)

@@ -101,9 +101,6 @@ struct usage_owner key_usage_owner(struct slice key);
 void key_limit(struct meta_key *key, uint32_t group, const struct quota_id *whose);
 struct quota_id key_limit_id(struct slice key);
 
-/* Directory order: 63 bits, never 0 and never the highest, so that hash + 1 is a cookie. */
-uint64_t name_hash(struct slice name);
-
 /* Put a dentry's key apart. False if it is malformed. */
 bool key_dentry_parts(struct slice key, uint64_t *ret_hash, struct slice *ret_name);
 /* The same for an extended attribute. Behind the name is a zero byte. */

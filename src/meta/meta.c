@@ -16,11 +16,12 @@
  * Where rows live. An inode number's top 12 bits are its slot, the map gives the slot's group. The
  * names in a directory are in the group of the directory's inode. A file is born in the slot of
  * its directory, so most verbs concern one group; a directory's slot is random, which spreads
- * the load.
+ * the load. A large or hot directory is split over groups (shard.c).
  *
  * Invariants (those of transactions are in txn.c).
  * M1. A directory's inode counts its names (entries) and its subdirectories (nlink - 2), in the
- *     same record that changes them. Inode and names are in one group.
+ *     same record that changes them. Inode and names are in one group; so are a shard and its
+ *     names.
  * M2. An inode without names has nlink 0 and a row in ORPHAN or in TRASH, or is gone.
  * M3. A file inode's number is used once, even if the group loses all memory: the reservation of
  *     numbers is durable before the first use (serving.c). A directory's is random and checked.
@@ -34,7 +35,7 @@
  * Crash cases. All state is in the group's log; memory (locks, opens, results on their way) is
  * rebuilt or given up by the serving hook (serving.c).
  *
- * Limits. A directory is served by one group. Names are scanned to print a path.
+ * Limits. Names are scanned to print a path.
  *
  * Not here. Replication (group), data (data), caching and retries (client). */
 #include "base/log.h"
@@ -61,6 +62,7 @@ struct meta_service *meta_service_new(void)
     waitq_init(&service->feed_wait);
     fiber_mutex_init(&service->move_mutex);
     fiber_mutex_init(&service->snapshot_mutex);
+    service->split_rules = SPLIT_RULES;
     return service;
 }
 

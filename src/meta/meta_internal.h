@@ -12,6 +12,7 @@
 #include "meta/key.h"
 #include "meta/lease.h"
 #include "meta/meta.h"
+#include "meta/splitter.h"
 #include "meta/usage.h"
 
 enum {
@@ -58,6 +59,8 @@ struct meta_service {
     uint64_t feed_news;            /* counts what comes into the feeds of all groups (feed.c), */
     struct waitq feed_wait;        /* and has grown */
     struct fiber_mutex snapshot_mutex; /* one snapshot is taken or removed at a time */
+    struct split_rules split_rules;
+    struct shard_routes routes; /* for the second name of a rename (shard.c) */
 };
 
 /* A group while it is served here: from the serving hook to ceased. A fiber with a reference may
@@ -101,6 +104,8 @@ struct meta_group {
     uint32_t clones_gone;           /* so many have been removed, and left nothing here */
     bool tidying_clones;            /* a fiber looks after that */
     struct waitq filled;            /* one of them is done */
+
+    struct splitter splitter;
 
     bool sweeping_trash;        /* a fiber looks after what was removed (trash.c), */
     struct quota_id yields_for; /* whose removed files were looked for last, */

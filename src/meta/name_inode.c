@@ -5,21 +5,13 @@
 #include <sys/stat.h>
 
 #include "base/mem.h"
-#include "meta/peer.h"
+#include "meta/shard.h"
 
 enum { PATH_DEPTH_MAX = 64, PATH_PAGES_MAX = 64, PATH_PAGE_BYTES = 64 << 10 };
 
-/* Read one page of names. 1: name is that of ino; 0: not found, and the place to go on is set. */
-static may_yield int scan_page(struct meta_service *service, struct rpc_call *call,
-                               const struct net_addr *addr, uint64_t ino,
-                               char name[META_NAME_MAX + 1], struct wire_meta_rep *ret_page)
+/* 1: name is that of ino in the page; 0: it has none there. */
+static int scan_page(struct slice tail, uint64_t ino, char name[META_NAME_MAX + 1])
 {
-    struct slice tail;
-    int result = rpc_call(service->rpc, addr, call);
-    if (result == 0 && !rpc_reply_body(call, ret_page, sizeof *ret_page, &tail))
-        result = -ERR_CORRUPT_WIRE;
-    if (result < 0)
-        return result;
     struct reader reader;
     reader_init(&reader, tail.data, tail.bytes);
     while (reader_left(&reader) > 0) {
@@ -38,30 +30,22 @@ static may_yield int scan_page(struct meta_service *service, struct rpc_call *ca
     return 0;
 }
 
-/* The name of ino in dir, from the primary of dir's group, which may be this node. */
+/* The name of ino in dir, from the primaries of dir's shards, one of which may be this node. */
 static may_yield bool find_name(struct meta_service *service, uint64_t dir, uint64_t ino,
                                 char name[META_NAME_MAX + 1])
 {
-    const struct map_view *view = map_client_view(service->map);
-    const struct map_group *group = view ? map_view_of_ino(view, dir) : NULL;
-    const struct map_node *node = group ? map_view_node(view, group->primary) : NULL;
-    struct net_addr addr;
+    const uint64_t deadline_ns = env_now_ns() + META_PEER_PATIENCE_NS;
     struct wire_meta_rep page = {0};
     struct wire_meta_req req = {.flags = META_CRED_CHECKED, .ino = dir, .size = PATH_PAGE_BYTES};
     int result = 0;
-    if (!node)
-        return false;
-    map_node_addr(node, &addr);
-    struct rpc_call call = {
-        .type = RPC_READDIR,
-        .group = group->id,
-        .body = &req,
-        .deadline_ns = env_now_ns() + META_PEER_PATIENCE_NS,
-    };
-    for (uint32_t i = 0; result == 0 && !page.eof && i < PATH_PAGES_MAX; i++) {
+    for (uint32_t i = 0; result == 0 && !page.eof && i < PATH_PAGES_MAX + SHARDS_MAX; i++) {
+        struct map_ask call = {.type = RPC_READDIR, .deadline_ns = deadline_ns};
+        struct slice tail;
         req.offset = page.cookie;
-        result = scan_page(service, &call, &addr, ino, name, &page);
-        rpc_call_fini(&call);
+        result = shard_ask_page(service, &req, &call, &page, &tail);
+        if (result == 0)
+            result = scan_page(tail, ino, name);
+        map_ask_fini(&call);
     }
     return result == 1;
 }

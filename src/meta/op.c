@@ -17,6 +17,7 @@
 #include "meta/recall.h"
 #include "meta/range_row.h"
 #include "meta/replay.h"
+#include "meta/shard.h"
 #include "meta/snapshot.h"
 #include "meta/stranger.h"
 #include "meta/take.h"
@@ -82,7 +83,8 @@ static int decode(struct meta_op *op, const struct meta_verb *verb, struct slice
     reader_copy(&reader, op->cred.groups, req->group_count * sizeof op->cred.groups[0]);
     op_take_caller(op);
     op->value = slice_of(reader_take(&reader, req->value_bytes), req->value_bytes);
-    if (!reader_ok(&reader) || req->ino == 0)
+    if (!reader_ok(&reader) || req->ino == 0 ||
+        (req->shard > 0 && (req->shard >= SHARD_NUMBERS || !shard_takes(verb))))
         return -ERR_CORRUPT_WIRE;
     if (verb->change &&
         (req->session == 0 || req->slot >= META_SLOTS_PER_SESSION || req->slot_seq == 0))
@@ -126,10 +128,11 @@ static bool has_lease(const struct meta_op *op, uint64_t ino)
 bool op_lease_one(struct meta_op *op, uint64_t ino)
 {
     uint64_t session = op->req->session;
+    const uint64_t place = ino == op->req->ino ? shard_ino(ino, op->req->shard) : ino;
     uint32_t group;
-    return (op->req->flags & META_LEASE) && meta_group_of_ino(op->service, ino, &group) == 0 &&
-           group == op->mg->id && rpc_session_connected(op->request) &&
-           stranger_is_known(op->mg, session) &&
+    return (op->req->flags & META_LEASE) && meta_group_of_ino(op->service, place, &group) == 0 &&
+           group == op->mg->id && !splitter_gives(op->mg, ino) &&
+           rpc_session_connected(op->request) && stranger_is_known(op->mg, session) &&
            lease_grant(&op->service->leases, ino, session, env_now_ns());
 }
 
@@ -152,8 +155,8 @@ int op_peek_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
         result = op_get(op, key_slice(&key), ret_row, sizeof *ret_row);
     else if (past_inode(op, ino, ret_row) < 0)
         result = -ESTALE;
-    if (result == -ENOENT)
-        return -ESTALE;
+    if (result == -ENOENT || result == -ESTALE)
+        return ino == op->req->ino && op->req->shard > 0 ? -ERR_ELSEWHERE : -ESTALE;
     if (result == -ERANGE || (result >= 0 && (result != sizeof *ret_row || ret_row->mode == 0)))
         return -ERR_CORRUPT_DISK;
     if (result >= 0 && ret_row->nlink == 0 && orphan_is_deleting(op->mg, ino))
@@ -164,6 +167,8 @@ int op_peek_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
         !map_rights_see(&op->rights, map_client_view(op->service->map), ret_row->volume) &&
         !PLANT(META_VOLUME_OPEN))
         return -EACCES;
+    if (result >= 0 && inode_is_split(ret_row) && !op->req->snapshot)
+        splitter_reads(op->mg, ino, ret_row);
     return result < 0 ? result : 0;
 }
 
@@ -207,6 +212,7 @@ void meta_attr(const struct meta_op *op, uint64_t ino, const struct disk_inode *
         .volume = row->volume,
         .place = row->place,
     };
+    ret_attr->flags |= row->flags & ATTR_SPLIT;
     ret_attr->spread_proof = cap_spread_proof(&op->service->secret, attr_object(ret_attr, 0));
 }
 
@@ -301,7 +307,7 @@ static void put_request_row(struct meta_op *op, const struct meta_verb *verb, st
         .attr = op->rep.attr,
     };
     struct meta_key key;
-    row.attr.flags &= ATTR_INLINE;
+    row.attr.flags &= ATTR_INLINE | ATTR_SPLIT;
     key_request(&key, op->mg->id, op->req->session, op->req->slot);
     txn_put(txn, key_slice(&key), slice_of(&row, sizeof row));
 }
@@ -341,6 +347,8 @@ static may_yield int attempt(struct meta_op *op, const struct meta_verb *verb)
     txn_begin(&txn, op->mg, op->req->session, op->deadline_ns);
     txn.sender = &op->sender;
     txn.rights = &op->rights;
+    if (verb->flags & META_VERB_NAME)
+        txn.routed = (struct txn_routed){op->req->ino, op->name, op->req->shard};
     int result = op->applies ? feed_admit(op, &txn, verb->type) : 0;
     if (result == 0)
         result = verb->change(op, &txn);
@@ -520,7 +528,7 @@ static int check_place(const struct meta_op *op, const struct meta_verb *verb)
     uint32_t group;
     if (verb->flags & META_VERB_ANY_INO)
         return 0;
-    int result = meta_group_of_ino(op->service, op->req->ino, &group);
+    int result = meta_group_of_ino(op->service, shard_ino(op->req->ino, op->req->shard), &group);
     if (result < 0)
         return result;
     return group == op->mg->id ? 0 : -ERR_STALE_MAP;
@@ -583,7 +591,11 @@ void meta_serve(struct meta_service *service, const struct meta_verb *verb,
     }
     if (result == -ERR_NO_SPACE && group_host_makes_room(service->host))
         result = -ERR_BUSY;
-    if (result < 0) {
+    if (result == -ERR_ELSEWHERE) {
+        op.rep = (struct wire_meta_rep){0};
+        shard_map_put(&op.elsewhere, &op.rep);
+        rpc_reply(request, result, &op.rep, (struct slice){0}, (struct buf_slice){0});
+    } else if (result < 0) {
         rpc_reply_status(request, result);
     } else {
         op_show_owner(&op, &op.rep.attr);

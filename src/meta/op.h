@@ -42,14 +42,15 @@ struct meta_op {
     struct peer_bytes tail;
     uint64_t leased[OP_LEASES_MAX]; /* inodes on which the answer grants a lease */
     uint32_t leased_count;
-    bool locks;       /* it reads rows under locks, as changing verbs do */
-    bool windows;     /* it lets a client write further than was asked for (quota.c), */
-    bool tight;       /* which is not to be: there is no room for that */
-    bool grows;       /* the verb is GROW: it is for those who share a write lease, too */
-    uint64_t shallow; /* after -ERR_SHALLOW: what has to be filled (clone.c) */
-    bool applies;     /* it brings a change of the other site (feed.c) */
-    bool flushes;     /* its change is on media before the answer */
-    bool waits;       /* for others, rather than to fence a silent mount, say: -ERR_BUSY */
+    bool locks;                 /* it reads rows under locks, as changing verbs do */
+    bool windows;               /* it lets a client write further than was asked for (quota.c), */
+    bool tight;                 /* which is not to be: there is no room for that */
+    bool grows;                 /* the verb is GROW: it is for those who share a write lease, too */
+    uint64_t shallow;           /* after -ERR_SHALLOW: what has to be filled (clone.c) */
+    struct shard_map elsewhere; /* after -ERR_ELSEWHERE: what the shard here says */
+    bool applies;               /* it brings a change of the other site (feed.c) */
+    bool flushes;               /* its change is on media before the answer */
+    bool waits; /* for others, rather than to fence a silent mount, say: -ERR_BUSY */
 };
 
 /* A verb reads, or changes within a transaction. What it returns is the status; on 0 the changes
@@ -142,10 +143,11 @@ must_check int op_check_project(const struct txn_inode *dir, const struct txn_in
 may_yield must_check int op_check_move(struct meta_txn *txn, uint64_t ino, uint64_t dir);
 /* Does a volume begin at this inode of the directory? -EBUSY; else 0. */
 must_check int op_check_begins(const struct txn_inode *dir, const struct txn_inode *inode);
-/* Lock the directory of a changing verb, and check that it still has a name. -ENOTDIR, -ENOENT,
- * -ESTALE; without write permission what op_is_refusal names. */
-may_yield must_check int op_lock_dir(struct meta_op *op, struct meta_txn *txn, uint64_t ino,
-                                     struct txn_inode **ret_dir);
+/* Lock the directory of a name that is locked, or the shard that has it, and check that it still
+ * has a name. dentry NULL: that of the request, for no name. -ENOTDIR, -ENOENT, -ESTALE, errors of
+ * shard_lock; without write permission what op_is_refusal names. */
+may_yield must_check int op_lock_dir(struct meta_op *op, struct meta_txn *txn,
+                                     const struct txn_dentry *dentry, struct txn_inode **ret_dir);
 static inline bool op_is_refusal(int result)
 {
     return result == -EACCES || result == -EPERM;

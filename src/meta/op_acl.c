@@ -15,7 +15,7 @@
 #include <sys/stat.h>
 
 #include "format/posix_acl.h"
-#include "meta/op.h"
+#include "meta/shard.h"
 
 _Static_assert((int)META_ACL_MAX <= (int)META_XATTR_PIECE, "a list is one row");
 
@@ -41,6 +41,26 @@ bool op_names_acl(const struct meta_op *op)
     return slice_equal(op->name, name_of(ACCESS)) || slice_equal(op->name, name_of(FOR_NEW));
 }
 
+/* For a shard, as a snapshot sees it (S6 of shard.c). */
+static may_yield int load_past(struct meta_op *op, uint64_t ino, enum which which,
+                               struct acl *ret_acl)
+{
+    const struct wire_meta_req req = {.flags = META_CRED_CHECKED,
+                                      .ino = ino,
+                                      .name_bytes = (uint16_t)name_of(which).bytes,
+                                      .snapshot = op->req->snapshot,
+                                      .volume = op->req->volume};
+    struct map_ask call = {
+        .type = RPC_GETXATTR, .tail = {name_of(which)}, .deadline_ns = op->deadline_ns};
+    struct wire_meta_rep rep;
+    struct slice tail;
+    int result = shard_ask(op->service, &req, &call, &rep, &tail);
+    if (result == 0 && acl_decode(tail, ret_acl) < 0)
+        result = -ERR_CORRUPT_DISK;
+    map_ask_fini(&call);
+    return result == -ERR_TIMED_OUT ? -ERR_BUSY : result;
+}
+
 static may_yield int load(struct meta_op *op, uint64_t ino, enum which which, struct acl *ret_acl)
 {
     const struct wire_txn_id nobody = {0};
@@ -50,12 +70,14 @@ static may_yield int load(struct meta_op *op, uint64_t ino, enum which which, st
     int result = meta_group_of_ino(op->service, ino, &group);
     if (result < 0)
         return result;
+    if (group != op->mg->id && op->req->snapshot)
+        return load_past(op, ino, which, ret_acl);
     key_xattr(&key, group, ino, name_of(which), 0);
     result = group == op->mg->id
                  ? op_get(op, key_slice(&key), value, sizeof value)
                  : peer_lock_get(op->service, &nobody, key_slice(&key), value, sizeof value);
-    if (result == -ERR_BUSY)
-        return -ERR_TXN_ABORTED;
+    if (result == -ERR_BUSY || (result == -ENOENT && group != op->mg->id && !op->locks))
+        return -ERR_TXN_ABORTED; /* a shard has read its row before the list was removed */
     if (result < 0)
         return result == -ENOENT ? -ERR_CORRUPT_DISK : result;
     return acl_decode(slice_of(value, (uint32_t)result), ret_acl) < 0 ? -ERR_CORRUPT_DISK : 0;

@@ -91,7 +91,7 @@ may_yield int op_tmpfile(struct meta_op *op, struct meta_txn *txn)
     struct txn_inode *dir, *inode;
     if (!(op->req->flags & META_OPEN))
         return -ERR_CORRUPT_WIRE; /* nobody could ever reach it */
-    int result = op_lock_dir(op, txn, op->req->ino, &dir);
+    int result = op_lock_dir(op, txn, NULL, &dir);
     if (result == 0)
         result = op_make_inode(op, txn, dir, S_IFREG | (op->req->mode & 07777), &inode);
     if (result == 0)

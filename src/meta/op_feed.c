@@ -79,8 +79,8 @@ static bool is_unseeded_dir(const struct meta_op *op, struct slice value)
     struct disk_inode row;
     memcpy(&row, value.data, sizeof row);
     const struct map_volume *volume = map_view_volume(view_of(op), row.volume);
-    return S_ISDIR(row.mode) && row.nlink > 0 && volume && volume->unseeded &&
-           map_view_sends(view_of(op), row.volume);
+    return S_ISDIR(row.mode) && !inode_is_shard(&row) && row.nlink > 0 && volume &&
+           volume->unseeded && map_view_sends(view_of(op), row.volume);
 }
 
 static int list_row(struct meta_op *op, void *context, struct slice key, struct slice value)

@@ -12,6 +12,7 @@
 #include "meta/feed.h"
 #include "meta/open.h"
 #include "meta/orphan.h"
+#include "meta/shard.h"
 #include "meta/relocate.h"
 #include "meta/trash.h"
 #include "meta/writer.h"
@@ -97,13 +98,25 @@ static int decode(struct step *step)
 
 /* ---- is all as the applier saw it? ----------------------------------------------------------- */
 
-static may_yield int lock_dir(struct step *step, uint64_t ino, struct txn_inode **ret_dir)
+static may_yield int lock_dir(struct step *step, const struct txn_dentry *dentry,
+                              struct txn_inode **ret_dir)
 {
-    int result = op_lock_dir(step->op, step->txn, ino, ret_dir);
+    int result = op_lock_dir(step->op, step->txn, dentry, ret_dir);
     if (result == 0 &&
         !map_view_sends(map_client_view(step->op->service->map), (*ret_dir)->row.volume))
         return -EXDEV;
     return result == -ESTALE || result == -ENOTDIR ? -ENOENT : result;
+}
+
+/* A name that should be there. If it is not, it may be in another shard (S2 of shard.c). */
+static may_yield int lock_name(struct step *step, uint64_t dir, struct slice name,
+                               struct txn_dentry **ret_dentry)
+{
+    struct txn_inode *shard;
+    int result = txn_dentry(step->txn, dir, name, ret_dentry);
+    if (result == 0 && (*ret_dentry)->row.ino == 0)
+        result = shard_lock(step->op, step->txn, *ret_dentry, &shard);
+    return result == -ESTALE ? 0 : result;
 }
 
 static may_yield int lock_names(struct step *step)
@@ -112,15 +125,15 @@ static may_yield int lock_names(struct step *step)
     const struct meta_op *op = step->op;
     int result = 0;
     if (asked->does & FEED_REMOVES)
-        result = txn_dentry(step->txn, asked->from_dir, op->name, &step->from);
+        result = lock_name(step, asked->from_dir, op->name, &step->from);
     if (result == 0 && step->from && step->from->row.ino != op->req->ino)
         return -ERR_CHANGED;
     if (result == 0 && (asked->does & FEED_ADDS))
         result = txn_dentry(step->txn, asked->to_dir, op->name2, &step->to);
     if (result == 0 && step->from)
-        result = lock_dir(step, asked->from_dir, &step->from_dir);
+        result = lock_dir(step, step->from, &step->from_dir);
     if (result == 0 && step->to)
-        result = lock_dir(step, asked->to_dir, &step->to_dir);
+        result = lock_dir(step, step->to, &step->to_dir);
     if (result < 0 || !step->to)
         return result;
     if (step->to_dir->row.volume != asked->volume ||
@@ -382,7 +395,7 @@ static may_yield int claim_name(struct step *step, const struct note *note, bool
     struct feed_link_id id = {.ino = step->op->req->ino, .dir = note->head.dir, .name = note->name};
     const bool seeds = note->head.act == FEED_SEED;
     struct txn_dentry *dentry;
-    int result = txn_dentry(step->txn, id.dir, id.name, &dentry);
+    int result = lock_name(step, id.dir, id.name, &dentry);
     if (result < 0 || dentry->row.ino != id.ino || !step->inode)
         return result < 0 ? result : -ERR_CHANGED;
     const struct disk_mark row = {MAX(seeds ? dentry->row.stamp : note->head.stamp, 1ull),

@@ -185,7 +185,7 @@ may_yield int op_lock(struct meta_op *op, struct meta_txn *txn)
 {
     struct txn_inode *inode;
     struct look *look;
-    int result = may_lock(op) ? txn_inode(txn, op->req->ino, &inode) : -ERR_BUSY;
+    int result = may_lock(op) ? txn_shard(txn, op->req->ino, 0, &inode) : -ERR_BUSY;
     if (result == -ESTALE && op->req->mode == RANGE_FREE)
         return 0; /* its locks are swept */
     if (result == 0 && op->req->mode != RANGE_FREE &&

@@ -2,7 +2,7 @@
 #include <sys/stat.h>
 
 #include "meta/clone.h"
-#include "meta/op.h"
+#include "meta/shard.h"
 
 enum { LOOKUP_TRIES = 8 };
 
@@ -35,19 +35,29 @@ static may_yield int look_up_parent(struct meta_op *op, struct disk_dentry *ret_
     return result;
 }
 
-/* A directory of a clone may have its names still in the origin. Those that are here are right. */
+/* A directory of a clone may have its names still in the origin. Those that are here are right. And
+ * a name may have come from another shard before the directory was read (S2 of shard.c). */
 static may_yield int get_name(struct meta_op *op, struct slice key, struct disk_dentry *ret_dentry)
 {
+    const uint64_t since = group_end(op->mg->group).seq;
     struct disk_inode dir;
     int result = op_get(op, key, ret_dentry, sizeof *ret_dentry);
     if (result != -ENOENT)
         return result;
     result = read_dir(op, &dir);
-    if (result == 0 && (dir.flags & DISK_INODE_SHALLOW)) {
+    if (result == 0)
+        result = shard_check(op, &dir, shard_place(name_hash(op->name)));
+    if (result < 0)
+        return result;
+    if (dir.flags & DISK_INODE_SHALLOW)
         result = clone_fill(op->mg, op->req->ino, op->deadline_ns);
-        if (result == 0)
-            return op_get(op, key, ret_dentry, sizeof *ret_dentry);
-    }
+    else if (group_end(op->mg->group).seq == since)
+        return -ENOENT;
+    if (result == 0)
+        result = op_get(op, key, ret_dentry, sizeof *ret_dentry);
+    if (result != -ENOENT)
+        return result;
+    result = shard_check_still(op, &dir, since);
     return result < 0 ? result : -ENOENT;
 }
 
@@ -108,9 +118,11 @@ may_yield int op_getattr(struct meta_op *op)
 {
     struct disk_inode row;
     int result = op_inode(op, op->req->ino, &row);
-    if (result == 0)
-        op_reply_attr(op, op->req->ino, &row);
-    return result;
+    if (result < 0)
+        return result;
+    op_reply_attr(op, op->req->ino, &row);
+    op->rep.cookie = inode_is_split(&row) ? row.entries : 0;
+    return 0;
 }
 
 may_yield int op_readlink(struct meta_op *op)

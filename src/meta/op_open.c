@@ -6,6 +6,7 @@
 #include "meta/op.h"
 #include "meta/open.h"
 #include "meta/recall.h"
+#include "meta/shard.h"
 #include "meta/stranger.h"
 
 #define AGE_MAX_NS (86400 * NS_PER_S)
@@ -212,11 +213,13 @@ static may_yield int note_read(struct meta_op *op, const struct wire_release *re
     txn_begin(&txn, op->mg, 0, op->deadline_ns);
     txn.sender = &op->sender;
     txn.rights = &op->rights;
-    int result = txn_inode(&txn, read->ino, &inode);
+    int result = txn_shard(&txn, read->ino, 0, &inode);
     if (result == 0) {
         meta_attr(op, read->ino, &inode->row, &attr);
+        const bool counts = inode_is_split(&inode->row) || /* only the client knows all times */
+                            wire_read_counts(&attr, atime);
         if (op_check_fixed(&inode->row, 0) == 0 && read->change >= inode->row.atime_set &&
-            atime.ns > attr.atime.ns && wire_read_counts(&attr, atime)) {
+            atime.ns > attr.atime.ns && counts) {
             set_atime(&txn, inode, atime);
             result = txn_commit(&txn);
         }
@@ -268,7 +271,9 @@ may_yield int op_sync(struct meta_op *op)
     /* Waits until the inode's last transaction is decided and finished here. Its records in other
      * groups come before that, so a flush of this group makes them durable, too (T5). */
     int result = op_inode(op, op->req->ino, &row);
-    if (result < 0 && result != -ESTALE)
-        return result;
+    if (result == 0 && inode_is_split(&row) && op->req->shard == 0)
+        result = shard_flush_all(op, &row);
+    if (result < 0 && result != -ESTALE && result != -ERR_ELSEWHERE)
+        return result == -ERR_TIMED_OUT ? -ERR_BUSY : result;
     return group_flush(op->mg->group);
 }

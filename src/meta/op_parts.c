@@ -7,6 +7,7 @@
 #include "meta/op.h"
 #include "meta/open.h"
 #include "meta/relocate.h"
+#include "meta/shard.h"
 
 enum { INLINE_READ_TRIES = 16 };
 #define AGE_MAX_NS   (3600 * NS_PER_S) /* of a time that a client reports late */
@@ -28,10 +29,11 @@ uint64_t op_register_open(struct meta_op *op, uint64_t ino)
     return id;
 }
 
-int op_lock_dir(struct meta_op *op, struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_dir)
+int op_lock_dir(struct meta_op *op, struct meta_txn *txn, const struct txn_dentry *dentry,
+                struct txn_inode **ret_dir)
 {
     struct txn_inode *dir;
-    int result = txn_inode(txn, ino, &dir);
+    int result = dentry ? shard_lock(op, txn, dentry, &dir) : txn_shard(txn, op->req->ino, 0, &dir);
     if (result < 0)
         return result;
     if (!S_ISDIR(dir->row.mode))
@@ -42,14 +44,14 @@ int op_lock_dir(struct meta_op *op, struct meta_txn *txn, uint64_t ino, struct t
         return clone_lacks(txn, dir);
     *ret_dir = dir;
     result = op_check_fixed(&dir->row, ATTR_IMMUTABLE);
-    return result < 0 ? result : op_access(op, ino, &dir->row, CRED_WRITE | CRED_EXEC);
+    return result < 0 ? result : op_access(op, dir->ino, &dir->row, CRED_WRITE | CRED_EXEC);
 }
 
 int op_lock_name(struct meta_op *op, struct meta_txn *txn, struct txn_dentry **ret_dentry,
                  struct txn_inode **ret_dir)
 {
     int result = txn_dentry(txn, op->req->ino, op->name, ret_dentry);
-    return result < 0 ? result : op_lock_dir(op, txn, op->req->ino, ret_dir);
+    return result < 0 ? result : op_lock_dir(op, txn, *ret_dentry, ret_dir);
 }
 
 int op_lock_link(struct meta_op *op, struct meta_txn *txn, struct txn_dentry **ret_dentry,
@@ -114,8 +116,13 @@ int op_touch_dir(struct meta_op *op, struct txn_inode *dir, int names, int subdi
     dir->row.nlink += (uint32_t)subdirs;
     if (!op->applies)
         dir->row.mtime = op->now;
+    const struct file_time before = dir->row.ctime;
     op_touch(op, dir);
-    if (dir->ino == op->req->ino) {
+    if (inode_is_split(&dir->row)) /* later than what all shards were given, by whatever clock */
+        dir->row.ctime.ns = MAX(dir->row.ctime.ns, before.ns + 1);
+    if (dir->group == op->mg->id)
+        splitter_changes(op->mg, dir->ino, &dir->row, op->req->session);
+    if (dir->ino == op->req->ino && dir->group == op->mg->id) {
         meta_attr(op, dir->ino, &dir->row, &op->rep.dir_attr);
         op->rep.dir_attr_valid = 1;
         if (op_lease(op, dir->ino))
@@ -131,10 +138,13 @@ int op_make_inode(struct meta_op *op, struct meta_txn *txn, const struct txn_ino
     int result = 0;
     if (op->cred.uid == MAP_ID_NONE || op->cred.gid == MAP_ID_NONE)
         return -EOVERFLOW; /* nobody could own it */
+    const uint32_t shard =
+        inode_is_shard(&dir->row) ? shard_number(&dir->row.shards, dir->row.split.index) : 0;
+    const uint32_t slot = ino_slot(shard_ino(dir->ino, shard));
     if (S_ISDIR(mode))
-        ino = meta_ino_guess_dir(txn->mg, ino_slot(dir->ino), dir->row.nlink == 2);
+        ino = meta_ino_guess_dir(txn->mg, slot, dir->row.nlink == 2);
     else
-        result = meta_ino_new(txn->mg, ino_slot(dir->ino), &ino);
+        result = meta_ino_new(txn->mg, slot, &ino);
     struct txn_inode *inode;
     if (result == 0)
         result = txn_inode_new(txn, ino, &inode);

@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: MIT */
 /* READDIR. Names come in order of their hash; a cookie says from which hash on to continue. A
  * listing never continues between names with equal hashes: all but the last of such names have
- * their own hash as cookie, so that it repeats names rather than skips them. */
+ * their own hash as cookie, so that it repeats names rather than skips them. A page ends with
+ * the shard that it begins in, so it may be empty and not the last. */
 #include <sys/stat.h>
 
 #include "base/mem.h"
+#include "base/plant.h"
 #include "meta/clone.h"
 #include "meta/past.h"
+#include "meta/shard.h"
 #include "meta/writer.h"
 
 enum { READDIR_BYTES_MIN = 1024, READDIR_BYTES_MAX = 64 << 10 };
@@ -157,6 +160,7 @@ static may_yield int list_names(struct listing *listing, struct group_iter *iter
 
 may_yield int op_readdir(struct meta_op *op)
 {
+    const uint64_t since = group_end(op->mg->group).seq;
     struct disk_inode dir;
     int result = op_inode(op, op->req->ino, &dir); /* waits for names on their way (T6) */
     if (result < 0)
@@ -164,6 +168,8 @@ may_yield int op_readdir(struct meta_op *op)
     if (!S_ISDIR(dir.mode))
         return -ENOTDIR;
     result = op_access(op, op->req->ino, &dir, CRED_READ);
+    if (result == 0)
+        result = shard_check(op, &dir, shard_place(op->req->offset));
     if (result == 0 && (dir.flags & DISK_INODE_SHALLOW))
         result = clone_fill(op->mg, op->req->ino, op->deadline_ns);
     if (result < 0)
@@ -175,10 +181,16 @@ may_yield int op_readdir(struct meta_op *op)
         .op = op,
         .bytes_max = (uint32_t)MIN(bytes, (uint64_t)READDIR_BYTES_MAX),
     };
-    if (op->req->snapshot)
-        return list_past_names(&listing);
-    struct group_iter *iter = group_iter_new(op->mg->group);
-    result = list_names(&listing, iter);
-    group_iter_free(iter);
-    return result;
+    if (op->req->snapshot) {
+        result = list_past_names(&listing);
+    } else {
+        struct group_iter *iter = group_iter_new(op->mg->group);
+        result = list_names(&listing, iter);
+        group_iter_free(iter);
+    }
+    if (op->rep.eof && shard_end(dir.split) < SHARD_PLACES && !PLANT(META_SHARD_ENDS_LIST)) {
+        op->rep.eof = 0;
+        op->rep.cookie = shard_cookie(shard_end(dir.split));
+    }
+    return result < 0 ? result : shard_check_still(op, &dir, since);
 }

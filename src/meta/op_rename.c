@@ -9,7 +9,7 @@
  * moves change parents, and readers wait for moves that are decided but not finished. */
 #include <sys/stat.h>
 
-#include "meta/op.h"
+#include "meta/shard.h"
 #include "meta/stranger.h"
 #include "meta/trash.h"
 
@@ -45,27 +45,43 @@ static may_yield int lock_names(struct rename *rename)
     return result;
 }
 
+struct wanted {
+    uint64_t ino;
+    const struct txn_dentry *dentry; /* as the directory of this name; NULL: as an inode */
+};
+
+static bool is_before(const struct wanted *a, const struct wanted *b)
+{
+    if (a->ino != b->ino || !a->dentry || !b->dentry)
+        return a->ino < b->ino;
+    return a->dentry->shard < b->dentry->shard;
+}
+
 /* Directories and inodes, in the order of their numbers. */
 static may_yield int lock_inodes(struct rename *rename)
 {
-    uint64_t inos[] = {rename->from->dir, rename->to->dir, rename->from->row.ino,
-                       rename->to->row.ino};
+    const struct txn_dentry *from = rename->from, *to = rename->to;
+    struct wanted all[] = {
+        {from->dir, from}, {to->dir, to}, {from->row.ino, NULL}, {to->row.ino, NULL}};
     struct txn_inode *inode;
-    for (uint32_t i = 1; i < ARRAY_COUNT(inos); i++) {
-        for (uint32_t j = i; j > 0 && inos[j] < inos[j - 1]; j--) {
-            uint64_t swap = inos[j];
-            inos[j] = inos[j - 1];
-            inos[j - 1] = swap;
+    int result = 0;
+    for (uint32_t i = 1; i < ARRAY_COUNT(all); i++) {
+        for (uint32_t j = i; j > 0 && is_before(&all[j], &all[j - 1]); j--) {
+            const struct wanted swap = all[j];
+            all[j] = all[j - 1];
+            all[j - 1] = swap;
         }
     }
-    for (uint32_t i = 0; i < ARRAY_COUNT(inos); i++) {
-        int result = inos[i] ? txn_inode(rename->txn, inos[i], &inode) : 0;
-        if (result < 0)
-            return result;
+    for (uint32_t i = 0; i < ARRAY_COUNT(all) && result == 0; i++) {
+        if (all[i].dentry)
+            result = shard_lock(rename->op, rename->txn, all[i].dentry, &inode);
+        else if (all[i].ino != 0)
+            result = txn_inode(rename->txn, all[i].ino, &inode);
     }
-    int result = op_lock_dir(rename->op, rename->txn, rename->from->dir, &rename->from_dir);
     if (result == 0)
-        result = op_lock_dir(rename->op, rename->txn, rename->to->dir, &rename->to_dir);
+        result = op_lock_dir(rename->op, rename->txn, from, &rename->from_dir);
+    if (result == 0)
+        result = op_lock_dir(rename->op, rename->txn, to, &rename->to_dir);
     if (result == 0)
         result = txn_inode(rename->txn, rename->from->row.ino, &rename->moved);
     if (result == 0 && rename->to->row.ino)
@@ -148,7 +164,7 @@ static may_yield int check_tree(struct rename *rename)
 static may_yield int check_rights(const struct rename *rename)
 {
     const struct meta_cred *cred = &rename->op->cred;
-    bool other_dir = rename->from_dir != rename->to_dir;
+    bool other_dir = rename->from->dir != rename->to->dir;
     int result = cred_delete(cred, &rename->from_dir->row, &rename->moved->row);
     if (result == 0 && rename->target)
         result = cred_delete(cred, &rename->to_dir->row, &rename->target->row);
@@ -161,10 +177,11 @@ static may_yield int check_rights(const struct rename *rename)
 
 static int check_target(const struct rename *rename)
 {
+    const bool other_dir = rename->from->dir != rename->to->dir;
     int result = op_check_border(rename->to_dir, rename->from_dir);
-    if (result == 0 && rename->to_dir != rename->from_dir)
+    if (result == 0 && other_dir)
         result = op_check_project(rename->to_dir, rename->moved);
-    if (result == 0 && rename->to_dir != rename->from_dir && rename->exchange)
+    if (result == 0 && other_dir && rename->exchange)
         result = op_check_project(rename->from_dir, rename->target);
     if (result < 0 || !rename->target || rename->exchange)
         return result;
@@ -268,9 +285,9 @@ may_yield int op_rename(struct meta_op *op, struct meta_txn *txn)
     if (result < 0)
         return result;
     if (rename.from->row.ino == 0 || (rename.exchange && rename.to->row.ino == 0)) {
-        result = op_lock_dir(op, txn, op->req->ino, &rename.from_dir);
-        if (result == 0 && rename.exchange)
-            result = op_lock_dir(op, txn, op->req->ino2, &rename.to_dir);
+        result = op_lock_dir(op, txn, rename.from, &rename.from_dir);
+        if ((result == 0 || op_is_refusal(result)) && rename.exchange)
+            result = op_lock_dir(op, txn, rename.to, &rename.to_dir);
         return result < 0 && !op_is_refusal(result) ? result : -ENOENT;
     }
     if ((flags & META_RENAME_NOREPLACE) && rename.to->row.ino != 0)

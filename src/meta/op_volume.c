@@ -78,7 +78,7 @@ may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
     if (result == 0 && dir->row.nlink == 0)
         result = -ENOENT;
     if (result == 0)
-        result = txn_inode(txn, dir->row.parent, &parent);
+        result = txn_shard(txn, dir->row.parent, 0, &parent);
     if (result < 0)
         return result;
     if (op->req->mode == 0)

@@ -252,14 +252,15 @@ static bool is_quiet(struct slice value)
     return flags & DISK_INODE_QUIET;
 }
 
-/* What the changes are for holders of leases. Names among them may be new. */
+/* What the changes are for holders of leases. Names among them may be new. Without a session
+ * nobody is told. */
 static int change_of(struct slice changes, uint64_t session, struct lease_change *ret_change)
 {
     uint32_t cursor = 0;
     uint64_t hash;
     struct slice key, value;
     *ret_change = (struct lease_change){.session = session};
-    while (store_batch_next(changes, &cursor, &key, &value) > 0) {
+    while (session != 0 && store_batch_next(changes, &cursor, &key, &value) > 0) {
         struct slice name = {0};
         if (key_table(key) != META_TABLE_INODE && key_table(key) != META_TABLE_DENTRY)
             continue;

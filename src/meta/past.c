@@ -70,9 +70,10 @@ static may_yield int append_kept(struct keep *keep)
 static void past_empty_dir(struct disk_inode *row)
 {
     row->entries = 0;
+    row->split = (struct dir_split){0};
     row->xattr_rows = 0;
     row->nlink = 2;
-    row->flags &= ~(uint32_t)(ATTR_ACL | ATTR_ACL_NEW | ATTR_CAPABLE | ATTR_LABELS);
+    row->flags &= ~(uint32_t)(ATTR_ACL | ATTR_ACL_NEW | ATTR_CAPABLE | ATTR_LABELS | ATTR_SPLIT);
 }
 
 static may_yield int keep_row(struct keep *keep, struct slice live, struct slice value,
@@ -310,7 +311,7 @@ int past_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
         op->past.ended = (uint32_t)result;
         return 0;
     }
-    if (result < 0 || !present || op->past.alike || !S_ISDIR(row.mode))
+    if (result < 0 || !present || op->past.alike || !S_ISDIR(row.mode) || inode_is_shard(&row))
         return result < 0 ? result : -ESTALE;
     op->past.foreign = true; /* V4 */
     *ret_row = row;

@@ -162,6 +162,31 @@ int peer_lock_get(struct meta_service *service, const struct wire_txn_id *txn, s
     return as_abort(result);
 }
 
+int peer_lock_all(struct meta_service *service, const struct wire_txn_id *txn, uint32_t group,
+                  struct slice changes)
+{
+    struct wire_txn_lock_req req = {.txn = *txn, .wait_ms = 1};
+    struct peer_bytes keys = {0};
+    struct slice key, value;
+    uint32_t cursor = 0;
+    for (; store_batch_next(changes, &cursor, &key, &value) > 0; req.key_count++) {
+        const uint16_t bytes = (uint16_t)key.bytes;
+        memcpy(peer_bytes_add(&keys, sizeof bytes), &bytes, sizeof bytes);
+        memcpy(peer_bytes_add(&keys, bytes), key.data, bytes);
+    }
+    struct peer_call call = {
+        .group = group,
+        .type = RPC_TXN_LOCK,
+        .body = &req,
+        .tail = slice_of(keys.data, keys.bytes),
+        .local = local_lock,
+    };
+    int result = req.key_count > 0 ? call_peer(service, &call) : 0;
+    peer_bytes_fini(&call.bytes);
+    peer_bytes_fini(&keys);
+    return as_abort(MIN(result, 0));
+}
+
 static may_yield int local_prepare(struct meta_group *mg, struct peer_call *call)
 {
     const struct wire_txn_prepare_req *req = call->body;

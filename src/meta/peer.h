@@ -20,6 +20,10 @@ void *peer_bytes_add(struct peer_bytes *bytes, uint32_t count);
 /* Lock one key and read it; txn->number 0: only read. Length or -ENOENT. -ERR_TXN_ABORTED. */
 may_yield must_check int peer_lock_get(struct meta_service *service, const struct wire_txn_id *txn,
                                        struct slice key, void *value, uint32_t capacity);
+/* Lock the keys of changes (as in struct store_batch) in a group that takes part in txn, if all are
+ * free now. 0, -ERR_TXN_ABORTED. */
+may_yield must_check int peer_lock_all(struct meta_service *service, const struct wire_txn_id *txn,
+                                       uint32_t group, struct slice changes);
 /* As in wire_txn.h. */
 struct peer_prepare {
     struct slice changes;

@@ -65,6 +65,7 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     timer_init(&mg->purge_timer, meta_replay_purge);
     orphan_init(mg);
     feed_init(mg);
+    splitter_init(&mg->splitter);
     return mg;
 }
 
@@ -113,6 +114,7 @@ static void die(struct meta_group *mg)
     waitq_wake_all(&mg->hold.over);
     waitq_wake_all(&mg->schedule_wait);
     waitq_wake_all(&mg->changed);
+    splitter_stop(&mg->splitter);
     meta_group_put(mg);
 }
 

@@ -93,6 +93,7 @@ void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, ui
     txn->unlocked_ino = 0;
     txn->named_ino = 0;
     txn->shallow = 0;
+    txn->routed.dir = 0;
 }
 
 /* Its own lock deadline: soon, so that a deadlock costs little. */

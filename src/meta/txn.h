@@ -40,6 +40,7 @@ struct txn_inode {
     uint32_t marks;  /* parts that change, where the row does not show it: FEED_BIT */
     struct txn_before was;
     struct disk_inode row;
+    struct disk_inode *shards; /* NULL, or the rows of which row is the sum (S3 of shard.c) */
 };
 
 static inline struct file_id txn_object(const struct txn_inode *inode, uint32_t index)
@@ -52,7 +53,9 @@ struct txn_dentry {
     uint64_t dir;
     struct slice name; /* the caller's bytes */
     struct meta_key key;
-    uint64_t was; /* row.ino, when it was locked */
+    uint64_t was;   /* row.ino, when it was locked */
+    uint32_t shard; /* in whose group the key is. shard_lock checks that, */
+    bool routed;    /* and the client has chosen it */
     struct disk_dentry row;
 };
 
@@ -91,6 +94,11 @@ struct meta_txn {
     uint64_t unlocked_ino;      /* file locks on it go with the commit; 0: none */
     uint64_t named_ino;         /* it gets its first name (orphan.h); 0: none */
     uint64_t shallow;           /* after -ERR_SHALLOW: what has to be filled */
+    struct txn_routed {
+        uint64_t dir; /* 0: none */
+        struct slice name;
+        uint32_t shard;
+    } routed; /* the name by which the request has come to this group */
     struct txn_part parts[META_PARTS_MAX];
     struct txn_inode inodes[TXN_INODES_MAX];
     struct txn_dentry dentries[TXN_DENTRIES_MAX];
@@ -115,13 +123,17 @@ void txn_put(struct meta_txn *txn, struct slice key, struct slice value);
 void txn_del(struct meta_txn *txn, struct slice key);
 
 /* The inode under lock; the same pointer for the same number. -ESTALE: there is none. -EACCES:
- * rights do not let it be seen. */
+ * rights do not let it be seen. Of a split directory it locks all shards. */
 may_yield must_check int txn_inode(struct meta_txn *txn, uint64_t ino,
+                                   struct txn_inode **ret_inode);
+/* The same for one row, as it is. Shard 0 of what is not split is the inode. */
+may_yield must_check int txn_shard(struct meta_txn *txn, uint64_t ino, uint32_t shard,
                                    struct txn_inode **ret_inode);
 /* Begin to make an inode. In another group this checks under lock that there is none: -EEXIST. */
 may_yield must_check int txn_inode_new(struct meta_txn *txn, uint64_t ino,
                                        struct txn_inode **ret_inode);
-/* The name under lock. dir must be in the coordinator's group or any other. */
+/* The name under lock. dir must be in the coordinator's group or any other. That there is none
+ * counts only after op_lock_dir (S2 of shard.c). */
 may_yield must_check int txn_dentry(struct meta_txn *txn, uint64_t dir, struct slice name,
                                     struct txn_dentry **ret_dentry);
 void txn_dentry_set(struct meta_txn *txn, struct txn_dentry *dentry, uint64_t ino, uint32_t mode);

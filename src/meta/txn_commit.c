@@ -9,6 +9,7 @@
 #include "meta/feed.h"
 #include "meta/peer.h"
 #include "meta/recall.h"
+#include "meta/shard.h"
 #include "meta/take.h"
 #include "meta/txn.h"
 
@@ -57,10 +58,13 @@ static void write_inodes(struct meta_txn *txn)
     }
 }
 
-/* flush: make all shares durable, also those that were prepared already. */
-static may_yield int prepare_parts(struct meta_txn *txn, bool flush)
+/* flush: make all shares durable, also those that were prepared already. all: go on after one has
+ * refused. Each may have leases to recall, and the first would grant new ones before the last had
+ * begun. */
+static may_yield int prepare_parts(struct meta_txn *txn, bool flush, bool all)
 {
     struct meta_group *mg = txn->mg;
+    int first = 0;
     for (uint32_t i = 0; i < txn->part_count; i++) {
         struct txn_part *part = &txn->parts[i];
         struct slice changes = slice_of(part->batch.bytes, part->batch.used);
@@ -68,13 +72,25 @@ static may_yield int prepare_parts(struct meta_txn *txn, bool flush)
         const struct peer_prepare what = {changes, txn->change.session, flush || unlike,
                                           txn->keeps_names};
         int result = peer_prepare(mg->service, part->group, &txn->id, &what, &part->order_epoch);
-        if (result < 0 && !PLANT(META_DECIDES_UNPREPARED))
-            return result;
+        if (first == 0 && !PLANT(META_DECIDES_UNPREPARED))
+            first = MIN(result, 0);
+        if (first < 0 && (!all || env_now_ns() >= txn->deadline_ns))
+            break;
     }
-    return 0;
+    return first;
 }
 
 /* ---- forgetting decisions ----------------------------------------------------------------- */
+
+static void note_flushed(struct meta_decided *const *all, uint32_t count, uint32_t group)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t j = 0; j < all[i]->part_count; j++) {
+            if (all[i]->parts[j].group == group)
+                all[i]->parts[j].order_epoch = 0;
+        }
+    }
+}
 
 /* The participants' changes must be durable before the rows are removed (T5). One flush per group
  * serves all decisions whose order the journals do not keep. */
@@ -82,25 +98,18 @@ static may_yield int flush_parts(struct meta_group *mg, struct meta_decided *con
                                  uint32_t count)
 {
     const struct peer_finish again = {.commit = true, .flush = true}; /* they have done it */
-    struct decided_part *part, *flushed[SETTLED_PER_RECORD * META_PARTS_MAX];
-    uint32_t flushed_count = 0;
-    for (uint32_t i = 0; i < count * META_PARTS_MAX; i++) {
-        struct meta_decided *decided = all[i / META_PARTS_MAX];
-        part = &decided->parts[i % META_PARTS_MAX];
-        if (i % META_PARTS_MAX >= decided->part_count || part->order_epoch == 0 ||
-            group_order_holds(mg->group, part->group, part->order_epoch))
-            continue;
-        uint32_t j = 0;
-        while (j < flushed_count && flushed[j]->group != part->group)
-            j++;
-        int result = 0;
-        if (j == flushed_count)
-            result =
-                peer_finish(mg->service, part->group, &decided->id, &again, &part->order_epoch);
-        if (result < 0)
-            return result;
-        part->order_epoch = 0;
-        flushed[flushed_count++] = part;
+    for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t j = 0; j < all[i]->part_count; j++) {
+            struct decided_part *part = &all[i]->parts[j];
+            if (part->order_epoch == 0 ||
+                group_order_holds(mg->group, part->group, part->order_epoch))
+                continue;
+            int result =
+                peer_finish(mg->service, part->group, &all[i]->id, &again, &part->order_epoch);
+            if (result < 0)
+                return result;
+            note_flushed(all, count, part->group);
+        }
     }
     return 0;
 }
@@ -109,7 +118,7 @@ static may_yield int flush_parts(struct meta_group *mg, struct meta_decided *con
 static may_yield int remove_rows(struct meta_group *mg, struct meta_decided *const *all,
                                  uint32_t count)
 {
-    struct meta_order orders[SETTLED_PER_RECORD * META_PARTS_MAX];
+    struct meta_order *orders = mem_alloc(count * META_PARTS_MAX * sizeof *orders);
     uint32_t order_count = 0;
     struct store_batch batch;
     uint64_t seq;
@@ -126,6 +135,7 @@ static may_yield int remove_rows(struct meta_group *mg, struct meta_decided *con
         .batch = &batch, .orders = orders, .order_count = order_count};
     int result = meta_append_after(mg, &record, &seq);
     store_batch_fini(&batch);
+    mem_free(orders);
     return result;
 }
 
@@ -318,16 +328,19 @@ int txn_commit(struct meta_txn *txn)
     if (result < 0)
         return result;
     feed_mark(txn);
+    const bool has_shards = shard_write_all(txn);
     write_inodes(txn);
     if (txn->part_count > 0 && recall_due(txn->mg, &txn->change))
         return -ERR_LEASED; /* before others have work with it */
-    result = prepare_parts(txn, false);
+    result = prepare_parts(txn, false, has_shards);
     if (result < 0)
         return result;
+    if (has_shards && !PLANT(META_SHARD_ECHO_LATE)) /* S5 of shard.c; clocks differ in speed */
+        fiber_sleep(SHARD_ECHO_NS + SHARD_ECHO_NS / 8);
     put_decided(txn);
     result = append_decision(txn, &seq);
     if (result == -ERR_UNORDERED) {
-        result = prepare_parts(txn, true);
+        result = prepare_parts(txn, true, false);
         if (result == 0)
             result = append_decision(txn, &seq);
     }
@@ -350,6 +363,8 @@ void txn_end(struct meta_txn *txn)
         take_end(txn->mg);
     for (uint32_t i = 0; i < txn->part_count; i++)
         store_batch_fini(&txn->parts[i].batch);
+    for (uint32_t i = 0; i < txn->inode_count; i++)
+        mem_free(txn->inodes[i].shards);
     store_batch_fini(&txn->batch);
 }
 

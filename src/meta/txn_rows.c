@@ -4,6 +4,7 @@
 
 #include "map/rights.h"
 #include "meta/orphan.h"
+#include "meta/shard.h"
 
 #include <sys/stat.h>
 
@@ -15,18 +16,18 @@ static struct txn_inode *add_inode(struct meta_txn *txn, uint64_t ino, uint32_t 
     return inode;
 }
 
-int txn_inode(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
+int txn_shard(struct meta_txn *txn, uint64_t ino, uint32_t shard, struct txn_inode **ret_inode)
 {
+    uint32_t group;
+    int result = meta_group_of_ino(txn->mg->service, shard_ino(ino, shard), &group);
+    if (result < 0)
+        return result;
     for (uint32_t i = 0; i < txn->inode_count; i++) {
-        if (txn->inodes[i].ino == ino) {
+        if (txn->inodes[i].ino == ino && txn->inodes[i].group == group) {
             *ret_inode = &txn->inodes[i];
             return 0;
         }
     }
-    uint32_t group;
-    int result = meta_group_of_ino(txn->mg->service, ino, &group);
-    if (result < 0)
-        return result;
     struct meta_key key;
     struct disk_inode row;
     key_of_ino(&key, group, META_TABLE_INODE, ino);
@@ -51,6 +52,17 @@ int txn_inode(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
     inode->shallow = row.flags & DISK_INODE_SHALLOW;
     *ret_inode = inode;
     return 0;
+}
+
+int txn_inode(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
+{
+    struct txn_inode *inode;
+    int result = txn_shard(txn, ino, 0, &inode);
+    if (result == 0 && inode_is_split(&inode->row) && !inode->shards)
+        result = shard_lock_all(txn, inode);
+    if (result == 0)
+        *ret_inode = inode;
+    return result;
 }
 
 int txn_inode_new(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
@@ -83,11 +95,15 @@ int txn_dentry(struct meta_txn *txn, uint64_t dir, struct slice name,
         }
     }
     assert(txn->dentry_count < TXN_DENTRIES_MAX);
+    struct txn_dentry *dentry = &txn->dentries[txn->dentry_count];
+    const struct shard_map *guess = shard_routes_find(&txn->mg->service->routes, dir);
+    dentry->routed = txn->routed.dir == dir && slice_equal(txn->routed.name, name);
+    dentry->shard =
+        dentry->routed ? txn->routed.shard : shard_of(guess, shard_place(name_hash(name)));
     uint32_t group;
-    int result = meta_group_of_ino(txn->mg->service, dir, &group);
+    int result = meta_group_of_ino(txn->mg->service, shard_ino(dir, dentry->shard), &group);
     if (result < 0)
         return result;
-    struct txn_dentry *dentry = &txn->dentries[txn->dentry_count];
     key_dentry(&dentry->key, group, dir, name);
     result = txn_lock_get(txn, key_slice(&dentry->key), &dentry->row, sizeof dentry->row);
     if (result == -ENOENT)

@@ -39,7 +39,7 @@ struct disk_usage usage_of_inode(const struct disk_inode *row, bool ahead)
 {
     struct disk_usage usage = {.inodes = 1, .dirs = S_ISDIR(row->mode)};
     if (S_ISDIR(row->mode))
-        return usage;
+        return inode_is_shard(row) ? (struct disk_usage){0} : usage;
     const bool is_inline = (row->flags & ATTR_INLINE) || S_ISLNK(row->mode);
     const uint64_t reach = MAX(row->size, row->promised);
     const uint64_t end = MAX(reach, ahead ? row->ahead : 0);

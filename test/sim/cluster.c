@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "format/wire_map.h"
 #include "map/admin.h"
+#include "meta/meta_internal.h"
 #include "node/node_internal.h"
 
 enum { DISK_BYTES_DEFAULT = 1 << 30, META_GROUPS = 4, DATA_GROUPS = 6, PORT = 7000 };
@@ -31,7 +32,16 @@ static void start_fiber(void *arg)
         .context = member,
     };
     member->result = node_start(&options, &member->node);
+    if (member->result == 0 && member->cluster->split_rules)
+        member->node->meta->split_rules = *member->cluster->split_rules;
     member->done = true;
+}
+
+void cluster_set_split_rules(struct cluster *cluster, const struct split_rules *rules)
+{
+    cluster->split_rules = rules;
+    for (uint32_t i = 0; i < cluster->node_count; i++)
+        cluster->members[i].node->meta->split_rules = *rules;
 }
 
 /* As claudefs node add does. */
@@ -100,7 +110,7 @@ static void format_fiber(void *arg)
         .disk_path = member->disk,
         .size_bytes = cluster->disk_bytes,
         .node = member->id,
-        .meta_groups = META_GROUPS,
+        .meta_groups = cluster->meta_groups ? cluster->meta_groups : META_GROUPS,
         .data_groups = DATA_GROUPS,
         .header = cluster->header,
         .nodes = cluster->map_nodes,
@@ -217,6 +227,17 @@ void cluster_start_sized(struct cluster *cluster, uint64_t seed, uint32_t node_c
 void cluster_start(struct cluster *cluster, uint64_t seed, uint32_t node_count, uint32_t copies)
 {
     cluster_start_sized(cluster, seed, node_count, copies, DISK_BYTES_DEFAULT);
+}
+
+void cluster_start_wide(struct cluster *cluster, uint64_t seed, uint32_t node_count,
+                        uint32_t copies, uint32_t meta_groups)
+{
+    *cluster = (struct cluster){.sim = sim_new(seed),
+                                .node_count = node_count,
+                                .targets = 1,
+                                .meta_groups = meta_groups,
+                                .disk_bytes = DISK_BYTES_DEFAULT};
+    start(cluster, seed, copies);
 }
 
 void cluster_start_linked(struct cluster *cluster, uint64_t seed, uint32_t node_count,

@@ -6,9 +6,10 @@
 
 #include "client/client.h"
 #include "env/sim.h"
+#include "meta/splitter.h"
 #include "node/node.h"
 
-enum { CLUSTER_NODES_MAX = 40 };
+enum { CLUSTER_NODES_MAX = 64 };
 #define CLUSTER_TTL_NS NS_PER_S /* of attributes, for a mount */
 
 struct cluster;
@@ -32,7 +33,7 @@ struct cluster_member {
 struct cluster {
     struct sim *sim;
     struct sim_node *inspector; /* made by cluster_fsck */
-    uint32_t site; /* clusters of one world have different ones */
+    uint32_t site;              /* clusters of one world have different ones */
     uint32_t node_count;
     uint32_t targets; /* of each host: members that live and die together */
     bool linked;      /* every node has a second link, and an address there: net 1 of env/sim.h */
@@ -40,8 +41,10 @@ struct cluster {
     struct cluster_member members[CLUSTER_NODES_MAX];
     struct map_node map_nodes[CLUSTER_NODES_MAX];
     struct map_header header;
-    bool may_be_full;                     /* then files that are to move may wait for room */
-    const struct backup_restore *restore; /* NULL, or where the first nodes get their rows */
+    bool may_be_full;                      /* then files that are to move may wait for room */
+    const struct backup_restore *restore;  /* NULL, or where the first nodes get their rows */
+    const struct split_rules *split_rules; /* NULL: those of the product */
+    uint32_t meta_groups;                  /* 0: a few */
     uint64_t disk_bytes;
     uint64_t memory_bytes; /* of a node; taken when it starts */
 };
@@ -52,6 +55,9 @@ void cluster_start(struct cluster *cluster, uint64_t seed, uint32_t node_count, 
 /* The same on disks of that size. */
 void cluster_start_sized(struct cluster *cluster, uint64_t seed, uint32_t node_count,
                          uint32_t copies, uint64_t disk_bytes);
+/* The same with so many groups of metadata. */
+void cluster_start_wide(struct cluster *cluster, uint64_t seed, uint32_t node_count,
+                        uint32_t copies, uint32_t meta_groups);
 /* The same with a second link for each node. */
 void cluster_start_linked(struct cluster *cluster, uint64_t seed, uint32_t node_count,
                           uint32_t copies);
@@ -69,6 +75,8 @@ void cluster_start_beside(struct cluster *cluster, struct sim *sim, uint32_t sit
 struct sim_node *cluster_host(struct cluster *cluster, uint32_t number);
 /* The authority by which hosts get keys for it. */
 void cluster_authority(const struct cluster *cluster, char text[KEY_TEXT_MAX]);
+/* For all nodes, which must be up, and for those that start later. rules outlives the cluster. */
+void cluster_set_split_rules(struct cluster *cluster, const struct split_rules *rules);
 void cluster_free(struct cluster *cluster);
 /* Kill a node's process; take its host's power; start a dead one again. index from 0. */
 void cluster_crash(struct cluster *cluster, uint32_t index);

@@ -200,7 +200,7 @@ static void list_xattrs(struct world *world, struct client *client, uint8_t inde
     }
 }
 
-/* The whole directory by one request: a LOOKUP of every name. */
+/* The whole directory by a listing: a LOOKUP of every name. */
 static void list(struct world *world, struct client *client, uint8_t index, uint16_t dir)
 {
     uint32_t numbers[NAMES];
@@ -211,9 +211,12 @@ static void list(struct world *world, struct client *client, uint8_t index, uint
         const struct names_op op = {.verb = NAMES_LOOKUP, .client = index, .dir = dir, .name = i};
         numbers[i] = names_begin(&world->names, &op, world_now_ns(world));
     }
-    const struct client_readdir what = {.dir = world->names.inos[dir], .bytes = 64 << 10};
-    int result = client_readdir(client, &world_root, &what, &page);
-    if (result == 0) {
+    struct client_readdir what = {.dir = world->names.inos[dir], .bytes = 64 << 10};
+    int result = 0;
+    for (page.eof = false; result == 0 && !page.eof; what.cookie = page.cookie) {
+        result = client_readdir(client, &world_root, &what, &page);
+        if (result < 0)
+            break;
         while ((result = client_dir_next(&page, &entry)) > 0) {
             for (uint32_t i = 0; i < NAMES; i++) {
                 if (slice_compare(entry.name, text_of((uint8_t)i)) == 0)

@@ -122,7 +122,10 @@ static uint32_t meta_body(struct world *world, struct shot *shot)
                                                      : (uint16_t)some_number(world),
         .name2_bytes = names > 1 ? (uint16_t)bytes : 0,
         .value_bytes = names > 2 ? (uint16_t)bytes : 0,
-        .group_count = world_below(world, 8) ? 0 : (uint16_t)some_number(world),
+        .group_count = world_below(world, 8) ? 0 : (uint8_t)some_number(world),
+        .shard = world->scenario.loads >> LOAD_SPLIT & 1 && world_below(world, 4) == 0
+                     ? (uint8_t)some_number(world)
+                     : 0,
     };
     memcpy(shot->body, &req, sizeof req);
     memset(shot->body + sizeof req, 'a' + (int)world_below(world, 3), bytes * names);

@@ -53,7 +53,7 @@ static const char usage[] =
     "  --small       on disks that get full\n"
     "  --shrink      look for a smaller scenario of a failing seed that fails, too\n"
     "  --with LIST   of the later loads (readers, tail, users, stranger, mounts, locks, copies,\n"
-    "                snapshots, trash)\n"
+    "                snapshots, trash, packs, streams, split)\n"
     "                these, or none, whatever a seed stands for\n"
     "  --faults LIST, --loads LIST, --episodes N, --clients N, --ops N\n"
     "                no more than that of what a seed stands for\n";

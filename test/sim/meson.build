@@ -27,7 +27,7 @@ foreach name : ['clone', 'snapshot']
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 120)
 endforeach
-foreach name : ['sites', 'site_line', 'site_rules']
+foreach name : ['sites', 'site_line', 'site_rules', 'split']
   test('sim-' + name, executable(name + '_test', files('pair.c', name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
@@ -36,7 +36,7 @@ test('sim-exports', executable('exports_test', files('exports_test.c'), include_
   link_with: [session_lib] + sim_libs, dependencies: [isal, xxhash, jansson, resolv]), suite: 'unit', timeout: 120)
 world_lib = static_library('world', files('atlas.c', 'blackout.c', 'cell.c', 'changes.c',
   'files.c', 'files_lossy.c', 'kernel.c', 'kernel_device.c', 'linear.c', 'load_append.c', 'load_durable.c',
-  'load_copies.c', 'load_entries.c', 'load_fill.c', 'load_files.c', 'load_locks.c', 'load_mounts.c', 'load_names.c', 'load_packs.c', 'load_readers.c', 'load_scratch.c', 'load_snapshots.c',
+  'load_copies.c', 'load_entries.c', 'load_fill.c', 'load_files.c', 'load_locks.c', 'load_mounts.c', 'load_names.c', 'load_packs.c', 'load_readers.c', 'load_scratch.c', 'load_snapshots.c', 'load_split.c',
   'load_stranger.c', 'load_tail.c', 'load_trash.c', 'load_users.c', 'names.c', 'readers.c', 'rights.c', 'run.c', 'scenario.c', 'stalls.c',
   'world.c'), include_directories: inc)
 claudefs_sim = executable('claudefs_sim', files('main.c'), include_directories: inc,
@@ -49,6 +49,8 @@ test('sim-linear', executable('linear_test', files('cell.c', 'files.c', 'linear.
 test('sim-scale', executable('scale', files('scale.c', 'scale_grow.c', 'scale_world.c'),
   include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
   timeout: 300)
+test('sim-scale-dir', executable('scale_dir', files('scale_dir.c'), include_directories: inc,
+  link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit', timeout: 300)
 test('sim-scale-packs', executable('scale_packs', files('scale_grow.c', 'scale_packs.c', 'scale_world.c'),
   include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
   timeout: 300)

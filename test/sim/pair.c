@@ -64,7 +64,7 @@ bool pair_run(struct pair *pair, uint64_t seed, uint32_t site_count, fiber_fn fn
     if (!sim_run_until(pair->sim, is_done, pair, UINT64_MAX / 2))
         pair_fail(pair, "the test hangs");
     sim_run_for(pair->sim, 2 * NS_PER_S);
-    for (uint32_t i = 0; i < 2 && !pair->failed; i++) {
+    for (uint32_t i = 0; i < MIN(site_count, 2u) && !pair->failed; i++) {
         struct fsck_counts counts;
         if (cluster_fsck(&pair->sites[i]->cluster, false, &counts) > 0)
             pair_fail(pair, "fsck of site %u", i);

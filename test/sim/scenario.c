@@ -22,13 +22,13 @@ static const uint32_t fault_chances[] = {
 static const char *const load_names[] = {"names",    "files",   "append",  "scratch", "durable",
                                          "fill",     "entries", "readers", "tail",    "users",
                                          "stranger", "mounts",  "locks",   "copies",  "snapshots",
-                                         "trash",    "packs",   "streams"};
+                                         "trash",    "packs",   "streams", "split"};
 
 /* The later loads that seeds stand for: 1u << LOAD_... | ... */
 static const uint32_t later_loads = 1u << LOAD_READERS | 1u << LOAD_TAIL | 1u << LOAD_USERS |
                                     1u << LOAD_STRANGER | 1u << LOAD_MOUNTS | 1u << LOAD_LOCKS |
                                     1u << LOAD_COPIES | 1u << LOAD_SNAPSHOTS | 1u << LOAD_TRASH |
-                                    1u << LOAD_PACKS | 1u << LOAD_STREAMS;
+                                    1u << LOAD_PACKS | 1u << LOAD_STREAMS | 1u << LOAD_SPLIT;
 
 enum property {
     NODES,
@@ -91,8 +91,8 @@ void scenario_make(uint64_t seed, struct scenario *ret_scenario)
     }
     if (scenario.loads == 0)
         scenario.loads = 1u << LOAD_NAMES;
-    for (uint32_t i = LOAD_READERS; i < LOAD_KINDS && !scenario.blackouts; i++) {
-        if (draw(seed, LOAD_FIRST + i, 2))
+    for (uint32_t i = LOAD_READERS; i < LOAD_KINDS; i++) {
+        if ((!scenario.blackouts || i == LOAD_SPLIT) && draw(seed, LOAD_FIRST + i, 2))
             scenario.loads |= 1u << i;
     }
     if (!(scenario.loads & 1u << LOAD_PACKS))
@@ -109,8 +109,7 @@ void scenario_make(uint64_t seed, struct scenario *ret_scenario)
 void scenario_choose(struct scenario *scenario, uint32_t loads)
 {
     scenario->loads &= ~later_loads;
-    if (!scenario->blackouts)
-        scenario->loads |= loads & later_loads;
+    scenario->loads |= loads & (scenario->blackouts ? 1u << LOAD_SPLIT : later_loads);
     match_freeze(scenario);
 }
 

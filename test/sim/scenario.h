@@ -62,6 +62,7 @@ enum load_kind {
     LOAD_TRASH,
     LOAD_PACKS,
     LOAD_STREAMS,
+    LOAD_SPLIT, /* blackouts may have it, too */
     LOAD_KINDS
 };
 

@@ -50,6 +50,7 @@ static const struct load *const loads[LOAD_KINDS] = {
     [LOAD_LOCKS] = &load_locks,         [LOAD_COPIES] = &load_copies,
     [LOAD_SNAPSHOTS] = &load_snapshots, [LOAD_TRASH] = &load_trash,
     [LOAD_PACKS] = &load_packs,         [LOAD_STREAMS] = &load_streams,
+    [LOAD_SPLIT] = &load_split,
 };
 
 const struct client_cred world_root = {.checked = true};
@@ -431,6 +432,8 @@ static void make(struct world *world)
     else
         cluster_start(&world->cluster, scenario->seed, scenario->nodes, scenario->copies);
     world->cluster.may_be_full = scenario->small;
+    if (scenario->loads & 1u << LOAD_SPLIT)
+        cluster_set_split_rules(&world->cluster, &world_split_rules);
     world->director = sim_node_new(world->cluster.sim, "10.0.2.1");
     for (uint32_t i = 0; i < scenario->clients; i++) {
         struct world_client *client = &world->clients[i];

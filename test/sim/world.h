@@ -173,7 +173,9 @@ struct load { /* setup, finish and check may be NULL */
 };
 extern const struct load load_names, load_files, load_append, load_scratch, load_durable, load_fill,
     load_entries, load_readers, load_tail, load_users, load_stranger, load_mounts, load_locks,
-    load_copies, load_snapshots, load_trash, load_packs, load_streams;
+    load_copies, load_snapshots, load_trash, load_packs, load_streams, load_split;
+/* Those of LOAD_SPLIT. */
+extern const struct split_rules world_split_rules;
 /* Let the volume's packs have so many cells with data, if there are hosts enough. */
 may_yield void world_set_redundancy(struct world *world, struct map_client *map, uint32_t volume,
                                     uint32_t data);

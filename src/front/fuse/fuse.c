@@ -442,6 +442,7 @@ void fuse_channel_start(struct fuse_front *front, struct fuse_device *device)
     front->devices[device->channel] = device;
     if (front->readers == 0)
         client_on_forget(front->client, fuse_serve_forget, front);
+    client_takes_echoes(front->client);
     front->readers++;
     fiber_spawn("fuse-reader", reader_fiber, channel);
 }
