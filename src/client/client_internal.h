@@ -18,6 +18,7 @@
 #include "client/known.h"
 #include "client/past.h"
 #include "client/relaxed.h"
+#include "client/shards.h"
 #include "client/slot.h"
 #include "client/release.h"
 #include "env/gather.h"
@@ -73,6 +74,7 @@ struct client {
     struct client_closed closed;
     struct client_accesses accesses;
     struct client_pasts pasts;
+    struct client_shards shards;
     struct client_recent *recent; /* relaxed.c; or NULL */
     struct cache_log *cache;      /* or NULL */
     struct client_ahead *ahead;   /* ahead.c; or NULL */
@@ -146,6 +148,7 @@ struct meta_call {
     struct kept_call *kept; /* where to note it for the next process; NULL: with the work */
     bool optional;          /* see meta_call_optional */
     /* out */
+    uint64_t own_ino;  /* req.ino as the caller has it: not the servers' number in a snapshot */
     bool is_local;     /* no server has been asked (delegated.c) */
     uint64_t asked_ns; /* the answer is as of then, or later; 0: long ago */
     struct wire_meta_rep rep;
@@ -155,6 +158,9 @@ struct meta_call {
 /* cred NULL: the client itself. As client_call; the reply is validated. */
 may_yield must_check int meta_call(struct client *client, const struct client_cred *cred,
                                    struct meta_call *meta);
+/* The same for shards.c: attributes may be those of one shard, and GETATTR goes to req.shard. */
+may_yield must_check int meta_call_shard(struct client *client, const struct client_cred *cred,
+                                         struct meta_call *meta);
 void meta_call_fini(struct meta_call *meta);
 /* The caller can do without: the call ends after CLIENT_OPTIONAL_NS, and nobody hears of that. */
 void meta_call_optional(struct meta_call *meta);

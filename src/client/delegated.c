@@ -322,7 +322,8 @@ static bool learn_name(struct image_dir *dir, const struct meta_call *meta)
     image_name_set(dir, meta->name, removes ? 0 : rep->attr.ino, rep->attr.mode);
     dir->inode.attr = rep->dir_attr;
     dir->inode.attr.flags &= ATTR_LASTING;
-    return removes || (rep->attr_valid && rep->attr.ino != 0);
+    return !(rep->dir_attr.flags & ATTR_SPLIT) &&
+           (removes || (rep->attr_valid && rep->attr.ino != 0));
 }
 
 void delegated_after(struct client *client, const struct meta_call *meta, int result)

@@ -418,7 +418,8 @@ void delegation_consider(struct client *client, uint64_t ino, uint32_t flags, ui
         now_ns < MAX(heat->not_before_ns, all->not_before_ns) || all->fenced_groups > 0 ||
         client->ends || !client->options.delegates || all->dir_count >= DELEGATED_DIRS_MAX ||
         image_find(all, ino) || known_touched(client, ino, now_ns + 1) ||
-        map_rights_renumber(client_rights(client)))
+        map_rights_renumber(client_rights(client)) ||
+        shard_routes_find(&client->shards.routes, ino))
         return;
     struct delegated_group *group = delegated_group_of(client, ino, true);
     const uint64_t names_max = (uint64_t)MAX(heat->count, (uint32_t)CHANGES_MIN) * NAMES_PER_CHANGE;

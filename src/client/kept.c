@@ -291,7 +291,7 @@ void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_n
     struct map_ask ask = {
         .type = (enum rpc_type)call->type,
         .route = MAP_ROUTE_INO,
-        .ino = req.ino,
+        .ino = shard_ino(req.ino, req.shard),
         .body = &req,
         .deadline_ns = deadline_ns,
     };

@@ -345,6 +345,7 @@ void known_forget_other_dirs(struct client *client, uint64_t dir)
         if (row->attr.ino != dir)
             row->at_ns = 0;
     }
+    shards_forget_others(client, dir);
 }
 
 void known_links_changed(struct client *client)
@@ -381,7 +382,7 @@ bool known_attr(struct client *client, uint64_t ino, struct wire_attr *ret_attr)
     const struct client_dir_attr *row = dir_row(client, ino);
     if (row->attr.ino != ino || row->at_ns == 0 ||
         !usable(client, &row->attr, row->at_ns, TO_PASS_ON))
-        return false;
+        return shards_known(client, ino, ret_attr);
     *ret_attr = row->attr;
     return true;
 }
@@ -402,7 +403,7 @@ bool known_is_old(struct client *client, const struct wire_attr *attr, uint64_t 
     const struct client_inode *inode = client_inode_find(client, attr->ino);
     bool is_older =
         inode && (inode->files > 0 || inode->behind.end > 0 || inode->attr.change > attr->change);
-    return (is_older || (attr->flags & ATTR_SPARSE) ||
+    return (is_older || (attr->flags & (ATTR_SPARSE | ATTR_SPLIT)) ||
             known_lacks_time(client, attr->ino, asked_ns)) &&
            !PLANT(CLIENT_LISTING_OLD);
 }

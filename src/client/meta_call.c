@@ -55,7 +55,7 @@ static uint32_t pack_names(struct meta_call *meta, const struct client_cred *cre
     if (cred && cred->yields)
         meta->req.flags |= META_YIELDS;
     if (cred) {
-        meta->req.group_count = (uint16_t)MIN(cred->group_count, (uint32_t)META_GROUPS_MAX);
+        meta->req.group_count = (uint8_t)MIN(cred->group_count, (uint32_t)META_GROUPS_MAX);
         writer_put(&writer, cred->groups, meta->req.group_count * sizeof(uint32_t));
         meta->req.uid = cred->uid;
         meta->req.gid = cred->gid;
@@ -112,12 +112,13 @@ static void learn_dirs(struct client *client, const struct meta_call *meta, bool
     known_forget_dir(client, meta->req.ino);
     if (meta->req.ino2)
         known_forget_dir(client, meta->req.ino2);
-    if (answered && meta->rep.dir_attr_valid && attr->ino == meta->req.ino &&
-        attr_plausible(attr) && S_ISDIR(attr->mode)) {
+    const bool told = answered && meta->rep.dir_attr_valid && attr->ino == meta->req.ino &&
+                      attr_plausible(attr) && S_ISDIR(attr->mode);
+    shards_changed(client, meta, told ? attr : NULL);
+    if (told && !(attr->flags & ATTR_SPLIT))
         known_learn_dir(client, attr, asked_ns);
-        if (!meta->is_local) /* a directory has the time at which a server has changed it */
-            client_learn_clock(client, attr->mtime, asked_ns);
-    }
+    if (told && !meta->is_local) /* a directory has the time at which a server has changed it */
+        client_learn_clock(client, attr->mtime, asked_ns);
 }
 
 /* A process before this one had the answer already. */
@@ -125,8 +126,8 @@ static int answered_before(struct meta_call *meta, const struct kept_call *kept)
 {
     meta->asked_ns = 0;
     meta->rep = kept->rep;
-    meta->rep.tail_bytes = 0;            /* changes are answered without */
-    meta->rep.attr.flags &= ATTR_INLINE; /* leases may have been recalled since */
+    meta->rep.tail_bytes = 0;                         /* changes are answered without */
+    meta->rep.attr.flags &= ATTR_INLINE | ATTR_SPLIT; /* leases may have been recalled since */
     meta->tail = (struct slice){0};
     meta->call = (struct map_ask){
         .answered_by_group = kept->group,
@@ -197,12 +198,35 @@ static void show_cap(struct client *client, struct meta_call *meta)
         meta->req.cap = reads && inode->reads.mac ? inode->reads : inode->writes;
 }
 
+/* Send the request until a shard takes it (X1 of shards.c). kept: its note, or NULL. */
+static may_yield int call_shards(struct client *client, struct meta_call *meta,
+                                 struct kept_call *kept)
+{
+    for (uint32_t bounces = 0;; bounces++) {
+        meta->call.ino = shard_ino(meta->req.ino, meta->req.shard);
+        int result = meta->optional ? client_call_optional(client, &meta->call)
+                                    : client_call(client, &meta->call);
+        if (result == -ERR_REVOKED && is_mutating(meta->type) && meta->call.attempts > 0 &&
+            !PLANT(CLIENT_DONE_UNASKED))
+            return ask_if_done(client, meta);
+        if (result != -ERR_ELSEWHERE || meta->type == RPC_GETATTR)
+            return result;
+        if (!shards_bounced(client, meta->own_ino, meta, bounces))
+            return -EIO;
+        map_ask_fini(&meta->call);
+        meta->req.shard = shards_route(client, meta->own_ino, meta);
+        if (kept)
+            kept->req.meta.shard = meta->req.shard;
+    }
+}
+
 /* kept: the same call of an earlier process, or NULL. */
 static may_yield int call_servers(struct client *client, struct meta_call *meta, struct slice names,
                                   struct kept_call *kept)
 {
     const uint64_t asked_ns = meta->asked_ns;
     struct client_slot *slot = NULL;
+    meta->req.shard = shards_route(client, meta->own_ino, meta);
     if (is_mutating(meta->type)) {
         slot = number_request(client, meta, &kept);
         if (!slot)
@@ -211,7 +235,6 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
     meta->call = (struct map_ask){
         .type = meta->type,
         .route = MAP_ROUTE_INO,
-        .ino = meta->req.ino,
         .body = &meta->req,
         .tail = {names, meta->value},
         .retry_flags = &meta->req.flags,
@@ -223,15 +246,12 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
         meta->call.age_ns = &meta->req.age_ns;
         meta->call.happened_ns = asked_ns - meta->req.age_ns;
     }
-    int result = meta->optional ? client_call_optional(client, &meta->call)
-                                : client_call(client, &meta->call);
-    if (result == -ERR_REVOKED && slot && meta->call.attempts > 0 && !PLANT(CLIENT_DONE_UNASKED))
-        result = ask_if_done(client, meta);
+    int result = call_shards(client, meta, kept);
     bool acknowledged = result >= 0;
     if (acknowledged)
         result = unpack_reply(meta);
     if (result == 0 && (meta->req.flags & META_LEASE))
-        client->lessors[meta->call.answered_by_group] = meta->req.ino;
+        client->lessors[meta->call.answered_by_group] = meta->call.ino;
     if (result == 0 && meta->rep.flush_ms > 0)
         client_flush_ahead(client, meta->rep.flush_ms * NS_PER_MS);
     if (slot) {
@@ -290,14 +310,14 @@ static may_yield int call(struct client *client, const struct client_cred *cred,
     return result;
 }
 
-int meta_call(struct client *client, const struct client_cred *cred, struct meta_call *meta)
+int meta_call_shard(struct client *client, const struct client_cred *cred, struct meta_call *meta)
 {
-    uint64_t ino = meta->req.ino;
+    meta->own_ino = meta->req.ino;
     show_cap(client, meta);
     int result = client_past_ask(client, meta, is_mutating(meta->type));
     if (result == 0)
         result = call(client, cred, meta);
-    client_past_answered(client, meta, ino, result);
+    client_past_answered(client, meta, meta->own_ino, result);
     return result;
 }
 
@@ -305,6 +325,27 @@ void meta_call_optional(struct meta_call *meta)
 {
     meta->optional = true;
     meta->deadline_ns = env_now_ns() + CLIENT_OPTIONAL_NS;
+}
+
+int meta_call(struct client *client, const struct client_cred *cred, struct meta_call *meta)
+{
+    if (meta->type == RPC_GETATTR)
+        meta->req.shard = shards_near(client, meta->req.ino);
+    int result = meta_call_shard(client, cred, meta);
+    if (result == -ERR_ELSEWHERE) { /* only GETATTR is not sent on */
+        meta_call_fini(meta);
+        meta->req.shard = 0;
+        result = meta_call_shard(client, cred, meta);
+    }
+    if (result < 0 || !meta->rep.attr_valid || !(meta->rep.attr.flags & ATTR_SPLIT))
+        return result;
+    if (cred && cred->passes)
+        return 0;
+    if (meta->type == RPC_READDIR && meta->req.offset > 0) { /* the first page has told them */
+        meta->rep.attr_valid = 0;
+        return 0;
+    }
+    return shards_sum(client, meta->deadline_ns, &meta->rep.attr);
 }
 
 void meta_call_fini(struct meta_call *meta)

@@ -71,16 +71,32 @@ static may_yield int read_page(struct client *client, const struct client_cred *
     return 0;
 }
 
+/* A page ends with its shard. Callers take an empty one for the end. */
+static may_yield int read_names(struct client *client, const struct client_cred *cred,
+                                const struct client_readdir *what, bool ahead,
+                                struct client_dir_page *ret_page)
+{
+    struct client_readdir next = *what;
+    for (;;) {
+        int result = read_page(client, cred, &next, ahead, ret_page);
+        if (result < 0 || ret_page->eof || reader_left(&ret_page->reader) > 0 ||
+            ret_page->cookie <= next.cookie)
+            return result;
+        next.cookie = ret_page->cookie;
+        client_dir_page_fini(ret_page);
+    }
+}
+
 int client_readdir(struct client *client, const struct client_cred *cred,
                    const struct client_readdir *what, struct client_dir_page *ret_page)
 {
-    return read_page(client, cred, what, false, ret_page);
+    return read_names(client, cred, what, false, ret_page);
 }
 
 int client_readdir_ahead(struct client *client, const struct client_cred *cred,
                          const struct client_readdir *what, struct client_dir_page *ret_page)
 {
-    return read_page(client, cred, what, true, ret_page);
+    return read_names(client, cred, what, true, ret_page);
 }
 
 /* In the list of snapshots, the cookies tell which one an entry is. */

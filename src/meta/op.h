@@ -51,6 +51,8 @@ struct meta_op {
     bool applies;     /* it brings a change of the other site (feed.c) */
     bool flushes;     /* its change is on media before the answer */
     bool waits;       /* for others, rather than to fence a silent mount, say: -ERR_BUSY */
+
+    struct shard_map elsewhere; /* after -ERR_ELSEWHERE: what the shard here says */
 };
 
 /* A verb reads, or changes within a transaction. What it returns is the status; on 0 the changes
@@ -158,10 +160,11 @@ must_check int op_check_project(const struct txn_inode *dir, const struct txn_in
 may_yield must_check int op_check_move(struct meta_txn *txn, uint64_t ino, uint64_t dir);
 /* Does a volume begin at this inode of the directory? -EBUSY; else 0. */
 must_check int op_check_begins(const struct txn_inode *dir, const struct txn_inode *inode);
-/* Lock the directory of a changing verb, and check that it still has a name. -ENOTDIR, -ENOENT,
- * -ESTALE; without write permission what op_is_refusal names. */
-may_yield must_check int op_lock_dir(struct meta_op *op, struct meta_txn *txn, uint64_t ino,
-                                     struct txn_inode **ret_dir);
+/* Lock the directory of a name that is locked, or the shard that has it, and check that it still
+ * has a name. dentry NULL: that of the request, for no name. -ENOTDIR, -ENOENT, -ESTALE, errors of
+ * shard_lock; without write permission what op_is_refusal names. */
+may_yield must_check int op_lock_dir(struct meta_op *op, struct meta_txn *txn,
+                                     const struct txn_dentry *dentry, struct txn_inode **ret_dir);
 static inline bool op_is_refusal(int result)
 {
     return result == -EACCES || result == -EPERM;

@@ -166,6 +166,8 @@ static may_yield int take_step(struct meta_op *op, struct meta_txn *txn,
         result = check_step(op, txn, step);
     if (result == 0)
         result = verb->change(op, txn);
+    if (result == -ERR_ELSEWHERE) /* it was split while the mount was fenced */
+        result = -ERR_CHANGED;
     if (result == 0 && txn->part_count > 0)
         result = -EXDEV;
     if (result == 0 && step->type == RPC_MKDIR && txn->delegated)
@@ -187,6 +189,7 @@ static may_yield int take_steps(struct meta_op *op, struct meta_txn *txn)
     reader_init(&reader, steps.data, steps.bytes);
     while (result == 0 && wire_step_next(&reader, &step, &tail)) {
         step.req.session = req->session;
+        step.req.shard = 0;
         step.req.slot = req->slot;
         step.req.slot_seq = req->slot_seq;
         step.req.flags &= kinds[step.type].flags | META_CRED_CHECKED;

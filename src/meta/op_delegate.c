@@ -3,7 +3,7 @@
  * delegation.c).
  *
  * A mount decides only what is simple. So a directory stays with the server if it has access
- * control lists or flags of chattr, or if its volume has a rule that servers apply to each change.
+ * control lists, flags of chattr or shards, or if its volume has a rule that servers apply to each change.
  * The same holds for single files: the mount is told their names, and nothing else. */
 #include <sys/stat.h>
 
@@ -14,7 +14,7 @@
 #include "meta/stranger.h"
 
 enum { PAGE_BYTES = 96 << 10 };
-#define NOT_SIMPLE (ATTR_ACL | ATTR_ACL_NEW | ATTR_FIXED | DISK_INODE_SHALLOW)
+#define NOT_SIMPLE (ATTR_ACL | ATTR_ACL_NEW | ATTR_FIXED | ATTR_SPLIT | DISK_INODE_SHALLOW)
 
 uint64_t op_numbers_proof(const struct meta_op *op, uint64_t number)
 {

@@ -129,7 +129,7 @@ static may_yield int step_ask(void *context, uint32_t index)
         .uid = cred->uid,
         .gid = cred->gid,
         .name_bytes = (uint16_t)step->name.bytes,
-        .group_count = (uint16_t)cred->group_count,
+        .group_count = (uint8_t)cred->group_count,
         .volume = step->op->rights.volume,
     };
     step->ask = (struct map_ask){

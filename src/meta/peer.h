@@ -22,6 +22,10 @@ void *peer_bytes_add(struct peer_bytes *bytes, uint32_t count);
 may_yield must_check int peer_lock_get(struct meta_service *service, const struct wire_txn_id *txn,
                                        uint64_t session, struct slice key, void *value,
                                        uint32_t capacity);
+/* Lock the keys of changes (as in struct store_batch) in a group that takes part in txn, if all are
+ * free now. 0, -ERR_TXN_ABORTED. */
+may_yield must_check int peer_lock_all(struct meta_service *service, const struct wire_txn_id *txn,
+                                       uint32_t group, struct slice changes);
 /* As in wire_txn.h. */
 struct peer_prepare {
     struct slice changes;

@@ -95,6 +95,7 @@ void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, ui
     txn->unlocked_ino = 0;
     txn->named_ino = 0;
     txn->shallow = 0;
+    txn->routed.dir = 0;
     txn->delegated = txn->change.is_alone = false;
     txn->steps = 0;
     txn->asker = (struct delegation_asker){0};

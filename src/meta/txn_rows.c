@@ -4,6 +4,7 @@
 
 #include "map/rights.h"
 #include "meta/orphan.h"
+#include "meta/shard.h"
 
 #include <sys/stat.h>
 
@@ -28,18 +29,18 @@ static int check_delegation(struct meta_txn *txn, uint64_t dir, bool is_file)
     return delegation_check(txn->mg, &asker, dir);
 }
 
-int txn_inode(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
+int txn_shard(struct meta_txn *txn, uint64_t ino, uint32_t shard, struct txn_inode **ret_inode)
 {
+    uint32_t group;
+    int result = meta_group_of_ino(txn->mg->service, shard_ino(ino, shard), &group);
+    if (result < 0)
+        return result;
     for (uint32_t i = 0; i < txn->inode_count; i++) {
-        if (txn->inodes[i].ino == ino) {
+        if (txn->inodes[i].ino == ino && txn->inodes[i].group == group) {
             *ret_inode = &txn->inodes[i];
             return 0;
         }
     }
-    uint32_t group;
-    int result = meta_group_of_ino(txn->mg->service, ino, &group);
-    if (result < 0)
-        return result;
     struct meta_key key;
     struct disk_inode row;
     key_of_ino(&key, group, META_TABLE_INODE, ino);
@@ -70,6 +71,17 @@ int txn_inode(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
     return 0;
 }
 
+int txn_inode(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
+{
+    struct txn_inode *inode;
+    int result = txn_shard(txn, ino, 0, &inode);
+    if (result == 0 && inode_is_split(&inode->row) && !inode->shards)
+        result = shard_lock_all(txn, inode);
+    if (result == 0)
+        *ret_inode = inode;
+    return result;
+}
+
 int txn_inode_new(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_inode)
 {
     uint32_t group;
@@ -90,6 +102,19 @@ int txn_inode_new(struct meta_txn *txn, uint64_t ino, struct txn_inode **ret_ino
     return 0;
 }
 
+/* The client's word counts for the name of its request. Steps know of no shards. */
+static void route(const struct meta_txn *txn, uint64_t dir, struct slice name,
+                  struct txn_dentry *dentry)
+{
+    const struct shard_map *guess = shard_routes_find(&txn->mg->service->routes, dir);
+    dentry->routed =
+        txn->steps > 0 || (txn->routed.dir == dir && slice_equal(txn->routed.name, name));
+    if (dentry->routed)
+        dentry->shard = txn->steps > 0 ? 0 : txn->routed.shard;
+    else
+        dentry->shard = shard_of(guess, shard_place(name_hash(name)));
+}
+
 int txn_dentry(struct meta_txn *txn, uint64_t dir, struct slice name,
                struct txn_dentry **ret_dentry)
 {
@@ -100,11 +125,12 @@ int txn_dentry(struct meta_txn *txn, uint64_t dir, struct slice name,
         }
     }
     assert(txn->dentry_count < MAX(txn->steps, 1u) * TXN_DENTRIES_MAX);
+    struct txn_dentry *dentry = &txn->dentries[txn->dentry_count];
+    route(txn, dir, name, dentry);
     uint32_t group;
-    int result = meta_group_of_ino(txn->mg->service, dir, &group);
+    int result = meta_group_of_ino(txn->mg->service, shard_ino(dir, dentry->shard), &group);
     if (result < 0)
         return result;
-    struct txn_dentry *dentry = &txn->dentries[txn->dentry_count];
     key_dentry(&dentry->key, group, dir, name);
     result = txn_lock_get(txn, key_slice(&dentry->key), &dentry->row, sizeof dentry->row);
     if (result == -ENOENT)
