@@ -123,7 +123,7 @@ void image_dir_free(struct image_dir *dir)
         name_free(list_first(&dir->names, struct image_name, link));
     while (!list_empty(&dir->files))
         image_file_free(list_first(&dir->files, struct image_inode, link));
-    /* An answer on its way may lack our steps, or bring the directory by the grant that has ended. */
+    /* An answer on its way may lack our steps, or bring the directory by the ended grant. */
     known_time_told(client, dir->inode.attr.ino);
     list_remove(&dir->link);
     list_remove(&dir->group_link);

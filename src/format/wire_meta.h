@@ -7,6 +7,7 @@
 #include "format/range_lock.h"
 #include "format/rpc.h"
 #include "format/wire_data.h"
+#include "format/wire_names.h"
 #include "format/wire_recall.h"
 
 /* The namespace on the wire. An inode number's top 12 bits are its slot. */
@@ -247,30 +248,6 @@ struct wire_meta_rep {
     uint32_t zero;
 };
 FORMAT_SIZE(struct wire_meta_rep, 336);
-
-/* One directory entry in the tail of READDIR; name follows, padded to 8 bytes. */
-struct wire_dirent {
-    uint64_t ino;
-    uint64_t cookie; /* of the entry after this one */
-    uint32_t mode;   /* type bits, as in stat(2) */
-    uint16_t name_bytes;
-    uint16_t attr_bytes; /* 0, or sizeof(struct wire_attr): it follows the padded name */
-};
-FORMAT_SIZE(struct wire_dirent, 24);
-
-/* TRASH: something that was removed. Its last name follows, padded to 8 bytes. */
-struct wire_trashed {
-    uint64_t ino;
-    uint64_t dir; /* where it had that name */
-    uint64_t size;
-    struct file_time since;
-    uint32_t mode;
-    uint32_t uid; /* the owner's, */
-    uint32_t by;  /* and of who removed it */
-    uint32_t name_bytes;
-    uint64_t link; /* 0: it was the last name of the inode */
-};
-FORMAT_SIZE(struct wire_trashed, 56);
 
 /* RELEASE: a registration that ends, if there is one; or, with open_id 0, a read that counts. */
 struct wire_release {

@@ -80,12 +80,18 @@ static void test_admit(void **state)
 static void test_changes(void **state)
 {
     static const uint8_t reads[] = {
-        RPC_LOOKUP,   RPC_GETATTR,    RPC_READLINK,  RPC_OPEN,        RPC_RELEASE,   RPC_READDIR,
-        RPC_GETXATTR, RPC_LISTXATTR,  RPC_STATFS,    RPC_INLINE_READ, RPC_SYNC,      RPC_LOCK,
-        RPC_GETLOCK,  RPC_LOCK_CHASE, RPC_OBJ_READ,  RPC_OBJ_SYNC,    RPC_OBJ_MAP,   RPC_TRASH,
-        RPC_CHANGED,  RPC_USAGE,      RPC_LIMITS,    RPC_CLONE,       RPC_CELL_READ, RPC_OBJ_WHERE,
-        RPC_HOLDERS,  RPC_FEED_CLAIM, RPC_FEED_LIST, RPC_FEED_GET,    RPC_FEED_WAIT, RPC_FEED_SUM,
-        RPC_GETATTRS, RPC_WALK};
+        RPC_LOOKUP,      RPC_GETATTR,    RPC_READLINK,
+        RPC_OPEN,        RPC_RELEASE,    RPC_READDIR,
+        RPC_GETXATTR,    RPC_LISTXATTR,  RPC_STATFS,
+        RPC_INLINE_READ, RPC_SYNC,       RPC_LOCK,
+        RPC_GETLOCK,     RPC_LOCK_CHASE, RPC_OBJ_READ,
+        RPC_OBJ_SYNC,    RPC_OBJ_MAP,    RPC_TRASH,
+        RPC_CHANGED,     RPC_USAGE,      RPC_LIMITS,
+        RPC_CLONE,       RPC_CELL_READ,  RPC_OBJ_WHERE,
+        RPC_HOLDERS,     RPC_FEED_CLAIM, RPC_FEED_LIST,
+        RPC_FEED_GET,    RPC_FEED_WAIT,  RPC_FEED_SUM,
+        RPC_GETATTRS,    RPC_WALK,       RPC_DELEGATE /* which refuses such a key itself */,
+        RPC_DELEGATIONS};
     for (uint32_t type = 0; type <= RPC_TYPE_MAX; type++) {
         bool is_read = !rpc_row(type)->in_session || memchr(reads, (int)type, sizeof reads);
         assert_int_equal(rpc_changes(type), !is_read);

@@ -3,8 +3,8 @@
  * delegation.c).
  *
  * A mount decides only what is simple. So a directory stays with the server if it has access
- * control lists, flags of chattr or shards, or if its volume has a rule that servers apply to each change.
- * The same holds for single files: the mount is told their names, and nothing else. */
+ * control lists, flags of chattr or shards, or if its volume has a rule that servers apply to each
+ * change. The same holds for single files: the mount is told their names, and nothing else. */
 #include <sys/stat.h>
 
 #include "base/plant.h"

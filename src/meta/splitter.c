@@ -20,8 +20,8 @@
  *     not wait for a name. It takes fewer.
  * G3. Moves follow each other for TURN_NS, and verbs wait meanwhile. Otherwise mounts could create
  *     names faster than they move. Then the verbs have their turn.
- * G4. A directory is never both split and delegated. A split recalls the delegation, and fails until
- *     that has ended.
+ * G4. A directory is never both split and delegated. A split recalls the delegation, and fails
+ *     until that has ended.
  *
  * Crash cases. The fiber is in memory. The next request that reads or changes shard 0 starts it
  * again, if there is something left to do.

@@ -2,10 +2,9 @@
 #ifndef CFS_FRONT_FUSE_FUSE_INTERNAL_H
 #define CFS_FRONT_FUSE_FUSE_INTERNAL_H
 
-#include <sys/uio.h>
-
 #include "client/client_adapter.h"
 #include "client/client_lock.h"
+#include "front/fuse/device.h"
 #include "front/fuse/fuse.h"
 #include "front/fuse/fuse_abi.h"
 #include "front/fuse/fuse_op.h"
@@ -32,46 +31,6 @@ enum {
     FUSE_DIR_SELF = 1,            /* readdir offsets: behind ".", behind "..", then ours */
     FUSE_DIR_PARENT = 2,
     FUSE_DIR_FIRST = 2, /* cookie c of the servers is offset c + FUSE_DIR_FIRST */
-};
-
-/* The way to a process that writes notifications (notifier.c). */
-struct fuse_notifier {
-    int socket;
-    uint64_t ids;
-    bool over;
-    struct list notices;
-};
-/* Give it the mount's device. */
-void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int device);
-/* writev to the device. */
-may_yield int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *parts,
-                                      int count);
-/* struct fuse_device.visit. */
-may_yield void fuse_notifier_visit(struct fuse_notifier *notifier, const char *name,
-                                   const char *attribute);
-
-/* Device access, so that tests can feed bytes and look at replies. */
-struct fuse_device {
-    may_yield int64_t (*read)(struct fuse_device *device, void *data, size_t bytes);
-    may_yield int64_t (*writev)(struct fuse_device *device, const struct iovec *parts, int count);
-    /* The same for messages that make the kernel wait for pages, and so perhaps for a READ that we
-     * have to answer: the thread goes on meanwhile. */
-    /* A part without an address stands for bytes that cannot be read. */
-    may_yield int64_t (*notify)(struct fuse_device *device, const struct iovec *parts, int count);
-    /* Is the mount over? */
-    may_yield bool (*gone)(struct fuse_device *device);
-    /* Is the thread at a rename? True also if nobody knows. May be NULL: nobody does. */
-    may_yield bool (*renames)(struct fuse_device *device, uint32_t thread);
-    /* Look up a name in the root of the mount, and remove that attribute unless it is NULL, as a
-     * program does. Returns when that has ended in any way. May be NULL: nobody can. */
-    may_yield void (*visit)(struct fuse_device *device, const char *name, const char *attribute);
-    int fd;
-    uint32_t channel; /* its number */
-    struct fuse_notifier *notifier;
-    /* Wait until there is something to read. NULL: a read that finds nothing costs nothing. */
-    may_yield void (*await)(struct fuse_device *device);
-    /* May this request stay without an answer for long? NULL: all may. */
-    bool (*may_wait)(struct fuse_device *device, uint64_t unique);
 };
 
 /* Open files by the number the kernel knows them by. */
