@@ -58,7 +58,10 @@ static may_yield int grow(struct meta_op *op, struct meta_txn *txn, struct txn_i
         return -ERR_TRUNCATED; /* it was empty when the caller looked */
     if (op->req->flags & META_HOLES)
         inode->row.flags |= ATTR_SPARSE;
-    return size > inode->row.size ? op_resize(op, txn, inode, size) : 0;
+    /* The bytes are in an object also if they are few: a copy may have found its source short. */
+    const bool spills = (op->req->flags & META_WRITTEN) && is_inline && size > 0;
+    const int result = spills ? op_spill(op, txn, inode) : 0;
+    return result == 0 && size > inode->row.size ? op_resize(op, txn, inode, size) : result;
 }
 
 /* A request for a lease, or that gives one back, changes nothing that users see. */

@@ -286,6 +286,22 @@ static void compare_fiber(void *arg)
     run->done = true;
 }
 
+/* The caller asks for all that there is. That is little, but it lies in an object. */
+static void short_copy_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_file *old = make_file(run, 0), *open = make_file(run, 1);
+    if (old && open) {
+        write_some(run, old, now(run, 0), 0, WRITE_MAX);
+        cut(run, 0, META_INLINE_MAX);
+        CHECK(client_copy(old, 0, open, 0, BYTES_MAX));
+        *now(run, 1) = *now(run, 0);
+        CHECK(client_release(open));
+        CHECK(client_release(old));
+    }
+    compare_fiber(run);
+}
+
 static void change_fiber(void *arg)
 {
     struct run *run = arg;
@@ -373,6 +389,7 @@ static bool run_seed(uint64_t seed, bool asked)
     cluster_start(&run->cluster, seed, NODES, 2);
     run->host = sim_node_new(run->cluster.sim, "10.0.0.100");
     step(run, open_fiber);
+    step(run, short_copy_fiber);
     for (uint32_t i = 0; i < ROUNDS && !run->failed; i++) {
         const uint32_t victim = below(run, run->cluster.node_count);
         const bool dies = i % 2 == 0 || run->cluster.node_count == NODES + NODES_MORE;
