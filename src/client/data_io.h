@@ -86,6 +86,8 @@ struct client_put {
 may_yield must_check int client_put_objects(struct client_inode *inode,
                                             const struct client_put *put,
                                             const struct client_end *end);
+/* Bytes that were to reach up to stop have failed so. Have servers drop what came. */
+may_yield void client_cut_strays(struct client_inode *inode, uint64_t stop, int error);
 /* A program has taken O_APPEND from its descriptor, or stores into a mapping of such a file. The
  * kernel does not know that it may not. */
 bool client_must_append(const struct client_file *file);

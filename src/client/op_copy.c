@@ -20,7 +20,6 @@
 #include "client/client_internal.h"
 
 #include "base/assert.h"
-#include "base/log.h"
 
 enum { COPY_OBJECTS = 6 };
 /* What says where the objects are comes before all of them. It may happen again. */
@@ -57,17 +56,6 @@ static may_yield int copy_piece(void *context, uint32_t index)
     return client_copy_piece(copy->to, piece, &from, &copy->begun);
 }
 
-/* Servers that have copied their part know of no failure elsewhere. What they have put behind the
- * end of the file would show if it grew. Without an answer (-EIO) it might still come later. */
-static may_yield void cut_strays(struct copy *copy, int error)
-{
-    bool answered = error != -EIO && error != -ERR_REVOKED;
-    if (answered && copy->stop > copy->to->attr.size &&
-        client_inode_grow(copy->to, 0, 0, META_STRAYS) < 0)
-        log_warn("client-copy", "ino=%llx size=%llu effect=\"bytes may be left behind the end\"",
-                 (unsigned long long)copy->to->ino, (unsigned long long)copy->to->attr.size);
-}
-
 /* One request for each object. */
 static may_yield int copy_pieces(void *context, const struct client_end *begun)
 {
@@ -89,7 +77,7 @@ static may_yield int copy_pieces(void *context, const struct client_end *begun)
     int result = gather_each(count, width, copy_piece, copy);
     copy->cut = result == -ERR_TRUNCATED;
     if (result < 0)
-        cut_strays(copy, result);
+        client_cut_strays(copy->to, copy->stop, result);
     return result;
 }
 

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/log.h"
 #include "base/plant.h"
 
 int client_write_inline(struct client_inode *inode, uint64_t offset, struct slice data,
@@ -35,6 +36,17 @@ int client_write_inline(struct client_inode *inode, uint64_t offset, struct slic
 
 /* ---- objects ----------------------------------------------------------------------------- */
 
+/* Servers that have their part know of no failure elsewhere. What they have put behind the end of
+ * the file would show if it grew, and would stay if it were deleted. Without an answer (-EIO) it
+ * might still come later. */
+void client_cut_strays(struct client_inode *inode, uint64_t stop, int error)
+{
+    const bool answered = error != -EIO && error != -ERR_REVOKED;
+    if (answered && stop > inode->attr.size && client_inode_grow(inode, 0, 0, META_STRAYS) < 0)
+        log_warn("client-strays", "ino=%llx size=%llu effect=\"bytes may be left behind the end\"",
+                 (unsigned long long)inode->ino, (unsigned long long)inode->attr.size);
+}
+
 /* A write to objects, one attempt. */
 struct write {
     struct client_inode *inode;
@@ -42,6 +54,7 @@ struct write {
     uint64_t offset;
     struct client_end begun;
     void *work; /* of the fiber that writes */
+    uint32_t count;
     struct split_piece pieces[SPLIT_PIECES_MAX];
 };
 
@@ -63,8 +76,8 @@ static may_yield int write_pieces(void *context, const struct client_end *begun)
     struct write *write = context;
     write->begun = *begun;
     const struct gather_width width = {"client-write", SPLIT_PIECES_MAX};
-    return gather_each(split_range(write->offset, write->data.bytes, write->pieces), width,
-                       write_piece, write);
+    write->count = split_range(write->offset, write->data.bytes, write->pieces);
+    return gather_each(write->count, width, write_piece, write);
 }
 
 int client_write_bytes(struct client_inode *inode, uint64_t offset, struct buf_slice data,
@@ -128,7 +141,10 @@ static may_yield int write_objects(struct client_inode *inode, uint64_t offset,
     struct write write = {.inode = inode, .data = data, .offset = offset, .work = fiber_work()};
     const struct client_put put = {
         .offset = offset, .stop = offset + data.bytes, .fn = write_pieces, .context = &write};
-    return client_put_objects(inode, &put, end);
+    const int result = client_put_objects(inode, &put, end);
+    if (result == -ERR_NO_SPACE && write.count > 1)
+        client_cut_strays(inode, put.stop, result);
+    return result;
 }
 
 static may_yield int write_with_lease(struct client_inode *inode, uint64_t offset,

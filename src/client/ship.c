@@ -122,6 +122,8 @@ static may_yield int send_batch(struct batch *batch)
         batch->held.change = inode->attr.change;
         result = client_inode_tell(inode, batch->end, &batch->held, holes_in(batch));
     }
+    if (result == -ERR_NO_SPACE)
+        client_cut_strays(inode, batch->end, result);
     return result;
 }
 
