@@ -349,12 +349,12 @@ def as_user(uid, groups, work):
 
 
 def cpu_ns(pid):
-    """CPU time of a process and all its threads so far."""
-    total = 0
-    for task in os.listdir(f"/proc/{pid}/task"):
-        with open(f"/proc/{pid}/task/{task}/schedstat") as file:
-            total += int(file.read().split()[0])
-    return total
+    """CPU time of a process so far, also of its threads that have ended."""
+    clock = ctypes.c_int()
+    error = ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock))
+    if error:
+        raise OSError(error, os.strerror(error), f"process {pid}")
+    return time.clock_gettime_ns(clock.value)
 
 
 def reads(pid):
