@@ -190,6 +190,7 @@ X(CLIENT_PUNCH_OLD, "client", 1, "a hole ends where the file ended for this moun
 X(CLIENT_SIZE_FIRST, "client", 1, "a file is longer before its bytes are there")
 X(CLIENT_SHARD_OWN_LOST, "sim-split", 1, "the times of a split directory lack an own change")
 X(CLIENT_SHARD_UNLEASED, "sim-split", 1, "the lease of shard 0 counts for all shards")
+X(CLIENT_ECHO_TO_ALL, "sim-split", 1, "stat of a split directory lacks what another mount just did")
 X(CLIENT_LISTING_OLD, "client", 1, "listings have times that a write has changed since")
 X(CLIENT_AHEAD_OWN, "ahead", 1, "names that were read ahead survive the mount's own changes")
 X(CLIENT_AHEAD_YOUNG, "ahead", 1, "a kernel keeps what was read ahead beyond its lease")

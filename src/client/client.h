@@ -70,6 +70,7 @@ struct client_cred {
      * that names can be forgotten there, and begins anew. */
     bool yields;
     bool passes; /* of a split directory only the rights are needed: attr has ATTR_SPLIT then */
+    bool echoes; /* the same, but with times and links that may be a moment old (shards.c) */
     /* Of what is made: a directory's default ACL may count instead of the umask; label as of
      * META_VERB_LABEL, borrowed, or nothing. */
     uint32_t umask;

@@ -25,9 +25,8 @@ uint64_t client_keep_max_ns(const struct client *client);
 typedef may_yield void (*client_forget_fn)(void *context, uint64_t ino, struct slice name,
                                            bool pages);
 void client_on_forget(struct client *client, client_forget_fn fn, void *context);
-/* The adapter asks for a directory's attributes before each change in it, as a kernel does. In a
- * split directory it may get times that are a moment old (shards.c). */
-void client_takes_echoes(struct client *client);
+/* Would client_cred.echoes save questions about this inode now? */
+bool client_has_echo(const struct client *client, uint64_t ino);
 /* Call when the adapter gets these attributes, asked for at asked_ns. True: they are the same as
  * the last ones it got. */
 bool client_told(struct client *client, const struct wire_attr *attr, uint64_t asked_ns);

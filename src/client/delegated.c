@@ -415,11 +415,15 @@ int delegated_sync(struct client *client, uint64_t ino)
         return 0;
     if (!send_steps_of(client, ino, client_deadline_ns(client, env_now_ns())))
         return -EIO;
-    uint64_t *refused = &client->delegated->refused[delegated_hash(ino)];
-    if (*refused != ino || PLANT(CLIENT_STEP_LOSS_UNTOLD))
-        return 0;
-    *refused = 0;
-    return -EIO;
+    struct kept_steps *kept = client->delegated->kept;
+    int result = 0;
+    for (uint64_t i = 0; i < MIN(kept->refusals, (uint64_t)KEPT_REFUSED); i++) {
+        if (kept->refused[i] == ino && !PLANT(CLIENT_STEP_LOSS_UNTOLD)) {
+            kept->refused[i] = 0;
+            result = -EIO;
+        }
+    }
+    return result;
 }
 
 bool delegated_flush(struct client *client, uint64_t deadline_ns)

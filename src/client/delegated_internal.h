@@ -129,7 +129,6 @@ struct delegated {
     struct waitq batch_wait;
     /* By hash of an inode: */
     struct delegated_heat heat[DELEGATED_HASHES];
-    uint64_t refused[DELEGATED_HASHES]; /* the inode, if a step for it was */
 };
 
 static inline uint32_t delegated_hash(uint64_t ino)

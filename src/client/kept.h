@@ -125,10 +125,14 @@ struct kept_batch {
     uint8_t bytes[BATCH_BYTES_MAX];
 };
 enum { KEPT_BATCHES = 32 };
+enum { KEPT_REFUSED = 4 * KEPT_BATCHES * BATCH_STEPS_MAX }; /* more than one fence can lose */
 struct kept_steps {
     uint64_t count;                      /* of steps, ever */
     uint64_t groups[MAP_GROUPS_MAX + 1]; /* an inode of each in which we may have directories */
     struct kept_batch batches[KEPT_BATCHES];
+    uint64_t refusals; /* ever */
+    uint64_t
+        refused[KEPT_REFUSED]; /* a ring of inodes whose next fsync tells of a lost step; or 0 */
 };
 
 /* All zero: a new session. */

@@ -382,7 +382,7 @@ bool known_attr(struct client *client, uint64_t ino, struct wire_attr *ret_attr)
     const struct client_dir_attr *row = dir_row(client, ino);
     if (row->attr.ino != ino || row->at_ns == 0 ||
         !usable(client, &row->attr, row->at_ns, TO_PASS_ON))
-        return shards_known(client, ino, ret_attr);
+        return false;
     *ret_attr = row->attr;
     return true;
 }

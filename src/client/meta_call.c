@@ -330,7 +330,7 @@ void meta_call_optional(struct meta_call *meta)
 int meta_call(struct client *client, const struct client_cred *cred, struct meta_call *meta)
 {
     if (meta->type == RPC_GETATTR)
-        meta->req.shard = shards_near(client, meta->req.ino);
+        meta->req.shard = shards_near(client, cred, meta->req.ino);
     int result = meta_call_shard(client, cred, meta);
     if (result == -ERR_ELSEWHERE) { /* only GETATTR is not sent on */
         meta_call_fini(meta);
@@ -345,7 +345,7 @@ int meta_call(struct client *client, const struct client_cred *cred, struct meta
         meta->rep.attr_valid = 0;
         return 0;
     }
-    return shards_sum(client, meta->deadline_ns, &meta->rep.attr);
+    return shards_sum(client, cred, meta->deadline_ns, &meta->rep.attr);
 }
 
 void meta_call_fini(struct meta_call *meta)

@@ -61,7 +61,7 @@ static may_yield int getattr(struct client *client, const struct client_cred *cr
         client_inode_put(inode);
         return result;
     }
-    if (known_attr(client, ino, ret_attr))
+    if (known_attr(client, ino, ret_attr) || shards_known(client, cred, ino, ret_attr))
         return 0;
     return ino == client->root_ino ? getattr_root(client, cred, ret_attr)
                                    : client_getattr_plain(client, cred, ino, ret_attr);

@@ -15,16 +15,16 @@
  * each create would then cost more than the split gains. So a change of ours *echoes*: for a tenth
  * of a lease, the last sum and our changes are used without a lease. The rights are always true.
  * For SHARD_ECHO_NS they are those in the answer to the change (S5 of meta/shard.c). Later one
- * shard is asked. So slow servers get one request more, not one for each shard. Only kernels get
- * echoes.
+ * shard is asked. So slow servers get one request more, not one for each shard. An echo is only for
+ * callers who say that no program sees it (client_cred.echoes).
  *
  * Invariants.
  * X1. A request that a shard has refused has changed nothing. It goes on with the same slot.
  * X2. A sum that is used has all changes of ours that have ended.
+ * X3. An echo has no lease, so a kernel asks again before it shows times to a program.
  *
- * Limits. In an echo, times and link count lack what other mounts did since the last sum was asked
- * for. The next one is asked for after a tenth of a lease.
- * The shards are not asked at one moment: a sum may have one of two changes that ran meanwhile. */
+ * Limits. The shards are not asked at one moment: a sum may have one of two changes that ran
+ * meanwhile. */
 #include "client/client_internal.h"
 
 #include <sys/stat.h>
@@ -140,11 +140,6 @@ void shards_changed(struct client *client, const struct meta_call *meta,
     dir->echo_shard = meta->req.shard;
 }
 
-void client_takes_echoes(struct client *client)
-{
-    client->shards.echoes = true;
-}
-
 static void show(const struct client_shard *shards, uint32_t count, struct wire_attr *attr)
 {
     struct shard_sum sum = {.nlink = 2};
@@ -158,21 +153,32 @@ static void show(const struct client_shard *shards, uint32_t count, struct wire_
     attr->flags &= ~(uint32_t)ATTR_SPLIT;
 }
 
-static bool echoes(const struct client *client, const struct client_split_dir *dir, uint64_t for_ns)
+static bool echoes(const struct client_split_dir *dir, uint64_t for_ns)
 {
-    return client->shards.echoes && dir->echo_ns != 0 && env_now_ns() < dir->echo_ns + for_ns;
+    return dir->echo_ns != 0 && env_now_ns() < dir->echo_ns + for_ns;
 }
 
-uint8_t shards_near(const struct client *client, uint64_t ino)
+static bool takes_echo(const struct client_cred *cred)
+{
+    return cred && (cred->echoes || PLANT(CLIENT_ECHO_TO_ALL));
+}
+
+bool client_has_echo(const struct client *client, uint64_t ino)
 {
     const struct client_split_dir *dir = &client->shards.dirs[index_of(ino)];
-    return dir->ino == ino && echoes(client, dir, META_LEASE_NS) ? (uint8_t)dir->echo_shard : 0;
+    return dir->ino == ino && echoes(dir, META_LEASE_NS);
+}
+
+uint8_t shards_near(const struct client *client, const struct client_cred *cred, uint64_t ino)
+{
+    const bool is_near = takes_echo(cred) && client_has_echo(client, ino);
+    return is_near ? (uint8_t)client->shards.dirs[index_of(ino)].echo_shard : 0;
 }
 
 /* heard: NULL, or what a shard has answered the caller. since_ns: he has waited since then, so a
  * sum that was asked for later is good without a lease. */
-static bool use_sum(const struct client *client, uint64_t ino, const struct wire_attr *heard,
-                    uint64_t since_ns, struct wire_attr *ret_attr)
+static bool use_sum(const struct client *client, const struct client_cred *cred, uint64_t ino,
+                    const struct wire_attr *heard, uint64_t since_ns, struct wire_attr *ret_attr)
 {
     const struct client_split_dir *dir = &client->shards.dirs[index_of(ino)];
     const uint64_t age_ns = env_now_ns() - dir->asked_ns;
@@ -182,8 +188,9 @@ static bool use_sum(const struct client *client, uint64_t ino, const struct wire
     const bool is_new = age_ns < client_keep_max_ns(client) / TO_PASS_ON;
     const bool leased = is_new && (dir->attr.flags & ATTR_LEASED) &&
                         !known_is_recalled(client, ino, dir->asked_ns, 0);
-    const bool is_echo = (is_new || (dir->rounds > 0 && age_ns < META_LEASE_NS)) &&
-                         echoes(client, dir, heard ? META_LEASE_NS / TO_PASS_ON : SHARD_ECHO_NS);
+    const bool is_echo = takes_echo(cred) &&
+                         (is_new || (dir->rounds > 0 && age_ns < META_LEASE_NS)) &&
+                         echoes(dir, heard ? META_LEASE_NS / TO_PASS_ON : SHARD_ECHO_NS);
     if (!leased && !is_echo && dir->asked_ns <= since_ns && !(is_new && client->options.believe_ns))
         return false;
     *ret_attr = dir->attr;
@@ -193,13 +200,15 @@ static bool use_sum(const struct client *client, uint64_t ino, const struct wire
     return true;
 }
 
-bool shards_known(const struct client *client, uint64_t ino, struct wire_attr *ret_attr)
+bool shards_known(const struct client *client, const struct client_cred *cred, uint64_t ino,
+                  struct wire_attr *ret_attr)
 {
-    return use_sum(client, ino, NULL, UINT64_MAX, ret_attr);
+    return use_sum(client, cred, ino, NULL, UINT64_MAX, ret_attr);
 }
 
 struct round {
     struct client *client;
+    const struct client_cred *cred;
     void *work; /* of the fiber that waits for it */
     uint64_t ino;
     uint64_t deadline_ns;
@@ -271,7 +280,7 @@ static may_yield bool await_sum(const struct round *round, struct wire_attr *att
     struct client *client = round->client;
     const struct client_split_dir *dir = &client->shards.dirs[index_of(attr->ino)];
     const uint64_t since_ns = env_now_ns();
-    while (!use_sum(client, attr->ino, attr, since_ns, attr)) {
+    while (!use_sum(client, round->cred, attr->ino, attr, since_ns, attr)) {
         if (dir->ino != attr->ino || dir->rounds == 0 || client_patience_over(round->deadline_ns) ||
             waitq_wait(&client->shards.round_ended, since_ns + META_LEASE_NS) < 0)
             return false;
@@ -279,13 +288,17 @@ static may_yield bool await_sum(const struct round *round, struct wire_attr *att
     return true;
 }
 
-int shards_sum(struct client *client, uint64_t deadline_ns, struct wire_attr *attr)
+int shards_sum(struct client *client, const struct client_cred *cred, uint64_t deadline_ns,
+               struct wire_attr *attr)
 {
     const uint32_t name_leased = attr->flags & ATTR_NAME_LEASED;
     struct round *round = mem_alloc(sizeof *round);
     int result = 0;
-    *round = (struct round){
-        .client = client, .work = fiber_work(), .ino = attr->ino, .deadline_ns = deadline_ns};
+    *round = (struct round){.client = client,
+                            .cred = cred,
+                            .work = fiber_work(),
+                            .ino = attr->ino,
+                            .deadline_ns = deadline_ns};
     for (uint32_t tries = 0; result == 0 && (attr->flags & ATTR_SPLIT); tries++) {
         if (await_sum(round, attr))
             break;

@@ -8,6 +8,7 @@
 #include "format/shard.h"
 
 struct client;
+struct client_cred;
 struct meta_call;
 
 enum { CLIENT_SPLIT_DIRS = 16 };
@@ -30,7 +31,6 @@ struct client_shards {
         } shards[SHARDS_MAX];
     } dirs[CLIENT_SPLIT_DIRS];
     struct waitq round_ended;
-    bool echoes;
 };
 void shards_init(struct client_shards *shards);
 
@@ -45,11 +45,12 @@ void shards_changed(struct client *client, const struct meta_call *meta,
 /* A change of ours may have changed any directory but that one. */
 void shards_forget_others(struct client *client, uint64_t dir);
 /* The attributes of a split directory, if they may be used without asking. */
-bool shards_known(const struct client *client, uint64_t ino, struct wire_attr *ret_attr);
+bool shards_known(const struct client *client, const struct client_cred *cred, uint64_t ino,
+                  struct wire_attr *ret_attr);
 /* The shard to ask for attributes: during an echo any one knows enough. */
-uint8_t shards_near(const struct client *client, uint64_t ino);
+uint8_t shards_near(const struct client *client, const struct client_cred *cred, uint64_t ino);
 /* attr is an answer with ATTR_SPLIT. Make it that of the whole directory. Errors of GETATTR. */
-may_yield must_check int shards_sum(struct client *client, uint64_t deadline_ns,
-                                    struct wire_attr *attr);
+may_yield must_check int shards_sum(struct client *client, const struct client_cred *cred,
+                                    uint64_t deadline_ns, struct wire_attr *attr);
 
 #endif

@@ -36,7 +36,9 @@ static uint32_t room_for(uint32_t tail_bytes)
 static void forget(struct client *client, uint64_t ino)
 {
     struct client_inode *inode = client_inode_find(client, ino);
-    client->delegated->refused[delegated_hash(ino)] = ino;
+    struct kept_steps *kept = client->delegated->kept;
+    kept->refused[kept->refusals % KEPT_REFUSED] = ino;
+    publish(&kept->refusals, kept->refusals + 1);
     known_disown(client, ino);
     if (inode) {
         inode->behind.error = -EIO;

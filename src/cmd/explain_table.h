@@ -252,8 +252,7 @@ EVENT("client-mtime", "The mount could not tell servers when a file was written.
       "The file's modification time is too old. Tools that compare times may miss the change.",
       "Run touch on the file: find MOUNT -inum $((0xINO)) finds it.")
 EVENT("client-strays", "A write or a copy has failed, and could not be cleaned up.",
-      "Its bytes may appear if the file is made longer.",
-      "Remove the file, and write it again.")
+      "Its bytes may appear if the file is made longer.", "Remove the file, and write it again.")
 EVENT("client-lock",
       "Servers have dropped a file lock, usually because this mount was cut off for 10 s.",
       "Another program may have the lock now. The old owner gets EIO until it closes the file.",

@@ -205,6 +205,7 @@ void kernel_device_init(struct kernel_device *device, struct sim_node *programs,
                                               .notify = device_notify,
                                               .gone = device_gone,
                                               .renames = device_renames,
+                                              .changes_name = device_renames,
                                               .fd = -1},
                                      .programs = programs,
                                      .daemon = daemon};

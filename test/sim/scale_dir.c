@@ -46,6 +46,7 @@ struct run {
 };
 
 static const struct client_cred root = {.checked = true};
+static const struct client_cred before_create = {.checked = true, .echoes = true};
 
 static void program_fiber(void *arg)
 {
@@ -57,7 +58,7 @@ static void program_fiber(void *arg)
         int bytes = snprintf(name, sizeof name, "%u.%llu", mount->index,
                              (unsigned long long)mount->names++);
         const struct client_place place = {run->dir, slice_of(name, (size_t)bytes)};
-        CHECK(client_getattr(mount->client, &root, run->dir, &attr));
+        CHECK(client_getattr(mount->client, &before_create, run->dir, &attr));
         CHECK(client_lookup(mount->client, &root, place.dir, place.name, &attr) == -ENOENT
                   ? 0
                   : -EEXIST);
@@ -91,7 +92,6 @@ static void mount_fiber(void *arg)
     struct mount *mount = arg;
     struct map_client *map;
     mount->client = cluster_client(&mount->run->cluster, &map);
-    client_takes_echoes(mount->client);
     for (uint32_t i = 0; i < PROGRAMS; i++)
         fiber_spawn("program", program_fiber, mount);
 }

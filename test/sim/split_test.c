@@ -334,11 +334,22 @@ static may_yield void user_makes(struct run *run, int wanted, uint32_t gid, uint
 
 static may_yield void rights(struct run *run)
 {
+    const struct client_cred creates = {.checked = true, .echoes = true};
+    struct wire_attr attr = {0};
     for (uint32_t i = 0; i < FEW; i++) { /* an echo does not outlast a chmod */
         (void)stat_of(run, run->kernel, run->dir);
         flip(run, run->kernel, MANY + 1);
         set_mode(run, 0700 + i, 0);
-        EXPECT((stat_of(run, run->kernel, run->dir).mode & 0777) == 0700 + i);
+        CHECK(client_getattr(run->kernel, &creates, run->dir, &attr));
+        EXPECT((attr.mode & 0777) == 0700 + i);
+    }
+    for (uint32_t i = 0; i < FEW; i++) { /* and stat gets none */
+        flip(run, run->kernel, MANY + 1);
+        (void)stat_of(run, run->kernel, run->dir);
+        flip(run, run->kernel, MANY + 1);
+        flip(run, run->one, MANY + 2);
+        attr = stat_of(run, run->kernel, run->dir);
+        EXPECT(attr.change == stat_of(run, run->command, run->dir).change);
     }
     set_mode(run, 0755, 0);
     user_makes(run, -EACCES, 0, 0);
@@ -464,7 +475,6 @@ static may_yield void connect_all(struct run *run)
     run->kernel = cluster_client(run->cluster, &map);
     run->command = cluster_client_as(run->cluster, &(struct client_options){.brief = true}, &map);
     client_on_forget(run->other, forget, run);
-    client_takes_echoes(run->kernel);
 }
 
 static void end(struct run *run)

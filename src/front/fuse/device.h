@@ -37,6 +37,8 @@ struct fuse_device {
     may_yield bool (*gone)(struct fuse_device *device);
     /* Is the thread at a rename? True also if nobody knows. May be NULL: nobody does. */
     may_yield bool (*renames)(struct fuse_device *device, uint32_t thread);
+    /* Is it surely at a call that makes or takes a name? May be NULL: nobody knows. */
+    may_yield bool (*changes_name)(struct fuse_device *device, uint32_t thread);
     /* Look up a name in the root of the mount, and remove that attribute unless it is NULL, as a
      * program does. Returns when that has ended in any way. May be NULL: nobody can. */
     may_yield void (*visit)(struct fuse_device *device, const char *name, const char *attribute);

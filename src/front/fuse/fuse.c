@@ -434,7 +434,6 @@ void fuse_channel_start(struct fuse_front *front, struct fuse_device *device)
     front->devices[device->channel] = device;
     if (front->readers == 0)
         client_on_forget(front->client, fuse_serve_forget, front);
-    client_takes_echoes(front->client);
     front->readers++;
     fiber_spawn("fuse-reader", reader_fiber, channel);
 }
@@ -485,6 +484,7 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
         .notify = device_notify,
         .gone = device_gone,
         .renames = fuse_thread_renames,
+        .changes_name = fuse_thread_changes_name,
         .visit = device_visit,
         .fd = fd,
         .channel = channel,

@@ -67,11 +67,20 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
     return result;
 }
 
+/* The kernel asks for a directory's rights before each change in it, as it does for stat(2). */
+static may_yield bool needs_rights_only(const struct fuse_request *request)
+{
+    struct fuse_device *device = request->device;
+    return client_has_echo(request->front->client, request->head.nodeid) && device->changes_name &&
+           device->changes_name(device, request->head.pid);
+}
+
 int fuse_op_getattr(struct fuse_request *request)
 {
     struct fuse_getattr_in in;
     struct wire_attr attr;
     struct fuse_attr_out out;
+    request->cred.echoes = needs_rights_only(request);
     int result = fuse_take(request, &in, sizeof in);
     if (result == 0)
         result = get_attr(request, in.getattr_flags & FUSE_GETATTR_FH, &attr);

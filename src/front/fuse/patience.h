@@ -31,6 +31,8 @@ may_yield int fuse_caller_rwf(const struct fuse_request *request);
 #endif
 /* struct fuse_device.renames, from /proc. */
 may_yield bool fuse_thread_renames(struct fuse_device *device, uint32_t thread);
+/* struct fuse_device.changes_name, the same way. */
+may_yield bool fuse_thread_changes_name(struct fuse_device *device, uint32_t thread);
 /* The user who asks. If the kernel does not tell, it is the one of his process, whatever the mount
  * maps: right for what only the host's root may. FUSE_ID_UNKNOWN: not known. */
 uint32_t fuse_caller_uid(const struct fuse_request *request);

@@ -113,7 +113,8 @@ int fuse_request_begin(struct fuse_request *request, struct buf *buf, uint32_t c
     request->cred = (struct client_cred){
         .uid = request->head.uid,
         .gid = request->head.gid,
-        .checked = true, /* mounted with default_permissions */
+        .checked = true,                               /* mounted with default_permissions */
+        .echoes = request->head.opcode == FUSE_LOOKUP, /* X3 of client/shards.c */
     };
     return 0;
 }
