@@ -120,7 +120,7 @@ int op_touch_dir(struct meta_op *op, struct txn_inode *dir, int names, int subdi
     op_touch(op, dir);
     if (inode_is_split(&dir->row)) /* later than what all shards were given, by whatever clock */
         dir->row.ctime.ns = MAX(dir->row.ctime.ns, before.ns + 1);
-    if (dir->group == op->mg->id)
+    if (dir->group == op->mg->id && (names > 0 || inode_is_split(&dir->row)))
         splitter_changes(op->mg, dir->ino, &dir->row, op->req->session);
     if (dir->ino == op->req->ino && dir->group == op->mg->id) {
         meta_attr(op, dir->ino, &dir->row, &op->rep.dir_attr);

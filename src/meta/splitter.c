@@ -4,7 +4,7 @@
  * Problem. Nobody tells us which directories need more than one group (shard.c). And their names
  * have to move while programs use them.
  *
- * Way. The group of a directory sees its changes. If it is large, or several mounts change it in
+ * Way. The group of a directory sees its changes. If it is large, or several mounts add names in
  * turn very often, a fiber gives it a shard on each server. Then the fiber lowers the border, one
  * batch of names in each transaction. A directory that is small and calm goes the other way.
  *

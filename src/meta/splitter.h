@@ -12,14 +12,16 @@ struct meta_group;
 
 struct split_rules {
     uint64_t large;   /* a directory with so many names is split, */
-    uint32_t hot;     /* or if so many changes in a second are by another mount than the last. */
-    uint64_t small;   /* One with fewer names is joined, */
+    uint32_t hot;     /* or if so many new names in a second are of another mount than the last */
+    uint64_t small;   /* one with fewer names is joined, */
     uint64_t calm_ns; /* if it has not changed for so long */
     uint32_t batch;   /* names that one transaction aims to move */
 };
+/* A name that has moved is slow to remove, since its inode stays. So size alone splits a directory
+ * only when it is a GiB of a group's rows. */
 #define SPLIT_RULES                                                                                \
     ((struct split_rules){                                                                         \
-        .large = 131072, .hot = 1000, .small = 1024, .calm_ns = 60 * NS_PER_S, .batch = 64})
+        .large = 1 << 22, .hot = 1000, .small = 1024, .calm_ns = 60 * NS_PER_S, .batch = 64})
 
 enum { SPLITTER_HEATS = 32 };
 
@@ -39,7 +41,7 @@ struct splitter {
 void splitter_init(struct splitter *splitter);
 void splitter_stop(struct splitter *splitter);
 
-/* The session changes a name that this row of the group counts. May start a fiber. */
+/* The session adds a name that this row counts, or changes a split one. May start a fiber. */
 void splitter_changes(struct meta_group *mg, uint64_t dir, const struct disk_inode *row,
                       uint64_t session);
 /* Somebody reads this row of a split directory. May start a fiber. */
