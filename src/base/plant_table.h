@@ -236,6 +236,7 @@ X(META_DELEGATION_UNBORN, "delegation", 8, "a directory that a batch makes is no
 X(META_DELEGATED_FILE_SEEN, "delegation", 8, "a file in a delegated directory is shown unrecalled")
 X(META_DELEGATED_LEASED, "delegation", 8, "what another mount has a lease on is delegated")
 X(META_DELEGATED_UNLEASED, "delegation", 8, "what a kernel keeps of a delegation is forgotten")
+X(META_RETURN_LATE, "delegation", 8, "a late copy of a return ends a newer delegation")
 X(META_DELEGATED_LOCKED, "delegation", 8, "another group locks rows of a delegated directory")
 X(META_STEP_BLIND, "delegation", 8, "a late step removes a file that another mount has made")
 X(CLIENT_STEPS_UNSENT, "delegation", 8, "a directory is given back before its steps are sent")

@@ -96,7 +96,10 @@ static may_yield void tell(struct giving *giving, uint32_t flags)
     struct delegated_group *group = giving->group;
     struct meta_call meta = {
         .type = RPC_DELEGATIONS,
-        .req = {.ino = group->ino, .size = giving->kept, .mode = flags | delegation_wants(group)},
+        .req = {.ino = group->ino,
+                .size = giving->kept,
+                .change = env_now_ns(),
+                .mode = flags | delegation_wants(group)},
         .value = slice_of(giving->inos, giving->count * sizeof giving->inos[0]),
         .deadline_ns = env_now_ns() + EVER_NS,
     };
@@ -361,6 +364,7 @@ static may_yield int ask(struct image_dir *dir, struct meta_call *meta, uint64_t
             .type = RPC_DELEGATE,
             .req = {.ino = meta->req.ino,
                     .offset = rep->cookie,
+                    .change = env_now_ns(),
                     .mode = DELEGATION_GOES_ON | (meta->req.mode & DELEGATION_EMPTY_DIRS)},
             .deadline_ns = meta->deadline_ns,
         };
@@ -377,7 +381,10 @@ static may_yield void take(struct delegated_group *group, uint64_t ino, uint64_t
     const struct wire_attr unknown = {.ino = ino};
     struct meta_call meta = {
         .type = RPC_DELEGATE,
-        .req = {.ino = ino, .size = names_max, .mode = flags | delegation_wants(group)},
+        .req = {.ino = ino,
+                .size = names_max,
+                .change = env_now_ns(),
+                .mode = flags | delegation_wants(group)},
         .deadline_ns = deadline_ns,
     };
     uint64_t names = 0;

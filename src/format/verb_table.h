@@ -187,7 +187,8 @@ META_VERB(FEED_WAIT, feed_wait, 119, READ, META_VERB_ANY_INO)
  * applier's node, cookie = how many reports of conflicts the group has. */
 META_VERB(FEED_SUM, feed_sum, 120, READ, META_VERB_ANY_INO)
 /* Delegated directories (meta/delegation.c, format/wire_delegation.h). mode = enum
- * wire_delegation_flags. The tail of each answer begins with struct wire_delegations.
+ * wire_delegation_flags, change = when it is asked for, by a clock of the caller that never goes
+ * back. The tail of each answer begins with struct wire_delegations.
  * ino dir, size = how many names the caller takes, offset = cookie -> attr, project, ahead = not 0
  * if it has extended attributes, eof, cookie; tail: struct wire_dirent[], with attributes where the
  * inode is the caller's, too. No attr: it has more names, and cookie says how many. -EAGAIN: it

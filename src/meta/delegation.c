@@ -32,6 +32,8 @@
  * G6. A holder sends his steps before a request that concerns them. But he does not know which
  *     directory a name stands for in a directory that is not his. So his own change recalls each
  *     directory that it locks, except the one that it names first.
+ * G7. A request may come twice, the second time late. So grants and returns carry the mount's
+ *     clock, and a return ends only what was asked for before it.
  *
  * Crash cases. The primary dies: G4. The mount is silent: it is fenced, and others go on without
  * its last steps. If it comes back, each of these is served like an ordinary request, provided that
@@ -64,6 +66,7 @@ struct delegate {
     uint64_t session;
     uint64_t named_ns; /* when its row was written; 0: it has none */
     uint64_t fit_ns;   /* when there was room for it last */
+    uint64_t asked;    /* its latest request for a directory (G7) */
     uint32_t count;    /* of dirs */
     uint32_t askers;   /* who wait for a grant */
     uint32_t recalls;  /* under way, */
@@ -75,6 +78,7 @@ struct delegation {
     struct list link;        /* in delegate.dirs */
     struct delegate *delegate;
     uint64_t dir;
+    uint64_t asked;
     bool recalled;
 };
 
@@ -121,6 +125,7 @@ static int add(struct meta_group *mg, struct delegate *delegate, uint64_t dir)
     struct delegation *delegation = mem_zalloc(sizeof *delegation);
     delegation->delegate = delegate;
     delegation->dir = dir;
+    delegation->asked = delegate->asked;
     delegate->count++;
     list_push_back(&delegate->dirs, &delegation->link);
     htable_insert(&mg->delegations.dirs, &delegation->node, hash_u64(dir));
@@ -148,6 +153,17 @@ void delegation_end(struct meta_group *mg, uint64_t session, uint64_t dir)
         list_remove(&delegate->link);
     mg->delegations.ends += delegate != NULL;
     waitq_wake_all(&mg->delegations.ended);
+}
+
+void delegation_return(struct meta_group *mg, uint64_t session, uint64_t dir, uint64_t asked)
+{
+    const struct delegate *delegate = delegate_find(mg, session);
+    const struct delegation *delegation = find(mg, dir);
+    const uint64_t granted = delegation             ? delegation->asked
+                             : delegate && dir == 0 ? delegate->asked
+                                                    : 0;
+    if (granted <= asked || PLANT(META_RETURN_LATE))
+        delegation_end(mg, session, dir);
 }
 
 void delegations_init(struct meta_group *mg)
@@ -238,7 +254,7 @@ static bool can_grant(struct meta_group *mg, uint64_t session, uint64_t dir)
     return !delegation || (delegation->delegate->session == session && !delegation->recalled);
 }
 
-int delegation_begin(struct meta_group *mg, uint64_t session, uint64_t dir)
+int delegation_begin(struct meta_group *mg, uint64_t session, uint64_t dir, uint64_t asked)
 {
     if (!can_grant(mg, session, dir))
         return -EAGAIN;
@@ -252,7 +268,11 @@ int delegation_begin(struct meta_group *mg, uint64_t session, uint64_t dir)
         return -EAGAIN;
     recall_unfence(mg->service, session);
     delegate->fit_ns = env_now_ns();
-    return find(mg, dir) || add(mg, delegate, dir) == 0 ? 0 : -EAGAIN;
+    delegate->asked = MAX(delegate->asked, asked);
+    struct delegation *had = find(mg, dir);
+    if (had)
+        had->asked = delegate->asked;
+    return had || add(mg, delegate, dir) == 0 ? 0 : -EAGAIN;
 }
 
 int delegation_extend(struct meta_group *mg, uint64_t session, uint64_t dir)

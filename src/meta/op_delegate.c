@@ -73,7 +73,7 @@ static may_yield int grant(struct meta_op *op, struct disk_inode *dir)
         store_reserve(group_store(op->mg->group), 0, STORE_GROWS) < 0)
         return -EAGAIN;
     key_of_ino(&key, op->mg->id, META_TABLE_INODE, ino);
-    int result = delegation_begin(op->mg, session, ino);
+    int result = delegation_begin(op->mg, session, ino, op->req->change);
     const bool granted = result == 0;
     if (result == 0)
         result = meta_lock_wait(op->mg, key_slice(&key), true, op->deadline_ns);
@@ -121,7 +121,8 @@ static may_yield bool adds_empty_dir(struct meta_op *op, const struct disk_inode
     uint32_t group;
     if (!(op->req->mode & DELEGATION_EMPTY_DIRS) ||
         meta_group_of_ino(op->service, ino, &group) < 0 || group != op->mg->id ||
-        delegation_exists(op->mg, ino) || delegation_begin(op->mg, op->req->session, ino) < 0)
+        delegation_exists(op->mg, ino) ||
+        delegation_begin(op->mg, op->req->session, ino, op->req->change) < 0)
         return false;
     key_of_ino(&key, group, META_TABLE_INODE, ino);
     const bool fits = meta_lock_wait(op->mg, key_slice(&key), true, env_now_ns()) == 0 &&
@@ -234,12 +235,12 @@ may_yield int op_delegations(struct meta_op *op)
         if (item.ino == 0)
             return -ERR_CORRUPT_WIRE;
         if (i >= op->req->size)
-            delegation_end(op->mg, session, item.ino);
+            delegation_return(op->mg, session, item.ino, op->req->change);
         else if (keeps && (op->rights.volume == 0 || op_peek_inode(op, item.ino, &row) != -EACCES))
             lease_keep(&op->service->leases, &item, session, env_now_ns()); /* G5 */
     }
     if (op->req->mode & DELEGATION_ENDS_ALL)
-        delegation_end(op->mg, session, 0);
+        delegation_return(op->mg, session, 0, op->req->change);
     delegation_settle(op->mg, session);
     return op_reply_delegations(op);
 }

@@ -176,6 +176,26 @@ static void scenes_of_leases(struct run *run, struct mount *holder, struct mount
     act_ahead(other, RMDIRS, 0, -ENOTEMPTY);
 }
 
+/* A copy of what the mount said before it had the stage. */
+static void late_return_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    struct meta_call meta = {.type = RPC_DELEGATIONS,
+                             .req = {.ino = mount->root, .mode = DELEGATION_ENDS_ALL, .change = 1},
+                             .value = slice_of(&mount->root, sizeof mount->root)};
+    CHECK(meta_call_plain(mount->client, NULL, &meta));
+    mount->done = true;
+}
+
+static void scene_of_a_late_return(struct run *run, struct mount *holder, struct mount *other)
+{
+    next_stage(run);
+    perform(holder, late_return_fiber);
+    act(holder, MAKES, 0, 0);
+    act_ahead(other, LOOKS_UP, 0, 0);
+}
+
 static void scenes_of_deaths(struct run *run, struct mount *holder, struct mount *other)
 {
     next_stage(run); /* the process, when its step has happened and it has not heard of that */
@@ -352,6 +372,7 @@ static bool run_seed(uint64_t seed, bool asked)
     storm(run);
     sim_run_for(sim, 20 * NS_PER_S);
     scenes_of_leases(run, &run->mounts[0], &run->mounts[1]);
+    scene_of_a_late_return(run, &run->mounts[0], &run->mounts[1]);
     scenes_of_deaths(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_fence(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_crowd(run, &run->mounts[0]);
