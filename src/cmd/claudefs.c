@@ -701,7 +701,7 @@ static const struct command commands[] = {
      "shared_cache=SIZE or off: for pages that claudefs run reads (a sixteenth of the memory).\n"
      "cache_dir=PATH: keep file data that were read in this local directory, also for the next\n"
      "mount. It holds writes that servers have not got, too: the next mount with it sends them.\n"
-     "It serves one mount at a time, and must be closed to other users. It is made if need be.\n"
+     "It serves one mount at a time, and must be closed to other users. Its parent must exist.\n"
      "cache_size=SIZE: how much file data it keeps (10G; 16M to 4T). Writes take 75 MB more.\n"
      "key=FILE: use this key, and no other.\n"
      "metrics=[HOST:]PORT or off: where /metrics is served (127.0.0.1, a free port from 17500 "

@@ -50,14 +50,15 @@ int mount_helper(int argc, char **argv)
                                                  .where = optarg,
                                                  .effect = "nothing was mounted",
                                                  .fix = "run mount in it, by nsenter --mount"});
+        const char *comma = list[0] ? "," : "";
         if (answer == 'f')
             fake = true;
         if (answer == 's')
-            list = report_text("sloppy,%s", list);
+            list = report_text("sloppy%s%s", comma, list);
         if (answer == 'r')
-            list = report_text("%s,ro", list);
+            list = report_text("%s%sro", list, comma);
         if (answer == 'o')
-            list = report_text("%s,%s", list, optarg);
+            list = report_text("%s%s%s", list, comma, optarg);
     }
     if (argc - optind != 2)
         return usage();

@@ -175,19 +175,19 @@ static bool take(struct mount_options *options, enum kind kind, const char *valu
                                              options->share_bytes >= 2 * MIB);
     case CACHE_DIR:
         options->cache_dir = report_text("%s", value);
-        return value[0] == '/';
+        return true;
     case CACHE_SIZE:
         return command_parse_size(value, &options->cache_bytes) &&
                options->cache_bytes >= CACHE_MIN_BYTES && options->cache_bytes <= CACHE_MAX_BYTES;
     case LOG:
         options->log_path = report_text("%s", value);
-        return value[0] == '/';
+        return true;
     case KEY:
         options->key_path = report_text("%s", value);
-        return value[0] == '/';
+        return true;
     case ROOT:
         options->root = report_text("%s", value);
-        return value[0] == '/';
+        return true;
     case METRICS:
         return monitor_place_parse(value, &options->metrics);
     default:
@@ -210,6 +210,11 @@ static bool take_feature(struct mount_options *options, const char *text)
     return false;
 }
 
+static bool is_path(enum kind kind)
+{
+    return kind == CACHE_DIR || kind == LOG || kind == KEY || kind == ROOT;
+}
+
 /* One option out of the list; it may be changed. */
 static const char *parse_one(struct mount_options *options, char *text)
 {
@@ -223,6 +228,10 @@ static const char *parse_one(struct mount_options *options, char *text)
             continue;
         if (rows[i].has_value && !value)
             return report_text("option '%s' needs a value", text);
+        if (value && !rows[i].has_value && rows[i].kind > FLAGS) /* mount(8) says user=NAME */
+            return report_text("option '%s' takes no value", text);
+        if (value && value[0] != '/' && is_path(rows[i].kind))
+            return report_text("option '%s' needs a path that begins with /", text);
         if (!take(options, rows[i].kind, value))
             return report_text("option '%s' cannot be '%s'", text, value);
         options->flags = (options->flags & ~rows[i].clear) | rows[i].set;

@@ -42,6 +42,9 @@ def options(addresses, mnt):
     wrong = subprocess.run(["mount", "-t", "claudefs", addresses, mnt, "-o", "frobnicate"],
                            capture_output=True, text=True, check=False)
     check(wrong.returncode == 1 and "'frobnicate'" in wrong.stderr, "an unknown option is named")
+    for option, why in (("nodelegate=0", "takes no value"), ("cache_dir=cache", "begins with /")):
+        wrong = subprocess.run([CLAUDEFS, "mount", addresses, mnt, "-o", option], capture_output=True, text=True, check=False)
+        check(wrong.returncode == 64 and why in wrong.stderr, f"{option}: {wrong}")
     check(not mounts(mnt), "nothing is mounted after an error")
 
 
