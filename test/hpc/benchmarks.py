@@ -10,7 +10,7 @@ import shutil
 import subprocess
 
 from cluster import BUILD, ROOT, check, run
-from parallel import MPI_ENV, mpi
+from parallel import MPI_ENV, mpi, yielding
 from sources import LONG, TOP, Lacking, installed, source
 
 LIB, MIB = BUILD + "/src/lib", 1 << 20
@@ -116,16 +116,21 @@ def ior(site):
 
 
 def io500(site):
+    """Two ranks, each on a mount of its own, as on two machines. So nobody reads from the cache that he has filled."""
     demo, program = site.demo, found("io500")
+    seconds = os.environ.get("CLAUDEFS_IO500_SECONDS", 1)
+    own_mount = ["unshare", "--mount", "sh", "-ec",
+                 f'[ $PMI_RANK = 0 ] || mount --bind {site.mounts[1]} {demo.mnt}; exec "$0" "$@"']
 
     def recipe(*options):
         results = f"{demo.scratch}/io500{len(options)}"
-        said = run("nice", ROOT + "/contrib/io500/run", "--tiny", "--results", results, *options, demo.mnt, "mpiexec.mpich",
-                   "-launcher", "fork", "-hosts", "127.0.0.1", "-iface", "lo", "-n", 2, program, env=MPI_ENV, timeout=LONG)
+        said = run(ROOT + "/contrib/io500/run", "--seconds", seconds, "--results", results, *options, demo.mnt,
+                   "mpiexec.mpich", "-launcher", "fork", "-hosts", "127.0.0.1", "-iface", "lo", "-genv", "LD_PRELOAD",
+                   yielding(), "-n", 2, *own_mount, program, env=MPI_ENV, timeout=LONG)
         phases = dict(re.findall(r"^\[RESULT\] +(\S+) +([\d.]+)", said, re.M))
         check(len(phases) >= 12 and all(map(float, phases.values())) and "[SCORE ]" in said, said)
-        check(not re.search(r"^ERROR(?! INVALID)", said, re.M), said)  # a tiny run is too short to be valid
-        return f"{len(phases)} phases"
+        check(not re.search(r"^ERROR(?! INVALID)", said, re.M), said)  # the run is too short to be valid
+        return "\n".join([f"load {os.getloadavg()[0]:.1f}", *re.findall(r"^\[.*", said, re.M)])
 
     yield "mount", recipe
     yield "library", lambda: recipe("--library", demo.dir)

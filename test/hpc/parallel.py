@@ -17,15 +17,19 @@ PATIENCE = 3600
 MPI_ENV = {**os.environ, "UCX_TLS": "self,sm", "UCX_LOG_LEVEL": "error", "HDF5_PARAPREFIX": "."}
 
 
+def yielding():
+    """The library that keeps waiting ranks from spinning."""
+    os.makedirs(TOP, exist_ok=True)
+    return compiled("yield.so", "-D_GNU_SOURCE", "-shared", "-fPIC", os.path.join(ROOT, "test", "hpc", "yield.c"), cwd=TOP)
+
+
 def mpi(mounts, ranks, *argv, folder=None, fails=False):
     """What the ranks print. They have exited with 0, unless fails. They work in that folder of the mounts, or in a new one."""
-    os.makedirs(TOP, exist_ok=True)
     name = folder or os.path.basename(tempfile.mkdtemp(dir=mounts[0]))
-    helper = compiled("yield.so", "-D_GNU_SOURCE", "-shared", "-fPIC", os.path.join(ROOT, "test", "hpc", "yield.c"), cwd=TOP)
     words = [word for rank in range(ranks)
              for word in (":", "-n", "1", "-wdir", f"{mounts[rank % len(mounts)]}/{name}", *map(str, argv))]
     with subprocess.Popen(["nice", "mpiexec.mpich", "-launcher", "fork", "-hosts", "127.0.0.1", "-iface", "lo",
-                           "-genv", "LD_PRELOAD", helper, *words[1:]],
+                           "-genv", "LD_PRELOAD", yielding(), *words[1:]],
                           stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                           errors="replace", env=MPI_ENV) as job:
         try:
