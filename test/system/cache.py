@@ -12,17 +12,12 @@ import subprocess
 import threading
 
 import cluster
-from cluster import CLAUDEFS, Cluster, check, child, run, start_ticks, wait_for
+from cluster import CLAUDEFS, Cluster, check, child, read, run, start_ticks, wait_for
 from web import Metrics, mount_url
 
 MIB = 1 << 20
 BOOT_AT = 16  # in struct disk_cache_kept
 EXT4_IOC_SHUTDOWN, NO_LOG_FLUSH = 0x8004587D, 2
-
-
-def read(path):
-    with open(path, "rb") as file:
-        return file.read()
 
 
 def write(path, data, mode="wb"):

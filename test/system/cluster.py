@@ -23,6 +23,7 @@ BUILD = os.path.abspath(os.environ.get("CLAUDEFS_BUILD", os.path.join(ROOT, "bui
 CLAUDEFS = os.path.join(BUILD, "src", "cmd", "claudefs")
 CLAUDEFSD = os.path.join(BUILD, "src", "cmd", "claudefsd")
 SKIPPED = 77
+sys.path.append(os.path.join(ROOT, "tools"))  # for pages.py
 
 # The keys of the clusters that this process makes. It may start others that import this, and kill them:
 # they use its folder.
@@ -66,6 +67,16 @@ def run(*argv, ok=(0,), timeout=120, cwd=None, env=None, stdin=subprocess.DEVNUL
         raise Failure(f"{' '.join(map(str, argv))}: exit code {done.returncode}\n"
                       f"{done.stdout[-2000:]}{done.stderr[-4000:]}")
     return done.stdout
+
+
+def read(path):
+    with open(path, "rb") as file:
+        return file.read()
+
+
+def read_text(path):
+    with open(path) as file:
+        return file.read()
 
 
 def start_ticks(pid):

@@ -9,7 +9,7 @@ import subprocess
 
 import calls
 import cluster
-from cluster import Cluster, check, note, run, wait_for
+from cluster import Cluster, check, note, read, run, wait_for
 
 STORED, SHOWN = 1001, 2001  # the same person: on disk, and in the second mount
 OPEN_TREE, MOVE_MOUNT, MOUNT_SETATTR = 428, 429, 442
@@ -68,11 +68,6 @@ def outcome(uid, call, *args):
         os.seteuid(0)
         os.setegid(0)
     return result if isinstance(result, (bytes, str, list)) else "ok"
-
-
-def read(path):
-    with open(path, "rb") as file:
-        return file.read()
 
 
 def write(path, mode=0o600):

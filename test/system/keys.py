@@ -8,7 +8,7 @@ import subprocess
 import time
 
 import cluster
-from cluster import CLAUDEFS, Cluster, as_user, check, note, run
+from cluster import CLAUDEFS, Cluster, as_user, check, note, read_text, run
 
 REVOKED_S = 5
 USER, TEAM = 61001, 61003
@@ -70,11 +70,6 @@ def fails(call, *args):
         return errno.errorcode[error.errno]
 
 
-def read(path):
-    with open(path) as file:
-        return file.read()
-
-
 def make(path, mode=0o644):
     os.close(os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, mode))
 
@@ -90,7 +85,7 @@ def only_reads(demo):
         check("ro" in options.split(","), f"the mount says that it is read-only: {options}")
         check("read-only" in run(CLAUDEFS, "mount", "--show", mnt), "claudefs mount --show says it")
         before = os.stat(f"{mnt}/public").st_atime_ns
-        check(read(f"{mnt}/public") == "news", "it reads")
+        check(read_text(f"{mnt}/public") == "news", "it reads")
         check(fails(make, f"{mnt}/new") == "EROFS", "the kernel refuses to write")
         if os.getuid() == 0:
             run("mount", "-i", "-o", "remount,rw", mnt)
@@ -106,7 +101,7 @@ def only_reads(demo):
 
 def squashed(demo):
     with limited(demo, "guest", "--squash", "root") as (mnt, _):
-        check(fails(read, f"{mnt}/secret") == "EACCES", "root is a nobody")
+        check(fails(read_text, f"{mnt}/secret") == "EACCES", "root is a nobody")
         check(fails(make, f"{mnt}/new") == "EACCES", "and makes nothing in root's directory")
         make(f"{mnt}/shared/nobody", 0o400)
         check(owner(f"{demo.mnt}/shared/nobody") == (65534, 65534), "what he makes is nobody's")
@@ -117,19 +112,19 @@ def squashed(demo):
 
         def work():
             make(f"{mnt}/shared/user")
-            return {"secret": fails(read, f"{mnt}/secret"), "team": fails(read, f"{mnt}/team"),
+            return {"secret": fails(read_text, f"{mnt}/secret"), "team": fails(read_text, f"{mnt}/team"),
                     "chown": fails(os.chown, f"{mnt}/shared/user", 0, 0)}
         seen = as_user(USER, [TEAM], work)()
         check(seen == {"secret": "EACCES", "team": None, "chown": "EPERM"}, f"others are who they are: {seen}")
         check(owner(f"{demo.mnt}/shared/user") == (USER, USER), "also as owners")
-        check("EACCES" == as_user(USER, [], lambda: {"": fails(read, f"{mnt}/team")})()[""],
+        check("EACCES" == as_user(USER, [], lambda: {"": fails(read_text, f"{mnt}/team")})()[""],
               "without his group he reads less")
 
 
 def mapped(demo):
     with limited(demo, "laptop", "--idmap", f"{USER}:{USER + 1000}:1") as (mnt, _):
         check(owner(f"{mnt}/public") == (65534, 65534), "who has no number here is the overflow user")
-        check(fails(read, f"{mnt}/secret") == "EACCES", "root has none, and so no rights")
+        check(fails(read_text, f"{mnt}/secret") == "EACCES", "root has none, and so no rights")
         check(fails(make, f"{mnt}/shared/x") == "EOVERFLOW", "nor can he own a file")
 
         def work():

@@ -9,7 +9,7 @@ import threading
 import time
 
 import cluster
-from cluster import CLAUDEFS, Cluster, as_user, check, note, run, wait_for
+from cluster import CLAUDEFS, Cluster, as_user, check, note, read_text, run, wait_for
 
 STRANGER, MEMBER, TEAM = 61001, 61002, 61003
 ROUNDS = 60
@@ -32,11 +32,6 @@ def tries(calls):
             key = error.strerror
         counts[key] = counts.get(key, 0) + 1
     return counts
-
-
-def read(path):
-    with open(path) as file:
-        return file.read()
 
 
 def create_races(a, b):
@@ -73,7 +68,7 @@ def closed_files(a, b):
         def one():
             for _ in range(10):
                 try:
-                    found.append("secret" in read(path))
+                    found.append("secret" in read_text(path))
                 except PermissionError:
                     pass
         threads = [threading.Thread(target=one) for _ in range(4)]
@@ -102,7 +97,7 @@ def team(a, b):
         put(a + file, "for the team", 0o660)
 
     def work():
-        calls = [lambda path=mount + file: read(path) for mount in (a, b) for file in files]
+        calls = [lambda path=mount + file: read_text(path) for mount in (a, b) for file in files]
         calls += [lambda path=b + file: os.close(os.open(path, os.O_RDWR | os.O_CREAT))
                   for file in files]
         calls.append(lambda: os.truncate(b + files[0], 3))
@@ -126,19 +121,19 @@ def lists(a, b):
     stranger_reads = acl(owner, (2, 4, STRANGER), (4, 0, 0), (16, 4, 0), rest)
     for _ in range(ROUNDS // 3):
         put(path, "text", 0o600)
-        check(as_user(STRANGER, [], lambda: tries([lambda: read(there)]))() ==
+        check(as_user(STRANGER, [], lambda: tries([lambda: read_text(there)]))() ==
               {"Permission denied": 1}, "without a list")
         os.setxattr(path, name, stranger_reads)
         for place in (there, path):
-            check(as_user(STRANGER, [], lambda: tries([lambda: read(place)]))() == {"ok": 1},
+            check(as_user(STRANGER, [], lambda: tries([lambda: read_text(place)]))() == {"ok": 1},
                   f"{place} with a list")
         os.setxattr(path, name, acl(owner, (4, 0, 0), rest))
-        check(as_user(STRANGER, [], lambda: tries([lambda: read(there)]))() ==
+        check(as_user(STRANGER, [], lambda: tries([lambda: read_text(there)]))() ==
               {"Permission denied": 1}, "after the list")
         os.unlink(path)
     os.setxattr(f"{a}/lists", "system.posix_acl_default", stranger_reads)
     put(path, "text", 0o640)
-    check(as_user(STRANGER, [], lambda: tries([lambda: read(there)]))() == {"ok": 1}, "a default list")
+    check(as_user(STRANGER, [], lambda: tries([lambda: read_text(there)]))() == {"ok": 1}, "a default list")
 
 
 def owners(a, b):
@@ -174,7 +169,7 @@ def replaced(a, b):
     end = time.monotonic() + 4
     counts = {}
     while time.monotonic() < end:
-        for key, count in tries([lambda: read(f"{b}/config")] * 50).items():
+        for key, count in tries([lambda: read_text(f"{b}/config")] * 50).items():
             counts[key] = counts.get(key, 0) + count
     stop.set()
     writer.join()

@@ -17,7 +17,7 @@ import subprocess
 import sys
 
 import cluster
-from cluster import CLAUDEFS, CLAUDEFSD, Cluster, check, child, run, start_ticks, wait_for
+from cluster import CLAUDEFS, CLAUDEFSD, Cluster, check, child, read, run, start_ticks, wait_for
 from s3_client import PLAIN
 
 IO_URING_SETUP, IO_URING_REGISTER = 425, 427  # with io_uring_enter between them, on all machines
@@ -50,11 +50,6 @@ def daemon_of(mnt):
 
 def check_engine(mnt):
     check(shown(mnt, "engine").startswith("epoll: io_uring is forbidden"), shown(mnt, "engine"))
-
-
-def read(path):
-    with open(path, "rb") as file:
-        return file.read()
 
 
 def write(path, data):
