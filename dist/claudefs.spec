@@ -95,7 +95,7 @@ fi
 
 %files common
 %license LICENSE
-%doc README.md docs/limits.md docs/setup.md
+%doc README.md docs/limits.md docs/setup.md docs/mount.md docs/operation.md docs/volumes.md
 %{_bindir}/claudefs
 %{_prefix}/lib/tmpfiles.d/claudefs.conf
 %{_datadir}/bash-completion/completions/claudefs*

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* The only list of metrics. /metrics, claudefs stats, the probes (metric_probe.h) and the list in
- * docs/monitoring.md are made from it. No include guard: X-macro.
+ * docs/reference are made from it. No include guard: X-macro.
  *
  * METRIC(NAME, number, name, type, unit, label, help)
  * number: on the wire: append only, never reuse.

@@ -30,9 +30,10 @@ sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "csi"))
 import cluster  # noqa: E402
 import grpc  # noqa: E402
+import pages  # noqa: E402
 import protocol  # noqa: E402
 import yaml  # noqa: E402
-from cluster import CLAUDEFS, ROOT, SKIPPED, Cluster, as_user, check, run, say, start_ticks, wait_for  # noqa: E402
+from cluster import CLAUDEFS, ROOT, SKIPPED, Cluster, as_user, check, read_text, run, say, start_ticks, wait_for  # noqa: E402
 
 PLUGIN = os.path.join(ROOT, "csi", "claudefs-csi")
 SYSTEMD = "--systemd" in sys.argv
@@ -65,11 +66,6 @@ def manifests():
 def containers():
     specs = (item.get("spec", {}) for item in manifests())
     return [one for spec in specs for one in spec.get("template", {}).get("spec", spec).get("containers", [])]
-
-
-def read(path):
-    with open(path) as file:
-        return file.read()
 
 
 def write(path, text):
@@ -141,8 +137,8 @@ class World:
         self.addresses = self.cluster.status()["nodes"][0]["addr"]
         os.chmod(self.base, 0o755)
         atexit.register(self.unmount_all)
-        for line in re.findall(r"^claudefs ((?:mkdir|volume|key) [^#\n]*)", read(f"{ROOT}/docs/kubernetes.md"), re.M)[:4]:
-            self.claudefs(*line.split(), cwd=self.base)
+        for line in pages.commands_of("docs/kubernetes.md", "test/system/csi.py"):
+            self.claudefs(*line.split()[1:], cwd=self.base)
         self.faults = f"{self.base}/faults"
         os.mkdir(f"{self.base}/bin")
         write(f"{self.base}/bin/claudefs", FAULTY.format(faults=self.faults, claudefs=CLAUDEFS))
@@ -158,7 +154,7 @@ class World:
     def make_node():
         """A cgroup of our own. Without systemd, it is the node's top one, and the node has its own /run."""
         tops = run("findmnt", "-n", "-t", "cgroup2", "-o", "TARGET", ok=None).split()
-        own = re.search(r"^0::(.*)", read("/proc/self/cgroup"), re.M)
+        own = re.search(r"^0::(.*)", read_text("/proc/self/cgroup"), re.M)
         if os.geteuid() != 0 or not tops or not own or not os.access(tops[0] + own[1], os.W_OK):
             print("needs root and cgroup2: skipped")
             sys.exit(SKIPPED)
@@ -175,7 +171,7 @@ class World:
     @staticmethod
     def kill_cgroup(cgroup):
         def is_empty():
-            pids = read(f"{cgroup}/cgroup.procs").split()
+            pids = read_text(f"{cgroup}/cgroup.procs").split()
             for pid in pids:
                 error_of(lambda pid=pid: os.kill(int(pid), signal.SIGKILL))
             return not pids
@@ -236,7 +232,7 @@ def processes(path):
 
 def identity(w):
     info = w.controller("GetPluginInfo")
-    check(f"version: '{info.vendor_version}'" in read(f"{ROOT}/meson.build"), "the version is the project's")
+    check(f"version: '{info.vendor_version}'" in read_text(f"{ROOT}/meson.build"), "the version is the project's")
     for item in manifests():
         named = item["metadata"]["name"] if item["kind"] == "CSIDriver" else item.get("provisioner", item.get("driver"))
         check(named in (None, info.name), f"a {item['kind']} names the driver {named}")
@@ -322,7 +318,7 @@ def pods(w):
     for uid, groups, expected in ((1000, [2000], 0), (1001, [], errno.EACCES)):
         got = as_user(uid, groups, lambda: {"errno": error_of(lambda: write(f"{a}/of{os.getuid()}", "mine"))})()
         check(got["errno"] == expected, f"user {uid} in the groups {groups}: {got}")
-    check(read(f"{b}/of1000") == "mine" and os.stat(f"{b}/of1000").st_gid == 2000, "files belong to fsGroup")
+    check(read_text(f"{b}/of1000") == "mine" and os.stat(f"{b}/of1000").st_gid == 2000, "files belong to fsGroup")
     check(error_of(lambda: write(f"{b}/new", "")) == errno.EROFS, "a read-only pod changes nothing")
     check(os.statvfs(b).f_flag & os.ST_NOSUID, "a read-only mount is still nosuid")
 
@@ -333,7 +329,7 @@ def keys(w):
     key = f"/run/claudefs-csi/{w.one}/key"
     check(f"key={key}" in run(CLAUDEFS, "mount", "--show", f"{w.base}/kubelet/a"), "the mount has the volume's key")
     check(with_key(key, "ls", "cfs:/", "cfs:/..").split() == ["/:", "of1000", "/..:", "of1000"], "it sees no more")
-    check(as_user(1000, [], lambda: {"errno": error_of(lambda: read(key))})()["errno"] == errno.EACCES, "only root's")
+    check(as_user(1000, [], lambda: {"errno": error_of(lambda: read_text(key))})()["errno"] == errno.EACCES, "only root's")
     check(sorted(with_key(f"{w.base}/node.key", "ls", "cfs:/").split()) == sorted([w.one + ".key", w.other + ".key"]),
           "the node's key sees only keys")
 
@@ -374,7 +370,7 @@ def plugin_dies(w):
         writing = pool.submit(writer)
         try:
             goes_on()
-            check(str(w.node.process.pid) in read(f"{w.pod}/cgroup.procs").split(), "the plugin is in the pod")
+            check(str(w.node.process.pid) in read_text(f"{w.pod}/cgroup.procs").split(), "the plugin is in the pod")
             w.kill_cgroup(w.pod)
             w.node.kill()
             goes_on()
@@ -391,7 +387,7 @@ def plugin_dies(w):
         finally:
             stop.set()
         writing.result()
-    check(read(f"{w.top}/volumes/{w.one}/lines").split() == list(map(str, range(count[0]))), "no line is lost")
+    check(read_text(f"{w.top}/volumes/{w.one}/lines").split() == list(map(str, range(count[0]))), "no line is lost")
 
 
 def mount_dies(w):
@@ -402,12 +398,12 @@ def mount_dies(w):
     wait_for(lambda: w.node("NodeGetVolumeStats", volume_id=w.one, volume_path=a).volume_condition.abnormal, 60,
              "kubelet to hear of the dead mount")
     w.node("NodePublishVolume", **w.publish(w.one, "c"))
-    check(read(f"{w.base}/kubelet/c/of1000") == "mine", "a new pod gets a living mount")
+    check(read_text(f"{w.base}/kubelet/c/of1000") == "mine", "a new pod gets a living mount")
     pids = processes(f"{w.base}/kubelet/c")
     write(f"{w.base}/kubelet/c/last", "not synced")
     w.end_pods(w.one, "a", "b", "c")
     check(not w.mounts() and not any(map(start_ticks, pids)), "no mount and no process is left")
-    check(read(f"{w.top}/volumes/{w.one}/last") == "not synced", "the last write has arrived")
+    check(read_text(f"{w.top}/volumes/{w.one}/last") == "not synced", "the last write has arrived")
 
 
 def despite_faults(w, method, kinds, **fields):
@@ -455,7 +451,7 @@ def static_volume(w):
     w.node("NodePublishVolume", **w.publish("archive", "e", volume_capability=reader))
     check(error_of(lambda: write(f"{w.base}/kubelet/e/new", "")) == errno.EROFS, "the access mode only reads")
     w.controller("DeleteVolume", volume_id="archive")
-    check(read(f"{w.base}/kubelet/e/old") == "kept", "the controller leaves a static volume alone")
+    check(read_text(f"{w.base}/kubelet/e/old") == "kept", "the controller leaves a static volume alone")
     w.end_pods("archive", "e")
 
 
@@ -464,7 +460,7 @@ def deleting(w):
     w.claudefs("snapshot", "create", f"/kubernetes/volumes/{w.one}", "by-hand")
     w.controller("DeleteVolume", "FAILED_PRECONDITION", "by-hand", volume_id=w.one)
     run(CLAUDEFS, "volume", "rm", "-r", f"{w.top}/volumes/{w.one}", ok=(74,))
-    check(read(f"{w.top}/volumes/{w.one}/last") == "later", "a volume that cannot go keeps its files")
+    check(read_text(f"{w.top}/volumes/{w.one}/last") == "later", "a volume that cannot go keeps its files")
     w.claudefs("snapshot", "rm", f"/kubernetes/volumes/{w.one}", "by-hand")
     w.controller.twice("DeleteVolume", volume_id=w.one)
     w.node("NodeStageVolume", "NOT_FOUND", **w.stage(w.one))
@@ -480,7 +476,7 @@ def deleting(w):
     check(not w.controller("ListSnapshots").entries, "a deleted snapshot is not listed")
     for volume, text in ((again, "not synced"), (w.twin, "later")):
         path = w.start_pod(volume, "d")
-        check(read(f"{path}/last") == text, f"{volume} has what its source had")
+        check(read_text(f"{path}/last") == text, f"{volume} has what its source had")
         os.makedirs(f"{path}/deep/er")
         for name in ("new\nline", "deep/er/fixed", "fixed"):
             write(f"{path}/{name}", "")

@@ -20,9 +20,9 @@ def address(machine, link=0):
 
 
 @contextlib.contextmanager
-def network(machines, links=1):
+def network(machines, links=1, address=address):
     """A bridge for each link, and a namespace for each machine: 10.77.0.1 and so on, 10.78.0.1 by the
-    second link. Gives the names of the machines' namespaces."""
+    second link, or as address says. Gives the names of the machines' namespaces."""
     if subprocess.run(["ip", "netns", "add", f"{PREFIX}-0"], capture_output=True,
                       check=False).returncode != 0:
         print("no network namespaces here: skipped")

@@ -250,8 +250,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
 class Server(http.server.ThreadingHTTPServer):
     request_queue_size = 128
 
-    def __init__(self, folder, port, cert=None):
-        super().__init__(("127.0.0.1", int(port)), Handler)
+    def __init__(self, folder, port, cert=None, host="127.0.0.1"):
+        super().__init__((host, int(port)), Handler)
         self.objects, self.faults, self.requests, self.changed = Objects(folder), {}, [], threading.Condition()
         if cert:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

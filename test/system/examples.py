@@ -1,0 +1,338 @@
+# SPDX-License-Identifier: MIT
+"""The examples of the documentation work, word for word. tools/pages.py says which blocks these are.
+
+usage: examples.py [STORY...]
+
+A story follows some pages as a reader would, on machines that have the names and addresses of the pages. Each command
+has to succeed; one that says "try again" is repeated. Between the commands, the story does what the prose asks for,
+and checks what the prose promises. Only TOKEN, ADDR and ID are replaced, by what an earlier command has printed.
+"""
+import os
+import re
+import shlex
+import sys
+import time
+
+import cluster
+import network
+import pages
+from cluster import ROOT, check, note, say
+from containers import USER, Failed, Machine
+from s3_server import ACCESS_KEY, SECRET_KEY
+
+HOSTS = (1, 2, 3, 4, 9, 20, 100)  # the last numbers of the addresses
+# These may warn. They wait less than a second for servers, so on a busy machine they are asked again.
+LOOKS = re.compile(r"claudefs (status|site status|doctor)$")
+PATIENCE = 120
+
+
+class Reader:
+    """Types the examples of one page, in their order."""
+
+    def __init__(self, world, page, home):
+        self.world, self.page, self.home = world, page, home
+        self.left = world.left[page]
+
+    def to(self, words, typed=None):
+        """Goes on up to the next command with these words, and runs it, too. Returns what that one prints."""
+        self.before(words)
+        return self.step(typed)
+
+    def before(self, words):
+        check(any(words in command for _, command in self.left), f"{self.page} has no further example with '{words}'")
+        while words not in self.left[0][1]:
+            self.step()
+
+    def rest(self):
+        said = None
+        while self.left:
+            said = self.step()
+        return said
+
+    def step(self, typed=None):
+        name, command = self.left.pop(0)
+        machine = self.world.machines["client" if name == USER else name] if name else self.home
+        command = re.sub(r"\b(TOKEN|ADDR|ID)\b", lambda word: self.world.printed[word[0]], command)
+        say(f"{self.page}: {name or machine.name}: {command}")
+        if LOOKS.match(command):
+            return eventually(machine, f"{command} || test $? = 1")
+        said = eventually(machine, command, [os.EX_TEMPFAIL], user=USER if name == USER else "root", typed=typed)
+        print(said)
+        if token := re.search(r"\b(cfs(?:ite)?1\.[^@\s]+)@?(\S*)", said):
+            self.world.printed.update(TOKEN=token[1], ADDR=token[2])
+        return said
+
+
+class World:
+    def __init__(self, networks):
+        self.networks, self.machines, self.printed, self.on_host = dict(zip(HOSTS, networks)), {}, {}, {}
+        self.left = {page: [step for block in pages.unmarked(page) for step in self.steps(block)] for page in pages.pages()}
+
+    @staticmethod
+    def steps(block):
+        return [(None, "/usr/bin/python3 -c " + shlex.quote(block.text))] if block.language == "python" else pages.commands(block)
+
+    def boot(self, name, host):
+        """A new machine at 10.0.0.HOST, in the place of the one that was there."""
+        self.power_off(host)
+        self.on_host[host] = self.machines[name] = Machine(name, self.networks[host])
+        return self.machines[name]
+
+    def power_off(self, *hosts):
+        for host in hosts:
+            if host in self.on_host:
+                self.on_host.pop(host).power_off()
+
+    def read(self, page, home="server1"):
+        return Reader(self, page, self.machines[home])
+
+
+def eventually(machine, command, again=range(256), **options):
+    """Repeats a command until it succeeds, for as long as it has one of these exit codes."""
+    deadline = time.monotonic() + PATIENCE
+    while True:
+        try:
+            return machine(command, **options)
+        except Failed as failed:
+            if failed.code not in again or time.monotonic() > deadline:
+                raise
+        time.sleep(0.1)
+
+
+def status_has(machine, words):
+    eventually(machine, f"(claudefs status || true) | grep '{words}'")
+
+
+def healthy(machine, nodes):
+    eventually(machine, f"claudefs status >/tmp/status; grep '3 copies' /tmp/status; grep '{nodes} of {nodes} up' /tmp/status")
+
+
+def shows(said, *words):
+    check(all(word in said for word in words), f"{words} are not all in:\n{said}")
+
+
+def refused(machine, command, why, **options):
+    shows(machine(command, ok=range(1, 100), **options), why)
+
+
+# ---- one machine
+
+
+def demo(world):
+    laptop = world.boot("laptop", 9)
+    laptop(f"cd {ROOT}")
+    readme = world.read("README.md", "laptop")
+    readme.to("demo kill")
+    status_has(laptop, "2 of 3 up")
+    readme.to("demo start")
+
+    fast = world.read("docs/fast.md", "laptop")
+    shows(fast.to("build/hello"), "hello, cluster")
+    shows(fast.to("import claudefs"), "hello, cluster")
+    shows(fast.rest(), "shared")
+
+    laptop(f"cd {ROOT}")
+    nfs = world.read("docs/nfs.md", "laptop")
+    nfs.to("claudefs-nfs")
+    eventually(laptop, "nfs-ls nfs://127.0.0.1/all")
+    nfs.rest()
+    laptop("cmp README.md ~/.claudefs/demo/mnt/README.md")
+
+    readme.to("./dev down")
+    laptop("test ! -e ~/.claudefs/demo")
+    first, second = world.boot("server1", 1), world.boot("server2", 2)
+    readme.rest()
+    first("mountpoint /mnt/cfs")
+    status_has(second, "2 of 2 up")
+
+
+# ---- a cluster in its life
+
+
+def setup(world):
+    first, *_ = (world.boot(f"server{host}", host) for host in (1, 2, 3))
+    page = world.read("docs/setup.md")
+    shows(page.to("key ls"), "laptop")
+    page.to("key revoke")
+    healthy(first, 3)
+
+
+def mount(world):
+    first, client = world.machines["server1"], world.boot("client", 9)
+    page = world.read("docs/mount.md")
+    page.to("key add client")
+    client.write("/etc/claudefs/keys/client.key", first("cat client.key") + "\n")
+    shows(page.to("--show"), "coherence   strong", "options     rw")
+    page.to("--fstab")
+    check(client("cat /etc/fstab") in pages.read("docs/mount.md").splitlines(), "the page has the line of fstab")
+    client("umount /mnt/cfs && mount -a && echo seen >/mnt/cfs/file")
+
+    page.to("key add anna")
+    client(f"install -d -o 1000 /home/{USER}/.claudefs")
+    client.write(f"/home/{USER}/.claudefs/keys/anna.key", first("cat anna.key") + "\n", owner=1000)
+    page.to("claudefs mount")
+    shows(client("cat cfs/file", user=USER), "seen")
+    refused(client, "touch cfs/new", "Permission denied", user=USER)
+    page.rest()
+    client("test -d /var/cache/claudefs && grep seen /mnt/cached/file && umount /mnt/cached")
+
+
+def start_store(world):
+    """https://s3.example.com, with the bucket cfs. Returns what makes a machine its client."""
+    store = world.boot("s3", 100)
+    store("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=s3.example.com "
+          "-addext subjectAltName=DNS:s3.example.com -keyout key -out cert; cat key cert >both")
+    store(f"""PYTHONPATH={ROOT}/test/system python3 -c 'import s3_server as s3; s3.BUCKET = "cfs"
+server = s3.Server("objects", 443, "both", ""); server.objects.put(b"2025/old", b"imported")
+open("ready", "w"); server.serve_forever()' &""")
+    eventually(store, "test -e ready")
+    cert = store("cat cert")
+
+    def introduce(machine):
+        machine(f"echo 10.0.0.100 s3.example.com >>/etc/hosts; echo '{cert}' >/etc/ssl/certs/ca-certificates.crt")
+        machine.write("/root/s3.ini", f"[default]\naws_access_key_id = {ACCESS_KEY}\naws_secret_access_key = {SECRET_KEY}\n")
+    return introduce
+
+
+def volumes(world):
+    first = world.machines["server1"]
+    home = "/mnt/cfs/home"
+    page = world.read("docs/volumes.md")
+    shows(page.to("volume ls"), "/home")
+    first(f"mkdir -p {home}/anna/thesis {home}/film 2026 /mnt/lustre/projects; "
+          f"echo draft | tee {home}/anna/thesis/one {home}/film/one 2026/one /mnt/lustre/projects/one")
+    page.to("tier=cold")
+    shows(first("claudefs volume ls"), "1 copy", "2+1", "tier=cold")
+    first("claudefs volume set /scratch redundancy=inherit")  # a later page loses a disk
+    first("head -c 8M /dev/urandom >/mnt/cfs/data/run7")
+
+    page.to("snapshot create")
+    first(f"echo spoilt | tee {home}/anna/thesis/one {home}/film/one")
+    shows(page.to("snapshot diff"), "thesis/one", "film/one")
+    page.to("snapshot restore")
+    first(f"grep draft {home}/anna/thesis/one && grep spoilt {home}/film/one")
+    page.to("snapshot clone")
+    first(f"grep draft {home}/film/one && grep draft /mnt/cfs/home-test/film/one")
+
+    shows(page.to("trash ls"), "thesis")
+    page.to("trash restore")
+    first(f"grep draft {home}/anna/thesis/one")
+    page.to("retain=")
+    refused(first, "rm /mnt/cfs/records/2026/one", "cannot remove")
+    page.to("--project 7")
+    eventually(first, f"df -h {home}/film | grep 2.0G")
+    page.rest()
+    first("grep draft /mnt/cfs/projects/one && grep imported /mnt/cfs/archive/old")
+
+
+def looking(world):
+    first = world.machines["server1"]
+    healthy(first, 3)
+    page = world.read("docs/trouble.md")
+    check(page.to("explain") in pages.read("docs/trouble.md"), "the page has what explain prints")
+    shows(page.to("claudefs info"), "8.0 MiB", "4.0 MiB")
+    page.rest()
+    world.read("docs/monitoring.md").rest()
+    shows(first("curl -s http://10.0.0.9:17601/metrics"), "claudefs_mount_open_files")
+    first(f"export LD_LIBRARY_PATH={cluster.BUILD}/src/lib PYTHONPATH={ROOT}/python")
+    world.read("python/README.md").rest()
+    check(first("stat -c %s /mnt/cfs/images") == str(4 << 20), "the mount has the array")
+
+
+def operation(world, introduce):
+    first, second, fourth = world.machines["server1"], world.machines["server2"], world.boot("server4", 4)
+    introduce(fourth)
+    page = world.read("docs/operation.md")
+    page.to("device add")
+    eventually(first, "claudefs volume ls | grep 'settled.*/scratch'")
+    healthy(first, 4)
+    second("read -r pid rest </var/lib/claudefs/pid; kill -9 $pid; rm /dev/nvme1n1")
+    status_has(first, "device replace")
+    page.to("device replace")
+    healthy(first, 4)
+    page.to("claudefs uninstall", typed="server4")
+    fourth("test ! -e /var/lib/claudefs/device")
+    healthy(first, 3)
+
+    page.to("tier backup")
+    key = first("cat cold.key")
+    world.power_off(1, 2, 3, 4, 9)
+    new = world.boot("new1", 1)
+    introduce(new)
+    new.write("/root/cold.key", key + "\n")
+    shows(page.to("claudefs restore"), "/data/run7")  # it was not a week old
+    page.rest()
+    shows(new("claudefs cat cfs:/home/anna/thesis/one"), "draft")
+
+
+def life(world):
+    setup(world)
+    mount(world)
+    introduce = start_store(world)
+    for host in (1, 2, 3):
+        introduce(world.on_host[host])
+    volumes(world)
+    looking(world)
+    operation(world, introduce)
+
+    first = world.boot("server1", 1)
+    world.read("docs/setup.md").rest()
+    status_has(first, "encrypted")
+    status_has(first, "10.1.0.1:7400")
+
+
+# ---- two sites
+
+
+def sites(world):
+    here, there = world.boot("here", 1), world.boot("there", 20)
+    for machine, host in ((here, 1), (there, 20)):
+        machine(f"claudefs init /dev/nvme1n1 && claudefs mount 10.0.0.{host}:7400 /mnt/cfs --fstab")
+    here("echo first >/mnt/cfs/thesis")
+    page = world.read("docs/sites.md", "here")
+    page.to("site status")
+    eventually(there, "grep first /mnt/cfs/thesis")
+
+    here("echo -e '#!/bin/sh\\ncat >/tmp/told' | install /dev/fd/0 /usr/local/bin/tell-us")
+    page.to("--on-conflict")
+    here("claudefs site pause")
+    eventually(there, "(claudefs site status || true) | grep -i paused")
+    here("echo earlier >/mnt/cfs/thesis && sync /mnt/cfs/thesis")
+    there("echo later >/mnt/cfs/thesis && sync /mnt/cfs/thesis")
+    here("claudefs site resume")
+    eventually(here, "grep thesis /tmp/told")
+    world.printed["ID"] = re.search(r"\b[0-9a-f]{12}\b", page.to("conflict ls"))[0]
+    page.to("conflict restore")
+    eventually(there, "grep earlier /mnt/cfs/thesis")
+    page.to("conflict drop")
+
+    world.power_off(1)
+    there("echo unsent >/mnt/cfs/news && sync /mnt/cfs/news")
+    page.rest()
+    there("grep unsent /root/rescued/news")
+
+
+STORIES = {story.__name__: story for story in (demo, life, sites)}
+
+
+def test():
+    if not cluster.can_mount() or cluster.BUILD != os.path.join(ROOT, "build"):
+        print("it needs /dev/fuse, and the programs in build/: skipped")
+        sys.exit(cluster.SKIPPED)
+    with network.network(len(HOSTS), 2, lambda machine, link=0: f"10.{link}.0.{HOSTS[machine]}") as networks:
+        world = World(networks)
+        count = sum(map(len, world.left.values()))
+        for name in sys.argv[1:] or STORIES:
+            begin = time.monotonic()
+            try:
+                STORIES[name](world)
+            finally:
+                world.power_off(*HOSTS)
+            say(f"{name}: {time.monotonic() - begin:.1f} s")
+    if not sys.argv[1:]:
+        left = [f"{page}: {steps[0][1]}" for page, steps in world.left.items() if steps]
+        check(not left, "no story runs these examples, and they have no mark (tools/pages.py):\n" + "\n".join(left))
+        note(f"{count} commands")
+
+
+cluster.main(test)

@@ -1,0 +1,54 @@
+# SPDX-License-Identifier: MIT
+"""The pages of the documentation, and the examples in them.
+
+Each fenced block is an example, unless its language is `text`: output, or a picture. test/system/examples.py runs it,
+unless the line above it says one of these:
+
+    <!-- run by: PATH -->       that test takes it from the page, by commands_of()
+    <!-- not run: REASON -->
+
+A line of an `sh` block is one command. It may begin with a prompt that names its machine: `server2# `, `anna$ `.
+"""
+import collections
+import os
+import re
+
+ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
+FENCE = re.compile(r"^(?:<!-- (run by|not run): (.+) -->\n)? *```(\w*)\n((?:.*\n)*?) *```$", re.M)
+PROMPT = re.compile(r"(?:(\w+)[#$] +)?(.*)")
+
+Block = collections.namedtuple("Block", "page line mark detail language text")
+
+
+def read(path):
+    with open(os.path.join(ROOT, path), encoding="utf-8") as file:
+        return file.read()
+
+
+def pages():
+    for base, folders, names in os.walk(ROOT):
+        folders[:] = sorted(name for name in folders if not name.startswith((".", "build")))
+        yield from (os.path.relpath(os.path.join(base, name), ROOT) for name in sorted(names) if name.endswith(".md"))
+
+
+def blocks(page):
+    text = read(page)
+    return [Block(page, text.count("\n", 0, found.start(4)), *found.groups()) for found in FENCE.finditer(text)]
+
+
+def unmarked(page):
+    return [block for block in blocks(page) if not block.mark and block.language != "text"]
+
+
+def commands(block):
+    """[(machine or None, command)], without comments."""
+    lines = (PROMPT.fullmatch(line.strip()).groups() for line in block.text.splitlines())
+    return [(machine, re.sub(r" +# .*", "", command)) for machine, command in lines if command]
+
+
+def commands_of(page, test):
+    """Of the blocks that the page leaves to that test."""
+    found = [command for block in blocks(page) if (block.mark, block.detail) == ("run by", test)
+             for _, command in commands(block)]
+    assert found, f"{page} leaves no example to {test}"
+    return found
