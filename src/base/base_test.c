@@ -31,6 +31,7 @@ static void errors_translate(void **state)
 {
     (void)state;
     assert_int_equal(error_to_errno(-ENOENT), ENOENT);
+    assert_int_equal(error_to_errno(-3000), EIO); /* of a later version */
     assert_int_equal(error_to_errno(-ERR_CORRUPT_DATA), EIO);
     assert_string_equal(error_name(-ERR_NOT_PRIMARY), "ERR_NOT_PRIMARY");
     assert_string_equal(error_name(-ENOSPC), "ENOSPC");

@@ -32,7 +32,9 @@ int error_to_errno(int error)
     const struct error_row *row = row_find(error);
     if (row)
         return row->posix;
-    return error < 0 ? -error : error;
+    /* A later version may have more of ours. The kernel takes no such number for an errno. */
+    const int number = error < 0 ? -error : error;
+    return number >= ERR_CORRUPT_WIRE ? EIO : number;
 }
 
 const char *error_name(int error)
