@@ -5,6 +5,7 @@
  * coordinator. */
 #include "backup/backup_internal.h"
 #include "base/mem.h"
+#include "env/level.h"
 
 static struct backup_root *root_new(void)
 {
@@ -57,7 +58,8 @@ static may_yield int read_slot(struct folder *folder, uint32_t slot, struct back
     if (bytes < 0)
         return bytes == -ENOENT || bytes == -ERR_CORRUPT_DATA ? 0 : bytes;
     struct backup_root *root = root_new(), *loser = root;
-    const bool known = parse(slice_of(content, (size_t)bytes), root);
+    const bool known = parse(slice_of(content, (size_t)bytes), root) &&
+                       (!root->map || root->map->header->level <= env_level());
     if (known && is_newer(&root->head, &(*newest)->head)) {
         loser = *newest;
         *newest = root;

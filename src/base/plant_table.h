@@ -248,6 +248,13 @@ X(SITE_STAMP_BACK, "sites", 4, "a second change of a file keeps the stamp of the
 X(SITE_LOSER_DROPPED, "sites", 4, "the version that loses is overwritten without a copy")
 X(SITE_NAME_FIRST, "sites", 4, "a name is applied before the data that it had")
 X(SITE_SENT_UNSAFE, "site-line", 1, "a change is sent before it is on media")
+/* upgrades */
+X(LEVEL_JOURNAL_EARLY, "sim-upgrade", 8, "the journal gets a new format before finalize")
+X(LEVEL_WIRE_EARLY, "sim-upgrade", 8, "members are sent a new format before finalize")
+X(LEVEL_FINALIZE_EARLY, "levels sim-upgrade", 8, "finalize does not wait for the last old server")
+X(LEVEL_STORE_UNMARKED, "store-level sim-upgrade", 8, "a disk does not say that it has new formats")
+X(LEVEL_CLIENT_OVERTAXED, "levels", 1, "an old client is sent messages of the new level")
+X(LEVEL_SUPER_SKIPPED, "store-level", 1, "an old program goes back to the last superblock that it knows")
 /* front */
 X(FUSE_FORGETS_LATER, "lease", 4, "a recall is answered before the kernel has forgotten the name")
 X(FUSE_MOVED_TWICE, "lease", 4, "two mounts move one file to the same name, and both succeed")

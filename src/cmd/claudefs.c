@@ -30,6 +30,7 @@
 #include "cmd/tier_admin.h"
 #include "cmd/trash_admin.h"
 #include "cmd/uninstall.h"
+#include "cmd/upgrade.h"
 #include "cmd/volume_admin.h"
 
 #define OPTIONS_END                                                                                \
@@ -384,6 +385,11 @@ static const struct command commands[] = {
      "in\n"
      "the background. The number cannot be lowered again.",
      "claudefs copies raise 5", session_options, 1, 1, command_copies_raise},
+    {"upgrade status", "", "Show which versions run, and the next step of an upgrade", NULL,
+     "claudefs upgrade status", status_options, 0, 0, command_upgrade_status},
+    {"upgrade finalize", "", "End an upgrade: use the new formats",
+     "All servers must be up with the new version. Afterwards the old one cannot run a server.",
+     "claudefs upgrade finalize", session_options, 0, 0, command_upgrade_finalize},
     {"job ls", "", "Show the background work, and what is paused or limited",
      "DONE counts from each server's start. LEFT is ? where servers do not count it.",
      "claudefs job ls", status_options, 0, 0, command_job_list},

@@ -2,6 +2,7 @@
 /* The server: one device, with one reactor per core, each in its slice of the device. main() reads
  * the options, runs the steps of a start, and then only waits for signals. The main thread runs the
  * first target; targets.c runs the others. */
+#include <cmd/version.h> /* made by meson.build */
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -71,6 +72,8 @@ static void fenced(void *context, int why)
     const struct server *server = context;
     if (why == -ERR_FENCED)
         _exit(EX_IOERR);
+    if (why == -ERR_WRONG_VERSION)
+        _exit(EX_CONFIG); /* a supervisor need not try the same program again */
     if (why == -ENOENT)
         _exit(EX_OK); /* as wanted; a supervisor need not start it again */
     log_info("server-restart", "why=\"fenced\"");
@@ -237,6 +240,9 @@ static may_yield void feed_watchdog(struct server *server)
     }
 }
 
+#define OTHER_VERSION "it has the formats of another version than " CLAUDEFS_VERSION
+#define SAME_VERSION  "install the version that the other servers run (claudefs upgrade status)"
+
 static may_yield void start_fiber(void *arg)
 {
     struct server *server = arg;
@@ -250,11 +256,18 @@ static may_yield void start_fiber(void *arg)
         return;
     }
     char text[READY_TEXT_MAX];
-    snprintf(text, sizeof text, "%s: %s", server->options.disk_path, error_text(result));
+    const bool outdated = result == -ERR_WRONG_VERSION;
+    if (outdated)
+        log_error("server-version",
+                  "disk=%s why=\"" OTHER_VERSION "\" effect=\"the disk is unharmed\" "
+                  "fix=\"" SAME_VERSION "\"",
+                  server->options.disk_path);
+    snprintf(text, sizeof text, "%s: %s", server->options.disk_path,
+             outdated ? OTHER_VERSION "; " SAME_VERSION : error_text(result));
     process_ready_say(server->ready_fd, text);
     supervisor_tell(report_text("STATUS=%s", text));
     /* Other targets may run already: they end with the process, as in a crash. */
-    _exit(report_exit_code(result));
+    _exit(outdated ? EX_CONFIG : report_exit_code(result));
 }
 
 static int run_server(struct server *server)
@@ -345,7 +358,9 @@ static bool scrub_options(const struct command_line *line, struct node_options *
 
 static int run(const struct command_line *line)
 {
-    struct server server = {.options = {.fenced = fenced, .acted = acted, .conflict = conflict}};
+    struct server server = {
+        .options = {
+            .release = CLAUDEFS_VERSION, .fenced = fenced, .acted = acted, .conflict = conflict}};
     server.options.disk_path = device_real_name(command_value(line, "disk"));
     server.options.context = &server;
     server.options.opened = supervisor_return_rights;

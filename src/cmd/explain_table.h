@@ -23,7 +23,7 @@
 #define FIX_CLOCK "Set the clock of that machine: timedatectl set-ntp true."
 #define FIX_WRITE_AGAIN                                                                            \
     "Check the files that were written last on this mount, and write them again."
-#define FIX_VERSIONS "Run the same version of ClaudeFS on all machines."
+#define FIX_VERSIONS "Install the version that the servers run. claudefs upgrade status shows it."
 #define FIX_BUCKET                                                                                 \
     "Read the store's last error in claudefs status. Check that all servers reach the store. To "  \
     "give new credentials, repeat claudefs bucket add."
@@ -360,6 +360,13 @@ EVENT("node-fenced",
 EVENT("node-removed", "An administrator has removed this node from the cluster.",
       "It stops. The cluster needs nothing from its disk.",
       "Disable its service. To use the disk again: claudefs join --force, with a new token.")
+EVENT("node-outdated",
+      "The cluster's upgrade has been finalized, and this server runs the old version.",
+      "It stops. Its disk is unharmed. There is no way back to the old version.", FIX_VERSIONS)
+EVENT("server-version",
+      "The disk has formats that this program does not know. A newer version has "
+      "written it after a finalize, or this program is more than one format level ahead.",
+      "The server does not start. The disk is unharmed.", FIX_VERSIONS)
 EVENT("target-run", "One of the server's reactors cannot start or go on.",
       "The whole server stops.",
       "Explain the error= value. claudefs doctor checks io_uring, ports and limits.")

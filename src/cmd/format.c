@@ -27,7 +27,6 @@
 
 enum {
     VOTERS_MAX = 3,
-    PROTOCOL_LEVEL = 1,
 };
 
 static int begin_fiber(void *context)
@@ -209,7 +208,6 @@ int cluster_format_disk(const struct cluster_plan *plan, uint32_t host,
                 .node = (host - 1) * plan->reactors + 1,
                 .header =
                     {
-                        .level = PROTOCOL_LEVEL,
                         .cluster = plan->cluster,
                         .copies = plan->copies,
                         .copies_wanted = plan->copies_wanted,

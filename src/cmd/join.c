@@ -175,6 +175,9 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
     } else if (result == -EACCES) {
         report.why = "the token is too old, or of another cluster";
         report.fix = "make a new token: claudefs node add";
+    } else if (result == -ERR_WRONG_VERSION) {
+        report.why = "the cluster, or what is on the disk, is of another version of ClaudeFS";
+        report.fix = "install the version that its servers run: claudefs upgrade status";
     } else if (result == -EALREADY) {
         report.why = "another server has joined with this token";
         report.fix = "make a new token for each: claudefs node add";

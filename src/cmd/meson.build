@@ -14,7 +14,7 @@ cmd_lib = static_library('cmd', files(
   'mount_point.c', 'mount_serve.c', 'mount_show.c', 'node_admin.c', 'object_options.c', 'process.c', 'quota_admin.c',
   'program_log.c', 'report.c', 'restore_compare.c', 'restore_inode.c', 'serve.c', 'session.c', 'snapshot_admin.c', 'snapshot_clone.c',
   'snapshot_diff.c', 'snapshot_restore.c', 'status.c', 'status_device.c', 'status_fabric.c', 'status_packs.c', 'status_print.c',
-  'status_tier.c', 'targets.c', 'tier_admin.c', 'trash_admin.c', 'volume_admin.c', 'volume_setting.c',
+  'status_tier.c', 'targets.c', 'tier_admin.c', 'trash_admin.c', 'upgrade.c', 'volume_admin.c', 'volume_setting.c',
 ), include_directories: inc, implicit_include_directories: false, dependencies: [jansson, blkid])
 
 cmd_libs = [cmd_lib, session_lib, node_lib, site_lib, front_fuse_lib, front_http_lib, client_lib, meta_lib, data_lib, group_lib, map_lib,

@@ -23,6 +23,7 @@
 #include "cmd/status_internal.h"
 #include "cmd/volume_setting.h"
 #include "env/gather.h"
+#include "map/admin.h"
 #include "map/map.h"
 #include "net/rpc.h"
 
@@ -248,7 +249,10 @@ static void take_targets(const struct map_view *map, const struct status_questio
                                          .up = entry->state == MAP_NODE_UP,
                                          .voter = entry->voter == MAP_VOTER_FULL,
                                          .leaving = entry->intent != MAP_NODE_KEEP,
-                                         .dense = entry->dense && fast};
+                                         .dense = entry->dense && fast,
+                                         .level = entry->level,
+                                         .holds_back =
+                                             map_node_holds_back(entry, map->header->level + 1)};
         net_addr_print(&questions[i].addr, target->addr);
         target->answered = status_answer(&questions[i], &target->reply, &tail, &target->samples);
         if (target->answered) {

@@ -23,8 +23,10 @@ struct status_target {
     bool answered;
     bool up; /* the map says so */
     bool voter;
-    bool leaving; /* as the operator wants */
-    bool dense;   /* for packed files alone */
+    bool leaving;    /* as the operator wants */
+    bool dense;      /* for packed files alone */
+    uint32_t level;  /* as in struct map_node */
+    bool holds_back; /* the next format level */
     uint32_t groups;
     uint32_t primaries;
     struct wire_status_rep reply; /* only size_bytes if it did not answer */

@@ -241,9 +241,9 @@ static void add_versions(struct bundle *bundle)
     struct utsname kernel = {0};
     (void)uname(&kernel); /* fails only for a bad address */
     add_text(bundle, "versions.txt",
-             report_text("claudefs  " CLAUDEFS_VERSION "\nformats   wire %d, store %d\n"
+             report_text("claudefs  " CLAUDEFS_VERSION "\nformats   levels %d to %d\n"
                          "compiler  " __VERSION__ "\nmachine   %s, %s\nkernel    %s %s\n",
-                         WIRE_VERSION, DISK_STORE_VERSION, kernel.nodename, kernel.machine,
+                         FORMAT_LEVEL_OLDEST, FORMAT_LEVEL_NEWEST, kernel.nodename, kernel.machine,
                          kernel.release, kernel.version));
     add_log(bundle, "os-release.txt", "/usr/lib/os-release", NULL);
 }

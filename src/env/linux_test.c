@@ -241,7 +241,7 @@ static void bad_header(void *arg)
         if (i == 0)
             header.magic ^= 1;
         if (i == 1)
-            header.version++;
+            header.level = FORMAT_LEVEL_NEWEST + 1;
         if (i == 2)
             header.body_bytes = UINT32_MAX;
         if (i == 3)

@@ -19,6 +19,7 @@
  *
  * Not here: fiber stacks (fiber.c), timers (timer.c), sleeping in the kernel (linux/), virtual time
  * (sim/). */
+#include "env/level.h"
 #include "env/reactor_internal.h"
 
 enum {
@@ -201,6 +202,16 @@ uint64_t env_entropy_u64(void)
 {
     struct reactor *reactor = reactor_self();
     return reactor->backend->entropy(reactor);
+}
+
+uint32_t env_level(void)
+{
+    return reactor_self()->plays_previous ? FORMAT_LEVEL_OLDEST : FORMAT_LEVEL_NEWEST;
+}
+
+void reactor_play_previous(struct reactor *reactor, bool on)
+{
+    reactor->plays_previous = on;
 }
 
 uint32_t env_pid(void)

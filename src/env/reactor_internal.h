@@ -80,6 +80,7 @@ struct reactor {
     uint64_t switches;      /* fibers resumed, ever */
     uint64_t backlog_bytes; /* of all connections */
     bool readable_data;     /* net_encrypt_data */
+    bool plays_previous;    /* env_level */
     struct env_counts counts;
     const struct disk_keyring *keyring;
     struct list ciphers;   /* of open disks */
@@ -134,8 +135,7 @@ struct env_backend {
 
 void reactor_init(struct reactor *reactor, const struct env_backend *backend,
                   struct mem_heap *heap);
-/* Forget all fibers, timers and hooks, as a crash does. Stacks go to the pool; nothing on the heap
- * is freed. */
+/* Forget all fibers, timers and hooks, as a crash does. Stacks go to the pool; the heap stays. */
 void reactor_drop(struct reactor *reactor);
 /* Give the pooled stacks back. No fiber may live. */
 void reactor_fini(struct reactor *reactor);

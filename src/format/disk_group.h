@@ -6,6 +6,10 @@
 
 /* The rows that a group keeps in its store besides its content. */
 
+/* From FORMAT_LEVEL_SPARSE on, a record of kind GROUP_RECORD_BATCH may have this kind instead, in
+ * the journal and in PREPARE. Its payload is in the form of format/sparse.h then. */
+enum { DISK_GROUP_SPARSE_BATCH = 4 };
+
 /* In front of every log record's payload in the journal. */
 struct disk_group_record {
     uint32_t kind;       /* enum group_record_kind */

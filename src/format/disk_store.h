@@ -16,6 +16,7 @@
 
 #include "base/defs.h"
 #include "format/format.h"
+#include "format/level.h"
 
 enum {
     DISK_STORE_VERSION = 1,
@@ -25,6 +26,9 @@ enum {
     DISK_TREE_LEVEL_MAX = 12,
 };
 
+/* Feature bits are for what one device has and another has not. What all of a cluster get by an
+ * upgrade is a level. */
+enum { DISK_RO_COMPAT_KNOWN = 0 };
 enum disk_incompat {
     DISK_INCOMPAT_ZONED = 1, /* superblocks are a log in the first two zones, see store/zone.c */
     DISK_INCOMPAT_KNOWN = DISK_INCOMPAT_ZONED,
@@ -62,16 +66,17 @@ struct disk_superblock {
     uint64_t journal_sequence;    /* of the journal segment it is in (or would be) */
     uint64_t journal_block;       /* where its entry is (or would be) */
     uint32_t journal_prev_crc;    /* crc of the entry before */
-    uint32_t zero;
-    uint64_t flushed_lsn; /* records up to here were durable when this was written */
-    uint64_t store_id;    /* random, new with every format: marks all blocks of the store */
+    uint32_t ro_compat;           /* unknown bits: open only to read */
+    uint64_t flushed_lsn;         /* records up to here were durable when this was written */
+    uint64_t store_id;            /* random, new with every format: marks all blocks of the store */
     /* Which part of its device the store has: part slice of slice_count, each slice_bytes long, the
      * first one at the start of the device. slice_bytes 0: all of it. */
     uint32_t slice;
     uint32_t slice_count;
     uint64_t slice_bytes;
     uint64_t promised_blocks; /* room for data that come later, as of journal_lsn */
-    uint8_t reserved[3896];
+    uint32_t level;           /* enum format_level: nothing in the tree is of a later one */
+    uint8_t reserved[3892];
 };
 FORMAT_SIZE(struct disk_superblock, DISK_SUPER_BYTES);
 FORMAT_OFFSET(struct disk_superblock, root, 80);
@@ -122,6 +127,7 @@ enum disk_record_type {
     DISK_RECORD_LOG = 2,      /* group, epoch, seq, payload */
     DISK_RECORD_TRUNCATE = 3, /* group, seq */
     DISK_RECORD_APPLY = 4,    /* group, seq */
+    DISK_RECORD_LEVEL = 5,    /* seq: the format level that later records may be of */
 };
 
 struct disk_record {

@@ -10,11 +10,12 @@
 
 /* Numbers are in logs: append only, never reuse (7 and 8 were taken). */
 enum map_command_type {
-    MAP_COMMAND_INIT = 1,      /* the first map. tail: struct map_header, count map_node */
-    MAP_COMMAND_NODE_UP = 2,   /* node, incarnation, size_bytes. tail: count confirmed node ids */
-    MAP_COMMAND_NODE_DOWN = 3, /* node, incarnation, op. tail: count confirmed node ids */
-    MAP_COMMAND_RESOLVE = 4,   /* tail: count confirmed node ids */
-    MAP_COMMAND_ELECT = 5,     /* tail: count struct map_command_elect */
+    MAP_COMMAND_INIT = 1, /* the first map. tail: struct map_header, count map_node */
+    MAP_COMMAND_NODE_UP =
+        2, /* node, incarnation, size_bytes, op: its level. tail: count confirmed node ids */
+    MAP_COMMAND_NODE_DOWN = 3,    /* node, incarnation, op. tail: count confirmed node ids */
+    MAP_COMMAND_RESOLVE = 4,      /* tail: count confirmed node ids */
+    MAP_COMMAND_ELECT = 5,        /* tail: count struct map_command_elect */
     MAP_COMMAND_GROUP_CHANGE = 6, /* group, epoch, op, node */
     MAP_COMMAND_NODE_ADD = 9,     /* tail: one struct map_node; node: 0, or whom it replaces */
     MAP_COMMAND_NODE_INTENT = 10, /* node, op: what is wanted of its host */
@@ -35,8 +36,9 @@ enum map_command_type {
     MAP_COMMAND_DEVICE_INTENT = 24, /* node, op: what is wanted of it, and not of its host */
     MAP_COMMAND_COPIES_RAISE = 25,  /* op: copies of everything, as an administrator wants them */
     MAP_COMMAND_BUCKET_ADD = 26,    /* tail: one struct map_bucket */
-    MAP_COMMAND_JOB = 27,  /* group: enum map_job_kind, op, size_bytes: the rate in MiB/s */
-    MAP_COMMAND_SITE = 28, /* tail: one struct map_site; nonce 0: the key stays */
+    MAP_COMMAND_JOB = 27,      /* group: enum map_job_kind, op, size_bytes: the rate in MiB/s */
+    MAP_COMMAND_SITE = 28,     /* tail: one struct map_site; nonce 0: the key stays */
+    MAP_COMMAND_FINALIZE = 29, /* op: the format level that the cluster is at from now on */
 };
 
 /* Which targets NODE_DOWN declares dead. */

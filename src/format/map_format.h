@@ -39,7 +39,7 @@ struct map_class {
 
 struct map_header {
     uint32_t magic;
-    uint32_t level; /* active protocol level */
+    uint32_t level; /* enum format_level: what the cluster writes (map/level.c) */
     uint64_t version;
     struct format_uuid cluster;
     uint32_t node_count;
@@ -89,10 +89,10 @@ enum map_node_voter {
  * Each further device has a process of its own (docs/adr/0033). */
 struct map_node {
     uint32_t id; /* 1 to MAP_NODES_MAX */
-    uint32_t state;
-    uint64_t incarnation; /* of the process that is (or last was) up, which its targets share */
-    uint64_t invitation;  /* the number of that by which it has joined; 0: it was there from the
-                             start */
+    uint16_t state;
+    uint16_t level;       /* the newest format level known to */
+    uint64_t incarnation; /* the process that is (or last was) up, which its targets share */
+    uint64_t invitation;  /* the number of that by which it has joined; 0: one of the first */
     uint8_t ip[16];       /* struct net_addr's ip and port; this address is the target's name */
     uint8_t other_ip[16]; /* by which it can be reached, too, at the same port; all zero: none */
     uint16_t port;        /* 0: another device has replaced it, and has its addresses */

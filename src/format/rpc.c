@@ -8,6 +8,7 @@
 #include "format/wire_files.h"
 #include "format/wire_group.h"
 #include "format/wire_hold.h"
+#include "format/wire_level.h"
 #include "format/wire_map.h"
 #include "format/wire_status.h"
 #include "format/wire_meta.h"
@@ -44,8 +45,8 @@
      (number) == RPC_VOLUME_REMOVE || (number) == RPC_VOLUME_SET || (number) == RPC_VOLUME ||      \
      (number) == RPC_SNAPSHOT || (number) == RPC_SCHEDULE || (number) == RPC_LIMIT ||              \
      (number) == RPC_TOP || (number) == RPC_COPIES_RAISE || (number) == RPC_JOB_ORDER ||           \
-     (number) == RPC_TRACE || (number) == RPC_FEED_LIST || (number) == RPC_FEED_GET ||             \
-     ((number) >= RPC_BUCKET_ADD && (number) <= RPC_SITE_SET))
+     (number) == RPC_FINALIZE || (number) == RPC_TRACE || (number) == RPC_FEED_LIST ||             \
+     (number) == RPC_FEED_GET || ((number) >= RPC_BUCKET_ADD && (number) <= RPC_SITE_SET))
 #define IS_OF_ALL(number)                                                                          \
     ((number) == RPC_HELLO || (number) == RPC_NODE_ADD || (number) == RPC_SITE_JOIN)
 #define ROLE(number)                                                                               \

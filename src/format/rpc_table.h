@@ -61,6 +61,9 @@ X(COPIES_RAISE, copies_raise, 39, FIBER)
 /* background work: administrator to map leader */
 X(JOB_ORDER, job_order, 8, FIBER)
 
+/* the end of an upgrade: administrator to map leader */
+X(FINALIZE, finalize, 7, FIBER)
+
 /* metadata: client to primary */
 #define META_VERB(NAME, name, number, does, flags) X(NAME, name, number, FIBER)
 #include "format/verb_table.h"

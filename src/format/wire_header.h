@@ -5,12 +5,13 @@
 #include <stdbool.h>
 
 #include "format/format.h"
+#include "format/level.h"
 
 /* Every message: this header, a packed body of body_bytes, a payload of payload_bytes.
  *
  * | offset | size | field | meaning |
  * |   0 | 4 | magic         | WIRE_MAGIC |
- * |   4 | 2 | version       | protocol level of the sender, WIRE_VERSION |
+ * |   4 | 2 | level         | enum format_level: the message has nothing of a later one |
  * |   6 | 2 | type          | enum rpc_type (format/rpc_table.h) |
  * |   8 | 4 | flags         | WIRE_REPLY and friends |
  * |  12 | 4 | body_bytes    | <= WIRE_BODY_MAX |
@@ -27,7 +28,7 @@
  * The payload carries its own checksums in the body, per 4 KiB block. */
 struct wire_header {
     uint32_t magic;
-    uint16_t version;
+    uint16_t level;
     uint16_t type;
     uint32_t flags;
     uint32_t body_bytes;
@@ -46,7 +47,6 @@ FORMAT_OFFSET(struct wire_header, request_id, 24);
 
 enum {
     WIRE_MAGIC = 0x31534643, /* "CFS1" */
-    WIRE_VERSION = 1,
     WIRE_BODY_MAX = 128 << 10,
     WIRE_PAYLOAD_MAX = (5 << 20) + (64 << 10), /* the largest map, and an object */
 };
@@ -55,7 +55,9 @@ enum wire_flags {
     WIRE_REPLY = 1,
 };
 
-/* Set magic, version and head_crc; the other fields and the body must be final. */
+/* Set magic, level and head_crc; the other fields and the body must be final. */
+void wire_header_seal_at(struct wire_header *header, const void *body, uint32_t level);
+/* The same at FORMAT_LEVEL_FIRST. */
 void wire_header_seal(struct wire_header *header, const void *body);
 /* Check the fixed part, before any length in it is used. 0, -ERR_CORRUPT_WIRE (magic, lengths,
  * type), -ERR_WRONG_VERSION. */

@@ -12,7 +12,7 @@ struct wire_hello_req {
     struct wire_body body;
     struct format_uuid cluster;
     uint32_t node;        /* caller's node id, 0 for a client */
-    uint32_t level;       /* highest protocol level the caller speaks */
+    uint32_t level;       /* the newest format level that the caller's program knows */
     uint64_t incarnation; /* of the calling process */
     uint64_t session;     /* client session, 0 for a node */
     uint64_t connection;  /* grows with every connection of the caller; 0: it does not count */
@@ -20,11 +20,13 @@ struct wire_hello_req {
 };
 FORMAT_SIZE(struct wire_hello_req, 64);
 
+/* It comes with a refusal, too. */
 struct wire_hello_rep {
     struct wire_body body;
     struct format_uuid cluster;
     uint32_t node;
-    uint32_t level;
+    uint16_t level;         /* the newest that its program knows, */
+    uint16_t cluster_level; /* and the one that the cluster is at */
     uint64_t incarnation;
 };
 FORMAT_SIZE(struct wire_hello_rep, 40);

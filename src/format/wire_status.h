@@ -72,8 +72,9 @@ struct wire_status_rep {
     uint64_t wall_ns;             /* by the machine's own clock */
     uint64_t job_bytes[MAP_JOBS]; /* done since start */
     struct wire_fabric_status fabric;
+    char release[16]; /* of its program: "1.0.2" */
 };
-FORMAT_SIZE(struct wire_status_rep, 440);
+FORMAT_SIZE(struct wire_status_rep, 456);
 
 enum wire_status_group_state {
     STATUS_GROUP_SERVING = 0,
@@ -124,7 +125,8 @@ FORMAT_SIZE(struct wire_status_tier, 552);
 
 struct wire_status_client {
     uint64_t session;
-    uint64_t idle_ms;
+    uint32_t idle_ms;
+    uint32_t level; /* the newest format level that its program knows */
     char name[64];
 };
 FORMAT_SIZE(struct wire_status_client, 80);

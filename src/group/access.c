@@ -3,7 +3,9 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "env/level.h"
 #include "group/group_internal.h"
+#include "store/level.h"
 
 int group_find_serving(struct group_host *host, enum map_group_kind kind, uint32_t id,
                        uint32_t epoch, bool for_write, struct group **ret_group)
@@ -251,17 +253,30 @@ static struct member *member_without_room(struct group *group, bool data)
     return NULL;
 }
 
-void group_log_add(struct group *group, struct group_record *record)
+void group_journal(struct group *group, const struct group_record *record)
 {
+    struct store *store = host_store(group->host);
+    uint8_t *scratch = group->host->scratch;
+    struct disk_group_record prefix;
+    const uint32_t level = PLANT(LEVEL_JOURNAL_EARLY) ? env_level() : store_level(store);
+    const struct record_form form = record_form_at(record, level, scratch + sizeof prefix);
+    prefix = (struct disk_group_record){.kind = form.kind, .group_kind = group->kind};
+    memcpy(scratch, &prefix, sizeof prefix);
     const struct store_log_record row = {
         .group = group->id,
         .epoch = record->epoch,
         .seq = record->seq,
-        .payload = slice_of(record->disk, sizeof(struct disk_group_record) + record->payload_bytes),
+        .payload = slice_of(form.kind == record->kind ? record->disk : scratch,
+                            sizeof prefix + form.payload.bytes),
         .extents = record->extents,
         .extent_count = record->extent_count,
     };
-    group->last_lsn = store_log_append(host_store(group->host), &row);
+    group->last_lsn = store_log_append(store, &row);
+}
+
+void group_log_add(struct group *group, struct group_record *record)
+{
+    group_journal(group, record);
     group->window_bytes += record->data.bytes;
     log_push(&group->log, record);
 }

@@ -150,7 +150,7 @@ struct group_host {
     uint32_t min_in_sync;
     struct group_job jobs[MAP_JOBS];
     uint32_t scan_chunks_more;               /* scan.c */
-    uint8_t scratch[GROUP_PREPARE_TAIL_MAX]; /* of a PREPARE that is made; not held over yields */
+    uint8_t scratch[GROUP_PREPARE_TAIL_MAX]; /* for a PREPARE or a record; not held over yields */
 };
 
 static inline struct store *host_store(const struct group_host *host)
@@ -192,6 +192,8 @@ bool group_history_has(const struct group *group, uint64_t seq, uint32_t epoch);
 
 /* access.c */
 void group_log_add(struct group *group, struct group_record *record); /* takes it */
+/* Only the journal gets it. Uses the host's scratch. */
+void group_journal(struct group *group, const struct group_record *record);
 /* Forget prepared records > seq, in the store too. */
 void group_log_cut(struct group *group, uint64_t seq);
 

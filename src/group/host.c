@@ -167,10 +167,11 @@ static void replay_record(void *context, const struct store_log_record *found)
     if (found->seq != group_last(group) + 1)
         log_reset(&group->log, found->seq - 1); /* the log jumped: a scan began */
     group->kind = (enum map_group_kind)prefix.group_kind;
-    struct group_record *record =
-        record_new(group->kind, prefix.kind,
-                   slice_of((const uint8_t *)found->payload.data + sizeof prefix,
-                            found->payload.bytes - sizeof prefix));
+    struct record_form form = {prefix.kind,
+                               slice_of((const uint8_t *)found->payload.data + sizeof prefix,
+                                        found->payload.bytes - sizeof prefix)};
+    record_form_plain(&form, host->scratch);
+    struct group_record *record = record_new(group->kind, form.kind, form.payload);
     record->seq = found->seq;
     record->epoch = found->epoch;
     record->extent_count = found->extent_count;
@@ -195,19 +196,8 @@ static void relog(void *context)
         /* Before group_host_load, of a group with no mark in the journal: it holds nothing that is
          * applied. */
         uint64_t first = MAX(group->applied_seq + 1, group->log.first_seq);
-        for (uint64_t seq = first; seq <= group_last(group); seq++) {
-            const struct group_record *record = log_at(&group->log, seq);
-            const struct store_log_record again = {
-                .group = group->id,
-                .epoch = record->epoch,
-                .seq = record->seq,
-                .payload = slice_of(record->disk,
-                                    sizeof(struct disk_group_record) + record->payload_bytes),
-                .extents = record->extents,
-                .extent_count = record->extent_count,
-            };
-            group->last_lsn = store_log_append(host_store(host), &again);
-        }
+        for (uint64_t seq = first; seq <= group_last(group); seq++)
+            group_journal(group, log_at(&group->log, seq));
     }
 }
 

@@ -3,6 +3,8 @@
  * member which was away for a moment can be given. A ring indexed by seq; dense (I4). */
 #include "base/assert.h"
 #include "base/mem.h"
+#include "env/level.h"
+#include "format/sparse.h"
 #include "group/group_internal.h"
 
 enum { LOG_ROOM_FIRST = 64 };
@@ -31,6 +33,23 @@ void record_put(struct group_record *record)
 uint64_t record_bytes(const struct group_record *record)
 {
     return sizeof *record + record->payload_bytes + (record->data.buf ? record->data.bytes : 0);
+}
+
+struct record_form record_form_at(const struct group_record *record, uint32_t level, uint8_t *room)
+{
+    const bool may = level >= FORMAT_LEVEL_SPARSE && record->kind == GROUP_RECORD_BATCH;
+    const uint32_t bytes = may ? sparse_encode(record_payload(record), room) : 0;
+    return bytes ? (struct record_form){DISK_GROUP_SPARSE_BATCH, slice_of(room, bytes)}
+                 : (struct record_form){record->kind, record_payload(record)};
+}
+
+void record_form_plain(struct record_form *form, uint8_t *room)
+{
+    if (form->kind != DISK_GROUP_SPARSE_BATCH || env_level() < FORMAT_LEVEL_SPARSE)
+        return;
+    const int bytes = sparse_decode(form->payload, room, GROUP_PAYLOAD_MAX);
+    if (bytes >= 0)
+        *form = (struct record_form){GROUP_RECORD_BATCH, slice_of(room, (size_t)bytes)};
 }
 
 void log_init(struct group_log *log, uint64_t after_seq)

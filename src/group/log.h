@@ -44,4 +44,15 @@ struct group_record *record_new(enum map_group_kind group_kind, uint32_t kind,
 void record_put(struct group_record *record);
 uint64_t record_bytes(const struct group_record *record);
 
+/* A record as it leaves the process, or as it has come. */
+struct record_form {
+    uint32_t kind;
+    struct slice payload;
+};
+/* The shortest form that the format level has. It may lie in room, of record->payload_bytes. */
+struct record_form record_form_at(const struct group_record *record, uint32_t level, uint8_t *room);
+/* Make a form plain, in room, of GROUP_PAYLOAD_MAX. One that this program cannot read stays as it
+ * is, so its kind is none of enum group_record_kind. */
+void record_form_plain(struct record_form *form, uint8_t *room);
+
 #endif

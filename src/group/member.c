@@ -29,7 +29,7 @@ static int place_data(struct group *group, struct group_record *record, const ui
 }
 
 /* One record of a PREPARE: its bounds, and whether it is one for this group (I11). 0 or
- * -ERR_CORRUPT_WIRE. */
+ * -ERR_CORRUPT_WIRE. The payload may lie in the host's scratch. */
 static int unpack(const struct group *group, struct reader *reader, uint32_t payload_room,
                   struct wire_group_record *row, struct slice *ret_payload,
                   uint32_t blocks[GROUP_EXTENTS_MAX])
@@ -54,7 +54,10 @@ static int unpack(const struct group *group, struct reader *reader, uint32_t pay
     }
     if (total * STORE_BLOCK_BYTES != row->data_bytes)
         return -ERR_CORRUPT_WIRE;
-    *ret_payload = slice_of(payload, row->payload_bytes);
+    struct record_form form = {row->kind, slice_of(payload, row->payload_bytes)};
+    record_form_plain(&form, group->host->scratch);
+    row->kind = form.kind;
+    *ret_payload = form.payload;
     const struct store_log_record record = {.group = group->id,
                                             .payload = *ret_payload,
                                             .extents = extents,

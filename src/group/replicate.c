@@ -7,7 +7,9 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "env/level.h"
 #include "group/group_internal.h"
+#include "net/level.h"
 
 struct prepare {
     struct rpc_async async;
@@ -195,31 +197,37 @@ static void prepare_done(struct rpc_async *async)
 
 /* Put one record into the message. False if it does not fit behind what is there. */
 static bool pack(struct writer *tail, const struct group_record *record, struct buf_slice *payload,
-                 uint32_t count)
+                 uint32_t count, uint32_t level)
 {
-    size_t payload_room = round_up(record->payload_bytes, 8);
     size_t blocks_room = round_up(record->extent_count * sizeof(uint32_t), 8);
-    size_t need = sizeof(struct wire_group_record) + payload_room + blocks_room;
+    size_t need =
+        sizeof(struct wire_group_record) + round_up(record->payload_bytes, 8) + blocks_room;
     bool has_data = record->extent_count > 0;
     assert(!has_data || record->data.buf); /* join.c sends no others */
     if (count > 0 && (need > writer_left(tail) || has_data || payload->bytes))
         return false;
+    assert(need <= writer_left(tail)); /* GROUP_PAYLOAD_MAX fits into GROUP_PREPARE_TAIL_MAX */
+    uint8_t *place = tail->cursor + sizeof(struct wire_group_record);
+    const struct record_form form = record_form_at(record, level, place);
     const struct wire_group_record row = {
         .seq = record->seq,
         .epoch = record->epoch,
-        .kind = record->kind,
-        .payload_bytes = record->payload_bytes,
+        .kind = form.kind,
+        .payload_bytes = form.payload.bytes,
         .data_bytes = has_data ? record->data.bytes : 0,
         .extent_count = record->extent_count,
     };
     static const uint8_t zero[8];
     writer_put(tail, &row, sizeof row);
-    writer_put(tail, record_payload(record).data, record->payload_bytes);
-    writer_put(tail, zero, payload_room - record->payload_bytes);
+    if (form.payload.data == place)
+        (void)writer_reserve(tail, form.payload.bytes);
+    else
+        writer_put(tail, form.payload.data, form.payload.bytes);
+    writer_put(tail, zero, round_up(form.payload.bytes, 8) - form.payload.bytes);
     for (uint32_t i = 0; i < record->extent_count; i++)
         writer_u32(tail, record->extents[i].blocks);
     writer_put(tail, zero, blocks_room - record->extent_count * sizeof(uint32_t));
-    assert(writer_ok(tail)); /* GROUP_PAYLOAD_MAX fits into GROUP_PREPARE_TAIL_MAX */
+    assert(writer_ok(tail));
     if (has_data)
         *payload = record->data;
     return true;
@@ -232,11 +240,12 @@ static void send_prepare(struct group *group, struct member *member)
     struct buf_slice payload = {0};
     uint32_t count = 0;
     writer_init(&tail, tail_bytes, GROUP_PREPARE_TAIL_MAX);
+    const uint32_t level = PLANT(LEVEL_WIRE_EARLY) ? env_level() : rpc_level(group->host->rpc);
     uint64_t seq = member->sent_seq + 1;
     for (; seq <= group_last(group); seq++) {
         const struct group_record *record = log_at(&group->log, seq);
         assert(record); /* the log is trimmed below what members need (join.c) */
-        if (!pack(&tail, record, &payload, count))
+        if (!pack(&tail, record, &payload, count, level))
             break;
         count++;
     }

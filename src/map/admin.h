@@ -56,6 +56,12 @@ may_yield must_check int map_client_set_site(struct map_client *client,
  * more, or that is above MAP_COPIES_MAX; -ERR_NO_QUORUM: fewer hosts are up. */
 may_yield must_check int map_client_raise_copies(struct map_client *client, uint32_t copies,
                                                  uint64_t deadline_ns);
+/* Raise the cluster's format level by one, to this one, for good. 0 also if it is there.
+ * -ERR_WRONG_VERSION: a target holds it back (map_node_holds_back); -EINVAL: not the next one. */
+may_yield must_check int map_client_finalize(struct map_client *client, uint32_t level,
+                                             uint64_t deadline_ns);
+/* Is the target in the way of that? */
+bool map_node_holds_back(const struct map_node *node, uint32_t level);
 /* Pause, resume, cancel or limit a kind of background work. mib_per_s: for MAP_JOB_RATE; 0: no
  * limit. -EINVAL: the kind does not take that order (map_job_takes). */
 may_yield must_check int map_client_order_job(struct map_client *client, enum map_job_kind kind,

@@ -111,6 +111,7 @@ static may_yield bool act_node_up(struct map_server *server, const struct map_no
     draft->command.node = node->id;
     draft->command.incarnation = incarnation;
     draft->command.size_bytes = contact->pending_size_bytes;
+    draft->command.op = contact->pending_level;
     add_sure_ids(server, draft);
     log_info("node-up", "node=%u incarnation=%lx", node->id, incarnation);
     server->balance_ns = env_now_ns() + MAP_BALANCE_WAIT_NS;

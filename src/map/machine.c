@@ -148,6 +148,7 @@ void machine_set_first(struct map_draft *draft, const struct map_header *setting
     for (uint32_t i = 0; i < draft->header->node_count; i++) {
         draft->nodes[i] = nodes[i];
         draft->nodes[i].state = MAP_NODE_NEW;
+        draft->nodes[i].level = 0;
         draft->nodes[i].incarnation = 0;
         draft->nodes[i].intent = MAP_NODE_KEEP;
         draft->nodes[i].name[MAP_NAME_BYTES - 1] = 0;
@@ -245,6 +246,8 @@ static int apply_ids(struct map_draft *draft, const struct map_command *command,
         return machine_copies(draft, command->op);
     case MAP_COMMAND_COPIES_RAISE:
         return machine_copies_raise(draft, command->op);
+    case MAP_COMMAND_FINALIZE:
+        return machine_finalize(draft, command->op);
     case MAP_COMMAND_JOB:
         return order_job(draft, command);
     case MAP_COMMAND_VOLUMES_MOVED:

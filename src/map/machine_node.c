@@ -2,6 +2,7 @@
 #include "base/errors.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "format/level.h"
 #include "map/map_internal.h"
 
 /* Nodes come and go. Theory and invariants: machine.c. */
@@ -52,11 +53,15 @@ int machine_node_up(struct map_draft *draft, const struct map_command *command,
                     const struct map_ids *confirmed)
 {
     struct map_node *node = map_draft_node(draft, command->node);
-    if (!node || command->incarnation == 0)
+    const uint32_t level = MAX(command->op, (uint32_t)FORMAT_LEVEL_FIRST);
+    if (!node || command->incarnation == 0 || level > UINT16_MAX)
         return -EINVAL;
+    if (level < draft->header->level) /* V2 in level.c */
+        return -ERR_CAS_FAILED;
     if (node->incarnation == command->incarnation || node->intent == MAP_NODE_REMOVE) /* M10 */
         return -ERR_CAS_FAILED; /* up already, or declared dead, or removed */
     node->state = MAP_NODE_UP;
+    node->level = (uint16_t)level;
     node->incarnation = command->incarnation;
     if (command->size_bytes > 0)
         node->size_bytes = command->size_bytes;
@@ -241,6 +246,7 @@ int machine_node_add(const struct map_view *view, const struct map_node *wanted,
     struct map_node *node = &ret_draft->nodes[count];
     *node = *wanted;
     node->state = MAP_NODE_NEW;
+    node->level = 0;
     node->voter = MAP_VOTER_NONE;
     node->host = node->id; /* hosts never have larger numbers than nodes, so this one is new */
     node->target = 0;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/errors.h"
+#include "format/wire_level.h"
 #include "format/wire_site.h"
 #include "map/admin.h"
 
@@ -164,6 +165,12 @@ int map_client_raise_copies(struct map_client *client, uint32_t copies, uint64_t
     const struct wire_copies_raise_req body = {.copies = copies};
     return change_map(client, (struct rpc_call){.type = RPC_COPIES_RAISE, .body = &body},
                       deadline_ns);
+}
+
+int map_client_finalize(struct map_client *client, uint32_t level, uint64_t deadline_ns)
+{
+    const struct wire_finalize_req body = {.level = level};
+    return change_map(client, (struct rpc_call){.type = RPC_FINALIZE, .body = &body}, deadline_ns);
 }
 
 int map_client_order_job(struct map_client *client, enum map_job_kind kind,

@@ -9,6 +9,7 @@
 #include "map/address.h"
 #include "map/map_delta.h"
 #include "map/rights.h"
+#include "net/level.h"
 
 /* Follow the map of the cluster.
  *
@@ -123,6 +124,7 @@ static void view_take(struct map_client *client, struct map_view *view)
     struct map_view *before = client->view;
     map_client_look_for_fence(client, view);
     client->view = view;
+    rpc_hear_level(client->rpc, view->header->level);
     waitq_wake_all(&client->newer);
     cut_dead(client, before, view);
     if (!before)
@@ -223,7 +225,8 @@ static may_yield void poll_fiber(void *arg)
         int result = ask(client, &addr, to_leader ? MAP_POLL_WAIT_NS : 0);
         if (result < 0 && to_leader && memcmp(&addr, &client->leader, sizeof addr) == 0)
             client->leader_known = false;
-        bool refused = result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM;
+        bool refused = result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM ||
+                       result == -ERR_WRONG_VERSION;
         client->refusal = refused ? result : 0;
         client->rejections = result == -EKEYREJECTED ? client->rejections + 1 : 0;
         bool settled = result == 0 && client->leader_known && client->view;

@@ -210,6 +210,9 @@ must_check int machine_copies(struct map_draft *draft, uint32_t copies);
 /* May the cluster get so many copies? Errors as map_client_raise_copies. */
 must_check int machine_may_raise(const struct map_view *view, uint32_t copies);
 must_check int machine_copies_raise(struct map_draft *draft, uint32_t copies);
+/* level.c. Errors of the first as map_client_finalize. */
+must_check int machine_may_finalize(const struct map_view *view, uint32_t level);
+must_check int machine_finalize(struct map_draft *draft, uint32_t level);
 /* Does any group name the node? */
 bool machine_is_named(const struct map_view *view, uint32_t node);
 /* Fill groups and slots of a first map whose header and nodes are set. */

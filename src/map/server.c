@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "map/client_internal.h"
+#include "net/level.h"
 
 /* One member of the map group.
  *
@@ -59,7 +60,7 @@ struct read_wait {
 
 bool server_leads(const struct map_server *server)
 {
-    return !server->failed && raft_leader_ready(server->raft);
+    return !server->failed && raft_leader_ready(server->raft) && !server_is_outdated(server);
 }
 
 bool map_server_is_leader(const struct map_server *server)
@@ -115,6 +116,7 @@ static void view_set(struct map_server *server, struct map_view *view)
 {
     struct map_view *before = server->view;
     server->view = view;
+    rpc_hear_level(server->rpc, view->header->level);
     buf_put(server->view_buf);
     server->view_buf = NULL;
     map_history_note(&server->history, before, view);
@@ -143,7 +145,7 @@ static void apply_committed(struct map_server *server)
 {
     uint64_t commit = raft_commit_index(server->raft);
     assert(server->applied <= commit);
-    while (server->applied < commit) {
+    while (server->applied < commit && !server_is_outdated(server)) { /* V5 in level.c */
         struct raft_entry entry;
         raft_entry(server->raft, ++server->applied, &entry);
         int result = 0;
@@ -417,6 +419,8 @@ int map_server_start(struct rpc *rpc, struct store *store, const struct map_serv
     if (result < 0)
         return result;
     server->history_from_version = server->view ? server->view->header->version : 0;
+    if (server->view)
+        rpc_hear_level(rpc, server->view->header->level);
     raft_start(server->raft, env_now_ns());
     map_server_set_member(server, true);
     rpc_on_peer_lost(rpc, contact_peer_lost, server);

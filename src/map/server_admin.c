@@ -158,7 +158,8 @@ static may_yield void handle_node_add(void *service, struct rpc_request *request
     const struct wire_node_add_req *body = request->body;
     struct wire_node_add_rep reply = {0};
     struct buf_slice keys = {0};
-    int result = node_add(server, body, &reply.node);
+    const bool too_old = server->view && request->peer_level < server->view->header->level;
+    int result = too_old ? -ERR_WRONG_VERSION : node_add(server, body, &reply.node);
     if (result == 0)
         result = make_keys(server, &keys);
     reply.map_version = server->view ? server->view->header->version : 0;

@@ -34,6 +34,7 @@ struct contact {
     uint64_t condemned;           /* incarnation that is being declared dead: gets no lease */
     uint64_t pending_incarnation; /* wants to be up */
     uint64_t pending_size_bytes;
+    uint32_t pending_level;
     uint64_t not_up_since_ns; /* seen so by us as leader; 0: up */
     bool verifying;
     bool verify_again;              /* a hint came while it was being verified */
@@ -59,6 +60,7 @@ struct seen_client {
     uint64_t session;
     uint64_t seen_ns;
     uint32_t polls; /* under way */
+    uint32_t level;
     char name[64];
 };
 
@@ -187,6 +189,11 @@ void server_site_register(struct map_server *server);
 may_yield must_check int server_propose_volume(struct map_server *server,
                                                const struct map_command *command,
                                                const struct map_volume *volume);
+
+/* level.c */
+void server_level_register(struct map_server *server);
+/* Is the map beyond our program? Then the commands that follow cannot be applied here. */
+bool server_is_outdated(const struct map_server *server);
 
 /* retain.c */
 /* Nobody changes the volume's files before that second. 0: so it is, on all servers. -EPERM: an

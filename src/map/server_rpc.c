@@ -49,6 +49,7 @@ static void note_client(struct map_server *server, const struct rpc_request *req
         return;
     struct seen_client *client = client_seen(server, request->peer_session, body->client_name);
     client->seen_ns = env_now_ns();
+    client->level = request->peer_level;
     if (!ends)
         client->polls++;
     else if (client->polls > 0)
@@ -65,8 +66,9 @@ uint32_t map_server_clients(const struct map_server *server, struct wire_status_
         uint64_t idle = client->polls > 0 ? 0 : now - client->seen_ns;
         if (idle > CLIENT_SHOWN_NS || !rpc_has_session(server->rpc, client->session))
             continue;
-        rows[count] =
-            (struct wire_status_client){.session = client->session, .idle_ms = idle / NS_PER_MS};
+        rows[count] = (struct wire_status_client){.session = client->session,
+                                                  .idle_ms = (uint32_t)(idle / NS_PER_MS),
+                                                  .level = client->level};
         memcpy(rows[count].name, client->name, sizeof rows[count].name);
         count++;
     }
@@ -186,13 +188,14 @@ static bool is_fenced(struct map_server *server, uint32_t node, uint64_t incarna
 }
 
 /* Have a new incarnation entered into the map. */
-static may_yield void register_process(struct map_server *server,
-                                       const struct wire_node_beat_req *body)
+static may_yield void register_process(struct map_server *server, const struct rpc_request *request)
 {
+    const struct wire_node_beat_req *body = request->body;
     struct contact *contact = contact_of(server, body->node);
     uint64_t deadline = env_now_ns() + UP_WAIT_NS;
     contact->pending_incarnation = body->incarnation;
     contact->pending_size_bytes = body->size_bytes;
+    contact->pending_level = request->peer_level;
     controller_poke(server);
     while (server_leads(server) && !is_up(server, body->node, body->incarnation)) {
         if (waitq_wait(&server->changed, deadline) == -ERR_TIMED_OUT)
@@ -290,7 +293,7 @@ static may_yield int beat(struct map_server *server, const struct rpc_request *r
     }
     bool is_new = !is_up(server, body->node, body->incarnation);
     if (is_new)
-        register_process(server, body);
+        register_process(server, request);
     uint64_t term = server->leader_term;
     int result = server_confirm(server, is_new); /* S4 */
     if (result < 0)
@@ -391,4 +394,5 @@ void server_register(struct map_server *server)
     server_bucket_register(server);
     server_site_register(server);
     server_fence_register(server);
+    server_level_register(server);
 }

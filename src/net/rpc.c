@@ -27,6 +27,8 @@
  *     broke in between. When a newer connection of the caller has said HELLO, nothing more is taken
  *     from an older one. So a request that was given up and repeated cannot arrive late and undo
  *     what followed.
+ * I7. A request is of the cluster's format level, but to a client at most of the level that its
+ *     program knows. A reply is of its request's level (map/level.c).
  *
  * Limits. RPC_REQUESTS_MAX requests are served at once. Others are answered -ERR_BUSY, so that
  * callers back off. rpc_door.c limits the memory and time that others may take.
@@ -36,11 +38,13 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "env/level.h"
 
 struct rpc *rpc_new(const struct rpc_identity *identity)
 {
     struct rpc *rpc = mem_zalloc(sizeof *rpc);
     rpc->identity = *identity;
+    rpc->levels = (struct rpc_levels){.program = env_level(), .cluster = FORMAT_LEVEL_OLDEST};
     htable_init(&rpc->peers);
     htable_init(&rpc->calls);
     htable_init(&rpc->sessions);
@@ -71,6 +75,26 @@ void rpc_set_key(struct rpc *rpc, struct net_key *key)
 void rpc_set_map_version(struct rpc *rpc, uint64_t version)
 {
     rpc->map_version = version;
+}
+
+uint32_t rpc_level(const struct rpc *rpc)
+{
+    return MIN(rpc->levels.cluster, rpc->levels.program);
+}
+
+void rpc_hear_level(struct rpc *rpc, uint32_t level)
+{
+    struct rpc_levels *levels = &rpc->levels;
+    if (level <= levels->cluster)
+        return;
+    levels->cluster = level;
+    if (levels->hook.raised)
+        levels->hook.raised(levels->hook.context, level);
+}
+
+void rpc_on_level(struct rpc *rpc, const struct rpc_level_hook *hook)
+{
+    rpc->levels.hook = *hook;
 }
 
 void rpc_set_wall(struct rpc *rpc, const struct rpc_wall *wall)
@@ -148,7 +172,7 @@ uint32_t rpc_encode(struct rpc *rpc, struct wire_header *header, const void *fix
     header->body_bytes = head_bytes - (uint32_t)sizeof *header;
     header->map_version = rpc->map_version;
     header->stamp = stamp_now(&rpc->stamps, wall_ns(rpc));
-    wire_header_seal(header, place + 1);
+    wire_header_seal_at(header, place + 1, header->level ? header->level : FORMAT_LEVEL_FIRST);
     *place = *header;
     return head_bytes;
 }

@@ -143,7 +143,8 @@ struct rpc_request {
     const void *body;  /* fixed struct, zero-extended to what the table says */
     struct slice tail; /* bounds known, meaning not checked */
     struct buf_slice payload;
-    uint32_t peer_node; /* who said HELLO: node id, or 0 and a session */
+    uint32_t peer_node;  /* who said HELLO: node id, or 0 and a session */
+    uint32_t peer_level; /* the newest format level that its program knows */
     uint64_t peer_incarnation;
     uint64_t peer_session;
     struct net_addr peer_addr;

@@ -167,6 +167,13 @@ static void deadline_passed(struct timer *timer)
     call_end(async, -ERR_TIMED_OUT, NULL);
 }
 
+/* I7. rconn NULL: there is none yet, so it goes to a node. */
+static uint32_t level_for(const struct rpc *rpc, const struct rpc_conn *rconn)
+{
+    const bool to_client = rconn && !rconn->peer && !PLANT(LEVEL_CLIENT_OVERTAXED);
+    return to_client ? MIN(rpc_level(rpc), rconn->peer_level) : rpc_level(rpc);
+}
+
 /* Encode the message into rpc->scratch and expect its reply over rconn, if there is one already.
  * Returns the head's length. */
 static inline uint32_t call_begin(struct rpc *rpc, struct rpc_conn *rconn, struct rpc_async *async)
@@ -178,6 +185,7 @@ static inline uint32_t call_begin(struct rpc *rpc, struct rpc_conn *rconn, struc
     async->late = false;
     call->reply = NULL;
     struct wire_header header = {
+        .level = (uint16_t)level_for(rpc, rconn),
         .type = (uint16_t)call->type,
         .request_id = PLANT(NET_REPLY_UNMATCHED) ? 1 : ++rpc->next_request_id,
         .group = call->group,

@@ -84,12 +84,28 @@ static void note_refused(struct rpc_conn *rconn, int error)
     rconn->rpc->stats.refused++;
 }
 
+/* A message of a level beyond ours. env stops these, unless the process plays an older version. */
+static void refuse_level(struct rpc_conn *rconn, struct msg *msg, uint32_t held_bytes)
+{
+    if (held_bytes)
+        rpc_door_release(rconn->rpc, held_bytes);
+    msg_free(msg);
+    note_refused(rconn, -ERR_WRONG_VERSION);
+    rpc_conn_drop(rconn, -ERR_WRONG_VERSION);
+}
+
 static void message(struct conn *conn, void *context, struct msg *msg)
 {
     struct rpc_conn *rconn = context;
     uint32_t held_bytes = rconn->receiving_bytes;
     rconn->receiving_bytes = 0;
     bool talks = rconn->greeted && msg->header->type != RPC_HELLO;
+    if (msg->header->level > rconn->rpc->levels.program) {
+        refuse_level(rconn, msg, held_bytes);
+        return;
+    }
+    if (talks && rconn->caller.role == KEY_NODE && !rconn->refusal) /* V3 in map/level.c */
+        rpc_hear_level(rconn->rpc, msg->header->level);
     if (talks && !rpc_hear(rconn->rpc, msg->header->stamp, rconn->peer_node != 0))
         rpc_log_peer(rconn, &rconn->rpc->ahead_log, &ahead);
     if (talks && !(msg->header->flags & WIRE_REPLY)) {

@@ -169,7 +169,7 @@ void rpc_hello_send(struct rpc_conn *rconn)
     struct wire_hello_req hello = {
         .cluster = rpc->identity.cluster,
         .node = rpc->identity.node,
-        .level = WIRE_VERSION,
+        .level = rpc->levels.program,
         .incarnation = rpc->identity.incarnation,
         .session = rpc->identity.session,
         .connection = ++rpc->connections,
@@ -186,15 +186,21 @@ static int take_answer(struct rpc_conn *rconn, const struct msg *msg)
     struct rpc *rpc = rconn->rpc;
     struct wire_hello_rep hello;
     struct slice tail;
-    if (msg->header->status < 0)
-        return msg->header->status;
+    const int status = msg->header->status;
+    if (status < 0 && status != -ERR_WRONG_VERSION)
+        return status;
     int result = rpc_split_body(msg, &hello, sizeof hello, &tail);
     if (result < 0)
         return result;
+    if (rpc_caller_of(rconn->conn).role == KEY_NODE)
+        rpc_hear_level(rpc, hello.cluster_level);
+    if (status < 0 || hello.cluster_level < FORMAT_LEVEL_OLDEST) /* it, or we, are too new */
+        return -ERR_WRONG_VERSION;
     if (!is_known(&rpc->identity.cluster))
         rpc->identity.cluster = hello.cluster;
     rconn->caller = rpc_caller_of(rconn->conn);
     rconn->peer_node = rconn->peer->peer_node = hello.node;
+    rconn->peer_level = hello.level;
     rconn->peer_incarnation = hello.incarnation;
     return 0;
 }
@@ -216,11 +222,14 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
     }
     rconn->peer_node = hello.node;
     rconn->peer_incarnation = hello.incarnation;
+    rconn->peer_level = MAX(hello.level, (uint32_t)FORMAT_LEVEL_FIRST);
     rconn->lane_of = hello.lane_of;
     if (!hello.node && rpc_door_full(rpc, true))
         return -ERR_BUSY;
     if (!session_join(rconn, &hello))
         return -ERR_CONN_LOST;
+    if (rconn->peer_level < (hello.node ? rpc->levels.cluster : (uint32_t)FORMAT_LEVEL_OLDEST))
+        rconn->refusal = -ERR_WRONG_VERSION; /* V5 in map/level.c */
     if (is_known(&hello.cluster) && is_known(ours) &&
         memcmp(&hello.cluster, ours, sizeof *ours) != 0)
         rconn->refusal = -ERR_WRONG_CLUSTER;
@@ -232,7 +241,8 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
     struct wire_hello_rep reply = {
         .cluster = *ours,
         .node = rpc->identity.node,
-        .level = WIRE_VERSION,
+        .level = (uint16_t)rpc->levels.program,
+        .cluster_level = (uint16_t)rpc->levels.cluster,
         .incarnation = rpc->identity.incarnation,
     };
     rpc_answer(rconn, msg->header, rconn->refusal, &reply, (struct slice){0},

@@ -4,6 +4,7 @@
 
 #include "env/key.h"
 #include "format/metric.h"
+#include "net/level.h"
 #include "net/rpc_fabric_internal.h"
 #include "net/stamp.h"
 
@@ -88,6 +89,7 @@ struct rpc_conn {
     bool relayed;             /* a server speaks for him */
     int refusal;              /* every request is refused with this error, if not 0 */
     uint32_t peer_node;
+    uint32_t peer_level; /* the newest that its program knows */
     uint64_t peer_incarnation;
     uint64_t number; /* among those of its session */
     struct net_addr peer_addr;
@@ -127,6 +129,7 @@ struct rpc_served {
 struct rpc {
     struct rpc_identity identity;
     uint64_t map_version;
+    struct rpc_levels levels;
     uint64_t next_request_id;
     uint64_t lane_of;     /* rpc_new_lane */
     uint64_t connections; /* made to others so far */
@@ -171,7 +174,7 @@ struct rpc {
 };
 
 /* Encode header, fixed body and tails into rpc->scratch; header's lengths and crc are set here.
- * Returns the head's length. */
+ * Its level 0 means FORMAT_LEVEL_FIRST. Returns the head's length. */
 uint32_t rpc_encode(struct rpc *rpc, struct wire_header *header, const void *fixed,
                     uint32_t fixed_bytes, const struct slice *tails, uint32_t tail_count);
 /* Split a received body into its fixed struct, zero-extended to known bytes in out, and its tail.
@@ -235,9 +238,7 @@ bool rpc_door_still(struct conn *conn, struct rpc_pace *pace, bool greeted, uint
 void rpc_door_wake(struct rpc *rpc);
 /* The connection is over. */
 void rpc_door_leave(struct rpc_conn *rconn);
-/* Log what happened with a peer, why, and with which effect; at most one line of a kind per
- * interval.
- */
+/* Log what happened with a peer, why, and with which effect; a line of a kind per interval. */
 struct rpc_peer_event {
     const char *name;
     const char *why;

@@ -42,6 +42,7 @@ void rpc_answer(struct rpc_conn *rconn, const struct wire_header *asked, int sta
     if (!rconn->conn)
         return;
     struct wire_header header = {
+        .level = asked->level, /* I7 */
         .type = asked->type,
         .flags = WIRE_REPLY,
         .request_id = asked->request_id,
@@ -198,6 +199,7 @@ void rpc_serve(struct rpc_conn *rconn, struct msg *msg, uint32_t held_bytes)
     request->header = msg->header;
     request->payload = (struct buf_slice){msg->payload, 0, msg->payload_bytes};
     request->peer_node = rconn->peer_node;
+    request->peer_level = rconn->peer_level;
     request->peer_incarnation = rconn->peer_incarnation;
     request->peer_session = rconn->session   ? rconn->session->id
                             : row->file_data ? rconn->lane_of

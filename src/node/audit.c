@@ -13,6 +13,7 @@
 
 #include "base/errors.h"
 #include "format/wire_group.h"
+#include "format/wire_level.h"
 #include "format/wire_site.h"
 
 enum { AT_ONCE = 100 };
@@ -31,6 +32,11 @@ static void describe_job(const struct wire_job_order_req *job, char *text, size_
              job->order < MAP_JOB_ORDERS ? orders[job->order] : "unknown");
     if (job->order == MAP_JOB_RATE)
         snprintf(text + strlen(text), size - strlen(text), " %u MiB/s", job->mib_per_s);
+}
+
+static void describe_finalize(const struct wire_finalize_req *finalize, char *text, size_t size)
+{
+    snprintf(text, size, "format level %u", finalize->level);
 }
 
 static void describe_site(const struct wire_site_set_req *site, char *text, size_t size)
@@ -101,6 +107,9 @@ static void describe(const struct rpc_act *act, char *text, size_t size)
         break;
     case RPC_COPIES_RAISE:
         snprintf(text, size, "%u copies", raise->copies);
+        break;
+    case RPC_FINALIZE:
+        describe_finalize(act->body, text, size);
         break;
     case RPC_JOB_ORDER:
         describe_job(act->body, text, size);

@@ -5,7 +5,9 @@
 
 #include "base/assert.h"
 #include "base/log.h"
+#include "env/level.h"
 #include "node/node_internal.h"
+#include "store/level.h"
 
 struct slice node_config_key(void)
 {
@@ -63,8 +65,15 @@ static may_yield int write_config(struct store *store, const struct node_format_
 }
 
 /* The configuration comes last, so a node whose restore was cut short never starts. */
-static may_yield int fill_store(struct store *store, const struct node_format_options *options)
+static may_yield int fill_store(struct store *store, const struct node_format_options *wanted)
 {
+    struct node_format_options filled = *wanted, *options = &filled;
+    if (filled.header.level == 0)
+        filled.header.level = env_level();
+    if (filled.header.level > env_level())
+        return -ERR_WRONG_VERSION;
+    if (options->restore) /* its rows may be of that level */
+        store_raise_level(store, filled.header.level);
     const struct map_server_options node = {.node = options->node,
                                             .header = &options->header,
                                             .nodes = options->nodes,

@@ -33,7 +33,7 @@ static bool is_final(int result)
 {
     return result == -EACCES || result == -EALREADY || result == -EADDRINUSE || result == -ENOSPC ||
            result == -EINVAL || result == -ERR_WRONG_CLUSTER || result == -EKEYREJECTED ||
-           result == -EBUSY || result == -ERR_NO_QUORUM;
+           result == -EBUSY || result == -ERR_NO_QUORUM || result == -ERR_WRONG_VERSION;
 }
 
 /* Fetch the map from the leader. */

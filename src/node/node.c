@@ -29,8 +29,11 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "data/cap.h"
+#include "env/level.h"
 #include "format/wire_map.h"
 #include "map/handover.h"
+#include "net/level.h"
+#include "store/level.h"
 
 #define PROBE_TIMEOUT_NS (500 * NS_PER_MS)
 #define FENCE_CHECK_NS   (250 * NS_PER_MS)
@@ -98,6 +101,8 @@ static may_yield void fence_fiber(void *arg)
         store_health(node->store, &health);
         if (health.fenced)
             why = -ERR_FENCED;
+        else if (node->unknown_level)
+            why = -ERR_WRONG_VERSION;
         else if (map_lease_removed(node->lease))
             why = -ENOENT;
         else if (map_lease_fenced(node->lease))
@@ -110,6 +115,13 @@ static may_yield void fence_fiber(void *arg)
                   "node=%u disk=%s why=\"its device failed\" effect=\"the node stops; its groups "
                   "go on with their other members\" fix=\"claudefs device replace %s NEW\"",
                   node->config.node, node->options.disk_path, node->options.disk_path);
+    else if (why == -ERR_WRONG_VERSION)
+        log_error(
+            "node-outdated",
+            "node=%u why=\"the cluster has been upgraded to format level %u, and this program "
+            "knows up to %u\" effect=\"the node stops; its disk is unharmed\" "
+            "fix=\"install the version that the other servers run, and start it again\"",
+            node->config.node, node->unknown_level, env_level());
     else if (why == -ENOENT)
         log_warn("node-removed",
                  "node=%u disk=%s why=\"the cluster has removed this node\" effect=\"it stops; "
@@ -170,6 +182,18 @@ static may_yield void map_changed(void *context, struct map_view *view)
     if (self)
         map_group_changed(node, self);
     node_seeds_save(node, view);
+}
+
+/* V4 and V5 in map/level.c */
+static void level_raised(void *context, uint32_t level)
+{
+    struct node *node = context;
+    if (level > env_level()) {
+        node->unknown_level = level;
+        return;
+    }
+    log_info("node-level", "node=%u level=%u", node->config.node, level);
+    store_raise_level(node->store, level);
 }
 
 static void session_closed(void *context, uint64_t session)
@@ -485,6 +509,8 @@ static may_yield int start_steps(struct node *node)
     result = use_keys(node);
     if (result < 0)
         return result;
+    rpc_hear_level(node->rpc, store_level(node->store));
+    rpc_on_level(node->rpc, &(struct rpc_level_hook){level_raised, node});
     node_gate_start(node);
     node_audit_start(node);
     rpc_on_peer_lost(node->rpc, peer_lost, node);

@@ -38,7 +38,8 @@ struct node_format_options {
     uint32_t node;           /* our id */
     uint32_t meta_groups;
     uint32_t data_groups;
-    struct map_header header;     /* cluster, copies, min_in_sync, inline_bytes_max, level */
+    struct map_header
+        header; /* cluster, copies, min_in_sync, inline_bytes_max; level, or 0 for env_level */
     const struct map_node *nodes; /* all initial nodes, ascending ids */
     uint32_t node_count;
     const char *authority;          /* of the cluster (env/key.h) */
@@ -100,6 +101,7 @@ struct node_act {
 
 struct node_options {
     const char *disk_path;
+    const char *release;     /* of the program, for status; may be NULL */
     uint64_t memory_bytes;   /* budget of this node; 0: NODE_MEMORY_DEFAULT */
     struct node_slice slice; /* of a device that the caller has open and so has locked */
     uint32_t host;           /* that it has to be of, by its configuration; 0: any */
@@ -112,7 +114,8 @@ struct node_options {
     /* This incarnation must not go on. why: -ERR_NO_LEASE: it was silent too long and has been
      * declared dead; it has to be started anew. -ERR_FENCED: its device failed; the process has to
      * end, so that its groups move to others. -ENOENT: the cluster has removed this node: the
-     * process has to end. Called once, from a fiber; has been logged. */
+     * process has to end. -ERR_WRONG_VERSION: the cluster is at a format level that this program
+     * does not know: the same. Called once, from a fiber; has been logged. */
     void (*fenced)(void *context, int why);
     /* From the reactor; not from a fiber. Texts are good until it returns. NULL: nobody asks. */
     void (*acted)(void *context, const struct node_act *act);

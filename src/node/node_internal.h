@@ -43,7 +43,8 @@ struct node {
     struct site *site;
     struct map_server *map_server; /* NULL: was never a member of the map group */
     bool is_member;
-    bool leaves; /* it has handed over */
+    bool leaves;            /* it has handed over */
+    uint32_t unknown_level; /* of the cluster, if that is beyond this program; else 0 */
     struct map_client *map;
     struct map_lease *lease;
     struct timer gate_timer;

@@ -86,6 +86,8 @@ static void status_numbers(struct node *node, struct wire_status_rep *reply)
         .written_moved = health.cleaned_bytes,
         .written_meta = health.journal_bytes + health.node_bytes,
     };
+    if (node->options.release)
+        strncpy(reply->release, node->options.release, sizeof reply->release - 1);
     for (uint32_t kind = 0; kind < MAP_JOBS; kind++)
         reply->job_bytes[kind] = group_job_done_bytes(node->host, kind);
 }

@@ -69,10 +69,11 @@ bool session_lacks_key(int result)
 
 const char *session_why(int result)
 {
-    return result == -ERR_TIMED_OUT    ? "no server answers"
-           : result == -EKEYREJECTED   ? "your key for it does not count any more"
-           : session_lacks_key(result) ? "you have no key for it"
-                                       : error_text(result);
+    return result == -ERR_TIMED_OUT       ? "no server answers"
+           : result == -EKEYREJECTED      ? "your key for it does not count any more"
+           : result == -ERR_WRONG_VERSION ? "its version and this program's are too far apart"
+           : session_lacks_key(result)    ? "you have no key for it"
+                                          : error_text(result);
 }
 
 static struct client *client_at_root(struct rpc *rpc, struct map_client *map,

@@ -139,6 +139,7 @@ static void fill_super(struct store *store, struct disk_superblock *super)
 {
     const struct checkpoint *checkpoint = &store->checkpoint;
     const struct journal *journal = &store->journal;
+    super->level = store->level;
     super->journal_lsn = checkpoint->lsn;
     super->flushed_lsn = journal->flushed_lsn;
     super->promised_blocks = checkpoint->promised;

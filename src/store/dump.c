@@ -39,13 +39,13 @@ static void super_line(const struct dump *dump, uint32_t slot, const struct disk
     line(dump,
          "superblock slot=%u sequence=%llu node=%u store_id=%016llx segments=%u x %u blocks "
          "root=%llu level=%u table=%llu journal_lsn=%llu journal_block=%llu flushed_lsn=%llu "
-         "promised=%llu%s",
+         "promised=%llu format_level=%u%s",
          slot, (unsigned long long)super->sequence, super->node,
          (unsigned long long)super->store_id, super->segment_count, super->segment_blocks,
          (unsigned long long)super->root.block[0], super->root_level,
          (unsigned long long)super->segments.block[0], (unsigned long long)super->journal_lsn,
          (unsigned long long)super->journal_block, (unsigned long long)super->flushed_lsn,
-         (unsigned long long)super->promised_blocks,
+         (unsigned long long)super->promised_blocks, super->level,
          super->incompat & DISK_INCOMPAT_ZONED ? " zoned" : "");
 }
 

@@ -7,7 +7,7 @@ store_lib = static_library('store', files(
   'space.c', 'store.c', 'superblock.c', 'tree.c', 'tree_merge.c', 'zone.c',
 ), include_directories: inc, link_with: [base_lib, format_lib, env_lib])
 
-foreach name : ['checkpoint', 'cleaner', 'damage', 'extent', 'full', 'journal', 'linux', 'memory', 'memtable', 'model', 'read_only',
+foreach name : ['checkpoint', 'cleaner', 'damage', 'extent', 'full', 'journal', 'level', 'linux', 'memory', 'memtable', 'model', 'read_only',
               'scrub',
               'scrub_recovery', 'tree']
   test_program = executable('store_@0@_test'.format(name), files(name + '_test.c', 'store_test_device.c'),

@@ -24,6 +24,7 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "base/plant.h"
+#include "env/level.h"
 #include "store/scan.h"
 #include "store/zone.h"
 
@@ -192,6 +193,11 @@ static may_yield int replay(struct store *store, const struct record_view *view,
     case DISK_RECORD_APPLY:
         return ops->replay_apply ? ops->replay_apply(context, view->head.group, view->head.seq)
                                  : -ERR_CORRUPT_DISK;
+    case DISK_RECORD_LEVEL:
+        if (view->head.seq > env_level())
+            return -ERR_WRONG_VERSION;
+        store->level = MAX(store->level, (uint32_t)view->head.seq);
+        return 0;
     default:
         return -ERR_WRONG_VERSION;
     }

@@ -29,6 +29,9 @@
 #include "store/store_internal.h"
 
 #include "base/log.h"
+#include "base/plant.h"
+#include "env/level.h"
+#include "store/level.h"
 
 void store_fence(struct store *store, const char *what, int error)
 {
@@ -53,6 +56,7 @@ static struct store *store_new(struct disk *disk, const struct store_options *op
     if (store->options.flush_interval_ns == 0)
         store->options.flush_interval_ns = 100 * NS_PER_MS;
     store->super = *super;
+    store->level = super->level;
     store->store_id = super->store_id;
     store->promised = super->promised_blocks;
     store->identity = (struct store_identity){
@@ -141,6 +145,8 @@ int store_open(struct disk *disk, const struct store_options *options, struct st
     int result = superblock_read(disk, &super);
     if (result < 0)
         return result;
+    if ((super.ro_compat & ~(uint32_t)DISK_RO_COMPAT_KNOWN) && !options->read_only)
+        return -ERR_WRONG_VERSION;
     struct store *store = store_new(disk, options, &super);
     *ret_store = store;
     result = recover(store);
@@ -273,6 +279,22 @@ uint64_t store_log_truncate(struct store *store, uint32_t group, uint64_t seq)
     uint64_t lsn = journal_append(store, &record, slice_of(NULL, 0), NULL, 0);
     prepared_truncate(store, group, seq, lsn);
     return lsn;
+}
+
+uint32_t store_level(const struct store *store)
+{
+    return store->level;
+}
+
+void store_raise_level(struct store *store, uint32_t level)
+{
+    const struct disk_record record = {.type = DISK_RECORD_LEVEL, .seq = level};
+    assert(level <= env_level());
+    if (level <= store->level)
+        return;
+    store->level = level;
+    if (!PLANT(LEVEL_STORE_UNMARKED))
+        (void)journal_append(store, &record, slice_of(NULL, 0), NULL, 0); /* I3 */
 }
 
 uint64_t store_apply(struct store *store, uint32_t group, uint64_t seq,

@@ -187,6 +187,7 @@ struct store {
     struct store_identity identity;
     uint64_t store_id;            /* marks our blocks */
     struct disk_superblock super; /* newest durable */
+    uint32_t level;               /* store/level.h */
     struct segment *segments;
     uint32_t segment_count;
     uint32_t segment_blocks;

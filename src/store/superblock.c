@@ -7,6 +7,8 @@
  * SB3  The slots of the superblock before are not touched by the next one (sequence modulo 8).
  * SB4  Before format overwrites anything that an earlier store on the device might need, it erases
  *      that store's superblocks, oldest first. So a crash leaves that store as it was, or none.
+ * SB5  A superblock that this program does not understand counts when the newest is looked for. The
+ *      ones before it are no way back: what they refer to has been reused.
  *
  * A zoned device has two logs in place of the slots: ZN1 in zone.c.
  */
@@ -14,6 +16,7 @@
 
 #include "base/log.h"
 #include "base/plant.h"
+#include "env/level.h"
 #include "store/zone.h"
 
 enum {
@@ -54,6 +57,7 @@ static void super_init(struct disk_superblock *super, const struct disk *disk,
                        const struct store_identity *identity, uint32_t segment_bytes)
 {
     super->sequence = 1;
+    super->level = FORMAT_LEVEL_OLDEST;
     super->incompat = disk_info(disk)->zone_bytes ? DISK_INCOMPAT_ZONED : 0;
     super->cluster = identity->cluster;
     super->store = identity->store;
@@ -71,6 +75,19 @@ static void super_init(struct disk_superblock *super, const struct disk *disk,
     disk_superblock_seal(super);
 }
 
+/* SB5 */
+static bool is_whole(const struct disk_superblock *super)
+{
+    const int checked = disk_superblock_check(super);
+    return checked == 0 || (checked == -ERR_WRONG_VERSION && !PLANT(LEVEL_SUPER_SKIPPED));
+}
+
+static int check_known(const struct disk_superblock *super)
+{
+    const bool known = super->level >= FORMAT_LEVEL_OLDEST && super->level <= env_level();
+    return known ? disk_superblock_check(super) : -ERR_WRONG_VERSION;
+}
+
 /* The valid slot with the lowest sequence; DISK_SUPER_SLOTS: there is none. */
 static uint32_t oldest_slot(const uint8_t *slots)
 {
@@ -78,7 +95,7 @@ static uint32_t oldest_slot(const uint8_t *slots)
     uint64_t sequence = UINT64_MAX;
     for (uint32_t i = 0; i < DISK_SUPER_SLOTS; i++) {
         const struct disk_superblock *super = (const void *)(slots + i * DISK_SUPER_BYTES);
-        if (disk_superblock_check(super) != 0 || super->sequence >= sequence)
+        if (!is_whole(super) || super->sequence >= sequence)
             continue;
         oldest = i;
         sequence = super->sequence;
@@ -107,7 +124,7 @@ static may_yield int erase_logs(struct disk *disk, const uint8_t *slots)
     uint64_t zone = disk_info(disk)->zone_bytes, newest = 0;
     for (uint32_t i = 0; i < DISK_SUPER_SLOTS; i++) {
         const struct disk_superblock *super = (const void *)(slots + i * DISK_SUPER_BYTES);
-        if (disk_superblock_check(super) == 0)
+        if (is_whole(super))
             newest = MAX(newest, super->sequence);
     }
     int result = disk_discard(disk, (newest + 1) % 2 * zone, zone);
@@ -197,13 +214,13 @@ int superblock_read(struct disk *disk, struct disk_superblock *ret_super)
     for (uint32_t i = 0; result == 0 && i < DISK_SUPER_SLOTS; i++) {
         const struct disk_superblock *super = (const void *)(slots + i * DISK_SUPER_BYTES);
         int checked = disk_superblock_check(super);
-        if (checked == 0 && (!newest || super->sequence > newest->sequence))
+        if (is_whole(super) && (!newest || super->sequence > newest->sequence))
             newest = super;
         if (checked < 0 && checked != -ERR_NOT_FORMATTED)
             worst = checked;
     }
-    if (result == 0 && !newest)
-        result = worst;
+    if (result == 0)
+        result = newest ? check_known(newest) : worst;
     if (result == 0 && (uint64_t)newest->segment_blocks * newest->segment_count >
                            disk_info(disk)->size_bytes / STORE_BLOCK_BYTES) {
         log_error("store-device-small", "bytes=%llu: smaller than the store on it",

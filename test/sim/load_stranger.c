@@ -256,7 +256,7 @@ static void spoil(struct world *world, struct shot *shot)
         header->type = (uint16_t)world_below(world, 200);
         break;
     case 2:
-        header->version = (uint16_t)world_below(world, 4);
+        header->level = (uint16_t)world_below(world, 4);
         break;
     case 3:
         header->flags = (uint32_t)some_number(world);
@@ -338,7 +338,7 @@ static void say_hello(struct world *world, struct line *line, struct shot *shot)
     const struct wire_hello_req hello = {
         .body.fixed_bytes = sizeof hello,
         .cluster = world->cluster.header.cluster,
-        .level = WIRE_VERSION,
+        .level = FORMAT_LEVEL_NEWEST,
         .incarnation = 1,
         .session = env_entropy_u64() | 1,
     };

@@ -177,6 +177,8 @@ static int reactor_new(int (*engine_init)(struct linux_reactor *), struct reacto
         return result;
     }
     reactor_init(&linux_reactor->base, &linux_backend, NULL);
+    const char *play = secure_getenv("CFS_PLAY");
+    linux_reactor->base.plays_previous = play && strcmp(play, "previous") == 0;
     if (!linux_reactor->epoll)
         linux_reactor->base.counts.ring_entries = linux_reactor->ring.sq.ring_entries;
     linux_reactor->signal_fd = -1;
