@@ -28,6 +28,7 @@
  *  A7. Damage without loss (slow messages, slow disks, clients that die) may come any time.
  *  A8. A client gives up after 60 seconds. So long damage does not follow long damage: with only a
  *      moment between them, an operation could be held up by both.
+ *  A9. In an upgrade, a server that gets another version is a victim like others (upgrade.c).
  *
  * The map group has three voters, so two victims may stop it; it goes on when one is back. */
 #include "base/assert.h"
@@ -238,8 +239,6 @@ static void doubt_begin(struct world *world, enum fault_kind kind)
 
 static void damage_begin(struct world *world, const struct damage *damage)
 {
-    doubt_begin(world, damage->kind);
-    world_tell(world, "---- %s begins, node %u", fault_name(damage->kind), damage->node + 1);
     switch (damage->kind) {
     case FAULT_CRASH:
     case FAULT_LOST:
@@ -303,6 +302,9 @@ static void damage_begin(struct world *world, const struct damage *damage)
     case FAULT_FREEZE:
         freeze(world);
         break;
+    case FAULT_PROGRAM:
+        upgrade_stop(world, damage->node);
+        break;
     case FAULT_KINDS:
         WRONG("fault");
     }
@@ -323,6 +325,7 @@ static void damage_end(struct world *world, const struct damage *damage)
     case FAULT_CRASH:
     case FAULT_POWER:
     case FAULT_CLOCK:
+    case FAULT_PROGRAM:
         cluster_restart(&world->cluster, damage->node);
         break;
     case FAULT_PAUSE:
@@ -418,12 +421,14 @@ static bool is_whole_world(enum fault_kind kind)
     return kind == FAULT_SLOW_NET || kind == FAULT_BLACKOUT;
 }
 
-/* A1: C - 1 victims, different nodes; A4. */
-static uint32_t choose(struct world *world, struct damage damage[DAMAGE_MAX])
+/* A1: C - 1 victims, different nodes; A4. count: so many are chosen already. */
+static uint32_t choose(struct world *world, struct damage damage[DAMAGE_MAX], uint32_t count)
 {
     uint32_t victims =
         1 + world_below(world, MIN(world->scenario.copies - 1, (uint32_t)VICTIMS_MAX));
-    uint32_t count = 0;
+    const uint32_t given = count;
+    if (given && (!world->scenario.faults || world->doubt_count >= DOUBTS_MAX / 2))
+        return given;
     while (count < victims) {
         struct damage *next = &damage[count];
         *next = (struct damage){some_kind(world), some_node(world, damage, count)};
@@ -431,6 +436,8 @@ static uint32_t choose(struct world *world, struct damage damage[DAMAGE_MAX])
             next->kind = FAULT_JOIN;
         if (next->kind == FAULT_DISK_LIES && world_is_voter(world, next->node))
             next->kind = FAULT_LOST; /* A5 */
+        if (is_whole_world(next->kind) && given)
+            return count;
         if (is_whole_world(next->kind)) {
             damage[0] = *next;
             return 1;
@@ -442,15 +449,19 @@ static uint32_t choose(struct world *world, struct damage damage[DAMAGE_MAX])
     return count;
 }
 
-/* How long it held; last_ns is how long the one before it did. */
-static uint64_t episode(struct world *world, uint64_t last_ns)
+/* How long it held; last_ns is how long the one before it did. upgraded: a node that gets the
+ * other version in it, or UPGRADE_NO_NODE. */
+static uint64_t episode(struct world *world, uint64_t last_ns, uint32_t upgraded)
 {
-    struct damage damage[DAMAGE_MAX];
-    uint32_t count = choose(world, damage);
+    struct damage damage[DAMAGE_MAX] = {{FAULT_PROGRAM, upgraded}};
+    uint32_t count = choose(world, damage, upgraded != UPGRADE_NO_NODE);
     assert(count > 0);
     if (count > 1 || !stalls_is_loss(damage[0].kind))
         stalls_rough(&world->stalls, true);
     for (uint32_t i = 0; i < count; i++) {
+        doubt_begin(world, damage[i].kind);
+        world_tell(world, "---- %s begins, node %u", fault_name(damage[i].kind),
+                   damage[i].node + 1);
         damage_begin(world, &damage[i]);
         world_hold(world, world_between(world, 0, STAGGER_MAX_NS));
     }
@@ -471,12 +482,17 @@ static uint64_t episode(struct world *world, uint64_t last_ns)
 void atlas_run(struct world *world)
 {
     uint64_t hold_ns = 0;
-    for (uint32_t i = 0; i < world->scenario.episodes && world->scenario.faults && !world->failed;
-         i++) {
+    uint32_t left = world->scenario.faults ? world->scenario.episodes : 0;
+    while (!world->failed && (left > 0 || upgrade_goes_on(world))) {
         world_hold(world, world_between(world, 0, GAP_MAX_NS));
-        hold_ns = episode(world, hold_ns);
+        const uint32_t upgraded = upgrade_step(world, left > 0);
+        if (upgraded != UPGRADE_NO_NODE || left > 0) {
+            left -= upgraded == UPGRADE_NO_NODE;
+            hold_ns = episode(world, hold_ns, upgraded);
+        }
         if (!world_wait_whole(world))
             return;
         stalls_rough(&world->stalls, false);
     }
+    upgrade_end(world);
 }

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "client/kept.h"
 #include "base/mem.h"
+#include "env/level.h"
 #include "format/wire_map.h"
 #include "map/admin.h"
 #include "meta/meta_internal.h"
@@ -166,6 +167,8 @@ static void member_init(struct cluster *cluster, uint32_t index)
     (void)snprintf(member->disk, sizeof member->disk, "/disk%u", 100 * cluster->site + index + 1);
     member->sim_node = sim_node_new(cluster->sim, text);
     sim_node_set_site(member->sim_node, cluster->site);
+    member->previous = cluster->previous;
+    reactor_play_previous(sim_node_reactor(member->sim_node), member->previous);
     if (!cluster->linked)
         return;
     (void)snprintf(text, sizeof text, "10.1.0.%u", index + 1);
@@ -186,8 +189,7 @@ static void start(struct cluster *cluster, uint64_t seed, uint32_t copies)
     uint32_t node_count = cluster->node_count, targets = cluster->targets;
     assert(targets > 0 && node_count <= CLUSTER_NODES_MAX);
     cluster->memory_bytes = 64 * MIB;
-    cluster->header = (struct map_header){.level = 1,
-                                          .copies = MIN(copies, node_count / targets),
+    cluster->header = (struct map_header){.copies = MIN(copies, node_count / targets),
                                           .copies_wanted = copies,
                                           .min_in_sync = 1,
                                           .inline_bytes_max = META_INLINE_MAX,
@@ -229,6 +231,17 @@ void cluster_start_sized(struct cluster *cluster, uint64_t seed, uint32_t node_c
 void cluster_start(struct cluster *cluster, uint64_t seed, uint32_t node_count, uint32_t copies)
 {
     cluster_start_sized(cluster, seed, node_count, copies, DISK_BYTES_DEFAULT);
+}
+
+void cluster_start_previous(struct cluster *cluster, uint64_t seed, uint32_t node_count,
+                            uint32_t copies, uint64_t disk_bytes)
+{
+    *cluster = (struct cluster){.sim = sim_new(seed),
+                                .node_count = node_count,
+                                .targets = 1,
+                                .previous = true,
+                                .disk_bytes = disk_bytes ? disk_bytes : DISK_BYTES_DEFAULT};
+    start(cluster, seed, copies);
 }
 
 void cluster_start_wide(struct cluster *cluster, uint64_t seed, uint32_t node_count,
@@ -319,6 +332,7 @@ void cluster_restart(struct cluster *cluster, uint32_t index)
     for (uint32_t i = first; i < first + cluster->targets; i++) {
         struct cluster_member *member = &cluster->members[i];
         sim_node_restart(member->sim_node);
+        reactor_play_previous(sim_node_reactor(member->sim_node), member->previous);
         member->done = false;
         member->fenced = 0;
         reactor_spawn(sim_node_reactor(member->sim_node), "start",

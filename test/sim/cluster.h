@@ -28,6 +28,7 @@ struct cluster_member {
     bool removed;         /* for good */
     uint32_t beside;      /* the host whose further device it is; 0: one of its own */
     bool dense;           /* its device */
+    bool previous;        /* its next process plays the version before (env/level.h) */
 };
 
 struct cluster {
@@ -37,6 +38,7 @@ struct cluster {
     uint32_t node_count;
     uint32_t targets; /* of each host: members that live and die together */
     bool linked;      /* every node has a second link, and an address there: net 1 of env/sim.h */
+    bool previous; /* it was made by the version before, and new nodes come with that */
     uint32_t starts;
     struct cluster_member members[CLUSTER_NODES_MAX];
     struct map_node map_nodes[CLUSTER_NODES_MAX];
@@ -55,6 +57,9 @@ void cluster_start(struct cluster *cluster, uint64_t seed, uint32_t node_count, 
 /* The same on disks of that size. */
 void cluster_start_sized(struct cluster *cluster, uint64_t seed, uint32_t node_count,
                          uint32_t copies, uint64_t disk_bytes);
+/* The same by the version before. disk_bytes 0: as usual. */
+void cluster_start_previous(struct cluster *cluster, uint64_t seed, uint32_t node_count,
+                            uint32_t copies, uint64_t disk_bytes);
 /* The same with so many groups of metadata. */
 void cluster_start_wide(struct cluster *cluster, uint64_t seed, uint32_t node_count,
                         uint32_t copies, uint32_t meta_groups);

@@ -26,6 +26,7 @@ struct arguments {
     bool quiet;
     bool shrink;
     bool small;
+    bool upgrade;
     struct scenario limits; /* of what a seed stands for: bits of faults and loads, counts */
 };
 
@@ -51,6 +52,7 @@ static const char usage[] =
     "  --trace       print what happens, with virtual times\n"
     "  --quiet       print failures and totals only\n"
     "  --small       on disks that get full\n"
+    "  --upgrade     from the version before: node by node, back, again, and finalize\n"
     "  --shrink      look for a smaller scenario of a failing seed that fails, too\n"
     "  --with LIST   of the later loads (readers, tail, users, stranger, mounts, locks, copies,\n"
     "                snapshots, trash, packs, streams, split)\n"
@@ -79,8 +81,10 @@ static void narrow(struct scenario *scenario, const struct scenario *limits)
 static void explain(const struct arguments *arguments, struct scenario *scenario)
 {
     scenario_print(scenario);
-    const char *small = scenario->small ? " --small" : "";
-    printf("replay: ./dev sim --seed %llu%s", (unsigned long long)scenario->seed, small);
+    char kind[32];
+    (void)snprintf(kind, sizeof kind, "%s%s", scenario->small ? " --small" : "",
+                   scenario->upgrade ? " --upgrade" : "");
+    printf("replay: ./dev sim --seed %llu%s", (unsigned long long)scenario->seed, kind);
     if (arguments->with_given)
         scenario_print_with(scenario);
     printf(" --trace\n");
@@ -88,7 +92,7 @@ static void explain(const struct arguments *arguments, struct scenario *scenario
         return;
     run_shrink(scenario);
     printf("smaller: ./dev sim --seed %llu%s --episodes %u --clients %u --ops %u",
-           (unsigned long long)scenario->seed, small, scenario->episodes, scenario->clients,
+           (unsigned long long)scenario->seed, kind, scenario->episodes, scenario->clients,
            scenario->ops);
     if (arguments->with_given)
         scenario_print_with(scenario);
@@ -103,6 +107,8 @@ static void run_seed(const struct arguments *arguments, uint64_t seed, struct to
     scenario_make(seed, &scenario);
     if (arguments->small)
         scenario_make_small(&scenario);
+    if (arguments->upgrade)
+        scenario_make_upgrade(&scenario);
     if (arguments->with_given)
         scenario_choose(&scenario, arguments->with);
     narrow(&scenario, &arguments->limits);
@@ -200,6 +206,8 @@ static void parse(int argc, char **argv, struct arguments *arguments)
             arguments->quiet = true;
         } else if (strcmp(argv[i], "--small") == 0) {
             arguments->small = true;
+        } else if (strcmp(argv[i], "--upgrade") == 0) {
+            arguments->upgrade = true;
         } else if (strcmp(argv[i], "--shrink") == 0) {
             arguments->shrink = true;
         } else if (parse_limit(argc, argv, &i, &arguments->limits)) {

@@ -27,7 +27,7 @@ foreach name : ['clone', 'snapshot']
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 120)
 endforeach
-foreach name : ['sites', 'site_line', 'site_rules', 'split']
+foreach name : ['levels', 'sites', 'site_line', 'site_rules', 'split']
   test('sim-' + name, executable(name + '_test', files('pair.c', name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
@@ -39,7 +39,7 @@ test('sim-exports', executable('exports_test', files('exports_test.c'), include_
 world_lib = static_library('world', files('atlas.c', 'blackout.c', 'cell.c', 'changes.c',
   'files.c', 'files_lossy.c', 'kernel.c', 'kernel_device.c', 'linear.c', 'load_append.c', 'load_durable.c',
   'load_copies.c', 'load_entries.c', 'load_fill.c', 'load_files.c', 'load_locks.c', 'load_mounts.c', 'load_names.c', 'load_packs.c', 'load_readers.c', 'load_scratch.c', 'load_snapshots.c', 'load_split.c',
-  'load_stranger.c', 'load_tail.c', 'load_trash.c', 'load_users.c', 'names.c', 'readers.c', 'rights.c', 'run.c', 'scenario.c', 'stalls.c',
+  'load_stranger.c', 'load_tail.c', 'load_trash.c', 'load_users.c', 'names.c', 'readers.c', 'rights.c', 'run.c', 'scenario.c', 'stalls.c', 'upgrade.c',
   'world.c'), include_directories: inc)
 claudefs_sim = executable('claudefs_sim', files('main.c'), include_directories: inc,
   link_with: [world_lib, front_fuse_lib] + sim_libs, dependencies: [isal, xxhash])

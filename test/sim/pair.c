@@ -45,12 +45,15 @@ static bool is_done(void *context)
     return ((struct pair *)context)->done;
 }
 
-bool pair_run(struct pair *pair, uint64_t seed, uint32_t site_count, fiber_fn fn)
+static bool run(struct pair *pair, uint64_t seed, uint32_t site_count, bool mixed, fiber_fn fn)
 {
     *pair = (struct pair){
         .seed = seed, .site_count = site_count, .sites = {&pair->all[0], &pair->all[1]}};
     random_init(&pair->random, seed);
-    cluster_start(&pair->all[0].cluster, seed, PAIR_NODES, 2);
+    if (mixed)
+        cluster_start_previous(&pair->all[0].cluster, seed, PAIR_NODES, 2, 0);
+    else
+        cluster_start(&pair->all[0].cluster, seed, PAIR_NODES, 2);
     pair->sim = pair->all[0].cluster.sim;
     for (uint32_t i = 1; i < site_count; i++)
         cluster_start_beside(&pair->all[i].cluster, pair->sim, i, PAIR_NODES);
@@ -71,6 +74,16 @@ bool pair_run(struct pair *pair, uint64_t seed, uint32_t site_count, fiber_fn fn
     }
     cluster_free(&pair->all[0].cluster);
     return !pair->failed;
+}
+
+bool pair_run(struct pair *pair, uint64_t seed, uint32_t site_count, fiber_fn fn)
+{
+    return run(pair, seed, site_count, false, fn);
+}
+
+bool pair_run_mixed(struct pair *pair, uint64_t seed, fiber_fn fn)
+{
+    return run(pair, seed, 2, true, fn);
 }
 
 void pair_connect(struct pair *pair)

@@ -36,6 +36,8 @@ extern const struct client_cred pair_root;
 /* Start so many sites, and run fn(pair) in a fiber; it calls pair_connect first. At its end the
  * disks of both sites are checked. pair is the first member of what the test keeps. */
 bool pair_run(struct pair *pair, uint64_t seed, uint32_t site_count, fiber_fn fn);
+/* The same with two sites, of which the first is made by the version before. */
+bool pair_run_mixed(struct pair *pair, uint64_t seed, fiber_fn fn);
 may_yield void pair_connect(struct pair *pair);
 /* sites[1 - inviter] joins sites[inviter]. */
 may_yield void pair_join(struct pair *pair, uint32_t inviter);

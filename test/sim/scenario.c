@@ -123,6 +123,13 @@ void scenario_make_small(struct scenario *scenario)
     scenario->loads |= 1u << LOAD_FILL;
 }
 
+void scenario_make_upgrade(struct scenario *scenario)
+{
+    scenario->upgrade = true;
+    scenario->ops = MAX(scenario->ops, 100u); /* some for each step */
+    scenario->episodes = MAX(scenario->episodes, 3u);
+}
+
 void scenario_print(const struct scenario *scenario)
 {
     printf("seed %llu: %u nodes, %u copies, %u clients, %u operations each, think %.0f ms,",
@@ -132,7 +139,8 @@ void scenario_print(const struct scenario *scenario)
         if (scenario->loads & (1u << i))
             printf(" %s", load_names[i]);
     }
-    printf("%s, %u episodes of", scenario->small ? ", small disks" : "", scenario->episodes);
+    printf("%s%s, %u episodes of", scenario->small ? ", small disks" : "",
+           scenario->upgrade ? ", an upgrade" : "", scenario->episodes);
     for (uint32_t i = 0; i < FAULT_KINDS; i++) {
         if (scenario->faults & (1u << i))
             printf(" %s", fault_names[i]);

@@ -34,7 +34,8 @@ enum { SCENARIO_CLIENTS_MAX = 4 };
     X(BLACKOUT, 0, "all nodes die at once")                                                        \
     X(MEMORY, 4, "a process comes back with the least memory that a node may have")                \
     X(CUT_CLIENT, 6, "a client and a host do not hear each other, or one not the other")           \
-    X(FREEZE, 8, "a mount's daemon stops for a while, and its programs go on")
+    X(FREEZE, 8, "a mount's daemon stops for a while, and its programs go on") \
+    X(PROGRAM, 0, "a server is stopped, and starts with the other version: only with --upgrade")
 
 enum fault_kind {
 #define X(name, chance, text) FAULT_##name,
@@ -77,6 +78,7 @@ struct scenario {
     uint32_t episodes; /* of damage */
     bool blackouts;    /* only what is fsynced must survive */
     bool small;        /* disks, which LOAD_FILL fills */
+    bool upgrade;      /* from the version before (upgrade.c) */
     uint64_t think_ns; /* at most, between operations of a client */
 };
 
@@ -86,6 +88,8 @@ void scenario_make(uint64_t seed, struct scenario *ret_scenario);
 void scenario_choose(struct scenario *scenario, uint32_t loads);
 /* The same on disks that get full. */
 void scenario_make_small(struct scenario *scenario);
+/* The same with an upgrade. */
+void scenario_make_upgrade(struct scenario *scenario);
 void scenario_print(const struct scenario *scenario);
 /* " --faults A,B --loads c,d" */
 void scenario_print_lists(const struct scenario *scenario);

@@ -26,7 +26,7 @@
 static const uint32_t losses = 1u << FAULT_CRASH | 1u << FAULT_POWER | 1u << FAULT_PAUSE |
                                1u << FAULT_CUT | 1u << FAULT_RESET | 1u << FAULT_CLIENT |
                                1u << FAULT_JOIN | 1u << FAULT_DRAIN | 1u << FAULT_LOST |
-                               1u << FAULT_CUT_CLIENT;
+                               1u << FAULT_CUT_CLIENT | 1u << FAULT_PROGRAM;
 
 bool stalls_is_loss(enum fault_kind kind)
 {

@@ -25,6 +25,7 @@
 
 #include "base/assert.h"
 #include "base/log.h"
+#include "env/level.h"
 #include "kernel.h"
 #include "map/admin.h"
 
@@ -129,6 +130,8 @@ static void tend(struct world *world)
             continue;
         world_tell(world, "node %u has ended (%s), starts again", member->id,
                    error_name(member->fenced ? member->fenced : member->result));
+        if (member->fenced == -ERR_WRONG_VERSION || member->result == -ERR_WRONG_VERSION)
+            upgrade_refused(world, i);
         cluster_crash(&world->cluster, i);
         fiber_sleep(world_between(world, NS_PER_MS, RESTART_MAX_NS));
         cluster_restart(&world->cluster, i);
@@ -389,7 +392,7 @@ static void director_fiber(void *arg)
     world->client = cluster_client(&world->cluster, &world->map);
     if (world_wait_whole(world))
         each_load(world, false);
-    world->more = world->scenario.blackouts;
+    world->more = world->scenario.blackouts || world->scenario.upgrade;
     for (uint32_t i = 0; i < world->scenario.clients && !world->failed; i++)
         world_client_start(&world->clients[i]);
     if (!world->failed)
@@ -432,7 +435,10 @@ static void make(struct world *world)
 {
     const struct scenario *scenario = &world->scenario;
     char ip[32];
-    if (scenario->small)
+    if (scenario->upgrade)
+        cluster_start_previous(&world->cluster, scenario->seed, scenario->nodes, scenario->copies,
+                               scenario->small ? SMALL_BYTES : 0);
+    else if (scenario->small)
         cluster_start_sized(&world->cluster, scenario->seed, scenario->nodes, scenario->copies,
                             SMALL_BYTES);
     else
@@ -446,7 +452,8 @@ static void make(struct world *world)
         (void)snprintf(ip, sizeof ip, "10.0.3.%u", i + 1);
         *client = (struct world_client){.world = world, .index = i};
         client->host = sim_node_new(world->cluster.sim, ip);
-        for (uint32_t j = 0; j < LOAD_KINDS; j++)
+        reactor_play_previous(sim_node_reactor(client->host), scenario->upgrade && i % 2 == 0);
+        for (uint32_t j = 0; j < LOAD_KINDS && !scenario->upgrade; j++) /* it gives them in parts */
             client->todo[j] = scenario->loads & (1u << j) ? scenario->ops : 0;
     }
     for (uint32_t i = 0; i < scenario->clients && (scenario->loads & (1u << LOAD_MOUNTS)); i++) {

@@ -12,6 +12,7 @@
 #include "names.h"
 #include "scenario.h"
 #include "stalls.h"
+#include "upgrade.h"
 
 struct world;
 
@@ -92,6 +93,7 @@ struct world {
     uint32_t doubt_count;
     uint64_t fill_free_bytes; /* before all */
     struct stalls stalls;
+    struct upgrade upgrade;
     uint32_t blackouts;
     uint32_t syncs;    /* fsyncs of clients that succeeded */
     uint32_t given_up; /* 1 + index of a node that is not started again, or 0 */

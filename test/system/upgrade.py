@@ -1,0 +1,148 @@
+# SPDX-License-Identifier: MIT
+"""An upgrade as docs/upgrade.md has it, with real processes: forth, back, forth, finalize, and an old server after it.
+
+The old version is the same programs with CFS_PLAY=previous. A mount, a gateway and a program with the library of each
+version write and read each other's files at every step.
+"""
+import contextlib
+import json
+import os
+import subprocess
+import sys
+
+import cluster
+import nfs_wire3
+from cluster import BUILD, CLAUDEFS, CLAUDEFSD, ROOT, check, run, start_ticks, wait_for
+from nfs_lab import Lab, contents, put_file, same
+
+OLD, NEW = 1, 2  # format levels
+EX_TEMPFAIL, EX_CONFIG = 75, 78
+LIBRARY = """
+import sys, claudefs
+fs = claudefs.connect(sys.argv[1])
+for line in sys.stdin:
+    with fs.open("/data/" + line.strip(), "ab") as file:
+        file.write(b"+")
+    print(flush=True)
+"""
+
+
+@contextlib.contextmanager
+def version(level):
+    """Of the processes that are started meanwhile."""
+    os.environ["CFS_PLAY"] = "previous" if level == OLD else ""
+    try:
+        yield
+    finally:
+        del os.environ["CFS_PLAY"]
+
+
+def status(demo):
+    return json.loads(demo.claudefs("upgrade", "status", "--json"))
+
+
+def expect(demo, level, stage, nodes):
+    seen = status(demo)
+    same((seen["level"], seen["upgrade"], [node["level"] for node in seen["nodes"]]), (level, stage, nodes), "status")
+
+
+def stop(demo, node, signal):
+    pid = demo.pid(node)
+    demo.kill(node, signal)
+    wait_for(lambda: start_ticks(pid) is None, 30, "the server to end")
+
+
+def start(demo, node, level):
+    with version(level):
+        demo.start(node)
+    wait_for(lambda: status(demo)["nodes"][node - 1]["level"] == level, 60, "the map to show its version")
+    demo.wait_ok(60)
+
+
+class Clients:
+    def __init__(self, lab, mounts):
+        self.mounts, self.count, self.gateways, self.libraries = mounts, 0, [], []
+        env = {"PYTHONPATH": ROOT + "/python", "LD_LIBRARY_PATH": BUILD + "/src/lib"}
+        for level in (OLD, NEW):
+            with version(level):
+                client = lab.gateway(level).v3()
+                self.gateways.append((client, client.mount("/data")))
+                self.libraries.append(subprocess.Popen(
+                    [sys.executable, "-B", "-c", LIBRARY, lab.demo.status()["nodes"][0]["addr"]],
+                    env={**os.environ, **env}, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+
+    def work(self):
+        """One more file goes through the hands of all."""
+        name, data = f"file{self.count}", os.urandom(20000)
+        put_file(f"{self.mounts[self.count % 2]}/data/{name}", data, 0o666)
+        for library in self.libraries:
+            print(name, file=library.stdin, flush=True)
+            check(library.stdout.readline(), "the program with the library has ended")
+            data += b"+"
+        for client, top in self.gateways:
+            nfs_wire3.expect(client.write(client.find(top, name), len(data), b"nfs"))
+            data += b"nfs"
+        for mount in self.mounts:
+            seen = contents(f"{mount}/data/{name}")
+            check(seen == data, f"{name} in {mount} has {len(seen)} bytes, and ends with {seen[-12:]}")
+        self.count += 1
+
+
+def refused(disk, event):
+    """The old server ends, and says what to do."""
+    with version(OLD):
+        done = subprocess.run([CLAUDEFSD, "--disk", disk], capture_output=True, text=True, timeout=60, check=False)
+    lines = [line for line in done.stderr.splitlines() if f" {event} " in line]
+    check(done.returncode == EX_CONFIG and lines and "install the version that the other servers run" in lines[0],
+          f"exit code {done.returncode}:\n{done.stderr[-2000:]}")
+
+
+def upgrade(demo, clients):
+    def change(node, level, signal):
+        stop(demo, node, signal)
+        start(demo, node, level)
+        clients.work()
+
+    expect(demo, OLD, "none", [OLD] * 3)
+    check("nothing to finalize" in demo.claudefs("upgrade", "finalize"), "finalize without an upgrade")
+    clients.work()
+    change(1, NEW, "TERM")
+    change(2, NEW, "KILL")
+    expect(demo, OLD, "mixed", [NEW, NEW, OLD])
+    done = subprocess.run([CLAUDEFS, "upgrade", "finalize", "--dir", demo.dir], capture_output=True, text=True, check=False)
+    check(done.returncode == EX_TEMPFAIL and "new version: node3\n" in done.stderr, f"finalize: {done.stderr}")
+    change(3, NEW, "TERM")
+    change(1, OLD, "KILL")  # it replays the new version's journal
+    expect(demo, OLD, "mixed", [OLD, NEW, NEW])
+    stop(demo, 1, "TERM")
+    before = os.path.join(demo.scratch, "before")
+    run("cp", "--sparse=always", demo.disk(1), before)
+    start(demo, 1, NEW)
+    expect(demo, OLD, "ready", [NEW] * 3)
+    check("Next: claudefs upgrade finalize" in demo.claudefs("upgrade", "status"), "status names the next step")
+    text = demo.claudefs("upgrade", "finalize")
+    check("level 2 now" in text and demo.mnt in text, f"finalize names the old mount: {text}")
+    expect(demo, NEW, "none", [NEW] * 3)
+    clients.work()
+    stop(demo, 1, "TERM")
+    refused(demo.disk(1), "server-version")
+    refused(before, "node-outdated")  # as one whose disk has missed the finalize
+    os.unlink(before)
+    start(demo, 1, NEW)
+    clients.work()
+
+
+def test():
+    with version(OLD):
+        lab = Lab()
+    lab.export("data")
+    with lab.demo.second_mount() as other:
+        clients = Clients(lab, [lab.demo.mnt, other])
+        try:
+            upgrade(lab.demo, clients)
+        finally:
+            for library in clients.libraries:
+                library.kill()
+
+
+cluster.main(test)
