@@ -256,7 +256,7 @@ X(LEVEL_WIRE_EARLY, "sim-upgrade", 8, "members are sent a new format before fina
 X(LEVEL_FINALIZE_EARLY, "levels sim-upgrade", 8, "finalize does not wait for the last old server")
 X(LEVEL_STORE_UNMARKED, "store-level sim-upgrade", 8, "a disk does not say that it has new formats")
 X(LEVEL_CLIENT_OVERTAXED, "levels", 1, "an old client is sent messages of the new level")
-X(LEVEL_SUPER_SKIPPED, "store-level", 1, "an old program goes back to the last superblock that it knows")
+X(LEVEL_SUPER_SKIPPED, "store-level", 1, "an unknown superblock is taken for a damaged one")
 /* front */
 X(FUSE_FORGETS_LATER, "lease", 4, "a recall is answered before the kernel has forgotten the name")
 X(FUSE_MOVED_TWICE, "lease", 4, "two mounts move one file to the same name, and both succeed")
