@@ -4,10 +4,12 @@
 #include "env/level.h"
 #include "format/wire_level.h"
 #include "map/server_internal.h"
+#include "net/level.h"
 
 bool server_is_outdated(const struct map_server *server)
 {
-    return server->view && server->view->header->level > env_level();
+    /* rpc has heard the map's level, so it is behind only if the program is. */
+    return server->view && server->view->header->level > rpc_level(server->rpc);
 }
 
 static may_yield int finalize(struct map_server *server, uint32_t level)
