@@ -2,7 +2,6 @@
 /* The server: one device, with one reactor per core, each in its slice of the device. main() reads
  * the options, runs the steps of a start, and then only waits for signals. The main thread runs the
  * first target; targets.c runs the others. */
-#include <cmd/version.h> /* made by meson.build */
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
@@ -32,6 +31,7 @@
 #include "cmd/serve.h"
 #include "cmd/supervisor.h"
 #include "cmd/targets.h"
+#include "cmd/upgrade.h"
 #include "env/fabric.h"
 #include "env/linux.h"
 #include "format/disk_node.h"
@@ -240,9 +240,6 @@ static may_yield void feed_watchdog(struct server *server)
     }
 }
 
-#define OTHER_VERSION "it has the formats of another version than " CLAUDEFS_VERSION
-#define SAME_VERSION  "install the version that the other servers run (claudefs upgrade status)"
-
 static may_yield void start_fiber(void *arg)
 {
     struct server *server = arg;
@@ -257,13 +254,8 @@ static may_yield void start_fiber(void *arg)
     }
     char text[READY_TEXT_MAX];
     const bool outdated = result == -ERR_WRONG_VERSION;
-    if (outdated)
-        log_error("server-version",
-                  "disk=%s why=\"" OTHER_VERSION "\" effect=\"the disk is unharmed\" "
-                  "fix=\"" SAME_VERSION "\"",
-                  server->options.disk_path);
     snprintf(text, sizeof text, "%s: %s", server->options.disk_path,
-             outdated ? OTHER_VERSION "; " SAME_VERSION : error_text(result));
+             outdated ? upgrade_refuse_disk(server->options.disk_path) : error_text(result));
     process_ready_say(server->ready_fd, text);
     supervisor_tell(report_text("STATUS=%s", text));
     /* Other targets may run already: they end with the process, as in a crash. */
@@ -360,7 +352,7 @@ static int run(const struct command_line *line)
 {
     struct server server = {
         .options = {
-            .release = CLAUDEFS_VERSION, .fenced = fenced, .acted = acted, .conflict = conflict}};
+            .release = upgrade_release(), .fenced = fenced, .acted = acted, .conflict = conflict}};
     server.options.disk_path = device_real_name(command_value(line, "disk"));
     server.options.context = &server;
     server.options.opened = supervisor_return_rights;

@@ -2,16 +2,33 @@
 /* claudefs upgrade: who runs which version, and the end of an upgrade (theory in map/level.c). */
 #include "cmd/upgrade.h"
 
+#include <cmd/version.h> /* made by meson.build */
 #include <jansson.h>
 #include <stdio.h>
 #include <sysexits.h>
 
+#include "base/log.h"
 #include "base/mem.h"
 #include "cmd/report.h"
 #include "cmd/status_internal.h"
 #include "map/admin.h"
 
 #define FINALIZE_TIMEOUT_NS (15 * NS_PER_S)
+
+#define OTHER_VERSION "it has the formats of another version than " CLAUDEFS_VERSION
+#define SAME_VERSION  "install the version that the other servers run (claudefs upgrade status)"
+
+const char *upgrade_release(void)
+{
+    return CLAUDEFS_VERSION;
+}
+
+const char *upgrade_refuse_disk(const char *path)
+{
+    log_error("server-version", "disk=%s why=\"%s\" effect=\"the disk is unharmed\" fix=\"%s\"",
+              path, OTHER_VERSION, SAME_VERSION);
+    return OTHER_VERSION "; " SAME_VERSION;
+}
 
 /* A node, by the oldest of its processes. */
 struct server {
