@@ -244,7 +244,8 @@ struct client_file {
     uint32_t epoch;    /* when, */
     uint32_t primary;  /* and with whom */
     uint32_t waiters;  /* for pages (H13 in held.c), or for its registration */
-    bool unregistered; /* the image has opened it (delegated.c) */
+    bool unregistered; /* the image has opened it (delegated.c), */
+    bool inherited;    /* that of an earlier process, which may have registered it later */
     bool reasserting;
     bool closing;     /* no new use; registered until its writes have ended */
     bool name_leased; /* by the request that made it */
@@ -261,6 +262,8 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
  * with ino 0 of the group. False: the caller's patience has ended. */
 may_yield bool client_files_hand_over(struct client *client, uint32_t group, uint64_t ino,
                                       uint64_t deadline_ns);
+/* The image of an earlier process has opened the file. */
+void client_file_inherit(struct client_file *file);
 /* Register the file now. 0, -EIO: the caller's patience has ended. */
 may_yield must_check int client_file_register(struct client_file *file);
 /* Register open files again after a new epoch or a broken connection, as fibers are free. */

@@ -36,6 +36,8 @@
  *     has forgotten what it was told.
  * V8. A directory is asked for only if no change of ours is under way in it, and a file enters the
  *     image on the same condition.
+ * V9. V5 outlasts the process. The next one registers such files before it gives their directories
+ *     back, and before it sends a change to their group.
  *
  * Failures. The mount is fenced: it sends its steps late. A step that is refused is lost. The log
  * says so, and so does the next fsync of its file or directory.
@@ -256,12 +258,24 @@ static may_yield bool send_steps_of(struct client *client, uint64_t ino, uint64_
     return steps_send(group, image_is_dir(inode) ? group->taken : inode->last, deadline_ns);
 }
 
+/* V9. A change of a directory may take a name from such a file. */
+static may_yield bool hand_over_left(struct client *client, uint64_t ino, uint64_t deadline_ns)
+{
+    if (list_empty(&client->delegated->groups) || PLANT(CLIENT_HEIR_UNTOLD))
+        return true;
+    if (!map_client_view(client->map) && map_client_wait_newer(client->map, 0, deadline_ns) < 0)
+        return false;
+    const struct delegated_group *group = delegated_group_of(client, ino, false);
+    return !group || !group->ends_all || client_files_hand_over(client, group->id, 0, deadline_ns);
+}
+
 /* The server is about to change the inode. */
 static may_yield bool let_go(struct client *client, uint64_t ino, uint64_t deadline_ns)
 {
     struct image_inode *inode = ino ? image_find(client->delegated, ino) : NULL;
     if (!inode)
-        return ino == 0 || send_left(client, ino, deadline_ns);
+        return ino == 0 ||
+               (send_left(client, ino, deadline_ns) && hand_over_left(client, ino, deadline_ns));
     struct delegated_group *group = inode->home->group;
     if (!image_is_dir(inode)) {
         inode->ours = false;

@@ -184,7 +184,8 @@ static may_yield void give_all_back(struct giving *giving)
     struct delegated *all = group->client->delegated;
     (void)steps_send(group, group->taken, 0); /* it has no deadline */
     if (env_now_ns() < group->not_before_ns)
-        fiber_sleep_until(group->not_before_ns); /* V7 */
+        fiber_sleep_until(group->not_before_ns);                  /* V7 */
+    (void)client_files_hand_over(group->client, group->id, 0, 0); /* V9 */
     tell(giving, DELEGATION_ENDS_ALL);
     all->fenced_groups -= group->fenced;
     group->ends_all = group->fenced = false;

@@ -605,7 +605,9 @@ struct client_file *client_file_restore(struct client *client, const struct clie
     struct client_file *file = client_file_new(inode, &answer);
     if (inode->attr.ino == 0)
         inode->attr.volume = opened->volume;
-    file->lost = true;                               /* no server knows that we still have it */
+    file->lost = true; /* no server knows that we still have it */
+    if (client->delegated && opened->cap.mac == 0)
+        client_file_inherit(file);
     client_flush_ahead(client, SNAPSHOT_FLUSHED_NS); /* the last process may have been told to */
     lockers_of_file(file);
     inode->restored = true;
@@ -624,11 +626,8 @@ void client_pages_dropped(struct client *client, uint64_t ino)
 
 int client_file_ready(struct client_file *file)
 {
-    struct client_inode *inode = client_inode_get(file->inode); /* the file may be closed */
-    /* An image of an earlier process has opened it. */
-    const bool lacks_cap = file->client->delegated && !file->unregistered &&
-                           (file->lost || file->reasserting) && file->cap.mac == 0;
-    int result = lacks_cap ? client_file_register(file) : 0;
+    struct client_inode *inode = client_inode_get(file->inode);    /* the file may be closed */
+    int result = file->inherited ? client_file_register(file) : 0; /* it has no capability */
     if (result == 0 && inode->attr.ino == 0)
         result = client_inode_refresh(inode);
     client_inode_put(inode);

@@ -57,7 +57,8 @@ static may_yield int make_file(struct client *client, const struct client_cred *
         known_learn_bytes(inode, (struct slice){0}, meta->asked_ns);
     *ret_file = client_file_new(inode, meta);
     if (meta->call.answered_by_epoch == 0 && !meta->is_local) { /* by an earlier process's image */
-        inode->unplaced = (*ret_file)->lost = true;
+        inode->unplaced = true;
+        client_file_inherit(*ret_file);
         waitq_wake_all(&client->lost_wait);
     }
     return 0;

@@ -72,6 +72,12 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
     return file;
 }
 
+void client_file_inherit(struct client_file *file)
+{
+    file->inode->unregistered += !file->unregistered;
+    file->unregistered = file->inherited = file->lost = true;
+}
+
 uint64_t client_file_ino(const struct client_file *file)
 {
     return file->inode->ino;
@@ -187,7 +193,7 @@ static may_yield int release_rest(struct client_file *file, bool was_mixed)
     list_remove(&file->link);
     client->stats.open_files--;
     inode->unregistered -= file->unregistered;
-    if (!file->unregistered)
+    if (!file->unregistered || file->inherited)
         client_closed_add(client, inode->ino, file->open_id);
     mem_free(file);
     client_inode_put(inode);
@@ -240,7 +246,7 @@ static void file_place_by_map(struct client_file *file)
 
 static bool needs_reassert(const struct client_file *file, const struct map_group *group)
 {
-    if (file->reasserting || file->unregistered)
+    if (file->reasserting || (file->unregistered && !file->inherited))
         return false;
     return file->lost ||
            (group->primary && (group->id != file->group || group->epoch != file->epoch));
@@ -271,7 +277,7 @@ static may_yield void register_again(struct client_file *file)
         log_warn("client-reopen", "ino=%llx error=%s effect=\"open file is not registered\"",
                  (unsigned long long)file->inode->ino, error_name(result));
     file->inode->unregistered -= file->unregistered;
-    file->reasserting = file->unregistered = false;
+    file->reasserting = file->unregistered = file->inherited = false;
     waitq_wake_all(&file->inode->held.wait);
 }
 
@@ -322,6 +328,8 @@ bool client_files_hand_over(struct client *client, uint32_t group, uint64_t ino,
                             uint64_t deadline_ns)
 {
     struct client_file *file;
+    if (!map_client_view(client->map) && map_client_wait_newer(client->map, 0, deadline_ns) < 0)
+        return false;
     while ((file = find_unregistered(client, group, ino)) != NULL) {
         if (!await_registration(file, deadline_ns))
             return false;

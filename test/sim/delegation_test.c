@@ -223,6 +223,50 @@ static void scenes_of_deaths(struct run *run, struct mount *holder, struct mount
     sim_run_for(run->cluster.sim, 20 * NS_PER_S);
 }
 
+/* The last of the open files is the only one with its name. */
+static void opener_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    for (uint32_t i = 0; i < ARRAY_COUNT(mount->files) && !run->failed; i++) {
+        const struct client_place place = {mount->root,
+                                           name_of(i + 1 == ARRAY_COUNT(mount->files))};
+        if (mount->files[i])
+            CHECK(client_release(mount->files[i]));
+        CHECK(client_create(mount->client, &root, &place, S_IFREG | 0644, false, &mount->files[i]));
+        if (!run->failed)
+            client_file_opened(mount->files[i], &mount->opened[i]);
+    }
+    CHECK(act_now(mount, SYNCS, 0));
+    mount->done = true;
+}
+
+static void user_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    for (uint32_t i = 0; i < ARRAY_COUNT(mount->files) && !run->failed; i++) {
+        CHECK(client_file_ready(mount->files[i]));
+        CHECK(client_getattr(mount->client, &root, mount->opened[i].ino, &mount->attr));
+        CHECK(client_release(mount->files[i]));
+        mount->files[i] = NULL;
+        mount->opened[i].ino = 0;
+    }
+    mount->done = true;
+}
+
+/* The next process removes the name of a file that only the image knew to be open. */
+static void scene_of_an_heir(struct run *run, struct mount *holder)
+{
+    next_stage(run);
+    perform(holder, opener_fiber);
+    replace_process(holder);
+    await(holder);
+    act(holder, UNLINKS, 1, 0);
+    pass_time(run);
+    perform(holder, user_fiber);
+}
+
 /* Late steps happen where nobody has been in their way, and destroy nothing. */
 static void scene_of_a_fence(struct run *run, struct mount *late, struct mount *other)
 {
@@ -372,6 +416,7 @@ static bool run_seed(uint64_t seed, bool asked)
     storm(run);
     sim_run_for(sim, 20 * NS_PER_S);
     scenes_of_leases(run, &run->mounts[0], &run->mounts[1]);
+    scene_of_an_heir(run, &run->mounts[0]);
     scene_of_a_late_return(run, &run->mounts[0], &run->mounts[1]);
     scenes_of_deaths(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_fence(run, &run->mounts[0], &run->mounts[1]);
