@@ -224,6 +224,9 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
     inode->attr = *attr;
     inode->attr.flags &= ATTR_LASTING | ATTR_LEASED;
     inode->unwritten = !(attr->flags & (ATTR_WRITER | ATTR_WRITERS));
+    /* A server's grant says the place. A writer that asked for it would wait for its own recall. */
+    if (meta->type == RPC_GROW && meta->call.answered_by_epoch != 0 && !PLANT(CLIENT_PLACE_ASKED))
+        inode->unplaced = false;
     inode->attr_life = life;
     inode->attr_at_ns = asked_ns;
     held_learn(inode, meta, asked_ns);

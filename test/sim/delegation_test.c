@@ -267,6 +267,50 @@ static void scene_of_an_heir(struct run *run, struct mount *holder)
     perform(holder, user_fiber);
 }
 
+static void sharer_opens_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    const struct client_place place = {mount->root, name_of(0)};
+    if (mount->files[0])
+        CHECK(client_release(mount->files[0]));
+    mount->opened[0].ino = 0;
+    CHECK(client_create(mount->client, &root, &place, S_IFREG | 0644, false, &mount->files[0]));
+    mount->done = true;
+}
+
+static void sharer_writes_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    const struct buf_slice data = {buf_new(BYTES_MAX), 0, BYTES_MAX};
+    memset(data.buf->data, 1, BYTES_MAX);
+    CHECK(run->failed ? 0 : client_write(mount->files[0], 0, data));
+    buf_put(data.buf);
+    mount->done = true;
+}
+
+static void sharer_closes_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    CHECK(run->failed ? 0 : client_release(mount->files[0]));
+    mount->files[0] = NULL;
+    mount->done = true;
+}
+
+/* The first write to a file that the image has opened comes under a shared write lease. */
+static void scene_of_a_sharer(struct run *run, struct mount *holder, struct mount *other)
+{
+    next_stage(run);
+    perform(holder, sharer_opens_fiber);
+    perform(other, sharer_opens_fiber);
+    perform(other, sharer_writes_fiber);
+    perform(holder, sharer_writes_fiber);
+    perform(holder, sharer_closes_fiber);
+    perform(other, sharer_closes_fiber);
+}
+
 /* Late steps happen where nobody has been in their way, and destroy nothing. */
 static void scene_of_a_fence(struct run *run, struct mount *late, struct mount *other)
 {
@@ -417,6 +461,7 @@ static bool run_seed(uint64_t seed, bool asked)
     sim_run_for(sim, 20 * NS_PER_S);
     scenes_of_leases(run, &run->mounts[0], &run->mounts[1]);
     scene_of_an_heir(run, &run->mounts[0]);
+    scene_of_a_sharer(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_late_return(run, &run->mounts[0], &run->mounts[1]);
     scenes_of_deaths(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_fence(run, &run->mounts[0], &run->mounts[1]);
