@@ -9,6 +9,8 @@
 #include "base/list.h"
 #include "env/env.h"
 
+enum { FUSE_STORE_BYTES = 4096 }; /* of a file, in one notification */
+
 /* The way to a process that writes notifications (notifier.c). */
 struct fuse_notifier {
     int socket;

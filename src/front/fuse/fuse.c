@@ -421,6 +421,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->probes);
     list_init(&front->visits);
     waitq_init(&front->dropped);
+    fuse_through_init(&front->through);
     list_init(&front->interrupted);
     for (uint32_t i = 0; i < FUSE_PLACES; i++)
         list_init(&front->places[i]);
@@ -568,6 +569,7 @@ static may_yield void front_resume(struct fuse_front *front)
     }
     for (uint32_t i = 0; i < keep->device_count; i++)
         front->devices[i] = device_new(front, keep->devices[i], i);
+    fuse_through_resume(&front->through);
     fuse_keep_resume(front);
     for (uint32_t i = 0; i < keep->device_count; i++)
         fuse_channel_start(front, front->devices[i]);

@@ -12,6 +12,7 @@
 #include "front/fuse/names.h"
 #include "front/fuse/notify.h"
 #include "front/fuse/sizes.h"
+#include "front/fuse/through.h"
 
 enum {
     FUSE_IO_MAX = 1 << 20,
@@ -122,6 +123,7 @@ struct fuse_front {
     struct waitq dropped; /* and one has ended */
     struct list probes;   /* questions for a page (notify.c) */
     uint64_t last_probe;
+    struct fuse_through through;
     struct list visits; /* visit.c, */
     uint64_t secret[2]; /* and what their names have in them */
     uint32_t readers;

@@ -27,8 +27,8 @@
 #include "env/linux.h"
 
 enum {
-    MESSAGE_BYTES = 512, /* a name and some numbers */
-    VISITORS_MAX = 256,  /* threads */
+    MESSAGE_BYTES = FUSE_STORE_BYTES + 64, /* or a name; and some numbers */
+    VISITORS_MAX = 256,                    /* threads */
 };
 
 struct message {
@@ -55,7 +55,7 @@ static int64_t do_visit(void *arg)
     const struct job *job = arg;
     const char *name = (const char *)job->message.data, *attribute = name + strlen(name) + 1;
     char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/%s", job->mountpoint, name);
+    snprintf(path, sizeof path, "%s/%.*s", job->mountpoint, NAME_MAX, name);
     if (*attribute)
         return lremovexattr(path, attribute);
     const int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
@@ -185,7 +185,7 @@ static may_yield int64_t ask(struct fuse_notifier *notifier, bool visits, const 
         return -EIO;
     waitq_init(&notice.wait);
     list_push_back(&notifier->notices, &notice.link);
-    const struct iovec whole = {&message, sizeof message};
+    const struct iovec whole = {&message, offsetof(struct message, data) + message.bytes};
     int64_t sent = linux_fd_writev(notifier->socket, &whole, 1);
     if (sent < 0 && !notice.done)
         notice_end(&notice, sent);

@@ -172,8 +172,8 @@ static bool is_under_way(const struct fuse_size *size)
 }
 
 /* The kernel takes the file to have so many bytes at least. If it did so before, nothing changes,
- * and it drops no answer. */
-static may_yield void store_size(struct fuse_device *device, uint64_t ino, uint64_t size,
+ * and it drops no answer. True: the page of the last byte was free by the deadline. */
+static may_yield bool store_size(struct fuse_device *device, uint64_t ino, uint64_t size,
                                  uint64_t deadline_ns)
 {
     struct fuse_notice *notice = notice_new(device, ino);
@@ -182,8 +182,9 @@ static may_yield void store_size(struct fuse_device *device, uint64_t ino, uint6
     notice_send(notice, FUSE_NOTIFY_STORE,
                 (struct iovec){&notice->what.store, sizeof notice->what.store},
                 (struct iovec){NULL, 1});
-    (void)fuse_notice_await(notice, deadline_ns);
+    const bool done = fuse_notice_await(notice, deadline_ns);
     fuse_notice_put(notice);
+    return done;
 }
 
 void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told)
@@ -216,10 +217,13 @@ static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device
     };
     struct iovec parts[2] = {{&head, sizeof head}, {&what, sizeof what}};
     uint64_t *forgot_ns = &front->forgot_ns[hash_u64(ino) % FUSE_NAMED];
-    *forgot_ns = env_now_ns() + NS_PER_S; /* until it has ended */
+    const uint64_t began_ns = env_now_ns();
+    *forgot_ns = began_ns + NS_PER_S; /* until it has ended */
     int64_t sent = from < 0 ? device->writev(device, parts, 2) : device->notify(device, parts, 2);
     note_failure(ino, sent);
     *forgot_ns = env_now_ns();
+    if (sent >= 0 && from == 0 && bytes == 0 && client_is_mixed(front->client, ino))
+        fuse_through_settle(front, ino, began_ns);
     return sent;
 }
 
@@ -354,6 +358,28 @@ bool fuse_has_page(struct fuse_request *request, uint64_t ino, uint64_t offset)
     fuse_serving_resumes(front);
     list_remove(&probe.link);
     return probe.has_page;
+}
+
+bool fuse_await_page(struct fuse_request *request, uint64_t offset, uint64_t deadline_ns)
+{
+    return store_size(request->device, request->head.nodeid, offset + 1, deadline_ns);
+}
+
+/* A writer that has its answer was killed. The next one may have put other bytes there. */
+void fuse_store_bytes(struct fuse_request *request, uint64_t offset, struct slice bytes)
+{
+    struct fuse_notify_store_out what = {.nodeid = request->head.nodeid};
+    for (size_t done = 0; done < bytes.bytes && !request->replied; done += what.size) {
+        what.offset = offset + done;
+        what.size =
+            (uint32_t)MIN(bytes.bytes - done, FUSE_STORE_BYTES - what.offset % FUSE_STORE_BYTES);
+        struct fuse_out_header head = {.len = (uint32_t)(sizeof head + sizeof what + what.size),
+                                       .error = FUSE_NOTIFY_STORE};
+        const struct iovec parts[3] = {{&head, sizeof head},
+                                       {&what, sizeof what},
+                                       {(uint8_t *)(uintptr_t)bytes.data + done, what.size}};
+        note_failure(what.nodeid, request->device->notify(request->device, parts, 3));
+    }
 }
 
 /* The kernel waits for no answer to this, and ignores ours. */

@@ -22,6 +22,12 @@ may_yield must_check int fuse_drop_pages(struct fuse_front *front, uint64_t ino)
 may_yield void fuse_drop_range(struct fuse_front *front, uint64_t ino, uint64_t from, uint64_t to);
 /* Has the kernel the page at this offset, valid and within its size? That waits for no lock. */
 may_yield bool fuse_has_page(struct fuse_request *request, uint64_t ino, uint64_t offset);
+/* Wait until nobody has that page of the request's file locked. False: not by the deadline. The
+ * page lies within the kernel's size. */
+may_yield bool fuse_await_page(struct fuse_request *request, uint64_t offset, uint64_t deadline_ns);
+/* Put bytes of the request's file into the kernel's pages. Its size grows to their end. Not for a
+ * page that is locked until the request's answer. */
+may_yield void fuse_store_bytes(struct fuse_request *request, uint64_t offset, struct slice bytes);
 /* For an answer to a change of an inode that the kernel knows: it must not keep these attributes.
  * It would, even if a notification has come since they were sent. */
 static inline void fuse_use_once(struct wire_attr *attr)

@@ -148,6 +148,8 @@ static void open_encode(struct fuse_front *front, struct client_file *file, uint
         ret_open->open_flags |= FOPEN_DIRECT_IO;
         client_file_use(file, CLIENT_USE_DIRECT);
     } else if (mode != O_ACCMODE) {
+        if (mode != O_RDONLY && !client_file_beside(file, CLIENT_USE_WRITE))
+            fuse_through_settle(front, client_file_ino(file), env_now_ns());
         client_file_use(file, mode == O_RDONLY ? CLIENT_USE_READ : CLIENT_USE_WRITE);
     }
     share_opened(front->share, file);
@@ -392,14 +394,19 @@ int fuse_op_read(struct fuse_request *request)
     struct client_file *file;
     struct client_inode *pages;
     struct client_data data;
+    struct fuse_passage passage;
     int result = take_file(request, &in, sizeof in, &file);
     if (result < 0)
         return result;
     if (in.size > FUSE_IO_MAX)
         return -EINVAL;
+    fuse_passage_begin(request, &passage, FUSE_PASS_READ, in.offset,
+                       (struct slice){.bytes = in.size});
     result = client_pages_take(file, in.offset, in.size, &pages);
-    if (result < 0)
+    if (result < 0) {
+        fuse_passage_end(request->front, &passage);
         return result;
+    }
     result = read_fresh(file, &in, pages, &data);
     if (result == 0) {
         if (data.bytes < in.size)
@@ -407,6 +414,7 @@ int fuse_op_read(struct fuse_request *request)
         result = fuse_reply_data(request, &data);
         client_data_fini(&data);
     }
+    fuse_passage_end(request->front, &passage);
     pages_end(request, pages, in.offset, in.size);
     return result;
 }
@@ -554,16 +562,11 @@ static may_yield int refuse_page(struct fuse_request *request, const struct fuse
     return result;
 }
 
-int fuse_op_write(struct fuse_request *request)
+static may_yield int serve_write(struct fuse_request *request, struct client_file *file,
+                                 struct fuse_write_in in, const uint8_t *bytes,
+                                 struct fuse_passage *passage)
 {
-    struct fuse_write_in in;
-    struct client_file *file;
-    int result = take_file(request, &in, sizeof in, &file);
-    if (result < 0)
-        return result;
-    const uint8_t *bytes = reader_take(&request->args, in.size);
-    if (!bytes || in.size > FUSE_IO_MAX)
-        return -EPROTO;
+    int result = 0;
     if (in.write_flags & FUSE_WRITE_KILL_SUIDGID)
         result = kill_privilege(request, file);
     if (result == 0 && is_direct(file, &in))
@@ -584,6 +587,9 @@ int fuse_op_write(struct fuse_request *request)
     fuse_tail_mend(request, &in, zeroed);
     if (misplaced)
         drop_misplaced(request, &in);
+    const bool doubts =
+        by_pages && result >= 0 && !misplaced && fuse_passage_mend(request, passage);
+    fuse_passage_end(request->front, passage);
     if (result >= 0 && is_sync(request, &in) && !PLANT(FUSE_DIRECT_VOLATILE))
         result = (in.flags & O_SYNC) == O_SYNC ? client_fsync(file) : client_fdatasync(file);
     if (result >= 0) {
@@ -595,10 +601,34 @@ int fuse_op_write(struct fuse_request *request)
     }
     if (misplaced && request->replied)
         fuse_forget_pages(request, request->head.nodeid, in.offset, 0);
+    if (doubts && request->replied)
+        fuse_forget_pages(request, request->head.nodeid, in.offset + in.size - 1, 1);
     if (kept)
         pages_end(request, pages, in.offset, in.size);
     else
         client_pages_give(pages);
+    return result;
+}
+
+int fuse_op_write(struct fuse_request *request)
+{
+    struct fuse_write_in in;
+    struct client_file *file;
+    struct fuse_passage passage;
+    int result = take_file(request, &in, sizeof in, &file);
+    if (result < 0)
+        return result;
+    const uint8_t *bytes = reader_take(&request->args, in.size);
+    if (!bytes || in.size > FUSE_IO_MAX)
+        return -EPROTO;
+    list_init(&passage.link);
+    if (!is_direct(file, &in) || (leaves_pages(file, &in) && !(in.flags & O_APPEND)))
+        fuse_passage_begin(request, &passage,
+                           in.write_flags & FUSE_WRITE_CACHE ? FUSE_PASS_WRITEBACK
+                                                             : FUSE_PASS_WRITE,
+                           in.offset, slice_of(bytes, in.size));
+    result = serve_write(request, file, in, bytes, &passage);
+    fuse_passage_end(request->front, &passage);
     return result;
 }
 

@@ -1,0 +1,65 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_FRONT_FUSE_THROUGH_H
+#define CFS_FRONT_FUSE_THROUGH_H
+
+/* Writes through pages that a READ overtakes (theory in through.c). */
+
+#include "base/list.h"
+#include "env/env.h"
+
+struct fuse_front;
+struct fuse_request;
+
+enum { FUSE_FETCHES = 256, FUSE_SETTLED = 1024 };
+
+/* Bytes of a file, and the thread that has asked for them. */
+struct fuse_span {
+    uint64_t ino;
+    uint64_t from;
+    uint64_t to;
+    uint32_t thread;
+};
+
+/* What a front keeps for this. */
+struct fuse_through {
+    struct fuse_fetch {
+        struct fuse_span span;
+        uint64_t came_ns;
+    } fetches[FUSE_FETCHES]; /* the last READs, a ring */
+    uint64_t fetch_count;
+    uint64_t unknown_ns; /* READs that came before this are not in the ring */
+    struct fuse_settled {
+        uint64_t ino;
+        uint64_t ns;         /* READs that came before this have overtaken nothing */
+    } settled[FUSE_SETTLED]; /* by inode */
+    struct list passages;
+    uint64_t passage_count;
+    struct waitq passed;
+};
+void fuse_through_init(struct fuse_through *through);
+/* An earlier daemon has served the mount until now. */
+void fuse_through_resume(struct fuse_through *through);
+/* No page that was asked for before that time can lack a write: the kernel has dropped them all, or
+ * nobody could write. */
+void fuse_through_settle(struct fuse_front *front, uint64_t ino, uint64_t ns);
+
+/* A request under way. It lies in its handler's memory. */
+struct fuse_passage {
+    struct list link; /* in through->passages, in the order of their coming, or in none */
+    enum fuse_passage_kind { FUSE_PASS_READ, FUSE_PASS_WRITE, FUSE_PASS_WRITEBACK } kind;
+    uint64_t number;
+    struct fuse_span span;
+    uint8_t *bytes; /* of the request; NULL for a READ */
+};
+/* Before the client is called. It may change the bytes of a writeback. Only a program's write
+ * waits here. */
+may_yield void fuse_passage_begin(struct fuse_request *request, struct fuse_passage *passage,
+                                  enum fuse_passage_kind kind, uint64_t offset, struct slice bytes);
+/* The client has taken a program's write: put its bytes into pages that may lack them. True: the
+ * caller has to drop the page of the last byte, after its answer. */
+may_yield must_check bool fuse_passage_mend(struct fuse_request *request,
+                                            const struct fuse_passage *write);
+/* After the answer to a READ, but before that to a WRITE. */
+void fuse_passage_end(struct fuse_front *front, struct fuse_passage *passage);
+
+#endif

@@ -1,0 +1,85 @@
+# SPDX-License-Identifier: MIT
+"""A write has copied its bytes into a page, and stands still before Linux sends them. The page is dropped, read again,
+and stored into through a mapping. The write is never undone (front/fuse/through.c).
+
+The write crosses a page border. The second part of its source is memory for which it waits (userfaultfd).
+"""
+import concurrent.futures
+import ctypes
+import fcntl
+import mmap
+import os
+import platform
+import struct
+import sys
+
+import cluster
+from cluster import Cluster, check
+
+PAGE = mmap.PAGESIZE
+PART = 50  # bytes of the write on either side of the border
+USERFAULTFD = {"x86_64": 323, "aarch64": 282}
+UFFDIO_API, UFFDIO_REGISTER, UFFD_API, MODE_MISSING = 0xC018AA3F, 0xC020AA00, 0xAA, 1
+libc = ctypes.CDLL(None)
+
+
+def stalling_source():
+    """Memory, the address of PART bytes that are there and of zeroes that are not, and the descriptor that holds these back."""
+    faults = libc.syscall(USERFAULTFD.get(platform.machine(), -1), os.O_CLOEXEC)
+    if faults < 0:
+        print("no userfaultfd here: skipped")
+        sys.exit(cluster.SKIPPED)
+    fcntl.ioctl(faults, UFFDIO_API, struct.pack("QQQ", UFFD_API, 0, 0))
+    memory = mmap.mmap(-1, 2 * PAGE, flags=mmap.MAP_PRIVATE)
+    memory[:PAGE] = b"b" * PAGE
+    border = ctypes.addressof(ctypes.c_char.from_buffer(memory)) + PAGE
+    fcntl.ioctl(faults, UFFDIO_REGISTER, struct.pack("QQQQ", border, PAGE, MODE_MISSING, 0))
+    return memory, border - PART, faults
+
+
+def overtake(paths, size, by_other, stores):
+    case = f"{size} bytes, dropped by {'the other mount' if by_other else 'stat'}, {'stored' if stores else 'loaded'}"
+    here = os.open(paths[0], os.O_RDWR | os.O_CREAT)
+    os.pwrite(here, b"a" * size, 0)
+    _memory, source, faults = stalling_source()
+    with mmap.mmap(here, size) as mapped, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        mapped[0]
+        os.pwrite(here, b"a", 0)  # a new time
+        write = pool.submit(libc.pwrite, here, ctypes.c_void_p(source), ctypes.c_size_t(2 * PART), ctypes.c_int64(PAGE - PART))
+        try:
+            os.read(faults, 32)  # the first part is in its page
+            if by_other:
+                with open(paths[1], "rb") as file:
+                    file.read(1)
+            else:
+                os.fstat(here)
+            first = b"A" if stores else mapped[:1]
+            if stores:
+                mapped[:1] = first
+        finally:
+            os.close(faults)
+        check(write.result() == 2 * PART, f"{case}: the write is short")
+        check(size < PAGE or mapped[PAGE - 1] == ord("b"), f"{case}: the mapping has old bytes")
+        mapped.flush()
+    wanted = bytearray((first + b"a" * (size - 1)).ljust(PAGE + PART, b"\0"))
+    wanted[PAGE - PART:PAGE + PART] = b"b" * PART + bytes(PART)
+    there = os.open(paths[1], os.O_RDONLY)
+    for who, fd in (("this", here), ("the other", there)):
+        got = os.pread(fd, 4 * PAGE, 0)
+        check(got == wanted, f"{case}: {who} mount reads {got[:1]} ... {got[PAGE - PART - 2:PAGE + 2]}")
+    os.close(here)
+    os.close(there)
+    os.unlink(paths[0])
+
+
+def test():
+    demo = Cluster(nodes=1, copies=1)
+    with demo.second_mount() as other:
+        paths = [f"{mnt}/file" for mnt in (demo.mnt, other)]
+        overtake(paths, 3 * PAGE, by_other=True, stores=False)
+        overtake(paths, 3 * PAGE, by_other=True, stores=True)
+        overtake(paths, 3 * PAGE, by_other=False, stores=True)
+        overtake(paths, PAGE - PART, by_other=True, stores=True)
+
+
+cluster.main(test)
