@@ -254,6 +254,8 @@ X(SITE_NAME_FIRST, "sites", 4, "a name is applied before the data that it had")
 X(SITE_SENT_UNSAFE, "site-line", 1, "a change is sent before it is on media")
 /* front */
 X(FUSE_FORGETS_LATER, "lease", 4, "a recall is answered before the kernel has forgotten the name")
+X(FUSE_PAGES_LEFT, "pages", 2, "a recall leaves the kernel its pages")
+X(FUSE_OVERTAKEN_UNMENDED, "pages", 24, "a page that was read during a write keeps old bytes")
 X(FUSE_MOVED_TWICE, "lease", 4, "two mounts move one file to the same name, and both succeed")
 X(FUSE_DIRECT_VOLATILE, "front-fuse", 1, "a direct write with O_DSYNC is answered from memory")
 X(FUSE_WAITS_ANEW, "front-fuse", 1, "each request of a call waits for silent servers anew")

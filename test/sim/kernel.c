@@ -24,8 +24,8 @@
  *      the names were looked up one after the other (front/fuse/moved.c).
  *  N7. A rename or removal that gets ESTALE begins anew, once, and asks about all names.
  *
- * Not here. Pages; negative names; second tries of other calls. And a fault of Linux: it does not
- * drop late answers about a directory that was changed from here (limits.md). */
+ * Not here. Pages (kernel_pages.c); negative names; second tries of other calls. And a fault of
+ * Linux: it does not drop late answers about a directory that was changed from here (limits.md). */
 #include "kernel.h"
 
 #include <errno.h>
@@ -38,28 +38,10 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "front/fuse/keep.h"
-#include "kernel_device.h"
+#include "kernel_internal.h"
 
-enum { INODE_BUCKETS = 256, NAME_BYTES = 32, LIST_BYTES = 4000, PERMISSIONS = 07777 };
+enum { NAME_BYTES = 32, LIST_BYTES = 4000, PERMISSIONS = 07777 };
 #define JIFFY_NS (10 * NS_PER_MS) /* times are rounded up to it */
-
-struct lock {
-    uint32_t shared;
-    uint32_t waiting; /* to have it alone */
-    bool alone;
-    uint64_t last;   /* who want it alone have it one after the other: Linux gives a lock to who */
-    uint64_t served; /* has waited for 4 ms */
-    struct waitq wait;
-};
-
-struct inode {
-    struct list link; /* in kernel->inodes */
-    uint64_t ino;
-    struct lock lock;
-    struct fuse_attr attr;
-    uint64_t until_ns; /* the attributes count */
-    uint64_t version;
-};
 
 struct dentry {
     struct list link; /* in kernel->dentries */
@@ -70,21 +52,9 @@ struct dentry {
     uint64_t until_ns;
 };
 
-struct kernel {
-    struct kernel_device device;
-    struct list inodes[INODE_BUCKETS];
-    struct list dentries;
-    uint64_t version; /* N3: counts what was learned and forgotten */
-    uint64_t last_serial;
-    uint64_t last_handle;
-    uint32_t last_thread;
-    struct keep_memory **memories; /* of all daemons that there were */
-    uint32_t memory_count;
-};
-
 /* ---- locks --------------------------------------------------------------------------------- */
 
-static void lock_take(struct lock *lock, bool alone)
+void lock_take(struct lock *lock, bool alone)
 {
     uint64_t number = lock->last += alone;
     lock->waiting += alone;
@@ -97,7 +67,7 @@ static void lock_take(struct lock *lock, bool alone)
     lock->shared += !alone;
 }
 
-static void lock_give(struct lock *lock)
+void lock_give(struct lock *lock)
 {
     if (lock->alone)
         lock->alone = false;
@@ -108,7 +78,7 @@ static void lock_give(struct lock *lock)
 
 /* ---- inodes -------------------------------------------------------------------------------- */
 
-static struct inode *inode_find(struct kernel *kernel, uint64_t ino)
+struct inode *inode_find(struct kernel *kernel, uint64_t ino)
 {
     struct inode *inode;
     list_for_each (inode, &kernel->inodes[ino % INODE_BUCKETS], link) {
@@ -118,7 +88,7 @@ static struct inode *inode_find(struct kernel *kernel, uint64_t ino)
     return NULL;
 }
 
-static struct inode *inode_take(struct kernel *kernel, uint64_t ino)
+struct inode *inode_take(struct kernel *kernel, uint64_t ino)
 {
     struct inode *inode = inode_find(kernel, ino);
     if (inode)
@@ -126,6 +96,7 @@ static struct inode *inode_take(struct kernel *kernel, uint64_t ino)
     inode = calloc(1, sizeof *inode);
     inode->ino = ino;
     waitq_init(&inode->lock.wait);
+    list_init(&inode->writers);
     list_push_back(&kernel->inodes[ino % INODE_BUCKETS], &inode->link);
     return inode;
 }
@@ -143,9 +114,13 @@ static void learn_attr(struct kernel *kernel, const struct fuse_attr *attr, uint
     struct inode *inode = inode_take(kernel, attr->ino);
     if (asked && inode->version > asked) /* N3 */
         return;
+    const bool changed =
+        attr->mtime != inode->attr.mtime || attr->mtimensec != inode->attr.mtimensec;
     inode->version = ++kernel->version;
     inode->attr = *attr;
     inode->until_ns = until_ns;
+    if (changed && asked)
+        pages_drop(kernel, inode, 0, UINT64_MAX); /* P2 in kernel_pages.c */
 }
 
 static void learn_entry_attr(struct kernel *kernel, const struct fuse_entry_out *entry,
@@ -165,8 +140,7 @@ static int forget_attr(void *context, uint64_t ino)
     return 0;
 }
 
-/* Its names or links were changed from here. */
-static void outdate(struct kernel *kernel, uint64_t ino)
+void inode_outdate(struct kernel *kernel, uint64_t ino)
 {
     struct inode *inode = inode_take(kernel, ino);
     inode->version = ++kernel->version;
@@ -312,11 +286,11 @@ int kernel_lookup(struct kernel *kernel, const struct client_place *place, uint6
 
 /* ---- attributes ---------------------------------------------------------------------------- */
 
-int kernel_getattr(struct kernel *kernel, uint64_t ino, struct fuse_attr *ret_attr)
+int inode_refresh(struct kernel *kernel, uint64_t ino, const struct fuse_getattr_in *in,
+                  struct fuse_attr *ret_attr)
 {
     const struct inode *inode = inode_take(kernel, ino);
-    const struct fuse_getattr_in in = {0};
-    const struct kernel_question question = {FUSE_GETATTR, ino, {slice_of(&in, sizeof in)}};
+    const struct kernel_question question = {FUSE_GETATTR, ino, {slice_of(in, sizeof *in)}};
     struct fuse_attr_out out;
     uint64_t asked = kernel->version;
     if (env_now_ns() <= inode->until_ns) {
@@ -329,6 +303,11 @@ int kernel_getattr(struct kernel *kernel, uint64_t ino, struct fuse_attr *ret_at
     learn_attr(kernel, &out.attr, end_ns(out.attr_valid, out.attr_valid_nsec), asked);
     *ret_attr = out.attr;
     return 0;
+}
+
+int kernel_getattr(struct kernel *kernel, uint64_t ino, struct fuse_attr *ret_attr)
+{
+    return inode_refresh(kernel, ino, &(struct fuse_getattr_in){0}, ret_attr);
 }
 
 int kernel_setattr(struct kernel *kernel, uint64_t ino, uint32_t mode, uint64_t mtime_s)
@@ -362,7 +341,7 @@ static int make_locked(struct kernel *kernel, const struct client_place *place,
         return result;
     learn_entry_attr(kernel, &entry, 0);
     learn_name(kernel, place, &entry);
-    outdate(kernel, place->dir);
+    inode_outdate(kernel, place->dir);
     *ret_ino = entry.nodeid;
     return 0;
 }
@@ -406,8 +385,8 @@ static int remove_once(struct kernel *kernel, const struct client_place *place, 
     if (result == 0)
         result = kernel_ask(&kernel->device, &question, NULL, 0);
     if (result == 0) {
-        outdate(kernel, place->dir);
-        outdate(kernel, ino);
+        inode_outdate(kernel, place->dir);
+        inode_outdate(kernel, ino);
     }
     if (result == 0 || result == -ENOENT)
         dentry_free(dentry_find(kernel, place));
@@ -481,11 +460,11 @@ static int rename_locked(struct kernel *kernel, const struct client_place *from,
     result = kernel_ask(&kernel->device, &question, NULL, 0);
     if (result == 0) {
         move(kernel, from, to, flags & META_RENAME_EXCHANGE);
-        outdate(kernel, from->dir);
-        outdate(kernel, to->dir);
-        outdate(kernel, ino);
+        inode_outdate(kernel, from->dir);
+        inode_outdate(kernel, to->dir);
+        inode_outdate(kernel, ino);
         if (replaced)
-            outdate(kernel, replaced);
+            inode_outdate(kernel, replaced);
     } else if (result == -ENOENT) {
         dentry_free(dentry_find(kernel, from));
         dentry_free(dentry_find(kernel, to));
@@ -569,6 +548,7 @@ int kernel_list(struct kernel *kernel, uint64_t dir, kernel_found_fn found, void
 
 static void forget_all(struct kernel *kernel)
 {
+    pages_free(kernel);
     while (!list_empty(&kernel->dentries))
         dentry_free(list_first(&kernel->dentries, struct dentry, link));
     for (uint32_t i = 0; i < INODE_BUCKETS; i++) {
@@ -587,6 +567,8 @@ struct kernel *kernel_new(struct sim_node *programs, struct sim_node *daemon)
     kernel->version = 1;
     kernel->last_thread = 1;
     list_init(&kernel->dentries);
+    list_init(&kernel->pages);
+    list_init(&kernel->files);
     for (uint32_t i = 0; i < INODE_BUCKETS; i++)
         list_init(&kernel->inodes[i]);
     kernel_device_init(&kernel->device, programs, daemon);
@@ -622,6 +604,7 @@ void kernel_mount(struct kernel *kernel, struct client *client)
     kernel_device_init(&kernel->device, programs, daemon);
     kernel->device.forget_attr = forget_attr;
     kernel->device.forget_name = forget_name;
+    pages_serve(&kernel->device);
     kernel->device.context = kernel;
     struct fuse_front *front = mem_zalloc(sizeof *front); /* lives as long as the daemon */
     fuse_front_init(front, client, &options);

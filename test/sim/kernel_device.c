@@ -72,15 +72,15 @@ static void unread_fiber(void *arg)
     waitq_wake_all(&device->reader);
 }
 
-int kernel_ask(struct kernel_device *device, const struct kernel_question *question, void *answer,
-               uint32_t room)
+static int ask_as(struct kernel_device *device, const struct kernel_question *question,
+                  uint64_t unique, void *answer, uint32_t room)
 {
     struct message *message = message_new(device);
     struct fuse_in_header head = {.opcode = question->opcode, .nodeid = question->nodeid};
     head.len = sizeof head;
     for (uint32_t i = 0; i < ARRAY_COUNT(question->parts); i++)
         head.len += (uint32_t)question->parts[i].bytes;
-    head.unique = message->unique = device->last_unique += 2;
+    head.unique = message->unique = unique;
     const uint32_t *thread = fiber_work();
     head.pid = thread ? *thread : (uint32_t)head.unique;
     add(message, &head, sizeof head);
@@ -97,7 +97,13 @@ int kernel_ask(struct kernel_device *device, const struct kernel_question *quest
     return result;
 }
 
-static void wake_late(void)
+int kernel_ask(struct kernel_device *device, const struct kernel_question *question, void *answer,
+               uint32_t room)
+{
+    return ask_as(device, question, device->last_unique += 2, answer, room);
+}
+
+void kernel_dawdle(void)
 {
     bool busy = env_entropy_u64() % BUSY_ONE_IN == 0;
     fiber_sleep(env_entropy_u64() % (busy ? BUSY_MAX_NS : WAKE_MAX_NS));
@@ -105,20 +111,53 @@ static void wake_late(void)
 
 static void answer_fiber(void *arg)
 {
-    wake_late();
+    kernel_dawdle();
     end_fiber(arg);
 }
 
-static void forget_fiber(void *arg)
+static int notice_do(const struct message *message)
+{
+    struct kernel_device *device = message->device;
+    struct fuse_out_header head;
+    union {
+        struct fuse_notify_inval_entry_out entry;
+        struct fuse_notify_inval_inode_out inode;
+        struct fuse_notify_store_out store;
+    } what;
+    const uint8_t *body = message->data + sizeof head;
+    memcpy(&head, message->data, sizeof head);
+    memcpy(&what, body, sizeof what);
+    if (head.error == FUSE_NOTIFY_INVAL_ENTRY)
+        return device->forget_name(device->context, what.entry.parent,
+                                   slice_of(body + sizeof what.entry, what.entry.namelen));
+    if (head.error == FUSE_NOTIFY_STORE)
+        return device->store(device->context, &what.store,
+                             message->bytes == head.len ? body + sizeof what.store : NULL);
+    assert(head.error == FUSE_NOTIFY_INVAL_INODE);
+    const int result = device->forget_attr(device->context, what.inode.ino);
+    return result < 0 ? result : device->forget_pages(device->context, &what.inode);
+}
+
+static void notice_fiber(void *arg)
+{
+    struct message *message = arg;
+    kernel_dawdle(); /* a thread of its own does it */
+    message->result = notice_do(message);
+    reactor_spawn(sim_node_reactor(message->device->daemon), "fuse-notified", end_fiber, message);
+}
+
+/* Its answer has a size, and lacks the bytes: nobody looks at them. */
+static void retrieve_fiber(void *arg)
 {
     struct message *message = arg;
     struct kernel_device *device = message->device;
-    struct fuse_notify_inval_entry_out what;
-    wake_late(); /* a thread of its own does it */
+    struct fuse_notify_retrieve_out what;
     memcpy(&what, message->data, sizeof what);
-    message->result = device->forget_name(device->context, what.parent,
-                                          slice_of(message->data + sizeof what, what.namelen));
-    reactor_spawn(sim_node_reactor(device->daemon), "fuse-notified", end_fiber, message);
+    const struct fuse_write_in in = {.offset = what.offset, .size = (uint32_t)message->result};
+    const struct kernel_question question = {
+        FUSE_NOTIFY_REPLY, what.nodeid, {slice_of(&in, sizeof in)}};
+    message_free(message);
+    (void)ask_as(device, &question, what.notify_unique, NULL, 0);
 }
 
 /* ---- the daemon's side -------------------------------------------------------------------- */
@@ -152,6 +191,16 @@ static int64_t take_answer(struct kernel_device *device, const struct fuse_out_h
     return -ENOENT;
 }
 
+static void retrieve(struct kernel_device *device, const struct iovec *part)
+{
+    struct message *message = message_new(device);
+    struct fuse_notify_retrieve_out what;
+    memcpy(&what, part->iov_base, sizeof what);
+    add(message, &what, sizeof what);
+    message->result = device->has_page(device->context, what.nodeid, what.offset);
+    reactor_spawn(sim_node_reactor(device->programs), "fuse-retrieve", retrieve_fiber, message);
+}
+
 static int64_t device_writev(struct fuse_device *base, const struct iovec *parts, int count)
 {
     struct kernel_device *device = container_of(base, struct kernel_device, base);
@@ -160,26 +209,25 @@ static int64_t device_writev(struct fuse_device *base, const struct iovec *parts
     memcpy(&head, parts[0].iov_base, sizeof head);
     if (head.unique)
         return take_answer(device, &head, parts, count);
-    assert(head.error == FUSE_NOTIFY_INVAL_INODE);
+    if (head.error == FUSE_NOTIFY_RETRIEVE) {
+        retrieve(device, &parts[1]);
+        return head.len;
+    }
     memcpy(&what, parts[1].iov_base, sizeof what);
+    assert(head.error == FUSE_NOTIFY_INVAL_INODE && what.off < 0);
     int result = device->forget_attr(device->context, what.ino);
     return result < 0 ? result : (int64_t)head.len;
 }
 
-/* Names; pages once there are some. */
 static int64_t device_notify(struct fuse_device *base, const struct iovec *parts, int count)
 {
     struct kernel_device *device = container_of(base, struct kernel_device, base);
     struct fuse_out_header head;
     memcpy(&head, parts[0].iov_base, sizeof head);
-    if (head.error == FUSE_NOTIFY_STORE)
-        return -EFAULT; /* a size, which nobody uses here */
-    if (head.error != FUSE_NOTIFY_INVAL_ENTRY)
-        return device_writev(base, parts, count);
     struct message *message = message_new(device);
-    for (int i = 1; i < count; i++)
+    for (int i = 0; i < count && parts[i].iov_base; i++)
         add(message, parts[i].iov_base, parts[i].iov_len);
-    reactor_spawn(sim_node_reactor(device->programs), "fuse-forget", forget_fiber, message);
+    reactor_spawn(sim_node_reactor(device->programs), "fuse-notice", notice_fiber, message);
     await_end(message);
     int result = message->result;
     message_free(message);

@@ -7,7 +7,7 @@
 #include "env/sim.h"
 #include "front/fuse/fuse_internal.h"
 
-enum { KERNEL_MESSAGE_BYTES = 4096 };
+enum { KERNEL_MESSAGE_BYTES = 2 * 4096 + 256 };
 
 struct kernel_device {
     struct fuse_device base;
@@ -19,6 +19,11 @@ struct kernel_device {
     uint64_t last_unique;
     int (*forget_attr)(void *context, uint64_t ino);
     may_yield int (*forget_name)(void *context, uint64_t dir, struct slice name);
+    may_yield int (*forget_pages)(void *context, const struct fuse_notify_inval_inode_out *what);
+    /* bytes NULL: they cannot be read. */
+    may_yield int (*store)(void *context, const struct fuse_notify_store_out *what,
+                           const uint8_t *bytes);
+    bool (*has_page)(void *context, uint64_t ino, uint64_t offset);
     void *context;
 };
 
@@ -36,5 +41,7 @@ struct kernel_question {
  * (uint32_t) of the thread that asks; NULL: each question comes from a thread of its own. */
 may_yield int kernel_ask(struct kernel_device *device, const struct kernel_question *question,
                          void *answer, uint32_t room);
+/* The thread stands still for a moment; longer if the host is busy. */
+may_yield void kernel_dawdle(void);
 
 #endif

@@ -473,6 +473,7 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
     struct fuse_drop drop;
     uint64_t pause_ns = AGAIN_MIN_NS;
     share_recall(front->share, ino);
+    pages = pages && !PLANT(FUSE_PAGES_LEFT);
     fuse_drop_begins(front, &drop, pages ? ino : 0);
     while (forget_inode(front, front->devices[0], ino, pages ? 0 : -1, 0) == -ENOENT &&
            env_now_ns() < *fuse_named_ns(front, ino) + ANSWER_LATE_NS) {

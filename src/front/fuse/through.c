@@ -203,7 +203,7 @@ bool fuse_passage_mend(struct fuse_request *request, const struct fuse_passage *
     struct fuse_front *front = request->front;
     const struct fuse_span *span = &write->span;
     struct doubt doubt = doubt_of(front, span);
-    if (doubt.from >= doubt.to)
+    if (doubt.from >= doubt.to || PLANT(FUSE_OVERTAKEN_UNMENDED))
         return false;
     const uint64_t page_bytes = (uint64_t)getpagesize();
     const uint64_t last = (span->to - 1) / page_bytes * page_bytes;

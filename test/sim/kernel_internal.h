@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_TEST_SIM_KERNEL_INTERNAL_H
+#define CFS_TEST_SIM_KERNEL_INTERNAL_H
+
+/* Between kernel.c and kernel_pages.c. */
+
+#include "kernel.h"
+#include "kernel_device.h"
+
+enum { INODE_BUCKETS = 256 };
+
+struct lock {
+    uint32_t shared;
+    uint32_t waiting; /* to have it alone */
+    bool alone;
+    uint64_t last;   /* who want it alone have it one after the other: Linux gives a lock to who */
+    uint64_t served; /* has waited for 4 ms */
+    struct waitq wait;
+};
+
+struct inode {
+    struct list link; /* in kernel->inodes */
+    uint64_t ino;
+    struct lock lock;
+    struct fuse_attr attr;
+    uint64_t until_ns; /* the attributes count */
+    uint64_t version;
+    struct page *pages[KERNEL_PAGES]; /* NULL: not there */
+    struct list writers;              /* struct kernel_file, open for writing */
+};
+
+struct kernel {
+    struct kernel_device device;
+    struct list inodes[INODE_BUCKETS];
+    struct list dentries;
+    struct list pages; /* also dropped ones that somebody still uses */
+    struct list files;
+    uint64_t version; /* N3: counts what was learned and forgotten */
+    uint64_t last_serial;
+    uint64_t last_handle;
+    uint32_t last_thread;
+    struct keep_memory **memories; /* of all daemons that there were */
+    uint32_t memory_count;
+};
+
+may_yield void lock_take(struct lock *lock, bool alone);
+void lock_give(struct lock *lock);
+/* NULL: the kernel does not know it. */
+struct inode *inode_find(struct kernel *kernel, uint64_t ino);
+struct inode *inode_take(struct kernel *kernel, uint64_t ino);
+/* Forget its attributes, and answers about them that are under way. */
+void inode_outdate(struct kernel *kernel, uint64_t ino);
+/* Ask for its attributes if their time is over. 0 or -errno. */
+may_yield int inode_refresh(struct kernel *kernel, uint64_t ino, const struct fuse_getattr_in *in,
+                            struct fuse_attr *ret_attr);
+
+/* Drop the pages that have bytes of from..to. */
+may_yield void pages_drop(struct kernel *kernel, struct inode *inode, uint64_t from, uint64_t to);
+/* Set the device's hooks for pages. */
+void pages_serve(struct kernel_device *device);
+/* All pages and open files. */
+void pages_free(struct kernel *kernel);
+
+#endif

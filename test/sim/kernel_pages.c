@@ -1,0 +1,398 @@
+/* SPDX-License-Identifier: MIT */
+/* The pages that the kernel of a mount keeps of files.
+ *
+ * Problem. Programs read and store into pages without a word to the daemon, also while that is
+ * stopped. The daemon can only ask the kernel to drop them, and the kernel's locks decide when.
+ *
+ * Way. This is what Linux does without its writeback cache (fs/fuse/file.c, mm/truncate.c). A
+ * thread may stand still wherever it could lose its core.
+ *
+ *  P1. A page is locked while it is read from the daemon. A valid page is used without a lock.
+ *  P2. read(2) first asks for the attributes if their time is over. A new time of modification
+ *      drops all pages. A mapping asks nothing.
+ *  P3. A write has the inode's lock. It copies into each page under the page's lock. It unlocks a
+ *      valid page at once. It keeps a page that is not valid until the answer.
+ *  P4. The WRITE has what the pages hold when it is sent, also if they were dropped meanwhile.
+ *  P5. A store makes a page dirty. It waits for a writeback of the page, and so does a WRITE.
+ *  P6. A drop takes each page's lock in turn, and writes a dirty page back first, all of it.
+ *  P7. An open drops all pages unless the daemon says otherwise. A direct write drops its own.
+ *
+ * Not here. Sizes that other mounts change (front/fuse/tail.c), reading ahead, direct reads. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "kernel_internal.h"
+
+enum { PAGE = KERNEL_PAGE_BYTES, FAULT_ONE_IN = 4 };
+#define FAULT_MAX_NS (30 * NS_PER_MS) /* a writer waits for the next page of its source */
+
+struct page {
+    struct list link; /* in kernel->pages */
+    uint32_t index;
+    uint32_t refs; /* the inode has one while the page is there */
+    bool valid;
+    bool dirty;
+    bool locked;
+    bool writeback;
+    struct waitq wait;
+    uint8_t bytes[PAGE];
+};
+
+struct kernel_file {
+    struct list link;   /* in kernel->files */
+    struct list writer; /* in inode->writers, or in none */
+    struct kernel *kernel;
+    struct inode *inode;
+    uint64_t fh;
+    uint32_t flags;
+    bool direct;
+};
+
+/* ---- one page ------------------------------------------------------------------------------ */
+
+static void page_put(struct page *page)
+{
+    if (--page->refs > 0)
+        return;
+    list_remove(&page->link);
+    free(page);
+}
+
+static void page_unlock(struct page *page)
+{
+    page->locked = false;
+    waitq_wake_all(&page->wait);
+}
+
+/* The page that is there now, locked. The caller unlocks and puts it. NULL: none, unless makes. */
+static struct page *page_grab(struct kernel *kernel, struct inode *inode, uint64_t index,
+                              bool makes)
+{
+    assert(index < KERNEL_PAGES);
+    for (;;) {
+        struct page *page = inode->pages[index];
+        if (!page && !makes)
+            return NULL;
+        if (!page) {
+            page = inode->pages[index] = calloc(1, sizeof *page);
+            page->index = (uint32_t)index;
+            page->refs = 1;
+            waitq_init(&page->wait);
+            list_push_back(&kernel->pages, &page->link);
+        }
+        page->refs++;
+        while (page->locked)
+            (void)waitq_wait(&page->wait, 0);
+        if (inode->pages[index] == page) {
+            page->locked = true;
+            return page;
+        }
+        page_put(page);
+    }
+}
+
+static void page_leave(struct page *page)
+{
+    page_unlock(page);
+    page_put(page);
+}
+
+static void await_writeback(struct page *page)
+{
+    while (page->writeback)
+        (void)waitq_wait(&page->wait, 0);
+}
+
+static int send_write(const struct kernel_file *file, uint64_t offset, struct slice bytes,
+                      uint32_t write_flags)
+{
+    const struct fuse_write_in in = {.fh = file->fh,
+                                     .offset = offset,
+                                     .size = (uint32_t)bytes.bytes,
+                                     .write_flags = write_flags,
+                                     .flags = write_flags ? 0 : file->flags};
+    const struct kernel_question question = {
+        FUSE_WRITE, file->inode->ino, {slice_of(&in, sizeof in), bytes}};
+    struct fuse_write_out out;
+    return MIN(kernel_ask(&file->kernel->device, &question, &out, sizeof out), 0);
+}
+
+/* The caller has the lock. unlocks: it ends when the writeback has begun. */
+static int write_back(struct inode *inode, struct page *page, bool unlocks)
+{
+    await_writeback(page);
+    const bool dirty = page->writeback = page->dirty;
+    page->dirty = false;
+    if (unlocks)
+        page_unlock(page);
+    if (!dirty)
+        return 0;
+    const int result =
+        send_write(list_first(&inode->writers, struct kernel_file, writer),
+                   (uint64_t)page->index * PAGE, slice_of(page->bytes, PAGE), FUSE_WRITE_CACHE);
+    inode->until_ns = 0;
+    page->writeback = false;
+    waitq_wake_all(&page->wait);
+    return result;
+}
+
+/* P1. The page is valid and locked. */
+static int page_fetch(struct kernel_file *file, uint64_t index, struct page **ret_page)
+{
+    struct page *page = page_grab(file->kernel, file->inode, index, true);
+    const struct fuse_read_in in = {.fh = file->fh, .offset = index * PAGE, .size = PAGE};
+    const struct kernel_question question = {
+        FUSE_READ, file->inode->ino, {slice_of(&in, sizeof in)}};
+    const int result =
+        page->valid ? PAGE : kernel_ask(&file->kernel->device, &question, page->bytes, PAGE);
+    if (result != PAGE) {
+        page_leave(page);
+        return result < 0 ? result : -ENODATA;
+    }
+    page->valid = true;
+    *ret_page = page;
+    return 0;
+}
+
+/* ---- all pages of a file ------------------------------------------------------------------- */
+
+/* P6 */
+void pages_drop(struct kernel *kernel, struct inode *inode, uint64_t from, uint64_t to)
+{
+    for (uint64_t index = from / PAGE; index < KERNEL_PAGES && index * PAGE < to; index++) {
+        struct page *page = page_grab(kernel, inode, index, false);
+        if (!page)
+            continue;
+        (void)write_back(inode, page, false); /* Linux tells the next fsync */
+        inode->pages[index] = NULL;
+        page->refs--;
+        page_leave(page);
+    }
+}
+
+static int pages_write_back(struct kernel_file *file)
+{
+    int result = 0;
+    for (uint64_t index = 0; index < KERNEL_PAGES; index++) {
+        const struct page *there = file->inode->pages[index];
+        struct page *page = there && (there->dirty || there->writeback)
+                                ? page_grab(file->kernel, file->inode, index, false)
+                                : NULL;
+        if (!page)
+            continue;
+        const int written = write_back(file->inode, page, true);
+        result = MIN(result, written);
+        page_put(page);
+    }
+    return result;
+}
+
+void pages_free(struct kernel *kernel)
+{
+    struct list *link;
+    while ((link = list_pop_front(&kernel->pages)) != NULL)
+        free(list_entry(link, struct page, link));
+    while ((link = list_pop_front(&kernel->files)) != NULL)
+        free(list_entry(link, struct kernel_file, link));
+}
+
+/* ---- notifications ------------------------------------------------------------------------- */
+
+static int forget_pages(void *context, const struct fuse_notify_inval_inode_out *what)
+{
+    pages_drop(context, inode_take(context, what->ino), (uint64_t)what->off,
+               what->len > 0 ? (uint64_t)(what->off + what->len) : UINT64_MAX);
+    return 0;
+}
+
+static int store(void *context, const struct fuse_notify_store_out *what, const uint8_t *bytes)
+{
+    struct inode *inode = inode_find(context, what->nodeid);
+    if (!inode)
+        return -ENOENT;
+    assert(what->offset % PAGE + what->size <= PAGE);
+    struct page *page = page_grab(context, inode, what->offset / PAGE, true);
+    if (bytes) {
+        memcpy(page->bytes + what->offset % PAGE, bytes, what->size);
+        page->valid = page->valid || what->size == PAGE;
+    }
+    page_leave(page);
+    return bytes ? 0 : -EFAULT;
+}
+
+static bool has_page(void *context, uint64_t ino, uint64_t offset)
+{
+    const struct page *page = inode_take(context, ino)->pages[offset / PAGE];
+    return page && page->valid;
+}
+
+void pages_serve(struct kernel_device *device)
+{
+    device->forget_pages = forget_pages;
+    device->store = store;
+    device->has_page = has_page;
+}
+
+/* ---- system calls -------------------------------------------------------------------------- */
+
+static int ask_of(const struct kernel_file *file, uint32_t opcode, const void *in, size_t bytes)
+{
+    const struct kernel_question question = {opcode, file->inode->ino, {slice_of(in, bytes)}};
+    return kernel_ask(&file->kernel->device, &question, NULL, 0);
+}
+
+int kernel_open(struct kernel *kernel, uint64_t ino, uint32_t flags, struct kernel_file **ret_file)
+{
+    const struct fuse_open_in in = {.flags = flags};
+    const struct kernel_question question = {FUSE_OPEN, ino, {slice_of(&in, sizeof in)}};
+    struct fuse_attr attr;
+    struct fuse_open_out out;
+    int result = kernel_getattr(kernel, ino, &attr); /* for the rights */
+    if (result == 0)
+        result = kernel_ask(&kernel->device, &question, &out, sizeof out);
+    if (result < 0)
+        return result;
+    struct kernel_file *file = calloc(1, sizeof *file);
+    *file = (struct kernel_file){.kernel = kernel,
+                                 .inode = inode_take(kernel, ino),
+                                 .fh = out.fh,
+                                 .flags = flags,
+                                 .direct = out.open_flags & FOPEN_DIRECT_IO};
+    assert(!file->direct || flags == O_WRONLY);
+    list_push_back(&kernel->files, &file->link);
+    list_init(&file->writer);
+    if (flags == O_RDWR)
+        list_push_back(&file->inode->writers, &file->writer);
+    if (!(out.open_flags & FOPEN_KEEP_CACHE))
+        pages_drop(kernel, file->inode, 0, UINT64_MAX); /* P7 */
+    *ret_file = file;
+    return 0;
+}
+
+static bool is_written_back(const struct inode *inode)
+{
+    for (uint32_t index = 0; index < KERNEL_PAGES; index++) {
+        if (inode->pages[index] && inode->pages[index]->writeback)
+            return true;
+    }
+    return false;
+}
+
+/* A writeback keeps its file open. */
+int kernel_close(struct kernel_file *file)
+{
+    const struct fuse_flush_in flush = {.fh = file->fh};
+    const struct fuse_release_in release = {.fh = file->fh, .flags = file->flags};
+    const int written = pages_write_back(file);
+    const int flushed = ask_of(file, FUSE_FLUSH, &flush, sizeof flush);
+    list_remove(&file->writer);
+    while (is_written_back(file->inode))
+        kernel_dawdle();
+    (void)ask_of(file, FUSE_RELEASE, &release, sizeof release);
+    list_remove(&file->link);
+    free(file);
+    return MIN(written, flushed);
+}
+
+int kernel_fsync(struct kernel_file *file)
+{
+    const struct fuse_fsync_in in = {.fh = file->fh};
+    lock_take(&file->inode->lock, true);
+    int result = pages_write_back(file);
+    if (result == 0)
+        result = ask_of(file, FUSE_FSYNC, &in, sizeof in);
+    lock_give(&file->inode->lock);
+    return result;
+}
+
+/* One WRITE (P3, P4). The bytes that it had, or -errno. */
+static int write_through(struct kernel_file *file, uint64_t offset, struct slice bytes)
+{
+    struct page *pages[KERNEL_PAGES];
+    uint8_t sent[KERNEL_PAGES * PAGE];
+    uint32_t count = 0, done = 0;
+    bool locked = false;
+    while (done < bytes.bytes && !locked) {
+        const uint32_t at = (uint32_t)((offset + done) % PAGE);
+        const uint32_t part = MIN(PAGE - at, (uint32_t)bytes.bytes - done);
+        struct page *page = pages[count++] =
+            page_grab(file->kernel, file->inode, (offset + done) / PAGE, true);
+        memcpy(page->bytes + at, (const uint8_t *)bytes.data + done, part);
+        done += part;
+        page->valid = page->valid || part == PAGE;
+        locked = !page->valid;
+        if (!locked)
+            page_unlock(page);
+        kernel_dawdle();
+        if (!locked && env_entropy_u64() % FAULT_ONE_IN == 0)
+            fiber_sleep(env_entropy_u64() % FAULT_MAX_NS);
+    }
+    for (uint32_t i = 0; i < count; i++)
+        await_writeback(pages[i]);
+    for (uint32_t i = 0; i < count; i++)
+        memcpy(sent + i * PAGE, pages[i]->bytes, PAGE);
+    const int result = send_write(file, offset, slice_of(sent + offset % PAGE, done), 0);
+    if (locked)
+        page_unlock(pages[count - 1]);
+    for (uint32_t i = 0; i < count; i++) {
+        pages[i]->valid = pages[i]->valid && result == 0;
+        page_put(pages[i]);
+    }
+    return result < 0 ? result : (int)done;
+}
+
+int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes)
+{
+    int result = 0;
+    lock_take(&file->inode->lock, true);
+    if (file->direct) {
+        pages_drop(file->kernel, file->inode, offset, offset + bytes.bytes); /* P7 */
+        kernel_dawdle();
+        result = send_write(file, offset, bytes, 0);
+    }
+    for (size_t done = 0; !file->direct && done < bytes.bytes && result >= 0; done += result)
+        result = write_through(file, offset + done,
+                               slice_of((const uint8_t *)bytes.data + done, bytes.bytes - done));
+    inode_outdate(file->kernel, file->inode->ino);
+    lock_give(&file->inode->lock);
+    return MIN(result, 0);
+}
+
+int kernel_load(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t count)
+{
+    struct page *page = file->inode->pages[offset / PAGE];
+    const bool fetches = !page || !page->valid;
+    const int result = fetches ? page_fetch(file, offset / PAGE, &page) : 0;
+    if (result < 0)
+        return result;
+    memcpy(bytes, page->bytes + offset % PAGE, count);
+    if (fetches)
+        page_leave(page);
+    return 0;
+}
+
+/* P2 */
+int kernel_read(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t count)
+{
+    const struct fuse_getattr_in in = {.getattr_flags = FUSE_GETATTR_FH, .fh = file->fh};
+    struct fuse_attr attr;
+    const int result = inode_refresh(file->kernel, file->inode->ino, &in, &attr);
+    return result < 0 ? result : kernel_load(file, offset, bytes, count);
+}
+
+/* P5 */
+int kernel_store(struct kernel_file *file, uint64_t offset, struct slice bytes)
+{
+    struct page *page;
+    const int result = page_fetch(file, offset / PAGE, &page);
+    if (result < 0)
+        return result;
+    await_writeback(page);
+    memcpy(page->bytes + offset % PAGE, bytes.data, bytes.bytes);
+    page->dirty = true;
+    page_leave(page);
+    return 0;
+}
