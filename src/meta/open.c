@@ -155,12 +155,27 @@ uint64_t meta_open_add(struct meta_group *mg, const struct meta_opening *opening
     return open->id;
 }
 
+/* A mount's kernel keeps its pages for as long as any program has the file open. */
+static void pass_pages_on(const struct meta_open *open)
+{
+    struct htable_node *node = htable_first(&open->mg->opens, hash_u64(open->ino));
+    for (; node && (open->access & META_PAGES); node = htable_next(node)) {
+        struct meta_open *heir = container_of(node, struct meta_open, node);
+        if (heir == open || heir->ino != open->ino || heir->session != open->session)
+            continue;
+        heir->access |= META_PAGES;
+        heir->pages_ns = MAX(heir->pages_ns, open->pages_ns);
+        return;
+    }
+}
+
 void meta_open_remove(struct meta_group *mg, uint64_t session, uint64_t ino, uint64_t open_id)
 {
     struct meta_open *open = open_find(mg, session, ino, open_id);
     if (!open)
         return;
     struct meta_session *owner = open->session;
+    pass_pages_on(open);
     open_free(open);
     if (list_empty(&owner->opens))
         session_free(owner);

@@ -57,6 +57,7 @@ struct program {
     uint32_t flags;
     struct kernel_file *file;
     uint32_t stamp; /* in turns: to write, or that it has read */
+    bool maps;      /* in turns: it reads through a mapping */
     bool done;
 };
 
@@ -144,7 +145,9 @@ static void turn_fiber(void *arg)
     cell_fill(bytes, program->stamp, 0);
     if (!program->file)
         CHECK(kernel_open(run->kernels[program->mount], run->ino, program->flags, &program->file));
-    if (!run->failed)
+    if (!run->failed && program->maps)
+        CHECK(kernel_load(program->file, FIRST, bytes, sizeof bytes));
+    else if (!run->failed)
         CHECK(program->stamp ? kernel_write(program->file, FIRST, slice_of(bytes, sizeof bytes))
                              : kernel_read(program->file, FIRST, bytes, sizeof bytes));
     program->stamp = cell_stamp(bytes, 0);
@@ -173,6 +176,35 @@ static void stopped(struct run *run, uint32_t flags)
     sim_pause(run->daemons[reader->mount], false);
     sim_run_for(run->cluster.sim, REST_NS);
     expect(run, reader->done && reader->stamp == 1, "a mount that was stopped reads old bytes");
+}
+
+static void close_fiber(void *arg)
+{
+    struct program *program = arg;
+    struct run *run = program->run;
+    CHECK(run->failed ? 0 : kernel_close(program->file));
+    program->done = true;
+}
+
+/* The program that has fetched a page closes the file. Another one still has it mapped. */
+static void left_behind(struct run *run)
+{
+    struct program *stays = &run->programs[0], *leaves = &run->programs[MOUNTS];
+    struct program *writer = &run->programs[1];
+    perform(writer, make_fiber);
+    stays->file = leaves->file = NULL;
+    stays->flags = leaves->flags = O_RDONLY;
+    stays->maps = leaves->maps = true;
+    perform(stays, turn_fiber);
+    writer->stamp = 1;
+    perform(writer, turn_fiber);
+    perform(leaves, turn_fiber);
+    perform(leaves, close_fiber);
+    sim_run_for(run->cluster.sim, REST_NS);
+    writer->stamp = 2;
+    perform(writer, turn_fiber);
+    perform(stays, turn_fiber);
+    expect(run, stays->stamp == 2, "a mapping keeps old bytes after another program's close");
 }
 
 /* ---- all at once ---------------------------------------------------------------------------- */
@@ -381,6 +413,7 @@ static bool run_seed(uint64_t seed, bool asked)
     }
     stopped(run, O_RDONLY);
     stopped(run, O_RDWR);
+    left_behind(run);
     while (run->round < ROUNDS && !run->failed) {
         at_once(run);
         run->round += !run->failed;
