@@ -252,14 +252,25 @@ static bool needs_reassert(const struct client_file *file, const struct map_grou
            (group->primary && (group->id != file->group || group->epoch != file->epoch));
 }
 
-/* The file is marked as reasserting. */
+static may_yield void outdated_fiber(void *arg)
+{
+    struct client_inode *inode = arg;
+    struct client *client = inode->client;
+    client->forget(client->forget_context, inode->ino, (struct slice){0}, true);
+    client_inode_put(inode);
+}
+
+/* The file is marked as reasserting. The server hears of our pages again. If the file has changed,
+ * we may have missed their recall. */
 static may_yield void register_again(struct client_file *file)
 {
+    const bool pages = file->inode->held.pages && file->client->forget;
+    const uint64_t change = file->inode->attr.change;
     file->lost = false;
     struct meta_call meta = {
         .type = RPC_OPEN,
         .req = {.ino = file->inode->ino,
-                .flags = META_OPEN | META_IS_OPEN | file->access |
+                .flags = META_OPEN | META_IS_OPEN | file->access | (pages ? META_PAGES : 0) |
                          (file->unregistered ? META_HANDS_OVER : 0),
                 .open_id = file->open_id,
                 .cap = file->cap},
@@ -267,6 +278,8 @@ static may_yield void register_again(struct client_file *file)
     };
     int result = meta_call(file->client, NULL, &meta);
     meta_call_fini(&meta);
+    if (result == 0 && pages && meta.rep.attr.change != change)
+        fiber_spawn("client-outdated", outdated_fiber, client_inode_get(file->inode));
     if (result == 0)
         file_place(file, &meta);
     else

@@ -64,6 +64,7 @@ struct program {
 struct run {
     struct cluster cluster;
     struct random random;
+    struct map_client *map; /* of the last mount */
     struct sim_node *daemons[MOUNTS];
     struct sim_node *hosts[MOUNTS]; /* of programs */
     struct kernel *kernels[MOUNTS];
@@ -205,6 +206,26 @@ static void left_behind(struct run *run)
     perform(writer, turn_fiber);
     perform(stays, turn_fiber);
     expect(run, stays->stamp == 2, "a mapping keeps old bytes after another program's close");
+}
+
+/* The primary that knows of a mapped page dies. */
+static void taken_over(struct run *run)
+{
+    struct program *reader = &run->programs[0], *writer = &run->programs[1];
+    perform(writer, make_fiber);
+    reader->file = NULL;
+    reader->flags = O_RDONLY;
+    reader->maps = true;
+    perform(reader, turn_fiber);
+    const uint32_t primary = map_view_of_ino(map_client_view(run->map), run->ino)->primary - 1;
+    cluster_crash(&run->cluster, primary);
+    sim_run_for(run->cluster.sim, REST_NS);
+    cluster_restart(&run->cluster, primary);
+    sim_run_for(run->cluster.sim, 4 * REST_NS);
+    writer->stamp = 1;
+    perform(writer, turn_fiber);
+    perform(reader, turn_fiber);
+    expect(run, reader->stamp == 1, "a mapping keeps old bytes after the death of a primary");
 }
 
 /* ---- all at once ---------------------------------------------------------------------------- */
@@ -387,9 +408,8 @@ static void at_once(struct run *run)
 static void mount_fiber(void *arg)
 {
     struct program *program = arg;
-    struct map_client *map;
     kernel_mount(program->run->kernels[program->mount],
-                 cluster_client(&program->run->cluster, &map));
+                 cluster_client(&program->run->cluster, &program->run->map));
     program->done = true;
 }
 
@@ -414,6 +434,7 @@ static bool run_seed(uint64_t seed, bool asked)
     stopped(run, O_RDONLY);
     stopped(run, O_RDWR);
     left_behind(run);
+    taken_over(run);
     while (run->round < ROUNDS && !run->failed) {
         at_once(run);
         run->round += !run->failed;
