@@ -243,6 +243,8 @@ X(CLIENT_STEPS_UNSENT, "delegation", 8, "a directory is given back before its st
 X(CLIENT_STEP_LOSS_UNTOLD, "delegation", 8, "fsync does not tell of a step that was refused")
 X(CLIENT_STEPS_TWICE, "delegation", 8, "the next process sends steps again that have happened")
 X(CLIENT_OPEN_UNTOLD, "delegation", 8, "a directory is given back before its open files are told")
+X(CLIENT_HEIR_UNTOLD, "delegation", 2, "the next process removes a file that the image has opened")
+X(CLIENT_PLACE_ASKED, "delegation", 2, "who shares a write lease waits for its own recall")
 X(CLIENT_UNCONFIRMED, "delegation", 8, "a mount that is cut off goes on answering by itself")
 /* site */
 X(SITE_TOMBSTONE_EARLY, "sites", 4, "the marks of a removed inode go when they are sent")
@@ -259,6 +261,8 @@ X(LEVEL_CLIENT_OVERTAXED, "levels", 1, "an old client is sent messages of the ne
 X(LEVEL_SUPER_SKIPPED, "store-level", 1, "an unknown superblock is taken for a damaged one")
 /* front */
 X(FUSE_FORGETS_LATER, "lease", 4, "a recall is answered before the kernel has forgotten the name")
+X(FUSE_PAGES_LEFT, "pages", 2, "a recall leaves the kernel its pages")
+X(FUSE_OVERTAKEN_UNMENDED, "pages", 24, "a page that was read during a write keeps old bytes")
 X(FUSE_MOVED_TWICE, "lease", 4, "two mounts move one file to the same name, and both succeed")
 X(FUSE_DIRECT_VOLATILE, "front-fuse", 1, "a direct write with O_DSYNC is answered from memory")
 X(FUSE_WAITS_ANEW, "front-fuse", 1, "each request of a call waits for silent servers anew")

@@ -72,6 +72,12 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
     return file;
 }
 
+void client_file_inherit(struct client_file *file)
+{
+    file->inode->unregistered += !file->unregistered;
+    file->unregistered = file->inherited = file->lost = true;
+}
+
 uint64_t client_file_ino(const struct client_file *file)
 {
     return file->inode->ino;
@@ -187,7 +193,7 @@ static may_yield int release_rest(struct client_file *file, bool was_mixed)
     list_remove(&file->link);
     client->stats.open_files--;
     inode->unregistered -= file->unregistered;
-    if (!file->unregistered)
+    if (!file->unregistered || file->inherited)
         client_closed_add(client, inode->ino, file->open_id);
     mem_free(file);
     client_inode_put(inode);
@@ -240,20 +246,31 @@ static void file_place_by_map(struct client_file *file)
 
 static bool needs_reassert(const struct client_file *file, const struct map_group *group)
 {
-    if (file->reasserting || file->unregistered)
+    if (file->reasserting || (file->unregistered && !file->inherited))
         return false;
     return file->lost ||
            (group->primary && (group->id != file->group || group->epoch != file->epoch));
 }
 
-/* The file is marked as reasserting. */
+static may_yield void outdated_fiber(void *arg)
+{
+    struct client_inode *inode = arg;
+    struct client *client = inode->client;
+    client->forget(client->forget_context, inode->ino, (struct slice){0}, true);
+    client_inode_put(inode);
+}
+
+/* The file is marked as reasserting. The server hears of our pages again. If the file has changed,
+ * we may have missed their recall. */
 static may_yield void register_again(struct client_file *file)
 {
+    const bool pages = file->inode->held.pages && file->client->forget;
+    const uint64_t change = file->inode->attr.change;
     file->lost = false;
     struct meta_call meta = {
         .type = RPC_OPEN,
         .req = {.ino = file->inode->ino,
-                .flags = META_OPEN | META_IS_OPEN | file->access |
+                .flags = META_OPEN | META_IS_OPEN | file->access | (pages ? META_PAGES : 0) |
                          (file->unregistered ? META_HANDS_OVER : 0),
                 .open_id = file->open_id,
                 .cap = file->cap},
@@ -261,6 +278,8 @@ static may_yield void register_again(struct client_file *file)
     };
     int result = meta_call(file->client, NULL, &meta);
     meta_call_fini(&meta);
+    if (result == 0 && pages && meta.rep.attr.change != change)
+        fiber_spawn("client-outdated", outdated_fiber, client_inode_get(file->inode));
     if (result == 0)
         file_place(file, &meta);
     else
@@ -271,7 +290,7 @@ static may_yield void register_again(struct client_file *file)
         log_warn("client-reopen", "ino=%llx error=%s effect=\"open file is not registered\"",
                  (unsigned long long)file->inode->ino, error_name(result));
     file->inode->unregistered -= file->unregistered;
-    file->reasserting = file->unregistered = false;
+    file->reasserting = file->unregistered = file->inherited = false;
     waitq_wake_all(&file->inode->held.wait);
 }
 
@@ -322,6 +341,8 @@ bool client_files_hand_over(struct client *client, uint32_t group, uint64_t ino,
                             uint64_t deadline_ns)
 {
     struct client_file *file;
+    if (!map_client_view(client->map) && map_client_wait_newer(client->map, 0, deadline_ns) < 0)
+        return false;
     while ((file = find_unregistered(client, group, ino)) != NULL) {
         if (!await_registration(file, deadline_ns))
             return false;
