@@ -43,9 +43,9 @@ static int op_batch_forget(struct fuse_request *request)
 static const struct fuse_row rows[FUSE_OPCODE_MAX + 1] = {
     [FUSE_LOOKUP] = {"lookup", fuse_op_lookup, .kind = FUSE_ASKS},
     [FUSE_FORGET] = {"forget", op_forget, .kind = FUSE_SILENT},
-    [FUSE_BATCH_FORGET] = {"batch-forget", op_batch_forget, .kind = FUSE_SILENT},
+    [FUSE_BATCH_FORGET] = {"batch_forget", op_batch_forget, .kind = FUSE_SILENT},
     [FUSE_INTERRUPT] = {"interrupt", fuse_op_interrupt, .kind = FUSE_SILENT},
-    [FUSE_NOTIFY_REPLY] = {"notify-reply", fuse_op_notify_reply, .kind = FUSE_ASKS},
+    [FUSE_NOTIFY_REPLY] = {"notify_reply", fuse_op_notify_reply, .kind = FUSE_ASKS},
     [FUSE_GETATTR] = {"getattr", fuse_op_getattr, .kind = FUSE_ASKS},
     [FUSE_SETATTR] = {"setattr", fuse_op_setattr, FUSE_CHANGES, true},
     [FUSE_READLINK] = {"readlink", fuse_op_readlink, FUSE_ASKS, true},
