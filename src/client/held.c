@@ -59,6 +59,9 @@
  *     it. So another fiber waits for the answer, and the read goes on when a recall begins.
  * H14. A small write may end without the write lease. The adapter drops its page then, and may wait
  *     for a read that waits for the lease. A recall of that lease does not wait for such a write.
+ * H15. A recall may wait for the end of our turn (turn.c). Until then it is like one that has not
+ *     arrived. But the server counts its patience from when it has sent it. So no answer prolongs
+ *     the lease meanwhile (H4), and the turn is part of BUSY_NS.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -95,7 +98,10 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
         (meta->type == RPC_GROW || meta->type == RPC_CREATE) && (meta->req.flags & META_WRITER);
     if (held->writer == CLIENT_READS_ONLY && !grants)
         return; /* H6 */
-    held->writer_ns = asked_ns;
+    if (held->postponed == 0 || held->writer == CLIENT_READS_ONLY)
+        held->writer_ns = asked_ns; /* H15 */
+    if (held->writer != CLIENT_WRITES_ALONE)
+        turn_begin(&held->turn, asked_ns, env_now_ns());
     if (held->writer == CLIENT_READS_ONLY)
         held->timed_ns = 0; /* X1 in relaxed.c */
     const bool anew = held->writer == CLIENT_READS_ONLY || meta->type == RPC_TRUNCATE;
@@ -219,6 +225,7 @@ int held_end(struct client_inode *inode, bool was_mixed)
         return settled; /* a recall will end it, or a later close */
     bool ends = held->writer != CLIENT_READS_ONLY && inode->writing_files == 0;
     held->writer = CLIENT_READS_ONLY;
+    waitq_wake_all(&held->wait); /* our turn ends */
     if (beside)
         drop_pages(inode);
     int result = ends ? client_inode_end_writer(inode) : client_inode_flush(inode);
@@ -320,6 +327,7 @@ void held_write_begins(struct client_inode *inode, struct held_write *write, uin
 void held_write_ends(struct client_inode *inode, struct held_write *write)
 {
     list_remove(&write->link);
+    turn_use(&inode->held.turn, env_now_ns());
     waitq_wake_all(&inode->held.wait);
 }
 
@@ -446,6 +454,33 @@ static may_yield void await_grant(struct client_inode *inode, uint64_t change)
         (void)waitq_wait(&held->wait, deadline_ns);
 }
 
+/* Is a read or write of a program under way? */
+static bool is_busy(const struct client_inode *inode)
+{
+    const struct client_held *held = &inode->held;
+    return held->users > inode->behind.ships || !list_empty(&held->writes);
+}
+
+/* H15 */
+static may_yield void await_turn(struct client_inode *inode, uint32_t rivals)
+{
+    struct client_held *held = &inode->held;
+    if (rivals == 0 || !stores_unseen(inode) || !held_alone(inode) || !turn_recalled(&held->turn))
+        return;
+    held->postponed++;
+    while (stores_unseen(inode) && held_alone(inode)) {
+        if (is_busy(inode))
+            turn_busy(&held->turn, env_now_ns());
+        const uint64_t end_ns =
+            MIN(turn_end_ns(&held->turn, rivals), held->writer_ns + META_LEASE_NS);
+        if (env_now_ns() >= end_ns)
+            break;
+        (void)waitq_wait(&held->wait, end_ns);
+    }
+    held->postponed--;
+    turn_ended(&held->turn);
+}
+
 /* Does an adapter have pages that the recall concerns? No page-locked request may wait for a lease
  * if so (H5). */
 static bool has_pages(const struct client_inode *inode, bool writer)
@@ -489,8 +524,10 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
     bool writer = req->flags & RECALL_WRITER;
     if (writer)
         await_grant(inode, req->change);
-    known_recalled(client, inode->ino, req->change);
     uint64_t deadline_ns = env_now_ns() + (writer ? BUSY_NS : CLIENT_PAGES_NS);
+    if (writer)
+        await_turn(inode, req->rivals);
+    known_recalled(client, inode->ino, req->change);
     held->recalls++;
     waitq_wake_all(&held->wait); /* H13 */
     behind_hurry(inode);

@@ -4,6 +4,7 @@
 
 /* What we hold of a file: its write lease, and the right to keep its bytes (theory in held.c). */
 
+#include "client/turn.h"
 #include "env/env.h"
 #include "format/wire_meta.h"
 
@@ -20,6 +21,7 @@ struct client_held {
     uint64_t grown_to;  /* a size that an adapter may lack; 0: none (K7 in known.c) */
     uint64_t timed_ns;  /* the last write under this lease that has set the times; 0: none */
     bool pages;         /* what an adapter caches is true */
+    uint32_t postponed; /* recalls that wait for the end of our turn */
     uint32_t recalls;   /* being served; */
     uint32_t drains;    /* of them, those that let nobody begin to use it, */
     uint32_t ends;      /* and those about to be answered: nobody uses it any more */
@@ -30,6 +32,7 @@ struct client_held {
     struct list writes;
     uint64_t write_count;
     uint64_t part_until; /* until then, the next part of an append may come */
+    struct client_turn turn;
     struct waitq wait;
 };
 

@@ -19,6 +19,7 @@
  * K1. Attributes never go back: an answer with an older change number is dropped, unless the
  *     inode's group has lost its memory since, and the change with it.
  * K2. Size and bytes of an open file are used while the lease lasts, and not over a loss of memory.
+ *     For a read that begins now, the write lease will do if it is ours alone.
  * K3. GETATTR is answered from memory for a tenth of a lease, so that an adapter can keep the
  *     answer for nine tenths. It is not once names have changed through us since (they change link
  *     counts).
@@ -253,6 +254,13 @@ bool known_outlived(const struct client_inode *inode)
 bool known_size(const struct client_inode *inode)
 {
     return !known_outlived(inode) && usable(inode->client, &inode->attr, inode->attr_at_ns, WHOLE);
+}
+
+bool known_size_now(const struct client_inode *inode)
+{
+    const bool leased = (inode->attr.flags & ATTR_LEASED) || held_alone(inode); /* K2 */
+    return !known_outlived(inode) &&
+           env_now_ns() < until_ns(inode->client, inode->ino, leased, inode->attr_at_ns, WHOLE);
 }
 
 uint64_t known_size_until_ns(const struct client_inode *inode)

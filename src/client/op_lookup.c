@@ -58,6 +58,11 @@ static may_yield int getattr(struct client *client, const struct client_cred *cr
             *ret_attr = inode->attr;
         if (result == 0)
             behind_show(inode, ret_attr);
+        /* While the inode rests, only a question gets us a lease (meta/op.c). */
+        const bool asks = result == 0 && inode->mixed_files > 0 && held_alone(inode) &&
+                          !(ret_attr->flags & ATTR_LEASED);
+        if (asks && client_inode_refresh(inode) == 0)
+            (void)known_alone(inode, ret_attr); /* else the first answer stands */
         client_inode_put(inode);
         return result;
     }

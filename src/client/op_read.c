@@ -216,7 +216,7 @@ static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uin
             return -ERR_CORRUPT_WIRE; /* the server contradicts itself */
     }
     /* I4: the file may have become shorter, too */
-    if (!known_size(inode) && !relaxed_is_recent(inode, inode->attr_at_ns, stale_ns)) {
+    if (!known_size_now(inode) && !relaxed_is_recent(inode, inode->attr_at_ns, stale_ns)) {
         int result = client_inode_refresh(inode);
         if (result < 0)
             return result;
@@ -243,6 +243,7 @@ int client_read_to(struct client_file *file, uint64_t offset, uint32_t bytes, vo
     if (bytes > 0 && offset < META_FILE_SIZE_MAX)
         result = read_inode(inode, offset, bytes, file->stale_ns, place, &data);
     inode->client->stats.read_bytes += data.bytes;
+    turn_use(&inode->held.turn, env_now_ns());
     if (result == 0 && !file->quiet) {
         struct wire_attr attr = inode->attr;
         behind_show(inode, &attr);

@@ -57,5 +57,6 @@ bool client_write_aside(struct client_file *file, uint64_t offset, struct buf_sl
     if (told->ino == inode->ino)
         told->change = 0; /* the adapter does not know where the file ends (K5) */
     file->client->stats.write_bytes += data.bytes;
+    turn_use(&inode->held.turn, env_now_ns());
     return true;
 }

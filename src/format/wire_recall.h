@@ -23,7 +23,8 @@ struct wire_recall_req {
     struct wire_body body;
     uint64_t ino;
     uint64_t change; /* of the inode now; 0: not told. Grants of that time or before are recalled */
-    uint32_t flags;  /* enum wire_recall_flags */
+    uint16_t flags;  /* enum wire_recall_flags */
+    uint16_t rivals; /* of RECALL_WRITER: so many others take turns with you; 0: answer at once */
     uint32_t group;  /* of RECALL_DIRECTORY */
 };
 FORMAT_SIZE(struct wire_recall_req, 32);

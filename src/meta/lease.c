@@ -34,7 +34,8 @@
  *     It is on this name alone: a lease on the directory would have all its names recalled again.
  *
  * An inode that one client changes while others look at it gets no leases for LEASE_REST_NS
- * (*rest*). Everybody asks the server then, which costs less than recalls for each change.
+ * (*rest*). Everybody asks the server then, which costs less than recalls for each change. Only who
+ * has the write lease alone still gets one: the changes are his own.
  *
  * The order of all these steps is explored by test/model/lease.pml.
  *

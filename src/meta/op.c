@@ -26,6 +26,30 @@
 enum { RETRY_PAUSE_MIN_US = 200, RETRY_PAUSE_MAX_US = 50000 };
 #define RIVAL_NS (500 * NS_PER_MS)
 
+/* A request that has leases recalled. Who wants to keep pages of the inode waits for the end of
+ * such a change, or the two could go on like that: one registers pages, the other one has them
+ * recalled. Who wants another turn waits for all of them (L8 in writer.c). */
+struct rival {
+    struct list link; /* in mg->rivals, the oldest first */
+    uint64_t ino;
+    uint64_t session;
+    bool changes;
+};
+
+static void rival_waits(struct meta_group *mg, struct rival *rival)
+{
+    if (list_empty(&rival->link) && !mg->dead)
+        list_push_back(&mg->rivals, &rival->link);
+}
+
+static void rival_ends(struct meta_group *mg, struct rival *rival)
+{
+    if (list_empty(&rival->link))
+        return;
+    list_remove(&rival->link);
+    waitq_wake_all(&mg->rival_gone);
+}
+
 /* ---- decoding ----------------------------------------------------------------------------- */
 
 bool op_name_is_parent(struct slice name)
@@ -125,15 +149,33 @@ static bool has_lease(const struct meta_op *op, uint64_t ino)
     return false;
 }
 
-bool op_lease_one(struct meta_op *op, uint64_t ino)
+static bool may_lease(const struct meta_op *op, uint64_t ino)
 {
     uint64_t session = op->req->session;
     const uint64_t place = ino == op->req->ino ? shard_ino(ino, op->req->shard) : ino;
     uint32_t group;
     return (op->req->flags & META_LEASE) && meta_group_of_ino(op->service, place, &group) == 0 &&
            group == op->mg->id && !splitter_gives(op->mg, ino) &&
-           rpc_session_connected(op->request) && stranger_is_known(op->mg, session) &&
-           lease_grant(&op->service->leases, ino, session, env_now_ns());
+           rpc_session_connected(op->request) && stranger_is_known(op->mg, session);
+}
+
+bool op_lease_one(struct meta_op *op, uint64_t ino)
+{
+    return may_lease(op, ino) &&
+           lease_grant(&op->service->leases, ino, op->req->session, env_now_ns());
+}
+
+/* Who has the write lease alone gets a lease though the inode rests. His kernel would ask before
+ * each read of its own pages. True: he has one now, and the row has to be read again (E1). */
+static bool lease_to_writer(struct meta_op *op, uint64_t ino, const struct disk_inode *row)
+{
+    const uint64_t session = op->req->session;
+    if (!S_ISREG(row->mode) || row->writer != session || has_lease(op, ino) ||
+        op->leased_count == OP_LEASES_MAX || !may_lease(op, ino))
+        return false;
+    lease_keep(&op->service->leases, &(struct lease_item){.ino = ino}, session, env_now_ns());
+    op->leased[op->leased_count++] = ino;
+    return true;
 }
 
 bool op_lease(struct meta_op *op, uint64_t ino)
@@ -193,10 +235,10 @@ bool op_is_delegated(const struct meta_op *op, uint64_t ino, const struct disk_i
     return delegation_hides(op->mg, &asker, delegation_dir_of(ino, row));
 }
 
-int op_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
+static may_yield int read_unwritten(struct meta_op *op, struct rival *rival,
+                                    struct disk_inode *ret_row)
 {
-    if (op->req->snapshot)
-        return op_peek_inode(op, ino, ret_row);
+    const uint64_t ino = rival->ino;
     (void)op_lease(op, ino);
     for (;;) {
         const uint64_t ends = op->mg->delegations.ends;
@@ -205,15 +247,29 @@ int op_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
             result = op_await_dir(op, delegation_dir_of(ino, ret_row)); /* G1 of delegation.c */
         if (result > 0 || (result == 0 && ends != op->mg->delegations.ends))
             continue;
+        if (result == 0 && lease_to_writer(op, ino, ret_row))
+            continue;
         if (result < 0 || !writer_is_other(ret_row, op->req->session) || writer_shares(op, ret_row))
             return result;
         /* The holder is about to change the row, and must not have to ask us first. */
         lease_drop(&op->service->leases, ino, op->req->session);
         op->leased_count = 0;
+        rival_waits(op->mg, rival);
         result = writer_recall(op, ino); /* L2 of writer.c */
         if (result < 0)
             return result;
     }
+}
+
+int op_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
+{
+    if (op->req->snapshot)
+        return op_peek_inode(op, ino, ret_row);
+    struct rival rival = {.ino = ino, .session = op->req->session};
+    list_init(&rival.link);
+    const int result = read_unwritten(op, &rival, ret_row);
+    rival_ends(op->mg, &rival);
+    return result;
 }
 
 void meta_attr(const struct meta_op *op, uint64_t ino, const struct disk_inode *row,
@@ -415,20 +471,22 @@ static may_yield int attempt(struct meta_op *op, const struct meta_verb *verb)
     return recalled < 0 ? recalled : result;
 }
 
-/* A change that had leases recalled. Who wants to keep pages of the inode waits for its end, or the
- * two could go on like that: one registers pages, the other one has them recalled. */
-struct rival {
-    struct list link; /* in mg->rivals */
-    uint64_t ino;
-    uint64_t session;
-};
-
 static bool has_rival(const struct meta_op *op)
 {
     const struct rival *rival;
     list_for_each (rival, &op->mg->rivals, link) {
-        if (rival->ino == op->req->ino && rival->session != op->req->session)
+        if (rival->changes && rival->ino == op->req->ino && rival->session != op->req->session)
             return true;
+    }
+    return false;
+}
+
+bool op_is_overtaking(const struct meta_op *op)
+{
+    const struct rival *rival;
+    list_for_each (rival, &op->mg->rivals, link) {
+        if (rival->ino == op->req->ino)
+            return rival->session != op->req->session;
     }
     return false;
 }
@@ -454,8 +512,8 @@ static may_yield int change_on(struct meta_op *op, const struct meta_verb *verb,
         }
         if (result != -ERR_TXN_ABORTED && result != -ERR_LEASED)
             return result;
-        if (result == -ERR_LEASED && list_empty(&rival->link) && !op->mg->dead)
-            list_push_back(&op->mg->rivals, &rival->link);
+        if (result == -ERR_LEASED)
+            rival_waits(op->mg, rival);
         if (op->mg->dead)
             return -ERR_NOT_PRIMARY;
         if (env_now_ns() >= op->deadline_ns)
@@ -469,13 +527,10 @@ static may_yield int change_on(struct meta_op *op, const struct meta_verb *verb,
 
 static may_yield int change(struct meta_op *op, const struct meta_verb *verb)
 {
-    struct rival rival = {.ino = op->req->ino, .session = op->req->session};
+    struct rival rival = {.ino = op->req->ino, .session = op->req->session, .changes = true};
     list_init(&rival.link);
     int result = change_on(op, verb, &rival);
-    if (!list_empty(&rival.link)) {
-        list_remove(&rival.link);
-        waitq_wake_all(&op->mg->rival_gone);
-    }
+    rival_ends(op->mg, &rival);
     return result;
 }
 

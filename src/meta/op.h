@@ -142,6 +142,8 @@ must_check int op_check_use(const struct meta_op *op, uint64_t ino, const struct
                             uint32_t right);
 /* Wait for a moment while another session's change of the inode has leases recalled. */
 may_yield void op_await_rivals(struct meta_op *op);
+/* Has a request of another session waited longer for a recall of the inode? */
+bool op_is_overtaking(const struct meta_op *op);
 /* Register an open file of the session that asks. Returns its id. */
 uint64_t op_register_open(struct meta_op *op, uint64_t ino);
 /* The attributes of a file that was opened are in the reply: add its id, and the capability. */

@@ -210,7 +210,7 @@ uint32_t meta_open_sessions(const struct meta_group *mg, uint64_t ino, uint64_t 
     for (; node && count < room; node = htable_next(node)) {
         const struct meta_open *open = container_of(node, struct meta_open, node);
         uint64_t id = open->session->id;
-        bool known = id == but || open->ino != ino || !(open->access & access);
+        bool known = id == but || open->ino != ino || (open->access & access) != access;
         for (uint32_t i = 0; i < count && !known; i++)
             known = ret_sessions[i] == id;
         if (!known)

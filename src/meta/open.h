@@ -22,7 +22,7 @@ bool meta_open_any(const struct meta_group *mg, uint64_t ino);
 bool meta_open_by(const struct meta_group *mg, uint64_t ino, uint64_t session);
 /* May another session have it open? */
 bool meta_open_elsewhere(const struct meta_group *mg, uint64_t ino, uint64_t session);
-/* The other sessions that have the inode open with that access (one bit), each once. Returns how
+/* The other sessions that have the inode open with all of that access, each once. Returns how
  * many, at most room. */
 uint32_t meta_open_sessions(const struct meta_group *mg, uint64_t ino, uint64_t but,
                             uint32_t access, uint64_t *ret_sessions, uint32_t room);

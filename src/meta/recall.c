@@ -354,6 +354,7 @@ int recall_writers(struct meta_group *mg, const struct lease_item *item, struct 
         .ino = item->ino,
         .change = item->change,
         .flags = asked->delegated_in ? RECALL_DIRECTORY : RECALL_WRITER,
+        .rivals = asked->rivals,
         .group = asked->delegated_in,
     };
     struct recalls recalls = {0};

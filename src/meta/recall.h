@@ -11,6 +11,7 @@ struct recall_asked {
     uint64_t *sessions;
     uint32_t count;
     bool waits;            /* for who is silent, as long as he has the inode open: -ERR_BUSY */
+    uint16_t rivals;       /* as in wire_recall_req */
     uint32_t delegated_in; /* the group, if it is a delegation that they have; else 0 */
 };
 

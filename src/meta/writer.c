@@ -20,6 +20,10 @@
  * Those who share it write through, and tell a new size before they answer. An append needs the
  * lease alone, because its place is the end of the file.
  *
+ * Mounts that have the file open for reading and writing need it alone, too (client/held.c). They
+ * take turns: the recall tells the holder how many rivals he has, and he may go on for a moment
+ * (client/turn.c).
+ *
  * Invariants.
  * L1. While a row names a writer, no other client has a lease on the inode's attributes, or keeps
  *     bytes of it: the change that made the row what it is had them recalled (lease.c).
@@ -40,6 +44,9 @@
  *     them, and cuts nothing.
  * L7. Who was the first to share a lease still keeps bytes of the file: his own request has not
  *     recalled them. So each one who joins has them recalled, before he writes.
+ * L8. Those who take turns get a free lease only after all who have waited longer for the inode.
+ *     Else the last holder would have it again at once. Who may have to answer a recall (L3, L4)
+ *     does not wait for them.
  *
  * Crash cases. The rows are in the group's log, so a new primary knows all writers. The holder
  * dies, or does not answer: after META_LEASE_NS and a margin it no longer tells its programs that
@@ -54,6 +61,8 @@
 #include "meta/feed.h"
 #include "meta/open.h"
 #include "meta/sharer.h"
+
+enum { RIVALS_MAX = 64 }; /* so many would have turns that are not worth waiting for */
 
 /* A write lease that is being recalled. */
 struct writer_recall {
@@ -122,6 +131,20 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
     return result == -ESTALE ? 0 : result;
 }
 
+/* How many take turns with the holder? None, if the caller is not one of them (U3 in
+ * client/turn.c). */
+static uint16_t count_rivals(const struct meta_op *op, uint64_t ino, uint64_t holder)
+{
+    uint64_t sessions[RIVALS_MAX];
+    const uint32_t count =
+        meta_open_sessions(op->mg, ino, holder, META_READS | META_WRITES, sessions, RIVALS_MAX);
+    for (uint32_t i = 0; i < count && count < RIVALS_MAX; i++) {
+        if (sessions[i] == op->req->session)
+            return (uint16_t)count;
+    }
+    return 0;
+}
+
 /* Who has to be asked, as of one moment: from then on nobody is given the lease (L3). over->from
  * stays 0 if nobody has it. */
 static may_yield int find_writers(struct meta_op *op, struct writer_recall *recall,
@@ -139,6 +162,7 @@ static may_yield int find_writers(struct meta_op *op, struct writer_recall *reca
         item->change = inode->row.change;
         result = sharers_find(&txn, inode, over->to, &recall->asked);
         recall->asked.waits = op->waits;
+        recall->asked.rivals = op->mg->dead ? 0 : count_rivals(op, recall->ino, over->from);
         recall->begun = result == 0;
     }
     uint64_t seen_seq = txn.seen_seq;
@@ -196,6 +220,14 @@ int writer_recall(struct meta_op *op, uint64_t ino)
     return result;
 }
 
+/* L8 */
+static bool comes_early(const struct meta_op *op, const struct disk_inode *row)
+{
+    const uint32_t asks = META_WRITER | META_ALONE, hurries = META_WRITER_STILL | META_YIELDS;
+    return row->writer == 0 && (op->req->flags & (asks | hurries)) == asks && !op->mg->dead &&
+           op_is_overtaking(op) && count_rivals(op, op->req->ino, 0) > 0;
+}
+
 int writer_lock(struct meta_op *op, struct meta_txn *txn, struct txn_inode **ret_inode)
 {
     const struct wire_meta_req *req = op->req;
@@ -212,6 +244,8 @@ int writer_lock(struct meta_op *op, struct meta_txn *txn, struct txn_inode **ret
         txn->change.written = req->ino;
         return -ERR_LEASED;
     }
+    if (comes_early(op, &inode->row))
+        return -ERR_TXN_ABORTED;
     if ((req->flags & META_UNCHANGED) && req->change != inode->row.change)
         return -ERR_TRUNCATED;
     *ret_inode = inode;

@@ -23,8 +23,8 @@ static inline bool writer_shares(const struct meta_op *op, const struct disk_ino
  * -ERR_NOT_PRIMARY, errors of the group. */
 may_yield must_check int writer_recall(struct meta_op *op, uint64_t ino);
 /* Lock a regular file whose bytes, size or times the request changes. -ERR_LEASED: end the
- * transaction, call writer_recall for txn->change.written, and run the verb again. Errors of
- * txn_inode and op_check_file. */
+ * transaction, call writer_recall for txn->change.written, and run the verb again.
+ * -ERR_TXN_ABORTED: others come first (L8). Errors of txn_inode and op_check_file. */
 may_yield must_check int writer_lock(struct meta_op *op, struct meta_txn *txn,
                                      struct txn_inode **ret_inode);
 /* Make sure that nobody has the write lease of an inode that is locked, the asking client included.

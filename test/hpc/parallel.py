@@ -9,7 +9,7 @@ import signal
 import subprocess
 import tempfile
 
-from cluster import CLAUDEFS, ROOT, check, run
+from cluster import ROOT, check, run
 from sources import TOP, compiled, installed, source
 
 PATIENCE = 3600
@@ -73,8 +73,6 @@ HDF5 = {"t_mpi": "MPI tests finished with no errors", "testphdf5": "PHDF5 tests 
         "t_cache_image": "metadata cache image tests finished with no failures",
         "t_shapesame": "Shape Same tests finished with no errors"}
 HDF5_RANKS = {"t_pread": 3, "t_cache": 3}  # the least that they take; others have 2
-# Its ranks read a file that all have open for writing. Through the kernel, the mounts take turns for each read (README.md).
-HDF5_FAST = {"t_cache_image"}
 
 
 def hdf5(site):
@@ -97,8 +95,7 @@ def hdf5(site):
     def step(name):
         if name == "t_cache_image":  # it starts itself from its working directory
             os.symlink(program(name), f"{site.mounts[0]}/hdf5/{name}")
-        before = [CLAUDEFS, "run"] if name in HDF5_FAST else []
-        said = mpi(site.mounts, HDF5_RANKS.get(name, 2), *before, program(name), folder="hdf5",
+        said = mpi(site.mounts, HDF5_RANKS.get(name, 2), program(name), folder="hdf5",
                    fails=name == "t_pflush1")  # it plays a crash
         check(HDF5[name] in said and not re.search("FAILED|ERROR|Need at least", said), said[-3000:])
 
