@@ -245,6 +245,7 @@ X(CLIENT_STEPS_TWICE, "delegation", 8, "the next process sends steps again that 
 X(CLIENT_OPEN_UNTOLD, "delegation", 8, "a directory is given back before its open files are told")
 X(CLIENT_HEIR_UNTOLD, "delegation", 2, "the next process removes a file that the image has opened")
 X(CLIENT_PLACE_ASKED, "delegation", 2, "who shares a write lease waits for its own recall")
+X(CLIENT_SHED_UNAWAITED, "pages", 1, "an open for writing hides a reader's pages from a recall")
 X(CLIENT_UNCONFIRMED, "delegation", 8, "a mount that is cut off goes on answering by itself")
 /* site */
 X(SITE_TOMBSTONE_EARLY, "sites", 4, "the marks of a removed inode go when they are sent")

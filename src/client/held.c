@@ -62,6 +62,8 @@
  * H15. A recall may wait for the end of our turn (turn.c). Until then it is like one that has not
  *     arrived. But the server counts its patience from when it has sent it. So no answer prolongs
  *     the lease meanwhile (H4), and the turn is part of BUSY_NS.
+ * H16. Readers go on with their pages until the drop of H7 has ended. So a recall of pages waits for
+ *     it. A recall of the write lease does not: the drop may wait for a read that waits for that.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -212,6 +214,29 @@ static may_yield void drop_pages(struct client_inode *inode)
     held_use(inode); /* a recall waits for us */
     client->forget(client->forget_context, inode->ino, (struct slice){0}, true);
     held_give(inode);
+}
+
+/* H16 */
+static may_yield void shed_fiber(void *arg)
+{
+    struct client_file *file = arg;
+    struct client_inode *inode = file->inode;
+    inode->client->forget(inode->client->forget_context, inode->ino, (struct slice){0}, true);
+    inode->held.sheds--;
+    file->waiters--;
+    waitq_wake_all(&inode->held.wait);
+}
+
+void held_mixes(struct client_file *file)
+{
+    struct client_inode *inode = file->inode;
+    const bool had_pages = inode->held.pages && inode->uses[CLIENT_USE_READ] > 0;
+    inode->held.pages = false;
+    if (!had_pages || !inode->client->forget || PLANT(CLIENT_SHED_UNAWAITED))
+        return;
+    inode->held.sheds++;
+    file->waiters++;
+    fiber_spawn("client-shed", shed_fiber, file);
 }
 
 int held_end(struct client_inode *inode, bool was_mixed)
@@ -533,6 +558,8 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
     behind_hurry(inode);
     if (client->forget && has_pages(inode, writer))
         client->forget(client->forget_context, inode->ino, (struct slice){0}, true);
+    while (!writer && held->sheds > 0 && env_now_ns() < deadline_ns)
+        (void)waitq_wait(&held->wait, deadline_ns); /* H16 */
     bool drained = drain(held, deadline_ns);
     int result = -ERR_BUSY;
     if (drained || !writer || only_ships_again(inode)) {

@@ -21,6 +21,7 @@ struct client_held {
     uint64_t grown_to;  /* a size that an adapter may lack; 0: none (K7 in known.c) */
     uint64_t timed_ns;  /* the last write under this lease that has set the times; 0: none */
     bool pages;         /* what an adapter caches is true */
+    uint32_t sheds;     /* drops of pages that were good without the write lease */
     uint32_t postponed; /* recalls that wait for the end of our turn */
     uint32_t recalls;   /* being served; */
     uint32_t drains;    /* of them, those that let nobody begin to use it, */
@@ -74,6 +75,8 @@ void held_use(struct client_inode *inode);
 void held_give(struct client_inode *inode);
 /* The next part of an append may come in a moment, or not. */
 void held_more(struct client_inode *inode, bool more);
+/* The file is open for reading and writing now: pages are good only under the write lease. */
+void held_mixes(struct client_file *file);
 /* A file is closed. was_mixed: it was the last one open for reading and writing. Give back the
  * write lease if nobody needs it, with what was kept back. 0 or errors of client_call. */
 may_yield must_check int held_end(struct client_inode *inode, bool was_mixed);

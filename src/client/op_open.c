@@ -98,8 +98,8 @@ void client_file_use(struct client_file *file, enum client_use use)
     file->use = use;
     file->inode->uses[use]++;
     file->inode->mixed_files += is_mixed(file);
-    if (is_mixed(file)) /* its pages are good only under the write lease (held.c) */
-        file->inode->held.pages = false;
+    if (is_mixed(file))
+        held_mixes(file);
 }
 
 enum client_use client_file_used(const struct client_file *file)

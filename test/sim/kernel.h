@@ -46,6 +46,8 @@ struct kernel_file;
 /* flags: O_RDONLY, O_WRONLY or O_RDWR. The caller closes *ret_file, unless the host dies. */
 may_yield int kernel_open(struct kernel *kernel, uint64_t ino, uint32_t flags,
                           struct kernel_file **ret_file);
+/* From now on, who opens a file stands still for so long when the daemon has answered. */
+void kernel_stall_opens(struct kernel *kernel, uint64_t ns);
 may_yield int kernel_close(struct kernel_file *file);
 may_yield int kernel_fsync(struct kernel_file *file);
 may_yield int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes);

@@ -41,6 +41,7 @@ struct kernel {
     uint32_t last_thread;
     struct keep_memory **memories; /* of all daemons that there were */
     uint32_t memory_count;
+    uint64_t open_stall_ns;
 };
 
 may_yield void lock_take(struct lock *lock, bool alone);

@@ -266,10 +266,17 @@ int kernel_open(struct kernel *kernel, uint64_t ino, uint32_t flags, struct kern
     list_init(&file->writer);
     if (flags == O_RDWR)
         list_push_back(&file->inode->writers, &file->writer);
+    kernel_dawdle();
+    fiber_sleep(kernel->open_stall_ns);
     if (!(out.open_flags & FOPEN_KEEP_CACHE))
         pages_drop(kernel, file->inode, 0, UINT64_MAX); /* P7 */
     *ret_file = file;
     return 0;
+}
+
+void kernel_stall_opens(struct kernel *kernel, uint64_t ns)
+{
+    kernel->open_stall_ns = ns;
 }
 
 static bool is_written_back(const struct inode *inode)

@@ -208,6 +208,29 @@ static void left_behind(struct run *run)
     expect(run, stays->stamp == 2, "a mapping keeps old bytes after another program's close");
 }
 
+/* A program opens a mapped file for reading and writing, and its kernel is slow to drop pages. */
+static void mixed(struct run *run)
+{
+    struct program *reader = &run->programs[0], *opener = &run->programs[MOUNTS];
+    struct program *writer = &run->programs[1];
+    perform(writer, make_fiber);
+    sim_run_for(run->cluster.sim, REST_NS);
+    reader->file = opener->file = NULL;
+    reader->flags = O_RDONLY;
+    opener->flags = O_RDWR;
+    reader->maps = opener->maps = true;
+    perform(reader, turn_fiber);
+    kernel_stall_opens(run->kernels[opener->mount], 2 * REST_NS);
+    begin(opener, turn_fiber);
+    sim_run_for(run->cluster.sim, REST_NS);
+    kernel_stall_opens(run->kernels[opener->mount], 0);
+    writer->stamp = 1;
+    perform(writer, turn_fiber);
+    perform(reader, turn_fiber);
+    expect(run, !opener->done && reader->stamp == 1, "a mapping keeps old bytes during an open");
+    sim_run_for(run->cluster.sim, 2 * REST_NS);
+}
+
 /* The primary that knows of a mapped page dies. */
 static void taken_over(struct run *run)
 {
@@ -434,6 +457,7 @@ static bool run_seed(uint64_t seed, bool asked)
     stopped(run, O_RDONLY);
     stopped(run, O_RDWR);
     left_behind(run);
+    mixed(run);
     taken_over(run);
     while (run->round < ROUNDS && !run->failed) {
         at_once(run);
