@@ -43,7 +43,8 @@
  *     primary dies before the inode's row says that nobody writes, the next one may find none of
  *     them, and cuts nothing.
  * L7. Who was the first to share a lease still keeps bytes of the file: his own request has not
- *     recalled them. So each one who joins has them recalled, before he writes.
+ *     recalled them. So each one who joins has them recalled, before he writes. And while he has
+ *     pages, the lease is not handed over to another one: only a grant recalls them.
  * L8. Those who take turns get a free lease only after all who have waited longer for the inode.
  *     Else the last holder would have it again at once. Who may have to answer a recall (L3, L4)
  *     does not wait for them.
@@ -145,6 +146,16 @@ static uint16_t count_rivals(const struct meta_op *op, uint64_t ino, uint64_t ho
     return 0;
 }
 
+/* The caller wants a shared lease alone. May he go on, while the others stop? */
+static bool takes_over(const struct meta_op *op, uint64_t ino, const struct disk_inode *row)
+{
+    uint64_t other;
+    return row->writer == META_WRITERS && op->grows && (op->req->flags & META_ALONE) &&
+           (meta_open_sessions(op->mg, ino, op->req->session, META_PAGES, &other, 1) ==
+                0 || /* L7 */
+            PLANT(META_SHARER_PAGES_LEFT));
+}
+
 /* Who has to be asked, as of one moment: from then on nobody is given the lease (L3). over->from
  * stays 0 if nobody has it. */
 static may_yield int find_writers(struct meta_op *op, struct writer_recall *recall,
@@ -155,8 +166,7 @@ static may_yield int find_writers(struct meta_op *op, struct writer_recall *reca
     txn_begin(&txn, op->mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
     int result = txn_inode(&txn, recall->ino, &inode);
     if (result == 0 && inode->row.writer != 0) {
-        /* One of those who share it wants it alone: he goes on, and the others stop. */
-        if (inode->row.writer == META_WRITERS && op->grows && (op->req->flags & META_ALONE))
+        if (takes_over(op, recall->ino, &inode->row))
             over->to = op->req->session;
         over->from = inode->row.writer;
         item->change = inode->row.change;

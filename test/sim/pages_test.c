@@ -58,6 +58,7 @@ struct program {
     struct kernel_file *file;
     uint32_t stamp; /* in turns: to write, or that it has read */
     bool maps;      /* in turns: it reads through a mapping */
+    bool far;       /* in turns: it writes into the other page */
     bool done;
 };
 
@@ -149,7 +150,8 @@ static void turn_fiber(void *arg)
     if (!run->failed && program->maps)
         CHECK(kernel_load(program->file, FIRST, bytes, sizeof bytes));
     else if (!run->failed)
-        CHECK(program->stamp ? kernel_write(program->file, FIRST, slice_of(bytes, sizeof bytes))
+        CHECK(program->stamp ? kernel_write(program->file, offset_of(program->far ? CELLS - 1 : 0),
+                                            slice_of(bytes, sizeof bytes))
                              : kernel_read(program->file, FIRST, bytes, sizeof bytes));
     program->stamp = cell_stamp(bytes, 0);
     program->done = true;
@@ -229,6 +231,32 @@ static void mixed(struct run *run)
     perform(reader, turn_fiber);
     expect(run, !opener->done && reader->stamp == 1, "a mapping keeps old bytes during an open");
     sim_run_for(run->cluster.sim, 2 * REST_NS);
+}
+
+/* A mount with a mapped page is the first to share the write lease. Another one wants it alone. */
+static void shared_first(struct run *run)
+{
+    struct program *reader = &run->programs[0], *sharer = &run->programs[MOUNTS];
+    struct program *earlier = &run->programs[1], *later = &run->programs[2];
+    perform(earlier, make_fiber);
+    reader->file = sharer->file = later->file = NULL;
+    reader->flags = O_RDONLY;
+    sharer->flags = earlier->flags = O_WRONLY;
+    later->flags = O_RDWR;
+    reader->maps = true;
+    sharer->maps = false;
+    perform(reader, turn_fiber);
+    earlier->stamp = 1;
+    perform(earlier, turn_fiber);
+    perform(reader, turn_fiber); /* it recalls the lease, so the next writers share it */
+    sharer->far = true;
+    sharer->stamp = 2;
+    perform(sharer, turn_fiber);
+    sharer->far = false;
+    later->stamp = 3;
+    perform(later, turn_fiber);
+    perform(reader, turn_fiber);
+    expect(run, reader->stamp == 3, "a mapping keeps old bytes after a shared write lease");
 }
 
 /* The primary that knows of a mapped page dies. */
@@ -458,6 +486,7 @@ static bool run_seed(uint64_t seed, bool asked)
     stopped(run, O_RDWR);
     left_behind(run);
     mixed(run);
+    shared_first(run);
     taken_over(run);
     while (run->round < ROUNDS && !run->failed) {
         at_once(run);
