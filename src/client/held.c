@@ -62,8 +62,9 @@
  * H15. A recall may wait for the end of our turn (turn.c). Until then it is like one that has not
  *     arrived. But the server counts its patience from when it has sent it. So no answer prolongs
  *     the lease meanwhile (H4), and the turn is part of BUSY_NS.
- * H16. Readers go on with their pages until the drop of H7 has ended. So a recall of pages waits for
- *     it. A recall of the write lease does not: the drop may wait for a read that waits for that.
+ * H16. Readers go on with their pages until the drop of H7 has ended, and they are given more while
+ *     another recall drops them. So a recall of pages waits for all drops. A recall of the write
+ *     lease does not: a drop may wait for a read that waits for that lease.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -216,15 +217,19 @@ static may_yield void drop_pages(struct client_inode *inode)
     held_give(inode);
 }
 
-/* H16 */
+/* H16. The caller has counted it in sheds. */
+static may_yield void shed(struct client_inode *inode)
+{
+    inode->client->forget(inode->client->forget_context, inode->ino, (struct slice){0}, true);
+    inode->held.sheds--;
+    waitq_wake_all(&inode->held.wait);
+}
+
 static may_yield void shed_fiber(void *arg)
 {
     struct client_file *file = arg;
-    struct client_inode *inode = file->inode;
-    inode->client->forget(inode->client->forget_context, inode->ino, (struct slice){0}, true);
-    inode->held.sheds--;
+    shed(file->inode);
     file->waiters--;
-    waitq_wake_all(&inode->held.wait);
 }
 
 void held_mixes(struct client_file *file)
@@ -457,16 +462,17 @@ int held_take_pages(struct client_file *file, uint64_t offset, uint64_t end)
 
 /* Wait until nobody uses what we hold; nobody begins to meanwhile. False: not before the
  * deadline. */
-static may_yield bool drain(struct client_held *held, uint64_t deadline_ns)
+static may_yield bool drain(struct client_held *held, bool writer, uint64_t deadline_ns)
 {
     held->drains++;
-    while (held->users > 0 || env_now_ns() < held->part_until) {
-        uint64_t until_ns = held->users > 0 ? deadline_ns : MIN(deadline_ns, held->part_until);
-        (void)waitq_wait(&held->wait, until_ns);
+    for (;;) {
+        const bool used = held->users > 0 || (!writer && held->sheds > 0); /* H16 */
+        if (!used && env_now_ns() >= held->part_until)
+            return true;
+        (void)waitq_wait(&held->wait, used ? deadline_ns : MIN(deadline_ns, held->part_until));
         if (env_now_ns() >= deadline_ns)
             return false;
     }
-    return true;
 }
 
 /* The grant that is recalled may still be on its way here. Who waits for it shall use it once, or
@@ -556,11 +562,11 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
     held->recalls++;
     waitq_wake_all(&held->wait); /* H13 */
     behind_hurry(inode);
-    if (client->forget && has_pages(inode, writer))
-        client->forget(client->forget_context, inode->ino, (struct slice){0}, true);
-    while (!writer && held->sheds > 0 && env_now_ns() < deadline_ns)
-        (void)waitq_wait(&held->wait, deadline_ns); /* H16 */
-    bool drained = drain(held, deadline_ns);
+    if (client->forget && has_pages(inode, writer)) {
+        held->sheds++;
+        shed(inode);
+    }
+    bool drained = drain(held, writer, deadline_ns);
     int result = -ERR_BUSY;
     if (drained || !writer || only_ships_again(inode)) {
         result = give_up(inode, writer, drained);
