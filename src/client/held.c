@@ -62,9 +62,9 @@
  * H15. A recall may wait for the end of our turn (turn.c). Until then it is like one that has not
  *     arrived. But the server counts its patience from when it has sent it. So no answer prolongs
  *     the lease meanwhile (H4), and the turn is part of BUSY_NS.
- * H16. Readers go on with their pages until the drop of H7 has ended, and they are given more while
- *     another recall drops them. So a recall of pages waits for all drops. A recall of the write
- *     lease does not: a drop may wait for a read that waits for that lease.
+ * H16. Readers go on with their pages until the drop of H7 has ended. So a recall of pages waits for
+ *     it. A recall of the write lease does not: the drop may wait for a read that waits for that.
+ * H17. Reads are served until the last recall of pages has ended. So none is answered before.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -217,19 +217,15 @@ static may_yield void drop_pages(struct client_inode *inode)
     held_give(inode);
 }
 
-/* H16. The caller has counted it in sheds. */
-static may_yield void shed(struct client_inode *inode)
-{
-    inode->client->forget(inode->client->forget_context, inode->ino, (struct slice){0}, true);
-    inode->held.sheds--;
-    waitq_wake_all(&inode->held.wait);
-}
-
+/* H16 */
 static may_yield void shed_fiber(void *arg)
 {
     struct client_file *file = arg;
-    shed(file->inode);
+    struct client_inode *inode = file->inode;
+    inode->client->forget(inode->client->forget_context, inode->ino, (struct slice){0}, true);
+    inode->held.sheds--;
     file->waiters--;
+    waitq_wake_all(&inode->held.wait);
 }
 
 void held_mixes(struct client_file *file)
@@ -560,12 +556,11 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
         await_turn(inode, req->rivals);
     known_recalled(client, inode->ino, req->change);
     held->recalls++;
+    held->page_recalls += !writer;
     waitq_wake_all(&held->wait); /* H13 */
     behind_hurry(inode);
-    if (client->forget && has_pages(inode, writer)) {
-        held->sheds++;
-        shed(inode);
-    }
+    if (client->forget && has_pages(inode, writer))
+        client->forget(client->forget_context, inode->ino, (struct slice){0}, true);
     bool drained = drain(held, writer, deadline_ns);
     int result = -ERR_BUSY;
     if (drained || !writer || only_ships_again(inode)) {
@@ -575,8 +570,11 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
                        writer ? MAX(req->change, inode->attr.change) : req->change);
     }
     held->recalls--;
+    held->page_recalls -= !writer;
     held->drains--;
     waitq_wake_all(&held->wait);
+    while (!writer && held->page_recalls > 0 && env_now_ns() < deadline_ns)
+        (void)waitq_wait(&held->wait, deadline_ns); /* H17 */
     return result;
 }
 

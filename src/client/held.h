@@ -16,20 +16,21 @@ enum client_writer { CLIENT_READS_ONLY, CLIENT_SHARES_WRITES, CLIENT_WRITES_ALON
 
 struct client_held {
     enum client_writer writer;
-    uint64_t writer_ns; /* when the server said so last: it is good for META_LEASE_NS */
-    uint64_t ahead;     /* where there are quotas: we may write so far without asking */
-    uint64_t grown_to;  /* a size that an adapter may lack; 0: none (K7 in known.c) */
-    uint64_t timed_ns;  /* the last write under this lease that has set the times; 0: none */
-    bool pages;         /* what an adapter caches is true */
-    uint32_t sheds;     /* drops of all pages that are under way */
-    uint32_t postponed; /* recalls that wait for the end of our turn */
-    uint32_t recalls;   /* being served; */
-    uint32_t drains;    /* of them, those that let nobody begin to use it, */
-    uint32_t ends;      /* and those about to be answered: nobody uses it any more */
-    uint32_t users;     /* reads and writes under way, */
-    uint32_t asks;      /* and those that wait for the write lease; */
-    uint32_t agains;    /* those of them that had it, and are users, too */
-    uint32_t renewals;  /* how often such a one got it again, ever */
+    uint64_t writer_ns;    /* when the server said so last: it is good for META_LEASE_NS */
+    uint64_t ahead;        /* where there are quotas: we may write so far without asking */
+    uint64_t grown_to;     /* a size that an adapter may lack; 0: none (K7 in known.c) */
+    uint64_t timed_ns;     /* the last write under this lease that has set the times; 0: none */
+    bool pages;            /* what an adapter caches is true */
+    uint32_t sheds;        /* drops of pages that were good without the write lease */
+    uint32_t postponed;    /* recalls that wait for the end of our turn */
+    uint32_t recalls;      /* being served; */
+    uint32_t page_recalls; /* of them, those of pages, */
+    uint32_t drains;       /* those that let nobody begin to use it, */
+    uint32_t ends;         /* and those about to be answered: nobody uses it any more */
+    uint32_t users;        /* reads and writes under way, */
+    uint32_t asks;         /* and those that wait for the write lease; */
+    uint32_t agains;       /* those of them that had it, and are users, too */
+    uint32_t renewals;     /* how often such a one got it again, ever */
     struct list writes;
     uint64_t write_count;
     uint64_t part_until; /* until then, the next part of an append may come */

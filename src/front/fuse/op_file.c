@@ -546,6 +546,10 @@ static may_yield int write_data(struct fuse_request *request, struct client_file
     if (leaves)
         fuse_drop_begins(request->front, &drop, request->head.nodeid);
     int result = write_part(request, file, in, data);
+    if (!leaves && leaves_pages(file, in)) { /* the reader has come while the write waited */
+        leaves = true;
+        fuse_drop_begins(request->front, &drop, request->head.nodeid);
+    }
     if (leaves && result >= 0)
         drop_pages(request, file, in);
     if (leaves)
