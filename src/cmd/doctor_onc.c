@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: MIT */
-/* These calls have only words of 32 bits, so the tool needs no library of XDR. */
+/* These calls have only words of 32 bits, so the tool needs no library of XDR.
+ *
+ * Linux does not restart a call on a socket that has a timeout. A ring of io_uring that this thread
+ * has closed interrupts it a moment later. So each call is made again after EINTR. */
 #include "cmd/doctor_onc.h"
 
 #include <arpa/inet.h>
@@ -43,7 +46,7 @@ static int connect_to(const struct net_addr *addr)
         return -errno;
     if (setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience) == 0 &&
         setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience) == 0 &&
-        connect(fd, &name.any, sizeof name) == 0)
+        TEMP_FAILURE_RETRY(connect(fd, &name.any, sizeof name)) == 0)
         return fd;
     const int error = errno == EINPROGRESS ? ETIMEDOUT : errno;
     close(fd);
@@ -52,7 +55,7 @@ static int connect_to(const struct net_addr *addr)
 
 static int receive(int fd, uint32_t *words, uint32_t count)
 {
-    const ssize_t bytes = recv(fd, words, count * sizeof *words, MSG_WAITALL);
+    const ssize_t bytes = TEMP_FAILURE_RETRY(recv(fd, words, count * sizeof *words, MSG_WAITALL));
     if (bytes != (ssize_t)(count * sizeof *words))
         return bytes < 0 && errno == EAGAIN ? -ETIMEDOUT : -EPROTO;
     for (uint32_t i = 0; i < count; i++)
@@ -70,7 +73,7 @@ static int exchange(int fd, const struct call *call)
     memcpy(words + HEAD_WORDS, call->arguments, sizeof call->arguments);
     for (uint32_t i = 0; i < count; i++)
         words[i] = htonl(words[i]);
-    if (send(fd, words, count * sizeof *words, MSG_NOSIGNAL) < 0)
+    if (TEMP_FAILURE_RETRY(send(fd, words, count * sizeof *words, MSG_NOSIGNAL)) < 0)
         return -EPROTO;
     /* record mark, number, REPLY, MSG_ACCEPTED, a verifier without bytes, SUCCESS */
     int result = receive(fd, words, 7);

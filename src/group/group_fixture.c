@@ -16,8 +16,11 @@ void group_fixture_node(struct map_node *ret_node, uint32_t id, enum map_node_st
     (void)snprintf(text, sizeof text, "10.0.0.%u:7000", id);
     int result = net_addr_parse(text, &addr);
     assert(result == 0);
-    *ret_node = (struct map_node){
-        .id = id, .host = id, .state = state, .incarnation = incarnation, .port = addr.port};
+    *ret_node = (struct map_node){.id = id,
+                                  .host = id,
+                                  .state = (uint16_t)state,
+                                  .incarnation = incarnation,
+                                  .port = addr.port};
     memcpy(ret_node->ip, addr.ip, sizeof addr.ip);
 }
 
