@@ -168,7 +168,7 @@ X(DATA_PACK_INTENT_LOST, "cells", 1, "cells are written before the row of their 
 X(DATA_PACK_REVIVES, "past", 1, "the reference to packed bytes of a snapshot brings them back")
 X(DATA_PARITY_WRONG, "share", 2, "parity is that of other data")
 X(DATA_FAR_UNHELD, "share", 8, "a far pack is filled though no group holds its blocks")
-X(DATA_FAR_CHAINED, "share-equal", 9, "what is in cells and held for others comes into a far pack")
+X(DATA_FAR_CHAINED, "share-equal", 16, "what is in cells and held for others comes into a far pack")
 X(DATA_HOLD_KEPT, "data-hold", 1, "blocks are held for far packs that have gone")
 X(DATA_HOLD_UNPACKED, "data-hold", 1, "what is in no pack is held: packs may lead to each other")
 X(DATA_HOLD_UNCOMPARED, "data-hold", 1, "a hint where equal bytes are is taken for the truth")

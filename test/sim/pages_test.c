@@ -245,6 +245,8 @@ static void shared_first(struct run *run)
     later->flags = O_RDWR;
     reader->maps = true;
     sharer->maps = false;
+    later->stamp = 0;
+    perform(later, turn_fiber); /* an open would recall the lease */
     perform(reader, turn_fiber);
     earlier->stamp = 1;
     perform(earlier, turn_fiber);
