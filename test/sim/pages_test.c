@@ -247,8 +247,8 @@ static void shared_first(struct run *run)
     sharer->maps = false;
     later->stamp = 0;
     perform(later, turn_fiber); /* an open would recall the lease */
-    perform(reader, turn_fiber);
-    earlier->stamp = 1;
+    earlier->stamp = sharer->stamp = 1;
+    perform(sharer, turn_fiber); /* an open would drop the page */
     perform(earlier, turn_fiber);
     perform(reader, turn_fiber); /* it recalls the lease, so the next writers share it */
     sharer->far = true;
