@@ -41,7 +41,8 @@ def try_copies(demo):
 
 def try_git(demo):
     clone = os.path.join(demo.mnt, "clone")
-    run("git", "clone", "-q", "--no-hardlinks", ROOT, clone)
+    # The history grows, and git would spend the test's time on its deltas.
+    run("git", "clone", "-q", "--depth", "20", f"file://{ROOT}", clone)
     run("git", "-C", clone, "fsck", "--strict", "--no-progress")
     check(run("git", "-C", clone, "status", "--porcelain") == "", "the clone is clean")
     with open(os.path.join(clone, "new-file"), "w") as file:
