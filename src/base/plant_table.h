@@ -246,7 +246,7 @@ X(CLIENT_OPEN_UNTOLD, "delegation", 8, "a directory is given back before its ope
 X(CLIENT_HEIR_UNTOLD, "delegation", 2, "the next process removes a file that the image has opened")
 X(CLIENT_PLACE_ASKED, "delegation", 2, "who shares a write lease waits for its own recall")
 X(CLIENT_SHED_UNAWAITED, "pages", 1, "an open for writing hides a reader's pages from a recall")
-X(META_SHARER_PAGES_LEFT, "pages", 1, "who has shared a write lease keeps pages under the next writer")
+X(META_SHARER_PAGES_LEFT, "pages", 1, "a sharer of a write lease keeps pages under the next writer")
 X(CLIENT_UNCONFIRMED, "delegation", 8, "a mount that is cut off goes on answering by itself")
 /* site */
 X(SITE_TOMBSTONE_EARLY, "sites", 4, "the marks of a removed inode go when they are sent")

@@ -62,8 +62,8 @@
  * H15. A recall may wait for the end of our turn (turn.c). Until then it is like one that has not
  *     arrived. But the server counts its patience from when it has sent it. So no answer prolongs
  *     the lease meanwhile (H4), and the turn is part of BUSY_NS.
- * H16. Readers go on with their pages until the drop of H7 has ended. So a recall of pages waits for
- *     it. A recall of the write lease does not: the drop may wait for a read that waits for that.
+ * H16. Readers go on with their pages until the drop of H7 has ended. So a recall of pages waits
+ *     for it. A recall of the write lease does not: the drop may wait for a read that needs that.
  * H17. Reads are served until the last recall of pages has ended. So none is answered before.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
