@@ -146,14 +146,15 @@ static uint16_t count_rivals(const struct meta_op *op, uint64_t ino, uint64_t ho
     return 0;
 }
 
-/* The caller wants a shared lease alone. May he go on, while the others stop? */
+/* The caller wants a shared lease alone. May he go on, while the others stop? Not if one of them
+ * has pages. */
 static bool takes_over(const struct meta_op *op, uint64_t ino, const struct disk_inode *row)
 {
     uint64_t other;
-    return row->writer == META_WRITERS && op->grows && (op->req->flags & META_ALONE) &&
-           (meta_open_sessions(op->mg, ino, op->req->session, META_PAGES, &other, 1) ==
-                0 || /* L7 */
-            PLANT(META_SHARER_PAGES_LEFT));
+    if (row->writer != META_WRITERS || !op->grows || !(op->req->flags & META_ALONE))
+        return false;
+    const bool paged = meta_open_sessions(op->mg, ino, op->req->session, META_PAGES, &other, 1) > 0;
+    return !paged || PLANT(META_SHARER_PAGES_LEFT); /* L7 */
 }
 
 /* Who has to be asked, as of one moment: from then on nobody is given the lease (L3). over->from
