@@ -253,6 +253,7 @@ X(SITE_TOMBSTONE_EARLY, "sites", 4, "the marks of a removed inode go when they a
 X(SITE_STAMP_BACK, "sites", 4, "a second change of a file keeps the stamp of the first one")
 X(SITE_LOSER_DROPPED, "sites", 4, "the version that loses is overwritten without a copy")
 X(SITE_NAME_FIRST, "sites", 4, "a name is applied before the data that it had")
+X(SITE_DELEGATION_IGNORED, "site-line", 1, "the applier changes a directory that a mount has")
 X(SITE_SENT_UNSAFE, "site-line", 1, "a change is sent before it is on media")
 /* upgrades */
 X(LEVEL_JOURNAL_EARLY, "sim-upgrade", 8, "the journal gets a new format before finalize")

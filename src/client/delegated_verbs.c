@@ -198,6 +198,18 @@ static uint32_t mode_of_new(const struct verb *verb)
     return type == S_IFIFO || type == S_IFSOCK ? type | bits : 0;
 }
 
+/* Numbers that were given before the cluster joined another site may be that one's. */
+static bool has_number(struct verb *verb)
+{
+    struct wire_numbers *numbers = verb->group->numbers;
+    if (ino_site(numbers[0].first) != map_client_view(verb->client->map)->site->settings.number) {
+        numbers[0] = numbers[1];
+        numbers[1].first = 0;
+        return false;
+    }
+    return numbers[0].first != 0;
+}
+
 static uint64_t take_number(struct verb *verb, uint32_t mode)
 {
     struct wire_numbers *numbers = verb->group->numbers;
@@ -222,7 +234,7 @@ static int make(struct verb *verb)
     if (verb->name)
         return opens && !(req->flags & META_CREATE_EXCL) ? DELEGATED_ASK : -EEXIST;
     if (mode == 0 || req->name2_bytes > 0 || (req->flags & META_WRITER) ||
-        req->uid == MAP_ID_NONE || req->gid == MAP_ID_NONE || verb->group->numbers[0].first == 0 ||
+        req->uid == MAP_ID_NONE || req->gid == MAP_ID_NONE || !has_number(verb) ||
         all->inodes.count + all->names.count >= DELEGATED_ROWS_MAX ||
         (S_ISDIR(mode) && (all->dir_count >= DELEGATED_DIRS_MAX || spreads(verb->all))))
         return DELEGATED_ASK;

@@ -51,7 +51,7 @@ bool map_view_delegates(const struct map_view *view, uint32_t volume)
 {
     const struct map_volume *row = map_view_volume(view, volume);
     return (!row || row->limits == 0) && !map_view_retains(view, volume) &&
-           !map_view_sends(view, volume) && !map_view_receives(view, volume);
+           !map_view_receives(view, volume);
 }
 
 bool map_view_refuses_locks(const struct map_view *view, uint32_t id)

@@ -29,6 +29,10 @@
  * F6. The feed has rows only for inodes that the other site has, or that are here, and for the
  *     names that these have had. What is made and removed between two looks of the applier leaves
  *     no row.
+ * F7. A change in a delegated directory (delegation.c) happens when its batch arrives. The marks
+ *     say what the batch has changed as a whole. So the applier recalls the directory only if it
+ *     changes something there, or reads a file's objects. To look, and to keep its books, it need
+ *     not: a step that has not arrived is a change that a program makes afterwards.
  *
  * Limits. A truncation cuts the bytes before it changes the inode. If its primary and its client
  * both die in between, the zeroes have no mark.
@@ -179,7 +183,8 @@ static void mark_inode(struct meta_txn *txn, const struct txn_inode *inode)
 {
     const struct disk_inode *row = &inode->row;
     if (inode->made) {
-        put_new(txn, inode);
+        if (row->nlink > 0) /* else a later step of the batch has removed it (F6) */
+            put_new(txn, inode);
         return;
     }
     const uint32_t parts = changed_parts(inode);

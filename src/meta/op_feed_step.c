@@ -8,6 +8,7 @@
  * Names change without the time of their directory. That time travels by itself. */
 #include <sys/stat.h>
 
+#include "base/plant.h"
 #include "map/site.h"
 #include "meta/feed.h"
 #include "meta/open.h"
@@ -96,6 +97,12 @@ static int decode(struct step *step)
     return reader_ok(&reader) && names <= 1 && is_sound(step) ? 0 : -ERR_CORRUPT_WIRE;
 }
 
+/* Does the step change what programs see? Else it changes the feed only. */
+static bool is_seen(const struct wire_feed_step *asked)
+{
+    return asked->sets || (asked->does & (FEED_ADDS | FEED_REMOVES));
+}
+
 /* ---- is all as the applier saw it? ----------------------------------------------------------- */
 
 static may_yield int lock_dir(struct step *step, const struct txn_dentry *dentry,
@@ -163,7 +170,7 @@ static may_yield int lock_inode(struct step *step)
     }
     if (asked->does & FEED_MAKES)
         return row ? -ERR_CHANGED : 0;
-    if (!asked->sets && !step->from && !step->to)
+    if (!is_seen(asked))
         return 0;
     const bool needs_bytes = (asked->expects | asked->sets) & FEED_BIT(FEED_DATA);
     if (!row || step->going || (needs_bytes && writer_is_other(row, step->op->req->session)) ||
@@ -375,7 +382,7 @@ static int remove_name(struct step *step)
 static may_yield int change(struct step *step)
 {
     int result = step->asked.does & FEED_MAKES ? make(step) : 0;
-    if (result < 0 || (!step->asked.sets && !step->from && !step->to))
+    if (result < 0 || !is_seen(&step->asked))
         return result;
     result = check_names(step);
     if (result == 0 && (step->to || !step->from))
@@ -458,6 +465,8 @@ may_yield int op_feed_step(struct meta_op *op, struct meta_txn *txn)
 {
     struct step step = {.op = op, .txn = txn};
     int result = op->applies ? decode(&step) : -EPERM;
+    if (!is_seen(&step.asked) || PLANT(SITE_DELEGATION_IGNORED))
+        txn->asker.session = 0; /* F7 */
     if (result == 0)
         result = lock_names(&step);
     if (result == 0)

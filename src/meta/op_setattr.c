@@ -105,7 +105,7 @@ may_yield int op_setattr(struct meta_op *op, struct meta_txn *txn)
     if (row.mode != inode->row.mode || row.uid != inode->row.uid || row.gid != inode->row.gid)
         row.rights = op->now;
     inode->row = row;
-    inode->sets_times = valid & (SET_TIMES | SET_TIMES_NOW);
+    inode->sets_times |= (valid & (SET_TIMES | SET_TIMES_NOW)) != 0;
     if (valid & META_SET_MODE)
         result = op_acl_mode(op, txn, inode);
     if (result < 0)

@@ -99,8 +99,8 @@ void pair_connect(struct pair *pair)
     PAIR_CHECK(pair, net_use_keys(texts, pair->site_count));
     for (uint32_t i = 0; i < pair->site_count * PAIR_MOUNTS; i++) {
         struct pair_site *site = &pair->all[i / PAIR_MOUNTS];
-        site->mounts[i % PAIR_MOUNTS] = cluster_client_as(
-            &site->cluster, &(struct client_options){.hard = true, .noatime = true}, &map);
+        const struct client_options options = {.hard = true, .delegates = true, .noatime = true};
+        site->mounts[i % PAIR_MOUNTS] = cluster_client_as(&site->cluster, &options, &map);
         PAIR_CHECK(pair, map_client_wait_newer(map, 0, env_now_ns() + ADMIN_NS));
     }
 }

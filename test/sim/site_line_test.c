@@ -15,6 +15,7 @@
 #include "site/site_internal.h"
 
 enum { FILE_BYTES = 8 << 20, LINKS = 600, RENAMES = 500, CHURN = 12000 };
+enum { BURSTS = 10, BURST = 40 };
 #define ADMIN_NS (60 * NS_PER_S)
 #define EXPECT(pair, condition)                                                                    \
     ((condition) ? (void)0 : pair_fail(pair, "%s: %s", __func__, #condition))
@@ -137,6 +138,71 @@ static may_yield void bytes_travel_once(struct pair *pair)
     pair_compare(pair);
     remove_file(pair, "text");
     remove_file(pair, "moved");
+}
+
+/* So many empty files, whose names are numbers. Returns the inode of the last one. */
+static may_yield uint64_t make_files(struct pair *pair, uint32_t site, uint64_t dir, uint32_t first,
+                                     uint32_t count)
+{
+    struct wire_attr attr = {0};
+    char name[16];
+    for (uint32_t i = first; i < first + count; i++) {
+        const struct client_place place = {dir, slice_of(name, (uint32_t)sprintf(name, "%u", i))};
+        PAIR_CHECK(
+            pair, client_mknod(mount_of(pair, site), &pair_root, &place, S_IFREG | 0644, 0, &attr));
+    }
+    return attr.ino;
+}
+
+static may_yield void remove_files(struct pair *pair, uint32_t site, uint64_t dir, uint32_t count)
+{
+    char name[16];
+    for (uint32_t i = 0; i < count; i++)
+        PAIR_CHECK(pair, client_unlink(mount_of(pair, site), &pair_root, dir,
+                                       slice_of(name, (uint32_t)sprintf(name, "%u", i))));
+}
+
+/* Its mount has had numbers for new inodes when the cluster was alone. */
+static may_yield void join_after_work(struct pair *pair)
+{
+    pair_hold(pair, 3 * NS_PER_S);
+    (void)make_files(pair, 1, CFS_ROOT_INO, 0, BURST);
+    remove_files(pair, 1, CFS_ROOT_INO, BURST);
+    pair_join(pair, 0);
+    pair_settle(pair);
+    pair_hold(pair, 3 * NS_PER_S); /* the root is delegated again */
+    EXPECT(pair,
+           ino_site(make_files(pair, 1, CFS_ROOT_INO, 0, BURST)) == settings_of(pair, 1).number);
+    remove_files(pair, 1, CFS_ROOT_INO, BURST);
+}
+
+/* F7 of meta/feed.c */
+static may_yield void only_changes_recall(struct pair *pair)
+{
+    const struct client_place place = in_root("work");
+    struct client_stats before, after;
+    struct wire_attr dir, attr;
+    PAIR_CHECK(pair, client_mknod(mount_of(pair, 0), &pair_root, &place, S_IFDIR | 0755, 0, &dir));
+    client_stats(mount_of(pair, 0), &before);
+    for (uint32_t i = 0; i < BURSTS; i++) {
+        (void)make_files(pair, 0, dir.ino, i * BURST, BURST);
+        pair_hold(pair, 200 * NS_PER_MS);
+    }
+    client_stats(mount_of(pair, 0), &after);
+    EXPECT(pair, after.calls - before.calls < BURSTS * BURST / 4);
+    const uint64_t ino = make_files(pair, 1, dir.ino, BURSTS * BURST, 1);
+    int result = -ENOENT;
+    for (uint32_t i = 0; i < 100 && result == -ENOENT; i++) { /* the mount goes on working there */
+        (void)make_files(pair, 0, dir.ino, BURSTS * BURST + 1, 1);
+        PAIR_CHECK(pair, client_unlink(mount_of(pair, 0), &pair_root, dir.ino, slice_of("401", 3)));
+        pair_hold(pair, 20 * NS_PER_MS);
+        result = client_lookup(mount_of(pair, 0), &pair_root, dir.ino, slice_of("400", 3), &attr);
+    }
+    EXPECT(pair, result == 0 && attr.ino == ino);
+    pair_settle(pair);
+    pair_compare(pair);
+    remove_files(pair, 0, dir.ino, BURSTS * BURST + 1);
+    PAIR_CHECK(pair, client_rmdir(mount_of(pair, 0), &pair_root, place.dir, place.name));
 }
 
 static may_yield void holes_stay_holes(struct pair *pair)
@@ -418,6 +484,7 @@ static may_yield void the_unsent_have_paths(struct pair *pair)
     append(pair, 0, dir, "kept");
     append(pair, 0, dir, "new");
     remove_file(pair, "gone");
+    pair_hold(pair, NS_PER_S); /* the mount has sent its steps */
     PAIR_CHECK(pair, site_list_unsent(mount_of(pair, 0), note_unsent, text));
     for (uint32_t i = 0; i < ARRAY_COUNT(wanted); bytes += strlen(wanted[i++]))
         EXPECT(pair, strstr(text, wanted[i]));
@@ -534,6 +601,7 @@ static may_yield void run_fiber(void *arg)
                                                              nothing_is_lost_while_off,
                                                              the_unsent_have_paths,
                                                              churn_leaves_no_feed,
+                                                             only_changes_recall,
                                                              the_administrator_says_when,
                                                              owners_have_other_numbers,
                                                              nobody_else_speaks,
@@ -541,7 +609,7 @@ static may_yield void run_fiber(void *arg)
                                                              many_names};
     struct pair *pair = arg;
     pair_connect(pair);
-    pair_join(pair, 0);
+    join_after_work(pair);
     for (uint32_t i = 0; i < ARRAY_COUNT(cases) && !pair->failed; i++) {
         pair_settle(pair);
         cases[i](pair);

@@ -45,6 +45,7 @@ struct run {
     uint32_t published; /* versions that readers have seen */
     bool stops;
     bool rests;
+    bool bursts; /* programs stay on one mount, so it gets directories and sends batches */
 };
 
 struct user {
@@ -238,14 +239,23 @@ static may_yield void publish(struct user *user)
         result = client_rename(user->client, &pair_root, &tmp, &now, 0);
 }
 
+static uint64_t pause_ns(struct run *run)
+{
+    if (run->bursts)
+        return below(run, 8) ? 0 : below(run, 3000) * NS_PER_MS;
+    return (below(run, 4) ? below(run, 20) : below(run, 1500)) * NS_PER_MS;
+}
+
 static may_yield void user_fiber(void *arg)
 {
     struct user *user = arg;
     struct run *run = user->run;
+    uint32_t mount = 0;
     while (!run->stops && !run->pair.failed && run->record_count + 2 < RECORDS_MAX) {
-        fiber_sleep(run->rests ? NS_PER_S
-                               : (below(run, 4) ? below(run, 20) : below(run, 1500)) * NS_PER_MS);
-        user->client = run->pair.sites[user->site]->mounts[below(run, PAIR_MOUNTS)];
+        fiber_sleep(run->rests ? NS_PER_S : pause_ns(run));
+        if (!run->bursts || below(run, 64) == 0)
+            mount = below(run, PAIR_MOUNTS);
+        user->client = run->pair.sites[user->site]->mounts[mount];
         if (run->rests)
             continue;
         if (below(run, 12) == 0)
@@ -480,7 +490,7 @@ static bool run_seed(uint64_t seed, bool asked)
 {
     static struct run run;
     (void)asked;
-    run = (struct run){.writers = seed % 5 == 0 ? 1 : 2};
+    run = (struct run){.writers = seed % 5 == 0 ? 1 : 2, .bursts = seed % 2 == 0};
     return pair_run(&run.pair, seed, seed % 3 == 0 ? 3 : 2, run_fiber);
 }
 
