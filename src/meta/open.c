@@ -86,6 +86,11 @@ static struct meta_session *session_take(struct meta_service *service, uint64_t 
     return session;
 }
 
+void meta_session_add(struct meta_service *service, uint64_t id)
+{
+    (void)session_take(service, id);
+}
+
 void meta_session_touch(struct meta_service *service, uint64_t id)
 {
     struct meta_session *session = session_find(service, id);

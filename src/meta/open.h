@@ -34,11 +34,14 @@ void meta_open_pages_gone(struct meta_group *mg, uint64_t ino, uint64_t session,
 /* The group has ceased: forget all its open files. */
 void meta_open_forget(struct meta_group *mg);
 
-/* All sessions that have something open here. Returns how many; at most room are told. */
+/* All sessions that have opened a file here, or had a directory. Returns how many; at most room are
+ * told. */
 uint32_t meta_sessions(const struct meta_service *service, uint64_t *ret_sessions, uint32_t room);
-/* Has the session something open here, and a connection? */
+/* Is the session one of these, and has it a connection? */
 bool meta_session_here(const struct meta_service *service, uint64_t session);
 /* A request of the session came in: it is alive. */
 void meta_session_touch(struct meta_service *service, uint64_t session);
+/* The session, which has a connection, may keep changes back though it has opened no file here. */
+void meta_session_add(struct meta_service *service, uint64_t session);
 
 #endif

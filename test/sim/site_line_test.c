@@ -349,6 +349,30 @@ static may_yield void nothing_is_lost_while_off(struct pair *pair)
     pair_compare(pair);
 }
 
+/* A new directory that is delegated to the mount of site 0. It has BURST files. */
+static may_yield uint64_t make_delegated(struct pair *pair, const char *name)
+{
+    const uint64_t dir = make_dir(pair, name);
+    pair_settle(pair);
+    pair_hold(pair, 3 * NS_PER_S); /* no recall is recent */
+    (void)make_files(pair, 0, dir, 0, BURST);
+    return dir;
+}
+
+/* W5 of meta/snapshot.c. It comes first: the mount has not opened a file yet. */
+static may_yield void a_snapshot_has_all_steps(struct pair *pair)
+{
+    const struct client_place place = in_root("s");
+    struct client *other = pair->sites[0]->mounts[1];
+    struct wire_attr attr;
+    uint32_t silent;
+    (void)make_delegated(pair, "shot");
+    PAIR_CHECK(pair, client_snapshot(other, &pair_root, &place, true, &silent));
+    EXPECT(pair,
+           client_walk(other, &pair_root, "/" META_SNAPSHOTS_NAME "/s/shot/39", false, &attr) == 0);
+    PAIR_CHECK(pair, client_snapshot(other, &pair_root, &place, false, &silent));
+}
+
 /* Its writer never closes it. */
 static may_yield void a_log_follows(struct pair *pair)
 {
@@ -591,7 +615,8 @@ static may_yield void nobody_else_speaks(struct pair *pair)
 
 static may_yield void run_fiber(void *arg)
 {
-    static may_yield void (*const cases[])(struct pair *) = {nothing_leaves_before_its_flush,
+    static may_yield void (*const cases[])(struct pair *) = {a_snapshot_has_all_steps,
+                                                             nothing_leaves_before_its_flush,
                                                              bytes_travel_once,
                                                              holes_stay_holes,
                                                              a_log_follows,
