@@ -38,6 +38,8 @@
  *     image on the same condition.
  * V9. V5 outlasts the process. The next one registers such files before it gives their directories
  *     back, and before it sends a change to their group.
+ * V10. In a volume that goes to another site, a file that loses a name leaves the image. It may get
+ *     another parent by that (Z4 of meta/below.c), and then the delegation does not cover it.
  *
  * Failures. The mount is fenced: it sends its steps late. A step that is refused is lost. The log
  * says so, and so does the next fsync of its file or directory.

@@ -108,9 +108,10 @@ static struct image_inode *victim_of(const struct verb *verb, const struct image
 
 static void take_name_from(struct verb *verb, struct image_inode *inode)
 {
+    const bool is_sent = map_view_sends(map_client_view(verb->client->map), inode->attr.volume);
     touch(verb, inode);
     inode->attr.nlink = image_is_dir(inode) ? 0 : inode->attr.nlink - 1;
-    inode->ours = inode->attr.nlink > 0;
+    inode->ours = inode->attr.nlink > 0 && !is_sent; /* V10 */
     if (image_is_dir(inode))
         inode->home->state = IMAGE_REMOVED;
 }

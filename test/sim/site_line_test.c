@@ -373,6 +373,38 @@ static may_yield void a_snapshot_has_all_steps(struct pair *pair)
     PAIR_CHECK(pair, client_snapshot(other, &pair_root, &place, false, &silent));
 }
 
+/* The mount of site 0 keeps that directory, unless it is recalled. */
+static may_yield void work_in(struct pair *pair, uint64_t dir, uint64_t duration_ns)
+{
+    for (const uint64_t end_ns = env_now_ns() + duration_ns; env_now_ns() < end_ns;) {
+        (void)make_files(pair, 0, dir, 999, 1);
+        PAIR_CHECK(pair, client_unlink(mount_of(pair, 0), &pair_root, dir, slice_of("999", 3)));
+        pair_hold(pair, 100 * NS_PER_MS);
+    }
+}
+
+/* As git and maildirs do it. The delegation does not cover the file then (Z4 of meta/below.c). */
+static may_yield void a_file_loses_its_first_name(struct pair *pair)
+{
+    const struct client_setattr closed = {.valid = META_SET_MODE, .mode = 0600};
+    const struct client_setattr owner = {.valid = META_SET_UID, .uid = 7};
+    struct client *client = mount_of(pair, 0);
+    struct wire_attr attr;
+    const uint64_t dir = make_delegated(pair, "maildir");
+    const struct client_place second = {dir, slice_of("second", 6)};
+    const uint64_t ino = make_files(pair, 0, dir, 100, 1);
+    PAIR_CHECK(pair, client_link(client, &pair_root, ino, &second, &attr));
+    PAIR_CHECK(pair, client_unlink(client, &pair_root, dir, slice_of("100", 3)));
+    work_in(pair, dir, 2 * NS_PER_S);
+    PAIR_CHECK(pair, client_setattr(mount_of(pair, 1), &pair_root, ino, &closed, &attr));
+    work_in(pair, dir, 2 * NS_PER_S);
+    PAIR_CHECK(pair, client_setattr(client, &pair_root, ino, &owner, &attr));
+    EXPECT(pair, attr.mode == (S_IFREG | 0600));
+    pair_hold(pair, NS_PER_S);
+    pair_settle(pair);
+    EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 && attr.uid == 7);
+}
+
 /* Its writer never closes it. */
 static may_yield void a_log_follows(struct pair *pair)
 {
@@ -627,6 +659,7 @@ static may_yield void run_fiber(void *arg)
                                                              the_unsent_have_paths,
                                                              churn_leaves_no_feed,
                                                              only_changes_recall,
+                                                             a_file_loses_its_first_name,
                                                              the_administrator_says_when,
                                                              owners_have_other_numbers,
                                                              nobody_else_speaks,
