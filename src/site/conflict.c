@@ -187,17 +187,28 @@ static may_yield int make_way(struct site *site, struct conflict *conflict,
     return result;
 }
 
+/* Each name of a file can lose by itself, and all names that one batch gives have one stamp. */
+static uint64_t id_of(const struct conflict *conflict)
+{
+    const struct client_place *place = &conflict->place;
+    const uint64_t what[] = {conflict->loser->head.ino, conflict->stamp, conflict->kind};
+    const bool is_of_name =
+        conflict->kind == SITE_CONFLICT_CREATE || conflict->kind == SITE_CONFLICT_VOLUME;
+    const uint64_t seed =
+        is_of_name ? hash_bytes(place->name.data, place->name.bytes, place->dir) : 0;
+    return hash_bytes(what, sizeof what, seed) & INO_OWN_MASK;
+}
+
 int conflict_report(struct site *site, struct conflict *conflict)
 {
     const struct wire_feed_inode *loser = &conflict->loser->head;
-    const uint64_t what[] = {loser->ino, conflict->stamp, conflict->kind};
     uint64_t dir = loser->root;
     char date[SITE_DATE_BYTES];
     int result = site_volume_at(site, loser->root, &conflict->volume);
     if (result < 0)
         return result;
     struct paths *paths = mem_zalloc(sizeof *paths);
-    paths->report = (struct site_report){.id = hash_bytes(what, sizeof what, 0) & INO_OWN_MASK,
+    paths->report = (struct site_report){.id = id_of(conflict),
                                          .stamp = conflict->stamp,
                                          .ino = loser->ino,
                                          .kind = conflict->kind,

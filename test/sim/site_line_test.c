@@ -405,6 +405,33 @@ static may_yield void a_file_loses_its_first_name(struct pair *pair)
     EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 && attr.uid == 7);
 }
 
+static may_yield uint64_t count_conflicts(struct pair *pair)
+{
+    struct site_state state;
+    PAIR_CHECK(pair, site_ask_state(mount_of(pair, 0), env_now_ns() + ADMIN_NS, &state));
+    const uint64_t count = state.conflicts;
+    site_state_fini(&state);
+    return count;
+}
+
+/* One batch gives a file two names, so these have the same stamp. Both lose. */
+static may_yield void each_lost_name_has_a_report(struct pair *pair)
+{
+    const uint64_t before = count_conflicts(pair);
+    struct wire_attr attr;
+    const uint64_t dir = make_delegated(pair, "twins"), ino = make_files(pair, 0, dir, BURST, 1);
+    const struct client_place places[] = {{dir, slice_of("100", 3)}, {dir, slice_of("101", 3)}};
+    cut(pair, true);
+    for (uint32_t i = 0; i < ARRAY_COUNT(places); i++)
+        PAIR_CHECK(pair, client_link(mount_of(pair, 0), &pair_root, ino, &places[i], &attr));
+    pair_hold(pair, 2 * NS_PER_S);
+    (void)make_files(pair, 1, dir, 100, ARRAY_COUNT(places));
+    cut(pair, false);
+    pair_settle(pair);
+    EXPECT(pair, count_conflicts(pair) == before + ARRAY_COUNT(places));
+    pair_compare(pair);
+}
+
 /* Its writer never closes it. */
 static may_yield void a_log_follows(struct pair *pair)
 {
@@ -660,6 +687,7 @@ static may_yield void run_fiber(void *arg)
                                                              churn_leaves_no_feed,
                                                              only_changes_recall,
                                                              a_file_loses_its_first_name,
+                                                             each_lost_name_has_a_report,
                                                              the_administrator_says_when,
                                                              owners_have_other_numbers,
                                                              nobody_else_speaks,
