@@ -413,7 +413,7 @@ static may_yield int act_resume(struct file_job *job)
         return resume_nothing(job);
     int result = settings_of(job).paused ? set_paused(job, false) : 0;
     if (result == 0)
-        result = site_set_state(client_map(job->client), MAP_SITE_PAIRED, order_deadline_ns());
+        result = site_set_state(job->client, MAP_SITE_PAIRED, order_deadline_ns());
     if (result < 0)
         return refuse("cannot resume", NULL, NULL, result);
     printf("resumed%s\n",
@@ -444,7 +444,7 @@ static may_yield int act_failover(struct file_job *job)
                 .effect = "all is as it was",
                 .fix = "to turn a volume round: claudefs volume set PATH --send out. "
                        "To fail over all the same, add --force"});
-    int result = site_set_state(client_map(job->client), MAP_SITE_ALONE, order_deadline_ns());
+    int result = site_set_state(job->client, MAP_SITE_ALONE, order_deadline_ns());
     if (result < 0)
         return refuse("cannot fail over", NULL, NULL, result);
     printf("failed over: this site goes on alone, and all its volumes can be changed\n"
@@ -469,7 +469,7 @@ static may_yield int act_forget(struct file_job *job)
                                        .fix = "if it is gone, run claudefs site failover first. To "
                                               "part two sites that live, add --force, on both"});
     const char *received = received_volumes(job);
-    int result = site_set_state(client_map(job->client), MAP_SITE_NONE, order_deadline_ns());
+    int result = site_set_state(job->client, MAP_SITE_NONE, order_deadline_ns());
     if (result < 0)
         return refuse("cannot forget the other site", NULL, NULL, result);
     printf("forgotten: this cluster has no other site, and keeps all its files\n");

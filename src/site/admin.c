@@ -140,14 +140,25 @@ int site_join(struct client *client, const struct site_invitation *invitation,
     return map_client_set_site(map, &settings, joining.key, deadline_ns);
 }
 
-int site_set_state(struct map_client *map, enum map_site_state state, uint64_t deadline_ns)
+/* Before a volume may become one that only the other site changes. What mounts keep back would be
+ * refused afterwards. */
+static may_yield int flush_mounts(struct client *client)
 {
+    uint32_t silent;
+    return client_flush_mounts(client, NULL, CFS_ROOT_INO, &silent);
+}
+
+int site_set_state(struct client *client, enum map_site_state state, uint64_t deadline_ns)
+{
+    struct map_client *map = client_map(client);
     struct map_site_settings settings = settings_of(map);
+    int result = 0;
     if (settings.state == MAP_SITE_NONE)
         return -ENOENT;
-    int result = state == MAP_SITE_NONE && settings.key != 0
-                     ? map_client_revoke_key(map, settings.key, deadline_ns)
-                     : 0;
+    if (state == MAP_SITE_PAIRED && settings.state == MAP_SITE_ALONE)
+        result = flush_mounts(client);
+    if (state == MAP_SITE_NONE && settings.key != 0)
+        result = map_client_revoke_key(map, settings.key, deadline_ns);
     if (state == MAP_SITE_NONE) {
         settings.peer = (struct format_uuid){0};
         settings.key = settings.addr_count = settings.paused = 0;
@@ -157,22 +168,33 @@ int site_set_state(struct map_client *map, enum map_site_state state, uint64_t d
     return result < 0 ? result : map_client_set_site(map, &settings, NULL, deadline_ns);
 }
 
+int site_set_send_here(struct client *client, uint32_t id, enum map_send send, uint64_t deadline_ns)
+{
+    const struct map_view *view = map_client_view(client_map(client));
+    const struct map_volume *volume = map_view_volume(view, id);
+    if (!volume)
+        return -ENOENT;
+    /* Also "inherit" may mean "in", and so may the setting of a volume inside one that was off. */
+    const bool may_close =
+        send == MAP_SEND_IN || send == MAP_SEND_INHERIT || volume->send == MAP_SEND_OFF;
+    const int result = may_close && volume->send != send ? flush_mounts(client) : 0;
+    return result < 0
+               ? result
+               : map_client_set_volume(client_map(client), id, MAP_VOLUME_SEND, send, deadline_ns);
+}
+
 int site_set_volume(struct client *client, uint32_t id, enum map_volume_setting setting,
                     uint32_t value, uint64_t deadline_ns)
 {
     struct map_client *map = client_map(client);
     const struct map_volume *volume = map_view_volume(map_client_view(map), id);
-    uint32_t silent;
     assert(setting == MAP_VOLUME_SEND || setting == MAP_VOLUME_LOCKS);
     if (!volume || volume->root == 0)
         return -ENOENT;
     const uint64_t root = volume->root;
-    /* What mounts keep back would be refused afterwards. */
-    int result = setting == MAP_VOLUME_SEND && value == MAP_SEND_IN
-                     ? client_flush_mounts(client, NULL, root, &silent)
-                     : 0;
-    if (result == 0)
-        result = map_client_set_volume(map, id, setting, value, deadline_ns);
+    const int result = setting == MAP_VOLUME_SEND
+                           ? site_set_send_here(client, id, (enum map_send)value, deadline_ns)
+                           : map_client_set_volume(map, id, setting, value, deadline_ns);
     return result < 0 ? result : client_tell_site(client, root);
 }
 

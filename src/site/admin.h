@@ -32,8 +32,12 @@ may_yield must_check int site_join(struct client *client, const struct site_invi
 /* MAP_SITE_ALONE: the other site is gone; all volumes may be changed here. MAP_SITE_PAIRED: it is
  * back after all. MAP_SITE_NONE: forget it; its key does not count any more, and changes are not
  * noted. -ENOENT: there is no other site. */
-may_yield must_check int site_set_state(struct map_client *map, enum map_site_state state,
+may_yield must_check int site_set_state(struct client *client, enum map_site_state state,
                                         uint64_t deadline_ns);
+/* Change MAP_VOLUME_SEND on this site only. Mounts first send what they may not send afterwards.
+ * Errors as below. */
+may_yield must_check int site_set_send_here(struct client *client, uint32_t volume,
+                                            enum map_send send, uint64_t deadline_ns);
 /* Change MAP_VOLUME_SEND or MAP_VOLUME_LOCKS of a volume, on both sites. -EINVAL: volume 0 is
  * always sent; errors of map_client_set_volume. */
 may_yield must_check int site_set_volume(struct client *client, uint32_t volume,

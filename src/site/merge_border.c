@@ -9,6 +9,7 @@
  * site's own. */
 #include "client/client_volume.h"
 #include "map/admin.h"
+#include "site/admin.h"
 #include "site/merge.h"
 
 static may_yield int set_volume(struct merge *merge)
@@ -19,8 +20,8 @@ static may_yield int set_volume(struct merge *merge)
     uint32_t id;
     int result = site_volume_at(merge->site, theirs->ino, &id);
     if (result == 0)
-        result = map_client_set_volume(map, id, MAP_VOLUME_SEND, offer_mirror_send(theirs->send),
-                                       deadline_ns);
+        result = site_set_send_here(merge->site->client, id,
+                                    (enum map_send)offer_mirror_send(theirs->send), deadline_ns);
     return result < 0
                ? result
                : map_client_set_volume(map, id, MAP_VOLUME_LOCKS, theirs->locks, deadline_ns);

@@ -432,6 +432,59 @@ static may_yield void each_lost_name_has_a_report(struct pair *pair)
     pair_compare(pair);
 }
 
+struct filling {
+    struct pair *pair;
+    uint64_t dir;
+    uint32_t count; /* of the files of which it was told that they are made */
+    bool is_over;
+};
+
+/* Make files on site 1 until that is refused. */
+static may_yield void fill_fiber(void *arg)
+{
+    struct filling *filling = arg;
+    struct wire_attr attr;
+    char name[16];
+    for (int result = 0; result == 0; fiber_sleep(2 * NS_PER_MS)) {
+        const struct client_place place = {
+            filling->dir, slice_of(name, (uint32_t)sprintf(name, "%u", filling->count))};
+        result =
+            client_mknod(mount_of(filling->pair, 1), &pair_root, &place, S_IFREG | 0644, 0, &attr);
+        filling->count += result == 0;
+    }
+    filling->is_over = true;
+}
+
+/* Site 1 may not change the volume any more: site 0 says so, or a failover ends. */
+static may_yield void steps_outlast_a_turn_to_one_way(struct pair *pair)
+{
+    const struct map_volume volume = {.root = make_dir(pair, "oneway")};
+    struct client *client = mount_of(pair, 0), *other = mount_of(pair, 1);
+    struct filling filling = {pair, volume.root, .count = 0};
+    struct wire_attr attr;
+    char path[32];
+    PAIR_CHECK(pair, map_client_add_volume(client_map(client), &volume, env_now_ns() + ADMIN_NS));
+    PAIR_CHECK(pair, client_set_volume(client, &pair_root, volume.root, true));
+    for (uint32_t resumes = 0; resumes < 2 && !pair->failed; resumes++) {
+        pair_settle(pair);
+        if (resumes)
+            PAIR_CHECK(pair, site_set_state(other, MAP_SITE_ALONE, env_now_ns() + ADMIN_NS));
+        pair_hold(pair, 10 * NS_PER_S); /* no recall or flush is recent */
+        filling.is_over = false;
+        fiber_spawn("fill", fill_fiber, &filling);
+        pair_hold(pair, 100 * NS_PER_MS);
+        if (resumes)
+            PAIR_CHECK(pair, site_set_state(other, MAP_SITE_PAIRED, env_now_ns() + ADMIN_NS));
+        else
+            set_send(pair, 0, volume.root, MAP_SEND_OUT);
+        while (!filling.is_over)
+            pair_hold(pair, NS_PER_S);
+        pair_settle(pair);
+        snprintf(path, sizeof path, "/oneway/%u", filling.count - 1);
+        EXPECT(pair, client_walk(client, &pair_root, path, false, &attr) == 0);
+    }
+}
+
 /* Its writer never closes it. */
 static may_yield void a_log_follows(struct pair *pair)
 {
@@ -688,6 +741,7 @@ static may_yield void run_fiber(void *arg)
                                                              only_changes_recall,
                                                              a_file_loses_its_first_name,
                                                              each_lost_name_has_a_report,
+                                                             steps_outlast_a_turn_to_one_way,
                                                              the_administrator_says_when,
                                                              owners_have_other_numbers,
                                                              nobody_else_speaks,

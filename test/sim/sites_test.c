@@ -411,7 +411,7 @@ static may_yield void replace_site(struct run *run, uint32_t lost)
         run->records[i].excused = true; /* also losers that it has kept */
     pair->sites[lost] = &pair->all[2];
     start_users(run, users, 2);
-    PAIR_CHECK(pair, site_set_state(client_map(pair->sites[1 - lost]->mounts[0]), MAP_SITE_ALONE,
+    PAIR_CHECK(pair, site_set_state(pair->sites[1 - lost]->mounts[0], MAP_SITE_ALONE,
                                     env_now_ns() + 60 * NS_PER_S));
     pair_hold(pair, 2 * NS_PER_S);
     pair_join(pair, 1 - lost);
