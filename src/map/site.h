@@ -25,7 +25,7 @@ bool map_view_sends_inode(const struct map_view *view, uint64_t ino, uint32_t vo
 /* May only the other site change the volume? */
 bool map_view_receives(const struct map_view *view, uint32_t volume);
 /* May mounts change the volume before servers hear of it (meta/delegation.c)? Not if it has limits
- * or a date, or if the other site has a part in it. */
+ * or a date, or if only the other site may change it. */
 bool map_view_delegates(const struct map_view *view, uint32_t volume);
 bool map_view_refuses_locks(const struct map_view *view, uint32_t volume);
 /* Has a volume that is sent files which are not in the feeds yet? */

@@ -31,8 +31,9 @@
  *     no row.
  * F7. A change in a delegated directory (delegation.c) happens when its batch arrives. The marks
  *     say what the batch has changed as a whole. So the applier recalls the directory only if it
- *     changes something there, or reads a file's objects. To look, and to keep its books, it need
- *     not: a step that has not arrived is a change that a program makes afterwards.
+ *     changes something there, or reads what is not in the feed: objects, extended attributes, the
+ *     heir of a name. To look, and to keep its books, it need not: a step that has not arrived is a
+ *     change that a program makes afterwards. All marks of a batch have the same stamp.
  *
  * Limits. A truncation cuts the bytes before it changes the inode. If its primary and its client
  * both die in between, the zeroes have no mark.
