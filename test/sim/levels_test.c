@@ -49,7 +49,7 @@ static may_yield void work(struct test *test, uint32_t first_level)
     pair_settle(pair);
     pair_compare(pair);
     for (uint32_t i = 0; i < 2 * PAIR_NODES && !pair->failed; i++) {
-        const struct node *node = pair->all[i / PAIR_NODES].cluster.members[i % PAIR_NODES].node;
+        const struct node *node = pair->all[i / PAIR_NODES].cluster->members[i % PAIR_NODES].node;
         if (store_level(node->store) != (i < PAIR_NODES ? first_level : FORMAT_LEVEL_NEWEST))
             pair_fail(pair, "store %u is at level %u", i, store_level(node->store));
     }
@@ -59,11 +59,11 @@ static may_yield void upgrade_node(struct pair *pair, uint32_t index)
 {
     struct pair_site *site = pair->sites[0];
     const uint64_t end_ns = env_now_ns() + WHOLE_NS;
-    site->cluster.members[index].previous = false;
-    cluster_crash(&site->cluster, index);
+    site->cluster->members[index].previous = false;
+    cluster_crash(site->cluster, index);
     do
         pair_hold(pair, NS_PER_S);
-    while (!cluster_is_whole(&site->cluster, client_map(site->mounts[0])) && env_now_ns() < end_ns);
+    while (!cluster_is_whole(site->cluster, client_map(site->mounts[0])) && env_now_ns() < end_ns);
 }
 
 static may_yield void test_fiber(void *arg)
@@ -74,7 +74,7 @@ static may_yield void test_fiber(void *arg)
     struct rpc_stats stats;
     pair_connect(pair);
     reactor_play_previous(reactor_self(), true); /* a client keeps what it was made with */
-    test->old_mount = cluster_client(&pair->sites[1]->cluster, &map);
+    test->old_mount = cluster_client(pair->sites[1]->cluster, &map);
     reactor_play_previous(reactor_self(), false);
     pair_join(pair, (uint32_t)(pair->seed % 2));
     map = client_map(pair->sites[0]->mounts[0]);

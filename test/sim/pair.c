@@ -10,7 +10,7 @@
 #include "cluster_fsck.h"
 #include "site/site_internal.h"
 
-enum { ENTRIES_MAX = 4096, XATTR_BYTES = 1024 };
+enum { ENTRIES_MAX = 4096, XATTR_BYTES = 1024, FLAPS = 12 };
 #define TICK_NS   (250 * NS_PER_MS)
 #define SETTLE_NS (600 * NS_PER_S)
 #define ADMIN_NS  (60 * NS_PER_S)
@@ -38,6 +38,11 @@ bool pair_check(struct pair *pair, int result, const char *what)
     return result >= 0;
 }
 
+uint32_t pair_below(struct pair *pair, uint32_t bound)
+{
+    return (uint32_t)random_below(&pair->random, bound);
+}
+
 /* ---- the world ------------------------------------------------------------------------------- */
 
 static bool is_done(void *context)
@@ -45,34 +50,41 @@ static bool is_done(void *context)
     return ((struct pair *)context)->done;
 }
 
-static bool run(struct pair *pair, uint64_t seed, uint32_t site_count, bool mixed, fiber_fn fn)
+void pair_make_host(struct pair *pair)
 {
-    *pair = (struct pair){
-        .seed = seed, .site_count = site_count, .sites = {&pair->all[0], &pair->all[1]}};
-    random_init(&pair->random, seed);
-    if (mixed)
-        cluster_start_previous(&pair->all[0].cluster, seed, PAIR_NODES, 2, 0);
-    else
-        cluster_start(&pair->all[0].cluster, seed, PAIR_NODES, 2);
-    pair->sim = pair->all[0].cluster.sim;
-    for (uint32_t i = 1; i < site_count; i++)
-        cluster_start_beside(&pair->all[i].cluster, pair->sim, i, PAIR_NODES);
-    pair->host = cluster_host(&pair->all[0].cluster, 2);
+    pair->host = cluster_host(pair->all[0].cluster, 2);
     sim_node_set_site(pair->host, SIM_SITE_ANY);
     struct sim_net_config net = *sim_net_config(pair->sim);
     net.far_ns = 50 * NS_PER_MS;
     net.far_bytes_per_us = 20;
     sim_net_configure(pair->sim, &net);
+}
+
+static bool run(struct pair *pair, uint64_t seed, uint32_t site_count, bool mixed, fiber_fn fn)
+{
+    *pair = (struct pair){
+        .seed = seed, .site_count = site_count, .sites = {&pair->all[0], &pair->all[1]}};
+    random_init(&pair->random, seed);
+    for (uint32_t i = 0; i < PAIR_SITES; i++)
+        pair->all[i].cluster = &pair->clusters[i];
+    if (mixed)
+        cluster_start_previous(pair->all[0].cluster, seed, PAIR_NODES, 2, 0);
+    else
+        cluster_start(pair->all[0].cluster, seed, PAIR_NODES, 2);
+    pair->sim = pair->all[0].cluster->sim;
+    for (uint32_t i = 1; i < site_count; i++)
+        cluster_start_beside(pair->all[i].cluster, pair->sim, i, PAIR_NODES);
+    pair_make_host(pair);
     reactor_spawn(sim_node_reactor(pair->host), "test", fn, pair);
     if (!sim_run_until(pair->sim, is_done, pair, UINT64_MAX / 2))
         pair_fail(pair, "the test hangs");
     sim_run_for(pair->sim, 2 * NS_PER_S);
     for (uint32_t i = 0; i < MIN(site_count, 2u) && !pair->failed; i++) {
         struct fsck_counts counts;
-        if (cluster_fsck(&pair->sites[i]->cluster, false, &counts) > 0)
+        if (cluster_fsck(pair->sites[i]->cluster, false, &counts) > 0)
             pair_fail(pair, "fsck of site %u", i);
     }
-    cluster_free(&pair->all[0].cluster);
+    cluster_free(pair->all[0].cluster);
     return !pair->failed;
 }
 
@@ -92,7 +104,7 @@ void pair_connect(struct pair *pair)
     const char *texts[PAIR_SITES];
     struct map_client *map;
     for (uint32_t i = 0; i < pair->site_count; i++) {
-        cluster_authority(&pair->all[i].cluster, authority);
+        cluster_authority(pair->all[i].cluster, authority);
         PAIR_CHECK(pair, key_new(authority, KEY_NODE, keys[i]));
         texts[i] = keys[i];
     }
@@ -100,7 +112,7 @@ void pair_connect(struct pair *pair)
     for (uint32_t i = 0; i < pair->site_count * PAIR_MOUNTS; i++) {
         struct pair_site *site = &pair->all[i / PAIR_MOUNTS];
         const struct client_options options = {.hard = true, .delegates = true, .noatime = true};
-        site->mounts[i % PAIR_MOUNTS] = cluster_client_as(&site->cluster, &options, &map);
+        site->mounts[i % PAIR_MOUNTS] = cluster_client_as(site->cluster, &options, &map);
         PAIR_CHECK(pair, map_client_wait_newer(map, 0, env_now_ns() + ADMIN_NS));
     }
 }
@@ -111,7 +123,7 @@ void pair_join(struct pair *pair, uint32_t inviter)
     struct site_invitation invitation;
     struct net_addr addrs[PAIR_NODES];
     for (uint32_t i = 0; i < PAIR_NODES; i++)
-        map_node_addr(&host->cluster.map_nodes[i], &addrs[i]);
+        map_node_addr(&host->cluster->map_nodes[i], &addrs[i]);
     if (!PAIR_CHECK(pair,
                     site_invite(client_map(host->mounts[0]), env_now_ns() + ADMIN_NS, &invitation)))
         return;
@@ -121,9 +133,37 @@ void pair_join(struct pair *pair, uint32_t inviter)
 
 void pair_cut(struct pair *pair, uint32_t from, bool on)
 {
-    for (uint32_t i = 0; i < PAIR_NODES * PAIR_NODES; i++)
-        sim_partition_one_way(pair->sites[from]->cluster.members[i / PAIR_NODES].sim_node,
-                              pair->sites[1 - from]->cluster.members[i % PAIR_NODES].sim_node, on);
+    const struct cluster *here = pair->sites[from]->cluster,
+                         *there = pair->sites[1 - from]->cluster;
+    for (uint32_t i = 0; i < here->node_count * there->node_count; i++)
+        sim_partition_one_way(here->members[i / there->node_count].sim_node,
+                              there->members[i % there->node_count].sim_node, on);
+}
+
+void pair_cut_both(struct pair *pair, bool on)
+{
+    pair_cut(pair, 0, on);
+    pair_cut(pair, 1, on);
+}
+
+void pair_harm_line(struct pair *pair, enum pair_line how, uint32_t from)
+{
+    const struct cluster *here = pair->sites[from]->cluster,
+                         *there = pair->sites[1 - from]->cluster;
+    struct sim_net_config net = *sim_net_config(pair->sim);
+    net.far_ns = (how == PAIR_LINE_SLOW ? 400 : 1 + pair_below(pair, 60)) * NS_PER_MS;
+    net.far_bytes_per_us = how == PAIR_LINE_SLOW ? 1 : 20;
+    sim_net_configure(pair->sim, &net);
+    if (how == PAIR_LINE_CUT || how == PAIR_LINE_CUT_TOO)
+        pair_cut_both(pair, true);
+    if (how == PAIR_LINE_ONE_WAY)
+        pair_cut(pair, from, true);
+    for (uint32_t i = 0; how == PAIR_LINE_FLAPS && i < FLAPS; i++) {
+        pair_cut_both(pair, i % 2 == 0);
+        sim_reset_conns(here->members[i % here->node_count].sim_node,
+                        there->members[pair_below(pair, there->node_count)].sim_node);
+        pair_hold(pair, pair_below(pair, 900) * NS_PER_MS);
+    }
 }
 
 void pair_hold(struct pair *pair, uint64_t duration_ns)
@@ -131,7 +171,7 @@ void pair_hold(struct pair *pair, uint64_t duration_ns)
     const uint64_t end_ns = env_now_ns() + duration_ns;
     do {
         for (uint32_t i = 0; i < pair->site_count * PAIR_NODES; i++) {
-            struct cluster *cluster = &pair->all[i / PAIR_NODES].cluster;
+            struct cluster *cluster = pair->all[i / PAIR_NODES].cluster;
             const struct cluster_member *member = &cluster->members[i % PAIR_NODES];
             if (pair->all[i / PAIR_NODES].is_gone)
                 continue;

@@ -13,7 +13,7 @@
 enum { PAIR_SITES = 3, PAIR_NODES = 3, PAIR_MOUNTS = 2, PAIR_PATH_MAX = 1024 };
 
 struct pair_site {
-    struct cluster cluster;
+    struct cluster *cluster;
     struct client *mounts[PAIR_MOUNTS];
     uint32_t blackouts;
     bool is_gone; /* its nodes are not started again */
@@ -24,6 +24,7 @@ struct pair {
     struct random random;
     struct sim *sim;
     struct sim_node *host;
+    struct cluster clusters[PAIR_SITES]; /* those that pair_run starts */
     struct pair_site all[PAIR_SITES];
     struct pair_site *sites[2]; /* that are joined now */
     uint32_t site_count;
@@ -38,6 +39,8 @@ extern const struct client_cred pair_root;
 bool pair_run(struct pair *pair, uint64_t seed, uint32_t site_count, fiber_fn fn);
 /* The same with two sites, of which the first is made by the version before. */
 bool pair_run_mixed(struct pair *pair, uint64_t seed, fiber_fn fn);
+/* Make the host and the line, outside of fibers. pair_run does that. */
+void pair_make_host(struct pair *pair);
 may_yield void pair_connect(struct pair *pair);
 /* sites[1 - inviter] joins sites[inviter]. */
 may_yield void pair_join(struct pair *pair, uint32_t inviter);
@@ -46,8 +49,21 @@ void pair_fail(struct pair *pair, const char *format, ...) printf_like(2, 3);
 bool pair_check(struct pair *pair, int result, const char *what);
 #define PAIR_CHECK(pair, call) pair_check(pair, call, #call)
 
+uint32_t pair_below(struct pair *pair, uint32_t bound);
+
 /* Cut or heal the line from one site to the other. */
 void pair_cut(struct pair *pair, uint32_t from, bool on);
+void pair_cut_both(struct pair *pair, bool on);
+enum pair_line {
+    PAIR_LINE_SLOW,
+    PAIR_LINE_CUT,
+    PAIR_LINE_CUT_TOO, /* so it is drawn twice as often */
+    PAIR_LINE_ONE_WAY,
+    PAIR_LINE_FLAPS, /* for some seconds, in the call */
+    PAIR_LINE_WELL,
+};
+/* The delay stays until the next call, and a cut until it is healed. from: a site. */
+may_yield void pair_harm_line(struct pair *pair, enum pair_line how, uint32_t from);
 /* Sleep; start nodes again that have ended, or were told to. */
 may_yield void pair_hold(struct pair *pair, uint64_t duration_ns);
 /* Wait until both feeds are empty. Fails the run if that takes ten minutes. */

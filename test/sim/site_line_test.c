@@ -35,7 +35,7 @@ static uint64_t sent_bytes(const struct pair *pair)
 {
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < PAIR_NODES; i++)
-        bytes += site_stats(pair->sites[0]->cluster.members[i].node->site)->sent_bytes;
+        bytes += site_stats(pair->sites[0]->cluster->members[i].node->site)->sent_bytes;
     return bytes;
 }
 
@@ -44,7 +44,7 @@ static uint64_t applier_calls(const struct pair *pair)
 {
     uint64_t calls = 0;
     for (uint32_t i = 0; i < PAIR_NODES; i++) {
-        const struct site *site = pair->sites[1]->cluster.members[i].node->site;
+        const struct site *site = pair->sites[1]->cluster->members[i].node->site;
         struct client_stats stats = {0};
         if (site->client)
             client_stats(site->client, &stats);
@@ -381,14 +381,14 @@ static may_yield void a_small_change_is_there_soon(struct pair *pair)
 static void configure_disks(struct pair *pair, const struct sim_disk_config *config)
 {
     for (uint32_t i = 0; i < PAIR_NODES; i++)
-        sim_disk_configure(pair->sim, pair->sites[0]->cluster.members[i].disk, config);
+        sim_disk_configure(pair->sim, pair->sites[0]->cluster->members[i].disk, config);
 }
 
 /* S4 of site/site.c. A flush takes longer than the way to the other site. */
 static may_yield void nothing_leaves_before_its_flush(struct pair *pair)
 {
     const struct sim_disk_config usual =
-        *sim_disk_config(pair->sim, pair->sites[0]->cluster.members[0].disk);
+        *sim_disk_config(pair->sim, pair->sites[0]->cluster->members[0].disk);
     const struct client_place place = in_root("unflushed");
     struct sim_disk_config slow = usual;
     struct wire_attr attr;
@@ -583,7 +583,7 @@ static may_yield void nobody_else_speaks(struct pair *pair)
     plain.req.flags = META_APPLIES;
     EXPECT(pair, client_feed_call(mount_of(pair, 0), &plain) == -ERR_NOT_APPLIER);
     for (uint32_t site = 0; site < 2; site++) {
-        map_node_addr(&pair->sites[site]->cluster.map_nodes[0], &addr);
+        map_node_addr(&pair->sites[site]->cluster->map_nodes[0], &addr);
         EXPECT(pair, rpc_call(client_asker(mount_of(pair, site))->rpc, &addr, &call) == -EPERM);
         rpc_call_fini(&call);
     }

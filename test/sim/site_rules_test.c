@@ -300,7 +300,7 @@ static may_yield void kill_some(struct pair *pair)
 {
     for (uint32_t i = 0; i < 6; i++) {
         pair_hold(pair, random_below(&pair->random, 3000) * NS_PER_MS);
-        struct cluster *cluster = &pair->sites[i % 2]->cluster;
+        struct cluster *cluster = pair->sites[i % 2]->cluster;
         const struct map_view *view = map_client_view(client_map(pair->sites[i % 2]->mounts[0]));
         if (view->groups[0].primary &&
             cluster_is_whole(cluster, client_map(pair->sites[i % 2]->mounts[0])))

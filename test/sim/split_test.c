@@ -469,7 +469,7 @@ static may_yield void connect_all(struct run *run)
 {
     struct map_client *map;
     pair_connect(&run->pair);
-    run->cluster = &run->pair.all[0].cluster;
+    run->cluster = run->pair.all[0].cluster;
     run->one = run->pair.all[0].mounts[0];
     run->other = run->pair.all[0].mounts[1];
     run->kernel = cluster_client(run->cluster, &map);
