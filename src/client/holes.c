@@ -93,6 +93,26 @@ static void part_init(struct part *part, const struct map *map, uint32_t group, 
     part->stop = has_moved && place->moved != UINT32_MAX ? (uint64_t)place->moved * BLOCKS : 0;
 }
 
+/* Add the groups of the objects [from, to), which are all of one class. A file may have millions of
+ * them, so this ends when it has met each group of that class. seen: by a group's index. */
+static void parts_add(struct map *map, const struct map_view *view, bool *seen, uint64_t from,
+                      uint64_t to)
+{
+    const struct file_id file = attr_object(&map->attr, (uint32_t)from);
+    const struct map_class *class = map_view_class(view, file.copies);
+    uint32_t left = 0;
+    for (uint32_t i = 0; i < class->count; i++)
+        left += !seen[class->first + i];
+    for (uint64_t i = from; i < to && left > 0; i++) {
+        const struct map_group *group = map_view_of_object(view, file, (uint32_t)i);
+        if (seen[group - view->groups])
+            continue;
+        seen[group - view->groups] = true;
+        left--;
+        part_init(&map->parts[map->count++], map, group->id, i);
+    }
+}
+
 /* Ask all groups that may have a part of the blocks [from, end). End with mem_free(parts). */
 static may_yield int map_read(struct map *map, uint64_t end)
 {
@@ -105,18 +125,14 @@ static may_yield int map_read(struct map *map, uint64_t end)
             return -EIO;
     }
     const struct map_view *view = map_client_view(map->client->map);
-    uint32_t first = view->header->meta_groups, all = view->header->group_count - first;
-    bool *seen = mem_zalloc(all);
-    map->parts = mem_alloc(all * sizeof map->parts[0]);
+    const uint64_t from = map->from / BLOCKS, to = div_up(end, BLOCKS);
+    const uint64_t moved = MIN((uint64_t)map->attr.place.moved, to);
+    bool *seen = mem_zalloc(view->header->group_count);
+    map->parts =
+        mem_alloc((view->header->group_count - view->header->meta_groups) * sizeof map->parts[0]);
     map->count = 0;
-    for (uint64_t i = map->from / BLOCKS; i < div_up(end, BLOCKS) && map->count < all; i++) {
-        const struct map_group *group =
-            map_view_of_object(view, attr_object(&map->attr, (uint32_t)i), (uint32_t)i);
-        bool *has = &seen[group - view->groups - first];
-        if (!*has)
-            part_init(&map->parts[map->count++], map, group->id, i);
-        *has = true;
-    }
+    parts_add(map, view, seen, from, moved);
+    parts_add(map, view, seen, MAX(from, moved), to);
     mem_free(seen);
     const struct gather_width width = {"client-holes", WIDTH};
     return gather_each(map->count, width, map_ask_part, map);

@@ -8,14 +8,16 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <time.h>
 
 #include "base/assert.h"
 #include "base/errors.h"
 #include "base/random.h"
 #include "client/client_adapter.h"
 #include "cluster.h"
+#include "map/admin.h"
 
-enum { MOUNTS = 2, ROUNDS = 250, BLOCK = 4096, BLOCKS = 12 << 10, WRITE_MAX = 300000 };
+enum { MOUNTS = 2, SEEKS = 300, ROUNDS = 250, BLOCK = 4096, BLOCKS = 12 << 10, WRITE_MAX = 300000 };
 
 struct run {
     struct cluster cluster;
@@ -145,6 +147,29 @@ static void round_fiber(void *arg)
     run->done = true;
 }
 
+/* The file has millions of objects, and the cluster has groups that can have none of them. A seek
+ * does not yield while it looks for groups, so only the CPU's time shows how long that takes. */
+static void largest_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client *client = run->clients[0];
+    const struct client_setattr set = {.valid = META_SET_SIZE, .size = META_FILE_SIZE_MAX};
+    struct wire_attr attr;
+    uint64_t found = 0;
+    CHECK(map_client_set_volume(client_map(client), 0, MAP_VOLUME_REDUNDANCY, map_redundancy(1, 2),
+                                env_now_ns() + 20 * NS_PER_S));
+    while (!run->failed && !cluster_is_whole(&run->cluster, client_map(client)))
+        fiber_sleep(100 * NS_PER_MS);
+    CHECK(client_setattr(client, &root, run->ino, &set, &attr));
+    const clock_t before = clock();
+    for (uint32_t i = 0; i < SEEKS; i++)
+        CHECK(client_seek(run->files[0], BLOCKS * BLOCK + WRITE_MAX, false, &found) == -ENXIO
+                  ? 0
+                  : -EUCLEAN);
+    CHECK(clock() - before < CLOCKS_PER_SEC ? 0 : -ETIME);
+    run->done = true;
+}
+
 /* ---- the test ---------------------------------------------------------------------------- */
 
 static bool run_seed(uint64_t seed, bool asked)
@@ -170,7 +195,9 @@ static bool run_seed(uint64_t seed, bool asked)
         passed =
             cluster_run_fiber(&run->cluster, run->hosts[run->mount], round_fiber, run, &run->done);
     }
-    passed = passed && !run->failed;
+    passed = passed &&
+             cluster_run_fiber(&run->cluster, run->hosts[0], largest_fiber, run, &run->done) &&
+             !run->failed;
     printf("%s seed %llu rounds %u %s %s\n", passed ? "ok" : "FAILED", (unsigned long long)seed,
            run->round, run->failed ? run->failed : "no error",
            run->failed ? error_name(run->error) : "");
