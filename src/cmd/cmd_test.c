@@ -620,14 +620,15 @@ static void test_redact(void **state)
 static void test_site_token(void **state)
 {
     const struct site_invitation made = {
-        {{0xf0, 2}}, {3, UINT64_MAX}, {[KEY_PRINT_BYTES - 1] = 0xab}};
+        {{0xf0, 2}}, {3, UINT64_MAX}, {[KEY_PRINT_BYTES - 1] = 0xab}, 7};
     struct site_invitation read;
     char token[SITE_TOKEN_MAX];
     const char *addresses;
     (void)state;
     site_token_print(&made, token);
     assert_int_equal(site_token_parse(report_text("%s@a:1,b:2", token), &read, &addresses), 0);
-    assert_memory_equal(&read, &made, sizeof made);
+    assert_memory_equal(&read, &made, offsetof(struct site_invitation, after));
+    assert_int_equal(read.after, made.after);
     assert_string_equal(addresses, "a:1,b:2");
     assert_int_equal(site_token_parse(report_text("%s@", token), &read, &addresses), -EINVAL);
     for (int i = 0; token[i]; i++) { /* one character is lost */

@@ -7,8 +7,8 @@
 
 static const char prefix[] = "cfsite1";
 static const char digits[] = "0123456789abcdef";
-_Static_assert(sizeof prefix + 3 + 2 * sizeof(struct site_invitation) <= SITE_TOKEN_MAX,
-               "a token has three fields, with two digits for each byte");
+_Static_assert(sizeof prefix + 4 + 2 * sizeof(struct site_invitation) <= SITE_TOKEN_MAX,
+               "a token has four fields, with two digits for each byte");
 
 static char *put_field(char *text, const void *field, size_t bytes)
 {
@@ -23,7 +23,8 @@ void site_token_print(const struct site_invitation *invitation, char text[SITE_T
     char *end = stpcpy(text, prefix);
     end = put_field(end, &invitation->cluster, sizeof invitation->cluster);
     end = put_field(end, invitation->secret, sizeof invitation->secret);
-    (void)put_field(end, invitation->print, sizeof invitation->print);
+    end = put_field(end, invitation->print, sizeof invitation->print);
+    (void)put_field(end, &invitation->after, sizeof invitation->after);
 }
 
 /* The text behind the field. NULL: the field is malformed, or text was NULL. */
@@ -47,6 +48,7 @@ int site_token_parse(const char *text, struct site_invitation *ret_invitation,
     text = take_field(text + strlen(prefix), &invitation.cluster, sizeof invitation.cluster);
     text = take_field(text, invitation.secret, sizeof invitation.secret);
     text = take_field(text, invitation.print, sizeof invitation.print);
+    text = take_field(text, &invitation.after, sizeof invitation.after);
     if (!text || text[0] != '@' || text[1] == '\0')
         return -EINVAL;
     *ret_invitation = invitation;

@@ -2,7 +2,7 @@
 #ifndef CFS_CMD_SITE_TOKEN_H
 #define CFS_CMD_SITE_TOKEN_H
 
-/* An invitation for another site, as people paste it: "cfsite1.CLUSTER.SECRET.PRINT". */
+/* An invitation for another site, as people paste it: "cfsite1.CLUSTER.SECRET.PRINT.AFTER". */
 
 #include "site/admin.h"
 

@@ -20,13 +20,14 @@ struct wire_site_set_rep {
 };
 
 /* SITE_JOIN: a stranger with an invitation, to any node. The answer's tail is his key. -EACCES: no
- * such invitation; -EALREADY: another site has joined by it; -ENOSPC: no number is left for him. */
+ * such invitation; -EALREADY: another site has joined by it; -ENOSPC: no number is left for him;
+ * -ERR_BUSY: ask again, or ask another node. */
 struct wire_site_join_req {
     struct wire_body body;
     struct format_uuid cluster; /* his own */
     uint64_t secret[2];
     uint32_t last_number; /* as in his map */
-    uint32_t zero;
+    uint32_t after; /* low bits of the version that the site's settings had before the invitation */
 };
 FORMAT_SIZE(struct wire_site_join_req, 48);
 struct wire_site_join_rep {

@@ -34,6 +34,7 @@ int site_invite(struct map_client *map, uint64_t deadline_ns,
         return -ENOSPC;
     invitation.cluster = map_client_view(map)->header->cluster;
     memcpy(invitation.print, known.print, sizeof invitation.print);
+    invitation.after = (uint32_t)settings.version;
     key_hash(invitation.secret, sizeof invitation.secret, settings.invitation);
     settings.invited_ns = env_wall_ns() + SITE_INVITED_NS;
     result = map_client_set_site(map, &settings, NULL, deadline_ns);
@@ -111,7 +112,8 @@ int site_join(struct client *client, const struct site_invitation *invitation,
     const struct format_uuid own = map_client_view(map)->header->cluster;
     struct joining joining = {.req = {.cluster = own,
                                       .secret = {invitation->secret[0], invitation->secret[1]},
-                                      .last_number = settings.last_number}};
+                                      .last_number = settings.last_number,
+                                      .after = invitation->after}};
     assert(addr_count > 0 && addr_count <= MAP_SITE_ADDRS_MAX);
     const bool is_peer = memcmp(&settings.peer, &invitation->cluster, sizeof own) == 0;
     if (memcmp(&own, &invitation->cluster, sizeof own) == 0)

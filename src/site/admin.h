@@ -15,6 +15,7 @@ struct site_invitation {
     struct format_uuid cluster;
     uint64_t secret[2];
     uint8_t print[KEY_PRINT_BYTES]; /* of the cluster's authority */
+    uint32_t after;                 /* as in wire_site_join_req */
 };
 /* Let one other cluster join, within SITE_INVITED_NS. After a failover, it takes the place of the
  * site that is gone (X4 of map/site.c). -EEXIST: there is another site;

@@ -193,6 +193,8 @@ static may_yield int replace_key(struct site *site, struct map_site_settings *se
     int result = settings->key ? map_client_revoke_key(map, settings->key, deadline_ns) : 0;
     if (result == 0)
         result = map_client_add_key(map, &key, deadline_ns, text);
+    if (result == -EEXIST)
+        return -ERR_BUSY; /* it was made, and its text was lost with the answer */
     if (result == 0)
         result = key_read(text, &owner);
     if (result == 0)
@@ -209,6 +211,8 @@ static may_yield int admit_site(struct site *site, const struct wire_site_join_r
         return -ERR_BUSY;
     struct map_site_settings settings = view->site->settings;
     const bool again = settings.state == MAP_SITE_PAIRED;
+    if ((int32_t)((uint32_t)settings.version - req->after) <= 0)
+        return -ERR_BUSY; /* our map is older than the invitation */
     if (!is_invited(site, &settings, req))
         return -EACCES;
     if (again != (memcmp(&settings.peer, &req->cluster, sizeof req->cluster) == 0))
