@@ -33,6 +33,7 @@
  * The map group has three voters, so two victims may stop it; it goes on when one is back. */
 #include "base/assert.h"
 #include "changes.h"
+#include "weather.h"
 #include "world.h"
 
 enum { VICTIMS_MAX = 2, DAMAGE_MAX = 3 };
@@ -223,6 +224,17 @@ static void disk_lies(struct world *world, uint32_t node)
         sim_disk_rot(world->cluster.sim, path);
 }
 
+static void bucket_fails(struct world *world)
+{
+    const uint32_t how = world_below(world, 6);
+    if (how < 3)
+        object_sim_set_faults(
+            world->store,
+            &(struct object_sim_faults){.away = how == 0, .silent = how == 1, .denied = how == 2});
+    else
+        weather_set(world->store, how == 3, how == 4);
+}
+
 /* Does it part clients from servers? */
 static bool is_doubtful(enum fault_kind kind)
 {
@@ -235,6 +247,16 @@ static void doubt_begin(struct world *world, enum fault_kind kind)
         return;
     assert(world->doubt_count < DOUBTS_MAX);
     world->doubts[world->doubt_count++].begin_ns = world_now_ns(world);
+}
+
+static void harm_client(struct world *world, const struct damage *damage)
+{
+    if (damage->kind == FAULT_CLIENT)
+        client_dies(world);
+    else if (damage->kind == FAULT_CUT_CLIENT)
+        cut_client(world, damage->node);
+    else
+        freeze(world);
 }
 
 static void damage_begin(struct world *world, const struct damage *damage)
@@ -267,7 +289,9 @@ static void damage_begin(struct world *world, const struct damage *damage)
         slow_disk(world, damage->node, true);
         break;
     case FAULT_CLIENT:
-        client_dies(world);
+    case FAULT_CUT_CLIENT:
+    case FAULT_FREEZE:
+        harm_client(world, damage);
         break;
     case FAULT_JOIN:
         (void)changes_join(world); /* or there are enough of them */
@@ -296,14 +320,11 @@ static void damage_begin(struct world *world, const struct damage *damage)
     case FAULT_DISK_LIES:
         disk_lies(world, damage->node);
         break;
-    case FAULT_CUT_CLIENT:
-        cut_client(world, damage->node);
-        break;
-    case FAULT_FREEZE:
-        freeze(world);
-        break;
     case FAULT_PROGRAM:
         upgrade_stop(world, damage->node);
+        break;
+    case FAULT_BUCKET:
+        bucket_fails(world);
         break;
     case FAULT_KINDS:
         WRONG("fault");
@@ -361,6 +382,10 @@ static void damage_end(struct world *world, const struct damage *damage)
         break;
     case FAULT_DISK_ERRORS:
         disk_errors(world, damage->node, false);
+        break;
+    case FAULT_BUCKET:
+        object_sim_set_faults(world->store, &(struct object_sim_faults){0});
+        stalls_after_bucket(world);
         break;
     case FAULT_SWIZZLE:
     case FAULT_RESET:
@@ -460,6 +485,7 @@ static uint64_t episode(struct world *world, uint64_t last_ns, uint32_t upgraded
         stalls_rough(&world->stalls, true);
     for (uint32_t i = 0; i < count; i++) {
         doubt_begin(world, damage[i].kind);
+        world->faults |= 1u << damage[i].kind;
         world_tell(world, "---- %s begins, node %u", fault_name(damage[i].kind),
                    damage[i].node + 1);
         damage_begin(world, &damage[i]);
@@ -493,6 +519,7 @@ void atlas_run(struct world *world)
         if (!world_wait_whole(world))
             return;
         stalls_rough(&world->stalls, false);
+        everything_blackout(world, false);
     }
     upgrade_end(world);
 }

@@ -48,6 +48,7 @@ static void await_fsync(struct world *world)
 static void all_die(struct world *world, bool power)
 {
     world->blackouts++;
+    everything_blackout(world, true);
     for (uint32_t i = 0; i < world->cluster.node_count; i++) {
         if (world->cluster.members[i].removed || !sim_node_up(world->cluster.members[i].sim_node))
             continue;

@@ -85,6 +85,7 @@ static void join_fiber(void *arg)
         .deadline_ns = env_now_ns() + 60 * NS_PER_S,
     };
     map_node_addrs(&cluster->map_nodes[member - cluster->members], &options.addrs);
+    cluster_use_key(cluster);
     member->result = invite(&options);
     if (member->result == 0)
         member->result = node_join(&options, &member->id);
@@ -99,6 +100,18 @@ void cluster_authority(const struct cluster *cluster, char text[KEY_TEXT_MAX])
 {
     (void)snprintf(text, KEY_TEXT_MAX, "%.*s%u", (int)strlen(SIM_AUTHORITY) - 1, SIM_AUTHORITY,
                    cluster->site);
+}
+
+void cluster_use_key(const struct cluster *cluster)
+{
+    char authority[KEY_TEXT_MAX], key[KEY_TEXT_MAX];
+    if (cluster->site == 0)
+        return;
+    cluster_authority(cluster, authority);
+    int result = key_new(authority, KEY_NODE, key);
+    if (result == 0)
+        result = net_use_keys(&(const char *){key}, 1);
+    assert(result == 0);
 }
 
 static void format_fiber(void *arg)
@@ -278,14 +291,15 @@ void cluster_start_restored(struct cluster *cluster, struct sim *sim, uint32_t n
 }
 
 void cluster_start_beside(struct cluster *cluster, struct sim *sim, uint32_t site,
-                          uint32_t node_count)
+                          uint32_t node_count, uint32_t copies, bool previous)
 {
     *cluster = (struct cluster){.sim = sim,
                                 .site = site,
                                 .node_count = node_count,
                                 .targets = 1,
+                                .previous = previous,
                                 .disk_bytes = DISK_BYTES_DEFAULT};
-    start(cluster, sim_random_u64(sim), MIN(node_count, 2u));
+    start(cluster, sim_random_u64(sim), copies);
 }
 
 struct sim_node *cluster_host(struct cluster *cluster, uint32_t number)
@@ -499,7 +513,7 @@ bool cluster_is_whole(const struct cluster *cluster, struct map_client *map)
             node->incarnation != member->node->identity.incarnation)
             return false;
     }
-    return view && (cluster->may_be_full || !any_moves(view)) &&
+    return view && (cluster->moves_may_wait || !any_moves(view)) &&
            cluster_all_in_sync(cluster, map) && packs_are_kept(cluster, view);
 }
 

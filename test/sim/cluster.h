@@ -38,12 +38,12 @@ struct cluster {
     uint32_t node_count;
     uint32_t targets; /* of each host: members that live and die together */
     bool linked;      /* every node has a second link, and an address there: net 1 of env/sim.h */
-    bool previous; /* it was made by the version before, and new nodes come with that */
+    bool previous;    /* it was made by the version before, and new nodes come with that */
     uint32_t starts;
     struct cluster_member members[CLUSTER_NODES_MAX];
     struct map_node map_nodes[CLUSTER_NODES_MAX];
     struct map_header header;
-    bool may_be_full;                      /* then files that are to move may wait for room */
+    bool moves_may_wait; /* it is whole though files have yet to get other copies */
     const struct backup_restore *restore;  /* NULL, or where the first nodes get their rows */
     const struct split_rules *split_rules; /* NULL: those of the product */
     uint32_t meta_groups;                  /* 0: a few */
@@ -75,11 +75,13 @@ void cluster_start_restored(struct cluster *cluster, struct sim *sim, uint32_t n
                             const struct backup_restore *restore);
 /* The same at another site (from 1) of a world. The first cluster keeps the world. */
 void cluster_start_beside(struct cluster *cluster, struct sim *sim, uint32_t site,
-                          uint32_t node_count);
+                          uint32_t node_count, uint32_t copies, bool previous);
 /* A host at its site, outside of fibers. number: from 1. */
 struct sim_node *cluster_host(struct cluster *cluster, uint32_t number);
 /* The authority by which hosts get keys for it. */
 void cluster_authority(const struct cluster *cluster, char text[KEY_TEXT_MAX]);
+/* Give the calling host a key for it. Hosts have one for site 0 from the start. */
+void cluster_use_key(const struct cluster *cluster);
 /* For all nodes, which must be up, and for those that start later. rules outlives the cluster. */
 void cluster_set_split_rules(struct cluster *cluster, const struct split_rules *rules);
 void cluster_free(struct cluster *cluster);

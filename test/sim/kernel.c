@@ -596,6 +596,11 @@ static struct fuse_keep *new_memory(struct kernel *kernel)
     return keep;
 }
 
+uint64_t kernel_forgets(const struct kernel *kernel)
+{
+    return kernel->device.notices;
+}
+
 void kernel_mount(struct kernel *kernel, struct client *client)
 {
     const struct fuse_options options = {.mountpoint = "/mnt", .keep = new_memory(kernel)};

@@ -18,6 +18,8 @@ struct kernel *kernel_new(struct sim_node *programs, struct sim_node *daemon);
 void kernel_free(struct kernel *kernel);
 /* Mount: a fiber of the daemon calls this. What the kernel knew from an earlier mount is gone. */
 void kernel_mount(struct kernel *kernel, struct client *client);
+/* How often the daemon of this mount has told it to forget something. */
+uint64_t kernel_forgets(const struct kernel *kernel);
 
 /* System calls, by fibers of the programs' node. Directories and files are named by their inodes,
  * as by open descriptors. 0 or -errno. */

@@ -127,6 +127,7 @@ static int notice_do(const struct message *message)
     const uint8_t *body = message->data + sizeof head;
     memcpy(&head, message->data, sizeof head);
     memcpy(&what, body, sizeof what);
+    device->notices++;
     if (head.error == FUSE_NOTIFY_INVAL_ENTRY)
         return device->forget_name(device->context, what.entry.parent,
                                    slice_of(body + sizeof what.entry, what.entry.namelen));

@@ -17,6 +17,7 @@ struct kernel_device {
     struct list unread;   /* those that the daemon has not read */
     struct waitq reader;  /* of the daemon */
     uint64_t last_unique;
+    uint64_t notices; /* that the daemon has sent */
     int (*forget_attr)(void *context, uint64_t ino);
     may_yield int (*forget_name)(void *context, uint64_t dir, struct slice name);
     may_yield int (*forget_pages)(void *context, const struct fuse_notify_inval_inode_out *what);

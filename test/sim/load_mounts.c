@@ -134,6 +134,8 @@ static void list(struct world_client *client, uint16_t dir)
  * only look. */
 static bool is_calm(struct world *world)
 {
+    if (world->scenario.everything) /* its work comes in short bursts, with calm between them */
+        return world_below(world, 4) > 0;
     return world_now_ns(world) % CYCLE_NS > BUSY_NS && world_below(world, CALM_LOOKS) > 0;
 }
 

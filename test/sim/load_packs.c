@@ -12,8 +12,8 @@
 enum { RARE = 16, DATA_MAX = 4 };
 #define PATIENCE_NS (10 * NS_PER_S)
 
-static may_yield void set(struct world *world, struct map_client *map, uint32_t volume,
-                          enum map_volume_setting setting, uint64_t value)
+void world_set_volume(struct world *world, struct map_client *map, uint32_t volume,
+                      enum map_volume_setting setting, uint64_t value)
 {
     int result = map_client_set_volume(map, volume, setting, value, env_now_ns() + PATIENCE_NS);
     world_tell(world, "volume %u gets setting %u: %llu: %d", volume, setting,
@@ -28,14 +28,14 @@ void world_set_redundancy(struct world *world, struct map_client *map, uint32_t 
     /* Fewer cells with parity than there are copies to lose could lose data. */
     const uint32_t parity = world->scenario.copies - 1;
     if (parity > 0 && data + parity <= changes_live(world))
-        set(world, map, volume, MAP_VOLUME_REDUNDANCY, map_redundancy(data, parity));
+        world_set_volume(world, map, volume, MAP_VOLUME_REDUNDANCY, map_redundancy(data, parity));
 }
 
 static void setup(struct world *world)
 {
-    set(world, world->map, 0, MAP_VOLUME_PACK_AFTER, 1);
+    world_set_volume(world, world->map, 0, MAP_VOLUME_PACK_AFTER, 1);
     if (world->scenario.seed % 2 && (world->scenario.loads & 1u << LOAD_STREAMS))
-        set(world, world->map, 0, MAP_VOLUME_DEDUP, 1 + MAP_DEDUP_ON);
+        world_set_volume(world, world->map, 0, MAP_VOLUME_DEDUP, 1 + MAP_DEDUP_ON);
 }
 
 static void step(struct world_client *client)
@@ -47,11 +47,12 @@ static void step(struct world_client *client)
     const uint32_t volume = world_below(world, view->header->volume_count);
     switch (world_below(world, 4)) {
     case 0:
-        set(world, client->map, volume, MAP_VOLUME_SQUEEZE,
-            1 + world_below(world, MAP_SQUEEZE_AUTO + 1));
+        world_set_volume(world, client->map, volume, MAP_VOLUME_SQUEEZE,
+                         1 + world_below(world, MAP_SQUEEZE_AUTO + 1));
         return;
     case 1:
-        set(world, client->map, volume, MAP_VOLUME_DEDUP, 1 + world_below(world, MAP_DEDUP_ON + 1));
+        world_set_volume(world, client->map, volume, MAP_VOLUME_DEDUP,
+                         1 + world_below(world, MAP_DEDUP_ON + 1));
         return;
     default:
         break;

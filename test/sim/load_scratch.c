@@ -132,7 +132,8 @@ static void one_file(struct world_client *client, uint32_t offset, uint32_t byte
     scratch.stamp = ++world->scratches;
     scratch.offset = offset;
     scratch.bytes = bytes;
-    (void)snprintf(name, sizeof name, "scratch%u", scratch.stamp);
+    (void)snprintf(name, sizeof name, "scratch%s%u", world->cluster.site ? "-far" : "",
+                   scratch.stamp);
     scratch.place = (struct client_place){CFS_ROOT_INO, slice_of(name, strlen(name))};
     live(&scratch, &verb, &result);
     world_tell(world, "client%u %s, %u bytes: %s %s", client->index, name, scratch.bytes, verb,

@@ -50,8 +50,9 @@ static may_yield void step(struct world_client *client)
         set_time(world, client->map);
         return;
     }
-    int bytes =
-        snprintf(name, sizeof name, "trash%u.%llu", client->index, (unsigned long long)world->ops);
+    int bytes = snprintf(name, sizeof name, "trash%u.%llu",
+                         client->index + world->cluster.site * SCENARIO_CLIENTS_MAX,
+                         (unsigned long long)world->ops);
     const struct client_place place = {CFS_ROOT_INO, slice_of(name, (size_t)bytes)};
     int result = client_mknod(client->client, &world_root, &place,
                               is_dir ? S_IFDIR | 0755 : S_IFREG | 0644, 0, &attr);

@@ -9,9 +9,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/assert.h"
+#include "base/hash.h"
 #include "run.h"
+
+#define SEED_MAX 1000000000000u /* of those that are drawn */
 
 struct arguments {
     uint64_t seed;
@@ -27,6 +31,7 @@ struct arguments {
     bool shrink;
     bool small;
     bool upgrade;
+    bool everything;
     struct scenario limits; /* of what a seed stands for: bits of faults and loads, counts */
 };
 
@@ -38,12 +43,13 @@ struct totals {
     uint64_t longest_ns;
     double virtual_s;
     double cpu_s;
+    struct reach_sums reach;
 };
 
 static const char usage[] =
     "usage: claudefs_sim [--seed S] [--seeds N] [--minutes M] [--twice] [--trace] [--quiet]\n"
     "\n"
-    "Runs seeds S, S+1, ... (default: one, chosen by the clock), each a cluster with clients and\n"
+    "Runs seeds S, S+1, ... (default: one, drawn at run time), each a cluster with clients and\n"
     "damage in virtual time. Exit status 1 if one failed; last line: N seeds, N failed.\n"
     "  --seeds N     how many\n"
     "  --minutes M   stop starting new ones after M minutes (alone: as many as fit)\n"
@@ -53,6 +59,8 @@ static const char usage[] =
     "  --quiet       print failures and totals only\n"
     "  --small       on disks that get full\n"
     "  --upgrade     from the version before: node by node, back, again, and finalize\n"
+    "  --everything  two sites with buckets, packs, snapshots, leases and an upgrade. It counts\n"
+    "                what was at work; a batch fails if something never was\n"
     "  --shrink      look for a smaller scenario of a failing seed that fails, too\n"
     "  --with LIST   of the later loads (readers, tail, users, stranger, mounts, locks, copies,\n"
     "                snapshots, trash, packs, streams, split)\n"
@@ -83,7 +91,9 @@ static void explain(const struct arguments *arguments, struct scenario *scenario
     scenario_print(scenario);
     char kind[32];
     (void)snprintf(kind, sizeof kind, "%s%s", scenario->small ? " --small" : "",
-                   scenario->upgrade ? " --upgrade" : "");
+                   scenario->everything ? " --everything"
+                   : scenario->upgrade  ? " --upgrade"
+                                        : "");
     printf("replay: ./dev sim --seed %llu%s", (unsigned long long)scenario->seed, kind);
     if (arguments->with_given)
         scenario_print_with(scenario);
@@ -109,6 +119,8 @@ static void run_seed(const struct arguments *arguments, uint64_t seed, struct to
         scenario_make_small(&scenario);
     if (arguments->upgrade)
         scenario_make_upgrade(&scenario);
+    if (arguments->everything)
+        scenario_make_everything(&scenario);
     if (arguments->with_given)
         scenario_choose(&scenario, arguments->with);
     narrow(&scenario, &arguments->limits);
@@ -130,6 +142,7 @@ static void run_seed(const struct arguments *arguments, uint64_t seed, struct to
     totals->longest_ns = MAX(totals->longest_ns, result.longest_ns);
     totals->virtual_s += (double)result.virtual_ns / 1e9;
     totals->cpu_s += cpu_s;
+    reach_add(&totals->reach, &result.reach);
     if (result.failed || !arguments->quiet)
         printf("%s seed %llu: %.1f s in %.2f s of CPU, %llu operations, the longest %.2f s, "
                "hash %016llx\n",
@@ -208,6 +221,8 @@ static void parse(int argc, char **argv, struct arguments *arguments)
             arguments->small = true;
         } else if (strcmp(argv[i], "--upgrade") == 0) {
             arguments->upgrade = true;
+        } else if (strcmp(argv[i], "--everything") == 0) {
+            arguments->everything = true;
         } else if (strcmp(argv[i], "--shrink") == 0) {
             arguments->shrink = true;
         } else if (parse_limit(argc, argv, &i, &arguments->limits)) {
@@ -219,8 +234,10 @@ static void parse(int argc, char **argv, struct arguments *arguments)
             refuse("unknown argument");
         }
     }
-    if (!arguments->seed_given)
-        arguments->seed = (uint64_t)time(NULL) * 1000 % 1000000000;
+    if (arguments->everything && arguments->small)
+        refuse("--everything has no small disks");
+    if (!arguments->seed_given) /* two batches that begin at once get different ones */
+        arguments->seed = hash_u64((uint64_t)time(NULL) << 32 | (uint64_t)getpid()) % SEED_MAX;
     if (arguments->seeds == 0 && arguments->minutes == 0)
         arguments->seeds = 1;
 }
@@ -272,6 +289,10 @@ int main(int argc, char **argv)
         run_kept(&arguments, &totals);
     else
         run_range(&arguments, &totals);
+    const bool has_reached = !arguments.everything || totals.seeds == 1 ||
+                             reach_judge(&totals.reach, arguments.seed_given);
+    if (!arguments.kept && !arguments.seed_given)
+        printf("the first seed was %llu\n", (unsigned long long)arguments.seed);
     printf("%.0f s of virtual time in %.1f s of CPU: %.0f times as fast; %llu operations, the "
            "longest %.2f s; %llu histories too hard to judge\n",
            totals.virtual_s, totals.cpu_s, totals.virtual_s / MAX(totals.cpu_s, 1e-9),
@@ -279,5 +300,5 @@ int main(int argc, char **argv)
            (unsigned long long)totals.undecided);
     printf("%llu seeds, %llu failed\n", (unsigned long long)totals.seeds,
            (unsigned long long)totals.failed);
-    return totals.failed > 0;
+    return totals.failed > 0 || !has_reached;
 }

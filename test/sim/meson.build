@@ -36,10 +36,11 @@ test('sim-delegation', executable('delegation_test', files('delegation_storm.c',
   include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit', timeout: 300)
 test('sim-exports', executable('exports_test', files('exports_test.c'), include_directories: inc,
   link_with: [session_lib] + sim_libs, dependencies: [isal, xxhash, jansson, resolv]), suite: 'unit', timeout: 120)
-world_lib = static_library('world', files('atlas.c', 'blackout.c', 'cell.c', 'changes.c',
+world_lib = static_library('world', files('atlas.c', 'blackout.c', 'cell.c', 'changes.c', 'everything.c',
   'files.c', 'files_lossy.c', 'kernel.c', 'kernel_device.c', 'kernel_pages.c', 'linear.c', 'load_append.c', 'load_durable.c',
   'load_copies.c', 'load_entries.c', 'load_fill.c', 'load_files.c', 'load_locks.c', 'load_mounts.c', 'load_names.c', 'load_packs.c', 'load_readers.c', 'load_scratch.c', 'load_snapshots.c', 'load_split.c',
-  'load_stranger.c', 'load_tail.c', 'load_trash.c', 'load_users.c', 'names.c', 'readers.c', 'rights.c', 'run.c', 'scenario.c', 'stalls.c', 'upgrade.c',
+  'load_stranger.c', 'load_tail.c', 'load_tier.c', 'load_trash.c', 'load_users.c', 'names.c', 'pair.c', 'pair_users.c', 'reach.c', 'readers.c',
+  'rights.c', 'run.c', 'scenario.c', 'stalls.c', 'upgrade.c',
   'world.c'), include_directories: inc)
 claudefs_sim = executable('claudefs_sim', files('main.c'), include_directories: inc,
   link_with: [world_lib, front_fuse_lib] + sim_libs, dependencies: [isal, xxhash])

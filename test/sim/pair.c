@@ -73,7 +73,7 @@ static bool run(struct pair *pair, uint64_t seed, uint32_t site_count, bool mixe
         cluster_start(pair->all[0].cluster, seed, PAIR_NODES, 2);
     pair->sim = pair->all[0].cluster->sim;
     for (uint32_t i = 1; i < site_count; i++)
-        cluster_start_beside(pair->all[i].cluster, pair->sim, i, PAIR_NODES);
+        cluster_start_beside(pair->all[i].cluster, pair->sim, i, PAIR_NODES, 2, false);
     pair_make_host(pair);
     reactor_spawn(sim_node_reactor(pair->host), "test", fn, pair);
     if (!sim_run_until(pair->sim, is_done, pair, UINT64_MAX / 2))
@@ -173,7 +173,7 @@ void pair_hold(struct pair *pair, uint64_t duration_ns)
         for (uint32_t i = 0; i < pair->site_count * PAIR_NODES; i++) {
             struct cluster *cluster = pair->all[i / PAIR_NODES].cluster;
             const struct cluster_member *member = &cluster->members[i % PAIR_NODES];
-            if (pair->all[i / PAIR_NODES].is_gone)
+            if (pair->all[i / PAIR_NODES].is_left_alone)
                 continue;
             if (member->fenced && sim_node_up(member->sim_node))
                 cluster_crash(cluster, i % PAIR_NODES);
@@ -233,11 +233,11 @@ void pair_settle(struct pair *pair)
     }
     if (pair->failed)
         return;
-    pair_fail(pair, "the feeds do not become empty");
     for (uint32_t i = 0; i < 2; i++) {
         printf("site %u:\n", i);
         (void)feeds_are_empty(pair->sites[i]->mounts[0], true);
     }
+    pair_fail(pair, "the feeds do not become empty");
 }
 
 /* ---- trees ----------------------------------------------------------------------------------- */
@@ -346,23 +346,32 @@ void pair_walk(struct pair *pair, struct client *client, pair_visit_fn fn, void 
     walk_dir(&walk, CFS_ROOT_INO);
 }
 
+struct description {
+    const struct pair *pair;
+    FILE *file;
+};
+
 static may_yield void describe(void *context, struct client *client, const char *path,
                                const struct wire_attr *attr)
 {
+    const char *unread = ((struct description *)context)->pair->unread;
+    const bool reads = S_ISREG(attr->mode) && !(unread && strstr(path, unread) == path);
+    FILE *file = ((struct description *)context)->file;
     const struct map_view *view = map_client_view(client_map(client));
     char names[XATTR_BYTES], value[XATTR_BYTES];
     struct client_bytes all = {names, sizeof names, 0};
     uint64_t bytes = 0;
     if (!map_view_sends_inode(view, attr->ino, attr->volume))
         return;
-    char *content = S_ISREG(attr->mode) ? pair_read(client, attr->ino, &bytes) : NULL;
-    fprintf(context,
+    const uint32_t nlink = map_view_sends(view, attr->volume) ? attr->nlink : 0;
+    const bool is_volume = map_view_volume(view, attr->volume)->root == attr->ino;
+    char *content = reads ? pair_read(client, attr->ino, &bytes) : NULL;
+    fprintf(file,
             "%s ino %llx mode %o nlink %u owner %u:%u mtime %llu flags %x volume %d size %llu hash "
             "%llx",
-            path, (unsigned long long)attr->ino, attr->mode,
-            map_view_sends(view, attr->volume) ? attr->nlink : 0, attr->uid, attr->gid,
-            (unsigned long long)attr->mtime.ns, attr->flags & ATTR_FIXED,
-            map_view_volume(view, attr->volume)->root == attr->ino, (unsigned long long)attr->size,
+            path, (unsigned long long)attr->ino, attr->mode, nlink, attr->uid, attr->gid,
+            (unsigned long long)attr->mtime.ns, attr->flags & ATTR_FIXED, is_volume,
+            (unsigned long long)attr->size,
             content ? (unsigned long long)hash_bytes(content, bytes, 0) : 0ull);
     free(content);
     if (client_listxattr(client, &pair_root, attr->ino, &all) < 0)
@@ -370,27 +379,40 @@ static may_yield void describe(void *context, struct client *client, const char 
     for (const char *name = names; name < names + all.bytes; name += strlen(name) + 1) {
         struct client_bytes one = {value, sizeof value, 0};
         if (client_getxattr(client, &pair_root, attr->ino, slice_of(name, strlen(name)), &one) == 0)
-            fprintf(context, " %s=%llx", name, (unsigned long long)hash_bytes(value, one.bytes, 0));
+            fprintf(file, " %s=%llx", name, (unsigned long long)hash_bytes(value, one.bytes, 0));
     }
     if (strstr(path, "/.site-") && !strstr(path, SITE_CONFLICTS_NAME))
-        fprintf(context, " parked at %s", path);
-    fprintf(context, "\n");
+        fprintf(file, " parked at %s", path);
+    fprintf(file, "\n");
+}
+
+char *pair_describe(struct pair *pair, struct client *client, uint64_t dir)
+{
+    char *text;
+    size_t bytes;
+    struct description description = {pair, open_memstream(&text, &bytes)};
+    struct walk walk = {pair, client, describe, &description, ""};
+    walk_dir(&walk, dir);
+    fclose(description.file);
+    return text;
+}
+
+void pair_expect_same(struct pair *pair, const char *one, const char *other, const char *what)
+{
+    size_t at = 0;
+    for (size_t i = 0; one[i] != 0 && one[i] == other[i]; i++)
+        at = one[i] == '\n' ? i + 1 : at;
+    if (strcmp(one, other) != 0)
+        pair_fail(pair, "%s:\n%.*s\n%.*s", what, (int)strcspn(one + at, "\n"), one + at,
+                  (int)strcspn(other + at, "\n"), other + at);
 }
 
 void pair_compare(struct pair *pair)
 {
     char *texts[2];
-    size_t bytes, at = 0;
-    for (uint32_t i = 0; i < 2; i++) {
-        FILE *file = open_memstream(&texts[i], &bytes);
-        pair_walk(pair, pair->sites[i]->mounts[1], describe, file);
-        fclose(file);
-    }
-    for (size_t i = 0; texts[0][i] != 0 && texts[0][i] == texts[1][i]; i++)
-        at = texts[0][i] == '\n' ? i + 1 : at;
-    if (strcmp(texts[0], texts[1]) != 0)
-        pair_fail(pair, "the trees differ:\n%.*s\n%.*s", (int)strcspn(texts[0] + at, "\n"),
-                  texts[0] + at, (int)strcspn(texts[1] + at, "\n"), texts[1] + at);
+    for (uint32_t i = 0; i < 2; i++)
+        texts[i] = pair_describe(pair, pair->sites[i]->mounts[1], CFS_ROOT_INO);
+    pair_expect_same(pair, texts[0], texts[1], "the trees differ");
     const char *parked = strstr(texts[0], " parked");
     if (parked)
         pair_fail(pair, "an inode is still%.80s", parked);

@@ -16,7 +16,7 @@ struct pair_site {
     struct cluster *cluster;
     struct client *mounts[PAIR_MOUNTS];
     uint32_t blackouts;
-    bool is_gone; /* its nodes are not started again */
+    bool is_left_alone; /* pair_hold starts none of its nodes */
 };
 
 struct pair {
@@ -28,6 +28,7 @@ struct pair {
     struct pair_site all[PAIR_SITES];
     struct pair_site *sites[2]; /* that are joined now */
     uint32_t site_count;
+    const char *unread; /* NULL, or how the paths begin whose bytes are not compared */
     bool done;
     bool failed;
 };
@@ -77,6 +78,11 @@ may_yield void pair_walk(struct pair *pair, struct client *client, pair_visit_fn
 may_yield char *pair_read(struct client *client, uint64_t ino, uint64_t *ret_bytes);
 may_yield int pair_write(struct client_file *file, uint64_t offset, struct slice bytes,
                          bool appends);
+/* A line for each name below the directory, with numbers, attributes and a hash of the bytes. What
+ * is not sent to the other site is left out. free(3) it. */
+may_yield char *pair_describe(struct pair *pair, struct client *client, uint64_t dir);
+/* Fail with `what` and the first line in which two such texts differ. */
+void pair_expect_same(struct pair *pair, const char *one, const char *other, const char *what);
 /* Fail unless both trees are equal: names, numbers, attributes, bytes. */
 may_yield void pair_compare(struct pair *pair);
 

@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 
 #include "base/log.h"
+#include "client/delegated.h"
 
 enum { CELL = 16, NAMES = 4, DEPTH_MAX = 3 };
 
@@ -88,6 +89,7 @@ static may_yield int choose(struct pair_user *user, struct choice *choice)
         *choice = (struct choice){{dir.ino, slice_of(choice->name, 1)},
                                   {(char)('a' + pair_below(user->all->pair, NAMES))},
                                   .dir_change = dir.change};
+        user->all->delegated += delegated_is_ours(user->client, dir.ino);
         result =
             client_lookup(user->client, &pair_root, dir.ino, choice->place.name, &choice->attr);
         if (result < 0 || !S_ISDIR(choice->attr.mode) || depth == DEPTH_MAX ||
@@ -302,7 +304,10 @@ static may_yield void find_records(void *context, struct client *client, const c
     struct pair_users *all = context;
     uint64_t bytes;
     all->reports += ino_site(attr->ino) == INO_SITE_REPORT;
-    if (S_ISREG(attr->mode))
+    /* Only these have records, and files of other tests may be large. */
+    const bool may_have = strstr(path, "/t/") || strstr(path, "/p0/") || strstr(path, "/p1/") ||
+                          strstr(path, SITE_CONFLICTS_NAME);
+    if (S_ISREG(attr->mode) && may_have)
         pair_check(all->pair, scan(all, client, attr->ino, false, &bytes), path);
 }
 

@@ -33,6 +33,7 @@ struct pair_users {
     uint32_t record_count;
     uint32_t fibers;
     uint32_t published; /* versions that readers have seen */
+    uint32_t delegated; /* names that a mount has looked up in a directory delegated to it */
     uint32_t judged;    /* records that had to be there in the end */
     uint32_t reports;   /* inodes that tell of conflicts, in the end */
 };

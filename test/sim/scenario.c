@@ -22,13 +22,19 @@ static const uint32_t fault_chances[] = {
 static const char *const load_names[] = {"names",    "files",   "append",  "scratch", "durable",
                                          "fill",     "entries", "readers", "tail",    "users",
                                          "stranger", "mounts",  "locks",   "copies",  "snapshots",
-                                         "trash",    "packs",   "streams", "split"};
+                                         "trash",    "packs",   "streams", "split",   "tier"};
 
 /* The later loads that seeds stand for: 1u << LOAD_... | ... */
 static const uint32_t later_loads = 1u << LOAD_READERS | 1u << LOAD_TAIL | 1u << LOAD_USERS |
                                     1u << LOAD_STRANGER | 1u << LOAD_MOUNTS | 1u << LOAD_LOCKS |
                                     1u << LOAD_COPIES | 1u << LOAD_SNAPSHOTS | 1u << LOAD_TRASH |
                                     1u << LOAD_PACKS | 1u << LOAD_STREAMS | 1u << LOAD_SPLIT;
+
+/* A mount that is fenced loses its last steps, and the histories of names do not allow that.
+ * delegation_test.c has such mounts. */
+static const uint32_t fence_nobody = 1u << FAULT_CRASH | 1u << FAULT_JOIN | 1u << FAULT_DRAIN |
+                                     1u << FAULT_SLOW_DISK | 1u << FAULT_MEMORY |
+                                     1u << FAULT_BUCKET;
 
 enum property {
     NODES,
@@ -38,6 +44,9 @@ enum property {
     EPISODES,
     THINK,
     BLACKOUTS,
+    SECOND_SITE,
+    DIRECT,
+    DELEGATES,
     FAULT_FIRST = 100,
     LOAD_FIRST = 200
 };
@@ -91,7 +100,7 @@ void scenario_make(uint64_t seed, struct scenario *ret_scenario)
     }
     if (scenario.loads == 0)
         scenario.loads = 1u << LOAD_NAMES;
-    for (uint32_t i = LOAD_READERS; i < LOAD_KINDS; i++) {
+    for (uint32_t i = LOAD_READERS; i < LOAD_TIER; i++) {
         if ((!scenario.blackouts || i == LOAD_SPLIT) && draw(seed, LOAD_FIRST + i, 2))
             scenario.loads |= 1u << i;
     }
@@ -130,7 +139,48 @@ void scenario_make_upgrade(struct scenario *scenario)
     scenario->episodes = MAX(scenario->episodes, 3u);
 }
 
-void scenario_print(const struct scenario *scenario)
+void scenario_make_everything(struct scenario *scenario)
+{
+    scenario_make_upgrade(scenario);
+    scenario->everything = true;
+    /* It has two clusters and many loads. So each part is smaller, and more seeds fit. */
+    scenario->is_direct = draw(scenario->seed, DIRECT, 4) > 0;
+    scenario->nodes = MIN(scenario->nodes, 4u);
+    scenario->clients = 2 + (draw(scenario->seed, CLIENTS, 4) == 0);
+    scenario->ops = 16 + draw(scenario->seed, OPS, 24);
+    scenario->loads |= 1u << LOAD_FILES | 1u << LOAD_PACKS | 1u << LOAD_TIER;
+    if (!scenario->blackouts)
+        scenario->loads |= 1u << LOAD_MOUNTS | 1u << LOAD_SNAPSHOTS;
+    if (draw(scenario->seed, FAULT_FIRST + FAULT_BUCKET, 4))
+        scenario->faults |= 1u << FAULT_BUCKET;
+    match_freeze(scenario);
+    if (!scenario->blackouts && draw(scenario->seed, DELEGATES, 6) == 0)
+        scenario->faults &= fence_nobody;
+}
+
+bool scenario_delegates(const struct scenario *scenario)
+{
+    return !(scenario->faults & ~fence_nobody);
+}
+
+void scenario_make_second(const struct scenario *first, struct scenario *ret_second)
+{
+    /* These make no name that the first site has, and look at none. */
+    const uint32_t own = 1u << LOAD_SCRATCH | 1u << LOAD_COPIES | 1u << LOAD_TRASH |
+                         1u << LOAD_PACKS | 1u << LOAD_STREAMS | 1u << LOAD_TIER;
+    struct scenario second;
+    scenario_make(hash_u64(first->seed) + SECOND_SITE, &second);
+    scenario_make_everything(&second);
+    second.clients = 1;
+    second.ops = first->ops;
+    second.episodes = MIN(second.episodes, first->episodes);
+    second.upgrade = draw(first->seed, SECOND_SITE, 3) == 0;
+    second.loads &= own;
+    second.faults &= ~(1u << FAULT_SLOW_NET | 1u << FAULT_FREEZE); /* one network; no kernel */
+    *ret_second = second;
+}
+
+static void print_one(const struct scenario *scenario)
 {
     printf("seed %llu: %u nodes, %u copies, %u clients, %u operations each, think %.0f ms,",
            (unsigned long long)scenario->seed, scenario->nodes, scenario->copies, scenario->clients,
@@ -146,6 +196,17 @@ void scenario_print(const struct scenario *scenario)
             printf(" %s", fault_names[i]);
     }
     printf("\n");
+}
+
+void scenario_print(const struct scenario *scenario)
+{
+    struct scenario second;
+    print_one(scenario);
+    if (!scenario->everything)
+        return;
+    scenario_make_second(scenario, &second);
+    printf("second site, as ");
+    print_one(&second);
 }
 
 static void print_list(const char *option, const char *const *names, uint32_t count, uint32_t bits)

@@ -34,8 +34,9 @@ enum { SCENARIO_CLIENTS_MAX = 4 };
     X(BLACKOUT, 0, "all nodes die at once")                                                        \
     X(MEMORY, 4, "a process comes back with the least memory that a node may have")                \
     X(CUT_CLIENT, 6, "a client and a host do not hear each other, or one not the other")           \
-    X(FREEZE, 8, "a mount's daemon stops for a while, and its programs go on") \
-    X(PROGRAM, 0, "a server is stopped, and starts with the other version: only with --upgrade")
+    X(FREEZE, 8, "a mount's daemon stops for a while, and its programs go on")                     \
+    X(PROGRAM, 0, "a server is stopped, and starts with the other version: only with --upgrade")   \
+    X(BUCKET, 0, "the bucket is away, or fails and lies: only with --everything")
 
 enum fault_kind {
 #define X(name, chance, text) FAULT_##name,
@@ -64,6 +65,7 @@ enum load_kind {
     LOAD_PACKS,
     LOAD_STREAMS,
     LOAD_SPLIT, /* blackouts may have it, too */
+    LOAD_TIER,  /* only with --everything */
     LOAD_KINDS
 };
 
@@ -79,6 +81,8 @@ struct scenario {
     bool blackouts;    /* only what is fsynced must survive */
     bool small;        /* disks, which LOAD_FILL fills */
     bool upgrade;      /* from the version before (upgrade.c) */
+    bool is_direct;    /* it never goes back before finalize */
+    bool everything;   /* it is one of two sites (everything.c) */
     uint64_t think_ns; /* at most, between operations of a client */
 };
 
@@ -90,6 +94,12 @@ void scenario_choose(struct scenario *scenario, uint32_t loads);
 void scenario_make_small(struct scenario *scenario);
 /* The same with an upgrade. */
 void scenario_make_upgrade(struct scenario *scenario);
+/* The same as the first of two sites, with an upgrade and the loads of all features. */
+void scenario_make_everything(struct scenario *scenario);
+/* The second site of such a one. It gets smaller when the first one is narrowed. */
+void scenario_make_second(const struct scenario *first, struct scenario *ret_second);
+/* May its mounts take delegated directories? */
+bool scenario_delegates(const struct scenario *scenario);
 void scenario_print(const struct scenario *scenario);
 /* " --faults A,B --loads c,d" */
 void scenario_print_lists(const struct scenario *scenario);

@@ -85,7 +85,7 @@ static may_yield void replace_site(struct run *run, uint32_t lost)
 {
     struct pair *pair = &run->pair;
     pair_users_stop(&run->users);
-    pair->sites[lost]->is_gone = true;
+    pair->sites[lost]->is_left_alone = true;
     for (uint32_t i = 0; i < PAIR_NODES; i++)
         cluster_power_off(pair->sites[lost]->cluster, i);
     for (uint32_t i = 0; i < run->users.record_count; i++)

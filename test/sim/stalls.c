@@ -22,6 +22,8 @@
 #define STALL_TRASH_MAX_NS (30 * NS_PER_S)
 /* Who takes a snapshot waits for mounts that are silent, and for a second attempt. */
 #define STALL_SNAPSHOT_MAX_NS (25 * NS_PER_S)
+/* A GET that the store has swallowed ends after 20 s, and later readers wait for it. */
+#define BUCKET_AFTER_NS (21 * NS_PER_S)
 
 static const uint32_t losses = 1u << FAULT_CRASH | 1u << FAULT_POWER | 1u << FAULT_PAUSE |
                                1u << FAULT_CUT | 1u << FAULT_RESET | 1u << FAULT_CLIENT |
@@ -41,9 +43,18 @@ void stalls_rough(struct stalls *stalls, bool on)
     stalls->roughs += on;
 }
 
+void stalls_after_bucket(struct world *world)
+{
+    world->stalls.calm_ns = world_now_ns(world) + BUCKET_AFTER_NS;
+}
+
+/* The first site's damage may be a slow network, which both share. */
 struct stalls_op stalls_begin(const struct world *world)
 {
-    return (struct stalls_op){world_now_ns(world), world->stalls.roughs, world->stalls.rough};
+    const struct stalls *own = &world->stalls;
+    const struct stalls *first = world->cluster.site ? &world->other->stalls : own;
+    return (struct stalls_op){world_now_ns(world), own->roughs + first->roughs,
+                              own->rough || first->rough || world_now_ns(world) < own->calm_ns};
 }
 
 void stalls_end(struct world *world, const struct stalls_op *op, uint32_t client, uint32_t load,
@@ -51,7 +62,7 @@ void stalls_end(struct world *world, const struct stalls_op *op, uint32_t client
 {
     struct stalls *stalls = &world->stalls;
     uint64_t took_ns = world_now_ns(world) - op->begin_ns;
-    if (op->rough || stalls->roughs != op->roughs)
+    if (op->rough || stalls_begin(world).roughs != op->roughs)
         return;
     bool cut = world->scenario.faults & (1u << FAULT_CUT_CLIENT);
     uint64_t most_ns = cut ? STALL_CUT_MAX_NS : STALL_MAX_NS;

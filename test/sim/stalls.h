@@ -13,6 +13,7 @@ struct world;
 
 struct stalls {
     bool rough;          /* there is damage that may hold operations up for long */
+    uint64_t calm_ns;    /* nor is anything judged that begins before this */
     uint32_t roughs;     /* how often there was some */
     uint64_t longest_ns; /* of the operations judged */
 };
@@ -27,6 +28,8 @@ struct stalls_op {
 bool stalls_is_loss(enum fault_kind kind);
 /* More than that begins; all is whole again. */
 void stalls_rough(struct stalls *stalls, bool on);
+/* The bucket works again. */
+void stalls_after_bucket(struct world *world);
 /* An operation of a client. It fails the run if it took too long. */
 struct stalls_op stalls_begin(const struct world *world);
 void stalls_end(struct world *world, const struct stalls_op *op, uint32_t client, uint32_t load,

@@ -19,7 +19,6 @@ enum {
     FILE_BYTES = CHUNKS * CHUNK_BYTES,
     DAY_S = 86400,
     ALWAYS = 1000000,
-    OFTEN = 100000,
 };
 #define PATIENCE_NS (20 * NS_PER_S)
 #define WAIT_NS     (400 * NS_PER_S)

@@ -11,6 +11,7 @@
 #include "data/data.h"
 #include "map/admin.h"
 #include "tier_run.h"
+#include "weather.h"
 
 enum { ROUNDS = 12 };
 
@@ -235,20 +236,10 @@ static uint32_t below(struct run *run, uint32_t bound)
     return (uint32_t)random_below(&run->random, bound);
 }
 
-static void set_weather(struct run *run, uint32_t round)
-{
-    const bool late = round % 2;
-    FAULTS(.full = below(run, 6) == 0, .slow_ppm = OFTEN, .slow_ns = 12 * NS_PER_S,
-           .throttle_ppm = OFTEN, .error_ppm = OFTEN, .lost_answer_ppm = OFTEN,
-           .late_ppm = late ? 3 * OFTEN : 0, .late_ns = 30 * NS_PER_S, .put_dropped_ppm = OFTEN,
-           .put_flipped_ppm = 2 * OFTEN, .get_flipped_ppm = OFTEN, .get_missing_ppm = OFTEN,
-           .get_short_ppm = OFTEN);
-}
-
 static void everything_goes_wrong(struct run *run)
 {
     for (uint32_t round = 0; round < ROUNDS && !run->failed; round++) {
-        set_weather(run, round);
+        weather_set(run->store, below(run, 6) == 0, round % 2);
         set(run, MAP_VOLUME_EVICT_AFTER, below(run, 3) ? 1 : 30 * DAY_S);
         for (uint32_t i = 0; i < 4; i++) {
             const uint32_t first = below(run, CHUNKS);

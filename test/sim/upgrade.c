@@ -9,6 +9,8 @@
  *              the last. Then it meets damage, or a server that is just being taken back
  *     REGRET   one server gets the old version. It must be refused, and work again with the new one
  *
+ * Most seeds of --everything begin with FORTH.
+ *
  * Each change of version is an episode of atlas.c, with a second victim if there are three copies.
  * Other episodes come in between. Nodes that join have the old version. A server ends by a kill or
  * after it has handed over, so the other version always replays its journal. */
@@ -18,7 +20,7 @@
 #include "map/admin.h"
 #include "world.h"
 
-enum { OPS_PARTS = 12 };
+enum { OPS_PARTS = 12, OPS_PARTS_DIRECT = 8, MOUNTS_MORE = 4 };
 #define FINALIZE_NS  (20 * NS_PER_S)
 #define HAND_OVER_NS (200 * NS_PER_MS)
 #define RACE_NS      (3 * NS_PER_MS)
@@ -52,6 +54,8 @@ static void give_work(struct world *world, uint32_t ops)
     for (uint32_t i = 0; i < world->scenario.clients; i++) {
         for (uint32_t load = 0; load < LOAD_KINDS; load++)
             world->clients[i].todo[load] += world->scenario.loads & 1u << load ? ops : 0;
+        if (world->scenario.everything && world->clients[i].kernel) /* else leases seldom meet */
+            world->clients[i].todo[LOAD_MOUNTS] += MOUNTS_MORE * ops;
     }
 }
 
@@ -98,7 +102,8 @@ uint32_t upgrade_step(struct world *world, bool may_rest)
         return UPGRADE_NO_NODE;
     while (upgrade->asking > 0)
         world_hold(world, HAND_OVER_NS);
-    give_work(world, MAX(world->scenario.ops / OPS_PARTS, 1u));
+    const uint32_t parts = world->scenario.is_direct ? OPS_PARTS_DIRECT : OPS_PARTS;
+    give_work(world, MAX(world->scenario.ops / parts, 1u));
     if (upgrade->stage == UPGRADE_DONE || (may_rest && world_below(world, 4) == 0))
         return UPGRADE_NO_NODE;
     if (upgrade->stage == UPGRADE_FORTH && is_final(world))

@@ -28,6 +28,7 @@
 #include "env/level.h"
 #include "kernel.h"
 #include "map/admin.h"
+#include "object/object_sim.h"
 
 enum { PROGRAMS = 2 };             /* of LOAD_MOUNTS, on each host */
 #define SMALL_BYTES    (288 * MIB) /* of which 100 are for data */
@@ -51,7 +52,7 @@ static const struct load *const loads[LOAD_KINDS] = {
     [LOAD_LOCKS] = &load_locks,         [LOAD_COPIES] = &load_copies,
     [LOAD_SNAPSHOTS] = &load_snapshots, [LOAD_TRASH] = &load_trash,
     [LOAD_PACKS] = &load_packs,         [LOAD_STREAMS] = &load_streams,
-    [LOAD_SPLIT] = &load_split,
+    [LOAD_SPLIT] = &load_split,         [LOAD_TIER] = &load_tier,
 };
 
 const struct client_cred world_root = {.checked = true};
@@ -71,12 +72,17 @@ uint64_t world_between(struct world *world, uint64_t min, uint64_t max)
     return min + random_below(&world->random, max - min + 1);
 }
 
+static const char *site_text(const struct world *world)
+{
+    return world->cluster.site ? "second site: " : "";
+}
+
 void world_tell(struct world *world, const char *format, ...)
 {
     if (!world->trace)
         return;
     va_list args;
-    printf("%12.6f ", (double)world_now_ns(world) / 1e9);
+    printf("%12.6f %s", (double)world_now_ns(world) / 1e9, site_text(world));
     va_start(args, format);
     vprintf(format, args);
     va_end(args);
@@ -90,7 +96,7 @@ void world_fail(struct world *world, const char *format, ...)
         return;
     world->failed = true;
     world->stop = true;
-    printf("at %.6f s: ", (double)world_now_ns(world) / 1e9);
+    printf("at %.6f s: %s", (double)world_now_ns(world) / 1e9, site_text(world));
     va_start(args, format);
     vprintf(format, args);
     va_end(args);
@@ -278,12 +284,9 @@ static void client_fiber(void *arg)
     struct world_client *client = arg;
     struct map_client *mount_map;
     struct load_run runs[LOAD_KINDS];
-    /* A mount that is fenced loses its last steps, and the histories of names do not allow that.
-     * delegation_test.c has such mounts. */
-    const uint32_t harmless = 1u << FAULT_CRASH | 1u << FAULT_JOIN | 1u << FAULT_DRAIN |
-                              1u << FAULT_SLOW_DISK | 1u << FAULT_MEMORY;
     const struct client_options options = {.delegates =
-                                               !(client->world->scenario.faults & ~harmless)};
+                                               scenario_delegates(&client->world->scenario)};
+    cluster_use_key(&client->world->cluster);
     client->client = cluster_client(&client->world->cluster, &client->map);
     if (client->world->scenario.loads >> LOAD_READERS)
         client->mount = cluster_client_as(&client->world->cluster, &options, &mount_map);
@@ -332,7 +335,7 @@ static bool clients_done(const struct world *world)
 static bool is_judged(const struct world *world, uint32_t load)
 {
     return !world->scenario.blackouts || load == LOAD_DURABLE || load == LOAD_FILES ||
-           load == LOAD_ENTRIES;
+           load == LOAD_ENTRIES || load == LOAD_TIER;
 }
 
 static void each_load(struct world *world, bool finish)
@@ -362,12 +365,17 @@ static void wait_clients(struct world *world)
     }
 }
 
-static uint64_t writes_of_all(struct world *world)
+static uint64_t writes_of(const struct cluster *cluster)
 {
     uint64_t writes = 0;
-    for (uint32_t i = 0; i < world->cluster.node_count; i++)
-        writes += sim_disk_writes(world->cluster.sim, world->cluster.members[i].disk);
+    for (uint32_t i = 0; i < cluster->node_count; i++)
+        writes += sim_disk_writes(cluster->sim, cluster->members[i].disk);
     return writes;
+}
+
+static uint64_t writes_of_all(const struct world *world)
+{
+    return writes_of(&world->cluster) + (world->other ? writes_of(&world->other->cluster) : 0);
 }
 
 /* Until all that nodes do on their own account (delete, flush, tell each other) has been done. */
@@ -389,9 +397,12 @@ static bool wait_quiet(struct world *world)
 static void director_fiber(void *arg)
 {
     struct world *world = arg;
+    cluster_use_key(&world->cluster);
     world->client = cluster_client(&world->cluster, &world->map);
-    if (world_wait_whole(world))
+    if (world_wait_whole(world)) {
+        everything_await(world, EVERYTHING_IS_UP);
         each_load(world, false);
+    }
     world->more = world->scenario.blackouts || world->scenario.upgrade;
     for (uint32_t i = 0; i < world->scenario.clients && !world->failed; i++)
         world_client_start(&world->clients[i]);
@@ -399,43 +410,74 @@ static void director_fiber(void *arg)
         atlas_run(world);
     world->more = false;
     wait_clients(world);
+    everything_await(world, EVERYTHING_HAS_WORKED);
     if (!world->failed && world_wait_whole(world))
         world_look(world);
     if (!world->failed) {
         client_flush_all(world->client);
         world_hold(world, world->scenario.blackouts ? LOST_NS : SETTLE_NS);
+        world->cluster.moves_may_wait = world->scenario.small;
+        everything_await(world, EVERYTHING_HAS_RESTED);
         (void)(world_wait_whole(world) && wait_quiet(world)); /* a failure has been told */
     }
     world->done = true;
 }
 
+static bool has_failed(const struct world *world)
+{
+    return world->failed ||
+           (world->other && (world->other->failed || everything_has_failed(world->everything)));
+}
+
+static bool is_done(const struct world *world)
+{
+    return world->done && (!world->other || world->other->done);
+}
+
 static bool is_over(void *context)
 {
     const struct world *world = context;
-    return world->done || world->failed || world->wants_node;
+    return is_done(world) || has_failed(world) || world->wants_node ||
+           (world->other && world->other->wants_node);
+}
+
+static void add_node(struct world *world)
+{
+    /* Where there are packs, every second new node is for them. */
+    const bool dense =
+        world->scenario.loads >> LOAD_PACKS & 1 && world->cluster.node_count % 2 == 0;
+    uint32_t index =
+        dense ? cluster_add_dense(&world->cluster, UINT32_MAX) : cluster_add_node(&world->cluster);
+    world_tell(world, "---- host %u joins", index + 1);
+    world->wants_node = false;
 }
 
 static void run(struct world *world)
 {
     uint64_t end_ns = world_now_ns(world) + RUN_MAX_NS;
-    while (sim_run_until(world->cluster.sim, is_over, world, end_ns) && world->wants_node) {
-        /* Where there are packs, every second new node is for them. */
-        const bool dense =
-            world->scenario.loads >> LOAD_PACKS & 1 && world->cluster.node_count % 2 == 0;
-        uint32_t index = dense ? cluster_add_dense(&world->cluster, UINT32_MAX)
-                               : cluster_add_node(&world->cluster);
-        world_tell(world, "---- host %u joins", index + 1);
-        world->wants_node = false;
-    }
-    if (!world->done && !world->failed)
+    while (sim_run_until(world->cluster.sim, is_over, world, end_ns) && !is_done(world) &&
+           !has_failed(world))
+        add_node(world->wants_node ? world : world->other);
+    if (!is_done(world) && !has_failed(world))
         world_fail(world, "the run has not ended within %.0f s", (double)RUN_MAX_NS / 1e9);
 }
 
-static void make(struct world *world)
+static struct sim_node *host_new(struct world *world, uint32_t net, uint32_t number)
+{
+    char ip[32];
+    (void)snprintf(ip, sizeof ip, "10.0.%u.%u", 10 * world->cluster.site + net, number);
+    struct sim_node *host = sim_node_new(world->cluster.sim, ip);
+    sim_node_set_site(host, world->cluster.site);
+    return host;
+}
+
+static void make_cluster(struct world *world)
 {
     const struct scenario *scenario = &world->scenario;
-    char ip[32];
-    if (scenario->upgrade)
+    if (world->other)
+        cluster_start_beside(&world->cluster, world->other->cluster.sim, 1, scenario->nodes,
+                             scenario->copies, scenario->upgrade);
+    else if (scenario->upgrade)
         cluster_start_previous(&world->cluster, scenario->seed, scenario->nodes, scenario->copies,
                                scenario->small ? SMALL_BYTES : 0);
     else if (scenario->small)
@@ -443,24 +485,49 @@ static void make(struct world *world)
                             SMALL_BYTES);
     else
         cluster_start(&world->cluster, scenario->seed, scenario->nodes, scenario->copies);
-    world->cluster.may_be_full = scenario->small;
+    /* For room; or with everything for their writers, so that damage meets them. */
+    world->cluster.moves_may_wait = scenario->small || scenario->everything;
     if (scenario->loads & 1u << LOAD_SPLIT)
         cluster_set_split_rules(&world->cluster, &world_split_rules);
-    world->director = sim_node_new(world->cluster.sim, "10.0.2.1");
+}
+
+/* first: NULL, or the world beside which it is the second site. */
+static struct world *make(const struct scenario *scenario, struct world *first, bool trace)
+{
+    struct world *world = calloc(1, sizeof *world);
+    world->scenario = *scenario;
+    world->trace = trace;
+    world->other = first;
+    world->upgrade.stage = scenario->is_direct ? UPGRADE_FORTH : UPGRADE_TRY;
+    random_init(&world->random, hash_u64(scenario->seed + 1));
+    if (!first)
+        log_set_sink(log_line, world);
+    make_cluster(world);
+    if (scenario->everything)
+        world->store = object_sim_new(world->cluster.sim, first ? "second" : "first");
+    world->director = host_new(world, 2, 1);
     for (uint32_t i = 0; i < scenario->clients; i++) {
         struct world_client *client = &world->clients[i];
-        (void)snprintf(ip, sizeof ip, "10.0.3.%u", i + 1);
         *client = (struct world_client){.world = world, .index = i};
-        client->host = sim_node_new(world->cluster.sim, ip);
+        client->host = host_new(world, 3, i + 1);
         reactor_play_previous(sim_node_reactor(client->host), scenario->upgrade && i % 2 == 0);
         for (uint32_t j = 0; j < LOAD_KINDS && !scenario->upgrade; j++) /* it gives them in parts */
             client->todo[j] = scenario->loads & (1u << j) ? scenario->ops : 0;
     }
     for (uint32_t i = 0; i < scenario->clients && (scenario->loads & (1u << LOAD_MOUNTS)); i++) {
         struct world_client *client = &world->clients[i];
-        (void)snprintf(ip, sizeof ip, "10.0.4.%u", i + 1);
-        client->programs = sim_node_new(world->cluster.sim, ip);
+        client->programs = host_new(world, 4, i + 1);
         client->kernel = kernel_new(client->programs, client->host);
+    }
+    return world;
+}
+
+/* The tier works by the clock, so its nodes are never quiet for long. */
+static void stand_still(struct world *world)
+{
+    for (uint32_t i = 0; i < world->cluster.node_count; i++) {
+        if (sim_node_up(world->cluster.members[i].sim_node))
+            sim_pause(world->cluster.members[i].sim_node, true);
     }
 }
 
@@ -471,39 +538,57 @@ static void judge(struct world *world, struct world_result *result)
         if (loads[i]->check && (world->scenario.loads & (1u << i)) && is_judged(world, i))
             result->undecided += loads[i]->check(world);
     }
-    uint32_t wrong = world->failed ? 0 : cluster_fsck(&world->cluster, true, &counts);
+    uint32_t wrong = has_failed(world) ? 0 : cluster_fsck(&world->cluster, true, &counts);
     if (wrong)
         world_fail(world, "the disks have %u faults", wrong);
+    result->ops += world->ops;
+    result->longest_ns = MAX(result->longest_ns, world->stalls.longest_ns);
+    result->reach.faults |= world->faults;
 }
 
-void world_run(const struct scenario *scenario, bool trace, struct world_result *ret_result)
+/* After the simulator: messages end with it that lie in memory of the kernels. */
+static void world_free(struct world *world)
 {
-    struct world *world = calloc(1, sizeof *world);
-    struct world_result result = {0};
-    world->scenario = *scenario;
-    world->trace = trace;
-    random_init(&world->random, hash_u64(scenario->seed + 1));
-    log_set_level(trace ? LOG_DEBUG : LOG_ERROR);
-    log_set_sink(log_line, world);
-    make(world);
-    reactor_spawn(sim_node_reactor(world->director), "director", director_fiber, world);
-    run(world);
-    judge(world, &result);
-    result.failed = world->failed;
-    result.hash = sim_trace_hash(world->cluster.sim);
-    result.virtual_ns = world_now_ns(world) - NS_PER_S;
-    result.ops = world->ops;
-    result.longest_ns = world->stalls.longest_ns;
     names_fini(&world->names);
     files_fini(&world->files);
     free(world->appends.list);
     for (uint32_t i = 0; i < LOAD_KINDS; i++)
         free(world->own[i]);
-    cluster_free(&world->cluster); /* messages end with it that lie in memory of the kernels */
-    for (uint32_t i = 0; i < scenario->clients; i++) {
+    for (uint32_t i = 0; i < world->scenario.clients; i++) {
         if (world->clients[i].kernel)
             kernel_free(world->clients[i].kernel);
     }
     free(world);
+}
+
+void world_run(const struct scenario *scenario, bool trace, struct world_result *ret_result)
+{
+    struct world_result result = {0};
+    log_set_level(trace ? LOG_DEBUG : LOG_ERROR);
+    struct world *world = make(scenario, NULL, trace), *worlds[2] = {world};
+    const uint32_t count = scenario->everything ? 2 : 1;
+    if (scenario->everything) {
+        struct scenario second;
+        scenario_make_second(scenario, &second);
+        worlds[1] = world->other = make(&second, world, trace);
+        everything_start(world, world->other);
+    }
+    for (uint32_t i = 0; i < count; i++)
+        reactor_spawn(sim_node_reactor(worlds[i]->director), "director", director_fiber, worlds[i]);
+    run(world);
+    for (uint32_t i = 0; i < count && scenario->everything; i++)
+        stand_still(worlds[i]);
+    for (uint32_t i = 0; i < count; i++)
+        judge(worlds[i], &result);
+    result.failed = has_failed(world);
+    result.hash = sim_trace_hash(world->cluster.sim);
+    result.virtual_ns = world_now_ns(world) - NS_PER_S;
+    result.reach.features = scenario->everything ? everything_features(world->everything) : 0;
+    for (uint32_t i = 0; i < count && scenario->everything; i++)
+        object_sim_free(worlds[i]->store);
+    cluster_free(&world->cluster);
+    free(world->everything);
+    for (uint32_t i = 0; i < count; i++)
+        world_free(worlds[i]);
     *ret_result = result;
 }

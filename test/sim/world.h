@@ -7,9 +7,11 @@
 
 #include "base/random.h"
 #include "cluster_fsck.h"
+#include "everything.h"
 #include "files.h"
 #include "load_append.h"
 #include "names.h"
+#include "reach.h"
 #include "scenario.h"
 #include "stalls.h"
 #include "upgrade.h"
@@ -68,8 +70,11 @@ struct world {
     struct scenario scenario;
     struct random random; /* the choices of loads and atlas */
     struct cluster cluster;
-    struct sim_node *director; /* its host; never damaged */
-    struct client *client;     /* the director's */
+    struct everything *everything; /* NULL, or what joins it with */
+    struct world *other;           /* this one */
+    struct object_sim *store;      /* of LOAD_TIER and FAULT_BUCKET */
+    struct sim_node *director;     /* its host; never damaged */
+    struct client *client;         /* the director's */
     struct map_client *map;
     struct world_client clients[SCENARIO_CLIENTS_MAX];
     struct names_history names;
@@ -94,6 +99,7 @@ struct world {
     uint64_t fill_free_bytes; /* before all */
     struct stalls stalls;
     struct upgrade upgrade;
+    uint32_t faults; /* bits of the kinds that it has met */
     uint32_t blackouts;
     uint32_t syncs;    /* fsyncs of clients that succeeded */
     uint32_t given_up; /* 1 + index of a node that is not started again, or 0 */
@@ -113,6 +119,7 @@ struct world_result {
     uint64_t ops;
     uint64_t longest_ns; /* of stalls.h */
     uint32_t undecided;  /* histories too hard to judge */
+    struct reach reach;
 };
 
 /* Run a scenario from the start to the verdict; what is wrong is printed. */
@@ -175,9 +182,12 @@ struct load { /* setup, finish and check may be NULL */
 };
 extern const struct load load_names, load_files, load_append, load_scratch, load_durable, load_fill,
     load_entries, load_readers, load_tail, load_users, load_stranger, load_mounts, load_locks,
-    load_copies, load_snapshots, load_trash, load_packs, load_streams, load_split;
+    load_copies, load_snapshots, load_trash, load_packs, load_streams, load_split, load_tier;
 /* Those of LOAD_SPLIT. */
 extern const struct split_rules world_split_rules;
+/* As an administrator does. It may stay undone while the map has no leader. */
+may_yield void world_set_volume(struct world *world, struct map_client *map, uint32_t volume,
+                                enum map_volume_setting setting, uint64_t value);
 /* Let the volume's packs have so many cells with data, if there are hosts enough. */
 may_yield void world_set_redundancy(struct world *world, struct map_client *map, uint32_t volume,
                                     uint32_t data);
