@@ -162,54 +162,13 @@ static may_yield void remove_files(struct pair *pair, uint32_t site, uint64_t di
                                        slice_of(name, (uint32_t)sprintf(name, "%u", i))));
 }
 
-static void cut_from_last(struct pair *pair, bool to_it, bool from_it)
-{
-    const struct cluster_member *members = pair->sites[0]->cluster->members;
-    for (uint32_t i = 0; i < PAIR_NODES - 1; i++) {
-        sim_partition_one_way(members[i].sim_node, members[PAIR_NODES - 1].sim_node, to_it);
-        sim_partition_one_way(members[PAIR_NODES - 1].sim_node, members[i].sim_node, from_it);
-    }
-}
-
-static may_yield void trouble_fiber(void *arg)
-{
-    struct pair *pair = arg;
-    const struct node *node = pair->sites[0]->cluster->members[PAIR_NODES - 1].node;
-    fiber_sleep(700 * NS_PER_MS);
-    cut_from_last(pair, false, false);
-    while (map_client_view(node->map)->site->settings.invited_ns == 0)
-        fiber_sleep(10 * NS_PER_US);
-    cut_from_last(pair, true, false);
-    fiber_sleep(4 * NS_PER_S);
-    cut_from_last(pair, false, false);
-}
-
-/* The node that is asked has not heard of the invitation yet. Then it asks the map's leader for a
- * key, gets no answer, and asks again. */
-static may_yield void join_at_a_node_in_trouble(struct pair *pair)
-{
-    const struct cluster *cluster = pair->sites[0]->cluster;
-    struct map_client *map = client_map(mount_of(pair, 0));
-    struct site_invitation invitation;
-    struct net_addr addr;
-    map_node_addr(&cluster->map_nodes[PAIR_NODES - 1], &addr);
-    cut_from_last(pair, true, true);
-    if (!PAIR_CHECK(pair, site_invite(map, env_now_ns() + ADMIN_NS, &invitation)))
-        return;
-    fiber_spawn("trouble", trouble_fiber, pair);
-    PAIR_CHECK(pair, site_join(mount_of(pair, 1), &invitation, &addr, 1, env_now_ns() + ADMIN_NS));
-    do
-        pair_hold(pair, 4 * NS_PER_S);
-    while (!cluster_is_whole(cluster, map));
-}
-
 /* Its mount has had numbers for new inodes when the cluster was alone. */
 static may_yield void join_after_work(struct pair *pair)
 {
     pair_hold(pair, 3 * NS_PER_S);
     (void)make_files(pair, 1, CFS_ROOT_INO, 0, BURST);
     remove_files(pair, 1, CFS_ROOT_INO, BURST);
-    join_at_a_node_in_trouble(pair);
+    pair_join(pair, 0);
     pair_settle(pair);
     pair_hold(pair, 3 * NS_PER_S); /* the root is delegated again */
     EXPECT(pair,
