@@ -127,8 +127,17 @@ void pair_join(struct pair *pair, uint32_t inviter)
     if (!PAIR_CHECK(pair,
                     site_invite(client_map(host->mounts[0]), env_now_ns() + ADMIN_NS, &invitation)))
         return;
-    PAIR_CHECK(pair, site_join(pair->sites[1 - inviter]->mounts[0], &invitation, addrs, PAIR_NODES,
-                               env_now_ns() + ADMIN_NS));
+    /* It gives up when no address has answered. An operator tries again then. */
+    const uint64_t end_ns = env_now_ns() + ADMIN_NS;
+    int result;
+    while ((result = site_join(pair->sites[1 - inviter]->mounts[0], &invitation, addrs, PAIR_NODES,
+                               end_ns)) == -ERR_TIMED_OUT ||
+           result == -ERR_CONN_REFUSED) {
+        if (env_now_ns() >= end_ns)
+            break;
+        fiber_sleep(NS_PER_S);
+    }
+    pair_check(pair, result, "site_join");
 }
 
 void pair_cut(struct pair *pair, uint32_t from, bool on)
