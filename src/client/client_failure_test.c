@@ -363,6 +363,37 @@ static void silence(void **state)
     fake_free();
 }
 
+static void rejoin_fiber(void *arg)
+{
+    fiber_sleep(300 * NS_PER_S);
+    sim_isolate(fake.server[0], false);
+}
+
+/* The primary is cut off, and no other is named. Each new connection fails, too, so the client
+ * registers the file again and again. Its close ends all the same. */
+static void close_in_silence_body(void)
+{
+    struct client_options short_options = {.io_timeout_ns = 3 * NS_PER_S};
+    struct client *client = fake_client(&short_options);
+    struct client_file *file = create(client, "f");
+    struct wire_attr attr;
+    sim_isolate(fake.server[0], true);
+    fiber_spawn("controller", rejoin_fiber, NULL);
+    for (uint32_t i = 0; i < 20; i++)
+        CHECK(client_lookup(client, &fake_cred, CFS_ROOT_INO, text("g"), &attr) == -EIO);
+    const uint64_t start_ns = env_now_ns();
+    (void)client_release(file);
+    CHECK(env_now_ns() - start_ns < 70 * NS_PER_S);
+    fiber_sleep(300 * NS_PER_S);
+}
+
+static void close_in_silence(void **state)
+{
+    fake_start(9);
+    fake_run(close_in_silence_body);
+    fake_free();
+}
+
 /* ---- everything at once --------------------------------------------------------------------- */
 
 enum { STORM_WORKERS = 4, STORM_OPS = 150 };
@@ -601,6 +632,7 @@ int main(void)
         cmocka_unit_test(failover),
         cmocka_unit_test(named_again),
         cmocka_unit_test(silence),
+        cmocka_unit_test(close_in_silence),
         cmocka_unit_test(end_waits_for_closed_files),
         cmocka_unit_test(directory_sync_tells_of_loss),
         cmocka_unit_test(storm),

@@ -247,6 +247,7 @@ struct client_file {
     bool unregistered; /* the image has opened it (delegated.c), */
     bool inherited;    /* that of an earlier process, which may have registered it later */
     bool reasserting;
+    bool awaited;     /* its release waits for those who hold it: no teller takes it */
     bool closing;     /* no new use; registered until its writes have ended */
     bool name_leased; /* by the request that made it */
     bool quiet;       /* O_NOATIME */

@@ -176,10 +176,16 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
     return 0;
 }
 
-static may_yield void await_calls(const struct client_file *file)
+/* While its primary cannot be reached, one teller would take the file from the last, for ever. */
+static may_yield void await_calls(struct client_file *file)
 {
+    if (!file->reasserting && file->waiters == 0)
+        return;
+    file->awaited = true;
     while (file->reasserting || file->waiters > 0) /* they hold the file; every call ends */
         fiber_sleep(CLIENT_BACKOFF_MIN_NS);
+    file->awaited = false;
+    waitq_wake_all(&file->client->lost_wait); /* it may need a teller until its writes have ended */
 }
 
 /* The file stays registered until its last writes are with the servers. A primary that has no
@@ -246,7 +252,7 @@ static void file_place_by_map(struct client_file *file)
 
 static bool needs_reassert(const struct client_file *file, const struct map_group *group)
 {
-    if (file->reasserting || (file->unregistered && !file->inherited))
+    if (file->reasserting || file->awaited || (file->unregistered && !file->inherited))
         return false;
     return file->lost ||
            (group->primary && (group->id != file->group || group->epoch != file->epoch));
