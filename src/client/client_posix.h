@@ -39,8 +39,8 @@ void client_file_stale(struct client_file *file, uint64_t stale_ns);
 may_yield must_check int client_file_getattr(struct client_file *file,
                                              const struct client_cred *cred,
                                              struct wire_attr *ret_attr);
-/* Call before the bytes of a file change: it loses its capabilities, and unless cred is root's, its
- * set-id bits. Asks nobody if it has neither. Errors as client_setattr. */
+/* Call before the bytes of a file change, and after: it loses its capabilities, and unless cred is
+ * root's, its set-id bits. Asks nobody if it has neither. Errors as client_setattr. */
 may_yield must_check int client_disarm(struct client *client, const struct client_cred *cred,
                                        const struct wire_attr *attr);
 /* ftruncate(2) of a file that is open for writing: its mode is not judged again. */

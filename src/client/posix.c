@@ -10,7 +10,10 @@
  *     allowed is sent as checked: the truncation of the open file, and the loss of its privileges.
  * P2. A walk and the request after it are not one step. If the inode has gone in between, an open
  *     walks again.
- * P3. An open that may change something uses no stale name: it would change the wrong file. */
+ * P3. An open that may change something uses no stale name: it would change the wrong file.
+ * P4. A write takes privileges away, also those that another client has just given. Servers recall
+ *     the write lease for such a gift, so the next change of bytes brings the news. That is why the
+ *     file is disarmed before a change, and again after it. */
 #include "client/client_posix.h"
 
 #include <fcntl.h>
@@ -121,7 +124,9 @@ int client_truncate(struct client_file *file, const struct client_cred *cred, ui
     struct wire_attr attr;
     client_file_attr(file, &attr);
     int result = size > META_FILE_SIZE_MAX ? -EFBIG : client_disarm(file->client, cred, &attr);
-    return result < 0 ? result : client_setattr(file->client, &writer, attr.ino, &set, &attr);
+    if (result == 0)
+        result = client_setattr(file->client, &writer, attr.ino, &set, &attr);
+    return result < 0 ? result : client_disarm(file->client, cred, &attr); /* P4 */
 }
 
 /* ---- open ------------------------------------------------------------------------------------ */

@@ -238,8 +238,11 @@ int lib_change_begins(struct cfs *fs, const struct lib_file *file)
     return client_disarm(fs->client, &fs->cred, &attr);
 }
 
-int lib_change_ends(const struct lib_file *file)
+int lib_change_ends(struct cfs *fs, const struct lib_file *file)
 {
+    const int result = lib_change_begins(fs, file); /* P4 in client/posix.c */
+    if (result < 0)
+        return result;
     if ((file->flags & O_SYNC) == O_SYNC)
         return client_fsync(file->file);
     return file->flags & O_DSYNC ? client_fdatasync(file->file) : 0;
@@ -253,7 +256,7 @@ static may_yield int64_t serve_ftruncate(struct cfs *fs, struct lib_call *call)
         return result == -EBADF && find(fs, call->fd) ? -EINVAL : result;
     result = client_truncate(file->file, &fs->cred, (uint64_t)call->offset);
     if (result == 0)
-        result = lib_change_ends(file);
+        result = lib_change_ends(fs, file);
     lib_file_put(file);
     return result;
 }
@@ -277,7 +280,7 @@ static may_yield int64_t serve_fallocate(struct cfs *fs, struct lib_call *call)
     if (result == 0)
         result = client_fallocate(file->file, call->mode, (uint64_t)call->offset, call->bytes);
     if (result == 0)
-        result = lib_change_ends(file);
+        result = lib_change_ends(fs, file);
     lib_file_put(file);
     return result;
 }
@@ -311,7 +314,7 @@ static may_yield int copy(struct cfs *fs, const struct lib_file *from, const str
     int result = bytes > 0 ? lib_change_begins(fs, to) : 0;
     if (result == 0)
         result = client_copy(from->file, source, to->file, target, bytes);
-    const int synced = result > 0 ? lib_change_ends(to) : 0;
+    const int synced = result > 0 ? lib_change_ends(fs, to) : 0;
     return synced < 0 ? synced : result;
 }
 

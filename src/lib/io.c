@@ -151,7 +151,7 @@ int64_t lib_serve_write(struct cfs *fs, struct lib_call *call)
         if (result == 0)
             result = write_at(file, call, (struct buf_slice){&wrap->buf, 0, wrap->buf.bytes});
         if (result == 0)
-            result = lib_change_ends(file);
+            result = lib_change_ends(fs, file);
     }
     if (file)
         lib_file_put(file);

@@ -177,7 +177,7 @@ void lib_file_put(struct lib_file *file);
 may_yield int lib_files_close(struct cfs *fs);
 /* Reactor. Before bytes of the file change, and after: set-id bits go, and O_SYNC is honoured. */
 may_yield must_check int lib_change_begins(struct cfs *fs, const struct lib_file *file);
-may_yield must_check int lib_change_ends(const struct lib_file *file);
+may_yield must_check int lib_change_ends(struct cfs *fs, const struct lib_file *file);
 
 /* ---- lock.c ---------------------------------------------------------------------------------- */
 

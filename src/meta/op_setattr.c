@@ -84,9 +84,12 @@ may_yield int op_setattr(struct meta_op *op, struct meta_txn *txn)
     struct txn_inode *inode;
     if (valid & ~(uint32_t)(META_SET_MODE | SET_OWNER | SET_TIMES | SET_TIMES_NOW))
         return -ERR_CORRUPT_WIRE;
-    /* The holder of a write lease may not have sent its times yet. */
-    int result = valid & (SET_TIMES | SET_TIMES_NOW) ? writer_lock(op, txn, &inode)
-                                                     : txn_inode(txn, op->req->ino, &inode);
+    /* The holder of a write lease may not have sent its times yet. And he must hear of set-id bits,
+     * because his next write takes them away (P4 in client/posix.c). */
+    const bool arms = (valid & META_SET_MODE) && (op->req->mode & (S_ISUID | S_ISGID));
+    int result = arms || (valid & (SET_TIMES | SET_TIMES_NOW))
+                     ? writer_lock(op, txn, &inode)
+                     : txn_inode(txn, op->req->ino, &inode);
     if (result < 0)
         return result;
     struct disk_inode row = inode->row;

@@ -12,6 +12,7 @@
 
 #include "format/disk_store.h"
 #include "meta/past.h"
+#include "meta/writer.h"
 
 enum {
     READ_TRIES = 16,
@@ -185,10 +186,12 @@ may_yield int op_listxattr(struct meta_op *op)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-/* The inode under lock. Returns how many rows the attribute has; 0: it is not there. */
-static may_yield int find(struct meta_op *op, struct meta_txn *txn, struct txn_inode **ret_inode)
+/* The inode under lock. Returns how many rows the attribute has; 0: it is not there.
+ * arms: it gets capabilities. Who writes must hear of that (P4 in client/posix.c). */
+static may_yield int find(struct meta_op *op, struct meta_txn *txn, bool arms,
+                          struct txn_inode **ret_inode)
 {
-    int result = txn_inode(txn, op->req->ino, ret_inode);
+    int result = arms ? writer_lock(op, txn, ret_inode) : txn_inode(txn, op->req->ino, ret_inode);
     if (result == 0)
         result = op_check_fixed(&(*ret_inode)->row, ATTR_FIXED);
     if (result == 0)
@@ -231,7 +234,7 @@ may_yield int op_setxattr(struct meta_op *op, struct meta_txn *txn)
         return -E2BIG;
     if (op_names_acl(op))
         return op_set_acl(op, txn);
-    int had = find(op, txn, &inode);
+    int had = find(op, txn, label_flag(op->name) == ATTR_CAPABLE, &inode);
     if (had < 0)
         return had;
     if (had && (flags & META_XATTR_CREATE))
@@ -270,7 +273,7 @@ may_yield int op_removexattr(struct meta_op *op, struct meta_txn *txn)
     struct txn_inode *inode;
     if (op_names_acl(op))
         return op_set_acl(op, txn); /* without a value */
-    int had = find(op, txn, &inode);
+    int had = find(op, txn, false, &inode);
     if (had < 0)
         return had;
     if (had == 0)

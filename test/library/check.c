@@ -68,7 +68,7 @@ int main(int argc, char **argv)
         {"threads", case_threads}, {"growth", case_growth},       {"mapped", case_mapped},
         {"locks", case_locks},     {"users", case_users},         {"failure", case_failure},
         {"guest", case_guest},     {"fork", case_fork},           {"exit", case_exit},
-        {"lanes", case_lanes},     {"extremes", case_extremes},
+        {"lanes", case_lanes},     {"extremes", case_extremes},   {"privileges", case_privileges},
     };
     char name[64];
     size_t index = 0;

@@ -53,5 +53,6 @@ void case_failure(void);
 void case_guest(void);
 void case_fork(void);
 void case_exit(void);
+void case_privileges(void);
 
 #endif

@@ -17,8 +17,9 @@ from cluster import BUILD, ROOT, check, run, say
 LIB = os.path.join(BUILD, "src", "lib")
 CHECK = os.path.join(BUILD, "test", "library", "library_check")
 CASES = ["arguments", "paths", "files", "attributes", "listing", "ring", "threads", "growth", "mapped", "locks", "users",
-         "guest", "fork", "exit", "lanes", "extremes"]
+         "guest", "fork", "exit", "lanes", "extremes", "privileges"]
 EPOLL_CASES = ["files", "ring", "guest", "fork"]
+ROOT_CASES = ["users", "privileges"]
 
 
 def text_of(*path):
@@ -85,7 +86,7 @@ def test():
     demo = cluster.Cluster()
     addresses = ",".join(node["addr"] for node in demo.status()["nodes"])
     for name in named or CASES:
-        if name != "users" or os.geteuid() == 0:
+        if name not in ROOT_CASES or os.geteuid() == 0:
             case(demo, addresses, name)
     if named:
         return

@@ -594,6 +594,10 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
     const bool doubts =
         by_pages && result >= 0 && !misplaced && fuse_passage_mend(request, passage);
     fuse_passage_end(request->front, passage);
+    if (result >= 0 && (in.write_flags & FUSE_WRITE_KILL_SUIDGID)) /* P4 in client/posix.c */
+        result = kill_privilege(request, file);
+    if (result >= 0 && by_pages)
+        result = drop_capability(request, file);
     if (result >= 0 && is_sync(request, &in) && !PLANT(FUSE_DIRECT_VOLATILE))
         result = (in.flags & O_SYNC) == O_SYNC ? client_fsync(file) : client_fdatasync(file);
     if (result >= 0) {
@@ -726,6 +730,8 @@ int fuse_op_copy(struct fuse_request *request)
     secure_tail(request, to);
     fuse_note_end(request->front, in.nodeid_out, in.off_out + out.size);
     result = drop_capability(request, to); /* it may bring news, as a write does */
+    if (result == 0)
+        result = kill_as_by_write(request, to);
     const struct fuse_handle *row = fuse_handle_row(&request->front->handles, in.fh_out);
     if (result == 0 && row && row->sync)
         result = client_fsync(to);

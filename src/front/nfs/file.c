@@ -367,6 +367,8 @@ int nfs_file_write(struct nfs_call *call, struct nfs_file *file, uint64_t offset
         return result;
     result = client_write(file->open, offset, call_payload(call, data));
     file->written = ++call->gateway->files->changes; /* a commit may have come in between */
+    if (result == 0)
+        result = nfs_file_disarm(call, file); /* P4 in client/posix.c */
     return result < 0 || stable == NFS_UNSTABLE ? result : nfs_file_settle(call, file, verifier);
 }
 

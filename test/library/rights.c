@@ -1,0 +1,63 @@
+/* SPDX-License-Identifier: MIT */
+/* Rights that a mount leaves to its kernel. These cases need root. */
+#include "check.h"
+
+#include <linux/capability.h>
+
+enum { GUEST = 4321 };
+
+static struct cfs *connect_guest(void)
+{
+    return connect_with((struct cfs_options){.flags = CFS_AS_USER, .uid = GUEST, .gid = GUEST});
+}
+
+/* ---- privileges that come while a file is open ----------------------------------------------- */
+
+enum way { BY_WRITE, BY_TRUNCATE, BY_FALLOCATE, BY_MOUNT, WAYS };
+
+static void change(struct cfs *guest, enum way way, int fd)
+{
+    if (way == BY_MOUNT) {
+        OK(seteuid(GUEST));
+        IS(pwrite(fd, "x", 1, 0), 1);
+        OK(seteuid(0));
+    } else {
+        OK(way == BY_WRITE      ? cfs_pwrite(guest, fd, "x", 1, 0)
+           : way == BY_TRUNCATE ? cfs_ftruncate(guest, fd, 9000)
+                                : cfs_fallocate(guest, fd, FALLOC_FL_ZERO_RANGE, 0, 1));
+    }
+}
+
+/* The writer has the write lease, or has none yet, when another client gives the privileges. */
+static void lose_privileges(struct cfs *guest, enum way way, int64_t size, bool has_written)
+{
+    const struct vfs_cap_data capability = {VFS_CAP_REVISION_2, {{1, 0}}};
+    struct cfs_stat stat;
+    int fd = OK(cfs_open(fs, "program", O_WRONLY | O_CREAT | O_EXCL, 0));
+    OK(cfs_ftruncate(fs, fd, size));
+    OK(cfs_fchmod(fs, fd, 0777));
+    OK(cfs_close(fs, fd));
+    fd = OK(way == BY_MOUNT ? open("program", O_RDWR) : cfs_open(guest, "program", O_RDWR, 0));
+    for (int i = 0; has_written && i < 2; i++)
+        change(guest, way, fd);
+    OK(cfs_chmod(fs, "program", 06777));
+    change(guest, way, fd);
+    OK(cfs_stat(fs, "program", &stat));
+    IS(stat.mode, S_IFREG | 0777);
+    change(guest, way, fd);
+    OK(cfs_setxattr(fs, "program", "security.capability", &capability, sizeof capability, 0));
+    change(guest, way, fd);
+    IS(cfs_getxattr(fs, "program", "security.capability", NULL, 0, 0), -ENODATA);
+    OK(way == BY_MOUNT ? close(fd) : cfs_close(guest, fd));
+    OK(cfs_unlink(fs, "program"));
+}
+
+void case_privileges(void)
+{
+    struct cfs *guest = connect_guest();
+    for (enum way way = 0; way < WAYS; way++) {
+        lose_privileges(guest, way, 10, false);
+        lose_privileges(guest, way, 10000, true);
+    }
+    OK(cfs_disconnect(guest));
+}
