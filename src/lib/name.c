@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "env/gather.h"
@@ -21,6 +22,7 @@ enum {
 struct listing {
     struct cfs *fs;
     struct cfs_dirent *out;
+    bool searches; /* the user may: else he gets names, numbers and kinds, as of readdir(3) */
     struct client_dirent entries[LISTING_MAX];
 };
 
@@ -31,8 +33,11 @@ static may_yield int entry_fill(void *context, uint32_t index)
     struct cfs *fs = listing->fs;
     struct client_dirent *entry = &listing->entries[index];
     struct cfs_dirent *out = &listing->out[index];
-    int result =
-        entry->attr_valid ? 0 : client_getattr(fs->client, &fs->cred, entry->ino, &entry->attr);
+    if (!listing->searches)
+        entry->attr = (struct wire_attr){.ino = entry->ino, .mode = entry->mode};
+    int result = entry->attr_valid || !listing->searches
+                     ? 0
+                     : client_getattr(fs->client, &fs->cred, entry->ino, &entry->attr);
     if (result == 0)
         result = lib_stat_of(fs, &entry->attr, &out->stat);
     const uint32_t bytes = result == 0 ? entry->name.bytes : 0;
@@ -72,6 +77,8 @@ static may_yield int list_page(struct listing *listing, uint64_t dir, uint32_t r
 static may_yield int64_t serve_readdir(struct cfs *fs, struct lib_call *call)
 {
     struct lib_file *file;
+    struct wire_attr attr;
+    uint32_t may = 0;
     bool end = false;
     int result = lib_file_get(fs, call->fd, LIB_ANY, &file);
     if (result < 0)
@@ -80,7 +87,9 @@ static may_yield int64_t serve_readdir(struct cfs *fs, struct lib_call *call)
     listing->fs = fs;
     listing->out = call->out;
     fiber_mutex_lock(&file->position_lock);
-    result = file->is_dir ? 0 : -ENOTDIR;
+    client_file_attr(file->file, &attr);
+    result = file->is_dir ? client_may(fs->client, &fs->cred, &attr, &may) : -ENOTDIR;
+    listing->searches = may & X_OK;
     while (result == 0 && !end)
         result = list_page(listing, client_file_ino(file->file), (uint32_t)call->bytes,
                            &file->position, &end);

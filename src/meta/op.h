@@ -46,6 +46,7 @@ struct meta_op {
     bool windows;     /* it lets a client write further than was asked for (quota.c), */
     bool tight;       /* which is not to be: there is no room for that */
     bool grows;       /* the verb is GROW: it is for those who share a write lease, too */
+    bool blind;       /* its user may not search a directory that it has locked */
     uint64_t shallow; /* after -ERR_SHALLOW: what has to be filled (clone.c) */
     uint64_t made;    /* the number of the inode that a step makes (op_batch.c); 0: choose one */
     bool applies;     /* it brings a change of the other site (feed.c) */
@@ -167,9 +168,10 @@ must_check int op_check_begins(const struct txn_inode *dir, const struct txn_ino
  * shard_lock; without write permission what op_is_refusal names. */
 may_yield must_check int op_lock_dir(struct meta_op *op, struct meta_txn *txn,
                                      const struct txn_dentry *dentry, struct txn_inode **ret_dir);
-static inline bool op_is_refusal(int result)
+/* Do errors about the name take precedence? Not for a user who may not know which names exist. */
+static inline bool op_is_refusal(const struct meta_op *op, int result)
 {
-    return result == -EACCES || result == -EPERM;
+    return !op->blind && (result == -EACCES || result == -EPERM);
 }
 /* Lock the request's name and its directory. Errors of op_lock_dir. With a refusal both outputs are
  * set, because errors about the name take precedence. */

@@ -16,7 +16,7 @@ static may_yield int add_new(struct meta_op *op, struct meta_txn *txn, uint32_t 
     struct txn_dentry *dentry;
     struct txn_inode *dir, *inode;
     int result = op_lock_name(op, txn, &dentry, &dir);
-    if (result < 0 && !op_is_refusal(result))
+    if (result < 0 && !op_is_refusal(op, result))
         return result;
     if (dentry->row.ino != 0)
         return -EEXIST;
@@ -36,13 +36,16 @@ static may_yield int add_new(struct meta_op *op, struct meta_txn *txn, uint32_t 
 static may_yield int open_existing(struct meta_op *op, struct meta_txn *txn,
                                    const struct txn_dentry *dentry)
 {
-    struct txn_inode *inode;
+    struct txn_inode *dir, *inode;
+    int result = op->cred.checked ? 0 : op_lock_dir(op, txn, dentry, &dir);
+    if (result < 0 && !op_is_refusal(op, result)) /* he need not write there, but search */
+        return result;
     if (op->req->flags & META_CREATE_EXCL)
         return -EEXIST;
     if (S_ISDIR(dentry->row.mode))
         return -EISDIR;
     uint32_t group;
-    int result = meta_group_of_ino(op->service, dentry->row.ino, &group);
+    result = meta_group_of_ino(op->service, dentry->row.ino, &group);
     if (result < 0)
         return result;
     /* Let the caller look the name up if the inode is of another group, if it is a symbolic link,

@@ -44,7 +44,11 @@ int op_lock_dir(struct meta_op *op, struct meta_txn *txn, const struct txn_dentr
         return clone_lacks(txn, dir);
     *ret_dir = dir;
     result = op_check_fixed(&dir->row, ATTR_IMMUTABLE);
-    return result < 0 ? result : op_access(op, dir->ino, &dir->row, CRED_WRITE | CRED_EXEC);
+    if (result == 0)
+        result = op_access(op, dir->ino, &dir->row, CRED_WRITE | CRED_EXEC);
+    const int searches = result < 0 ? op_access(op, dir->ino, &dir->row, CRED_EXEC) : 0;
+    op->blind = searches < 0;
+    return op->blind ? searches : result;
 }
 
 int op_lock_name(struct meta_op *op, struct meta_txn *txn, struct txn_dentry **ret_dentry,
@@ -60,7 +64,7 @@ int op_lock_link(struct meta_op *op, struct meta_txn *txn, struct txn_dentry **r
     if (op->req->ino2 == 0)
         return -ERR_CORRUPT_WIRE;
     int result = op_lock_name(op, txn, ret_dentry, ret_dir);
-    if (result < 0 && !op_is_refusal(result))
+    if (result < 0 && !op_is_refusal(op, result))
         return result;
     if ((*ret_dentry)->row.ino != 0)
         return -EEXIST;

@@ -284,14 +284,13 @@ may_yield int op_rename(struct meta_op *op, struct meta_txn *txn)
     int result = lock_names(&rename);
     if (result < 0)
         return result;
-    if (rename.from->row.ino == 0 || (rename.exchange && rename.to->row.ino == 0)) {
+    const bool lacks = rename.from->row.ino == 0 || (rename.exchange && rename.to->row.ino == 0);
+    if (lacks || ((flags & META_RENAME_NOREPLACE) && rename.to->row.ino != 0)) {
         result = op_lock_dir(op, txn, rename.from, &rename.from_dir);
-        if ((result == 0 || op_is_refusal(result)) && rename.exchange)
+        if ((result == 0 || op_is_refusal(op, result)) && (rename.exchange || !lacks))
             result = op_lock_dir(op, txn, rename.to, &rename.to_dir);
-        return result < 0 && !op_is_refusal(result) ? result : -ENOENT;
+        return result < 0 && !op_is_refusal(op, result) ? result : lacks ? -ENOENT : -EEXIST;
     }
-    if ((flags & META_RENAME_NOREPLACE) && rename.to->row.ino != 0)
-        return -EEXIST;
     result = check_tree(&rename);
     if (result == 0)
         result = lock_inodes(&rename);

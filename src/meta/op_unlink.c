@@ -48,7 +48,7 @@ static may_yield int find_victim(struct meta_op *op, struct meta_txn *txn, bool 
 {
     struct victim victim;
     int result = op_lock_name(op, txn, &victim.dentry, &victim.dir);
-    if (result < 0 && !op_is_refusal(result))
+    if (result < 0 && !op_is_refusal(op, result))
         return result;
     if (victim.dentry->row.ino == 0)
         return -ENOENT;

@@ -69,6 +69,7 @@ int main(int argc, char **argv)
         {"locks", case_locks},     {"users", case_users},         {"failure", case_failure},
         {"guest", case_guest},     {"fork", case_fork},           {"exit", case_exit},
         {"lanes", case_lanes},     {"extremes", case_extremes},   {"privileges", case_privileges},
+        {"search", case_search},
     };
     char name[64];
     size_t index = 0;

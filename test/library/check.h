@@ -53,6 +53,7 @@ void case_failure(void);
 void case_guest(void);
 void case_fork(void);
 void case_exit(void);
+void case_search(void);
 void case_privileges(void);
 
 #endif

@@ -61,3 +61,37 @@ void case_privileges(void)
     }
     OK(cfs_disconnect(guest));
 }
+
+/* ---- a directory that may not be searched ---------------------------------------------------- */
+
+/* No error tells which names are in it, and a listing tells no attributes. */
+void case_search(void)
+{
+    static const char *const names[] = {"closed/there", "closed/absent"};
+    struct cfs_dirent entry;
+    struct cfs *guest = connect_guest();
+    OK(cfs_chmod(fs, "/", 0777));
+    OK(cfs_mkdir(fs, "closed", 0744));
+    put_file(names[0], "text", 0666);
+    OK(cfs_close(guest, OK(cfs_open(guest, "mine", O_CREAT, 0644))));
+    for (size_t i = 0; i < COUNT(names); i++) {
+        IS(cfs_unlink(guest, names[i]), -EACCES);
+        IS(cfs_rmdir(guest, names[i]), -EACCES);
+        IS(cfs_mkdir(guest, names[i], 0), -EACCES);
+        IS(cfs_symlink(guest, "x", names[i]), -EACCES);
+        IS(cfs_link(guest, "mine", names[i]), -EACCES);
+        IS(cfs_open(guest, names[i], O_CREAT | O_EXCL, 0), -EACCES);
+        IS(cfs_rename(guest, names[i], "new", 0), -EACCES);
+        IS(cfs_rename(guest, names[i], "mine", RENAME_NOREPLACE), -EACCES);
+        IS(cfs_rename(guest, "mine", names[i], RENAME_NOREPLACE), -EACCES);
+        IS(cfs_rename(guest, "mine", names[i], RENAME_EXCHANGE), -EACCES);
+    }
+    IS(cfs_readdir(guest, OK(cfs_opendir(guest, "closed")), &entry, 1), 1);
+    TRUE(strcmp(entry.name, "there") == 0 && entry.stat.mode == S_IFREG && entry.stat.size == 0);
+    OK(cfs_chmod(fs, "closed", 0755));
+    IS(cfs_mkdir(guest, names[0], 0), -EEXIST);
+    IS(cfs_unlink(guest, names[1]), -ENOENT);
+    IS(cfs_readdir(guest, OK(cfs_opendir(guest, "closed")), &entry, 1), 1);
+    IS(entry.stat.size, 4);
+    OK(cfs_disconnect(guest));
+}
