@@ -7,6 +7,9 @@
 
 #include "env/linux.h"
 
+/* Let OpenSSL register its handler of exit. Handlers that are registered later run before it frees
+ * what reactors use. False: it has done that already, because the process is ending. */
+must_check bool guest_process_begin(void);
 /* As linux_reactor_new, but the limits of the process stay as they are. */
 must_check int guest_reactor_new(struct reactor **ret_reactor);
 /* End all connections that this reactor has made or is making, and refuse new ones. Their owners

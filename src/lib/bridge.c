@@ -26,6 +26,8 @@
  * B7. While the reactor polls a fabric, nobody sleeps for a call: the reactor looks in each
  *     turn, and a caller waits for AWAIT_NS by offering its processor to others. The reactor takes
  *     `polls` back under the lock before it sleeps, and looks once more.
+ * B8. Who wakes a thread of the program does not wait for it. That thread may be in a signal
+ *     handler, and call exit there. A condition variable of glibc would wait for it.
  *
  * Failures. The program exits: at_exit ends each session, so what was written is not lost. It is
  * killed: servers drop the session, as that of a mount.
@@ -34,6 +36,8 @@
  * Rules of the file system: client/. */
 #include "lib/lib_internal.h"
 
+#include <limits.h>
+#include <linux/futex.h>
 #include <poll.h>
 #include <sched.h>
 #include <semaphore.h>
@@ -41,6 +45,7 @@
 #include <string.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/log.h"
@@ -55,15 +60,13 @@ enum { RING_FIBERS_MAX = 128, THREAD_STACK_BYTES = 1 << 20 };
 
 static struct {
     pthread_mutex_t lock;
-    pthread_cond_t changed; /* a state, visitors, forking or busy */
+    struct lib_event changed; /* a state, visitors, forking or busy */
     struct list all;
     uint32_t busy; /* threads of connections that do not stand still */
     bool forking;
     bool exiting;
     bool exit_hooked;
-} process = {.lock = PTHREAD_MUTEX_INITIALIZER,
-             .changed = PTHREAD_COND_INITIALIZER,
-             .all = {&process.all, &process.all}};
+} process = {.lock = PTHREAD_MUTEX_INITIALIZER, .all = {&process.all, &process.all}};
 
 static _Thread_local bool is_reactor;
 
@@ -82,18 +85,28 @@ void lib_unlock(void)
     pthread_mutex_unlock(&process.lock);
 }
 
-int lib_wait(pthread_cond_t *condition, const struct timespec *monotonic_deadline)
+/* ---- under the lock -------------------------------------------------------------------------- */
+
+int lib_wait(struct lib_event *event, const struct timespec *monotonic_deadline)
 {
-    int state;
-    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
-    int result = monotonic_deadline ? pthread_cond_clockwait(condition, &process.lock,
-                                                             CLOCK_MONOTONIC, monotonic_deadline)
-                                    : pthread_cond_wait(condition, &process.lock);
-    pthread_setcancelstate(state, &state);
-    return -result;
+    const uint32_t seen = event->wakes;
+    event->awaited = true;
+    lib_unlock();
+    const bool late = syscall(SYS_futex, &event->wakes, FUTEX_WAIT_BITSET_PRIVATE, seen,
+                              monotonic_deadline, NULL, FUTEX_BITSET_MATCH_ANY) < 0 &&
+                      errno == ETIMEDOUT;
+    lib_lock();
+    return late ? -ETIMEDOUT : 0;
 }
 
-/* ---- under the lock -------------------------------------------------------------------------- */
+void lib_wake(struct lib_event *event)
+{
+    if (!event->awaited)
+        return;
+    event->awaited = false;
+    event->wakes++;
+    (void)syscall(SYS_futex, &event->wakes, FUTEX_WAKE_PRIVATE, INT_MAX); /* it cannot fail */
+}
 
 static void await_change(void)
 {
@@ -103,7 +116,7 @@ static void await_change(void)
 static void state_set(struct cfs *fs, enum lib_state state)
 {
     fs->state = state;
-    pthread_cond_broadcast(&process.changed);
+    lib_wake(&process.changed);
 }
 
 static void ring_bell(struct cfs *fs)
@@ -128,7 +141,7 @@ static void busy_end(void)
 {
     assert(process.busy > 0);
     process.busy--;
-    pthread_cond_broadcast(&process.changed);
+    lib_wake(&process.changed);
 }
 
 static void list_move_all(struct list *to, struct list *from)
@@ -403,7 +416,7 @@ static void before_fork(void)
 static void after_fork_parent(void)
 {
     process.forking = false;
-    pthread_cond_broadcast(&process.changed);
+    lib_wake(&process.changed);
     lib_unlock();
 }
 
@@ -411,6 +424,8 @@ static void after_fork_parent(void)
 static void after_fork_child(void)
 {
     struct cfs *fs;
+    int state;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
     list_for_each (fs, &process.all, link) {
         if (fs->reactor)
             guest_disown(fs->reactor);
@@ -424,8 +439,8 @@ static void after_fork_child(void)
         fs->visitors = fs->rings = 0;
     }
     process.forking = false;
-    pthread_cond_init(&process.changed, NULL); /* its waiters are not here */
     lib_unlock();
+    pthread_setcancelstate(state, &state);
 }
 
 static __attribute__((constructor)) void hook_fork(void)
@@ -517,7 +532,9 @@ static int start(struct cfs *fs)
 /* Under the lock. */
 static int be_up(struct cfs *fs)
 {
-    int result = process.exiting ? -ENOTCONN : fs->state == LIB_OFF ? start(fs) : 0;
+    if (process.exiting || !process.exit_hooked)
+        return lib_refuse(-ENOTCONN, "the process is ending");
+    int result = fs->state == LIB_OFF ? start(fs) : 0;
     while (result == 0 && fs->state == LIB_STARTING)
         await_change();
     if (result < 0)
@@ -531,15 +548,18 @@ int lib_start(struct cfs *fs)
 {
     if (is_reactor)
         return lib_refuse(-EDEADLK, "the log function must not call the library");
+    int state;
     fs->bell = -1;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
     lib_lock();
+    if (!process.exit_hooked) /* before the thread starts: the program may exit meanwhile */
+        process.exit_hooked = guest_process_begin() && atexit(at_exit) == 0;
     list_push_back(&process.all, &fs->link);
     int result = be_up(fs);
     if (result < 0)
         list_remove(&fs->link);
-    if (result == 0 && !process.exit_hooked)
-        process.exit_hooked = atexit(at_exit) == 0;
     lib_unlock();
+    pthread_setcancelstate(state, &state);
     return result;
 }
 
@@ -564,7 +584,7 @@ int lib_stop(struct cfs *fs, bool *ret_ended)
         await_change();
     *ret_ended = !process.exiting; /* else its thread waits, and looks at fs */
     list_remove(&fs->link);
-    pthread_cond_broadcast(&process.changed);
+    lib_wake(&process.changed);
     lib_unlock();
     if (joins) {
         pthread_join(fs->thread, NULL);
@@ -594,7 +614,7 @@ void lib_leave(const struct lib_visit *visit)
     int state;
     lib_lock();
     if (--fs->visitors == 0 && fs->state != LIB_UP)
-        pthread_cond_broadcast(&process.changed);
+        lib_wake(&process.changed);
     lib_unlock();
     pthread_setcancelstate(visit->cancel_state, &state);
 }

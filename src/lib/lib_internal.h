@@ -17,6 +17,12 @@ enum { LIB_WHY_BYTES = 1024, LIB_PATH_BYTES = 4096 };
 
 enum lib_state { LIB_OFF, LIB_STARTING, LIB_UP, LIB_ENDING, LIB_ENDED };
 
+/* A condition variable whose waker waits for nobody (B8). Zero at first. */
+struct lib_event {
+    uint32_t wakes; /* a futex */
+    bool awaited;
+};
+
 struct cfs {
     /* Constant after cfs_connect. The texts are the library's copies. */
     const char *cluster;
@@ -99,10 +105,13 @@ struct lib_call {
     struct lib_loan *loan;     /* a result */
 };
 
-/* The one lock of the process. lib_wait releases it until the condition is signalled. */
+/* The one lock of the process. */
 void lib_lock(void);
 void lib_unlock(void);
-int lib_wait(pthread_cond_t *condition, const struct timespec *monotonic_deadline);
+/* Under the lock. lib_wait releases it until the next lib_wake, or for a shorter time. 0 or
+ * -ETIMEDOUT. */
+int lib_wait(struct lib_event *event, const struct timespec *monotonic_deadline);
+void lib_wake(struct lib_event *event);
 
 /* Program. Make the connection known, and start its thread. After an error it is unknown again. */
 must_check int lib_start(struct cfs *fs);

@@ -11,6 +11,8 @@
  *     write by the one that submits it, of a read by the one that reaps it (B3 in bridge.c). So are
  *     those in a GPU, unless a fabric has put them there.
  * R4. A ring belongs to one life of its connection. In the child of a fork it can only be freed.
+ * R5. A connection does not begin to end while it has a ring, unless the program exits. A ring is
+ *     not freed while a thread waits in it.
  *
  * Programs see no memory of the ring. So it may move into memory that a mount's daemon shares. */
 #include "lib/lib_internal.h"
@@ -34,11 +36,12 @@ struct cfs_ring {
     struct cfs *fs;
     uint32_t life;
     int fd;
-    pthread_cond_t completed;
+    struct lib_event completed;
     struct list free;
     struct list complete;
     _Atomic uint32_t complete_count; /* also read without the lock */
     uint32_t under_way;              /* neither free nor complete, nor being reaped */
+    uint32_t reapers;                /* threads in cfs_ring_reap */
     uint32_t wake_at;                /* who waits needs so many completions */
     struct lib_buffer buffers[BUFFERS_MAX];
     struct slot slots[];
@@ -75,7 +78,7 @@ static void slot_complete(struct slot *slot)
         (void)eventfd_write(ring->fd, 1); /* R2; the counter cannot be full */
     if (ring->complete_count >= ring->wake_at || ring->under_way == 0) {
         ring->wake_at = UINT32_MAX;
-        pthread_cond_broadcast(&ring->completed);
+        lib_wake(&ring->completed);
     }
 }
 
@@ -107,18 +110,23 @@ int cfs_ring_new(struct cfs *fs, uint32_t entries, uint32_t flags, struct cfs_ri
     ring->fs = fs;
     ring->fd = fd;
     ring->wake_at = UINT32_MAX;
-    pthread_cond_init(&ring->completed, NULL);
     list_init(&ring->free);
     list_init(&ring->complete);
     for (uint32_t i = 0; i < entries; i++)
         list_push_back(&ring->free, &ring->slots[i].call.link);
     lib_lock();
     ring->life = fs->life;
-    fs->rings++;
+    result = fs->state == LIB_UP ? 0 : -ENOTCONN; /* R5 */
+    fs->rings += result == 0;
     lib_unlock();
+    if (result == 0) {
+        *ret_ring = ring;
+    } else {
+        close(fd);
+        free(ring);
+    }
     lib_leave(&visit);
-    *ret_ring = ring;
-    return 0;
+    return result;
 }
 
 /* Without the lock. No request uses the buffer. Servers lose their keys to it. */
@@ -136,8 +144,8 @@ int cfs_ring_free(struct cfs_ring *ring)
         return result;
     if (result == 0) {
         struct slot *slot;
-        while (ring->under_way > 0)
-            (void)lib_wait(&ring->completed, NULL); /* it has no deadline */
+        while (ring->under_way > 0 || ring->reapers > 0) /* R5 */
+            (void)lib_wait(&ring->completed, NULL);      /* it has no deadline */
         list_for_each (slot, &ring->complete, call.link) {
             if (slot->call.loan)
                 list_push_back(&ring->fs->returned, &slot->call.loan->link);
@@ -147,11 +155,12 @@ int cfs_ring_free(struct cfs_ring *ring)
             buffer_forget(ring->fs, &ring->buffers[i]);
         lib_lock();
         ring->fs->rings--;
-        pthread_cond_destroy(&ring->completed);
         ring_unlock(state);
     }
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
     close(ring->fd);
     free(ring);
+    pthread_setcancelstate(state, &state);
     return 0;
 }
 
@@ -400,6 +409,7 @@ int cfs_ring_reap(struct cfs_ring *ring, struct cfs_completion *completions, int
         !completions || room <= 0 || least < 0 || least > room ? -EINVAL : ring_lock(ring, &state);
     if (result < 0)
         return result;
+    ring->reapers++;
     await_completions(ring, (uint32_t)least, timeout_ms);
     list_init(&reaped);
     for (; result < room && ring->complete_count > 0; result++, ring->complete_count--)
@@ -422,6 +432,8 @@ int cfs_ring_reap(struct cfs_ring *ring, struct cfs_completion *completions, int
         list_remove(&slot->call.link);
         list_push_front(&ring->free, &slot->call.link);
     }
+    if (--ring->reapers == 0 && ring->under_way == 0)
+        lib_wake(&ring->completed); /* R5 */
     ring_unlock(state);
     return count;
 }

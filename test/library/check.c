@@ -69,7 +69,7 @@ int main(int argc, char **argv)
         {"locks", case_locks},     {"users", case_users},         {"failure", case_failure},
         {"guest", case_guest},     {"fork", case_fork},           {"exit", case_exit},
         {"lanes", case_lanes},     {"extremes", case_extremes},   {"privileges", case_privileges},
-        {"search", case_search},
+        {"search", case_search},   {"first", case_first},         {"ends", case_ends},
     };
     char name[64];
     size_t index = 0;
@@ -86,7 +86,8 @@ int main(int argc, char **argv)
     OK(chdir(argv[2]));
     OK(mkdir(name, 0755));
     OK(chdir(name));
-    fs = connect_with((struct cfs_options){0});
+    if (cases[index].run != case_first)
+        fs = connect_with((struct cfs_options){0});
     cases[index].run();
     if (fs)
         OK(cfs_disconnect(fs));

@@ -53,6 +53,8 @@ void case_failure(void);
 void case_guest(void);
 void case_fork(void);
 void case_exit(void);
+void case_ends(void);
+void case_first(void);
 void case_search(void);
 void case_privileges(void);
 

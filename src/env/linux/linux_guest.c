@@ -73,6 +73,12 @@ void guest_await_helpers(void)
         fiber_sleep(LOOK_NS);
 }
 
+bool guest_process_begin(void)
+{
+    return OPENSSL_init_crypto(OPENSSL_INIT_ADD_ALL_DIGESTS,
+                               NULL); /* with no option it does nothing */
+}
+
 void guest_thread_end(void)
 {
     OPENSSL_thread_stop();
