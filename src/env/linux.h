@@ -34,6 +34,8 @@ struct linux_thread;
  * caller has blocked (linux_reactor_on_signal) are blocked there too. */
 must_check int linux_thread_start(const char *name, void (*fn)(void *arg), void *arg,
                                   struct linux_thread **ret_thread);
+/* Threads that the calling thread starts from now on have stacks of this size. */
+void linux_thread_set_stacks(size_t bytes);
 /* Wait for its end and free it. Blocks the calling thread. */
 void linux_thread_join(struct linux_thread *thread);
 /* Ask the scheduler for short turns for the calling thread, and for those that it starts. On a busy

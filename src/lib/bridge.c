@@ -37,6 +37,7 @@
 #include "lib/lib_internal.h"
 
 #include <limits.h>
+#include <link.h>
 #include <linux/futex.h>
 #include <poll.h>
 #include <sched.h>
@@ -66,6 +67,7 @@ static struct {
     bool forking;
     bool exiting;
     bool exit_hooked;
+    size_t stack_bytes; /* of our threads; constant */
 } process = {.lock = PTHREAD_MUTEX_INITIALIZER, .all = {&process.all, &process.all}};
 
 static _Thread_local bool is_reactor;
@@ -340,6 +342,7 @@ void lib_thread_begin(void)
 {
     is_reactor = true;
     mem_thread_begin();
+    linux_thread_set_stacks(process.stack_bytes);
     lib_lock();
     busy_begin();
     lib_unlock();
@@ -443,8 +446,21 @@ static void after_fork_child(void)
     pthread_setcancelstate(state, &state);
 }
 
-static __attribute__((constructor)) void hook_fork(void)
+/* The C library takes the program's thread-local variables out of each thread's stack. Those of
+ * Fortran with OpenMP have megabytes. */
+static int stack_add_variables(struct dl_phdr_info *object, size_t bytes, void *context)
 {
+    for (uint32_t i = 0; i < object->dlpi_phnum; i++) {
+        if (object->dlpi_phdr[i].p_type == PT_TLS)
+            process.stack_bytes += object->dlpi_phdr[i].p_memsz + object->dlpi_phdr[i].p_align;
+    }
+    return 0;
+}
+
+static __attribute__((constructor)) void at_load(void)
+{
+    process.stack_bytes = THREAD_STACK_BYTES;
+    (void)dl_iterate_phdr(stack_add_variables, NULL);                       /* it returns our 0 */
     (void)pthread_atfork(before_fork, after_fork_parent, after_fork_child); /* only ENOMEM */
 }
 
@@ -494,7 +510,7 @@ int lib_thread_start(pthread_t *thread, void *(*fn)(void *arg), void *arg)
     int result = pthread_attr_init(&attr);
     if (result != 0)
         return -result;
-    result = pthread_attr_setstacksize(&attr, THREAD_STACK_BYTES);
+    result = pthread_attr_setstacksize(&attr, process.stack_bytes);
     if (result == 0)
         result = pthread_attr_setsigmask_np(&attr, &all);
     if (result == 0)

@@ -51,9 +51,11 @@ def examples(demo):
     lines = b"".join(b"%d\n" % number for number in range(1200000))
     with open(os.path.join(demo.mnt, "lines"), "wb") as file:
         file.write(lines)
-    for name in ("hello", "lines"):
+    with open(demo.scratch + "/large.c", "w") as file:  # the C library takes that out of the stack of each thread
+        file.write("__thread char large[20 << 20];\n")
+    for name, *more in (("hello", demo.scratch + "/large.c"), ("lines",)):
         run("cc", "-std=c99", "-D_POSIX_C_SOURCE=200809L", "-pedantic", "-Wall", "-Wextra", "-Werror", "-I", ROOT + "/include",
-            f"{ROOT}/examples/{name}.c", "-o", f"{demo.scratch}/{name}", "-L", LIB, "-lclaudefs", f"-Wl,-rpath,{LIB}")
+            f"{ROOT}/examples/{name}.c", *more, "-o", f"{demo.scratch}/{name}", "-L", LIB, "-lclaudefs", f"-Wl,-rpath,{LIB}")
     said = run(demo.scratch + "/hello", demo.dir)
     check(said == "hello, cluster\nworld has 15 bytes\n", f"hello says {said!r}")
     check(text_of(demo.mnt, "hello", "world") == "hello, cluster\n", "the mount has the file of hello")

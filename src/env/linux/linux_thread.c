@@ -36,12 +36,32 @@ static void *thread_main(void *arg)
     return NULL;
 }
 
+static _Thread_local size_t stack_bytes; /* 0: the default of the process */
+
+void linux_thread_set_stacks(size_t bytes)
+{
+    stack_bytes = bytes;
+}
+
+static int thread_create(struct linux_thread *thread)
+{
+    pthread_attr_t attr;
+    int result = pthread_attr_init(&attr);
+    if (result != 0)
+        return result;
+    result = stack_bytes ? pthread_attr_setstacksize(&attr, stack_bytes) : 0;
+    if (result == 0)
+        result = pthread_create(&thread->thread, &attr, thread_main, thread);
+    pthread_attr_destroy(&attr);
+    return result;
+}
+
 int linux_thread_start(const char *name, void (*fn)(void *arg), void *arg,
                        struct linux_thread **ret_thread)
 {
     struct linux_thread *thread = mem_alloc(sizeof *thread);
     *thread = (struct linux_thread){.fn = fn, .arg = arg};
-    int result = pthread_create(&thread->thread, NULL, thread_main, thread);
+    int result = thread_create(thread);
     if (result != 0) {
         mem_free(thread);
         return -result;
