@@ -28,6 +28,8 @@
  *     `polls` back under the lock before it sleeps, and looks once more.
  * B8. Who wakes a thread of the program does not wait for it. That thread may be in a signal
  *     handler, and call exit there. A condition variable of glibc would wait for it.
+ * B9. Timeouts do not add up in a queue. A call that has waited for its turn for a whole timeout,
+ *     while no server has answered, gets only a small part of one.
  *
  * Failures. The program exits: at_exit ends each session, so what was written is not lost. It is
  * killed: servers drop the session, as that of a mount.
@@ -52,11 +54,13 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/mem_thread.h"
+#include "client/kept.h"
+#include "client/patience.h"
 #include "env/guest.h"
 #include "lib/lanes.h"
 #include "session/session.h"
 
-enum { RING_FIBERS_MAX = 128, THREAD_STACK_BYTES = 1 << 20 };
+enum { RING_FIBERS_MAX = 128, LATE_PARTS = 100, THREAD_STACK_BYTES = 1 << 20 };
 #define AWAIT_NS NS_PER_MS
 
 static struct {
@@ -155,12 +159,33 @@ static void list_move_all(struct list *to, struct list *from)
 
 /* ---- the reactor ----------------------------------------------------------------------------- */
 
+int64_t lib_serve(struct cfs *fs, struct lib_call *call)
+{
+    const uint64_t timeout_ns = client_options_of(fs->client)->io_timeout_ns;
+    const bool late =
+        call->since_ns && env_now_ns() - MAX(call->since_ns, fs->answered_ns) >= timeout_ns;
+    struct client_patience patience;
+    struct client_work work;
+    if (late) { /* B9 */
+        client_patience_init(&patience);
+        patience.until_ns = env_now_ns() + timeout_ns / LATE_PARTS;
+        client_work_begin(&work, fs->client, NULL);
+        client_patience_use(&patience);
+    }
+    const int64_t result = call->serve(fs, call);
+    if (late)
+        client_work_end(&work);
+    if (result != -EIO)
+        fs->answered_ns = env_now_ns();
+    return result;
+}
+
 static may_yield void serve(struct lib_call *call)
 {
     struct cfs *fs = call->fs;
     const bool path_is_long = call->path && strnlen(call->path, LIB_PATH_BYTES) == LIB_PATH_BYTES;
     list_push_back(&fs->active, &call->link);
-    call->result = path_is_long ? -ENAMETOOLONG : call->serve(fs, call);
+    call->result = path_is_long ? -ENAMETOOLONG : lib_serve(fs, call);
     list_remove(&call->link);
     call->done(call);
     assert(fs->running > 0);
@@ -206,6 +231,7 @@ static void begin_calls(struct cfs *fs, struct list *calls)
             fs->ring_fibers++;
             fiber_spawn("lib-ring", ring_fiber, call);
         } else {
+            call->since_ns = env_now_ns();
             list_push_back(&fs->backlog, link);
         }
     }

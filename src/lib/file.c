@@ -126,14 +126,17 @@ int cfs_close(struct cfs *fs, int fd)
 struct closing {
     struct cfs *fs;
     struct htable_node **nodes;
+    uint64_t since_ns;
     int error;
 };
 
 static may_yield int close_one(void *context, uint32_t index)
 {
     struct closing *closing = context;
-    int result =
-        file_close(closing->fs, container_of(closing->nodes[index], struct lib_file, node));
+    struct lib_call call = {.serve = lib_serve_close,
+                            .fd = container_of(closing->nodes[index], struct lib_file, node)->fd,
+                            .since_ns = closing->since_ns};
+    const int result = (int)lib_serve(closing->fs, &call);
     closing->error = closing->error < 0 ? closing->error : result;
     return 0; /* the others are closed in any case */
 }
@@ -141,7 +144,7 @@ static may_yield int close_one(void *context, uint32_t index)
 int lib_files_close(struct cfs *fs)
 {
     uint64_t count;
-    struct closing closing = {fs, htable_nodes(&fs->files, &count), 0};
+    struct closing closing = {fs, htable_nodes(&fs->files, &count), env_now_ns(), 0};
     (void)gather_each((uint32_t)count, (struct gather_width){"lib-close", CLOSERS}, close_one,
                       &closing); /* it has no errors */
     mem_free(closing.nodes);

@@ -57,6 +57,7 @@ struct cfs {
     struct list backlog;  /* calls of rings that have no fiber yet */
     uint32_t running;     /* calls in both lists, or about to be */
     uint32_t ring_fibers; /* fibers that work for rings */
+    uint64_t answered_ns; /* the last call that ended with anything but -EIO */
     struct waitq changed; /* state or running */
     bool ending;
 };
@@ -89,6 +90,7 @@ struct lib_call {
     lib_serve_fn serve;
     void (*done)(struct lib_call *call); /* on the reactor; the call is the program's again */
     int64_t result;
+    uint64_t since_ns; /* 0, or since when it has waited for its turn */
 
     const char *path; /* NULL: the verb is about fd */
     const char *name; /* or a second path */
@@ -134,6 +136,8 @@ int64_t lib_run(struct cfs *fs, struct lib_call *call);
 /* Program, without the lock. While the reactor polls, wait a moment for is_done without sleeping.
  * False: it is not done yet. */
 bool lib_await(struct cfs *fs, bool (*is_done)(void *context), void *context);
+/* Reactor. Its result (B9). */
+may_yield int64_t lib_serve(struct cfs *fs, struct lib_call *call);
 /* Program. Give a loan back. */
 void lib_return(struct cfs *fs, struct lib_loan *loan);
 /* On the reactor that has made them. */

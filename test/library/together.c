@@ -287,6 +287,32 @@ static void *keep_writing(void *arg)
     return NULL;
 }
 
+static double seconds(void)
+{
+    struct timespec now;
+    OK(clock_gettime(CLOCK_MONOTONIC, &now));
+    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
+}
+
+/* 128 requests run at a time. One timeout after the other, these would take 19 s. */
+static void queue_in_vain(struct cfs *hasty)
+{
+    enum { QUEUED = 64 * 128 };
+    static struct cfs_completion done[QUEUED];
+    struct cfs_stat stat;
+    struct cfs_ring *ring;
+    const struct cfs_request request = {CFS_OP_STAT, .path = root, .data = &stat};
+    const double begin = seconds();
+    OK(cfs_ring_new(hasty, QUEUED, 0, &ring));
+    for (int i = 0; i < QUEUED; i++)
+        IS(cfs_ring_submit(ring, &request, 1), 1);
+    IS(cfs_ring_reap(ring, done, QUEUED, QUEUED, -1), QUEUED);
+    TRUE(seconds() - begin < 19);
+    for (int i = 0; i < QUEUED; i++)
+        IS(done[i].result, -EIO);
+    OK(cfs_ring_free(ring));
+}
+
 void case_failure(void)
 {
     static uint8_t wanted[BLOCK], got[BLOCK];
@@ -315,5 +341,6 @@ void case_failure(void)
     ask_runner("kill all");
     IS(cfs_stat(hasty, root, &stat), -EIO);
     TRUE(lines > 0);
+    queue_in_vain(hasty);
     OK(cfs_disconnect(hasty));
 }
