@@ -176,6 +176,9 @@ int lib_begin_session(struct cfs *fs, const struct session_seeds *seeds)
         return explain(fs, result == -EKEYREJECTED ? result : -ENOKEY,
                        "cannot reach the cluster at %.200s: %s; %s", seeds->text,
                        session_why(result), keys_advice());
+    if (result == -EMFILE || result == -ENFILE)
+        return explain(fs, result, "cannot connect: %s; close some, or raise ulimit -n",
+                       error_text(result));
     if (result < 0)
         return explain(fs, result == -ERR_TIMED_OUT ? -ETIMEDOUT : result,
                        "cannot reach the cluster at %.200s: %s; is it running? claudefs status",

@@ -60,13 +60,21 @@ struct found {
     char texts[KEYS_MAX][KEY_TEXT_MAX];
     const char *rows[KEYS_MAX];
     uint32_t count;
+    int shortage; /* -EMFILE, -ENFILE: there may be more */
 };
+
+static void note_shortage(struct found *found, int result)
+{
+    if (result == -EMFILE || result == -ENFILE)
+        found->shortage = result;
+}
 
 static void take(struct found *found, const char *path)
 {
     struct key_owner owner;
     char *text = found->texts[found->count];
     int result = found->count < KEYS_MAX ? keys_read(path, text, KEY_TEXT_MAX) : -ENOSPC;
+    note_shortage(found, result);
     if (result == 0)
         result = key_read(text, &owner);
     if (result == 0)
@@ -85,6 +93,7 @@ static void take_all(struct found *found, const char *path)
 {
     DIR *dir = opendir(path);
     const struct dirent *entry;
+    note_shortage(found, dir ? 0 : -errno);
     while (dir && (entry = readdir(dir)) && found->count < KEYS_MAX) {
         size_t bytes = strlen(entry->d_name);
         if (bytes > strlen(KEYS_SUFFIX) &&
@@ -110,7 +119,9 @@ int keys_use(void)
         take_all(found, keys_folder());
         take_all(found, KEYS_MACHINE);
     }
-    int result = found->count > 0 ? net_use_keys(found->rows, found->count) : -ENOKEY;
+    int result = found->shortage    ? found->shortage
+                 : found->count > 0 ? net_use_keys(found->rows, found->count)
+                                    : -ENOKEY;
     mem_free(found);
     return result;
 }

@@ -50,6 +50,19 @@ static void await_threads(int count)
     IS(entries_of("/proc/self/task"), count + 2);
 }
 
+/* The error names what is lacking, wherever that is noticed. */
+static void connect_without_descriptors(void)
+{
+    struct rlimit before;
+    struct cfs *never;
+    OK(getrlimit(RLIMIT_NOFILE, &before));
+    for (rlim_t limit = 3; limit < 8; limit++) {
+        OK(setrlimit(RLIMIT_NOFILE, &(struct rlimit){limit, before.rlim_max}));
+        IS(cfs_connect(cluster, NULL, &never), -EMFILE);
+    }
+    OK(setrlimit(RLIMIT_NOFILE, &before));
+}
+
 void case_guest(void)
 {
     struct rlimit limit;
@@ -66,6 +79,7 @@ void case_guest(void)
     IS(sigwaitinfo(&mask, NULL), SIGUSR1);
     OK(cfs_disconnect(fs));
     fs = NULL;
+    connect_without_descriptors();
 
     OK(getrlimit(RLIMIT_NOFILE, &limit));
     limit.rlim_cur = 200;

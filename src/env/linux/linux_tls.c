@@ -374,7 +374,8 @@ static int shaker_start(struct linux_reactor *linux_reactor)
         mem_free(shaker);
         return result;
     }
-    shaker->method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "connection");
+    /* No index of its own: a process has 127, and a program with our library may need them. */
+    shaker->method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "connection");
     assert(shaker->method);
     BIO_meth_set_read(shaker->method, memory_read);
     BIO_meth_set_write(shaker->method, memory_write);
