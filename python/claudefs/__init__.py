@@ -46,13 +46,35 @@ def _memory(buffer, to_change):
 
 
 class _Session:
-    """A struct cfs. Each call and each file holds a reference, so it ends only after the last of them."""
+    """A struct cfs. Each call and each file holds a reference, so it ends only after the last of them.
+
+    In a cycle, Python finalizes objects in any order. So a session with descriptors stays until they are closed.
+    """
 
     def __init__(self, pointer):
         self._pointer, self._disconnect = pointer, _abi.lib.cfs_disconnect
+        self._fds, self._dropped = set(), False
 
     def __del__(self):
-        self._disconnect(self._pointer)
+        self._dropped = True
+        self._end_if_unused()
+
+    def _end_if_unused(self):
+        if self._dropped and not self._fds:
+            pointer, self._pointer = self._pointer, None
+            self._disconnect(pointer)
+
+    def open(self, name, about, *arguments):
+        fd = self.call(name, about, *arguments)
+        self._fds.add(fd)
+        return fd
+
+    def close(self, about, fd):
+        try:
+            self.call("close", about, fd)
+        finally:
+            self._fds.discard(fd)
+            self._end_if_unused()
 
     def call(self, name, about, *arguments):
         result = getattr(_abi.lib, "cfs_" + name)(self._pointer, *arguments)
@@ -70,7 +92,7 @@ class RawFile(io.RawIOBase):
         self.name, self.mode = path, mode + "b"
         self._reads, self._writes = mode[0] == "r" or "+" in mode, mode != "r"
         access = os.O_RDWR if "+" in mode else os.O_RDONLY if self._reads else os.O_WRONLY
-        self._fd = session.call("open", path, _text(path), access | _OPEN_FLAGS[mode[0]] | flags, 0o666)
+        self._fd = session.open("open", path, _text(path), access | _OPEN_FLAGS[mode[0]] | flags, 0o666)
         self._session = session
         if mode == "r" and kinds.S_ISDIR(self.stat().st_mode):
             self.close()
@@ -132,7 +154,7 @@ class RawFile(io.RawIOBase):
         session, self._session = self._session, None
         super().close()
         if session is not None:
-            session.call("close", self.name, self._fd)
+            session.close(self.name, self._fd)
 
 
 class _Buffered(io.BufferedIOBase):
@@ -202,12 +224,12 @@ class Connection:
     def scandir(self, path="/"):
         """Yields (name, Stat) for each entry. Symbolic links are not followed."""
         session, entries = self._live(), (_abi.Dirent * 256)()
-        fd = session.call("opendir", path, _text(path))
+        fd = session.open("opendir", path, _text(path))
         try:
             while count := session.call("readdir", path, fd, entries, len(entries)):
                 yield from ((os.fsdecode(entry.name), _stat_of(entry.stat)) for entry in entries[:count])
         finally:
-            session.call("close", path, fd)
+            session.close(path, fd)
 
     def listdir(self, path="/"):
         return [name for name, _ in self.scandir(path)]

@@ -5,6 +5,7 @@
 The checks run in Debian's Python, which has Debian's NumPy and fsspec. This file is their program, too.
 """
 import errno
+import gc
 import multiprocessing
 import os
 import pickle
@@ -79,6 +80,26 @@ def workers(fs, mnt):
             check(process.exitcode == 0 and file.read() == "6144000", f"worker {number}")
 
 
+def cycle(folder, mnt):
+    """Python finalizes the objects of a cycle in the order of their birth: here the session, the writer, the file."""
+    import claudefs
+
+    class Writer:
+        def __del__(self):
+            self.file.write(b"last words")
+
+    gc.collect()
+    gc.disable()  # a collection could change that order
+    threads, fs = len(os.listdir("/proc/self/task")), claudefs.connect(folder)
+    writer = Writer()
+    writer.me, writer.file = writer, fs.open("/cycle", "wb", 0)
+    del fs, writer
+    gc.collect()
+    gc.enable()
+    check(cluster.read(mnt + "/cycle") == b"last words", "the session has outlived its file")
+    cluster.wait_for(lambda: len(os.listdir("/proc/self/task")) <= threads, 60, "the session to end after its file")
+
+
 def spec(address, mnt):
     import claudefs.spec  # noqa: F401
     import fsspec
@@ -112,6 +133,7 @@ def inside(folder, address, mnt):
     raises(ValueError, fs.stat, "/")
     error = raises(OSError, claudefs.connect, address, key="/dev/null")
     check(error.errno == errno.ENOKEY and "no key" in error.strerror, f"a stranger hears: {error}")
+    cycle(folder, mnt)
     spec(address, mnt)
 
 
