@@ -235,7 +235,7 @@ struct cfs_completion {
 
 /* entries: 1 to 65536 requests may be submitted and not yet reaped. flags: 0. */
 int cfs_ring_new(struct cfs *fs, uint32_t entries, uint32_t flags, struct cfs_ring **ret_ring);
-/* Wait for requests under way, drop their completions, and free the ring. */
+/* Wait for requests and reaps under way, drop the completions that are left, and free the ring. */
 int cfs_ring_free(struct cfs_ring *ring);
 /* Requests run in any order. Returns how many were taken; -EAGAIN: the ring is full. A bad request
  * is taken, and completes with its error. */
