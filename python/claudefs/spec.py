@@ -2,6 +2,7 @@
 """ClaudeFS for fsspec: claudefs:///PATH, or claudefs://HOST:PORT/PATH."""
 import contextlib
 import datetime
+import glob
 import io
 import posixpath
 import re
@@ -117,8 +118,19 @@ class ClaudeFileSystem(fsspec.AbstractFileSystem):
         return path
 
     def mv(self, path1, path2, **_):
-        """One atomic rename."""
-        self.connection.rename(self._strip_protocol(path1), self._new_name(path2))
+        """One atomic rename for each source. Lists, patterns and a target that is a directory count as for copy."""
+        if isinstance(path2, list):
+            if not isinstance(path1, list) or len(path1) != len(path2):
+                raise ValueError("a list of targets needs as many sources")
+            pairs = zip(self._strip_protocol(path1), path2)
+        else:
+            many = isinstance(path1, list) or (glob.has_magic(self._strip_protocol(path1)) and not self.exists(path1))
+            into = many or fsspec.utils.stringify_path(path2).endswith("/") or self.isdir(path2)
+            target = self._strip_protocol(path2)
+            pairs = [(one, posixpath.join(target, posixpath.basename(one)) if into else target)
+                     for one in (self.expand_path(path1) if many else [self._strip_protocol(path1)])]
+        for source, target in pairs:
+            self.connection.rename(source, self._new_name(target))
 
     def cp_file(self, path1, path2, **_):
         if self.isdir(path1):

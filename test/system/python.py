@@ -115,6 +115,12 @@ def spec(address, mnt):
     fs.mv("/tree/a", "/tree/c")
     check(fs.find(path) == ["/tree/c/b.csv.gz", "/tree/c/copy", "/tree/digits"], f"find: {fs.find(path)}")
     check(fs.glob("/tree/*/c*") == ["/tree/c/copy"] and fs.cat("/tree/c/copy") == b"0123456789", "glob, and the copy")
+    fs.pipe({"/moves/1": b"1", "/moves/2": b"2", "/moves/3": b"3"})
+    fs.mv(["/moves/2", "/moves/1"], ["/moves/x", "/moves/y"])
+    fs.mv("/moves/[xy]", "/moves/new")
+    fs.mv("/moves/3", "/moves/new")
+    moved = fs.cat(fs.find("/moves"))
+    check(moved == {"/moves/new/x": b"2", "/moves/new/y": b"1", "/moves/new/3": b"3"}, f"lists, patterns, into: {moved}")
     store = fs.get_mapper(path + "/zarr")
     store["0/1"] = b"chunk"
     check(dict(store) == {"0/1": b"chunk"} and "0/2" not in store, "a mapper, as Zarr uses it")
