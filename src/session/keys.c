@@ -115,6 +115,8 @@ int keys_use(void)
     struct found *found = mem_zalloc(sizeof *found);
     if (named) {
         take(found, named);
+        if (found->count == 0 && !unused)
+            unused = text_format("%s is not the file of a key: name another one", named);
     } else {
         take_all(found, keys_folder());
         take_all(found, KEYS_MACHINE);

@@ -139,6 +139,8 @@ def inside(folder, address, mnt):
     raises(ValueError, fs.stat, "/")
     error = raises(OSError, claudefs.connect, address, key="/dev/null")
     check(error.errno == errno.ENOKEY and "no key" in error.strerror, f"a stranger hears: {error}")
+    error = raises(OSError, claudefs.connect, address, key="/absent.key")
+    check("/absent.key" in error.strerror, f"who names the wrong file hears: {error}")
     cycle(folder, mnt)
     spec(address, mnt)
 
