@@ -43,6 +43,8 @@ may_yield must_check int client_file_getattr(struct client_file *file,
  * root's, its set-id bits. Asks nobody if it has neither. Errors as client_setattr. */
 may_yield must_check int client_disarm(struct client *client, const struct client_cred *cred,
                                        const struct wire_attr *attr);
+/* False: client_fallocate answers this mode with -EOPNOTSUPP. */
+bool client_fallocate_knows(uint32_t mode);
 /* ftruncate(2) of a file that is open for writing: its mode is not judged again. */
 may_yield must_check int client_truncate(struct client_file *file, const struct client_cred *cred,
                                          uint64_t size);

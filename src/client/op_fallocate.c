@@ -12,6 +12,7 @@
 #include <fcntl.h>
 
 #include "base/plant.h"
+#include "client/client_posix.h"
 
 enum { ALLOCATE_WIDTH = 8 }; /* objects at a time */
 
@@ -136,15 +137,22 @@ static may_yield int allocate(struct client_inode *inode, uint64_t offset, uint6
 
 /* ---- fallocate ------------------------------------------------------------------------------- */
 
+bool client_fallocate_knows(uint32_t mode)
+{
+    const uint32_t kind = mode & ~(uint32_t)FALLOC_FL_KEEP_SIZE;
+    return kind == 0 || kind == FALLOC_FL_ZERO_RANGE ||
+           mode == (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE);
+}
+
 static may_yield int change_room(struct client_inode *inode, uint32_t mode, uint64_t offset,
                                  uint64_t end)
 {
     bool keeps_size = mode & FALLOC_FL_KEEP_SIZE;
     uint32_t kind = mode & ~(uint32_t)FALLOC_FL_KEEP_SIZE;
-    if (kind == FALLOC_FL_PUNCH_HOLE && keeps_size)
-        return punch(inode, offset, end, false);
-    if (kind != 0 && kind != FALLOC_FL_ZERO_RANGE)
+    if (!client_fallocate_knows(mode))
         return -EOPNOTSUPP;
+    if (kind == FALLOC_FL_PUNCH_HOLE)
+        return punch(inode, offset, end, false);
     int result = allocate(inode, offset, end);
     if (result == 0 && kind == FALLOC_FL_ZERO_RANGE)
         result = punch(inode, offset, end, true);

@@ -295,7 +295,9 @@ int cfs_fallocate(struct cfs *fs, int fd, int mode, int64_t offset, int64_t byte
                             .mode = (uint32_t)mode,
                             .offset = offset,
                             .bytes = (uint64_t)bytes};
-    return offset < 0 || bytes <= 0 ? -EINVAL : (int)lib_run(fs, &call);
+    if (offset < 0 || bytes <= 0)
+        return -EINVAL;
+    return client_fallocate_knows(call.mode) ? (int)lib_run(fs, &call) : -EOPNOTSUPP;
 }
 
 static may_yield int copy(struct cfs *fs, const struct lib_file *from, const struct lib_file *to,

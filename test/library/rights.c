@@ -41,6 +41,12 @@ static void lose_privileges(struct cfs *guest, enum way way, int64_t size, bool 
     for (int i = 0; has_written && i < 2; i++)
         change(guest, way, fd);
     OK(cfs_chmod(fs, "program", 06777));
+    if (way == BY_FALLOCATE && !has_written) { /* a call that is refused takes nothing away */
+        OK(cfs_fstat(guest, fd, &stat));
+        IS(cfs_fallocate(guest, fd, FALLOC_FL_PUNCH_HOLE, 0, 1), -EOPNOTSUPP);
+        OK(cfs_stat(fs, "program", &stat));
+        IS(stat.mode, S_IFREG | 06777);
+    }
     change(guest, way, fd);
     OK(cfs_stat(fs, "program", &stat));
     IS(stat.mode, S_IFREG | 0777);
