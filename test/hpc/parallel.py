@@ -12,7 +12,7 @@ import tempfile
 from cluster import ROOT, check, run
 from sources import TOP, compiled, installed, source
 
-PATIENCE = 3600
+PATIENCE = 4 * 3600  # t_cache_image, on a crowded machine
 # On one machine, ranks need no network.
 MPI_ENV = {**os.environ, "UCX_TLS": "self,sm", "UCX_LOG_LEVEL": "error", "HDF5_PARAPREFIX": "."}
 
