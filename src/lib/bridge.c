@@ -26,6 +26,10 @@
  * B7. While the reactor polls a fabric, nobody sleeps for a call: the reactor looks in each
  *     turn, and a caller waits for AWAIT_NS by offering its processor to others. The reactor takes
  *     `polls` back under the lock before it sleeps, and looks once more.
+ * B8. Who wakes a thread of the program does not wait for it. That thread may be in a signal
+ *     handler, and call exit there. A condition variable of glibc would wait for it.
+ * B9. Timeouts do not add up in a queue. A call that has waited for its turn for a whole timeout,
+ *     while no server has answered, gets only a small part of one.
  *
  * Failures. The program exits: at_exit ends each session, so what was written is not lost. It is
  * killed: servers drop the session, as that of a mount.
@@ -34,6 +38,9 @@
  * Rules of the file system: client/. */
 #include "lib/lib_internal.h"
 
+#include <limits.h>
+#include <link.h>
+#include <linux/futex.h>
 #include <poll.h>
 #include <sched.h>
 #include <semaphore.h>
@@ -41,29 +48,31 @@
 #include <string.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/mem_thread.h"
+#include "client/kept.h"
+#include "client/patience.h"
 #include "env/guest.h"
 #include "lib/lanes.h"
 #include "session/session.h"
 
-enum { RING_FIBERS_MAX = 128, THREAD_STACK_BYTES = 1 << 20 };
+enum { RING_FIBERS_MAX = 128, LATE_PARTS = 100, THREAD_STACK_BYTES = 1 << 20 };
 #define AWAIT_NS NS_PER_MS
 
 static struct {
     pthread_mutex_t lock;
-    pthread_cond_t changed; /* a state, visitors, forking or busy */
+    struct lib_event changed; /* a state, visitors, forking or busy */
     struct list all;
     uint32_t busy; /* threads of connections that do not stand still */
     bool forking;
     bool exiting;
     bool exit_hooked;
-} process = {.lock = PTHREAD_MUTEX_INITIALIZER,
-             .changed = PTHREAD_COND_INITIALIZER,
-             .all = {&process.all, &process.all}};
+    size_t stack_bytes; /* of our threads; constant */
+} process = {.lock = PTHREAD_MUTEX_INITIALIZER, .all = {&process.all, &process.all}};
 
 static _Thread_local bool is_reactor;
 
@@ -82,18 +91,28 @@ void lib_unlock(void)
     pthread_mutex_unlock(&process.lock);
 }
 
-int lib_wait(pthread_cond_t *condition, const struct timespec *monotonic_deadline)
+/* ---- under the lock -------------------------------------------------------------------------- */
+
+int lib_wait(struct lib_event *event, const struct timespec *monotonic_deadline)
 {
-    int state;
-    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
-    int result = monotonic_deadline ? pthread_cond_clockwait(condition, &process.lock,
-                                                             CLOCK_MONOTONIC, monotonic_deadline)
-                                    : pthread_cond_wait(condition, &process.lock);
-    pthread_setcancelstate(state, &state);
-    return -result;
+    const uint32_t seen = event->wakes;
+    event->awaited = true;
+    lib_unlock();
+    const bool late = syscall(SYS_futex, &event->wakes, FUTEX_WAIT_BITSET_PRIVATE, seen,
+                              monotonic_deadline, NULL, FUTEX_BITSET_MATCH_ANY) < 0 &&
+                      errno == ETIMEDOUT;
+    lib_lock();
+    return late ? -ETIMEDOUT : 0;
 }
 
-/* ---- under the lock -------------------------------------------------------------------------- */
+void lib_wake(struct lib_event *event)
+{
+    if (!event->awaited)
+        return;
+    event->awaited = false;
+    event->wakes++;
+    (void)syscall(SYS_futex, &event->wakes, FUTEX_WAKE_PRIVATE, INT_MAX); /* it cannot fail */
+}
 
 static void await_change(void)
 {
@@ -103,7 +122,7 @@ static void await_change(void)
 static void state_set(struct cfs *fs, enum lib_state state)
 {
     fs->state = state;
-    pthread_cond_broadcast(&process.changed);
+    lib_wake(&process.changed);
 }
 
 static void ring_bell(struct cfs *fs)
@@ -128,7 +147,7 @@ static void busy_end(void)
 {
     assert(process.busy > 0);
     process.busy--;
-    pthread_cond_broadcast(&process.changed);
+    lib_wake(&process.changed);
 }
 
 static void list_move_all(struct list *to, struct list *from)
@@ -140,12 +159,33 @@ static void list_move_all(struct list *to, struct list *from)
 
 /* ---- the reactor ----------------------------------------------------------------------------- */
 
+int64_t lib_serve(struct cfs *fs, struct lib_call *call)
+{
+    const uint64_t timeout_ns = client_options_of(fs->client)->io_timeout_ns;
+    const bool late =
+        call->since_ns && env_now_ns() - MAX(call->since_ns, fs->answered_ns) >= timeout_ns;
+    struct client_patience patience;
+    struct client_work work;
+    if (late) { /* B9 */
+        client_patience_init(&patience);
+        patience.until_ns = env_now_ns() + timeout_ns / LATE_PARTS;
+        client_work_begin(&work, fs->client, NULL);
+        client_patience_use(&patience);
+    }
+    const int64_t result = call->serve(fs, call);
+    if (late)
+        client_work_end(&work);
+    if (result != -EIO)
+        fs->answered_ns = env_now_ns();
+    return result;
+}
+
 static may_yield void serve(struct lib_call *call)
 {
     struct cfs *fs = call->fs;
     const bool path_is_long = call->path && strnlen(call->path, LIB_PATH_BYTES) == LIB_PATH_BYTES;
     list_push_back(&fs->active, &call->link);
-    call->result = path_is_long ? -ENAMETOOLONG : call->serve(fs, call);
+    call->result = path_is_long ? -ENAMETOOLONG : lib_serve(fs, call);
     list_remove(&call->link);
     call->done(call);
     assert(fs->running > 0);
@@ -191,6 +231,7 @@ static void begin_calls(struct cfs *fs, struct list *calls)
             fs->ring_fibers++;
             fiber_spawn("lib-ring", ring_fiber, call);
         } else {
+            call->since_ns = env_now_ns();
             list_push_back(&fs->backlog, link);
         }
     }
@@ -327,6 +368,7 @@ void lib_thread_begin(void)
 {
     is_reactor = true;
     mem_thread_begin();
+    linux_thread_set_stacks(process.stack_bytes);
     lib_lock();
     busy_begin();
     lib_unlock();
@@ -403,7 +445,7 @@ static void before_fork(void)
 static void after_fork_parent(void)
 {
     process.forking = false;
-    pthread_cond_broadcast(&process.changed);
+    lib_wake(&process.changed);
     lib_unlock();
 }
 
@@ -411,6 +453,8 @@ static void after_fork_parent(void)
 static void after_fork_child(void)
 {
     struct cfs *fs;
+    int state;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
     list_for_each (fs, &process.all, link) {
         if (fs->reactor)
             guest_disown(fs->reactor);
@@ -424,12 +468,25 @@ static void after_fork_child(void)
         fs->visitors = fs->rings = 0;
     }
     process.forking = false;
-    pthread_cond_init(&process.changed, NULL); /* its waiters are not here */
     lib_unlock();
+    pthread_setcancelstate(state, &state);
 }
 
-static __attribute__((constructor)) void hook_fork(void)
+/* The C library takes the program's thread-local variables out of each thread's stack. Those of
+ * Fortran with OpenMP have megabytes. */
+static int stack_add_variables(struct dl_phdr_info *object, size_t bytes, void *context)
 {
+    for (uint32_t i = 0; i < object->dlpi_phnum; i++) {
+        if (object->dlpi_phdr[i].p_type == PT_TLS)
+            process.stack_bytes += object->dlpi_phdr[i].p_memsz + object->dlpi_phdr[i].p_align;
+    }
+    return 0;
+}
+
+static __attribute__((constructor)) void at_load(void)
+{
+    process.stack_bytes = THREAD_STACK_BYTES;
+    (void)dl_iterate_phdr(stack_add_variables, NULL);                       /* it returns our 0 */
     (void)pthread_atfork(before_fork, after_fork_parent, after_fork_child); /* only ENOMEM */
 }
 
@@ -479,7 +536,7 @@ int lib_thread_start(pthread_t *thread, void *(*fn)(void *arg), void *arg)
     int result = pthread_attr_init(&attr);
     if (result != 0)
         return -result;
-    result = pthread_attr_setstacksize(&attr, THREAD_STACK_BYTES);
+    result = pthread_attr_setstacksize(&attr, process.stack_bytes);
     if (result == 0)
         result = pthread_attr_setsigmask_np(&attr, &all);
     if (result == 0)
@@ -517,7 +574,9 @@ static int start(struct cfs *fs)
 /* Under the lock. */
 static int be_up(struct cfs *fs)
 {
-    int result = process.exiting ? -ENOTCONN : fs->state == LIB_OFF ? start(fs) : 0;
+    if (process.exiting || !process.exit_hooked)
+        return lib_refuse(-ENOTCONN, "the process is ending");
+    int result = fs->state == LIB_OFF ? start(fs) : 0;
     while (result == 0 && fs->state == LIB_STARTING)
         await_change();
     if (result < 0)
@@ -531,15 +590,18 @@ int lib_start(struct cfs *fs)
 {
     if (is_reactor)
         return lib_refuse(-EDEADLK, "the log function must not call the library");
+    int state;
     fs->bell = -1;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
     lib_lock();
+    if (!process.exit_hooked) /* before the thread starts: the program may exit meanwhile */
+        process.exit_hooked = guest_process_begin() && atexit(at_exit) == 0;
     list_push_back(&process.all, &fs->link);
     int result = be_up(fs);
     if (result < 0)
         list_remove(&fs->link);
-    if (result == 0 && !process.exit_hooked)
-        process.exit_hooked = atexit(at_exit) == 0;
     lib_unlock();
+    pthread_setcancelstate(state, &state);
     return result;
 }
 
@@ -564,7 +626,7 @@ int lib_stop(struct cfs *fs, bool *ret_ended)
         await_change();
     *ret_ended = !process.exiting; /* else its thread waits, and looks at fs */
     list_remove(&fs->link);
-    pthread_cond_broadcast(&process.changed);
+    lib_wake(&process.changed);
     lib_unlock();
     if (joins) {
         pthread_join(fs->thread, NULL);
@@ -594,7 +656,7 @@ void lib_leave(const struct lib_visit *visit)
     int state;
     lib_lock();
     if (--fs->visitors == 0 && fs->state != LIB_UP)
-        pthread_cond_broadcast(&process.changed);
+        lib_wake(&process.changed);
     lib_unlock();
     pthread_setcancelstate(visit->cancel_state, &state);
 }

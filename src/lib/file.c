@@ -126,14 +126,17 @@ int cfs_close(struct cfs *fs, int fd)
 struct closing {
     struct cfs *fs;
     struct htable_node **nodes;
+    uint64_t since_ns;
     int error;
 };
 
 static may_yield int close_one(void *context, uint32_t index)
 {
     struct closing *closing = context;
-    int result =
-        file_close(closing->fs, container_of(closing->nodes[index], struct lib_file, node));
+    struct lib_call call = {.serve = lib_serve_close,
+                            .fd = container_of(closing->nodes[index], struct lib_file, node)->fd,
+                            .since_ns = closing->since_ns};
+    const int result = (int)lib_serve(closing->fs, &call);
     closing->error = closing->error < 0 ? closing->error : result;
     return 0; /* the others are closed in any case */
 }
@@ -141,7 +144,7 @@ static may_yield int close_one(void *context, uint32_t index)
 int lib_files_close(struct cfs *fs)
 {
     uint64_t count;
-    struct closing closing = {fs, htable_nodes(&fs->files, &count), 0};
+    struct closing closing = {fs, htable_nodes(&fs->files, &count), env_now_ns(), 0};
     (void)gather_each((uint32_t)count, (struct gather_width){"lib-close", CLOSERS}, close_one,
                       &closing); /* it has no errors */
     mem_free(closing.nodes);
@@ -238,8 +241,11 @@ int lib_change_begins(struct cfs *fs, const struct lib_file *file)
     return client_disarm(fs->client, &fs->cred, &attr);
 }
 
-int lib_change_ends(const struct lib_file *file)
+int lib_change_ends(struct cfs *fs, const struct lib_file *file)
 {
+    const int result = lib_change_begins(fs, file); /* P4 in client/posix.c */
+    if (result < 0)
+        return result;
     if ((file->flags & O_SYNC) == O_SYNC)
         return client_fsync(file->file);
     return file->flags & O_DSYNC ? client_fdatasync(file->file) : 0;
@@ -253,7 +259,7 @@ static may_yield int64_t serve_ftruncate(struct cfs *fs, struct lib_call *call)
         return result == -EBADF && find(fs, call->fd) ? -EINVAL : result;
     result = client_truncate(file->file, &fs->cred, (uint64_t)call->offset);
     if (result == 0)
-        result = lib_change_ends(file);
+        result = lib_change_ends(fs, file);
     lib_file_put(file);
     return result;
 }
@@ -277,7 +283,7 @@ static may_yield int64_t serve_fallocate(struct cfs *fs, struct lib_call *call)
     if (result == 0)
         result = client_fallocate(file->file, call->mode, (uint64_t)call->offset, call->bytes);
     if (result == 0)
-        result = lib_change_ends(file);
+        result = lib_change_ends(fs, file);
     lib_file_put(file);
     return result;
 }
@@ -289,7 +295,9 @@ int cfs_fallocate(struct cfs *fs, int fd, int mode, int64_t offset, int64_t byte
                             .mode = (uint32_t)mode,
                             .offset = offset,
                             .bytes = (uint64_t)bytes};
-    return offset < 0 || bytes <= 0 ? -EINVAL : (int)lib_run(fs, &call);
+    if (offset < 0 || bytes <= 0)
+        return -EINVAL;
+    return client_fallocate_knows(call.mode) ? (int)lib_run(fs, &call) : -EOPNOTSUPP;
 }
 
 static may_yield int copy(struct cfs *fs, const struct lib_file *from, const struct lib_file *to,
@@ -311,7 +319,7 @@ static may_yield int copy(struct cfs *fs, const struct lib_file *from, const str
     int result = bytes > 0 ? lib_change_begins(fs, to) : 0;
     if (result == 0)
         result = client_copy(from->file, source, to->file, target, bytes);
-    const int synced = result > 0 ? lib_change_ends(to) : 0;
+    const int synced = result > 0 ? lib_change_ends(fs, to) : 0;
     return synced < 0 ? synced : result;
 }
 

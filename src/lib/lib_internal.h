@@ -17,6 +17,12 @@ enum { LIB_WHY_BYTES = 1024, LIB_PATH_BYTES = 4096 };
 
 enum lib_state { LIB_OFF, LIB_STARTING, LIB_UP, LIB_ENDING, LIB_ENDED };
 
+/* A condition variable whose waker waits for nobody (B8). Zero at first. */
+struct lib_event {
+    uint32_t wakes; /* a futex */
+    bool awaited;
+};
+
 struct cfs {
     /* Constant after cfs_connect. The texts are the library's copies. */
     const char *cluster;
@@ -51,6 +57,7 @@ struct cfs {
     struct list backlog;  /* calls of rings that have no fiber yet */
     uint32_t running;     /* calls in both lists, or about to be */
     uint32_t ring_fibers; /* fibers that work for rings */
+    uint64_t answered_ns; /* the last call that ended with anything but -EIO */
     struct waitq changed; /* state or running */
     bool ending;
 };
@@ -83,6 +90,7 @@ struct lib_call {
     lib_serve_fn serve;
     void (*done)(struct lib_call *call); /* on the reactor; the call is the program's again */
     int64_t result;
+    uint64_t since_ns; /* 0, or since when it has waited for its turn */
 
     const char *path; /* NULL: the verb is about fd */
     const char *name; /* or a second path */
@@ -99,10 +107,13 @@ struct lib_call {
     struct lib_loan *loan;     /* a result */
 };
 
-/* The one lock of the process. lib_wait releases it until the condition is signalled. */
+/* The one lock of the process. */
 void lib_lock(void);
 void lib_unlock(void);
-int lib_wait(pthread_cond_t *condition, const struct timespec *monotonic_deadline);
+/* Under the lock. lib_wait releases it until the next lib_wake, or for a shorter time. 0 or
+ * -ETIMEDOUT. */
+int lib_wait(struct lib_event *event, const struct timespec *monotonic_deadline);
+void lib_wake(struct lib_event *event);
 
 /* Program. Make the connection known, and start its thread. After an error it is unknown again. */
 must_check int lib_start(struct cfs *fs);
@@ -125,6 +136,8 @@ int64_t lib_run(struct cfs *fs, struct lib_call *call);
 /* Program, without the lock. While the reactor polls, wait a moment for is_done without sleeping.
  * False: it is not done yet. */
 bool lib_await(struct cfs *fs, bool (*is_done)(void *context), void *context);
+/* Reactor. Its result (B9). */
+may_yield int64_t lib_serve(struct cfs *fs, struct lib_call *call);
 /* Program. Give a loan back. */
 void lib_return(struct cfs *fs, struct lib_loan *loan);
 /* On the reactor that has made them. */
@@ -177,7 +190,7 @@ void lib_file_put(struct lib_file *file);
 may_yield int lib_files_close(struct cfs *fs);
 /* Reactor. Before bytes of the file change, and after: set-id bits go, and O_SYNC is honoured. */
 may_yield must_check int lib_change_begins(struct cfs *fs, const struct lib_file *file);
-may_yield must_check int lib_change_ends(const struct lib_file *file);
+may_yield must_check int lib_change_ends(struct cfs *fs, const struct lib_file *file);
 
 /* ---- lock.c ---------------------------------------------------------------------------------- */
 
