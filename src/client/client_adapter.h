@@ -31,8 +31,8 @@ bool client_has_echo(const struct client *client, uint64_t ino);
  * the last ones it got. */
 bool client_told(struct client *client, const struct wire_attr *attr, uint64_t asked_ns);
 /* Have other clients made this open file longer, since the adapter last called client_growth_told?
- * A file that was just opened counts as grown. if_written: false unless it is open for writing. */
-bool client_has_grown(struct client *client, uint64_t ino, bool if_written);
+ * A file that was just opened counts as grown. */
+bool client_has_grown(struct client *client, uint64_t ino);
 /* The adapter surely knows that the file has so many bytes, at least. */
 void client_growth_told(struct client *client, uint64_t ino, uint64_t size);
 /* As client_write, if nobody else can write to the file now, and the adapter was told its size.
@@ -61,6 +61,12 @@ bool client_pages_last(const struct client_inode *pages);
 /* Who recalls pages does not wait longer for a read. */
 #define CLIENT_PAGES_NS (900 * NS_PER_MS)
 void client_pages_give(struct client_inode *pages);
+/* For a kernel that will change pages by itself, at a time that the adapter does not learn. True:
+ * no other client changes the file before the adapter is told to forget its pages, and the file
+ * has a mark now. client_pages_unmark takes the mark off; NULL: there was none. A recall waits
+ * until its result goes to client_pages_give. */
+bool client_pages_mark(struct client *client, uint64_t ino);
+struct client_inode *client_pages_unmark(struct client *client, uint64_t ino);
 /* What a file was opened for, by an adapter that says so; counted until it is released. */
 enum client_use {
     CLIENT_USE_UNSAID,
@@ -70,6 +76,8 @@ enum client_use {
     CLIENT_USES
 };
 enum client_use client_file_used(const struct client_file *file);
+/* Call before client_file_use for a file that is open for reading and writing. */
+may_yield void client_pages_settle(struct client_file *file);
 void client_file_use(struct client_file *file, enum client_use use);
 /* Call once after that. May the adapter go on with the pages that it has cached of the file? */
 bool client_pages_same(struct client_file *file);

@@ -593,6 +593,60 @@ static void turn_does_not_prolong_the_lease(void **state)
     run(turn_body);
 }
 
+struct slow_drop {
+    uint32_t begun;
+    uint32_t answered;
+    bool may_end;
+    struct client_inode *inode;
+};
+
+/* The first drop takes a moment, the second one until the test says so. */
+static may_yield void drop_slowly(void *context, uint64_t ino, struct slice name, bool pages)
+{
+    struct slow_drop *drop = context;
+    const bool second = ++drop->begun == 2;
+    do
+        fiber_sleep(NS_PER_MS);
+    while (second && !drop->may_end);
+}
+
+static may_yield void pages_recall_fiber(void *arg)
+{
+    struct slow_drop *drop = arg;
+    const struct wire_recall_req recall = {.flags = RECALL_PAGES};
+    CHECK(held_recall(drop->inode, &recall) == 0);
+    drop->answered++;
+}
+
+/* H17 in held.c. Who has sent the first recall would write while a read gets the old bytes. */
+static void two_recalls_body(void)
+{
+    struct client *client = fake_client(&options);
+    struct client_file *file = prepare(client, "recalled");
+    struct slow_drop drop = {.inode = file->inode};
+    struct client_inode *pages;
+    const struct wire_recall_req recall = {.flags = RECALL_WRITER};
+    CHECK(held_recall(file->inode, &recall) == 0);
+    file->inode->held.pages = true;
+    client_on_forget(client, drop_slowly, &drop);
+    fiber_spawn("recall", pages_recall_fiber, &drop);
+    fiber_spawn("recall", pages_recall_fiber, &drop);
+    fiber_sleep(CLIENT_PAGES_NS / 4);
+    CHECK(client_pages_take(file, 0, 1, &pages) == 0 && !client_pages_last(pages));
+    client_pages_give(pages);
+    fiber_sleep(CLIENT_PAGES_NS / 4);
+    CHECK(drop.begun == 2 && drop.answered == 0);
+    drop.may_end = true;
+    fiber_sleep(CLIENT_PAGES_NS / 4);
+    CHECK(drop.answered == 2);
+    CHECK(client_release(file) == 0);
+}
+
+static void no_recall_is_answered_while_reads_are_served(void **state)
+{
+    run(two_recalls_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -614,6 +668,7 @@ int main(void)
         cmocka_unit_test(writes_to_a_full_disk_fail_at_once),
         cmocka_unit_test(recall_does_not_wait_for_a_write_without_the_lease),
         cmocka_unit_test(turn_does_not_prolong_the_lease),
+        cmocka_unit_test(no_recall_is_answered_while_reads_are_served),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

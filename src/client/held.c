@@ -65,6 +65,9 @@
  * H16. Readers go on with their pages until the drop of H7 has ended. So a recall of pages waits
  *     for it. A recall of the write lease does not: the drop may wait for a read that needs that.
  * H17. Reads are served until the last recall of pages has ended. So none is answered before.
+ * H18. A recall waits for drops of earlier reads and writes. Once the file is open for reading and
+ *     writing, a page that such a drop wants may be locked by a request that needs the lease, and
+ *     so waits for that recall. So the first such open waits for them, MIXES_NS at most.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -78,6 +81,7 @@
 #define BUSY_NS   (400 * NS_PER_MS)
 #define PART_NS   (50 * NS_PER_MS) /* the next part of an append comes within this time */
 #define GRANT_NS  (20 * NS_PER_MS)
+#define MIXES_NS  (200 * NS_PER_MS)
 #define WANTED_NS (100 * NS_PER_MS) /* then a read that waits looks whether it is still wanted */
 
 void held_init(struct client_held *held)
@@ -573,7 +577,8 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
     held->page_recalls -= !writer;
     held->drains--;
     waitq_wake_all(&held->wait);
-    while (!writer && held->page_recalls > 0 && env_now_ns() < deadline_ns)
+    while (!writer && held->page_recalls > 0 && env_now_ns() < deadline_ns &&
+           !PLANT(CLIENT_RECALL_OVERTAKES))
         (void)waitq_wait(&held->wait, deadline_ns); /* H17 */
     return result;
 }
@@ -612,4 +617,33 @@ void client_pages_give(struct client_inode *pages)
         return;
     held_give(pages);
     client_inode_put(pages);
+}
+
+void client_pages_settle(struct client_file *file)
+{
+    struct client_inode *inode = file->inode;
+    struct client_held *held = &inode->held;
+    const uint64_t end_ns = env_now_ns() + MIXES_NS;
+    while (!stores_unseen(inode) && held->users > inode->behind.ships && !held_pages_last(inode) &&
+           env_now_ns() < end_ns && !PLANT(CLIENT_MIXES_AT_ONCE))
+        (void)waitq_wait(&held->wait, MIN(end_ns, env_now_ns() + GRANT_NS)); /* H18 */
+}
+
+bool client_pages_mark(struct client *client, uint64_t ino)
+{
+    struct client_inode *inode = client_inode_find(client, ino);
+    if (!inode || !stores_unseen(inode) || !held_alone(inode))
+        return false;
+    inode->held.marked = true;
+    return true;
+}
+
+struct client_inode *client_pages_unmark(struct client *client, uint64_t ino)
+{
+    struct client_inode *inode = client_inode_find(client, ino);
+    if (!inode || !inode->held.marked)
+        return NULL;
+    inode->held.marked = false;
+    held_use(inode);
+    return client_inode_get(inode);
 }

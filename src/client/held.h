@@ -21,6 +21,8 @@ struct client_held {
     uint64_t grown_to;     /* a size that an adapter may lack; 0: none (K7 in known.c) */
     uint64_t timed_ns;     /* the last write under this lease that has set the times; 0: none */
     bool pages;            /* what an adapter caches is true */
+    bool grew;             /* we have made it longer without the write lease (K7, too) */
+    bool marked;           /* client_pages_mark */
     uint32_t sheds;        /* drops of pages that were good without the write lease */
     uint32_t postponed;    /* recalls that wait for the end of our turn */
     uint32_t recalls;      /* being served; */

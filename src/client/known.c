@@ -35,6 +35,7 @@
  * K7. If others have made an open file longer, that is noted until an adapter says that it knows.
  *     The size alone would not show it: a write of ours may have gone beyond theirs. Growth of ours
  *     counts, too, if we share the write lease or lose it: others may fill a gap that we have left.
+ *     So does growth without the lease, at the next change by others: our call may not have ended.
  * K8. What was read ahead is used only under a lease, and not if we have changed it since. It may
  *     be older than K3 allows, so its flags say its age. Adapters keep it that much shorter.
  *
@@ -198,6 +199,19 @@ static bool is_our_growth(const struct client_inode *inode, const struct meta_ca
     return writes && !(attr->flags & ATTR_WRITERS) && attr->change <= inode->attr.change + 1;
 }
 
+static void note_growth(struct client_inode *inode, const struct meta_call *meta)
+{
+    const struct wire_attr *attr = &meta->rep.attr;
+    struct client_held *held = &inode->held;
+    const bool longer = attr->size > inode->attr.size, ours = is_our_growth(inode, meta);
+    const bool by_others = attr->change != inode->attr.change && !ours && !is_ours(inode, meta);
+    if ((longer && !ours) || (held->grew && by_others))
+        held->grown_to = attr->size;
+    held->grew =
+        (held->grew && !by_others) || (longer && ours && held->writer != CLIENT_WRITES_ALONE);
+    held->grown_to = MIN(held->grown_to, attr->size);
+}
+
 void known_learn_inode(struct client_inode *inode, const struct meta_call *meta, uint64_t asked_ns)
 {
     const struct wire_attr *attr = &meta->rep.attr;
@@ -217,9 +231,7 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
     }
     inode->news +=
         life != inode->attr_life || (attr->change != inode->attr.change && !is_ours(inode, meta));
-    if (attr->size > inode->attr.size && !is_our_growth(inode, meta))
-        inode->held.grown_to = attr->size;
-    inode->held.grown_to = MIN(inode->held.grown_to, attr->size);
+    note_growth(inode, meta);
     if (life != inode->attr_life || attr->change != inode->attr.change)
         client_passes_void(inode->client, inode->ino);
     inode->attr = *attr;
@@ -502,11 +514,10 @@ bool client_told(struct client *client, const struct wire_attr *attr, uint64_t a
     return note_state(client->told, attr, first_asked_ns(attr, asked_ns));
 }
 
-bool client_has_grown(struct client *client, uint64_t ino, bool if_written)
+bool client_has_grown(struct client *client, uint64_t ino)
 {
     const struct client_inode *inode = client_inode_find(client, ino);
-    return inode && inode->held.grown_to > 0 &&
-           (if_written ? inode->writing_files : inode->files) > 0;
+    return inode && inode->held.grown_to > 0 && inode->files > 0;
 }
 
 void client_growth_told(struct client *client, uint64_t ino, uint64_t size)

@@ -112,14 +112,18 @@ static void learn_attr(struct kernel *kernel, const struct fuse_attr *attr, uint
                        uint64_t asked)
 {
     struct inode *inode = inode_take(kernel, attr->ino);
-    if (asked && inode->version > asked) /* N3 */
+    if (asked && (inode->version > asked || inode->resizes)) /* N3 */
         return;
     const bool changed =
         attr->mtime != inode->attr.mtime || attr->mtimensec != inode->attr.mtimensec;
+    const bool resized = attr->size != inode->size;
     inode->version = ++kernel->version;
     inode->attr = *attr;
+    inode->size = attr->size;
     inode->until_ns = until_ns;
-    if (changed && asked)
+    if (resized)
+        pages_zero(kernel, inode, attr->size, UINT64_MAX);
+    if (resized || (changed && asked))
         pages_drop(kernel, inode, 0, UINT64_MAX); /* P2 in kernel_pages.c */
 }
 
@@ -282,6 +286,27 @@ int kernel_lookup(struct kernel *kernel, const struct client_place *place, uint6
     int result = look_up_locked(kernel, place, false, ret_ino);
     lock_give(&dir->lock);
     return result;
+}
+
+static void visit(void *context, struct slice name, struct slice attribute)
+{
+    struct kernel *kernel = context;
+    struct inode *root = inode_take(kernel, CFS_ROOT_INO);
+    const struct client_place place = {CFS_ROOT_INO, slice_of(name.data, name.bytes - 1)};
+    struct fuse_entry_out entry;
+    lock_take(&root->lock, false);
+    const uint64_t asked = kernel->version;
+    const int result = ask_name(kernel, &place, &entry);
+    if (result == 0)
+        learn_entry_attr(kernel, &entry, asked);
+    lock_give(&root->lock);
+    if (result < 0 || attribute.bytes == 0)
+        return;
+    struct inode *inode = inode_take(kernel, entry.nodeid);
+    const struct kernel_question question = {FUSE_REMOVEXATTR, inode->ino, {attribute}};
+    lock_take(&inode->lock, true);
+    (void)kernel_ask(&kernel->device, &question, NULL, 0);
+    lock_give(&inode->lock);
 }
 
 /* ---- attributes ---------------------------------------------------------------------------- */
@@ -604,6 +629,7 @@ void kernel_mount(struct kernel *kernel, struct client *client)
     kernel_device_init(&kernel->device, programs, daemon);
     kernel->device.forget_attr = forget_attr;
     kernel->device.forget_name = forget_name;
+    kernel->device.visit = visit;
     pages_serve(&kernel->device);
     kernel->device.context = kernel;
     struct fuse_front *front = mem_zalloc(sizeof *front); /* lives as long as the daemon */

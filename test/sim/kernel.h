@@ -40,18 +40,22 @@ typedef void (*kernel_found_fn)(void *context, struct slice name, uint64_t ino);
 may_yield int kernel_list(struct kernel *kernel, uint64_t dir, kernel_found_fn found,
                           void *context);
 
-/* The bytes of files. A file has at most KERNEL_PAGES, and only its first writes make it longer. */
+/* The bytes of files. A file has at most KERNEL_PAGES. */
 enum { KERNEL_PAGE_BYTES = 4096, KERNEL_PAGES = 2 };
 struct kernel_file;
 /* flags: O_RDONLY, O_WRONLY or O_RDWR. The caller closes *ret_file, unless the host dies. */
 may_yield int kernel_open(struct kernel *kernel, uint64_t ino, uint32_t flags,
                           struct kernel_file **ret_file);
-/* From now on, who opens a file stands still for so long when the daemon has answered. */
-void kernel_stall_opens(struct kernel *kernel, uint64_t ns);
+/* From now on, who opens a file or adds room stands still for so long before he touches pages. */
+void kernel_stall_calls(struct kernel *kernel, uint64_t ns);
 may_yield int kernel_close(struct kernel_file *file);
 may_yield int kernel_fsync(struct kernel_file *file);
 may_yield int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes);
-/* read(2), and a load and a store through a shared mapping. The bytes lie within one page. */
+may_yield int kernel_truncate(struct kernel_file *file, uint64_t size);
+/* Make room for the file's first bytes. */
+may_yield int kernel_fallocate(struct kernel_file *file, uint64_t bytes);
+/* read(2), and a load and a store through a shared mapping. The bytes lie within one page.
+ * -ENODATA: they end behind the size that the kernel knows. */
 may_yield int kernel_read(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t count);
 may_yield int kernel_load(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t count);
 may_yield int kernel_store(struct kernel_file *file, uint64_t offset, struct slice bytes);

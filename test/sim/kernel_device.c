@@ -234,6 +234,33 @@ static int64_t device_notify(struct fuse_device *base, const struct iovec *parts
     return result < 0 ? result : (int64_t)head.len;
 }
 
+static void visit_fiber(void *arg)
+{
+    struct message *message = arg;
+    const size_t name_bytes = strlen((const char *)message->data) + 1;
+    kernel_dawdle();
+    message->device->visit(message->device->context, slice_of(message->data, name_bytes),
+                           slice_of(message->data + name_bytes, message->bytes - name_bytes));
+    reactor_spawn(sim_node_reactor(message->device->daemon), "fuse-visited", end_fiber, message);
+}
+
+static void device_visit(struct fuse_device *base, const char *name, const char *attribute)
+{
+    struct kernel_device *device = container_of(base, struct kernel_device, base);
+    struct message *message = message_new(device);
+    add(message, name, strlen(name) + 1);
+    add(message, attribute, attribute ? strlen(attribute) + 1 : 0);
+    reactor_spawn(sim_node_reactor(device->programs), "fuse-visitor", visit_fiber, message);
+    await_end(message);
+    message_free(message);
+}
+
+/* No call here asks for attributes while it has the lock. */
+static enum fuse_lock_state device_has_lock(const struct fuse_request *request, bool by_file)
+{
+    return FUSE_HAS_NO_LOCK;
+}
+
 static bool device_gone(struct fuse_device *base)
 {
     return false;
@@ -254,6 +281,8 @@ void kernel_device_init(struct kernel_device *device, struct sim_node *programs,
                                               .gone = device_gone,
                                               .renames = device_renames,
                                               .changes_name = device_renames,
+                                              .has_lock = device_has_lock,
+                                              .visit = device_visit,
                                               .fd = -1},
                                      .programs = programs,
                                      .daemon = daemon};

@@ -24,6 +24,8 @@ struct kernel_device {
     may_yield int (*store)(void *context, const struct fuse_notify_store_out *what,
                            const uint8_t *bytes);
     bool (*has_page)(void *context, uint64_t ino, uint64_t offset);
+    /* As struct fuse_device.visit. Both end with a 0, or the attribute is empty. */
+    may_yield void (*visit)(void *context, struct slice name, struct slice attribute);
     void *context;
 };
 

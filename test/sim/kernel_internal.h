@@ -25,6 +25,10 @@ struct inode {
     struct fuse_attr attr;
     uint64_t until_ns; /* the attributes count */
     uint64_t version;
+    uint64_t size;    /* what reads and mappings go by; attr has what stat(2) was told */
+    bool resizes;     /* a call is changing the size: answers to questions are dropped */
+    bool truncates;   /* no writeback is sent */
+    uint32_t sending; /* writebacks */
     struct page *pages[KERNEL_PAGES]; /* NULL: not there */
     struct list writers;              /* struct kernel_file, open for writing */
 };
@@ -41,7 +45,7 @@ struct kernel {
     uint32_t last_thread;
     struct keep_memory **memories; /* of all daemons that there were */
     uint32_t memory_count;
-    uint64_t open_stall_ns;
+    uint64_t call_stall_ns;
 };
 
 may_yield void lock_take(struct lock *lock, bool alone);
@@ -57,6 +61,8 @@ may_yield int inode_refresh(struct kernel *kernel, uint64_t ino, const struct fu
 
 /* Drop the pages that have bytes of from..to. */
 may_yield void pages_drop(struct kernel *kernel, struct inode *inode, uint64_t from, uint64_t to);
+/* Zero from..to in the pages. Those that lie within it are thrown away, also dirty ones. */
+may_yield void pages_zero(struct kernel *kernel, struct inode *inode, uint64_t from, uint64_t to);
 /* Set the device's hooks for pages. */
 void pages_serve(struct kernel_device *device);
 /* All pages and open files. */

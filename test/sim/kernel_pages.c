@@ -16,8 +16,14 @@
  *  P5. A store makes a page dirty. It waits for a writeback of the page, and so does a WRITE.
  *  P6. A drop takes each page's lock in turn, and writes a dirty page back first, all of it.
  *  P7. An open drops all pages unless the daemon says otherwise. A direct write drops its own.
+ *  P8. The kernel has a size of its own. Answers to questions set it, unless a call is changing it.
+ *      Writes and the daemon's stores raise it; a short READ lowers it. A writeback ends there.
+ *  P9. A write behind that size first zeroes the pages in between, without a word to the daemon.
+ *      ftruncate and fallocate zero what they add, after their answer. All have the inode's lock.
+ * P10. No writeback is sent while a truncation waits for its answer.
  *
- * Not here. Sizes that other mounts change (front/fuse/tail.c), reading ahead, direct reads. */
+ * Not here. Reading ahead, direct reads. And a fault of Linux: who has taken an answer with another
+ * size may stand still before he zeroes the rest of the last page (test/kernel shows it). */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -26,8 +32,8 @@
 #include "base/assert.h"
 #include "kernel_internal.h"
 
-enum { PAGE = KERNEL_PAGE_BYTES, FAULT_ONE_IN = 4 };
-#define FAULT_MAX_NS (30 * NS_PER_MS) /* a writer waits for the next page of its source */
+enum { PAGE = KERNEL_PAGE_BYTES, STALL_ONE_IN = 4 };
+#define STALL_MAX_NS (30 * NS_PER_MS)
 
 struct page {
     struct list link; /* in kernel->pages */
@@ -50,6 +56,20 @@ struct kernel_file {
     uint32_t flags;
     bool direct;
 };
+
+/* The thread may lose its core here, or wait for memory. */
+static void stall(void)
+{
+    if (env_entropy_u64() % STALL_ONE_IN == 0)
+        fiber_sleep(env_entropy_u64() % STALL_MAX_NS);
+}
+
+/* P8 */
+static void grow(struct kernel *kernel, struct inode *inode, uint64_t end)
+{
+    inode->size = MAX(inode->size, end);
+    inode_outdate(kernel, inode->ino);
+}
 
 /* ---- one page ------------------------------------------------------------------------------ */
 
@@ -130,9 +150,18 @@ static int write_back(struct inode *inode, struct page *page, bool unlocks)
         page_unlock(page);
     if (!dirty)
         return 0;
-    const int result =
-        send_write(list_first(&inode->writers, struct kernel_file, writer),
-                   (uint64_t)page->index * PAGE, slice_of(page->bytes, PAGE), FUSE_WRITE_CACHE);
+    while (inode->truncates)
+        (void)waitq_wait(&inode->lock.wait, 0); /* P10 */
+    const uint64_t offset = (uint64_t)page->index * PAGE;
+    const size_t bytes =
+        MIN((uint64_t)PAGE, inode->size - (inode->size < offset ? inode->size : offset));
+    inode->sending++;
+    const int result = bytes == 0
+                           ? 0
+                           : send_write(list_first(&inode->writers, struct kernel_file, writer),
+                                        offset, slice_of(page->bytes, bytes), FUSE_WRITE_CACHE);
+    inode->sending--;
+    waitq_wake_all(&inode->lock.wait);
     inode->until_ns = 0;
     page->writeback = false;
     waitq_wake_all(&page->wait);
@@ -146,11 +175,19 @@ static int page_fetch(struct kernel_file *file, uint64_t index, struct page **re
     const struct fuse_read_in in = {.fh = file->fh, .offset = index * PAGE, .size = PAGE};
     const struct kernel_question question = {
         FUSE_READ, file->inode->ino, {slice_of(&in, sizeof in)}};
+    struct inode *inode = file->inode;
+    const uint64_t asked = file->kernel->version;
     const int result =
         page->valid ? PAGE : kernel_ask(&file->kernel->device, &question, page->bytes, PAGE);
-    if (result != PAGE) {
+    if (result < 0) {
         page_leave(page);
-        return result < 0 ? result : -ENODATA;
+        return result;
+    }
+    memset(page->bytes + result, 0, (size_t)(PAGE - result));
+    if (result < PAGE && in.offset + result < inode->size && inode->version <= asked &&
+        !inode->resizes) { /* P8 */
+        inode->size = in.offset + result;
+        inode->version = ++file->kernel->version;
     }
     page->valid = true;
     *ret_page = page;
@@ -169,6 +206,24 @@ void pages_drop(struct kernel *kernel, struct inode *inode, uint64_t from, uint6
         (void)write_back(inode, page, false); /* Linux tells the next fsync */
         inode->pages[index] = NULL;
         page->refs--;
+        page_leave(page);
+    }
+}
+
+void pages_zero(struct kernel *kernel, struct inode *inode, uint64_t from, uint64_t to)
+{
+    for (uint64_t index = from / PAGE; index < KERNEL_PAGES && index * PAGE < to; index++) {
+        const uint64_t first = MAX(from, index * PAGE), end = MIN(to, (index + 1) * PAGE);
+        struct page *page = page_grab(kernel, inode, index, false);
+        if (!page)
+            continue;
+        await_writeback(page);
+        if (end - first < PAGE) {
+            memset(page->bytes + first % PAGE, 0, end - first);
+        } else {
+            inode->pages[index] = NULL;
+            page->refs--;
+        }
         page_leave(page);
     }
 }
@@ -214,10 +269,16 @@ static int store(void *context, const struct fuse_notify_store_out *what, const 
     if (!inode)
         return -ENOENT;
     assert(what->offset % PAGE + what->size <= PAGE);
+    const uint64_t end = what->offset + what->size;
+    if (end > inode->size)
+        grow(context, inode, end);
+    const bool is_last = end == inode->size;
     struct page *page = page_grab(context, inode, what->offset / PAGE, true);
-    if (bytes) {
+    if (bytes)
         memcpy(page->bytes + what->offset % PAGE, bytes, what->size);
-        page->valid = page->valid || what->size == PAGE;
+    if (bytes && !page->valid && what->offset % PAGE == 0 && (what->size == PAGE || is_last)) {
+        memset(page->bytes + what->size, 0, PAGE - what->size);
+        page->valid = true;
     }
     page_leave(page);
     return bytes ? 0 : -EFAULT;
@@ -225,8 +286,9 @@ static int store(void *context, const struct fuse_notify_store_out *what, const 
 
 static bool has_page(void *context, uint64_t ino, uint64_t offset)
 {
-    const struct page *page = inode_take(context, ino)->pages[offset / PAGE];
-    return page && page->valid;
+    const struct inode *inode = inode_take(context, ino);
+    const struct page *page = inode->pages[offset / PAGE];
+    return page && page->valid && offset < inode->size;
 }
 
 void pages_serve(struct kernel_device *device)
@@ -267,16 +329,16 @@ int kernel_open(struct kernel *kernel, uint64_t ino, uint32_t flags, struct kern
     if (flags == O_RDWR)
         list_push_back(&file->inode->writers, &file->writer);
     kernel_dawdle();
-    fiber_sleep(kernel->open_stall_ns);
+    fiber_sleep(kernel->call_stall_ns);
     if (!(out.open_flags & FOPEN_KEEP_CACHE))
         pages_drop(kernel, file->inode, 0, UINT64_MAX); /* P7 */
     *ret_file = file;
     return 0;
 }
 
-void kernel_stall_opens(struct kernel *kernel, uint64_t ns)
+void kernel_stall_calls(struct kernel *kernel, uint64_t ns)
 {
-    kernel->open_stall_ns = ns;
+    kernel->call_stall_ns = ns;
 }
 
 static bool is_written_back(const struct inode *inode)
@@ -334,8 +396,8 @@ static int write_through(struct kernel_file *file, uint64_t offset, struct slice
         if (!locked)
             page_unlock(page);
         kernel_dawdle();
-        if (!locked && env_entropy_u64() % FAULT_ONE_IN == 0)
-            fiber_sleep(env_entropy_u64() % FAULT_MAX_NS);
+        if (!locked)
+            stall(); /* for the next page of its source */
     }
     for (uint32_t i = 0; i < count; i++)
         await_writeback(pages[i]);
@@ -351,6 +413,15 @@ static int write_through(struct kernel_file *file, uint64_t offset, struct slice
     return result < 0 ? result : (int)done;
 }
 
+/* P9 */
+static void zero_up_to(struct kernel_file *file, uint64_t old_size, uint64_t to)
+{
+    if (old_size >= to)
+        return;
+    stall();
+    pages_zero(file->kernel, file->inode, old_size, to);
+}
+
 int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes)
 {
     int result = 0;
@@ -359,26 +430,81 @@ int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes)
         pages_drop(file->kernel, file->inode, offset, offset + bytes.bytes); /* P7 */
         kernel_dawdle();
         result = send_write(file, offset, bytes, 0);
+    } else {
+        zero_up_to(file, file->inode->size, offset);
+        file->inode->resizes = offset + bytes.bytes > file->inode->size;
     }
     for (size_t done = 0; !file->direct && done < bytes.bytes && result >= 0; done += result)
         result = write_through(file, offset + done,
                                slice_of((const uint8_t *)bytes.data + done, bytes.bytes - done));
-    inode_outdate(file->kernel, file->inode->ino);
+    grow(file->kernel, file->inode, result < 0 ? 0 : offset + bytes.bytes);
+    file->inode->resizes = false;
     lock_give(&file->inode->lock);
     return MIN(result, 0);
+}
+
+int kernel_truncate(struct kernel_file *file, uint64_t size)
+{
+    struct inode *inode = file->inode;
+    const struct fuse_setattr_in in = {
+        .valid = FATTR_SIZE | FATTR_FH, .fh = file->fh, .size = size};
+    const struct kernel_question question = {FUSE_SETATTR, inode->ino, {slice_of(&in, sizeof in)}};
+    struct fuse_attr_out out;
+    lock_take(&inode->lock, true);
+    inode->truncates = true;
+    while (inode->sending > 0)
+        (void)waitq_wait(&inode->lock.wait, 0); /* P10 */
+    inode->resizes = true;
+    const int result = kernel_ask(&file->kernel->device, &question, &out, sizeof out);
+    stall();
+    const uint64_t old_size = inode->size, new_size = result < 0 ? old_size : out.attr.size;
+    inode->size = new_size;
+    inode_outdate(file->kernel, inode->ino);
+    inode->truncates = false;
+    waitq_wake_all(&inode->lock.wait);
+    fiber_sleep(file->kernel->call_stall_ns);
+    if (old_size != new_size) {
+        zero_up_to(file, old_size, new_size);
+        pages_zero(file->kernel, inode, new_size, UINT64_MAX);
+        pages_drop(file->kernel, inode, 0, UINT64_MAX);
+    }
+    inode->resizes = false;
+    lock_give(&inode->lock);
+    return MIN(result, 0);
+}
+
+int kernel_fallocate(struct kernel_file *file, uint64_t bytes)
+{
+    struct inode *inode = file->inode;
+    const struct fuse_fallocate_in in = {.fh = file->fh, .length = bytes};
+    lock_take(&inode->lock, true);
+    inode->resizes = true;
+    const int result = ask_of(file, FUSE_FALLOCATE, &in, sizeof in);
+    stall();
+    if (result == 0) {
+        const uint64_t old_size = inode->size;
+        fiber_sleep(file->kernel->call_stall_ns);
+        zero_up_to(file, old_size, bytes);
+        grow(file->kernel, inode, bytes);
+    }
+    inode->resizes = false;
+    lock_give(&inode->lock);
+    return result;
 }
 
 int kernel_load(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t count)
 {
     struct page *page = file->inode->pages[offset / PAGE];
     const bool fetches = !page || !page->valid;
+    if (offset + count > file->inode->size)
+        return -ENODATA;
     const int result = fetches ? page_fetch(file, offset / PAGE, &page) : 0;
     if (result < 0)
         return result;
     memcpy(bytes, page->bytes + offset % PAGE, count);
     if (fetches)
         page_leave(page);
-    return 0;
+    return offset + count > file->inode->size ? -ENODATA : 0;
 }
 
 /* P2 */
@@ -394,6 +520,8 @@ int kernel_read(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t
 int kernel_store(struct kernel_file *file, uint64_t offset, struct slice bytes)
 {
     struct page *page;
+    if (offset + bytes.bytes > file->inode->size)
+        return -ENODATA;
     const int result = page_fetch(file, offset / PAGE, &page);
     if (result < 0)
         return result;

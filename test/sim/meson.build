@@ -45,8 +45,10 @@ claudefs_sim = executable('claudefs_sim', files('main.c'), include_directories: 
   link_with: [world_lib, front_fuse_lib] + sim_libs, dependencies: [isal, xxhash])
 test('sim-lease', executable('lease_test', files('lease_test.c'), include_directories: inc,
   link_with: [world_lib, front_fuse_lib] + sim_libs, dependencies: [isal, xxhash]), suite: 'unit', timeout: 120)
-test('sim-pages', executable('pages_test', files('pages_test.c'), include_directories: inc,
-  link_with: [world_lib, front_fuse_lib] + sim_libs, dependencies: [isal, xxhash]), suite: 'unit', timeout: 120)
+foreach name : ['pages', 'sizes']
+  test('sim-' + name, executable(name + '_test', files(name + '_test.c'), include_directories: inc,
+    link_with: [world_lib, front_fuse_lib] + sim_libs, dependencies: [isal, xxhash]), suite: 'unit', timeout: 120)
+endforeach
 test('sim-linear', executable('linear_test', files('cell.c', 'files.c', 'linear.c', 'linear_test.c',
   'names.c', 'readers.c', 'rights.c'), include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash, cmocka]),
   suite: 'unit')

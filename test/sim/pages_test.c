@@ -28,6 +28,7 @@ enum { CELLS = 4, FIRST = KERNEL_PAGE_BYTES - CELLS / 2 * CELL_BYTES };
 enum { NO_PROCESS = 1 << 30 }; /* numbers of threads: the daemon finds none of them in /proc */
 #define EFFORT    10000000
 #define REST_NS   (5 * NS_PER_S)
+#define MOMENT_NS (50 * NS_PER_MS)
 #define SILENT_NS (4 * NS_PER_S) /* at most; longer than any lease */
 
 /* APART: no file is open for both reading and writing. */
@@ -222,15 +223,43 @@ static void mixed(struct run *run)
     opener->flags = O_RDWR;
     reader->maps = opener->maps = true;
     perform(reader, turn_fiber);
-    kernel_stall_opens(run->kernels[opener->mount], 2 * REST_NS);
+    kernel_stall_calls(run->kernels[opener->mount], 2 * REST_NS);
     begin(opener, turn_fiber);
     sim_run_for(run->cluster.sim, REST_NS);
-    kernel_stall_opens(run->kernels[opener->mount], 0);
+    kernel_stall_calls(run->kernels[opener->mount], 0);
     writer->stamp = 1;
     perform(writer, turn_fiber);
     perform(reader, turn_fiber);
     expect(run, !opener->done && reader->stamp == 1, "a mapping keeps old bytes during an open");
     sim_run_for(run->cluster.sim, 2 * REST_NS);
+}
+
+/* A direct write waits for a stopped mount, which has a page. Meanwhile a program on the writer's
+ * mount opens the file, and maps it. */
+static void late_reader(struct run *run)
+{
+    struct program *reader = &run->programs[0], *writer = &run->programs[MOUNTS];
+    struct program *stopped = &run->programs[1];
+    perform(writer, make_fiber);
+    sim_run_for(run->cluster.sim, REST_NS);
+    reader->file = stopped->file = NULL;
+    reader->flags = stopped->flags = O_RDONLY;
+    reader->maps = stopped->maps = true;
+    writer->flags = O_WRONLY;
+    writer->maps = false;
+    perform(stopped, turn_fiber);
+    sim_pause(run->daemons[stopped->mount], true);
+    writer->stamp = 1;
+    begin(writer, turn_fiber);
+    sim_run_for(run->cluster.sim, MOMENT_NS);
+    begin(reader, turn_fiber);
+    sim_run_for(run->cluster.sim, MOMENT_NS);
+    expect(run, !writer->done && reader->done, "a reader does not come while the write waits");
+    sim_pause(run->daemons[stopped->mount], false);
+    sim_run_for(run->cluster.sim, REST_NS);
+    perform(reader, turn_fiber);
+    expect(run, writer->done && reader->stamp == 1, "who came during a write keeps old bytes");
+    stopped->maps = false;
 }
 
 /* A mount with a mapped page is the first to share the write lease. Another one wants it alone. */
@@ -488,6 +517,7 @@ static bool run_seed(uint64_t seed, bool asked)
     stopped(run, O_RDWR);
     left_behind(run);
     mixed(run);
+    late_reader(run);
     shared_first(run);
     taken_over(run);
     while (run->round < ROUNDS && !run->failed) {

@@ -7,6 +7,7 @@ The writer waits for the last page, which a READ of the stopped daemon has locke
 process has the writer's core. Meanwhile a third program brings the new size to the kernel, and stores into the page.
 """
 import contextlib
+import ctypes
 import mmap
 import os
 import signal
@@ -146,6 +147,59 @@ def late_seeker(demo, core, paths):
     end(occupier, "the real-time process")
 
 
+def zero_range(fd):
+    falloc_fl_zero_range = 0x10
+    check(ctypes.CDLL(None).fallocate(fd, falloc_fl_zero_range, ctypes.c_int64(100), ctypes.c_int64(100)) == 0, "fallocate has failed")
+
+
+def late_adder(demo, core, paths, add, leased):
+    """A call that adds room has its answer, and stands still. The other mount writes into that room."""
+    here, there = (os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC) for path in paths)
+    os.pwrite(here, b"a" * 100, 0)
+    (begun, has_begun), (added, has_added) = os.pipe(), os.pipe()
+
+    def add_there():
+        os.sched_setaffinity(0, {core})
+        add(here)
+
+    with mmap.mmap(here, 100) as mapped:
+        mapped[0]
+        os.pwrite(here, b"a", 0)  # the call does not ask for capabilities first
+        if not leased:
+            os.pwrite(there, b"a", 0)
+        with stopped(demo.mount_pid()):
+            adder = start(add_there)
+            await_sleep(adder)
+            occupier = start(lambda: occupy(core, has_begun, added))
+            os.read(begun, 1)
+        wait_for(lambda: state(adder) in "RZ", 30, "the answer", step=0.001)
+        os.pwrite(there, b"b" * 50, 100)
+        mapped[0] = ord("A")
+        try:
+            end(adder, "the call that adds room")
+        finally:
+            os.write(has_added, b"!")
+        end(occupier, "the real-time process")
+    got = os.pread(there, 300, 0)
+    check(got == b"A" + b"a" * 99 + b"b" * 50 + bytes(50), f"after a late call that adds room, the other mount reads {got}")
+    for fd in (here, there, begun, has_begun, added, has_added):
+        os.close(fd)
+
+
+def other_askers(paths):
+    """Calls that ask to check rights get new ones beside a new size. None waits for its own lock."""
+    here, there = (os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC) for path in paths)
+    for size, ask in enumerate((lambda: os.setxattr(paths[0], "user.a", b"a"), lambda: os.getxattr(paths[0], "user.a"),
+                                lambda: os.link(paths[0], f"{paths[0]}-link"), lambda: os.utime(paths[0]),
+                                lambda: os.truncate(paths[0], 100))):
+        os.pwrite(there, b"b", size)
+        ask()
+    for mode in (0o755, 0o644):
+        os.fchmod(there, mode)
+        os.pwrite(there, b"b", os.fstat(there).st_size)
+        check(os.access(paths[0], os.X_OK) == (mode == 0o755), f"access does not go by the new mode {mode:o}")
+
+
 def test():
     cores = os.sched_getaffinity(0)
     if len(cores) < 2 or os.waitpid(start(lambda: os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))), 0)[1]:
@@ -159,6 +213,10 @@ def test():
         for number, name in enumerate(ASKING):
             stall(demo, core, paths, name, (2 * PAGE, 300)[number % 2])
         late_seeker(demo, core, paths)
+        for add in (lambda fd: os.ftruncate(fd, 200), lambda fd: os.posix_fallocate(fd, 0, 200), zero_range):
+            for leased in (False, True):
+                late_adder(demo, core, [f"{path}-added" for path in paths], add, leased)
+        other_askers([f"{path}-asked" for path in paths])
 
 
 cluster.main(test)

@@ -27,6 +27,10 @@ may_yield int64_t fuse_notifier_write(struct fuse_notifier *notifier, const stru
 may_yield void fuse_notifier_visit(struct fuse_notifier *notifier, const char *name,
                                    const char *attribute);
 
+struct fuse_request;
+/* Has a call the lock of the inode whose attributes it asks for? */
+enum fuse_lock_state { FUSE_HAS_LOCK, FUSE_HAS_NO_LOCK, FUSE_MAY_HAVE_LOCK };
+
 /* Device access, so that tests can feed bytes and look at replies. */
 struct fuse_device {
     may_yield int64_t (*read)(struct fuse_device *device, void *data, size_t bytes);
@@ -41,6 +45,8 @@ struct fuse_device {
     may_yield bool (*renames)(struct fuse_device *device, uint32_t thread);
     /* Is it surely at a call that makes or takes a name? May be NULL: nobody knows. */
     may_yield bool (*changes_name)(struct fuse_device *device, uint32_t thread);
+    /* by_file: the kernel has named an open file. May be NULL: nobody knows. */
+    may_yield enum fuse_lock_state (*has_lock)(const struct fuse_request *request, bool by_file);
     /* Look up a name in the root of the mount, and remove that attribute unless it is NULL, as a
      * program does. Returns when that has ended in any way. May be NULL: nobody can. */
     may_yield void (*visit)(struct fuse_device *device, const char *name, const char *attribute);

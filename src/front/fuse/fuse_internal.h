@@ -83,10 +83,11 @@ struct fuse_size {
     uint64_t ino;
     uint64_t size;
     uint64_t grown_ns; /* when an answer that it may drop made the file longer; 0: none did */
+    uint64_t rights;   /* a hash of the mode and the owners that it surely has; 0: not known */
     bool cut;          /* such an answer made it shorter */
 };
 
-/* A file in which a writer may still zero by an old size (T4 in tail.c). */
+/* A file in which a writer may still zero by an old size (T5 in tail.c). */
 struct fuse_late {
     uint64_t ino;
     uint64_t from;

@@ -22,12 +22,12 @@
  * nobody has to wait for.
  *
  * The kernel has more reasons to drop an answer (fuse_change_attributes): a write has ended since
- * it asked, or one that makes the file longer has begun (FUSE_I_SIZE_UNSTABLE). A read goes on with
- * the old size, and ends before bytes that another mount has written. We cannot see that coming:
- * the write may begin after our answer. So if others have made an open file longer, the store comes
- * before the answer. What this mount writes, the kernel counts itself, so a mount that is alone
- * sends none. A store costs the kernel the rest of the answer, such as a new mode. So it is not
- * sent for stat(2) or a check of permissions, unless the file is open for writing.
+ * it asked, or one that makes the file longer has begun (FUSE_I_SIZE_UNSTABLE). Or it has taken
+ * another answer meanwhile. A read goes on with the old size, and ends before bytes that another
+ * mount has written. We cannot see that coming: the write may begin after our answer. So if others
+ * have made an open file longer, the store comes before the answer. What this mount writes, the
+ * kernel counts itself, so a mount that is alone sends none. A store costs the kernel the rest of
+ * the answer. So if the mode or an owner is new, a visit brings that.
  *
  * Others come too early. The kernel learns of an inode only when the program runs on that has asked
  * for its name. Before that it says that it does not know the inode, and would believe our old
@@ -39,7 +39,8 @@
  * brings the size (visit.c), again and again until the kernel had nothing to forget meanwhile.
  *
  * Limits. That lseek may give the old end if its answer is dropped, and no visit has succeeded
- * within CUT_NS, or /proc does not show the call.
+ * within VISIT_NS, or /proc does not show the call. Without a visit, one check of rights may go by
+ * the old ones.
  *
  * Not here. What the kernel zeroes in its pages because its size is old (tail.c). */
 #include "front/fuse/root.h"
@@ -59,7 +60,7 @@
 #define ANSWER_LATE_NS (20 * NS_PER_MS)
 #define STORE_NS       (5 * NS_PER_MS)
 #define GROWTH_NS      NS_PER_S  /* a store has begun by then, and only waits for its page */
-#define CUT_NS         NS_PER_S  /* a visit may wait for the lseek, by the lock of the root */
+#define VISIT_NS       NS_PER_S  /* a visit may wait for the asker, by the lock of the root */
 #define ASKED_NS       NS_PER_MS /* a request was sent so long before we read it, at most */
 #define EPOCH_NS       (20 * NS_PER_MS)
 #define AGAIN_MIN_NS   (50 * NS_PER_US)
@@ -138,10 +139,16 @@ static struct fuse_size *size_row(struct fuse_front *front, uint64_t ino)
     return &front->sizes[hash_u64(ino) % FUSE_NAMED];
 }
 
+static uint64_t rights_of(const struct wire_attr *attr)
+{
+    return hash_u64((uint64_t)attr->uid << 32 | attr->gid) ^ attr->mode;
+}
+
 void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr)
 {
     if (S_ISREG(attr->mode))
-        *size_row(front, attr->ino) = (struct fuse_size){.ino = attr->ino, .size = attr->size};
+        *size_row(front, attr->ino) =
+            (struct fuse_size){.ino = attr->ino, .size = attr->size, .rights = rights_of(attr)};
 }
 
 void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end)
@@ -156,7 +163,7 @@ void fuse_note_short(struct fuse_front *front, uint64_t ino, uint64_t end)
 {
     struct fuse_size *size = size_row(front, ino);
     if (size->ino == ino && end < size->size && fuse_tail_at_risk(front, ino))
-        *size = (struct fuse_size){.ino = ino, .size = end, .cut = true};
+        *size = (struct fuse_size){.ino = ino, .size = end, .cut = true, .rights = size->rights};
 }
 
 uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino)
@@ -172,9 +179,8 @@ static bool is_under_way(const struct fuse_size *size)
 }
 
 /* The kernel takes the file to have so many bytes at least. If it did so before, nothing changes,
- * and it drops no answer. True: the page of the last byte was free by the deadline. */
-static may_yield bool store_size(struct fuse_device *device, uint64_t ino, uint64_t size,
-                                 uint64_t deadline_ns)
+ * and it drops no answer. The caller puts the notice. */
+static struct fuse_notice *send_size(struct fuse_device *device, uint64_t ino, uint64_t size)
 {
     struct fuse_notice *notice = notice_new(device, ino);
     notice->what.store =
@@ -182,9 +188,31 @@ static may_yield bool store_size(struct fuse_device *device, uint64_t ino, uint6
     notice_send(notice, FUSE_NOTIFY_STORE,
                 (struct iovec){&notice->what.store, sizeof notice->what.store},
                 (struct iovec){NULL, 1});
+    return notice;
+}
+
+/* True: the page of the last byte was free by the deadline. */
+static may_yield bool store_size(struct fuse_device *device, uint64_t ino, uint64_t size,
+                                 uint64_t deadline_ns)
+{
+    struct fuse_notice *notice = send_size(device, ino, size);
     const bool done = fuse_notice_await(notice, deadline_ns);
     fuse_notice_put(notice);
     return done;
+}
+
+/* A drop may have locked the last page, and wait for the truncation to write it back. Such a page
+ * is valid. So the kernel shows it as soon as its size reaches there. */
+static may_yield void store_size_cutting(struct fuse_request *request, uint64_t ino, uint64_t size)
+{
+    if (client_is_mixed(request->front->client, ino) && fuse_has_page(request, ino, size - 1))
+        return;
+    struct fuse_notice *notice = send_size(request->device, ino, size);
+    const uint64_t end_ns = env_now_ns() + GROWTH_NS;
+    while (!fuse_notice_await(notice, env_now_ns() + STORE_NS) && env_now_ns() < end_ns &&
+           !fuse_has_page(request, ino, size - 1))
+        continue;
+    fuse_notice_put(notice);
 }
 
 void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told)
@@ -253,8 +281,11 @@ void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr,
         (void)invalidate(front, request->device, attr->ino, 0, 0);
         fuse_drop_ends(front, &drop);
     }
-    store_size(request->device, attr->ino, attr->size,
-               flags & FUSE_STORE_BRIEFLY ? env_now_ns() + GROWTH_NS : 0);
+    if (flags & FUSE_STORE_CUTTING)
+        store_size_cutting(request, attr->ino, attr->size);
+    else
+        store_size(request->device, attr->ino, attr->size,
+                   flags & FUSE_STORE_BRIEFLY ? env_now_ns() + GROWTH_NS : 0);
     client_growth_told(front->client, attr->ino, attr->size);
     fuse_note_end(front, attr->ino, attr->size);
 }
@@ -264,9 +295,9 @@ void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr,
  * The one at the old end has zeroes behind it, so they go before the size comes.
  * known: what it has heard is known. True: it was told. */
 static may_yield bool tell_growth(struct fuse_request *request, const struct wire_attr *attr,
-                                  bool by_file, bool longer, bool known)
+                                  bool longer, bool known)
 {
-    if (attr->size == 0 || !client_has_grown(request->front->client, attr->ino, !by_file))
+    if (attr->size == 0 || !client_has_grown(request->front->client, attr->ino))
         return false;
     const bool guarded = fuse_tail_at_risk(request->front, attr->ino); /* T1 in tail.c */
     const bool drops = longer || (guarded && !known);
@@ -292,20 +323,48 @@ void fuse_drop_range(struct fuse_front *front, uint64_t ino, uint64_t from, uint
 
 /* A store makes the kernel drop the answer, and cannot make a file shorter. So it is sent only if
  * the file has grown, or if the answer is surely dropped anyway. */
-void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr, bool by_file)
+bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
 {
     if (!S_ISREG(attr->mode))
-        return;
+        return false;
     const uint64_t forgot_ns = request->front->forgot_ns[hash_u64(attr->ino) % FUSE_NAMED];
     struct fuse_size *size = size_row(request->front, attr->ino);
     const bool known = size->ino == attr->ino, grown = known && attr->size > size->size;
     const bool news = !known || grown || is_under_way(size);
     const bool cut = known && (size->cut || attr->size < size->size);
-    *size = (struct fuse_size){attr->ino, attr->size, news ? env_now_ns() : 0, cut};
-    if (tell_growth(request, attr, by_file, grown, known) && known)
-        return;
+    const bool same_rights = known && size->rights == rights_of(attr);
+    *size = (struct fuse_size){.ino = attr->ino,
+                               .size = attr->size,
+                               .grown_ns = news ? env_now_ns() : 0,
+                               .rights = same_rights ? size->rights : 0,
+                               .cut = cut};
+    const bool stored = tell_growth(request, attr, grown, known);
+    if (stored && known)
+        return true;
     if (grown ? forgot_ns + ASKED_NS >= request->begun_ns : !known && forgot_ns > request->begun_ns)
         fuse_forget_pages(request, attr->ino, 0, 0); /* as if it had heard of the size */
+    return stored;
+}
+
+/* True: the kernel has taken the attributes that a visit has brought. */
+static may_yield bool visit_tells(struct fuse_front *front, uint64_t ino, uint64_t end_ns)
+{
+    for (;;) {
+        const uint64_t began_ns = env_now_ns();
+        if (!fuse_visit_look(front, ino, end_ns))
+            return false;
+        if (front->forgot_ns[hash_u64(ino) % FUSE_NAMED] < began_ns)
+            return true;
+    }
+}
+
+void fuse_tell_rights(struct fuse_request *request, const struct wire_attr *attr)
+{
+    struct fuse_size *size = size_row(request->front, attr->ino);
+    if (size->ino == attr->ino && size->rights == rights_of(attr))
+        return;
+    if (visit_tells(request->front, attr->ino, env_now_ns() + VISIT_NS) && size->ino == attr->ino)
+        size->rights = rights_of(attr);
 }
 
 /* The lseek has the lock of the inode, so no write makes the kernel drop the visit's answer. */
@@ -316,15 +375,9 @@ void fuse_tell_cut(struct fuse_request *request)
     struct fuse_size *size = size_row(front, ino);
     if (size->ino != ino || !size->cut)
         return;
-    const bool seeks = fuse_caller_lock(request, true) == FUSE_HAS_LOCK;
-    const uint64_t end_ns = env_now_ns() + CUT_NS;
-    while (seeks && size->ino == ino && size->cut) {
-        const uint64_t began_ns = env_now_ns();
-        if (!fuse_visit_look(front, ino, end_ns))
-            return;
-        if (size->ino == ino && front->forgot_ns[hash_u64(ino) % FUSE_NAMED] < began_ns)
-            size->cut = false;
-    }
+    if (fuse_caller_lock(request, true) == FUSE_HAS_LOCK &&
+        visit_tells(front, ino, env_now_ns() + VISIT_NS) && size->ino == ino)
+        size->cut = false;
 }
 
 /* ---- pages that the kernel has --------------------------------------------------------------- */
@@ -474,6 +527,8 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
     uint64_t pause_ns = AGAIN_MIN_NS;
     share_recall(front->share, ino);
     pages = pages && !PLANT(FUSE_PAGES_LEFT);
+    if (pages)
+        fuse_tail_recalled(front, ino);
     fuse_drop_begins(front, &drop, pages ? ino : 0);
     while (forget_inode(front, front->devices[0], ino, pages ? 0 : -1, 0) == -ENOENT &&
            env_now_ns() < *fuse_named_ns(front, ino) + ANSWER_LATE_NS) {

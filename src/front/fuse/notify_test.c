@@ -25,12 +25,13 @@ static struct {
     uint64_t size;    /* of the kernel's inode */
     uint64_t version; /* each notification raises it */
     uint32_t stores;
-    uint64_t fh;     /* of the file that was made last */
-    uint64_t answer; /* the size that GETATTR was told last */
-    uint32_t opcode; /* of the request that is served */
-    uint64_t zeroed; /* the place of a page that has wrong zeroes; 0: none has */
-    bool locked;     /* the inode */
-    bool page_valid; /* the one that a write goes to; else that write has it locked */
+    uint64_t fh;      /* of the file that was made last */
+    uint64_t answer;  /* the size that GETATTR was told last */
+    uint32_t opcode;  /* of the request that is served */
+    uint64_t zeroed;  /* the place of a page that has wrong zeroes; 0: none has */
+    bool locked;      /* the inode */
+    bool page_valid;  /* the one that a write goes to; else that write has it locked */
+    int others_error; /* in the last answer to such a request */
     uint32_t visits;
     uint32_t loose_stores; /* that made the file longer while nobody had the lock */
     struct waitq unlocked;
@@ -40,21 +41,24 @@ static void kernel_send_as(uint32_t opcode, uint64_t node, uint64_t unique, stru
 
 static void retrieve_fiber(void *arg)
 {
-    const struct fuse_write_in in = {.size = test.page_valid};
-    kernel_send_as(FUSE_NOTIFY_REPLY, test.ino, *(uint64_t *)arg, slice_of(&in, sizeof in));
+    const struct fuse_notify_retrieve_out *what = arg;
+    const struct fuse_write_in in = {.size = test.page_valid && what->offset < test.size};
+    kernel_send_as(FUSE_NOTIFY_REPLY, test.ino, what->notify_unique, slice_of(&in, sizeof in));
 }
 
 static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts, int count)
 {
     const struct fuse_out_header *head = parts[0].iov_base;
-    static uint64_t retrieved;
+    static struct fuse_notify_retrieve_out retrieved;
     if (head->unique == 0 && head->error == FUSE_NOTIFY_RETRIEVE) {
-        retrieved = ((const struct fuse_notify_retrieve_out *)parts[1].iov_base)->notify_unique;
+        retrieved = *(const struct fuse_notify_retrieve_out *)parts[1].iov_base;
         fiber_spawn("retrieve", retrieve_fiber, &retrieved);
         return head->len;
     }
-    if (head->unique > ASKER)
+    if (head->unique > ASKER) {
+        test.others_error = head->error;
         return head->len;
+    }
     CHECK(head->unique == 0 || head->error == 0);
     if (head->unique != 0 && test.opcode == FUSE_CREATE) {
         const struct fuse_entry_out *entry = parts[1].iov_base;
@@ -136,6 +140,8 @@ static void kernel_visit(struct fuse_device *self, const char *name, const char 
 {
     test.visits++;
     kernel_send_as(FUSE_LOOKUP, 1, OTHERS, slice_of(name, strlen(name) + 1));
+    if (!attribute)
+        return;
     lock();
     kernel_send_as(FUSE_REMOVEXATTR, test.ino, OTHERS, slice_of(attribute, strlen(attribute) + 1));
     unlock();
@@ -184,7 +190,7 @@ static uint64_t kernel_ask(uint64_t size, enum moment moment)
     struct fuse_request request = request_now();
     if (moment == BEFORE_ANSWER)
         recall();
-    fuse_tell_size(&request, &attr, true);
+    (void)fuse_tell_size(&request, &attr);
     if (moment == BEFORE_USED)
         recall();
     if (test.version == version)
@@ -304,10 +310,13 @@ static void writes_body(void)
     other_mount_resizes(60000);
     kernel_reopen(O_RDONLY);
     fiber_sleep(NS_PER_S); /* no answer is under way */
-    test.stores = 0;
-    (void)kernel_ask_in_vain(0);
-    CHECK(test.stores == 0); /* it would miss a new mode */
-    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 60000);
+    CHECK(kernel_ask_in_vain(0) == 60000);
+    const uint32_t visits = test.visits;
+    other_mount_resizes(70000);
+    CHECK(kernel_ask_in_vain(0) == 70000 && test.visits == visits);
+    other_mount_resizes(80000);
+    fake.inodes[test.ino].mode = S_IFREG | 0600; /* the store makes the kernel miss it */
+    CHECK(kernel_ask_in_vain(0) == 80000 && test.visits > visits);
 }
 
 static void writes(void **state)
@@ -345,7 +354,7 @@ static uint64_t grown_by(uint64_t bytes)
     return attr.size;
 }
 
-/* T1, T4 */
+/* T1, T5 */
 static void questions_wait(void)
 {
     struct writer_plan plan = {10 * NS_PER_MS, 50};
@@ -368,6 +377,40 @@ static void questions_wait(void)
     fiber_sleep(2 * plan.stall_ns);
     CHECK(test.zeroed == 0 && !test.locked);
     CHECK(list_empty(&test.front.visits));
+}
+
+static void slow_writer(void *arg)
+{
+    struct fuse_request request = request_now();
+    struct fuse_passage passage;
+    request.head.nodeid = test.ino;
+    lock();
+    fuse_passage_begin(&request, &passage, FUSE_PASS_WRITE, 0, text("waits for the lease"));
+    fiber_sleep(100 * NS_PER_MS);
+    fuse_passage_end(&test.front, &passage);
+    unlock();
+}
+
+/* T5: who has sent a WRITE has the lock, so the asker has not. */
+static void questions_outwait_writes(void)
+{
+    const uint64_t size = grown_by(100);
+    test.loose_stores = 0;
+    fiber_spawn("writer", slow_writer, NULL);
+    fiber_sleep(NS_PER_US);
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == size && !test.locked && test.loose_stores == 0);
+}
+
+/* T1: the kernel would take the size that a CREATE brings. */
+static void creates_begin_anew(void)
+{
+    const struct {
+        struct fuse_create_in in;
+        char name[8];
+    } call = {{.flags = O_RDWR, .mode = 0644}, "file"};
+    (void)grown_by(100);
+    kernel_send_as(FUSE_CREATE, 1, OTHERS, slice_of(&call, sizeof call));
+    CHECK(test.others_error == -ESTALE);
 }
 
 /* T2 */
@@ -398,8 +441,10 @@ static void verbs_are_told(void)
                                               {.valid = FATTR_SIZE | FATTR_FH, .size = 1 << 20}};
     for (uint32_t i = 0; i < ARRAY_COUNT(changes); i++) {
         const uint64_t size = grown_by(100);
+        const uint32_t stores = test.stores;
         kernel_send(FUSE_SETATTR, test.ino, &changes[i], sizeof changes[i]);
-        CHECK(test.size == size);
+        CHECK(test.size == MAX(size, changes[i].size));
+        CHECK(test.stores == stores + 1 + i); /* a truncation: the old size, and the new one */
     }
 }
 
@@ -411,8 +456,10 @@ static void tails_body(void)
     test.size = 5008;
     test.page_valid = true;
     questions_wait();
+    questions_outwait_writes();
     writes_wait();
     verbs_are_told();
+    creates_begin_anew();
 }
 
 static void tails(void **state)

@@ -35,7 +35,8 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
                                 const struct wire_attr *attr)
 {
     fuse_await_drops(request->front, attr->ino);
-    fuse_tell_size(request, attr, by_file);
+    if (fuse_tell_size(request, attr) && !by_file)
+        fuse_tell_rights(request, attr);
 }
 
 /* T1 in tail.c. Who had the lock before may have changed the file. */
@@ -180,6 +181,17 @@ static may_yield bool is_empty_chown(const struct fuse_request *request,
            (uid == 0 || uid == attr.uid);
 }
 
+/* Questions wait until the pages are gone. */
+static may_yield int reply_and_drop(struct fuse_request *request, const struct fuse_attr_out *out)
+{
+    struct fuse_drop drop;
+    fuse_drop_begins(request->front, &drop, request->head.nodeid);
+    const int result = fuse_reply(request, out, sizeof *out);
+    fuse_forget_pages(request, request->head.nodeid, 0, 0);
+    fuse_drop_ends(request->front, &drop);
+    return result;
+}
+
 int fuse_op_setattr(struct fuse_request *request)
 {
     struct fuse_setattr_in in;
@@ -204,12 +216,13 @@ int fuse_op_setattr(struct fuse_request *request)
     fuse_again_end(request);
     if (result < 0)
         return result;
+    const bool drops = (in.valid & FATTR_SIZE) && fuse_tail_after_cut(request, &attr);
     if (!(in.valid & FATTR_SIZE))
-        fuse_tail_secure(request, &attr);
+        fuse_tail_secure(request, &attr, 0);
     fuse_use_once(&attr);
     fuse_note_size(request->front, &attr);
     fuse_attr_out_encode(request, &attr, &out);
-    return fuse_reply(request, &out, sizeof out);
+    return drops ? reply_and_drop(request, &out) : fuse_reply(request, &out, sizeof out);
 }
 
 int fuse_op_statfs(struct fuse_request *request)

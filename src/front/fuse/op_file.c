@@ -121,10 +121,12 @@ static bool read_again(struct client_file *file, uint32_t mode)
     return attr.size > 0 && attr.size <= FUSE_IO_MAX;
 }
 
-static void open_encode(struct fuse_front *front, struct client_file *file, uint32_t flags,
-                        struct fuse_open_out *ret_open)
+static may_yield void open_encode(struct fuse_front *front, struct client_file *file,
+                                  uint32_t flags, struct fuse_open_out *ret_open)
 {
     const bool parallel = fuse_features_use(&front->features, FUSE_FEATURE_PARALLEL_WRITES);
+    if ((flags & O_ACCMODE) == O_RDWR)
+        client_pages_settle(file);
     *ret_open = (struct fuse_open_out){
         .fh = fuse_handle_add(&front->handles, file),
         .open_flags = parallel ? FOPEN_PARALLEL_DIRECT_WRITES : 0,
@@ -269,11 +271,14 @@ static may_yield int reply_created(struct fuse_request *request, const struct fu
     client_file_attr(file, &attr);
     if ((in->flags & O_TRUNC) && attr.size > 0) /* it was there already */
         result = open_truncate(request, file, in->open_flags);
+    client_file_attr(file, &attr);
+    /* The kernel would take the size (T1 in tail.c). Its second try looks the name up. */
+    if (result == 0 && fuse_tail_withholds(request->front, &attr))
+        result = -ESTALE;
     if (result < 0) {
         (void)client_release(file);
         return result;
     }
-    client_file_attr(file, &attr);
     fuse_note_size(request->front, &attr);
     fuse_note_open(request->front, file, true);
     fuse_entry_encode(request, &attr, &out.entry);
@@ -546,8 +551,8 @@ static may_yield int write_data(struct fuse_request *request, struct client_file
     if (leaves)
         fuse_drop_begins(request->front, &drop, request->head.nodeid);
     int result = write_part(request, file, in, data);
-    if (!leaves && leaves_pages(file, in)) { /* the reader has come while the write waited */
-        leaves = true;
+    if (!leaves && leaves_pages(file, in) && !PLANT(FUSE_LATE_READER_LEFT)) {
+        leaves = true; /* the reader has come while the write waited */
         fuse_drop_begins(request->front, &drop, request->head.nodeid);
     }
     if (leaves && result >= 0)
@@ -669,11 +674,26 @@ static may_yield int kill_as_by_write(struct fuse_request *request, struct clien
     return fuse_caller_uid(request) != 0 ? kill_privilege(request, file) : 0;
 }
 
-static may_yield void secure_tail(struct fuse_request *request, const struct client_file *file)
+static may_yield void secure_tail(struct fuse_request *request, const struct client_file *file,
+                                  uint64_t zeroed_to)
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    fuse_tail_secure(request, &attr);
+    fuse_tail_secure(request, &attr, zeroed_to);
+}
+
+/* The kernel zeroes a hole in its pages after our answer (T4 in tail.c). */
+static may_yield int make_hole(struct fuse_request *request, struct client_file *file,
+                               const struct fuse_fallocate_in *in)
+{
+    struct client_inode *pages = NULL;
+    int result = client_file_is_mixed(file) ? client_pages_take(file, 0, 0, &pages) : 0;
+    client_pages_give(pages); /* the write lease is ours alone now */
+    if (result == 0)
+        result = client_fallocate(file, in->mode, in->offset, in->length);
+    if (result == 0)
+        (void)client_pages_mark(request->front->client, request->head.nodeid);
+    return result;
 }
 
 int fuse_op_fallocate(struct fuse_request *request)
@@ -681,10 +701,12 @@ int fuse_op_fallocate(struct fuse_request *request)
     struct fuse_fallocate_in in;
     struct client_file *file;
     int result = take_file(request, &in, sizeof in, &file);
-    if (result == 0)
+    if (result == 0 && (in.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)))
+        result = make_hole(request, file, &in);
+    else if (result == 0)
         result = client_fallocate(file, in.mode, in.offset, in.length);
     if (result == 0)
-        secure_tail(request, file);
+        secure_tail(request, file, in.mode & FALLOC_FL_KEEP_SIZE ? 0 : in.offset + in.length);
     if (result == 0 && !(in.mode & FALLOC_FL_KEEP_SIZE))
         fuse_note_end(request->front, request->head.nodeid, in.offset + in.length);
     if (result == 0)
@@ -723,7 +745,7 @@ int fuse_op_copy(struct fuse_request *request)
     if (result < 0)
         return result;
     struct fuse_write_out out = {.size = (uint32_t)result};
-    secure_tail(request, to);
+    secure_tail(request, to, in.off_out);
     fuse_note_end(request->front, in.nodeid_out, in.off_out + out.size);
     result = drop_capability(request, to); /* it may bring news, as a write does */
     const struct fuse_handle *row = fuse_handle_row(&request->front->handles, in.fh_out);

@@ -53,7 +53,7 @@ int fuse_op_lookup(struct fuse_request *request)
     if (result == 0 && fuse_tail_withholds(request->front, &attr))
         fuse_forget_attr(request, attr.ino); /* the kernel drops ours, and asks again */
     else if (result == 0)
-        fuse_tell_size(request, &attr, false);
+        (void)fuse_tell_size(request, &attr);
     return result < 0 ? result : fuse_reply_entry(request, &attr);
 }
 

@@ -204,31 +204,54 @@ long fuse_caller_call(const struct fuse_request *request)
     return call_of(request->head.pid);
 }
 
-/* Calls that ask for attributes by no open file, and have no lock of the inode then. */
-static bool only_looks(long number)
+static bool is_among(long number, const long *calls, size_t count)
 {
-    static const long calls[] = {
-#ifdef SYS_stat /* not on machines that are younger than the others */
-        SYS_stat,       SYS_lstat, SYS_open,   SYS_access,
-#endif
-#ifdef SYS_newfstatat
-        SYS_newfstatat,
-#endif
-#ifdef SYS_faccessat2
-        SYS_faccessat2,
-#endif
-        SYS_fstat,      SYS_statx, SYS_openat, SYS_faccessat, SYS_execve,
-    };
-    for (uint32_t i = 0; i < ARRAY_COUNT(calls); i++) {
+    for (size_t i = 0; i < count; i++) {
         if (number == calls[i])
             return true;
     }
     return false;
 }
 
+/* Calls that ask for attributes by no open file, and have no lock of the inode then. */
+static bool only_looks(long number)
+{
+    static const long calls[] = {
+#ifdef SYS_stat /* not on machines that are younger than the others */
+        SYS_stat,       SYS_lstat,    SYS_open,     SYS_access,    SYS_link,
+#endif
+#ifdef SYS_newfstatat
+        SYS_newfstatat,
+#endif
+#ifdef SYS_openat2
+        SYS_openat2,
+#endif
+#ifdef SYS_faccessat2
+        SYS_faccessat2,
+#endif
+        SYS_fstat,      SYS_statx,    SYS_openat,   SYS_faccessat, SYS_execve,    SYS_execveat,
+        SYS_linkat,     SYS_truncate, SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr,
+    };
+    return is_among(number, calls, ARRAY_COUNT(calls));
+}
+
+/* Those that have it. chown and removexattr are left out: in 32-bit programs, their numbers are
+ * those of truncate and fstat. */
+static bool looks_locked(long number)
+{
+    static const long calls[] = {
+#ifdef SYS_chmod
+        SYS_chmod,    SYS_lchown,
+#endif
+        SYS_fchmod,   SYS_fchmodat,  SYS_fchown,    SYS_fchownat,     SYS_utimensat,
+        SYS_setxattr, SYS_lsetxattr, SYS_fsetxattr, SYS_lremovexattr, SYS_fremovexattr,
+    };
+    return is_among(number, calls, ARRAY_COUNT(calls));
+}
+
 /* Of the calls that name an open file, only lseek has the lock. The thread waits for our answer, so
  * it goes to sleep sooner or later. */
-enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool by_file)
+enum fuse_lock_state fuse_thread_has_lock(const struct fuse_request *request, bool by_file)
 {
     enum { LSEEK_32 = 19, LLSEEK_32 = 140, X32_CALLS = 1 << 30 }; /* of 32-bit programs */
     char text[FUSE_CALLER_TEXT];
@@ -241,12 +264,20 @@ enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool b
     if (!seen || sscanf(text, "%ld %*x %*x %lx", &number, &third) != 2 || number < 0)
         return FUSE_MAY_HAVE_LOCK;
     if (!by_file)
-        return only_looks(number) ? FUSE_HAS_NO_LOCK : FUSE_MAY_HAVE_LOCK;
+        return only_looks(number)     ? FUSE_HAS_NO_LOCK
+               : looks_locked(number) ? FUSE_HAS_LOCK
+                                      : FUSE_MAY_HAVE_LOCK;
     if (number == SYS_lseek)
         return FUSE_HAS_LOCK;
     const bool may_seek =
         (number == LSEEK_32 && third == SEEK_END) || number == LLSEEK_32 || number >= X32_CALLS;
     return may_seek ? FUSE_MAY_HAVE_LOCK : FUSE_HAS_NO_LOCK;
+}
+
+enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool by_file)
+{
+    const struct fuse_device *device = request->device;
+    return device->has_lock ? device->has_lock(request, by_file) : FUSE_MAY_HAVE_LOCK;
 }
 
 int fuse_caller_rwf(const struct fuse_request *request)

@@ -22,7 +22,6 @@ bool fuse_caller_exits(const struct fuse_request *request);
 may_yield long fuse_caller_call(const struct fuse_request *request);
 /* Has that call the lock of the inode whose attributes it asks for? by_file: the kernel has named
  * an open file. */
-enum fuse_lock_state { FUSE_HAS_LOCK, FUSE_HAS_NO_LOCK, FUSE_MAY_HAVE_LOCK };
 may_yield enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool by_file);
 /* The flags of its pwritev2(2): RWF_APPEND, ... 0: it is in another call, or not known. */
 may_yield int fuse_caller_rwf(const struct fuse_request *request);
@@ -31,6 +30,9 @@ may_yield int fuse_caller_rwf(const struct fuse_request *request);
 #endif
 /* struct fuse_device.renames, from /proc. */
 may_yield bool fuse_thread_renames(struct fuse_device *device, uint32_t thread);
+/* struct fuse_device.has_lock, the same way. */
+may_yield enum fuse_lock_state fuse_thread_has_lock(const struct fuse_request *request,
+                                                    bool by_file);
 /* struct fuse_device.changes_name, the same way. */
 may_yield bool fuse_thread_changes_name(struct fuse_device *device, uint32_t thread);
 /* The user who asks. If the kernel does not tell, it is the one of his process, whatever the mount

@@ -21,14 +21,16 @@ void fuse_note_short(struct fuse_front *front, uint64_t ino, uint64_t end);
 enum fuse_store {
     FUSE_STORE_DROPS = 1,   /* all pages go first */
     FUSE_STORE_BRIEFLY = 2, /* the last page is waited for, but for a second at most */
+    FUSE_STORE_CUTTING = 4, /* the request is a truncation, so no page is written back */
 };
 may_yield void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr,
                                uint32_t flags);
 /* The answer to a question has a file's size. The kernel drops such an answer if it had to forget
  * something meanwhile, or if a program writes. So it is told a greater size in another way.
- * by_file: it asks for a read or an lseek. */
-may_yield void fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr,
-                              bool by_file);
+ * True: that makes it drop the answer. */
+may_yield bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr);
+/* Then, if it may have asked to check rights: it is told new ones in another way, too. */
+may_yield void fuse_tell_rights(struct fuse_request *request, const struct wire_attr *attr);
 /* Before the answer to a question by an open file. If an lseek asks, and the kernel may have missed
  * that the file was cut, it is told the size in another way. */
 may_yield void fuse_tell_cut(struct fuse_request *request);

@@ -20,19 +20,22 @@
  * under way, and only when zeroed pages are gone. A writer has the lock of the inode all the time.
  * Direct I/O would need none of this, but the kernel cannot change to it once a file is open.
  *
- * Invariants. T1 and T2 hold while the file is open for writing through pages.
+ * Invariants. All but T3 hold while the file is open for writing through pages.
  * T1. A question brings such a size only while the inode's lock is taken: by a visit (visit.c), or
- *     by the lseek that asks. The kernel drops its pages first. No answer about a name brings one.
+ *     by the call that asks. The kernel drops its pages first. No answer about a name brings one.
  * T2. A WRITE behind the kernel's size is answered when the pages in between are gone.
- * T3. Before the kernel zeroes for other verbs, it is told the true size. Those verbs have the
- *     lock. The kernel writes no page back during a truncation, so no page is dropped then.
- * T4. Other calls ask while they have the lock, too. So a question waits only UNKNOWN_NS for a
- *     visit, unless /proc says that its call has no lock. If a size came without the lock, the next
- *     WRITE counts as one behind the old size.
+ * T3. Other verbs have the lock. The kernel is told their size before their answer, so it has
+ *     nothing to zero. It writes no page back during a truncation, so no page is dropped then.
+ * T4. But what a program has stored behind the end has to be zeroed. It can have done so only if
+ *     the write lease is ours alone. Then the kernel zeroes, and the lease stays until the call has
+ *     ended. The next WRITE proves that; else a recall waits for a visit. So it is for holes.
+ * T5. A visit would wait for an asker who has the lock. /proc says which call asks. If it does not,
+ *     the question waits for a visit until no WRITE has been under way for UNKNOWN_NS. If a size
+ *     came without the lock, the next WRITE counts as one behind the old size.
  *
- * Limits. After T4, or if no visit is possible, a writer that stands still may zero true bytes.
- * T3 does not cover what another mount writes into the range that the verb is just adding. A CREATE
- * that finds a file which is open here brings its size without the lock.
+ * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
+ * T4 does not outlast ENDED_NS, a fence, or our process. A hole that is made without that lease
+ * is zeroed in the pages at any later time.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
@@ -41,9 +44,12 @@
 #include <unistd.h>
 
 #include "base/hash.h"
+#include "base/mem.h"
+#include "base/plant.h"
 #include "front/fuse/visit.h"
 
 #define UNKNOWN_NS (20 * NS_PER_MS)
+#define ENDED_NS   (5 * NS_PER_S)
 #define NOWHERE    UINT64_MAX
 
 /* ---- questions for the size ------------------------------------------------------------------ */
@@ -55,7 +61,7 @@ static bool has_writers(struct fuse_front *front, uint64_t ino)
 
 bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino)
 {
-    return has_writers(front, ino) && client_has_grown(front->client, ino, false);
+    return has_writers(front, ino) && client_has_grown(front->client, ino);
 }
 
 /* A listing has no attributes of open files (client/op_readdir.c). */
@@ -69,12 +75,25 @@ static struct fuse_late *late_row(struct fuse_front *front, uint64_t ino)
     return &front->lates[hash_u64(ino) % FUSE_WAITED];
 }
 
-/* T4 */
+/* T5 */
 static void note_late(struct fuse_front *front, uint64_t ino, uint64_t from)
 {
     struct fuse_late *late = late_row(front, ino);
     if (from != NOWHERE)
         *late = (struct fuse_late){ino, late->ino == ino ? MIN(late->from, from) : from};
+}
+
+/* T5. While a WRITE is under way, the asker is not who has the lock. */
+static may_yield int try_lock(struct fuse_request *request, struct fuse_visit **ret_visit)
+{
+    const uint64_t ino = request->head.nodeid;
+    for (;;) {
+        const bool wrote = fuse_through_writes(request->front, ino);
+        const int result =
+            fuse_visit_lock(request->front, ino, env_now_ns() + UNKNOWN_NS, ret_visit);
+        if (result != -ERR_TIMED_OUT || (!wrote && !fuse_through_writes(request->front, ino)))
+            return result;
+    }
 }
 
 int fuse_tail_guard(struct fuse_request *request, bool by_file, struct fuse_guard *ret_guard)
@@ -83,9 +102,11 @@ int fuse_tail_guard(struct fuse_request *request, bool by_file, struct fuse_guar
     struct fuse_guard guard = {.late_from = NOWHERE};
     const uint64_t ino = request->head.nodeid;
     const enum fuse_lock_state state = fuse_caller_lock(request, by_file);
-    const uint64_t end_ns =
-        state == FUSE_HAS_NO_LOCK ? request->patience.until_ns : env_now_ns() + UNKNOWN_NS;
-    int result = state == FUSE_HAS_LOCK ? 0 : fuse_visit_lock(front, ino, end_ns, &guard.visit);
+    int result = 0;
+    if (state == FUSE_HAS_NO_LOCK && !PLANT(FUSE_SIZE_UNGUARDED))
+        result = fuse_visit_lock(front, ino, request->patience.until_ns, &guard.visit);
+    else if (state == FUSE_MAY_HAVE_LOCK)
+        result = try_lock(request, &guard.visit);
     if (result == -ERR_TIMED_OUT && state == FUSE_HAS_NO_LOCK)
         return -EIO;
     if (result < 0)
@@ -105,10 +126,11 @@ void fuse_tail_unguard(struct fuse_request *request, const struct fuse_guard *gu
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
-/* Writes of a file exclude each other. So any WRITE proves that no other writer has an old size. */
+/* Writes of a file exclude each other. So any WRITE proves that no other call will zero. */
 uint64_t fuse_tail_zeroed(struct fuse_front *front, uint64_t ino)
 {
     struct fuse_late *late = late_row(front, ino);
+    client_pages_give(client_pages_unmark(front->client, ino));
     uint64_t from = fuse_tail_at_risk(front, ino) ? fuse_kernel_size(front, ino) : NOWHERE;
     if (late->ino == ino) {
         from = MIN(from, late->from);
@@ -127,27 +149,80 @@ void fuse_tail_mend(struct fuse_request *request, const struct fuse_write_in *in
     if (from < to && page < to && to + in->size <= page + page_bytes &&
         !fuse_has_page(request, ino, page))
         to = page;
-    if (from < to)
+    if (from < to && !PLANT(FUSE_TAIL_UNMENDED))
         fuse_drop_range(request->front, ino, from, to);
 }
 
-/* ---- other verbs (T3) ------------------------------------------------------------------------ */
+/* ---- other verbs (T3, T4) -------------------------------------------------------------------- */
 
-/* Pages into which programs may store are read under the write lease, so they are right. */
+/* The kernel cuts its pages only if it takes the file for longer. Pages into which programs may
+ * store are read under the write lease, so they are right. */
 int fuse_tail_before_cut(struct fuse_request *request)
 {
     struct client *client = request->front->client;
+    const uint64_t ino = request->head.nodeid;
     struct wire_attr attr;
-    if (!client_is_mixed(client, request->head.nodeid))
+    if (!client_is_mixed(client, ino) && !client_has_grown(client, ino))
         return 0;
-    int result = client_getattr(client, &request->cred, request->head.nodeid, &attr);
-    if (result == 0 && attr.size > 0 && client_has_grown(client, attr.ino, false))
-        fuse_store_size(request, &attr, FUSE_STORE_BRIEFLY);
+    int result = client_getattr(client, &request->cred, ino, &attr);
+    if (result == 0 && attr.size > 0 && client_has_grown(client, ino))
+        fuse_store_size(request, &attr, FUSE_STORE_CUTTING);
     return result;
 }
 
-void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr)
+/* zeroed_to: the kernel zeroes from its size to there. */
+static bool is_told(struct fuse_front *front, uint64_t ino, uint64_t zeroed_to)
 {
-    if (attr->size > 0 && client_has_grown(request->front->client, attr->ino, false))
+    return zeroed_to <= fuse_kernel_size(front, ino) || client_pages_mark(front->client, ino) ||
+           PLANT(FUSE_ADDED_UNTOLD);
+}
+
+bool fuse_tail_after_cut(struct fuse_request *request, const struct wire_attr *attr)
+{
+    struct fuse_front *front = request->front;
+    const bool grown = client_has_grown(front->client, attr->ino);
+    if (attr->size == 0 || (grown ? attr->size <= fuse_kernel_size(front, attr->ino)
+                                  : is_told(front, attr->ino, attr->size)))
+        return false;
+    fuse_store_size(request, attr, FUSE_STORE_CUTTING);
+    return true;
+}
+
+void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr,
+                      uint64_t zeroed_to)
+{
+    struct fuse_front *front = request->front;
+    if (attr->size > 0 && client_has_grown(front->client, attr->ino))
         fuse_store_size(request, attr, FUSE_STORE_DROPS);
+    else if (attr->size > 0 && !is_told(front, attr->ino, zeroed_to))
+        fuse_store_size(request, attr, 0);
+}
+
+struct call {
+    struct fuse_front *front;
+    uint64_t ino;
+    struct client_inode *pages;
+};
+
+static may_yield void call_fiber(void *arg)
+{
+    struct call *call = arg;
+    struct fuse_visit *visit;
+    fuse_serving_resumes(call->front); /* a visit takes us for a request */
+    if (fuse_visit_lock(call->front, call->ino, env_now_ns() + ENDED_NS, &visit) == 0)
+        fuse_visit_unlock(visit);
+    fuse_serving_pauses(call->front);
+    client_pages_give(call->pages);
+    mem_free(call);
+}
+
+void fuse_tail_recalled(struct fuse_front *front, uint64_t ino)
+{
+    struct client_inode *pages =
+        PLANT(FUSE_CALL_UNAWAITED) ? NULL : client_pages_unmark(front->client, ino);
+    if (!pages)
+        return;
+    struct call *call = mem_alloc(sizeof *call);
+    *call = (struct call){front, ino, pages};
+    fiber_spawn("fuse-call", call_fiber, call);
 }

@@ -19,7 +19,7 @@ bool fuse_tail_withholds(struct fuse_front *front, const struct wire_attr *attr)
  * fuse_tell_size. The file may change meanwhile. -EIO: a writer has stood still for io_timeout. */
 struct fuse_guard {
     struct fuse_visit *visit; /* NULL: none has the lock */
-    uint64_t late_from;       /* T4; UINT64_MAX: writers are kept out */
+    uint64_t late_from;       /* T5; UINT64_MAX: writers are kept out */
 };
 may_yield must_check int fuse_tail_guard(struct fuse_request *request, bool by_file,
                                          struct fuse_guard *ret_guard);
@@ -34,7 +34,14 @@ may_yield void fuse_tail_mend(struct fuse_request *request, const struct fuse_wr
 
 /* Before a truncation. 0, or errors of client_getattr. */
 may_yield must_check int fuse_tail_before_cut(struct fuse_request *request);
-/* Before the answer to another verb that may make the kernel's file longer, to this size. */
-may_yield void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr);
+/* Before its answer. True: the kernel will not drop its pages; the caller does, after it. */
+may_yield must_check bool fuse_tail_after_cut(struct fuse_request *request,
+                                              const struct wire_attr *attr);
+/* Before the answer to another verb that may make the kernel's file longer, to this size.
+ * zeroed_to: the kernel would zero from its own size to there. */
+may_yield void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr,
+                                uint64_t zeroed_to);
+/* The kernel is to drop all pages for a recall. */
+void fuse_tail_recalled(struct fuse_front *front, uint64_t ino);
 
 #endif

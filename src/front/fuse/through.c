@@ -176,6 +176,12 @@ void fuse_passage_begin(struct fuse_request *request, struct fuse_passage *passa
         await_passages(&front->through, FUSE_PASS_WRITEBACK, &passage->span); /* O1 */
 }
 
+bool fuse_through_writes(const struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_span all = {.ino = ino, .to = UINT64_MAX};
+    return is_under_way(&front->through, FUSE_PASS_WRITE, &all, UINT64_MAX);
+}
+
 void fuse_passage_end(struct fuse_front *front, struct fuse_passage *passage)
 {
     if (list_empty(&passage->link))
@@ -218,5 +224,5 @@ bool fuse_passage_mend(struct fuse_request *request, const struct fuse_passage *
                      slice_of(write->bytes + (doubt.from - span->from), doubt.to - doubt.from));
     (void)fuse_has_page(request, span->ino, last); /* O3: its answer comes behind writebacks */
     /* A store into a page that is gone makes up zeroes behind the kernel's size. */
-    return locked || (in_part && client_has_grown(front->client, span->ino, false));
+    return locked || (in_part && client_has_grown(front->client, span->ino));
 }

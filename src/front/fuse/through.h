@@ -59,6 +59,8 @@ may_yield void fuse_passage_begin(struct fuse_request *request, struct fuse_pass
  * caller has to drop the page of the last byte, after its answer. */
 may_yield must_check bool fuse_passage_mend(struct fuse_request *request,
                                             const struct fuse_passage *write);
+/* Is a program's write of the file under way? */
+bool fuse_through_writes(const struct fuse_front *front, uint64_t ino);
 /* After the answer to a READ, but before that to a WRITE. */
 void fuse_passage_end(struct fuse_front *front, struct fuse_passage *passage);
 

@@ -1,0 +1,315 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: while several mounts make one file longer, no kernel puts zeroes over the bytes of another
+ * mount, and nobody finds the file shorter than it is (front/fuse/tail.c).
+ * Method: three mounts with simulated kernels (kernel_pages.c). Programs take the next cell of a
+ * file and write it, so they leave gaps for each other. They store into their last cell through a
+ * mapping, and add room by ftruncate and fallocate. Only its owner changes a cell, so a reader
+ * knows the oldest stamp that it may get. At the end the file is read anew. A program asks for the
+ * size before it loads through a mapping (docs/limits.md). The first files have a fixed scene.
+ * Virtual time; arguments: seeds. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "base/random.h"
+#include "cell.h"
+#include "cluster.h"
+#include "kernel.h"
+
+enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 24, REOPEN_ONE_IN = 20 };
+enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, NONE = CELLS };
+enum { NO_PROCESS = 1 << 30 };  /* numbers of threads: the daemon finds none of them in /proc */
+enum { SCENES = 4 };            /* by either call, with the write lease and without */
+#define STUCK_NS (4 * NS_PER_S) /* below ENDED_NS of tail.c */
+#define STEP_NS  (400 * NS_PER_MS)
+
+struct cell {
+    uint32_t begun; /* stamps */
+    uint32_t ended;
+};
+
+/* In cells. */
+struct file {
+    uint64_t ino;
+    struct cell cells[CELLS];
+    uint32_t next;
+    uint32_t reach; /* no call that has begun makes it longer */
+    bool truncates; /* nobody may go further meanwhile: it would be cut off */
+    bool adds;      /* programs call ftruncate and fallocate */
+};
+
+struct program {
+    struct run *run;
+    uint32_t mount;
+    uint32_t thread;
+    uint32_t flags;
+    uint32_t own; /* the cell that it has written last */
+    struct kernel_file *file;
+    bool done;
+};
+
+struct run {
+    struct cluster cluster;
+    struct random random;
+    struct sim_node *daemons[MOUNTS];
+    struct sim_node *hosts[MOUNTS]; /* of programs */
+    struct kernel *kernels[MOUNTS];
+    struct program programs[PROGRAMS];
+    struct file file;
+    uint32_t files;
+    uint32_t last_stamp;
+    uint32_t reads;
+    uint32_t additions;
+    uint64_t longest_ns; /* of a call */
+    const char *failed;
+    int error;
+};
+
+static uint32_t below(struct run *run, uint64_t bound)
+{
+    return (uint32_t)(random_u64(&run->random) % bound);
+}
+
+static void expect(struct run *run, bool is_so, const char *what)
+{
+    if (!is_so && !run->failed)
+        run->failed = what;
+}
+
+/* ---- calls ---------------------------------------------------------------------------------- */
+
+static may_yield void look(struct program *program, uint32_t index, bool maps)
+{
+    struct run *run = program->run;
+    const struct cell *cell = &run->file.cells[index];
+    const uint32_t oldest = cell->ended;
+    uint8_t bytes[CELL_BYTES];
+    struct fuse_attr attr;
+    if (oldest == CELL_ZERO)
+        return;
+    if (maps)
+        CHECK(kernel_getattr(run->kernels[program->mount], run->file.ino, &attr));
+    const int result =
+        (maps ? kernel_load : kernel_read)(program->file, index * CELL_BYTES, bytes, sizeof bytes);
+    if (result == -ENODATA && !run->failed)
+        printf("mount %u has no cell %u for a %s\n", program->mount, index, maps ? "load" : "read");
+    expect(run, result != -ENODATA, "a file ends before bytes that were written");
+    CHECK(result);
+    const uint32_t stamp = result == 0 ? cell_stamp(bytes, index) : oldest;
+    if ((stamp < oldest || stamp > cell->begun) && !run->failed)
+        printf("mount %u gets %u from cell %u, not %u\n", program->mount, stamp, index, oldest);
+    expect(run, stamp >= oldest && stamp <= cell->begun, "a mount has read what was not so");
+    run->reads++;
+}
+
+static may_yield void change(struct program *program, bool maps)
+{
+    struct run *run = program->run;
+    struct cell *cell = &run->file.cells[program->own];
+    uint8_t bytes[CELL_BYTES];
+    cell->begun = ++run->last_stamp;
+    cell_fill(bytes, cell->begun, program->own);
+    CHECK((maps ? kernel_store : kernel_write)(program->file, program->own * CELL_BYTES,
+                                               slice_of(bytes, sizeof bytes)));
+    cell->ended = cell->begun;
+}
+
+static may_yield void extend(struct program *program)
+{
+    struct file *file = &program->run->file;
+    if (file->truncates && file->next == file->reach)
+        return;
+    program->own = file->next++;
+    file->reach = MAX(file->reach, file->next);
+    change(program, false);
+}
+
+static may_yield void add_room(struct program *program, bool truncates)
+{
+    struct run *run = program->run;
+    struct file *file = &run->file;
+    const uint32_t more = 1 + below(run, 2 * NEAR);
+    if (file->truncates || file->reach > file->next + NEAR)
+        return;
+    file->reach = MIN(file->reach + more, (uint32_t)CELLS);
+    run->additions++;
+    if (!truncates) {
+        CHECK(kernel_fallocate(program->file, file->reach * CELL_BYTES));
+        return;
+    }
+    file->truncates = true;
+    CHECK(kernel_truncate(program->file, file->reach * CELL_BYTES));
+    file->truncates = false;
+}
+
+static may_yield void call(struct program *program)
+{
+    struct run *run = program->run;
+    const uint32_t next = run->file.next, back = 1 + below(run, 2 * NEAR), choice = below(run, 8);
+    const bool writes = program->flags != O_RDONLY;
+    if (writes && choice == 0)
+        extend(program);
+    else if (writes && choice == 1 && run->file.adds)
+        add_room(program, below(run, 2));
+    else if (program->flags == O_RDWR && choice < 5 && program->own != NONE)
+        change(program, true);
+    else if (program->flags != O_WRONLY && next >= back)
+        look(program, next - back, below(run, 2));
+}
+
+/* ---- programs ------------------------------------------------------------------------------- */
+
+static void program_fiber(void *arg)
+{
+    static const uint32_t modes[] = {O_RDWR, O_RDWR, O_RDONLY, O_WRONLY};
+    struct program *program = arg;
+    struct run *run = program->run;
+    const bool mixes = (run->files + program->mount) % 4 != 0; /* else none on this mount does */
+    fiber_set_work(&program->thread);
+    program->own = NONE;
+    while (run->file.next < CELLS && !run->failed) {
+        program->flags = modes[mixes ? below(run, 4) : 2 + below(run, 2)];
+        CHECK(kernel_open(run->kernels[program->mount], run->file.ino, program->flags,
+                          &program->file));
+        const uint64_t think_ns = 200 * NS_PER_US << below(run, 8);
+        while (!run->failed && run->file.next < CELLS && below(run, REOPEN_ONE_IN) > 0) {
+            const uint64_t began_ns = env_now_ns();
+            call(program);
+            run->longest_ns = MAX(run->longest_ns, env_now_ns() - began_ns);
+            fiber_sleep(below(run, think_ns));
+        }
+        CHECK(run->failed ? 0 : kernel_close(program->file));
+    }
+    program->done = true;
+}
+
+/* A call that adds room stands still after its answer. Another mount writes into that room, and a
+ * second program here stores into the page. */
+static void late_adder_fiber(void *arg)
+{
+    struct program *program = arg;
+    struct run *run = program->run;
+    struct kernel *kernel = run->kernels[program->mount];
+    const bool adds = program == &run->programs[0], stores = program == &run->programs[MOUNTS];
+    const bool writes = program == &run->programs[1], leased = run->files % 4 < 2;
+    fiber_set_work(&program->thread);
+    CHECK(kernel_open(kernel, run->file.ino, program->mount ? O_WRONLY : O_RDWR, &program->file));
+    const uint64_t began_ns = env_now_ns();
+    for (uint32_t step = 1; step <= 6 && !run->failed; step++) {
+        fiber_sleep_until(began_ns + step * STEP_NS);
+        if (step == 1 ? stores : writes && (step == 4 || (step == 2 && !leased)))
+            extend(program);
+        if (step == 5 && stores)
+            change(program, true);
+        if (step == 3 && adds) {
+            kernel_stall_calls(kernel, 4 * STEP_NS);
+            add_room(program, run->files % 2);
+            kernel_stall_calls(kernel, 0);
+        }
+    }
+    fiber_sleep_until(began_ns + 10 * STEP_NS);
+    CHECK(run->failed ? 0 : kernel_close(program->file));
+    program->done = true;
+}
+
+static void make_fiber(void *arg)
+{
+    struct program *program = arg;
+    struct run *run = program->run;
+    const char name = (char)('a' + run->files++);
+    const struct client_place place = {CFS_ROOT_INO, slice_of(&name, 1)};
+    run->file = (struct file){.adds = run->files <= SCENES || run->files % 3 != 0};
+    CHECK(kernel_make(run->kernels[program->mount], &place, S_IFREG | 0644, &run->file.ino));
+    program->done = true;
+}
+
+static void verify_fiber(void *arg)
+{
+    struct program *program = arg;
+    struct run *run = program->run;
+    CHECK(kernel_open(run->kernels[program->mount], run->file.ino, O_RDONLY, &program->file));
+    for (uint32_t index = 0; index < CELLS && !run->failed; index++)
+        look(program, index, false);
+    CHECK(run->failed ? 0 : kernel_close(program->file));
+    program->done = true;
+}
+
+static void mount_fiber(void *arg)
+{
+    struct program *program = arg;
+    struct map_client *map;
+    kernel_mount(program->run->kernels[program->mount],
+                 cluster_client(&program->run->cluster, &map));
+    program->done = true;
+}
+
+static bool all_done(void *arg)
+{
+    const struct run *run = arg;
+    for (uint32_t i = 0; i < PROGRAMS; i++) {
+        if (!run->programs[i].done)
+            return run->failed;
+    }
+    return true;
+}
+
+/* The first programs run it at once, each on the node of its mount. */
+static void perform(struct run *run, uint32_t count, struct sim_node **nodes, fiber_fn fn)
+{
+    struct sim *sim = run->cluster.sim;
+    for (uint32_t i = 0; i < count && !run->failed; i++) {
+        run->programs[i].done = false;
+        reactor_spawn(sim_node_reactor(nodes[i % MOUNTS]), "program", fn, &run->programs[i]);
+    }
+    expect(run, sim_run_until(sim, all_done, run, sim_now_ns(sim) + 120 * NS_PER_S),
+           "a program has no end");
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    struct run *run = calloc(1, sizeof *run);
+    char ip[16];
+    random_init(&run->random, seed);
+    cluster_start(&run->cluster, seed, NODES, 2);
+    for (uint32_t i = 0; i < PROGRAMS; i++)
+        run->programs[i] = (struct program){
+            .run = run, .mount = i % MOUNTS, .thread = NO_PROCESS + 2 * i, .done = true};
+    for (uint32_t i = 0; i < MOUNTS; i++) {
+        (void)snprintf(ip, sizeof ip, "10.0.3.%u", i + 1);
+        run->daemons[i] = sim_node_new(run->cluster.sim, ip);
+        (void)snprintf(ip, sizeof ip, "10.0.4.%u", i + 1);
+        run->hosts[i] = sim_node_new(run->cluster.sim, ip);
+        run->kernels[i] = kernel_new(run->hosts[i], run->daemons[i]);
+    }
+    perform(run, MOUNTS, run->daemons, mount_fiber);
+    while (run->files < FILES && !run->failed) {
+        perform(run, 1, run->hosts, make_fiber);
+        if (run->files <= SCENES)
+            perform(run, MOUNTS + 1, run->hosts, late_adder_fiber);
+        else
+            perform(run, PROGRAMS, run->hosts, program_fiber);
+        perform(run, MOUNTS, run->hosts, verify_fiber);
+    }
+    expect(run, run->longest_ns < STUCK_NS, "a call and a recall have waited for each other");
+    const bool passed = !run->failed;
+    if (passed)
+        printf("ok seed %llu, %u changes, %u calls that add room, %u reads judged, longest call %u "
+               "ms\n",
+               (unsigned long long)seed, run->last_stamp, run->additions, run->reads,
+               (uint32_t)(run->longest_ns / NS_PER_MS));
+    else
+        printf("FAILED seed %llu, file %u%s: %s (%d)\n", (unsigned long long)seed, run->files,
+               run->file.adds ? " with added room" : "", run->failed, run->error);
+    cluster_free(&run->cluster);
+    for (uint32_t i = 0; i < MOUNTS; i++)
+        kernel_free(run->kernels[i]);
+    free(run);
+    return passed;
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, SEEDS, run_seed);
+}
