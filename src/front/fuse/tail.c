@@ -34,8 +34,8 @@
  *     came without the lock, the next WRITE counts as one behind the old size.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
- * T4 does not outlast ENDED_NS, a fence, or our process. A hole that is made without that lease
- * is zeroed in the pages at any later time.
+ * T4 does not outlast ENDED_NS, a fence, our process, or the last close for reading and writing.
+ * A hole that is made without that lease is zeroed in the pages at any later time.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
@@ -207,9 +207,15 @@ struct call {
 static may_yield void call_fiber(void *arg)
 {
     struct call *call = arg;
-    struct fuse_visit *visit;
+    struct fuse_visit *visit = NULL;
+    const uint64_t end_ns = env_now_ns() + ENDED_NS;
+    int result = -ERR_TIMED_OUT;
     fuse_serving_resumes(call->front); /* a visit takes us for a request */
-    if (fuse_visit_lock(call->front, call->ino, env_now_ns() + ENDED_NS, &visit) == 0)
+    /* After the last close, a write may have the lock and wait for the recall. */
+    while (result == -ERR_TIMED_OUT && env_now_ns() < end_ns &&
+           client_is_mixed(call->front->client, call->ino))
+        result = fuse_visit_lock(call->front, call->ino, env_now_ns() + UNKNOWN_NS, &visit);
+    if (result == 0)
         fuse_visit_unlock(visit);
     fuse_serving_pauses(call->front);
     client_pages_give(call->pages);
