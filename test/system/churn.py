@@ -5,17 +5,13 @@ import os
 import time
 
 import cluster
-from cluster import Cluster, check, memory_bytes, note, say
+from cluster import Cluster, check, descriptors, memory_bytes, note, say
 
 CHUNK = os.urandom(4 << 20)
 SIZE = 1 << 30
 TIMES = 12
 COPIES = 2
 NODES = 3
-
-
-def descriptors(pid):
-    return len(os.listdir(f"/proc/{pid}/fd"))
 
 
 def free_bytes(demo):

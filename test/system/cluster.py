@@ -23,6 +23,7 @@ BUILD = os.path.abspath(os.environ.get("CLAUDEFS_BUILD", os.path.join(ROOT, "bui
 CLAUDEFS = os.path.join(BUILD, "src", "cmd", "claudefs")
 CLAUDEFSD = os.path.join(BUILD, "src", "cmd", "claudefsd")
 SKIPPED = 77
+OLD, NEW = 1, 2  # format levels
 sys.path.append(os.path.join(ROOT, "tools"))  # for pages.py
 
 # The keys of the clusters that this process makes. It may start others that import this, and kill them:
@@ -134,24 +135,35 @@ def own_mount_table():
             libc.umount2(place.decode("unicode_escape").encode("latin-1"), mnt_detach)
 
 
+@contextlib.contextmanager
+def version(level):
+    """Of the processes that are started meanwhile."""
+    os.environ["CFS_PLAY"] = "previous" if level == OLD else ""
+    try:
+        yield
+    finally:
+        del os.environ["CFS_PLAY"]
+
+
 def can_mount():
     return os.path.exists("/dev/fuse") and os.access("/dev/fuse", os.R_OK | os.W_OK)
 
 
 class Cluster:
-    """A demo cluster in a directory of its own."""
+    """A demo cluster in a directory of its own. base: that directory; a cluster that is in it starts again."""
+    env = None  # of its commands, if that is not ours
 
     def __init__(self, nodes=3, copies=2, size="4G", mount=True, reactors=None,
-                 encrypt=False):
+                 encrypt=False, base=None):
         if mount and not can_mount():
             print("no /dev/fuse here: skipped")
             sys.exit(SKIPPED)
-        self.base = tempfile.mkdtemp(prefix="claudefs-test-", dir=os.environ.get("TMPDIR", "/tmp"))
+        self.base = base or tempfile.mkdtemp(prefix="claudefs-test-", dir=os.environ.get("TMPDIR", "/tmp"))
         self.dir = os.path.join(self.base, "demo")
         self.mnt = os.path.join(self.dir, "mnt")
         self.scratch = os.path.join(self.base, "scratch")
         self.count = nodes
-        os.mkdir(self.scratch)
+        os.makedirs(self.scratch, exist_ok=True)
         atexit.register(self.destroy)
         self.up_seconds = None
         self.up("--nodes", nodes, "--copies", copies, "--size", size,
@@ -161,7 +173,7 @@ class Cluster:
     # ---- verbs
 
     def claudefs(self, *argv, **options):
-        return run(CLAUDEFS, *argv, "--dir", self.dir, **options)
+        return run(CLAUDEFS, *argv, "--dir", self.dir, **{"env": self.env, **options})
 
     def up(self, *options):
         begin = time.monotonic()
@@ -182,6 +194,12 @@ class Cluster:
         for pid in pids:
             wait_for(lambda: start_ticks(pid) is None, 5, f"process {pid} to end")
 
+    def stop(self, node, name, seconds=30):
+        """By a signal that ends it. Returns when it has ended."""
+        pid = self.pid(node)
+        self.kill(node, name)
+        wait_for(lambda: start_ticks(pid) is None, seconds, "the server to end")
+
     def start(self, node):
         say(f"node{node}: start")
         self.claudefs("demo", "start", node, timeout=60)
@@ -201,14 +219,13 @@ class Cluster:
         return self.claudefs("demo", "down", *options, timeout=60)
 
     @contextlib.contextmanager
-    def second_mount(self, options="rw", key=None):
+    def second_mount(self, options="rw", key=None, name="other"):
         """The directory of another mount of the same cluster. key: a file, instead of the administrator's."""
         addresses = ",".join(node["addr"] for node in self.status()["nodes"])
-        mnt = os.path.join(self.base, "other")
+        mnt = os.path.join(self.base, name)
         os.makedirs(mnt, exist_ok=True)
-        run(CLAUDEFS, "mount", addresses, mnt, "-o", options, "--log",
-            os.path.join(self.dir, "other.log"),
-            env={**os.environ, "CLAUDEFS_KEY": key} if key else None)
+        run(CLAUDEFS, "mount", addresses, mnt, "-o", options, "--log", os.path.join(self.dir, name + ".log"),
+            env={**os.environ, "CLAUDEFS_KEY": key} if key else self.env)
         try:
             yield mnt
         finally:
@@ -222,6 +239,9 @@ class Cluster:
     def status(self):
         text = self.claudefs("status", "--json", ok=(0, 1, 2), timeout=20)
         return json.loads(text)
+
+    def upgrade_status(self):
+        return json.loads(self.claudefs("upgrade", "status", "--json"))
 
     def has_no_packs(self):
         """A new primary reports no packs until it has counted them."""
@@ -286,11 +306,8 @@ class Cluster:
             if os.path.exists(source):
                 shutil.copyfile(source, os.path.join(target, name))
 
-    def destroy(self):
-        """Take everything down, whatever state it is in."""
-        if not os.path.isdir(self.base):
-            return
-        self.keep_logs()
+    def halt(self):
+        """End all its processes, whatever state they are in."""
         for node in self.nodes():
             self.end(os.path.join(self.dir, f"node{node}", "pid"), signal.SIGKILL)
         if os.path.exists(os.path.join(self.dir, "cluster.json")):
@@ -300,6 +317,12 @@ class Cluster:
                 pass
         self.end(os.path.join(self.dir, "mount.pid"), signal.SIGKILL, os.killpg)
         subprocess.run(["umount", "-l", self.mnt], stderr=subprocess.DEVNULL, check=False)
+
+    def destroy(self):
+        if not os.path.isdir(self.base):
+            return
+        self.keep_logs()
+        self.halt()
         if not os.path.ismount(self.mnt):
             shutil.rmtree(self.base, ignore_errors=True)
 
@@ -383,6 +406,10 @@ def memory_bytes(pid, field="VmHWM"):
             if line.startswith(field + ":"):
                 return int(line.split()[1]) * 1024
     raise Failure(f"no {field} of process {pid}")
+
+
+def descriptors(pid):
+    return len(os.listdir(f"/proc/{pid}/fd"))
 
 
 def main(test):

@@ -20,11 +20,11 @@ class Site(Cluster):
 
     def __init__(self, name, **options):
         self.name = name
-        self.env = {**os.environ, "XDG_STATE_HOME": os.path.join(STATE, name)}
         super().__init__(**options)
 
-    def claudefs(self, *argv, **options):
-        return super().claudefs(*argv, **{"env": self.env, **options})
+    @property
+    def env(self):
+        return {**os.environ, "XDG_STATE_HOME": os.path.join(STATE, self.name)}
 
     def keep_logs(self):
         logs = os.environ.get("CLAUDEFS_TEST_LOGS")

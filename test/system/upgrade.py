@@ -4,18 +4,15 @@
 The old version is the same programs with CFS_PLAY=previous. A mount, a gateway and a program with the library of each
 version write and read each other's files at every step.
 """
-import contextlib
-import json
 import os
 import subprocess
 import sys
 
 import cluster
 import nfs_wire3
-from cluster import BUILD, CLAUDEFS, CLAUDEFSD, ROOT, check, run, start_ticks, wait_for
+from cluster import BUILD, CLAUDEFS, CLAUDEFSD, NEW, OLD, ROOT, check, run, version, wait_for
 from nfs_lab import Lab, contents, put_file, same
 
-OLD, NEW = 1, 2  # format levels
 EX_TEMPFAIL, EX_CONFIG = 75, 78
 LIBRARY = """
 import sys, claudefs
@@ -27,35 +24,15 @@ for line in sys.stdin:
 """
 
 
-@contextlib.contextmanager
-def version(level):
-    """Of the processes that are started meanwhile."""
-    os.environ["CFS_PLAY"] = "previous" if level == OLD else ""
-    try:
-        yield
-    finally:
-        del os.environ["CFS_PLAY"]
-
-
-def status(demo):
-    return json.loads(demo.claudefs("upgrade", "status", "--json"))
-
-
 def expect(demo, level, stage, nodes):
-    seen = status(demo)
+    seen = demo.upgrade_status()
     same((seen["level"], seen["upgrade"], [node["level"] for node in seen["nodes"]]), (level, stage, nodes), "status")
-
-
-def stop(demo, node, signal):
-    pid = demo.pid(node)
-    demo.kill(node, signal)
-    wait_for(lambda: start_ticks(pid) is None, 30, "the server to end")
 
 
 def start(demo, node, level):
     with version(level):
         demo.start(node)
-    wait_for(lambda: status(demo)["nodes"][node - 1]["level"] == level, 60, "the map to show its version")
+    wait_for(lambda: demo.upgrade_status()["nodes"][node - 1]["level"] == level, 60, "the map to show its version")
     demo.wait_ok(60)
 
 
@@ -99,7 +76,7 @@ def refused(disk, event):
 
 def upgrade(demo, clients):
     def change(node, level, signal):
-        stop(demo, node, signal)
+        demo.stop(node, signal)
         start(demo, node, level)
         clients.work()
 
@@ -114,7 +91,7 @@ def upgrade(demo, clients):
     change(3, NEW, "TERM")
     change(1, OLD, "KILL")  # it replays the new version's journal
     expect(demo, OLD, "mixed", [OLD, NEW, NEW])
-    stop(demo, 1, "TERM")
+    demo.stop(1, "TERM")
     before = os.path.join(demo.scratch, "before")
     run("cp", "--sparse=always", demo.disk(1), before)
     start(demo, 1, NEW)
@@ -124,7 +101,7 @@ def upgrade(demo, clients):
     check("level 2 now" in text and demo.mnt in text, f"finalize names the old mount: {text}")
     expect(demo, NEW, "none", [NEW] * 3)
     clients.work()
-    stop(demo, 1, "TERM")
+    demo.stop(1, "TERM")
     refused(demo.disk(1), "server-version")
     refused(before, "node-outdated")  # as one whose disk has missed the finalize
     os.unlink(before)

@@ -23,7 +23,7 @@ def own_network():
             fcntl.ioctl(any_socket, set_flags, struct.pack("16sH22x", b"lo", up))
 
 
-def eventually(look, seconds=30):
+def eventually(look, seconds=30, step=0.1):
     """What look() returns once it does not fail. On a busy machine, a node may miss a round of STATUS."""
     deadline = time.monotonic() + seconds
     while True:
@@ -32,7 +32,7 @@ def eventually(look, seconds=30):
         except Failure:
             if time.monotonic() > deadline:
                 raise
-            time.sleep(0.1)
+            time.sleep(step)
 
 
 def get(url, host=None, method="GET"):
@@ -58,6 +58,11 @@ def pages(demo):
 
 def mount_url(path):
     return re.search(r"^metrics +(.*)$", run(CLAUDEFS, "mount", "--show", path), re.M).group(1)
+
+
+def mount_pids(path):
+    """(the process that serves a mount, its keeper)"""
+    return tuple(map(int, re.search(r"^process +(\d+), kept by (\d+)", run(CLAUDEFS, "mount", "--show", path), re.M).groups()))
 
 
 class Metrics:

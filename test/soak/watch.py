@@ -1,0 +1,98 @@
+# SPDX-License-Identifier: MIT
+"""Samples of the soak's processes: their memory, their descriptors, and their counters.
+
+A leak raises the floor, and load raises only the peaks. So a life is cut into four equal parts, and each part is
+judged by its lower quartile. The first part is for caches to fill. A figure has a trend if it rises from the second
+part to the third, rises again to the fourth, and has gained more than its allowance.
+"""
+import collections
+import http.client
+import statistics
+import time
+
+import web
+from cluster import Failure, check, cpu_ns, descriptors, memory_bytes
+
+MIB = 1 << 20
+LIFE_S_MIN = 600  # a shorter life shows no trend
+SAMPLES_MIN = 16
+RESIDENT_BYTES_MAX = 512 * MIB  # the budget of a demo's server
+ALLOWANCES = {"heap": 4 * MIB, "resident": 24 * MIB, "descriptors": 8}
+# What shows that a feature was at work: (metric, labels). A gauge counts with its highest value.
+COUNTERS = {
+    "leases recalled": ("request_duration_seconds_count", {"op": "recall"}),
+    "batches of delegated directories": ("request_duration_seconds_count", {"op": "batch"}),
+    "requests repeated": ("mount_repeats_total", {}),
+    "changes merged from the other site": ("site_merged_total", {}),
+    "parts of packs written": ("request_duration_seconds_count", {"op": "cell_put"}),
+    "bytes packed": ("packed_bytes", {}),
+    "bytes only in the bucket": ("tier_evicted_bytes", {}),
+}
+
+
+def floors(values):
+    return [statistics.quantiles(values[len(values) * part // 4:len(values) * (part + 1) // 4])[0] for part in (1, 2, 3)]
+
+
+def has_trend(values, allowance):
+    second, third, fourth = floors(values)
+    return second < third < fourth and fourth - second > allowance
+
+
+class Life:
+    """Of one process."""
+
+    def __init__(self):
+        self.begin = self.end = time.monotonic()
+        self.figures = {name: [] for name in ALLOWANCES}
+        self.counters = collections.Counter()
+        self.cpu_ns = 0
+
+
+class Watch:
+    """file: gets each sample as a line."""
+
+    def __init__(self, file):
+        self.file, self.lives = file, collections.defaultdict(Life)
+
+    def sample(self, site, name, pid, url):
+        """url: of its metrics, or None. A process that ends or does not answer meanwhile is left out."""
+        try:
+            metrics = url and web.Metrics(url)
+            figures = {"resident": memory_bytes(pid, "RssAnon") + memory_bytes(pid, "RssShmem"), "descriptors": descriptors(pid)}
+            used_ns = cpu_ns(pid)
+        except (OSError, Failure, http.client.HTTPException):
+            return
+        life = self.lives[site, name, pid]
+        life.end, life.cpu_ns = time.monotonic(), used_ns
+        if metrics:
+            if metrics.values("memory_bytes"):
+                figures["heap"] = int(metrics.sum("memory_bytes"))
+            life.counters |= collections.Counter({what: int(metrics.sum(metric, **labels))
+                                                  for what, (metric, labels) in COUNTERS.items()})
+        for figure, value in figures.items():
+            life.figures[figure].append(value)
+        print(int(time.time()), site, name, pid, *(figures.get(figure, "-") for figure in ALLOWANCES), file=self.file, flush=True)
+        check(figures["resident"] < RESIDENT_BYTES_MAX, f"{name} of site {site} has {figures['resident'] // MIB} MiB")
+
+    def counters(self, site):
+        return sum((life.counters for key, life in self.lives.items() if key[0] == site), collections.Counter())
+
+    def cpu_seconds(self):
+        return sum(life.cpu_ns for life in self.lives.values()) / 1e9
+
+    def judge(self):
+        """Prints the floors of all long lives, and returns their (site, name)."""
+        judged, trends = set(), []
+        for (site, name, pid), life in sorted(self.lives.items()):
+            series = {figure: values for figure, values in life.figures.items() if len(values) >= SAMPLES_MIN}
+            if life.end - life.begin < LIFE_S_MIN or not series:
+                continue
+            judged.add((site, name))
+            shown = {figure: figure + "".join(f" {floor / (1 if figure == 'descriptors' else MIB):.1f}" for floor in floors(values))
+                     for figure, values in series.items()}
+            print(f"  {site} {name:<8} {(life.end - life.begin) / 60:3.0f} minutes: {', '.join(shown.values())}")
+            trends += [f"{name} of site {site} (process {pid}) grows: {shown[figure]}"
+                       for figure, values in series.items() if has_trend(values, ALLOWANCES[figure])]
+        check(not trends, "\n".join(trends))
+        return judged
