@@ -83,6 +83,7 @@ struct client_stats {
     uint64_t calls;   /* RPCs sent */
     uint64_t repeats; /* of these, sent again after a failure */
     uint64_t timeouts;
+    uint64_t recalls; /* of leases, by servers */
     uint64_t checksum_errors;
     uint64_t read_bytes;
     uint64_t direct_bytes; /* of these, from the hosts that keep cells of packs */

@@ -223,6 +223,7 @@ void client_serve_recall(void *context, struct rpc_request *request)
     struct client *client = context;
     struct client_inode *inode = client_inode_find(client, req->ino);
     int result = 0;
+    client->stats.recalls += !(req->flags & RECALL_FLUSH);
     if (req->flags & (RECALL_FLUSH | RECALL_DIRECTORY)) {
         result = req->flags & RECALL_FLUSH ? flush_all(client) : delegated_recall(client, req);
         rpc_reply(request, result, result < 0 ? NULL : &reply, (struct slice){0},

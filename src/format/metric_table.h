@@ -162,6 +162,8 @@ METRIC(MOUNT_CALLS, 126, "mount_calls", COUNTER, COUNT, "",
        "Requests sent to servers.")
 METRIC(MOUNT_REPEATS, 127, "mount_repeats", COUNTER, COUNT, "",
        "Requests sent again after a failure.")
+METRIC(MOUNT_RECALLS, 134, "mount_recalls", COUNTER, COUNT, "",
+       "Leases that servers have asked back, mostly because another client needs the file.")
 METRIC(MOUNT_TIMEOUTS, 128, "mount_timeouts", COUNTER, COUNT, "",
        "Calls that were given up for want of an answer, also those that no program waits for.")
 METRIC(MOUNT_DAMAGED, 129, "mount_checksum_errors", COUNTER, COUNT, "",

@@ -50,7 +50,8 @@ class LastingSite(Site):
         return super().claudefs(*argv, **{**options, "timeout": PATIENCE_S})
 
     def up(self, *options):
-        return patiently(lambda: Site.up(self, *options))
+        made = os.path.join(self.dir, "cluster.json")
+        return patiently(lambda: Site.up(self, *(["--no-mount"] if os.path.exists(made) else options)))
 
     def heal(self):
         """Conflicts are a warning that stays."""

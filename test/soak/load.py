@@ -23,6 +23,7 @@ from two_sites import fill
 
 VOLUMES = ("hot", "packed", "cold")
 UNRECORDED = "together"
+UNSENT = "own"  # a volume in which each site has its own files
 USERS = (4001, 4002)
 NAMES = 40  # of a program in a volume
 FILE_BYTES_MAX = 6 << 20
@@ -198,7 +199,7 @@ class Program:
 
     def tree(self, path):
         """New directories with small files: a mount makes them by itself."""
-        folder, seed = f"{path.split('/')[0]}/{self.name}/tree", self.dice.getrandbits(32)
+        folder, seed = self.dice.choice((f"{path.split('/')[0]}/{self.name}/tree", f"{UNSENT}/{self.name}")), self.dice.getrandbits(32)
         for top in (self.mount, self.record):
             if os.path.exists(f"{self.record}/{folder}"):
                 shutil.rmtree(f"{top}/{folder}")

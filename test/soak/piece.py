@@ -17,7 +17,7 @@ import load
 import watch
 from cluster import check, run, say
 from faults import Faults, LastingSite, patiently
-from load import PATIENCE_S, UNRECORDED, VOLUMES
+from load import PATIENCE_S, UNRECORDED, UNSENT, VOLUMES
 from relay import Relay
 from two_sites import compare, settle
 
@@ -75,8 +75,10 @@ class Piece:
     def join(self, a, b):
         for volume in VOLUMES:
             a.claudefs("volume", "create", "/" + volume)
+        a.claudefs("volume", "create", "/" + UNSENT, "--send", "off")
         for top in (a.mnt, self.record):
             load.make_folders(top, PROGRAMS)
+        os.mkdir(f"{self.record}/{UNSENT}")
         a.write(f"{UNRECORDED}/disputed", b"")
         token, self.relay = a.invite()
         b.join(token, self.relay)
@@ -184,12 +186,14 @@ class Piece:
         paths = [conflict["path"] for conflict in patiently(lambda: a.json("conflict", "ls"))["conflicts"]]
         check(set(paths) <= {f"/{UNRECORDED}/disputed"}, f"conflicts in files that one site writes: {set(paths)}")
         self.counts["conflicts"] += len(paths)
-        say(f"{compare(a, b)} entries are equal on both sites")
+        say(f"{compare(a, b, [UNSENT])} entries are equal on both sites")
         for volume in VOLUMES:
             recorded = load.describe(f"{self.record}/{volume}")
             for mount in (*a.mounts, *b.mounts):
                 load.agree(load.describe(f"{mount}/{volume}"), recorded, f"{mount}/{volume}")
         for site in self.sites:
+            recorded = {path: facts for path, facts in load.describe(f"{self.record}/{UNSENT}").items() if path[0] == site.name}
+            load.agree(load.describe(site.path(UNSENT)), recorded, site.path(UNSENT))
             load.check_log(site.path(f"{UNRECORDED}/log-{site.name}"), {name: lines[name] for name in lines if name[0] == site.name})
         patiently(lambda: a.claudefs("conflict", "drop", "--all"))
         self.settle()

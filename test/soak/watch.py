@@ -20,7 +20,7 @@ RESIDENT_BYTES_MAX = 512 * MIB  # the budget of a demo's server
 ALLOWANCES = {"heap": 4 * MIB, "resident": 24 * MIB, "descriptors": 8}
 # What shows that a feature was at work: (metric, labels). A gauge counts with its highest value.
 COUNTERS = {
-    "leases recalled": ("request_duration_seconds_count", {"op": "recall"}),
+    "leases recalled": ("mount_recalls_total", {}),
     "batches of delegated directories": ("request_duration_seconds_count", {"op": "batch"}),
     "requests repeated": ("mount_repeats_total", {}),
     "changes merged from the other site": ("site_merged_total", {}),

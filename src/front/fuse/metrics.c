@@ -42,6 +42,7 @@ static void put_client(const struct client *client, struct writer *samples)
     metric_put(samples, METRIC_MOUNT_WRITTEN, stats.write_bytes);
     metric_put(samples, METRIC_MOUNT_CALLS, stats.calls);
     metric_put(samples, METRIC_MOUNT_REPEATS, stats.repeats);
+    metric_put(samples, METRIC_MOUNT_RECALLS, stats.recalls);
     metric_put(samples, METRIC_MOUNT_TIMEOUTS, stats.timeouts);
     metric_put(samples, METRIC_MOUNT_DAMAGED, stats.checksum_errors);
     metric_put(samples, METRIC_MOUNT_CACHE_READ, stats.cache_read_bytes);
