@@ -162,6 +162,7 @@ void group_configure(struct group *group, const struct map_group *map_group, str
     group_wake_applied(group, UINT64_MAX);
     waitq_wake_all(&group->room_waitq);
     waitq_wake_all(&group->state_waitq);
+    group_wake_turns(group);
     if (map_group_member_state(map_group, group->host->options.node) == 0)
         fiber_spawn("group-leave", leave_fiber, group);
     if (role == ROLE_RECOVERING)

@@ -87,6 +87,7 @@ struct group {
     bool valid;
     bool valid_unflushed;      /* of a new group: the device does not have that yet */
     bool scanning;             /* receiving INSTALLs */
+    bool has_turn;             /* for a scan (join.c) */
     bool applying;             /* the apply fiber runs */
     bool joining_runs;         /* the join fiber runs */
     bool halt_runs;            /* the halt fiber runs */
@@ -136,6 +137,12 @@ struct group {
     uint64_t catch_up_since_ns;
 };
 
+/* Scans that this node receives (join.c). */
+struct scan_turns {
+    uint32_t taken;
+    struct waitq waitq;
+};
+
 struct group_host {
     struct group_host_options options;
     struct rpc *rpc;
@@ -149,6 +156,7 @@ struct group_host {
     struct htable peers; /* struct peer; never freed, as the groups */
     uint32_t min_in_sync;
     struct group_job jobs[MAP_JOBS];
+    struct scan_turns scan_turns[2];         /* of metadata, and of data */
     uint32_t scan_chunks_more;               /* scan.c */
     uint8_t scratch[GROUP_PREPARE_TAIL_MAX]; /* for a PREPARE or a record; not held over yields */
 };
@@ -251,6 +259,8 @@ may_yield must_check int group_ask_reconcile(struct group *group, const struct m
 /* An in-sync member asks the primary to be taken out and copied anew (join.c). */
 may_yield void group_ask_copy(struct group *group);
 may_yield void join_fiber(void *arg);
+/* The group has a new epoch: it may not want its turn for a scan any more. */
+void group_wake_turns(struct group *group);
 may_yield void leave_fiber(void *arg); /* leave.c */
 /* A range of keys whose rows are being deleted: from here on there may be some. */
 struct group_wipe {

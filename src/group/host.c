@@ -131,6 +131,8 @@ struct group_host *group_host_new(struct rpc *rpc, const struct group_host_optio
     host->min_in_sync = 1;
     htable_init(&host->groups);
     htable_init(&host->peers);
+    for (uint32_t i = 0; i < ARRAY_COUNT(host->scan_turns); i++)
+        waitq_init(&host->scan_turns[i].waitq);
     rpc_register_inline(rpc, RPC_PREPARE, serve_prepare, host);
     rpc_register(rpc, RPC_RECONCILE, serve_reconcile, host);
     rpc_register(rpc, RPC_CATCH_UP, serve_catch_up, host);

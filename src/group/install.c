@@ -220,6 +220,7 @@ static may_yield int install_chunk(struct install *install, const struct wire_in
         group->apply_limit = UINT64_MAX;
         group_state_set_valid(group, true);
         group_apply_kick(group);
+        waitq_wake_all(&group->state_waitq); /* the next scan may begin (join.c) */
     }
     return 0;
 }

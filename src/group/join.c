@@ -20,13 +20,17 @@
  * message or forgotten state leaves it waiting for ever.
  *
  * Commits wait for the member from before the primary asks the map. So it holds everything
- * acknowledged when the map says in sync. */
+ * acknowledged when the map says in sync.
+ *
+ * A node that was away joins all its groups at once, and each scan takes a MiB of its primary's
+ * memory. So a node takes JOIN_SCANS_MAX scans at a time, of each kind of group: metadata do not
+ * wait for data. The other copies wait for their turn, and stay as they are until then. */
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/plant.h"
 #include "group/group_internal.h"
 
-enum { PROMOTE_LAG_RECORDS_MAX = 64 };
+enum { PROMOTE_LAG_RECORDS_MAX = 64, JOIN_SCANS_MAX = 16 };
 #define JOIN_POLL_NS      (250 * NS_PER_MS)
 #define JOIN_ASK_NS       (5 * NS_PER_S)
 #define PROMOTE_PAUSE_NS  (250 * NS_PER_MS)
@@ -37,6 +41,34 @@ enum { PROMOTE_LAG_RECORDS_MAX = 64 };
 static bool still_joining(const struct group *group, uint32_t epoch)
 {
     return group->epoch == epoch && group->role == ROLE_JOINING;
+}
+
+static struct scan_turns *turns_of(const struct group *group)
+{
+    return &group->host->scan_turns[group_kind(group) == MAP_GROUP_DATA];
+}
+
+static bool turn_try(struct group *group)
+{
+    if (!group->has_turn && turns_of(group)->taken < JOIN_SCANS_MAX) {
+        turns_of(group)->taken++;
+        group->has_turn = true;
+    }
+    return group->has_turn;
+}
+
+static void turn_give(struct group *group)
+{
+    turns_of(group)->taken -= group->has_turn;
+    group->has_turn = false;
+    if (turns_of(group)->taken < JOIN_SCANS_MAX)
+        waitq_wake_one(&turns_of(group)->waitq);
+}
+
+void group_wake_turns(struct group *group)
+{
+    if (group->joining_runs && !group->has_turn)
+        waitq_wake_all(&turns_of(group)->waitq);
 }
 
 /* From here on nothing is applied until a primary has said what is committed. */
@@ -55,7 +87,6 @@ static may_yield int empty_out(struct group *group, uint64_t seq, uint32_t epoch
     while (group->applying)
         (void)waitq_wait(&group->state_waitq, env_now_ns() + JOIN_POLL_NS);
     group->scanning = true;
-    group->catch_up_done_bytes = 0;
     group_state_jump(group, seq, epoch);
     return store_wait_durable(host_store(group->host), group->last_lsn);
 }
@@ -113,12 +144,16 @@ static may_yield void follow(struct group *group, uint32_t epoch)
 {
     uint64_t end_ns = env_now_ns() + JOIN_ASK_NS;
     group->install_ns = env_now_ns();
+    if (!group->scanning)
+        turn_give(group);
     while (still_joining(group, epoch) && (group->scanning || env_now_ns() < end_ns)) {
         (void)waitq_wait(&group->state_waitq, env_now_ns() + NS_PER_S);
         if (group->scanning && env_now_ns() - group->install_ns > JOIN_SCAN_IDLE_NS) {
             settle(group);
             group->scanning = false; /* its part is worth nothing */
         }
+        if (!group->scanning)
+            turn_give(group);
     }
 }
 
@@ -134,7 +169,7 @@ static may_yield int join_ask_again(struct group *group, const struct net_addr *
     return !reply.by_scan && reply.start_seq == held_seq ? 0 : -ERR_NEED_SCAN;
 }
 
-/* 0: records follow; else to be asked again. */
+/* 0: records follow; else to be asked again. -EAGAIN: when it has a turn. */
 static may_yield int join_ask(struct group *group, uint32_t epoch, const struct net_addr *primary)
 {
     struct wire_catch_up_rep reply;
@@ -156,7 +191,10 @@ static may_yield int join_ask(struct group *group, uint32_t epoch, const struct 
         return join_ask_again(group, primary);
     }
     group->catch_up_total_bytes = reply.total_bytes;
+    group->catch_up_done_bytes = 0;
     group->catch_up_since_ns = env_now_ns();
+    if (!turn_try(group))
+        return -EAGAIN;
     result = empty_out(group, reply.start_seq, reply.start_epoch);
     return result == 0 && still_joining(group, epoch) ? join_ask_again(group, primary) : result;
 }
@@ -174,11 +212,18 @@ static may_yield void join_epoch(struct group *group, uint32_t epoch)
             follow(group, epoch);
             continue;
         }
+        if (result == -EAGAIN) {
+            while (still_joining(group, epoch) && !turn_try(group))
+                (void)waitq_wait(&turns_of(group)->waitq, 0);
+            continue;
+        }
+        turn_give(group);
         if (result == -ERR_WRONG_EPOCH)
             map_client_poke(group->host->map);
         if (still_joining(group, epoch))
             (void)waitq_wait(&group->state_waitq, env_now_ns() + JOIN_POLL_NS);
     }
+    turn_give(group);
 }
 
 void join_fiber(void *arg)

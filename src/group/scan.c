@@ -15,7 +15,8 @@
  * Several chunks are under way, so that reading here, the network and writing there happen at the
  * same time; the member takes them one after the other, in the order of their keys (install.c). A
  * scan may always have one chunk under way. Further chunks are limited for all scans of the node
- * together, because each takes a MiB here and one on the member. */
+ * together, because each takes a MiB here and one on the member. The member limits its scans
+ * (join.c). */
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/mem.h"

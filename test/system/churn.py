@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 """Fill and delete until 12 times a disk's size has been written: no leak of space, memory or
-descriptors."""
+descriptors. In the last round a node is away, and the others bring it up to date."""
 import os
 import time
 
@@ -34,6 +34,17 @@ def fill(top, total):
     return written
 
 
+def come_back(demo, top):
+    """A node has missed a write to each object, so many of its groups are copied anew at once."""
+    demo.kill(NODES)
+    for name in (name for name in os.listdir(top) if name[0] == "f"):
+        with open(os.path.join(top, name), "r+b", buffering=0) as file:
+            for at in range(0, os.fstat(file.fileno()).st_size, len(CHUNK)):
+                os.pwrite(file.fileno(), CHUNK[:1 << 20], at)
+    demo.start(NODES)
+    note(f"a node has caught up in {demo.wait_ok(120):.1f} s")
+
+
 def empty(top):
     for name in os.listdir(top):
         os.unlink(os.path.join(top, name))
@@ -63,6 +74,8 @@ def test():
         if not warm and written >= total / 2:  # by then the heap was as large as the load needs
             warm = [(memory_bytes(pid), descriptors(pid)) for pid in demo.pids()]
         written += fill(top, share)
+        if written >= total:
+            come_back(demo, top)
         empty(top)
         left = settle(demo, at_start * 0.9)
         check(left >= at_start * 0.9, f"round {rounds}: {left >> 20} of {at_start >> 20} MiB came "
