@@ -103,7 +103,7 @@ static may_yield int take_servers(const struct job *job, uint8_t *bytes, struct 
 {
     struct rpc *rpc;
     struct status_answers answers = {
-        .seeds = &job->seeds, .samples = true, .refused = session_rpc(0, &rpc)};
+        .seeds = &job->seeds, .samples = true, .patient = true, .refused = session_rpc(0, &rpc)};
     if (answers.refused == 0)
         status_ask(rpc, &answers);
     if (!answers.map)

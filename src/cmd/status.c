@@ -2,7 +2,11 @@
 /* Gathering a cluster's status.
  *
  * The newest map that any seed has names the nodes; each node is then asked for itself, all at
- * once and with a short deadline, so that a stopped node delays the answer by a second at most.
+ * once. A slow node must not be called dead, and a dead one must not hold up the answer. The map
+ * tells them apart. So a round has a short deadline, and while a node is late that the map calls
+ * up, another round follows, with a new map and twice the time. A process that is gone refuses at
+ * once. One that hangs is down in the map after a round or two. Only a cluster without a majority
+ * takes all rounds.
  * What is degraded or lost is read from the map (who is in sync); how much that is, from the
  * members' own counts. */
 #include "cmd/status.h"
@@ -28,6 +32,7 @@
 #include "net/rpc.h"
 
 #define ASK_TIMEOUT_NS (800 * NS_PER_MS)
+#define ASK_LONGEST_NS (8 * ASK_TIMEOUT_NS) /* so all rounds take 12 to 15 s */
 #define WAIT_STEP_NS   (50 * NS_PER_MS)
 #define BLOCK_BYTES    4096u
 
@@ -79,15 +84,18 @@ void status_add_reason(struct status_view *view, enum status_health health, cons
 
 /* ---- the map -------------------------------------------------------------------------------- */
 
-static may_yield struct map_view *gather_map(struct rpc *rpc, struct status_answers *answers)
+/* *late: set if a seed has not answered in time. */
+static may_yield struct map_view *gather_map(struct rpc *rpc, struct status_answers *answers,
+                                             uint64_t wait_ns, bool *late)
 {
     const struct session_seeds *seeds = answers->seeds;
     struct wire_map_get_req request = {.version = 0};
     struct status_question questions[SESSION_SEEDS_MAX];
     struct map_view *newest = NULL;
     for (uint32_t i = 0; i < seeds->count; i++)
-        questions[i] = (struct status_question){.addr = seeds->addrs[i],
-                                                .call = {.type = RPC_MAP_GET, .body = &request}};
+        questions[i] = (struct status_question){
+            .addr = seeds->addrs[i],
+            .call = {.type = RPC_MAP_GET, .body = &request, .deadline_ns = env_now_ns() + wait_ns}};
     status_ask_all(rpc, questions, seeds->count);
     for (uint32_t i = 0; i < seeds->count; i++) {
         struct wire_map_get_rep reply;
@@ -109,6 +117,7 @@ static may_yield struct map_view *gather_map(struct rpc *rpc, struct status_answ
         int result = questions[i].result;
         if (result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM)
             answers->refused = result;
+        *late |= result == -ERR_TIMED_OUT;
         rpc_call_fini(call);
     }
     return newest;
@@ -207,22 +216,50 @@ static bool has_fast(const struct map_view *map)
     return fast;
 }
 
-void status_ask(struct rpc *rpc, struct status_answers *answers)
+/* Returns the name of a node that is up and has not answered in time, or NULL. */
+static may_yield const char *ask_targets(struct rpc *rpc, struct status_answers *answers,
+                                         uint64_t wait_ns)
 {
     const struct wire_status_req request = {.samples = answers->samples};
-    struct map_view *map = answers->map = gather_map(rpc, answers);
-    if (!map)
-        return;
+    struct map_view *map = answers->map;
     const uint32_t count = map->header->node_count;
+    const char *late = NULL;
     answers->targets = mem_zalloc(count * sizeof *answers->targets);
     for (uint32_t i = 0; i < count; i++) {
         map_node_addr(&map->nodes[i], &answers->targets[i].addr);
         answers->targets[i].call = (struct rpc_call){.type = RPC_STATUS, .body = &request};
+        if (map->nodes[i].state == MAP_NODE_UP)
+            answers->targets[i].call.deadline_ns = env_now_ns() + wait_ns;
     }
     map_view_guide(map, rpc);
     status_ask_all(rpc, answers->targets, count);
     rpc_set_guide(rpc, &(struct rpc_guide){0});
-    status_site_ask(rpc, answers);
+    for (uint32_t i = 0; i < count && !late; i++) {
+        if (map->nodes[i].state == MAP_NODE_UP && answers->targets[i].result == -ERR_TIMED_OUT)
+            late = map->nodes[i].name;
+    }
+    return late;
+}
+
+void status_ask(struct rpc *rpc, struct status_answers *answers)
+{
+    uint64_t seed_ns = ASK_TIMEOUT_NS;
+    for (uint64_t wait_ns = ASK_TIMEOUT_NS;; wait_ns *= 2) {
+        bool seeds_late = false;
+        answers->map = gather_map(rpc, answers, seed_ns, &seeds_late);
+        const char *late = answers->map ? ask_targets(rpc, answers, wait_ns)
+                           : seeds_late ? "the cluster"
+                                        : NULL;
+        if (!late || !answers->patient || wait_ns >= ASK_LONGEST_NS)
+            break;
+        if (wait_ns == ASK_TIMEOUT_NS)
+            fprintf(stderr, "%s is slow to answer: waiting for up to 15 s\n", late);
+        seed_ns *= answers->map ? 1 : 2;
+        status_answers_fini(answers);
+        answers->leader = 0;
+    }
+    if (answers->map)
+        status_site_ask(rpc, answers);
 }
 
 void status_answers_fini(struct status_answers *answers)
@@ -556,7 +593,7 @@ void status_gather(const struct session_seeds *seeds, struct client **client,
 {
     struct rpc *rpc;
     struct status_answers answers = {
-        .seeds = seeds, .client = client, .refused = session_rpc(0, &rpc)};
+        .seeds = seeds, .patient = true, .client = client, .refused = session_rpc(0, &rpc)};
     if (answers.refused == 0)
         status_ask(rpc, &answers);
     status_judge(&answers, ret_view);

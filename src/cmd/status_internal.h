@@ -132,10 +132,11 @@ struct status_answers {
     const struct session_seeds *seeds; /* borrowed */
     bool samples;                      /* in: ask for them, too */
     bool nameless;                     /* in: as in the view */
-    int refused;                       /* why our key does not count; else 0 */
-    struct map_view *map;              /* NULL: no seed has one */
-    uint32_t leader;                   /* target */
-    struct status_question *targets;   /* in the map's order */
+    bool patient; /* in: wait for slow nodes, and say so on stderr. Not for what repeats itself */
+    int refused;  /* why our key does not count; else 0 */
+    struct map_view *map;            /* NULL: no seed has one */
+    uint32_t leader;                 /* target */
+    struct status_question *targets; /* in the map's order */
     /* in: where the client is kept that asks about the other site. It is made when there is one,
      * and lives as long as the reactor. NULL: do not ask. */
     struct client **client;

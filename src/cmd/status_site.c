@@ -31,10 +31,20 @@ static struct client *client_beside(struct rpc *rpc, const struct session_seeds 
     return client_new(own, map, &(struct client_options){.brief = true});
 }
 
+/* Else the cluster may have no majority, and a wait would be in vain. */
+static bool all_answer(const struct status_answers *answers)
+{
+    bool all = answers->leader != 0;
+    for (uint32_t i = 0; i < answers->map->header->node_count; i++)
+        all &= answers->map->nodes[i].state != MAP_NODE_UP || answers->targets[i].result >= 0;
+    return all;
+}
+
 void status_site_ask(struct rpc *rpc, struct status_answers *answers)
 {
     const struct map_view *view = answers->map;
-    const uint64_t deadline_ns = env_now_ns() + STATUS_NS;
+    const uint64_t deadline_ns =
+        env_now_ns() + (answers->patient && all_answer(answers) ? SITE_STATUS_NS : STATUS_NS);
     struct site_state state;
     if (!answers->client || !map_view_has_site(view))
         return;

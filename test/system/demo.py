@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """demo up, status, kill, start, down: what a newcomer types first, and that nothing is left."""
+import json
 import os
 import signal
 import subprocess
@@ -23,6 +24,21 @@ def check_status_shape(status):
 def status_code(demo):
     return subprocess.run([CLAUDEFS, "status", "--dir", demo.dir], capture_output=True, text=True,
                           check=False)
+
+
+def check_patience(demo):
+    """Nodes that are slow are not called dead."""
+    for node in demo.nodes():
+        demo.kill(node, "STOP")
+    with subprocess.Popen([CLAUDEFS, "status", "--json", "--dir", demo.dir], stdout=subprocess.PIPE,
+                          stderr=subprocess.PIPE, text=True) as status:
+        said = status.stderr.readline()
+        for pid in demo.pids(mount=False):
+            os.kill(pid, signal.SIGCONT)
+        nodes = json.load(status.stdout)["nodes"]
+    check("slow to answer" in said, f"status says that it waits: {said}")
+    check(all(node["uptime_ms"] > 0 for node in nodes), f"all nodes have answered: {nodes}")
+    demo.wait_ok(30)
 
 
 def test():
@@ -52,6 +68,7 @@ def test():
         with open("/proc/mounts") as mounts:
             check(mounts.read().count(f" {demo.mnt} ") == 1, "the dead mount is gone")
 
+    check_patience(demo)
     demo.kill(2)
     check(start_ticks(pids[1]) is None, "the process is gone")
     wait_for(lambda: demo.status()["health"] == "warn", 5, "status to be warn")
