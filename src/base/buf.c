@@ -89,6 +89,11 @@ struct buf *buf_new(uint32_t size)
     return buf;
 }
 
+uint64_t buf_pool_bytes(void)
+{
+    return pool_bytes;
+}
+
 struct buf *buf_get(struct buf *buf)
 {
     assert(buf->refs > 0);

@@ -38,6 +38,9 @@ uint64_t buf_arena_bytes(void);
 /* Whether the run lies in this thread's arena. */
 bool buf_in_arena(const void *data, uint64_t bytes);
 
+/* Of the free buffers that this thread keeps. */
+uint64_t buf_pool_bytes(void);
+
 /* A run inside a buffer. buf may be NULL when bytes is 0. */
 struct buf_slice {
     struct buf *buf;

@@ -50,6 +50,7 @@ static const struct command_option demo_up_options[] = {
      "threads of each server, each with its part of the disk, at least 1G (default: this machine's "
      "cores shared by the servers)"},
     {"size", 0, "SIZE", "size of each server's disk, a sparse file (default 8G, at least 1G)"},
+    {"memory", 0, "SIZE", "memory budget of each server (default 512M, at least 64M)"},
     {"encrypt", 0, NULL, "encrypt all that the disks hold"},
     DEMO_DIR,
     {"mount", 0, "PATH", "where to mount (default where it was before, or DIR/mnt)"},

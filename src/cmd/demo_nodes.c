@@ -26,8 +26,6 @@ enum {
     UNMOUNT_TIMEOUT_MS = 3000,
 };
 
-static const char memory_budget[] = "512M";
-
 void demo_node_process(const struct demo *demo, uint32_t node, struct process *ret_process)
 {
     process_read(demo_node_path(demo, node, "pid"), ret_process);
@@ -156,7 +154,7 @@ static int spawn_server(const struct demo *demo, const struct demo_node *node,
                           "--disk",
                           demo_node_path(demo, node->id, "disk"),
                           "--memory",
-                          memory_budget,
+                          report_text("%llu", (unsigned long long)demo->memory_bytes),
                           "--audit",
                           demo_path(demo, "audit"),
                           "--ready-fd",

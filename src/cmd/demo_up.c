@@ -88,9 +88,11 @@ static int create(const struct command_line *line, struct demo *demo,
     uint64_t copies = restore ? restore->header->copies_wanted : MAP_COPIES_USUAL;
     uint64_t reactors = 0;
     demo->size_bytes = 8 * GIB;
+    demo->memory_bytes = DEMO_MEMORY_DEFAULT;
     if (!command_number(line, "nodes", 1, DEMO_NODES_MAX, &nodes) ||
         !command_number(line, "copies", 1, MAP_COPIES_MAX, &copies) ||
         !command_number(line, "reactors", 1, REACTORS_MAX, &reactors) ||
+        (!restore && !command_size(line, "memory", 64 * MIB, TIB, &demo->memory_bytes)) ||
         !command_size(line, "size", SIZE_MIN, 64 * TIB, &demo->size_bytes))
         return EX_USAGE;
     demo->node_count = (uint32_t)nodes;
@@ -135,14 +137,15 @@ static int load_or_create(const struct command_line *line, struct demo *demo,
         int exit_code = demo_dir_require(command_value(line, "dir"), demo);
         if (exit_code == EX_OK && (command_flag(line, "nodes") || command_flag(line, "copies") ||
                                    command_flag(line, "size") || command_flag(line, "reactors") ||
-                                   command_flag(line, "encrypt")))
+                                   command_flag(line, "memory") || command_flag(line, "encrypt")))
             return report_error(
                 EX_USAGE,
                 &(struct report){.what = "there is a demo cluster already, made with other options",
                                  .where = demo->dir,
                                  .effect = "nothing was started or changed",
                                  .fix = report_text("start it without --nodes, --copies, --size, "
-                                                    "--reactors, --encrypt; or remove it with: %s",
+                                                    "--reactors, --memory, --encrypt; or remove it "
+                                                    "with: %s",
                                                     demo_command(demo, "demo down --wipe"))});
         return exit_code;
     }

@@ -24,6 +24,7 @@ static void add_members(const struct group *group, struct lag *lag)
 void group_host_metrics(struct group_host *host, struct writer *samples)
 {
     uint64_t primaries = 0, members = 0, joining = 0, queue_bytes = 0, catch_up_bytes = 0;
+    uint64_t log_bytes = 0;
     struct lag lag = {0};
     for (struct htable_node *node = htable_walk(&host->groups, NULL); node;
          node = htable_walk(&host->groups, node)) {
@@ -31,6 +32,7 @@ void group_host_metrics(struct group_host *host, struct writer *samples)
         primaries += group_is_primary(group);
         members += group->role == ROLE_MEMBER;
         joining += group->role == ROLE_JOINING;
+        log_bytes += group->log.bytes;
         queue_bytes += group->window_bytes;
         if (group->role == ROLE_PRIMARY)
             add_members(group, &lag);
@@ -40,6 +42,7 @@ void group_host_metrics(struct group_host *host, struct writer *samples)
     metric_put_labeled(samples, METRIC_GROUPS, "primary", primaries);
     metric_put_labeled(samples, METRIC_GROUPS, "member", members);
     metric_put_labeled(samples, METRIC_GROUPS, "catching_up", joining);
+    metric_put_labeled(samples, METRIC_MEMORY_CACHE, "logs", log_bytes);
     metric_put(samples, METRIC_REPLICATION_RECORDS, lag.records);
     metric_put(samples, METRIC_REPLICATION_LAG, lag.longest_ns);
     metric_put(samples, METRIC_REPLICATION_QUEUE, queue_bytes);

@@ -12,6 +12,7 @@ static void put_device(struct node *node, const struct wire_status_rep *status,
     struct data_counters data;
     store_health(node->store, &health);
     data_service_counters(node->data, &data);
+    metric_put_labeled(samples, METRIC_MEMORY_CACHE, "store", health.memory_bytes);
     metric_put(samples, METRIC_DEVICE_SIZE, status->size_bytes);
     metric_put(samples, METRIC_DEVICE_USED, status->used_bytes);
     metric_put(samples, METRIC_DEVICE_FREE, status->free_bytes);
@@ -54,6 +55,7 @@ void node_metrics(struct node *node, const struct wire_status_rep *status,
     metric_put(samples, METRIC_REACTOR_UP, 1);
     metric_put(samples, METRIC_UPTIME, status->uptime_ms * NS_PER_MS);
     metric_put(samples, METRIC_MEMORY, status->memory_bytes);
+    metric_put_labeled(samples, METRIC_MEMORY_CACHE, "buffers", buf_pool_bytes());
     metric_put(samples, METRIC_SEND_QUEUE, net_backlog());
     metric_put(samples, METRIC_CLOCK_ERROR, (uint64_t)MAX(ahead_ms, -ahead_ms) * NS_PER_MS);
     env_metrics(samples);

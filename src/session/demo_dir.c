@@ -103,12 +103,13 @@ static const char *parse(json_t *root, struct demo *demo)
     int reactors = 1;
     int mount_made = 0;
     json_int_t size_bytes;
+    json_int_t memory_bytes = DEMO_MEMORY_DEFAULT;
     json_t *nodes;
     json_error_t error;
-    if (json_unpack_ex(root, &error, 0, "{s:i, s:s, s:i, s?i, s:I, s:s, s?b, s:o}", "schema",
+    if (json_unpack_ex(root, &error, 0, "{s:i, s:s, s:i, s?i, s:I, s?I, s:s, s?b, s:o}", "schema",
                        &schema, "cluster", &cluster, "copies", &copies, "reactors", &reactors,
-                       "size_bytes", &size_bytes, "mount", &mount, "mount_made", &mount_made,
-                       "nodes", &nodes) < 0)
+                       "size_bytes", &size_bytes, "memory_bytes", &memory_bytes, "mount", &mount,
+                       "mount_made", &mount_made, "nodes", &nodes) < 0)
         return text_format("%s", error.text);
     if (schema != DEMO_SCHEMA)
         return text_format("it was made by another version (schema %d)", schema);
@@ -120,6 +121,7 @@ static const char *parse(json_t *root, struct demo *demo)
     demo->copies = (uint32_t)copies;
     demo->reactors = (uint32_t)reactors;
     demo->size_bytes = (uint64_t)size_bytes;
+    demo->memory_bytes = (uint64_t)memory_bytes;
     demo->mount_made = mount_made != 0;
     if (copy_path(demo->mount, mount) < 0)
         return "the mount path is too long";
@@ -177,11 +179,11 @@ int demo_dir_save(const struct demo *demo)
         json_array_append_new(nodes, json_pack("{s:i, s:s, s:s}", "id", (int)node->id, "name",
                                                node->name, "addr", node->addr));
     }
-    json_t *root =
-        json_pack("{s:i, s:s, s:i, s:i, s:I, s:s, s:b, s:o}", "schema", DEMO_SCHEMA, "cluster",
-                  cluster, "copies", (int)demo->copies, "reactors", (int)demo->reactors,
-                  "size_bytes", (json_int_t)demo->size_bytes, "mount", demo->mount, "mount_made",
-                  (int)demo->mount_made, "nodes", nodes);
+    json_t *root = json_pack("{s:i, s:s, s:i, s:i, s:I, s:I, s:s, s:b, s:o}", "schema", DEMO_SCHEMA,
+                             "cluster", cluster, "copies", (int)demo->copies, "reactors",
+                             (int)demo->reactors, "size_bytes", (json_int_t)demo->size_bytes,
+                             "memory_bytes", (json_int_t)demo->memory_bytes, "mount", demo->mount,
+                             "mount_made", (int)demo->mount_made, "nodes", nodes);
     assert(root);
     const char *file = demo_path(demo, "cluster.json");
     const char *fresh = demo_path(demo, "cluster.json.new");

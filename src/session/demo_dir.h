@@ -21,12 +21,15 @@ struct demo_node {
     char addr[56];
 };
 
+#define DEMO_MEMORY_DEFAULT (512 * MIB)
+
 struct demo {
     char dir[DEMO_PATH_MAX];
     struct format_uuid cluster;
     uint32_t copies;
-    uint32_t reactors;   /* of each node: as many ports from its address on */
-    uint64_t size_bytes; /* of each node's disk */
+    uint32_t reactors;     /* of each node: as many ports from its address on */
+    uint64_t size_bytes;   /* of each node's disk */
+    uint64_t memory_bytes; /* the budget of each node */
     uint32_t node_count;
     struct demo_node nodes[DEMO_NODES_MAX];
     char mount[DEMO_PATH_MAX]; /* "": not mounted by demo up */

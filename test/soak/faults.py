@@ -10,6 +10,7 @@ import random
 import signal
 import threading
 
+import watch
 import web
 from cluster import NEW, OLD, Failure, check, say, start_ticks, version, wait_for
 from load import PATIENCE_S
@@ -34,7 +35,8 @@ class LastingSite(Site):
         self.changing = threading.Lock()  # of running
         os.makedirs(os.path.join(top, name), exist_ok=True)
         with version(OLD if piece == 1 or name == "b" else NEW):
-            super().__init__(name, base=os.path.join(top, name), size="1G", reactors=1, mount=False, **options)
+            super().__init__(name, base=os.path.join(top, name), size="1G", reactors=1, mount=False,
+                             memory=watch.BUDGET_BYTES, **options)
         self.store = Store(self.base)
         self.spared = piece % self.count + 1
         self.heal()
@@ -93,6 +95,9 @@ class LastingSite(Site):
         self.enter_node(node)
         self.heal()
 
+    def victim(self, dice):
+        return dice.choice([node for node in self.nodes() if node != self.spared])
+
     def level_of(self, node):
         return patiently(self.upgrade_status)["nodes"][node - 1]["level"]
 
@@ -141,7 +146,7 @@ class Faults:
             self.counts["upgrades finalized"] += 1
 
     def end_server(self, site, name):
-        node = self.dice.choice([node for node in site.nodes() if node != site.spared])
+        node = site.victim(self.dice)
         with site.without(node, name, self.dice.choice((OLD, NEW)) if site.name == "b" else NEW):
             self.outage()
 
@@ -152,7 +157,7 @@ class Faults:
         self.end_server(site, "TERM")
 
     def server_frozen(self, site):
-        node = self.dice.choice(site.nodes())
+        node = site.victim(self.dice)
         site.kill(node, "STOP")
         self.outage()
         site.kill(node, "CONT")

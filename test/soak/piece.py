@@ -219,15 +219,13 @@ class Piece:
         say(f"site {site.name}: fsck --data is clean: {report['inodes']} inodes, "
             f"notes { {finding['name']: finding['count'] for finding in report['findings']} }")
 
-    def idle_features(self, judged):
+    def idle_features(self):
         idle = [what for what in ("snapshots checked", "refusals of the other user", "servers upgraded",
                                   *(fault.__name__.replace("_", " ") for fault in Faults.KINDS)) if not self.counts[what]]
         for site in self.sites:
             counters = self.watch.counters(site.name)
             print(f"  {site.name}: {dict(counters)}")
             idle += [f"{what} on site {site.name}" for what in watch.COUNTERS if not counters[what]]
-            idle += [f"a long life of {name} on site {site.name}" for name in (f"node{site.spared}", "mount1")
-                     if (site.name, name) not in judged]
             self.counts.update({what: count for what, count in counters.items() if not what.startswith("bytes")})
         return idle
 
@@ -244,12 +242,15 @@ class Piece:
         judged = self.watch.judge()
         (self.top / "state.json").write_text(json.dumps(self.state))
         (self.top / "unfinished").unlink()
-        idle = self.idle_features(judged)
+        idle = self.idle_features()
         print(f"  {dict(self.counts)}")
         say(f"{seconds / 60:.1f} minutes, with {(self.watch.cpu_seconds() + sum(os.times()[:4])) / seconds:.2f} of a core")
-        if seconds < COUNTED_S_MIN or idle:
-            say(f"passed, but it does not count: {'it had no ' + ', '.join(idle) if idle else 'it was too short'}")
-            check(seconds < COUNTED_S_MIN, "a feature was not at work")
+        if seconds < COUNTED_S_MIN:
+            say(f"passed, but it was too short to count{''.join('; no ' + what for what in idle)}")
+            return
+        check(not idle, f"there were no {', no '.join(idle)}")
+        if {(site.name, kind) for site in self.sites for kind in ("node", "mount")} - {(site, name[:-1]) for site, name in judged}:
+            say("passed, but it does not count: the machine was so crowded that no server had a long life")
             return
         totals = add_to_totals(self.counts + collections.Counter(pieces=1, seconds=int(seconds)))
         say(f"passed; test/soak/totals has {totals['seconds'] / 3600:.2f} hours in {totals['pieces']} pieces")

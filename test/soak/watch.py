@@ -2,8 +2,10 @@
 """Samples of the soak's processes: their memory, their descriptors, and their counters.
 
 A leak raises the floor, and load raises only the peaks. So a life is cut into four equal parts, and each part is
-judged by its lower quartile. The first part is for caches to fill. A figure has a trend if it rises from the second
+judged by its lower quartile. The first part does not count. A figure has a trend if it rises from the second
 part to the third, rises again to the fourth, and has gained more than its allowance.
+
+The caches of a server fill for hours, and would hide a leak. So memory is judged without them, and they have a bound.
 """
 import collections
 import http.client
@@ -16,7 +18,9 @@ from cluster import Failure, check, cpu_ns, descriptors, memory_bytes
 MIB = 1 << 20
 LIFE_S_MIN = 600  # a shorter life shows no trend
 SAMPLES_MIN = 16
-RESIDENT_BYTES_MAX = 512 * MIB  # the budget of a demo's server
+BUDGET_BYTES = 64 * MIB  # of a server: the least, so that its caches have to drop things
+RESIDENT_BYTES_MAX = 256 * MIB
+CACHE_BYTES_MAX = 96 * MIB
 ALLOWANCES = {"heap": 4 * MIB, "resident": 24 * MIB, "descriptors": 8}
 # What shows that a feature was at work: (metric, labels). A gauge counts with its highest value.
 COUNTERS = {
@@ -46,7 +50,6 @@ class Life:
         self.begin = self.end = time.monotonic()
         self.figures = {name: [] for name in ALLOWANCES}
         self.counters = collections.Counter()
-        self.cpu_ns = 0
 
 
 class Watch:
@@ -54,37 +57,45 @@ class Watch:
 
     def __init__(self, file):
         self.file, self.lives = file, collections.defaultdict(Life)
+        self.uptimes, self.restarts, self.cpu_ns = (collections.Counter() for _ in range(3))  # by process
 
     def sample(self, site, name, pid, url):
         """url: of its metrics, or None. A process that ends or does not answer meanwhile is left out."""
         try:
             metrics = url and web.Metrics(url)
+            check(not url or metrics.values("memory_bytes"), "its reactor has answered")
             figures = {"resident": memory_bytes(pid, "RssAnon") + memory_bytes(pid, "RssShmem"), "descriptors": descriptors(pid)}
             used_ns = cpu_ns(pid)
         except (OSError, Failure, http.client.HTTPException):
             return
-        life = self.lives[site, name, pid]
-        life.end, life.cpu_ns = time.monotonic(), used_ns
+        if metrics and metrics.values("uptime_seconds"):  # a server that the map has given up starts anew in its process
+            self.restarts[pid] += metrics.sum("uptime_seconds") < self.uptimes[pid]
+            self.uptimes[pid] = metrics.sum("uptime_seconds")
+        life = self.lives[site, name, pid, self.restarts[pid]]
+        life.end, self.cpu_ns[pid] = time.monotonic(), used_ns
+        check(figures["resident"] < RESIDENT_BYTES_MAX, f"{name} of site {site} has {figures['resident'] // MIB} MiB")
+        cached = int(metrics.sum("memory_cache_bytes")) if metrics else 0
+        check(cached < CACHE_BYTES_MAX, f"{name} of site {site} has {cached // MIB} MiB in caches")
+        figures["resident"] -= cached
         if metrics:
-            if metrics.values("memory_bytes"):
-                figures["heap"] = int(metrics.sum("memory_bytes"))
+            figures["heap"] = int(metrics.sum("memory_bytes") + metrics.sum("registered_bytes")) - cached
             life.counters |= collections.Counter({what: int(metrics.sum(metric, **labels))
                                                   for what, (metric, labels) in COUNTERS.items()})
         for figure, value in figures.items():
             life.figures[figure].append(value)
-        print(int(time.time()), site, name, pid, *(figures.get(figure, "-") for figure in ALLOWANCES), file=self.file, flush=True)
-        check(figures["resident"] < RESIDENT_BYTES_MAX, f"{name} of site {site} has {figures['resident'] // MIB} MiB")
+        print(int(time.time()), site, name, pid, *(figures.get(figure, "-") for figure in ALLOWANCES), cached,
+              file=self.file, flush=True)
 
     def counters(self, site):
         return sum((life.counters for key, life in self.lives.items() if key[0] == site), collections.Counter())
 
     def cpu_seconds(self):
-        return sum(life.cpu_ns for life in self.lives.values()) / 1e9
+        return sum(self.cpu_ns.values()) / 1e9
 
     def judge(self):
         """Prints the floors of all long lives, and returns their (site, name)."""
         judged, trends = set(), []
-        for (site, name, pid), life in sorted(self.lives.items()):
+        for (site, name, pid, _), life in sorted(self.lives.items()):
             series = {figure: values for figure, values in life.figures.items() if len(values) >= SAMPLES_MIN}
             if life.end - life.begin < LIFE_S_MIN or not series:
                 continue

@@ -154,7 +154,7 @@ class Cluster:
     env = None  # of its commands, if that is not ours
 
     def __init__(self, nodes=3, copies=2, size="4G", mount=True, reactors=None,
-                 encrypt=False, base=None):
+                 encrypt=False, memory=None, base=None):
         if mount and not can_mount():
             print("no /dev/fuse here: skipped")
             sys.exit(SKIPPED)
@@ -168,7 +168,8 @@ class Cluster:
         self.up_seconds = None
         self.up("--nodes", nodes, "--copies", copies, "--size", size,
                 *([] if mount else ["--no-mount"]),
-                *(["--reactors", reactors] if reactors else []), *(["--encrypt"] if encrypt else []))
+                *(["--reactors", reactors] if reactors else []), *(["--encrypt"] if encrypt else []),
+                *(["--memory", memory] if memory else []))
 
     # ---- verbs
 

@@ -56,6 +56,7 @@ void fuse_metrics_for(const struct fuse_keep *keep, const struct fuse_request *a
 {
     struct fuse_load load;
     metric_put(samples, METRIC_MEMORY, mem_heap_bytes(NULL));
+    metric_put_labeled(samples, METRIC_MEMORY_CACHE, "buffers", buf_pool_bytes());
     metric_put(samples, METRIC_SEND_QUEUE, net_backlog());
     if (!keep->front)
         return;
