@@ -45,3 +45,4 @@ X(ERR_NO_BUCKET, 2084, EIO, NEVER, "the bucket that has the data is slow or not 
 X(ERR_CHANGED, 2085, EAGAIN, NEVER, "a program here has changed it meanwhile")
 X(ERR_NOT_APPLIER, 2086, EIO, NEVER, "another server brings the changes of the other site now")
 X(ERR_ELSEWHERE, 2087, EIO, NEVER, "another shard of the directory has the name")
+X(ERR_GIVEN_UP, 2088, EIO, NEVER, "the only copy was on a device that has been replaced")

@@ -63,7 +63,8 @@ PROBLEM(
     "groups-unavailable", "For some data, no server with a complete copy is serving.",
     "Programs that need these data wait, and get EIO after io_timeout. The data come back with the "
     "servers.",
-    "Start the servers that are down. Do not remove or format them: they may have the only copy.")
+    "Start the servers that are down. Do not remove or format them: they may have the only copy. "
+    "If a device with data of a mirror:1 volume is dead: claudefs device replace --accept-loss.")
 PROBLEM(
     "group-stuck",
     "The primary of a group cannot apply the next record of its log. The cause is damage or a bug.",
@@ -89,13 +90,18 @@ PROBLEM("device-full", "A device has no room for new data.",
 PROBLEM("volume-too-wide", "A volume's redundancy needs more servers than are up.",
         "Its files cannot get that redundancy.",
         "Start or add servers. Or choose fewer parts: claudefs volume set PATH redundancy=K+M.")
+PROBLEM("volume-damaged", "A volume with one copy has lost data with a device that was replaced.",
+        "Files that had data there give EIO, and so do some new files. The others can be read.",
+        "Copy what can be read into a new volume, and remove the old one: claudefs volume rm -r. "
+        "Or set redundancy=mirror:2, and delete the files that give EIO.")
 PROBLEM("few-voters", "Too few servers keep the map for the losses that a volume is to survive.",
         "So many losses at once would stop the cluster until servers are back.",
         "Start or add servers. They become voters by themselves.")
 PROBLEM("packs-unavailable", "More servers are away than some packed files have parity for.",
         "Reads of these files wait, and get EIO after io_timeout. The files come back with the "
         "servers.",
-        "Start the servers that are down. Do not remove or format them.")
+        "Start the servers that are down. Do not remove or format them. After device replace "
+        "--accept-loss, the files of volumes with one copy do not come back: delete them.")
 PROBLEM(
     "packs-degraded", "Parts of packed files are damaged, or on servers that are away.",
     "Reads compute the missing parts, which is slower. The files survive fewer further failures.",
@@ -597,6 +603,9 @@ ERROR(ERR_CORRUPT_DISK, "A structure on a device fails its checksum, or makes no
 ERROR(ERR_CORRUPT_DATA, "File data fail their checksum.",
       "Another copy is used. Programs get EIO only if no copy is good.",
       "Look at claudefs status. If it reports blocks-lost, explain that code.")
+ERROR(ERR_GIVEN_UP, "Data of a volume with one copy were lost with a device.",
+      "Programs get EIO. No volume that is older than the loss can be set to mirror:1.",
+      "See claudefs explain volume-damaged.")
 ERROR(ERR_WRONG_VERSION, "A peer or a disk has a format that this program does not know.",
       "The connection or the disk is refused.", FIX_VERSIONS)
 ERROR(ERR_WRONG_CLUSTER, "A peer, a key or a disk belongs to another cluster.",

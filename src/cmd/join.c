@@ -193,6 +193,13 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
     } else if (result == -ERR_NO_QUORUM && disk->replace) {
         report.why = "a group without a primary waits for what only the old device may hold";
         report.fix = "bring it back, or start the other nodes that are down";
+    } else if (result == -ERR_GIVEN_UP) {
+        report.what = "cannot replace the device without a loss";
+        report.why = "it has the only copy of some data of the volumes with redundancy=mirror:1 "
+                     "(claudefs volume ls)";
+        report.fix = "bring it back; or add --accept-loss: then their files that had data there "
+                     "give EIO for good. Other volumes lose nothing";
+        return report_error(EX_DATAERR, &report);
     } else if (result == -EEXIST) {
         report.where = disk->path;
         report.why = "there is a store on it";
@@ -221,7 +228,8 @@ int join_cluster(const struct join_token *token, const struct join_disk *disk, u
                                           .rack = disk->rack,
                                           .host = disk->host,
                                           .dense = disk->dense,
-                                          .replace = disk->replace}};
+                                          .replace = disk->replace,
+                                          .accept_loss = disk->accept_loss}};
     memcpy(joining.options.print, token->print, sizeof token->print);
     struct net_addrs *own = &joining.options.addrs;
     int result = disk->addrs ? net_addrs_parse(disk->addrs, own)

@@ -34,6 +34,7 @@ struct join_disk {
     uint32_t host;     /* the node whose further disk it is; 0: a new node */
     bool dense;        /* as in struct map_node */
     bool replace;      /* that node's dead disk, which has these addresses */
+    bool accept_loss;  /* of what only that has of volumes with one copy */
 };
 /* The value of --class. False after having told the user what is wrong with it. */
 must_check bool join_class(const struct command_line *line, bool *ret_dense);

@@ -39,6 +39,7 @@ struct talk {
     uint32_t undone;             /* drains */
     const struct net_addr *dead; /* an address of the device to replace, */
     struct node_vacancy vacancy; /* and its place */
+    bool accept_loss;
     struct node_standing standing;
 };
 
@@ -452,6 +453,8 @@ static may_yield int check_packs(const struct talk *talk, const struct map_view 
                                  report_bytes(left.away_bytes));
         report.fix = "start the nodes that are down; if their disks are lost for good, remove the "
                      "files that claudefs status names, and try again";
+        if (talk->dead)
+            report.fix = report_text("%s. For volumes with one copy: --accept-loss", report.fix);
     } else {
         return EX_OK;
     }
@@ -663,12 +666,19 @@ static may_yield int act_vacancy(struct talk *talk, struct map_client *map)
         .addrs = report_text("%s", text), .host = old->host, .dense = old->dense};
     talk->host = old->host;
     talk->node = old->id;
-    int exit_code = check_packs(talk, view);
+    /* If no other device is away, only packs without parity can need this one. */
+    bool alone = true;
+    for (uint32_t i = 0; i < view->header->node_count; i++) {
+        const struct map_node *node = &view->nodes[i];
+        alone &= node->state == MAP_NODE_UP || node->intent == MAP_NODE_REMOVE ||
+                 map_node_same_device(node, old);
+    }
+    int exit_code = alone && talk->accept_loss ? EX_OK : check_packs(talk, view);
     return exit_code == EX_OK ? act_token(talk, map) : exit_code;
 }
 
 int node_invite_successor(const struct session_seeds *seeds, const struct net_addr *addr,
-                          struct node_vacancy *ret_vacancy)
+                          bool accept_loss, struct node_vacancy *ret_vacancy)
 {
     char text[NET_ADDR_TEXT_MAX];
     net_addr_print(addr, text);
@@ -677,7 +687,8 @@ int node_invite_successor(const struct session_seeds *seeds, const struct net_ad
                         .node_text = text,
                         .intent = MAP_NODE_REMOVE,
                         .alone = true,
-                        .dead = addr};
+                        .dead = addr,
+                        .accept_loss = accept_loss};
     int exit_code = talk_go(&talk);
     *ret_vacancy = talk.vacancy;
     ret_vacancy->token = talk.token;

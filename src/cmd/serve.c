@@ -409,7 +409,9 @@ static int server_join(const struct command_line *line, const struct server *ser
                                    .rack = "",
                                    .host = host,
                                    .dense = server->dense,
-                                   .replace = server->replaces};
+                                   .replace = server->replaces,
+                                   .accept_loss =
+                                       server->replaces && command_flag(line, "accept-loss")};
     int exit_code = join_cluster(token, &disk, ret_node);
     if (exit_code == EX_OK)
         exit_code = server_start(server);
@@ -521,7 +523,8 @@ int command_device_replace(const struct command_line *line)
     uint32_t node;
     int exit_code = find_old(line, &addr, &seeds);
     if (exit_code == EX_OK)
-        exit_code = node_invite_successor(&seeds, &addr, &vacancy);
+        exit_code =
+            node_invite_successor(&seeds, &addr, command_flag(line, "accept-loss"), &vacancy);
     if (exit_code != EX_OK)
         return exit_code;
     const char *dir = command_value(line, "dir");

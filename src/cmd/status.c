@@ -502,6 +502,19 @@ static void judge_volumes(struct status_view *view, const struct map_view *map)
                         there, servers - there));
 }
 
+/* M13 in map/machine.c */
+static void judge_losses(struct status_view *view, const struct map_view *map)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < map->header->volume_count; i++)
+        count += map_view_is_damaged(map, &map->volumes[i]);
+    if (count > 0)
+        status_add_reason(view, STATUS_WARN, "volume-damaged",
+                          report_text("%u of the volumes with one copy lost data with a device: "
+                                      "some files give EIO, also new ones (claudefs volume ls)",
+                                      count));
+}
+
 /* The map group grows a moment after the cluster's copies, and shrinks when servers go (W6). */
 static void judge_voters(struct status_view *view, const struct map_view *map)
 {
@@ -571,6 +584,7 @@ void status_judge(const struct status_answers *answers, struct status_view *ret_
         status_tier_judge(ret_view, map);
         judge_nodes(ret_view);
         judge_volumes(ret_view, map);
+        judge_losses(ret_view, map);
         judge_voters(ret_view, map);
         judge_space(ret_view);
         ret_view->site = answers->site;

@@ -206,6 +206,15 @@ static may_yield int set_one(struct file_job *job, uint64_t ino, const char *tex
             : map_client_set_volume(map, volume->id, setting->which, setting->value, deadline_ns);
     if (result == -ERR_NO_QUORUM)
         return cannot_keep(map_client_view(map), file_shown(job, path), setting->value);
+    if (result == -ERR_GIVEN_UP)
+        return report_error(
+            EX_DATAERR,
+            &(struct report){.what = report_text("cannot set %s", text),
+                             .where = file_shown(job, path),
+                             .why = "data with one copy were lost, and only volumes that were made "
+                                    "since can get one copy",
+                             .effect = "it is as it was",
+                             .fix = "make a new volume: claudefs volume create"});
     if (result < 0)
         return failed(job, report_text("cannot set %s", text), path, result, NULL);
     printf("%s: %s%s\n", file_shown(job, path), text,
@@ -416,6 +425,8 @@ static void print_volume(const struct map_view *view, const struct map_volume *v
            volume_redundancy_text(policy.k, policy.m), chosen_text(view, volume),
            packs_text(packs, &policy), volume->since ? "moving" : "settled",
            volume_time_text(volume->trash_s), origin, volume_date_text(volume->retain_s), path);
+    if (map_view_is_damaged(view, volume))
+        printf("%8sit has lost data with a device: claudefs explain volume-damaged\n", "");
     if (policy.tier)
         printf("%8s%s\n", "", volume_tier_text(view, volume->id));
     if (map_view_has_site(view) || volume->send != MAP_SEND_INHERIT ||

@@ -7,7 +7,8 @@
  *
  * Way. While a target is down, each primary goes through the packs of its groups every few seconds,
  * and counts those of which too many cells are away. The first time it also looks for some files
- * that refer to them. `claudefs status` shows both.
+ * that refer to them. `claudefs status` shows both. It goes on while there are such packs: their
+ * device may have been replaced (device replace --accept-loss).
  *
  * Limits. Files that only snapshots see are not named, nor those whose bytes another group holds
  * (far.c): that one tells of its pack. */
@@ -163,10 +164,12 @@ void data_away_fiber(void *arg)
     for (;;) {
         const struct map_view *view = map_client_view(service->asker.map);
         const uint64_t began_ns = env_now_ns();
-        if (any_is_down(view)) {
+        if (any_is_down(view) || service->away.packs > 0) {
             const uint32_t hosts_up = view->hosts_up;
             if (service->packs)
                 look(service);
+            else
+                service->away = (struct data_away){0};
             /* A look takes long if names have no primary. A host that returns ends the pause. */
             const uint64_t next_ns = env_now_ns() + (env_now_ns() - began_ns) * IDLE_SHARE;
             do
@@ -175,7 +178,6 @@ void data_away_fiber(void *arg)
                    map_client_view(service->asker.map)->hosts_up == hosts_up);
             continue;
         }
-        service->away = (struct data_away){0};
         (void)!map_client_wait_newer(service->asker.map, view ? view->header->version : 0, 0);
     }
 }

@@ -288,6 +288,9 @@ bool data_may_ask(const struct data_service *service, const struct rpc_request *
 /* Has the file's volume a date before which no client changes it (map/retain.c)? 0, -EPERM. */
 must_check int data_check_date(const struct data_service *service,
                                const struct rpc_request *request);
+/* Has the group lost what it had of the volume (M13 in map/machine.c)? 0, -ERR_GIVEN_UP. */
+must_check int data_check_loss(const struct data_service *service,
+                               const struct rpc_request *request);
 /* Answer a request that changed an object, or should have. */
 void data_reply_changed(struct data_service *service, struct rpc_request *request, int result);
 may_yield void data_serve_write(struct data_service *service, struct rpc_request *request);

@@ -80,6 +80,20 @@ int data_check_date(const struct data_service *service, const struct rpc_request
                : 0;
 }
 
+int data_check_loss(const struct data_service *service, const struct rpc_request *request)
+{
+    const struct wire_obj_req *body = request->body;
+    const struct map_view *view = service->asker.map ? map_client_view(service->asker.map) : NULL;
+    const struct map_group *group = view ? map_view_group(view, request->header->group) : NULL;
+    const uint32_t type = request->header->type;
+    if (!group || type == RPC_OBJ_SYNC || type == RPC_OBJ_TRUNCATE ||
+        (type == RPC_OBJ_MAP && (body->flags & OBJ_COUNT)))
+        return 0; /* stat and unlink work */
+    const bool from_lost = type == RPC_OBJ_COPY && body->from.copies == group->copies &&
+                           body->from.volume < group->lost_below; /* it may share blocks here */
+    return body->file.volume < group->lost_below || from_lost ? -ERR_GIVEN_UP : 0;
+}
+
 bool data_may_ask(const struct data_service *service, const struct rpc_request *request)
 {
     const struct wire_obj_req *body = request->body;

@@ -367,6 +367,13 @@ int data_pack_cell_make(struct data_service *service, const struct data_pack *pa
     return result;
 }
 
+static bool is_removed(const struct data_service *service, uint32_t target)
+{
+    const struct map_view *view = map_client_view(service->asker.map);
+    const struct map_node *node = view ? map_view_node(view, target) : NULL;
+    return node ? node->intent == MAP_NODE_REMOVE : view && target <= view->header->last_node;
+}
+
 int data_pack_cell_read(struct data_service *service, const struct data_pack *pack, uint32_t cell,
                         uint32_t at, uint32_t bytes, void *data)
 {
@@ -375,7 +382,8 @@ int data_pack_cell_read(struct data_service *service, const struct data_pack *pa
         result = get_cell(service, pack, cell, at, bytes, data);
     if (result == 0)
         return 0;
-    const bool gone = result == -ENOENT || result == -ERR_CORRUPT_DATA;
+    const bool gone = result == -ENOENT || result == -ERR_CORRUPT_DATA ||
+                      is_removed(service, pack->row.targets[cell]);
     result = data_pack_cell_make(service, pack, cell, at, bytes, data);
     return result == -ERR_CORRUPT_DATA && !gone ? -ERR_BUSY : result; /* its host may come back */
 }

@@ -252,6 +252,8 @@ static may_yield void serve(void *context, struct rpc_request *request)
     if (result == 0)
         result = data_check_date(service, request);
     if (result == 0)
+        result = data_check_loss(service, request);
+    if (result == 0)
         result = group_admit(service->host, &sender);
     if (result < 0) {
         rpc_reply_status(request, result);

@@ -123,7 +123,10 @@ struct map_member {
 
 struct map_group {
     uint32_t id; /* from 1 */
-    uint32_t kind;
+    uint16_t kind;
+    /* Its only copy was given up, and it began anew. What it had of the volumes with ids below this
+     * one is lost, so it serves only later volumes (M13 in map/machine.c). */
+    uint16_t lost_below;
     uint32_t epoch;   /* grows with every change of this struct */
     uint32_t primary; /* node id; 0: none can be had at the moment */
     uint16_t member_count;

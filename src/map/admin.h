@@ -28,7 +28,8 @@ may_yield must_check int map_client_add_volume(struct map_client *client,
 #define MAP_RETAIN_MAX_S (30 * 366 * 86400ull)
 /* Change one setting of a volume; value as in struct map_volume. Files get another number of copies
  * by and by (map_volume.since). -ENOENT, -EINVAL, -ERR_NO_QUORUM: too few hosts, or the cluster
- * has too few copies (map_redundancy_hosts, map_redundancy_copies). */
+ * has too few copies (map_redundancy_hosts, map_redundancy_copies). -ERR_GIVEN_UP: a volume
+ * would get one copy that is older than a loss (map_view_lost_below). */
 may_yield must_check int map_client_set_volume(struct map_client *client, uint32_t volume,
                                                enum map_volume_setting setting, uint64_t value,
                                                uint64_t deadline_ns);

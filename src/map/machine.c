@@ -38,7 +38,7 @@
  *  M4 A member leaves the in-sync set of a group only if a sure in-sync member remains, or by
  *     becoming LOST. So every LOST member was in sync when the group last served, and any LOST
  *     member with a valid log holds everything that was flushed.
- *  M5 A LOST member is not replaced and not forgotten, except by an election.
+ *  M5 A LOST member is not replaced and not forgotten, except by an election, or by M13.
  *  M6 A new incarnation has lost its memory, so it is in sync with no group.
  *  M7 The death of a node changes all its groups in one map version; so does the death of a
  *     process with several targets (map_node; NODE_DOWN with MAP_DOWN_PROCESS).
@@ -53,6 +53,11 @@
  *  M12 A device that replaces a dead one gets a new id, so nobody takes it for the holder of what
  *      the old one had. One command adds it and removes all targets of the old one. The new device
  *      has the old one's addresses and its place among the host's targets.
+ *  M13 That command gives up the groups of mirror:1 volumes that wait for the old device, if the
+ *      operator accepts the loss. Each begins anew on the new device, as one that was never active.
+ *      It could not tell lost bytes from holes. So it refuses all volumes that there were at that
+ *      time (lost_below, data/door.c), and none of them can be set to one copy any more. That
+ *      covers their snapshots, their trash and their open files. No other group is ever given up.
  *
  * First start. The groups of a fresh cluster have never been active, so an empty replica is
  * complete. Once a group is active, M3 needs a report of a valid log, and a wiped disk reports
@@ -308,7 +313,7 @@ static int apply_to(const struct map_view *view, const struct map_command *comma
                    : machine_key_revoke(view, &key, draft);
     case MAP_COMMAND_NODE_ADD:
         reader_copy(tail, &node, sizeof node);
-        return reader_ok(tail) ? machine_node_add(view, &node, command->node, draft) : -EINVAL;
+        return reader_ok(tail) ? machine_node_add(view, &node, command, draft) : -EINVAL;
     case MAP_COMMAND_NODE_FORGET:
         return machine_node_forget(view, command->node, draft);
     case MAP_COMMAND_FENCE:

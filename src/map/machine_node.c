@@ -175,22 +175,64 @@ static int may_remove(const struct map_view *view, const struct map_node *found)
     return 0;
 }
 
+static bool waits_for(const struct map_view *view, const struct map_group *group,
+                      const struct map_node *device)
+{
+    bool named = false;
+    for (uint32_t i = 0; i < group->member_count && group->primary == 0; i++)
+        named |= map_node_same_device(map_view_node(view, group->members[i].node), device);
+    return named;
+}
+
+/* M13. A member elsewhere that is not joining may have everything. */
+static bool may_give_up(const struct map_view *view, const struct map_group *group,
+                        const struct map_node *device)
+{
+    bool alone = group->copies == 1;
+    for (uint32_t i = 0; i < group->member_count; i++)
+        alone &= group->members[i].state == MAP_MEMBER_JOINING ||
+                 map_node_same_device(map_view_node(view, group->members[i].node), device);
+    return alone;
+}
+
 int machine_may_replace(const struct map_view *view, const struct map_node *old,
-                        const struct map_node *wanted)
+                        const struct map_node *wanted, bool accept_loss)
 {
     if (old->host != wanted->host || !machine_same_addresses(old, wanted) ||
         old->intent == MAP_NODE_REMOVE)
         return -EINVAL;
-    int result = 0;
-    for (uint32_t i = 0; i < view->header->node_count && result == 0; i++) {
+    for (uint32_t i = 0; i < view->header->node_count; i++) {
         const struct map_node *part = &view->nodes[i];
         if (!map_node_same_device(part, old))
             continue;
         if (part->target < old->target)
             return -EINVAL;
-        result = part->state == MAP_NODE_UP ? -EBUSY : may_remove(view, part);
+        if (part->state == MAP_NODE_UP)
+            return -EBUSY;
     }
-    return result;
+    bool loses = false;
+    for (uint32_t i = 0; i < view->header->group_count; i++) {
+        if (!waits_for(view, &view->groups[i], old))
+            continue;
+        if (!may_give_up(view, &view->groups[i], old))
+            return -ERR_NO_QUORUM; /* M5 */
+        loses = true;
+    }
+    return loses && !accept_loss ? -ERR_GIVEN_UP : 0;
+}
+
+/* M13. To clients it is a cold start through which nothing has come. */
+static void begin_anew(struct map_group *group, uint32_t node, uint32_t last_volume)
+{
+    if (!map_group_never_active(group)) {
+        group->lost_below = (uint16_t)(last_volume + 1);
+        group->cold_starts++;
+        group->cold_end = (struct log_position){0};
+    }
+    memset(group->members, 0, sizeof group->members);
+    group->members[0] = (struct map_member){.node = (uint16_t)node, .state = MAP_MEMBER_JOINING};
+    group->member_count = 1;
+    group->epoch++;
 }
 
 /* It is one more device of the server whose first target is given. */
@@ -220,8 +262,8 @@ static void take_place(struct map_draft *draft, struct map_node *node, struct ma
     }
 }
 
-int machine_node_add(const struct map_view *view, const struct map_node *wanted, uint32_t replaced,
-                     struct map_draft *ret_draft)
+int machine_node_add(const struct map_view *view, const struct map_node *wanted,
+                     const struct map_command *command, struct map_draft *ret_draft)
 {
     uint32_t count = view->header->node_count;
     if (wanted->id == 0 || wanted->id > MAP_NODES_MAX || wanted->dense > 1)
@@ -233,8 +275,8 @@ int machine_node_add(const struct map_view *view, const struct map_node *wanted,
         return -ERR_CAS_FAILED;
     const struct map_node *first = map_node_first(view->nodes, count, wanted->host);
     const struct map_node *there = machine_in_the_way(view, wanted);
-    if ((there ? there->id : 0) != replaced ||
-        (there && machine_may_replace(view, there, wanted) < 0))
+    if ((there ? there->id : 0) != command->node ||
+        (there && machine_may_replace(view, there, wanted, command->op == 1) < 0))
         return -ERR_CAS_FAILED;
     if (wanted->host != 0 && !first)
         return -EINVAL;
@@ -257,6 +299,10 @@ int machine_node_add(const struct map_view *view, const struct map_node *wanted,
         join_host(ret_draft, node, first);
     if (there)
         take_place(ret_draft, node, &ret_draft->nodes[there - view->nodes]);
+    for (uint32_t i = 0; there && i < view->header->group_count; i++) {
+        if (waits_for(view, &view->groups[i], there))
+            begin_anew(&ret_draft->groups[i], node->id, view->header->last_volume);
+    }
     ret_draft->header->last_node = wanted->id;
     return 0;
 }

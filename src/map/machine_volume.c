@@ -97,10 +97,30 @@ static int add_class(const struct map_view *view, uint32_t copies, struct map_dr
     return 0;
 }
 
+/* Would a volume get one copy that some group of that class refuses (M13)? */
+static bool meets_loss(const struct map_view *view, const struct map_volume *wanted)
+{
+    const struct map_volume *known = map_view_volume(view, wanted->id);
+    bool meets = false;
+    if (!known || wanted->id >= map_view_lost_below(view))
+        return false; /* volumes inside it are later ones */
+    struct map_draft draft;
+    map_draft_copy(&draft, view);
+    draft.volumes[known - view->volumes].pack_k = wanted->pack_k;
+    draft.volumes[known - view->volumes].pack_m = wanted->pack_m;
+    for (uint32_t i = 0; i < view->header->volume_count; i++)
+        meets |= map_view_is_damaged(draft.view, &draft.volumes[i]) &&
+                 !map_view_is_damaged(view, &view->volumes[i]);
+    map_draft_drop(&draft);
+    return meets;
+}
+
 int machine_may_keep(const struct map_view *view, const struct map_volume *wanted)
 {
     if (!map_redundancy_valid(wanted))
         return -EINVAL;
+    if (meets_loss(view, wanted))
+        return -ERR_GIVEN_UP;
     if (wanted->pack_k == 0) /* as the parent's */
         return 0;
     if (view->header->copies < map_redundancy_copies(wanted->pack_m)) /* W6 */
@@ -119,7 +139,7 @@ static int set_redundancy(const struct map_view *view, const struct map_volume *
     if (result == 0)
         result = add_class(view, wanted->pack_k ? wanted->pack_m + 1 : 0, ret_draft);
     if (result < 0)
-        return result == -ERR_NO_QUORUM ? -ERR_CAS_FAILED : result;
+        return result == -ERR_NO_QUORUM || result == -ERR_GIVEN_UP ? -ERR_CAS_FAILED : result;
     ret_draft->volumes[known - view->volumes].pack_k = wanted->pack_k;
     ret_draft->volumes[known - view->volumes].pack_m = wanted->pack_m;
     for (uint32_t i = 0; i < view->header->volume_count; i++) {

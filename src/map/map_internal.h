@@ -153,12 +153,11 @@ const struct map_node *machine_in_the_way(const struct map_view *view,
                                           const struct map_node *wanted);
 /* May wanted take the place of the device whose first target is old (M12)? -EINVAL: it is another
  * host's, has other addresses, or is being removed. -EBUSY: it is up. -ERR_NO_QUORUM: a group waits
- * for it. */
+ * for it. -ERR_GIVEN_UP: only groups do that could be given up (M13), and accept_loss is false. */
 must_check int machine_may_replace(const struct map_view *view, const struct map_node *old,
-                                   const struct map_node *wanted);
-/* replaced: the id of such a target, or 0. */
+                                   const struct map_node *wanted, bool accept_loss);
 must_check int machine_node_add(const struct map_view *view, const struct map_node *wanted,
-                                uint32_t replaced, struct map_draft *ret_draft);
+                                const struct map_command *command, struct map_draft *ret_draft);
 must_check int machine_node_forget(const struct map_view *view, uint32_t node,
                                    struct map_draft *ret_draft);
 /* sessions: count of them, changed. -ERR_CAS_FAILED: the map has no room for more fences. */
@@ -195,7 +194,7 @@ must_check int machine_volume_set(const struct map_view *view, const struct map_
 bool machine_volume_has(const struct map_volume *known, const struct map_volume *wanted,
                         enum map_volume_setting setting);
 /* Can the hosts keep the redundancy of wanted? 0, -EINVAL (there is none like that),
- * -ERR_NO_QUORUM. */
+ * -ERR_NO_QUORUM, -ERR_GIVEN_UP (M13). */
 must_check int machine_may_keep(const struct map_view *view, const struct map_volume *wanted);
 must_check int machine_volumes_moved(struct map_draft *draft, uint64_t version);
 must_check int machine_volume_remove(const struct map_view *view, const struct map_volume *volume,

@@ -616,14 +616,19 @@ static void test_device_goes(void **state)
 }
 
 /* Offer a new device at the address of a target. Returns what the machine says. */
-static int device_replace(struct world *world, uint32_t old, uint32_t host)
+static int device_offer(struct world *world, uint32_t old, uint32_t host, bool accept_loss)
 {
-    const struct map_command add = {.type = MAP_COMMAND_NODE_ADD, .node = old};
+    const struct map_command add = {.type = MAP_COMMAND_NODE_ADD, .node = old, .op = accept_loss};
     struct map_node node = *map_view_node(world->view, old);
     node.id = world->view->header->last_node + 1;
     node.invitation = node.id;
     node.host = host;
     return fixture_apply(&world->view, &add, &node, sizeof node);
+}
+
+static int device_replace(struct world *world, uint32_t old, uint32_t host)
+{
+    return device_offer(world, old, host, false);
 }
 
 /* A new device takes the place of all slices of a dead one, and of nothing else (M12). */
@@ -665,6 +670,7 @@ static void test_last_copy_not_replaced(void **state)
     struct world *world = world_new(9, 3, 1, 64);
     node_down(world, 2);
     assert_int_equal(device_replace(world, 2, 2), -ERR_CAS_FAILED);
+    assert_int_equal(device_offer(world, 2, 2, true), -ERR_CAS_FAILED); /* it has metadata */
     world_free(world);
 }
 

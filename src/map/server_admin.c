@@ -82,7 +82,9 @@ static may_yield int propose_add(struct map_server *server, const struct wire_no
     struct {
         struct map_command command;
         struct map_node node;
-    } entry = {.command = {.type = MAP_COMMAND_NODE_ADD, .node = replaced}, .node = body->node};
+    } entry = {
+        .command = {.type = MAP_COMMAND_NODE_ADD, .node = replaced, .op = body->accept_loss == 1},
+        .node = body->node};
     entry.node.id = id;
     if (entry.node.name[0] == 0)
         (void)snprintf(entry.node.name, sizeof entry.node.name, "node%u", entry.node.id);
@@ -104,7 +106,8 @@ static may_yield int add_once(struct map_server *server, const struct wire_node_
         return propose_add(server, body, there->id, 0);
     if (there && !body->replace)
         return -EADDRINUSE;
-    int result = there ? machine_may_replace(server->view, there, &body->node) : 0;
+    int result =
+        there ? machine_may_replace(server->view, there, &body->node, body->accept_loss == 1) : 0;
     if (result < 0)
         return result;
     if (header->node_count == MAP_NODES_MAX || header->last_node == MAP_NODES_MAX)

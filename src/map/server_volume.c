@@ -108,7 +108,8 @@ static may_yield int volume_set(struct map_server *server, const struct wire_vol
         return -EINVAL;
     if (machine_volume_has(known, &wanted, body->setting))
         return 0;
-    int result = machine_may_keep(server->view, &wanted); /* true of all other settings */
+    int result =
+        body->setting == MAP_VOLUME_REDUNDANCY ? machine_may_keep(server->view, &wanted) : 0;
     return result < 0 ? result : server_propose_volume(server, &command, &wanted);
 }
 

@@ -105,7 +105,8 @@ static may_yield int64_t move_all(struct meta_group *mg, bool spares)
             return count;
         for (int i = 0; i < count; i++) {
             int result = move_file(mg, inos[i], spares);
-            if (result < 0 && result != -ERR_BUSY && result != -ERR_CORRUPT_DATA)
+            if (result < 0 && result != -ERR_BUSY && result != -ERR_CORRUPT_DATA &&
+                result != -ERR_GIVEN_UP)
                 return result;
             busy |= result < 0;
             moved += MAX(result, 0);

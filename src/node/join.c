@@ -33,7 +33,8 @@ static bool is_final(int result)
 {
     return result == -EACCES || result == -EALREADY || result == -EADDRINUSE || result == -ENOSPC ||
            result == -EINVAL || result == -ERR_WRONG_CLUSTER || result == -EKEYREJECTED ||
-           result == -EBUSY || result == -ERR_NO_QUORUM || result == -ERR_WRONG_VERSION;
+           result == -EBUSY || result == -ERR_NO_QUORUM || result == -ERR_WRONG_VERSION ||
+           result == -ERR_GIVEN_UP;
 }
 
 /* Fetch the map from the leader. */
@@ -71,7 +72,9 @@ static may_yield int ask_id(struct join *join, const struct net_addr *addr, uint
                             uint32_t *ret_node)
 {
     const struct node_join_options *options = join->options;
-    struct wire_node_add_req body = {.secret = options->secret, .replace = options->replace};
+    struct wire_node_add_req body = {.secret = options->secret,
+                                     .replace = options->replace,
+                                     .accept_loss = options->accept_loss};
     body.node.invitation = options->invitation;
     body.node.size_bytes = size_bytes;
     body.node.host = options->host;

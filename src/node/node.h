@@ -74,6 +74,7 @@ struct node_join_options {
     uint32_t host;          /* whose further device it is, as in the map; 0: a node of its own */
     bool dense;             /* as in struct map_node */
     bool replace;           /* that host's dead device, which has these addresses */
+    bool accept_loss;       /* as in struct wire_node_add_req */
     uint64_t deadline_ns;
     char *ret_authority; /* KEY_TEXT_MAX bytes for the cluster's; or NULL */
 };
@@ -82,8 +83,8 @@ struct node_join_options {
  * Errors: -ERR_TIMED_OUT (no leader answers), -EACCES (wrong secret), -EALREADY (another node has
  * joined by it), -EADDRINUSE (another node has this address), -ENOSPC (the cluster has no more
  * ids), -EINVAL (no such host), -EBUSY (the device to replace is up), -ERR_NO_QUORUM (a group waits
- * for that device), -ERR_WRONG_CLUSTER, and those of node_format: after those, the
- * cluster waits for this node. Try again, or remove it by its id. */
+ * for that device), -ERR_GIVEN_UP (it needs accept_loss), -ERR_WRONG_CLUSTER, and those of
+ * node_format: after those, the cluster waits for this node. Try again, or remove it by its id. */
 may_yield must_check int node_join(const struct node_join_options *options, uint32_t *ret_node);
 
 /* What an administrator has done to the cluster, or somebody was refused (audit.c). */

@@ -2,9 +2,11 @@
 """Devices go away under their servers, and `claudefs device replace` brings new ones.
 
 First the only device of the map's leader is pulled, while a program writes. Then a further device of another server
-goes while nobody uses it. The status must say what to do, and doing that must make all data whole.
+goes while nobody uses it. The status must say what to do, and doing that must make all data whole. At last a device
+goes that has the only copy of some files.
 """
 import contextlib
+import errno
 import json
 import os
 import random
@@ -14,7 +16,7 @@ import sys
 import tempfile
 
 import cluster
-from cluster import CLAUDEFS, check, kill_servers, note, run, say, server_pid, start_ticks, wait_for
+from cluster import CLAUDEFS, check, kill_servers, note, read, run, say, server_pid, start_ticks, wait_for
 from failover import Writer
 
 GIB = 1 << 30
@@ -160,6 +162,54 @@ def further_device(servers):
           [(target["class"], target["addr"]) for target in node["targets"]], f"the same class and address: {targets}")
 
 
+def lost_files(folder, files):
+    """Each is whole, or gives EIO. None reads as zeroes."""
+    lost = set()
+    for name, content in files.items():
+        try:
+            check(read(f"{folder}/{name}") == content, f"{folder}/{name} is another")
+        except OSError as error:
+            check(error.errno == errno.EIO, f"{folder}/{name}: {error}")
+            lost.add(name)
+    return lost
+
+
+def one_copy(servers):
+    folder, top = servers.folders[1], f"{servers.mnt}/scratch"
+    files = {f"file{number}": os.urandom(20000) for number in range(60)}
+
+    def fill(volume):
+        servers.ask("volume", "create", volume)
+        servers.ask("volume", "set", volume, "redundancy=mirror:1")
+        for name, content in files.items():
+            with open(f"{servers.mnt}{volume}/{name}", "wb") as file:
+                file.write(content)
+                file.flush()
+                os.fsync(file.fileno())
+
+    fill("/scratch")
+    servers.ask("snapshot", "create", "/scratch", "before")
+    kill_servers([folder])
+    wait_for(lambda: "fix" in servers.status()["nodes"][1], SECONDS, "status to have the fix", 0.1)
+    argv = (servers.addresses[1], f"{servers.base}/new4", "--dir", folder, "--size", "2G", "--cluster", servers.all)
+    done = subprocess.run([CLAUDEFS, "device", "replace", *argv], capture_output=True, text=True, check=False)
+    check(done.returncode != 0 and "--accept-loss" in done.stderr, f"the loss must be accepted: {done.stderr}")
+    replace(*argv, "--accept-loss")
+    wait_for(lambda: servers.status()["codes"] == ["volume-damaged"], SECONDS, "all else to be whole", 0.2)
+    check("has lost data" in servers.ask("volume", "ls"), "volume ls says which one")
+    servers.compare("after the loss")
+    lost = lost_files(top, files)
+    check(0 < len(lost) < len(files) and lost_files(f"{top}/.snapshots/before", files) == lost, f"lost: {lost}")
+    servers.ask("volume", "set", "/rest", "redundancy=mirror:1", ok=(65,))  # it is older than the loss
+    fill("/later")
+    servers.ask("snapshot", "rm", "/scratch", "before")
+    servers.ask("volume", "rm", "-r", "/scratch")
+    servers.compare("without the damaged volume")
+    check(not lost_files(f"{servers.mnt}/later", files), "a new volume has all groups")
+    servers.ask("volume", "rm", "-r", "/later")
+    servers.wait_whole("the warning to end")
+
+
 def gap(servers):
     """A device is added while another one is dead. Then the dead one leaves, and the later one is still known."""
     folder = servers.folders[0]
@@ -180,6 +230,7 @@ def test():
             servers.write()
             first_device(servers, device, f"{base}/image")
             further_device(servers)
+            one_copy(servers)
             kill_servers(servers.folders[1:2])  # now all that is left of the packs is on new devices
             servers.compare("from the new devices")
             gap(servers)
