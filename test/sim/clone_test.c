@@ -18,6 +18,7 @@
 #include "cluster_fsck.h"
 #include "map/admin.h"
 #include "tree.h"
+#include "new_volume.h"
 
 enum { NODES = 4, MOUNTS = 2, VOLUMES = 6, SNAPSHOTS = 10, STEPS = 24, CHANGES = 12 };
 #define PATIENCE_NS (20 * NS_PER_S)
@@ -104,10 +105,7 @@ static void open_fiber(void *arg)
     const struct client_place place = {CFS_ROOT_INO, slice_of("v0", 2)};
     mount->client = cluster_client(&run->cluster, &mount->map);
     if (run->volume_count == 0) {
-        CHECK(client_mknod(mount->client, &root, &place, S_IFDIR | 0755, 0, &attr));
-        CHECK(map_client_add_volume(mount->map, &(struct map_volume){.root = attr.ino},
-                                    env_now_ns() + PATIENCE_NS));
-        CHECK(client_set_volume(mount->client, &root, attr.ino, true));
+        CHECK(new_volume(mount->client, &place, 0755, &attr));
         run->volumes[run->volume_count++] = attr.ino;
     }
     run->done = true;

@@ -15,6 +15,7 @@
 #include "client/client_volume.h"
 #include "cluster_fsck.h"
 #include "map/admin.h"
+#include "new_volume.h"
 
 enum { NODES = 4, COPIES = 2, TIMES = 3, FILES = 4, BYTES = 1 << 20 };
 #define PATIENCE_NS (20 * NS_PER_S)
@@ -86,10 +87,7 @@ static void fill_fiber(void *arg)
     const struct client_place place = {CFS_ROOT_INO, slice_of("v", 1)};
     struct wire_attr attr = {0};
     run->client = cluster_client(&run->cluster, &run->map);
-    CHECK(client_mknod(run->client, &root, &place, S_IFDIR | 0755, 0, &attr));
-    CHECK(map_client_add_volume(run->map, &(struct map_volume){.root = attr.ino},
-                                env_now_ns() + PATIENCE_NS));
-    CHECK(client_set_volume(run->client, &root, attr.ino, true));
+    CHECK(new_volume(run->client, &place, 0755, &attr));
     run->volume = attr.ino;
     write_all(run);
     while (run->snapshots < TIMES - 1) {

@@ -22,6 +22,7 @@
 #include "client/client_volume.h"
 #include "cluster_fsck.h"
 #include "map/admin.h"
+#include "new_volume.h"
 
 enum {
     NODES = 4,
@@ -281,10 +282,7 @@ static void open_fiber(void *arg)
                           first = {VOLUME, QUOTA_USER, uids[0], 0},
                           users = {VOLUME, QUOTA_USER, QUOTA_ALL, 0},
                           projects = {VOLUME, QUOTA_PROJECT, PROJECT, 0};
-    CHECK(client_mknod(mount->client, &root, &place, S_IFDIR | 0777, 0, &attr));
-    CHECK(map_client_add_volume(mount->map, &(struct map_volume){.root = attr.ino},
-                                env_now_ns() + PATIENCE_NS));
-    CHECK(client_set_volume(mount->client, &root, attr.ino, true));
+    CHECK(new_volume(mount->client, &place, 0777, &attr));
     const struct client_place below_it = {attr.ino, slice_of("p", 1)};
     CHECK(client_mknod(mount->client, &root, &below_it, S_IFDIR | 0777, 0, &project));
     CHECK(client_set_project(mount->client, &root, project.ino, PROJECT));

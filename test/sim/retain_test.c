@@ -16,6 +16,7 @@
 #include "map/admin.h"
 #include "client/client_volume.h"
 #include "net/rpc.h"
+#include "new_volume.h"
 
 enum { NODES = 3, COPIES = 2, STAYS_S = 20, LATER_S = 10, LATE_S = 5, STRANGER = 666 };
 #define PATIENCE_NS (20 * NS_PER_S)
@@ -104,10 +105,7 @@ static may_yield void begin(struct run *run)
     run->client = cluster_client(&run->cluster, &run->map);
     while (!cluster_all_in_sync(&run->cluster, run->map))
         fiber_sleep(50 * NS_PER_MS);
-    CHECK(client_mknod(run->client, &root, &place, S_IFDIR | 0755, 0, &dir));
-    CHECK(map_client_add_volume(run->map, &(struct map_volume){.root = dir.ino},
-                                env_now_ns() + PATIENCE_NS));
-    CHECK(client_set_volume(run->client, &root, dir.ino, true));
+    CHECK(new_volume(run->client, &place, 0755, &dir));
     run->dir = dir.ino;
     run->volume = map_view_volume_at(map_client_view(run->map), dir.ino)->id;
     CHECK(make(run, &run->file));

@@ -19,6 +19,7 @@
 #include "client/client_volume.h"
 #include "cluster_fsck.h"
 #include "map/admin.h"
+#include "new_volume.h"
 
 enum {
     NODES = 3,
@@ -267,10 +268,7 @@ static void open_fiber(void *arg)
     const struct client_place place = {CFS_ROOT_INO, slice_of("v", 1)};
     struct wire_attr attr = {0};
     run->client = cluster_client(&run->cluster, &run->map);
-    CHECK(client_mknod(run->client, &root, &place, S_IFDIR | 0755, 0, &attr));
-    CHECK(map_client_add_volume(run->map, &(struct map_volume){.root = attr.ino},
-                                env_now_ns() + PATIENCE_NS));
-    CHECK(client_set_volume(run->client, &root, attr.ino, true));
+    CHECK(new_volume(run->client, &place, 0755, &attr));
     run->volume = attr.ino;
     if (run->packs)
         set_packs(run);

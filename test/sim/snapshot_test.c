@@ -23,6 +23,7 @@
 #include "cluster_fsck.h"
 #include "map/admin.h"
 #include "tree.h"
+#include "new_volume.h"
 
 enum {
     NODES = 4,
@@ -107,10 +108,7 @@ static void open_fiber(void *arg)
     struct wire_attr attr = {0};
     mount->client = cluster_client(&run->cluster, &mount->map);
     if (mount->index == 0) {
-        CHECK(client_mknod(mount->client, &root, &place, S_IFDIR | 0755, 0, &attr));
-        CHECK(map_client_add_volume(mount->map, &(struct map_volume){.root = attr.ino},
-                                    env_now_ns() + PATIENCE_NS));
-        CHECK(client_set_volume(mount->client, &root, attr.ino, true));
+        CHECK(new_volume(mount->client, &place, 0755, &attr));
         run->volume = attr.ino;
     }
     run->done = true;

@@ -22,6 +22,7 @@
 #include "client/client_volume.h"
 #include "cluster_fsck.h"
 #include "map/admin.h"
+#include "new_volume.h"
 
 enum {
     NODES = 4,
@@ -337,9 +338,7 @@ static void open_fiber(void *arg)
     mount->client = cluster_client(&run->cluster, &mount->map);
     if (mount == run->mounts) {
         uint64_t until_ns = env_now_ns() + PATIENCE_NS;
-        CHECK(client_mknod(mount->client, &root, &place, S_IFDIR | 0755, 0, &attr));
-        CHECK(map_client_add_volume(mount->map, &(struct map_volume){.root = attr.ino}, until_ns));
-        CHECK(client_set_volume(mount->client, &root, attr.ino, true));
+        CHECK(new_volume(mount->client, &place, 0755, &attr));
         CHECK(map_client_set_volume(mount->map, 1, MAP_VOLUME_TRASH, STAYS_S, until_ns));
         run->volume = attr.ino;
     }

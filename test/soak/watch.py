@@ -21,7 +21,8 @@ SAMPLES_MIN = 16
 BUDGET_BYTES = 64 * MIB  # of a server: the least, so that its caches have to drop things
 RESIDENT_BYTES_MAX = 256 * MIB
 CACHE_BYTES_MAX = 96 * MIB
-ALLOWANCES = {"heap": 4 * MIB, "resident": 24 * MIB, "descriptors": 8}
+ALLOWANCES = {"heap": 4 * MIB, "resident": 24 * MIB, "descriptors": 3}
+SERVER_DESCRIPTORS = 20  # instead: its connections to the bucket come and go
 # What shows that a feature was at work: (metric, labels). A gauge counts with its highest value.
 COUNTERS = {
     "leases recalled": ("mount_recalls_total", {}),
@@ -103,7 +104,8 @@ class Watch:
             shown = {figure: figure + "".join(f" {floor / (1 if figure == 'descriptors' else MIB):.1f}" for floor in floors(values))
                      for figure, values in series.items()}
             print(f"  {site} {name:<8} {(life.end - life.begin) / 60:3.0f} minutes: {', '.join(shown.values())}")
+            allowances = {**ALLOWANCES, "descriptors": SERVER_DESCRIPTORS} if name.startswith("node") else ALLOWANCES
             trends += [f"{name} of site {site} (process {pid}) grows: {shown[figure]}"
-                       for figure, values in series.items() if has_trend(values, ALLOWANCES[figure])]
+                       for figure, values in series.items() if has_trend(values, allowances[figure])]
         check(not trends, "\n".join(trends))
         return judged

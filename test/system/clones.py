@@ -7,8 +7,8 @@ import shutil
 import subprocess
 import time
 
-from cluster import Cluster, check, main, note, run, wait_for
-from snapshots import SOURCE, digest, put
+from cluster import Cluster, check, main, note, put, run, wait_for
+from snapshots import SOURCE, digest
 
 CLIENTS = 4
 

@@ -8,6 +8,7 @@ shown by the runner even when the test passes.
 import atexit
 import contextlib
 import ctypes
+import errno
 import json
 import os
 import shutil
@@ -52,6 +53,21 @@ def raises(kind, call, *arguments, **options):
     raise Failure(f"{call.__name__}{arguments} raises no {kind.__name__}")
 
 
+def error_of(work):
+    """The errno of work(), or 0."""
+    try:
+        work()
+    except OSError as error:
+        return error.errno
+    return 0
+
+
+def refused(call, *args):
+    """The name of its errno, or "done"."""
+    number = error_of(lambda: call(*args))
+    return "done" if number == 0 else errno.errorcode[number]
+
+
 def note(text):
     print("# " + text, flush=True)
 
@@ -73,6 +89,11 @@ def run(*argv, ok=(0,), timeout=120, cwd=None, env=None, stdin=subprocess.DEVNUL
 def read(path):
     with open(path, "rb") as file:
         return file.read()
+
+
+def put(path, data):
+    with open(path, "wb") as file:
+        file.write(data)
 
 
 def read_text(path):
@@ -358,6 +379,14 @@ def kill_servers(folders):
             pid = server_pid(folder)
             os.kill(pid, signal.SIGKILL)
             wait_for(lambda pid=pid: start_ticks(pid) is None, 5, "a server to end")
+
+
+def remove_servers(base, folders, mnt):
+    """With their mount. base has these, and must have nothing else."""
+    subprocess.run(["umount", "-l", mnt], capture_output=True, check=False)
+    kill_servers(folders)
+    run("rm", "-rf", *folders, mnt)
+    os.rmdir(base)
 
 
 def as_user(uid, groups, work):

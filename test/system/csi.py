@@ -33,7 +33,8 @@ import grpc  # noqa: E402
 import pages  # noqa: E402
 import protocol  # noqa: E402
 import yaml  # noqa: E402
-from cluster import CLAUDEFS, ROOT, SKIPPED, Cluster, as_user, check, read_text, run, say, start_ticks, wait_for  # noqa: E402
+from cluster import CLAUDEFS, ROOT, SKIPPED, Cluster, as_user, check, error_of, read_text, run, say, start_ticks, wait_for  # noqa: E402
+from web import mount_pids  # noqa: E402
 
 PLUGIN = os.path.join(ROOT, "csi", "claudefs-csi")
 SYSTEMD = "--systemd" in sys.argv
@@ -71,14 +72,6 @@ def containers():
 def write(path, text):
     with open(path, "w") as file:
         file.write(text)
-
-
-def error_of(work):
-    try:
-        work()
-    except OSError as error:
-        return error.errno
-    return 0
 
 
 class Plugin:
@@ -225,11 +218,6 @@ class World:
         check(not os.path.exists(f"/run/claudefs-csi/{volume}"), "unstaging removes the key from the node")
 
 
-def processes(path):
-    """(daemon, keeper) of a mount."""
-    return tuple(map(int, re.search(r"process +(\d+), kept by (\d+)", run(CLAUDEFS, "mount", "--show", path)).groups()))
-
-
 def identity(w):
     info = w.controller("GetPluginInfo")
     check(f"version: '{info.vendor_version}'" in read_text(f"{ROOT}/meson.build"), "the version is the project's")
@@ -353,7 +341,7 @@ def quota(w):
 
 def plugin_dies(w):
     a = f"{w.base}/kubelet/a"
-    before, count, stop = processes(a), [0], threading.Event()
+    before, count, stop = mount_pids(a), [0], threading.Event()
 
     def writer():
         with open(f"{a}/lines", "w") as file:
@@ -376,11 +364,11 @@ def plugin_dies(w):
             goes_on()
             w.node.start()
             w.start_pod(w.one, "b", readonly=True)
-            check(processes(a) == before and len(w.mounts()) == 3, "the next plugin leaves the mounts alone")
+            check(mount_pids(a) == before and len(w.mounts()) == 3, "the next plugin leaves the mounts alone")
             os.kill(before[0], signal.SIGKILL)  # its successor reads the key again
             goes_on()
             if SYSTEMD:  # as docs/kubernetes.md says for an upgrade
-                daemon = processes(a)[0]
+                daemon = mount_pids(a)[0]
                 run("systemctl", "kill", "--kill-whom=main", "-s", "USR2", "claudefs-csi-*")
                 wait_for(lambda: start_ticks(daemon) is None, 60, "the next daemon")
                 goes_on()
@@ -392,14 +380,14 @@ def plugin_dies(w):
 
 def mount_dies(w):
     a = f"{w.base}/kubelet/a"
-    daemon, keeper = processes(a)
+    daemon, keeper = mount_pids(a)
     os.kill(keeper, signal.SIGKILL)
     wait_for(lambda: start_ticks(daemon) is None, 60, "the mount to end")
     wait_for(lambda: w.node("NodeGetVolumeStats", volume_id=w.one, volume_path=a).volume_condition.abnormal, 60,
              "kubelet to hear of the dead mount")
     w.node("NodePublishVolume", **w.publish(w.one, "c"))
     check(read_text(f"{w.base}/kubelet/c/of1000") == "mine", "a new pod gets a living mount")
-    pids = processes(f"{w.base}/kubelet/c")
+    pids = mount_pids(f"{w.base}/kubelet/c")
     write(f"{w.base}/kubelet/c/last", "not synced")
     w.end_pods(w.one, "a", "b", "c")
     check(not w.mounts() and not any(map(start_ticks, pids)), "no mount and no process is left")

@@ -1,14 +1,13 @@
 # SPDX-License-Identifier: MIT
 """Machines with two links: one is cut while programs write and read. No call takes a second."""
 import os
-import subprocess
 import tempfile
 import threading
 import time
 
 import cluster
 import network
-from cluster import CLAUDEFS, check, kill_servers, note, run, server_pid, wait_for
+from cluster import CLAUDEFS, check, note, run, server_pid, wait_for
 
 SERVERS, MOUNT, PORT = 3, 3, 7400  # the machine behind the servers has the mount
 STALL_MAX, CUT, PAUSE = 1.0, 2.0, 4.0
@@ -117,10 +116,7 @@ def test():
             check("OK" in status(1).splitlines()[0], f"by one link, all is well:\n{status(1)}")
             check(pids == [server_pid(folder) for folder in folders], "no server started anew")
         finally:
-            subprocess.run(["umount", "-l", mnt], capture_output=True, check=False)
-            kill_servers(folders)
-            run("rm", "-rf", *folders, mnt)
-            os.rmdir(base)
+            cluster.remove_servers(base, folders, mnt)
 
 
 cluster.main(test)

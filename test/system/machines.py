@@ -9,7 +9,7 @@ import tempfile
 import time
 
 import cluster
-from cluster import CLAUDEFS, check, kill_servers, note, run, server_pid, wait_for
+from cluster import CLAUDEFS, check, note, run, server_pid, wait_for
 from network import inside, network
 
 MACHINES = 3
@@ -98,10 +98,7 @@ def test():
             with open(os.path.join(mnt, "first")) as file:
                 check(file.read() == "of one server", "what was written first")
         finally:
-            subprocess.run(["umount", "-l", mnt], capture_output=True, check=False)
-            kill_servers(folders)
-            run("rm", "-rf", *folders, mnt)
-            os.rmdir(base)
+            cluster.remove_servers(base, folders, mnt)
 
 
 cluster.main(test)

@@ -4,18 +4,10 @@ import errno
 import os
 import subprocess
 
-from cluster import Cluster, as_user, check, main, note, run, wait_for
+from cluster import Cluster, as_user, check, main, note, refused, run, wait_for
 
 USER = 1234
 MIB = 1 << 20
-
-
-def refused(call, *args):
-    try:
-        call(*args)
-    except OSError as error:
-        return errno.errorcode[error.errno]
-    return "done"
 
 
 def program(*argv):

@@ -10,15 +10,10 @@ import struct
 import subprocess
 from random import Random
 
-from cluster import CLAUDEFS, Cluster, check, main, note, run, wait_for
+from cluster import CLAUDEFS, Cluster, check, main, note, put, run, wait_for
 
 ROUNDS, CHANGES = 4, 60
 ACL = "system.posix_acl_access"
-
-
-def put(path, data):
-    with open(path, "wb") as file:
-        file.write(data)
 
 
 def acl(user):

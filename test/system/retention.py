@@ -6,33 +6,15 @@ import subprocess
 import threading
 import time
 
-from cluster import CLAUDEFS, Cluster, as_user, check, main, note, run, wait_for
+from cluster import CLAUDEFS, Cluster, as_user, check, main, note, put, read, refused, run, wait_for
 
 STAYS = 25  # seconds; all that has to fail is tried within them
 RECORD = b"r" * 100
 
 
-def outcome(call, *args):
-    try:
-        call(*args)
-    except OSError as error:
-        return errno.errorcode[error.errno]
-    return "ok"
-
-
 def write(fd, data):
     os.pwrite(fd, data, 0)
     os.fsync(fd)
-
-
-def put(path, data):
-    with open(path, "wb") as file:
-        file.write(data)
-
-
-def get(path):
-    with open(path, "rb") as file:
-        return file.read()
 
 
 def fill(top):
@@ -52,27 +34,27 @@ def changes(top):
     """{what: outcome} of everything that may not be done."""
     small, large, inner = f"{top}/small", f"{top}/large", f"{top}/dir/inner"
     return {
-        "open": outcome(os.open, small, os.O_WRONLY),
-        "append": outcome(os.open, large, os.O_WRONLY | os.O_APPEND),
-        "cut": outcome(os.truncate, large, 5),
-        "cut nothing": outcome(os.truncate, small, 10),
-        "create": outcome(os.open, f"{top}/new", os.O_CREAT | os.O_WRONLY),
-        "nameless": outcome(os.open, top, os.O_TMPFILE | os.O_WRONLY),
-        "mkdir": outcome(os.mkdir, f"{top}/dir/new"),
-        "symlink": outcome(os.symlink, "x", f"{top}/new"),
-        "fifo": outcome(os.mkfifo, f"{top}/new"),
-        "link": outcome(os.link, small, f"{top}/dir/new"),
-        "unlink": outcome(os.unlink, inner),
-        "unlink one of two": outcome(os.unlink, f"{top}/linked"),
-        "rmdir": outcome(os.rmdir, f"{top}/dir/empty"),
-        "rename": outcome(os.rename, small, f"{top}/dir/small"),
-        "replace": outcome(os.rename, small, inner),
-        "chmod": outcome(os.chmod, small, 0o777),
-        "chmod dir": outcome(os.chmod, top, 0o700),
-        "times": outcome(os.utime, inner, (1, 2)),
-        "times now": outcome(os.utime, inner),
-        "set attribute": outcome(os.setxattr, small, "user.new", b"x"),
-        "remove attribute": outcome(os.removexattr, small, "user.kept"),
+        "open": refused(os.open, small, os.O_WRONLY),
+        "append": refused(os.open, large, os.O_WRONLY | os.O_APPEND),
+        "cut": refused(os.truncate, large, 5),
+        "cut nothing": refused(os.truncate, small, 10),
+        "create": refused(os.open, f"{top}/new", os.O_CREAT | os.O_WRONLY),
+        "nameless": refused(os.open, top, os.O_TMPFILE | os.O_WRONLY),
+        "mkdir": refused(os.mkdir, f"{top}/dir/new"),
+        "symlink": refused(os.symlink, "x", f"{top}/new"),
+        "fifo": refused(os.mkfifo, f"{top}/new"),
+        "link": refused(os.link, small, f"{top}/dir/new"),
+        "unlink": refused(os.unlink, inner),
+        "unlink one of two": refused(os.unlink, f"{top}/linked"),
+        "rmdir": refused(os.rmdir, f"{top}/dir/empty"),
+        "rename": refused(os.rename, small, f"{top}/dir/small"),
+        "replace": refused(os.rename, small, inner),
+        "chmod": refused(os.chmod, small, 0o777),
+        "chmod dir": refused(os.chmod, top, 0o700),
+        "times": refused(os.utime, inner, (1, 2)),
+        "times now": refused(os.utime, inner),
+        "set attribute": refused(os.setxattr, small, "user.new", b"x"),
+        "remove attribute": refused(os.removexattr, small, "user.kept"),
     }
 
 
@@ -98,10 +80,10 @@ def refused(demo, top, there, fds):
         check(all(result == "EPERM" for what, result in found.items() if what not in allowed),
               f"a user on {mount}: {found}")
     for fd in fds:
-        check(outcome(write, fd, b"changed") == "EPERM", "who had it open cannot write")
-        check(outcome(os.ftruncate, fd, 3) == "EPERM", "nor cut it")
-        check(outcome(os.posix_fallocate, fd, 0, 1 << 20) == "EPERM", "nor ask for room")
-    check(outcome(os.rename, top, f"{demo.mnt}/other") == "EPERM", "the volume keeps its name")
+        check(refused(write, fd, b"changed") == "EPERM", "who had it open cannot write")
+        check(refused(os.ftruncate, fd, 3) == "EPERM", "nor cut it")
+        check(refused(os.posix_fallocate, fd, 0, 1 << 20) == "EPERM", "nor ask for room")
+    check(refused(os.rename, top, f"{demo.mnt}/other") == "EPERM", "the volume keeps its name")
     demo.claudefs("volume", "rm", "/records", ok=(77,))
     demo.claudefs("volume", "create", "/records/dir/empty", ok=(77,))
     demo.claudefs("snapshot", "rm", "/records", "before", ok=(77,))
@@ -147,7 +129,7 @@ def test():
         demo.claudefs("volume", "set", "/records", f"retain={STAYS}s")
         writer.join(20)
         check(told.get("error") == "EPERM", f"the writer was refused: {told}")
-        large = get(f"{top}/large")
+        large = read(f"{top}/large")
         check(large[1000:1011] == large[1100:1111] == b"just before", "what was written before is there")
         paths = [f"{top}/{name}" for name in ("small", "large", "log", "dir", "dir/inner", ".")]
         seen = [stat(path) for path in paths]
@@ -155,16 +137,16 @@ def test():
         reasons(demo, top)
         check(time.time() < end, "the test was too slow to say anything")
         for mount in (top, there):
-            check(get(f"{mount}/large") == large, "its bytes are the same on both mounts")
-            check(get(f"{mount}/log") == RECORD * told["count"], "each record that was acknowledged, and no other")
+            check(read(f"{mount}/large") == large, "its bytes are the same on both mounts")
+            check(read(f"{mount}/log") == RECORD * told["count"], "each record that was acknowledged, and no other")
             check(os.getxattr(f"{mount}/linked", "user.kept") == b"yes", "attributes, too")
         check([stat(path) for path in paths] == seen, "no time has moved, not even that of access")
         check("/records/removed" in demo.claudefs("trash", "ls", "/records"), "the trash keeps what it has")
-        wait_for(lambda: outcome(os.utime, f"{top}/small") == "ok", 60, "the date")
+        wait_for(lambda: refused(os.utime, f"{top}/small") == "done", 60, "the date")
         check(time.time() >= end, "it does not come too early")
         wait_for(lambda: "EPERM" not in changes(there).values(), 10, "all changes to work again")
-        check(outcome(write, fds[1], b"changed") == "ok", "also for who has had it open all the time")
-        check(get(f"{top}/large")[:7] == b"changed", "and others see it")
+        check(refused(write, fds[1], b"changed") == "done", "also for who has had it open all the time")
+        check(read(f"{top}/large")[:7] == b"changed", "and others see it")
         wait_for(lambda: "removed" not in demo.claudefs("trash", "ls", "/records"), 60, "the trash to be emptied")
         for fd in fds:
             os.close(fd)

@@ -14,21 +14,13 @@ import time
 
 import cluster
 import web
-from cluster import CLAUDEFS, as_user, check, note, run, say, wait_for
+from cluster import CLAUDEFS, as_user, check, error_of, note, run, say, wait_for
 from two_sites import Site, at_once, compare, fill, settle
 
 FILES = 150  # each way
 LANES = 8
 ODD = "odd\x1b[2J\n$(name)"
 UNEQUAL = ("own", "mapped")
-
-
-def error_of(work):
-    try:
-        work()
-    except OSError as error:
-        return error.errno
-    return 0
 
 
 def codes(site):

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: MIT
 """Snapshots, as programs see them: they stay as they are, and databases in them are whole."""
-import errno
 import fcntl
 import filecmp
 import os
@@ -11,17 +10,9 @@ import threading
 from contextlib import closing
 from random import Random
 
-from cluster import Cluster, check, main, note, run, wait_for
+from cluster import Cluster, check, main, note, put, refused, run, wait_for
 
 SOURCE = os.path.join(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))), "src")
-
-
-def refused(call, *args):
-    try:
-        call(*args)
-    except OSError as error:
-        return errno.errorcode[error.errno]
-    return "done"
 
 
 def digest(top):
@@ -31,11 +22,6 @@ def digest(top):
     text = run("sha256sum", stdin=pack.stdout)
     check(pack.wait() == 0, f"tar reads {top}")
     return text
-
-
-def put(path, data):
-    with open(path, "wb") as file:
-        file.write(data)
 
 
 def tree(demo, mnt):

@@ -4,19 +4,9 @@ import filecmp
 import os
 import shutil
 
-from cluster import Cluster, as_user, check, main, note, run, wait_for
+from cluster import Cluster, as_user, check, main, note, put, read, run, wait_for
 
 SOURCE = os.path.join(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))), "src", "base")
-
-
-def put(path, data):
-    with open(path, "wb") as file:
-        file.write(data)
-
-
-def get(path):
-    with open(path, "rb") as file:
-        return file.read()
 
 
 def listed(demo, path):
@@ -32,11 +22,11 @@ def files(demo, home):
     os.unlink(f"{home}/thesis")
     check(listed(demo, "/home") == ["/home/thesis"] * 2, "a replaced file is in the trash, and a removed one")
     demo.claudefs("trash", "restore", "/home/thesis")
-    check(get(f"{home}/thesis") == b"second", "the newest comes back first")
+    check(read(f"{home}/thesis") == b"second", "the newest comes back first")
     demo.claudefs("trash", "restore", "/home/thesis", ok=(73,))  # there is one now
-    check(get(f"{home}/thesis") == b"second", "and is not replaced by an older one")
+    check(read(f"{home}/thesis") == b"second", "and is not replaced by an older one")
     demo.claudefs("trash", "restore", "/home/thesis", "/home/older")
-    check(get(f"{home}/older") == b"first", "which comes back under another name")
+    check(read(f"{home}/older") == b"first", "which comes back under another name")
     demo.claudefs("trash", "restore", "/home/thesis", ok=(66,))
     check(listed(demo, "/home") == [], "then the trash is empty")
 
@@ -53,7 +43,7 @@ def tree(demo, home):
     demo.claudefs("trash", "restore", "/home/project")
     compared = filecmp.dircmp(SOURCE, f"{home}/project/src")
     check(not compared.left_only and not compared.right_only and not compared.diff_files, "the tree is back")
-    check(get(f"{home}/project/large") == large, "with all bytes")
+    check(read(f"{home}/project/large") == large, "with all bytes")
     run("sh", "-c", f"rm -r {home}/project/*")
     demo.claudefs("trash", "restore", "/home/project")
     check(sorted(os.listdir(f"{home}/project")) == ["large", "src"], "rm * is undone, too")
@@ -71,7 +61,7 @@ def names(demo, home):
     demo.claudefs("trash", "restore", "/home/names")
     check(os.path.samefile(f"{top}/one", f"{top}/sub/one too"), "two names of one file")
     check(os.path.samefile(f"{top}/two", f"{home}/two outside"), "a file that has another name elsewhere")
-    check(os.stat(f"{top}/one").st_nlink == 2 and get(f"{top}/one") == b"1", "and it is whole")
+    check(os.stat(f"{top}/one").st_nlink == 2 and read(f"{top}/one") == b"1", "and it is whole")
     os.unlink(f"{top}/two")
     demo.claudefs("trash", "restore", "/home/names/two")
     check(os.path.samefile(f"{top}/two", f"{home}/two outside"), "one such name alone")

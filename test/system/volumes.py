@@ -1,31 +1,12 @@
 # SPDX-License-Identifier: MIT
 """Volumes: directories with a border that no name crosses."""
-import errno
 import json
 import os
 import re
 import subprocess
 
 from calls import handle_of, open_handle
-from cluster import CLAUDEFS, Cluster, check, main, note, run, wait_for
-
-
-def refused(call, *args):
-    try:
-        call(*args)
-    except OSError as error:
-        return errno.errorcode[error.errno]
-    return "done"
-
-
-def put(path, data):
-    with open(path, "wb") as file:
-        file.write(data)
-
-
-def get(path):
-    with open(path, "rb") as file:
-        return file.read()
+from cluster import CLAUDEFS, Cluster, check, main, note, put, read, refused, run, wait_for
 
 
 def listed(demo):
@@ -124,11 +105,11 @@ def more_copies(demo, mnt, data):
             grows.write(data[:100000])
             size = os.stat(f"{other}/home/grows").st_size
             check(size == grows.tell(), f"the other mount sees {size} of {grows.tell()} bytes")
-            check(get(f"{other}/home/file") == data, "a file that moves has its bytes")
+            check(read(f"{other}/home/file") == data, "a file that moves has its bytes")
         copies = [row["copies"] for row in listed(demo).values()]
         check(copies == [2, 3, 3], f"a volume has as many copies as the one around it: {copies}")
-        check(get(f"{other}/home/file") == data, "a file that has moved has its bytes")
-        check(get(f"{other}/home/grows") == data[:100000] * (grows.tell() // 100000),
+        check(read(f"{other}/home/file") == data, "a file that has moved has its bytes")
+        check(read(f"{other}/home/grows") == data[:100000] * (grows.tell() // 100000),
               "and one that grew meanwhile")
     os.unlink(f"{mnt}/home/grows")
 
@@ -146,7 +127,7 @@ def borders(demo, mnt, data):
           "and a name outside for a file that was made without one")
     os.close(nameless)
     subprocess.run(["mv", inside, outside], check=True)
-    check(get(outside) == data and not os.path.exists(inside), "mv copies")
+    check(read(outside) == data and not os.path.exists(inside), "mv copies")
     subprocess.run(["mv", outside, inside], check=True)
     check(refused(os.rmdir, f"{mnt}/home/alice") == "EBUSY", "rmdir takes no volume away")
     check(refused(os.rename, f"{mnt}/home/alice", f"{mnt}/alice") == "EXDEV", "its place is fixed")
@@ -172,7 +153,7 @@ def by_key(demo, mnt):
         for path in ("home/others", "home", "dir"):
             why = refused(open_handle, handle_of(f"{mnt}/{path}"), alone)
             check(why in ("ESTALE", "EACCES"), f"a file handle leads to /{path}: {why}")
-    check(get(f"{mnt}/home/alice/new") == b"z", "what she made is there")
+    check(read(f"{mnt}/home/alice/new") == b"z", "what she made is there")
     os.unlink(f"{mnt}/home/alice/new")
     os.unlink(f"{mnt}/home/alice/hers")
 
@@ -185,7 +166,7 @@ def with_all_files(demo, mnt):
     put(f"{mnt}/outer/inner/file", b"x")
     demo.claudefs("volume", "rm", "-r", "/outer/inner", ok=(77,), env={**os.environ, "CLAUDEFS_KEY": key})
     demo.claudefs("volume", "rm", "-r", "/outer", ok=(74,))
-    check(get(f"{mnt}/outer/inner/file") == b"x", "only an admin empties a volume, and only the one that he names")
+    check(read(f"{mnt}/outer/inner/file") == b"x", "only an admin empties a volume, and only the one that he names")
     for path in ("/outer/inner", "/outer"):
         demo.claudefs("volume", "rm", "-r", path)
     check(not os.path.exists(f"{mnt}/outer"), "volume rm -r removes the files, too")
@@ -201,21 +182,21 @@ def test():
     demo.claudefs("volume", "create", "/home", ok=(73,))  # it is one
     put(f"{mnt}/full", b"x")
     demo.claudefs("volume", "create", "/full", ok=None)
-    check(get(f"{mnt}/full") == b"x", "a file does not become a volume")
+    check(read(f"{mnt}/full") == b"x", "a file does not become a volume")
     borders(demo, mnt, data)
 
     with demo.second_mount() as other:
         put(f"{other}/home/alice/large", data)
-        check(get(f"{mnt}/home/alice/large") == data, "two mounts see the same")
+        check(read(f"{mnt}/home/alice/large") == data, "two mounts see the same")
         os.truncate(f"{mnt}/home/alice/large", 1 << 20)
-        check(get(f"{other}/home/alice/large") == data[:1 << 20], "after a truncation, too")
+        check(read(f"{other}/home/alice/large") == data[:1 << 20], "after a truncation, too")
 
     with demo.second_mount("root=/home") as home:
         check(sorted(os.listdir(home)) == sorted(os.listdir(f"{mnt}/home")), "a volume alone is mounted")
         check(os.stat(f"{home}/..").st_ino == os.stat(os.path.dirname(home)).st_ino, "it has no parent")
         put(f"{home}/new", data)
         os.rename(f"{home}/new", f"{home}/alice too")
-        check(get(f"{mnt}/home/alice too") == data, "others see what is done there")
+        check(read(f"{mnt}/home/alice too") == data, "others see what is done there")
         os.unlink(f"{mnt}/home/alice too")
         check(not os.path.exists(f"{home}/alice too"), "and the other way")
         os.mkdir(f"{home}/dir")
@@ -237,7 +218,7 @@ def test():
     demo.claudefs("volume", "create", "/later")
     put(f"{mnt}/later/file", data)
     demo.claudefs("volume", "rm", "/later", ok=None)
-    check(get(f"{mnt}/later/file") == data, "a volume with files is not removed")
+    check(read(f"{mnt}/later/file") == data, "a volume with files is not removed")
     os.unlink(f"{mnt}/later/file")
     demo.claudefs("volume", "rm", "/later")
     check(not os.path.exists(f"{mnt}/later"), "an empty one is")
@@ -247,7 +228,7 @@ def test():
     text = demo.claudefs("fsck")
     note(text.strip().split("\n")[-1])
     demo.up()
-    check(get(f"{mnt}/home/file") == data, "the files are there after a restart")
+    check(read(f"{mnt}/home/file") == data, "the files are there after a restart")
     check(volumes(demo) == {"/": 0, "/home": 1, "/home/alice": 2}, "and the volumes")
 
 
