@@ -220,7 +220,7 @@ static const struct command_option device_replace_options[] = {
     {"cluster", 0, "ADDR,...", "nodes that are up (default: the server's other devices)"},
     {"size", 0, "SIZE", "make NEW a file of this size"},
     {"force", 0, NULL, "overwrite what is on NEW"},
-    {"accept-loss", 0, NULL, "give up what only OLD has of volumes with redundancy=mirror:1"},
+    {"accept-loss", 0, NULL, "files of mirror:1 volumes with data on OLD give EIO from now on"},
     {"class", 0, "CLASS", "fast or dense (default: as the old device)"},
     {"encrypt", 0, NULL, "encrypt all that the disk holds, also if the others do not"},
     OPTIONS_END,
@@ -669,10 +669,7 @@ static const struct command commands[] = {
      "Run it on the server's machine. OLD is the path of the dead device, or its HOST:PORT as\n"
      "claudefs status shows it. NEW is formatted and serves at the same address; the node keeps\n"
      "its name. What OLD held is made anew from the other nodes, and OLD cannot come back. It is\n"
-     "refused while OLD is up, or has the last copy of something.\n"
-     "\n"
-     "Volumes with redundancy=mirror:1 lose data with any device, so they need --accept-loss.\n"
-     "Their files that had data on OLD give EIO afterwards. claudefs status says what to do.",
+     "refused while OLD is up, or has the last copy of something (but see --accept-loss).",
      "claudefs device replace /dev/nvme1n1 /dev/nvme2n1", device_replace_options, 2, 2,
      command_device_replace},
     {"device check", "DEVICE...", "Verify the store on a device on which no node runs",

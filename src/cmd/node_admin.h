@@ -21,7 +21,8 @@ struct node_vacancy {
     bool dense;
 };
 /* Invite a successor for the device that has this address. The exit code, after a report if there
- * is no such device, if it is up, or if packed files need it. accept_loss: those with one copy may. */
+ * is no such device, if it is up, or if packed files need it. accept_loss: those with one
+ * copy may. */
 must_check int node_invite_successor(const struct session_seeds *seeds, const struct net_addr *addr,
                                      bool accept_loss, struct node_vacancy *ret_vacancy);
 

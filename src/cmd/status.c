@@ -28,6 +28,7 @@
 #include "cmd/volume_setting.h"
 #include "env/gather.h"
 #include "map/admin.h"
+#include "map/loss.h"
 #include "map/map.h"
 #include "net/rpc.h"
 

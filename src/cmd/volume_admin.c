@@ -17,6 +17,7 @@
 #include "cmd/report.h"
 #include "cmd/volume_setting.h"
 #include "map/admin.h"
+#include "map/loss.h"
 #include "map/site.h"
 #include "site/admin.h"
 

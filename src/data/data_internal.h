@@ -285,12 +285,9 @@ must_check int data_check_request(const struct data_service *service,
                                   const struct rpc_request *request);
 /* May who asks do that with the file (cap.c)? */
 bool data_may_ask(const struct data_service *service, const struct rpc_request *request);
-/* Has the file's volume a date before which no client changes it (map/retain.c)? 0, -EPERM. */
-must_check int data_check_date(const struct data_service *service,
-                               const struct rpc_request *request);
-/* Has the group lost what it had of the volume (M13 in map/machine.c)? 0, -ERR_GIVEN_UP. */
-must_check int data_check_loss(const struct data_service *service,
-                               const struct rpc_request *request);
+/* 0; -EPERM: the file's volume is retained (map/retain.c); -ERR_GIVEN_UP (map/loss.h). */
+must_check int data_check_volume(const struct data_service *service,
+                                 const struct rpc_request *request);
 /* Answer a request that changed an object, or should have. */
 void data_reply_changed(struct data_service *service, struct rpc_request *request, int result);
 may_yield void data_serve_write(struct data_service *service, struct rpc_request *request);

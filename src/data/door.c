@@ -67,7 +67,7 @@ int data_check_request(const struct data_service *service, const struct rpc_requ
     return group_check_object(service->host, request->header->group, body->file, body->index);
 }
 
-int data_check_date(const struct data_service *service, const struct rpc_request *request)
+static int check_date(const struct data_service *service, const struct rpc_request *request)
 {
     const struct wire_obj_req *body = request->body;
     const struct map_view *view = service->asker.map ? map_client_view(service->asker.map) : NULL;
@@ -80,7 +80,8 @@ int data_check_date(const struct data_service *service, const struct rpc_request
                : 0;
 }
 
-int data_check_loss(const struct data_service *service, const struct rpc_request *request)
+/* M13 in map/machine.c */
+static int check_loss(const struct data_service *service, const struct rpc_request *request)
 {
     const struct wire_obj_req *body = request->body;
     const struct map_view *view = service->asker.map ? map_client_view(service->asker.map) : NULL;
@@ -92,6 +93,12 @@ int data_check_loss(const struct data_service *service, const struct rpc_request
     const bool from_lost = type == RPC_OBJ_COPY && body->from.copies == group->copies &&
                            body->from.volume < group->lost_below; /* it may share blocks here */
     return body->file.volume < group->lost_below || from_lost ? -ERR_GIVEN_UP : 0;
+}
+
+int data_check_volume(const struct data_service *service, const struct rpc_request *request)
+{
+    const int result = check_date(service, request);
+    return result < 0 ? result : check_loss(service, request);
 }
 
 bool data_may_ask(const struct data_service *service, const struct rpc_request *request)

@@ -250,9 +250,7 @@ static may_yield void serve(void *context, struct rpc_request *request)
         return;
     }
     if (result == 0)
-        result = data_check_date(service, request);
-    if (result == 0)
-        result = data_check_loss(service, request);
+        result = data_check_volume(service, request);
     if (result == 0)
         result = group_admit(service->host, &sender);
     if (result < 0) {

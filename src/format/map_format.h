@@ -124,16 +124,13 @@ struct map_member {
 struct map_group {
     uint32_t id; /* from 1 */
     uint16_t kind;
-    /* Its only copy was given up, and it began anew. What it had of the volumes with ids below this
-     * one is lost, so it serves only later volumes (M13 in map/machine.c). */
-    uint16_t lost_below;
-    uint32_t epoch;   /* grows with every change of this struct */
-    uint32_t primary; /* node id; 0: none can be had at the moment */
+    uint16_t lost_below; /* it has lost what it had of volumes with smaller ids (map/loss.h) */
+    uint32_t epoch;      /* grows with every change of this struct */
+    uint32_t primary;    /* node id; 0: none can be had at the moment */
     uint16_t member_count;
     uint16_t copies; /* wanted members; 0: as many as the header says */
-    /* The number of cold starts. In each, no member had kept its memory, and the group went on from
-     * what one restarted member had on its device. cold_end is where that member's log ended the
-     * last time: acknowledged writes behind cold_end are lost. */
+    /* In a cold start no member has kept its memory, and the group goes on from the device of one.
+     * cold_end is where its log ended the last time: acknowledged writes behind it are lost. */
     uint32_t cold_starts;
     struct log_position cold_end;
     struct map_member members[MAP_MEMBERS_MAX];

@@ -17,6 +17,7 @@
 #include "base/errors.h"
 #include "base/plant.h"
 #include "format/disk_meta.h"
+#include "map/loss.h"
 #include "map/map_internal.h"
 #include "map/site.h"
 

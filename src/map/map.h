@@ -53,10 +53,6 @@ const struct map_volume *map_view_volume(const struct map_view *view, uint32_t i
 const struct map_volume *map_view_volume_at(const struct map_view *view, uint64_t root);
 /* How many copies the data of its files are to have; 0: as many as the cluster's. */
 uint32_t map_view_volume_copies(const struct map_view *view, uint32_t volume);
-/* Groups with one copy have been given up. Volumes with smaller ids were there then. 0: never. */
-uint32_t map_view_lost_below(const struct map_view *view);
-/* Has the volume one copy, and has it been there at such a loss? */
-bool map_view_is_damaged(const struct map_view *view, const struct map_volume *volume);
 /* What becomes of its files when they have not changed for after_s. */
 struct map_pack_policy {
     uint32_t k, m; /* cells of data and of parity; 1 and 0 if there is to be one copy */

@@ -1,5 +1,5 @@
 map_lib = static_library('map', files(
-  'address.c', 'ask.c', 'clock.c', 'contact.c', 'controller.c', 'controller_elect.c', 'controller_voters.c', 'fence.c', 'level.c', 'machine.c', 'machine_fence.c', 'machine_key.c',
+  'address.c', 'ask.c', 'clock.c', 'contact.c', 'controller.c', 'controller_elect.c', 'controller_voters.c', 'fence.c', 'level.c', 'loss.c', 'machine.c', 'machine_fence.c', 'machine_key.c',
   'machine_bucket.c', 'machine_group.c',
   'machine_node.c', 'machine_place.c', 'map_admin.c', 'map_client.c', 'map_delta.c', 'map_lease.c', 'map_relay.c',
   'machine_volume.c', 'map_view.c', 'placement.c', 'plan.c', 'plan_balance.c', 'plan_source.c',
