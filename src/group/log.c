@@ -35,6 +35,11 @@ uint64_t record_bytes(const struct group_record *record)
     return sizeof *record + record->payload_bytes + (record->data.buf ? record->data.bytes : 0);
 }
 
+static uint64_t spare_bytes(const struct group_record *record)
+{
+    return record->data.buf ? record->data.buf->size - record->data.bytes : 0;
+}
+
 struct record_form record_form_at(const struct group_record *record, uint32_t level, uint8_t *room)
 {
     const bool may = level >= FORMAT_LEVEL_SPARSE && record->kind == GROUP_RECORD_BATCH;
@@ -90,12 +95,14 @@ void log_push(struct group_log *log, struct group_record *record)
     log->last_seq++;
     *place(log, record->seq) = record;
     log->bytes += record_bytes(record);
+    log->spare_bytes += spare_bytes(record);
 }
 
 static void drop(struct group_log *log, uint64_t seq)
 {
     struct group_record *record = log_at(log, seq);
     log->bytes -= record_bytes(record);
+    log->spare_bytes -= spare_bytes(record);
     record_put(record);
 }
 

@@ -31,6 +31,7 @@ struct group_log {
     uint64_t first_seq;
     uint64_t last_seq; /* first_seq - 1 if empty */
     uint64_t bytes;
+    uint64_t spare_bytes; /* the rest of the buffers in which their data lie */
 };
 void log_init(struct group_log *log, uint64_t after_seq);
 struct group_record *log_at(const struct group_log *log, uint64_t seq); /* NULL if not held */

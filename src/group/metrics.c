@@ -32,7 +32,7 @@ void group_host_metrics(struct group_host *host, struct writer *samples)
         primaries += group_is_primary(group);
         members += group->role == ROLE_MEMBER;
         joining += group->role == ROLE_JOINING;
-        log_bytes += group->log.bytes;
+        log_bytes += group->log.bytes + group->log.spare_bytes;
         queue_bytes += group->window_bytes;
         if (group->role == ROLE_PRIMARY)
             add_members(group, &lag);

@@ -179,6 +179,7 @@ static may_yield int load_suffix(struct group *group, uint32_t epoch)
         if (result == 0 && seq > group->applied_seq && log_at(&group->log, seq) == record) {
             record->data = (struct buf_slice){buf_get(buf), 0, data_bytes(record)};
             group->log.bytes += record->data.bytes;
+            group->log.spare_bytes += buf->size - record->data.bytes;
             group->window_bytes += record->data.bytes;
         }
         record_put(record);
