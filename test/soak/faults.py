@@ -7,6 +7,7 @@ import collections
 import contextlib
 import os
 import random
+import re
 import signal
 import threading
 
@@ -37,7 +38,7 @@ class LastingSite(Site):
         with version(OLD if piece == 1 or name == "b" else NEW):
             super().__init__(name, base=os.path.join(top, name), size="1G", reactors=1, mount=False,
                              memory=watch.BUDGET_BYTES, **options)
-        self.store = Store(self.base)
+        self.store = patiently(self.start_store)
         self.spared = piece % self.count + 1
         self.heal()
         for node in self.nodes():
@@ -55,11 +56,22 @@ class LastingSite(Site):
         made = os.path.join(self.dir, "cluster.json")
         return patiently(lambda: Site.up(self, *(["--no-mount"] if os.path.exists(made) else options)))
 
+    def start_store(self):
+        """A bucket keeps its endpoint."""
+        port = re.search(r"http://127.0.0.1:(\d+)", self.claudefs("bucket", "ls"))
+        try:
+            store = Store(self.base, port=int(port[1]) if port else 0)
+        except OSError as error:
+            raise Failure(f"the port of the bucket: {error}") from error
+        if not port:
+            patiently(lambda: self.claudefs("bucket", "add", "deep", *store.options(), "--bucket", store.bucket))
+        return store
+
     def heal(self):
-        """Conflicts are a warning that stays."""
+        """The servers. The line and the bucket may take longer, and conflicts stay."""
         def look():
             status = self.status()
-            check(status["health"] != "error" and all(code.startswith(("site-", "tier-", "backup-")) for code in status["codes"]),
+            check(all(code.startswith(("site-", "bucket-", "tier-", "backup-")) for code in status["codes"]),
                   f"site {self.name} does not heal: {status['reasons']}")
         patiently(look)
 

@@ -61,8 +61,6 @@ class Piece:
         number = self.state["piece"]
         a, b = self.sites = [LastingSite("a", self.top, number, nodes=4, copies=2),
                              LastingSite("b", self.top, number, nodes=3, copies=3, encrypt=True)]
-        for site in self.sites:
-            patiently(lambda: site.claudefs("bucket", "add", "deep", *site.store.options(), "--bucket", site.store.bucket))
         if number == 1:
             self.join(a, b)
         else:

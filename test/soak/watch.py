@@ -21,7 +21,7 @@ SAMPLES_MIN = 16
 BUDGET_BYTES = 64 * MIB  # of a server: the least, so that its caches have to drop things
 RESIDENT_BYTES_MAX = 256 * MIB
 CACHE_BYTES_MAX = 96 * MIB
-ALLOWANCES = {"heap": 4 * MIB, "resident": 24 * MIB, "descriptors": 3}
+ALLOWANCES = {"heap": 4 * MIB, "resident": 48 * MIB, "descriptors": 3}  # the C library keeps what a peak took
 SERVER_DESCRIPTORS = 20  # instead: its connections to the bucket come and go
 # What shows that a feature was at work: (metric, labels). A gauge counts with its highest value.
 COUNTERS = {

@@ -70,7 +70,7 @@ def keep_writing(path, told):
             told["count"] += 1
 
 
-def refused(demo, top, there, fds):
+def all_refused(demo, top, there, fds):
     """All that may not happen before the date."""
     for mount in (top, there):
         found = changes(mount)
@@ -133,7 +133,7 @@ def test():
         check(large[1000:1011] == large[1100:1111] == b"just before", "what was written before is there")
         paths = [f"{top}/{name}" for name in ("small", "large", "log", "dir", "dir/inner", ".")]
         seen = [stat(path) for path in paths]
-        refused(demo, top, there, fds)
+        all_refused(demo, top, there, fds)
         reasons(demo, top)
         check(time.time() < end, "the test was too slow to say anything")
         for mount in (top, there):

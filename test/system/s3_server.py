@@ -277,12 +277,12 @@ class Store(Objects):
     """The server as a process, and its objects. cert: a file with key and certificate, for https."""
     bucket = BUCKET
 
-    def __init__(self, folder, cert=None):
+    def __init__(self, folder, cert=None, port=0):
         super().__init__(os.path.join(folder, "objects"))
         self.cert, self.process = cert, None
         self.holder = socket.socket()  # keeps the port while the server is dead
         self.holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        self.holder.bind(("127.0.0.1", 0))
+        self.holder.bind(("127.0.0.1", port))
         self.port = self.holder.getsockname()[1]
         self.endpoint = f"{'https' if cert else 'http'}://127.0.0.1:{self.port}"
         self.credentials = os.path.join(folder, "credentials")
