@@ -349,6 +349,142 @@ static may_yield void nothing_is_lost_while_off(struct pair *pair)
     pair_compare(pair);
 }
 
+/* A new directory that is delegated to the mount of site 0. It has BURST files. */
+static may_yield uint64_t make_delegated(struct pair *pair, const char *name)
+{
+    const uint64_t dir = make_dir(pair, name);
+    pair_settle(pair);
+    pair_hold(pair, 3 * NS_PER_S); /* no recall is recent */
+    (void)make_files(pair, 0, dir, 0, BURST);
+    return dir;
+}
+
+/* W5 of meta/snapshot.c. It comes first: the mount has not opened a file yet. */
+static may_yield void a_snapshot_has_all_steps(struct pair *pair)
+{
+    const struct client_place place = in_root("s");
+    struct client *other = pair->sites[0]->mounts[1];
+    struct wire_attr attr;
+    uint32_t silent;
+    (void)make_delegated(pair, "shot");
+    PAIR_CHECK(pair, client_snapshot(other, &pair_root, &place, true, &silent));
+    EXPECT(pair,
+           client_walk(other, &pair_root, "/" META_SNAPSHOTS_NAME "/s/shot/39", false, &attr) == 0);
+    PAIR_CHECK(pair, client_snapshot(other, &pair_root, &place, false, &silent));
+}
+
+/* The mount of site 0 keeps that directory, unless it is recalled. */
+static may_yield void work_in(struct pair *pair, uint64_t dir, uint64_t duration_ns)
+{
+    for (const uint64_t end_ns = env_now_ns() + duration_ns; env_now_ns() < end_ns;) {
+        (void)make_files(pair, 0, dir, 999, 1);
+        PAIR_CHECK(pair, client_unlink(mount_of(pair, 0), &pair_root, dir, slice_of("999", 3)));
+        pair_hold(pair, 100 * NS_PER_MS);
+    }
+}
+
+/* As git and maildirs do it. The delegation does not cover the file then (Z4 of meta/below.c). */
+static may_yield void a_file_loses_its_first_name(struct pair *pair)
+{
+    const struct client_setattr closed = {.valid = META_SET_MODE, .mode = 0600};
+    const struct client_setattr owner = {.valid = META_SET_UID, .uid = 7};
+    struct client *client = mount_of(pair, 0);
+    struct wire_attr attr;
+    const uint64_t dir = make_delegated(pair, "maildir");
+    const struct client_place second = {dir, slice_of("second", 6)};
+    const uint64_t ino = make_files(pair, 0, dir, 100, 1);
+    PAIR_CHECK(pair, client_link(client, &pair_root, ino, &second, &attr));
+    PAIR_CHECK(pair, client_unlink(client, &pair_root, dir, slice_of("100", 3)));
+    work_in(pair, dir, 2 * NS_PER_S);
+    PAIR_CHECK(pair, client_setattr(mount_of(pair, 1), &pair_root, ino, &closed, &attr));
+    work_in(pair, dir, 2 * NS_PER_S);
+    PAIR_CHECK(pair, client_setattr(client, &pair_root, ino, &owner, &attr));
+    EXPECT(pair, attr.mode == (S_IFREG | 0600));
+    pair_hold(pair, NS_PER_S);
+    pair_settle(pair);
+    EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 && attr.uid == 7);
+}
+
+static may_yield uint64_t count_conflicts(struct pair *pair)
+{
+    struct site_state state;
+    PAIR_CHECK(pair, site_ask_state(mount_of(pair, 0), env_now_ns() + ADMIN_NS, &state));
+    const uint64_t count = state.conflicts;
+    site_state_fini(&state);
+    return count;
+}
+
+/* One batch gives a file two names, so these have the same stamp. Both lose. */
+static may_yield void each_lost_name_has_a_report(struct pair *pair)
+{
+    const uint64_t before = count_conflicts(pair);
+    struct wire_attr attr;
+    const uint64_t dir = make_delegated(pair, "twins"), ino = make_files(pair, 0, dir, BURST, 1);
+    const struct client_place places[] = {{dir, slice_of("100", 3)}, {dir, slice_of("101", 3)}};
+    cut(pair, true);
+    for (uint32_t i = 0; i < ARRAY_COUNT(places); i++)
+        PAIR_CHECK(pair, client_link(mount_of(pair, 0), &pair_root, ino, &places[i], &attr));
+    pair_hold(pair, 2 * NS_PER_S);
+    (void)make_files(pair, 1, dir, 100, ARRAY_COUNT(places));
+    cut(pair, false);
+    pair_settle(pair);
+    EXPECT(pair, count_conflicts(pair) == before + ARRAY_COUNT(places));
+    pair_compare(pair);
+}
+
+struct filling {
+    struct pair *pair;
+    uint64_t dir;
+    uint32_t count; /* of the files of which it was told that they are made */
+    bool is_over;
+};
+
+/* Make files on site 1 until that is refused. */
+static may_yield void fill_fiber(void *arg)
+{
+    struct filling *filling = arg;
+    struct wire_attr attr;
+    char name[16];
+    for (int result = 0; result == 0; fiber_sleep(2 * NS_PER_MS)) {
+        const struct client_place place = {
+            filling->dir, slice_of(name, (uint32_t)sprintf(name, "%u", filling->count))};
+        result =
+            client_mknod(mount_of(filling->pair, 1), &pair_root, &place, S_IFREG | 0644, 0, &attr);
+        filling->count += result == 0;
+    }
+    filling->is_over = true;
+}
+
+/* Site 1 may not change the volume any more: site 0 says so, or a failover ends. */
+static may_yield void steps_outlast_a_turn_to_one_way(struct pair *pair)
+{
+    const struct map_volume volume = {.root = make_dir(pair, "oneway")};
+    struct client *client = mount_of(pair, 0), *other = mount_of(pair, 1);
+    struct filling filling = {pair, volume.root, .count = 0};
+    struct wire_attr attr;
+    char path[32];
+    PAIR_CHECK(pair, map_client_add_volume(client_map(client), &volume, env_now_ns() + ADMIN_NS));
+    PAIR_CHECK(pair, client_set_volume(client, &pair_root, volume.root, true));
+    for (uint32_t resumes = 0; resumes < 2 && !pair->failed; resumes++) {
+        pair_settle(pair);
+        if (resumes)
+            PAIR_CHECK(pair, site_set_state(other, MAP_SITE_ALONE, env_now_ns() + ADMIN_NS));
+        pair_hold(pair, 10 * NS_PER_S); /* no recall or flush is recent */
+        filling.is_over = false;
+        fiber_spawn("fill", fill_fiber, &filling);
+        pair_hold(pair, 100 * NS_PER_MS);
+        if (resumes)
+            PAIR_CHECK(pair, site_set_state(other, MAP_SITE_PAIRED, env_now_ns() + ADMIN_NS));
+        else
+            set_send(pair, 0, volume.root, MAP_SEND_OUT);
+        while (!filling.is_over)
+            pair_hold(pair, NS_PER_S);
+        pair_settle(pair);
+        snprintf(path, sizeof path, "/oneway/%u", filling.count - 1);
+        EXPECT(pair, client_walk(client, &pair_root, path, false, &attr) == 0);
+    }
+}
+
 /* Its writer never closes it. */
 static may_yield void a_log_follows(struct pair *pair)
 {
@@ -591,7 +727,8 @@ static may_yield void nobody_else_speaks(struct pair *pair)
 
 static may_yield void run_fiber(void *arg)
 {
-    static may_yield void (*const cases[])(struct pair *) = {nothing_leaves_before_its_flush,
+    static may_yield void (*const cases[])(struct pair *) = {a_snapshot_has_all_steps,
+                                                             nothing_leaves_before_its_flush,
                                                              bytes_travel_once,
                                                              holes_stay_holes,
                                                              a_log_follows,
@@ -602,6 +739,9 @@ static may_yield void run_fiber(void *arg)
                                                              the_unsent_have_paths,
                                                              churn_leaves_no_feed,
                                                              only_changes_recall,
+                                                             a_file_loses_its_first_name,
+                                                             each_lost_name_has_a_report,
+                                                             steps_outlast_a_turn_to_one_way,
                                                              the_administrator_says_when,
                                                              owners_have_other_numbers,
                                                              nobody_else_speaks,
