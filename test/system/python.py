@@ -5,6 +5,7 @@
 The checks run in Debian's Python, which has Debian's NumPy and fsspec. This file is their program, too.
 """
 import errno
+import gc
 import multiprocessing
 import os
 import pickle
@@ -79,6 +80,26 @@ def workers(fs, mnt):
             check(process.exitcode == 0 and file.read() == "6144000", f"worker {number}")
 
 
+def cycle(folder, mnt):
+    """Python finalizes the objects of a cycle in the order of their birth: here the session, the writer, the file."""
+    import claudefs
+
+    class Writer:
+        def __del__(self):
+            self.file.write(b"last words")
+
+    gc.collect()
+    gc.disable()  # a collection could change that order
+    threads, fs = len(os.listdir("/proc/self/task")), claudefs.connect(folder)
+    writer = Writer()
+    writer.me, writer.file = writer, fs.open("/cycle", "wb", 0)
+    del fs, writer
+    gc.collect()
+    gc.enable()
+    check(cluster.read(mnt + "/cycle") == b"last words", "the session has outlived its file")
+    cluster.wait_for(lambda: len(os.listdir("/proc/self/task")) <= threads, 60, "the session to end after its file")
+
+
 def spec(address, mnt):
     import claudefs.spec  # noqa: F401
     import fsspec
@@ -94,6 +115,12 @@ def spec(address, mnt):
     fs.mv("/tree/a", "/tree/c")
     check(fs.find(path) == ["/tree/c/b.csv.gz", "/tree/c/copy", "/tree/digits"], f"find: {fs.find(path)}")
     check(fs.glob("/tree/*/c*") == ["/tree/c/copy"] and fs.cat("/tree/c/copy") == b"0123456789", "glob, and the copy")
+    fs.pipe({"/moves/1": b"1", "/moves/2": b"2", "/moves/3": b"3"})
+    fs.mv(["/moves/2", "/moves/1"], ["/moves/x", "/moves/y"])
+    fs.mv("/moves/[xy]", "/moves/new")
+    fs.mv("/moves/3", "/moves/new")
+    moved = fs.cat(fs.find("/moves"))
+    check(moved == {"/moves/new/x": b"2", "/moves/new/y": b"1", "/moves/new/3": b"3"}, f"lists, patterns, into: {moved}")
     store = fs.get_mapper(path + "/zarr")
     store["0/1"] = b"chunk"
     check(dict(store) == {"0/1": b"chunk"} and "0/2" not in store, "a mapper, as Zarr uses it")
@@ -112,6 +139,9 @@ def inside(folder, address, mnt):
     raises(ValueError, fs.stat, "/")
     error = raises(OSError, claudefs.connect, address, key="/dev/null")
     check(error.errno == errno.ENOKEY and "no key" in error.strerror, f"a stranger hears: {error}")
+    error = raises(OSError, claudefs.connect, address, key="/absent.key")
+    check("/absent.key" in error.strerror, f"who names the wrong file hears: {error}")
+    cycle(folder, mnt)
     spec(address, mnt)
 
 
