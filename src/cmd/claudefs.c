@@ -50,6 +50,7 @@ static const struct command_option demo_up_options[] = {
      "threads of each server, each with its part of the disk, at least 1G (default: this machine's "
      "cores shared by the servers)"},
     {"size", 0, "SIZE", "size of each server's disk, a sparse file (default 8G, at least 1G)"},
+    {"memory", 0, "SIZE", "memory budget of each server (default 512M, at least 64M)"},
     {"encrypt", 0, NULL, "encrypt all that the disks hold"},
     DEMO_DIR,
     {"mount", 0, "PATH", "where to mount (default where it was before, or DIR/mnt)"},
@@ -219,6 +220,7 @@ static const struct command_option device_replace_options[] = {
     {"cluster", 0, "ADDR,...", "nodes that are up (default: the server's other devices)"},
     {"size", 0, "SIZE", "make NEW a file of this size"},
     {"force", 0, NULL, "overwrite what is on NEW"},
+    {"accept-loss", 0, NULL, "files of mirror:1 volumes with data on OLD give EIO from now on"},
     {"class", 0, "CLASS", "fast or dense (default: as the old device)"},
     {"encrypt", 0, NULL, "encrypt all that the disk holds, also if the others do not"},
     OPTIONS_END,
@@ -667,7 +669,7 @@ static const struct command commands[] = {
      "Run it on the server's machine. OLD is the path of the dead device, or its HOST:PORT as\n"
      "claudefs status shows it. NEW is formatted and serves at the same address; the node keeps\n"
      "its name. What OLD held is made anew from the other nodes, and OLD cannot come back. It is\n"
-     "refused while OLD is up, or has the last copy of something.",
+     "refused while OLD is up, or has the last copy of something (but see --accept-loss).",
      "claudefs device replace /dev/nvme1n1 /dev/nvme2n1", device_replace_options, 2, 2,
      command_device_replace},
     {"device check", "DEVICE...", "Verify the store on a device on which no node runs",

@@ -20,6 +20,8 @@ METRIC(MEMORY, 1, "memory_bytes", GAUGE, BYTES, "",
        "Heap in use.")
 METRIC(SEND_QUEUE, 2, "send_queue_bytes", GAUGE, BYTES, "",
        "Messages that wait for the network.")
+METRIC(MEMORY_CACHE, 3, "memory_cache_bytes", GAUGE, BYTES, "kind",
+       "Memory that fills up to a bound: free buffers, logs of groups, and the store's tree.")
 
 /* each reactor of a server: requests */
 METRIC(REACTOR_UP, 10, "reactor_up", GAUGE, COUNT, "",
@@ -162,6 +164,8 @@ METRIC(MOUNT_CALLS, 126, "mount_calls", COUNTER, COUNT, "",
        "Requests sent to servers.")
 METRIC(MOUNT_REPEATS, 127, "mount_repeats", COUNTER, COUNT, "",
        "Requests sent again after a failure.")
+METRIC(MOUNT_RECALLS, 134, "mount_recalls", COUNTER, COUNT, "",
+       "Leases that servers have asked back, mostly because another client needs the file.")
 METRIC(MOUNT_TIMEOUTS, 128, "mount_timeouts", COUNTER, COUNT, "",
        "Calls that were given up for want of an answer, also those that no program waits for.")
 METRIC(MOUNT_DAMAGED, 129, "mount_checksum_errors", COUNTER, COUNT, "",

@@ -42,6 +42,7 @@ static void put_client(const struct client *client, struct writer *samples)
     metric_put(samples, METRIC_MOUNT_WRITTEN, stats.write_bytes);
     metric_put(samples, METRIC_MOUNT_CALLS, stats.calls);
     metric_put(samples, METRIC_MOUNT_REPEATS, stats.repeats);
+    metric_put(samples, METRIC_MOUNT_RECALLS, stats.recalls);
     metric_put(samples, METRIC_MOUNT_TIMEOUTS, stats.timeouts);
     metric_put(samples, METRIC_MOUNT_DAMAGED, stats.checksum_errors);
     metric_put(samples, METRIC_MOUNT_CACHE_READ, stats.cache_read_bytes);
@@ -55,6 +56,7 @@ void fuse_metrics_for(const struct fuse_keep *keep, const struct fuse_request *a
 {
     struct fuse_load load;
     metric_put(samples, METRIC_MEMORY, mem_heap_bytes(NULL));
+    metric_put_labeled(samples, METRIC_MEMORY_CACHE, "buffers", buf_pool_bytes());
     metric_put(samples, METRIC_SEND_QUEUE, net_backlog());
     if (!keep->front)
         return;

@@ -1,0 +1,111 @@
+# SPDX-License-Identifier: MIT
+"""Samples of the soak's processes: their memory, their descriptors, and their counters.
+
+A leak raises the floor, and load raises only the peaks. So a life is cut into four equal parts, and each part is
+judged by its lower quartile. The first part does not count. A figure has a trend if it rises from the second
+part to the third, rises again to the fourth, and has gained more than its allowance.
+
+The caches of a server fill for hours, and would hide a leak. So memory is judged without them, and they have a bound.
+"""
+import collections
+import http.client
+import statistics
+import time
+
+import web
+from cluster import Failure, check, cpu_ns, descriptors, memory_bytes
+
+MIB = 1 << 20
+LIFE_S_MIN = 600  # a shorter life shows no trend
+SAMPLES_MIN = 16
+BUDGET_BYTES = 64 * MIB  # of a server: the least, so that its caches have to drop things
+RESIDENT_BYTES_MAX = 256 * MIB
+CACHE_BYTES_MAX = 96 * MIB
+ALLOWANCES = {"heap": 4 * MIB, "resident": 48 * MIB, "descriptors": 3}  # the C library keeps what a peak took
+SERVER_DESCRIPTORS = 20  # instead: its connections to the bucket come and go
+# What shows that a feature was at work: (metric, labels). A gauge counts with its highest value.
+COUNTERS = {
+    "leases recalled": ("mount_recalls_total", {}),
+    "batches of delegated directories": ("request_duration_seconds_count", {"op": "batch"}),
+    "requests repeated": ("mount_repeats_total", {}),
+    "changes merged from the other site": ("site_merged_total", {}),
+    "parts of packs written": ("request_duration_seconds_count", {"op": "cell_put"}),
+    "bytes packed": ("packed_bytes", {}),
+    "bytes only in the bucket": ("tier_evicted_bytes", {}),
+}
+
+
+def floors(values):
+    return [statistics.quantiles(values[len(values) * part // 4:len(values) * (part + 1) // 4])[0] for part in (1, 2, 3)]
+
+
+def has_trend(values, allowance):
+    second, third, fourth = floors(values)
+    return second < third < fourth and fourth - second > allowance
+
+
+class Life:
+    """Of one process."""
+
+    def __init__(self):
+        self.begin = self.end = time.monotonic()
+        self.figures = {name: [] for name in ALLOWANCES}
+        self.counters = collections.Counter()
+
+
+class Watch:
+    """file: gets each sample as a line."""
+
+    def __init__(self, file):
+        self.file, self.lives = file, collections.defaultdict(Life)
+        self.uptimes, self.restarts, self.cpu_ns = (collections.Counter() for _ in range(3))  # by process
+
+    def sample(self, site, name, pid, url):
+        """url: of its metrics, or None. A process that ends or does not answer meanwhile is left out."""
+        try:
+            metrics = url and web.Metrics(url)
+            check(not url or metrics.values("memory_bytes"), "its reactor has answered")
+            figures = {"resident": memory_bytes(pid, "RssAnon") + memory_bytes(pid, "RssShmem"), "descriptors": descriptors(pid)}
+            used_ns = cpu_ns(pid)
+        except (OSError, Failure, http.client.HTTPException):
+            return
+        if metrics and metrics.values("uptime_seconds"):  # a server that the map has given up starts anew in its process
+            self.restarts[pid] += metrics.sum("uptime_seconds") < self.uptimes[pid]
+            self.uptimes[pid] = metrics.sum("uptime_seconds")
+        life = self.lives[site, name, pid, self.restarts[pid]]
+        life.end, self.cpu_ns[pid] = time.monotonic(), used_ns
+        check(figures["resident"] < RESIDENT_BYTES_MAX, f"{name} of site {site} has {figures['resident'] // MIB} MiB")
+        cached = int(metrics.sum("memory_cache_bytes")) if metrics else 0
+        check(cached < CACHE_BYTES_MAX, f"{name} of site {site} has {cached // MIB} MiB in caches")
+        figures["resident"] -= cached
+        if metrics:
+            figures["heap"] = int(metrics.sum("memory_bytes") + metrics.sum("registered_bytes")) - cached
+            life.counters |= collections.Counter({what: int(metrics.sum(metric, **labels))
+                                                  for what, (metric, labels) in COUNTERS.items()})
+        for figure, value in figures.items():
+            life.figures[figure].append(value)
+        print(int(time.time()), site, name, pid, *(figures.get(figure, "-") for figure in ALLOWANCES), cached,
+              file=self.file, flush=True)
+
+    def counters(self, site):
+        return sum((life.counters for key, life in self.lives.items() if key[0] == site), collections.Counter())
+
+    def cpu_seconds(self):
+        return sum(self.cpu_ns.values()) / 1e9
+
+    def judge(self):
+        """Prints the floors of all long lives, and returns their (site, name)."""
+        judged, trends = set(), []
+        for (site, name, pid, _), life in sorted(self.lives.items()):
+            series = {figure: values for figure, values in life.figures.items() if len(values) >= SAMPLES_MIN}
+            if life.end - life.begin < LIFE_S_MIN or not series:
+                continue
+            judged.add((site, name))
+            shown = {figure: figure + "".join(f" {floor / (1 if figure == 'descriptors' else MIB):.1f}" for floor in floors(values))
+                     for figure, values in series.items()}
+            print(f"  {site} {name:<8} {(life.end - life.begin) / 60:3.0f} minutes: {', '.join(shown.values())}")
+            allowances = {**ALLOWANCES, "descriptors": SERVER_DESCRIPTORS} if name.startswith("node") else ALLOWANCES
+            trends += [f"{name} of site {site} (process {pid}) grows: {shown[figure]}"
+                       for figure, values in series.items() if has_trend(values, allowances[figure])]
+        check(not trends, "\n".join(trends))
+        return judged
