@@ -79,11 +79,12 @@ static void answered(struct rpc_async *async)
     gather_done(recall->gather, 0);
 }
 
-/* Since when has the client no connection to this process? */
+/* Since when can the client have been granted nothing? It has had no connection to this process,
+ * and the group no other primary. */
 static uint64_t left_at_ns(const struct meta_group *mg, uint64_t session)
 {
     const struct meta_leaver *leaver = &mg->service->leavers[hash_u64(session) % META_LEAVERS];
-    return leaver->session == session ? leaver->at_ns : mg->since_ns;
+    return MAX(leaver->session == session ? leaver->at_ns : 0, mg->since_ns);
 }
 
 /* Send one message to each, and wait for the answers. Where none came, until_ns says when it can do
