@@ -25,6 +25,7 @@
  * moved, covered or detached, or if its user may not search the root. */
 #include "front/fuse/visit.h"
 #include "front/fuse/fuse_internal.h"
+#include "front/fuse/tail.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -175,7 +176,8 @@ int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
     int result = client_getattr(request->front->client, &request->cred, visit->ino, &attr);
     if (result == 0 && !visit->locks)
         fuse_await_drops(request->front, visit->ino);
-    const bool tells = result == 0 && !visit->locks && visit->users > 0;
+    const bool tells = result == 0 && !visit->locks && visit->users > 0 &&
+                       !fuse_tail_withholds(request->front, &attr); /* T1 in tail.c */
     visit->arrived = visit->arrived || tells;
     put(visit);
     if (result < 0)
