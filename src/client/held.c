@@ -408,7 +408,7 @@ static may_yield void pages_ask_fiber(void *arg)
     uint64_t asked_ns = env_now_ns();
     if (ask->result == 0)
         ask->result = meta_call_attr(inode->client, NULL, &meta, &attr);
-    if (ask->result == 0 && !known_is_recalled(inode->client, inode->ino, asked_ns, attr.change))
+    if (ask->result == 0 && !known_is_overtaken(inode->client, inode->ino, asked_ns))
         inode->held.pages = true;
     ask->done = true;
     file->waiters--;

@@ -98,6 +98,12 @@ bool known_is_recalled(const struct client *client, uint64_t ino, uint64_t asked
     return row->at_ns >= asked_ns && !later && !PLANT(CLIENT_RECALL_LATE);
 }
 
+bool known_is_overtaken(const struct client *client, uint64_t ino, uint64_t asked_ns)
+{
+    return client->recalled[hash_u64(ino) % CLIENT_RECALLS].at_ns >= asked_ns &&
+           !PLANT(CLIENT_RECALL_LATE);
+}
+
 static void own_note(struct client *client, const struct meta_call *meta, int step)
 {
     const bool unlinks = meta->type == RPC_UNLINK || meta->type == RPC_RMDIR ||

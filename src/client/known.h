@@ -108,5 +108,8 @@ bool known_lacks_time(struct client *client, uint64_t ino, uint64_t asked_ns);
  * inode's, in the answer; 0: not known. */
 bool known_is_recalled(const struct client *client, uint64_t ino, uint64_t asked_ns,
                        uint64_t change);
+/* The same for an answer that grants pages, however new its attributes are. A server takes back
+ * pages only when all have answered its recall, and that may be after it has granted them. */
+bool known_is_overtaken(const struct client *client, uint64_t ino, uint64_t asked_ns);
 
 #endif

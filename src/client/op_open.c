@@ -169,7 +169,7 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
     if (newest && client_inode_inline(inode) && meta.tail.bytes == attr->size)
         known_learn_bytes(inode, meta.tail, asked_ns);
     if ((meta.req.flags & META_PAGES) && inode->mixed_files == 0 && /* H7 */
-        !known_is_recalled(client, ino, asked_ns, meta.rep.attr.change))
+        !known_is_overtaken(client, ino, asked_ns))
         inode->held.pages = true;
     meta_call_fini(&meta);
     *ret_file = client_file_new(inode, &meta);
