@@ -134,15 +134,20 @@ static may_yield int call(struct client *client, struct map_ask *ask, bool optio
     if (!ask->deadline_ns)
         ask->deadline_ns = client_deadline_ns(client, env_now_ns());
     ask->dropped = patience ? &patience->dropped : NULL;
+    const uint64_t replies = client->replies, began_ns = env_now_ns();
     int result = ask_patiently(client, ask);
     client->stats.calls += ask->attempts;
     client->stats.repeats += MAX(ask->attempts, 1u) - 1;
-    if (ask->rpc.reply)
+    if (ask->rpc.reply) {
+        client->replies++;
         client->silent = false;
+    }
     if (result == -ERR_TIMED_OUT && optional)
         return -EIO;
-    if (result == -ERR_TIMED_OUT && patience)
+    if (result == -ERR_TIMED_OUT && patience) {
         patience->in_vain = true;
+        client->silent |= client->replies == replies && env_now_ns() >= began_ns + CLIENT_ROOT_NS;
+    }
     if (result == -ERR_TIMED_OUT)
         return give_up(client, ask);
     bool dropped = result == -ERR_CANCELED && !ask->rpc.reply; /* else a server says so */

@@ -110,7 +110,8 @@ struct client {
     uint64_t lessors[MAP_GROUPS_MAX + 1];      /* by group: an inode, if it may have given leases */
     uint64_t root_ino;
     struct wire_attr root; /* as last heard; ino 0: never */
-    bool silent;           /* the root's server did not answer, and none has since */
+    bool silent;           /* the root, or a program, has had no answer, and nobody has since */
+    uint64_t replies;      /* calls that were answered */
     uint64_t tier_ns;      /* when a server last said that a call has to wait for the tier */
     struct client_stats stats;
     client_void_fn pass_void; /* NULL: nobody makes passes */
