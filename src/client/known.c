@@ -88,6 +88,12 @@ void known_change_ends(struct client *client, uint64_t ino)
     known_recalled(client, ino, 0);
 }
 
+bool known_is_overtaken(const struct client *client, uint64_t ino, uint64_t asked_ns)
+{
+    return client->recalled[hash_u64(ino) % CLIENT_RECALLS].at_ns >= asked_ns &&
+           !PLANT(CLIENT_RECALL_LATE);
+}
+
 bool known_is_recalled(const struct client *client, uint64_t ino, uint64_t asked_ns,
                        uint64_t change)
 {
@@ -95,13 +101,7 @@ bool known_is_recalled(const struct client *client, uint64_t ino, uint64_t asked
     if (change == 0 && client->changing[hash_u64(ino) % CLIENT_RECALLS] > 0)
         return true;
     bool later = row->ino == ino && row->change != 0 && change > row->change;
-    return row->at_ns >= asked_ns && !later && !PLANT(CLIENT_RECALL_LATE);
-}
-
-bool known_is_overtaken(const struct client *client, uint64_t ino, uint64_t asked_ns)
-{
-    return client->recalled[hash_u64(ino) % CLIENT_RECALLS].at_ns >= asked_ns &&
-           !PLANT(CLIENT_RECALL_LATE);
+    return known_is_overtaken(client, ino, asked_ns) && !later;
 }
 
 static void own_note(struct client *client, const struct meta_call *meta, int step)
