@@ -672,7 +672,7 @@ int lib_post(struct cfs *fs, struct list *calls)
     return 0;
 }
 
-static uint64_t monotonic_ns(void)
+uint64_t lib_now_ns(void)
 {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
@@ -680,14 +680,14 @@ static uint64_t monotonic_ns(void)
 }
 
 /* B7 */
-bool lib_await(struct cfs *fs, bool (*is_done)(void *context), void *context)
+bool lib_await(const atomic_bool *polls, bool (*is_done)(void *context), void *context)
 {
-    const uint64_t end_ns = fs->polls ? monotonic_ns() + AWAIT_NS : 0;
-    while (fs->polls) {
+    const uint64_t end_ns = *polls ? lib_now_ns() + AWAIT_NS : 0;
+    while (*polls) {
         (void)sched_yield(); /* it cannot fail */
         if (is_done(context))
             return true;
-        if (monotonic_ns() >= end_ns)
+        if (lib_now_ns() >= end_ns)
             break;
     }
     return false;
@@ -696,6 +696,13 @@ bool lib_await(struct cfs *fs, bool (*is_done)(void *context), void *context)
 static bool is_answered(void *context)
 {
     return sem_trywait(context) == 0;
+}
+
+void lib_await_post(const atomic_bool *polls, sem_t *done)
+{
+    const bool sleeps = !lib_await(polls, is_answered, done);
+    while (sleeps && sem_wait(done) < 0)
+        continue; /* a signal does not end a call */
 }
 
 int64_t lib_ask(struct cfs *fs, struct lib_call *call)
@@ -710,9 +717,8 @@ int64_t lib_ask(struct cfs *fs, struct lib_call *call)
     lib_lock();
     int result = lib_post(fs, &calls);
     lib_unlock();
-    const bool waits = result == 0 && !lib_await(fs, is_answered, &waiter.done);
-    while (waits && sem_wait(&waiter.done) < 0)
-        continue; /* a signal does not end a call */
+    if (result == 0)
+        lib_await_post(&fs->polls, &waiter.done);
     sem_destroy(&waiter.done);
     call->loan = waiter.call.loan;
     call->out = waiter.call.out;

@@ -5,8 +5,9 @@
  * however many the program has. And to wake it on another core costs more than a small read.
  *
  * Way. If several threads are in the library at once, a core that keeps reading gets a *lane*: a
- * thread that is bound to this core, with a reactor and with connections to the targets. It reads
- * by passes of the client (client/pass.c). The caller sleeps meanwhile, so the core is free for it.
+ * thread that is bound to this core, with a reactor and with connections to the targets. These get
+ * fabrics like any other. It reads by passes of the client (client/pass.c). The caller leaves the
+ * core to it meanwhile.
  *
  *     thread on core 0 --> lane 0 --.
  *     thread on core 1 --> lane 1 ---+--> the reactor of the target that has the object
@@ -17,7 +18,7 @@
  * V2. A read counts only if its pass is still good when the lane has ended it. So what makes a pass
  *     void never waits for a lane. Else the read is done again, in the usual way.
  * V3. A descriptor that has asked for a lock gets no pass: its reads fail when the lock is lost.
- * V4. B1 to B6 of bridge.c hold for lanes, too.
+ * V4. B1 to B7 of bridge.c hold for lanes, too.
  * V5. A lane touches its buffers first, so they are on the NUMA node of its core. No thread uses a
  *     lane of another node.
  * V6. A lane has no timer while it does not read.
@@ -62,6 +63,8 @@ struct lib_lane {
     /* Under the lock. */
     int bell; /* an eventfd; it stays until lib_lanes_free */
     bool rung;
+    atomic_bool polls; /* as in struct cfs */
+    atomic_bool posted;
     bool runs;  /* its thread may use OpenSSL */
     bool takes; /* reads */
     uint64_t rests_until_ns;
@@ -94,13 +97,6 @@ struct lane_read {
     int result;
     sem_t done;
 };
-
-static uint64_t now_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
-}
 
 static struct pass *pass_of(struct lib_lanes *lanes, int fd)
 {
@@ -193,14 +189,16 @@ static may_yield void read_fiber(void *arg)
     sem_post(&read->done);
 }
 
-/* Begin the reads that have come. False: the connection ends, and no more will come. */
-static bool take_reads(struct lib_lane *lane)
+/* Begin the reads that have come. polls: it is going to look again without the bell. True: there
+ * were some. */
+static bool take_reads(struct lib_lane *lane, bool polls)
 {
     struct list loans, *link;
     list_init(&loans);
     lib_lock();
-    lane->rung = false;
-    lane->takes = lane->fs->state == LIB_UP;
+    const bool any = !list_empty(&lane->reads);
+    lane->polls = polls;
+    lane->posted = false;
     while ((link = list_pop_front(&lane->returned)) != NULL)
         list_push_back(&loans, link);
     while ((link = list_pop_front(&lane->reads)) != NULL) {
@@ -209,6 +207,23 @@ static bool take_reads(struct lib_lane *lane)
     }
     lib_unlock();
     lib_loans_free(&loans);
+    return any;
+}
+
+static bool look(void *context, bool goes_on)
+{
+    struct lib_lane *lane = context;
+    return (lane->posted || lane->polls != goes_on) && take_reads(lane, goes_on);
+}
+
+/* False: the connection ends, and no more reads will come. */
+static bool answer_bell(struct lib_lane *lane)
+{
+    lib_lock();
+    lane->rung = false;
+    lane->takes = lane->fs->state == LIB_UP;
+    lib_unlock();
+    (void)take_reads(lane, lane->polls);
     return lane->takes;
 }
 
@@ -220,7 +235,9 @@ static may_yield int lane_fiber(void *context)
     if (result < 0)
         return result;
     lane->of_client = client_lane_new(lane->fs->lanes->session);
-    while (take_reads(lane)) {
+    fabric_start(FABRIC_LIBRARY);
+    fabric_set_looker(&(struct fabric_looker){look, lane});
+    while (answer_bell(lane)) {
         lib_thread_look();
         (void)linux_fd_poll(lane->bell, POLLIN, 0); /* we look in any case */
         if (eventfd_read(lane->bell, &count) < 0 && errno != EAGAIN)
@@ -253,7 +270,7 @@ static void *lane_main(void *arg)
     guest_thread_end();
     lib_lock();
     lane->reactor = NULL;
-    lane->runs = lane->takes = false;
+    lane->runs = lane->takes = lane->polls = false;
     while ((link = list_pop_front(&lane->active)) || (link = list_pop_front(&lane->reads)))
         sem_post(&list_entry(link, struct lane_read, link)->done); /* its engine has failed */
     lib_thread_end(lane->fs);
@@ -316,15 +333,16 @@ static bool read_post(struct cfs *fs, struct lane_read *read)
     lib_lock();
     struct pass *pass = fs->lanes ? pass_of(fs->lanes, read->call->fd) : NULL;
     const bool has_pass = pass && pass->fd != 0 && pass->fd == read->call->fd;
-    const uint64_t at_ns = has_pass && fs->state == LIB_UP ? now_ns() : UINT64_MAX;
+    const uint64_t at_ns = has_pass && fs->state == LIB_UP ? lib_now_ns() : UINT64_MAX;
     struct lib_lane *lane =
         has_pass && at_ns < pass->of_client.until_ns ? lane_choose(fs, at_ns) : NULL;
-    const bool rings = lane && !lane->rung;
+    const bool rings = lane && !lane->rung && !lane->polls;
     if (lane) {
         read->lane = lane;
         read->pass = pass;
         pass->users++;
-        lane->rung = true;
+        lane->rung |= rings;
+        lane->posted = true;
         list_push_back(&lane->reads, &read->link);
     }
     lib_unlock();
@@ -345,8 +363,8 @@ int64_t lib_lane_read(struct cfs *fs, struct lib_call *call, struct lib_lane **r
     struct lane_read read = {.call = call, .result = -ENOTCONN};
     sem_init(&read.done, 0, 0);
     const bool posted = call->offset != LIB_AT_POSITION && read_post(fs, &read);
-    while (posted && sem_wait(&read.done) < 0)
-        continue; /* a signal does not end a call */
+    if (posted)
+        lib_await_post(&read.lane->polls, &read.done);
     sem_destroy(&read.done);
     if (!posted)
         return -EAGAIN;
@@ -354,7 +372,7 @@ int64_t lib_lane_read(struct cfs *fs, struct lib_call *call, struct lib_lane **r
     const bool counts = read.result >= 0 && read.pass->fd == call->fd; /* V2 */
     read.pass->users--;
     if (rest_ns(read.result) > 0)
-        read.lane->rests_until_ns = now_ns() + rest_ns(read.result);
+        read.lane->rests_until_ns = lib_now_ns() + rest_ns(read.result);
     if (!counts && read.result > 0)
         list_push_back(&read.lane->returned, &call->loan->link);
     lib_unlock();

@@ -8,6 +8,7 @@
 
 #include <claudefs.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <stdatomic.h>
 
 #include "base/htable.h"
@@ -135,7 +136,11 @@ int64_t lib_ask(struct cfs *fs, struct lib_call *call);
 int64_t lib_run(struct cfs *fs, struct lib_call *call);
 /* Program, without the lock. While the reactor polls, wait a moment for is_done without sleeping.
  * False: it is not done yet. */
-bool lib_await(struct cfs *fs, bool (*is_done)(void *context), void *context);
+bool lib_await(const atomic_bool *polls, bool (*is_done)(void *context), void *context);
+/* The same for a semaphore, and then asleep, until it is posted. */
+void lib_await_post(const atomic_bool *polls, sem_t *done);
+/* CLOCK_MONOTONIC, for the program's threads. */
+uint64_t lib_now_ns(void);
 /* Reactor. Its result (B9). */
 may_yield int64_t lib_serve(struct cfs *fs, struct lib_call *call);
 /* Program. Give a loan back. */

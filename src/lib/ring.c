@@ -388,7 +388,7 @@ static void await_completions(struct cfs_ring *ring, uint32_t least, int timeout
     if (timeout_ms != 0 && ring->complete_count < least && ring->fs->polls) {
         struct wanted wanted = {ring, MIN(least, ring->complete_count + ring->under_way)};
         lib_unlock();
-        (void)lib_await(ring->fs, has_enough, &wanted); /* we look again in any case */
+        (void)lib_await(&ring->fs->polls, has_enough, &wanted); /* we look again in any case */
         lib_lock();
     }
     while (timeout_ms != 0 && ring->complete_count < least && ring->under_way > 0) {

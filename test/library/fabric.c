@@ -1,27 +1,31 @@
 /* SPDX-License-Identifier: MIT */
 /* Traffic for test/system/fabric.py, which looks at the way that it takes.
  *
- *     library_fabric CLUSTER copy|busy|gpu
+ *     library_fabric CLUSTER copy|busy|gpu|lanes
  *
  * It prints what has become of the fabric, does its work, prints "done", and waits for the end of
  * its input. Each byte that is read is compared. `busy` never ends, but by an error. */
 #include <claudefs.h>
 #include <dlfcn.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <semaphore.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-enum { FILE_BYTES = 3 << 20, BLOCK_BYTES = 4096, READS = 200 };
+enum { FILE_BYTES = 3 << 20, BLOCK_BYTES = 4096, READS = 200, READERS = 3 };
 
 static struct cfs *fs;
 static struct cfs_ring *ring;
 static sem_t decided;
 static char decision[512];
+static atomic_int links;
+static char path[32];
 static uint8_t written[FILE_BYTES], got[FILE_BYTES];
 
 static int must(int64_t result, const char *what)
@@ -42,6 +46,7 @@ static void expect(bool condition, const char *what)
 
 static void on_log(void *context, int priority, const char *line)
 {
+    links += strstr(line, "fabric-up") != NULL;
     if (decision[0] || (!strstr(line, "fabric-up") && !strstr(line, "fabric-fallback")))
         return;
     snprintf(decision, sizeof decision, "%s", line);
@@ -60,18 +65,18 @@ static int by_ring(uint32_t op, int fd, void *data, int buffer)
 
 static void read_small(int fd)
 {
+    uint8_t small[20 * BLOCK_BYTES];
     for (int i = 0; i < READS; i++) {
-        const size_t bytes = 1 + (size_t)random() % (i % 8 ? BLOCK_BYTES : 20 * BLOCK_BYTES);
+        const size_t bytes = 1 + (size_t)random() % (i % 8 ? BLOCK_BYTES : sizeof small);
         const size_t at = (size_t)random() % (FILE_BYTES - bytes);
-        expect((size_t)must(cfs_pread(fs, fd, got, bytes, (int64_t)at), "pread") == bytes &&
-                   memcmp(got, written + at, bytes) == 0,
+        expect((size_t)must(cfs_pread(fs, fd, small, bytes, (int64_t)at), "pread") == bytes &&
+                   memcmp(small, written + at, bytes) == 0,
                "a small read");
     }
 }
 
 static int copy(void)
 {
-    char path[32];
     snprintf(path, sizeof path, "/file%d", getpid());
     const int fd = must(cfs_open(fs, path, O_RDWR | O_CREAT, 0644), "open");
     const int from = must(cfs_ring_register(ring, written, FILE_BYTES, 0), "register");
@@ -88,6 +93,32 @@ static int copy(void)
            "a read into other memory");
     read_small(fd);
     return fd;
+}
+
+static void *read_beside(void *fd)
+{
+    while (links < 2)
+        read_small(*(int *)fd);
+    read_small(*(int *)fd);
+    return NULL;
+}
+
+/* Threads read until a lane has a link of its own, and some more. All on one core: one lane. */
+static void lanes(int writer)
+{
+    pthread_t threads[READERS];
+    cpu_set_t core;
+    CPU_ZERO(&core);
+    CPU_SET((size_t)must(sched_getcpu(), "the core"), &core);
+    expect(sched_setaffinity(0, sizeof core, &core) == 0, "bound to it");
+    must(cfs_close(fs, writer), "close");
+    int fd = must(cfs_open(fs, path, O_RDONLY, 0), "open");
+    alarm(120);
+    for (int i = 0; i < READERS; i++)
+        expect(pthread_create(&threads[i], NULL, read_beside, &fd) == 0, "a thread");
+    for (int i = 0; i < READERS; i++)
+        pthread_join(threads[i], NULL);
+    alarm(0);
 }
 
 /* A file goes into the GPU, from there into another file, and is compared. */
@@ -117,7 +148,7 @@ int main(int argc, char **argv)
     const struct cfs_options options = {.size = sizeof options, .log = on_log};
     struct cfs_stat stat;
     struct sigaction before, after;
-    expect(argc == 3, "usage: library_fabric CLUSTER copy|busy|gpu");
+    expect(argc == 3, "usage: library_fabric CLUSTER copy|busy|gpu|lanes");
     setvbuf(stdout, NULL, _IOLBF, 0);
     sem_init(&decided, 0, 0);
     sigaction(SIGTERM, NULL, &before);
@@ -132,6 +163,8 @@ int main(int argc, char **argv)
     const int fd = copy();
     if (strcmp(argv[2], "gpu") == 0)
         gpu(fd);
+    if (strcmp(argv[2], "lanes") == 0)
+        lanes(fd);
     puts("done");
     while (strcmp(argv[2], "busy") == 0)
         read_small(fd);

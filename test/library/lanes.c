@@ -21,7 +21,7 @@ static void *keep_reading(void *arg)
     return NULL;
 }
 
-/* How often the threads of lanes have gone to sleep. */
+/* How often the threads of lanes have gone to sleep, or have left their core while they polled. */
 static long lane_sleeps(void)
 {
     glob_t found;
@@ -31,8 +31,8 @@ static long lane_sleeps(void)
         char text[8192] = "";
         const int file = open(found.gl_pathv[i], O_RDONLY);
         const bool is_lane = read(file, text, sizeof text - 1) > 0 && strstr(text, "\tclaudefs/");
-        const char *count = strstr(text, "\nvoluntary_ctxt_switches:");
-        sum += is_lane && count ? strtol(strchr(count, ':') + 1, NULL, 10) : 0;
+        for (const char *at = text; is_lane && (at = strstr(at, "_ctxt_switches:")) != NULL; at++)
+            sum += strtol(strchr(at, ':') + 1, NULL, 10);
         close(file);
     }
     globfree(&found);
@@ -76,7 +76,11 @@ void case_lanes(void)
         IS(pthread_join(threads[i], NULL), 0);
     OK(cfs_close(fs, fd));
     IS(cfs_pread(fs, fd, got, 1, 0), -EBADF);
-    const long sleeps = lane_sleeps();
-    usleep(300000);                     /* the time that is measured */
-    TRUE(lane_sleeps() - sleeps <= 32); /* each may still be on its way to sleep */
+    bool rests = false;
+    for (int i = 0; i < 20 && !rests; i++) { /* each may still poll, or get its fabric */
+        const long sleeps = lane_sleeps();
+        usleep(300000); /* the time that is measured */
+        rests = lane_sleeps() - sleeps <= 4;
+    }
+    TRUE(rests);
 }

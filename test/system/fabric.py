@@ -73,7 +73,7 @@ def copies(one, provider, by_rma, work="copy", wish=None, **options):
     with client(one, wish or provider, work, f"provider={provider}", **options) as program:
         after = one.fabric()
         grown = {name: after[name] - before[name] for name in ("messages", "rma_read_bytes", "rma_written_bytes")}
-        check(after[provider] == 1 and grown["messages"] > 0, f"{provider} has carried nothing: {after}")
+        check(after[provider] == (2 if work == "lanes" else 1) and grown["messages"] > 0, f"{provider} has carried nothing: {after}")
         moved = (grown["rma_read_bytes"], grown["rma_written_bytes"])
         check(moved[0] >= FILE_BYTES and moved[1] >= 2 * FILE_BYTES if by_rma else moved == (0, 0), f"RMA: {grown}")
         wait_for(lambda: is_idle(program.pid, server_pid(one.folder)), 30, "an end of the polling")
@@ -133,10 +133,11 @@ def test():
     if len(sys.argv) == 4:
         inside = [("ip", "netns", "exec", name) for name in sys.argv[1:3]]
         with server(sys.argv[3], "--readable-data", before=inside[0]) as one:
-            copies(one, "verbs", True, before=inside[1])
+            copies(one, "verbs", True, "lanes", before=inside[1])
         return
     with server("127.0.0.1") as one:
         copies(one, "shm", True, "gpu", wish="auto")
+        copies(one, "shm", True, "lanes")
         ends(one)
         falls_back(one)
     os.environ["CLAUDEFS_FABRIC"] = "tcp"
