@@ -248,6 +248,7 @@ X(CLIENT_PLACE_ASKED, "delegation", 2, "who shares a write lease waits for its o
 X(CLIENT_SHED_UNAWAITED, "pages", 1, "an open for writing hides a reader's pages from a recall")
 X(CLIENT_RECALL_OVERTAKES, "client-behind", 1, "one of two recalls of pages is answered first")
 X(CLIENT_MIXES_AT_ONCE, "sizes", 4, "a drop waits for a page that waits for its recall")
+X(CLIENT_REOPENED_ENDS, "client-behind", 1, "a close ends the lease under the next open")
 X(META_SHARER_PAGES_LEFT, "pages", 1, "a sharer of a write lease keeps pages under the next writer")
 X(CLIENT_UNCONFIRMED, "delegation", 8, "a mount that is cut off goes on answering by itself")
 /* site */
@@ -272,6 +273,7 @@ X(FUSE_LATE_READER_LEFT, "pages", 1, "who opens while a direct write waits keeps
 X(FUSE_SIZE_UNGUARDED, "sizes", 4, "the kernel's size grows while a writer has the old one")
 X(FUSE_TAIL_UNMENDED, "sizes", 4, "a page that a write has zeroed by an old size stays")
 X(FUSE_ADDED_UNTOLD, "sizes", 4, "the kernel zeroes what a call adds, without a lease")
+X(FUSE_CUT_UNGUARDED, "sizes", 4, "who learns of a cut zeroes what a writer has copied")
 X(FUSE_CALL_UNAWAITED, "sizes", 4, "the write lease goes before the kernel has zeroed")
 X(FUSE_MOVED_TWICE, "lease", 4, "two mounts move one file to the same name, and both succeed")
 X(FUSE_DIRECT_VOLATILE, "front-fuse", 1, "a direct write with O_DSYNC is answered from memory")

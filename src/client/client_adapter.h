@@ -35,6 +35,8 @@ bool client_told(struct client *client, const struct wire_attr *attr, uint64_t a
 bool client_has_grown(struct client *client, uint64_t ino);
 /* The adapter surely knows that the file has so many bytes, at least. */
 void client_growth_told(struct client *client, uint64_t ino, uint64_t size);
+/* The adapter takes this size, whatever it knew. A later answer may have overtaken it. */
+void client_size_told(struct client *client, uint64_t ino, uint64_t size);
 /* As client_write, if nobody else can write to the file now, and the adapter was told its size.
  * 1: perhaps it does not know the end of the file; nothing was written. */
 may_yield must_check int client_write_alone(struct client_file *file, uint64_t offset,

@@ -647,6 +647,75 @@ static void no_recall_is_answered_while_reads_are_served(void **state)
     run(two_recalls_body);
 }
 
+static may_yield void forget_nothing(void *context, uint64_t ino, struct slice name, bool pages)
+{
+}
+
+static may_yield void close_fiber(void *file)
+{
+    CHECK(client_release(file) == 0);
+}
+
+static struct client_file *open_for(struct client *client, uint64_t ino, uint32_t access)
+{
+    struct client_cred cred = fake_cred;
+    struct client_file *file;
+    cred.access = access;
+    CHECK(client_open(client, &cred, ino, &file) == 0);
+    return file;
+}
+
+/* H19 in held.c */
+static void reopened_body(void)
+{
+    struct client *client = fake_client(&options);
+    struct client_file *first = prepare(client, "reopened");
+    struct client_file *next = open_for(client, client_file_ino(first), META_READS | META_WRITES);
+    struct client_file *reader = open_for(client, client_file_ino(first), META_READS);
+    client_on_forget(client, forget_nothing, NULL);
+    client_file_use(reader, CLIENT_USE_READ);
+    client_file_use(first, CLIENT_USE_WRITE);
+    take(first, 0, new, SMALL);
+    fiber_spawn("close", close_fiber, first);
+    fiber_sleep(1);
+    CHECK(!client_is_mixed(client, client_file_ino(next)) && held_alone(next->inode));
+    client_file_use(next, CLIENT_USE_WRITE);
+    fiber_sleep(SHIPPED_NS);
+    CHECK(client->stats.open_files == 2 && held_alone(next->inode));
+    CHECK(client_release(next) == 0 && client_release(reader) == 0);
+}
+
+static void close_leaves_the_lease_to_the_next_open(void **state)
+{
+    run(reopened_body);
+}
+
+static may_yield void overtaking_fiber(void *arg)
+{
+    const struct client_inode *inode = arg;
+    known_recalled(inode->client, inode->ino, inode->attr.change - 1);
+}
+
+/* The server takes back pages when all have answered its recall: also those of a later answer. */
+static void overtaken_body(void)
+{
+    struct client *client = fake_client(&options);
+    struct client_file *file = prepare(client, "overtaken");
+    client_on_forget(client, forget_nothing, NULL);
+    CHECK(file->inode->attr.change > 1);
+    fiber_spawn("recall", overtaking_fiber, file->inode);
+    struct client_file *late = open_for(client, client_file_ino(file), META_READS);
+    CHECK(!file->inode->held.pages);
+    struct client_file *timely = open_for(client, client_file_ino(file), META_READS);
+    CHECK(file->inode->held.pages);
+    CHECK(client_release(late) == 0 && client_release(timely) == 0 && client_release(file) == 0);
+}
+
+static void overtaken_answer_grants_no_pages(void **state)
+{
+    run(overtaken_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -669,6 +738,8 @@ int main(void)
         cmocka_unit_test(recall_does_not_wait_for_a_write_without_the_lease),
         cmocka_unit_test(turn_does_not_prolong_the_lease),
         cmocka_unit_test(no_recall_is_answered_while_reads_are_served),
+        cmocka_unit_test(close_leaves_the_lease_to_the_next_open),
+        cmocka_unit_test(overtaken_answer_grants_no_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -68,6 +68,9 @@
  * H18. A recall waits for drops of earlier reads and writes. Once the file is open for reading and
  *     writing, a page that such a drop wants may be locked by a request that needs the lease, and
  *     so waits for that recall. So the first such open waits for them, MIXES_NS at most.
+ * H19. If the file is opened for reading and writing again while its last close waits, the lease
+ *     stays. Else the drop of H7 would wait for a writeback, that for the lease, and that for a
+ *     recall, which waits for the drop.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -251,6 +254,7 @@ int held_end(struct client_inode *inode, bool was_mixed)
     if (inode->writing_files > 0 && !beside)
         return client_inode_flush(inode);
     int settled = behind_settle(inode);
+    beside = beside && (!stores_unseen(inode) || PLANT(CLIENT_REOPENED_ENDS)); /* H19 */
     if (settled < 0 || (client_inode_is_written(inode) && !beside))
         return settled; /* a recall will end it, or a later close */
     bool ends = held->writer != CLIENT_READS_ONLY && inode->writing_files == 0;

@@ -533,6 +533,13 @@ void client_growth_told(struct client *client, uint64_t ino, uint64_t size)
         inode->held.grown_to = 0;
 }
 
+void client_size_told(struct client *client, uint64_t ino, uint64_t size)
+{
+    struct client_inode *inode = client_inode_find(client, ino);
+    if (inode && inode->attr.size > size)
+        inode->held.grown_to = inode->attr.size;
+}
+
 bool known_told(const struct client_inode *inode)
 {
     const struct client_state *row = &inode->client->told[hash_u64(inode->ino) % CLIENT_STATES];

@@ -42,9 +42,9 @@
  * L6. Those rows go after what silent sharers had written behind the end has been cut. If the
  *     primary dies before the inode's row says that nobody writes, the next one may find none of
  *     them, and cuts nothing.
- * L7. Who was the first to share a lease still keeps bytes of the file: his own request has not
- *     recalled them. So each one who joins has them recalled, before he writes. And while he has
- *     pages, the lease is not handed over to another one: only a grant recalls them.
+ * L7. Who was the first to share a lease still keeps bytes and attributes of the file: his own
+ *     request has not recalled them. So each one who joins has them recalled, before he writes. And
+ *     while he keeps any, the lease is not handed over to another one: only a grant recalls them.
  * L8. Those who take turns get a free lease only after all who have waited longer for the inode.
  *     Else the last holder would have it again at once. Who may have to answer a recall (L3, L4)
  *     does not wait for them.
@@ -147,14 +147,14 @@ static uint16_t count_rivals(const struct meta_op *op, uint64_t ino, uint64_t ho
 }
 
 /* The caller wants a shared lease alone. May he go on, while the others stop? Not if one of them
- * has pages. */
+ * has pages, or a lease on the attributes. */
 static bool takes_over(const struct meta_op *op, uint64_t ino, const struct disk_inode *row)
 {
-    uint64_t other;
+    const struct lease_change grant = {
+        .session = op->req->session, .count = 1, .items = {{.ino = ino, .data = true}}};
     if (row->writer != META_WRITERS || !op->grows || !(op->req->flags & META_ALONE))
         return false;
-    const bool paged = meta_open_sessions(op->mg, ino, op->req->session, META_PAGES, &other, 1) > 0;
-    return !paged || PLANT(META_SHARER_PAGES_LEFT); /* L7 */
+    return !recall_due(op->mg, &grant) || PLANT(META_SHARER_PAGES_LEFT); /* L7 */
 }
 
 /* Who has to be asked, as of one moment: from then on nobody is given the lease (L3). over->from

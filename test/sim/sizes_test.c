@@ -3,8 +3,8 @@
  * mount, and nobody finds the file shorter than it is (front/fuse/tail.c).
  * Method: three mounts with simulated kernels (kernel_pages.c). Programs take the next cell of a
  * file and write it, so they leave gaps for each other. They store into their last cell through a
- * mapping, and add room by ftruncate and fallocate. Only its owner changes a cell, so a reader
- * knows the oldest stamp that it may get. At the end the file is read anew. A program asks for the
+ * mapping, add room by ftruncate and fallocate, and cut off the last cells. Only its owner changes a
+ * cell, so a reader knows the oldest stamp that it may get. At the end the file is read anew. A program asks for the
  * size before it loads through a mapping (docs/limits.md). The first files have a fixed scene.
  * Virtual time; arguments: seeds. */
 #include <errno.h>
@@ -19,7 +19,7 @@
 #include "kernel.h"
 
 enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 24, REOPEN_ONE_IN = 20 };
-enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, NONE = CELLS };
+enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, CUTS = 8, NONE = CELLS };
 enum { NO_PROCESS = 1 << 30 };  /* numbers of threads: the daemon finds none of them in /proc */
 enum { SCENES = 4 };            /* by either call, with the write lease and without */
 #define STUCK_NS (4 * NS_PER_S) /* below ENDED_NS of tail.c */
@@ -28,6 +28,8 @@ enum { SCENES = 4 };            /* by either call, with the write lease and with
 struct cell {
     uint32_t begun; /* stamps */
     uint32_t ended;
+    uint32_t gone; /* this stamp and older ones were cut off */
+    uint32_t cuts; /* odd while one is under way */
 };
 
 /* In cells. */
@@ -38,6 +40,7 @@ struct file {
     uint32_t reach; /* no call that has begun makes it longer */
     bool truncates; /* nobody may go further meanwhile: it would be cut off */
     bool adds;      /* programs call ftruncate and fallocate */
+    uint32_t cuts;  /* that programs may still make */
 };
 
 struct program {
@@ -62,6 +65,7 @@ struct run {
     uint32_t last_stamp;
     uint32_t reads;
     uint32_t additions;
+    uint32_t cuts;
     uint64_t longest_ns; /* of a call */
     const char *failed;
     int error;
@@ -84,23 +88,27 @@ static may_yield void look(struct program *program, uint32_t index, bool maps)
 {
     struct run *run = program->run;
     const struct cell *cell = &run->file.cells[index];
-    const uint32_t oldest = cell->ended;
+    const uint32_t oldest = cell->ended, cuts = cell->cuts;
     uint8_t bytes[CELL_BYTES];
     struct fuse_attr attr;
-    if (oldest == CELL_ZERO)
+    if (oldest == CELL_ZERO && cuts == 0)
         return;
     if (maps)
         CHECK(kernel_getattr(run->kernels[program->mount], run->file.ino, &attr));
     const int result =
         (maps ? kernel_load : kernel_read)(program->file, index * CELL_BYTES, bytes, sizeof bytes);
+    if (cuts % 2 || cuts != cell->cuts || (result == -ENODATA && oldest == CELL_ZERO))
+        return;
     if (result == -ENODATA && !run->failed)
         printf("mount %u has no cell %u for a %s\n", program->mount, index, maps ? "load" : "read");
     expect(run, result != -ENODATA, "a file ends before bytes that were written");
     CHECK(result);
     const uint32_t stamp = result == 0 ? cell_stamp(bytes, index) : oldest;
-    if ((stamp < oldest || stamp > cell->begun) && !run->failed)
+    const bool was_so =
+        stamp >= oldest && stamp <= cell->begun && (stamp == CELL_ZERO || stamp > cell->gone);
+    if (!was_so && !run->failed)
         printf("mount %u gets %u from cell %u, not %u\n", program->mount, stamp, index, oldest);
-    expect(run, stamp >= oldest && stamp <= cell->begun, "a mount has read what was not so");
+    expect(run, was_so, "a mount has read what was not so");
     run->reads++;
 }
 
@@ -144,6 +152,31 @@ static may_yield void add_room(struct program *program, bool truncates)
     file->truncates = false;
 }
 
+/* Only cells that nobody is changing. Their owners leave them. */
+static may_yield void cut(struct program *program)
+{
+    struct run *run = program->run;
+    struct file *file = &run->file;
+    const uint32_t end = file->next;
+    uint32_t kept = end;
+    if (file->truncates || file->cuts == 0)
+        return;
+    for (uint32_t most = below(run, 2 * NEAR); most > 0 && kept > 0; most--)
+        kept -= file->cells[kept - 1].begun == file->cells[kept - 1].ended;
+    for (uint32_t i = 0; i < PROGRAMS; i++)
+        run->programs[i].own = run->programs[i].own < kept ? run->programs[i].own : NONE;
+    for (uint32_t i = kept; i < end; i++)
+        file->cells[i].cuts++;
+    file->cuts--;
+    file->truncates = true;
+    file->reach = file->next = kept;
+    CHECK(kernel_truncate(program->file, kept * CELL_BYTES));
+    for (uint32_t i = kept; i < end; i++)
+        file->cells[i] = (struct cell){.gone = run->last_stamp, .cuts = file->cells[i].cuts + 1};
+    file->truncates = false;
+    run->cuts++;
+}
+
 static may_yield void call(struct program *program)
 {
     struct run *run = program->run;
@@ -151,6 +184,8 @@ static may_yield void call(struct program *program)
     const bool writes = program->flags != O_RDONLY;
     if (writes && choice == 0)
         extend(program);
+    else if (writes && choice == 1 && run->file.cuts > 0 && below(run, 4) == 0)
+        cut(program);
     else if (writes && choice == 1 && run->file.adds)
         add_room(program, below(run, 2));
     else if (program->flags == O_RDWR && choice < 5 && program->own != NONE)
@@ -220,7 +255,8 @@ static void make_fiber(void *arg)
     struct run *run = program->run;
     const char name = (char)('a' + run->files++);
     const struct client_place place = {CFS_ROOT_INO, slice_of(&name, 1)};
-    run->file = (struct file){.adds = run->files <= SCENES || run->files % 3 != 0};
+    run->file = (struct file){.adds = run->files <= SCENES || run->files % 3 != 0,
+                              .cuts = run->files % 5 < 2 ? CUTS : 0};
     CHECK(kernel_make(run->kernels[program->mount], &place, S_IFREG | 0644, &run->file.ino));
     program->done = true;
 }
@@ -295,10 +331,11 @@ static bool run_seed(uint64_t seed, bool asked)
     expect(run, run->longest_ns < STUCK_NS, "a call and a recall have waited for each other");
     const bool passed = !run->failed;
     if (passed)
-        printf("ok seed %llu, %u changes, %u calls that add room, %u reads judged, longest call %u "
-               "ms\n",
-               (unsigned long long)seed, run->last_stamp, run->additions, run->reads,
-               (uint32_t)(run->longest_ns / NS_PER_MS));
+        printf(
+            "ok seed %llu, %u changes, %u calls that add room, %u cuts, %u reads judged, longest "
+            "call %u ms\n",
+            (unsigned long long)seed, run->last_stamp, run->additions, run->cuts, run->reads,
+            (uint32_t)(run->longest_ns / NS_PER_MS));
     else
         printf("FAILED seed %llu, file %u%s: %s (%d)\n", (unsigned long long)seed, run->files,
                run->file.adds ? " with added room" : "", run->failed, run->error);

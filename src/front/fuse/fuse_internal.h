@@ -84,7 +84,8 @@ struct fuse_size {
     uint64_t size;
     uint64_t grown_ns; /* when an answer that it may drop made the file longer; 0: none did */
     uint64_t rights;   /* a hash of the mode and the owners that it surely has; 0: not known */
-    bool cut;          /* such an answer made it shorter */
+    bool cut;          /* the kernel may still take the file for longer */
+    bool set;          /* by an answer that the kernel takes in any case, and at any later time */
 };
 
 /* A file in which a writer may still zero by an old size (T5 in tail.c). */
@@ -122,6 +123,7 @@ struct fuse_front {
     uint32_t hold_count;
     struct list drops;    /* of pages (notify.c), */
     struct waitq dropped; /* and one has ended */
+    struct list stores;   /* of sizes, on their way to the kernel (notify.c) */
     struct list probes;   /* questions for a page (notify.c) */
     uint64_t last_probe;
     struct fuse_through through;

@@ -79,6 +79,8 @@ struct fuse_notice {
     struct fuse_device *device;
     uint64_t ino;
     struct waitq wait;
+    struct list link;         /* of a size: in front->stores until it is done */
+    struct fuse_size *undoes; /* the row that has become smaller since; NULL: none has */
     uint32_t refs;
     bool done;
     struct fuse_out_header head;
@@ -101,6 +103,9 @@ static may_yield void notice_fiber(void *arg)
     struct fuse_notice *notice = arg;
     note_failure(notice->ino, notice->device->notify(notice->device, notice->parts, 3));
     notice->done = true;
+    list_remove(&notice->link);
+    if (notice->undoes && notice->undoes->ino == notice->ino)
+        notice->undoes->cut = true;
     waitq_wake_all(&notice->wait);
     fuse_notice_put(notice);
 }
@@ -112,6 +117,7 @@ static struct fuse_notice *notice_new(struct fuse_device *device, uint64_t ino)
     notice->ino = ino;
     notice->refs = 2;
     waitq_init(&notice->wait);
+    list_init(&notice->link);
     return notice;
 }
 
@@ -144,26 +150,56 @@ static uint64_t rights_of(const struct wire_attr *attr)
     return hash_u64((uint64_t)attr->uid << 32 | attr->gid) ^ attr->mode;
 }
 
+/* A store of a greater size may still arrive, and make the kernel's file too long. */
+static void size_set(struct fuse_front *front, struct fuse_size size)
+{
+    struct fuse_size *row = size_row(front, size.ino);
+    struct fuse_notice *store;
+    list_for_each (store, &front->stores, link) {
+        if (store->ino == size.ino && store->what.store.offset >= size.size &&
+            row->ino == size.ino && size.size < row->size)
+            store->undoes = row;
+        size.cut = size.cut || (store->ino == size.ino && store->undoes);
+    }
+    size.set |= row->set && row->ino == size.ino && row->size == size.size;
+    *row = size;
+}
+
 void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr)
 {
-    if (S_ISREG(attr->mode))
-        *size_row(front, attr->ino) =
-            (struct fuse_size){.ino = attr->ino, .size = attr->size, .rights = rights_of(attr)};
+    if (!S_ISREG(attr->mode))
+        return;
+    client_size_told(front->client, attr->ino, attr->size);
+    size_set(front,
+             (struct fuse_size){
+                 .ino = attr->ino, .size = attr->size, .rights = rights_of(attr), .set = true});
 }
 
 void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end)
 {
     struct fuse_size *size = size_row(front, ino);
-    if (size->ino == ino)
-        size->size = MAX(size->size, end);
+    if (size->ino != ino)
+        return;
+    size->size = MAX(size->size, end);
+    size->set = false;
+}
+
+bool fuse_size_is_set(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    return size->ino == ino && size->set;
 }
 
 /* A read may have been overtaken by a write of ours. That does not matter if others write, too. */
-void fuse_note_short(struct fuse_front *front, uint64_t ino, uint64_t end)
+void fuse_note_short(struct fuse_front *front, const struct client_file *file, uint64_t end)
 {
-    struct fuse_size *size = size_row(front, ino);
-    if (size->ino == ino && end < size->size && fuse_tail_at_risk(front, ino))
-        *size = (struct fuse_size){.ino = ino, .size = end, .cut = true, .rights = size->rights};
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    const struct fuse_size *size = size_row(front, attr.ino);
+    if (size->ino == attr.ino && end < size->size &&
+        (attr.size <= end || fuse_tail_at_risk(front, attr.ino)))
+        size_set(front, (struct fuse_size){
+                            .ino = attr.ino, .size = end, .cut = true, .rights = size->rights});
 }
 
 uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino)
@@ -180,9 +216,11 @@ static bool is_under_way(const struct fuse_size *size)
 
 /* The kernel takes the file to have so many bytes at least. If it did so before, nothing changes,
  * and it drops no answer. The caller puts the notice. */
-static struct fuse_notice *send_size(struct fuse_device *device, uint64_t ino, uint64_t size)
+static struct fuse_notice *send_size(struct fuse_front *front, struct fuse_device *device,
+                                     uint64_t ino, uint64_t size)
 {
     struct fuse_notice *notice = notice_new(device, ino);
+    list_push_back(&front->stores, &notice->link);
     notice->what.store =
         (struct fuse_notify_store_out){.nodeid = ino, .offset = size - 1, .size = 1};
     notice_send(notice, FUSE_NOTIFY_STORE,
@@ -192,10 +230,10 @@ static struct fuse_notice *send_size(struct fuse_device *device, uint64_t ino, u
 }
 
 /* True: the page of the last byte was free by the deadline. */
-static may_yield bool store_size(struct fuse_device *device, uint64_t ino, uint64_t size,
-                                 uint64_t deadline_ns)
+static may_yield bool store_size(struct fuse_front *front, struct fuse_device *device, uint64_t ino,
+                                 uint64_t size, uint64_t deadline_ns)
 {
-    struct fuse_notice *notice = send_size(device, ino, size);
+    struct fuse_notice *notice = send_size(front, device, ino, size);
     const bool done = fuse_notice_await(notice, deadline_ns);
     fuse_notice_put(notice);
     return done;
@@ -207,7 +245,7 @@ static may_yield void store_size_cutting(struct fuse_request *request, uint64_t 
 {
     if (client_is_mixed(request->front->client, ino) && fuse_has_page(request, ino, size - 1))
         return;
-    struct fuse_notice *notice = send_size(request->device, ino, size);
+    struct fuse_notice *notice = send_size(request->front, request->device, ino, size);
     const uint64_t end_ns = env_now_ns() + GROWTH_NS;
     while (!fuse_notice_await(notice, env_now_ns() + STORE_NS) && env_now_ns() < end_ns &&
            !fuse_has_page(request, ino, size - 1))
@@ -230,7 +268,7 @@ static may_yield void push_size(struct fuse_front *front, struct fuse_device *de
 {
     const struct fuse_size *size = size_row(front, ino);
     if (size->ino == ino && size->size > 0 && is_under_way(size))
-        store_size(device, ino, size->size, env_now_ns() + STORE_NS);
+        store_size(front, device, ino, size->size, env_now_ns() + STORE_NS);
 }
 
 /* from < 0: no pages; bytes 0: all from there on. */
@@ -284,7 +322,7 @@ void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr,
     if (flags & FUSE_STORE_CUTTING)
         store_size_cutting(request, attr->ino, attr->size);
     else
-        store_size(request->device, attr->ino, attr->size,
+        store_size(request->front, request->device, attr->ino, attr->size,
                    flags & FUSE_STORE_BRIEFLY ? env_now_ns() + GROWTH_NS : 0);
     client_growth_told(front->client, attr->ino, attr->size);
     fuse_note_end(front, attr->ino, attr->size);
@@ -331,13 +369,13 @@ bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
     struct fuse_size *size = size_row(request->front, attr->ino);
     const bool known = size->ino == attr->ino, grown = known && attr->size > size->size;
     const bool news = !known || grown || is_under_way(size);
-    const bool cut = known && (size->cut || attr->size < size->size);
+    const bool cut = fuse_is_cut(request->front, attr);
     const bool same_rights = known && size->rights == rights_of(attr);
-    *size = (struct fuse_size){.ino = attr->ino,
-                               .size = attr->size,
-                               .grown_ns = news ? env_now_ns() : 0,
-                               .rights = same_rights ? size->rights : 0,
-                               .cut = cut};
+    size_set(request->front, (struct fuse_size){.ino = attr->ino,
+                                                .size = attr->size,
+                                                .grown_ns = news ? env_now_ns() : 0,
+                                                .rights = same_rights ? size->rights : 0,
+                                                .cut = cut});
     const bool stored = tell_growth(request, attr, grown, known);
     if (stored && known)
         return true;
@@ -347,11 +385,12 @@ bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
 }
 
 /* True: the kernel has taken the attributes that a visit has brought. */
-static may_yield bool visit_tells(struct fuse_front *front, uint64_t ino, uint64_t end_ns)
+static may_yield bool visit_tells(struct fuse_front *front, uint64_t ino, bool locked,
+                                  uint64_t end_ns)
 {
     for (;;) {
         const uint64_t began_ns = env_now_ns();
-        if (!fuse_visit_look(front, ino, end_ns))
+        if (!fuse_visit_look(front, ino, locked, end_ns))
             return false;
         if (front->forgot_ns[hash_u64(ino) % FUSE_NAMED] < began_ns)
             return true;
@@ -363,21 +402,46 @@ void fuse_tell_rights(struct fuse_request *request, const struct wire_attr *attr
     struct fuse_size *size = size_row(request->front, attr->ino);
     if (size->ino == attr->ino && size->rights == rights_of(attr))
         return;
-    if (visit_tells(request->front, attr->ino, env_now_ns() + VISIT_NS) && size->ino == attr->ino)
+    if (visit_tells(request->front, attr->ino, false, env_now_ns() + VISIT_NS) &&
+        size->ino == attr->ino)
         size->rights = rights_of(attr);
 }
 
-/* The lseek has the lock of the inode, so no write makes the kernel drop the visit's answer. */
+bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr)
+{
+    const struct fuse_size *size = size_row(front, attr->ino);
+    return size->ino == attr->ino && (size->cut || attr->size < size->size);
+}
+
+void fuse_note_visit(struct fuse_front *front, const struct wire_attr *attr)
+{
+    struct fuse_size *size = size_row(front, attr->ino);
+    if (size->ino == attr->ino && attr->size < size->size)
+        size_set(front, (struct fuse_size){.ino = attr->ino, .size = attr->size, .cut = true});
+}
+
+/* No write makes the kernel drop the visit's answer: the inode is locked. */
+bool fuse_bring_cut(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
+{
+    struct fuse_size *size = size_row(front, ino);
+    struct fuse_drop drop;
+    fuse_await_drops(front, ino);
+    fuse_drop_begins(front, &drop, ino);
+    drop.by_visit = true;
+    const bool told =
+        visit_tells(front, ino, true, deadline_ns ? deadline_ns : env_now_ns() + VISIT_NS);
+    if (told && size->ino == ino)
+        size_set(front, (struct fuse_size){.ino = ino, .size = size->size, .rights = size->rights});
+    fuse_drop_ends(front, &drop);
+    return told;
+}
+
 void fuse_tell_cut(struct fuse_request *request)
 {
-    struct fuse_front *front = request->front;
     const uint64_t ino = request->head.nodeid;
-    struct fuse_size *size = size_row(front, ino);
-    if (size->ino != ino || !size->cut)
-        return;
-    if (fuse_caller_lock(request, true) == FUSE_HAS_LOCK &&
-        visit_tells(front, ino, env_now_ns() + VISIT_NS) && size->ino == ino)
-        size->cut = false;
+    const struct fuse_size *size = size_row(request->front, ino);
+    if (size->ino == ino && size->cut && fuse_caller_lock(request, true) == FUSE_HAS_LOCK)
+        (void)fuse_bring_cut(request->front, ino, 0); /* else the lseek has the old end */
 }
 
 /* ---- pages that the kernel has --------------------------------------------------------------- */
@@ -415,7 +479,8 @@ bool fuse_has_page(struct fuse_request *request, uint64_t ino, uint64_t offset)
 
 bool fuse_await_page(struct fuse_request *request, uint64_t offset, uint64_t deadline_ns)
 {
-    return store_size(request->device, request->head.nodeid, offset + 1, deadline_ns);
+    return store_size(request->front, request->device, request->head.nodeid, offset + 1,
+                      deadline_ns);
 }
 
 /* A writer that has its answer was killed. The next one may have put other bytes there. */
@@ -476,7 +541,7 @@ uint64_t *fuse_named_ns(struct fuse_front *front, uint64_t ino)
 
 void fuse_drop_begins(struct fuse_front *front, struct fuse_drop *drop, uint64_t ino)
 {
-    drop->ino = ino;
+    *drop = (struct fuse_drop){.ino = ino};
     list_push_back(&front->drops, &drop->link);
 }
 
@@ -486,20 +551,30 @@ void fuse_drop_ends(struct fuse_front *front, struct fuse_drop *drop)
     waitq_wake_all(&front->dropped);
 }
 
-static bool is_dropping(const struct fuse_front *front, uint64_t ino)
+static bool is_dropping(const struct fuse_front *front, uint64_t ino, bool but_visits)
 {
     const struct fuse_drop *drop;
     list_for_each (drop, &front->drops, link) {
-        if (drop->ino == ino)
+        if (drop->ino == ino && !(but_visits && drop->by_visit))
             return true;
     }
     return false;
 }
 
+static may_yield void await_drops(struct fuse_front *front, uint64_t ino, bool but_visits)
+{
+    while (is_dropping(front, ino, but_visits))
+        (void)waitq_wait(&front->dropped, 0); /* its pages are locked by requests that we serve */
+}
+
 void fuse_await_drops(struct fuse_front *front, uint64_t ino)
 {
-    while (is_dropping(front, ino))
-        (void)waitq_wait(&front->dropped, 0); /* its pages are locked by requests that we serve */
+    await_drops(front, ino, false);
+}
+
+void fuse_visit_awaits_drops(struct fuse_front *front, uint64_t ino)
+{
+    await_drops(front, ino, true);
 }
 
 /* True: the kernel uses no name that it has now. */

@@ -48,11 +48,14 @@ void fuse_notice_put(struct fuse_notice *notice);
 struct fuse_drop {
     struct list link; /* in front->drops */
     uint64_t ino;
+    bool by_visit;
 };
 void fuse_drop_begins(struct fuse_front *front, struct fuse_drop *drop, uint64_t ino);
 void fuse_drop_ends(struct fuse_front *front, struct fuse_drop *drop);
 /* Wait until the kernel has dropped what it is dropping of the inode. */
 may_yield void fuse_await_drops(struct fuse_front *front, uint64_t ino);
+/* The same for the request of a visit, which does not wait for itself. */
+may_yield void fuse_visit_awaits_drops(struct fuse_front *front, uint64_t ino);
 /* For client_on_forget; context: the front. */
 may_yield void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool pages);
 

@@ -16,6 +16,8 @@
 #include "front/fuse/tail.h"
 #include "front/fuse/visit.h"
 
+enum { CUT_TRIES = 8 }; /* others may cut the file again during a visit */
+
 /* by_file: Linux names the open file if it wants the size for itself (a read, lseek), not for
  * stat(2). It drops the file's pages if it sees a new time. Those that it has written through are
  * right. */
@@ -39,7 +41,7 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
         fuse_tell_rights(request, attr);
 }
 
-/* T1 in tail.c. Who had the lock before may have changed the file. */
+/* T1 and T6 in tail.c. Who had the lock before may have changed the file. */
 static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file,
                                       struct wire_attr *ret_attr)
 {
@@ -48,6 +50,15 @@ static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file
     if (result < 0)
         return result;
     result = ask_attr(request, by_file, ret_attr);
+    for (uint32_t tries = 0; tries < CUT_TRIES; tries++) {
+        if (result < 0 || !fuse_tail_shrinks(request->front, ret_attr))
+            break;
+        const bool told = fuse_bring_cut(request->front, ret_attr->ino,
+                                         guard.visit ? request->patience.until_ns : 0);
+        result = ask_attr(request, by_file, ret_attr);
+        if (!told)
+            break;
+    }
     if (result == 0)
         tell_attr(request, by_file, ret_attr);
     fuse_tail_unguard(request, &guard);
@@ -58,8 +69,9 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
                               struct wire_attr *ret_attr)
 {
     int result = ask_attr(request, by_file, ret_attr);
-    if (result == 0 && fuse_tail_at_risk(request->front, ret_attr->ino) &&
-        fuse_tail_withholds(request->front, ret_attr))
+    if (result == 0 && (fuse_tail_shrinks(request->front, ret_attr) ||
+                        (fuse_tail_at_risk(request->front, ret_attr->ino) &&
+                         fuse_tail_grows(request->front, ret_attr))))
         result = get_attr_guarded(request, by_file, ret_attr);
     else if (result == 0)
         tell_attr(request, by_file, ret_attr);

@@ -415,7 +415,7 @@ int fuse_op_read(struct fuse_request *request)
     result = read_fresh(file, &in, pages, &data);
     if (result == 0) {
         if (data.bytes < in.size)
-            fuse_note_short(request->front, request->head.nodeid, in.offset + data.bytes);
+            fuse_note_short(request->front, file, in.offset + data.bytes);
         result = fuse_reply_data(request, &data);
         client_data_fini(&data);
     }

@@ -15,8 +15,10 @@ void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr);
 void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end);
 /* The size that the kernel has, or is being told. 0 also if that is not known. */
 uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino);
+/* Was the last size that of fuse_note_size? The thread that has asked may still set it. */
+bool fuse_size_is_set(struct fuse_front *front, uint64_t ino);
 /* A READ has found the end of the file here. The kernel may take that for its size. */
-void fuse_note_short(struct fuse_front *front, uint64_t ino, uint64_t end);
+void fuse_note_short(struct fuse_front *front, const struct client_file *file, uint64_t end);
 /* Tell the kernel that the file has the size of attr at least, which is not 0. */
 enum fuse_store {
     FUSE_STORE_DROPS = 1,   /* all pages go first */
@@ -34,6 +36,13 @@ may_yield void fuse_tell_rights(struct fuse_request *request, const struct wire_
 /* Before the answer to a question by an open file. If an lseek asks, and the kernel may have missed
  * that the file was cut, it is told the size in another way. */
 may_yield void fuse_tell_cut(struct fuse_request *request);
+/* May the kernel take the file for longer than this? */
+bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr);
+/* While the inode is locked, a visit tells the kernel the size. Answers about the inode wait for it.
+ * deadline_ns 0: a second. False: it may not have taken it. */
+may_yield bool fuse_bring_cut(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns);
+/* A visit is answered with these. */
+void fuse_note_visit(struct fuse_front *front, const struct wire_attr *attr);
 /* The file was opened. told: the kernel was given its present attributes. */
 void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told);
 

@@ -32,6 +32,11 @@
  * T5. A visit would wait for an asker who has the lock. /proc says which call asks. If it does not,
  *     the question waits for a visit until no WRITE has been under way for UNKNOWN_NS. If a size
  *     came without the lock, the next WRITE counts as one behind the old size.
+ * T6. Who takes an answer with a smaller size zeroes the rest of the last page, without the lock. A
+ *     writer may just have copied his bytes there, and would send zeroes. So a visit brings such a
+ *     size while the lock is taken, and no other answer leaves until that visit has ended.
+ * T7. A call that sets attributes also sets the kernel's size, at any time after our answer. That
+ *     would undo a later size. So it counts as a writer until the size has changed.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
  * T4 does not outlast ENDED_NS, a fence, our process, or the last close for reading and writing.
@@ -56,7 +61,8 @@
 
 static bool has_writers(struct fuse_front *front, uint64_t ino)
 {
-    return client_uses(front->client, ino, CLIENT_USE_WRITE) > 0;
+    return client_uses(front->client, ino, CLIENT_USE_WRITE) > 0 ||
+           fuse_size_is_set(front, ino); /* T7 */
 }
 
 bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino)
@@ -64,10 +70,21 @@ bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino)
     return has_writers(front, ino) && client_has_grown(front->client, ino);
 }
 
+bool fuse_tail_grows(struct fuse_front *front, const struct wire_attr *attr)
+{
+    return has_writers(front, attr->ino) && attr->size > fuse_kernel_size(front, attr->ino);
+}
+
+/* T6 */
+bool fuse_tail_shrinks(struct fuse_front *front, const struct wire_attr *attr)
+{
+    return has_writers(front, attr->ino) && fuse_is_cut(front, attr) && !PLANT(FUSE_CUT_UNGUARDED);
+}
+
 /* A listing has no attributes of open files (client/op_readdir.c). */
 bool fuse_tail_withholds(struct fuse_front *front, const struct wire_attr *attr)
 {
-    return has_writers(front, attr->ino) && attr->size > fuse_kernel_size(front, attr->ino);
+    return fuse_tail_grows(front, attr) || fuse_tail_shrinks(front, attr);
 }
 
 static struct fuse_late *late_row(struct fuse_front *front, uint64_t ino)

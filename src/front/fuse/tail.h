@@ -13,9 +13,12 @@ struct fuse_write_in;
 
 /* Do programs write the file through pages, and may the kernel's size lack bytes of others? */
 bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino);
-/* Must the kernel not take these attributes from an answer about a name? */
+/* Do programs write it so, and is this size greater than the kernel's? Or may it be smaller? */
+bool fuse_tail_grows(struct fuse_front *front, const struct wire_attr *attr);
+bool fuse_tail_shrinks(struct fuse_front *front, const struct wire_attr *attr);
+/* Either: the kernel must not take these attributes from an answer about a name. */
 bool fuse_tail_withholds(struct fuse_front *front, const struct wire_attr *attr);
-/* If both hold, these keep writers out around the answer to a GETATTR or STATX. by_file: as for
+/* These keep writers out around the answer to a GETATTR or STATX. by_file: as for
  * fuse_tell_size. The file may change meanwhile. -EIO: a writer has stood still for io_timeout. */
 struct fuse_guard {
     struct fuse_visit *visit; /* NULL: none has the lock */

@@ -45,6 +45,7 @@ struct fuse_visit {
     uint32_t refs;
     uint32_t users; /* requests that want the lock, or use it */
     bool locks;     /* else it only looks the file up */
+    bool may_cut;   /* the look may bring a smaller size */
     bool arrived;   /* its last request has come */
     bool ended;
     struct waitq changed;
@@ -141,9 +142,10 @@ void fuse_visit_unlock(struct fuse_visit *visit)
     put(visit);
 }
 
-bool fuse_visit_look(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
+bool fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut, uint64_t deadline_ns)
 {
     struct fuse_visit *visit = visit_new(front, ino, false);
+    visit->may_cut = may_cut;
     visit->users++;
     await(visit, &visit->ended, deadline_ns);
     const bool looked = visit->arrived && visit->ended;
@@ -175,14 +177,17 @@ int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
     visit->refs++;
     int result = client_getattr(request->front->client, &request->cred, visit->ino, &attr);
     if (result == 0 && !visit->locks)
-        fuse_await_drops(request->front, visit->ino);
+        fuse_visit_awaits_drops(request->front, visit->ino);
     const bool tells = result == 0 && !visit->locks && visit->users > 0 &&
-                       !fuse_tail_withholds(request->front, &attr); /* T1 in tail.c */
+                       !fuse_tail_grows(request->front, &attr) && /* T1 in tail.c */
+                       (visit->may_cut || !fuse_tail_shrinks(request->front, &attr)); /* T6 */
     visit->arrived = visit->arrived || tells;
     put(visit);
     if (result < 0)
         return result;
-    if (!tells)
+    if (tells)
+        fuse_note_visit(request->front, &attr);
+    else
         fuse_forget_attr(request, attr.ino);             /* so the kernel drops the size */
     entry = (struct fuse_entry_out){.nodeid = attr.ino}; /* valid for no time (V1) */
     fuse_attr_encode(&attr, &entry.attr);

@@ -16,9 +16,10 @@ struct fuse_visit;
 may_yield must_check int fuse_visit_lock(struct fuse_front *front, uint64_t ino,
                                          uint64_t deadline_ns, struct fuse_visit **ret_visit);
 may_yield void fuse_visit_unlock(struct fuse_visit *visit);
-/* Have the notifier look the file up, so that the kernel is given its attributes. The caller's
- * program has the lock of the inode. False: that has not happened by the deadline. */
-may_yield bool fuse_visit_look(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns);
+/* Have the notifier look the file up, so that the kernel is given its attributes. may_cut: the
+ * inode is locked, so the size may be smaller. False: that has not happened by the deadline. */
+may_yield bool fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut,
+                               uint64_t deadline_ns);
 
 /* Is this LOOKUP or REMOVEXATTR one of a visit? NULL: no. The result is good until the next yield.
  */
