@@ -245,8 +245,9 @@ static may_yield void pause_before_retry(struct map_client *map, const struct pl
     if (view && view->header->version > place->map_version)
         return; /* what we tried was known to be old by now */
     map_client_poke(map);
-    int result = map_client_wait_newer(map, place->map_version, until_ns);
-    assert(result <= 0); /* newer or not, the next attempt tells */
+    const int result = map_client_wait_newer(map, place->map_version, until_ns);
+    if (result < 0 && result != -ERR_TIMED_OUT)
+        fiber_sleep_until(until_ns); /* all seeds have refused us, so it has not waited */
 }
 
 int map_ask(struct map_asker *asker, struct map_ask *ask)

@@ -123,8 +123,14 @@ void site_await_client(struct site *site)
     if (!site->client)
         start_client(site);
     struct map_client *map = client_map(site->client);
-    while (map_client_wait_newer(map, version - 1, env_now_ns() + NS_PER_S) < 0)
+    for (;;) {
+        const uint64_t until_ns = env_now_ns() + NS_PER_S;
+        if (map_client_wait_newer(map, version - 1, until_ns) == 0)
+            return;
+        if (env_now_ns() < until_ns)
+            fiber_sleep_until(until_ns); /* all seeds have refused it */
         map_client_poke(map);
+    }
 }
 
 struct claim {
