@@ -78,8 +78,6 @@ enum client_use {
     CLIENT_USES
 };
 enum client_use client_file_used(const struct client_file *file);
-/* Call before client_file_use for a file that is open for reading and writing. */
-may_yield void client_pages_settle(struct client_file *file);
 void client_file_use(struct client_file *file, enum client_use use);
 /* Call once after that. May the adapter go on with the pages that it has cached of the file? */
 bool client_pages_same(struct client_file *file);

@@ -563,6 +563,26 @@ static void recall_does_not_wait_for_a_write_without_the_lease(void **state)
     run(unleased_body);
 }
 
+/* H18 in held.c. The drop of an earlier read waits for such a page, too. */
+static void dropping_body(void)
+{
+    struct client *client = fake_client(&options);
+    struct client_file *file = prepare(client, "dropping");
+    const struct wire_recall_req recall = {.ino = client_file_ino(file), .flags = RECALL_WRITER};
+    file->inode->held.writer = CLIENT_SHARES_WRITES;
+    struct client_inode *pages = client_pages_use(file);
+    CHECK(held_recall(file->inode, &recall) == -ERR_BUSY);
+    client_file_use(file, CLIENT_USE_WRITE);
+    CHECK(held_recall(file->inode, &recall) == 0);
+    client_pages_give(pages);
+    CHECK(client_release(file) == 0);
+}
+
+static void recall_does_not_wait_for_a_drop_that_needs_the_lease(void **state)
+{
+    run(dropping_body);
+}
+
 static may_yield void rival_fiber(void *inode)
 {
     const struct wire_recall_req recall = {.flags = RECALL_WRITER, .rivals = 1};
@@ -736,6 +756,7 @@ int main(void)
         cmocka_unit_test(killed_writer_does_not_wait_for_room),
         cmocka_unit_test(writes_to_a_full_disk_fail_at_once),
         cmocka_unit_test(recall_does_not_wait_for_a_write_without_the_lease),
+        cmocka_unit_test(recall_does_not_wait_for_a_drop_that_needs_the_lease),
         cmocka_unit_test(turn_does_not_prolong_the_lease),
         cmocka_unit_test(no_recall_is_answered_while_reads_are_served),
         cmocka_unit_test(close_leaves_the_lease_to_the_next_open),

@@ -67,7 +67,8 @@
  * H17. Reads are served until the last recall of pages has ended. So none is answered before.
  * H18. A recall waits for drops of earlier reads and writes. Once the file is open for reading and
  *     writing, a page that such a drop wants may be locked by a request that needs the lease, and
- *     so waits for that recall. So the first such open waits for them, MIXES_NS at most.
+ *     so waits for that recall. So a recall of the write lease then waits for the
+ *     adapter for STUCK_NS at most.
  * H19. If the file is opened for reading and writing again while its last close waits, the lease
  *     stays. Else the drop of H7 would wait for a writeback, that for the lease, and that for a
  *     recall, which waits for the drop.
@@ -84,7 +85,7 @@
 #define BUSY_NS   (400 * NS_PER_MS)
 #define PART_NS   (50 * NS_PER_MS) /* the next part of an append comes within this time */
 #define GRANT_NS  (20 * NS_PER_MS)
-#define MIXES_NS  (200 * NS_PER_MS)
+#define STUCK_NS  (200 * NS_PER_MS)
 #define WANTED_NS (100 * NS_PER_MS) /* then a read that waits looks whether it is still wanted */
 
 void held_init(struct client_held *held)
@@ -206,7 +207,7 @@ void held_give(struct client_inode *inode)
 {
     struct client_held *held = &inode->held;
     assert(held->users > 0);
-    if (--held->users == 0)
+    if (--held->users == 0 || held->users == held->lent)
         waitq_wake_all(&held->wait);
 }
 
@@ -215,13 +216,21 @@ void held_more(struct client_inode *inode, bool more)
     inode->held.part_until = more ? env_now_ns() + PART_NS : 0;
 }
 
+/* A use by the adapter, until client_pages_give. It writes nothing to servers. */
+static struct client_inode *lend(struct client_inode *inode)
+{
+    held_use(inode);
+    inode->held.lent++;
+    return client_inode_get(inode);
+}
+
 /* Pages that were good under the write lease may still be mapped for reading. */
 static may_yield void drop_pages(struct client_inode *inode)
 {
     struct client *client = inode->client;
-    held_use(inode); /* a recall waits for us */
+    struct client_inode *pages = lend(inode); /* a recall waits for us */
     client->forget(client->forget_context, inode->ino, (struct slice){0}, true);
-    held_give(inode);
+    client_pages_give(pages);
 }
 
 /* H16 */
@@ -240,6 +249,7 @@ void held_mixes(struct client_file *file)
     struct client_inode *inode = file->inode;
     const bool had_pages = inode->held.pages && inode->uses[CLIENT_USE_READ] > 0;
     inode->held.pages = false;
+    waitq_wake_all(&inode->held.wait); /* H18 */
     if (!had_pages || !inode->client->forget || PLANT(CLIENT_SHED_UNAWAITED))
         return;
     inode->held.sheds++;
@@ -466,14 +476,21 @@ int held_take_pages(struct client_file *file, uint64_t offset, uint64_t end)
 
 /* Wait until nobody uses what we hold; nobody begins to meanwhile. False: not before the
  * deadline. */
-static may_yield bool drain(struct client_held *held, bool writer, uint64_t deadline_ns)
+static may_yield bool drain(struct client_inode *inode, bool writer, uint64_t deadline_ns)
 {
+    struct client_held *held = &inode->held;
+    const uint64_t stuck_ns = MIN(env_now_ns() + STUCK_NS, deadline_ns - GRANT_NS);
     held->drains++;
     for (;;) {
-        const bool used = held->users > 0 || (!writer && held->sheds > 0); /* H16 */
+        const bool early = env_now_ns() < stuck_ns;
+        const bool stuck = !early && writer && stores_unseen(inode) &&
+                           held->writer != CLIENT_WRITES_ALONE && !PLANT(CLIENT_MIXES_AT_ONCE);
+        const bool used = held->users > (stuck ? held->lent : 0) || /* H18 */
+                          (!writer && held->sheds > 0);             /* H16 */
         if (!used && env_now_ns() >= held->part_until)
             return true;
-        (void)waitq_wait(&held->wait, used ? deadline_ns : MIN(deadline_ns, held->part_until));
+        const uint64_t look_ns = !used ? held->part_until : early ? stuck_ns : deadline_ns;
+        (void)waitq_wait(&held->wait, MIN(look_ns, deadline_ns));
         if (env_now_ns() >= deadline_ns)
             return false;
     }
@@ -569,7 +586,7 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
     behind_hurry(inode);
     if (client->forget && has_pages(inode, writer))
         client->forget(client->forget_context, inode->ino, (struct slice){0}, true);
-    bool drained = drain(held, writer, deadline_ns);
+    bool drained = drain(inode, writer, deadline_ns);
     int result = -ERR_BUSY;
     if (drained || !writer || only_ships_again(inode)) {
         result = give_up(inode, writer, drained);
@@ -594,10 +611,11 @@ int client_pages_take(struct client_file *file, uint64_t offset, uint32_t bytes,
 {
     struct client_inode *inode = client_inode_get(file->inode);
     int result = held_take_pages(file, offset, offset + bytes);
-    if (result < 0)
-        client_inode_put(inode);
-    else
-        *ret_pages = inode;
+    if (result == 0) {
+        *ret_pages = lend(inode);
+        held_give(inode);
+    }
+    client_inode_put(inode);
     return result;
 }
 
@@ -606,8 +624,7 @@ struct client_inode *client_pages_use(struct client_file *file)
     if (stores_unseen(file->inode) && file->inode->held.writer != CLIENT_WRITES_ALONE &&
         !PLANT(CLIENT_DROP_AWAITED))
         return NULL; /* H14 */
-    held_use(file->inode);
-    return client_inode_get(file->inode);
+    return lend(file->inode);
 }
 
 bool client_pages_last(const struct client_inode *pages)
@@ -619,18 +636,10 @@ void client_pages_give(struct client_inode *pages)
 {
     if (!pages)
         return;
+    assert(pages->held.lent > 0);
+    pages->held.lent--;
     held_give(pages);
     client_inode_put(pages);
-}
-
-void client_pages_settle(struct client_file *file)
-{
-    struct client_inode *inode = file->inode;
-    struct client_held *held = &inode->held;
-    const uint64_t end_ns = env_now_ns() + MIXES_NS;
-    while (!stores_unseen(inode) && held->users > inode->behind.ships && !held_pages_last(inode) &&
-           env_now_ns() < end_ns && !PLANT(CLIENT_MIXES_AT_ONCE))
-        (void)waitq_wait(&held->wait, MIN(end_ns, env_now_ns() + GRANT_NS)); /* H18 */
 }
 
 bool client_pages_mark(struct client *client, uint64_t ino)
@@ -648,6 +657,5 @@ struct client_inode *client_pages_unmark(struct client *client, uint64_t ino)
     if (!inode || !inode->held.marked)
         return NULL;
     inode->held.marked = false;
-    held_use(inode);
-    return client_inode_get(inode);
+    return lend(inode);
 }

@@ -23,6 +23,7 @@ struct client_held {
     bool pages;            /* what an adapter caches is true */
     bool grew;             /* we have made it longer without the write lease (K7, too) */
     bool marked;           /* client_pages_mark */
+    uint32_t lent;         /* those of the users that are the adapter's */
     uint32_t sheds;        /* drops of pages that were good without the write lease */
     uint32_t postponed;    /* recalls that wait for the end of our turn */
     uint32_t recalls;      /* being served; */

@@ -270,7 +270,8 @@ static void *lane_main(void *arg)
     guest_thread_end();
     lib_lock();
     lane->reactor = NULL;
-    lane->runs = lane->takes = lane->polls = false;
+    lane->runs = lane->takes = false;
+    lane->polls = false;
     while ((link = list_pop_front(&lane->active)) || (link = list_pop_front(&lane->reads)))
         sem_post(&list_entry(link, struct lane_read, link)->done); /* its engine has failed */
     lib_thread_end(lane->fs);

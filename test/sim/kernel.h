@@ -56,6 +56,7 @@ may_yield int kernel_write(struct kernel_file *file, uint64_t offset, struct sli
 may_yield int kernel_truncate(struct kernel_file *file, uint64_t size);
 /* Make room for the file's first bytes. */
 may_yield int kernel_fallocate(struct kernel_file *file, uint64_t bytes);
+may_yield int kernel_punch(struct kernel_file *file, uint64_t offset, uint64_t bytes);
 /* read(2), and a load and a store through a shared mapping. The bytes lie within one page.
  * -ENODATA: they end behind the size that the kernel knows. */
 may_yield int kernel_read(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t count);

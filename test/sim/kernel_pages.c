@@ -19,7 +19,8 @@
  *  P8. The kernel has a size of its own. Answers to questions set it, unless a call is changing it.
  *      Writes and the daemon's stores raise it; a short READ lowers it. A writeback ends there.
  *  P9. A write behind that size first zeroes the pages in between, without a word to the daemon.
- *      ftruncate and fallocate zero what they add, after their answer. All have the inode's lock.
+ *      ftruncate and fallocate zero what they add, and holes, after their answer. All have the
+ *      inode's lock.
  * P10. No writeback is sent while a truncation waits for its answer.
  *
  * Not here. Reading ahead, direct reads. And a fault of Linux: who has taken an answer with another
@@ -489,6 +490,23 @@ int kernel_fallocate(struct kernel_file *file, uint64_t bytes)
     }
     inode->resizes = false;
     lock_give(&inode->lock);
+    return result;
+}
+
+int kernel_punch(struct kernel_file *file, uint64_t offset, uint64_t bytes)
+{
+    const struct fuse_fallocate_in in = {.fh = file->fh,
+                                         .offset = offset,
+                                         .length = bytes,
+                                         .mode = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE};
+    lock_take(&file->inode->lock, true);
+    int result = pages_write_back(file);
+    if (result == 0)
+        result = ask_of(file, FUSE_FALLOCATE, &in, sizeof in);
+    if (result == 0)
+        zero_up_to(file, offset, offset + bytes);
+    file->inode->until_ns = 0;
+    lock_give(&file->inode->lock);
     return result;
 }
 

@@ -3,10 +3,10 @@
  * mount, and nobody finds the file shorter than it is (front/fuse/tail.c).
  * Method: three mounts with simulated kernels (kernel_pages.c). Programs take the next cell of a
  * file and write it, so they leave gaps for each other. They store into their last cell through a
- * mapping, add room by ftruncate and fallocate, and cut off the last cells. Only its owner changes a
- * cell, so a reader knows the oldest stamp that it may get. At the end the file is read anew. A program asks for the
- * size before it loads through a mapping (docs/limits.md). The first files have a fixed scene.
- * Virtual time; arguments: seeds. */
+ * mapping, add room by ftruncate and fallocate, make holes, and cut off the last cells. Only its
+ * owner changes a cell, so a reader knows the oldest stamp that it may get. At the end the file is
+ * read anew. A program asks for the size before it loads through a mapping (docs/limits.md). The
+ * first files have a fixed scene. Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -29,7 +29,7 @@ struct cell {
     uint32_t begun; /* stamps */
     uint32_t ended;
     uint32_t gone; /* this stamp and older ones were cut off */
-    uint32_t cuts; /* odd while one is under way */
+    uint32_t cuts; /* and holes; odd while one is under way */
 };
 
 /* In cells. */
@@ -124,6 +124,19 @@ static may_yield void change(struct program *program, bool maps)
     cell->ended = cell->begun;
 }
 
+/* Its owner leaves the cell. */
+static may_yield void punch(struct program *program)
+{
+    struct run *run = program->run;
+    struct cell *cell = &run->file.cells[program->own];
+    const uint64_t offset = (uint64_t)program->own * CELL_BYTES;
+    program->own = NONE;
+    cell->cuts++;
+    cell->begun++;
+    CHECK(kernel_punch(program->file, offset, CELL_BYTES));
+    *cell = (struct cell){.gone = run->last_stamp, .cuts = cell->cuts + 1};
+}
+
 static may_yield void extend(struct program *program)
 {
     struct file *file = &program->run->file;
@@ -188,6 +201,8 @@ static may_yield void call(struct program *program)
         cut(program);
     else if (writes && choice == 1 && run->file.adds)
         add_room(program, below(run, 2));
+    else if (writes && choice == 2 && run->files % 2 && program->own != NONE && below(run, 4) == 0)
+        punch(program);
     else if (program->flags == O_RDWR && choice < 5 && program->own != NONE)
         change(program, true);
     else if (program->flags != O_WRONLY && next >= back)

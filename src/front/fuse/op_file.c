@@ -121,12 +121,10 @@ static bool read_again(struct client_file *file, uint32_t mode)
     return attr.size > 0 && attr.size <= FUSE_IO_MAX;
 }
 
-static may_yield void open_encode(struct fuse_front *front, struct client_file *file,
-                                  uint32_t flags, struct fuse_open_out *ret_open)
+static void open_encode(struct fuse_front *front, struct client_file *file, uint32_t flags,
+                        struct fuse_open_out *ret_open)
 {
     const bool parallel = fuse_features_use(&front->features, FUSE_FEATURE_PARALLEL_WRITES);
-    if ((flags & O_ACCMODE) == O_RDWR)
-        client_pages_settle(file);
     *ret_open = (struct fuse_open_out){
         .fh = fuse_handle_add(&front->handles, file),
         .open_flags = parallel ? FOPEN_PARALLEL_DIRECT_WRITES : 0,
@@ -691,12 +689,19 @@ static may_yield int make_hole(struct fuse_request *request, struct client_file 
                                const struct fuse_fallocate_in *in)
 {
     struct client_inode *pages = NULL;
+    struct fuse_passage hole;
+    const uint64_t end = in->offset + MIN(in->length, META_FILE_SIZE_MAX);
     int result = client_file_is_mixed(file) ? client_pages_take(file, 0, 0, &pages) : 0;
     client_pages_give(pages); /* the write lease is ours alone now */
+    fuse_hole_begin(request, &hole, in->offset, end);
     if (result == 0)
         result = client_fallocate(file, in->mode, in->offset, in->length);
-    if (result == 0)
-        (void)client_pages_mark(request->front->client, request->head.nodeid);
+    const bool marked = result == 0 && client_pages_mark(request->front->client, hole.span.ino);
+    if (result == 0 && client_file_is_mixed(file))
+        fuse_hole_mend(request, &hole);
+    fuse_passage_end(request->front, &hole);
+    if (result == 0 && !marked)
+        fuse_tail_drop_late(request->front, hole.span.ino, in->offset, end);
     return result;
 }
 

@@ -40,7 +40,7 @@
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
  * T4 does not outlast ENDED_NS, a fence, our process, or the last close for reading and writing.
- * A hole that is made without that lease is zeroed in the pages at any later time.
+ * The pages of a hole that is made without that lease are dropped a moment after the call.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
@@ -218,7 +218,9 @@ void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr
 struct call {
     struct fuse_front *front;
     uint64_t ino;
-    struct client_inode *pages;
+    struct client_inode *pages; /* of a recall that waits for it; NULL: it makes this hole: */
+    uint64_t from;
+    uint64_t to;
 };
 
 static may_yield void call_fiber(void *arg)
@@ -230,8 +232,10 @@ static may_yield void call_fiber(void *arg)
     fuse_serving_resumes(call->front); /* a visit takes us for a request */
     /* After the last close, a write may have the lock and wait for the recall. */
     while (result == -ERR_TIMED_OUT && env_now_ns() < end_ns &&
-           client_is_mixed(call->front->client, call->ino))
+           (!call->pages || client_is_mixed(call->front->client, call->ino)))
         result = fuse_visit_lock(call->front, call->ino, env_now_ns() + UNKNOWN_NS, &visit);
+    if (!call->pages)
+        fuse_drop_range(call->front, call->ino, call->from, call->to);
     if (result == 0)
         fuse_visit_unlock(visit);
     fuse_serving_pauses(call->front);
@@ -246,6 +250,16 @@ void fuse_tail_recalled(struct fuse_front *front, uint64_t ino)
     if (!pages)
         return;
     struct call *call = mem_alloc(sizeof *call);
-    *call = (struct call){front, ino, pages};
+    *call = (struct call){.front = front, .ino = ino, .pages = pages};
+    fiber_spawn("fuse-call", call_fiber, call);
+}
+
+void fuse_tail_drop_late(struct fuse_front *front, uint64_t ino, uint64_t from, uint64_t to)
+{
+    if (client_uses(front->client, ino, CLIENT_USE_READ) == 0 &&
+        client_uses(front->client, ino, CLIENT_USE_WRITE) == 0)
+        return;
+    struct call *call = mem_alloc(sizeof *call);
+    *call = (struct call){.front = front, .ino = ino, .from = from, .to = to};
     fiber_spawn("fuse-call", call_fiber, call);
 }

@@ -24,6 +24,8 @@
  *     put there only when the lock was seen to be free. Else the page is dropped after the answer.
  * O5. A thread overtakes its own write only if that has several pages, and its source is a mapping
  *     of the same file. So its own READs count only then, and only after a drop of ours.
+ * O6. Linux zeroes a new hole in its pages only after our answer, and programs may store beside
+ *     it. So writebacks wait while the hole is made, and get its zeroes until its pages are gone.
  *
  * Crash. The next daemon knows no READs, so it takes the first WRITE of each file for overtaken.
  *
@@ -143,17 +145,22 @@ static may_yield void await_passages(struct fuse_through *through, enum fuse_pas
         (void)waitq_wait(&through->passed, 0); /* they have their own patience */
 }
 
-/* O2 */
-static void patch_writeback(struct fuse_front *front, const struct fuse_passage *back)
+/* O2, O6 */
+static may_yield void patch_writeback(struct fuse_front *front, const struct fuse_passage *back)
 {
     const struct fuse_passage *write;
+    while (is_under_way(&front->through, FUSE_PASS_HOLE, &back->span, back->number))
+        (void)waitq_wait(&front->through.passed, 0); /* it has its own patience */
     list_for_each (write, &front->through.passages, link) {
-        if (write->kind != FUSE_PASS_WRITE || !overlaps(&write->span, &back->span) ||
-            !is_overtaken(front, write))
+        if (!overlaps(&write->span, &back->span))
             continue;
         const uint64_t from = MAX(write->span.from, back->span.from);
-        memcpy(back->bytes + (from - back->span.from), write->bytes + (from - write->span.from),
-               MIN(write->span.to, back->span.to) - from);
+        const uint64_t count = MIN(write->span.to, back->span.to) - from;
+        uint8_t *to = back->bytes + (from - back->span.from);
+        if (write->kind == FUSE_PASS_WRITE && is_overtaken(front, write))
+            memcpy(to, write->bytes + (from - write->span.from), count);
+        else if (write->kind == FUSE_PASS_ZEROES)
+            memset(to, 0, count);
     }
 }
 
@@ -174,6 +181,26 @@ void fuse_passage_begin(struct fuse_request *request, struct fuse_passage *passa
         patch_writeback(front, passage);
     else if (kind == FUSE_PASS_WRITE && is_overtaken(front, passage))
         await_passages(&front->through, FUSE_PASS_WRITEBACK, &passage->span); /* O1 */
+}
+
+void fuse_hole_begin(struct fuse_request *request, struct fuse_passage *hole, uint64_t from,
+                     uint64_t to)
+{
+    struct fuse_through *through = &request->front->through;
+    *hole = (struct fuse_passage){.kind = FUSE_PASS_HOLE,
+                                  .number = ++through->passage_count,
+                                  .span = {request->head.nodeid, from, to, request->head.pid}};
+    list_push_back(&through->passages, &hole->link);
+    await_passages(through, FUSE_PASS_WRITEBACK, &hole->span);
+}
+
+void fuse_hole_mend(struct fuse_request *request, struct fuse_passage *hole)
+{
+    if (PLANT(FUSE_HOLE_UNMENDED))
+        return;
+    hole->kind = FUSE_PASS_ZEROES;
+    waitq_wake_all(&request->front->through.passed);
+    fuse_drop_range(request->front, hole->span.ino, hole->span.from, hole->span.to);
 }
 
 bool fuse_through_writes(const struct fuse_front *front, uint64_t ino)

@@ -46,19 +46,29 @@ void fuse_through_settle(struct fuse_front *front, uint64_t ino, uint64_t ns);
 /* A request under way. It lies in its handler's memory. */
 struct fuse_passage {
     struct list link; /* in through->passages, in the order of their coming, or in none */
-    enum fuse_passage_kind { FUSE_PASS_READ, FUSE_PASS_WRITE, FUSE_PASS_WRITEBACK } kind;
+    enum fuse_passage_kind {
+        FUSE_PASS_READ,
+        FUSE_PASS_WRITE,
+        FUSE_PASS_WRITEBACK,
+        FUSE_PASS_HOLE,   /* the client makes it, */
+        FUSE_PASS_ZEROES, /* and has made it */
+    } kind;
     uint64_t number;
     struct fuse_span span;
     uint8_t *bytes; /* of the request; NULL for a READ */
 };
-/* Before the client is called. It may change the bytes of a writeback. Only a program's write
- * waits here. */
+/* Before the client is called. It may change the bytes of a writeback. A READ does not wait. */
 may_yield void fuse_passage_begin(struct fuse_request *request, struct fuse_passage *passage,
                                   enum fuse_passage_kind kind, uint64_t offset, struct slice bytes);
 /* The client has taken a program's write: put its bytes into pages that may lack them. True: the
  * caller has to drop the page of the last byte, after its answer. */
 may_yield must_check bool fuse_passage_mend(struct fuse_request *request,
                                             const struct fuse_passage *write);
+/* The same for a hole in a file that programs may store into: before the client is called, and
+ * after it has succeeded. fuse_passage_end comes before the answer. */
+may_yield void fuse_hole_begin(struct fuse_request *request, struct fuse_passage *hole,
+                               uint64_t from, uint64_t to);
+may_yield void fuse_hole_mend(struct fuse_request *request, struct fuse_passage *hole);
 /* Is a program's write of the file under way? */
 bool fuse_through_writes(const struct fuse_front *front, uint64_t ino);
 /* After the answer to a READ, but before that to a WRITE. */
