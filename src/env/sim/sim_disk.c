@@ -12,7 +12,7 @@
 
 #include "env/sim/sim_internal.h"
 
-enum { CHUNK_PAGES = 512, ASTRAY_PAGES = 256 };
+enum { CHUNK_PAGES = 512, ASTRAY_PAGES = 256, PAGE_BYTES_MIN = 128 };
 
 /* A disk as a node has it open. */
 struct sim_handle {
@@ -35,51 +35,72 @@ static uint64_t chunk_count(const struct sim_disk *disk)
     return div_up(disk->size_bytes, (uint64_t)CHUNK_PAGES * DISK_BLOCK_BYTES);
 }
 
-uint8_t *sim_disk_page(const struct sim_disk *disk, uint64_t page)
+struct sim_page *sim_disk_page(const struct sim_disk *disk, uint64_t page)
 {
     assert(page < disk->size_bytes / DISK_BLOCK_BYTES);
-    uint8_t **chunk = disk->chunks[page / CHUNK_PAGES];
+    struct sim_page **chunk = disk->chunks[page / CHUNK_PAGES];
     return chunk ? chunk[page % CHUNK_PAGES] : NULL;
 }
 
-void sim_disk_page_set(struct sim_disk *disk, uint64_t page, uint8_t *content)
+void sim_disk_page_set(struct sim_disk *disk, uint64_t page, struct sim_page *content)
 {
-    uint8_t ***chunk = &disk->chunks[page / CHUNK_PAGES];
+    struct sim_page ***chunk = &disk->chunks[page / CHUNK_PAGES];
     if (!*chunk)
-        *chunk = sim_alloc(CHUNK_PAGES * sizeof(uint8_t *));
-    uint8_t **place = &(*chunk)[page % CHUNK_PAGES];
+        *chunk = sim_alloc(CHUNK_PAGES * sizeof(struct sim_page *));
+    struct sim_page **place = &(*chunk)[page % CHUNK_PAGES];
     disk->pages_used -= *place != NULL;
     disk->pages_used += content != NULL;
     *place = content;
 }
 
-uint8_t *sim_disk_page_own(struct sim_disk *disk, uint64_t page)
+static struct sim_page *page_new(uint32_t bytes)
 {
-    uint8_t *content = sim_disk_page(disk, page);
-    if (!content) {
-        content = sim_alloc(DISK_BLOCK_BYTES);
-        sim_disk_page_set(disk, page, content);
-    }
+    struct mem_heap *heap = mem_heap_set(NULL);
+    struct sim_page *content = mem_alloc(sizeof *content + bytes);
+    (void)mem_heap_set(heap); /* the default one, known */
+    content->bytes = bytes;
     return content;
 }
 
-static void apply_page(struct sim_disk *disk, uint64_t page, const void *data)
+void sim_page_read(const struct sim_page *content, uint8_t *block)
 {
-    uint8_t *content = sim_alloc(DISK_BLOCK_BYTES);
-    memcpy(content, data, DISK_BLOCK_BYTES);
+    if (!content) {
+        memset(block, 0, DISK_BLOCK_BYTES);
+        return;
+    }
+    const uint64_t bytes = content->bytes;
+    memcpy(block, content->data, bytes);
+    memset(block + bytes, content->data[bytes - 1], DISK_BLOCK_BYTES - bytes);
+}
+
+uint8_t *sim_disk_page_own(struct sim_disk *disk, uint64_t page)
+{
+    struct sim_page *content = sim_disk_page(disk, page);
+    if (content && content->bytes == DISK_BLOCK_BYTES)
+        return content->data;
+    struct sim_page *whole = page_new(DISK_BLOCK_BYTES);
+    sim_page_read(content, whole->data);
+    sim_disk_page_set(disk, page, whole);
+    mem_free(content);
+    return whole->data;
+}
+
+static void apply_page(struct sim_disk *disk, uint64_t page, const uint8_t *data)
+{
+    uint32_t bytes = DISK_BLOCK_BYTES;
+    for (uint32_t step = DISK_BLOCK_BYTES / 2; step >= PAGE_BYTES_MIN; step /= 2)
+        if (memcmp(data + bytes - step - 1, data + bytes - step, step) == 0)
+            bytes -= step;
+    struct sim_page *content = page_new(bytes);
+    memcpy(content->data, data, bytes);
     sim_undo_put(disk, page, content);
 }
 
 static void read_pages(const struct sim_disk *disk, const struct disk_io *io)
 {
-    for (uint32_t at = 0; at < io->bytes; at += DISK_BLOCK_BYTES) {
-        const uint8_t *content = sim_disk_page(disk, (io->offset + at) / DISK_BLOCK_BYTES);
-        uint8_t *place = (uint8_t *)io->data + at;
-        if (content)
-            memcpy(place, content, DISK_BLOCK_BYTES);
-        else
-            memset(place, 0, DISK_BLOCK_BYTES);
-    }
+    for (uint32_t at = 0; at < io->bytes; at += DISK_BLOCK_BYTES)
+        sim_page_read(sim_disk_page(disk, (io->offset + at) / DISK_BLOCK_BYTES),
+                      (uint8_t *)io->data + at);
 }
 
 /* ---- requests ----------------------------------------------------------------------------- */
@@ -468,8 +489,9 @@ void sim_disk_peek(struct sim *sim, const char *path, uint64_t offset, void *dat
         return;
     }
     for (size_t i = 0; i < bytes; i++) {
-        const uint8_t *page = sim_disk_page(disk, (offset + i) / DISK_BLOCK_BYTES);
-        ((uint8_t *)data)[i] = page ? page[(offset + i) % DISK_BLOCK_BYTES] : 0;
+        const struct sim_page *page = sim_disk_page(disk, (offset + i) / DISK_BLOCK_BYTES);
+        const uint64_t at = (offset + i) % DISK_BLOCK_BYTES;
+        ((uint8_t *)data)[i] = page ? page->data[MIN(at, page->bytes - 1)] : 0;
     }
 }
 

@@ -27,7 +27,7 @@ struct generation {
 struct old_block {
     struct htable_node node;
     uint64_t page;
-    uint8_t *content; /* NULL: zeroes */
+    struct sim_page *content; /* NULL: zeroes */
 };
 
 static struct generation *newest(const struct sim_disk *disk)
@@ -55,10 +55,10 @@ static bool table_has(const struct htable *table, uint64_t page)
     return htable_first(table, page_hash(page)) != NULL; /* hash_u64 is a bijection */
 }
 
-void sim_undo_put(struct sim_disk *disk, uint64_t page, uint8_t *content)
+void sim_undo_put(struct sim_disk *disk, uint64_t page, struct sim_page *content)
 {
     struct generation *generation = newest(disk);
-    uint8_t *old = sim_disk_page(disk, page);
+    struct sim_page *old = sim_disk_page(disk, page);
     if (table_has(&generation->blocks, page)) {
         mem_free(old);
     } else {
@@ -105,16 +105,15 @@ void sim_undo_forget(struct sim_disk *disk, uint64_t upto)
 }
 
 /* Parts of the block old, parts new. */
-static void tear(struct sim *sim, struct sim_disk *disk, uint64_t page, const uint8_t *old)
+static void tear(struct sim *sim, struct sim_disk *disk, uint64_t page,
+                 const struct sim_page *content)
 {
+    uint8_t old[DISK_BLOCK_BYTES];
+    sim_page_read(content, old);
     uint8_t *now = sim_disk_page_own(disk, page);
     for (uint32_t at = 0; at < DISK_BLOCK_BYTES; at += SECTOR_BYTES) {
-        if (random_chance(&sim->random, 1, 2))
-            continue;
-        if (old)
+        if (!random_chance(&sim->random, 1, 2))
             memcpy(now + at, old + at, SECTOR_BYTES);
-        else
-            memset(now + at, 0, SECTOR_BYTES);
     }
 }
 
@@ -154,7 +153,7 @@ void sim_undo_reset(struct sim_disk *disk, uint64_t page, uint64_t count)
 {
     sim_undo_settle(disk, page, count);
     for (uint64_t i = page; i < page + count; i++) {
-        uint8_t *content = sim_disk_page(disk, i);
+        struct sim_page *content = sim_disk_page(disk, i);
         if (content)
             sim_disk_page_set(disk, i, NULL);
         mem_free(content);

@@ -18,7 +18,12 @@ struct sim_event {
     struct list held;    /* of a paused node */
 };
 
-struct sim_disk_page;
+/* The first bytes of a block. The last of them repeats to the block's end. Most blocks of a journal
+ * are nearly empty, and the first touch of memory is the largest cost of a simulated write. */
+struct sim_page {
+    uint64_t bytes;
+    uint8_t data[];
+};
 
 struct sim_disk {
     struct list link;
@@ -29,8 +34,8 @@ struct sim_disk {
     bool full;              /* as disk_is_full says */
     struct sim_node *owner; /* who has it open */
     struct sim_disk_config config;
-    uint8_t ***chunks;       /* pages by number, two levels */
-    struct list generations; /* struct generation: what each block was before; oldest first */
+    struct sim_page ***chunks; /* pages by number, two levels */
+    struct list generations;   /* struct generation: what each block was before; oldest first */
     uint64_t generation_next;
     struct list broken;  /* struct broken_range */
     uint32_t zone_bytes; /* 0: not zoned */
@@ -134,9 +139,11 @@ bool sim_disk_full(struct disk *disk);
 void sim_disk_node_died(struct sim_node *node, bool power_lost);
 void sim_disks_free(struct sim *sim);
 struct sim_disk *sim_disk_find(struct sim *sim, const char *path);
-uint8_t *sim_disk_page(const struct sim_disk *disk, uint64_t page); /* NULL: zeroes */
-uint8_t *sim_disk_page_own(struct sim_disk *disk, uint64_t page);   /* made if missing */
-void sim_disk_page_set(struct sim_disk *disk, uint64_t page, uint8_t *content);
+/* The whole block. A NULL page is all zeroes. */
+void sim_page_read(const struct sim_page *content, uint8_t *block);
+struct sim_page *sim_disk_page(const struct sim_disk *disk, uint64_t page); /* NULL: not in use */
+uint8_t *sim_disk_page_own(struct sim_disk *disk, uint64_t page); /* all its bytes, for a change */
+void sim_disk_page_set(struct sim_disk *disk, uint64_t page, struct sim_page *content);
 uint64_t sim_disk_zone_count(const struct sim_disk *disk);
 /* sim_fault.c: what is not durable, broken ranges, power loss */
 struct broken_range {
@@ -146,7 +153,7 @@ struct broken_range {
 };
 void sim_undo_open(struct sim_disk *disk);
 /* Put a block's new content (owned; NULL: zeroes) in place, remembering the old. */
-void sim_undo_put(struct sim_disk *disk, uint64_t page, uint8_t *content);
+void sim_undo_put(struct sim_disk *disk, uint64_t page, struct sim_page *content);
 /* Start a generation; the one before it is what a flush submitted now makes durable. */
 uint64_t sim_undo_mark(struct sim_disk *disk);
 void sim_undo_forget(struct sim_disk *disk, uint64_t upto);
