@@ -5,9 +5,10 @@ client_lib = static_library('client', files(
   'op_fallocate.c', 'op_write.c', 'op_xattr.c', 'path.c', 'posix.c', 'relaxed.c', 'release.c', 'shards.c', 'ship.c', 'slot.c', 'steps.c', 'turn.c',
 ), include_directories: inc, link_with: pack_lib)
 
-fake_server = files('fake_server_test.c', 'step_test.c')
+fake_server = static_library('fake_server_test', files('fake_server_test.c', 'step_test.c'),
+  include_directories: inc, dependencies: [cmocka])
 foreach name : ['client', 'client_behind', 'client_dirty', 'client_failure', 'kept']
-  test(name.replace('_', '-'), executable(name + '_test', files(name + '_test.c') + fake_server,
-    include_directories: inc, link_with: [client_lib, net_lib, map_lib, env_lib, format_lib, base_lib],
+  test(name.replace('_', '-'), executable(name + '_test', files(name + '_test.c'),
+    include_directories: inc, link_with: [fake_server, client_lib, net_lib, map_lib, env_lib, format_lib, base_lib],
     dependencies: [cmocka]), suite: 'unit')
 endforeach

@@ -7,11 +7,13 @@ store_lib = static_library('store', files(
   'space.c', 'store.c', 'superblock.c', 'tree.c', 'tree_merge.c', 'zone.c',
 ), include_directories: inc, link_with: [base_lib, format_lib, env_lib])
 
+store_test_device = static_library('device_test', files('store_test_device.c'), include_directories: inc,
+  dependencies: [cmocka])
 foreach name : ['checkpoint', 'cleaner', 'damage', 'extent', 'full', 'journal', 'level', 'linux', 'memory', 'memtable', 'model', 'read_only',
               'scrub',
               'scrub_recovery', 'tree']
-  test_program = executable('store_@0@_test'.format(name), files(name + '_test.c', 'store_test_device.c'),
-    include_directories: inc, link_with: [store_lib, env_lib, format_lib, base_lib],
+  test_program = executable('store_@0@_test'.format(name), files(name + '_test.c'),
+    include_directories: inc, link_with: [store_test_device, store_lib, env_lib, format_lib, base_lib],
     dependencies: [cmocka])
   test('store-' + name, test_program, suite: 'unit')
   if name not in ['linux', 'memory', 'memtable'] # the same on a zoned device; a segment has two zones, or four

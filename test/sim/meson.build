@@ -1,15 +1,16 @@
 # Whole clusters in one process; see cluster.h.
-cluster_lib = static_library('cluster', files('cluster.c', 'cluster_fsck.c'), include_directories: inc)
+cluster_lib = static_library('cluster', files('cluster.c', 'cluster_fsck.c', 'meta_model.c', 'pair.c', 'pair_users.c',
+  'plain_file.c', 'scale_grow.c', 'scale_world.c', 'tier_run.c', 'tree.c'), include_directories: inc)
 sim_libs = [cluster_lib, node_lib, client_lib, meta_lib, data_lib, group_lib, map_lib, raft_lib, store_lib,
             net_lib, env_lib, format_lib, base_lib]
 foreach name : ['backup', 'blackout', 'cells', 'copies', 'dense', 'grow', 'hosts', 'pause', 'refill', 'shape', 'wide']
-  test('sim-' + name, executable(name + '_test', files('plain_file.c', name + '_test.c'),
+  test('sim-' + name, executable(name + '_test', files(name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
 endforeach
 foreach name : ['meta_model', 'meta_posix', 'meta_stress', 'meta_txn']
-  test('sim-' + name, executable(name + '_test', files('meta_model.c',
-    name + '_test.c'), include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]),
+  test('sim-' + name, executable(name + '_test', files(name + '_test.c'),
+    include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]),
     suite: 'unit', timeout: 300)
 endforeach
 foreach name : ['ahead', 'answer', 'asleep', 'behind', 'cache', 'clock', 'crowd', 'cut', 'door', 'ended', 'fence', 'first', 'fixed', 'fsck', 'holes', 'job', 'keys', 'lasting', 'limits', 'links', 'locks', 'mapped', 'numbers', 'order', 'past', 'quota', 'recall', 'relocate', 'reopen', 'retain', 'rewrite', 'schedule', 'session', 'share', 'sharers', 'squeeze', 'stranger', 'stream', 'thaw', 'trash', 'trim', 'turn', 'walk', 'xattr']
@@ -18,17 +19,17 @@ foreach name : ['ahead', 'answer', 'asleep', 'behind', 'cache', 'clock', 'crowd'
     timeout: 120)
 endforeach
 foreach name : ['tier', 'tier_slow']
-  test('sim-' + name, executable(name + '_test', files('tier_run.c', name + '_test.c'),
+  test('sim-' + name, executable(name + '_test', files(name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
 endforeach
 foreach name : ['clone', 'snapshot']
-  test('sim-' + name, executable(name + '_test', files('tree.c', name + '_test.c'),
+  test('sim-' + name, executable(name + '_test', files(name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 120)
 endforeach
 foreach name : ['levels', 'sites', 'site_join', 'site_line', 'site_rules', 'split']
-  test('sim-' + name, executable(name + '_test', files('pair.c', 'pair_users.c', name + '_test.c'),
+  test('sim-' + name, executable(name + '_test', files(name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
 endforeach
@@ -39,7 +40,7 @@ test('sim-exports', executable('exports_test', files('exports_test.c'), include_
 world_lib = static_library('world', files('atlas.c', 'blackout.c', 'cell.c', 'changes.c', 'everything.c',
   'files.c', 'files_lossy.c', 'kernel.c', 'kernel_device.c', 'kernel_pages.c', 'linear.c', 'load_append.c', 'load_durable.c',
   'load_copies.c', 'load_entries.c', 'load_fill.c', 'load_files.c', 'load_locks.c', 'load_mounts.c', 'load_names.c', 'load_packs.c', 'load_readers.c', 'load_scratch.c', 'load_snapshots.c', 'load_split.c',
-  'load_stranger.c', 'load_tail.c', 'load_tier.c', 'load_trash.c', 'load_users.c', 'names.c', 'pair.c', 'pair_users.c', 'reach.c', 'readers.c',
+  'load_stranger.c', 'load_tail.c', 'load_tier.c', 'load_trash.c', 'load_users.c', 'names.c', 'reach.c', 'readers.c',
   'rights.c', 'run.c', 'scenario.c', 'stalls.c', 'upgrade.c',
   'world.c'), include_directories: inc)
 claudefs_sim = executable('claudefs_sim', files('main.c'), include_directories: inc,
@@ -50,14 +51,14 @@ foreach name : ['pages', 'sizes']
   test('sim-' + name, executable(name + '_test', files(name + '_test.c'), include_directories: inc,
     link_with: [world_lib, front_fuse_lib] + sim_libs, dependencies: [isal, xxhash]), suite: 'unit', timeout: 120)
 endforeach
-test('sim-linear', executable('linear_test', files('cell.c', 'files.c', 'linear.c', 'linear_test.c',
-  'names.c', 'readers.c', 'rights.c'), include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash, cmocka]),
+test('sim-linear', executable('linear_test', files('linear_test.c'), include_directories: inc,
+  link_with: [world_lib] + sim_libs, dependencies: [isal, xxhash, cmocka]),
   suite: 'unit')
-test('sim-scale', executable('scale', files('scale.c', 'scale_grow.c', 'scale_world.c'),
+test('sim-scale', executable('scale', files('scale.c'),
   include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
   timeout: 300)
 test('sim-scale-dir', executable('scale_dir', files('scale_dir.c'), include_directories: inc,
   link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit', timeout: 300)
-test('sim-scale-packs', executable('scale_packs', files('scale_grow.c', 'scale_packs.c', 'scale_world.c'),
+test('sim-scale-packs', executable('scale_packs', files('scale_packs.c'),
   include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
   timeout: 300)

@@ -8,7 +8,7 @@ foreach name, file : {'front-fuse': 'fuse_test.c', 'front-fuse-caller': 'caller_
     'front-keep': 'keep_test.c', 'front-fuse-label': 'label_test.c', 'front-fuse-names': 'names_test.c',
     'front-fuse-feature': 'feature_test.c', 'front-fuse-metrics': 'metrics_test.c',
     'front-fuse-open': 'open_test.c', 'front-fuse-notify': 'notify_test.c', 'front-fuse-share': 'share_test.c'}
-  test(name, executable(name.underscorify() + '_test', files(file) + fake_server, include_directories: inc,
-    link_with: [front_fuse_lib, client_lib, net_lib, map_lib, env_lib, format_lib, base_lib],
+  test(name, executable(name.underscorify() + '_test', files(file), include_directories: inc,
+    link_with: [fake_server, front_fuse_lib, client_lib, net_lib, map_lib, env_lib, format_lib, base_lib],
     dependencies: [cmocka]), suite: 'unit')
 endforeach
