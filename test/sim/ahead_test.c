@@ -27,8 +27,6 @@ struct run {
     bool done;
 };
 
-#define EXPECT(condition) CHECK((condition) ? 0 : -EBADMSG)
-
 static const struct client_cred root = {.checked = true};
 
 struct name {
@@ -226,14 +224,10 @@ static bool run_seed(uint64_t seed, bool asked)
     random_init(&run->random, seed);
     cluster_start(&run->cluster, seed, 3, 2);
     struct sim_node *host = cluster_host(&run->cluster, 1);
-    EXPECT(cluster_run_fiber(&run->cluster, host, run_fiber, run, &run->done));
-    const bool good = !run->failed;
-    if (!good)
-        printf("seed %llu: %s: %s\n", (unsigned long long)seed, run->failed,
-               error_name(run->error));
-    cluster_free(&run->cluster);
+    RUN_ON(host, run_fiber);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
-    return good;
+    return passed;
 }
 
 int main(int argc, char **argv)

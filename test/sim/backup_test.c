@@ -57,8 +57,6 @@ struct run {
 
 static const struct client_cred root = {.checked = true};
 
-#define EXPECT(condition) CHECK((condition) ? 0 : -EUCLEAN)
-
 #define FAULTS(...) object_sim_set_faults(run->store, &(struct object_sim_faults){__VA_ARGS__})
 /* Outside of fibers. */
 #define AWAIT(condition)                                                                           \
@@ -70,8 +68,7 @@ static const struct client_cred root = {.checked = true};
 
 static void act(struct run *run, fiber_fn fn)
 {
-    if (!run->failed)
-        EXPECT(cluster_run_fiber(&run->cluster, run->host, fn, run, &run->done));
+    RUN_ON(run->host, fn);
 }
 
 static struct slice name_of(char name[16], const char *kind, uint32_t number)

@@ -37,15 +37,12 @@ struct run {
     bool done;
 };
 
-#define EXPECT(condition) CHECK((condition) ? 0 : -EBADMSG)
-
 static const struct client_cred root = {.checked = true};
 static const struct client_cred reader = {.checked = true, .access = META_READS};
 
 static void on(struct run *run, struct sim_node *host, fiber_fn fn)
 {
-    if (!run->failed)
-        EXPECT(cluster_run_fiber(&run->cluster, host, fn, run, &run->done));
+    RUN_ON(host, fn);
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */

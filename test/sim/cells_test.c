@@ -197,11 +197,8 @@ static bool run_seed(uint64_t seed, bool asked)
     step(run, run->host, choose_fiber);
     step(run, run->cluster.members[run->victim].sim_node, slow_reader_fiber);
     lose_power_with_a_cell(run);
-    const bool passed = !run->failed;
-    printf("%s seed %llu: %u cells lost, %u there later, %s %d\n", passed ? "ok" : "FAILED",
-           (unsigned long long)seed, before, after, run->failed ? run->failed : "no error",
-           run->error);
-    cluster_free(&run->cluster);
+    printf("%u cells lost, %u there later\n", before, after);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

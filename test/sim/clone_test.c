@@ -296,11 +296,7 @@ static void end_fiber(void *arg)
 static void step(struct run *run, fiber_fn fn)
 {
     run->now = &run->mounts[below(run, MOUNTS)];
-    run->done = false;
-    if (!run->failed)
-        CHECK(cluster_run_fiber(&run->cluster, run->now->host, fn, run, &run->done)
-                  ? 0
-                  : -ERR_TIMED_OUT);
+    RUN_ON(run->now->host, fn);
 }
 
 /* A node dies while the step goes on, and comes back. */
@@ -369,11 +365,9 @@ static bool run_seed(uint64_t seed, bool asked)
         run->failed = "the offline check finds something";
     if (!run->failed && seed % 2 && counts.cloned > 0)
         run->failed = "something is left of clones";
-    bool passed = !run->failed;
-    printf("%s seed %llu: %u volumes, %u changes, %u times compared, %s %d\n",
-           passed ? "ok" : "FAILED", (unsigned long long)seed, run->volume_count, run->changes,
-           run->compared, run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    printf("%u volumes, %u changes, %u times compared\n", run->volume_count, run->changes,
+           run->compared);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

@@ -9,11 +9,13 @@
 #include "base/log.h"
 #include "client/kept.h"
 #include "base/mem.h"
+#include "data/data.h"
 #include "env/level.h"
 #include "format/wire_map.h"
 #include "map/admin.h"
 #include "meta/meta_internal.h"
 #include "node/node_internal.h"
+#include "object/object_sim.h"
 
 enum { DISK_BYTES_DEFAULT = 1 << 30, META_GROUPS = 4, DATA_GROUPS = 6, PORT = 7000 };
 enum { ENCRYPTED_SEEDS = 4 };
@@ -564,6 +566,35 @@ bool cluster_run_fiber(struct cluster *cluster, struct sim_node *host, fiber_fn 
     *done = false;
     reactor_spawn(sim_node_reactor(host), "test", fn, arg);
     return sim_run_until(sim, is_set, done, sim_now_ns(sim) + 600 * NS_PER_S);
+}
+
+uint32_t cluster_index_of(const struct cluster *cluster, uint32_t id)
+{
+    for (uint32_t i = 0; i < cluster->node_count; i++) {
+        if (cluster->members[i].id == id)
+            return i;
+    }
+    WRONG("no member has that id");
+}
+
+int cluster_add_bucket(struct map_client *map, struct object_sim *store, uint64_t deadline_ns)
+{
+    struct map_bucket_place place = {.name = "cold"};
+    struct map_bucket_secrets secrets = {0};
+    struct object_config config;
+    object_sim_config(store, &config);
+    data_bucket_from_config(&config, &place, &secrets);
+    return map_client_add_bucket(map, &place, &secrets, deadline_ns);
+}
+
+bool cluster_test_end(struct cluster *cluster, uint64_t seed, const char *failed, int error)
+{
+    if (failed)
+        printf("FAILED seed %llu: %s: %s\n", (unsigned long long)seed, failed, error_name(error));
+    else
+        printf("ok seed %llu\n", (unsigned long long)seed);
+    cluster_free(cluster);
+    return !failed;
 }
 
 int cluster_test_main(int argc, char **argv, uint64_t usual,

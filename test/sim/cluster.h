@@ -4,6 +4,7 @@
 
 /* A whole cluster, and a client, in one simulated world. */
 
+#include "base/errors.h"
 #include "client/client.h"
 #include "env/sim.h"
 #include "meta/splitter.h"
@@ -13,6 +14,7 @@ enum { CLUSTER_NODES_MAX = 64 };
 #define CLUSTER_TTL_NS NS_PER_S /* of attributes, for a mount */
 
 struct cluster;
+struct object_sim;
 
 struct cluster_member {
     struct cluster *cluster;
@@ -102,6 +104,8 @@ may_yield must_check int cluster_drain(struct cluster *cluster, struct map_clien
                                        uint32_t index);
 may_yield must_check int cluster_remove(struct cluster *cluster, struct map_client *map,
                                         uint32_t index);
+/* The index of the member with that id, which must be there. */
+uint32_t cluster_index_of(const struct cluster *cluster, uint32_t id);
 /* Does nothing depend on the node any more? */
 bool cluster_is_drained(const struct cluster *cluster, struct map_client *map, uint32_t index);
 /* Is it out of the map? */
@@ -112,6 +116,9 @@ may_yield struct client *cluster_client(struct cluster *cluster, struct map_clie
 may_yield struct client *cluster_client_as(struct cluster *cluster,
                                            const struct client_options *options,
                                            struct map_client **ret_map);
+/* Make the store the bucket "cold". Returns as map_client_add_bucket. */
+may_yield must_check int cluster_add_bucket(struct map_client *map, struct object_sim *store,
+                                            uint64_t deadline_ns);
 /* Memory for client_options.kept, which outlives the host. Each process raises its life first. */
 struct client_kept *cluster_kept_new(uint64_t session);
 void cluster_kept_free(struct client_kept *kept);
@@ -139,6 +146,17 @@ bool cluster_run_fiber(struct cluster *cluster, struct sim_node *host, fiber_fn 
             run->error = check_result_;                                                            \
         }                                                                                          \
     } while (0)
+#define EXPECT(condition) CHECK((condition) ? 0 : -EBADMSG)
+
+/* Outside the fibers of such a test: unless it has failed, run fn(run) on host, until run->done. */
+#define RUN_ON(host, fn)                                                                           \
+    CHECK(run->failed || cluster_run_fiber(&run->cluster, host, fn, run, &run->done)               \
+              ? 0                                                                                  \
+              : -ERR_TIMED_OUT)
+
+/* Print how a seed has ended, and free the cluster. failed, error: what CHECK has kept.
+ * True: the seed has passed. */
+bool cluster_test_end(struct cluster *cluster, uint64_t seed, const char *failed, int error);
 
 /* main() of a test: run the seeds named on the command line (asked), else 1 to usual. The exit
  * code. CFS_LOG in the environment: the nodes' logs, too. */

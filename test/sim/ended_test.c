@@ -153,11 +153,8 @@ static bool run_seed(uint64_t seed, bool asked)
     }
     if (!run->failed && run->longest_ns >= AT_ONCE_NS)
         run->failed = "somebody is waited for";
-    bool passed = !run->failed;
-    printf("%s seed %llu: %u snapshots in %.2f s at most, %s %d\n", passed ? "ok" : "FAILED",
-           (unsigned long long)seed, run->taken, (double)run->longest_ns / 1e9,
-           run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    printf("%u snapshots in %.2f s at most\n", run->taken, (double)run->longest_ns / 1e9);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

@@ -103,10 +103,7 @@ static bool run_seed(uint64_t seed, bool asked)
     }
     if (!run->failed && !cluster_run_fiber(&run->cluster, run->host, use_fiber, run, &run->done))
         run->failed = "nothing is served";
-    const bool passed = !run->failed;
-    printf("%s seed %llu: %s %d\n", passed ? "ok" : "FAILED", (unsigned long long)seed,
-           run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

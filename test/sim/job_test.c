@@ -46,7 +46,6 @@ struct run {
 };
 
 static const struct client_cred root = {.checked = true};
-#define EXPECT(condition) CHECK((condition) ? 0 : -EBADMSG)
 
 static struct data_service *data_of(const struct run *run, uint32_t node)
 {
@@ -123,12 +122,7 @@ static void read_files(void *arg)
 static void add_bucket(void *arg)
 {
     struct run *run = arg;
-    struct map_bucket_place place = {.name = "cold"};
-    struct map_bucket_secrets secrets = {0};
-    struct object_config config;
-    object_sim_config(run->store, &config);
-    data_bucket_from_config(&config, &place, &secrets);
-    CHECK(map_client_add_bucket(run->map, &place, &secrets, env_now_ns() + PATIENCE_NS));
+    CHECK(cluster_add_bucket(run->map, run->store, env_now_ns() + PATIENCE_NS));
     set(run, MAP_VOLUME_UPLOAD, 1);
     set(run, MAP_VOLUME_EVICT_AFTER, 1);
     set(run, MAP_VOLUME_TIER, 1);
@@ -347,11 +341,8 @@ static bool run_seed(uint64_t seed, bool asked)
     EXPECT(object_sim_reuses(run->store, NULL) == 0);
     sim_run_for(sim, PATIENCE_NS);
     EXPECT(cluster_fsck(&run->cluster, false, &counts) == 0);
-    const bool passed = !run->failed;
-    printf("%s seed %llu: %s %d\n", passed ? "ok" : "FAILED", (unsigned long long)seed,
-           run->failed ? run->failed : "no error", run->error);
     object_sim_free(run->store);
-    cluster_free(&run->cluster);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

@@ -428,3 +428,21 @@ void pair_compare(struct pair *pair)
     free(texts[0]);
     free(texts[1]);
 }
+
+static struct {
+    struct pair *pair;
+    fiber_fn fn;
+} test;
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    (void)asked;
+    return pair_run(test.pair, seed, 2, test.fn);
+}
+
+int pair_test_main(int argc, char **argv, uint64_t usual, struct pair *pair, fiber_fn fn)
+{
+    test.pair = pair;
+    test.fn = fn;
+    return cluster_test_main(argc, argv, usual, run_seed);
+}

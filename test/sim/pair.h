@@ -40,6 +40,8 @@ extern const struct client_cred pair_root;
 bool pair_run(struct pair *pair, uint64_t seed, uint32_t site_count, fiber_fn fn);
 /* The same with two sites, of which the first is made by the version before. */
 bool pair_run_mixed(struct pair *pair, uint64_t seed, fiber_fn fn);
+/* main() of a test that is pair_run with two sites. The rest is as for cluster_test_main. */
+int pair_test_main(int argc, char **argv, uint64_t usual, struct pair *pair, fiber_fn fn);
 /* Make the host and the line, outside of fibers. pair_run does that. */
 void pair_make_host(struct pair *pair);
 may_yield void pair_connect(struct pair *pair);

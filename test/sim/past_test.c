@@ -184,12 +184,9 @@ static bool run_seed(uint64_t seed, bool asked)
     cluster_restart(&run->cluster, (uint32_t)(seed % NODES));
     step(run, remove_fiber);
     past[2] = past_bytes(run);
-    const bool passed = !run->failed;
-    printf("%s seed %llu: %llu, %llu, %llu KiB of the past have copies, %s %d\n",
-           passed ? "ok" : "FAILED", (unsigned long long)seed, (unsigned long long)past[0] >> 10,
-           (unsigned long long)past[1] >> 10, (unsigned long long)past[2] >> 10,
-           run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    printf("%llu, %llu, %llu KiB of the past have copies\n", (unsigned long long)past[0] >> 10,
+           (unsigned long long)past[1] >> 10, (unsigned long long)past[2] >> 10);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

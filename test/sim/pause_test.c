@@ -41,7 +41,6 @@ struct trial {
 };
 
 static const struct client_cred root = {.checked = true};
-#define EXPECT(condition) CHECK((condition) ? 0 : -EBADMSG)
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
@@ -176,12 +175,7 @@ static void pack(struct run *run)
 
 static void upload(struct run *run)
 {
-    struct map_bucket_place place = {.name = "cold"};
-    struct map_bucket_secrets secrets = {0};
-    struct object_config config;
-    object_sim_config(run->store, &config);
-    data_bucket_from_config(&config, &place, &secrets);
-    CHECK(map_client_add_bucket(run->map, &place, &secrets, env_now_ns() + PATIENCE_NS));
+    CHECK(cluster_add_bucket(run->map, run->store, env_now_ns() + PATIENCE_NS));
     set(run, MAP_VOLUME_UPLOAD, 1);
     set(run, MAP_VOLUME_EVICT_AFTER, 1);
     set(run, MAP_VOLUME_TIER, 1);
@@ -273,9 +267,7 @@ static void hold_and_resume(void *arg)
 
 static void on_mount(struct run *run, fiber_fn fn)
 {
-    run->done = false;
-    if (!run->failed)
-        EXPECT(cluster_run_fiber(&run->cluster, run->host, fn, run, &run->done));
+    RUN_ON(run->host, fn);
 }
 
 static void run_trial(struct run *run, const struct trial *trial)
@@ -311,11 +303,8 @@ static bool run_seed(uint64_t seed, bool asked)
     for (size_t i = 0; i < ARRAY_COUNT(trials) && !run->failed; i++)
         run_trial(run, &trials[i]);
     EXPECT(cluster_fsck(&run->cluster, false, &counts) == 0);
-    const bool passed = !run->failed;
-    printf("%s seed %llu: %s %d\n", passed ? "ok" : "FAILED", (unsigned long long)seed,
-           run->failed ? run->failed : "no error", run->error);
     object_sim_free(run->store);
-    cluster_free(&run->cluster);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

@@ -300,11 +300,7 @@ static void open_fiber(void *arg)
 static void step(struct run *run, uint32_t mount, fiber_fn fn)
 {
     run->now = &run->mounts[mount];
-    run->done = false;
-    if (!run->failed)
-        CHECK(cluster_run_fiber(&run->cluster, run->now->host, fn, run, &run->done)
-                  ? 0
-                  : -ERR_TIMED_OUT);
+    RUN_ON(run->now->host, fn);
 }
 
 static void live_and_die(struct run *run)
@@ -458,11 +454,8 @@ static bool run_seed(uint64_t seed, bool asked)
     sim_run_for(run->cluster.sim, 2 * NS_PER_S);
     if (!run->failed && cluster_fsck(&run->cluster, true, &counts) > 0)
         run->failed = "the offline check finds something";
-    bool passed = !run->failed;
-    printf("%s seed %llu: %u accepted, %u refused, %s %d\n", passed ? "ok" : "FAILED",
-           (unsigned long long)seed, run->accepted, run->refused,
-           run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    printf("%u accepted, %u refused\n", run->accepted, run->refused);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

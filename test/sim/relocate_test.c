@@ -185,10 +185,7 @@ static void change_fiber(void *arg)
 static void step(struct run *run, uint32_t mount, fiber_fn fn)
 {
     run->now = &run->mounts[mount];
-    if (!run->failed)
-        CHECK(cluster_run_fiber(&run->cluster, run->now->host, fn, run, &run->done)
-                  ? 0
-                  : -ERR_TIMED_OUT);
+    RUN_ON(run->now->host, fn);
 }
 
 static bool is_done(void *context)
@@ -267,11 +264,8 @@ static bool run_seed(uint64_t seed, bool asked)
         blocks += run->filled[i];
     if (counts.data_bytes != blocks * BLOCK && !run->failed)
         run->failed = "holes do not stay holes";
-    bool passed = !run->failed;
-    printf("%s seed %llu: %u changes, %u writes, %s %d\n", passed ? "ok" : "FAILED",
-           (unsigned long long)seed, run->changes, run->writes,
-           run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    printf("%u changes, %u writes\n", run->changes, run->writes);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

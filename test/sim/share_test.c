@@ -414,13 +414,10 @@ static bool run_seed(uint64_t seed, bool asked)
     client_stats(run->client, &stats);
     if (!run->failed && run->packs && !run->repeats && stats.direct_bytes == 0)
         run->failed = "nothing was read from the cells themselves";
-    bool passed = !run->failed;
-    printf("%s seed %llu: %u copies, %llu MiB packed, %llu of them equal to others, %s %d\n",
-           passed ? "ok" : "FAILED", (unsigned long long)seed, run->copies,
+    printf("%u copies, %llu MiB packed, %llu of them equal to others\n", run->copies,
            (unsigned long long)(run->packed_bytes >> 20),
-           (unsigned long long)(run->far_bytes >> 20), run->failed ? run->failed : "no error",
-           run->error);
-    cluster_free(&run->cluster);
+           (unsigned long long)(run->far_bytes >> 20));
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

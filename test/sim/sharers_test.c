@@ -83,10 +83,7 @@ static void cut_fiber(void *arg)
 static void step(struct run *run, uint32_t mount, fiber_fn fn)
 {
     run->now = &run->mounts[mount];
-    if (!run->failed)
-        CHECK(cluster_run_fiber(&run->cluster, run->now->host, fn, run, &run->done)
-                  ? 0
-                  : -ERR_TIMED_OUT);
+    RUN_ON(run->now->host, fn);
 }
 
 static bool is_fenced(const struct run *run, uint32_t mount)
@@ -129,10 +126,7 @@ static bool run_seed(uint64_t seed, bool asked)
     step(run, 0, cut_fiber);
     CHECK(run->failed || is_fenced(run, 1) ? 0 : -EPERM);
     CHECK(run->failed || !is_fenced(run, 2) ? 0 : -EPERM);
-    bool passed = !run->failed;
-    printf("%s seed %llu %s %d\n", passed ? "ok" : "FAILED", (unsigned long long)seed,
-           run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

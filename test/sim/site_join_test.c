@@ -59,14 +59,8 @@ static may_yield void run_fiber(void *arg)
     pair->done = true;
 }
 
-static bool run_seed(uint64_t seed, bool asked)
-{
-    static struct pair pair;
-    (void)asked;
-    return pair_run(&pair, seed, 2, run_fiber);
-}
-
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 1, run_seed);
+    static struct pair pair;
+    return pair_test_main(argc, argv, 1, &pair, run_fiber);
 }

@@ -17,7 +17,7 @@
 enum { FILE_BYTES = 8 << 20, LINKS = 600, RENAMES = 500, CHURN = 12000 };
 enum { BURSTS = 10, BURST = 40 };
 #define ADMIN_NS (60 * NS_PER_S)
-#define EXPECT(pair, condition)                                                                    \
+#define PAIR_EXPECT(pair, condition)                                                               \
     ((condition) ? (void)0 : pair_fail(pair, "%s: %s", __func__, #condition))
 
 static struct client *mount_of(const struct pair *pair, uint32_t site)
@@ -127,14 +127,14 @@ static may_yield void bytes_travel_once(struct pair *pair)
     cut(pair, true);
     pair_hold(pair, 300 * NS_PER_S);
     cut(pair, false);
-    EXPECT(pair, settle(pair, before) <= FILE_BYTES * 3 / 2 + 64 * KIB);
+    PAIR_EXPECT(pair, settle(pair, before) <= FILE_BYTES * 3 / 2 + 64 * KIB);
     before = sent_bytes(pair);
     (void)put(pair, "big", 5 * MIB + 100, 10, true);
     PAIR_CHECK(pair, client_rename(mount_of(pair, 0), &pair_root, &from, &to, 0));
-    EXPECT(pair, settle(pair, before) < 70 * KIB);
+    PAIR_EXPECT(pair, settle(pair, before) < 70 * KIB);
     before = sent_bytes(pair);
     (void)put(pair, "text", 0, FILE_BYTES, false);
-    EXPECT(pair, settle(pair, before) < FILE_BYTES / 10);
+    PAIR_EXPECT(pair, settle(pair, before) < FILE_BYTES / 10);
     pair_compare(pair);
     remove_file(pair, "text");
     remove_file(pair, "moved");
@@ -171,8 +171,8 @@ static may_yield void join_after_work(struct pair *pair)
     pair_join(pair, 0);
     pair_settle(pair);
     pair_hold(pair, 3 * NS_PER_S); /* the root is delegated again */
-    EXPECT(pair,
-           ino_site(make_files(pair, 1, CFS_ROOT_INO, 0, BURST)) == settings_of(pair, 1).number);
+    PAIR_EXPECT(pair, ino_site(make_files(pair, 1, CFS_ROOT_INO, 0, BURST)) ==
+                          settings_of(pair, 1).number);
     remove_files(pair, 1, CFS_ROOT_INO, BURST);
 }
 
@@ -189,7 +189,7 @@ static may_yield void only_changes_recall(struct pair *pair)
         pair_hold(pair, 200 * NS_PER_MS);
     }
     client_stats(mount_of(pair, 0), &after);
-    EXPECT(pair, after.calls - before.calls < BURSTS * BURST / 4);
+    PAIR_EXPECT(pair, after.calls - before.calls < BURSTS * BURST / 4);
     const uint64_t ino = make_files(pair, 1, dir.ino, BURSTS * BURST, 1);
     int result = -ENOENT;
     for (uint32_t i = 0; i < 100 && result == -ENOENT; i++) { /* the mount goes on working there */
@@ -198,7 +198,7 @@ static may_yield void only_changes_recall(struct pair *pair)
         pair_hold(pair, 20 * NS_PER_MS);
         result = client_lookup(mount_of(pair, 0), &pair_root, dir.ino, slice_of("400", 3), &attr);
     }
-    EXPECT(pair, result == 0 && attr.ino == ino);
+    PAIR_EXPECT(pair, result == 0 && attr.ino == ino);
     pair_settle(pair);
     pair_compare(pair);
     remove_files(pair, 0, dir.ino, BURSTS * BURST + 1);
@@ -212,10 +212,10 @@ static may_yield void holes_stay_holes(struct pair *pair)
     uint64_t found = 0;
     const uint64_t ino = put(pair, "sparse", far, 4096, true);
     pair_settle(pair);
-    EXPECT(pair,
-           size_there(pair, "/sparse") == far + 4096 && env_now_ns() < began_ns + 10 * NS_PER_S);
+    PAIR_EXPECT(pair, size_there(pair, "/sparse") == far + 4096 &&
+                          env_now_ns() < began_ns + 10 * NS_PER_S);
     if (PAIR_CHECK(pair, client_open(mount_of(pair, 1), &pair_root, ino, &file))) {
-        EXPECT(pair, client_seek(file, 0, false, &found) == 0 && found == far);
+        PAIR_EXPECT(pair, client_seek(file, 0, false, &found) == 0 && found == far);
         PAIR_CHECK(pair, client_release(file));
     }
     remove_file(pair, "sparse");
@@ -256,9 +256,9 @@ static may_yield void a_file_grows_to_the_limit(struct pair *pair)
         fiber_sleep(2 * NS_PER_MS);
     }
     pair_settle(pair);
-    EXPECT(pair, size_there(pair, "/vast") == META_FILE_SIZE_MAX && most < before + 24 * MIB);
+    PAIR_EXPECT(pair, size_there(pair, "/vast") == META_FILE_SIZE_MAX && most < before + 24 * MIB);
     for (uint32_t i = 0; i < ARRAY_COUNT(places); i++)
-        EXPECT(pair, has_same_bytes(pair, ino, places[i]));
+        PAIR_EXPECT(pair, has_same_bytes(pair, ino, places[i]));
     remove_file(pair, "vast");
 }
 
@@ -291,7 +291,7 @@ static may_yield void attributes_trade_room(struct pair *pair)
         pair_settle(pair);
         PAIR_CHECK(pair, client_getxattr(mount_of(pair, 1), &pair_root, ino,
                                          slice_of(names[grows], 6), &value));
-        EXPECT(pair, value.bytes == META_XATTR_VALUE_MAX);
+        PAIR_EXPECT(pair, value.bytes == META_XATTR_VALUE_MAX);
         free(value.data);
     }
     remove_file(pair, "full");
@@ -344,7 +344,7 @@ static may_yield void nothing_is_lost_while_off(struct pair *pair)
             append(pair, writer, volume.root, path + 3);
         set_send(pair, !writer, volume.root, MAP_SEND_BOTH);
         for (path[4] = '0'; path[4] < '8'; path[4]++)
-            EXPECT(pair, size_there(pair, path) == 2 + writer);
+            PAIR_EXPECT(pair, size_there(pair, path) == 2 + writer);
     }
     pair_compare(pair);
 }
@@ -368,8 +368,8 @@ static may_yield void a_snapshot_has_all_steps(struct pair *pair)
     uint32_t silent;
     (void)make_delegated(pair, "shot");
     PAIR_CHECK(pair, client_snapshot(other, &pair_root, &place, true, &silent));
-    EXPECT(pair,
-           client_walk(other, &pair_root, "/" META_SNAPSHOTS_NAME "/s/shot/39", false, &attr) == 0);
+    PAIR_EXPECT(pair, client_walk(other, &pair_root, "/" META_SNAPSHOTS_NAME "/s/shot/39", false,
+                                  &attr) == 0);
     PAIR_CHECK(pair, client_snapshot(other, &pair_root, &place, false, &silent));
 }
 
@@ -399,10 +399,11 @@ static may_yield void a_file_loses_its_first_name(struct pair *pair)
     PAIR_CHECK(pair, client_setattr(mount_of(pair, 1), &pair_root, ino, &closed, &attr));
     work_in(pair, dir, 2 * NS_PER_S);
     PAIR_CHECK(pair, client_setattr(client, &pair_root, ino, &owner, &attr));
-    EXPECT(pair, attr.mode == (S_IFREG | 0600));
+    PAIR_EXPECT(pair, attr.mode == (S_IFREG | 0600));
     pair_hold(pair, NS_PER_S);
     pair_settle(pair);
-    EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 && attr.uid == 7);
+    PAIR_EXPECT(pair,
+                client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 && attr.uid == 7);
 }
 
 static may_yield uint64_t count_conflicts(struct pair *pair)
@@ -428,7 +429,7 @@ static may_yield void each_lost_name_has_a_report(struct pair *pair)
     (void)make_files(pair, 1, dir, 100, ARRAY_COUNT(places));
     cut(pair, false);
     pair_settle(pair);
-    EXPECT(pair, count_conflicts(pair) == before + ARRAY_COUNT(places));
+    PAIR_EXPECT(pair, count_conflicts(pair) == before + ARRAY_COUNT(places));
     pair_compare(pair);
 }
 
@@ -481,7 +482,7 @@ static may_yield void steps_outlast_a_turn_to_one_way(struct pair *pair)
             pair_hold(pair, NS_PER_S);
         pair_settle(pair);
         snprintf(path, sizeof path, "/oneway/%u", filling.count - 1);
-        EXPECT(pair, client_walk(client, &pair_root, path, false, &attr) == 0);
+        PAIR_EXPECT(pair, client_walk(client, &pair_root, path, false, &attr) == 0);
     }
 }
 
@@ -497,7 +498,7 @@ static may_yield void a_log_follows(struct pair *pair)
         PAIR_CHECK(pair, pair_write(file, 0, slice_of(line, sizeof line), true));
         fiber_sleep(20 * NS_PER_MS);
         if (i % 200 == 0)
-            EXPECT(pair, size_there(pair, "/log") >= (i - 150) * sizeof line);
+            PAIR_EXPECT(pair, size_there(pair, "/log") >= (i - 150) * sizeof line);
     }
     pair_settle(pair);
     pair_compare(pair);
@@ -511,7 +512,7 @@ static may_yield void a_small_change_is_there_soon(struct pair *pair)
     (void)put(pair, "small", 0, 100, true);
     while (size_there(pair, "/small") != 100 && env_now_ns() < began_ns + NS_PER_S)
         fiber_sleep(10 * NS_PER_MS);
-    EXPECT(pair, env_now_ns() < began_ns + 500 * NS_PER_MS);
+    PAIR_EXPECT(pair, env_now_ns() < began_ns + 500 * NS_PER_MS);
 }
 
 static void configure_disks(struct pair *pair, const struct sim_disk_config *config)
@@ -536,8 +537,8 @@ static may_yield void nothing_leaves_before_its_flush(struct pair *pair)
     while (client_walk(mount_of(pair, 1), &pair_root, "/unflushed", false, &attr) < 0 &&
            env_now_ns() < began_ns + ADMIN_NS)
         fiber_sleep(10 * NS_PER_MS);
-    EXPECT(pair, env_now_ns() >= began_ns + slow.flush_min_ns / 2);
-    EXPECT(pair, env_now_ns() < began_ns + ADMIN_NS);
+    PAIR_EXPECT(pair, env_now_ns() >= began_ns + slow.flush_min_ns / 2);
+    PAIR_EXPECT(pair, env_now_ns() < began_ns + ADMIN_NS);
     configure_disks(pair, &usual);
 }
 
@@ -573,11 +574,11 @@ static may_yield void many_names(struct pair *pair)
                              : round == 1 ? client_rename(client, &pair_root, &from, &to, 0)
                                           : client_unlink(client, &pair_root, dirs[i], second));
         }
-        EXPECT(pair, heal(pair) < 30 * LINKS);
-        EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 &&
-                         attr.nlink == nlink);
-        EXPECT(pair, size_there(pair, "/l7/a") == (round == 0 ? 10 : 0) &&
-                         size_there(pair, "/l7/b") == (round == 1 ? 10 : 0));
+        PAIR_EXPECT(pair, heal(pair) < 30 * LINKS);
+        PAIR_EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 &&
+                              attr.nlink == nlink);
+        PAIR_EXPECT(pair, size_there(pair, "/l7/a") == (round == 0 ? 10 : 0) &&
+                              size_there(pair, "/l7/b") == (round == 1 ? 10 : 0));
     }
     pair_compare(pair);
 }
@@ -596,7 +597,7 @@ static may_yield void many_renames(struct pair *pair)
             const struct client_place from = in_root(names[i % 2]), to = in_root(names[!(i % 2)]);
             PAIR_CHECK(pair, client_rename(mount_of(pair, 0), &pair_root, &from, &to, 0));
         }
-        EXPECT(pair, heal(pair) < 5 * count);
+        PAIR_EXPECT(pair, heal(pair) < 5 * count);
     }
     pair_compare(pair);
 }
@@ -623,8 +624,8 @@ static may_yield void the_unsent_have_paths(struct pair *pair)
     pair_hold(pair, NS_PER_S); /* the mount has sent its steps */
     PAIR_CHECK(pair, site_list_unsent(mount_of(pair, 0), note_unsent, text));
     for (uint32_t i = 0; i < ARRAY_COUNT(wanted); bytes += strlen(wanted[i++]))
-        EXPECT(pair, strstr(text, wanted[i]));
-    EXPECT(pair, strlen(text) == bytes);
+        PAIR_EXPECT(pair, strstr(text, wanted[i]));
+    PAIR_EXPECT(pair, strlen(text) == bytes);
     cut(pair, false);
 }
 
@@ -642,8 +643,8 @@ static may_yield void churn_leaves_no_feed(struct pair *pair)
     }
     pair_hold(pair, 10 * NS_PER_S);
     PAIR_CHECK(pair, site_ask_state(mount_of(pair, 0), env_now_ns() + ADMIN_NS, &state));
-    EXPECT(pair, state.out.count == 1 && state.out.sums[0].inodes < CHURN / 4 &&
-                     state.line.line_error != 0);
+    PAIR_EXPECT(pair, state.out.count == 1 && state.out.sums[0].inodes < CHURN / 4 &&
+                          state.line.line_error != 0);
     site_state_fini(&state);
     cut(pair, false);
     pair_settle(pair);
@@ -660,17 +661,17 @@ static may_yield void the_administrator_says_when(struct pair *pair)
         uint64_t began_ns = env_now_ns();
         (void)put(pair, "paced", 0, FILE_BYTES / 2, true);
         pair_settle(pair);
-        EXPECT(pair,
-               env_now_ns() > began_ns + 8 * NS_PER_S && env_now_ns() < began_ns + 12 * NS_PER_S);
+        PAIR_EXPECT(pair, env_now_ns() > began_ns + 8 * NS_PER_S &&
+                              env_now_ns() < began_ns + 12 * NS_PER_S);
         closed.from_minute = (uint16_t)((minute + 60) % MAP_SITE_DAY_MINUTES);
         closed.to_minute = (uint16_t)((minute + 120) % MAP_SITE_DAY_MINUTES);
         set(pair, site, &closed);
         remove_file(pair, "paced");
         pair_hold(pair, 20 * NS_PER_S);
-        EXPECT(pair, size_there(pair, "/paced") > 0);
+        PAIR_EXPECT(pair, size_there(pair, "/paced") > 0);
         set(pair, site, &usual);
         pair_settle(pair);
-        EXPECT(pair, size_there(pair, "/paced") == 0);
+        PAIR_EXPECT(pair, size_there(pair, "/paced") == 0);
     }
 }
 
@@ -693,15 +694,16 @@ static may_yield void owners_have_other_numbers(struct pair *pair)
                                      slice_of(acl, sizeof acl), 0));
     cut(pair, false);
     pair_settle(pair);
-    EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 &&
-                     attr.uid == 1007 && attr.mode == (S_IFREG | 0660));
+    PAIR_EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 &&
+                          attr.uid == 1007 && attr.mode == (S_IFREG | 0660));
     PAIR_CHECK(pair, client_getxattr(mount_of(pair, 1), &pair_root, ino, name,
                                      &(struct client_bytes){there, sizeof there, 0}));
-    EXPECT(pair, there[4] == 500 && there[5] == 0x40002 && there[6] == 1007);
+    PAIR_EXPECT(pair, there[4] == 500 && there[5] == 0x40002 && there[6] == 1007);
     const struct client_setattr displaced = {.valid = META_SET_UID, .uid = 1007};
     PAIR_CHECK(pair, client_setattr(mount_of(pair, 0), &pair_root, ino, &displaced, &attr));
     pair_settle(pair);
-    EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 && attr.uid == 7);
+    PAIR_EXPECT(pair,
+                client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 && attr.uid == 7);
     remove_file(pair, "owned");
 }
 
@@ -715,12 +717,13 @@ static may_yield void nobody_else_speaks(struct pair *pair)
     struct rpc_call call = {
         .type = RPC_SITE_TURN, .body = &turn, .deadline_ns = env_now_ns() + ADMIN_NS};
     struct net_addr addr;
-    EXPECT(pair, client_feed_call(mount_of(pair, 0), &plain) == -EPERM);
+    PAIR_EXPECT(pair, client_feed_call(mount_of(pair, 0), &plain) == -EPERM);
     plain.req.flags = META_APPLIES;
-    EXPECT(pair, client_feed_call(mount_of(pair, 0), &plain) == -ERR_NOT_APPLIER);
+    PAIR_EXPECT(pair, client_feed_call(mount_of(pair, 0), &plain) == -ERR_NOT_APPLIER);
     for (uint32_t site = 0; site < 2; site++) {
         map_node_addr(&pair->sites[site]->cluster->map_nodes[0], &addr);
-        EXPECT(pair, rpc_call(client_asker(mount_of(pair, site))->rpc, &addr, &call) == -EPERM);
+        PAIR_EXPECT(pair,
+                    rpc_call(client_asker(mount_of(pair, site))->rpc, &addr, &call) == -EPERM);
         rpc_call_fini(&call);
     }
 }
@@ -758,14 +761,8 @@ static may_yield void run_fiber(void *arg)
     pair->done = true;
 }
 
-static bool run_seed(uint64_t seed, bool asked)
-{
-    static struct pair pair;
-    (void)asked;
-    return pair_run(&pair, seed, 2, run_fiber);
-}
-
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 1, run_seed);
+    static struct pair pair;
+    return pair_test_main(argc, argv, 1, &pair, run_fiber);
 }

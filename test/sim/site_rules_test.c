@@ -347,14 +347,8 @@ static may_yield void run_fiber(void *arg)
     pair->done = true;
 }
 
-static bool run_seed(uint64_t seed, bool asked)
-{
-    static struct run run;
-    (void)asked;
-    return pair_run(&run.pair, seed, 2, run_fiber);
-}
-
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 4, run_seed);
+    static struct run run;
+    return pair_test_main(argc, argv, 4, &run.pair, run_fiber);
 }

@@ -330,11 +330,7 @@ static void count_take_fiber(void *arg)
 static void step(struct run *run, uint32_t mount, fiber_fn fn)
 {
     run->now = &run->mounts[mount];
-    run->done = false;
-    if (!run->failed)
-        CHECK(cluster_run_fiber(&run->cluster, run->now->host, fn, run, &run->done)
-                  ? 0
-                  : -ERR_TIMED_OUT);
+    RUN_ON(run->now->host, fn);
 }
 
 static bool have_ended(void *context)
@@ -388,11 +384,9 @@ static bool run_seed(uint64_t seed, bool asked)
         run->failed = "the offline check finds something";
     if (!run->failed && (counts.past_rows > 0 || counts.past_bytes > 0))
         run->failed = "something is left of snapshots";
-    bool passed = !run->failed;
-    printf("%s seed %llu: %u changes, %u times compared, counted to %llu, %s %d\n",
-           passed ? "ok" : "FAILED", (unsigned long long)seed, run->changes, run->compared,
-           (unsigned long long)run->counts[0], run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    printf("%u changes, %u times compared, counted to %llu\n", run->changes, run->compared,
+           (unsigned long long)run->counts[0]);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

@@ -21,8 +21,7 @@
 
 enum { NAMES = 160, MANY = 120, FEW = 12, DIR_EACH = 10, WORKERS = 2, USER = 77 };
 enum { DEATHS = 40, DEATHS_ASKED = 150 };
-#define PATIENCE_NS       (30 * NS_PER_S)
-#define EXPECT(condition) CHECK((condition) ? 0 : -EBADMSG)
+#define PATIENCE_NS (30 * NS_PER_S)
 
 static const struct split_rules rules_keep = {.large = UINT64_MAX, .hot = UINT32_MAX, .batch = 4};
 static const struct split_rules rules_split = {.large = 1, .hot = UINT32_MAX, .batch = 4};

@@ -169,10 +169,7 @@ static bool run_seed(uint64_t seed, bool asked)
     }
     cluster_crash(&run->cluster, (uint32_t)(seed % NODES));
     step(run, read_fiber);
-    const bool passed = !run->failed;
-    printf("%s seed %llu: %s %d\n", passed ? "ok" : "FAILED", (unsigned long long)seed,
-           run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

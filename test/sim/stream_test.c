@@ -62,7 +62,6 @@ struct run {
 };
 
 static const struct client_cred root = {.checked = true};
-#define EXPECT(condition) CHECK((condition) ? 0 : -EBADMSG)
 
 /* ---- mounts ---------------------------------------------------------------------------------- */
 
@@ -354,10 +353,7 @@ static bool run_seed(uint64_t seed, bool asked)
         await_all(run);
         delete_all(run);
     }
-    const bool passed = !run->failed;
-    printf("%s seed %llu: %s %d\n", passed ? "ok" : "FAILED", (unsigned long long)seed,
-           run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     for (uint32_t i = 0; i < WRITERS; i++)
         free(run->writers[i].want);
     free(run);

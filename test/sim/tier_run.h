@@ -42,7 +42,6 @@ struct run {
     bool done;
 };
 
-#define EXPECT(condition) CHECK((condition) ? 0 : -EUCLEAN)
 #define AWAIT(condition)                                                                           \
     do {                                                                                           \
         const uint64_t end_ns_ = env_now_ns() + WAIT_NS;                                           \

@@ -29,12 +29,7 @@ static int punch_chunks(struct run *run, uint32_t file, uint32_t first, uint32_t
 /* These files stay. So no other one can be compressed, and the collector has no reason to start. */
 static void files_go_to_the_bucket(struct run *run)
 {
-    struct map_bucket_place place = {.name = "cold"};
-    struct map_bucket_secrets secrets = {0};
-    struct object_config config;
-    object_sim_config(run->store, &config);
-    data_bucket_from_config(&config, &place, &secrets);
-    CHECK(map_client_add_bucket(run->map, &place, &secrets, env_now_ns() + PATIENCE_NS));
+    CHECK(cluster_add_bucket(run->map, run->store, env_now_ns() + PATIENCE_NS));
     set(run, MAP_VOLUME_PACK_AFTER, 1);
     set(run, MAP_VOLUME_UPLOAD, 1);
     set(run, MAP_VOLUME_EVICT_AFTER, 1);

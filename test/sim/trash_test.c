@@ -393,11 +393,7 @@ static void close_fiber(void *arg)
 static void step(struct run *run, uint32_t mount, fiber_fn fn)
 {
     run->now = &run->mounts[mount];
-    run->done = false;
-    if (!run->failed)
-        CHECK(cluster_run_fiber(&run->cluster, run->now->host, fn, run, &run->done)
-                  ? 0
-                  : -ERR_TIMED_OUT);
+    RUN_ON(run->now->host, fn);
 }
 
 static void live_and_die(struct run *run)
@@ -558,11 +554,9 @@ static bool run_seed(uint64_t seed, bool asked)
     }
     sim_run_for(run->cluster.sim, LATE_NS);
     check_disks(run);
-    bool passed = !run->failed;
-    printf("%s seed %llu: %u restored, %u expired, %u pieces written, %s %d\n",
-           passed ? "ok" : "FAILED", (unsigned long long)seed, run->restored, run->expired,
-           run->written, run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    printf("%u restored, %u expired, %u pieces written\n", run->restored, run->expired,
+           run->written);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }

@@ -203,11 +203,7 @@ static uint32_t primary_of(const struct run *run)
 {
     const struct map_group *group =
         map_view_of_object(map_client_view(run->other.map), (struct file_id){.ino = run->ino}, 1);
-    for (uint32_t i = 0; i < NODES; i++) {
-        if (run->cluster.members[i].id == group->primary)
-            return i;
-    }
-    WRONG("whole, so it has one");
+    return cluster_index_of(&run->cluster, group->primary);
 }
 
 /* Most are short: the write takes some 100 us. */

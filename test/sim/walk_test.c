@@ -29,8 +29,6 @@ struct run {
     bool done;
 };
 
-#define EXPECT(condition) CHECK((condition) ? 0 : -EBADMSG)
-
 static const struct client_cred root = {.checked = true};
 static const struct client_cred user = {.uid = 1000, .gid = 1000};
 
@@ -235,15 +233,11 @@ static bool run_seed(uint64_t seed, bool asked)
         sim_node_set_site(host, far);
         run->far = far;
         run->trip_ns = 2 * (far ? FAR_NS : HOP_NS);
-        EXPECT(cluster_run_fiber(&run->cluster, host, run_fiber, run, &run->done));
+        RUN_ON(host, run_fiber);
     }
-    const bool good = !run->failed;
-    if (!good)
-        printf("seed %llu: %s: %s\n", (unsigned long long)seed, run->failed,
-               error_name(run->error));
-    cluster_free(&run->cluster);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
-    return good;
+    return passed;
 }
 
 int main(int argc, char **argv)

@@ -149,11 +149,8 @@ static bool run_seed(uint64_t seed, bool asked)
         lose(run);
         step(run, read_fiber);
     }
-    const bool passed = !run->failed;
-    printf("%s seed %llu: %u+%u, %u files: %s %d\n", passed ? "ok" : "FAILED",
-           (unsigned long long)seed, run->shape.k, run->shape.m, run->files,
-           run->failed ? run->failed : "no error", run->error);
-    cluster_free(&run->cluster);
+    printf("%u+%u, %u files\n", run->shape.k, run->shape.m, run->files);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }
