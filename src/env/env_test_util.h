@@ -15,19 +15,25 @@
 
 enum { TEST_RPC_TYPE = RPC_OBJ_READ }; /* with file data */
 
+/* Byte i is seed * 7 + i * 31 + i / 256, so the pattern repeats after so many bytes. */
+enum { TEST_PATTERN_BYTES = 1 << 16 };
+
 static inline void test_pattern(uint8_t *bytes, uint32_t count, uint64_t seed)
 {
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count && i < TEST_PATTERN_BYTES; i++)
         bytes[i] = (uint8_t)(seed * 7 + i * 31 + (i >> 8));
+    for (uint32_t at = TEST_PATTERN_BYTES; at < count; at += TEST_PATTERN_BYTES)
+        memcpy(bytes + at, bytes, MIN(count - at, (uint32_t)TEST_PATTERN_BYTES));
 }
 
 static inline bool test_pattern_is(const uint8_t *bytes, uint32_t count, uint64_t seed)
 {
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count && i < TEST_PATTERN_BYTES; i++) {
         if (bytes[i] != (uint8_t)(seed * 7 + i * 31 + (i >> 8)))
             return false;
     }
-    return true;
+    return count <= TEST_PATTERN_BYTES ||
+           memcmp(bytes + TEST_PATTERN_BYTES, bytes, count - TEST_PATTERN_BYTES) == 0;
 }
 
 static inline void test_send(struct conn *conn, uint64_t id, uint32_t body_bytes,
