@@ -17,7 +17,6 @@ struct run {
     int error;
     bool done;
 };
-#define EXPECT(condition) CHECK((condition) ? 0 : -EBADMSG)
 
 /* tree.c: what the disks have. Never change what these expect of a level that has been released.
  * The first half, and the second. */
