@@ -553,7 +553,9 @@ static void unleased_body(void)
     client_pages_give(pages);
     CHECK(held_recall(file->inode, &recall) == 0);
     pages = client_pages_use(file);
+    const uint64_t began_ns = env_now_ns();
     CHECK(!client_pages_last(pages) && held_recall(file->inode, &recall) == 0);
+    CHECK(env_now_ns() < began_ns + 10 * NS_PER_MS);
     client_pages_give(pages);
     CHECK(client_release(file) == 0);
 }
