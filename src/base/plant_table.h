@@ -249,6 +249,10 @@ X(CLIENT_SHED_UNAWAITED, "pages", 1, "an open for writing hides a reader's pages
 X(CLIENT_RECALL_OVERTAKES, "client-behind", 1, "one of two recalls of pages is answered first")
 X(CLIENT_MIXES_AT_ONCE, "sizes", 4, "a drop waits for a page that waits for its recall")
 X(CLIENT_REOPENED_ENDS, "client-behind", 1, "a close ends the lease under the next open")
+X(META_STRAYS_KEPT, "strays", 1, "bytes whose size a cold start has lost show in a gap")
+X(META_STRAYS_UNANNOUNCED, "strays", 4, "a cut of strays that fails halfway takes an append")
+X(META_STRAYS_OUTLIVED, "strays", 1, "a write from before a cold start brings strays to light")
+X(CLIENT_GAP_UNTOLD, "strays", 1, "a write behind the end does not have strays cut")
 X(META_SHARER_PAGES_LEFT, "pages", 1, "a sharer of a write lease keeps pages under the next writer")
 X(CLIENT_UNCONFIRMED, "delegation", 8, "a mount that is cut off goes on answering by itself")
 /* site */

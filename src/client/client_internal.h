@@ -216,9 +216,9 @@ bool client_inode_is_written(const struct client_inode *inode);
 /* Ask for the write lease, and to write up to end, or 0; and give it back, with the lazy time. */
 may_yield must_check int client_inode_ask_writer(struct client_inode *inode, bool alone, uint64_t);
 may_yield must_check int client_inode_end_writer(struct client_inode *inode);
-/* GROW, with size, change and flags as in wire_meta.h. */
+/* GROW, with size and flags as in wire_meta.h. begun: of the write that it tells of, or NULL. */
 may_yield must_check int client_inode_grow(struct client_inode *inode, uint64_t size,
-                                           uint64_t change, uint32_t flags);
+                                           const struct client_end *begun, uint32_t flags);
 /* The server has this modification time, or a later one. */
 void client_inode_told(struct client_inode *inode, struct file_time mtime);
 /* The present time by the clock of servers. */

@@ -56,6 +56,7 @@ void client_passes_void(struct client *client, uint64_t ino);
 struct client_end {
     uint64_t change;        /* of the inode then */
     uint64_t version;       /* map version by which we had the lease */
+    uint32_t life;          /* of its group then */
     struct file_time mtime; /* of the bytes, if programs have seen it; else 0 */
 };
 /* When bytes were written, as programs have seen it; 0: they have not. */
@@ -86,6 +87,9 @@ struct client_put {
 may_yield must_check int client_put_objects(struct client_inode *inode,
                                             const struct client_put *put,
                                             const struct client_end *end);
+/* Call it before bytes go to objects and leave a gap behind the end of the file, with the write
+ * lease in use. Has servers cut what a cold start may have left there (meta/stray.c). */
+may_yield must_check int client_clear_gap(struct client_inode *inode);
 /* Bytes that were to reach up to stop have failed so. Have servers drop what came. */
 may_yield void client_cut_strays(struct client_inode *inode, uint64_t stop, int error);
 /* A program has taken O_APPEND from its descriptor, or stores into a mapping of such a file. The

@@ -408,6 +408,8 @@ static bool is_simple_growth(const struct image_inode *file, const struct wire_m
     if (!(req->flags & META_WRITTEN))
         return req->size == 0 && !(req->flags & META_HOLES) &&
                (req->mtime.ns != 0 || (req->flags & (META_WRITER | META_WRITER_ENDS)));
+    if ((file->attr.flags & ATTR_STRAYS) && req->size > file->attr.size)
+        return false; /* a cut may have begun (Y3 of meta/stray.c) */
     return file->writer && req->mtime.ns != 0 &&
            (!is_inline || (file->attr.size == 0 && req->size > META_INLINE_MAX));
 }

@@ -245,7 +245,8 @@ void client_serve_recall(void *context, struct rpc_request *request)
               (struct buf_slice){0});
 }
 
-int client_inode_grow(struct client_inode *inode, uint64_t size, uint64_t change, uint32_t flags)
+int client_inode_grow(struct client_inode *inode, uint64_t size, const struct client_end *begun,
+                      uint32_t flags)
 {
     struct file_time late = inode->mtime_lazy; /* the request carries it, or a newer one */
     /* Bytes that only move are no news: programs may have seen the time that is kept back. */
@@ -256,7 +257,8 @@ int client_inode_grow(struct client_inode *inode, uint64_t size, uint64_t change
             {
                 .ino = inode->ino,
                 .size = size,
-                .change = change,
+                .change = begun ? begun->change : 0,
+                .lives = begun ? begun->life + 1 : 0,
                 .mtime = moves ? late : client_now(inode->client),
                 .flags = flags,
             },
@@ -305,6 +307,7 @@ int client_inode_tell(struct client_inode *inode, uint64_t size, const struct cl
                 .ino = inode->ino,
                 .size = size,
                 .change = end->change,
+                .lives = end->life + 1,
                 .mtime = seen.ns ? seen : client_now(inode->client),
                 .flags = META_WRITTEN | flags,
             },

@@ -25,6 +25,7 @@ static may_yield int append_inode(struct client_inode *inode, struct buf_slice d
     }
     result = behind_settle(inode);
     const struct client_end end = {.change = inode->attr.change,
+                                   .life = inode->attr_life,
                                    .version = map_client_acting_version(inode->client->map)};
     if (data.bytes > META_FILE_SIZE_MAX - inode->attr.size)
         result = -EFBIG;

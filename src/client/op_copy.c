@@ -93,7 +93,7 @@ static may_yield int copy_objects(struct copy *copy)
     };
     int result = known_outlived(to) ? client_inode_refresh(to) : 0;
     if (result == 0 && client_inode_inline(to) && to->attr.size > 0)
-        result = client_inode_grow(to, 0, 0, META_MOVE_OUT); /* I5 */
+        result = client_inode_grow(to, 0, NULL, META_MOVE_OUT); /* I5 */
     if (result == 0)
         result = held_take_writer(to, to->mixed_files > 0);
     if (result < 0)

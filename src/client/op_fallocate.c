@@ -53,7 +53,7 @@ static may_yield int punch_objects(struct client_inode *inode, uint64_t offset, 
         offset += piece.bytes;
     }
     if (result == 0 && !(inode->attr.flags & ATTR_SPARSE))
-        result = client_inode_grow(inode, 0, 0, META_HOLES);
+        result = client_inode_grow(inode, 0, NULL, META_HOLES);
     else if (result == 0)
         client_inode_lazy_mtime(inode, client_now(inode->client));
     held_give(inode);
@@ -116,7 +116,7 @@ static may_yield int allocate_objects(struct client_inode *inode, uint64_t offse
     int result = held_take_writer(inode, false);
     if (result < 0)
         return result;
-    result = client_inode_grow(inode, end, 0, META_ROOM);
+    result = client_inode_grow(inode, end, NULL, META_ROOM);
     if (result == 0)
         result = gather_each((uint32_t)count, width, allocate_object, &all);
     held_give(inode);
@@ -156,7 +156,7 @@ static may_yield int change_room(struct client_inode *inode, uint32_t mode, uint
     int result = allocate(inode, offset, end);
     if (result == 0 && kind == FALLOC_FL_ZERO_RANGE)
         result = punch(inode, offset, end, true);
-    return result < 0 || keeps_size ? result : client_inode_grow(inode, end, 0, 0);
+    return result < 0 || keeps_size ? result : client_inode_grow(inode, end, NULL, 0);
 }
 
 int client_fallocate(struct client_file *file, uint32_t mode, uint64_t offset, uint64_t bytes)

@@ -10,6 +10,8 @@
 #include "base/log.h"
 #include "base/plant.h"
 
+enum { GAP_TRIES = 4 }; /* each further one follows another cold start */
+
 int client_write_inline(struct client_inode *inode, uint64_t offset, struct slice data,
                         const struct client_end *end, uint32_t flags)
 {
@@ -42,9 +44,22 @@ int client_write_inline(struct client_inode *inode, uint64_t offset, struct slic
 void client_cut_strays(struct client_inode *inode, uint64_t stop, int error)
 {
     const bool answered = error != -EIO && error != -ERR_REVOKED;
-    if (answered && stop > inode->attr.size && client_inode_grow(inode, 0, 0, META_STRAYS) < 0)
+    if (answered && stop > inode->attr.size && client_inode_grow(inode, 0, NULL, META_STRAYS) < 0)
         log_warn("client-strays", "ino=%llx size=%llu effect=\"bytes may be left behind the end\"",
                  (unsigned long long)inode->ino, (unsigned long long)inode->attr.size);
+}
+
+int client_clear_gap(struct client_inode *inode)
+{
+    int result = 0;
+    for (uint32_t i = 0; result == 0 && (inode->attr.flags & ATTR_STRAYS); i++) {
+        struct meta_call meta = {.type = RPC_GROW, .req = {.ino = inode->ino, .flags = META_GAP}};
+        struct wire_attr attr;
+        if (PLANT(CLIENT_GAP_UNTOLD))
+            break;
+        result = i < GAP_TRIES ? meta_call_attr(inode->client, NULL, &meta, &attr) : -EIO;
+    }
+    return result;
 }
 
 /* A write to objects, one attempt. */
@@ -96,14 +111,22 @@ static bool may_be_cut(const struct client_inode *inode, uint64_t begun_ns)
            (client->fenced_ns >= begun_ns || known_is_recalled(client, inode->ino, begun_ns, 0));
 }
 
-int client_put_objects(struct client_inode *inode, const struct client_put *put,
-                       const struct client_end *end)
+/* Has the inode's group had a cold start since the write began? */
+static bool is_outlived(const struct client_inode *inode, const struct client_end *begun)
+{
+    return known_outlived(inode) || inode->attr_life != begun->life;
+}
+
+static may_yield int put_and_tell(struct client_inode *inode, const struct client_put *put,
+                                  const struct client_end *end)
 {
     uint64_t stop = put->stop, begun_ns = env_now_ns();
     uint64_t now = end ? end->change : inode->attr.change;
     /* An append of an earlier process begins anew, perhaps at another end (op_append.c). */
     uint64_t change = end ? now : kept_write_change(inode->ino, now);
-    const struct client_end begun = {.change = change, .version = end ? end->version : 0};
+    const struct client_end begun = {.change = change,
+                                     .version = end ? end->version : 0,
+                                     .life = end ? end->life : inode->attr_life};
     bool grows = stop > inode->attr.size || !held_size(inode); /* I6 */
     grows = grows && !PLANT(CLIENT_SIZE_UNSENT);
     bool was_inside = stop <= inode->attr.size;
@@ -112,12 +135,12 @@ int client_put_objects(struct client_inode *inode, const struct client_put *put,
     uint32_t renewals = inode->held.renewals, cuts = inode->cuts;
     int result = end ? 0 : held_take_room(inode, stop);
     if (result == 0 && grows && PLANT(CLIENT_SIZE_FIRST))
-        result = client_inode_grow(inode, stop, change, 0);
+        result = client_inode_grow(inode, stop, &begun, 0);
     if (result == 0)
         result = put->fn(put->context, &begun);
     if (result < 0)
         return result;
-    bool tells = grows || is_news || change != now || known_outlived(inode);
+    bool tells = grows || is_news || change != now || is_outlived(inode, &begun);
     bool keeps_time = env_now_ns() >= inode->client->flushed_until_ns;
     if (!tells && keeps_time && !may_be_cut(inode, begun_ns)) {
         relaxed_written(inode, client_now(inode->client), was_inside);
@@ -125,14 +148,23 @@ int client_put_objects(struct client_inode *inode, const struct client_put *put,
     }
     uint32_t flags = META_WRITTEN | holes | (was_inside ? META_INSIDE : 0);
     result = end ? client_inode_tell(inode, stop, end, META_UNCHANGED | flags)
-                 : client_inode_grow(inode, stop, change, flags);
+                 : client_inode_grow(inode, stop, &begun, flags);
     /* All was written below the end, with the lease that we had: before others truncated the file.
      * They may have seen it, so it must not come again. Of a truncation of ours nobody knows that
      * (I8); one under way has an odd number. */
     if (result == -ERR_TRUNCATED && !tells && renewals == inode->held.renewals &&
-        cuts == inode->cuts && cuts % 2 == 0)
+        cuts == inode->cuts && cuts % 2 == 0 && !is_outlived(inode, &begun))
         result = client_inode_refresh(inode);
     return result;
+}
+
+int client_put_objects(struct client_inode *inode, const struct client_put *put,
+                       const struct client_end *end)
+{
+    const uint64_t size = inode->attr.size;
+    const bool gap = put->offset > size || (put->sparse && put->stop > size);
+    const int result = gap ? client_clear_gap(inode) : 0;
+    return result < 0 ? result : put_and_tell(inode, put, end);
 }
 
 static may_yield int write_objects(struct client_inode *inode, uint64_t offset,
@@ -170,7 +202,7 @@ static may_yield int write_small(struct client_inode *inode, uint64_t offset, st
     if (!client_inode_inline(inode) && !kept_was(RPC_INLINE_WRITE, inode->ino, 0))
         return 1;
     if (offset + data.bytes > META_INLINE_MAX) {
-        int moved = inode->attr.size > 0 ? client_inode_grow(inode, 0, 0, META_MOVE_OUT) : 0;
+        int moved = inode->attr.size > 0 ? client_inode_grow(inode, 0, NULL, META_MOVE_OUT) : 0;
         return moved < 0 ? moved : 1;
     }
     struct slice bytes = slice_of(buf_slice_data(&data), data.bytes);

@@ -25,6 +25,13 @@ struct batch {
     uint64_t taken; /* client_behind.taken when it began */
 };
 
+/* Bytes that are sent from now on rely on what we know now. */
+static void batch_look(struct batch *batch)
+{
+    batch->held.change = batch->inode->attr.change;
+    batch->held.life = batch->inode->attr_life;
+}
+
 /* Add runs that wait, so many at most. */
 static void batch_add(struct batch *batch, uint32_t count)
 {
@@ -40,7 +47,7 @@ static void batch_add(struct batch *batch, uint32_t count)
         batch->end = MAX(batch->end, run->kept->offset + run->kept->bytes);
         behind->count--;
     }
-    batch->held.change = batch->inode->attr.change;
+    batch_look(batch);
     batch->taken = behind->taken;
     behind->bytes = 0;
 }
@@ -60,7 +67,7 @@ static may_yield int send_slowly(struct batch *batch)
     int result = 0;
     while (result == 0 && batch->sent < batch->count) {
         struct behind_run *run = batch->runs[batch->sent];
-        batch->held.change = inode->attr.change;
+        batch_look(batch);
         result = client_write_inode(inode, run->kept->offset, bytes_of(run), &batch->held);
         if (result == 0) {
             behind_run_free(run);
@@ -77,7 +84,7 @@ static may_yield int move_out(struct client_inode *inode)
     struct file_time mtime = inode->mtime_lazy; /* programs have seen it */
     if (!client_inode_inline(inode) || inode->attr.size == 0)
         return 0;
-    int result = client_inode_grow(inode, 0, 0, META_MOVE_OUT);
+    int result = client_inode_grow(inode, 0, NULL, META_MOVE_OUT);
     if (mtime.ns)
         client_inode_lazy_mtime(inode, mtime);
     return result;
@@ -116,12 +123,13 @@ static may_yield int send_batch(struct batch *batch)
     if (is_small || known_outlived(inode))
         return send_slowly(batch);
     result = move_out(inode);
+    if (result == 0 && holes_in(batch))
+        result = client_clear_gap(inode);
+    batch_look(batch);
     if (result == 0)
         result = gather_each(batch->count - batch->sent, width, send_run, batch);
-    if (result == 0 && batch->end > inode->attr.size) {
-        batch->held.change = inode->attr.change;
+    if (result == 0 && batch->end > inode->attr.size)
         result = client_inode_tell(inode, batch->end, &batch->held, holes_in(batch));
-    }
     if (result == -ERR_NO_SPACE)
         client_cut_strays(inode, batch->end, result);
     return result;

@@ -152,10 +152,13 @@ struct disk_inode {
     uint32_t trashed;
     uint64_t stamp;   /* of the transaction that wrote the row (net/stamp.c) */
     uint32_t project; /* 0: none; a directory: also of what is made in it */
-    uint32_t zero;
+    uint32_t life;    /* of its group, in which a file was made or its strays were cut last */
 };
 FORMAT_SIZE(struct disk_inode, 200);
-#define META_WRITERS UINT64_MAX
+#define META_WRITERS       UINT64_MAX
+#define DISK_INODE_NO_LIFE UINT32_MAX /* in life: a cut of strays has not succeeded */
+/* In flags: a cut of the file's strays has begun, and has not ended (meta/stray.c). */
+#define DISK_INODE_CUTTING 0x00800000u
 /* In flags: the file has had bytes in the metadata. A move of them to object 0 may have been begun
  * and given up, so there may be some. */
 #define DISK_INODE_FILLED 0x80000000u

@@ -149,6 +149,7 @@ META_VERB(INLINE_WRITE, inline_write, 61, CHANGE, 0)
  * sends it first, so that a later truncation finds all. The file moves to objects.
  * META_WRITTEN: the size of a file grows after its bytes are written. The client writes them to
  * objects first, and then sends GROW.
+ * META_GAP: cuts what may lie behind the end of a file with ATTR_STRAYS (meta/stray.c).
  * META_WRITER: the answer gives the write lease (meta/writer.c), shared or, with META_ALONE, alone:
  * attr.flags say so. META_WRITER_ENDS: the caller had it, and gives it back. */
 META_VERB(GROW, grow, 62, CHANGE, META_VERB_FREEING)

@@ -53,11 +53,13 @@ enum wire_attr_flags {
     ATTR_IMMUTABLE = 1024,
     ATTR_APPEND_ONLY = 2048,
     ATTR_SPLIT = 4096, /* these are of one shard of a directory (meta/shard.c); place: all shards */
+    ATTR_STRAYS = 8192, /* objects may have bytes behind the end: send META_GAP (meta/stray.c) */
 };
 #define ATTR_FIXED (ATTR_IMMUTABLE | ATTR_APPEND_ONLY)
 /* What is true of the inode, whoever asks. */
 #define ATTR_LASTING                                                                               \
-    (ATTR_INLINE | ATTR_ACL | ATTR_ACL_NEW | ATTR_SPARSE | ATTR_CAPABLE | ATTR_LABELS | ATTR_FIXED)
+    (ATTR_INLINE | ATTR_ACL | ATTR_ACL_NEW | ATTR_SPARSE | ATTR_CAPABLE | ATTR_LABELS |            \
+     ATTR_FIXED | ATTR_STRAYS)
 /* Names of extended attributes. */
 #define META_ACL_ACCESS    "system.posix_acl_access"
 #define META_ACL_DEFAULT   "system.posix_acl_default"
@@ -131,6 +133,7 @@ enum wire_meta_flags {
     META_WANT_DATA = 32,  /* OPEN for reading: return inline data in the tail */
     META_AHEAD = 32,      /* GROW: size is how far the caller is about to write */
     META_WANT_ATTR = 64,  /* READDIR: entries with attributes where at hand */
+    META_GAP = 64, /* GROW: the caller is about to write behind the end, and to leave a gap */
     META_XATTR_CREATE = 128,
     META_XATTR_REPLACE = 256,
     META_RETRY = 512, /* this may be a repetition: look the result up first */
@@ -200,7 +203,10 @@ struct wire_meta_req {
     struct file_time mtime;
     uint32_t valid; /* enum wire_meta_valid */
     uint32_t mode;
-    uint32_t rdev;
+    union {
+        uint32_t rdev;
+        uint32_t lives; /* GROW: 1 + cold starts of the group when the write began; 0: not said */
+    };
     uint32_t uid; /* of the caller */
     uint32_t gid;
     uint32_t uid2; /* to be set */

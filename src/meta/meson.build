@@ -3,7 +3,7 @@ meta_lib = static_library('meta', files(
   'op_holders.c', 'op_lock.c', 'op_lookup.c', 'op_open.c', 'op_parts.c', 'op_protect.c', 'op_quota.c', 'op_readdir.c', 'op_rename.c', 'op_setattr.c',
   'op_statfs.c', 'op_trash.c', 'op_truncate.c', 'op_unlink.c', 'op_volume.c', 'op_walk.c', 'op_xattr.c', 'open.c', 'orphan.c', 'participant.c', 'past.c', 'quota.c', 'usage.c',
   'mover.c', 'peer.c', 'range_row.c', 'range_wait.c', 'reaper.c', 'relocate.c', 'recall.c', 'replay.c', 'row.c', 'serving.c',
-  'shard.c', 'splitter.c', 'sharer.c', 'schedule.c', 'snapshot.c', 'snapshot_row.c', 'steward.c', 'stranger.c', 'take.c', 'trash.c', 'txn.c', 'txn_commit.c', 'txn_rows.c', 'writer.c',
+  'shard.c', 'splitter.c', 'sharer.c', 'schedule.c', 'snapshot.c', 'snapshot_row.c', 'steward.c', 'stranger.c', 'stray.c', 'take.c', 'trash.c', 'txn.c', 'txn_commit.c', 'txn_rows.c', 'writer.c',
 ), include_directories: inc)
 test('meta-replay', executable('meta_replay_test', files('key.c', 'replay.c', 'replay_test.c'),
   include_directories: inc, link_with: [store_lib, env_lib, format_lib, base_lib],

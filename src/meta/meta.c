@@ -274,6 +274,11 @@ int meta_append(struct meta_group *mg, struct store_batch *batch, uint64_t *ret_
     return meta_append_after(mg, &record, ret_seq);
 }
 
+uint32_t meta_life(const struct meta_service *service, uint64_t ino)
+{
+    return map_view_of_ino(map_client_view(service->map), ino)->cold_starts;
+}
+
 uint64_t meta_next_order(struct meta_group *mg)
 {
     return (uint64_t)group_epoch(mg->group) << 32 | ++mg->truncations;

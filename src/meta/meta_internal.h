@@ -185,6 +185,9 @@ uint64_t meta_next_order(struct meta_group *mg);
 must_check int meta_group_of_ino(const struct meta_service *service, uint64_t ino,
                                  uint32_t *ret_group);
 
+/* The present life of that group: its number of cold starts. */
+uint32_t meta_life(const struct meta_service *service, uint64_t ino);
+
 /* Say in the row's flags who may change it now: DISK_INODE_NOTED. applies: the applier reads it. */
 void meta_note_fixed(const struct meta_service *service, bool applies, struct disk_inode *row);
 

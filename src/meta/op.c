@@ -20,6 +20,7 @@
 #include "meta/shard.h"
 #include "meta/snapshot.h"
 #include "meta/stranger.h"
+#include "meta/stray.h"
 #include "meta/take.h"
 #include "meta/writer.h"
 
@@ -295,6 +296,7 @@ void meta_attr(const struct meta_op *op, uint64_t ino, const struct disk_inode *
         .place = row->place,
     };
     ret_attr->flags |= row->flags & ATTR_SPLIT;
+    ret_attr->flags |= strays_possible(op->service, ino, row) ? ATTR_STRAYS : 0;
     ret_attr->spread_proof = cap_spread_proof(&op->service->secret, attr_object(ret_attr, 0));
 }
 

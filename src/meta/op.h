@@ -229,14 +229,16 @@ must_check int op_begin_to_show(struct meta_op *op, struct meta_txn *txn,
 /* Change the size, with data and times (op_truncate.c). */
 may_yield must_check int op_resize(struct meta_op *op, struct meta_txn *txn,
                                    struct txn_inode *inode, uint64_t size);
+/* Would the file's bytes be in objects if it had this size? */
+static inline bool op_needs_objects(const struct disk_inode *row, uint64_t size)
+{
+    return !(row->flags & ATTR_INLINE) || size > META_INLINE_MAX;
+}
 /* 0, -EISDIR, -EINVAL: no regular file. */
 must_check int op_check_file(const struct disk_inode *row);
 /* A client will write to the objects of an empty file: remove what a move of inline data that was
  * given up may have left there. */
 may_yield must_check int op_clean_objects(struct meta_op *op, struct txn_inode *inode);
-/* A client has stopped writing without a word, or failed: remove what it left in objects behind the
- * end of the file. */
-may_yield must_check int op_cut_strays(struct meta_op *op, struct txn_inode *inode);
 /* Move inline data to object 0 (op_truncate.c); size stays. */
 may_yield must_check int op_spill(struct meta_op *op, struct meta_txn *txn,
                                   struct txn_inode *inode);

@@ -190,6 +190,8 @@ static may_yield int take_steps(struct meta_op *op, struct meta_txn *txn)
     while (result == 0 && wire_step_next(&reader, &step, &tail)) {
         step.req.session = req->session;
         step.req.shard = 0;
+        if (step.type == RPC_GROW)
+            step.req.lives = 0; /* its bytes cannot be written again; step.change guards it */
         step.req.slot = req->slot;
         step.req.slot_seq = req->slot_seq;
         step.req.flags &= kinds[step.type].flags | META_CRED_CHECKED;

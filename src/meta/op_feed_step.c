@@ -241,6 +241,7 @@ static may_yield int make(struct step *step)
         .flags = S_ISREG(wanted->mode) ? ATTR_INLINE : 0,
         .volume = step->asked.volume,
         .place = relocate_new(op->service, step->asked.volume),
+        .life = meta_life(op->service, op->req->ino), /* G2 of site/fetch.c */
     };
     row->place.spread = S_ISREG(row->mode) ? step->asked.spread : 0;
     step->inode->dirty = true;

@@ -3,6 +3,7 @@
  * (writer.c). */
 #include "meta/op.h"
 #include "meta/quota.h"
+#include "meta/stray.h"
 #include "meta/writer.h"
 
 /* The row says how far, before there is anything. */
@@ -40,7 +41,7 @@ static may_yield int grow(struct meta_op *op, struct meta_txn *txn, struct txn_i
     bool is_inline = inode->row.flags & ATTR_INLINE;
     if (op->req->change && op->req->change < inode->row.truncated)
         return -ERR_TRUNCATED;
-    if (op->req->change && op->req->change < inode->row.swept && !(op->req->flags & META_INSIDE))
+    if (strays_refuse(op, inode))
         return -ERR_TRUNCATED;
     if (op->req->flags & META_SPREAD)
         return spread(op, txn, inode);
@@ -50,10 +51,8 @@ static may_yield int grow(struct meta_op *op, struct meta_txn *txn, struct txn_i
         return expect_room(op, txn, inode);
     if (op->req->flags & META_MOVE_OUT)
         return is_inline ? op_spill(op, txn, inode) : 0;
-    if (op->req->flags & META_STRAYS) {
-        int result = op_bind(op, txn);
-        return result < 0 ? result : op_cut_strays(op, inode);
-    }
+    if (op->req->flags & META_STRAYS)
+        return strays_cut_failed(op, txn, inode);
     if ((op->req->flags & META_WRITTEN) && is_inline && inode->row.size > 0)
         return -ERR_TRUNCATED; /* it was empty when the caller looked */
     if (op->req->flags & META_HOLES)
@@ -64,12 +63,25 @@ static may_yield int grow(struct meta_op *op, struct meta_txn *txn, struct txn_i
     return result == 0 && size > inode->row.size ? op_resize(op, txn, inode, size) : result;
 }
 
-/* A request for a lease, or that gives one back, changes nothing that users see. */
+/* Y1 and Y3 of stray.c */
+static may_yield int before_growth(struct meta_op *op, struct meta_txn *txn,
+                                   struct txn_inode *inode)
+{
+    const uint32_t flags = op->req->flags;
+    const bool longer = op->req->size > inode->row.size && !(flags & (META_AHEAD | META_ROOM));
+    const bool unwritten = longer && !(flags & META_WRITTEN);
+    const bool gap =
+        (flags & META_GAP) || (unwritten && op_needs_objects(&inode->row, op->req->size));
+    const bool grows = gap || longer || (flags & (META_MOVE_OUT | META_ROOM));
+    return grows ? strays_before_growth(op, txn, inode, gap) : 0;
+}
+
+/* A request that only takes or returns a lease, or announces a gap, changes nothing for users. */
 static bool is_plain(const struct wire_meta_req *req)
 {
     return (req->size == 0 || (req->flags & META_AHEAD)) && req->mtime.ns == 0 &&
            !(req->flags & (META_MOVE_OUT | META_SPREAD | META_ROOM | META_STRAYS)) &&
-           (req->flags & (META_WRITER | META_WRITER_ENDS));
+           (req->flags & (META_WRITER | META_WRITER_ENDS | META_GAP));
 }
 
 may_yield int op_grow(struct meta_op *op, struct meta_txn *txn)
@@ -78,10 +90,12 @@ may_yield int op_grow(struct meta_op *op, struct meta_txn *txn)
     int result = writer_lock(op, txn, &inode);
     if (result == 0)
         result = op_check_file(&inode->row);
-    if (result == 0 && (!is_plain(op->req) || (op->req->flags & META_AHEAD)))
+    if (result == 0 && (!is_plain(op->req) || (op->req->flags & (META_AHEAD | META_GAP))))
         result = op_check_use(op, inode->ino, &inode->row, CAP_WRITES);
     if (result == 0 && !is_plain(op->req))
         result = op_check_fixed(&inode->row, ATTR_IMMUTABLE);
+    if (result == 0)
+        result = before_growth(op, txn, inode);
     if (result == 0 && (op->req->flags & META_WRITER))
         result = op_clean_objects(op, inode);
     if (result == 0)

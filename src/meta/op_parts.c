@@ -172,6 +172,7 @@ int op_make_inode(struct meta_op *op, struct meta_txn *txn, const struct txn_ino
         .volume = dir->row.volume,
         .project = dir->row.project,
         .place = relocate_new(op->service, dir->row.volume),
+        .life = meta_life(op->service, ino),
         .nlink = S_ISDIR(mode) ? 2 : 1,
         .flags = S_ISREG(mode) ? ATTR_INLINE : 0,
     };

@@ -16,6 +16,7 @@
 #include "meta/op.h"
 #include "meta/recall.h"
 #include "meta/relocate.h"
+#include "meta/stray.h"
 #include "meta/writer.h"
 
 int op_check_file(const struct disk_inode *row)
@@ -39,27 +40,6 @@ int op_clean_objects(struct meta_op *op, struct txn_inode *inode)
     inode->row.flags &= ~DISK_INODE_FILLED;
     inode->dirty = true;
     return relocate_truncate(op->service, inode, &truncation);
-}
-
-int op_cut_strays(struct meta_op *op, struct txn_inode *inode)
-{
-    struct disk_inode *row = &inode->row;
-    const struct data_truncation truncation = {
-        .from_offset = row->flags & ATTR_INLINE ? 0 : row->size,
-        .size = META_FILE_SIZE_MAX,
-        .order = meta_next_order(op->mg),
-        .change = row->change + 1,
-        .room = row->promised,
-        .durable = true,
-    };
-    if (!S_ISREG(row->mode))
-        return 0;
-    row->swept = truncation.change;
-    row->change++;
-    inode->dirty = true;
-    int result = relocate_truncate(op->service, inode, &truncation);
-    return result == -ERR_NO_SPACE ? 0 : result; /* part of a block is left, for as long as the file
-                                                    does not grow */
 }
 
 int op_spill(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode)
@@ -182,6 +162,8 @@ may_yield int op_truncate(struct meta_op *op, struct meta_txn *txn)
         result = -ESTALE; /* by a name that means another file by now */
     if (result == 0)
         result = op_check_open(op, inode->ino, &inode->row, CRED_WRITE);
+    if (result == 0 && op->req->size > inode->row.size)
+        result = strays_before_growth(op, txn, inode, op_needs_objects(&inode->row, op->req->size));
     if (result == 0 && op->req->size > inode->row.size)
         inode->row.flags |= ATTR_SPARSE;
     if (result == 0)

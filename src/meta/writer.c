@@ -52,7 +52,7 @@
  * Crash cases. The rows are in the group's log, so a new primary knows all writers. The holder
  * dies, or does not answer: after META_LEASE_NS and a margin it no longer tells its programs that
  * something is written, and the lease is taken from it. What it had written behind the end of the
- * file, without telling the size, is cut. */
+ * file, without telling the size, is cut (stray.c). */
 #include "meta/writer.h"
 
 #include "base/hash.h"
@@ -62,6 +62,7 @@
 #include "meta/feed.h"
 #include "meta/open.h"
 #include "meta/sharer.h"
+#include "meta/stray.h"
 
 enum { RIVALS_MAX = 64 }; /* so many would have turns that are not worth waiting for */
 
@@ -118,7 +119,7 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
         inode->row.change += over->to != 0; /* as writer_grant does */
         inode->dirty = true;
         if (over->silent)
-            result = op_cut_strays(op, inode);
+            result = strays_cut(op, inode);
         if (result == 0 && over->silent)
             result = feed_mark_silent(&txn, inode);
         if (result == 0 && over->from == META_WRITERS)

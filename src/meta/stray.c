@@ -1,0 +1,114 @@
+/* SPDX-License-Identifier: MIT */
+/* Strays: bytes in a file's objects behind its end.
+ *
+ * Problem. A client writes bytes first, and tells the new size later. If the size never comes, the
+ * bytes stay. They would show instead of zeroes when the file grows with a *gap*: by a truncation,
+ * by fallocate, or by a write that begins behind the end. Usually the row names the writer, and the
+ * primary cuts when it takes the lease from him (writer.c). But a cold start may take the size and
+ * the writer's name, and leave the bytes. Then any file of the group may have strays.
+ *
+ * Way. The row says in which life of its group the file was made, or was cut last. In a later life
+ * its attributes have ATTR_STRAYS. Nobody knows how far strays reach, so a cut asks every group of
+ * data. Therefore it waits for the first gap. Appends and overwrites show no strays, and pay
+ * nothing. The primary sees gaps of truncations and of fallocate itself. A writer announces his
+ * before he writes (META_GAP).
+ *
+ *     clean --cold start--> may have strays --gap--> DISK_INODE_CUTTING --all have cut--> clean
+ *
+ * Invariants.
+ * Y1. A file does not grow with a gap unless it was made or cut in the present life of its group.
+ * Y2. A cut also removes bytes whose size is on its way. So it raises row.swept, and such a size is
+ *     refused. The writer begins anew.
+ * Y3. A cut may fail halfway, and its requests may arrive late. So a record of its own says that it
+ *     has begun. From then on the file neither grows nor moves to objects, until a cut has ended.
+ *     That one has a higher order in every group of data (data/cut.c).
+ * Y4. A write that began in an earlier life knows a size and a change number that may be lost. So
+ *     it neither makes the file grow, nor counts after a cut.
+ *
+ * Crash cases. A cut is durable before its record is made. If the record is lost, the file is cut
+ * again. A clone's inode has the life of its origin's row, and is in the same group.
+ *
+ * Limits. Strays take room until the first gap, or until the file is deleted (data/lost.c). The
+ * first gap needs all groups of data, and room for the file's last block. */
+#include "meta/stray.h"
+
+#include "base/plant.h"
+#include "data/data.h"
+#include "meta/clone.h"
+#include "meta/relocate.h"
+
+static may_yield int cut(struct meta_op *op, struct txn_inode *inode)
+{
+    struct disk_inode *row = &inode->row;
+    const uint32_t life = meta_life(op->service, inode->ino);
+    const struct data_truncation truncation = {
+        .from_offset = row->flags & ATTR_INLINE ? 0 : row->size,
+        .size = META_FILE_SIZE_MAX,
+        .order = meta_next_order(op->mg),
+        .change = row->change + 1,
+        .room = row->promised,
+        .durable = true,
+    };
+    row->swept = truncation.change; /* Y2 */
+    row->change++;
+    inode->dirty = true;
+    const int result = relocate_truncate(op->service, inode, &truncation);
+    row->life = result == 0 ? life : DISK_INODE_NO_LIFE;
+    if (result == 0)
+        row->flags &= ~DISK_INODE_CUTTING;
+    return result;
+}
+
+int strays_cut(struct meta_op *op, struct txn_inode *inode)
+{
+    const int result = S_ISREG(inode->row.mode) ? cut(op, inode) : 0;
+    return result == -ERR_NO_SPACE ? 0 : result; /* the first gap has them cut */
+}
+
+/* Commit the next step of a cut: its beginning (Y3), or its end. */
+static may_yield int commit_step(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode)
+{
+    const bool begun = inode->row.flags & DISK_INODE_CUTTING;
+    if (txn->steps > 0)
+        return -ERR_CHANGED;
+    if (inode->shallow)
+        return clone_lacks(txn, inode);
+    int result = op_bind(op, txn);
+    inode->row.flags |= DISK_INODE_CUTTING;
+    inode->row.life = DISK_INODE_NO_LIFE;
+    inode->dirty = true;
+    if (result == 0 && (begun || PLANT(META_STRAYS_UNANNOUNCED)))
+        result = cut(op, inode);
+    if (result == 0)
+        result = txn_commit(txn);
+    if (result == 0)
+        result = meta_wait(op->mg, txn->seen_seq);
+    return result < 0 ? result : -ERR_TXN_ABORTED;
+}
+
+int strays_cut_failed(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode)
+{
+    if (!(inode->row.flags & DISK_INODE_CUTTING) && !PLANT(META_STRAYS_UNANNOUNCED))
+        return commit_step(op, txn, inode);
+    const int result = op_bind(op, txn);
+    return result < 0 ? result : strays_cut(op, inode);
+}
+
+int strays_before_growth(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
+                         bool gap)
+{
+    const bool begun = inode->row.flags & DISK_INODE_CUTTING;
+    const bool shows = gap && strays_possible(op->service, inode->ino, &inode->row);
+    return begun || shows ? commit_step(op, txn, inode) : 0;
+}
+
+bool strays_refuse(const struct meta_op *op, const struct txn_inode *inode)
+{
+    const struct wire_meta_req *req = op->req;
+    const struct disk_inode *row = &inode->row;
+    const uint32_t life = meta_life(op->service, inode->ino);
+    if (req->change && req->change < row->swept && !(req->flags & META_INSIDE))
+        return true; /* Y2 */
+    const bool outlived = req->lives != 0 && req->lives <= life && !PLANT(META_STRAYS_OUTLIVED);
+    return outlived && (req->size > row->size || row->life == life); /* Y4 */
+}
