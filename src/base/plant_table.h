@@ -228,6 +228,7 @@ X(NET_RELAY_UNUSED, "cut", 1, "a server that a client cannot reach is not asked 
 X(NET_DEAD_LINK_KEPT, "links", 1, "a connection over a dead link is kept while another link works")
 X(NET_SLEEP_IS_SILENCE, "net-rpc", 1, "a process that was stopped takes its sleep for silence")
 X(NET_CALL_DROPPED, "group", 1, "calls that waited for a connection are not sent")
+X(NET_REPEATS_PILE_UP, "net-rpc", 1, "requests that time out pile up in the queue to a slow peer")
 X(NET_DEADLINE_IGNORED, "map", 1, "a call without an answer never ends")
 X(NET_REPLY_UNMATCHED, "meta-model", 2, "an answer is taken for the next call's")
 /* delegations */

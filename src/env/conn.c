@@ -40,6 +40,7 @@ void conn_sent(struct conn *conn, uint64_t bytes)
     struct backlog_wait *wait;
     assert(bytes <= conn->backlog_bytes);
     conn->backlog_bytes -= bytes;
+    conn->sent_bytes += bytes;
     conn->reactor->backlog_bytes -= bytes;
     list_for_each (wait, &conn->backlog_waiters, link)
         waitq_wake_all(&wait->queue);
@@ -180,6 +181,11 @@ void conn_send(struct conn *conn, const void *head, uint32_t head_bytes, struct 
 uint64_t conn_backlog(const struct conn *conn)
 {
     return conn->backlog_bytes;
+}
+
+uint64_t conn_sent_bytes(const struct conn *conn)
+{
+    return conn->sent_bytes;
 }
 
 /* Not inlined, because gcc would take a list on the stack for a pointer that outlives its frame. */

@@ -269,6 +269,7 @@ const struct key_owner *conn_owner(const struct conn *conn);
 void conn_send(struct conn *conn, const void *head, uint32_t head_bytes, struct buf_slice payload);
 /* Bytes queued and not yet taken by the kernel: the sender's back-pressure signal. */
 uint64_t conn_backlog(const struct conn *conn);
+uint64_t conn_sent_bytes(const struct conn *conn); /* that have left the backlog, ever */
 /* Suspend until the backlog is below limit. -ERR_CONN_LOST, -ERR_TIMED_OUT. The conn may be gone
  * when this fails. */
 may_yield must_check int conn_wait_backlog(struct conn *conn, uint64_t limit_bytes,

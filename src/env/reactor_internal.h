@@ -243,6 +243,7 @@ struct conn {
     struct net_addr peer;
     struct key_owner owner; /* who has the other end; known before the first message */
     uint64_t backlog_bytes;
+    uint64_t sent_bytes;
     struct list backlog_waiters; /* struct backlog_wait */
     bool over;                   /* closed by either side: no callback any more */
     bool paused;                 /* the owner has no room: nothing is read */
@@ -251,8 +252,7 @@ struct conn {
 void conn_init(struct conn *conn, struct reactor *reactor, const struct net_addr *peer);
 /* Bytes in the queue take another form, with another length. */
 void conn_resized(struct conn *conn, uint64_t old_bytes, uint64_t new_bytes);
-/* Bytes left the queue: wake who waits for that. */
-void conn_sent(struct conn *conn, uint64_t bytes);
+void conn_sent(struct conn *conn, uint64_t bytes); /* they left the queue: wake who waits for it */
 /* The connection ended by itself: tell the owner, once. The backend frees it afterwards. */
 void conn_over(struct conn *conn, int error);
 /* For a detour: as conn_send and conn_resume without it, and an end of which the owner hears. */

@@ -31,7 +31,8 @@
  *     program knows. A reply is of its request's level (map/level.c).
  *
  * Limits. RPC_REQUESTS_MAX requests are served at once. Others are answered -ERR_BUSY, so that
- * callers back off. rpc_door.c limits the memory and time that others may take.
+ * callers back off. rpc_door.c limits the memory and time that others may take. jam.c limits
+ * the requests that wait for a slow peer.
  *
  * Not here. Retries, routing by map: client/ and group/. Framing and checksums: env/. */
 #include "net/rpc_internal.h"

@@ -84,7 +84,7 @@ struct rpc_async {
     struct timer timer;
     struct rpc *rpc;
     struct rpc_conn *conn; /* over which it was sent */
-    uint8_t *head;         /* the encoded message while the connection is being made */
+    uint8_t *head; /* the encoded message while the connection is being made, or is jammed */
     uint32_t head_bytes;
     bool late; /* its deadline passed while this process slept */
 };

@@ -56,17 +56,30 @@ void rpc_withdraw(struct rpc_async *async)
         conn_withdraw(async->conn->conn, async->node.hash);
 }
 
+/* The request, in rpc->scratch, cannot go to a connection yet. */
+static void request_keep(struct rpc_async *async, uint32_t head_bytes)
+{
+    async->head = memcpy(mem_alloc(head_bytes), async->rpc->scratch, head_bytes);
+    async->head_bytes = head_bytes;
+    if (async->call.payload.buf)
+        buf_get(async->call.payload.buf);
+}
+
+static void request_free(struct rpc_async *async)
+{
+    mem_free(async->head);
+    async->head = NULL;
+    buf_put(async->call.payload.buf);
+}
+
 /* I1: the one place where a call ends. */
 static void call_end(struct rpc_async *async, int status, struct msg *reply)
 {
     htable_remove(&async->rpc->calls, &async->node);
     list_remove(&async->link);
     timer_cancel(&async->timer);
-    if (async->head) {
-        mem_free(async->head);
-        async->head = NULL;
-        buf_put(async->call.payload.buf);
-    }
+    if (async->head)
+        request_free(async);
     async->call.status = status;
     async->call.reply = reply;
     async->done(async);
@@ -97,6 +110,19 @@ void rpc_call_answered(struct rpc_conn *rconn, struct msg *msg)
     call_end(async, msg->header->status, msg);
 }
 
+/* No room is offered: the caller may have withdrawn it. */
+void rpc_calls_send(struct rpc_conn *rconn)
+{
+    struct rpc_async *async;
+    list_for_each (async, &rconn->calls, link) {
+        if (!async->head)
+            continue;
+        if (!PLANT(NET_CALL_DROPPED))
+            conn_send(rconn->conn, async->head, async->head_bytes, async->call.payload);
+        request_free(async);
+    }
+}
+
 static void connected(struct rpc_peer *peer, struct conn *conn)
 {
     struct rpc_conn *rconn = peer->conn = rpc_conn_new(peer->rpc, conn, peer, &peer->addr);
@@ -105,14 +131,10 @@ static void connected(struct rpc_peer *peer, struct conn *conn)
     while ((link = list_pop_front(&peer->waiting)) != NULL) {
         struct rpc_async *async = list_entry(link, struct rpc_async, link);
         assert(async->head);
-        if (!PLANT(NET_CALL_DROPPED))
-            conn_send(conn, async->head, async->head_bytes, async->call.payload);
         async->conn = rconn;
         list_push_back(&rconn->calls, &async->link);
-        mem_free(async->head);
-        async->head = NULL;
-        buf_put(async->call.payload.buf);
     }
+    rpc_calls_send(rconn);
     rpc_links_connected(peer);
 }
 
@@ -163,6 +185,8 @@ static void deadline_passed(struct timer *timer)
         timer_arm(timer, now_ns + CATCH_UP_NS);
         return;
     }
+    if (async->conn && !async->head)
+        rpc_jam_begin(async->conn);
     rpc_withdraw(async);
     call_end(async, -ERR_TIMED_OUT, NULL);
 }
@@ -214,7 +238,7 @@ void rpc_send(struct rpc *rpc, const struct net_addr *to, struct rpc_async *asyn
         rpc_way_watch(peer);
     if (peer->way.several)
         rpc_links_watch(peer);
-    if (peer->conn) {
+    if (peer->conn && peer->conn->jam.until_bytes == 0) {
         if (call->room.bytes > 0)
             conn_send_offer(peer->conn->conn, rpc->scratch, head_bytes, call->room);
         else
@@ -222,11 +246,10 @@ void rpc_send(struct rpc *rpc, const struct net_addr *to, struct rpc_async *asyn
         rpc_fabric_count(peer->conn, call);
         return;
     }
+    request_keep(async, head_bytes);
+    if (peer->conn)
+        return;
     list_push_back(&peer->waiting, &async->link);
-    async->head = memcpy(mem_alloc(head_bytes), rpc->scratch, head_bytes);
-    async->head_bytes = head_bytes;
-    if (call->payload.buf)
-        buf_get(call->payload.buf);
     if (!peer->connecting)
         rpc_peer_connect(peer);
 }
@@ -244,7 +267,10 @@ void rpc_send_session(struct rpc *rpc, uint64_t id, struct rpc_async *async)
         session ? list_last(&session->conns, struct rpc_conn, session_link) : NULL;
     uint32_t head_bytes = call_begin(rpc, rconn, async);
     if (rconn) {
-        conn_send(rconn->conn, rpc->scratch, head_bytes, async->call.payload);
+        if (rconn->jam.until_bytes == 0)
+            conn_send(rconn->conn, rpc->scratch, head_bytes, async->call.payload);
+        else
+            request_keep(async, head_bytes);
         return;
     }
     timer_cancel(&async->timer);

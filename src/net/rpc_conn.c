@@ -38,6 +38,7 @@ static void detach(struct rpc_conn *rconn)
         rconn->rpc->accepted--;
     rpc_door_leave(rconn);
     rpc_fabric_leave(rconn);
+    rpc_jam_fini(rconn);
 }
 
 void rpc_conn_drop(struct rpc_conn *rconn, int error)
@@ -149,8 +150,14 @@ static void closed(struct conn *conn, void *context, int error)
     rpc_conn_put(rconn);
 }
 
+static void sent(struct conn *conn, void *context)
+{
+    rpc_door_sent(conn, context);
+    rpc_jam_sent(context);
+}
+
 const struct conn_ops rpc_conn_ops = {
-    .message = message, .closed = closed, .room = rpc_door_room, .sent = rpc_door_sent};
+    .message = message, .closed = closed, .room = rpc_door_room, .sent = sent};
 
 struct rpc_conn *rpc_conn_new(struct rpc *rpc, struct conn *conn, struct rpc_peer *peer,
                               const struct net_addr *addr)
@@ -168,6 +175,7 @@ struct rpc_conn *rpc_conn_new(struct rpc *rpc, struct conn *conn, struct rpc_pee
     list_init(&rconn->queue);
     list_init(&rconn->ready);
     list_init(&rconn->crowd_link);
+    rpc_jam_init(rconn);
     list_push_back(&rpc->conns, &rconn->link);
     rpc->stats.conns++;
     conn_set_ops(conn, &rpc_conn_ops, rconn);

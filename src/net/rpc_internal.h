@@ -4,6 +4,7 @@
 
 #include "env/key.h"
 #include "format/metric.h"
+#include "net/jam.h"
 #include "net/level.h"
 #include "net/rpc_fabric_internal.h"
 #include "net/stamp.h"
@@ -82,7 +83,7 @@ struct rpc_conn {
     struct rpc_session *session; /* of the caller that made it to us, after its HELLO */
     struct list session_link;
     uint64_t lane_of;  /* the session for which it reads, without being one of its connections */
-    struct list calls; /* sent over it, not answered yet */
+    struct list calls; /* not answered yet. During a jam, the last ones keep their requests */
     uint32_t refs;
     bool greeted;             /* HELLO, or the answer to ours, has come */
     struct rpc_caller caller; /* for whom it speaks; known with the first message */
@@ -106,6 +107,7 @@ struct rpc_conn {
     uint32_t ahead; /* cost of those that have a fiber which has not run yet */
     struct rpc_pace pace;
     struct rpc_fabric fabric;
+    struct rpc_jam jam;
 };
 
 /* A process that has made connections to us: a client (id) or a node (node, incarnation). The
@@ -285,8 +287,7 @@ may_yield must_check int rpc_reach(const struct rpc *rpc, const struct net_addrs
 void rpc_links_init(struct rpc_peer *peer);
 /* The peer has a new connection, or more may be known of its addresses. */
 void rpc_links_connected(struct rpc_peer *peer);
-/* A call waits for the peer. */
-void rpc_links_watch(struct rpc_peer *peer);
+void rpc_links_watch(struct rpc_peer *peer); /* a call waits for the peer */
 /* relay.c: a connection to us has begun with RELAY. It is the callee's. */
 void rpc_relay_begin(struct rpc *rpc, struct conn *near, const struct msg *msg);
 /* There may be room again for what waits. */

@@ -2,7 +2,7 @@
 /* Goal: what a caller gave up on one connection is not begun after what it sends on the next one
  * (I6); whoever waits for a process that is known to be dead is told (rpc_cut); a server can ask
  * a client over the client's connection, until that ends; answers count that came while the
- * caller was stopped.
+ * caller was stopped; requests that time out do not pile up before a slow peer.
  * Method: two rpc objects that pass for one caller, as the ends of its older and its newer
  * connection would, and a server that counts. */
 #include <setjmp.h>
@@ -381,6 +381,81 @@ static void test_little_memory(void **state)
     assert_int_equal(world.served, WRITERS);
 }
 
+/* ---- a slow peer ----------------------------------------------------------------------------- */
+
+enum { REPEATERS = 4, REPEATS = 50, REPEAT_BYTES = 512 << 10 };
+#define REPEAT_NS (200 * NS_PER_MS)
+
+struct jammed {
+    struct world *world;
+    struct rpc *rpc;
+    struct buf *buf;
+    uint32_t sent; /* requests; each has its number as its epoch */
+    uint32_t last; /* that the server has got */
+    uint32_t timeouts;
+    uint32_t ended; /* fibers */
+};
+
+static void serve_in_order(void *context, struct rpc_request *request)
+{
+    struct jammed *jammed = context;
+    assert_true(request->header->epoch > jammed->last);
+    jammed->last = request->header->epoch;
+    rpc_reply_status(request, 0);
+}
+
+static int write_within(struct jammed *jammed, uint64_t ns)
+{
+    uint8_t body[WIRE_FIXED_MAX] = {0};
+    struct rpc_call call = {.type = RPC_OBJ_WRITE,
+                            .epoch = ++jammed->sent,
+                            .body = body,
+                            .payload = {jammed->buf, 0, REPEAT_BYTES},
+                            .deadline_ns = env_now_ns() + ns};
+    const int result = rpc_call(jammed->rpc, &jammed->world->addr, &call);
+    rpc_call_fini(&call);
+    assert_in_range(net_backlog(), 0, JAM_BYTES + REPEATERS * (REPEAT_BYTES + 4096)); /* J1 */
+    return result;
+}
+
+/* The last call is patient. It begins during a jam. */
+static void repeat_fiber(void *arg)
+{
+    struct jammed *jammed = arg;
+    for (uint32_t i = 0; i < REPEATS; i++)
+        jammed->timeouts += write_within(jammed, REPEAT_NS) == -ERR_TIMED_OUT;
+    assert_int_equal(write_within(jammed, 10 * NS_PER_S), 0);
+    jammed->ended++;
+}
+
+/* Ten times as much is sent as the line takes. */
+static void repeat_slowly(void *arg)
+{
+    struct world *world = arg;
+    struct jammed jammed = {.world = world, .rpc = caller(5, 0), .buf = buf_new(REPEAT_BYTES)};
+    struct sim_net_config slow = *sim_net_config(world->sim);
+    slow.bytes_per_us = 1;
+    sim_net_configure(world->sim, &slow);
+    memset(jammed.buf->data, 0, REPEAT_BYTES);
+    rpc_unregister(world->server_rpc, RPC_OBJ_WRITE);
+    rpc_register(world->server_rpc, RPC_OBJ_WRITE, serve_in_order, &jammed);
+    for (uint32_t i = 0; i < REPEATERS; i++)
+        fiber_spawn("repeat", repeat_fiber, &jammed);
+    while (jammed.ended < REPEATERS)
+        fiber_sleep(REPEAT_NS);
+    assert_int_equal(jammed.timeouts, REPEATERS * REPEATS);
+    assert_int_equal(jammed.rpc->stats.conns, 1);
+    assert_int_equal(jammed.buf->refs, 1);
+    buf_put(jammed.buf);
+    world->done = true;
+}
+
+static void test_slow_peer(void **state)
+{
+    struct world world;
+    world_run(&world, repeat_slowly);
+}
+
 /* ---- roles ----------------------------------------------------------------------------------- */
 
 static void use_key(const char *authority, enum key_role role)
@@ -561,6 +636,7 @@ int main(void)
                                        cmocka_unit_test(test_asked_back),
                                        cmocka_unit_test(test_lost_while_asked),
                                        cmocka_unit_test(test_little_memory),
+                                       cmocka_unit_test(test_slow_peer),
                                        cmocka_unit_test(test_top),
                                        cmocka_unit_test(test_trace),
                                        cmocka_unit_test(test_roles)};
