@@ -21,6 +21,7 @@ enum {
 };
 #define AGAIN_NS (200 * NS_PER_MS) /* doubles with each try */
 #define DONE_NS  (5 * NS_PER_S)    /* its receipts come before that */
+#define BUSY_NS  (30 * NS_PER_S)   /* at most for the size of a file: it may be holes */
 
 struct memo {
     uint64_t ino;
@@ -210,9 +211,9 @@ static bool may_recall(struct site *site, const struct offer *offer)
 {
     struct memo *memo = memo_of(site, offer->head.ino);
     const uint64_t now_ns = env_now_ns();
+    const uint64_t pass_ns = offer->head.size / (BUSY_BYTES_PER_S / 1000) * NS_PER_MS;
     if (memo->busy_ns == 0)
-        memo->busy_ns = now_ns + (AGAIN_NS << memo->tries) +
-                        offer->head.size / (BUSY_BYTES_PER_S / 1000) * NS_PER_MS;
+        memo->busy_ns = now_ns + (AGAIN_NS << memo->tries) + MIN(pass_ns, BUSY_NS);
     if (now_ns < memo->busy_ns) {
         look_again(site, offer->head.ino, memo->busy_ns);
         return false;

@@ -221,6 +221,24 @@ static may_yield void holes_stay_holes(struct pair *pair)
     remove_file(pair, "sparse");
 }
 
+/* Its length says nothing of how long the sites take to compare it. */
+static may_yield void a_vast_file_stays_open(struct pair *pair)
+{
+    const uint64_t far = META_FILE_SIZE_MAX / 2;
+    const uint64_t ino = put(pair, "image", far, 4096, true);
+    struct client_file *file;
+    pair_settle(pair);
+    if (!PAIR_CHECK(pair, client_open(mount_of(pair, 0), &pair_root, ino, &file)))
+        return;
+    const uint64_t began_ns = env_now_ns();
+    PAIR_CHECK(pair, pair_write(file, 0, slice_of("x", 1), true));
+    pair_settle(pair);
+    EXPECT(pair, size_there(pair, "/image") == far + 4097);
+    EXPECT(pair, env_now_ns() < began_ns + 40 * NS_PER_S);
+    PAIR_CHECK(pair, client_release(file));
+    remove_file(pair, "image");
+}
+
 /* Of all nodes together. */
 static uint64_t heap_bytes(void)
 {
@@ -731,6 +749,7 @@ static may_yield void run_fiber(void *arg)
                                                              nothing_leaves_before_its_flush,
                                                              bytes_travel_once,
                                                              holes_stay_holes,
+                                                             a_vast_file_stays_open,
                                                              a_log_follows,
                                                              a_small_change_is_there_soon,
                                                              a_file_grows_to_the_limit,
