@@ -170,6 +170,10 @@ static may_yield int lock_inode(struct step *step)
     }
     if (asked->does & FEED_MAKES)
         return row ? -ERR_CHANGED : 0;
+    /* A program took a name while bytes came, and may not have seen them. With a receipt for them,
+     * the other site would let the file go. */
+    if ((asked->receives & FEED_BIT(FEED_DATA)) && (row ? row->nlink : 0) < asked->nlink)
+        return -ERR_CHANGED;
     if (!is_seen(asked))
         return 0;
     const bool needs_bytes = (asked->expects | asked->sets) & FEED_BIT(FEED_DATA);
