@@ -228,6 +228,7 @@ X(NET_RELAY_UNUSED, "cut", 1, "a server that a client cannot reach is not asked 
 X(NET_DEAD_LINK_KEPT, "links", 1, "a connection over a dead link is kept while another link works")
 X(NET_SLEEP_IS_SILENCE, "net-rpc", 1, "a process that was stopped takes its sleep for silence")
 X(NET_CALL_DROPPED, "group", 1, "calls that waited for a connection are not sent")
+X(NET_REPEATS_PILE_UP, "net-rpc", 1, "requests that time out pile up in the queue to a slow peer")
 X(NET_DEADLINE_IGNORED, "map", 1, "a call without an answer never ends")
 X(NET_REPLY_UNMATCHED, "meta-model", 2, "an answer is taken for the next call's")
 /* delegations */
@@ -249,6 +250,10 @@ X(CLIENT_SHED_UNAWAITED, "pages", 1, "an open for writing hides a reader's pages
 X(CLIENT_RECALL_OVERTAKES, "client-behind", 1, "one of two recalls of pages is answered first")
 X(CLIENT_MIXES_AT_ONCE, "client-behind", 1, "a drop waits for a page that waits for its recall")
 X(CLIENT_REOPENED_ENDS, "client-behind", 1, "a close ends the lease under the next open")
+X(META_STRAYS_KEPT, "strays", 1, "bytes whose size a cold start has lost show in a gap")
+X(META_STRAYS_UNANNOUNCED, "strays", 4, "a cut of strays that fails halfway takes an append")
+X(META_STRAYS_OUTLIVED, "strays", 1, "a write from before a cold start brings strays to light")
+X(CLIENT_GAP_UNTOLD, "strays", 1, "a write behind the end does not have strays cut")
 X(META_SHARER_PAGES_LEFT, "pages", 1, "a sharer of a write lease keeps pages under the next writer")
 X(CLIENT_UNCONFIRMED, "delegation", 8, "a mount that is cut off goes on answering by itself")
 /* site */

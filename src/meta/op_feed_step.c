@@ -170,6 +170,10 @@ static may_yield int lock_inode(struct step *step)
     }
     if (asked->does & FEED_MAKES)
         return row ? -ERR_CHANGED : 0;
+    /* A program took a name while bytes came, and may not have seen them. With a receipt for them,
+     * the other site would let the file go. */
+    if ((asked->receives & FEED_BIT(FEED_DATA)) && (row ? row->nlink : 0) < asked->nlink)
+        return -ERR_CHANGED;
     if (!is_seen(asked))
         return 0;
     const bool needs_bytes = (asked->expects | asked->sets) & FEED_BIT(FEED_DATA);
@@ -241,6 +245,7 @@ static may_yield int make(struct step *step)
         .flags = S_ISREG(wanted->mode) ? ATTR_INLINE : 0,
         .volume = step->asked.volume,
         .place = relocate_new(op->service, step->asked.volume),
+        .life = meta_life(op->service, op->req->ino), /* G2 of site/fetch.c */
     };
     row->place.spread = S_ISREG(row->mode) ? step->asked.spread : 0;
     step->inode->dirty = true;
