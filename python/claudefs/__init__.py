@@ -45,6 +45,12 @@ def _memory(buffer, to_change):
     return (ctypes.c_char * view.nbytes).from_buffer(view), view.nbytes
 
 
+def _checked(result, about):
+    if result < 0:
+        raise OSError(-result, os.strerror(-result), about)
+    return result
+
+
 class _Session:
     """A struct cfs. Each call and each file holds a reference, so it ends only after the last of them.
 
@@ -77,10 +83,26 @@ class _Session:
             self._end_if_unused()
 
     def call(self, name, about, *arguments):
-        result = getattr(_abi.lib, "cfs_" + name)(self._pointer, *arguments)
-        if result < 0:
-            raise OSError(-result, os.strerror(-result), about)
-        return result
+        return _checked(getattr(_abi.lib, "cfs_" + name)(self._pointer, *arguments), about)
+
+    def read_registered(self, about, fd, memory, size, offset):
+        """As pread, by a ring that has registered the memory."""
+        lib, ring, completion, done = _abi.lib, ctypes.c_void_p(), _abi.Completion(), 0
+        self.call("ring_new", about, 1, 0, ring)
+        try:
+            number = _checked(lib.cfs_ring_register(ring, memory, size, 0), about)
+            while done < size:
+                request = _abi.Request(op=_abi.OP_READ, fd=fd, data=ctypes.addressof(memory) + done, buffer=number,
+                                       bytes=min(size - done, _abi.IO_MAX), offset=_offset(offset + done))
+                _checked(lib.cfs_ring_submit(ring, request, 1), about)
+                while _checked(lib.cfs_ring_reap(ring, completion, 1, 1, -1), about) == 0:
+                    continue
+                done += _checked(completion.result, about)
+                if completion.result < request.bytes:
+                    break
+            return done
+        finally:
+            lib.cfs_ring_free(ring)  # it waits for a read that is under way
 
 
 class RawFile(io.RawIOBase):
@@ -127,9 +149,16 @@ class RawFile(io.RawIOBase):
     def write(self, buffer):
         return self._call("write", *_memory(buffer, False))
 
-    def pread_into(self, buffer, offset):
-        """Fill a writable, contiguous buffer such as a NumPy array. Returns the number of bytes."""
-        return self._call("pread", *_memory(buffer, True), _offset(offset))
+    def pread_into(self, buffer, offset, *, direct=False):
+        """Fill a writable, contiguous buffer such as a NumPy array. Returns the number of bytes.
+
+        direct: servers on a fabric write into the buffer themselves. It must not be a mapping of a file on ClaudeFS.
+        """
+        memory, size = _memory(buffer, True)
+        session = self._session
+        if direct and size > 0 and session is not None:
+            return session.read_registered(self.name, self._fd, memory, size, _offset(offset))
+        return self._call("pread", memory, size, _offset(offset))
 
     def pwrite(self, buffer, offset):
         return self._call("pwrite", *_memory(buffer, False), _offset(offset))

@@ -10,6 +10,7 @@ except OSError as error:
 
 NOTIMES, STALE = 0x4, 0x8
 O_NOTIMES, O_STALE = 1 << 32, 1 << 33
+IO_MAX, OP_READ = 4 << 20, 1
 
 
 class Options(Structure):
@@ -33,10 +34,20 @@ class Dirent(Structure):
     _fields_ = [("stat", Stat), ("next", c_int64), ("name", c_char * 256)]
 
 
+class Request(Structure):
+    _fields_ = [("op", c_uint32), ("fd", c_int), ("tag", c_uint64), ("data", c_void_p), ("bytes", c_uint64),
+                ("offset", c_int64), ("path", c_char_p), ("flags", c_uint64), ("mode", c_uint32), ("buffer", c_uint32),
+                ("reserved", c_uint64 * 2)]
+
+
+class Completion(Structure):
+    _fields_ = [("tag", c_uint64), ("result", c_int64), ("reserved", c_uint64 * 2)]
+
+
 lib.cfs_connect.argtypes = [c_char_p, POINTER(Options), POINTER(c_void_p)]
 lib.cfs_connect_error.restype = c_char_p
 
-# The result, and the arguments behind the connection.
+# The result, and the arguments behind the connection or the ring.
 for _name, (_result, *_arguments) in {
     "disconnect": (c_int,),
     "open": (c_int, c_char_p, c_uint64, c_uint32),
@@ -61,6 +72,11 @@ for _name, (_result, *_arguments) in {
     "rename": (c_int, c_char_p, c_char_p, c_uint32),
     "symlink": (c_int, c_char_p, c_char_p),
     "readlink": (c_int, c_char_p, c_char_p, c_size_t),
+    "ring_new": (c_int, c_uint32, c_uint32, POINTER(c_void_p)),
+    "ring_free": (c_int,),
+    "ring_register": (c_int, c_void_p, c_size_t, c_uint32),
+    "ring_submit": (c_int, POINTER(Request), c_int),
+    "ring_reap": (c_int, POINTER(Completion), c_int, c_int, c_int),
 }.items():
     _function = getattr(lib, "cfs_" + _name)
     _function.restype, _function.argtypes = _result, [c_void_p, *_arguments]

@@ -58,6 +58,10 @@ def arrays(fs, mnt):
         check(tracemalloc.get_traced_memory()[1] < wrote.nbytes / 20, "Python makes no copy")
         tracemalloc.stop()
         raises(TypeError, file.pread_into, got[:, ::2], 0)
+        direct = numpy.zeros_like(wrote)
+        check(file.pread_into(direct, 4096, direct=True) == wrote.nbytes - 4096, "a direct read ends with the file")
+        check((direct[:-1] == wrote[1:]).all() and not direct[-1].any(), "its numbers")
+        raises(OSError, lambda: file.pread_into(direct, -5, direct=True))
     check((got == wrote).all() and (numpy.fromfile(mnt + "/array", numpy.float32) == wrote.ravel()).all(), "its numbers")
     with fs.open("/saved.npy", "wb") as file:
         numpy.save(file, wrote[0])
