@@ -67,8 +67,8 @@
  * H17. Reads are served until the last recall of pages has ended. So none is answered before.
  * H18. A recall waits for drops of earlier reads and writes. Once the file is open for reading and
  *     writing, a page that such a drop wants may be locked by a request that needs the lease, and
- *     so waits for that recall. So a recall of the write lease then waits for the
- *     adapter for STUCK_NS at most.
+ *     so waits for that recall. That can only be if the lease is not ours alone. Then a recall
+ *     of it waits for the adapter for STUCK_NS at most.
  * H19. If the file is opened for reading and writing again while its last close waits, the lease
  *     stays. Else the drop of H7 would wait for a writeback, that for the lease, and that for a
  *     recall, which waits for the drop.

@@ -37,6 +37,7 @@
  * No notification tells a smaller size. A read finds the end by itself, and stat(2) gets our
  * answer. But lseek(SEEK_END) would give the old end. So before the first one after a cut, a visit
  * brings the size (visit.c), again and again until the kernel had nothing to forget meanwhile.
+ * If programs write the file through pages, every question brings it so (T6 in tail.c).
  *
  * Limits. That lseek may give the old end if its answer is dropped, and no visit has succeeded
  * within VISIT_NS, or /proc does not show the call. Without a visit, one check of rights may go by

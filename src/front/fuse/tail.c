@@ -20,7 +20,7 @@
  * under way, and only when zeroed pages are gone. A writer has the lock of the inode all the time.
  * Direct I/O would need none of this, but the kernel cannot change to it once a file is open.
  *
- * Invariants. All but T3 hold while the file is open for writing through pages.
+ * Invariants. All but T3 hold while the file is open for writing through pages, and during T7.
  * T1. A question brings such a size only while the inode's lock is taken: by a visit (visit.c), or
  *     by the call that asks. The kernel drops its pages first. No answer about a name brings one.
  * T2. A WRITE behind the kernel's size is answered when the pages in between are gone.
@@ -32,13 +32,14 @@
  * T5. A visit would wait for an asker who has the lock. /proc says which call asks. If it does not,
  *     the question waits for a visit until no WRITE has been under way for UNKNOWN_NS. If a size
  *     came without the lock, the next WRITE counts as one behind the old size.
- * T6. Who takes an answer with a smaller size zeroes the rest of the last page, without the lock. A
- *     writer may just have copied his bytes there, and would send zeroes. So a visit brings such a
- *     size while the lock is taken, and no other answer leaves until that visit has ended.
+ * T6. A thread that learns a smaller size zeroes the rest of the last page, without the lock. A
+ *     writer may just have copied bytes there, and would send zeroes. So a visit brings such a size
+ *     while the lock is taken. No other answer leaves until that visit has ended.
  * T7. A call that sets attributes also sets the kernel's size, at any time after our answer. That
  *     would undo a later size. So it counts as a writer until the size has changed.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
+ * T6 needs a visit, and a question gives up after CUT_TRIES of them (op_attr.c).
  * T4 does not outlast ENDED_NS, a fence, our process, or the last close for reading and writing.
  * The pages of a hole that is made without that lease are dropped a moment after the call.
  *
