@@ -20,7 +20,7 @@ int scan_init(struct scan *scan, struct store *store)
 {
     const struct disk_superblock *super = &store->super;
     *scan = (struct scan){.store = store, .flushed_lsn = super->flushed_lsn};
-    scan->window = mem_alloc_aligned(WINDOW_BYTES, STORE_BLOCK_BYTES);
+    scan->window = buf_new(WINDOW_BYTES);
     scan->at.segment = (uint32_t)(super->journal_block / super->segment_blocks);
     scan->at.block = (uint32_t)(super->journal_block % super->segment_blocks);
     scan->at.sequence = super->journal_sequence;
@@ -39,7 +39,7 @@ int scan_init(struct scan *scan, struct store *store)
 
 void scan_fini(struct scan *scan)
 {
-    mem_free(scan->window);
+    buf_put(scan->window);
     scan->window = NULL;
 }
 
@@ -54,13 +54,13 @@ static may_yield const uint8_t *look(struct scan *scan, uint64_t block, uint32_t
         uint64_t room = MIN((uint64_t)WINDOW_BYTES / STORE_BLOCK_BYTES, segment_end - block);
         assert(blocks <= room);
         scan->window_blocks = 0;
-        if (disk_read(scan->store->disk, block * STORE_BLOCK_BYTES, scan->window,
+        if (disk_read(scan->store->disk, block * STORE_BLOCK_BYTES, scan->window->data,
                       room * STORE_BLOCK_BYTES) < 0)
             return NULL;
         scan->window_block = block;
         scan->window_blocks = (uint32_t)room;
     }
-    return scan->window + (block - scan->window_block) * STORE_BLOCK_BYTES;
+    return scan->window->data + (block - scan->window_block) * STORE_BLOCK_BYTES;
 }
 
 int scan_head(struct scan *scan, uint32_t segment, struct disk_journal_segment *ret_head)

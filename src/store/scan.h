@@ -20,7 +20,7 @@ struct scan {
     struct scan_place at;
     struct scan_place before; /* of the entry returned last */
     uint64_t flushed_lsn;     /* newest known */
-    uint8_t *window;
+    struct buf *window;
     uint64_t window_block;
     uint32_t window_blocks;
 };
