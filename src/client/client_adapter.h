@@ -63,12 +63,16 @@ bool client_pages_last(const struct client_inode *pages);
 /* Who recalls pages does not wait longer for a read. */
 #define CLIENT_PAGES_NS (900 * NS_PER_MS)
 void client_pages_give(struct client_inode *pages);
-/* For a kernel that will change pages by itself, at a time that the adapter does not learn. True:
- * no other client changes the file before the adapter is told to forget its pages, and the file
- * has a mark now. client_pages_unmark takes the mark off; NULL: there was none. A recall waits
- * until its result goes to client_pages_give. */
-bool client_pages_mark(struct client *client, uint64_t ino);
-struct client_inode *client_pages_unmark(struct client *client, uint64_t ino);
+/* Latches, for a kernel that changes pages by itself after an answer. While an open file has a latch,
+ * no recall of its write lease is answered. The recall calls fn with the context of
+ * client_on_forget, and the adapter then has to take the latch off in bounded time. Once fn is set,
+ * holes are made with the write lease alone, and leave a latch. */
+typedef void (*client_latched_fn)(void *context, uint64_t ino);
+void client_on_latched(struct client *client, client_latched_fn fn);
+void client_latch(struct client *client, uint64_t ino, bool latched);
+bool client_is_latched(struct client *client, uint64_t ino);
+/* Can programs store into mapped pages, and is the write lease ours alone, and not wanted? */
+bool client_stores_alone(struct client *client, uint64_t ino);
 /* What a file was opened for, by an adapter that says so; counted until it is released. */
 enum client_use {
     CLIENT_USE_UNSAID,

@@ -103,6 +103,7 @@ struct client {
     bool ends;                   /* whatever is open: write leases are given back */
     int64_t clock_ns;            /* how much servers' clocks are ahead of ours */
     client_forget_fn forget;
+    client_latched_fn latched;
     void *forget_context;
     struct wire_statfs statfs;
     bool statfs_valid;

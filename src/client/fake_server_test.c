@@ -387,6 +387,8 @@ static int xattr(const struct question *q, struct answer *a)
 static int on_names(const struct question *q, struct answer *a)
 {
     struct fake_name *row;
+    if (!inode_of(q->req->ino))
+        return -ESTALE;
     switch ((uint32_t)q->type) {
     case RPC_LOOKUP:
         row = name_find(q->req->ino, q->name);
@@ -454,7 +456,7 @@ static int on_inode(const struct question *q, struct answer *a)
 {
     struct wire_attr *attr = inode_of(q->req->ino);
     if (!attr)
-        return -ENOENT;
+        return -ESTALE;
     a->attr = attr;
     switch ((uint32_t)q->type) {
     case RPC_GETATTR:

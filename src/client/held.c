@@ -72,6 +72,7 @@
  * H19. If the file is opened for reading and writing again while its last close waits, the lease
  *     stays. Else the drop of H7 would wait for a writeback, that for the lease, and that for a
  *     recall, which waits for the drop.
+ * H20. A recall of the write lease waits while the file has a latch: the kernel has yet to zero pages.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -485,8 +486,11 @@ static may_yield bool drain(struct client_inode *inode, bool writer, uint64_t de
         const bool early = env_now_ns() < stuck_ns;
         const bool stuck = !early && writer && stores_unseen(inode) &&
                            held->writer != CLIENT_WRITES_ALONE && !PLANT(CLIENT_MIXES_AT_ONCE);
+        const bool latched = writer && held->latched && !stuck && !PLANT(FUSE_CALL_UNAWAITED);
         const bool used = held->users > (stuck ? held->lent : 0) || /* H18 */
-                          (!writer && held->sheds > 0);             /* H16 */
+                          (!writer && held->sheds > 0) || latched;  /* H16, H20 */
+        if (latched)
+            inode->client->latched(inode->client->forget_context, inode->ino);
         if (!used && env_now_ns() >= held->part_until)
             return true;
         const uint64_t look_ns = !used ? held->part_until : early ? stuck_ns : deadline_ns;
@@ -642,20 +646,28 @@ void client_pages_give(struct client_inode *pages)
     client_inode_put(pages);
 }
 
-bool client_pages_mark(struct client *client, uint64_t ino)
+void client_on_latched(struct client *client, client_latched_fn fn)
 {
-    struct client_inode *inode = client_inode_find(client, ino);
-    if (!inode || !stores_unseen(inode) || !held_alone(inode))
-        return false;
-    inode->held.marked = true;
-    return true;
+    client->latched = fn;
 }
 
-struct client_inode *client_pages_unmark(struct client *client, uint64_t ino)
+void client_latch(struct client *client, uint64_t ino, bool latched)
 {
     struct client_inode *inode = client_inode_find(client, ino);
-    if (!inode || !inode->held.marked)
-        return NULL;
-    inode->held.marked = false;
-    return lend(inode);
+    if (!inode || inode->held.latched == latched)
+        return;
+    inode->held.latched = latched;
+    waitq_wake_all(&inode->held.wait);
+}
+
+bool client_is_latched(struct client *client, uint64_t ino)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return inode && inode->held.latched;
+}
+
+bool client_stores_alone(struct client *client, uint64_t ino)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return inode && stores_unseen(inode) && held_alone(inode);
 }

@@ -22,7 +22,7 @@ struct client_held {
     uint64_t timed_ns;     /* the last write under this lease that has set the times; 0: none */
     bool pages;            /* what an adapter caches is true */
     bool grew;             /* we have made it longer without the write lease (K7, too) */
-    bool marked;           /* client_pages_mark */
+    bool latched;          /* client_latch */
     uint32_t lent;         /* those of the users that are the adapter's */
     uint32_t sheds;        /* drops of pages that were good without the write lease */
     uint32_t postponed;    /* recalls that wait for the end of our turn */

@@ -22,6 +22,8 @@ static may_yield int punch_inline(struct client_inode *inode, uint64_t offset, u
 {
     static const uint8_t zeroes[META_INLINE_MAX];
     uint64_t stop = MIN(end, (uint64_t)META_INLINE_MAX);
+    if (offset >= stop)
+        return 0;
     return client_write_inline(inode, offset, slice_of(zeroes, stop - offset), NULL,
                                META_KEEP_SIZE);
 }
@@ -41,11 +43,8 @@ static struct split_piece first_piece(uint64_t offset, uint64_t end)
 static may_yield int punch_objects(struct client_inode *inode, uint64_t offset, uint64_t end,
                                    bool keeps_room)
 {
-    int result = held_take_writer(inode, false);
-    if (result < 0)
-        return result;
     /* Nothing is cut behind the end of the file, so the size must be the present one. */
-    result = PLANT(CLIENT_PUNCH_OLD) ? 0 : client_inode_refresh(inode);
+    int result = PLANT(CLIENT_PUNCH_OLD) ? 0 : client_inode_refresh(inode);
     end = MIN(end, inode->attr.size);
     while (result == 0 && offset < end) {
         const struct split_piece piece = first_piece(offset, end);
@@ -56,7 +55,6 @@ static may_yield int punch_objects(struct client_inode *inode, uint64_t offset, 
         result = client_inode_grow(inode, 0, NULL, META_HOLES);
     else if (result == 0)
         client_inode_lazy_mtime(inode, client_now(inode->client));
-    held_give(inode);
     return result;
 }
 
@@ -67,14 +65,17 @@ static may_yield int punch(struct client_inode *inode, uint64_t offset, uint64_t
     if (result == 0 &&
         ((inode->attr.flags & ATTR_FIXED) || client_is_fixed(inode->client, &inode->attr)))
         result = -EPERM;
+    const bool latches = inode->client->latched && !PLANT(CLIENT_HOLE_UNLATCHED);
+    if (result == 0)
+        result = held_take_writer(inode, latches);
     if (result < 0)
         return result;
-    if (client_inode_inline(inode)) {
-        result = offset < META_INLINE_MAX ? punch_inline(inode, offset, end) : 0;
-        if (result != -ERR_NOT_INLINE)
-            return result;
-    }
-    return punch_objects(inode, offset, end, keeps_room);
+    result = client_inode_inline(inode) ? punch_inline(inode, offset, end) : -ERR_NOT_INLINE;
+    if (result == -ERR_NOT_INLINE)
+        result = punch_objects(inode, offset, end, keeps_room);
+    inode->held.latched = inode->held.latched || (latches && result == 0);
+    held_give(inode);
+    return result;
 }
 
 /* ---- room ------------------------------------------------------------------------------------ */

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: MIT
 """A FUSE file system with one file, which gives the kernel every chance to be coherent.
 
-Names and attributes are valid for no time. Each answer has the truth of its moment. A change "by another mount" has the
+Names and attributes are valid for no time, unless a scene says so. Each answer has the truth of its moment. A change "by another mount" has the
 kernel forget all that it has of the file. So whatever old or wrong thing a program gets, it gets without asking.
 
 The test is the daemon: requests are served only while it waits for a call. Calls run in threads of their own.
@@ -19,11 +19,11 @@ import threading
 import time
 
 ROOT, FILE = 1, 2
-OPCODES = {1: "LOOKUP", 2: "FORGET", 3: "GETATTR", 4: "SETATTR", 14: "OPEN", 15: "READ", 16: "WRITE", 18: "RELEASE",
-           22: "GETXATTR", 25: "FLUSH", 26: "INIT", 42: "BATCH_FORGET", 47: "COPY_FILE_RANGE", 50: "SYNCFS"}
+OPCODES = {1: "LOOKUP", 2: "FORGET", 3: "GETATTR", 4: "SETATTR", 10: "UNLINK", 12: "RENAME", 14: "OPEN", 15: "READ", 16: "WRITE",
+           18: "RELEASE", 22: "GETXATTR", 25: "FLUSH", 26: "INIT", 42: "BATCH_FORGET", 43: "FALLOCATE", 47: "COPY_FILE_RANGE", 50: "SYNCFS"}
 ASYNC_READ, BIG_WRITES, AUTO_INVAL_DATA, HANDLE_KILLPRIV_V2 = 1 << 0, 1 << 5, 1 << 12, 1 << 28
 DIRECT_IO, KEEP_CACHE = 1, 2
-INVAL_INODE, STORE = 2, 4
+INVAL_INODE, INVAL_ENTRY, STORE = 2, 3, 4
 MNT_DETACH = 2
 PATIENCE_S = 30
 
@@ -35,6 +35,8 @@ class Tiny:
     def __init__(self, content):
         self.content, self.owner, self.changes = bytearray(content), 0, 1
         self.open_flags = KEEP_CACHE
+        self.name_s = 0  # for how long names are valid
+        self.directories = {}  # name: node, in every directory; all other names lead to the file
         self.seen = []  # all requests
         self.holds = lambda request: False  # such a request stays without an answer
         self.held = []
@@ -53,7 +55,7 @@ class Tiny:
     # ---- the daemon
 
     def attributes(self, node):
-        mode, size = (stat.S_IFDIR | 0o777, 0) if node == ROOT else (stat.S_IFREG | 0o666, len(self.content))
+        mode, size = (stat.S_IFDIR | 0o777, 0) if node != FILE else (stat.S_IFREG | 0o666, len(self.content))
         return struct.pack("6Q10I", node, size, 0, 0, self.changes, self.changes, 0, 0, 0, mode, 1, self.owner, 0, 0, 4096, 0)
 
     def answer_to(self, request):
@@ -62,7 +64,8 @@ class Tiny:
             flags = ASYNC_READ | BIG_WRITES | AUTO_INVAL_DATA | HANDLE_KILLPRIV_V2
             return struct.pack("4I2H2I", 7, 34, 0, flags, 16, 12, 1 << 16, 1).ljust(64, b"\0")  # no reading ahead
         if request.name == "LOOKUP":
-            return struct.pack("4Q2I", FILE, 0, 0, 0, 0, 0) + self.attributes(FILE)
+            node = self.directories.get(request.body.rstrip(b"\0").decode(), FILE)
+            return struct.pack("4Q2I", node, 0, self.name_s, 0, 0, 0) + self.attributes(node)
         if request.name in ("GETATTR", "SETATTR"):
             return bytes(16) + self.attributes(request.node)
         if request.name == "OPEN":
@@ -74,7 +77,7 @@ class Tiny:
             _, offset, size, _, _, flags = struct.unpack_from("2Q2IQI", request.body)
             self.put(len(self.content) if flags & os.O_APPEND else offset, request.body[40:])
             return struct.pack("2I", size, 0)
-        return {"FLUSH": b"", "RELEASE": b"", "GETXATTR": errno.ENODATA}.get(request.name, errno.ENOSYS)
+        return {"FLUSH": b"", "RELEASE": b"", "FALLOCATE": b"", "GETXATTR": errno.ENODATA}.get(request.name, errno.ENOSYS)
 
     def answer(self, request):
         answer = self.answer_to(request)
@@ -99,8 +102,11 @@ class Tiny:
             else:
                 self.answer(request)
 
+    def start_notice(self, code, body):
+        return self.start(os.write, self.device, struct.pack("IiQ", 16 + len(body), code, 0) + body)
+
     def notify(self, code, body):
-        self.call(os.write, self.device, struct.pack("IiQ", 16 + len(body), code, 0) + body)
+        self.end(self.start_notice(code, body))
 
     def put(self, offset, data):
         self.content = self.content.ljust(offset, b"\0")

@@ -17,6 +17,7 @@
  *      request.
  *  N3. Attributes are forgotten at once, and an older answer that comes later is dropped. It is not
  *      if it answers a request that changed the inode, or if the inode was unknown before.
+ *      A change of names makes the attributes of its directory old, but drops no answer.
  *  N4. A name that is moved takes its time along.
  *  N5. Before a name is made or replaced the daemon is asked about it. An absent name is not kept.
  *
@@ -24,8 +25,7 @@
  *      the names were looked up one after the other (front/fuse/moved.c).
  *  N7. A rename or removal that gets ESTALE begins anew, once, and asks about all names.
  *
- * Not here. Pages (kernel_pages.c); negative names; second tries of other calls. And a fault of
- * Linux: it does not drop late answers about a directory that was changed from here (limits.md). */
+ * Not here. Pages (kernel_pages.c); negative names; second tries of other calls. */
 #include "kernel.h"
 
 #include <errno.h>
@@ -325,6 +325,8 @@ int inode_refresh(struct kernel *kernel, uint64_t ino, const struct fuse_getattr
     int result = kernel_ask(&kernel->device, &question, &out, sizeof out);
     if (result < 0)
         return result;
+    if (S_ISDIR(out.attr.mode))
+        fiber_sleep(kernel->call_stall_ns);
     learn_attr(kernel, &out.attr, end_ns(out.attr_valid, out.attr_valid_nsec), asked);
     *ret_attr = out.attr;
     return 0;
@@ -366,7 +368,7 @@ static int make_locked(struct kernel *kernel, const struct client_place *place,
         return result;
     learn_entry_attr(kernel, &entry, 0);
     learn_name(kernel, place, &entry);
-    inode_outdate(kernel, place->dir);
+    inode_take(kernel, place->dir)->until_ns = 0;
     *ret_ino = entry.nodeid;
     return 0;
 }
@@ -410,7 +412,7 @@ static int remove_once(struct kernel *kernel, const struct client_place *place, 
     if (result == 0)
         result = kernel_ask(&kernel->device, &question, NULL, 0);
     if (result == 0) {
-        inode_outdate(kernel, place->dir);
+        inode_take(kernel, place->dir)->until_ns = 0;
         inode_outdate(kernel, ino);
     }
     if (result == 0 || result == -ENOENT)
@@ -485,8 +487,8 @@ static int rename_locked(struct kernel *kernel, const struct client_place *from,
     result = kernel_ask(&kernel->device, &question, NULL, 0);
     if (result == 0) {
         move(kernel, from, to, flags & META_RENAME_EXCHANGE);
-        inode_outdate(kernel, from->dir);
-        inode_outdate(kernel, to->dir);
+        inode_take(kernel, from->dir)->until_ns = 0;
+        inode_take(kernel, to->dir)->until_ns = 0;
         inode_outdate(kernel, ino);
         if (replaced)
             inode_outdate(kernel, replaced);

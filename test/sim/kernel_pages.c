@@ -503,8 +503,10 @@ int kernel_punch(struct kernel_file *file, uint64_t offset, uint64_t bytes)
     int result = pages_write_back(file);
     if (result == 0)
         result = ask_of(file, FUSE_FALLOCATE, &in, sizeof in);
+    fiber_sleep(file->kernel->call_stall_ns);
     if (result == 0)
         zero_up_to(file, offset, offset + bytes);
+    fiber_sleep(file->kernel->call_stall_ns / 4);
     file->inode->until_ns = 0;
     lock_give(&file->inode->lock);
     return result;

@@ -38,6 +38,7 @@ struct call {
     struct client_place to;
     uint64_t ino;
     uint32_t mode;
+    uint32_t links;
     int result;
 };
 
@@ -71,6 +72,7 @@ static int get_mode(struct kernel *kernel, struct call *call)
     struct fuse_attr attr = {0};
     int result = kernel_getattr(kernel, call->ino, &attr);
     call->mode = attr.mode;
+    call->links = attr.nlink;
     return result;
 }
 
@@ -221,6 +223,26 @@ static void crossed(struct run *run)
     expect(run, stalls <= ROUNDS / 2, "two removals wait for each other");
 }
 
+/* A program has the attributes of a directory, and stands still before the kernel takes them.
+ * Another one on the same mount makes a directory there. */
+static void overtaken(struct run *run)
+{
+    const struct call dir = {.kernel = run->kernels[0], .act = get_mode, .ino = run->dirs[0]};
+    for (uint32_t i = 0; i < 2; i++) {
+        struct claim late = {.call = dir};
+        wait_ns(run, REST_NS);
+        kernel_stall_calls(run->kernels[0], META_LEASE_NS / 4);
+        reactor_spawn(sim_node_reactor(run->programs[0]), "claim", claim_fiber, &late);
+        wait_ns(run, META_LEASE_NS / 8);
+        kernel_stall_calls(run->kernels[0], 0);
+        (void)on(run, 0, make,
+                 (struct call){.place = in(dir.ino, i ? "d1" : "d0"), .mode = S_IFDIR | 0755});
+        wait_ns(run, META_LEASE_NS / 4);
+        expect(run, late.done && on(run, 0, get_mode, dir).links == late.call.links + 1,
+               "a late answer hides a new directory");
+    }
+}
+
 /* The primary that gave the lease has died when the file is changed. */
 static void taken_over(struct run *run)
 {
@@ -289,6 +311,7 @@ static bool in_turns(uint64_t seed)
     replaced(run);
     claimed(run);
     crossed(run);
+    overtaken(run);
     stopped(run);
     taken_over(run);
     bool passed = !run->failed;

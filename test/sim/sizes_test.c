@@ -18,11 +18,12 @@
 #include "cluster.h"
 #include "kernel.h"
 
-enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 24, REOPEN_ONE_IN = 20 };
+enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 28, REOPEN_ONE_IN = 20 };
 enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, CUTS = 8, NONE = CELLS };
 enum { NO_PROCESS = 1 << 30 };  /* numbers of threads: the daemon finds none of them in /proc */
-enum { SCENES = 4 };            /* by either call, with the write lease and without */
-#define STUCK_NS (4 * NS_PER_S) /* below ENDED_NS of tail.c */
+enum { ADDERS = 4 };            /* scenes: by either call, with the write lease and without */
+enum { SCENES = ADDERS + 4 };   /* holes: by either open, in the inode and in an object */
+#define STUCK_NS (4 * NS_PER_S) /* below ENDED_NS of latch.c */
 #define STEP_NS  (400 * NS_PER_MS)
 
 struct cell {
@@ -264,6 +265,40 @@ static void late_adder_fiber(void *arg)
     program->done = true;
 }
 
+/* A call that makes a hole stands still after its answer. Another mount writes into the hole, and a
+ * second program here reads it all the time. */
+static void late_puncher_fiber(void *arg)
+{
+    struct program *program = arg;
+    struct run *run = program->run;
+    struct kernel *kernel = run->kernels[program->mount];
+    const bool punches = program == &run->programs[0], writes = program == &run->programs[1];
+    const uint32_t flags = writes           ? O_WRONLY
+                           : !punches       ? O_RDONLY
+                           : run->files % 2 ? O_WRONLY
+                                            : O_RDWR;
+    fiber_set_work(&program->thread);
+    CHECK(kernel_open(kernel, run->file.ino, flags, &program->file));
+    const uint64_t began_ns = env_now_ns();
+    program->own = punches ? (run->files % 4 < 2 ? 1 : CELLS - 1) : 0;
+    if (punches) {
+        change(program, false);
+        fiber_sleep_until(began_ns + STEP_NS);
+        kernel_stall_calls(kernel, 4 * STEP_NS);
+        CHECK(kernel_punch(program->file, 0, CELL_BYTES));
+        kernel_stall_calls(kernel, 0);
+    } else if (writes) {
+        fiber_sleep_until(began_ns + 2 * STEP_NS);
+        change(program, false);
+    }
+    while (flags == O_RDONLY && !run->failed && env_now_ns() < began_ns + 8 * STEP_NS) {
+        look(program, 0, false);
+        fiber_sleep(STEP_NS / 4);
+    }
+    CHECK(run->failed ? 0 : kernel_close(program->file));
+    program->done = true;
+}
+
 static void make_fiber(void *arg)
 {
     struct program *program = arg;
@@ -338,7 +373,8 @@ static bool run_seed(uint64_t seed, bool asked)
     while (run->files < FILES && !run->failed) {
         perform(run, 1, run->hosts, make_fiber);
         if (run->files <= SCENES)
-            perform(run, MOUNTS + 1, run->hosts, late_adder_fiber);
+            perform(run, MOUNTS + 1, run->hosts,
+                    run->files <= ADDERS ? late_adder_fiber : late_puncher_fiber);
         else
             perform(run, PROGRAMS, run->hosts, program_fiber);
         perform(run, MOUNTS, run->hosts, verify_fiber);

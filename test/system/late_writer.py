@@ -12,10 +12,11 @@ import mmap
 import os
 import signal
 import sys
+import tempfile
 import time
 
 import cluster
-from cluster import Cluster, check, wait_for
+from cluster import Cluster, check, run, wait_for
 
 PAGE = mmap.PAGESIZE
 STALL_S = 0.15  # a busy machine may hide the fault, but cannot fail the test
@@ -200,6 +201,18 @@ def other_askers(paths):
         check(os.access(paths[0], os.X_OK) == (mode == 0o755), f"access does not go by the new mode {mode:o}")
 
 
+def elsewhere(demo, core, there):
+    """Visits find a mount that is covered at its own place."""
+    with tempfile.TemporaryDirectory(prefix="claudefs moved ") as place:
+        run("mount", "--bind", demo.mnt, place)
+        run("mount", "--make-private", place)
+        run("mount", "-t", "tmpfs", "cover", demo.mnt)
+        try:
+            stall(demo, core, [f"{place}/tail", there], "fstat", 300)
+        finally:
+            run("umount", demo.mnt, place)
+
+
 def test():
     cores = os.sched_getaffinity(0)
     if len(cores) < 2 or os.waitpid(start(lambda: os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))), 0)[1]:
@@ -217,6 +230,7 @@ def test():
             for leased in (False, True):
                 late_adder(demo, core, [f"{path}-added" for path in paths], add, leased)
         other_askers([f"{path}-asked" for path in paths])
+        elsewhere(demo, core, paths[1])
 
 
 cluster.main(test)

@@ -10,7 +10,7 @@ import cluster
 from cluster import BUILD, Cluster, check, note
 
 PROGRAM = os.path.join(BUILD, "test", "twin", "twin")
-MISSING = ["--without", "reserve,gone,position"]  # in ClaudeFS; --with tries them all the same
+MISSING = ["--without", "position"]  # Linux forbids it (docs/limits.md); --with tries it all the same
 
 
 def test():

@@ -200,18 +200,9 @@ static int64_t run_unlink(struct side *side, const struct call *call)
     return unlink(side->name);
 }
 
-/* Linux answers ESTALE where it finds, under the locks of a rename, a directory that another mount
- * has moved (__d_unalias in fs/dcache.c). A look at the name before helps. */
 static int64_t run_rename(struct side *side, const struct call *call)
 {
-    unsigned flags = (unsigned)chosen(call);
-    struct stat stat;
-    int result = renameat2(AT_FDCWD, side->name, AT_FDCWD, side->other, flags);
-    if (result == 0 || errno != ESTALE)
-        return result;
-    (void)lstat(side->name, &stat);
-    (void)lstat(side->other, &stat);
-    return renameat2(AT_FDCWD, side->name, AT_FDCWD, side->other, flags);
+    return renameat2(AT_FDCWD, side->name, AT_FDCWD, side->other, (unsigned)chosen(call));
 }
 
 static int64_t run_link(struct side *side, const struct call *call)

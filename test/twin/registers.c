@@ -191,8 +191,7 @@ static int directory_make_one(struct place *place, uint64_t *value)
 
 static int directory_remove_one(struct place *place, uint64_t *value)
 {
-    int result = done(rmdir(place->path));
-    return result == -ESTALE ? -ENOENT : result; /* docs/limits.md: others have removed it twice */
+    return done(rmdir(place->path));
 }
 
 const struct register_kind register_kinds[] = {

@@ -77,17 +77,11 @@ static bool model_stat(const struct side *model, const struct call *call, struct
     return stat(name, ret_stat) == 0 || lstat(name, ret_stat) == 0;
 }
 
-enum { STALE_TRIES = 3 };
-
 static struct answer answer_of(struct side *side, const struct call *call)
 {
     side->data_bytes = 0;
     side->has_stat = false;
     int64_t result = operations[call->kind].run(side, call);
-    /* Linux looks at names twice. If another mount has moved or removed them both times, programs
-     * get ESTALE (docs/limits.md). */
-    for (int i = 0; i < STALE_TRIES && result < 0 && errno == ESTALE; i++)
-        result = operations[call->kind].run(side, call);
     return (struct answer){.result = result, .error = result < 0 ? errno : 0};
 }
 

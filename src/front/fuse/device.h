@@ -14,6 +14,7 @@ enum { FUSE_STORE_BYTES = 4096 }; /* of a file, in one notification */
 /* The way to a process that writes notifications (notifier.c). */
 struct fuse_notifier {
     int socket;
+    uint32_t device_number; /* of the mount; 0: not known */
     uint64_t ids;
     bool over;
     struct list notices;
@@ -45,6 +46,8 @@ struct fuse_device {
     may_yield bool (*renames)(struct fuse_device *device, uint32_t thread);
     /* Is it surely at a call that makes or takes a name? May be NULL: nobody knows. */
     may_yield bool (*changes_name)(struct fuse_device *device, uint32_t thread);
+    /* The same for calls that fail if the name is there: mkdir, mknod, symlink, link. */
+    may_yield bool (*adds_name)(struct fuse_device *device, uint32_t thread);
     /* by_file: the kernel has named an open file. May be NULL: nobody knows. */
     may_yield enum fuse_lock_state (*has_lock)(const struct fuse_request *request, bool by_file);
     /* Look up a name in the root of the mount, and remove that attribute unless it is NULL, as a

@@ -17,8 +17,8 @@
  *     an error, the dispatcher sends it.
  * I2. Bytes of the kernel are not trusted: lengths, strings, handles are checked in request.c and
  *     op_file.c before use.
- * I3. A node id is an inode number: lookups keep nothing, so FORGET means nothing. Inode numbers
- *     are never used again, so the generation is 0.
+ * I3. A node id is an inode number, or a stand-in (dirs.c). Lookups of files keep nothing. Inode
+ *     numbers are never used again, so the generation is 0.
  * I4. The device's end (ENODEV) ends the reader; fuse_front_run does not wait for requests that
  *     servers keep.
  * I5. A signal does not disturb a request that is answered soon, as on a local file system. After
@@ -421,6 +421,9 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->stores);
     list_init(&front->probes);
     list_init(&front->visits);
+    htable_init(&front->dirs.by_node);
+    htable_init(&front->dirs.by_place);
+    list_init(&front->latch_waiters);
     waitq_init(&front->dropped);
     fuse_through_init(&front->through);
     list_init(&front->interrupted);
@@ -434,8 +437,10 @@ void fuse_channel_start(struct fuse_front *front, struct fuse_device *device)
     *channel = (struct fuse_channel){.front = front, .device = device};
     assert(device->channel < FUSE_CHANNELS);
     front->devices[device->channel] = device;
-    if (front->readers == 0)
+    if (front->readers == 0) {
         client_on_forget(front->client, fuse_serve_forget, front);
+        client_on_latched(front->client, fuse_latch_recalled);
+    }
     front->readers++;
     fiber_spawn("fuse-reader", reader_fiber, channel);
 }
@@ -488,6 +493,7 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
         .renames = fuse_thread_renames,
         .has_lock = fuse_thread_has_lock,
         .changes_name = fuse_thread_changes_name,
+        .adds_name = fuse_thread_adds_name,
         .visit = device_visit,
         .fd = fd,
         .channel = channel,
@@ -549,7 +555,10 @@ static may_yield void front_start(struct fuse_front *front)
         front->result = fuse_queues_start(front);
     if (front->result < 0)
         return;
-    int result = fuse_readahead_set(options->mountpoint);
+    uint32_t *number = &options->keep->memory->device_number;
+    *number = *number ? *number : fuse_device_number(options->mountpoint);
+    front->notifier.device_number = *number;
+    int result = fuse_readahead_set(*number);
     if (result < 0)
         log_debug("fuse-readahead", "error=%s effect=\"the kernel's default\"", error_name(result));
     fuse_keep_tell(options->keep, -1);

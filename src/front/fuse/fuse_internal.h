@@ -4,10 +4,13 @@
 
 #include "client/client_adapter.h"
 #include "client/client_lock.h"
+#include "front/fuse/changed.h"
 #include "front/fuse/device.h"
+#include "front/fuse/dirs.h"
 #include "front/fuse/fuse.h"
 #include "front/fuse/fuse_abi.h"
 #include "front/fuse/fuse_op.h"
+#include "front/fuse/latch.h"
 #include "front/fuse/moved.h"
 #include "front/fuse/names.h"
 #include "front/fuse/notify.h"
@@ -113,11 +116,14 @@ struct fuse_front {
     uint64_t forgot_ns[FUSE_NAMED];            /* by inode: when the kernel forgot something */
     struct fuse_size sizes[FUSE_NAMED];        /* by inode */
     struct fuse_late lates[FUSE_WAITED];       /* by inode */
+    struct fuse_changed changed[FUSE_NAMED];   /* by inode */
+    struct fuse_latch latches[FUSE_WAITED];    /* by inode */
+    struct list latch_waiters;
     struct fuse_waited waited_threads[FUSE_WAITED];
     struct fuse_waited waited_inodes[FUSE_WAITED];
-    struct fuse_try tries[FUSE_LOOKED];     /* by number */
+    struct fuse_try tries[FUSE_TRIES];      /* by number */
     struct fuse_looked looked[FUSE_LOOKED]; /* by number */
-    struct fuse_names dirs;                 /* that the kernel has, */
+    struct fuse_dirs dirs;                  /* that the kernel has, */
     struct fuse_names files;                /* and all else */
     struct list holds;                      /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
@@ -159,9 +165,10 @@ struct fuse_request {
     struct fuse_front *front;
     struct fuse_device *device;
     struct buf *buf;
-    struct fuse_in_header head;
-    struct reader args;      /* what follows the header, */
-    struct slice extensions; /* and what follows that */
+    struct fuse_in_header head; /* nodeid: the inode */
+    uint64_t node;              /* the same, or the stand-in that the kernel has named (dirs.c) */
+    struct reader args;         /* what follows the header, */
+    struct slice extensions;    /* and what follows that */
     struct client_cred cred;
     uint32_t groups[META_GROUPS_MAX]; /* of cred, if it has any */
     uint64_t begun_ns;
@@ -205,6 +212,9 @@ may_yield int fuse_reply(struct fuse_request *request, const void *data, uint32_
 may_yield int fuse_reply_error(struct fuse_request *request, int error);
 may_yield int fuse_reply_data(struct fuse_request *request, const struct client_data *data);
 may_yield int fuse_reply_entry(struct fuse_request *request, const struct wire_attr *attr);
+/* The same with this node. The kernel may keep neither the name nor the attributes. */
+may_yield int fuse_reply_node(struct fuse_request *request, const struct wire_attr *attr,
+                              uint64_t node);
 void fuse_attr_encode(const struct wire_attr *attr, struct fuse_attr *ret_attr);
 /* The number that programs see. With inode32, different inodes may have the same. */
 uint64_t fuse_shown_ino(const struct fuse_front *front, uint64_t ino);
@@ -255,8 +265,12 @@ const struct fuse_row *fuse_row(uint32_t opcode); /* NULL: -ENOSYS */
 must_check int fuse_mount(const struct fuse_options *options, int *ret_fd);
 /* Look at the running kernel, and at the reactor. */
 void fuse_machine_look(struct fuse_machine *ret_machine);
+/* The minor device number of what is mounted there; the major one is 0. 0: not known. */
+uint32_t fuse_device_number(const char *mountpoint);
+/* Call fn with each path at which all of that device is mounted, until it returns true. Blocks. */
+void fuse_each_place(uint32_t device, bool (*fn)(void *context, const char *place), void *context);
 /* Let the kernel read ahead as much as one request carries. 0 or -errno (not root). */
-must_check int fuse_readahead_set(const char *mountpoint);
+must_check int fuse_readahead_set(uint32_t device);
 /* The next message of one byte on a socket, and the device's descriptor that came with it, or -EIO:
  * none came, or there is no message (*ret_kind is untouched then). flags: of recvmsg(2). */
 must_check int fuse_receive_fd(int socket, int flags, char *ret_kind);

@@ -615,6 +615,8 @@ static int64_t crowd_writev(struct fuse_device *self, const struct iovec *parts,
 {
     struct fuse_out_header head;
     memcpy(&head, parts[0].iov_base, sizeof head);
+    if (head.unique == 0)
+        return head.len;
     uint32_t index = (uint32_t)(head.unique / 2 - 1);
     CHECK(index < CROWD);
     crowd.replies[index]++;

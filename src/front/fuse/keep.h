@@ -54,6 +54,7 @@ struct keep_memory {
     uint32_t files_top; /* no handle beyond was ever used */
     uint32_t closed_count;
     uint32_t short_setxattr; /* the kernel lacks FUSE_SETXATTR_EXT */
+    uint32_t device_number;  /* of fuse_device_number */
     struct fuse_features features;
     struct client_kept client;
     struct client_opened closed[KEEP_CLOSED]; /* the last ones, in a ring */

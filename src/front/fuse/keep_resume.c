@@ -33,6 +33,8 @@ static uint32_t files_restore(struct fuse_front *front)
         row->direct = kept->open_flags & FOPEN_DIRECT_IO;
         row->sync = kept->sync;
         row->file = client_file_restore(front->client, &kept->opened);
+        if (client_file_access(row->file) & META_WRITES)
+            client_latch(front->client, kept->opened.ino, true); /* latch.c */
         count++;
     }
     client_files_restored(front->client);

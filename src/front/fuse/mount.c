@@ -3,6 +3,7 @@
 #include "front/fuse/fuse_internal.h"
 
 #include <fcntl.h>
+#include <limits.h>
 #include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -208,52 +209,74 @@ int fuse_mount(const struct fuse_options *options, int *ret_fd)
     return result;
 }
 
-/* The mount table has octal escapes for blanks, tabs, ends of lines and backslashes. */
-static bool names_place(const char *listed, const char *place)
+/* A line of the mount table. */
+struct mount_row {
+    uint32_t device;
+    char place[PATH_MAX];
+};
+
+/* The table has octal escapes for blanks, tabs, ends of lines and backslashes. */
+static void unescape(char *text)
 {
-    for (; *place; place++) {
-        char text[5];
-        const bool escaped = strchr(" \t\n\\", *place);
-        const int bytes = snprintf(text, sizeof text, escaped ? "\\%03o" : "%c", (uint8_t)*place);
-        if (strncmp(listed, text, (size_t)bytes) != 0)
-            return false;
-        listed += bytes;
+    for (const char *from = text; (*text = *from) != '\0'; text++) {
+        const bool escaped = from[0] == '\\' && strspn(from + 1, "01234567") >= 3;
+        if (escaped)
+            *text = (char)((from[1] - '0') << 6 | (from[2] - '0') << 3 | (from[3] - '0'));
+        from += escaped ? 4 : 1;
     }
-    return *listed == '\0';
 }
 
-/* The mount's device number as text. By the mount table: a stat would ask ourselves. */
-static int device_number(const char *mountpoint, char text[32])
+/* The next mount of a whole file system without a disk. A stat would ask ourselves. */
+static bool next_row(FILE *table, struct mount_row *ret_row)
 {
-    char line[8192], number[32], place[4096];
-    int result = -ENOENT;
-    FILE *table = fopen("/proc/self/mountinfo", "re");
-    if (!table)
-        return -errno;
-    while (fgets(line, sizeof line, table)) { /* the last one lies on top */
-        if (sscanf(line, "%*u %*u %31s %*s %4095s", number, place) == 2 &&
-            names_place(place, mountpoint)) {
-            memcpy(text, number, sizeof number);
-            result = 0;
+    char line[3 * PATH_MAX];
+    while (fgets(line, sizeof line, table)) {
+        char *device = strstr(line, " 0:");
+        if (!device)
+            continue;
+        ret_row->device = (uint32_t)strtoul(device + strlen(" 0:"), &device, 10);
+        if (strncmp(device, " / ", 3) == 0 && sscanf(device + 3, "%4095s", ret_row->place) == 1) {
+            unescape(ret_row->place);
+            return true;
         }
     }
-    fclose(table);
-    return result;
+    return false;
 }
 
-int fuse_readahead_set(const char *mountpoint)
+uint32_t fuse_device_number(const char *mountpoint)
 {
-    char number[32], path[96], value[16];
-    int result = device_number(mountpoint, number);
-    if (result < 0)
-        return result;
-    snprintf(path, sizeof path, "/sys/class/bdi/%s/read_ahead_kb", number);
+    struct mount_row row;
+    uint32_t device = 0;
+    FILE *table = fopen("/proc/self/mountinfo", "re");
+    if (!table)
+        return 0;
+    while (next_row(table, &row)) /* the last one lies on top */
+        device = strcmp(row.place, mountpoint) == 0 ? row.device : device;
+    fclose(table);
+    return device;
+}
+
+void fuse_each_place(uint32_t device, bool (*fn)(void *context, const char *place), void *context)
+{
+    struct mount_row row;
+    FILE *table = fopen("/proc/self/mountinfo", "re");
+    if (!table)
+        return;
+    while (next_row(table, &row) && (row.device != device || !fn(context, row.place)))
+        continue;
+    fclose(table);
+}
+
+int fuse_readahead_set(uint32_t device)
+{
+    char path[96], value[16];
+    snprintf(path, sizeof path, "/sys/class/bdi/0:%u/read_ahead_kb", device);
     int fd = open(path, O_WRONLY | O_CLOEXEC);
     if (fd < 0)
         return -errno;
     int bytes = snprintf(value, sizeof value, "%d", FUSE_IO_MAX / 1024);
     ssize_t count = write(fd, value, (size_t)bytes);
-    result = count < 0 ? -errno : 0;
+    const int result = count < 0 ? -errno : 0;
     close(fd);
     return result;
 }

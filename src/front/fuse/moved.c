@@ -27,23 +27,25 @@
  *
  * A directory that another mount has moved makes trouble even if its new name was never asked for
  * before. A kernel has a directory in one place only. If it still has it in the old one, it has to
- * move it, and cannot while a rename has locked the directories: the rename would fail with ESTALE.
- * So we remember where the kernel has a directory, and have it forget that first. The other mount
- * may move it again meanwhile. If a second try finds it by the old name and then by the new one,
- * the new one is said to be absent, as for files.
+ * move it. That fails with ESTALE while any rename has locked the directories (__d_unalias). So it
+ * is told to forget the old name first. If it has the directory even then, it may try, and the
+ * thread's next request shows whether that has worked. But if it will not try again, the answer is
+ * a stand-in (dirs.c): in a second try, and in mkdir and its like, which have none. So it is if the
+ * kernel has the directory above the new place. It would say ELOOP.
  *
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. Threads
- * whose numbers share a place may displace each other's row. */
+ * whose numbers share a place may displace each other's row. A mkdir that /proc does not show may
+ * get ESTALE in place of EEXIST. */
 #include <string.h>
 #include <sys/stat.h>
 
 #include "base/plant.h"
 #include "front/fuse/fuse_internal.h"
 
-#define TRY_NS      NS_PER_S        /* the second try follows at once, */
-#define LOCKED_NS   (60 * NS_PER_S) /* or when others have let go of the directories */
-#define FORGET_NS   (5 * NS_PER_MS)
-#define UNLOCKED_NS (200 * NS_PER_MS) /* on a busy machine */
+#define TRY_NS    NS_PER_S         /* the second try follows at once, */
+#define LOCKED_NS (60 * NS_PER_S)  /* or when others have let go of the directories */
+#define NAMED_NS  (20 * NS_PER_MS) /* the kernel may not have taken an answer yet */
+#define FORGET_NS (5 * NS_PER_MS)
 
 static may_yield bool caller_renames(const struct fuse_request *request)
 {
@@ -55,7 +57,7 @@ static may_yield bool caller_renames(const struct fuse_request *request)
 
 static struct fuse_try *try_place(const struct fuse_request *request)
 {
-    return &request->front->tries[request->head.pid % FUSE_LOOKED];
+    return &request->front->tries[request->head.pid % FUSE_TRIES];
 }
 
 static bool is_trying(const struct fuse_request *request, uint64_t within_ns)
@@ -70,6 +72,12 @@ static bool is_second_try(const struct fuse_request *request, const struct clien
     const struct fuse_try *try = try_place(request);
     return is_trying(request, within_ns) && try->from == fuse_hash_place(from) &&
            try->to == fuse_hash_place(to);
+}
+
+/* May the kernel itself have ended the first try? */
+static bool has_failed(const struct fuse_request *request)
+{
+    return is_trying(request, LOCKED_NS) && try_place(request)->failed;
 }
 
 static void end_try(struct fuse_try *try)
@@ -94,8 +102,7 @@ static void note_try(const struct fuse_request *request, const struct client_pla
 void fuse_change_begins(struct fuse_request *request, const struct client_place *from,
                         const struct client_place *to)
 {
-    bool again = try_place(request)->dir && is_trying(request, TRY_NS);
-    request->cred.yields = !again && !is_second_try(request, from, to, LOCKED_NS);
+    request->cred.yields = !has_failed(request) && !is_second_try(request, from, to, LOCKED_NS);
 }
 
 /* The kernel knows what was changed from here. */
@@ -107,10 +114,15 @@ static void forget_looked(struct fuse_front *front, const struct client_place *p
     }
 }
 
+static struct fuse_looked *own_looked(const struct fuse_request *request)
+{
+    return &request->front->looked[request->head.pid % FUSE_LOOKED];
+}
+
 /* What the thread looks up next is for another call. */
 static void forget_own_looked(const struct fuse_request *request)
 {
-    struct fuse_looked *row = &request->front->looked[request->head.pid % FUSE_LOOKED];
+    struct fuse_looked *row = own_looked(request);
     if (row->pid == request->head.pid)
         row->ino = 0;
 }
@@ -118,7 +130,7 @@ static void forget_own_looked(const struct fuse_request *request)
 void fuse_note_absent(struct fuse_request *request, const struct client_place *place)
 {
     forget_own_looked(request);
-    fuse_note_gone(request->front, place);
+    fuse_note_gone(request->front, &(struct client_place){request->node, place->name});
 }
 
 int fuse_change_ends(struct fuse_request *request, const struct client_place *from,
@@ -132,8 +144,6 @@ int fuse_change_ends(struct fuse_request *request, const struct client_place *fr
     forget_own_looked(request);
     if (result == 0)
         forget_looked(request->front, from);
-    if (result == 0 && to)
-        fuse_note_moved(request->front, from, to);
     return result;
 }
 
@@ -176,7 +186,7 @@ static may_yield int check_again(const struct fuse_request *request,
         return 0;
     bool forgotten = is_forgotten(try, FORGET_NS);
     if (!forgotten)
-        return -ESTALE;
+        return -ERR_CROSSED;
     end_try(try);
     return 0;
 }
@@ -189,77 +199,128 @@ static may_yield int check_rename(struct fuse_request *request, const struct fus
     if (!caller_renames(request) || still_leads(request, &old, ino))
         return 0;
     struct fuse_try *try = try_place(request);
-    if (is_second_try(request, &old, place, TRY_NS)) {
+    if (is_trying(request, TRY_NS) || has_failed(request)) {
+        try->to = fuse_hash_place(place);
         try->hidden = true;
         return -ENOENT;
     }
     note_try(request, &old, place);
     try->notice = fuse_forget_name(request->front, old.dir, old.name, 0);
-    return is_forgotten(try, FORGET_NS) ? 0 : -ESTALE;
-}
-
-/* ---- directories that have moved ------------------------------------------------------------- */
-
-/* source: the thread has just found the directory in another place. */
-static may_yield int check_dir(struct fuse_request *request, const struct client_place *place,
-                               const struct wire_attr *attr, bool source)
-{
-    struct fuse_front *front = request->front;
-    const struct fuse_looked *known = fuse_dir_name(front, attr->ino);
-    if (!known || known->dir == place->dir) { /* there it needs no further lock */
-        fuse_note_name(front, place, attr);
-        return 0;
-    }
-    const struct fuse_looked before = *known;
-    const struct client_place old = {before.dir, slice_of(before.name, before.bytes)};
-    struct fuse_notice *notice = fuse_forget_name(front, old.dir, old.name, 0);
-    bool settled = fuse_notice_await(notice, env_now_ns() + FORGET_NS);
-    if (!settled && !caller_renames(request)) { /* another program is at work there */
-        (void)fuse_notice_await(notice, env_now_ns() + UNLOCKED_NS);
-        settled = true;
-    }
-    if (settled) {
-        fuse_notice_put(notice);
-        fuse_note_name(front, place, attr);
-        return 0;
-    }
-    if (source && is_trying(request, TRY_NS)) {
-        fuse_notice_put(notice);
-        return -ENOENT;
-    }
-    note_try(request, &old, place);
-    try_place(request)->dir = attr->ino;
-    try_place(request)->notice = notice;
-    return -ESTALE;
-}
-
-/* A second try begins with the directories on the way. Nobody has locked the last ones yet, so the
- * kernel can forget the old name now. */
-static may_yield void await_notice(const struct fuse_request *request,
-                                   const struct client_place *place)
-{
-    struct fuse_try *try = try_place(request);
-    uint64_t dir = try->dir;
-    if (try->thread != request->head.pid + 1 || !dir || !try->notice)
-        return;
-    if (is_forgotten(try, try->to == fuse_hash_place(place) ? 0 : UNLOCKED_NS))
-        fuse_dir_forgotten(request->front, dir);
+    return is_forgotten(try, FORGET_NS) ? 0 : -ERR_CROSSED;
 }
 
 int fuse_check_moved(struct fuse_request *request, const struct client_place *place,
                      const struct wire_attr *attr)
 {
-    await_notice(request, place);
-    struct fuse_looked *row = &request->front->looked[request->head.pid % FUSE_LOOKED];
+    struct fuse_looked *row = own_looked(request);
     const struct fuse_looked before = *row;
     row->pid = request->head.pid;
     fuse_looked_set(row, place, attr->ino);
     bool same = before.pid == row->pid && before.ino == attr->ino && !PLANT(FUSE_MOVED_TWICE);
-    bool again = same && fuse_looked_is(&before, place);
-    if (S_ISDIR(attr->mode))
-        return check_dir(request, place, attr, same && !again);
-    fuse_note_name(request->front, place, attr);
-    if (again)
+    fuse_note_name(request, place, attr);
+    if (same && fuse_looked_is(&before, place))
         return check_again(request, place);
     return same ? check_rename(request, &before, place, attr->ino) : 0;
+}
+
+/* ---- directories that have moved ------------------------------------------------------------- */
+
+/* The thread has got to the directory. Others may have been told of another place meanwhile. */
+static void confirm(const struct fuse_request *request, const struct fuse_try *try)
+{
+    const struct fuse_looked *row = own_looked(request);
+    const struct client_place place = {row->dir, slice_of(row->name, row->bytes)};
+    struct fuse_dir *dir = fuse_dir_find(request->front, try->dir);
+    if (dir && dir->moves == try->move && row->pid == request->head.pid && row->ino == try->dir)
+        fuse_dir_note(request->front, &place, &dir->attr);
+    else if (dir)
+        dir->unsure = true;
+}
+
+void fuse_moved_sees(const struct fuse_request *request)
+{
+    const uint32_t opcode = request->head.opcode;
+    struct fuse_try *try = try_place(request);
+    if (try->thread != request->head.pid + 1)
+        return;
+    const bool takes = opcode == FUSE_RMDIR || opcode == FUSE_RENAME || opcode == FUSE_RENAME2;
+    const bool walks = opcode == FUSE_LOOKUP || opcode == FUSE_GETATTR || opcode == FUSE_GETXATTR ||
+                       opcode == FUSE_READLINK;
+    const bool has_moved = try->dir && (takes || try->dir == request->node);
+    if (has_moved)
+        confirm(request, try);
+    try->failed = try->failed || try->dir;
+    try->dir = 0;
+    if (has_moved || !(walks || takes || opcode == FUSE_UNLINK))
+        end_try(try);
+}
+
+/* If the kernel had another inode by the name, it has only learnt that. It forgets our answer, and
+ * asks again in the same try. */
+void fuse_moved_forgets(struct fuse_front *front, uint64_t node)
+{
+    struct fuse_dir *dir = fuse_dir_find(front, node);
+    if (!dir || !dir->checker)
+        return;
+    struct fuse_try *try = &front->tries[(dir->checker - 1) % FUSE_TRIES];
+    if (try->thread == dir->checker && try->move == dir->moves && !try->from)
+        end_try(try);
+    dir->checker = 0;
+}
+
+/* True: the kernel does not have the directory any more, and nobody is about to bring it. */
+static may_yield bool shake_off(struct fuse_request *request, uint64_t ino)
+{
+    struct fuse_front *front = request->front;
+    const struct fuse_dir *dir = fuse_dir_find(front, ino);
+    if (!dir)
+        return true;
+    struct fuse_notice *notice = fuse_forget_name(front, dir->place.dir, dir->place.name, 0);
+    (void)fuse_notice_await(notice, env_now_ns() + FORGET_NS);
+    fuse_notice_put(notice);
+    return !fuse_has_inode(request, ino) && *fuse_named_ns(front, ino) + NAMED_NS < env_now_ns();
+}
+
+/* The attributes are valid for no time, so the thread asks for them if it gets there. */
+static may_yield int reply_to_move(struct fuse_request *request, const struct client_place *place,
+                                   const struct wire_attr *attr)
+{
+    struct fuse_looked *row = own_looked(request);
+    struct fuse_dir *dir = fuse_dir_find(request->front, attr->ino);
+    note_try(request, NULL, NULL);
+    try_place(request)->dir = attr->ino;
+    try_place(request)->move = ++dir->moves;
+    dir->checker = fuse_ino_at(request->front, place) ? request->head.pid + 1 : 0;
+    dir->unsure = true;
+    fuse_note_gone(request->front, place);
+    row->pid = request->head.pid;
+    fuse_looked_set(row, place, attr->ino);
+    return fuse_reply_node(request, attr, attr->ino);
+}
+
+static may_yield bool has_no_other_try(const struct fuse_request *request)
+{
+    struct fuse_device *device = request->device;
+    return (is_trying(request, LOCKED_NS) && !PLANT(FUSE_NO_STAND_IN)) ||
+           (device->adds_name && device->adds_name(device, request->head.pid));
+}
+
+int fuse_reply_dir(struct fuse_request *request, const struct client_place *place,
+                   const struct wire_attr *attr)
+{
+    struct fuse_front *front = request->front;
+    const struct client_place there = {request->node, place->name};
+    forget_own_looked(request);
+    if (fuse_dir_is_elsewhere(front, attr->ino, there.dir)) {
+        const bool above = fuse_dir_is_above(front, attr->ino, there.dir);
+        const bool stays = above || !shake_off(request, attr->ino);
+        if (stays && (above || has_no_other_try(request))) {
+            fuse_note_gone(front, &there);
+            return fuse_reply_node(request, attr, fuse_stand_in(front, &there, attr));
+        }
+        if (stays && fuse_dir_find(front, attr->ino))
+            return reply_to_move(request, &there, attr);
+    }
+    fuse_note_name(request, place, attr);
+    return fuse_reply_entry(request, attr);
 }

@@ -10,16 +10,18 @@ struct fuse_front;
 struct fuse_notice;
 struct fuse_request;
 
-enum { FUSE_LOOKED = 64 };
+enum { FUSE_LOOKED = 64, FUSE_TRIES = 1024 };
 
-/* A thread whose rename or removal got ESTALE. */
+/* A thread whose call got ESTALE, from us or perhaps from the kernel. */
 struct fuse_try {
     uint32_t thread; /* its number + 1; 0: free */
     uint64_t since_ns;
     uint64_t from; /* hashes of the names */
     uint64_t to;
     bool hidden;                /* the second name was said to be absent */
-    uint64_t dir;               /* this directory has moved: one ESTALE is enough */
+    uint64_t dir;               /* the kernel was to move this directory, */
+    uint32_t move;              /* as this one of its moves, */
+    bool failed;                /* and the thread has not been seen to use it */
     struct fuse_notice *notice; /* that the file has moved; or NULL */
 };
 
@@ -28,7 +30,14 @@ void fuse_change_begins(struct fuse_request *request, const struct client_place 
                         const struct client_place *to);
 int fuse_change_ends(struct fuse_request *request, const struct client_place *from,
                      const struct client_place *to, int result);
-/* A LOOKUP found this inode at the place. 0, or the error that is the answer instead. */
+/* Before a request is served. */
+void fuse_moved_sees(const struct fuse_request *request);
+/* The kernel forgets answers about this node. */
+void fuse_moved_forgets(struct fuse_front *front, uint64_t node);
+/* Answer a LOOKUP that has found this directory at the place. As fuse_reply. */
+may_yield int fuse_reply_dir(struct fuse_request *request, const struct client_place *place,
+                             const struct wire_attr *attr);
+/* A LOOKUP found this file at the place. 0, or the error that is the answer instead. */
 may_yield must_check int fuse_check_moved(struct fuse_request *request,
                                           const struct client_place *place,
                                           const struct wire_attr *attr);

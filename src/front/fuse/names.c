@@ -1,21 +1,18 @@
 /* SPDX-License-Identifier: MIT */
 /* By which names the kernel knows inodes.
  *
- * Problem. Two times we have to tell the kernel a name, and only know the inode:
- *  - It has a directory in one place only, and has to forget that first if another mount has moved
- *    the directory (moved.c).
- *  - Who may call chmod, chown and utimes, or take a name out of a sticky directory, depends on the
- *    owner. The kernel goes by the last owner that it heard of (setattr_prepare, __check_sticky),
- *    even if it was told that the attributes are out of date. If another mount has changed the
- *    owner, the new one would get EPERM.
+ * Problem. Who may call chmod, chown and utimes, or take a name out of a sticky directory, depends
+ * on the owner. The kernel goes by the last owner that it heard of (setattr_prepare,
+ * __check_sticky), even if it was told that the attributes are out of date. If another mount has
+ * changed the owner, the new one would get EPERM.
  *
  * Way. We remember the last name of each inode that the kernel got. A LOOKUP brings attributes. So
  * when the attributes are recalled, the name expires too, and the kernel asks before it uses it.
  * A file's name is never valid for longer than its attributes (fuse_entry_encode).
  *
  * Limits. Of a file with several names only the last one expires; the others do when their lease
- * ends. So does the name of a directory whose attributes were not leased. The tables have a fixed
- * size: what was displaced is not known. */
+ * ends. So does the name of a directory whose attributes were not leased. The table of files has
+ * a fixed size: what was displaced is not known. Directories are in dirs.c. */
 #include "front/fuse/names.h"
 
 #include <string.h>
@@ -45,7 +42,7 @@ bool fuse_looked_is(const struct fuse_looked *row, const struct client_place *pl
     return row->dir == place->dir && slice_equal(slice_of(row->name, row->bytes), place->name);
 }
 
-/* ---- one table --------------------------------------------------------------------------- */
+/* ---- files ------------------------------------------------------------------------------- */
 
 static struct fuse_looked *find(struct fuse_names *names, uint64_t ino)
 {
@@ -75,65 +72,65 @@ static struct fuse_looked *find_at(struct fuse_names *names, const struct client
     return row->ino && fuse_looked_is(row, place) ? row : NULL;
 }
 
-/* What was at the new place may be gone. Then its row says nothing to anybody. */
-static void move(struct fuse_names *names, const struct client_place *from,
-                 const struct client_place *to)
-{
-    const struct fuse_looked *moved = find_at(names, from), *other = find_at(names, to);
-    uint64_t moved_ino = moved ? moved->ino : 0;
-    if (other)
-        note(names, from, other->ino);
-    if (moved_ino)
-        note(names, to, moved_ino);
-}
-
 static void forget(struct fuse_looked *row)
 {
     if (row)
         row->ino = 0;
 }
 
-/* ---- both: many files do not displace a directory ---------------------------------------- */
+/* ---- files and directories --------------------------------------------------------------- */
 
-void fuse_note_name(struct fuse_front *front, const struct client_place *place,
+void fuse_note_name(const struct fuse_request *request, const struct client_place *place,
                     const struct wire_attr *attr)
 {
-    note(S_ISDIR(attr->mode) ? &front->dirs : &front->files, place, attr->ino);
+    struct fuse_front *front = request->front;
+    const struct client_place there = {request->node, place->name};
+    if (S_ISDIR(attr->mode)) {
+        forget(find_at(&front->files, &there));
+        fuse_dir_note(front, &there, attr);
+    } else {
+        fuse_dir_gone(front, &there);
+        note(&front->files, &there, attr->ino);
+    }
 }
 
 void fuse_note_moved(struct fuse_front *front, const struct client_place *from,
-                     const struct client_place *to)
+                     const struct client_place *to, bool exchanged)
 {
-    move(&front->dirs, from, to);
-    move(&front->files, from, to);
+    struct fuse_looked *moved = find_at(&front->files, from), *other = find_at(&front->files, to);
+    const uint64_t moved_ino = moved ? moved->ino : 0, other_ino = other ? other->ino : 0;
+    forget(other);
+    if (moved_ino)
+        note(&front->files, to, moved_ino);
+    if (other_ino && exchanged)
+        note(&front->files, from, other_ino);
+    fuse_dirs_moved(front, from, to, exchanged);
 }
 
 void fuse_note_gone(struct fuse_front *front, const struct client_place *place)
 {
-    forget(find_at(&front->dirs, place));
+    fuse_dir_gone(front, place);
     forget(find_at(&front->files, place));
 }
 
-const struct fuse_looked *fuse_dir_name(struct fuse_front *front, uint64_t ino)
+uint64_t fuse_ino_at(struct fuse_front *front, const struct client_place *place)
 {
-    return find(&front->dirs, ino);
-}
-
-void fuse_dir_forgotten(struct fuse_front *front, uint64_t ino)
-{
-    forget(find(&front->dirs, ino));
+    const struct fuse_looked *file = find_at(&front->files, place);
+    const struct fuse_dir *dir = fuse_dir_at(front, place);
+    return file ? file->ino : dir ? dir->attr.ino : 0;
 }
 
 void fuse_expire_name(struct fuse_front *front, uint64_t ino)
 {
-    struct fuse_looked *row = find(&front->dirs, ino);
-    if (!row)
-        row = find(&front->files, ino);
-    if (!row || row->expired || !front->expires)
+    struct fuse_dir *dir = fuse_dir_find(front, ino);
+    struct fuse_looked *file = dir ? NULL : find(&front->files, ino);
+    bool *expired = dir && dir->placed ? &dir->expired : file ? &file->expired : NULL;
+    if (!expired || *expired || !front->expires)
         return;
-    row->expired = true;
-    struct fuse_notice *notice =
-        fuse_forget_name(front, row->dir, slice_of(row->name, row->bytes), FUSE_EXPIRE_ONLY);
+    *expired = true;
+    const struct client_place place =
+        dir ? dir->place : (struct client_place){file->dir, slice_of(file->name, file->bytes)};
+    struct fuse_notice *notice = fuse_forget_name(front, place.dir, place.name, FUSE_EXPIRE_ONLY);
     (void)fuse_notice_await(notice, env_now_ns() + EXPIRE_NS);
     fuse_notice_put(notice);
 }

@@ -7,6 +7,7 @@
 #include "client/client.h"
 
 struct fuse_front;
+struct fuse_request;
 
 enum { FUSE_NAMES = 1024, FUSE_NAME_WAYS = 4 };
 
@@ -20,6 +21,7 @@ struct fuse_looked {
     bool expired; /* the kernel asks before it uses the name */
 };
 
+/* Of all but directories. */
 struct fuse_names {
     struct fuse_looked rows[FUSE_NAMES]; /* by inode: each has a choice of FUSE_NAME_WAYS */
     uint16_t at[FUSE_NAMES];             /* by name: its row */
@@ -30,17 +32,17 @@ uint64_t fuse_hash_place(const struct client_place *place);
 void fuse_looked_set(struct fuse_looked *row, const struct client_place *place, uint64_t ino);
 bool fuse_looked_is(const struct fuse_looked *row, const struct client_place *place);
 
-/* The kernel gets this name of the inode. */
-void fuse_note_name(struct fuse_front *front, const struct client_place *place,
+/* The answer to the request gives the kernel this name of the inode. */
+void fuse_note_name(const struct fuse_request *request, const struct client_place *place,
                     const struct wire_attr *attr);
-/* It has moved what was there, or exchanged two names. */
+/* In the next three, a place has the node by which the kernel knows its directory.
+ * The kernel has moved what was there, or exchanged two names. */
 void fuse_note_moved(struct fuse_front *front, const struct client_place *from,
-                     const struct client_place *to);
+                     const struct client_place *to, bool exchanged);
 /* It has nothing there. */
 void fuse_note_gone(struct fuse_front *front, const struct client_place *place);
-/* Where it has the directory; NULL: not known. */
-const struct fuse_looked *fuse_dir_name(struct fuse_front *front, uint64_t ino);
-void fuse_dir_forgotten(struct fuse_front *front, uint64_t ino);
+/* What it has there; 0: not known. */
+uint64_t fuse_ino_at(struct fuse_front *front, const struct client_place *place);
 /* The inode's attributes were recalled: have the kernel ask before it uses the name. */
 may_yield void fuse_expire_name(struct fuse_front *front, uint64_t ino);
 

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: MIT */
-/* Goal: when attributes are recalled, the kernel is told to ask before it uses the inode's name. It
- * is the name that the kernel has.
- * Method: a device that notes which names it is told. */
+/* Goal: when attributes are recalled, the kernel is told to ask before it uses the inode's name. A
+ * directory that another mount has moved or removed gives no program ESTALE.
+ * Method: requests as bytes, with a client on fake servers behind them, and a device that notes
+ * which names it is told. It never lets go of a directory. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <string.h>
@@ -10,21 +11,71 @@
 #include <cmocka.h>
 
 #include "client/client_test_util.h"
-#include "front/fuse/share.h"
+#include "front/fuse/keep.h"
 
-static struct fuse_front front;
-static struct fuse_notify_inval_entry_out told;
-static char told_name[META_NAME_MAX + 1];
+enum { THREAD = 1 << 30 };
+
+static struct {
+    struct fuse_front front;
+    struct fuse_device device;
+    struct fuse_notify_inval_entry_out told;
+    char told_name[META_NAME_MAX + 1];
+    int error;
+    union {
+        struct fuse_entry_out entry;
+        struct fuse_attr_out attr;
+    } reply;
+} test;
 
 static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, int count)
 {
     struct fuse_out_header head;
     memcpy(&head, parts[0].iov_base, sizeof head);
-    if (head.error == FUSE_NOTIFY_INVAL_ENTRY) {
-        memcpy(&told, parts[1].iov_base, sizeof told);
-        memcpy(told_name, parts[2].iov_base, parts[2].iov_len);
+    if (head.unique != 0) {
+        test.error = head.error;
+        if (count == 2 && parts[1].iov_len > 0)
+            memcpy(&test.reply, parts[1].iov_base, MIN(parts[1].iov_len, sizeof test.reply));
+    } else if (head.error == FUSE_NOTIFY_INVAL_ENTRY) {
+        memcpy(&test.told, parts[1].iov_base, sizeof test.told);
+        memcpy(test.told_name, parts[2].iov_base, parts[2].iov_len);
     }
     return head.len;
+}
+
+static int serve(uint32_t opcode, uint64_t node, struct slice fixed, const char *name)
+{
+    struct fuse_request request = {
+        .front = &test.front, .device = &test.device, .begun_ns = env_now_ns()};
+    const size_t name_bytes = name ? strlen(name) + 1 : 0;
+    const struct fuse_in_header head = {.len = (uint32_t)(sizeof head + fixed.bytes + name_bytes),
+                                        .opcode = opcode,
+                                        .unique = 2,
+                                        .nodeid = node,
+                                        .pid = THREAD};
+    struct buf *buf = buf_new(head.len);
+    struct writer writer;
+    struct client_work work;
+    writer_init(&writer, buf->data, head.len);
+    writer_put(&writer, &head, sizeof head);
+    writer_put(&writer, fixed.data, fixed.bytes);
+    writer_put(&writer, name ? name : "", name_bytes);
+    client_work_begin(&work, test.front.client, NULL);
+    CHECK(fuse_request_begin(&request, buf, head.len) == 0);
+    fuse_request_serve(&request);
+    client_work_end(&work);
+    buf_put(buf);
+    return test.error;
+}
+
+static void start(void)
+{
+    const struct fuse_keep_fds fds = {.memory = -1, .keeper = -1};
+    struct fuse_options mount = {.mountpoint = "/mnt"};
+    memset(&test, 0, sizeof test);
+    test.device = (struct fuse_device){.writev = test_writev, .notify = test_writev};
+    CHECK(fuse_keep_open(&fds, &mount.keep) == 0);
+    fuse_front_init(&test.front, fake_client(&(struct client_options){0}), &mount);
+    test.front.devices[0] = &test.device;
 }
 
 static struct client_place place_of(uint64_t dir, const char *name)
@@ -32,62 +83,153 @@ static struct client_place place_of(uint64_t dir, const char *name)
     return (struct client_place){dir, slice_of(name, strlen(name))};
 }
 
+/* ---- owners ---------------------------------------------------------------------------------- */
+
 static void note(uint64_t dir, const char *name, uint64_t ino, uint32_t mode)
 {
     const struct client_place place = place_of(dir, name);
-    fuse_note_name(&front, &place, &(struct wire_attr){.ino = ino, .mode = mode});
+    fuse_note_name(&(struct fuse_request){.front = &test.front, .node = dir}, &place,
+                   &(struct wire_attr){.ino = ino, .mode = mode});
 }
 
 /* Another mount changes the inode. Is the kernel told this name? NULL: it is told none. */
 static may_yield bool expires(uint64_t ino, uint64_t dir, const char *name)
 {
-    told = (struct fuse_notify_inval_entry_out){0};
-    fuse_serve_forget(&front, ino, (struct slice){0}, false);
+    test.told = (struct fuse_notify_inval_entry_out){0};
+    fuse_serve_forget(&test.front, ino, (struct slice){0}, false);
     if (!name)
-        return told.parent == 0;
-    return told.parent == dir && told.flags == FUSE_EXPIRE_ONLY && strcmp(told_name, name) == 0;
+        return test.told.parent == 0;
+    return test.told.parent == dir && test.told.flags == FUSE_EXPIRE_ONLY &&
+           strcmp(test.told_name, name) == 0;
 }
 
-static void body(void)
+static void owners_body(void)
 {
-    static struct fuse_device device = {.writev = test_writev, .notify = test_writev};
-    front.client = fake_client(&(struct client_options){0});
-    front.devices[0] = &device;
-    front.share = share_new(&front);
-    list_init(&front.drops);
-    waitq_init(&front.dropped);
+    start();
     note(1, "file", 10, S_IFREG);
     note(1, "dir", 11, S_IFDIR);
     CHECK(expires(10, 1, NULL)); /* an older kernel would drop the name */
-    front.expires = true;
+    test.front.expires = true;
     CHECK(expires(10, 1, "file") && expires(11, 1, "dir") && expires(12, 1, NULL));
     CHECK(expires(10, 1, NULL)); /* it has not asked since */
     note(1, "file", 10, S_IFREG);
     CHECK(expires(10, 1, "file"));
     const struct client_place file = place_of(1, "file"), dir = place_of(1, "dir");
-    fuse_note_moved(&front, &file, &dir); /* exchanged */
+    fuse_note_moved(&test.front, &file, &dir, true);
     CHECK(expires(10, 1, "dir") && expires(11, 1, "file"));
-    fuse_note_gone(&front, &dir);
+    fuse_note_gone(&test.front, &dir);
     note(1, "file", 11, S_IFDIR);
     CHECK(expires(10, 1, NULL) && expires(11, 1, "file"));
     for (uint64_t ino = 100; ino < 100 + 4 * FUSE_NAMES; ino++)
-        note(ino, "other", ino, S_IFREG);
+        note(ino, "other", ino, ino % 2 ? S_IFREG : S_IFDIR);
     note(5, "last", 10, S_IFREG);
-    CHECK(expires(10, 5, "last"));
-    CHECK(fuse_dir_name(&front, 11) && fuse_dir_name(&front, 11)->dir == 1);
-    fuse_dir_forgotten(&front, 11);
-    CHECK(!fuse_dir_name(&front, 11));
+    CHECK(expires(10, 5, "last") && expires(100, 100, "other"));
 }
 
-static void names(void **state)
+/* ---- directories ----------------------------------------------------------------------------- */
+
+static uint64_t make_dir(uint64_t node, const char *name)
+{
+    const struct fuse_mkdir_in in = {.mode = 0755};
+    CHECK(serve(FUSE_MKDIR, node, slice_of(&in, sizeof in), name) == 0);
+    return test.reply.entry.nodeid;
+}
+
+static uint64_t look_up(uint64_t node, const char *name)
+{
+    CHECK(serve(FUSE_LOOKUP, node, slice_of("", 0), name) == 0);
+    return test.reply.entry.nodeid;
+}
+
+static int get_attr(uint64_t node)
+{
+    const struct fuse_getattr_in in = {0};
+    return serve(FUSE_GETATTR, node, slice_of(&in, sizeof in), NULL);
+}
+
+static void forget(uint64_t node, uint64_t lookups)
+{
+    (void)serve(FUSE_FORGET, node, slice_of(&lookups, sizeof lookups), NULL);
+}
+
+/* The kernel is not told. */
+static void others_move(uint64_t from_dir, uint64_t to_dir, const char *name)
+{
+    const struct client_place from = place_of(from_dir, name), to = place_of(to_dir, name);
+    CHECK(client_rename(test.front.client, &fake_cred, &from, &to, 0) == 0);
+}
+
+static void moved_body(void)
+{
+    start();
+    const uint64_t a = make_dir(1, "a"), b = make_dir(1, "b"), dir = make_dir(a, "dir");
+    others_move(a, b, "dir");
+    CHECK(look_up(b, "dir") == dir && test.reply.entry.attr_valid_nsec == 0);
+    CHECK(get_attr(dir) == 0); /* so the kernel has moved it */
+    CHECK(look_up(b, "dir") == dir && !fuse_dir_is_elsewhere(&test.front, dir, b));
+
+    others_move(b, a, "dir");
+    CHECK(look_up(a, "dir") == dir);
+    const uint64_t stand_in = look_up(a, "dir"); /* the second try */
+    CHECK(stand_in != dir && test.reply.entry.attr.ino == dir);
+    CHECK(get_attr(stand_in) == 0 && test.reply.attr.attr.ino == dir &&
+          test.reply.attr.attr_valid_nsec == 0);
+    (void)make_dir(stand_in, "new");
+    CHECK(test.reply.entry.entry_valid_nsec == 0);
+    CHECK(test.told.parent == dir && strcmp(test.told_name, "new") == 0);
+    forget(stand_in, 1);
+    CHECK(!fuse_dir_find(&test.front, stand_in));
+
+    const uint64_t below = make_dir(b, "below");
+    others_move(b, 1, "below");
+    others_move(1, below, "b");
+    CHECK(look_up(below, "b") != b && test.reply.entry.attr.ino == b);
+}
+
+static void removed_body(void)
+{
+    const struct fuse_setattr_in set = {.valid = FATTR_MODE, .mode = 0700};
+    const struct fuse_mkdir_in make = {.mode = 0755};
+    start();
+    const uint64_t dir = make_dir(1, "dir");
+    CHECK(look_up(1, "dir") == dir);
+    CHECK(client_rmdir(test.front.client, &fake_cred, 1, slice_of("dir", 3)) == 0);
+    fiber_sleep(META_LEASE_NS);
+    CHECK(serve(FUSE_SETATTR, dir, slice_of(&set, sizeof set), NULL) == 0);
+    forget(dir, 1);
+    CHECK(get_attr(dir) == 0 && test.reply.attr.attr.nlink == 0 &&
+          test.reply.attr.attr.mode == (S_IFDIR | 0700));
+    CHECK(serve(FUSE_MKDIR, dir, slice_of(&make, sizeof make), "new") == -ENOENT);
+    forget(dir, 1);
+    CHECK(test.front.dirs.by_node.count == 0 && test.front.dirs.by_place.count == 0);
+}
+
+static void play(void (*body)(void))
 {
     fake_start(21);
     fake_run(body);
     fake_free();
 }
 
+static void owners(void **state)
+{
+    play(owners_body);
+}
+
+static void moved_directories(void **state)
+{
+    play(moved_body);
+}
+
+static void removed_directories(void **state)
+{
+    play(removed_body);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(names)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(owners),
+                                       cmocka_unit_test(moved_directories),
+                                       cmocka_unit_test(removed_directories)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

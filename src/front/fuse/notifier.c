@@ -36,7 +36,8 @@ struct message {
     int64_t result; /* in the answer */
     uint32_t bytes;
     uint32_t missing; /* bytes after them that cannot be read */
-    bool visits;      /* data has a name and an attribute, each ended by a zero */
+    uint32_t device_number;
+    bool visits; /* data has a name and an attribute, each ended by a zero */
     uint8_t data[MESSAGE_BYTES];
 };
 
@@ -50,16 +51,25 @@ struct job {
     struct message message;
 };
 
-static int64_t do_visit(void *arg)
+/* True: the mount is there. We refuse the attribute with EOPNOTSUPP. */
+static bool visit_at(void *context, const char *place)
 {
-    const struct job *job = arg;
+    const struct job *job = context;
     const char *name = (const char *)job->message.data, *attribute = name + strlen(name) + 1;
     char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/%.*s", job->mountpoint, NAME_MAX, name);
+    snprintf(path, sizeof path, "%s/%.*s", place, NAME_MAX, name);
     if (*attribute)
-        return lremovexattr(path, attribute);
+        return lremovexattr(path, attribute) == 0 || errno == EOPNOTSUPP;
     const int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
-    return fd < 0 ? -1 : close(fd);
+    return fd >= 0 && close(fd) == 0;
+}
+
+static int64_t do_visit(void *arg)
+{
+    struct job *job = arg;
+    if (!visit_at(job, job->mountpoint)) /* it was moved or covered */
+        fuse_each_place(job->message.device_number, visit_at, job);
+    return 0;
 }
 
 static may_yield void job_fiber(void *arg)
@@ -169,7 +179,8 @@ void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int device)
 static may_yield int64_t ask(struct fuse_notifier *notifier, bool visits, const struct iovec *parts,
                              int count)
 {
-    struct message message = {.id = ++notifier->ids, .visits = visits};
+    struct message message = {
+        .id = ++notifier->ids, .device_number = notifier->device_number, .visits = visits};
     struct notice notice = {.id = message.id};
     struct writer writer;
     writer_init(&writer, message.data, sizeof message.data);

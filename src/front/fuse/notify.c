@@ -66,6 +66,8 @@
 #define EPOCH_NS       (20 * NS_PER_MS)
 #define AGAIN_MIN_NS   (50 * NS_PER_US)
 
+enum { SIZE_WAYS = 16 };
+
 static void note_failure(uint64_t ino, int64_t sent)
 {
     /* ENOENT: the kernel does not know it; EFAULT: it was only told a size. */
@@ -141,9 +143,22 @@ bool fuse_notice_await(struct fuse_notice *notice, uint64_t deadline_ns)
 
 /* ---- sizes ----------------------------------------------------------------------------------- */
 
+/* The row of the inode, or the one that it would get. Files that programs write through pages keep
+ * their rows: tail.c depends on them. */
 static struct fuse_size *size_row(struct fuse_front *front, uint64_t ino)
 {
-    return &front->sizes[hash_u64(ino) % FUSE_NAMED];
+    const uint64_t place = hash_u64(ino) % FUSE_NAMED;
+    struct fuse_size *rows = &front->sizes[round_down(place, SIZE_WAYS)];
+    for (uint64_t i = 0; i < SIZE_WAYS; i++) {
+        if (rows[i].ino == ino)
+            return &rows[i];
+    }
+    for (uint64_t i = 0; i < SIZE_WAYS; i++) {
+        struct fuse_size *row = &rows[(place + i) % SIZE_WAYS];
+        if (row->ino == 0 || client_uses(front->client, row->ino, CLIENT_USE_WRITE) == 0)
+            return row;
+    }
+    return &front->sizes[place];
 }
 
 static uint64_t rights_of(const struct wire_attr *attr)
@@ -306,6 +321,11 @@ void fuse_forget_attr(struct fuse_request *request, uint64_t ino)
     (void)forget_inode(request->front, request->device, ino, -1, 0);
 }
 
+bool fuse_has_inode(struct fuse_request *request, uint64_t ino)
+{
+    return forget_inode(request->front, request->device, ino, -1, 0) != -ENOENT;
+}
+
 void fuse_forget_pages(struct fuse_request *request, uint64_t ino, uint64_t from, uint32_t bytes)
 {
     (void)forget_inode(request->front, request->device, ino, (int64_t)from, bytes);
@@ -385,16 +405,15 @@ bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
     return stored;
 }
 
-/* True: the kernel has taken the attributes that a visit has brought. */
-static may_yield bool visit_tells(struct fuse_front *front, uint64_t ino, bool locked,
-                                  uint64_t end_ns)
+/* 0: the kernel has taken the attributes that a visit has brought. Errors of fuse_visit_look. */
+static may_yield int visit_tells(struct fuse_front *front, uint64_t ino, bool locked,
+                                 uint64_t end_ns)
 {
     for (;;) {
         const uint64_t began_ns = env_now_ns();
-        if (!fuse_visit_look(front, ino, locked, end_ns))
-            return false;
-        if (front->forgot_ns[hash_u64(ino) % FUSE_NAMED] < began_ns)
-            return true;
+        const int result = fuse_visit_look(front, ino, locked, end_ns);
+        if (result < 0 || front->forgot_ns[hash_u64(ino) % FUSE_NAMED] < began_ns)
+            return result;
     }
 }
 
@@ -403,7 +422,7 @@ void fuse_tell_rights(struct fuse_request *request, const struct wire_attr *attr
     struct fuse_size *size = size_row(request->front, attr->ino);
     if (size->ino == attr->ino && size->rights == rights_of(attr))
         return;
-    if (visit_tells(request->front, attr->ino, false, env_now_ns() + VISIT_NS) &&
+    if (visit_tells(request->front, attr->ino, false, env_now_ns() + VISIT_NS) == 0 &&
         size->ino == attr->ino)
         size->rights = rights_of(attr);
 }
@@ -429,12 +448,12 @@ bool fuse_bring_cut(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns
     fuse_await_drops(front, ino);
     fuse_drop_begins(front, &drop, ino);
     drop.by_visit = true;
-    const bool told =
+    const int result =
         visit_tells(front, ino, true, deadline_ns ? deadline_ns : env_now_ns() + VISIT_NS);
-    if (told && size->ino == ino)
+    if (result == 0 && size->ino == ino)
         size_set(front, (struct fuse_size){.ino = ino, .size = size->size, .rights = size->rights});
     fuse_drop_ends(front, &drop);
-    return told;
+    return result == 0 || result == -EAGAIN;
 }
 
 void fuse_tell_cut(struct fuse_request *request)
@@ -603,8 +622,6 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
     uint64_t pause_ns = AGAIN_MIN_NS;
     share_recall(front->share, ino);
     pages = pages && !PLANT(FUSE_PAGES_LEFT);
-    if (pages)
-        fuse_tail_recalled(front, ino);
     fuse_drop_begins(front, &drop, pages ? ino : 0);
     while (forget_inode(front, front->devices[0], ino, pages ? 0 : -1, 0) == -ENOENT &&
            env_now_ns() < *fuse_named_ns(front, ino) + ANSWER_LATE_NS) {

@@ -11,6 +11,8 @@ struct fuse_request;
 
 /* Have the kernel ask for the attributes of an inode when it needs them next. */
 may_yield void fuse_forget_attr(struct fuse_request *request, uint64_t ino);
+/* The same. False: the kernel does not have the inode. */
+may_yield bool fuse_has_inode(struct fuse_request *request, uint64_t ino);
 /* Have the kernel drop the pages of a range, bytes 0: from there on, and wait until it has. Not for
  * the writer of such a page, which may be locked until its answer comes. */
 may_yield void fuse_forget_pages(struct fuse_request *request, uint64_t ino, uint64_t from,

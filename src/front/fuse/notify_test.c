@@ -12,7 +12,6 @@
 
 #include <cmocka.h>
 
-#include "base/hash.h"
 #include "client/client_test_util.h"
 #include "front/fuse/keep.h"
 
@@ -93,10 +92,7 @@ static struct fuse_request request_now(void)
 /* Another file takes the place of ours in the table of sizes. */
 static void displace(void)
 {
-    struct wire_attr other = {.ino = test.ino + 1, .mode = S_IFREG};
-    while (hash_u64(other.ino) % FUSE_NAMED != hash_u64(test.ino) % FUSE_NAMED)
-        other.ino++;
-    fuse_note_size(&test.front, &other);
+    memset(test.front.sizes, 0, sizeof test.front.sizes);
 }
 
 static void kernel_send_as(uint32_t opcode, uint64_t node, uint64_t unique, struct slice in)
@@ -227,6 +223,11 @@ static void body(void)
     CHECK(kernel_ask(35, BEFORE_SENT) == 35);
     displace();
     CHECK(kernel_ask(6000, BEFORE_ANSWER) == 6000);
+
+    kernel_create(100); /* other files do not displace one that is open for writing */
+    for (uint64_t other = 1; other <= 8 * FUSE_NAMED; other++)
+        fuse_note_size(&test.front, &(struct wire_attr){.ino = test.ino + other, .mode = S_IFREG});
+    CHECK(fuse_kernel_size(&test.front, test.ino) == 100);
 
     kernel_create(100); /* a listing makes it longer */
     const struct wire_attr listed = {.ino = test.ino, .mode = S_IFREG, .size = 5000};

@@ -16,8 +16,6 @@
 #include "front/fuse/tail.h"
 #include "front/fuse/visit.h"
 
-enum { CUT_TRIES = 8 }; /* others may cut the file again during a visit */
-
 /* by_file: Linux names the open file if it wants the size for itself (a read, lseek), not for
  * stat(2). It drops the file's pages if it sees a new time. Those that it has written through are
  * right. */
@@ -41,7 +39,8 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
         fuse_tell_rights(request, attr);
 }
 
-/* T1 and T6 in tail.c. Who had the lock before may have changed the file. */
+/* T1 and T6 in tail.c. Who had the lock before may have changed the file, and others may cut it
+ * again during a visit. */
 static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file,
                                       struct wire_attr *ret_attr)
 {
@@ -50,13 +49,12 @@ static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file
     if (result < 0)
         return result;
     result = ask_attr(request, by_file, ret_attr);
-    for (uint32_t tries = 0; tries < CUT_TRIES; tries++) {
-        if (result < 0 || !fuse_tail_shrinks(request->front, ret_attr))
-            break;
-        const bool told = fuse_bring_cut(request->front, ret_attr->ino,
-                                         guard.visit ? request->patience.until_ns : 0);
-        result = ask_attr(request, by_file, ret_attr);
-        if (!told)
+    const uint64_t end_ns = request->patience.until_ns;
+    while (result == 0 && fuse_tail_shrinks(request->front, ret_attr)) {
+        const bool visited =
+            fuse_bring_cut(request->front, ret_attr->ino, guard.visit ? end_ns : 0);
+        result = end_ns && env_now_ns() >= end_ns ? -EIO : ask_attr(request, by_file, ret_attr);
+        if (!visited || (result == 0 && fuse_tail_grows(request->front, ret_attr)))
             break;
     }
     if (result == 0)
@@ -69,6 +67,11 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
                               struct wire_attr *ret_attr)
 {
     int result = ask_attr(request, by_file, ret_attr);
+    const struct wire_attr *remains = result == -ESTALE ? fuse_dir_remains(request) : NULL;
+    if (remains) {
+        *ret_attr = *remains;
+        return 0;
+    }
     if (result == 0 && (fuse_tail_shrinks(request->front, ret_attr) ||
                         (fuse_tail_at_risk(request->front, ret_attr->ino) &&
                          fuse_tail_grows(request->front, ret_attr))))
@@ -193,6 +196,26 @@ static may_yield bool is_empty_chown(const struct fuse_request *request,
            (uid == 0 || uid == attr.uid);
 }
 
+/* Only this mount still has a removed directory. */
+static int set_remains(const struct fuse_request *request, const struct client_setattr *set,
+                       struct wire_attr *ret_attr)
+{
+    const struct file_time now = file_time_at(env_wall_ns());
+    struct wire_attr *attr = fuse_dir_remains(request);
+    if (!attr)
+        return -ESTALE;
+    attr->mode = set->valid & META_SET_MODE ? S_IFDIR | set->mode : attr->mode;
+    attr->uid = set->valid & META_SET_UID ? set->uid : attr->uid;
+    attr->gid = set->valid & META_SET_GID ? set->gid : attr->gid;
+    if (set->valid & (META_SET_ATIME | META_SET_ATIME_NOW))
+        attr->atime = set->valid & META_SET_ATIME ? set->atime : now;
+    if (set->valid & (META_SET_MTIME | META_SET_MTIME_NOW))
+        attr->mtime = set->valid & META_SET_MTIME ? set->mtime : now;
+    attr->ctime = now;
+    *ret_attr = *attr;
+    return 0;
+}
+
 /* Questions wait until the pages are gone. */
 static may_yield int reply_and_drop(struct fuse_request *request, const struct fuse_attr_out *out)
 {
@@ -213,6 +236,7 @@ int fuse_op_setattr(struct fuse_request *request)
     int result = fuse_take(request, &in, sizeof in);
     if (result < 0)
         return result;
+    fuse_latch_passed(request, request->head.nodeid);
     setattr_decode(&in, &set);
     if (is_empty_chown(request, &in))
         set.valid |= CLIENT_KILL_PRIV;
@@ -226,6 +250,8 @@ int fuse_op_setattr(struct fuse_request *request)
         result = client_setattr(request->front->client, &request->cred, request->head.nodeid, &set,
                                 &attr);
     fuse_again_end(request);
+    if (result == -ESTALE)
+        result = set_remains(request, &set, &attr);
     if (result < 0)
         return result;
     const bool drops = (in.valid & FATTR_SIZE) && fuse_tail_after_cut(request, &attr);
@@ -413,6 +439,14 @@ int fuse_op_listxattr(struct fuse_request *request)
     return result;
 }
 
+static may_yield int reply_changed(struct fuse_request *request, int result)
+{
+    if (result < 0)
+        return result;
+    fuse_changed(request, request->head.nodeid);
+    return fuse_reply(request, NULL, 0);
+}
+
 int fuse_op_setxattr(struct fuse_request *request)
 {
     struct fuse_setxattr_in in = {0};
@@ -438,7 +472,7 @@ int fuse_op_setxattr(struct fuse_request *request)
         flags |= META_KILL_SGID;
     result = client_setxattr(request->front->client, &request->cred, request->head.nodeid, name,
                              slice_of(value, in.size), flags);
-    return result < 0 ? result : fuse_reply(request, NULL, 0);
+    return reply_changed(request, result);
 }
 
 int fuse_op_removexattr(struct fuse_request *request)
@@ -454,5 +488,5 @@ int fuse_op_removexattr(struct fuse_request *request)
     if (result < 0)
         return result;
     result = client_removexattr(request->front->client, &request->cred, request->head.nodeid, name);
-    return result < 0 ? result : fuse_reply(request, NULL, 0);
+    return reply_changed(request, result);
 }

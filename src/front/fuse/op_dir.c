@@ -46,11 +46,12 @@ static bool listing_add(struct listing *listing, const struct client_dirent *ent
         listing->full = true;
         return false;
     }
-    if (entry->attr_valid) {
-        const struct client_place place = {listing->request->head.nodeid, entry->name};
-        if (!fuse_dir_name(listing->request->front, entry->attr.ino)) /* else LOOKUP says it */
-            fuse_note_name(listing->request->front, &place, &entry->attr);
-        fuse_entry_encode(listing->request, &entry->attr, &out);
+    struct fuse_request *request = listing->request;
+    /* Only a LOOKUP lets the kernel move a directory (moved.c). */
+    if (entry->attr_valid && !fuse_dir_is_elsewhere(request->front, entry->ino, request->node)) {
+        fuse_note_name(request, &(struct client_place){request->head.nodeid, entry->name},
+                       &entry->attr);
+        fuse_entry_encode(request, &entry->attr, &out);
     }
     if (listing->plus)
         writer_put(&listing->writer, &out, sizeof out);

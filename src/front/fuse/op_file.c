@@ -13,6 +13,7 @@
 #include "base/plant.h"
 #include "front/fuse/share.h"
 #include "front/fuse/tail.h"
+#include "front/fuse/visit.h"
 
 /* ---- handles ----------------------------------------------------------------------------- */
 
@@ -221,6 +222,8 @@ int fuse_op_open(struct fuse_request *request)
     int result = fuse_take(request, &in, sizeof in);
     if (result < 0)
         return result;
+    if (in.flags & O_TRUNC)
+        fuse_latch_passed(request, request->head.nodeid);
     bool held = fuse_is_held(request);
     request->cred.access = access_of(in.flags);
     if (in.flags == 0 &&
@@ -252,6 +255,8 @@ int fuse_op_open(struct fuse_request *request)
         fuse_forget_attr(request, attr.ino);
     open_encode(request->front, file, in.flags, &out);
     fuse_keep_file(request, &out);
+    if ((in.flags & O_ACCMODE) == O_RDWR)
+        fuse_latch_await(request); /* Z2 in latch.c */
     result = fuse_reply(request, &out, sizeof out);
     return result < 0 ? open_undo(request, out.fh, result) : 0;
 }
@@ -305,7 +310,8 @@ int fuse_op_create(struct fuse_request *request)
         return result;
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    fuse_note_name(request->front, &place, &attr);
+    fuse_note_name(request, &place, &attr);
+    fuse_name_changed(request, request->node, &place);
     return reply_created(request, &in, file);
 }
 
@@ -357,6 +363,8 @@ int fuse_op_release(struct fuse_request *request)
         return result;
     (void)fuse_handle_remove(&request->front->handles, in.fh);
     share_closes(request->front->share, in.fh);
+    if (client_file_access(file) & META_WRITES)
+        fuse_latch_await(request); /* Z1 in latch.c */
     return reply_empty(request, client_release(file));
 }
 
@@ -632,6 +640,8 @@ int fuse_op_write(struct fuse_request *request)
     const uint8_t *bytes = reader_take(&request->args, in.size);
     if (!bytes || in.size > FUSE_IO_MAX)
         return -EPROTO;
+    if (!(in.write_flags & FUSE_WRITE_CACHE))
+        fuse_latch_passed(request, request->head.nodeid);
     list_init(&passage.link);
     if (!is_direct(file, &in) || (leaves_pages(file, &in) && !(in.flags & O_APPEND)))
         fuse_passage_begin(request, &passage,
@@ -656,6 +666,10 @@ int fuse_op_flush(struct fuse_request *request)
         fuse_patience_ends(request);
     result = client_file_error(file);
     client_unlock(file, in.lock_owner);
+    if (client_file_access(file) & META_WRITES) { /* Z3 in latch.c */
+        fuse_latch_await(request);
+        fuse_visit_await(request->front, request->head.nodeid);
+    }
     return reply_empty(request, result);
 }
 
@@ -696,12 +710,11 @@ static may_yield int make_hole(struct fuse_request *request, struct client_file 
     fuse_hole_begin(request, &hole, in->offset, end);
     if (result == 0)
         result = client_fallocate(file, in->mode, in->offset, in->length);
-    const bool marked = result == 0 && client_pages_mark(request->front->client, hole.span.ino);
+    if (result == 0)
+        fuse_latch(request, hole.span.ino);
     if (result == 0 && client_file_is_mixed(file))
         fuse_hole_mend(request, &hole);
     fuse_passage_end(request->front, &hole);
-    if (result == 0 && !marked)
-        fuse_tail_drop_late(request->front, hole.span.ino, in->offset, end);
     return result;
 }
 
@@ -710,9 +723,12 @@ int fuse_op_fallocate(struct fuse_request *request)
     struct fuse_fallocate_in in;
     struct client_file *file;
     int result = take_file(request, &in, sizeof in, &file);
-    if (result == 0 && (in.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)))
+    if (result < 0)
+        return result;
+    fuse_latch_passed(request, request->head.nodeid);
+    if (in.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE))
         result = make_hole(request, file, &in);
-    else if (result == 0)
+    else
         result = client_fallocate(file, in.mode, in.offset, in.length);
     if (result == 0)
         secure_tail(request, file, in.mode & FALLOC_FL_KEEP_SIZE ? 0 : in.offset + in.length);
@@ -723,16 +739,30 @@ int fuse_op_fallocate(struct fuse_request *request)
     return reply_empty(request, result);
 }
 
-/* With our answer the kernel drops its pages of the target, also those that were copied in part.
- * What another program has stored into the rest of them meanwhile, through a mapping, would be lost
- * (__fuse_copy_file_range). If one may have done so, the kernel has to copy by itself. */
-static bool destroys_others(const struct client_file *to, const struct fuse_copy_file_range_in *in)
+/* Does a copy of so many bytes leave others in the pages that it touches? */
+static bool shares_pages(const struct client_file *to, uint64_t offset, uint64_t bytes)
 {
-    const uint64_t page = 4096, end = in->off_out + in->len;
+    const uint64_t page = (uint64_t)getpagesize(), end = offset + bytes;
     struct wire_attr attr;
     client_file_attr(to, &attr);
-    bool whole_pages = in->off_out % page == 0 && (end % page == 0 || end >= attr.size);
-    return !whole_pages && client_file_beside(to, CLIENT_USE_WRITE);
+    return offset % page != 0 || (end % page != 0 && end < attr.size);
+}
+
+/* With our answer the kernel drops its pages of the target, also those that were copied in part.
+ * What a program has stored into the rest of them meanwhile, through a mapping, would be lost
+ * (__fuse_copy_file_range). If one may have done so, the kernel has to copy by itself. */
+static may_yield int copy_safely(struct fuse_request *request, struct client_file *from,
+                                 struct client_file *to, const struct fuse_copy_file_range_in *in)
+{
+    if (client_file_is_mixed(to) && shares_pages(to, in->off_out, in->len))
+        return -EOPNOTSUPP;
+    const int copied = client_copy(from, in->off_in, to, in->off_out, in->len);
+    if (copied <= 0 || !shares_pages(to, in->off_out, (uint64_t)copied))
+        return copied;
+    if (client_file_is_mixed(to))
+        return -EOPNOTSUPP;
+    fuse_latch(request, in->nodeid_out);
+    return copied;
 }
 
 /* The kernel writes its pages of both ranges before it asks. */
@@ -743,14 +773,14 @@ int fuse_op_copy(struct fuse_request *request)
     int result = take_file(request, &in, sizeof in, &from);
     if (result == 0)
         result = find_file(request, in.fh_out, in.nodeid_out, &to);
-    if (result == 0)
-        result = kill_as_by_write(request, to);
+    if (result < 0)
+        return result;
+    fuse_latch_passed(request, in.nodeid_out);
+    result = kill_as_by_write(request, to);
     if (result == 0)
         result = drop_capability(request, to);
-    if (result == 0 && destroys_others(to, &in))
-        result = -EOPNOTSUPP;
     if (result == 0)
-        result = client_copy(from, in.off_in, to, in.off_out, in.len);
+        result = copy_safely(request, from, to, &in);
     if (result < 0)
         return result;
     struct fuse_write_out out = {.size = (uint32_t)result};

@@ -24,6 +24,28 @@ static int take_place(struct fuse_request *request, struct client_place *ret_pla
     return fuse_take_name(request, &ret_place->name);
 }
 
+/* The verb has come to this; it was to make the name. */
+static may_yield int reply_made(struct fuse_request *request, const struct client_place *place,
+                                const struct wire_attr *attr, int result)
+{
+    if (result < 0)
+        return result;
+    fuse_note_name(request, place, attr);
+    fuse_name_changed(request, request->node, place);
+    return fuse_reply_entry(request, attr);
+}
+
+/* The same; it was to remove the name. */
+static may_yield int reply_removed(struct fuse_request *request, const struct client_place *place,
+                                   int result)
+{
+    result = fuse_change_ends(request, place, NULL, result);
+    if (result < 0)
+        return result;
+    fuse_name_changed(request, request->node, place);
+    return fuse_reply(request, NULL, 0);
+}
+
 int fuse_op_lookup(struct fuse_request *request)
 {
     struct client_place place;
@@ -42,6 +64,8 @@ int fuse_op_lookup(struct fuse_request *request)
         result = client_getattr(client, &request->cred, place.dir, &attr);
     else
         result = fuse_lookup(request, &place, &attr);
+    if (result == 0 && !itself && !parent && S_ISDIR(attr.mode))
+        return fuse_reply_dir(request, &place, &attr);
     if (result == 0 && !itself && !parent)
         result = fuse_check_moved(request, &place, &attr);
     else if (result == -ENOENT)
@@ -76,9 +100,7 @@ int fuse_op_symlink(struct fuse_request *request)
         result = fuse_take_name(request, &target);
     if (result == 0)
         result = client_symlink(request->front->client, &request->cred, &place, target, &attr);
-    if (result == 0)
-        fuse_note_name(request->front, &place, &attr);
-    return result < 0 ? result : fuse_reply_entry(request, &attr);
+    return reply_made(request, &place, &attr, result);
 }
 
 int fuse_op_mknod(struct fuse_request *request)
@@ -92,9 +114,7 @@ int fuse_op_mknod(struct fuse_request *request)
     if (result == 0)
         result =
             client_mknod(request->front->client, &request->cred, &place, in.mode, in.rdev, &attr);
-    if (result == 0)
-        fuse_note_name(request->front, &place, &attr);
-    return result < 0 ? result : fuse_reply_entry(request, &attr);
+    return reply_made(request, &place, &attr, result);
 }
 
 int fuse_op_mkdir(struct fuse_request *request)
@@ -108,9 +128,7 @@ int fuse_op_mkdir(struct fuse_request *request)
     if (result == 0)
         result = client_mknod(request->front->client, &request->cred, &place,
                               S_IFDIR | (in.mode & 07777), 0, &attr);
-    if (result == 0)
-        fuse_note_name(request->front, &place, &attr);
-    return result < 0 ? result : fuse_reply_entry(request, &attr);
+    return reply_made(request, &place, &attr, result);
 }
 
 int fuse_op_unlink(struct fuse_request *request)
@@ -121,8 +139,7 @@ int fuse_op_unlink(struct fuse_request *request)
         return result;
     fuse_change_begins(request, &place, NULL);
     result = client_unlink(request->front->client, &request->cred, place.dir, place.name);
-    result = fuse_change_ends(request, &place, NULL, result);
-    return result < 0 ? result : fuse_reply(request, NULL, 0);
+    return reply_removed(request, &place, result);
 }
 
 int fuse_op_rmdir(struct fuse_request *request)
@@ -133,13 +150,24 @@ int fuse_op_rmdir(struct fuse_request *request)
         return result;
     fuse_change_begins(request, &place, NULL);
     result = client_rmdir(request->front->client, &request->cred, place.dir, place.name);
-    result = fuse_change_ends(request, &place, NULL, result);
-    return result < 0 ? result : fuse_reply(request, NULL, 0);
+    return reply_removed(request, &place, result);
 }
 
-static may_yield int rename_to(struct fuse_request *request, uint64_t target_dir, uint32_t flags)
+/* What was moved here has a new time of change. */
+static may_yield void arrived(struct fuse_request *request, uint64_t node,
+                              const struct client_place *place)
 {
-    struct client_place from, to = {.dir = target_dir};
+    struct wire_attr attr = {
+        .ino = fuse_ino_at(request->front, &(struct client_place){node, place->name})};
+    if (attr.ino != 0 ||
+        client_lookup(request->front->client, &request->cred, place->dir, place->name, &attr) == 0)
+        fuse_changed(request, attr.ino);
+}
+
+static may_yield int rename_to(struct fuse_request *request, uint64_t target, uint32_t flags)
+{
+    const uint64_t node = fuse_node_named(request->front, target);
+    struct client_place from, to = {.dir = fuse_ino_of(request->front, target)};
     int result = take_place(request, &from);
     if (result == 0)
         result = fuse_take_name(request, &to.name);
@@ -148,14 +176,23 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target_dir
     fuse_change_begins(request, &from, &to);
     result = client_rename(request->front->client, &request->cred, &from, &to, flags);
     result = fuse_change_ends(request, &from, &to, result);
-    return result < 0 ? result : fuse_reply(request, NULL, 0);
+    if (result < 0)
+        return result;
+    fuse_note_moved(request->front, &(struct client_place){request->node, from.name},
+                    &(struct client_place){node, to.name}, flags & META_RENAME_EXCHANGE);
+    fuse_name_changed(request, request->node, &from);
+    fuse_name_changed(request, node, &to);
+    arrived(request, node, &to);
+    if (flags & META_RENAME_EXCHANGE)
+        arrived(request, request->node, &from);
+    return fuse_reply(request, NULL, 0);
 }
 
 int fuse_op_rename(struct fuse_request *request)
 {
     struct fuse_rename_in in;
     int result = fuse_take(request, &in, sizeof in);
-    return result < 0 ? result : rename_to(request, fuse_ino_of(request->front, in.newdir), 0);
+    return result < 0 ? result : rename_to(request, in.newdir, 0);
 }
 
 int fuse_op_rename2(struct fuse_request *request)
@@ -172,8 +209,7 @@ int fuse_op_rename2(struct fuse_request *request)
         known |= flags[i][0];
         ours |= in.flags & flags[i][0] ? flags[i][1] : 0;
     }
-    return in.flags & ~known ? -EINVAL
-                             : rename_to(request, fuse_ino_of(request->front, in.newdir), ours);
+    return in.flags & ~known ? -EINVAL : rename_to(request, in.newdir, ours);
 }
 
 int fuse_op_link(struct fuse_request *request)
@@ -189,5 +225,6 @@ int fuse_op_link(struct fuse_request *request)
     if (result < 0)
         return result;
     fuse_use_once(&attr);
+    fuse_name_changed(request, request->node, &place);
     return fuse_reply_entry(request, &attr);
 }

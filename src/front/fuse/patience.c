@@ -311,21 +311,31 @@ bool fuse_thread_renames(struct fuse_device *device, uint32_t thread)
     return number < 0;
 }
 
+static bool is_adding(long number)
+{
+    static const long calls[] = {
+#ifdef SYS_mkdir /* not on machines that are younger than the others */
+        SYS_mkdir,   SYS_mknod,   SYS_link,   SYS_symlink,
+#endif
+        SYS_mkdirat, SYS_mknodat, SYS_linkat, SYS_symlinkat,
+    };
+    return is_among(number, calls, ARRAY_COUNT(calls));
+}
+
+bool fuse_thread_adds_name(struct fuse_device *device, uint32_t thread)
+{
+    return is_adding(call_of(thread));
+}
+
 /* A 32-bit program has other numbers. Those of its stat(2) are not among these. */
 bool fuse_thread_changes_name(struct fuse_device *device, uint32_t thread)
 {
     static const long calls[] = {
-#ifdef SYS_open /* not on machines that are younger than the others */
-        SYS_open,      SYS_creat,   SYS_mkdir,     SYS_mknod,    SYS_unlink,
-        SYS_rmdir,     SYS_rename,  SYS_link,      SYS_symlink,
+#ifdef SYS_open
+        SYS_open,   SYS_creat,    SYS_unlink,   SYS_rmdir,     SYS_rename,
 #endif
-        SYS_openat,    SYS_mkdirat, SYS_mknodat,   SYS_unlinkat, SYS_renameat,
-        SYS_renameat2, SYS_linkat,  SYS_symlinkat,
+        SYS_openat, SYS_unlinkat, SYS_renameat, SYS_renameat2,
     };
     const long number = call_of(thread);
-    for (uint32_t i = 0; i < ARRAY_COUNT(calls); i++) {
-        if (number == calls[i])
-            return true;
-    }
-    return false;
+    return is_adding(number) || is_among(number, calls, ARRAY_COUNT(calls));
 }

@@ -33,8 +33,9 @@ may_yield bool fuse_thread_renames(struct fuse_device *device, uint32_t thread);
 /* struct fuse_device.has_lock, the same way. */
 may_yield enum fuse_lock_state fuse_thread_has_lock(const struct fuse_request *request,
                                                     bool by_file);
-/* struct fuse_device.changes_name, the same way. */
+/* struct fuse_device.changes_name and adds_name, the same way. */
 may_yield bool fuse_thread_changes_name(struct fuse_device *device, uint32_t thread);
+may_yield bool fuse_thread_adds_name(struct fuse_device *device, uint32_t thread);
 /* The user who asks. If the kernel does not tell, it is the one of his process, whatever the mount
  * maps: right for what only the host's root may. FUSE_ID_UNKNOWN: not known. */
 uint32_t fuse_caller_uid(const struct fuse_request *request);

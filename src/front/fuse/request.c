@@ -18,12 +18,20 @@ static may_yield int op_nothing(struct fuse_request *request)
     return fuse_reply(request, NULL, 0);
 }
 
-/* Node ids are inode numbers, so nothing is kept but what numbers of snapshots stand for. */
+/* Node ids are inode numbers. Only directories and the numbers of snapshots are kept. */
+static void forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
+{
+    if (!fuse_is_stand_in(front, node))
+        client_past_forget(front->client, node, lookups);
+    fuse_moved_forgets(front, node);
+    fuse_dir_forget(front, node, lookups);
+}
+
 static int op_forget(struct fuse_request *request)
 {
     uint64_t lookups;
     if (fuse_take(request, &lookups, sizeof lookups) == 0)
-        client_past_forget(request->front->client, request->head.nodeid, lookups);
+        forget(request->front, request->node, lookups);
     return FUSE_NO_REPLY;
 }
 
@@ -35,7 +43,7 @@ static int op_batch_forget(struct fuse_request *request)
     for (uint32_t i = 0; result == 0 && i < in.count; i++) {
         result = fuse_take(request, &one, sizeof one);
         if (result == 0)
-            client_past_forget(request->front->client, one.nodeid, one.nlookup);
+            forget(request->front, one.nodeid, one.nlookup);
     }
     return FUSE_NO_REPLY;
 }
@@ -102,6 +110,7 @@ int fuse_request_begin(struct fuse_request *request, struct buf *buf, uint32_t c
     if (count < sizeof request->head)
         return -EPROTO;
     memcpy(&request->head, buf->data, sizeof request->head);
+    request->node = fuse_node_named(request->front, request->head.nodeid);
     request->head.nodeid = fuse_ino_of(request->front, request->head.nodeid);
     uint32_t extension_bytes = (uint32_t)request->head.total_extlen * 8;
     if (request->head.len != count || extension_bytes > count - sizeof request->head)
@@ -157,11 +166,14 @@ void fuse_request_serve(struct fuse_request *request)
     bool asks = row && row->kind != FUSE_SILENT;
     struct share_touches touches;
     if (asks) {
+        fuse_moved_sees(request);
         complete_cred(request);
         fuse_patience_begin(request);
         share_begin(request, &touches);
     }
     int result = row ? row->serve(request) : -ENOSYS;
+    if (result == -ESTALE && !request->replied)
+        result = fuse_dir_error(request);
     if (asks) {
         share_end(request);
         fuse_patience_end(request);
@@ -230,6 +242,19 @@ int fuse_reply_entry(struct fuse_request *request, const struct wire_attr *attr)
     return fuse_reply(request, &entry, sizeof entry);
 }
 
+int fuse_reply_node(struct fuse_request *request, const struct wire_attr *attr, uint64_t node)
+{
+    struct fuse_entry_out entry = {.nodeid = node};
+    if (node == attr->ino) {
+        client_past_hold(request->front->client, attr->ino);
+        *fuse_named_ns(request->front, attr->ino) = env_now_ns();
+    }
+    fuse_dir_told(request->front, node, attr, 1);
+    fuse_attr_encode(attr, &entry.attr);
+    entry.attr.ino = fuse_shown_ino(request->front, attr->ino);
+    return fuse_reply(request, &entry, sizeof entry);
+}
+
 /* ---- encoding ---------------------------------------------------------------------------- */
 
 static void time_encode(struct file_time time, uint64_t *ret_seconds, uint32_t *ret_ns)
@@ -276,10 +301,13 @@ void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *att
 {
     struct client *client = request->front->client;
     uint64_t asked_ns = request->begun_ns;
-    uint64_t attr_ns = client_keep_attr_ns(client, attr, asked_ns);
+    uint64_t attr_ns = fuse_keep_attr_ns(request, attr);
     uint64_t name_ns = client_keep_name_ns(client, request->head.nodeid, attr, asked_ns);
     if (!S_ISDIR(attr->mode))
         name_ns = MIN(name_ns, attr_ns); /* names.c */
+    if (request->node != request->head.nodeid)
+        name_ns = 0; /* D1 in dirs.c */
+    fuse_dir_told(request->front, attr->ino, attr, 1);
     *ret_entry = (struct fuse_entry_out){.nodeid = fuse_node_of(request->front, attr->ino)};
     client_past_hold(client, attr->ino);
     *fuse_named_ns(request->front, attr->ino) = env_now_ns();
@@ -299,7 +327,8 @@ void fuse_attr_out_encode(struct fuse_request *request, const struct wire_attr *
 {
     struct client *client = request->front->client;
     *ret_attr = (struct fuse_attr_out){0};
-    duration_encode(client_keep_attr_ns(client, attr, request->begun_ns), &ret_attr->attr_valid,
+    fuse_dir_told(request->front, request->node, attr, 0);
+    duration_encode(fuse_keep_attr_ns(request, attr), &ret_attr->attr_valid,
                     &ret_attr->attr_valid_nsec);
     fuse_attr_encode(attr, &ret_attr->attr);
     ret_attr->attr.ino = fuse_shown_ino(request->front, attr->ino);

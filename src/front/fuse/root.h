@@ -5,9 +5,15 @@
 #include "front/fuse/fuse_internal.h"
 
 /* The kernel knows the root by a number of its own. */
-static inline uint64_t fuse_ino_of(const struct fuse_front *front, uint64_t node)
+static inline uint64_t fuse_node_named(const struct fuse_front *front, uint64_t node)
 {
     return node == FUSE_ROOT_ID ? client_root(front->client) : node;
+}
+static inline uint64_t fuse_ino_of(const struct fuse_front *front, uint64_t node)
+{
+    if (fuse_is_stand_in(front, node))
+        return fuse_dir_find(front, node)->attr.ino;
+    return fuse_node_named(front, node);
 }
 static inline uint64_t fuse_node_of(const struct fuse_front *front, uint64_t ino)
 {

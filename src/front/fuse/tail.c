@@ -28,7 +28,7 @@
  *     nothing to zero. It writes no page back during a truncation, so no page is dropped then.
  * T4. But what a program has stored behind the end has to be zeroed. It can have done so only if
  *     the write lease is ours alone. Then the kernel zeroes, and the lease stays until the call has
- *     ended. The next WRITE proves that; else a recall waits for a visit. So it is for holes.
+ *     ended (latch.c). So it is for holes.
  * T5. A visit would wait for an asker who has the lock. /proc says which call asks. If it does not,
  *     the question waits for a visit until no WRITE has been under way for UNKNOWN_NS. If a size
  *     came without the lock, the next WRITE counts as one behind the old size.
@@ -39,9 +39,7 @@
  *     would undo a later size. So it counts as a writer until the size has changed.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
- * T6 needs a visit, and a question gives up after CUT_TRIES of them (op_attr.c).
- * T4 does not outlast ENDED_NS, a fence, our process, or the last close for reading and writing.
- * The pages of a hole that is made without that lease are dropped a moment after the call.
+ * T6 needs a visit.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
@@ -50,12 +48,11 @@
 #include <unistd.h>
 
 #include "base/hash.h"
-#include "base/mem.h"
 #include "base/plant.h"
+#include "front/fuse/latch.h"
 #include "front/fuse/visit.h"
 
 #define UNKNOWN_NS (20 * NS_PER_MS)
-#define ENDED_NS   (5 * NS_PER_S)
 #define NOWHERE    UINT64_MAX
 
 /* ---- questions for the size ------------------------------------------------------------------ */
@@ -144,11 +141,9 @@ void fuse_tail_unguard(struct fuse_request *request, const struct fuse_guard *gu
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
-/* Writes of a file exclude each other. So any WRITE proves that no other call will zero. */
 uint64_t fuse_tail_zeroed(struct fuse_front *front, uint64_t ino)
 {
     struct fuse_late *late = late_row(front, ino);
-    client_pages_give(client_pages_unmark(front->client, ino));
     uint64_t from = fuse_tail_at_risk(front, ino) ? fuse_kernel_size(front, ino) : NOWHERE;
     if (late->ino == ino) {
         from = MIN(from, late->from);
@@ -189,10 +184,14 @@ int fuse_tail_before_cut(struct fuse_request *request)
 }
 
 /* zeroed_to: the kernel zeroes from its size to there. */
-static bool is_told(struct fuse_front *front, uint64_t ino, uint64_t zeroed_to)
+static bool is_told(struct fuse_request *request, uint64_t ino, uint64_t zeroed_to)
 {
-    return zeroed_to <= fuse_kernel_size(front, ino) || client_pages_mark(front->client, ino) ||
-           PLANT(FUSE_ADDED_UNTOLD);
+    if (zeroed_to <= fuse_kernel_size(request->front, ino))
+        return true;
+    if (!client_stores_alone(request->front->client, ino))
+        return PLANT(FUSE_ADDED_UNTOLD);
+    fuse_latch(request, ino);
+    return true;
 }
 
 bool fuse_tail_after_cut(struct fuse_request *request, const struct wire_attr *attr)
@@ -200,7 +199,7 @@ bool fuse_tail_after_cut(struct fuse_request *request, const struct wire_attr *a
     struct fuse_front *front = request->front;
     const bool grown = client_has_grown(front->client, attr->ino);
     if (attr->size == 0 || (grown ? attr->size <= fuse_kernel_size(front, attr->ino)
-                                  : is_told(front, attr->ino, attr->size)))
+                                  : is_told(request, attr->ino, attr->size)))
         return false;
     fuse_store_size(request, attr, FUSE_STORE_CUTTING);
     return true;
@@ -212,55 +211,6 @@ void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr
     struct fuse_front *front = request->front;
     if (attr->size > 0 && client_has_grown(front->client, attr->ino))
         fuse_store_size(request, attr, FUSE_STORE_DROPS);
-    else if (attr->size > 0 && !is_told(front, attr->ino, zeroed_to))
+    else if (attr->size > 0 && !is_told(request, attr->ino, zeroed_to))
         fuse_store_size(request, attr, 0);
-}
-
-struct call {
-    struct fuse_front *front;
-    uint64_t ino;
-    struct client_inode *pages; /* of a recall that waits for it; NULL: it makes this hole: */
-    uint64_t from;
-    uint64_t to;
-};
-
-static may_yield void call_fiber(void *arg)
-{
-    struct call *call = arg;
-    struct fuse_visit *visit = NULL;
-    const uint64_t end_ns = env_now_ns() + ENDED_NS;
-    int result = -ERR_TIMED_OUT;
-    fuse_serving_resumes(call->front); /* a visit takes us for a request */
-    /* After the last close, a write may have the lock and wait for the recall. */
-    while (result == -ERR_TIMED_OUT && env_now_ns() < end_ns &&
-           (!call->pages || client_is_mixed(call->front->client, call->ino)))
-        result = fuse_visit_lock(call->front, call->ino, env_now_ns() + UNKNOWN_NS, &visit);
-    if (!call->pages)
-        fuse_drop_range(call->front, call->ino, call->from, call->to);
-    if (result == 0)
-        fuse_visit_unlock(visit);
-    fuse_serving_pauses(call->front);
-    client_pages_give(call->pages);
-    mem_free(call);
-}
-
-void fuse_tail_recalled(struct fuse_front *front, uint64_t ino)
-{
-    struct client_inode *pages =
-        PLANT(FUSE_CALL_UNAWAITED) ? NULL : client_pages_unmark(front->client, ino);
-    if (!pages)
-        return;
-    struct call *call = mem_alloc(sizeof *call);
-    *call = (struct call){.front = front, .ino = ino, .pages = pages};
-    fiber_spawn("fuse-call", call_fiber, call);
-}
-
-void fuse_tail_drop_late(struct fuse_front *front, uint64_t ino, uint64_t from, uint64_t to)
-{
-    if (client_uses(front->client, ino, CLIENT_USE_READ) == 0 &&
-        client_uses(front->client, ino, CLIENT_USE_WRITE) == 0)
-        return;
-    struct call *call = mem_alloc(sizeof *call);
-    *call = (struct call){.front = front, .ino = ino, .from = from, .to = to};
-    fiber_spawn("fuse-call", call_fiber, call);
 }

@@ -44,10 +44,5 @@ may_yield must_check bool fuse_tail_after_cut(struct fuse_request *request,
  * zeroed_to: the kernel would zero from its own size to there. */
 may_yield void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr,
                                 uint64_t zeroed_to);
-/* The present call makes a hole, and nothing keeps other mounts out until the kernel has zeroed it.
- * Drop its pages when the call has ended. */
-void fuse_tail_drop_late(struct fuse_front *front, uint64_t ino, uint64_t from, uint64_t to);
-/* The kernel is to drop all pages for a recall. */
-void fuse_tail_recalled(struct fuse_front *front, uint64_t ino);
 
 #endif

@@ -21,8 +21,8 @@
  *
  * Crash. The next daemon has another secret, so it refuses both requests, and the lock is free.
  *
- * Limits. The notifier goes by the path of the mount. It does not get to the file if the mount was
- * moved, covered or detached, or if its user may not search the root. */
+ * Limits. The notifier goes by a path. It does not get to the file if all mounts of the root are
+ * covered or detached, or if its user may not search the root. */
 #include "front/fuse/visit.h"
 #include "front/fuse/fuse_internal.h"
 #include "front/fuse/tail.h"
@@ -47,6 +47,7 @@ struct fuse_visit {
     bool locks;     /* else it only looks the file up */
     bool may_cut;   /* the look may bring a smaller size */
     bool arrived;   /* its last request has come */
+    bool withheld;  /* the look came, but the size was one that it may not bring */
     bool ended;
     struct waitq changed;
     char attribute[NAME_BYTES];
@@ -142,16 +143,32 @@ void fuse_visit_unlock(struct fuse_visit *visit)
     put(visit);
 }
 
-bool fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut, uint64_t deadline_ns)
+int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut, uint64_t deadline_ns)
 {
     struct fuse_visit *visit = visit_new(front, ino, false);
     visit->may_cut = may_cut;
     visit->users++;
     await(visit, &visit->ended, deadline_ns);
-    const bool looked = visit->arrived && visit->ended;
+    const int result = !visit->ended     ? -ERR_TIMED_OUT
+                       : visit->arrived  ? 0
+                       : visit->withheld ? -EAGAIN
+                                         : -EOPNOTSUPP;
     visit->users--;
     put(visit);
-    return looked;
+    return result;
+}
+
+void fuse_visit_await(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_visit *visit;
+    list_for_each (visit, &front->visits, link) {
+        if (visit->ino != ino)
+            continue;
+        visit->refs++;
+        await(visit, &visit->ended, env_now_ns() + RETURN_NS);
+        put(visit);
+        return;
+    }
 }
 
 /* ---- its requests ---------------------------------------------------------------------------- */
@@ -182,6 +199,7 @@ int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
                        !fuse_tail_grows(request->front, &attr) && /* T1 in tail.c */
                        (visit->may_cut || !fuse_tail_shrinks(request->front, &attr)); /* T6 */
     visit->arrived = visit->arrived || tells;
+    visit->withheld = result == 0 && !tells;
     put(visit);
     if (result < 0)
         return result;

@@ -17,9 +17,12 @@ may_yield must_check int fuse_visit_lock(struct fuse_front *front, uint64_t ino,
                                          uint64_t deadline_ns, struct fuse_visit **ret_visit);
 may_yield void fuse_visit_unlock(struct fuse_visit *visit);
 /* Have the notifier look the file up, so that the kernel is given its attributes. may_cut: the
- * inode is locked, so the size may be smaller. False: that has not happened by the deadline. */
-may_yield bool fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut,
-                               uint64_t deadline_ns);
+ * inode is locked, so the size may be smaller. -EAGAIN: the size was one that it may not bring
+ * (tail.c); else errors as above. */
+may_yield must_check int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut,
+                                         uint64_t deadline_ns);
+/* Wait for the end of a visit of the inode, if one is under way; for a second at most. */
+may_yield void fuse_visit_await(struct fuse_front *front, uint64_t ino);
 
 /* Is this LOOKUP or REMOVEXATTR one of a visit? NULL: no. The result is good until the next yield.
  */

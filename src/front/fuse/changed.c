@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: MIT */
+/* Changes of this mount that a late answer could hide.
+ *
+ * Problem. After a change of names or of extended attributes, Linux takes the inode's attributes
+ * for old. But it does not drop answers that are under way (fuse_dir_changed, fuse_update_ctime).
+ * A second thread may have one from before the change, and run on later. Then all programs see the
+ * old times and link count for as long as that answer is valid.
+ *
+ * Way. A notification does make Linux drop such answers. It is left out if only the changing thread
+ * was given attributes since the last one: he has taken his. So one program alone pays for it once
+ * in a directory.
+ *
+ * Invariants.
+ * C1. An answer from before the answer to a change has been taken, or is dropped.
+ * C2. A later answer to a request from before the change is valid for no time. */
+#include "front/fuse/changed.h"
+
+#include "base/hash.h"
+#include "base/plant.h"
+#include "front/fuse/fuse_internal.h"
+
+#define SEVERAL UINT32_MAX
+
+static struct fuse_changed *row_of(const struct fuse_request *request, uint64_t ino)
+{
+    return &request->front->changed[hash_u64(ino) % FUSE_NAMED];
+}
+
+void fuse_changed(struct fuse_request *request, uint64_t ino)
+{
+    struct fuse_changed *row = row_of(request, ino);
+    const bool taken = row->ino == ino && (row->thread == 0 || row->thread == request->head.pid);
+    *row = (struct fuse_changed){.ino = ino, .ns = env_now_ns()};
+    if (!taken && !PLANT(FUSE_CHANGE_UNTOLD))
+        fuse_forget_attr(request, ino); /* C1 */
+}
+
+void fuse_name_changed(struct fuse_request *request, uint64_t node,
+                       const struct client_place *place)
+{
+    fuse_changed(request, place->dir);
+    if (node != place->dir) /* D2 in dirs.c */
+        fuse_serve_forget(request->front, place->dir, place->name, false);
+}
+
+uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr)
+{
+    struct fuse_changed *row = row_of(request, attr->ino);
+    const uint32_t thread = request->head.pid; /* 0 in another namespace of processes */
+    if (request->node != request->head.nodeid && attr->ino == request->head.nodeid)
+        return 0; /* D1 in dirs.c */
+    if (row->ns >= request->begun_ns && row->ino != 0)
+        return 0; /* C2 */
+    if (row->ino == attr->ino)
+        row->thread = thread != 0 && (row->thread == 0 || row->thread == thread) ? thread : SEVERAL;
+    return client_keep_attr_ns(request->front->client, attr, request->begun_ns);
+}

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_FRONT_FUSE_CHANGED_H
+#define CFS_FRONT_FUSE_CHANGED_H
+
+/* Changes of this mount that a late answer could hide (theory in changed.c). */
+
+#include "client/client.h"
+
+struct fuse_request;
+
+struct fuse_changed {
+    uint64_t ino;    /* the last inode of this row that was changed, */
+    uint64_t ns;     /* and when */
+    uint32_t thread; /* who was given its attributes since; 0: nobody; UINT32_MAX: several */
+};
+
+/* Before the answer to a rename of this inode, or to a change of its extended attributes. */
+may_yield void fuse_changed(struct fuse_request *request, uint64_t ino);
+/* Before the answer to a change of this name. node: by which the kernel has named the directory. */
+may_yield void fuse_name_changed(struct fuse_request *request, uint64_t node,
+                                 const struct client_place *place);
+/* The request is answered with these attributes. Returns how long the kernel may keep them. */
+uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr);
+
+#endif

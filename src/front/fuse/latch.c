@@ -1,0 +1,114 @@
+/* SPDX-License-Identifier: MIT */
+/* Latches: calls that change the kernel's pages after their answer.
+ *
+ * Problem. When ftruncate or fallocate has its answer, the kernel zeroes the new room or the hole
+ * in its pages. After copy_file_range it throws away all pages that were touched, also their other
+ * bytes. The thread may stand still before that, and no request tells when it is done.
+ *
+ * Way. Such a call leaves a latch on the inode. It has the inode's lock until it ends. So the latch
+ * goes when somebody else is seen to have the lock, or when the same thread is seen in another call.
+ * Most latches go that way, and cost nothing. If somebody has to wait, a visit takes the lock.
+ *
+ * Invariants.
+ * Z1. The write lease stays here while there is a latch (H20 in client/held.c). So the last close
+ *     waits, too. Else the zeroes would cover what another mount has written meanwhile.
+ * Z2. An open for reading and writing waits for the latch. Else the kernel might throw away what is
+ *     stored through a new mapping.
+ * Z3. A close waits for the visit. That would keep the mount busy.
+ *
+ * Crash. The next daemon latches all files that are open for writing.
+ *
+ * Limits. A latch goes after ENDED_NS in any case: who has the lock may wait for the recall. It goes
+ * after LOOK_NS if no visit is possible. A fence takes the lease in spite of it. */
+#include "front/fuse/latch.h"
+
+#include "base/hash.h"
+#include "base/mem.h"
+#include "front/fuse/fuse_internal.h"
+#include "front/fuse/visit.h"
+
+#define LOOK_NS  (20 * NS_PER_MS) /* then we look whether the latch has gone in another way */
+#define ENDED_NS (5 * NS_PER_S)
+
+static struct fuse_latch *row_of(struct fuse_front *front, uint64_t ino)
+{
+    return &front->latches[hash_u64(ino) % FUSE_WAITED];
+}
+
+void fuse_latch(const struct fuse_request *request, uint64_t ino)
+{
+    *row_of(request->front, ino) = (struct fuse_latch){ino, request->head.pid};
+    client_latch(request->front->client, ino, true);
+}
+
+static void unlatch(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_latch *row = row_of(front, ino);
+    if (row->ino == ino)
+        *row = (struct fuse_latch){0};
+    client_latch(front->client, ino, false);
+}
+
+void fuse_latch_passed(const struct fuse_request *request, uint64_t ino)
+{
+    unlatch(request->front, ino);
+}
+
+static may_yield void visit_until_unlatched(struct fuse_front *front, uint64_t ino)
+{
+    const uint64_t end_ns = env_now_ns() + ENDED_NS;
+    struct fuse_visit *visit;
+    int result = -ERR_TIMED_OUT;
+    while (result == -ERR_TIMED_OUT && env_now_ns() < end_ns) {
+        if (!client_is_latched(front->client, ino))
+            return;
+        result = fuse_visit_lock(front, ino, env_now_ns() + LOOK_NS, &visit);
+    }
+    if (result == -EOPNOTSUPP)
+        fiber_sleep(LOOK_NS);
+    unlatch(front, ino);
+    if (result == 0)
+        fuse_visit_unlock(visit);
+}
+
+void fuse_latch_await(const struct fuse_request *request)
+{
+    struct fuse_front *front = request->front;
+    const uint64_t ino = request->head.nodeid;
+    const struct fuse_latch *row = row_of(front, ino);
+    if (row->ino == ino && row->thread != 0 && row->thread == request->head.pid)
+        unlatch(front, ino);
+    visit_until_unlatched(front, ino);
+}
+
+/* A recall waits for the latch of this inode. */
+struct waiter {
+    struct list link; /* in front->latch_waiters */
+    struct fuse_front *front;
+    uint64_t ino;
+};
+
+static may_yield void waiter_fiber(void *arg)
+{
+    struct waiter *waiter = arg;
+    fuse_serving_resumes(waiter->front); /* a visit takes us for a request */
+    while (client_is_latched(waiter->front->client, waiter->ino))
+        visit_until_unlatched(waiter->front, waiter->ino);
+    fuse_serving_pauses(waiter->front);
+    list_remove(&waiter->link);
+    mem_free(waiter);
+}
+
+void fuse_latch_recalled(void *context, uint64_t ino)
+{
+    struct fuse_front *front = context;
+    struct waiter *waiter;
+    list_for_each (waiter, &front->latch_waiters, link) {
+        if (waiter->ino == ino)
+            return;
+    }
+    waiter = mem_alloc(sizeof *waiter);
+    *waiter = (struct waiter){.front = front, .ino = ino};
+    list_push_back(&front->latch_waiters, &waiter->link);
+    fiber_spawn("fuse-latch", waiter_fiber, waiter);
+}

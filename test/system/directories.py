@@ -1,0 +1,110 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""Another mount moves and removes directories that programs use. They get the answers of a local file system, and
+never ESTALE or ELOOP (front/fuse/moved.c, dirs.c). The storm's threads do all of it at once, on both mounts.
+
+usage: directories.py [SECONDS]
+"""
+import collections
+import concurrent.futures
+import errno
+import os
+import random
+import sys
+import time
+
+import cluster
+from cluster import Cluster, check, note
+
+THREADS, HELD = 6, 4
+LOCAL_ERRORS = {"ENOENT", "EEXIST", "ENOTEMPTY", "EINVAL"}
+
+
+def outcome(call, *arguments, **options):
+    try:
+        call(*arguments, **options)
+    except OSError as error:
+        return errno.errorcode[error.errno]
+    return "ok"
+
+
+def moved(here, there):
+    """The directory is in use, so the kernel does not forget its old place. No stat comes before the rename."""
+    for name in ("a/dir", "b", "c"):
+        os.makedirs(f"{here}/{name}")
+    held = os.open(f"{here}/a/dir", os.O_PATH)
+    os.rename(f"{there}/a/dir", f"{there}/b/dir")
+    os.rename(f"{here}/b/dir", f"{here}/c/dir")
+    check(os.stat(f"{here}/c/dir").st_ino == os.fstat(held).st_ino, "it is the same directory")
+    check(os.readlink(f"/proc/self/fd/{held}") == f"{here}/c/dir", "the kernel has followed")
+    os.close(held)
+
+
+def turned_over(here, there):
+    os.makedirs(f"{here}/upper/lower")
+    held = os.open(f"{here}/upper/lower", os.O_PATH)
+    os.rename(f"{there}/upper/lower", f"{there}/lower")
+    os.rename(f"{there}/upper", f"{there}/lower/upper")
+    os.mkdir("upper/new", dir_fd=held)
+    check(os.listdir(f"{here}/lower/upper") == ["new"], "the directory that was above is found below")
+    os.close(held)
+
+
+def removed(here, there):
+    """O_PATH is like a working directory: servers do not hear of it."""
+    os.mkdir(f"{here}/removed")
+    held = os.open(f"{here}/removed", os.O_PATH)
+    os.rmdir(f"{there}/removed")
+    check(os.stat(".", dir_fd=held).st_nlink == 0, "a removed directory has no links")
+    os.chmod(".", 0o700, dir_fd=held)
+    check(os.fstat(held).st_mode & 0o777 == 0o700, "its mode can be changed")
+    for call, arguments in ((os.mkdir, ["new"]), (os.stat, ["new"]), (os.open, ["new", os.O_CREAT])):
+        check(outcome(call, *arguments, dir_fd=held) == "ENOENT", f"{call.__name__} in a removed directory")
+    listed = os.open(".", os.O_RDONLY, dir_fd=held)
+    check(os.listdir(listed) == [], "it is empty")
+    os.close(listed)
+    os.close(held)
+
+
+def storm(top, end):
+    counts, held = collections.Counter(), collections.deque()
+
+    def path():
+        return f"{top}/{random.choice('ab')}/{random.choice('xyz')}{random.choice(['', '', '/x'])}"
+
+    def hold(name):
+        held.append(os.open(name, os.O_RDONLY))
+        os.fstat(held[0])
+        os.listdir(held[0])
+        if len(held) > HELD:
+            os.close(held.popleft())
+
+    def move(name):
+        os.rename(name, path())
+
+    while time.monotonic() < end:
+        call = random.choice([move] * 4 + [os.mkdir, os.rmdir, os.stat, os.listdir, hold])
+        counts[call.__name__, outcome(call, path())] += 1
+    for fd in held:
+        os.close(fd)
+    return counts
+
+
+def tree(top):
+    return sorted((os.path.relpath(path, top), os.stat(path).st_ino) for path, _, _ in os.walk(top))
+
+
+def test():
+    demo = Cluster()
+    with demo.second_mount() as other, concurrent.futures.ThreadPoolExecutor(THREADS) as pool:
+        for scene in (moved, turned_over, removed):
+            scene(demo.mnt, other)
+        end = time.monotonic() + (float(sys.argv[1]) if sys.argv[1:] else 6)
+        counts = sum(pool.map(storm, [demo.mnt, other] * (THREADS // 2), [end] * THREADS), collections.Counter())
+        wrong = {what: count for what, count in counts.items() if what[1] not in LOCAL_ERRORS | {"ok"}}
+        check(not wrong, f"of {sum(counts.values())} calls: {wrong}")
+        check(tree(demo.mnt) == tree(other), "both mounts have the same tree")
+    note(f"{sum(counts.values())} calls, {counts['move', 'ok']} moves")
+
+
+cluster.main(test)
