@@ -9,6 +9,9 @@ add_project_arguments(cc.get_supported_arguments([
   '-Wformat=2', '-Wlogical-op', '-Wduplicated-cond', '-fno-common', '-fvisibility=hidden',
   '-fno-omit-frame-pointer', '-Wno-gnu-statement-expression', '-Wno-unused-parameter',
 ]), language: 'c')
+# With type-based aliasing, gcc 12 makes an endless loop of one that moves the nodes of a list to another list of the same
+# struct, if that struct was found by container_of.
+add_project_arguments('-fno-strict-aliasing', language: 'c')
 if get_option('b_sanitize') != 'none' # its null checks make gcc see null formats everywhere
   add_project_arguments(cc.get_supported_arguments('-Wno-format-truncation'), language: 'c')
 endif
