@@ -152,8 +152,19 @@ static may_yield void copy_repair(struct store *store, const struct disk_pointer
     (void)!disk_write(store->disk, at * STORE_BLOCK_BYTES, bytes, pointer->bytes);
 }
 
+/* A repair must not write anywhere else, least of all to the superblocks. */
+static bool is_in_segments(const struct store *store, uint64_t block, uint32_t bytes)
+{
+    const uint64_t end = segment_block(store, store->segment_count - 1) + store->segment_blocks;
+    return block >= store->segment_blocks && block < end &&
+           bytes / STORE_BLOCK_BYTES <= end - block;
+}
+
 int copies_read(struct store *store, const struct disk_pointer *pointer, void *bytes)
 {
+    if (!is_in_segments(store, pointer->block[0], pointer->bytes) ||
+        !is_in_segments(store, pointer->block[1], pointer->bytes))
+        return -ERR_CORRUPT_DISK;
     if (copy_read(store, pointer, 0, bytes) == 0)
         return 0;
     int result = copy_read(store, pointer, 1, bytes);
