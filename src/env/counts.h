@@ -11,6 +11,7 @@ struct env_counts {
     uint64_t zerocopy_copied_bytes;     /* or has */
     uint64_t zerocopy_registered_bytes; /* of both: those in registered memory */
     uint64_t zerocopy_refusals;
+    uint64_t kernel_tls_bytes; /* that the kernel has encrypted */
     uint64_t registered_bytes;
     uint32_t ring_entries;
 };

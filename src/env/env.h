@@ -237,6 +237,7 @@ may_yield must_check int net_connect(const struct net_addr *addr, uint64_t deadl
 struct net_dial {
     struct net_key *key; /* the one to show (env/key.h); NULL: one of the reactor's */
     bool far;            /* to another site: by several paths, if the kernel can */
+    bool two_links;      /* the server has two addresses: the same, if this host is set up for it */
 };
 may_yield must_check int net_connect_by(struct net_dial dial, const struct net_addr *addr,
                                         uint64_t deadline_ns, const struct conn_ops *ops,

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: readable data leave from their own buffer; a kernel that copies or refuses is not asked
- * again; ring and registered memory grow; reactors keep to their NUMA nodes.
+ * again; the kernel encrypts where it can; ring and registered memory grow;
+ * reactors keep to their NUMA nodes.
  * Method: connections over loopback, on which the kernel always copies. A folder plays sysfs. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,7 +10,7 @@
 #include <sys/wait.h>
 
 #include "env/env_test_util.h"
-#include "env/linux/linux_internal.h"
+#include "env/linux/linux_conn.h"
 #include "env/numa.h"
 #include "env/tls_test_util.h"
 
@@ -48,18 +49,24 @@ static void await(const uint32_t *counter, uint32_t count)
         assert(waitq_wait(&test.progress, env_now_ns() + 60 * NS_PER_S) == 0);
 }
 
-static void send_all(void *arg)
+static struct conn *connect_to_self(void)
 {
     struct net_addr addr;
     struct listener *listener;
     struct conn *conn;
-    test_use_key();
-    net_encrypt_data(false);
     linux_of(test.reactor)->zerocopy_always = true;
     assert(net_addr_parse("127.0.0.1:0", &addr) == 0);
     assert(net_listen(&addr, accepted, NULL, &listener) == 0);
     listener_addr(listener, &addr);
     assert(net_connect(&addr, 0, &ops, NULL, &conn) == 0);
+    return conn;
+}
+
+static void send_all(void *arg)
+{
+    test_use_key();
+    net_encrypt_data(false);
+    struct conn *conn = connect_to_self();
     for (uint32_t i = 0; i < MESSAGES; i++) {
         test_send(conn, i, 100, MESSAGE_BYTES);
         await(&test.good, i + 1);
@@ -99,7 +106,7 @@ static void test_copied(void **state)
     assert_true(test.counts.registered_bytes <= 8 << 20);
 }
 
-/* A user who may lock no memory. */
+/* A user who may lock no memory. Linux 6.12 sends for him all the same. */
 static void test_refused(void **state)
 {
     int status;
@@ -110,10 +117,51 @@ static void test_refused(void **state)
         linux_arena_begin(linux_of(test.reactor));
         assert(setrlimit(RLIMIT_MEMLOCK, &(struct rlimit){4096, 4096}) == 0);
         run(send_all);
-        _exit(test.counts.zerocopy_refusals == 0 || test.counts.registered_bytes != 0);
+        const bool asked = test.counts.zerocopy_refusals + test.counts.zerocopy_copied_bytes > 0;
+        _exit(!asked || test.counts.registered_bytes != 0);
     }
     assert_int_equal(waitpid(pid, &status, 0), pid);
     assert_int_equal(status, 0);
+}
+
+/* In each round the socket fills, and the key is said to be old: with a backlog, and without. */
+static void send_encrypted(void *arg)
+{
+    test_use_key();
+    struct conn *conn = connect_to_self();
+    struct linux_ktls *kernel = &linux_conn_of(conn)->kernel;
+    uint32_t count = 0;
+    for (uint32_t round = 0; round < 4; round++) {
+        for (uint32_t i = 0; i < MESSAGES; i++) {
+            test_send(conn, count++, 100, i % 2 ? MESSAGE_BYTES : i);
+            kernel->key_bytes += round % 2 && i == MESSAGES / 2 ? 64ull << 30 : 0;
+            await(&test.good, count - MIN(count, round < 2 ? 0u : MESSAGES / 2));
+        }
+    }
+    await(&test.good, count);
+    assert(!kernel->seals || kernel->key_bytes < 1ull << 30);
+    conn_close(conn);
+    await(&test.closed, 1);
+    linux_reactor_stop(test.reactor);
+}
+
+/* ./dev lab ktls has kernels with TLS. */
+static void test_kernel_encrypts(void **state)
+{
+    char text[1024] = "";
+    begin();
+    run(send_encrypted);
+    FILE *file = fopen("/proc/net/tls_stat", "re");
+    if (file) {
+        (void)!fread(text, 1, sizeof text - 1, file);
+        fclose(file);
+    }
+    printf("# the kernel has encrypted %llu bytes\n",
+           (unsigned long long)test.counts.kernel_tls_bytes);
+    if (strstr(text, "TlsTxRekeyOk"))
+        assert_true(test.counts.kernel_tls_bytes > MESSAGES * MESSAGE_BYTES);
+    else
+        assert_int_equal(test.counts.kernel_tls_bytes, 0);
 }
 
 static void nop_done(struct linux_op *op, int result, uint32_t flags)
@@ -177,10 +225,9 @@ static void test_numa(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_ring_grows),
-        cmocka_unit_test(test_numa),
-        cmocka_unit_test(test_copied),
-        cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_ring_grows),      cmocka_unit_test(test_numa),
+        cmocka_unit_test(test_copied),          cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_kernel_encrypts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -2,7 +2,7 @@ env_core_sources = files('conn.c', 'disk.c', 'disk_cipher.c', 'disk_key.c', 'dis
                          'net_addr.c', 'reactor.c', 'seal.c', 'timer.c')
 env_sim_sources = files('sim/sim.c', 'sim/sim_backing.c', 'sim/sim_disk.c', 'sim/sim_http.c', 'sim/sim_key.c', 'sim/sim_net.c', 'sim/sim_fault.c')
 env_linux_sources = files('linux/linux_conn.c', 'linux/linux_disk.c', 'linux/linux_fd.c', 'linux/linux_http.c', 'linux/linux_key.c', 'linux/linux_nvme.c',
-                          'linux/linux_net.c', 'linux/linux_reactor.c', 'linux/linux_record.c', 'linux/linux_thread.c', 'linux/linux_tls.c',
+                          'linux/linux_ktls.c', 'linux/linux_net.c', 'linux/linux_paths.c', 'linux/linux_reactor.c', 'linux/linux_record.c', 'linux/linux_thread.c', 'linux/linux_tls.c',
                           'linux/linux_blocking.c', 'linux/linux_epoll.c', 'linux/linux_guest.c', 'linux/linux_uring.c',
                           'linux/linux_arena.c', 'linux/linux_numa.c', 'linux/linux_send.c', 'linux/linux_stream.c')
 env_fabric_sources = files('fabric/fabric.c', 'fabric/fabric_link.c', 'fabric/fabric_load.c', 'fabric/fabric_open.c', 'fabric/fabric_poll.c',

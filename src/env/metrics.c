@@ -7,6 +7,7 @@
 void env_metrics(struct writer *samples)
 {
     const struct env_counts *counts = &reactor_self()->counts;
+    metric_put(samples, METRIC_KERNEL_TLS, counts->kernel_tls_bytes);
     metric_put(samples, METRIC_SENT_IN_PLACE, counts->in_place_bytes);
     metric_put_labeled(samples, METRIC_ZERO_COPY, "sent", counts->zerocopy_bytes);
     metric_put_labeled(samples, METRIC_ZERO_COPY, "copied", counts->zerocopy_copied_bytes);

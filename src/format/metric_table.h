@@ -22,6 +22,8 @@ METRIC(SEND_QUEUE, 2, "send_queue_bytes", GAUGE, BYTES, "",
        "Messages that wait for the network.")
 METRIC(MEMORY_CACHE, 3, "memory_cache_bytes", GAUGE, BYTES, "kind",
        "Memory that fills up to a bound: free buffers, logs of groups, and the store's tree.")
+METRIC(KERNEL_TLS, 4, "kernel_tls_bytes", COUNTER, BYTES, "",
+       "What was sent, and encrypted by the kernel or a network card.")
 
 /* each reactor of a server: requests */
 METRIC(REACTOR_UP, 10, "reactor_up", GAUGE, COUNT, "",

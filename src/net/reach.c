@@ -17,6 +17,9 @@
  *                                                       succeeds, go on there
  *   later:        the first address answers again    -> go back to it
  *
+ * Where MPTCP is set up, the connection itself has both links. Then its host does not fall silent,
+ * and all this is left for the time before the second path is there (ADR-0021).
+ *
  * Invariants.
  * R1. A slow process is no reason to change: its host's kernel confirms bytes by itself.
  * R2. The old connection ends only when the other address has answered, and the host is still
@@ -29,7 +32,7 @@
  *
  * Limits. A link that dies again and again is used again after 2 s, then 4, up to 64.
  *
- * Not here. Several links at once for more speed: that is what bonding is for. MPTCP: ADR-0021. */
+ * Not here. Several links at once for more speed: that is what bonding is for. */
 #include "net/rpc_internal.h"
 
 #include "base/log.h"
@@ -64,6 +67,13 @@ struct reach {
     int result;
     bool over; /* nobody waits any more */
 };
+
+static struct net_dial dial_of_two(const struct rpc *rpc)
+{
+    struct net_dial dial = rpc->identity.dial;
+    dial.two_links = true;
+    return dial;
+}
 
 static void reach_put(struct reach *reach)
 {
@@ -130,7 +140,7 @@ int rpc_reach(const struct rpc *rpc, const struct net_addrs *addrs, uint64_t dea
                               ret_conn);
     struct reach *reach = mem_zalloc(sizeof *reach);
     reach->deadline_ns = deadline_ns;
-    reach->dial = rpc->identity.dial;
+    reach->dial = dial_of_two(rpc);
     reach->users = 1;
     waitq_init(&reach->wait);
     uint32_t begun = 0;
@@ -215,7 +225,7 @@ static may_yield void back_fiber(void *arg)
     int result = -ERR_TIMED_OUT;
     fiber_sleep(peer->way.back_ns);
     while (result < 0 && is_away(peer)) {
-        result = net_connect_by(peer->rpc->identity.dial, &peer->way.first, env_now_ns() + TRY_NS,
+        result = net_connect_by(dial_of_two(peer->rpc), &peer->way.first, env_now_ns() + TRY_NS,
                                 &conn_ops_ignore, NULL, &conn);
         if (result < 0)
             fiber_sleep(peer->way.back_ns);

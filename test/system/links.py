@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
-"""Machines with two links: one is cut while programs write and read. No call takes a second."""
+"""Machines with two links: one is cut while programs write and read. No call takes a second.
+Then MPTCP is set up, and a new mount keeps its connections when a link is cut."""
 import os
 import tempfile
 import threading
@@ -75,6 +76,39 @@ def cut_links(load):
     return worst
 
 
+def connections(name):
+    """Of MPTCP, to servers: their two ends."""
+    return {tuple(line.split()[2:4]) for line in network.inside(name, "ss", "-MHn", "state", "established").splitlines()}
+
+
+def multipath(names, mount, mnt):
+    if not os.path.exists("/proc/sys/net/mptcp/enabled"):
+        note("this kernel has no MPTCP")
+        return
+    check(not connections(names[MOUNT]), "MPTCP is not used where it is not set up")
+    for machine, name in enumerate(names):
+        network.inside(name, "ip", "mptcp", "limits", "set", "subflows", "2", "add_addr_accepted", "2")
+        if machine != MOUNT:
+            network.inside(name, "ip", "mptcp", "endpoint", "add", network.address(machine, 1), "signal")
+    run(CLAUDEFS, "umount", mnt)
+    mount()
+    load = Load(mnt)
+    try:
+        def second_paths():
+            return network.inside(names[MOUNT], "ss", "-tHn", "state", "established", "src", network.address(MOUNT, 1)).splitlines()
+        wait_for(lambda: 0 < len(connections(names[MOUNT])) <= len(second_paths()) and load.calls > 200, 30, "second paths")
+        before = connections(names[MOUNT])
+        load.stall()
+        network.drop(MOUNT, 0, True)
+        time.sleep(CUT)
+        stall, kept = load.stall(), before & connections(names[MOUNT])
+    finally:
+        network.drop(MOUNT, 0, False)
+        load.stop()
+    note(f"with MPTCP the longest call took {stall * 1000:.0f} ms; {len(kept)} of {len(before)} connections went on")
+    check(stall < STALL_MAX and kept, "MPTCP goes on by the second link")
+
+
 def test():
     base = tempfile.mkdtemp(prefix="claudefs-test-")
     folders = [os.path.join(base, f"machine{number}") for number in range(SERVERS)]
@@ -112,6 +146,7 @@ def test():
                 load.stop()
             note(f"{load.calls} calls, the longest {worst * 1000:.0f} ms")
             check(worst < STALL_MAX, f"a call took {worst:.2f} s")
+            multipath(names, lambda: on(MOUNT, "mount", listen(0), mnt), mnt)
             network.drop(0, 0, True)
             check("OK" in status(1).splitlines()[0], f"by one link, all is well:\n{status(1)}")
             check(pids == [server_pid(folder) for folder in folders], "no server started anew")

@@ -28,8 +28,6 @@
  * C4. While a step of the handshake is under way, it alone has the TLS and its buffers. */
 #include "env/linux/linux_conn.h"
 
-#include <linux/tcp.h>
-#include <netinet/in.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -381,17 +379,8 @@ void linux_conn_progress(struct conn *base, struct conn_progress *ret_progress)
 {
     struct linux_conn *conn = container_of(base, struct linux_conn, base);
     bool in_message = !conn->open || (conn->parser.header_have > 0 && !base->paused);
-    struct tcp_info info = {0};
-    socklen_t bytes = sizeof info;
-    (void)getsockopt(conn->fd, IPPROTO_TCP, TCP_INFO, &info, &bytes); /* else: no progress */
-    *ret_progress = (struct conn_progress){
-        .unfinished = in_message || base->backlog_bytes > 0,
-        .bytes = info.tcpi_bytes_received + info.tcpi_bytes_acked,
-    };
-    /* Nothing leaves through an interface that is down. A peer without room has a small window. */
-    bool stuck = info.tcpi_notsent_bytes > 0 && info.tcpi_snd_wnd >= info.tcpi_snd_mss;
-    if (info.tcpi_unacked > 0 || stuck)
-        ret_progress->silent_ns = MAX(info.tcpi_last_ack_recv, 1u) * NS_PER_MS;
+    *ret_progress = (struct conn_progress){.unfinished = in_message || base->backlog_bytes > 0};
+    linux_paths_progress(conn->fd, ret_progress);
 }
 
 /* ---- a new one ------------------------------------------------------------------------------- */

@@ -19,6 +19,13 @@ struct held {
     size_t bytes;
 };
 
+struct linux_ktls {
+    uint64_t bulk_bytes; /* of large payloads */
+    uint64_t key_bytes;  /* that the kernel has encrypted with its key */
+    bool tried;
+    bool seals; /* parts are plain, and the kernel makes the records */
+};
+
 struct linux_conn {
     struct conn base;
     struct linux_reactor *linux_reactor;
@@ -33,6 +40,7 @@ struct linux_conn {
     struct buf *recv_large; /* RECV_LARGE */
     bool recv_armed;
     struct linux_tls tls;
+    struct linux_ktls kernel;
     struct tls_step step;
     struct held shaken; /* C4: what the step reads */
     struct waitq shake; /* of linux_conn_shake */
@@ -62,6 +70,9 @@ static inline struct linux_conn *linux_conn_of(struct conn *conn)
 bool linux_conn_op_ended(struct linux_conn *conn);
 /* The connection failed, or its peer closed it. */
 void linux_conn_fail(struct linux_conn *conn, int error);
+
+/* linux_ktls.c. Before a send: the kernel may take a key, or its next one. -ERR_CONN_LOST. */
+must_check int linux_ktls_prepare(struct linux_conn *conn);
 
 /* linux_send.c */
 void linux_send_init(struct linux_conn *conn, bool same_host);

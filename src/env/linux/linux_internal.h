@@ -124,6 +124,14 @@ bool linux_key_owner(const X509 *cert, struct key_owner *ret_owner);
 enum {
     TLS_SECRET_BYTES = 32,
     TLS_RECORD_MAX = 5 + RECORD_BYTES + 1 + 16, /* with header, kind and tag */
+    TLS_KEY_BYTES = 16,
+    /* What is in a record, and on it. */
+    HOLDS_ALERT = 21,
+    HOLDS_HANDSHAKE = 22,
+    HOLDS_DATA = 23,
+    HOLDS_READABLE = 201,
+    KEY_UPDATE = 24, /* a handshake message of */
+    KEY_UPDATE_BYTES = 5,
 };
 struct tls_half { /* one direction */
     EVP_CIPHER_CTX *cipher;
@@ -170,6 +178,9 @@ void linux_tls_disown(const struct linux_reactor *linux_reactor);
 /* linux_record.c. Begin: the handshake has left the secrets of both halves. */
 void linux_records_begin(struct linux_tls *tls);
 void linux_records_end(struct linux_tls *tls);
+/* The key that a half has now; go on to its next one. */
+void linux_tls_key(const struct tls_half *half, uint8_t ret_key[TLS_KEY_BYTES]);
+void linux_tls_next_key(struct tls_half *half);
 /* Put data into tls->out, in encrypted records, or, if the connection has them, readable ones. */
 void linux_tls_seal(struct linux_tls *tls, const uint8_t *data, uint32_t bytes, bool readable);
 /* Put out only the frame of one readable record, of at most RECORD_BYTES. Returns the place in
@@ -183,6 +194,11 @@ uint32_t linux_tls_missing(const struct linux_tls *tls, uint32_t bytes);
  * How much it is; 0: the rest of the record is yet to come. -ERR_CONN_LOST, -ERR_CORRUPT_WIRE,
  * -EKEYREJECTED: the other end says that our key is not accepted. */
 int linux_tls_open(struct linux_tls *tls, uint8_t *room);
+
+/* linux_paths.c. Is it a socket of MPTCP, on a host that may give it a second path? */
+bool linux_mptcp_adds_paths(int fd);
+/* Fill in bytes and silent_ns. */
+void linux_paths_progress(int fd, struct conn_progress *progress);
 
 /* linux_net.c, linux_conn.c, linux_send.c */
 may_yield int linux_net_connect(struct reactor *reactor, const struct net_addr *addr,

@@ -76,8 +76,8 @@ static void from_sockaddr(const union sockaddr_any *in, struct net_addr *ret_add
     }
 }
 
-/* multipath: MPTCP, if the kernel has it. The line to another site asks for it. A listener only
- * allows it: whoever calls by TCP gets a plain TCP socket (ADR-0021, ADR-0044). */
+/* multipath: MPTCP, if the kernel has it. A listener only allows it: whoever calls by TCP gets a
+ * plain TCP socket (ADR-0021, ADR-0044). */
 static int socket_open(const union sockaddr_any *addr, bool multipath)
 {
     int fd =
@@ -85,6 +85,16 @@ static int socket_open(const union sockaddr_any *addr, bool multipath)
     if (fd < 0)
         fd = socket(addr->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, IPPROTO_TCP);
     return fd < 0 ? -errno : fd;
+}
+
+/* MPTCP costs CPU time. It is of use only if this host may add paths (ip mptcp). */
+static int socket_to_dial(const union sockaddr_any *addr, struct net_dial dial)
+{
+    const int fd = socket_open(addr, dial.far || dial.two_links);
+    if (fd < 0 || dial.far || !dial.two_links || linux_mptcp_adds_paths(fd))
+        return fd;
+    close(fd);
+    return socket_open(addr, false);
 }
 
 /* Best effort: a connection works without each of these. */
@@ -314,7 +324,7 @@ int linux_net_connect(struct reactor *reactor, const struct net_addr *addr, uint
 {
     union sockaddr_any sockaddr;
     socklen_t bytes = to_sockaddr(addr, &sockaddr);
-    int fd = linux_of(reactor)->hung_up ? -ENETUNREACH : socket_open(&sockaddr, dial.far);
+    int fd = linux_of(reactor)->hung_up ? -ENETUNREACH : socket_to_dial(&sockaddr, dial);
     if (fd < 0)
         return fd;
     linux_socket_note(linux_of(reactor), fd);

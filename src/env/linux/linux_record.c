@@ -23,7 +23,7 @@
  * R3. Nothing of a record is used before its tag was checked.
  * R4. After KEY_RECORDS the sender takes a new key, as AES-GCM demands (5.5).
  *
- * Not here. The kernel's TLS: docs/adr/0022-records.md. */
+ * Not here. The kernel's TLS: linux_ktls.c. */
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
@@ -38,13 +38,6 @@ enum {
     NONCE_BYTES = 12,
     RECORD_OVERHEAD = HEADER_BYTES + 1 + TAG_BYTES, /* 1: what is in it */
     KEY_RECORDS = 1 << 23,
-    /* What is in a record, and on it. */
-    HOLDS_ALERT = 21,
-    HOLDS_HANDSHAKE = 22,
-    HOLDS_DATA = 23,
-    HOLDS_READABLE = 201,
-    KEY_UPDATE = 24, /* a handshake message of */
-    KEY_UPDATE_BYTES = 5,
 };
 
 /* ---- keys ------------------------------------------------------------------------------------ */
@@ -66,10 +59,15 @@ static void derive(const uint8_t secret[TLS_SECRET_BYTES], const char *label, ui
     OPENSSL_cleanse(block, sizeof block);
 }
 
+void linux_tls_key(const struct tls_half *half, uint8_t ret_key[TLS_KEY_BYTES])
+{
+    derive(half->secret, "key", ret_key, TLS_KEY_BYTES);
+}
+
 static void key_take(struct tls_half *half)
 {
-    uint8_t key[16];
-    derive(half->secret, "key", key, sizeof key);
+    uint8_t key[TLS_KEY_BYTES];
+    linux_tls_key(half, key);
     derive(half->secret, "iv", half->iv, sizeof half->iv);
     int taken = EVP_CipherInit_ex(half->cipher, NULL, NULL, key, NULL, -1);
     assert(taken);
@@ -77,7 +75,7 @@ static void key_take(struct tls_half *half)
     half->number = 0;
 }
 
-static void key_next(struct tls_half *half)
+void linux_tls_next_key(struct tls_half *half)
 {
     derive(half->secret, "traffic upd", half->secret, sizeof half->secret);
     key_take(half);
@@ -171,7 +169,7 @@ static void key_renew(struct linux_tls *tls)
     static const uint8_t update[KEY_UPDATE_BYTES] = {KEY_UPDATE, 0, 0, 1, 0};
     if (tls->sends.number >= KEY_RECORDS || tls->update_asked) {
         seal_one(tls, HOLDS_HANDSHAKE, update, sizeof update, false);
-        key_next(&tls->sends);
+        linux_tls_next_key(&tls->sends);
         tls->update_asked = false;
     }
 }
@@ -295,7 +293,7 @@ static int take_word(struct linux_tls *tls, int holds, const uint8_t *word, uint
         return word[1] == 0 ? -ERR_CONN_LOST : -EKEYREJECTED;
     if (holds != HOLDS_HANDSHAKE || bytes != KEY_UPDATE_BYTES || word[0] != KEY_UPDATE)
         return -ERR_CORRUPT_WIRE; /* we have asked for nothing else */
-    key_next(&tls->receives);
+    linux_tls_next_key(&tls->receives);
     tls->update_asked = word[KEY_UPDATE_BYTES - 1] == 1;
     return 0;
 }

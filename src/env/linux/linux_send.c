@@ -149,6 +149,10 @@ static void sent(struct linux_conn *conn, int result, struct list *hold)
     }
     if (result > 0) {
         parts_consume(conn, (uint64_t)result, hold);
+        if (conn->kernel.seals) {
+            conn->kernel.key_bytes += (uint64_t)result;
+            conn->linux_reactor->base.counts.kernel_tls_bytes += (uint64_t)result;
+        }
         conn_sent(&conn->base, (uint64_t)result); /* C3 */
     }
     if (!list_empty(&conn->parts) || !list_empty(&conn->plain))
@@ -366,15 +370,16 @@ static void seal(struct linux_conn *conn)
 /* Fibers that wait for the backlog need the completion, and so does what is yet to be encrypted. */
 static bool may_be_quiet(const struct linux_conn *conn, uint64_t bytes)
 {
-    return !conn->linux_reactor->epoll && !conn->send_wait && bytes <= SEND_QUIET_MAX &&
-           list_empty(&conn->plain) && list_empty(&conn->base.backlog_waiters);
+    return !conn->linux_reactor->epoll && !conn->kernel.seals && !conn->send_wait &&
+           bytes <= SEND_QUIET_MAX && list_empty(&conn->plain) &&
+           list_empty(&conn->base.backlog_waiters);
 }
 
 static void send_start(struct linux_conn *conn)
 {
     struct linux_reactor *linux_reactor = conn->linux_reactor;
     uint64_t bytes = send_gather(conn);
-    if (bytes >= SEND_ZEROCOPY_MIN && env_now_ns() >= conn->zerocopy_ns) {
+    if (bytes >= SEND_ZEROCOPY_MIN && env_now_ns() >= conn->zerocopy_ns && !conn->kernel.seals) {
         zerocopy_start(conn);
     } else if (may_be_quiet(conn, bytes)) {
         const unsigned flags = MSG_NOSIGNAL | MSG_DONTWAIT | MSG_WAITALL;
@@ -397,6 +402,12 @@ void linux_conns_flush(struct linux_reactor *linux_reactor)
         struct linux_conn *conn = list_entry(link, struct linux_conn, sender_link);
         if (conn->sending || conn->base.over)
             continue;
+        if (conn->open && linux_ktls_prepare(conn) < 0) {
+            shutdown(conn->fd, SHUT_RDWR); /* the receive ends, and with it the connection */
+            continue;
+        }
+        while (conn->kernel.seals && (link = list_pop_front(&conn->plain)) != NULL)
+            list_push_back(&conn->parts, link);
         if (conn->open && !list_empty(&conn->plain))
             seal(conn);
         if (!list_empty(&conn->parts))
@@ -433,6 +444,7 @@ void linux_conn_send(struct conn *base, const void *head, uint32_t head_bytes,
     struct linux_conn *conn = linux_conn_of(base);
     const struct wire_header *header = head;
     head_add(conn, head, head_bytes);
+    conn->kernel.bulk_bytes += payload->bytes >= RECORD_BYTES ? payload->bytes : 0;
     if (payload->bytes)
         part_add(conn, &conn->plain, payload->buf, payload->offset, payload->bytes)->readable =
             conn->tls.readable && rpc_row(header->type)->file_data;
