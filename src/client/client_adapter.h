@@ -63,7 +63,7 @@ bool client_pages_last(const struct client_inode *pages);
 /* Who recalls pages does not wait longer for a read. */
 #define CLIENT_PAGES_NS (900 * NS_PER_MS)
 void client_pages_give(struct client_inode *pages);
-/* Latches, for a kernel that changes pages by itself after an answer. While an open file has a latch,
+/* Latches, for a kernel that changes pages by itself after an answer. While a file has a latch,
  * no recall of its write lease is answered. The recall calls fn with the context of
  * client_on_forget, and the adapter then has to take the latch off in bounded time. Once fn is set,
  * holes are made with the write lease alone, and leave a latch. */

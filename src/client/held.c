@@ -72,7 +72,7 @@
  * H19. If the file is opened for reading and writing again while its last close waits, the lease
  *     stays. Else the drop of H7 would wait for a writeback, that for the lease, and that for a
  *     recall, which waits for the drop.
- * H20. A recall of the write lease waits while the file has a latch: the kernel has yet to zero pages.
+ * H20. A recall of the write lease waits for a latch to go: the kernel has yet to zero pages.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */

@@ -2,8 +2,9 @@
 """Samples of the soak's processes: their memory, their descriptors, and their counters.
 
 A leak raises the floor, and load raises only the peaks. So a life is cut into four equal parts, and each part is
-judged by its lower quartile. The first part does not count. A figure has a trend if it rises from the second
-part to the third, rises again to the fourth, and has gained more than its allowance.
+judged by its lower quartile. The first part does not count. A figure has a trend if it has gained more than its allowance
+from the second part to the fourth, and a quarter of that at least in each of the two steps. One step alone is no leak: a server
+that gets its first work for the other site makes a client and buffers, and keeps them. All such steps together have a bound.
 
 The caches of a server fill for hours, and would hide a leak. So memory is judged without them, and they have a bound.
 """
@@ -21,6 +22,7 @@ SAMPLES_MIN = 16
 BUDGET_BYTES = 64 * MIB  # of a server: the least, so that its caches have to drop things
 RESIDENT_BYTES_MAX = 256 * MIB
 CACHE_BYTES_MAX = 96 * MIB
+HEAP_BYTES_MAX = 48 * MIB  # of a floor
 ALLOWANCES = {"heap": 4 * MIB, "resident": 48 * MIB, "descriptors": 3}  # the C library keeps what a peak took
 SERVER_DESCRIPTORS = 20  # instead: its connections to the bucket come and go
 # What shows that a feature was at work: (metric, labels). A gauge counts with its highest value.
@@ -41,7 +43,7 @@ def floors(values):
 
 def has_trend(values, allowance):
     second, third, fourth = floors(values)
-    return second < third < fourth and fourth - second > allowance
+    return min(third - second, fourth - third) > allowance / 4 and fourth - second > allowance
 
 
 class Life:
@@ -106,6 +108,7 @@ class Watch:
             print(f"  {site} {name:<8} {(life.end - life.begin) / 60:3.0f} minutes: {', '.join(shown.values())}")
             allowances = {**ALLOWANCES, "descriptors": SERVER_DESCRIPTORS} if name.startswith("node") else ALLOWANCES
             trends += [f"{name} of site {site} (process {pid}) grows: {shown[figure]}"
-                       for figure, values in series.items() if has_trend(values, allowances[figure])]
+                       for figure, values in series.items()
+                       if has_trend(values, allowances[figure]) or (figure == "heap" and max(floors(values)) > HEAP_BYTES_MAX)]
         check(not trends, "\n".join(trends))
         return judged

@@ -1,22 +1,24 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
-"""Another mount moves and removes directories that programs use. They get the answers of a local file system, and
-never ESTALE or ELOOP (front/fuse/moved.c, dirs.c). The storm's threads do all of it at once, on both mounts.
+"""Another mount moves and removes directories, links and pipes that programs use. They get the answers of a local file system, and
+never ESTALE or ELOOP (front/fuse/moved.c, inodes.c). The storm's threads do all of it at once, on both mounts.
 
 usage: directories.py [SECONDS]
 """
 import collections
 import concurrent.futures
+import ctypes
 import errno
 import os
 import random
+import signal
 import sys
 import time
 
 import cluster
 from cluster import Cluster, check, note
 
-THREADS, HELD = 6, 4
+THREADS, HELD, CLONE_FS = 6, 4, 0x200
 LOCAL_ERRORS = {"ENOENT", "EEXIST", "ENOTEMPTY", "EINVAL"}
 
 
@@ -40,12 +42,27 @@ def moved(here, there):
     os.close(held)
 
 
-def turned_over(here, there):
+def passed_through(here, there):
+    """A mkdir finds the directory on its way."""
+    os.makedirs(f"{here}/a/way/below")
+    held = os.open(f"{here}/a/way/below", os.O_PATH)
+    os.rename(f"{there}/a/way", f"{there}/b/way")
+    os.mkdir(f"{here}/b/way/below/new")
+    check(os.readlink(f"/proc/self/fd/{held}") == f"{here}/b/way/below", "the kernel has followed")
+    os.close(held)
+
+
+def turned_over(demo, there):
+    """The kernel gets a stand-in. It outlives the mount's process."""
+    here = demo.mnt
     os.makedirs(f"{here}/upper/lower")
     held = os.open(f"{here}/upper/lower", os.O_PATH)
     os.rename(f"{there}/upper/lower", f"{there}/lower")
     os.rename(f"{there}/upper", f"{there}/lower/upper")
-    os.mkdir("upper/new", dir_fd=held)
+    upper = os.open("upper", os.O_RDONLY, dir_fd=held)
+    os.kill(demo.mount_pid(), signal.SIGKILL)
+    os.mkdir("new", dir_fd=upper)
+    os.close(upper)
     check(os.listdir(f"{here}/lower/upper") == ["new"], "the directory that was above is found below")
     os.close(held)
 
@@ -64,12 +81,38 @@ def removed(here, there):
     check(os.listdir(listed) == [], "it is empty")
     os.close(listed)
     os.close(held)
+    os.mkfifo(f"{here}/pipe")
+    with open(f"{here}/pipe", "r+b", buffering=0) as pipe:
+        os.unlink(f"{there}/pipe")
+        check(os.fstat(pipe.fileno()).st_nlink == 0, "a removed pipe has no links")
+
+
+def replaced_link(pool, here, there):
+    """As programs are deployed."""
+    def replace(top):
+        os.symlink(".", f"{top}/next")
+        os.rename(f"{top}/next", f"{top}/current")
+
+    def use(call):
+        counts = collections.Counter()
+        while not writer.done():
+            counts[outcome(call, f"{here}/current")] += 1
+        return counts
+
+    replace(there)
+    writer = pool.submit(lambda: [replace(top) for top in (here, there) for _ in range(150)])
+    counts = sum(pool.map(use, (os.readlink, os.stat, os.lstat)), collections.Counter())
+    check(set(counts) == {"ok"} and writer.result(), f"a link is replaced: {counts}")
 
 
 def storm(top, end):
     counts, held = collections.Counter(), collections.deque()
+    check(ctypes.CDLL(None).unshare(CLONE_FS) == 0, "a working directory of its own")
+    os.chdir(top)
 
     def path():
+        if random.random() < 0.3:
+            return random.choice(["x", "y", "x/y"])
         return f"{top}/{random.choice('ab')}/{random.choice('xyz')}{random.choice(['', '', '/x'])}"
 
     def hold(name):
@@ -83,10 +126,11 @@ def storm(top, end):
         os.rename(name, path())
 
     while time.monotonic() < end:
-        call = random.choice([move] * 4 + [os.mkdir, os.rmdir, os.stat, os.listdir, hold])
+        call = random.choice([move] * 4 + [os.mkdir, os.rmdir, os.stat, os.listdir, os.chdir, hold])
         counts[call.__name__, outcome(call, path())] += 1
     for fd in held:
         os.close(fd)
+    os.chdir("/")
     return counts
 
 
@@ -97,8 +141,10 @@ def tree(top):
 def test():
     demo = Cluster()
     with demo.second_mount() as other, concurrent.futures.ThreadPoolExecutor(THREADS) as pool:
-        for scene in (moved, turned_over, removed):
+        for scene in (moved, passed_through, removed):
             scene(demo.mnt, other)
+        replaced_link(pool, demo.mnt, other)
+        turned_over(demo, other)
         end = time.monotonic() + (float(sys.argv[1]) if sys.argv[1:] else 6)
         counts = sum(pool.map(storm, [demo.mnt, other] * (THREADS // 2), [end] * THREADS), collections.Counter())
         wrong = {what: count for what, count in counts.items() if what[1] not in LOCAL_ERRORS | {"ok"}}

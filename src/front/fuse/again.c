@@ -9,7 +9,7 @@
  * Names. A file that is replaced all the time may be replaced again between the second try's LOOKUP
  * and its OPEN. So this LOOKUP opens the file itself, and holds it until the thread's OPEN has
  * come, AGAIN_NS at most. There may be two LOOKUPs: one that finds the name changed, and a fresh
- * one.
+ * one. The LOOKUP of a symbolic link reads the target, which then stays (inodes.c).
  *
  * Rights. The server checks uid and gid. The kernel also knows the caller's other groups and its
  * capabilities. If uid and gid do not allow an open, the kernel's decision counts, provided that
@@ -60,6 +60,7 @@ void fuse_expect_again(struct fuse_request *request)
 {
     uint32_t opcode = request->head.opcode;
     if (opcode != FUSE_OPEN && opcode != FUSE_CREATE && opcode != FUSE_SETATTR &&
+        opcode != FUSE_READLINK &&
         opcode != FUSE_GETATTR) /* for an open: the kernel checks the rights first */
         return;                 /* the LOOKUP of its second try answers it */
     *again_place(request) = (struct fuse_again){
@@ -175,12 +176,33 @@ static may_yield int look_and_hold(struct fuse_request *request, const struct cl
     return 0;
 }
 
+/* What the name says until the target of a link is known that it named. */
+static may_yield int look_and_read(struct fuse_request *request, const struct client_place *place,
+                                   struct wire_attr *attr)
+{
+    struct client *client = request->front->client;
+    char target[META_SYMLINK_MAX + 1];
+    uint32_t bytes;
+    for (uint32_t i = 0; i < LOOK_TRIES && S_ISLNK(attr->mode); i++) {
+        if (client_readlink(client, &request->cred, attr->ino, target, &bytes) == 0) {
+            fuse_link_note(request->front, attr, slice_of(target, bytes));
+            return 0;
+        }
+        int result = client_lookup(client, &request->cred, place->dir, place->name, attr);
+        if (result < 0)
+            return result;
+    }
+    return 0;
+}
+
 int fuse_lookup(struct fuse_request *request, const struct client_place *place,
                 struct wire_attr *ret_attr)
 {
     struct client *client = request->front->client;
     struct wire_attr attr;
     int result = client_lookup(client, &request->cred, place->dir, place->name, &attr);
+    if (result == 0 && S_ISLNK(attr.mode) && again_find(request))
+        result = look_and_read(request, place, &attr);
     /* A directory on the way: the file comes later. */
     if (result == 0 && S_ISREG(attr.mode) && again_find(request) &&
         request->front->hold_count < HOLDS_MAX)

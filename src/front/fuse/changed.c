@@ -19,7 +19,8 @@
 #include "base/plant.h"
 #include "front/fuse/fuse_internal.h"
 
-#define SEVERAL UINT32_MAX
+#define SEVERAL   UINT32_MAX
+#define FORGET_NS (50 * NS_PER_MS) /* the same rename may have the directory locked */
 
 static struct fuse_changed *row_of(const struct fuse_request *request, uint64_t ino)
 {
@@ -39,8 +40,12 @@ void fuse_name_changed(struct fuse_request *request, uint64_t node,
                        const struct client_place *place)
 {
     fuse_changed(request, place->dir);
-    if (node != place->dir) /* D2 in dirs.c */
-        fuse_serve_forget(request->front, place->dir, place->name, false);
+    if (node == place->dir)
+        return;
+    fuse_forget_attr(request, place->dir); /* D2 in inodes.c */
+    struct fuse_notice *notice = fuse_forget_name(request->front, place->dir, place->name, 0);
+    (void)fuse_notice_await(notice, env_now_ns() + FORGET_NS);
+    fuse_notice_put(notice);
 }
 
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr)
@@ -48,7 +53,7 @@ uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire
     struct fuse_changed *row = row_of(request, attr->ino);
     const uint32_t thread = request->head.pid; /* 0 in another namespace of processes */
     if (request->node != request->head.nodeid && attr->ino == request->head.nodeid)
-        return 0; /* D1 in dirs.c */
+        return 0; /* D1 in inodes.c */
     if (row->ns >= request->begun_ns && row->ino != 0)
         return 0; /* C2 */
     if (row->ino == attr->ino)

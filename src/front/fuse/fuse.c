@@ -17,7 +17,7 @@
  *     an error, the dispatcher sends it.
  * I2. Bytes of the kernel are not trusted: lengths, strings, handles are checked in request.c and
  *     op_file.c before use.
- * I3. A node id is an inode number, or a stand-in (dirs.c). Lookups of files keep nothing. Inode
+ * I3. A node id is an inode number, or a stand-in (inodes.c). Lookups of files keep nothing. Inode
  *     numbers are never used again, so the generation is 0.
  * I4. The device's end (ENODEV) ends the reader; fuse_front_run does not wait for requests that
  *     servers keep.
@@ -421,8 +421,8 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->stores);
     list_init(&front->probes);
     list_init(&front->visits);
-    htable_init(&front->dirs.by_node);
-    htable_init(&front->dirs.by_place);
+    htable_init(&front->inodes.by_node);
+    htable_init(&front->inodes.by_place);
     list_init(&front->latch_waiters);
     waitq_init(&front->dropped);
     fuse_through_init(&front->through);

@@ -6,7 +6,7 @@
 #include "client/client_lock.h"
 #include "front/fuse/changed.h"
 #include "front/fuse/device.h"
-#include "front/fuse/dirs.h"
+#include "front/fuse/inodes.h"
 #include "front/fuse/fuse.h"
 #include "front/fuse/fuse_abi.h"
 #include "front/fuse/fuse_op.h"
@@ -123,9 +123,10 @@ struct fuse_front {
     struct fuse_waited waited_inodes[FUSE_WAITED];
     struct fuse_try tries[FUSE_TRIES];      /* by number */
     struct fuse_looked looked[FUSE_LOOKED]; /* by number */
-    struct fuse_dirs dirs;                  /* that the kernel has, */
-    struct fuse_names files;                /* and all else */
-    struct list holds;                      /* files that LOOKUP holds open for an OPEN (again.c) */
+    struct fuse_changers changers;
+    struct fuse_inodes inodes; /* that the kernel has, */
+    struct fuse_names files;   /* and all else */
+    struct list holds;         /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
     struct list drops;    /* of pages (notify.c), */
     struct waitq dropped; /* and one has ended */
@@ -166,7 +167,7 @@ struct fuse_request {
     struct fuse_device *device;
     struct buf *buf;
     struct fuse_in_header head; /* nodeid: the inode */
-    uint64_t node;              /* the same, or the stand-in that the kernel has named (dirs.c) */
+    uint64_t node;              /* the same, or the stand-in that the kernel has named (inodes.c) */
     struct reader args;         /* what follows the header, */
     struct slice extensions;    /* and what follows that */
     struct client_cred cred;

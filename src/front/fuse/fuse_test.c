@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: the kernel's bytes are understood, ours are what the kernel expects, and malformed ones
  * are refused.
- * Method: requests as byte strings into the dispatcher, with a client on fake servers behind it;
- * replies compared as structs and, for the wire layout, as bytes. */
+ * Method: requests and replies as bytes, with a client on fake servers behind them. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -615,10 +614,9 @@ static int64_t crowd_writev(struct fuse_device *self, const struct iovec *parts,
 {
     struct fuse_out_header head;
     memcpy(&head, parts[0].iov_base, sizeof head);
-    if (head.unique == 0)
-        return head.len;
     uint32_t index = (uint32_t)(head.unique / 2 - 1);
-    CHECK(index < CROWD);
+    if (index >= CROWD)
+        return head.len; /* a notification */
     crowd.replies[index]++;
     crowd.errors[index] = head.error;
     crowd.interrupted += head.error == -EINTR;

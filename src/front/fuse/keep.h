@@ -46,6 +46,12 @@ struct keep_file {
     struct client_opened opened;
 };
 
+enum { KEEP_STAND_INS = 4096 };
+struct keep_stand_in { /* inodes.c */
+    uint64_t ino;
+    uint64_t node; /* 0: free */
+};
+
 struct keep_memory {
     uint64_t layout; /* 0: new */
     uint32_t started;
@@ -55,6 +61,8 @@ struct keep_memory {
     uint32_t closed_count;
     uint32_t short_setxattr; /* the kernel lacks FUSE_SETXATTR_EXT */
     uint32_t device_number;  /* of fuse_device_number */
+    uint32_t stand_in_count; /* numbers that were tried */
+    struct keep_stand_in stand_ins[KEEP_STAND_INS];
     struct fuse_features features;
     struct client_kept client;
     struct client_opened closed[KEEP_CLOSED]; /* the last ones, in a ring */

@@ -109,6 +109,7 @@ void fuse_keep_resume(struct fuse_front *front)
 {
     struct fuse_keep *keep = front->options.keep;
     uint32_t files = files_restore(front);
+    fuse_stand_ins_resume(front);
     fiber_spawn("fuse-pages", pages_fiber, front);
     closed_tell(front);
     for (uint32_t number = 0; number < KEEP_REQUESTS; number++) {

@@ -6,7 +6,7 @@
  * bytes. The thread may stand still before that, and no request tells when it is done.
  *
  * Way. Such a call leaves a latch on the inode. It has the inode's lock until it ends. So the latch
- * goes when somebody else is seen to have the lock, or when the same thread is seen in another call.
+ * goes when somebody else is seen to have the lock, or when the same thread makes another call.
  * Most latches go that way, and cost nothing. If somebody has to wait, a visit takes the lock.
  *
  * Invariants.
@@ -18,8 +18,8 @@
  *
  * Crash. The next daemon latches all files that are open for writing.
  *
- * Limits. A latch goes after ENDED_NS in any case: who has the lock may wait for the recall. It goes
- * after LOOK_NS if no visit is possible. A fence takes the lease in spite of it. */
+ * Limits. A latch goes after ENDED_NS in any case: who has the lock may wait for the recall. It
+ * goes after LOOK_NS if no visit is possible. A fence takes the lease in spite of it. */
 #include "front/fuse/latch.h"
 
 #include "base/hash.h"

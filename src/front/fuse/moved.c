@@ -28,24 +28,27 @@
  * A directory that another mount has moved makes trouble even if its new name was never asked for
  * before. A kernel has a directory in one place only. If it still has it in the old one, it has to
  * move it. That fails with ESTALE while any rename has locked the directories (__d_unalias). So it
- * is told to forget the old name first. If it has the directory even then, it may try, and the
- * thread's next request shows whether that has worked. But if it will not try again, the answer is
- * a stand-in (dirs.c): in a second try, and in mkdir and its like, which have none. So it is if the
- * kernel has the directory above the new place. It would say ELOOP.
+ * is told to forget the old name first. If it has the directory even then, it may try. At the
+ * thread's next request we find out whether that has worked. But if it may fail and will not try
+ * again, the answer is a stand-in (inodes.c): in a second try, and in mkdir and its like, which
+ * have none, while others change names here. So it is if the kernel has the directory above the new
+ * place. It would say ELOOP.
  *
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. Threads
- * whose numbers share a place may displace each other's row. A mkdir that /proc does not show may
- * get ESTALE in place of EEXIST. */
+ * whose numbers share a place may displace each other's row. A mkdir may get ESTALE in place of
+ * EEXIST: if /proc does not show it, or if the first rename for a while begins just then. */
 #include <string.h>
 #include <sys/stat.h>
 
 #include "base/plant.h"
 #include "front/fuse/fuse_internal.h"
 
-#define TRY_NS    NS_PER_S         /* the second try follows at once, */
-#define LOCKED_NS (60 * NS_PER_S)  /* or when others have let go of the directories */
-#define NAMED_NS  (20 * NS_PER_MS) /* the kernel may not have taken an answer yet */
-#define FORGET_NS (5 * NS_PER_MS)
+#define TRY_NS      NS_PER_S         /* the second try follows at once, */
+#define LOCKED_NS   (60 * NS_PER_S)  /* or when others have let go of the directories */
+#define NAMED_NS    (20 * NS_PER_MS) /* the kernel may not have taken an answer yet */
+#define PROBE_NS    (50 * NS_PER_MS)
+#define CHANGING_NS (2 * NS_PER_S) /* a change may wait for the lease of another mount */
+#define FORGET_NS   (5 * NS_PER_MS)
 
 static may_yield bool caller_renames(const struct fuse_request *request)
 {
@@ -225,33 +228,71 @@ int fuse_check_moved(struct fuse_request *request, const struct client_place *pl
 
 /* ---- directories that have moved ------------------------------------------------------------- */
 
-/* The thread has got to the directory. Others may have been told of another place meanwhile. */
-static void confirm(const struct fuse_request *request, const struct fuse_try *try)
+/* Has the thread got to the directory by its new name? It may also be its working directory.
+ * Others may have been told of another place meanwhile. is_sure: its call has found all names. */
+static may_yield bool confirm(const struct fuse_request *request, struct fuse_try try, bool is_sure)
 {
-    const struct fuse_looked *row = own_looked(request);
-    const struct client_place place = {row->dir, slice_of(row->name, row->bytes)};
-    struct fuse_dir *dir = fuse_dir_find(request->front, try->dir);
-    if (dir && dir->moves == try->move && row->pid == request->head.pid && row->ino == try->dir)
-        fuse_dir_note(request->front, &place, &dir->attr);
-    else if (dir)
+    struct fuse_front *front = request->front;
+    const struct fuse_looked row = *own_looked(request);
+    const struct client_place place = {row.dir, slice_of(row.name, row.bytes)};
+    const bool moved =
+        row.pid == request->head.pid && row.ino == try.dir &&
+        (is_sure || !front->expires || fuse_has_name(front, &place, env_now_ns() + PROBE_NS));
+    struct fuse_inode *dir = fuse_inode_find(front, try.dir);
+    const struct fuse_inode *there = fuse_dir_at(front, &place);
+    if (dir && moved && dir->moves == try.move && (!there || there == dir)) {
+        fuse_dir_note(front, &place, &dir->attr);
+        return true;
+    }
+    if (dir)
         dir->unsure = true;
+    return false;
+}
+
+static bool takes_name(uint32_t opcode)
+{
+    return opcode == FUSE_UNLINK || opcode == FUSE_RMDIR || opcode == FUSE_RENAME ||
+           opcode == FUSE_RENAME2;
+}
+
+static void note_changer(const struct fuse_request *request)
+{
+    struct fuse_changers *changers = &request->front->changers;
+    const uint32_t opcode = request->head.opcode;
+    if (!takes_name(opcode) && opcode != FUSE_CREATE && opcode != FUSE_MKDIR &&
+        opcode != FUSE_MKNOD && opcode != FUSE_SYMLINK && opcode != FUSE_LINK)
+        return;
+    if (changers->last != request->head.pid)
+        changers->other_ns = changers->last_ns;
+    changers->last = request->head.pid;
+    changers->last_ns = env_now_ns();
+}
+
+static bool others_change_names(const struct fuse_request *request)
+{
+    const struct fuse_changers *changers = &request->front->changers;
+    const uint64_t ns =
+        changers->last == request->head.pid ? changers->other_ns : changers->last_ns;
+    return ns != 0 && env_now_ns() < ns + CHANGING_NS;
 }
 
 void fuse_moved_sees(const struct fuse_request *request)
 {
     const uint32_t opcode = request->head.opcode;
     struct fuse_try *try = try_place(request);
+    note_changer(request);
     if (try->thread != request->head.pid + 1)
         return;
-    const bool takes = opcode == FUSE_RMDIR || opcode == FUSE_RENAME || opcode == FUSE_RENAME2;
+    const bool takes = takes_name(opcode);
     const bool walks = opcode == FUSE_LOOKUP || opcode == FUSE_GETATTR || opcode == FUSE_GETXATTR ||
                        opcode == FUSE_READLINK;
-    const bool has_moved = try->dir && (takes || try->dir == request->node);
-    if (has_moved)
-        confirm(request, try);
+    const bool has_moved =
+        try->dir && (takes || try->dir == request->node) && confirm(request, *try, takes);
+    if (try->thread != request->head.pid + 1)
+        return;
     try->failed = try->failed || try->dir;
     try->dir = 0;
-    if (has_moved || !(walks || takes || opcode == FUSE_UNLINK))
+    if (has_moved || !(walks || takes))
         end_try(try);
 }
 
@@ -259,7 +300,7 @@ void fuse_moved_sees(const struct fuse_request *request)
  * asks again in the same try. */
 void fuse_moved_forgets(struct fuse_front *front, uint64_t node)
 {
-    struct fuse_dir *dir = fuse_dir_find(front, node);
+    struct fuse_inode *dir = fuse_inode_find(front, node);
     if (!dir || !dir->checker)
         return;
     struct fuse_try *try = &front->tries[(dir->checker - 1) % FUSE_TRIES];
@@ -272,7 +313,7 @@ void fuse_moved_forgets(struct fuse_front *front, uint64_t node)
 static may_yield bool shake_off(struct fuse_request *request, uint64_t ino)
 {
     struct fuse_front *front = request->front;
-    const struct fuse_dir *dir = fuse_dir_find(front, ino);
+    const struct fuse_inode *dir = fuse_inode_find(front, ino);
     if (!dir)
         return true;
     struct fuse_notice *notice = fuse_forget_name(front, dir->place.dir, dir->place.name, 0);
@@ -286,7 +327,7 @@ static may_yield int reply_to_move(struct fuse_request *request, const struct cl
                                    const struct wire_attr *attr)
 {
     struct fuse_looked *row = own_looked(request);
-    struct fuse_dir *dir = fuse_dir_find(request->front, attr->ino);
+    struct fuse_inode *dir = fuse_inode_find(request->front, attr->ino);
     note_try(request, NULL, NULL);
     try_place(request)->dir = attr->ino;
     try_place(request)->move = ++dir->moves;
@@ -302,7 +343,8 @@ static may_yield bool has_no_other_try(const struct fuse_request *request)
 {
     struct fuse_device *device = request->device;
     return (is_trying(request, LOCKED_NS) && !PLANT(FUSE_NO_STAND_IN)) ||
-           (device->adds_name && device->adds_name(device, request->head.pid));
+           (others_change_names(request) && device->adds_name &&
+            device->adds_name(device, request->head.pid));
 }
 
 int fuse_reply_dir(struct fuse_request *request, const struct client_place *place,
@@ -316,9 +358,11 @@ int fuse_reply_dir(struct fuse_request *request, const struct client_place *plac
         const bool stays = above || !shake_off(request, attr->ino);
         if (stays && (above || has_no_other_try(request))) {
             fuse_note_gone(front, &there);
-            return fuse_reply_node(request, attr, fuse_stand_in(front, &there, attr));
+            const uint64_t node = fuse_stand_in(front, &there, attr);
+            if (node != 0)
+                return fuse_reply_node(request, attr, node);
         }
-        if (stays && fuse_dir_find(front, attr->ino))
+        if (stays && fuse_inode_find(front, attr->ino))
             return reply_to_move(request, &there, attr);
     }
     fuse_note_name(request, place, attr);

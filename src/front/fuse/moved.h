@@ -25,13 +25,20 @@ struct fuse_try {
     struct fuse_notice *notice; /* that the file has moved; or NULL */
 };
 
+/* Who has asked for changes of names. */
+struct fuse_changers {
+    uint32_t last;     /* thread, */
+    uint64_t last_ns;  /* and when; */
+    uint64_t other_ns; /* when another one did before */
+};
+
 /* Around a change of names that were there. to: NULL if there is only one. Returns result. */
 void fuse_change_begins(struct fuse_request *request, const struct client_place *from,
                         const struct client_place *to);
 int fuse_change_ends(struct fuse_request *request, const struct client_place *from,
                      const struct client_place *to, int result);
 /* Before a request is served. */
-void fuse_moved_sees(const struct fuse_request *request);
+may_yield void fuse_moved_sees(const struct fuse_request *request);
 /* The kernel forgets answers about this node. */
 void fuse_moved_forgets(struct fuse_front *front, uint64_t node);
 /* Answer a LOOKUP that has found this directory at the place. As fuse_reply. */

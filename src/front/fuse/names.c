@@ -12,7 +12,7 @@
  *
  * Limits. Of a file with several names only the last one expires; the others do when their lease
  * ends. So does the name of a directory whose attributes were not leased. The table of files has
- * a fixed size: what was displaced is not known. Directories are in dirs.c. */
+ * a fixed size: what was displaced is not known. Directories are in inodes.c. */
 #include "front/fuse/names.h"
 
 #include <string.h>
@@ -116,13 +116,14 @@ void fuse_note_gone(struct fuse_front *front, const struct client_place *place)
 uint64_t fuse_ino_at(struct fuse_front *front, const struct client_place *place)
 {
     const struct fuse_looked *file = find_at(&front->files, place);
-    const struct fuse_dir *dir = fuse_dir_at(front, place);
+    const struct fuse_inode *dir = fuse_dir_at(front, place);
     return file ? file->ino : dir ? dir->attr.ino : 0;
 }
 
 void fuse_expire_name(struct fuse_front *front, uint64_t ino)
 {
-    struct fuse_dir *dir = fuse_dir_find(front, ino);
+    struct fuse_inode *row = fuse_inode_find(front, ino);
+    struct fuse_inode *dir = row && S_ISDIR(row->attr.mode) ? row : NULL;
     struct fuse_looked *file = dir ? NULL : find(&front->files, ino);
     bool *expired = dir && dir->placed ? &dir->expired : file ? &file->expired : NULL;
     if (!expired || *expired || !front->expires)

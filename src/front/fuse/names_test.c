@@ -178,7 +178,7 @@ static void moved_body(void)
     CHECK(test.reply.entry.entry_valid_nsec == 0);
     CHECK(test.told.parent == dir && strcmp(test.told_name, "new") == 0);
     forget(stand_in, 1);
-    CHECK(!fuse_dir_find(&test.front, stand_in));
+    CHECK(!fuse_inode_find(&test.front, stand_in));
 
     const uint64_t below = make_dir(b, "below");
     others_move(b, 1, "below");
@@ -201,7 +201,7 @@ static void removed_body(void)
           test.reply.attr.attr.mode == (S_IFDIR | 0700));
     CHECK(serve(FUSE_MKDIR, dir, slice_of(&make, sizeof make), "new") == -ENOENT);
     forget(dir, 1);
-    CHECK(test.front.dirs.by_node.count == 0 && test.front.dirs.by_place.count == 0);
+    CHECK(test.front.inodes.by_node.count == 0 && test.front.inodes.by_place.count == 0);
 }
 
 static void play(void (*body)(void))

@@ -86,6 +86,7 @@ struct fuse_notice {
     struct fuse_size *undoes; /* the row that has become smaller since; NULL: none has */
     uint32_t refs;
     bool done;
+    bool taken; /* the kernel had what it names */
     struct fuse_out_header head;
     union {
         struct fuse_notify_inval_entry_out entry;
@@ -104,7 +105,9 @@ void fuse_notice_put(struct fuse_notice *notice)
 static may_yield void notice_fiber(void *arg)
 {
     struct fuse_notice *notice = arg;
-    note_failure(notice->ino, notice->device->notify(notice->device, notice->parts, 3));
+    const int64_t sent = notice->device->notify(notice->device, notice->parts, 3);
+    note_failure(notice->ino, sent);
+    notice->taken = sent >= 0;
     notice->done = true;
     list_remove(&notice->link);
     if (notice->undoes && notice->undoes->ino == notice->ino)
@@ -552,6 +555,14 @@ struct fuse_notice *fuse_forget_name(struct fuse_front *front, uint64_t dir, str
                 (struct iovec){&notice->what.entry, sizeof notice->what.entry},
                 (struct iovec){notice->name, name.bytes + 1});
     return notice;
+}
+
+bool fuse_has_name(struct fuse_front *front, const struct client_place *place, uint64_t deadline_ns)
+{
+    struct fuse_notice *notice = fuse_forget_name(front, place->dir, place->name, FUSE_EXPIRE_ONLY);
+    const bool has = fuse_notice_await(notice, deadline_ns) && notice->taken;
+    fuse_notice_put(notice);
+    return has;
 }
 
 uint64_t *fuse_named_ns(struct fuse_front *front, uint64_t ino)

@@ -43,6 +43,9 @@ uint64_t *fuse_named_ns(struct fuse_front *front, uint64_t ino);
 struct fuse_notice;
 struct fuse_notice *fuse_forget_name(struct fuse_front *front, uint64_t dir, struct slice name,
                                      uint32_t flags);
+/* Was the kernel seen to have the name, by the deadline? Only if front->expires. */
+may_yield bool fuse_has_name(struct fuse_front *front, const struct client_place *place,
+                             uint64_t deadline_ns);
 /* Has it forgotten the name, by the deadline? */
 may_yield bool fuse_notice_await(struct fuse_notice *notice, uint64_t deadline_ns);
 void fuse_notice_put(struct fuse_notice *notice);

@@ -67,7 +67,7 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
                               struct wire_attr *ret_attr)
 {
     int result = ask_attr(request, by_file, ret_attr);
-    const struct wire_attr *remains = result == -ESTALE ? fuse_dir_remains(request) : NULL;
+    const struct wire_attr *remains = result == -ESTALE ? fuse_inode_remains(request) : NULL;
     if (remains) {
         *ret_attr = *remains;
         return 0;
@@ -196,15 +196,15 @@ static may_yield bool is_empty_chown(const struct fuse_request *request,
            (uid == 0 || uid == attr.uid);
 }
 
-/* Only this mount still has a removed directory. */
+/* Only this mount still has a removed inode. */
 static int set_remains(const struct fuse_request *request, const struct client_setattr *set,
                        struct wire_attr *ret_attr)
 {
     const struct file_time now = file_time_at(env_wall_ns());
-    struct wire_attr *attr = fuse_dir_remains(request);
+    struct wire_attr *attr = fuse_inode_remains(request);
     if (!attr)
         return -ESTALE;
-    attr->mode = set->valid & META_SET_MODE ? S_IFDIR | set->mode : attr->mode;
+    attr->mode = set->valid & META_SET_MODE ? (attr->mode & S_IFMT) | set->mode : attr->mode;
     attr->uid = set->valid & META_SET_UID ? set->uid : attr->uid;
     attr->gid = set->valid & META_SET_GID ? set->gid : attr->gid;
     if (set->valid & (META_SET_ATIME | META_SET_ATIME_NOW))

@@ -48,7 +48,8 @@ static bool listing_add(struct listing *listing, const struct client_dirent *ent
     }
     struct fuse_request *request = listing->request;
     /* Only a LOOKUP lets the kernel move a directory (moved.c). */
-    if (entry->attr_valid && !fuse_dir_is_elsewhere(request->front, entry->ino, request->node)) {
+    if (entry->attr_valid && !(S_ISDIR(entry->mode) &&
+                               fuse_dir_is_elsewhere(request->front, entry->ino, request->node))) {
         fuse_note_name(request, &(struct client_place){request->head.nodeid, entry->name},
                        &entry->attr);
         fuse_entry_encode(request, &entry->attr, &out);

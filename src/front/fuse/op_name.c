@@ -87,6 +87,14 @@ int fuse_op_readlink(struct fuse_request *request)
     uint32_t bytes;
     int result = client_readlink(request->front->client, &request->cred, request->head.nodeid,
                                  target, &bytes);
+    const struct fuse_inode *row = fuse_inode_find(request->front, request->node);
+    if (result == 0 && row)
+        fuse_link_note(request->front, &row->attr, slice_of(target, bytes));
+    if (result == -ESTALE && fuse_inode_remains(request) && row->target.bytes > 0) {
+        bytes = (uint32_t)row->target.bytes;
+        memcpy(target, row->target.data, bytes);
+        result = 0;
+    }
     return result < 0 ? result : fuse_reply(request, target, bytes);
 }
 
@@ -100,6 +108,8 @@ int fuse_op_symlink(struct fuse_request *request)
         result = fuse_take_name(request, &target);
     if (result == 0)
         result = client_symlink(request->front->client, &request->cred, &place, target, &attr);
+    if (result == 0)
+        fuse_link_note(request->front, &attr, target);
     return reply_made(request, &place, &attr, result);
 }
 

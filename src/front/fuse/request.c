@@ -18,13 +18,13 @@ static may_yield int op_nothing(struct fuse_request *request)
     return fuse_reply(request, NULL, 0);
 }
 
-/* Node ids are inode numbers. Only directories and the numbers of snapshots are kept. */
+/* Node ids are inode numbers. Of regular files only the numbers of snapshots are kept. */
 static void forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
 {
     if (!fuse_is_stand_in(front, node))
         client_past_forget(front->client, node, lookups);
     fuse_moved_forgets(front, node);
-    fuse_dir_forget(front, node, lookups);
+    fuse_inode_forget(front, node, lookups);
 }
 
 static int op_forget(struct fuse_request *request)
@@ -173,7 +173,7 @@ void fuse_request_serve(struct fuse_request *request)
     }
     int result = row ? row->serve(request) : -ENOSYS;
     if (result == -ESTALE && !request->replied)
-        result = fuse_dir_error(request);
+        result = fuse_inode_error(request);
     if (asks) {
         share_end(request);
         fuse_patience_end(request);
@@ -249,10 +249,13 @@ int fuse_reply_node(struct fuse_request *request, const struct wire_attr *attr, 
         client_past_hold(request->front->client, attr->ino);
         *fuse_named_ns(request->front, attr->ino) = env_now_ns();
     }
-    fuse_dir_told(request->front, node, attr, 1);
+    fuse_inode_told(request->front, node, attr, 1);
     fuse_attr_encode(attr, &entry.attr);
     entry.attr.ino = fuse_shown_ino(request->front, attr->ino);
-    return fuse_reply(request, &entry, sizeof entry);
+    const int result = fuse_reply(request, &entry, sizeof entry);
+    if (result < 0)
+        forget(request->front, node, 1);
+    return result;
 }
 
 /* ---- encoding ---------------------------------------------------------------------------- */
@@ -306,8 +309,8 @@ void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *att
     if (!S_ISDIR(attr->mode))
         name_ns = MIN(name_ns, attr_ns); /* names.c */
     if (request->node != request->head.nodeid)
-        name_ns = 0; /* D1 in dirs.c */
-    fuse_dir_told(request->front, attr->ino, attr, 1);
+        name_ns = 0; /* D1 in inodes.c */
+    fuse_inode_told(request->front, attr->ino, attr, 1);
     *ret_entry = (struct fuse_entry_out){.nodeid = fuse_node_of(request->front, attr->ino)};
     client_past_hold(client, attr->ino);
     *fuse_named_ns(request->front, attr->ino) = env_now_ns();
@@ -327,7 +330,7 @@ void fuse_attr_out_encode(struct fuse_request *request, const struct wire_attr *
 {
     struct client *client = request->front->client;
     *ret_attr = (struct fuse_attr_out){0};
-    fuse_dir_told(request->front, request->node, attr, 0);
+    fuse_inode_told(request->front, request->node, attr, 0);
     duration_encode(fuse_keep_attr_ns(request, attr), &ret_attr->attr_valid,
                     &ret_attr->attr_valid_nsec);
     fuse_attr_encode(attr, &ret_attr->attr);

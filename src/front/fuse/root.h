@@ -12,7 +12,7 @@ static inline uint64_t fuse_node_named(const struct fuse_front *front, uint64_t 
 static inline uint64_t fuse_ino_of(const struct fuse_front *front, uint64_t node)
 {
     if (fuse_is_stand_in(front, node))
-        return fuse_dir_find(front, node)->attr.ino;
+        return fuse_inode_find(front, node)->attr.ino;
     return fuse_node_named(front, node);
 }
 static inline uint64_t fuse_node_of(const struct fuse_front *front, uint64_t ino)

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef CFS_FRONT_FUSE_DIRS_H
-#define CFS_FRONT_FUSE_DIRS_H
+#ifndef CFS_FRONT_FUSE_INODES_H
+#define CFS_FRONT_FUSE_INODES_H
 
-/* The directories that the kernel has (theory in dirs.c). */
+/* The inodes that the kernel has, but for regular files (theory in inodes.c). */
 
 #include "base/htable.h"
 #include "client/client.h"
@@ -10,28 +10,29 @@
 struct fuse_front;
 struct fuse_request;
 
-struct fuse_dir {
+struct fuse_inode {
     struct htable_node by_node;
     struct htable_node by_place; /* only if placed */
     uint64_t lookups;            /* answers that the kernel has not forgotten */
     struct wire_attr attr;       /* of the last one */
-    struct client_place place;   /* the name is the row's own */
-    uint32_t moves;              /* how often the kernel was to move it */
+    struct slice target;         /* of a symbolic link, the row's own; empty: not known */
+    /* The rest is for directories. */
+    struct client_place place; /* the name is the row's own */
+    uint32_t moves;            /* how often the kernel was to move it */
     uint32_t checker; /* the thread + 1 whose last move may only have checked another name */
     bool placed;      /* nothing else has come to that place since */
     bool unsure;      /* the kernel may have it in another directory */
     bool expired;     /* the kernel asks before it uses the name */
 };
 
-struct fuse_dirs {
+struct fuse_inodes {
     struct htable by_node;
     struct htable by_place;
-    uint32_t stand_ins; /* that were ever made */
 };
 
 /* NULL: the kernel does not have it, as far as is known. Good until the next yield. */
-struct fuse_dir *fuse_dir_find(const struct fuse_front *front, uint64_t node);
-struct fuse_dir *fuse_dir_at(const struct fuse_front *front, const struct client_place *place);
+struct fuse_inode *fuse_inode_find(const struct fuse_front *front, uint64_t node);
+struct fuse_inode *fuse_dir_at(const struct fuse_front *front, const struct client_place *place);
 /* The kernel has the directory there from now on, or will have with the next answer. */
 void fuse_dir_note(struct fuse_front *front, const struct client_place *place,
                    const struct wire_attr *attr);
@@ -40,23 +41,27 @@ void fuse_dirs_moved(struct fuse_front *front, const struct client_place *from,
                      const struct client_place *to, bool exchanged);
 /* It has nothing there that it would use. */
 void fuse_dir_gone(struct fuse_front *front, const struct client_place *place);
+/* The link has this target. An answer about its name is to come, or has come. */
+void fuse_link_note(struct fuse_front *front, const struct wire_attr *attr, struct slice target);
 /* An answer gives it these attributes. lookups: 1 if the answer is about a name, else 0. */
-void fuse_dir_told(struct fuse_front *front, uint64_t node, const struct wire_attr *attr,
-                   uint64_t lookups);
-void fuse_dir_forget(struct fuse_front *front, uint64_t node, uint64_t lookups);
+void fuse_inode_told(struct fuse_front *front, uint64_t node, const struct wire_attr *attr,
+                     uint64_t lookups);
+void fuse_inode_forget(struct fuse_front *front, uint64_t node, uint64_t lookups);
 /* Would the kernel have to move this directory, if it found it in that one? And is it above? */
 bool fuse_dir_is_elsewhere(const struct fuse_front *front, uint64_t node, uint64_t parent);
 bool fuse_dir_is_above(const struct fuse_front *front, uint64_t node, uint64_t below);
 
-/* A new node that stands in for the directory, for one answer about a name. */
+/* A new stand-in for the directory, for one answer about a name. 0: there are too many. */
 uint64_t fuse_stand_in(struct fuse_front *front, const struct client_place *place,
                        const struct wire_attr *attr);
+/* Take over those of an earlier daemon. */
+void fuse_stand_ins_resume(struct fuse_front *front);
 bool fuse_is_stand_in(const struct fuse_front *front, uint64_t node);
 
-/* The request has come to -ESTALE. If that is because its directory was removed: the attributes
+/* The request has come to -ESTALE. If that is because its inode was removed: the attributes
  * that it has now. Else NULL. The caller may change them, until the next yield. */
-struct wire_attr *fuse_dir_remains(const struct fuse_request *request);
+struct wire_attr *fuse_inode_remains(const struct fuse_request *request);
 /* The same; returns the error of a local file system. */
-may_yield must_check int fuse_dir_error(struct fuse_request *request);
+may_yield must_check int fuse_inode_error(struct fuse_request *request);
 
 #endif

@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: MIT */
+/* The inodes that the kernel has, but for regular files.
+ *
+ * Problem. A kernel has a directory in one place only. It may fail to follow if another mount has
+ * moved the directory (moved.c), so we have to know that place. And programs go on with inodes that
+ * were removed: a working directory, an open pipe, a link that they have just come by. Servers keep
+ * only open regular files, and say ESTALE. A local file system shows an inode without links.
+ *
+ * Way. A table has a row for each such inode, from the first answer about it until the kernel has
+ * forgotten it. The row has the last attributes, the place of a directory, and the target of a link
+ * that was read.
+ *
+ * A *stand-in* is a second node for a directory. The kernel takes it for a new one, and so has
+ * nothing to move. Requests about it are served as if they named the directory.
+ *
+ * Invariants.
+ * D1. The kernel keeps nothing of a stand-in, nor of the names in it. No notification reaches them.
+ * D2. A change of names in a stand-in is told to the kernel like one by another mount (changed.c).
+ * D3. A row that is not unsure has the directory in which the kernel has it.
+ * D4. A relaxed mount says ESTALE of a removed inode. Its kernel may have come by an old name.
+ *
+ * Crash. The next daemon knows the stand-ins, and the inodes that are looked up again.
+ *
+ * Limits. A row takes some 250 bytes. The kernel itself has four times as much for an inode. The
+ * kernel takes a stand-in for another directory also for flock and inotify. */
+#include "front/fuse/inodes.h"
+
+#include <string.h>
+#include <sys/stat.h>
+
+#include "base/mem.h"
+#include "base/plant.h"
+#include "client/past.h"
+#include "front/fuse/keep.h"
+
+#define STAND_INS 0xffffffff00000000ull /* among the hashes that snapshots have for numbers */
+
+enum { DEPTH_MAX = 4096 }; /* unsure rows may make a circle */
+
+struct fuse_inode *fuse_inode_find(const struct fuse_front *front, uint64_t node)
+{
+    struct htable_node *found = htable_first(&front->inodes.by_node, node);
+    return found ? container_of(found, struct fuse_inode, by_node) : NULL;
+}
+
+struct fuse_inode *fuse_dir_at(const struct fuse_front *front, const struct client_place *place)
+{
+    struct htable_node *found = htable_first(&front->inodes.by_place, fuse_hash_place(place));
+    for (; found; found = htable_next(found)) {
+        struct fuse_inode *dir = container_of(found, struct fuse_inode, by_place);
+        if (dir->place.dir == place->dir && slice_equal(dir->place.name, place->name))
+            return dir;
+    }
+    return NULL;
+}
+
+/* ---- places ---------------------------------------------------------------------------------- */
+
+static void unplace(struct fuse_front *front, struct fuse_inode *dir)
+{
+    if (!dir || !dir->placed)
+        return;
+    htable_remove(&front->inodes.by_place, &dir->by_place);
+    dir->placed = false;
+}
+
+static void slice_set(struct slice *own, struct slice to)
+{
+    void *copy = to.bytes ? memcpy(mem_alloc(to.bytes), to.data, to.bytes) : NULL;
+    mem_free((void *)(uintptr_t)own->data);
+    *own = slice_of(copy, to.bytes);
+}
+
+static void put_at(struct fuse_front *front, struct fuse_inode *dir,
+                   const struct client_place *place)
+{
+    struct fuse_inode *there = fuse_dir_at(front, place);
+    dir->expired = false;
+    if (there == dir)
+        return;
+    unplace(front, there);
+    unplace(front, dir);
+    dir->place.dir = place->dir;
+    slice_set(&dir->place.name, place->name);
+    dir->placed = true;
+    htable_insert(&front->inodes.by_place, &dir->by_place, fuse_hash_place(place));
+}
+
+static struct fuse_inode *row_new(struct fuse_front *front, uint64_t node,
+                                  const struct wire_attr *attr)
+{
+    struct fuse_inode *dir = mem_alloc(sizeof *dir);
+    *dir = (struct fuse_inode){.attr = *attr};
+    htable_insert(&front->inodes.by_node, &dir->by_node, node);
+    return dir;
+}
+
+void fuse_dir_note(struct fuse_front *front, const struct client_place *place,
+                   const struct wire_attr *attr)
+{
+    struct fuse_inode *dir = fuse_inode_find(front, attr->ino);
+    dir = dir ? dir : row_new(front, attr->ino, attr);
+    dir->unsure = false;
+    put_at(front, dir, place);
+}
+
+void fuse_dirs_moved(struct fuse_front *front, const struct client_place *from,
+                     const struct client_place *to, bool exchanged)
+{
+    struct fuse_inode *moved = fuse_dir_at(front, from), *other = fuse_dir_at(front, to);
+    unplace(front, other);
+    if (moved)
+        put_at(front, moved, to);
+    if (other && exchanged)
+        put_at(front, other, from);
+}
+
+void fuse_dir_gone(struct fuse_front *front, const struct client_place *place)
+{
+    unplace(front, fuse_dir_at(front, place));
+}
+
+bool fuse_dir_is_elsewhere(const struct fuse_front *front, uint64_t node, uint64_t parent)
+{
+    const struct fuse_inode *dir = fuse_inode_find(front, node);
+    return dir && (dir->unsure || dir->place.dir != parent);
+}
+
+bool fuse_dir_is_above(const struct fuse_front *front, uint64_t node, uint64_t below)
+{
+    for (uint32_t depth = 0; depth < DEPTH_MAX && below != node; depth++) {
+        const struct fuse_inode *dir = fuse_inode_find(front, below);
+        if (!dir)
+            return false;
+        below = dir->place.dir;
+    }
+    return below == node;
+}
+
+/* ---- lives ----------------------------------------------------------------------------------- */
+
+void fuse_link_note(struct fuse_front *front, const struct wire_attr *attr, struct slice target)
+{
+    struct fuse_inode *row = fuse_inode_find(front, attr->ino);
+    slice_set(&(row ? row : row_new(front, attr->ino, attr))->target, target);
+}
+
+void fuse_inode_told(struct fuse_front *front, uint64_t node, const struct wire_attr *attr,
+                     uint64_t lookups)
+{
+    if (S_ISREG(attr->mode))
+        return;
+    struct fuse_inode *row = fuse_inode_find(front, node);
+    if (!row && lookups > 0 && !S_ISDIR(attr->mode)) /* a directory comes with its place */
+        row = row_new(front, node, attr);
+    if (!row)
+        return;
+    row->attr = *attr;
+    row->lookups += lookups;
+}
+
+static struct keep_stand_in *kept_stand_in(const struct fuse_front *front, uint64_t node)
+{
+    return &front->options.keep->memory->stand_ins[node % KEEP_STAND_INS];
+}
+
+void fuse_inode_forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
+{
+    struct fuse_inode *row = fuse_inode_find(front, node);
+    if (!row)
+        return;
+    row->lookups -= MIN(row->lookups, lookups);
+    if (row->lookups > 0)
+        return;
+    if (row->attr.ino != node)
+        kept_stand_in(front, node)->node = 0;
+    unplace(front, row);
+    htable_remove(&front->inodes.by_node, &row->by_node);
+    slice_set(&row->place.name, (struct slice){0});
+    slice_set(&row->target, (struct slice){0});
+    mem_free(row);
+}
+
+/* ---- stand-ins ------------------------------------------------------------------------------- */
+
+uint64_t fuse_stand_in(struct fuse_front *front, const struct client_place *place,
+                       const struct wire_attr *attr)
+{
+    for (uint32_t tries = 0; tries < KEEP_STAND_INS; tries++) {
+        const uint64_t node = STAND_INS | front->options.keep->memory->stand_in_count++;
+        struct keep_stand_in *kept = kept_stand_in(front, node);
+        if (kept->node != 0)
+            continue;
+        *kept = (struct keep_stand_in){.ino = attr->ino, .node = node};
+        put_at(front, row_new(front, node, attr), place);
+        return node;
+    }
+    return 0;
+}
+
+void fuse_stand_ins_resume(struct fuse_front *front)
+{
+    for (uint32_t i = 0; i < KEEP_STAND_INS; i++) {
+        const struct keep_stand_in *kept = kept_stand_in(front, i);
+        if (kept->node != 0)
+            (void)row_new(front, kept->node,
+                          &(struct wire_attr){.ino = kept->ino, .mode = S_IFDIR});
+    }
+}
+
+bool fuse_is_stand_in(const struct fuse_front *front, uint64_t node)
+{
+    const struct fuse_inode *dir = node >= STAND_INS ? fuse_inode_find(front, node) : NULL;
+    return dir && dir->attr.ino != node;
+}
+
+/* ---- removed inodes -------------------------------------------------------------------------- */
+
+static struct fuse_inode *removable(const struct fuse_request *request)
+{
+    const bool stale = client_options_of(request->front->client)->believe_ns || /* D4 */
+                       client_is_past(request->head.nodeid) || PLANT(FUSE_REMOVED_STALE);
+    return stale ? NULL : fuse_inode_find(request->front, request->node);
+}
+
+struct wire_attr *fuse_inode_remains(const struct fuse_request *request)
+{
+    struct fuse_inode *dir = removable(request);
+    if (!dir)
+        return NULL;
+    dir->attr.nlink = 0;
+    dir->attr.flags = 0;
+    return &dir->attr;
+}
+
+int fuse_inode_error(struct fuse_request *request)
+{
+    struct client *client = request->front->client;
+    const uint32_t opcode = request->head.opcode;
+    struct wire_attr attr;
+    if (opcode == FUSE_RENAME || opcode == FUSE_RENAME2 || opcode == FUSE_LINK)
+        return client_options_of(client)->believe_ns ? -ESTALE
+                                                     : -ENOENT; /* it may be the other inode */
+    const struct fuse_inode *row = removable(request);
+    const bool is_dir = row && S_ISDIR(row->attr.mode);
+    const bool lacks = opcode == FUSE_GETXATTR || opcode == FUSE_REMOVEXATTR;
+    if (!row || !(is_dir || lacks) ||
+        client_getattr(client, &request->cred, request->head.nodeid, &attr) != -ESTALE)
+        return -ESTALE;
+    return lacks ? -ENODATA : -ENOENT;
+}
