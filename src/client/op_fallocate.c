@@ -22,6 +22,8 @@ static may_yield int punch_inline(struct client_inode *inode, uint64_t offset, u
 {
     static const uint8_t zeroes[META_INLINE_MAX];
     uint64_t stop = MIN(end, (uint64_t)META_INLINE_MAX);
+    if (!client_inode_inline(inode))
+        return -ERR_NOT_INLINE;
     if (offset >= stop)
         return 0;
     return client_write_inline(inode, offset, slice_of(zeroes, stop - offset), NULL,
@@ -66,11 +68,16 @@ static may_yield int punch(struct client_inode *inode, uint64_t offset, uint64_t
         ((inode->attr.flags & ATTR_FIXED) || client_is_fixed(inode->client, &inode->attr)))
         result = -EPERM;
     const bool latches = inode->client->latched && !PLANT(CLIENT_HOLE_UNLATCHED);
-    if (result == 0)
-        result = held_take_writer(inode, latches);
     if (result < 0)
         return result;
-    result = client_inode_inline(inode) ? punch_inline(inode, offset, end) : -ERR_NOT_INLINE;
+    /* A write into the inode recalls a shared lease. That recall would wait for us. */
+    result = latches ? -ERR_NOT_INLINE : punch_inline(inode, offset, end);
+    if (result != -ERR_NOT_INLINE)
+        return result;
+    result = held_take_writer(inode, latches);
+    if (result < 0)
+        return result;
+    result = latches ? punch_inline(inode, offset, end) : -ERR_NOT_INLINE;
     if (result == -ERR_NOT_INLINE)
         result = punch_objects(inode, offset, end, keeps_room);
     inode->held.latched = inode->held.latched || (latches && result == 0);
