@@ -292,7 +292,8 @@ static int join(const struct command_line *line, struct server *server)
                              .addrs = command_value(line, "listen"),
                              .name = "",
                              .rack = "",
-                             .host = server->options.host};
+                             .host = server->options.host,
+                             .reactors = server->reactors};
     uint32_t node;
     if (join_token_parse(command_value(line, "join"), &token) < 0)
         return report_error(
@@ -398,8 +399,10 @@ static const struct command_option options[] = {
      "memory budget of the process, shared by its reactors (default: 1/128 of the disk; at least "
      "256M, at most 1G a reactor and an eighth of the machine)"},
     {"reactors", 0, "N",
-     "with --format: threads that each serve a part of the disk, at least 1 GiB (default: one per "
-     "core, of 4 GiB or more each); the same number on every node. Else: refuse a disk that was "
+     "with --format or --join: threads that each serve a part of the disk, at least 1 GiB "
+     "(default: one per "
+     "core, eight at most, of 4 GiB or more each); with --format the same on every node. Else: "
+     "refuse a disk that was "
      "formatted for another number"},
     {"scrub-rate", 0, "SIZE",
      "read everything on the disk and repair what has rotted, at most this much a second "

@@ -14,19 +14,21 @@
 
 #include "backup/backup.h"
 #include "base/assert.h"
+#include "cmd/device_probe.h"
 #include "cmd/keys.h"
 #include "cmd/session.h"
 #include "env/disk_cipher.h"
+#include "env/linux.h"
 #include "format/wire_meta.h"
 #include "map/map.h"
 #include "node/node.h"
 #include "store/store.h"
 
-#define SLICE_MIN_BYTES     (1 * GIB) /* of less, the store's reserves are too large a part */
 #define SLICE_DEFAULT_BYTES (4 * GIB)
 
 enum {
     VOTERS_MAX = 3,
+    REACTORS_USUAL_MAX = 8, /* so that 64 nodes take half of the cluster's ids */
 };
 
 static int begin_fiber(void *context)
@@ -97,10 +99,18 @@ int cluster_plan_add(struct cluster_plan *plan, const char *addrs, uint64_t size
 
 uint32_t cluster_default_reactors(uint32_t cores, uint32_t host_count, uint64_t disk_bytes)
 {
-    uint64_t most = DISK_NODE_CONFIG_NODES_MAX / MAX(host_count, 1u);
+    uint64_t most =
+        MIN(DISK_NODE_CONFIG_NODES_MAX / MAX(host_count, 1u), (uint32_t)REACTORS_USUAL_MAX);
     if (disk_bytes > 0)
         most = MIN(most, disk_bytes / SLICE_DEFAULT_BYTES);
     return (uint32_t)MAX(MIN((uint64_t)cores, most), 1ull);
+}
+
+uint32_t cluster_reactors_here(const struct cluster_disk *disk, uint32_t host_count)
+{
+    if (device_is_zoned(disk->path))
+        return 1;
+    return cluster_default_reactors(linux_core_count(), host_count, cluster_disk_bytes(disk));
 }
 
 /* With 1 GiB, a reactor makes packs of the largest size. */
@@ -144,27 +154,6 @@ uint64_t cluster_disk_bytes(const struct cluster_disk *disk)
 
 /* ---- formatting ------------------------------------------------------------------------------ */
 
-/* One slice after the other. The first one decides whether the device may be overwritten; a device
- * whose formatting was cut short lacks slices, and says so when it is started. */
-static may_yield int format_slices(struct node_format_options *options, uint32_t reactors)
-{
-    struct disk *device;
-    int result = node_device_new(options, &device); /* and lock */
-    if (result < 0)
-        return result;
-    uint64_t bytes = round_down(disk_info(device)->size_bytes / reactors, STORE_SEGMENT_BYTES);
-    if (bytes < SLICE_MIN_BYTES)
-        result = -ENOSPC;
-    for (uint32_t i = 0; i < reactors && result == 0; i++) {
-        options->slice = (struct node_slice){i, reactors, bytes};
-        result = node_format(options);
-        options->node++;
-        options->force = true;
-    }
-    disk_close(device);
-    return result;
-}
-
 /* What its store or stores will have. */
 static uint64_t usable_bytes(const struct cluster_plan *plan, const struct cluster_disk *disk)
 {
@@ -183,51 +172,41 @@ const char *cluster_format_why(const struct backup_restore *restore, int result)
     return restore && restore->why[0] ? restore->why : error_text(result);
 }
 
-struct format_job {
-    struct node_format_options options;
-    uint32_t reactors;
-};
-
-static may_yield int format_fiber(void *context)
+static may_yield int format_fiber(void *options)
 {
-    struct format_job *job = context;
-    return job->reactors == 1 ? node_format(&job->options)
-                              : format_slices(&job->options, job->reactors);
+    return node_format_device(options);
 }
 
 int cluster_format_disk(const struct cluster_plan *plan, uint32_t host,
                         const struct cluster_disk *disk)
 {
-    struct format_job job = {
+    struct node_format_options options = {
         .reactors = plan->reactors,
-        .options =
+        .disk_path = disk->path,
+        .size_bytes = disk->size_bytes,
+        .force = disk->force,
+        .node = (host - 1) * plan->reactors + 1,
+        .header =
             {
-                .disk_path = disk->path,
-                .size_bytes = disk->size_bytes,
-                .force = disk->force,
-                .node = (host - 1) * plan->reactors + 1,
-                .header =
-                    {
-                        .cluster = plan->cluster,
-                        .copies = plan->copies,
-                        .copies_wanted = plan->copies_wanted,
-                        .min_in_sync = 1,
-                        .inline_bytes_max = META_INLINE_MAX,
-                        .readable_data = plan->readable_data,
-                        .encrypted_disks = plan->encrypted_disks,
-                    },
-                .nodes = plan->nodes,
-                .node_count = plan->node_count,
-                .authority = plan->authority,
-                .restore = plan->restore,
-                .encrypt = plan->encrypted_disks,
+                .cluster = plan->cluster,
+                .copies = plan->copies,
+                .copies_wanted = plan->copies_wanted,
+                .min_in_sync = 1,
+                .inline_bytes_max = META_INLINE_MAX,
+                .readable_data = plan->readable_data,
+                .encrypted_disks = plan->encrypted_disks,
             },
+        .nodes = plan->nodes,
+        .node_count = plan->node_count,
+        .authority = plan->authority,
+        .restore = plan->restore,
+        .encrypt = plan->encrypted_disks,
     };
     assert(host >= 1 && host <= plan->host_count);
     uint64_t bytes = usable_bytes(plan, disk);
-    if (plan->reactors > 1 && bytes > 0 && bytes / plan->reactors < SLICE_MIN_BYTES)
+    if (plan->reactors > 1 && bytes > 0 && bytes / plan->reactors < NODE_SLICE_MIN)
         return -ENOSPC; /* before a file is made */
-    map_group_counts(plan->node_count, plan->grow_to * plan->reactors, &job.options.meta_groups,
-                     &job.options.data_groups);
-    return session_run("format", format_fiber, &job);
+    map_group_counts(plan->host_count, plan->grow_to, plan->reactors, &options.meta_groups,
+                     &options.data_groups);
+    return session_run("format", format_fiber, &options);
 }

@@ -29,8 +29,8 @@ struct cluster_plan {
 /* Add a host, named nodeN; numbers count from 1. addrs: "HOST:PORT,HOST:PORT" of its first reactor;
  * the ports of the others follow. -EINVAL: address; -E2BIG: too many. */
 must_check int cluster_plan_add(struct cluster_plan *plan, const char *addrs, uint64_t size_bytes);
-/* How many reactors a node is to have by default: one for each of its cores, as far as each gets
- * 4 GiB of the disk and the plan holds them. disk_bytes 0: not known. */
+/* How many reactors a node is to have by default: one for each of its cores, eight at most, as far
+ * as each gets 4 GiB of the disk and the plan holds them. disk_bytes 0: not known. */
 uint32_t cluster_default_reactors(uint32_t cores, uint32_t host_count, uint64_t disk_bytes);
 /* The memory budget of a server by default. It is enough for its reactors to start. */
 uint64_t cluster_default_memory(uint32_t reactors, uint64_t disk_bytes, uint64_t machine_bytes);
@@ -44,6 +44,8 @@ struct cluster_disk {
 };
 /* Size of the disk as it is, or of the file that will be made; 0: not known. */
 uint64_t cluster_disk_bytes(const struct cluster_disk *disk);
+/* cluster_default_reactors, for a disk of this machine. Zones are not shared out. */
+uint32_t cluster_reactors_here(const struct cluster_disk *disk, uint32_t host_count);
 /* Format the disk of one host of the plan. 0 or a negative error (-ENOSPC: too small for the number
  * of reactors); runs a reactor of its own. */
 must_check int cluster_format_disk(const struct cluster_plan *plan, uint32_t host,

@@ -91,12 +91,7 @@ int cluster_format_command(const struct command_line *line, const char *disk_pat
     uint32_t node_count = 1;
     for (const char *at = nodes; *at; at++)
         node_count += *at == ',';
-    plan.reactors = (uint32_t)reactors;
-    if (reactors == 0 && device_is_zoned(disk_path))
-        plan.reactors = 1;
-    else if (reactors == 0)
-        plan.reactors =
-            cluster_default_reactors(linux_core_count(), node_count, cluster_disk_bytes(&disk));
+    plan.reactors = reactors ? (uint32_t)reactors : cluster_reactors_here(&disk, node_count);
     exit_code = add_nodes(&plan, nodes, node_count, disk.size_bytes);
     if (exit_code != EX_OK)
         return exit_code;

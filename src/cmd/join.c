@@ -14,6 +14,7 @@
 #include "base/errors.h"
 #include "base/log.h"
 #include "cmd/demo_dir.h"
+#include "cmd/format.h"
 #include "cmd/keys.h"
 #include "cmd/report.h"
 #include "node/node.h"
@@ -213,6 +214,18 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
     return report_error(report_exit_code(result), &report);
 }
 
+/* As far as they find free ports and enough room. */
+static uint32_t reactors_wanted(const struct join_disk *disk, struct net_addr addr)
+{
+    const struct cluster_disk whole = {.path = disk->path, .size_bytes = disk->size_bytes};
+    const uint64_t wanted = disk->reactors ? disk->reactors : cluster_reactors_here(&whole, 1);
+    const uint64_t most = MIN(wanted, cluster_disk_bytes(&whole) / NODE_SLICE_MIN);
+    uint32_t count = 1;
+    while (count < most && ++addr.port != 0 && join_addr_try(&addr) == 0)
+        count++;
+    return count;
+}
+
 int join_cluster(const struct join_token *token, const struct join_disk *disk, uint32_t *ret_node)
 {
     struct joining joining = {.options = {.disk_path = disk->path,
@@ -242,6 +255,7 @@ int join_cluster(const struct join_token *token, const struct join_disk *disk, u
                                              .effect = "nothing was written",
                                              .fix = "name it with --listen HOST:PORT"});
     own->count = MAX(own->count, 1u);
+    joining.options.reactors = reactors_wanted(disk, own->at[0]);
     char addrs[NET_ADDRS_TEXT_MAX];
     net_addrs_print(own, addrs);
     result = session_run("join", join_fiber, &joining);

@@ -32,6 +32,7 @@ struct join_disk {
     const char *name;  /* "": made from the id */
     const char *rack;  /* "": a failure domain of its own */
     uint32_t host;     /* the node whose further disk it is; 0: a new node */
+    uint32_t reactors; /* that are wanted; 0: by cores and size. There may be fewer in the end */
     bool dense;        /* as in struct map_node */
     bool replace;      /* that node's dead disk, which has these addresses */
     bool accept_loss;  /* of what only that has of volumes with one copy */

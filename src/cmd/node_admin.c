@@ -726,6 +726,7 @@ int command_demo_add(const struct command_line *line)
         .addrs = node->addr,
         .name = node->name,
         .rack = "",
+        .reactors = demo.reactors,
     };
     uint32_t id = 0;
     exit_code = join_cluster(&talk.token, &disk, &id);

@@ -335,8 +335,7 @@ static int format(const struct command_line *line, const struct server *server,
     plan->readable_data = command_flag(line, "readable-data");
     plan->encrypted_disks = command_flag(line, "encrypt");
     plan->dense = server->dense;
-    plan->reactors =
-        device_is_zoned(server->disk) ? 1 : cluster_default_reactors(linux_core_count(), 1, bytes);
+    plan->reactors = cluster_reactors_here(&disk, 1);
     int result = cluster_plan_begin(plan);
     if (result == 0)
         result = cluster_plan_add(plan, server->addrs, bytes);

@@ -11,6 +11,11 @@
  * The colour (0 to 3968 bytes, by creation order) keeps the busy tops of many stacks out of the
  * same cache sets. Stacks of finished fibers are pooled, since their pages are already mapped.
  *
+ * Limit: Linux allows a process 65530 areas of memory (vm.max_map_count), and a guard page by
+ * mprotect takes two. A server with 16 reactors starts more fibers than that allows. So only
+ * PROTECTED_MAX stacks of a process get such a page. The others merge into one area with their
+ * neighbours. They have a guard since Linux 6.13, and only spare room before.
+ *
  * Fibers are resumed only by the scheduler (fiber_run), which runs on the stack that called
  * reactor_turn, and a fiber only ever switches back to the scheduler.
  *
@@ -20,6 +25,7 @@
  * I3. A fiber that has finished is given to the pool by the scheduler, never by itself.
  *
  * Crash: reactor_drop forgets fibers without unwinding them (the simulator's node crash). */
+#include <stdatomic.h>
 #include <string.h>
 #include <sys/mman.h>
 
@@ -37,6 +43,8 @@ enum {
     COLOUR_BYTES = 128,
     COLOURS = 32,
     POOL_MAX = 4096,
+    PROTECTED_MAX = 4096,
+    ADVICE_GUARD = 102, /* MADV_GUARD_INSTALL, which older headers lack */
     /* What fiber_switch pops: six registers and the control words. */
     FRAME_BYTES = 256,
 };
@@ -51,17 +59,29 @@ static __attribute__((unused)) size_t stack_bytes(const struct fiber *fiber)
     return (size_t)((const char *)fiber - (const char *)stack_bottom(fiber));
 }
 
+static atomic_uint protected_count;
+
+/* Returns whether the guard is an area of its own. */
+static bool guard(void *mapping)
+{
+    if (atomic_fetch_add(&protected_count, 1) < PROTECTED_MAX &&
+        mprotect(mapping, GUARD_BYTES, PROT_NONE) == 0)
+        return true;
+    atomic_fetch_sub(&protected_count, 1);
+    (void)madvise(mapping, GUARD_BYTES, ADVICE_GUARD);
+    return false;
+}
+
 static struct fiber *fiber_map(uint32_t colour)
 {
     char *mapping = mmap(NULL, MAPPING_BYTES, PROT_READ | PROT_WRITE,
-                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK, -1, 0);
     assert(mapping != MAP_FAILED);
-    int guarded = mprotect(mapping, GUARD_BYTES, PROT_NONE);
-    assert(guarded == 0);
     size_t top = MAPPING_BYTES - round_up(sizeof(struct fiber), 64) - colour * COLOUR_BYTES;
     struct fiber *fiber = (struct fiber *)(void *)(mapping + top);
     assert((uintptr_t)fiber % 64 == 0);
     fiber->mapping = mapping;
+    fiber->protected = guard(mapping);
     return fiber;
 }
 
@@ -72,6 +92,8 @@ void fiber_unmap(struct fiber *fiber)
     __asan_unpoison_memory_region((uint8_t *)fiber->mapping + GUARD_BYTES,
                                   MAPPING_BYTES - GUARD_BYTES);
 #endif
+    if (fiber->protected)
+        atomic_fetch_sub(&protected_count, 1);
     int unmapped = munmap(fiber->mapping, MAPPING_BYTES);
     assert(unmapped == 0);
 }

@@ -40,7 +40,7 @@ struct fiber {
     void *asan_fake_stack;
     int wait_result;
     bool urgent;
-    bool dead;
+    bool dead, protected; /* protected: its guard page is an area of its own (fiber.c) */
 };
 
 /* Save the callee-saved state into from, go on where to was saved. */

@@ -58,20 +58,22 @@ static void count_and_yield(void *arg)
     world->count += stack[0] == 1;
 }
 
+enum { MANY = 40000 }; /* more than Linux allows with a guard page for each, by mprotect */
+
 static void spawn_many(void *arg)
 {
-    for (int i = 0; i < 10000; i++)
+    for (int i = 0; i < MANY; i++)
         fiber_spawn("many", count_and_yield, arg);
 }
 
-static void test_ten_thousand(void **state)
+static void test_many(void **state)
 {
     struct world *world = *state;
     for (int round = 0; round < 2; round++) {
         spawn(world, spawn_many, world);
         sim_run_for(world->sim, NS_PER_S);
     }
-    assert_int_equal(world->count, 20000);
+    assert_int_equal(world->count, 2 * MANY);
 }
 
 static void sleeper(void *arg)
@@ -287,7 +289,7 @@ static void test_addresses(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(test_ten_thousand, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_many, setup, teardown),
         cmocka_unit_test_setup_teardown(test_sleep_order, setup, teardown),
         cmocka_unit_test_setup_teardown(test_waitq, setup, teardown),
         cmocka_unit_test_setup_teardown(test_mutex_is_fair, setup, teardown),

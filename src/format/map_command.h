@@ -17,7 +17,8 @@ enum map_command_type {
     MAP_COMMAND_RESOLVE = 4,      /* tail: count confirmed node ids */
     MAP_COMMAND_ELECT = 5,        /* tail: count struct map_command_elect */
     MAP_COMMAND_GROUP_CHANGE = 6, /* group, epoch, op, node */
-    /* Tail: one struct map_node. node: 0, or whom it replaces. op: 1 if data may be given up. */
+    /* Tail: one struct map_node. node: 0, or whom it replaces. op: 1 if data may be given up.
+     * count: the device's targets; 0: one. */
     MAP_COMMAND_NODE_ADD = 9,
     MAP_COMMAND_NODE_INTENT = 10, /* node, op: what is wanted of its host */
     MAP_COMMAND_NODE_FORGET = 11, /* node: nothing names it any more */

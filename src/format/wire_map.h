@@ -128,7 +128,8 @@ struct wire_node_add_req {
     struct map_node
         node; /* invitation, address, size, name, rack, dense; host: 0, or whose device it is */
     uint32_t replace; /* 1: it takes the place of that host's dead device with these addresses */
-    uint32_t accept_loss; /* 1: also if that has the only copy of data of mirror:1 volumes */
+    uint16_t accept_loss; /* 1: also if that has the only copy of data of mirror:1 volumes */
+    uint16_t reactors; /* that are to share the device; 0: one. The map says how many it has got */
 };
 FORMAT_SIZE(struct wire_node_add_req, 168);
 struct wire_node_add_rep {

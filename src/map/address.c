@@ -64,3 +64,11 @@ const struct map_node *map_node_first(const struct map_node *nodes, uint32_t cou
     }
     return first;
 }
+
+uint32_t map_view_slices(const struct map_view *view, const struct map_node *first)
+{
+    const struct map_node *end = view->nodes + view->header->node_count, *next = first;
+    while (next < end && map_node_same_device(next, first))
+        next++;
+    return (uint32_t)(next - first);
+}

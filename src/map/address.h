@@ -29,5 +29,9 @@ const struct map_node *map_node_first(const struct map_node *nodes, uint32_t cou
 
 /* Ask at these addresses from now on, not at those that the client began with. */
 void map_client_set_seeds(struct map_client *client, const struct net_addr *seeds, uint32_t count);
+enum { MAP_SLICES_MAX = 16 }; /* of a device that joins */
+/* How many targets share the device whose first target this is. They follow it in the view. */
+struct map_view;
+uint32_t map_view_slices(const struct map_view *view, const struct map_node *first);
 
 #endif

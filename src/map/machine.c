@@ -52,7 +52,8 @@
  *      can be drained and removed alone.
  *  M12 A device that replaces a dead one gets a new id, so nobody takes it for the holder of what
  *      the old one had. One command adds it and removes all targets of the old one. The new device
- *      has the old one's addresses and its place among the host's targets.
+ *      has the old one's addresses and its place among the host's targets. So it has no more
+ *      targets than the old one.
  *  M13 That command gives up the groups of mirror:1 volumes that wait for the old device, if the
  *      operator accepts the loss. Each begins anew on the new device, as one that was never active.
  *      It could not tell lost bytes from holes. So it refuses all volumes that there were at that

@@ -144,19 +144,44 @@ const struct map_node *machine_in_the_way(const struct map_view *view,
     return found;
 }
 
+bool machine_may_come_again(const struct map_view *view, const struct map_node *known,
+                            const struct map_node *wanted)
+{
+    bool awaited = known == view->nodes || !map_node_same_device(known - 1, known);
+    for (uint32_t i = 0; i < map_view_slices(view, known); i++)
+        awaited &= machine_node_awaited(&known[i]);
+    return awaited && machine_same_addresses(known, wanted) &&
+           known->host == (wanted->host ? wanted->host : known->id);
+}
+
+uint32_t machine_slices_most(const struct map_view *view, const struct map_node *wanted)
+{
+    const struct map_node *old = machine_in_the_way(view, wanted);
+    const uint32_t ids = MAP_NODES_MAX - view->header->last_node;
+    if (old)
+        return MIN(MIN(map_view_slices(view, old), ids), (uint32_t)MAP_SLICES_MAX);
+    struct map_node next = *wanted;
+    uint32_t count = 1;
+    while (wanted->host == 0 && count < MAP_SLICES_MAX && ids > MAP_NODES_MAX / 2 + count &&
+           ++next.port != 0 && !machine_in_the_way(view, &next))
+        count++;
+    return count;
+}
+
 /* It could not format its device, say, and comes with another one. */
 static int register_again(const struct map_view *view, const struct map_node *known,
                           const struct map_node *wanted, struct map_draft *ret_draft)
 {
-    const uint32_t host = wanted->host ? wanted->host : known->id;
-    if (!machine_node_awaited(known) || !machine_same_addresses(known, wanted) ||
-        known->host != host)
+    if (!machine_may_come_again(view, known, wanted))
         return -ERR_CAS_FAILED;
     map_draft_copy(ret_draft, view);
-    struct map_node *node = map_draft_node(ret_draft, wanted->id);
-    node->invitation = wanted->invitation;
-    node->size_bytes = wanted->size_bytes;
-    node->dense = wanted->dense;
+    const uint32_t slices = map_view_slices(view, known);
+    struct map_node *first = map_draft_node(ret_draft, wanted->id);
+    for (struct map_node *node = first; node < first + slices; node++) {
+        node->invitation = wanted->invitation;
+        node->size_bytes = wanted->size_bytes / slices;
+        node->dense = wanted->dense;
+    }
     return 0;
 }
 
@@ -249,16 +274,29 @@ static void join_host(struct map_draft *draft, struct map_node *node, const stru
 }
 
 /* M12 */
-static void take_place(struct map_draft *draft, struct map_node *node, struct map_node *old)
+static void take_place(struct map_node *node, uint32_t slices, struct map_node *old,
+                       uint32_t old_slices)
 {
-    const uint16_t last = node->target;
-    node->target = old->target;
-    old->target = last;
-    for (struct map_node *part = draft->nodes; part < node; part++) {
-        if (!map_node_same_device(part, old))
-            continue;
-        part->intent = MAP_NODE_REMOVE;
-        part->port = 0;
+    for (uint32_t i = 0; i < slices; i++) {
+        const uint16_t last = node[i].target;
+        node[i].target = old[i].target;
+        old[i].target = last;
+    }
+    for (uint32_t i = 0; i < old_slices; i++) {
+        old[i].intent = MAP_NODE_REMOVE;
+        old[i].port = 0;
+    }
+}
+
+/* The first target has the whole device so far. */
+static void share_device(struct map_node *first, uint32_t slices)
+{
+    first->size_bytes /= slices;
+    for (uint16_t i = 1; i < slices; i++) {
+        first[i] = *first;
+        first[i].id += i;
+        first[i].target += i;
+        first[i].port += i;
     }
 }
 
@@ -278,10 +316,13 @@ int machine_node_add(const struct map_view *view, const struct map_node *wanted,
     if ((there ? there->id : 0) != command->node ||
         (there && machine_may_replace(view, there, wanted, command->op == 1) < 0))
         return -ERR_CAS_FAILED;
+    const uint32_t slices = MAX(command->count, 1u);
+    if (slices > machine_slices_most(view, wanted))
+        return -ERR_CAS_FAILED;
     if (wanted->host != 0 && !first)
         return -EINVAL;
     struct map_size size = map_size_of(view->header);
-    size.nodes++;
+    size.nodes += slices;
     map_draft_new(ret_draft, size);
     machine_copy_but_nodes(ret_draft, view);
     memcpy(ret_draft->nodes, view->nodes, count * sizeof view->nodes[0]);
@@ -297,13 +338,15 @@ int machine_node_add(const struct map_view *view, const struct map_node *wanted,
     node->rack[MAP_NAME_BYTES - 1] = 0;
     if (first)
         join_host(ret_draft, node, first);
+    share_device(node, slices);
     if (there)
-        take_place(ret_draft, node, &ret_draft->nodes[there - view->nodes]);
+        take_place(node, slices, &ret_draft->nodes[there - view->nodes],
+                   map_view_slices(view, there));
     for (uint32_t i = 0; there && i < view->header->group_count; i++) {
         if (waits_for(view, &view->groups[i], there))
             begin_anew(&ret_draft->groups[i], node->id, view->header->last_volume);
     }
-    ret_draft->header->last_node = wanted->id;
+    ret_draft->header->last_node = wanted->id + slices - 1;
     return 0;
 }
 

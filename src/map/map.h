@@ -246,10 +246,10 @@ bool map_lease_removed(const struct map_lease *lease);
 
 /* How many groups a new cluster gets. They are enough to grow sixteenfold with the nodes' loads
  * within 10 % of each other, and to let many nodes take part when one is replaced (docs/adr/0012).
- * targets: how many the cluster starts with; targets_later: how many it will have one day, if that
- * is more than sixteen times as many, else 0. */
-void map_group_counts(uint32_t targets, uint32_t targets_later, uint32_t *ret_meta_groups,
-                      uint32_t *ret_data_groups);
+ * hosts: how many the cluster starts with; hosts_later: how many it will have one day, if that is
+ * more than sixteen times as many, else 0; reactors: of each. */
+void map_group_counts(uint32_t hosts, uint32_t hosts_later, uint32_t reactors,
+                      uint32_t *ret_meta_groups, uint32_t *ret_data_groups);
 
 struct store;
 struct map_server;

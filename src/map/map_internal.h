@@ -19,7 +19,7 @@ bool map_lease_valid_at(const struct map_lease *lease, uint64_t now_ns);
 #define MAP_DOUBT_PAUSE_NS     (10 * NS_PER_S)   /* between two doubts of a leader in itself */
 #define MAP_ELECTION_MIN_NS    (600 * NS_PER_MS)
 #define MAP_ELECTION_MAX_NS    (1200 * NS_PER_MS)
-#define MAP_RAFT_BEAT_NS       (150 * NS_PER_MS)
+#define MAP_RAFT_BEAT_NS       (200 * NS_PER_MS)
 #define MAP_GONE_STAGGER_NS    (50 * NS_PER_MS)
 #define MAP_COLD_WAIT_NS       (5 * NS_PER_S) /* for further reports of a group's last members */
 #define MAP_REPLACE_GRACE_NS   (30 * NS_PER_S)
@@ -147,6 +147,12 @@ must_check int machine_voters(struct map_draft *draft, const struct map_ids *ids
 void machine_copy_but_nodes(struct map_draft *draft, const struct map_view *view);
 /* Has it registered, but never started? Then it may register again. */
 bool machine_node_awaited(const struct map_node *node);
+/* Is known the first target of such a device, and wanted the same again? */
+bool machine_may_come_again(const struct map_view *view, const struct map_node *known,
+                            const struct map_node *wanted);
+/* How many targets a device that joins may have. Each needs an id, and the port behind the one
+ * before. Half of the ids are kept for later nodes and replacements. A further device gets one. */
+uint32_t machine_slices_most(const struct map_view *view, const struct map_node *wanted);
 bool machine_same_addresses(const struct map_node *one, const struct map_node *other);
 /* Who has one of the addresses that wanted has? Or NULL. */
 const struct map_node *machine_in_the_way(const struct map_view *view,

@@ -310,20 +310,24 @@ static void test_group_counts(void **state)
     for (uint32_t targets = 1; targets <= 100; targets++) {
         uint32_t meta;
         uint32_t data;
-        map_group_counts(targets, 0, &meta, &data);
+        map_group_counts(targets, 0, 1, &meta, &data);
         assert_true(meta >= 1 && meta <= MAP_META_SLOTS && MAP_META_SLOTS % meta == 0);
         assert_true(data >= meta && data <= MAP_DATA_GROUPS_MAX);
         uint32_t same_meta;
         uint32_t same_data;
-        map_group_counts(targets, 16 * targets, &same_meta, &same_data);
+        map_group_counts(targets, 16 * targets, 1, &same_meta, &same_data);
         assert_true(same_meta == meta && same_data == data);
-        map_group_counts(1, 16 * targets, &same_meta, &same_data); /* said before */
+        map_group_counts(1, 16 * targets, 1, &same_meta, &same_data); /* said before */
         assert_true(same_meta == meta && same_data == data);
         /* Sixteen times as many targets, two copies: a full unit is at most a tenth of the mean. */
         assert_true(data * 2 / (16 * targets) >= 10);
         /* Most of a lost unit's copies have a source and a new place of their own. */
         assert_true(targets > 64 || data * 2 / targets >= 4 * targets);
     }
+    /* The first server has all groups. Reactors need their shares, but no sources of their own. */
+    uint32_t meta, data;
+    map_group_counts(1, 64, 8, &meta, &data);
+    assert_true(data * 2 / (64 * 8) >= 10 && meta + data <= 5120);
 }
 
 static int volume(struct map_view **view, enum map_command_type type, struct map_volume row)

@@ -7,7 +7,7 @@ map_lib = static_library('map', files(
   'server_level.c', 'server_rpc.c', 'server_site.c', 'site.c', 'server_store.c', 'server_volume.c', 'stored.c', 'way.c',
 ), include_directories: inc)
 
-foreach name : ['map_view', 'machine', 'plan', 'rights']
+foreach name : ['map_view', 'machine', 'machine_node', 'plan', 'rights']
   test('map-' + name, executable('map_' + name + '_test', files(name + '_test.c'),
     include_directories: inc, link_with: [map_lib, raft_lib, format_lib, base_lib],
     dependencies: [cmocka, isal, xxhash]), suite: 'unit')

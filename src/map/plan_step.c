@@ -147,15 +147,17 @@ int32_t plan_choose_taker(struct planner *planner, const struct map_group *group
     return choose_idle(planner, group, company, terms);
 }
 
-/* The smallest number of copies of this kind that any available node is receiving; most: no node is
- * available. */
-static uint32_t least_incoming(const struct planner *planner, uint32_t kind, uint32_t most)
+/* The smallest number of copies of this kind that any available node of another host is receiving;
+ * most: no node is available. */
+static uint32_t least_incoming(const struct planner *planner, const struct plan_company *company,
+                               uint32_t kind, uint32_t most)
 {
     const struct plan_terms any = {.incoming_most = most, .same_most = most};
     uint32_t least = most;
     for (uint32_t i = 0; i < planner->view->header->node_count && least > 0; i++) {
         const struct plan_place *place = &planner->places[i];
-        if (place->taker && !plan_is_busy(place, kind, &any))
+        if (place->taker && !plan_is_busy(place, kind, &any) &&
+            !plan_shares_host(planner, company, i))
             least = MIN(least, place->incoming[kind]);
     }
     return least;
@@ -193,7 +195,7 @@ void plan_complete(struct planner *planner, const struct map_group *group, uint3
     uint32_t most = missing ? PLAN_REPAIRS_PER_NODE : PLAN_MOVES_PER_NODE;
     struct plan_company company = plan_company_of(planner, group, -1);
     int32_t taker = -1;
-    for (uint32_t same = least_incoming(planner, plan_kind(group), most) + 1;
+    for (uint32_t same = least_incoming(planner, &company, plan_kind(group), most) + 1;
          room && taker < 0 && same <= most; same++) { /* P6 */
         const struct plan_terms idlest = {same, same, missing};
         const struct plan_terms idle = {most, same, missing};

@@ -85,24 +85,19 @@ static may_yield int propose_add(struct map_server *server, const struct wire_no
     } entry = {
         .command = {.type = MAP_COMMAND_NODE_ADD, .node = replaced, .op = body->accept_loss == 1},
         .node = body->node};
+    entry.command.count =
+        MIN((uint32_t)body->reactors, machine_slices_most(server->view, &body->node));
     entry.node.id = id;
     if (entry.node.name[0] == 0)
         (void)snprintf(entry.node.name, sizeof entry.node.name, "node%u", entry.node.id);
     return server_propose(server, slice_of(&entry, sizeof entry));
 }
 
-/* Has it registered before, and could not start? */
-static bool comes_again(const struct map_node *there, const struct map_node *wanted)
-{
-    return machine_node_awaited(there) && machine_same_addresses(there, wanted) &&
-           there->host == (wanted->host ? wanted->host : there->id);
-}
-
 static may_yield int add_once(struct map_server *server, const struct wire_node_add_req *body)
 {
     const struct map_header *header = server->view->header;
     const struct map_node *there = machine_in_the_way(server->view, &body->node);
-    if (there && comes_again(there, &body->node))
+    if (there && machine_may_come_again(server->view, there, &body->node))
         return propose_add(server, body, there->id, 0);
     if (there && !body->replace)
         return -EADDRINUSE;
@@ -129,7 +124,8 @@ static may_yield int node_add(struct map_server *server, const struct wire_node_
             return -EACCES;
         if (known && (!machine_node_awaited(known) || !machine_same_addresses(known, &body->node)))
             return -EALREADY;
-        if (known && known->size_bytes == body->node.size_bytes) {
+        if (known &&
+            known->size_bytes == body->node.size_bytes / map_view_slices(server->view, known)) {
             *ret_node = known->id;
             return 0;
         }

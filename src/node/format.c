@@ -125,7 +125,9 @@ static may_yield void discard_all(struct disk *disk)
                  info->path, error_text(result));
 }
 
-int node_device_new(const struct node_format_options *options, struct disk **ret_disk)
+/* Open a device, or make a file: encrypted or not, as the options say. What was on it is lost.
+ * -EEXIST: there is something, and force is not set. */
+static may_yield int device_new(const struct node_format_options *options, struct disk **ret_disk)
 {
     struct disk *disk;
     struct format_uuid cluster;
@@ -177,7 +179,7 @@ int node_format(const struct node_format_options *options)
     assert(options->node_count <= DISK_NODE_CONFIG_NODES_MAX);
     struct disk *disk;
     const struct node_slice *slice = &options->slice;
-    int result = slice->bytes > 0 ? open_slice(options, &disk) : node_device_new(options, &disk);
+    int result = slice->bytes > 0 ? open_slice(options, &disk) : device_new(options, &disk);
     if (result < 0)
         return result;
     struct store_identity identity = {
@@ -203,5 +205,30 @@ int node_format(const struct node_format_options *options)
         }
     }
     disk_close(disk);
+    return result;
+}
+
+/* One slice after the other. The first one decides whether the device may be overwritten; a device
+ * whose formatting was cut short lacks slices, and says so when it is started. */
+int node_format_device(const struct node_format_options *options)
+{
+    struct node_format_options slice = *options;
+    struct disk *device;
+    if (options->reactors <= 1)
+        return node_format(options);
+    int result = device_new(options, &device); /* and lock */
+    if (result < 0)
+        return result;
+    const uint64_t bytes =
+        round_down(disk_info(device)->size_bytes / options->reactors, STORE_SEGMENT_BYTES);
+    if (bytes < NODE_SLICE_MIN)
+        result = -ENOSPC;
+    for (uint32_t i = 0; i < options->reactors && result == 0; i++) {
+        slice.slice = (struct node_slice){i, options->reactors, bytes};
+        result = node_format(&slice);
+        slice.node++;
+        slice.force = true;
+    }
+    disk_close(device);
     return result;
 }

@@ -74,7 +74,8 @@ static may_yield int ask_id(struct join *join, const struct net_addr *addr, uint
     const struct node_join_options *options = join->options;
     struct wire_node_add_req body = {.secret = options->secret,
                                      .replace = options->replace,
-                                     .accept_loss = options->accept_loss};
+                                     .accept_loss = options->accept_loss,
+                                     .reactors = (uint16_t)options->reactors};
     body.node.invitation = options->invitation;
     body.node.size_bytes = size_bytes;
     body.node.host = options->host;
@@ -103,8 +104,9 @@ static may_yield int fetch_map(struct join *join, const struct net_addr *addr, u
     while (env_now_ns() < join->options->deadline_ns) {
         rpc_cut(join->rpc, addr);
         result = ask_map(join, addr);
-        if (result >= 0 && map_view_node(join->view, node))
-            return 0;
+        const struct map_node *first = result >= 0 ? map_view_node(join->view, node) : NULL;
+        if (first)
+            return map_view_slices(join->view, first) <= MAP_SLICES_MAX ? 0 : -ERR_CORRUPT_WIRE;
         map_view_put(join->view); /* a map from before */
         join->view = NULL;
         fiber_sleep(ASK_PAUSE_NS);
@@ -135,21 +137,24 @@ static may_yield int register_node(struct join *join, uint64_t size_bytes, uint3
     return -ERR_TIMED_OUT;
 }
 
-/* The nodes to start from: members of the map group, then others, and the new one itself. */
+/* The nodes to start from: members of the map group, then others, and the new ones themselves. */
 static uint32_t choose_nodes(const struct map_view *view, uint32_t self, struct map_node *nodes)
 {
+    const struct map_node *first = map_view_node(view, self);
+    const uint32_t own = map_view_slices(view, first);
     uint32_t count = 0;
     for (uint32_t pass = 0; pass < 2; pass++) {
         for (uint32_t i = 0; i < view->header->node_count; i++) {
             const struct map_node *node = &view->nodes[i];
             bool voter = node->voter == MAP_VOTER_FULL;
-            if (node->id == self || map_node_is_replaced(node))
+            if (map_node_same_device(node, first) || map_node_is_replaced(node))
                 continue;
-            if (voter == (pass == 0) && count + 1 < DISK_NODE_CONFIG_NODES_MAX)
+            if (voter == (pass == 0) && count + own < DISK_NODE_CONFIG_NODES_MAX)
                 nodes[count++] = *node;
         }
     }
-    nodes[count++] = *map_view_node(view, self);
+    for (uint32_t i = 0; i < own; i++)
+        nodes[count++] = first[i];
     assert(count <= DISK_NODE_CONFIG_NODES_MAX);
     return count;
 }
@@ -193,6 +198,7 @@ int node_join(const struct node_join_options *options, uint32_t *ret_node)
             .size_bytes = options->size_bytes,
             .force = options->force,
             .node = id,
+            .reactors = map_view_slices(join->view, map_view_node(join->view, id)),
             .header = *join->view->header,
             .nodes = nodes,
             .node_count = choose_nodes(join->view, id, nodes),
@@ -200,7 +206,7 @@ int node_join(const struct node_join_options *options, uint32_t *ret_node)
             .authority = join->authority,
             .encrypt = options->encrypt || join->view->header->encrypted_disks,
         };
-        result = node_format(&format);
+        result = node_format_device(&format);
         mem_free(nodes);
     }
     if (result == 0)

@@ -34,6 +34,7 @@ struct node_format_options {
     const char *disk_path;
     uint64_t size_bytes;     /* of a disk file to make; ignored for what exists */
     struct node_slice slice; /* of a device that the caller has open */
+    uint32_t reactors;       /* for node_format_device: so many slices, with the ids from node on */
     bool force;              /* overwrite what is on the device */
     uint32_t node;           /* our id */
     uint32_t meta_groups;
@@ -48,13 +49,11 @@ struct node_format_options {
     struct backup_restore *restore; /* NULL, or the cut that the cluster begins with */
 };
 
-/* Open a device, or make a file, to be formatted in slices: encrypted or not, as the options say.
- * What was on it is lost. -EEXIST: there is something, and force is not set. */
-may_yield must_check int node_device_new(const struct node_format_options *options,
-                                         struct disk **ret_disk);
-
 /* Prepare a device. Errors of disk_open, store_format, store_open and backup_restore_store. */
 may_yield must_check int node_format(const struct node_format_options *options);
+/* The same, for all its reactors. -ENOSPC also if a slice would have less than NODE_SLICE_MIN. */
+may_yield must_check int node_format_device(const struct node_format_options *options);
+#define NODE_SLICE_MIN (1 * GIB) /* of less, the store's reserves are too large a part */
 
 /* A further node for a cluster that runs. */
 struct node_join_options {
@@ -72,9 +71,10 @@ struct node_join_options {
     const char *name;       /* "": made from its id */
     const char *rack;       /* failure domain; "": its own */
     uint32_t host;          /* whose further device it is, as in the map; 0: a node of its own */
-    bool dense;             /* as in struct map_node */
-    bool replace;           /* that host's dead device, which has these addresses */
-    bool accept_loss;       /* as in struct wire_node_add_req */
+    uint32_t reactors; /* that it wants, at the ports from addrs on; it may get fewer. 0: one */
+    bool dense;        /* as in struct map_node */
+    bool replace;      /* that host's dead device, which has these addresses */
+    bool accept_loss;  /* as in struct wire_node_add_req */
     uint64_t deadline_ns;
     char *ret_authority; /* KEY_TEXT_MAX bytes for the cluster's; or NULL */
 };

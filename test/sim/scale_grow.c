@@ -39,7 +39,7 @@ static struct map_view *first_map(uint32_t nodes, uint32_t later, uint32_t voter
         struct map_node nodes[FIRST_NODES_MAX];
     } tail = {.header = {.level = 1, .copies = copies, .min_in_sync = 1}};
     struct map_command init = {.type = MAP_COMMAND_INIT, .count = nodes};
-    map_group_counts(nodes, later, &init.meta_groups, &init.data_groups);
+    map_group_counts(nodes, later, 1, &init.meta_groups, &init.data_groups);
     for (uint32_t i = 0; i < nodes; i++) {
         tail.nodes[i] = node_of(i + 1, voters);
         tail.nodes[i].host = i + 1;
