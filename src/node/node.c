@@ -36,7 +36,7 @@
 #include "store/level.h"
 
 #define PROBE_TIMEOUT_NS (500 * NS_PER_MS)
-#define FENCE_CHECK_NS   (250 * NS_PER_MS)
+#define FENCE_CHECK_NS   (400 * NS_PER_MS) /* unless a heartbeat wakes the core before */
 /* The kernel closes the files of a killed process a moment after its death. */
 #define PREDECESSOR_WAIT_NS (5 * NS_PER_S)
 #define PREDECESSOR_POLL_NS (20 * NS_PER_MS)
@@ -108,7 +108,7 @@ static may_yield void fence_fiber(void *arg)
         else if (map_lease_fenced(node->lease))
             why = -ERR_NO_LEASE;
         else
-            fiber_sleep(FENCE_CHECK_NS);
+            (void)waitq_wait(&node->beats, env_now_ns() + FENCE_CHECK_NS); /* look again */
     }
     if (why == -ERR_FENCED)
         log_error("node-fenced",
@@ -216,6 +216,7 @@ static void lease_usage(void *context, struct wire_node_beat_req *beat)
     beat->free_bytes = group_host_refuses(node->host) ? 0 : space.free_bytes;
     beat->size_bytes = space.size_bytes;
     beat->trash = meta_has_trash(node->meta);
+    waitq_wake_all(&node->beats);
 }
 
 static may_yield void lease_settle(void *context)
@@ -531,6 +532,7 @@ int node_start(const struct node_options *options, struct node **ret_node)
     if (node->options.memory_bytes == 0)
         node->options.memory_bytes = NODE_MEMORY_DEFAULT;
     node->started_ns = env_now_ns();
+    waitq_init(&node->beats);
     int result = start_steps(node);
     if (result < 0) {
         log_error("node-start", "disk=%s error=%s why=\"%s\" effect=\"this node does not run\"",

@@ -52,6 +52,7 @@ struct node {
     struct node_audit audit;
     uint32_t kept_seed_count;
     struct disk_node_seed kept_seeds[DISK_NODE_SEEDS_MAX]; /* as stored */
+    struct waitq beats;                                    /* woken at each heartbeat */
     bool probing[MAP_NODES_MAX + 1];                       /* a probe of that node is under way */
 };
 
