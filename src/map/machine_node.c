@@ -158,8 +158,9 @@ uint32_t machine_slices_most(const struct map_view *view, const struct map_node 
 {
     const struct map_node *old = machine_in_the_way(view, wanted);
     const uint32_t ids = MAP_NODES_MAX - view->header->last_node;
+    const uint32_t most = MIN(ids, (uint32_t)MAP_SLICES_MAX);
     if (old)
-        return MIN(MIN(map_view_slices(view, old), ids), (uint32_t)MAP_SLICES_MAX);
+        return MIN(map_view_slices(view, old), most);
     struct map_node next = *wanted;
     uint32_t count = 1;
     while (wanted->host == 0 && count < MAP_SLICES_MAX && ids > MAP_NODES_MAX / 2 + count &&

@@ -85,6 +85,10 @@ static bool is_settled(const struct map_server *server, uint64_t version)
 
 int server_await_settled(struct map_server *server, uint64_t version, uint64_t deadline_ns)
 {
+    /* A server's word comes with its next beat. The beat before may wait for a round of Raft. */
+    const int result = is_settled(server, version) ? 0 : server_confirm(server, true);
+    if (result < 0)
+        return result;
     while (!is_settled(server, version)) {
         if (!server_leads(server))
             return -ERR_NOT_LEADER;
