@@ -204,7 +204,7 @@ int cluster_format_disk(const struct cluster_plan *plan, uint32_t host,
     };
     assert(host >= 1 && host <= plan->host_count);
     uint64_t bytes = usable_bytes(plan, disk);
-    if (plan->reactors > 1 && bytes > 0 && bytes / plan->reactors < NODE_SLICE_MIN)
+    if (plan->reactors > 1 && bytes > 0 && bytes / plan->reactors < CLUSTER_SLICE_MIN)
         return -ENOSPC; /* before a file is made */
     map_group_counts(plan->host_count, plan->grow_to, plan->reactors, &options.meta_groups,
                      &options.data_groups);

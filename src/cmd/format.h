@@ -37,6 +37,8 @@ uint64_t cluster_default_memory(uint32_t reactors, uint64_t disk_bytes, uint64_t
 /* Decide what follows from the number of nodes: voters. */
 void cluster_plan_finish(struct cluster_plan *plan);
 
+#define CLUSTER_SLICE_MIN (1 * GIB) /* of less, the store's reserves are too large a part */
+
 struct cluster_disk {
     const char *path;
     uint64_t size_bytes; /* of a file to make */

@@ -219,7 +219,7 @@ static uint32_t reactors_wanted(const struct join_disk *disk, struct net_addr ad
 {
     const struct cluster_disk whole = {.path = disk->path, .size_bytes = disk->size_bytes};
     const uint64_t wanted = disk->reactors ? disk->reactors : cluster_reactors_here(&whole, 1);
-    const uint64_t most = MIN(wanted, cluster_disk_bytes(&whole) / NODE_SLICE_MIN);
+    const uint64_t most = MIN(wanted, cluster_disk_bytes(&whole) / CLUSTER_SLICE_MIN);
     uint32_t count = 1;
     while (count < most && ++addr.port != 0 && join_addr_try(&addr) == 0)
         count++;

@@ -221,8 +221,6 @@ int node_format_device(const struct node_format_options *options)
         return result;
     const uint64_t bytes =
         round_down(disk_info(device)->size_bytes / options->reactors, STORE_SEGMENT_BYTES);
-    if (bytes < NODE_SLICE_MIN)
-        result = -ENOSPC;
     for (uint32_t i = 0; i < options->reactors && result == 0; i++) {
         slice.slice = (struct node_slice){i, options->reactors, bytes};
         result = node_format(&slice);

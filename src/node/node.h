@@ -51,9 +51,8 @@ struct node_format_options {
 
 /* Prepare a device. Errors of disk_open, store_format, store_open and backup_restore_store. */
 may_yield must_check int node_format(const struct node_format_options *options);
-/* The same, for all its reactors. -ENOSPC also if a slice would have less than NODE_SLICE_MIN. */
+/* The same, for all its reactors. */
 may_yield must_check int node_format_device(const struct node_format_options *options);
-#define NODE_SLICE_MIN (1 * GIB) /* of less, the store's reserves are too large a part */
 
 /* A further node for a cluster that runs. */
 struct node_join_options {
