@@ -12,7 +12,9 @@
  *
  * A client may have much to send before it gives a write lease back. It answers -ERR_BUSY at least
  * every half second meanwhile, and is asked again. One that has just lost its connection is asked
- * again when it is back: to fence a mount may cost its programs what they wrote last. */
+ * again when it is back: to fence a mount may cost its programs what they wrote last. A new primary
+ * lets what he sends wait for the leases of the last one (stranger.c). So he has time until after
+ * that. */
 #include "meta/recall.h"
 
 #include <string.h>
@@ -27,7 +29,8 @@
 
 enum { FENCES_AT_ONCE = 64 };
 #define TERM_NS  (META_LEASE_NS + LEASE_MARGIN_NS)
-#define AWAY_NS  (10 * NS_PER_MS) /* then we look whether a client has a connection again */
+#define AWAY_NS  (10 * NS_PER_MS)  /* then we look whether a client has a connection again */
+#define SENT_NS  (200 * NS_PER_MS) /* from the end of that wait to his answer */
 #define FLUSH_NS (2 * NS_PER_S)
 
 /* One message to one client. */
@@ -94,6 +97,8 @@ static may_yield void tell_all(struct meta_group *mg, const struct recalls *reca
 {
     struct gather gather;
     uint64_t begun_ns = env_now_ns();
+    const uint64_t end_ns =
+        MAX(begun_ns, what->flags & RECALL_WRITER ? mg->since_ns + SENT_NS : 0) + TERM_NS;
     gather_init(&gather);
     gather.pending = recalls->count;
     for (uint32_t i = 0; i < recalls->count; i++) {
@@ -105,7 +110,7 @@ static may_yield void tell_all(struct meta_group *mg, const struct recalls *reca
             .call = {.type = RPC_RECALL,
                      .body = &recall->req,
                      .tail = {name},
-                     .deadline_ns = recall->until_ns ? recall->until_ns : begun_ns + TERM_NS},
+                     .deadline_ns = recall->until_ns ? recall->until_ns : end_ns},
         };
         rpc_send_session(mg->service->rpc, recall->session, &recall->async);
     }

@@ -4,8 +4,9 @@
  * That everything is well in the end does not show how long a single operation was held up. As long
  * as one node at a time dies, falls silent, comes, goes or loses its connections, an operation may
  * wait for the detection (1.5 s of lease, and an election if the node led the map), the takeover
- * and the repetition, and for nothing else, however long the node stays away: 3 s have been seen,
- * and one may meet two losses in a row. A client that is cut off from one node finds another way
+ * and the repetition, and for nothing else, however long the node stays away. The takeover has a
+ * wait of 1.15 s for the leases of the last primary. One may meet two losses in a row: 2.85 s, and
+ * 4.05 s with an election. A client that is cut off from one node finds another way
  * within 4 s, and that may come on top. Damage that slows things down, several victims at once and
  * blackouts are *rough*: what overlaps them, or the time until all is whole again, is not judged.
  * On full disks writers also wait for the cleaner: 3 s for each request of an operation, and then
@@ -15,7 +16,7 @@
 #include "base/assert.h"
 #include "world.h"
 
-#define STALL_MAX_NS      (6 * NS_PER_S)
+#define STALL_MAX_NS      (7 * NS_PER_S)
 #define STALL_CUT_MAX_NS  (10 * NS_PER_S) /* where clients are cut off as well */
 #define STALL_FULL_MAX_NS (12 * NS_PER_S)
 /* Writes wait while the trash makes room. After a server's death, nothing is deleted for 10 s. */
