@@ -18,14 +18,21 @@ def found(report):
     return {finding["name"]: finding for finding in report["findings"]}
 
 
+def put(path, data):
+    """A kill may take the inode of a large file and leave its data, unless it was fsynced. fsck reports that."""
+    with open(path, "wb", buffering=0) as file:
+        file.write(data)
+        if len(data) > BLOCK:
+            os.fsync(file.fileno())
+
+
 def workload(mnt, tag):
     """Names, links, attributes, small and large files, things removed and moved."""
     for number in range(8):
         top = os.path.join(mnt, f"{tag}{number}")
         os.mkdir(top)
         for name in range(30):
-            with open(os.path.join(top, f"file{name}"), "wb") as file:
-                file.write(os.urandom(100 if name % 5 else 300000))
+            put(os.path.join(top, f"file{name}"), os.urandom(100 if name % 5 else 300000))
         os.link(os.path.join(top, "file0"), os.path.join(top, "link"))
         os.symlink("file1", os.path.join(top, "symlink"))
         os.setxattr(os.path.join(top, "file2"), "user.tag", tag.encode())
@@ -34,10 +41,8 @@ def workload(mnt, tag):
         os.makedirs(os.path.join(top, "a", "b"))
         if number:
             os.rename(os.path.join(top, "a"), os.path.join(mnt, f"{tag}{number - 1}", "moved"))
-    with open(os.path.join(mnt, f"{tag}-marked"), "wb") as file:
-        file.write(b"".join((b"<%s %06d>" % (tag.encode(), i)).ljust(BLOCK, b".")
-                            for i in range(256)))
-    os.sync()
+    put(os.path.join(mnt, f"{tag}-marked"),
+        b"".join((b"<%s %06d>" % (tag.encode(), i)).ljust(BLOCK, b".") for i in range(256)))
 
 
 def await_rest(disk):
