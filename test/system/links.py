@@ -88,6 +88,7 @@ def multipath(names, mount, mnt):
     check(not connections(names[MOUNT]), "MPTCP is not used where it is not set up")
     for machine, name in enumerate(names):
         network.inside(name, "ip", "mptcp", "limits", "set", "subflows", "2", "add_addr_accepted", "2")
+        network.inside(name, "sh", "-c", "echo 1 >/proc/sys/net/mptcp/stale_loss_cnt")  # as ADR-0021 says
         if machine != MOUNT:
             network.inside(name, "ip", "mptcp", "endpoint", "add", network.address(machine, 1), "signal")
     run(CLAUDEFS, "umount", mnt)
