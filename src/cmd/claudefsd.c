@@ -400,10 +400,8 @@ static const struct command_option options[] = {
      "256M, at most 1G a reactor and an eighth of the machine)"},
     {"reactors", 0, "N",
      "with --format or --join: threads that each serve a part of the disk, at least 1 GiB "
-     "(default: one per "
-     "core, eight at most, of 4 GiB or more each); with --format the same on every node. Else: "
-     "refuse a disk that was "
-     "formatted for another number"},
+     "(default: one per core, eight at most, of 4 GiB or more each); with --format the same on "
+     "every node. Else: refuse a disk that was formatted for another number"},
     {"scrub-rate", 0, "SIZE",
      "read everything on the disk and repair what has rotted, at most this much a second "
      "(default 32M; 0: never)"},
