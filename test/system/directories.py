@@ -135,7 +135,11 @@ def storm(top, end):
 
 
 def tree(top):
-    return sorted((os.path.relpath(path, top), os.stat(path).st_ino) for path, _, _ in os.walk(top))
+    """Paths with their inode numbers, and with the errors that a walk meets."""
+    found = set()
+    for path, _, _ in os.walk(top, onerror=lambda error: found.add((error.filename, error.strerror))):
+        found.add((os.path.relpath(path, top), os.stat(path).st_ino))
+    return found
 
 
 def test():
@@ -149,7 +153,8 @@ def test():
         counts = sum(pool.map(storm, [demo.mnt, other] * (THREADS // 2), [end] * THREADS), collections.Counter())
         wrong = {what: count for what, count in counts.items() if what[1] not in LOCAL_ERRORS | {"ok"}}
         check(not wrong, f"of {sum(counts.values())} calls: {wrong}")
-        check(tree(demo.mnt) == tree(other), "both mounts have the same tree")
+        one, two = tree(demo.mnt), tree(other)
+        check(one == two, f"both mounts have the same tree; only one has {sorted(one - two)}, only the other {sorted(two - one)}")
     note(f"{sum(counts.values())} calls, {counts['move', 'ok']} moves")
 
 

@@ -121,7 +121,8 @@ struct fuse_front {
     struct list latch_waiters;
     struct fuse_waited waited_threads[FUSE_WAITED];
     struct fuse_waited waited_inodes[FUSE_WAITED];
-    struct fuse_try tries[FUSE_TRIES];      /* by number */
+    struct fuse_try tries[FUSE_TRIES]; /* by number */
+    struct fuse_found found[FUSE_TRIES];
     struct fuse_looked looked[FUSE_LOOKED]; /* by number */
     struct fuse_changers changers;
     struct fuse_inodes inodes; /* that the kernel has, */

@@ -123,7 +123,7 @@ void fuse_dir_gone(struct fuse_front *front, const struct client_place *place)
 bool fuse_dir_is_elsewhere(const struct fuse_front *front, uint64_t node, uint64_t parent)
 {
     const struct fuse_inode *dir = fuse_inode_find(front, node);
-    return dir && (dir->unsure || dir->place.dir != parent);
+    return dir && (dir->unsure || dir->dead || dir->place.dir != parent);
 }
 
 bool fuse_dir_is_above(const struct fuse_front *front, uint64_t node, uint64_t below)
@@ -196,6 +196,13 @@ uint64_t fuse_stand_in(struct fuse_front *front, const struct client_place *plac
         return node;
     }
     return 0;
+}
+
+uint64_t fuse_stand_in_at(const struct fuse_front *front, const struct client_place *place,
+                          uint64_t ino)
+{
+    const struct fuse_inode *dir = fuse_dir_at(front, place);
+    return dir && dir->attr.ino == ino && !dir->dead ? dir->by_node.hash : 0;
 }
 
 void fuse_stand_ins_resume(struct fuse_front *front)

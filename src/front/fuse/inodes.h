@@ -23,6 +23,7 @@ struct fuse_inode {
     bool placed;      /* nothing else has come to that place since */
     bool unsure;      /* the kernel may have it in another directory */
     bool expired;     /* the kernel asks before it uses the name */
+    bool dead;        /* the kernel may take it for removed, for as long as it has it */
 };
 
 struct fuse_inodes {
@@ -47,13 +48,17 @@ void fuse_link_note(struct fuse_front *front, const struct wire_attr *attr, stru
 void fuse_inode_told(struct fuse_front *front, uint64_t node, const struct wire_attr *attr,
                      uint64_t lookups);
 void fuse_inode_forget(struct fuse_front *front, uint64_t node, uint64_t lookups);
-/* Would the kernel have to move this directory, if it found it in that one? And is it above? */
+/* Would the kernel have to move this directory, if it found it in that one, or is it dead? And is
+ * it above that one? */
 bool fuse_dir_is_elsewhere(const struct fuse_front *front, uint64_t node, uint64_t parent);
 bool fuse_dir_is_above(const struct fuse_front *front, uint64_t node, uint64_t below);
 
 /* A new stand-in for the directory, for one answer about a name. 0: there are too many. */
 uint64_t fuse_stand_in(struct fuse_front *front, const struct client_place *place,
                        const struct wire_attr *attr);
+/* The stand-in that the kernel has for the directory at the place. 0: none that is of use. */
+uint64_t fuse_stand_in_at(const struct fuse_front *front, const struct client_place *place,
+                          uint64_t ino);
 /* Take over those of an earlier daemon. */
 void fuse_stand_ins_resume(struct fuse_front *front);
 bool fuse_is_stand_in(const struct fuse_front *front, uint64_t node);

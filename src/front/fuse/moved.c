@@ -34,6 +34,11 @@
  * have none, while others change names here. So it is if the kernel has the directory above the new
  * place. It would say ELOOP.
  *
+ * After rmdir, or a rename over a directory, the kernel takes the directory that it had at that name
+ * for removed (S_DEAD). It shows no names in it from then on, and makes none. But another mount may
+ * have moved that directory away just before. So whoever finds it again gets a stand-in, until the
+ * kernel has forgotten the dead node.
+ *
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. Threads
  * whose numbers share a place may displace each other's row. A mkdir may get ESTALE in place of
  * EEXIST: if /proc does not show it, or if the first rename for a while begins just then. */
@@ -226,6 +231,52 @@ int fuse_check_moved(struct fuse_request *request, const struct client_place *pl
     return same ? check_rename(request, &before, place, attr->ino) : 0;
 }
 
+/* ---- directories that the kernel takes for removed ------------------------------------------- */
+
+static struct fuse_found *own_found(const struct fuse_request *request)
+{
+    return &request->front->found[request->head.pid % FUSE_TRIES];
+}
+
+/* The table may have what another thread was told since, or lack a directory that is being moved. */
+struct fuse_victims fuse_victims_at(const struct fuse_request *request,
+                                    const struct client_place *place)
+{
+    const struct fuse_found *found = own_found(request);
+    const struct fuse_inode *dir = fuse_dir_at(request->front, place);
+    const bool is_own =
+        found->thread == request->head.pid && found->place == fuse_hash_place(place);
+    return (struct fuse_victims){{dir ? dir->by_node.hash : 0, is_own ? found->node : 0}};
+}
+
+void fuse_victims_die(struct fuse_front *front, const struct fuse_victims *victims)
+{
+    for (uint32_t i = 0; i < ARRAY_COUNT(victims->nodes); i++) {
+        struct fuse_inode *dir = fuse_inode_find(front, victims->nodes[i]);
+        if (dir)
+            dir->dead = !PLANT(FUSE_DEAD_DIR);
+    }
+}
+
+/* The kernel does not have the inode any more, and nobody is about to bring it. */
+static may_yield bool is_let_go(struct fuse_request *request, uint64_t ino)
+{
+    return !fuse_has_inode(request, ino) &&
+           *fuse_named_ns(request->front, ino) + NAMED_NS < env_now_ns();
+}
+
+static may_yield bool is_dead(struct fuse_request *request, uint64_t ino)
+{
+    struct fuse_inode *dir = fuse_inode_find(request->front, ino);
+    if (!dir || !dir->dead)
+        return false;
+    const bool stays = !is_let_go(request, ino);
+    dir = fuse_inode_find(request->front, ino);
+    if (dir)
+        dir->dead = stays;
+    return dir && stays;
+}
+
 /* ---- directories that have moved ------------------------------------------------------------- */
 
 /* Has the thread got to the directory by its new name? It may also be its working directory.
@@ -281,6 +332,8 @@ void fuse_moved_sees(const struct fuse_request *request)
     const uint32_t opcode = request->head.opcode;
     struct fuse_try *try = try_place(request);
     note_changer(request);
+    if (opcode == FUSE_LOOKUP && own_found(request)->thread == request->head.pid)
+        own_found(request)->node = 0;
     if (try->thread != request->head.pid + 1)
         return;
     const bool takes = takes_name(opcode);
@@ -309,7 +362,7 @@ void fuse_moved_forgets(struct fuse_front *front, uint64_t node)
     dir->checker = 0;
 }
 
-/* True: the kernel does not have the directory any more, and nobody is about to bring it. */
+/* True: the kernel has let go of the directory. */
 static may_yield bool shake_off(struct fuse_request *request, uint64_t ino)
 {
     struct fuse_front *front = request->front;
@@ -319,7 +372,7 @@ static may_yield bool shake_off(struct fuse_request *request, uint64_t ino)
     struct fuse_notice *notice = fuse_forget_name(front, dir->place.dir, dir->place.name, 0);
     (void)fuse_notice_await(notice, env_now_ns() + FORGET_NS);
     fuse_notice_put(notice);
-    return !fuse_has_inode(request, ino) && *fuse_named_ns(front, ino) + NAMED_NS < env_now_ns();
+    return is_let_go(request, ino);
 }
 
 /* The attributes are valid for no time, so the thread asks for them if it gets there. */
@@ -347,24 +400,38 @@ static may_yield bool has_no_other_try(const struct fuse_request *request)
             device->adds_name(device, request->head.pid));
 }
 
+/* 0: there are too many. */
+static uint64_t new_stand_in(struct fuse_front *front, const struct client_place *place,
+                             const struct wire_attr *attr)
+{
+    fuse_note_gone(front, place);
+    return fuse_stand_in(front, place, attr);
+}
+
 int fuse_reply_dir(struct fuse_request *request, const struct client_place *place,
                    const struct wire_attr *attr)
 {
     struct fuse_front *front = request->front;
     const struct client_place there = {request->node, place->name};
+    uint64_t stand_in = 0;
+    bool stays = false;
     forget_own_looked(request);
-    if (fuse_dir_is_elsewhere(front, attr->ino, there.dir)) {
+    if (!is_dead(request, attr->ino) && fuse_dir_is_elsewhere(front, attr->ino, there.dir)) {
         const bool above = fuse_dir_is_above(front, attr->ino, there.dir);
-        const bool stays = above || !shake_off(request, attr->ino);
-        if (stays && (above || has_no_other_try(request))) {
-            fuse_note_gone(front, &there);
-            const uint64_t node = fuse_stand_in(front, &there, attr);
-            if (node != 0)
-                return fuse_reply_node(request, attr, node);
-        }
-        if (stays && fuse_inode_find(front, attr->ino))
-            return reply_to_move(request, &there, attr);
+        stays = above || !shake_off(request, attr->ino);
+        if (stays && (above || has_no_other_try(request)))
+            stand_in = new_stand_in(front, &there, attr);
     }
+    if (stand_in == 0 && is_dead(request, attr->ino)) { /* also if it has died meanwhile */
+        stand_in = fuse_stand_in_at(front, &there, attr->ino);
+        stand_in = stand_in ? stand_in : new_stand_in(front, &there, attr);
+    }
+    *own_found(request) = (struct fuse_found){request->head.pid, fuse_hash_place(&there),
+                                              stand_in ? stand_in : attr->ino};
+    if (stand_in != 0)
+        return fuse_reply_node(request, attr, stand_in);
+    if (stays && fuse_inode_find(front, attr->ino))
+        return reply_to_move(request, &there, attr);
     fuse_note_name(request, place, attr);
     return fuse_reply_entry(request, attr);
 }

@@ -25,6 +25,18 @@ struct fuse_try {
     struct fuse_notice *notice; /* that the file has moved; or NULL */
 };
 
+/* The directory that a thread's last LOOKUP has found. */
+struct fuse_found {
+    uint32_t thread;
+    uint64_t place; /* its hash */
+    uint64_t node;  /* 0: none */
+};
+
+/* The nodes of which the kernel has one at a place, if it has a directory there. 0: none. */
+struct fuse_victims {
+    uint64_t nodes[2];
+};
+
 /* Who has asked for changes of names. */
 struct fuse_changers {
     uint32_t last;     /* thread, */
@@ -37,6 +49,10 @@ void fuse_change_begins(struct fuse_request *request, const struct client_place 
                         const struct client_place *to);
 int fuse_change_ends(struct fuse_request *request, const struct client_place *from,
                      const struct client_place *to, int result);
+/* Before a request that removes or replaces what is at the place; and after it has succeeded. */
+struct fuse_victims fuse_victims_at(const struct fuse_request *request,
+                                    const struct client_place *place);
+void fuse_victims_die(struct fuse_front *front, const struct fuse_victims *victims);
 /* Before a request is served. */
 may_yield void fuse_moved_sees(const struct fuse_request *request);
 /* The kernel forgets answers about this node. */

@@ -204,6 +204,36 @@ static void removed_body(void)
     CHECK(test.front.inodes.by_node.count == 0 && test.front.inodes.by_place.count == 0);
 }
 
+/* The kernel has looked up the target of a rename. Then another mount moves that away. */
+static void replaced_body(void)
+{
+    start();
+    const uint64_t a = make_dir(1, "a"), old = make_dir(1, "current"), new = make_dir(1, "new");
+    const struct fuse_rename_in in = {.newdir = 1};
+    struct {
+        struct fuse_rename_in in;
+        char from[4];
+    } __attribute__((packed)) rename = {in, "new"};
+    CHECK(look_up(1, "current") == old);
+    others_move(1, a, "current");
+    fuse_note_gone(&test.front, &(struct client_place){1, slice_of("current", 7)}); /* a stat */
+    CHECK(serve(FUSE_RENAME, 1, slice_of(&rename, sizeof rename), "current") == 0);
+    CHECK(look_up(1, "current") == new);
+    const uint64_t stand_in = look_up(a, "current");
+    CHECK(stand_in != old && test.reply.entry.attr.ino == old);
+    CHECK(look_up(a, "current") == stand_in); /* programs in it keep their working directory */
+    forget(old, 2);
+    CHECK(look_up(a, "current") == old);
+
+    others_move(a, new, "current");
+    CHECK(client_mknod(test.front.client, &fake_cred,
+                       &(struct client_place){a, slice_of("current", 7)}, S_IFDIR | 0755, 0,
+                       &(struct wire_attr){0}) == 0);
+    CHECK(look_up(1, "a") == a); /* the kernel has kept the name that it removes */
+    CHECK(serve(FUSE_RMDIR, a, slice_of("", 0), "current") == 0);
+    CHECK(look_up(new, "current") != old && test.reply.entry.attr.ino == old);
+}
+
 static void play(void (*body)(void))
 {
     fake_start(21);
@@ -226,10 +256,15 @@ static void removed_directories(void **state)
     play(removed_body);
 }
 
+static void replaced_directories(void **state)
+{
+    play(replaced_body);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(owners),
-                                       cmocka_unit_test(moved_directories),
-                                       cmocka_unit_test(removed_directories)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(owners), cmocka_unit_test(moved_directories),
+        cmocka_unit_test(removed_directories), cmocka_unit_test(replaced_directories)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -158,8 +158,12 @@ int fuse_op_rmdir(struct fuse_request *request)
     int result = take_place(request, &place);
     if (result < 0)
         return result;
+    const struct fuse_victims victims =
+        fuse_victims_at(request, &(struct client_place){request->node, place.name});
     fuse_change_begins(request, &place, NULL);
     result = client_rmdir(request->front->client, &request->cred, place.dir, place.name);
+    if (result == 0)
+        fuse_victims_die(request->front, &victims);
     return reply_removed(request, &place, result);
 }
 
@@ -183,13 +187,17 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
         result = fuse_take_name(request, &to.name);
     if (result < 0)
         return result;
+    const struct client_place there = {node, to.name};
+    const struct fuse_victims victims = fuse_victims_at(request, &there);
     fuse_change_begins(request, &from, &to);
     result = client_rename(request->front->client, &request->cred, &from, &to, flags);
     result = fuse_change_ends(request, &from, &to, result);
     if (result < 0)
         return result;
-    fuse_note_moved(request->front, &(struct client_place){request->node, from.name},
-                    &(struct client_place){node, to.name}, flags & META_RENAME_EXCHANGE);
+    if (!(flags & META_RENAME_EXCHANGE))
+        fuse_victims_die(request->front, &victims);
+    fuse_note_moved(request->front, &(struct client_place){request->node, from.name}, &there,
+                    flags & META_RENAME_EXCHANGE);
     fuse_name_changed(request, request->node, &from);
     fuse_name_changed(request, node, &to);
     arrived(request, node, &to);
