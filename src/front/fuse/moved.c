@@ -34,8 +34,8 @@
  * have none, while others change names here. So it is if the kernel has the directory above the new
  * place. It would say ELOOP.
  *
- * After rmdir, or a rename over a directory, the kernel takes the directory that it had at that name
- * for removed (S_DEAD). It shows no names in it from then on, and makes none. But another mount may
+ * After rmdir, or a rename over a directory, the kernel takes the directory that it had there for
+ * removed (S_DEAD). It shows no names in it from then on, and makes none. But another mount may
  * have moved that directory away just before. So whoever finds it again gets a stand-in, until the
  * kernel has forgotten the dead node.
  *
@@ -74,12 +74,18 @@ static bool is_trying(const struct fuse_request *request, uint64_t within_ns)
     return try->thread == request->head.pid + 1 && env_now_ns() < try->since_ns + within_ns;
 }
 
+/* The same path may lead through other directories in the second try. */
+static uint64_t hash_name(const struct client_place *place)
+{
+    return place ? fuse_hash_place(&(struct client_place){.name = place->name}) : 0;
+}
+
 static bool is_second_try(const struct fuse_request *request, const struct client_place *from,
                           const struct client_place *to, uint64_t within_ns)
 {
     const struct fuse_try *try = try_place(request);
-    return is_trying(request, within_ns) && try->from == fuse_hash_place(from) &&
-           try->to == fuse_hash_place(to);
+    return is_trying(request, within_ns) && try->from == hash_name(from) &&
+           try->to == hash_name(to);
 }
 
 /* May the kernel itself have ended the first try? */
@@ -102,8 +108,8 @@ static void note_try(const struct fuse_request *request, const struct client_pla
     *try_place(request) = (struct fuse_try){
         .thread = request->head.pid + 1,
         .since_ns = env_now_ns(),
-        .from = fuse_hash_place(from),
-        .to = fuse_hash_place(to),
+        .from = hash_name(from),
+        .to = hash_name(to),
     };
 }
 
@@ -184,7 +190,7 @@ static may_yield int check_again(const struct fuse_request *request,
                                  const struct client_place *place)
 {
     struct fuse_try *try = try_place(request);
-    if (try->thread != request->head.pid + 1 || try->to != fuse_hash_place(place))
+    if (try->thread != request->head.pid + 1 || try->to != hash_name(place))
         return 0;
     if (!caller_renames(request) || try->thread != request->head.pid + 1)
         return 0; /* what it looked up before was for a rename that has ended */
@@ -208,7 +214,7 @@ static may_yield int check_rename(struct fuse_request *request, const struct fus
         return 0;
     struct fuse_try *try = try_place(request);
     if (is_trying(request, TRY_NS) || has_failed(request)) {
-        try->to = fuse_hash_place(place);
+        try->to = hash_name(place);
         try->hidden = true;
         return -ENOENT;
     }
@@ -238,7 +244,7 @@ static struct fuse_found *own_found(const struct fuse_request *request)
     return &request->front->found[request->head.pid % FUSE_TRIES];
 }
 
-/* The table may have what another thread was told since, or lack a directory that is being moved. */
+/* The table may have what another thread was told since. It lacks what is being moved. */
 struct fuse_victims fuse_victims_at(const struct fuse_request *request,
                                     const struct client_place *place)
 {

@@ -234,6 +234,22 @@ static void replaced_body(void)
     CHECK(look_up(new, "current") != old && test.reply.entry.attr.ino == old);
 }
 
+/* A call that was refused comes again. Its paths lead through other directories by then. */
+static void second_try_body(void)
+{
+    start();
+    struct fuse_request request = {.front = &test.front, .head.pid = THREAD};
+    const struct client_place from = place_of(10, "x"), to = place_of(11, "y");
+    const struct client_place from_now = place_of(12, "x"), to_now = place_of(13, "y");
+    fuse_change_begins(&request, &from, &to);
+    CHECK(request.cred.yields);
+    (void)fuse_change_ends(&request, &from, &to, -ERR_CROSSED);
+    fuse_change_begins(&request, &to, &from);
+    CHECK(request.cred.yields); /* that is another call */
+    fuse_change_begins(&request, &from_now, &to_now);
+    CHECK(!request.cred.yields);
+}
+
 static void play(void (*body)(void))
 {
     fake_start(21);
@@ -261,10 +277,16 @@ static void replaced_directories(void **state)
     play(replaced_body);
 }
 
+static void second_tries(void **state)
+{
+    play(second_try_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(owners), cmocka_unit_test(moved_directories),
-        cmocka_unit_test(removed_directories), cmocka_unit_test(replaced_directories)};
+        cmocka_unit_test(removed_directories), cmocka_unit_test(replaced_directories),
+        cmocka_unit_test(second_tries)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
