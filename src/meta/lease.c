@@ -32,6 +32,8 @@
  * E6. A kernel that moves a name keeps it for as long as it might have kept the old one. So whoever
  *     may use the old name gets a lease on the new one with the move, even if that directory rests.
  *     It is on this name alone: a lease on the directory would have all its names recalled again.
+ * E7. No rest ends early. Each attempt of a change takes leases for its answer. Without the rest,
+ *     two changes in one directory would wait out each other's new leases for ever.
  *
  * An inode that one client changes while others look at it gets no leases for LEASE_REST_NS
  * (*rest*). Everybody asks the server then, which costs less than recalls for each change. Only who
@@ -42,8 +44,7 @@
  * Crash cases. Leases are in memory. A new primary does not know those of the last one, so it
  * waits until they have all ended before anybody else changes what they may cover (stranger.c).
  *
- * Limits. A lease costs 64 bytes for a second, so does what was told. A table of fixed size for
- * rests: if a row is displaced, the rest ends early. */
+ * Limits. A lease costs 64 bytes for a second, so does what was told. A rest does for two. */
 #include "meta/lease.h"
 
 #include "base/assert.h"
@@ -67,6 +68,13 @@ struct lease_told {
     uint64_t but;
 };
 
+struct lease_rest {
+    struct htable_node node; /* in leases->rests */
+    struct list link;        /* in leases->rests_by_age */
+    uint64_t ino;
+    uint64_t until_ns;
+};
+
 void leases_init(struct leases *leases)
 {
     *leases = (struct leases){0};
@@ -74,6 +82,15 @@ void leases_init(struct leases *leases)
     list_init(&leases->by_age);
     htable_init(&leases->told);
     list_init(&leases->told_by_age);
+    htable_init(&leases->rests);
+    list_init(&leases->rests_by_age);
+}
+
+static void rest_free(struct leases *leases, struct lease_rest *rest)
+{
+    list_remove(&rest->link);
+    htable_remove(&leases->rests, &rest->node);
+    mem_free(rest);
 }
 
 static void told_free(struct leases *leases, struct lease_told *told)
@@ -96,6 +113,9 @@ void leases_fini(struct leases *leases)
         lease_free(leases, list_first(&leases->by_age, struct lease, link));
     while (!list_empty(&leases->told_by_age))
         told_free(leases, list_first(&leases->told_by_age, struct lease_told, link));
+    while (!list_empty(&leases->rests_by_age))
+        rest_free(leases, list_first(&leases->rests_by_age, struct lease_rest, link));
+    htable_fini(&leases->rests);
     htable_fini(&leases->rows);
     htable_fini(&leases->told);
 }
@@ -141,12 +161,29 @@ static void drop_ended(struct leases *leases, uint64_t now_ns)
             break;
         told_free(leases, oldest);
     }
+    for (uint32_t i = 0; i < 2 && !list_empty(&leases->rests_by_age); i++) {
+        struct lease_rest *oldest = list_first(&leases->rests_by_age, struct lease_rest, link);
+        if (now_ns < oldest->until_ns)
+            break;
+        rest_free(leases, oldest);
+    }
+}
+
+static struct lease_rest *find_rest(const struct leases *leases, uint64_t ino)
+{
+    struct htable_node *node;
+    for (node = htable_first(&leases->rests, hash_u64(ino)); node; node = htable_next(node)) {
+        struct lease_rest *rest = container_of(node, struct lease_rest, node);
+        if (rest->ino == ino)
+            return rest;
+    }
+    return NULL;
 }
 
 bool lease_rests(const struct leases *leases, uint64_t ino, uint64_t now_ns)
 {
-    const struct lease_rest *rest = &leases->rest[hash_u64(ino) % LEASE_REST_ROWS];
-    return rest->ino == ino && now_ns < rest->until_ns;
+    const struct lease_rest *rest = find_rest(leases, ino);
+    return rest && now_ns < rest->until_ns;
 }
 
 static void keep(struct leases *leases, uint64_t key, uint64_t session, uint64_t now_ns)
@@ -270,8 +307,17 @@ bool lease_held_elsewhere(const struct leases *leases, const struct lease_item *
 
 void lease_rest(struct leases *leases, uint64_t ino, uint64_t now_ns)
 {
-    struct lease_rest *rest = &leases->rest[hash_u64(ino) % LEASE_REST_ROWS];
-    *rest = (struct lease_rest){ino, now_ns + LEASE_REST_NS};
+    drop_ended(leases, now_ns);
+    struct lease_rest *rest = find_rest(leases, ino);
+    if (rest) {
+        list_remove(&rest->link);
+    } else {
+        rest = mem_zalloc(sizeof *rest);
+        rest->ino = ino;
+        htable_insert(&leases->rests, &rest->node, hash_u64(ino));
+    }
+    rest->until_ns = now_ns + LEASE_REST_NS;
+    list_push_back(&leases->rests_by_age, &rest->link);
 }
 
 void lease_told(struct leases *leases, const struct lease_item *item, uint64_t but,

@@ -10,8 +10,6 @@
 #include "base/htable.h"
 #include "base/list.h"
 
-enum { LEASE_REST_ROWS = 4096 };
-
 /* What a change touches: the attributes of an inode, or one name in it. */
 struct lease_item {
     uint64_t ino;
@@ -39,17 +37,13 @@ static inline void lease_change_add(struct lease_change *change, const struct le
     change->items[change->count++] = *item;
 }
 
-struct lease_rest {
-    uint64_t ino;
-    uint64_t until_ns;
-};
-
 struct leases {
     struct htable rows; /* struct lease, by inode */
     struct list by_age; /* the same, those that end first in front */
     struct htable told; /* struct lease_told, by item: whose holders know */
     struct list told_by_age;
-    struct lease_rest rest[LEASE_REST_ROWS];
+    struct htable rests; /* struct lease_rest, by inode */
+    struct list rests_by_age;
 };
 
 void leases_init(struct leases *leases);

@@ -108,11 +108,29 @@ static void ends(void **state)
     test_free(leases);
 }
 
+/* E7. And rests that have ended are forgotten. */
+static void rests(void **state)
+{
+    (void)state;
+    struct leases leases;
+    leases_init(&leases);
+    for (uint64_t ino = 1; ino <= 10000; ino++)
+        lease_rest(&leases, ino, NS_PER_S);
+    for (uint64_t ino = 1; ino <= 10000; ino++)
+        assert_false(lease_grant(&leases, ino, 1, NS_PER_S + LEASE_REST_NS - 1));
+    for (uint64_t ino = 1; ino <= 10000; ino++)
+        lease_rest(&leases, 20000 + ino, NS_PER_S + LEASE_REST_NS);
+    assert_int_equal(leases.rests.count, 10000);
+    assert_true(lease_grant(&leases, 1, 1, NS_PER_S + LEASE_REST_NS));
+    leases_fini(&leases);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(against_a_model),
         cmocka_unit_test(ends),
+        cmocka_unit_test(rests),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
