@@ -162,13 +162,33 @@ static may_yield int probe_fiber(void *context)
     return 0;
 }
 
-void device_probe_now(const char *path, struct device_probe *ret_probe)
+static void probe_by(may_yield int (*fiber)(void *context), const char *path,
+                     struct device_probe *ret_probe)
 {
     struct probing probing = {path, ret_probe};
     log_set_level(LOG_ERROR); /* that there is no store is no news here */
-    int result = session_run("device-probe", probe_fiber, &probing);
+    int result = session_run("device-probe", fiber, &probing);
     if (result < 0)
         *ret_probe = (struct device_probe){.result = result};
+}
+
+static may_yield int await_fiber(void *context)
+{
+    const struct probing *probing = context;
+    struct disk *disk;
+    if (disk_open_patiently(probing->path, DISK_READ_ONLY, &disk) == 0)
+        disk_close(disk);
+    return probe_fiber(context);
+}
+
+void device_probe_now(const char *path, struct device_probe *ret_probe)
+{
+    probe_by(probe_fiber, path, ret_probe);
+}
+
+void device_probe_patiently(const char *path, struct device_probe *ret_probe)
+{
+    probe_by(await_fiber, path, ret_probe);
 }
 
 bool device_is_blank(const char *path)
@@ -208,7 +228,7 @@ bool device_objects(const char *path, bool force, uint64_t size_bytes, struct re
         return object(ret_report, exists ? "the file is empty" : "there is no such device or file",
                       "name a device, or add --size SIZE to make a file of that size");
     }
-    device_probe_now(path, &probe);
+    device_probe_patiently(path, &probe);
     if (probe.user[0])
         return object(ret_report, report_text("it is %s", probe.user),
                       "choose another device, or stop its use; --force does not help here");

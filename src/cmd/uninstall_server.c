@@ -83,7 +83,7 @@ static void spare_foreign_disks(struct leaver *leaver, const struct format_uuid 
         struct device_probe probe;
         if (!leaver->devices[i].disk || runs(leaver->devices[i].dir))
             continue;
-        device_probe_now(leaver->devices[i].disk, &probe);
+        device_probe_patiently(leaver->devices[i].disk, &probe);
         if (probe.result == -EBUSY) /* started by hand, maybe; the erasure will refuse it */
             continue;
         if (!is_own(leaver->devices[i].dir, &probe) ||
@@ -98,7 +98,7 @@ static void ask(struct leaver *leaver, const char *dir, const char *addresses)
     struct device_probe probe = {.result = -ENOENT};
     const char *own = serve_address(dir);
     if (leaver->devices[0].disk)
-        device_probe_now(leaver->devices[0].disk, &probe);
+        (runs(dir) ? device_probe_now : device_probe_patiently)(leaver->devices[0].disk, &probe);
     probe.ours = probe.ours && is_own(dir, &probe);
     if (probe.result == -EBUSY && own) {
         leaver->addresses = report_text("%s", own);

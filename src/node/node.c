@@ -301,12 +301,8 @@ void node_place(const struct node *node, struct node_place *ret_place)
 int node_device_open(const char *path, uint32_t flags, struct disk **ret_disk,
                      struct store_identity *ret_identity)
 {
-    uint64_t end_ns = env_now_ns() + PREDECESSOR_WAIT_NS;
     struct disk *disk;
-    int result;
-    while ((result = disk_open(path, 0, flags, &disk)) == -EBUSY && !(flags & DISK_READ_ONLY) &&
-           env_now_ns() <= end_ns)
-        fiber_sleep(PREDECESSOR_POLL_NS);
+    int result = disk_open_patiently(path, flags, &disk);
     if (result < 0)
         return result;
     result = disk_cipher_open(disk);

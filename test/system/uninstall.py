@@ -3,6 +3,8 @@
 
 Each machine is a network namespace. All have one /etc and one /var/lib, which are the test's own.
 """
+import contextlib
+import fcntl
 import os
 import pty
 import signal
@@ -10,6 +12,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 
 import cluster
 from cluster import CLAUDEFS, SKIPPED, STATE, check, kill_servers, run, server_pid, start_ticks, wait_for
@@ -46,6 +49,19 @@ class Machine:
         return start_ticks(server_pid(self.folder)) is not None
 
 
+@contextlib.contextmanager
+def lock_lingers(disk):
+    """For half a second, as that of a killed server whose last writes have not ended."""
+    with open(disk, "rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        timer = threading.Timer(0.5, fcntl.flock, (file, fcntl.LOCK_UN))
+        timer.start()
+        try:
+            yield
+        finally:
+            timer.join()
+
+
 def whole(first):
     return first("status", ok=None).split("\n")[0].endswith("OK")
 
@@ -75,7 +91,8 @@ def stopped(first, leaver):
     check("--cluster" in leaver.uninstall("--yes", code=69), "nobody can be asked")
     check("node drain 5" in leaver.uninstall("--yes", "--cluster", SEED, code=69), "others are asked")
     wait_for(lambda: "removed" in first("node", "remove", 5, ok=(0, 75)), 60, "its removal", step=0.5)
-    leaver.uninstall("--yes", "--cluster", SEED)
+    with lock_lingers(leaver.folder + "/disk"):
+        leaver.uninstall("--yes", "--cluster", SEED)
     check(not os.path.exists(leaver.folder), "a server that was removed needs no force")
 
 
@@ -106,7 +123,8 @@ def not_ours(base):
     try:
         init(pattern, disk)
         kill_servers([pattern])
-        init(others[0], disk, "--force")  # the disk has another store now
+        with lock_lingers(disk):
+            init(others[0], disk, "--force")  # the disk has another store now
         kill_servers(others[:1])
         init(others[1])
         remove(pattern)
