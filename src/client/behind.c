@@ -26,7 +26,7 @@
  *     (held_take_room). So programs hear of EDQUOT from the write itself.
  * B4. A lost write is told once to each open file: by its next write, fsync or close.
  *
- * Failures. The client is silent for so long that servers fence it: others may have changed the
+ * Failures. The client is silent for so long that servers fence it: others may have written to the
  * file before it hears of that. Then ship.c gets the lease again and looks: if nobody has, the
  * bytes are sent late; else appended bytes go to the new end, and others are lost with an error.
  * Servers do not answer within io_timeout: lost, with an error. The machine dies: up to
@@ -385,6 +385,17 @@ void client_show(struct client *client, struct wire_attr *attr)
         behind_show(inode, attr);
     }
     client_access_show(client, attr);
+}
+
+void behind_learn(struct client_inode *inode, uint32_t grants)
+{
+    struct client_behind *behind = &inode->behind;
+    behind->grants_now = grants;
+    if (behind->fenced)
+        return;
+    behind->change = inode->attr.change;
+    behind->grants = grants;
+    behind->life = inode->attr_life;
 }
 
 void behind_void(struct client_inode *inode)

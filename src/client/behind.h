@@ -52,6 +52,9 @@ struct client_behind {
     uint64_t settled;            /* and those of them that are sent, or lost */
     uint32_t stops;              /* nothing is taken meanwhile */
     uint64_t change;             /* the inode's when we had the write lease alone last */
+    uint32_t grants;             /* the count of the lease's grants then; 0: not known, */
+    uint32_t life;               /* and the life of the inode's group */
+    uint32_t grants_now;         /* the same count in the newest answer that gave us the lease */
     struct file_time told_mtime; /* the modification time that we have tried to tell last, */
     uint64_t told_end;           /* and the size with it */
     bool fenced;                 /* since the first byte in both lists was taken */
@@ -92,6 +95,8 @@ bool behind_hides(const struct client_inode *inode, uint64_t offset, uint64_t en
 void behind_show(const struct client_inode *inode, struct wire_attr *attr);
 /* The same for any inode, if it is one that we write to. */
 void client_show(struct client *client, struct wire_attr *attr);
+/* inode->attr has come with the write lease for us alone. grants: as in struct wire_meta_rep. */
+void behind_learn(struct client_inode *inode, uint32_t grants);
 /* We were fenced: others may have changed the file. */
 void behind_void(struct client_inode *inode);
 

@@ -100,8 +100,8 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
 {
     const struct wire_attr *attr = &meta->rep.attr;
     struct client_held *held = &inode->held;
-    if ((attr->flags & ATTR_WRITER) && !inode->behind.fenced)
-        inode->behind.change = attr->change;
+    if (attr->flags & ATTR_WRITER)
+        behind_learn(inode, meta->rep.grants);
     const bool overtaken = known_is_recalled(inode->client, inode->ino, asked_ns, attr->change) ||
                            asked_ns <= inode->client->fenced_ns;
     if ((overtaken && !meta->is_local) || held->ends > 0)

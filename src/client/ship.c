@@ -173,25 +173,33 @@ static void renew(struct batch *batch, uint64_t way)
     }
     batch->end += way;
     inode->behind.end += way;
-    inode->behind.change = inode->attr.change;
     inode->behind.fenced = false;
+    behind_learn(inode, inode->behind.grants_now);
+}
+
+/* We have the lease again. Has nobody else written since we had it? Our new grant is one change, and
+ * one grant at most. A cold start may take grants back, and an earlier process leaves no count of them. */
+static bool is_as_left(const struct client_inode *inode)
+{
+    const struct client_behind *behind = &inode->behind;
+    const bool counted = behind->grants_now != 0 && behind->life == inode->attr_life;
+    /* An answer that we missed may have brought our own size. */
+    const bool told = behind->told_mtime.ns != 0 && inode->attr.mtime.ns == behind->told_mtime.ns &&
+                      inode->attr.size == behind->told_end;
+    return told || inode->attr.change <= behind->change + 1 ||
+           (counted && behind->grants_now - behind->grants <= 1);
 }
 
 /* Servers had taken the write lease from us. Get it again, and see what others have done. */
 static may_yield int take_again(struct batch *batch)
 {
     struct client_inode *inode = batch->inode;
-    struct client_behind *behind = &inode->behind;
     uint64_t way = 0;
     behind_void(inode);
     int result = held_again(inode, true);
     if (result < 0)
         return result;
-    /* The new grant is one change; an answer that we missed may have brought our own size. */
-    bool told = behind->told_mtime.ns != 0 && inode->attr.mtime.ns == behind->told_mtime.ns &&
-                inode->attr.size == behind->told_end;
-    bool ours = told || inode->attr.change <= behind->change + 1;
-    if (!ours && !PLANT(CLIENT_BEHIND_BLIND) && !find_way(inode, &way)) {
+    if (!is_as_left(inode) && !PLANT(CLIENT_BEHIND_BLIND) && !find_way(inode, &way)) {
         batch_add(batch, UINT32_MAX); /* what waits is lost, too */
         return -EIO;
     }

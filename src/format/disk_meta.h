@@ -2,6 +2,8 @@
 #ifndef CFS_FORMAT_DISK_META_H
 #define CFS_FORMAT_DISK_META_H
 
+#include <sys/stat.h>
+
 #include "format/disk_feed.h"
 #include "format/shard.h"
 
@@ -128,7 +130,10 @@ struct disk_inode {
     uint32_t nlink;
     uint32_t uid;
     uint32_t gid;
-    uint32_t rdev;
+    union {
+        uint32_t rdev;   /* devices */
+        uint32_t grants; /* regular files: of the write lease, ever; it wraps (meta/writer.c) */
+    };
     uint32_t flags; /* ATTR_INLINE, DISK_INODE_* */
     uint32_t xattr_rows;
     uint32_t volume;
@@ -177,6 +182,11 @@ FORMAT_SIZE(struct disk_inode, 200);
 #define DISK_INODE_APPLIED  0x01000000u
 #define DISK_INODE_NOTED    (DISK_INODE_RETAINED | DISK_INODE_RECEIVED | DISK_INODE_APPLIED)
 
+/* The number of a device; 0 for all other inodes. */
+static inline uint32_t inode_rdev(const struct disk_inode *row)
+{
+    return S_ISREG(row->mode) ? 0 : row->rdev;
+}
 /* Is it a directory whose names lie in several groups (meta/shard.c)? True of each shard's row. */
 static inline bool inode_is_split(const struct disk_inode *row)
 {

@@ -198,7 +198,10 @@ struct wire_meta_req {
     uint64_t ino2;
     uint64_t offset;
     uint64_t size;
-    uint64_t open_id;
+    union {
+        uint64_t open_id;
+        uint64_t grant; /* GROW: wire_grant of when the caller had the write lease alone last */
+    };
     struct file_time atime;
     struct file_time mtime;
     uint32_t valid; /* enum wire_meta_valid */
@@ -230,6 +233,11 @@ struct wire_meta_req {
     uint32_t volume;
 };
 FORMAT_SIZE(struct wire_meta_req, 168);
+/* Names one grant of a file's write lease. life: cold starts of its group. grants: as answered. */
+static inline uint64_t wire_grant(uint32_t life, uint32_t grants)
+{
+    return (uint64_t)life << 32 | grants;
+}
 #define META_SNAPSHOTS UINT32_MAX
 /* Its name in that directory. No row has it. */
 #define META_SNAPSHOTS_NAME ".snapshots"
@@ -251,7 +259,7 @@ struct wire_meta_rep {
     uint32_t flush_ms;       /* keep nothing back for so long: a snapshot is being taken */
     uint64_t ahead;          /* who has the write lease may write so far without asking */
     uint32_t project;        /* of the inode in attr, if it is here */
-    uint32_t zero;
+    uint32_t grants;         /* of its write lease, ever (L9 in meta/writer.c); 0: not told */
 };
 FORMAT_SIZE(struct wire_meta_rep, 336);
 

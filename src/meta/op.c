@@ -290,7 +290,7 @@ void meta_attr(const struct meta_op *op, uint64_t ino, const struct disk_inode *
         .nlink = row->nlink,
         .uid = row->uid,
         .gid = row->gid,
-        .rdev = row->rdev,
+        .rdev = inode_rdev(row),
         .flags = row->flags & ATTR_LASTING & (op->applies ? ~(uint32_t)ATTR_FIXED : UINT32_MAX),
         .volume = row->volume,
         .place = row->place,
@@ -319,6 +319,7 @@ void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *ro
     else if (row->writer == op->req->session)
         op->rep.attr.flags |= ATTR_WRITER;
     op->rep.ahead = S_ISREG(row->mode) ? row->ahead : 0;
+    op->rep.grants = S_ISREG(row->mode) ? row->grants : 0;
 }
 
 int op_admit(const struct meta_op *op)

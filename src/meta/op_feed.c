@@ -202,7 +202,7 @@ static void describe(const struct meta_op *op, const struct txn_inode *inode,
     head->nlink = row->nlink;
     head->uid = row->uid;
     head->gid = row->gid;
-    head->rdev = row->rdev;
+    head->rdev = inode_rdev(row);
     head->flags = row->flags & ATTR_LASTING;
     head->project = row->project;
     head->state |= (writer_is_other(row, op->req->session) ? FEED_BUSY : 0) |

@@ -269,7 +269,7 @@ static int set_bytes(struct step *step)
         op_inline_store(step->txn, inode, step->data.data, step->data.bytes);
     inode->row.flags |= step->data.bytes > 0 ? DISK_INODE_FILLED : 0;
     inode->row.size = step->data.bytes;
-    inode->data = true;
+    writer_changes(inode);
     return 0;
 }
 

@@ -110,7 +110,7 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
 {
     struct meta_service *service = op->service;
     int result = 0;
-    inode->data = true;
+    writer_changes(inode);
     inode->marks |= size != inode->row.size ? FEED_BIT(FEED_DATA) : 0;
     if (size > META_FILE_SIZE_MAX)
         return -EFBIG;
@@ -224,7 +224,7 @@ may_yield int op_inline_write(struct meta_op *op, struct meta_txn *txn)
         inode->row.size = MAX(inode->row.size, offset + bytes);
     op_inline_store(txn, inode, data, (uint32_t)inode->row.size);
     inode->row.flags |= DISK_INODE_FILLED;
-    inode->data = true;
+    writer_changes(inode);
     inode->marks |= FEED_BIT(FEED_DATA);
     op_set_mtime(op, &inode->row, op->req->mtime.ns ? op->req->mtime : op->now);
     if (op->req->mtime.ns)

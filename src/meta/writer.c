@@ -48,6 +48,10 @@
  * L8. Those who take turns get a free lease only after all who have waited longer for the inode.
  *     Else the last holder would have it again at once. Who may have to answer a recall (L3, L4)
  *     does not wait for them.
+ * L9. row.grants counts each grant of the lease, and each change of bytes while nobody has it. So a
+ *     holder who was fenced can tell whether others have written since (client/ship.c). The change
+ *     number cannot tell: it also counts renames, modes and the cut of his strays. Who shows that
+ *     the last grant was his is not counted again: readers may recall the lease while he is back.
  *
  * Crash cases. The rows are in the group's log, so a new primary knows all writers. The holder
  * dies, or does not answer: after META_LEASE_NS and a margin it no longer tells its programs that
@@ -117,6 +121,7 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
     if (result == 0 && inode->row.writer == over->from) {
         inode->row.writer = over->to;
         inode->row.change += over->to != 0; /* as writer_grant does */
+        inode->row.grants += over->to != 0;
         inode->dirty = true;
         if (over->silent)
             result = strays_cut(op, inode);
@@ -272,6 +277,20 @@ int writer_stop(struct meta_txn *txn, const struct txn_inode *inode)
     return -ERR_LEASED;
 }
 
+void writer_changes(struct txn_inode *inode)
+{
+    inode->data = true;                                                          /* L1 */
+    inode->row.grants += inode->row.writer == 0 && !PLANT(META_GRANT_UNCOUNTED); /* L9 */
+}
+
+/* L9. He wants the lease alone, or believes that he still has it so. */
+static bool had_last_grant(const struct meta_op *op, const struct txn_inode *inode)
+{
+    const uint32_t life = meta_life(op->service, inode->ino);
+    return op->grows && (op->req->flags & (META_ALONE | META_WRITER_STILL)) &&
+           inode->row.grants != 0 && op->req->grant == wire_grant(life, inode->row.grants);
+}
+
 int writer_grant(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode)
 {
     uint64_t session = op->req->session, other;
@@ -288,6 +307,10 @@ int writer_grant(struct meta_op *op, struct meta_txn *txn, struct txn_inode *ino
     if (row->writer == 0) {
         bool wanted = lease_rests(&op->service->leases, inode->ino, env_now_ns()) &&
                       meta_open_sessions(op->mg, inode->ino, session, META_WRITES, &other, 1) > 0;
+        if (had_last_grant(op, inode))
+            wanted = false;
+        else
+            writer_changes(inode);
         row->writer =
             wanted && !(op->req->flags & META_ALONE) && !op->applies ? META_WRITERS : session;
         row->change++; /* so that the new holder can tell this grant from one that was recalled */

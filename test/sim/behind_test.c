@@ -3,8 +3,10 @@
  * order, although the mount was fenced while they were on their way (client/behind.c).
  * Method: a writer appends records and is cut off at some moment, is frozen, or does not hear
  * the servers any more; another mount appends a record, for which the writer is fenced; the
- * writer comes back and syncs. What could not be written is told, and may be missing. Virtual
- * time; arguments: seeds. */
+ * writer comes back and syncs. What could not be written is told, and may be missing.
+ * In other rounds the writer names the place of each record. If the other mount then only reads the
+ * file and changes its mode, nothing may be lost. If it writes over the newest record, that stays.
+ * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,9 +16,12 @@
 #include "base/random.h"
 #include "cluster_fsck.h"
 
-enum { NODES = 3, ROUNDS = 16, RECORDS = 30, BEFORE = 3, STRANGER = 1000 };
+enum { NODES = 3, ROUNDS = 24, RECORDS = 30, BEFORE = 3, STRANGER = 1000 };
 #define PATIENCE_NS (120 * NS_PER_S)
 #define LONG_CUT_NS (8 * NS_PER_S)
+
+/* What the other mount does. */
+enum deed { APPENDS, LOOKS, OVERWRITES };
 
 /* A client on a host of its own. */
 struct side {
@@ -35,6 +40,8 @@ struct run {
     struct random random;
     uint64_t ino;
     uint32_t round;
+    enum deed deed;
+    uint32_t overwritten;      /* the number of that record */
     uint32_t bytes;            /* of a record */
     uint64_t pause_ns;         /* between two of them, at most */
     bool written[RECORDS + 1]; /* the program was told so */
@@ -49,11 +56,15 @@ static const struct client_cred root = {.checked = true};
 /* A record is its number, again and again. */
 static may_yield int append(struct side *side, uint32_t number)
 {
-    uint32_t bytes = side->run->bytes;
+    const struct run *run = side->run;
+    const uint32_t bytes = run->bytes, place = number == STRANGER ? run->overwritten : number;
     struct buf *buf = buf_new(bytes);
     for (uint32_t at = 0; at < bytes; at += sizeof number)
         memcpy(buf->data + at, &number, sizeof number);
-    int result = client_append(side->file, (struct buf_slice){buf, 0, bytes}, false);
+    const struct buf_slice record = {buf, 0, bytes};
+    int result = run->deed == APPENDS
+                     ? client_append(side->file, record, false)
+                     : client_write(side->file, (uint64_t)(place - 1) * bytes, record);
     buf_put(buf);
     return result;
 }
@@ -103,12 +114,27 @@ static void write_fiber(void *arg)
     side->done = true;
 }
 
+static may_yield void look(struct side *side)
+{
+    struct run *run = side->run;
+    struct client_data data = {0};
+    struct wire_attr attr;
+    const struct client_setattr mode = {.valid = META_SET_MODE, .mode = 0600};
+    CHECK(client_read(side->file, 0, run->bytes, &data));
+    client_data_fini(&data);
+    CHECK(client_setattr(side->client, &root, run->ino, &mode, &attr));
+}
+
 static void stranger_fiber(void *arg)
 {
     struct side *side = arg;
     struct run *run = side->run;
+    for (uint32_t i = 1; i <= RECORDS; i++)
+        run->overwritten = run->written[i] ? i : run->overwritten;
     CHECK(client_open(side->client, &root, run->ino, &side->file));
-    if (!run->failed)
+    if (!run->failed && run->deed == LOOKS)
+        look(side);
+    else if (!run->failed)
         CHECK(append(side, STRANGER));
     side->done = true;
 }
@@ -135,9 +161,21 @@ static may_yield uint32_t read_record(struct side *side, uint64_t offset)
     return number;
 }
 
-static void judge_fiber(void *arg)
+static may_yield void judge_places(struct side *side)
 {
-    struct side *side = arg;
+    struct run *run = side->run;
+    CHECK(run->deed == LOOKS && run->lost ? -EIO : 0);
+    for (uint32_t i = 1; i <= RECORDS && !run->failed; i++) {
+        const bool strange = run->deed == OVERWRITES && i == run->overwritten;
+        if (strange || !run->lost)
+            CHECK(read_record(side, (uint64_t)(i - 1) * run->bytes) == (strange ? STRANGER : i)
+                      ? 0
+                      : -ENODATA);
+    }
+}
+
+static may_yield void judge_order(struct side *side)
+{
     struct run *run = side->run;
     uint32_t number, last = 0, strangers = 0;
     bool there[RECORDS + 1] = {0};
@@ -156,6 +194,16 @@ static void judge_fiber(void *arg)
     CHECK(strangers == 1 ? 0 : -ENOENT);
     for (uint32_t i = 1; i <= RECORDS; i++)
         CHECK(there[i] || !run->written[i] || run->lost ? 0 : -ENODATA);
+}
+
+static void judge_fiber(void *arg)
+{
+    struct side *side = arg;
+    struct run *run = side->run;
+    if (run->deed == APPENDS)
+        judge_order(side);
+    else
+        judge_places(side);
     run->losses += run->lost;
     CHECK(client_release(side->file));
     side->done = true;
@@ -194,6 +242,7 @@ static bool play(struct run *run)
     struct sim *sim = run->cluster.sim;
     memset(run->written, 0, sizeof run->written);
     run->lost = false;
+    run->deed = run->round < 16 ? APPENDS : run->round < 20 ? LOOKS : OVERWRITES;
     run->bytes = sizes[run->round % ARRAY_COUNT(sizes)];
     run->pause_ns = 1 + random_below(&run->random, 10 * NS_PER_MS);
     if (!perform(&run->writer, make_fiber))
