@@ -64,7 +64,8 @@ struct client_cred {
     bool checked;
     /* What an open asks for: META_READS, _WRITES, _APPENDS (beside _WRITES), _EXECS, _STAYS; 0:
      * reading and writing. With META_WRITES, the server checks a truncation like an open.
-     * With META_BY_OWNER, the mode does not hinder the file's owner. */
+     * With META_BY_OWNER, the mode does not hinder the file's owner. With META_BY_PROGRAM,
+     * nobody writes to a file that runs on another client, nor the other way round: -ETXTBSY. */
     uint32_t access;
     /* A change of names may fail with -ERR_CROSSED. The caller then lets go of the directories, so
      * that names can be forgotten there, and begins anew. */

@@ -153,6 +153,7 @@ struct client_inode {
     uint32_t writing_files;  /* of them, those open for writing, */
     uint32_t mixed_files;    /* and those that an adapter has open for reading and writing */
     uint32_t no_times_files; /* of those for writing: client_file_no_times */
+    uint32_t running_files;  /* open with META_EXECS */
     struct client_held held;
     struct client_behind behind;
     uint32_t small_writes;         /* since it was opened */
@@ -261,6 +262,8 @@ struct client_file {
 };
 /* answer: of the request that opened it. */
 struct client_file *client_file_new(struct client_inode *inode, const struct meta_call *answer);
+/* Is the file open here to be run (runs), or else for writing? "Yes" takes 0.2 s. */
+may_yield bool client_is_in_use(struct client *client, uint64_t ino, bool runs);
 /* Register the files that the image has opened and no longer answers for: those of an inode, or
  * with ino 0 of the group. False: the caller's patience has ended. */
 may_yield bool client_files_hand_over(struct client *client, uint32_t group, uint64_t ino,

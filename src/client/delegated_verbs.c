@@ -157,7 +157,8 @@ static int open_file(struct verb *verb)
     const struct wire_attr *attr = &verb->inode->attr;
     const uint32_t flags = verb->req->flags;
     const uint32_t wants = (flags & META_READS ? S_IRUSR : 0) | S_IWUSR;
-    const uint32_t known = META_OPEN | META_READS | META_WRITES | META_APPENDS | META_WANT_DATA;
+    const uint32_t known =
+        META_OPEN | META_READS | META_WRITES | META_APPENDS | META_WANT_DATA | META_BY_PROGRAM;
     const bool may =
         verb->req->uid == 0 || (verb->req->uid == attr->uid && (attr->mode & wants) == wants);
     if ((flags & ~(known | PLAIN_FLAGS)) || !(flags & META_WRITES) || !(flags & META_OPEN) ||

@@ -219,6 +219,18 @@ static may_yield int flush_all(struct client *client)
     return delegated_flush(client, until_ns) ? result : -ERR_BUSY;
 }
 
+/* What is no recall of an inode's leases. */
+enum { RECALL_OTHERS = RECALL_FLUSH | RECALL_DIRECTORY | RECALL_IF_RUNS | RECALL_IF_WRITES };
+
+static may_yield int serve_other(struct client *client, const struct wire_recall_req *req)
+{
+    if (req->flags & RECALL_FLUSH)
+        return flush_all(client);
+    if (req->flags & RECALL_DIRECTORY)
+        return delegated_recall(client, req);
+    return client_is_in_use(client, req->ino, req->flags & RECALL_IF_RUNS) ? -ETXTBSY : 0;
+}
+
 void client_serve_recall(void *context, struct rpc_request *request)
 {
     const struct wire_recall_req *req = request->body;
@@ -227,8 +239,8 @@ void client_serve_recall(void *context, struct rpc_request *request)
     struct client_inode *inode = client_inode_find(client, req->ino);
     int result = 0;
     client->stats.recalls += !(req->flags & RECALL_FLUSH);
-    if (req->flags & (RECALL_FLUSH | RECALL_DIRECTORY)) {
-        result = req->flags & RECALL_FLUSH ? flush_all(client) : delegated_recall(client, req);
+    if (req->flags & RECALL_OTHERS) {
+        result = serve_other(client, req);
         rpc_reply(request, result, result < 0 ? NULL : &reply, (struct slice){0},
                   (struct buf_slice){0});
         return;

@@ -19,6 +19,9 @@
 #include "base/mem.h"
 
 enum { TELLERS_MAX = 256, GROUP_TELLERS_MAX = 4 };
+/* The wait for a close is counted in turns, for the process may not have run for a while. */
+enum { CLOSE_TURNS = 40 };
+#define CLOSE_TURN_NS (5 * NS_PER_MS)
 
 struct teller {
     struct client *client;
@@ -26,7 +29,8 @@ struct teller {
 };
 
 enum {
-    ACCESS = META_READS | META_WRITES | META_APPENDS | META_EXECS | META_STAYS | META_UNWRITTEN
+    ACCESS = META_READS | META_WRITES | META_APPENDS | META_EXECS | META_STAYS | META_UNWRITTEN |
+             META_BY_PROGRAM
 };
 
 uint32_t client_access(const struct client_cred *cred)
@@ -67,6 +71,7 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
     inode->small_writes = inode->files ? inode->small_writes : 0;
     inode->files++;
     inode->writing_files += (file->access & META_WRITES) != 0;
+    inode->running_files += (file->access & META_EXECS) != 0;
     if (file->access & META_WRITES)
         client_passes_void(file->client, inode->ino);
     return file;
@@ -176,6 +181,18 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
     return 0;
 }
 
+/* A kernel tells of a close only after the program has gone on. So the answer waits for it. */
+bool client_is_in_use(struct client *client, uint64_t ino, bool runs)
+{
+    for (uint32_t i = 0; i < CLOSE_TURNS; i++) {
+        const struct client_inode *inode = client_inode_find(client, ino);
+        if (!inode || (runs ? inode->running_files : inode->writing_files) == 0)
+            return false;
+        fiber_sleep(CLOSE_TURN_NS);
+    }
+    return true;
+}
+
 /* While its primary cannot be reached, one teller would take the file from the last, for ever. */
 static may_yield void await_calls(struct client_file *file)
 {
@@ -223,6 +240,7 @@ int client_release(struct client_file *file)
     file->closing = true;
     inode->files--;
     inode->writing_files -= (file->access & META_WRITES) != 0;
+    inode->running_files -= (file->access & META_EXECS) != 0;
     inode->no_times_files -= file->no_times;
     bool was_mixed = is_mixed(file) && --inode->mixed_files == 0;
     if (file->use != CLIENT_USE_UNSAID)

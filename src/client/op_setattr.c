@@ -27,7 +27,7 @@ static may_yield int set_size(struct client *client, const struct client_cred *c
 {
     struct meta_call meta = {.type = RPC_TRUNCATE, .req = {.ino = ino, .size = size}};
     if (cred && (!cred->checked || cred->access)) {
-        meta.req.flags = META_WRITES | (cred->access & META_BY_OWNER);
+        meta.req.flags = META_WRITES | (cred->access & (META_BY_OWNER | META_BY_PROGRAM));
         meta.req.age_ns = cred->judged_age_ns;
     }
     note_cut(client, ino);

@@ -247,9 +247,10 @@ int client_open_path(struct client *client, const struct client_cred *cred, cons
         return -ENAMETOOLONG;
     struct opening *open = mem_alloc(sizeof *open);
     *open = (struct opening){.client = client, .cred = *cred, .flags = flags, .mode = mode};
-    open->cred.access = (access != O_WRONLY ? META_READS : 0) |
-                        (access != O_RDONLY || (flags & O_TRUNC) ? META_WRITES : 0) |
-                        (flags & O_APPEND ? META_APPENDS : 0);
+    open->cred.access =
+        (access != O_WRONLY ? META_READS : 0) |
+        (access != O_RDONLY || (flags & O_TRUNC) ? META_WRITES | META_BY_PROGRAM : 0) |
+        (flags & O_APPEND ? META_APPENDS : 0);
     if ((open->cred.access & META_WRITES) || (flags & O_CREAT))
         open->cred.stale_ns = 0;                               /* P3 */
     (void)snprintf(open->path, sizeof open->path, "%s", path); /* it fits */

@@ -17,6 +17,9 @@ enum wire_recall_flags {
     /* Give the directory back that was delegated to you; ino 0: all that you have in the group.
      * -ERR_BUSY: that takes longer, ask again. */
     RECALL_DIRECTORY = 16,
+    /* Questions: -ETXTBSY if a program of yours still runs the file; or has it open for writing. */
+    RECALL_IF_RUNS = 32,
+    RECALL_IF_WRITES = 64,
 };
 /* RECALL: do so, then answer. Tail: a name in the directory ino, or nothing. */
 struct wire_recall_req {

@@ -49,13 +49,14 @@ static may_yield int open_existing(struct meta_op *op, struct meta_txn *txn,
     if (result < 0)
         return result;
     /* Let the caller look the name up if the inode is of another group, if it is a symbolic link,
-     * or if a write lease has to be recalled, which takes an OPEN without locks. */
+     * or if other clients have to be asked, which takes an OPEN without locks. */
     if (group != op->mg->id || S_ISLNK(dentry->row.mode))
         return -ESTALE;
     result = txn_inode(txn, dentry->row.ino, &inode);
     if (result == 0 && inode->shallow)
         result = clone_lacks(txn, inode);
-    if (result == 0 && writer_is_other(&inode->row, op->req->session))
+    if (result == 0 &&
+        (writer_is_other(&inode->row, op->req->session) || op_may_be_busy(op, inode->ino)))
         result = -ESTALE;
     if (result == 0 && !PLANT(META_CREATE_UNCHECKED))
         result = op_check_open(op, inode->ino, &inode->row, 0);

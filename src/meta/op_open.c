@@ -168,6 +168,39 @@ static may_yield int meet_unwritten(struct meta_op *op, struct disk_inode *row)
     return open_read(op, row); /* it may have changed meanwhile */
 }
 
+/* The open that excludes the request's: META_EXECS, META_WRITES, or 0. */
+static uint32_t rival_access(const struct meta_op *op)
+{
+    const uint32_t flags = op->req->flags;
+    if (!(flags & META_BY_PROGRAM) || (flags & META_IS_OPEN) || op->mg->dead)
+        return 0;
+    return flags & META_WRITES ? META_EXECS : META_WRITES;
+}
+
+bool op_may_be_busy(const struct meta_op *op, uint64_t ino)
+{
+    const uint32_t rival = rival_access(op);
+    uint64_t session;
+    return rival &&
+           meta_open_sessions(op->mg, ino, op->req->session, rival | META_BY_PROGRAM, &session, 1);
+}
+
+int op_check_busy(struct meta_op *op)
+{
+    if (!op_may_be_busy(op, op->req->ino))
+        return 0;
+    const bool used = recall_is_in_use(op->mg, op->req->ino, op->req->session, rival_access(op));
+    return op->mg->dead ? -ERR_NOT_PRIMARY : used ? -ETXTBSY : 1;
+}
+
+/* An open counts once its client has the answer. Else one that is about to be refused would keep
+ * others from running the file. So two that come at the same moment may both succeed. */
+static may_yield int meet_programs(struct meta_op *op, struct disk_inode *row)
+{
+    const int result = op_check_busy(op);
+    return result > 0 ? open_read(op, row) : result; /* it may have changed meanwhile */
+}
+
 may_yield int op_open(struct meta_op *op)
 {
     uint64_t ino = op->req->ino, open_id = 0;
@@ -183,6 +216,8 @@ may_yield int op_open(struct meta_op *op)
            !meta_open_has_pages(op->mg, op->req->session, ino, open_id));
     if (result == 0 && (op->req->flags & (META_UNWRITTEN | META_WRITES)))
         result = meet_unwritten(op, &row);
+    if (result == 0)
+        result = meet_programs(op, &row);
     if (result < 0) {
         if (open_id && !op->mg->dead)
             meta_open_remove(op->mg, op->req->session, ino, open_id);

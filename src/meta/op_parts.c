@@ -20,8 +20,8 @@ uint64_t op_register_open(struct meta_op *op, uint64_t ino)
         .session = session,
         .ino = ino,
         .id = op->req->open_id,
-        .access =
-            op->req->flags & (META_READS | META_WRITES | META_EXECS | META_PAGES | META_UNWRITTEN),
+        .access = op->req->flags & (META_READS | META_WRITES | META_EXECS | META_BY_PROGRAM |
+                                    META_PAGES | META_UNWRITTEN),
     };
     uint64_t id = meta_open_add(op->mg, &opening);
     if (!rpc_session_connected(op->request)) /* its end came before there was anything to end */

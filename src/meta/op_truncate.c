@@ -153,7 +153,9 @@ static bool has_lost_names(const struct disk_inode *row)
 may_yield int op_truncate(struct meta_op *op, struct meta_txn *txn)
 {
     struct txn_inode *inode;
-    int result = writer_lock(op, txn, &inode);
+    int result = op_check_busy(op); /* nothing is locked yet */
+    if (result >= 0)
+        result = writer_lock(op, txn, &inode);
     if (result == 0)
         result = op_check_file(&inode->row);
     if (result == 0)

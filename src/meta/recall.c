@@ -165,14 +165,15 @@ static void find_holders(struct meta_group *mg, const struct lease_item *item, u
     mem_free(holders);
 }
 
-static void find_readers(struct meta_group *mg, uint64_t ino, uint64_t but, struct recalls *recalls)
+static void find_openers(struct meta_group *mg, uint64_t ino, uint64_t but, uint32_t access,
+                         struct recalls *recalls)
 {
     uint32_t room = 8, count;
     uint64_t *sessions = NULL;
     do {
         room *= 8;
         sessions = mem_realloc(sessions, room * sizeof *sessions);
-        count = meta_open_sessions(mg, ino, but, META_PAGES, sessions, room);
+        count = meta_open_sessions(mg, ino, but, access, sessions, room);
     } while (count == room);
     for (uint32_t i = 0; i < count; i++) {
         if (!recalls_have(recalls, sessions[i]))
@@ -193,7 +194,7 @@ static may_yield void recall_item(struct meta_group *mg, const struct lease_item
     uint64_t began_ns = env_now_ns(), until_ns = 0;
     find_holders(mg, item, but, &recalls);
     if (item->data)
-        find_readers(mg, item->ino, but, &recalls);
+        find_openers(mg, item->ino, but, META_PAGES, &recalls);
     tell_all(mg, &recalls, &what, item->name);
     for (uint32_t i = 0; i < recalls.count; i++)
         until_ns = MAX(until_ns, recalls.all[i].until_ns);
@@ -403,6 +404,23 @@ int recall_writers(struct meta_group *mg, const struct lease_item *item, struct 
     mem_free(silent.sessions);
     mem_free(recalls.all);
     return recalls.count > 0 || spared || result < 0 ? -ERR_BUSY : (int)silent.count;
+}
+
+/* ---- programs that run ------------------------------------------------------------------- */
+
+bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but, uint32_t access)
+{
+    const struct wire_recall_req what = {
+        .ino = ino, .flags = access == META_EXECS ? RECALL_IF_RUNS : RECALL_IF_WRITES};
+    struct recalls recalls = {0};
+    find_openers(mg, ino, but, access | META_BY_PROGRAM, &recalls);
+    bool used = recalls.count > 0 && PLANT(META_BUSY_UNASKED);
+    if (recalls.count > 0)
+        tell_all(mg, &recalls, &what, (struct slice){0});
+    for (uint32_t i = 0; i < recalls.count; i++)
+        used |= recalls.all[i].status == -ETXTBSY;
+    mem_free(recalls.all);
+    return used;
 }
 
 /* ---- snapshots --------------------------------------------------------------------------- */

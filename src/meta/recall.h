@@ -33,6 +33,10 @@ may_yield uint32_t recall_flush(struct meta_group *mg, bool everybody);
  * -ERR_BUSY: one still sends at the deadline. asked: in and out, who has not answered yet. */
 may_yield must_check int recall_writers(struct meta_group *mg, const struct lease_item *item,
                                         struct recall_asked *asked, uint64_t deadline_ns);
+/* Has a program of another session than but the file open? access: META_EXECS or META_WRITES.
+ * Clients tell closes late, so those who have it registered are asked. The silent do not count. */
+may_yield must_check bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but,
+                                           uint32_t access);
 
 /* The session is granted something that a fence has to take away. An earlier fence does not. */
 void recall_unfence(struct meta_service *service, uint64_t session);

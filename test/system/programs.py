@@ -340,6 +340,32 @@ def capable(one, two):
         check(can not in left, f"{top}: {left}")
 
 
+def is_busy(call, *arguments):
+    try:
+        call(*arguments)
+    except OSError as error:
+        check(error.errno == errno.ETXTBSY, f"{call.__name__}: {error}")
+        return True
+    return False
+
+
+def running(one, two, rounds=30):
+    """Nobody writes to a program that runs on the other mount, nor runs one that is being written
+    there. Both work at once after the close."""
+    here, there = (os.path.join(top, "cat") for top in (one, two))
+    for _ in range(rounds):
+        shutil.copy(shutil.which("cat"), here)
+        subprocess.run([there, "/dev/null"], check=True)
+    with open(here, "ab"):
+        check(is_busy(subprocess.run, [there, "/dev/null"]), "a program runs while it is open for writing")
+    size = os.path.getsize(here)
+    with subprocess.Popen([there], stdin=subprocess.PIPE):
+        check(is_busy(open, here, "wb") and is_busy(os.truncate, here, 0), "a running program is written to")
+        check(os.path.getsize(there) == size, "the refused calls have cut it")
+        subprocess.run([here, "/dev/null"], check=True)
+    os.truncate(here, 0)
+
+
 def seen_by_mappings(one, two, before):
     """A mapping shows what the other mount writes, whatever else was open here before."""
     path, beside = (os.path.join(top, f"seen{before}") for top in (one, two))
@@ -953,6 +979,7 @@ def parts(demo, one, two):
         "copies crosswise": lambda: copies_crosswise(one, two),
         "copies beside stores": lambda: copies_beside_stores(one, two),
         "capable": lambda: capable(one, two),
+        "running": lambda: running(one, two),
         "times": lambda: times(one, two),
         "scratch": lambda: scratch_files(one, two),
         "travels": lambda: travels(one, two),

@@ -241,7 +241,7 @@ int fuse_op_setattr(struct fuse_request *request)
     if (is_empty_chown(request, &in))
         set.valid |= CLIENT_KILL_PRIV;
     if ((in.valid & FATTR_SIZE) && !(in.valid & FATTR_FH)) { /* truncate(2), by name */
-        request->cred.access = META_WRITES;
+        request->cred.access = META_WRITES | META_BY_PROGRAM;
         request->cred.judged_age_ns = fuse_judged_age_ns(request);
     }
     result = in.valid & FATTR_SIZE ? fuse_tail_before_cut(request) : 0;

@@ -212,6 +212,8 @@ static uint32_t access_of(uint32_t flags)
     uint32_t access = flags & FUSE_OPEN_EXEC ? META_EXECS : by_mode[flags & O_ACCMODE];
     if (flags & O_TRUNC)
         access |= META_WRITES;
+    if (access & (META_WRITES | META_EXECS))
+        access |= META_BY_PROGRAM;
     return flags & O_APPEND ? access | META_APPENDS : access;
 }
 

@@ -1,0 +1,101 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: a file that runs on one client is not written to on another, and one that is open for
+ * writing there is not run: ETXTBSY. A close counts at once (meta/op_open.c).
+ * Method: two clients without a kernel open one file in each order. Gateways and commands, which do
+ * not say META_BY_PROGRAM, neither hinder nor are hindered. Virtual time; arguments: seeds. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "cluster.h"
+
+enum { RUNS = META_EXECS | META_BY_PROGRAM, WRITES = META_WRITES | META_BY_PROGRAM };
+
+struct run {
+    struct cluster cluster;
+    struct client *one;
+    struct client *two;
+    struct client *gateway;
+    uint64_t ino;
+    bool done;
+    const char *failed;
+    int error;
+};
+
+enum call { OPEN, CREATE, TRUNCATE };
+
+static const struct client_place place = {CFS_ROOT_INO, {"program", 7}};
+
+/* By the second client; what it opens it closes. */
+static may_yield int try(struct run *run, enum call call, uint32_t access)
+{
+    const struct client_cred cred = {.access = access};
+    const struct client_setattr cut = {.valid = META_SET_SIZE};
+    struct wire_attr attr;
+    struct client_file *file;
+    if (call == TRUNCATE)
+        return client_setattr(run->two, &cred, run->ino, &cut, &attr);
+    const int result = call == OPEN
+                           ? client_open(run->two, &cred, run->ino, &file)
+                           : client_create(run->two, &cred, &place, S_IFREG | 0755, false, &file);
+    return result < 0 ? result : client_release(file);
+}
+
+static may_yield void meet(struct run *run, uint32_t first, enum call call, uint32_t second,
+                           int expected)
+{
+    const struct client_cred cred = {.access = first};
+    struct client_file *file;
+    CHECK(client_open(first & META_BY_PROGRAM ? run->one : run->gateway, &cred, run->ino, &file));
+    if (run->failed)
+        return;
+    const int result = try(run, call, second);
+    if (result != expected)
+        printf("access %x, then call %d with %x: %s\n", first, call, second, error_name(result));
+    CHECK(result == expected ? 0 : -EBADMSG);
+    CHECK(client_release(file));
+    CHECK(try(run, call, second));
+}
+
+static void workload(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    struct wire_attr attr = {0};
+    run->one = cluster_client(&run->cluster, &map);
+    run->two = cluster_client(&run->cluster, &map);
+    run->gateway = cluster_client(&run->cluster, &map);
+    CHECK(client_mknod(run->one, &(struct client_cred){0}, &place, S_IFREG | 0755, 0, &attr));
+    run->ino = attr.ino;
+    for (enum call call = OPEN; call <= TRUNCATE; call++) {
+        meet(run, RUNS, call, WRITES, -ETXTBSY);
+        meet(run, RUNS, call, META_WRITES, 0);
+        meet(run, META_EXECS, call, WRITES, 0);
+        meet(run, WRITES, call, WRITES, 0);
+    }
+    meet(run, WRITES, OPEN, RUNS, -ETXTBSY);
+    meet(run, META_WRITES, OPEN, RUNS, 0);
+    meet(run, RUNS, OPEN, RUNS, 0);
+    meet(run, RUNS, OPEN, META_READS, 0);
+    run->done = true;
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    struct run *run = calloc(1, sizeof *run);
+    cluster_start(&run->cluster, seed, 3, 2);
+    RUN_ON(sim_node_new(run->cluster.sim, "10.0.0.100"), workload);
+    const bool passed = !run->failed;
+    if (asked || !passed)
+        printf("seed %llu: %s %s %s\n", (unsigned long long)seed, passed ? "ok" : "FAILED",
+               run->failed ? run->failed : "", error_name(run->error));
+    cluster_free(&run->cluster);
+    free(run);
+    return passed;
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, 4, run_seed);
+}
