@@ -345,6 +345,10 @@ void fuse_moved_sees(const struct fuse_request *request)
     const bool takes = takes_name(opcode);
     const bool walks = opcode == FUSE_LOOKUP || opcode == FUSE_GETATTR || opcode == FUSE_GETXATTR ||
                        opcode == FUSE_READLINK;
+    struct fuse_inode *dir = try->dir ? fuse_inode_find(request->front, try->dir) : NULL;
+    if (dir && dir->checker == try->thread &&
+        (opcode != FUSE_LOOKUP || request->node != own_looked(request)->dir))
+        dir->checker = 0; /* it does not ask again (fuse_moved_forgets) */
     const bool has_moved =
         try->dir && (takes || try->dir == request->node) && confirm(request, *try, takes);
     if (try->thread != request->head.pid + 1)
@@ -356,11 +360,12 @@ void fuse_moved_sees(const struct fuse_request *request)
 }
 
 /* If the kernel had another inode by the name, it has only learnt that. It forgets our answer, and
- * asks again in the same try. */
-void fuse_moved_forgets(struct fuse_front *front, uint64_t node)
+ * asks again in the same try. It may also forget more, because it lets go of the directory at last.
+ * That says nothing about the try. */
+void fuse_moved_forgets(struct fuse_front *front, uint64_t node, uint64_t lookups)
 {
     struct fuse_inode *dir = fuse_inode_find(front, node);
-    if (!dir || !dir->checker)
+    if (!dir || !dir->checker || lookups != 1)
         return;
     struct fuse_try *try = &front->tries[(dir->checker - 1) % FUSE_TRIES];
     if (try->thread == dir->checker && try->move == dir->moves && !try->from)

@@ -250,6 +250,32 @@ static void second_try_body(void)
     CHECK(!request.cred.yields);
 }
 
+/* A LOOKUP brings a moved directory to a name that meant another one. Then the kernel forgets so
+ * many answers. Is the thread's rename still in its first try? */
+static bool is_first_try(const char *name, bool walks_anew, uint64_t lookups)
+{
+    struct fuse_request request = {.front = &test.front, .head.pid = THREAD};
+    const uint64_t top = make_dir(1, name), a = make_dir(top, "a"), b = make_dir(top, "b");
+    const uint64_t dir = make_dir(a, "dir");
+    const struct client_place from = place_of(b, "dir"), to = place_of(b, "new");
+    (void)make_dir(b, "dir");
+    others_move(a, b, "dir");
+    CHECK(look_up(b, "dir") == dir);
+    CHECK(!walks_anew || get_attr(1) == 0);
+    forget(dir, lookups);
+    CHECK(get_attr(b) == 0);
+    fuse_change_begins(&request, &from, &to);
+    return request.cred.yields;
+}
+
+static void forgotten_body(void)
+{
+    start();
+    CHECK(is_first_try("checked", false, 1));
+    CHECK(!is_first_try("failed", true, 1));
+    CHECK(!is_first_try("dropped", false, 2));
+}
+
 static void play(void (*body)(void))
 {
     fake_start(21);
@@ -280,6 +306,7 @@ static void replaced_directories(void **state)
 static void second_tries(void **state)
 {
     play(second_try_body);
+    play(forgotten_body);
 }
 
 int main(void)

@@ -23,7 +23,7 @@ static void forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
 {
     if (!fuse_is_stand_in(front, node))
         client_past_forget(front->client, node, lookups);
-    fuse_moved_forgets(front, node);
+    fuse_moved_forgets(front, node, lookups);
     fuse_inode_forget(front, node, lookups);
 }
 
