@@ -177,8 +177,8 @@ static void renew(struct batch *batch, uint64_t way)
     behind_learn(inode, inode->behind.grants_now);
 }
 
-/* We have the lease again. Has nobody else written since we had it? Our new grant is one change, and
- * one grant at most. A cold start may take grants back, and an earlier process leaves no count of them. */
+/* We have the lease again. Has nobody else written since we had it? Our new grant is one change,
+ * and one grant at most. A cold start may take grants back. An earlier process leaves no count. */
 static bool is_as_left(const struct client_inode *inode)
 {
     const struct client_behind *behind = &inode->behind;

@@ -25,6 +25,7 @@
 #include "cmd/report.h"
 #include "cmd/session.h"
 #include "env/disk_cipher.h"
+#include "node/node.h"
 
 enum { LOOK_BYTES = 1 << 20, LOOKS = 16 };
 
@@ -176,7 +177,7 @@ static may_yield int await_fiber(void *context)
 {
     const struct probing *probing = context;
     struct disk *disk;
-    if (disk_open_patiently(probing->path, DISK_READ_ONLY, &disk) == 0)
+    if (node_disk_open(probing->path, DISK_READ_ONLY, &disk) == 0)
         disk_close(disk);
     return probe_fiber(context);
 }

@@ -26,7 +26,7 @@ struct device_probe {
 may_yield void device_probe(const char *path, struct device_probe *ret_probe);
 /* The same from outside any fiber. */
 void device_probe_now(const char *path, struct device_probe *ret_probe);
-/* The same, but a server that was killed a moment ago does not count (disk_open_patiently). */
+/* The same, but a server that was killed a moment ago does not count (node_disk_open). */
 void device_probe_patiently(const char *path, struct device_probe *ret_probe);
 /* Is it large enough, and is there nothing on it, as far as anybody can tell? */
 bool device_is_blank(const char *path);

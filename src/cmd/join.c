@@ -277,7 +277,7 @@ static may_yield int look_fiber(void *context)
     const struct look *look = context;
     struct disk *disk;
     struct store_identity identity;
-    int result = disk_open_patiently(look->path, 0, &disk);
+    int result = node_disk_open(look->path, 0, &disk);
     if (result < 0)
         return result;
     result = disk_cipher_open(disk);

@@ -4,7 +4,6 @@
 #include "base/log.h"
 #include "env/reactor_internal.h"
 
-#define LOCK_POLL_NS (20 * NS_PER_MS)
 /* disk_is_full repeats its last answer for this long, and for this many bytes written. */
 #define FULL_NEWS_NS (200 * NS_PER_MS)
 enum { FULL_NEWS_BYTES = 4 << 20 };
@@ -19,15 +18,6 @@ must_check int disk_open(const char *path, uint64_t size_bytes, uint32_t flags,
     int result = reactor->backend->disk_open(reactor, path, size_bytes, flags, ret_disk);
     if (result == 0)
         (*ret_disk)->device_bytes = (*ret_disk)->info.size_bytes;
-    return result;
-}
-
-int disk_open_patiently(const char *path, uint32_t flags, struct disk **ret_disk)
-{
-    const uint64_t end_ns = env_now_ns() + (flags & DISK_READ_ONLY ? 2 : 5) * NS_PER_S;
-    int result;
-    while ((result = disk_open(path, 0, flags, ret_disk)) == -EBUSY && env_now_ns() <= end_ns)
-        fiber_sleep(LOCK_POLL_NS);
     return result;
 }
 

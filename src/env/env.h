@@ -136,11 +136,6 @@ enum disk_open_flags {
  * -ENOENT, -EACCES, -EBUSY (another process has it), -EINVAL (not a file or block device). */
 must_check int disk_open(const char *path, uint64_t size_bytes, uint32_t flags,
                          struct disk **ret_disk);
-/* disk_open of a device that exists, whose last user may just have been killed. Linux keeps the lock
- * of a dead process until its last transfers have ended. So this waits for the lock: 5 s, or 2 s
- * with DISK_READ_ONLY, by which commands look at devices that may well be in use. */
-may_yield must_check int disk_open_patiently(const char *path, uint32_t flags,
-                                             struct disk **ret_disk);
 /* Open a part of a device (bytes, from offset on) as a disk of its own, so that each reactor has
  * its part. The part is not locked: this process must have the whole device open, and keep it open.
  * flags: 0 or DISK_READ_ONLY. Errors as disk_open; -ENXIO: the device ends before the part does;

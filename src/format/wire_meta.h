@@ -144,7 +144,7 @@ enum wire_meta_flags {
     META_ALONE = 4096,     /* GROW: and does not share it */
     META_WRITTEN = 8192,   /* GROW: the bytes up to size are in objects */
     META_MOVE_OUT = 16384, /* GROW: move inline data to objects, and nothing else */
-    /* CREATE, OPEN, TRUNCATE, beside META_WRITES or META_EXECS: it is a program's own open, and ends
+    /* CREATE, OPEN, TRUNCATE, beside META_WRITES or META_EXECS: it is a program's open, and ends
      * with its close. Such opens exclude each other: -ETXTBSY (meta/op_open.c). */
     META_BY_PROGRAM = 16384,
     META_SPREAD = 32768, /* GROW: the file is empty; its objects shall be where those of ino2 are */

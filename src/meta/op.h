@@ -133,7 +133,7 @@ may_yield must_check int op_reply_inline(struct meta_op *op, uint64_t ino, struc
  * check anew, and repeat the request. */
 may_yield must_check int op_check_open(struct meta_op *op, uint64_t ino,
                                        const struct disk_inode *row, uint32_t needs);
-/* Has another client registered an open of the inode that excludes this request (META_BY_PROGRAM)? */
+/* Has another client an open of the inode that excludes this request (META_BY_PROGRAM)? */
 bool op_may_be_busy(const struct meta_op *op, uint64_t ino);
 /* Ask such clients about the request's inode. The caller holds no locks. 0: there are none. 1: they
  * have closed it, or are silent. -ETXTBSY, -ERR_NOT_PRIMARY. */

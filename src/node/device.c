@@ -106,7 +106,7 @@ int node_device_dump(struct node_device_options *options, store_line_fn fn, void
 {
     struct disk *disk;
     struct dumping dumping = {fn, context};
-    int result = disk_open_patiently(options->path, DISK_READ_ONLY, &disk);
+    int result = node_disk_open(options->path, DISK_READ_ONLY, &disk);
     if (result < 0)
         return result;
     result = disk_cipher_open(disk);

@@ -40,6 +40,7 @@
 /* The kernel closes the files of a killed process a moment after its death. */
 #define PREDECESSOR_WAIT_NS (5 * NS_PER_S)
 #define PREDECESSOR_POLL_NS (20 * NS_PER_MS)
+#define LOOK_WAIT_NS        (2 * NS_PER_S)
 #define LINK_POLL_NS        (2 * NS_PER_S)
 #define LOG_MEMORY_DIVISOR  8 /* of the node's budget: applied records kept for catch-up */
 #define STORE_MEMORY_SHARE  2 /* of the node's budget: half for the store */
@@ -298,11 +299,21 @@ void node_place(const struct node *node, struct node_place *ret_place)
     }
 }
 
+int node_disk_open(const char *path, uint32_t flags, struct disk **ret_disk)
+{
+    const uint64_t end_ns =
+        env_now_ns() + (flags & DISK_READ_ONLY ? LOOK_WAIT_NS : PREDECESSOR_WAIT_NS);
+    int result;
+    while ((result = disk_open(path, 0, flags, ret_disk)) == -EBUSY && env_now_ns() <= end_ns)
+        fiber_sleep(PREDECESSOR_POLL_NS);
+    return result;
+}
+
 int node_device_open(const char *path, uint32_t flags, struct disk **ret_disk,
                      struct store_identity *ret_identity)
 {
     struct disk *disk;
-    int result = disk_open_patiently(path, flags, &disk);
+    int result = node_disk_open(path, flags, &disk);
     if (result < 0)
         return result;
     result = disk_cipher_open(disk);

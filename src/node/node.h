@@ -23,6 +23,10 @@ struct node_slice {
     uint64_t bytes;
 };
 
+/* disk_open of a device that exists. Its last user may just have been killed, and Linux keeps the
+ * lock until his last transfers have ended. So this waits for the lock: 5 s, or 2 s with
+ * DISK_READ_ONLY, by which commands look at devices that may well be in use. */
+may_yield must_check int node_disk_open(const char *path, uint32_t flags, struct disk **ret_disk);
 /* Open and lock a device, and read what it was formatted for (whose slice_count says how many parts
  * there are). Waits for a predecessor that is just ending. flags: as disk_open. Errors of disk_open
  * and store_identify. */
