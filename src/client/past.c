@@ -12,8 +12,13 @@
  *     /v/.snapshots          (volume's directory, META_SNAPSHOTS)
  *     /v/.snapshots/monday   (volume's directory, 4)
  *
- * Limits. PASTS_MAX of them are known, and those that a kernel holds. One that was forgotten, also
- * by a process that died, is stale: whoever walks the path again gets the same number. */
+ * Crash. Programs have files of snapshots open, and work in their directories. So the rows that a
+ * kernel holds are also in memory that the next process gets. A request that is served twice is
+ * counted twice, and its row then stays.
+ *
+ * Limits. PASTS_MAX of them are known, and those that a kernel holds. The next process gets
+ * PASTS_MAX of these. One that was forgotten is stale: whoever walks the path again gets the same
+ * number. */
 #include "client/client_internal.h"
 
 #include <string.h>
@@ -22,7 +27,6 @@
 #include "base/hash.h"
 #include "base/mem.h"
 
-enum { PASTS_MAX = 1 << 20 };
 #define KEEP_NS   (60 * NS_PER_S) /* nothing changes, but the snapshot may be removed */
 #define PAST_BIT  (1ull << 63)
 #define HASH_BITS ((1ull << 50) - 1) /* META_INO_DIR is above them */
@@ -33,6 +37,7 @@ struct past_row {
     uint64_t number;
     uint64_t holds; /* of a kernel; then the row is not in the list */
     struct past_id id;
+    struct kept_past *kept; /* while it is held; NULL: there was no room */
 };
 
 void client_pasts_init(struct client_pasts *pasts)
@@ -59,6 +64,71 @@ static void use(struct client_pasts *pasts, struct past_row *row)
         list_push_front(&pasts->used, &row->link);
 }
 
+static struct past_row *row_new(struct client_pasts *pasts, uint64_t number,
+                                const struct past_id *id)
+{
+    struct past_row *row = mem_zalloc(sizeof *row);
+    row->number = number;
+    row->id = *id;
+    list_init(&row->link);
+    htable_insert(&pasts->rows, &row->node, hash_u64(number));
+    return row;
+}
+
+/* ---- for the next process -------------------------------------------------------------------- */
+
+static void kept_free(struct client_pasts *pasts, struct kept_past *kept)
+{
+    __atomic_store_n(&kept->number, 0, __ATOMIC_RELEASE);
+    __atomic_store_n(&kept->next_free, pasts->first_free, __ATOMIC_RELEASE);
+    pasts->first_free = (uint32_t)(kept - pasts->kept->rows) + 1;
+}
+
+static struct kept_past *kept_take(struct client_pasts *pasts)
+{
+    struct kept_pasts *all = pasts->kept;
+    if (pasts->first_free == 0)
+        return all && all->top < PASTS_MAX ? &all->rows[all->top++] : NULL;
+    struct kept_past *kept = &all->rows[pasts->first_free - 1];
+    pasts->first_free = kept->next_free;
+    return kept;
+}
+
+static void set_holds(struct client_pasts *pasts, struct past_row *row, uint64_t holds)
+{
+    row->holds = holds;
+    use(pasts, row);
+    if (holds > 0 && !row->kept)
+        row->kept = kept_take(pasts);
+    if (row->kept && holds == 0) {
+        kept_free(pasts, row->kept);
+        row->kept = NULL;
+    } else if (row->kept) {
+        row->kept->holds = holds;
+        row->kept->id = row->id;
+        __atomic_store_n(&row->kept->number, row->number, __ATOMIC_RELEASE);
+    }
+}
+
+void client_pasts_keep(struct client *client, struct kept_pasts *kept)
+{
+    struct client_pasts *pasts = &client->pasts;
+    assert(pasts->rows.count == 0 && kept->top <= PASTS_MAX);
+    pasts->kept = kept;
+    pasts->first_free = 0;
+    for (struct kept_past *left = kept->rows; left < kept->rows + kept->top; left++) {
+        if (left->number == 0) {
+            kept_free(pasts, left);
+            continue;
+        }
+        struct past_row *row = row_new(pasts, left->number, &left->id);
+        row->holds = left->holds;
+        row->kept = left;
+    }
+}
+
+/* ---- numbers --------------------------------------------------------------------------------- */
+
 uint64_t client_past_keep_ns(const struct client *client, uint64_t number)
 {
     const struct past_row *row = find(&client->pasts, number);
@@ -68,19 +138,15 @@ uint64_t client_past_keep_ns(const struct client *client, uint64_t number)
 void client_past_hold(struct client *client, uint64_t number)
 {
     struct past_row *row = client_is_past(number) ? find(&client->pasts, number) : NULL;
-    if (!row)
-        return;
-    row->holds++;
-    use(&client->pasts, row);
+    if (row)
+        set_holds(&client->pasts, row, row->holds + 1);
 }
 
 void client_past_forget(struct client *client, uint64_t number, uint64_t holds)
 {
     struct past_row *row = client_is_past(number) ? find(&client->pasts, number) : NULL;
-    if (!row || row->holds == 0)
-        return;
-    row->holds -= MIN(holds, row->holds);
-    use(&client->pasts, row);
+    if (row && row->holds > 0)
+        set_holds(&client->pasts, row, row->holds - MIN(holds, row->holds));
 }
 
 static bool same(const struct past_id *a, const struct past_id *b)
@@ -105,14 +171,7 @@ uint64_t client_past_number(struct client *client, const struct past_id *id)
         mem_free(row);
         row = NULL;
     }
-    if (!row) {
-        row = mem_zalloc(sizeof *row);
-        row->number = number;
-        row->id = *id;
-        list_init(&row->link);
-        htable_insert(&pasts->rows, &row->node, hash_u64(number));
-    }
-    use(pasts, row);
+    use(pasts, row ? row : row_new(pasts, number, id));
     return number;
 }
 

@@ -18,11 +18,32 @@ struct past_id {
     uint32_t snapshot; /* META_SNAPSHOTS: the list of all, in the volume's directory ino */
 };
 
+/* The numbers that a kernel holds, for the next process. All zero: none. */
+enum { PASTS_MAX = 1 << 20 };
+struct kept_past {
+    uint64_t number; /* written last; 0: free */
+    union {
+        uint64_t holds;
+        uint32_t next_free; /* its index + 1; 0: none */
+    };
+    struct past_id id;
+};
+struct kept_pasts {
+    uint32_t top; /* no row beyond was ever used */
+    uint32_t zero;
+    struct kept_past rows[PASTS_MAX];
+};
+
 struct client_pasts {
-    struct htable rows; /* struct past_row, by number */
-    struct list used;   /* those that no kernel holds, the last one first */
+    struct kept_pasts *kept; /* or NULL */
+    uint32_t first_free;     /* of its rows below top: the index + 1; 0: none */
+    struct htable rows;      /* struct past_row, by number */
+    struct list used;        /* those that no kernel holds, the last one first */
 };
 void client_pasts_init(struct client_pasts *pasts);
+/* Take over the numbers that an earlier process has left in kept, and keep them there from now on.
+ * Call it before any number is used. kept outlives the client. */
+void client_pasts_keep(struct client *client, struct kept_pasts *kept);
 
 /* Is that the number of a snapshot's inode? */
 static inline bool client_is_past(uint64_t ino)

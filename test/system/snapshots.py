@@ -4,6 +4,7 @@ import fcntl
 import filecmp
 import os
 import shutil
+import signal
 import sqlite3
 import subprocess
 import threading
@@ -188,6 +189,29 @@ def sqlite(demo, mnt):
     note(f"sqlite: {sum(written)} rows on two mounts, 6 snapshots")
 
 
+def new_process(demo, mnt):
+    """A backup goes on while the mount's process is replaced, twice. O_PATH is like a working directory."""
+    data = os.urandom(3 << 20)
+    os.mkdir(f"{mnt}/home/saved")
+    for name in ("first", "second", "third"):
+        put(f"{mnt}/home/saved/{name}", data)
+    put(f"{mnt}/home/saved/small", b"small")
+    demo.claudefs("snapshot", "create", "/home", "backup")
+    shutil.rmtree(f"{mnt}/home/saved")
+    top = f"{mnt}/home/.snapshots/backup/saved"
+    place, listed = os.open(top, os.O_PATH), os.open(top, os.O_RDONLY)
+    for name in ("first", "second"):
+        with open(f"{top}/{name}", "rb", buffering=0) as file, open(f"{top}/small", "rb") as small:
+            begin = file.read(100)
+            os.kill(demo.mount_pid(), signal.SIGKILL)
+            check(begin + file.read() == data and small.read() == b"small", "open files of a snapshot live on")
+    check(os.stat("third", dir_fd=place).st_size == len(data), "so does a working directory")
+    check(len(os.listdir(listed)) == 4, "and an open one")
+    os.close(place)
+    os.close(listed)
+    demo.claudefs("snapshot", "rm", "/home", "backup")
+
+
 def removal(demo, mnt):
     """A volume with snapshots is not removed."""
     demo.claudefs("volume", "create", "/other")
@@ -242,6 +266,7 @@ def test():
     give_back(demo, demo.mnt)
     differences(demo, demo.mnt)
     schedule(demo, demo.mnt)
+    new_process(demo, demo.mnt)
     removal(demo, demo.mnt)
     borders(demo, demo.mnt)
     closed(demo, demo.mnt)

@@ -414,6 +414,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     front->handles.keep = options->keep;
     front->share = share_new(front);
     options->keep->front = front;
+    client_pasts_keep(client, &options->keep->memory->pasts);
     waitq_init(&front->idle);
     list_init(&front->waiting);
     list_init(&front->holds);

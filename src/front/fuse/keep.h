@@ -5,6 +5,7 @@
 /* The memory that a daemon leaves to the next one (theory in keep.c). */
 
 #include "client/kept.h"
+#include "client/past.h"
 #include "front/fuse/fuse_internal.h"
 #include "front/fuse/metrics.h"
 
@@ -65,6 +66,7 @@ struct keep_memory {
     struct keep_stand_in stand_ins[KEEP_STAND_INS];
     struct fuse_features features;
     struct client_kept client;
+    struct kept_pasts pasts;
     struct client_opened closed[KEEP_CLOSED]; /* the last ones, in a ring */
     struct keep_request requests[KEEP_REQUESTS];
     struct keep_file files[KEEP_FILES];
