@@ -5,6 +5,7 @@ A leak raises the floor, and load raises only the peaks. So a life is cut into f
 judged by its lower quartile. The first part does not count. A figure has a trend if it has gained more than its allowance
 from the second part to the fourth, and a quarter of that at least in each of the two steps. One step alone is no leak: a server
 that gets its first work for the other site makes a client and buffers, and keeps them. All such steps together have a bound.
+A server that has started anew may take two of them late, for it has two clients. So its heap may rise to that of the site's oldest server.
 
 The caches of a server fill for hours, and would hide a leak. So memory is judged without them, and they have a bound.
 """
@@ -95,6 +96,12 @@ class Watch:
     def cpu_seconds(self):
         return sum(self.cpu_ns.values()) / 1e9
 
+    def settled_heap(self, site, life):
+        """The last floor of the site's oldest server; 0 if life is its own."""
+        oldest = max((other for key, other in self.lives.items() if key[0] == site and key[1].startswith("node")),
+                     key=lambda other: other.end - other.begin)
+        return 0 if oldest is life or len(oldest.figures["heap"]) < SAMPLES_MIN else floors(oldest.figures["heap"])[-1]
+
     def judge(self):
         """Prints the floors of all long lives, and returns their (site, name)."""
         judged, trends = set(), []
@@ -107,6 +114,8 @@ class Watch:
                      for figure, values in series.items()}
             print(f"  {site} {name:<8} {(life.end - life.begin) / 60:3.0f} minutes: {', '.join(shown.values())}")
             allowances = {**ALLOWANCES, "descriptors": SERVER_DESCRIPTORS} if name.startswith("node") else ALLOWANCES
+            if name.startswith("node") and "heap" in series and max(floors(series["heap"])) <= self.settled_heap(site, life):
+                del series["heap"]
             trends += [f"{name} of site {site} (process {pid}) grows: {shown[figure]}"
                        for figure, values in series.items()
                        if has_trend(values, allowances[figure]) or (figure == "heap" and max(floors(values)) > HEAP_BYTES_MAX)]
