@@ -485,6 +485,7 @@ static uint64_t episode(struct world *world, uint64_t last_ns, uint32_t upgraded
         stalls_rough(&world->stalls, true);
     for (uint32_t i = 0; i < count; i++) {
         doubt_begin(world, damage[i].kind);
+        world->stalls.deaths += damage[i].kind == FAULT_CRASH || damage[i].kind == FAULT_POWER;
         world->faults |= 1u << damage[i].kind;
         world_tell(world, "---- %s begins, node %u", fault_name(damage[i].kind),
                    damage[i].node + 1);

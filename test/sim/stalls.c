@@ -21,6 +21,8 @@
 #define STALL_FULL_MAX_NS (12 * NS_PER_S)
 /* Writes wait while the trash makes room. After a server's death, nothing is deleted for 10 s. */
 #define STALL_TRASH_MAX_NS (30 * NS_PER_S)
+/* Each further death that an operation meets brings 10 s more, and so does the server's return. */
+#define STALL_TRASH_DEATH_NS (20 * NS_PER_S)
 /* Who takes a snapshot waits for mounts that are silent, and for a second attempt. */
 #define STALL_SNAPSHOT_MAX_NS (25 * NS_PER_S)
 /* A GET that the store has swallowed ends after 20 s, and later readers wait for it. */
@@ -42,6 +44,8 @@ void stalls_rough(struct stalls *stalls, bool on)
     assert(!on || !stalls->rough);
     stalls->rough = on;
     stalls->roughs += on;
+    if (!on)
+        stalls->healed = stalls->deaths;
 }
 
 void stalls_after_bucket(struct world *world)
@@ -55,7 +59,8 @@ struct stalls_op stalls_begin(const struct world *world)
     const struct stalls *own = &world->stalls;
     const struct stalls *first = world->cluster.site ? &world->other->stalls : own;
     return (struct stalls_op){world_now_ns(world), own->roughs + first->roughs,
-                              own->rough || first->rough || world_now_ns(world) < own->calm_ns};
+                              own->rough || first->rough || world_now_ns(world) < own->calm_ns,
+                              own->healed};
 }
 
 void stalls_end(struct world *world, const struct stalls_op *op, uint32_t client, uint32_t load,
@@ -67,9 +72,11 @@ void stalls_end(struct world *world, const struct stalls_op *op, uint32_t client
         return;
     bool cut = world->scenario.faults & (1u << FAULT_CUT_CLIENT);
     uint64_t most_ns = cut ? STALL_CUT_MAX_NS : STALL_MAX_NS;
+    const uint32_t further_deaths = MAX(stalls->deaths - op->healed, 1u) - 1;
     if (world->scenario.small)
-        most_ns =
-            world->scenario.loads & (1u << LOAD_TRASH) ? STALL_TRASH_MAX_NS : STALL_FULL_MAX_NS;
+        most_ns = world->scenario.loads & (1u << LOAD_TRASH)
+                      ? STALL_TRASH_MAX_NS + further_deaths * STALL_TRASH_DEATH_NS
+                      : STALL_FULL_MAX_NS;
     if (load == LOAD_SNAPSHOTS)
         most_ns = MAX(most_ns, STALL_SNAPSHOT_MAX_NS);
     stalls->longest_ns = MAX(stalls->longest_ns, took_ns);

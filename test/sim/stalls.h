@@ -15,6 +15,8 @@ struct stalls {
     bool rough;          /* there is damage that may hold operations up for long */
     uint64_t calm_ns;    /* nor is anything judged that begins before this */
     uint32_t roughs;     /* how often there was some */
+    uint32_t deaths;     /* of single nodes, */
+    uint32_t healed;     /* and how many of them were before all was whole last */
     uint64_t longest_ns; /* of the operations judged */
 };
 
@@ -22,6 +24,7 @@ struct stalls_op {
     uint64_t begin_ns;
     uint32_t roughs;
     bool rough;
+    uint32_t healed;
 };
 
 /* Is such damage no more than the loss of a node? */
