@@ -276,6 +276,40 @@ static void forgotten_body(void)
     CHECK(!is_first_try("dropped", false, 2));
 }
 
+/* ---- snapshots ------------------------------------------------------------------------------- */
+
+static uint64_t hold_past(struct client *client, uint64_t ino)
+{
+    const uint64_t number = client_past_number(client, &(struct past_id){ino, 1, 7});
+    client_past_hold(client, number);
+    return number;
+}
+
+/* The next process knows what the kernel holds, and how often. Free rows are used again. */
+static void kept_pasts_body(void)
+{
+    start();
+    struct kept_pasts *kept = &test.front.options.keep->memory->pasts;
+    struct client *first = test.front.client;
+    const uint64_t gone = hold_past(first, 10), twice = hold_past(first, 11);
+    CHECK(hold_past(first, 11) == twice);
+    client_past_forget(first, gone, 1);
+    const uint64_t later = hold_past(first, 12);
+    CHECK(kept->top == 2);
+    client_past_forget(first, later, 1);
+
+    struct client *next = fake_client(&(struct client_options){0});
+    client_pasts_keep(next, kept);
+    CHECK(client_past_ino(next, twice) == 11);
+    CHECK(client_past_ino(next, gone) == 0 && client_past_ino(next, later) == 0);
+    const uint64_t new = hold_past(next, 13);
+    CHECK(kept->top == 2 && kept->rows[0].number == new);
+    client_past_forget(next, twice, 1);
+    CHECK(kept->rows[1].number == twice);
+    client_past_forget(next, twice, 1);
+    CHECK(kept->rows[1].number == 0);
+}
+
 static void play(void (*body)(void))
 {
     fake_start(21);
@@ -309,11 +343,18 @@ static void second_tries(void **state)
     play(forgotten_body);
 }
 
+static void kept_pasts(void **state)
+{
+    play(kept_pasts_body);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(owners), cmocka_unit_test(moved_directories),
-        cmocka_unit_test(removed_directories), cmocka_unit_test(replaced_directories),
-        cmocka_unit_test(second_tries)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(owners),
+                                       cmocka_unit_test(moved_directories),
+                                       cmocka_unit_test(removed_directories),
+                                       cmocka_unit_test(replaced_directories),
+                                       cmocka_unit_test(second_tries),
+                                       cmocka_unit_test(kept_pasts)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
