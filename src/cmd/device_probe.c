@@ -154,42 +154,35 @@ void device_probe(const char *path, struct device_probe *ret_probe)
 struct probing {
     const char *path;
     struct device_probe *probe;
+    bool waits; /* for the lock of a server that has just ended */
 };
 
 static may_yield int probe_fiber(void *context)
 {
     const struct probing *probing = context;
+    struct disk *disk;
+    if (probing->waits && node_disk_open(probing->path, DISK_READ_ONLY, &disk) == 0)
+        disk_close(disk);
     device_probe(probing->path, probing->probe);
     return 0;
 }
 
-static void probe_by(may_yield int (*fiber)(void *context), const char *path,
-                     struct device_probe *ret_probe)
+static void probe_run(struct probing *probing)
 {
-    struct probing probing = {path, ret_probe};
     log_set_level(LOG_ERROR); /* that there is no store is no news here */
-    int result = session_run("device-probe", fiber, &probing);
+    int result = session_run("device-probe", probe_fiber, probing);
     if (result < 0)
-        *ret_probe = (struct device_probe){.result = result};
-}
-
-static may_yield int await_fiber(void *context)
-{
-    const struct probing *probing = context;
-    struct disk *disk;
-    if (node_disk_open(probing->path, DISK_READ_ONLY, &disk) == 0)
-        disk_close(disk);
-    return probe_fiber(context);
+        *probing->probe = (struct device_probe){.result = result};
 }
 
 void device_probe_now(const char *path, struct device_probe *ret_probe)
 {
-    probe_by(probe_fiber, path, ret_probe);
+    probe_run(&(struct probing){path, ret_probe, false});
 }
 
 void device_probe_patiently(const char *path, struct device_probe *ret_probe)
 {
-    probe_by(await_fiber, path, ret_probe);
+    probe_run(&(struct probing){path, ret_probe, true});
 }
 
 bool device_is_blank(const char *path)
