@@ -262,7 +262,8 @@ struct client_file {
 };
 /* answer: of the request that opened it. */
 struct client_file *client_file_new(struct client_inode *inode, const struct meta_call *answer);
-/* Is the file open here to be run (runs), or else for writing? "Yes" takes 0.2 s. */
+/* With runs: does a program of this client run the file? Else: has one opened it for writing?
+ * It waits 0.2 s for a close before it returns true. */
 may_yield bool client_is_in_use(struct client *client, uint64_t ino, bool runs);
 /* Register the files that the image has opened and no longer answers for: those of an inode, or
  * with ino 0 of the group. False: the caller's patience has ended. */

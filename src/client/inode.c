@@ -219,7 +219,7 @@ static may_yield int flush_all(struct client *client)
     return delegated_flush(client, until_ns) ? result : -ERR_BUSY;
 }
 
-/* What is no recall of an inode's leases. */
+/* These messages leave the leases on an inode as they are. */
 enum { RECALL_OTHERS = RECALL_FLUSH | RECALL_DIRECTORY | RECALL_IF_RUNS | RECALL_IF_WRITES };
 
 static may_yield int serve_other(struct client *client, const struct wire_recall_req *req)

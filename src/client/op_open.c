@@ -19,7 +19,7 @@
 #include "base/mem.h"
 
 enum { TELLERS_MAX = 256, GROUP_TELLERS_MAX = 4 };
-/* The wait for a close is counted in turns, for the process may not have run for a while. */
+/* client_is_in_use counts its sleeps. A deadline could pass while the process gets no CPU. */
 enum { CLOSE_TURNS = 40 };
 #define CLOSE_TURN_NS (5 * NS_PER_MS)
 

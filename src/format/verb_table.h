@@ -115,7 +115,7 @@ META_VERB(RMDIR, rmdir, 50, CHANGE, META_VERB_NAME | META_VERB_FREEING)
 META_VERB(RENAME, rename, 51, CHANGE, META_VERB_NAME | META_VERB_NAME2 | META_VERB_FREEING)
 /* ino, META_OPEN [open_id], META_WANT_DATA, META_PAGES, access = META_READS, _WRITES, _EXECS, age
  * -> attr, open_id [inline data]. -EACCES, or -ESTALE: the kernel has to judge anew
- * (op_check_open). */
+ * (op_check_open). With META_BY_PROGRAM: -ETXTBSY (op_check_busy). */
 META_VERB(OPEN, open, 52, READ, 0)
 /* ino, value = struct wire_release[], all of its group -> nothing. What a client tells late,
  * because nobody waits for it. With META_LEAVES: that it ends. */
@@ -155,7 +155,8 @@ META_VERB(INLINE_WRITE, inline_write, 61, CHANGE, 0)
 META_VERB(GROW, grow, 62, CHANGE, META_VERB_FREEING)
 /* ino -> nothing: the inode's state is durable */
 META_VERB(SYNC, sync, 63, READ, 0)
-/* ino, size (smaller or greater), META_WRITES (by name: rights as for OPEN), age -> attr */
+/* ino, size (smaller or greater), META_WRITES (by name: rights as for OPEN), age -> attr.
+ * With META_BY_PROGRAM: -ETXTBSY, as for OPEN. */
 META_VERB(TRUNCATE, truncate, 64, CHANGE, META_VERB_FREEING)
 /* ino, open_id = owner, META_LOCK_FLOCK, offset = first byte, size = last byte, mode = enum
  * range_mode, META_LOCK_WAITS, change = digest of what the owner has locked; 0: do not compare ->

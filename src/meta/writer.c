@@ -50,8 +50,8 @@
  *     does not wait for them.
  * L9. row.grants counts each grant of the lease, and each change of bytes while nobody has it. So a
  *     holder who was fenced can tell whether others have written since (client/ship.c). The change
- *     number cannot tell: it also counts renames, modes and the cut of his strays. Who shows that
- *     the last grant was his is not counted again: readers may recall the lease while he is back.
+ *     number cannot tell: it also counts renames, modes and the cut of his strays. A grant to the
+ *     client that had the last one is not counted. Readers may recall its lease again and again.
  *
  * Crash cases. The rows are in the group's log, so a new primary knows all writers. The holder
  * dies, or does not answer: after META_LEASE_NS and a margin it no longer tells its programs that
@@ -283,7 +283,7 @@ void writer_changes(struct txn_inode *inode)
     inode->row.grants += inode->row.writer == 0 && !PLANT(META_GRANT_UNCOUNTED); /* L9 */
 }
 
-/* L9. He wants the lease alone, or believes that he still has it so. */
+/* L9. The client names the last grant, and wants the lease alone or believes that it has it. */
 static bool had_last_grant(const struct meta_op *op, const struct txn_inode *inode)
 {
     const uint32_t life = meta_life(op->service, inode->ino);
