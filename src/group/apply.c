@@ -31,13 +31,9 @@ static may_yield int record_batch(struct group *group, struct group_record *reco
     }
 }
 
-static may_yield int apply_one(struct group *group, struct group_record *record)
+static void apply_batch(struct group *group, const struct group_record *record,
+                        struct store_batch *batch)
 {
-    struct store_batch *batch = &group->batch;
-    store_batch_reset(batch);
-    int result = record_batch(group, record, batch);
-    if (result < 0)
-        return result;
     group_state_applied(group, batch, record->seq, record->epoch);
     group->last_lsn = store_apply(host_store(group->host), group->id, record->seq, batch);
     group->bytes += batch->extent_bytes;
@@ -45,7 +41,18 @@ static may_yield int apply_one(struct group *group, struct group_record *record)
     group->applied_epoch = record->epoch;
     if (group->host->watch)
         group->host->watch(group->host->watch_context, group->id, batch);
-    return 0;
+}
+
+/* The batch is not kept: each group would hold room for its largest record for ever. */
+static may_yield int apply_one(struct group *group, struct group_record *record)
+{
+    struct store_batch batch;
+    store_batch_init(&batch);
+    int result = record_batch(group, record, &batch);
+    if (result >= 0)
+        apply_batch(group, record, &batch);
+    store_batch_fini(&batch);
+    return MIN(result, 0);
 }
 
 void group_host_watch(struct group_host *host, group_watch_fn fn, void *context)

@@ -129,7 +129,6 @@ struct group {
     struct store_waiter written;
     bool written_armed;
     uint64_t written_target;
-    struct store_batch batch; /* the apply fiber's */
     void *user;
     int64_t bytes; /* of data extents, as applied */
     uint64_t catch_up_done_bytes;
