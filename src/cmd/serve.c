@@ -186,11 +186,30 @@ static const char *start_command(const char *dir)
                                : "claudefsd --disk DISK";
 }
 
+/* EX_OK if no server runs in the directory. The server of a device that is to be replaced may run
+ * though the map does not have it up: it has just started, or it hangs. */
+static int refuse_running(const char *dir, bool replacing)
+{
+    struct process process;
+    process_read(report_text("%s/pid", dir), &process);
+    if (process.state == PROCESS_GONE && !service_runs(dir))
+        return EX_OK;
+    return report_error(
+        replacing ? EX_TEMPFAIL : EX_UNAVAILABLE,
+        &(struct report){
+            .what = replacing ? "the server of this device runs" : "a server runs here already",
+            .where = process.state == PROCESS_GONE
+                         ? service_name(dir)
+                         : report_text("%s, process %d", dir, process.pid),
+            .effect = "nothing was changed",
+            .fix = replacing ? "see whether it comes up (claudefs status); if not, stop it first"
+                             : "for a second one on this machine: --dir DIR"});
+}
+
 static int server_plan(const struct command_line *line, const char *device,
                        const struct place *place, const struct net_addr *seed,
                        struct server *server)
 {
-    struct process process;
     *server = (struct server){
         .addrs = place->addrs, .force = command_flag(line, "force"), .replaces = place->taken_over};
     if (!command_size(line, "size", SIZE_MIN, 1024 * TIB, &server->size_bytes) ||
@@ -208,16 +227,9 @@ static int server_plan(const struct command_line *line, const char *device,
         result = demo_make_dirs(server->dir);
     if (result < 0)
         return cannot("cannot use the directory of the server", place->dir, result);
-    process_read(report_text("%s/pid", server->dir), &process);
-    if (process.state != PROCESS_GONE || service_runs(server->dir))
-        return report_error(
-            EX_UNAVAILABLE,
-            &(struct report){.what = "a server runs here already",
-                             .where = process.state == PROCESS_GONE
-                                          ? service_name(server->dir)
-                                          : report_text("%s, process %d", server->dir, process.pid),
-                             .effect = "nothing was changed",
-                             .fix = "for a second one on this machine: --dir DIR"});
+    int exit_code = refuse_running(server->dir, place->taken_over);
+    if (exit_code != EX_OK)
+        return exit_code;
     if (!server->force && !place->taken_over && serve_noted(server->dir, "address"))
         return report_error(
             EX_UNAVAILABLE,
@@ -227,7 +239,7 @@ static int server_plan(const struct command_line *line, const char *device,
                 .effect = "nothing was changed",
                 .fix = report_text("start it: %s; for a second one: --dir DIR",
                                    start_command(server->dir))});
-    int exit_code = choose_address(server, seed);
+    exit_code = choose_address(server, seed);
     if (exit_code != EX_OK)
         return exit_code;
     server->disk = device;

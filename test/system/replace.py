@@ -11,6 +11,7 @@ import json
 import os
 import random
 import shlex
+import signal
 import subprocess
 import sys
 import tempfile
@@ -154,12 +155,27 @@ def further_device(servers):
     replace(old, f"{folder}/disk", "--dir", folder, "--force", ok=(65,))  # in use
     replace(old, "/dev/claudefs-typo", "--dir", folder, "--size", "2G", ok=(65,))
     replace(old, new, "--dir", folder, "--size", "2G")
-    wait_for(lambda: "fix" not in servers.status()["nodes"][2], SECONDS, "the new device to be up", 0.1)
-    replace(address, new, "--dir", folder, "--force", ok=(75,))  # twice
+    replace(address, new, "--dir", folder, "--force", ok=(75,))  # twice: it runs, up or not yet
     servers.wait_whole("the further device to be whole again")
     targets = servers.status()["nodes"][2]["targets"]
     check([(target["class"], target["addr"]) for target in targets] ==
           [(target["class"], target["addr"]) for target in node["targets"]], f"the same class and address: {targets}")
+
+
+def hanging_device(servers):
+    """The map has it down, but its process is there, and could write again."""
+    folder, pid = servers.folders[2], server_pid(servers.dense)
+    address = servers.status()["nodes"][2]["targets"][1]["addr"]
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        wait_for(lambda: "fix" in servers.status()["nodes"][2], SECONDS, "status to have the fix", 0.1)
+        done = subprocess.run([CLAUDEFS, "device", "replace", address, f"{servers.base}/new5", "--dir", folder, "--size", "2G"],
+                              capture_output=True, text=True, check=False)
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    check(done.returncode == 75 and f"process {pid}" in done.stderr and "stop it first" in done.stderr,
+          f"a device that hangs: {done.returncode} {done.stderr}")
+    servers.wait_whole("the device that hung to be back")
 
 
 def lost_files(folder, files):
@@ -219,7 +235,7 @@ def gap(servers):
     run(CLAUDEFS, "device", "add", "--dir", folder, "--size", "1G", "--class", "dense")
     run(CLAUDEFS, "uninstall", "--dir", dead, "--yes", "--force")
     check(not os.path.exists(dead), "the dead one has left a gap")
-    replace(f"{later}/disk", f"{servers.base}/new3", "--dir", folder, ok=(69, 75))  # it is found, and it runs
+    replace(f"{later}/disk", f"{servers.base}/new3", "--dir", folder, ok=(75,))  # it is found, and it runs
 
 
 def test():
@@ -230,6 +246,7 @@ def test():
             servers.write()
             first_device(servers, device, f"{base}/image")
             further_device(servers)
+            hanging_device(servers)
             one_copy(servers)
             kill_servers(servers.folders[1:2])  # now all that is left of the packs is on new devices
             servers.compare("from the new devices")
