@@ -30,10 +30,17 @@ sys.path.append(os.path.join(ROOT, "tools"))  # for pages.py
 # The keys of the clusters that this process makes. It may start others that import this, and kill them:
 # they use its folder.
 STATE = os.environ.get("CLAUDEFS_TEST_STATE")
-if not STATE:
+OWNS_STATE = not STATE
+if OWNS_STATE:
     STATE = tempfile.mkdtemp(prefix="claudefs-keys-", dir=os.environ.get("TMPDIR", "/tmp"))
     atexit.register(shutil.rmtree, STATE, ignore_errors=True)
 os.environ["XDG_STATE_HOME"] = os.environ["CLAUDEFS_TEST_STATE"] = STATE
+
+
+def leave_state():
+    """Before an exec, which runs no handlers of exit. The next program makes a folder of its own."""
+    if OWNS_STATE:
+        shutil.rmtree(os.environ.pop("CLAUDEFS_TEST_STATE"))
 
 
 class Failure(Exception):

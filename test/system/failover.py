@@ -10,7 +10,9 @@ import threading
 import time
 
 import trees
-from cluster import Cluster, check, note, say
+from cluster import Cluster, check, note, say, wait_for
+
+UNDER_WAY = 300  # entries of a copy: a tenth of the smallest
 
 
 class Writer(threading.Thread):
@@ -77,13 +79,21 @@ class Writer(threading.Thread):
         check(self.error is None, f"the writer failed: {self.error!r}")
 
 
+def has_entries(top, count):
+    for _, folders, files in os.walk(top):
+        count -= len(folders) + len(files)
+        if count <= 0:
+            return True
+    return False
+
+
 def copy_through(demo, sources, target, writer, disturb):
     """Copy sources into target; disturb() is called when the copy is well under way."""
     os.mkdir(target)
     copy = subprocess.Popen(["cp", "-a", *sources, target], stdout=subprocess.PIPE,
                             stderr=subprocess.STDOUT, text=True)
     try:
-        time.sleep(1.0)
+        wait_for(lambda: copy.poll() is not None or has_entries(target, UNDER_WAY), 60, "the copy to be under way")
         check(copy.poll() is None, "the copy ended before the disturbance")
         writer.longest = 0.0
         disturb()

@@ -38,6 +38,7 @@ def enter_namespace():
         print("needs root and namespaces: skipped")
         sys.exit(SKIPPED)
     os.environ["CLAUDEFS_TEST_NAMESPACE"] = "1"
+    cluster.leave_state()
     os.execvp(enter[0], [*enter, sys.executable, *sys.argv])
 
 

@@ -27,5 +27,6 @@ def test():
 
 
 if "--help" in sys.argv or (os.path.isdir(sys.argv[-1]) and sys.argv[-2] != "--model"):
+    cluster.leave_state()
     os.execv(PROGRAM, [PROGRAM, *sys.argv[1:]])
 cluster.main(test)
