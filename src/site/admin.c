@@ -68,7 +68,8 @@ static may_yield int ask_to_join(struct rpc *rpc, const struct net_addr *addr,
     return result;
 }
 
-/* As a stranger, who shows the secret only to the authority of the invitation. */
+/* As a stranger, who shows the secret only to the authority of the invitation. One node's refusal
+ * is not the last word: its clock may be wrong, and the invitation good. */
 static may_yield int get_key(const struct site_invitation *invitation, const struct net_addr *addrs,
                              uint32_t addr_count, struct joining *joining, uint64_t deadline_ns)
 {
@@ -79,13 +80,16 @@ static may_yield int get_key(const struct site_invitation *invitation, const str
     if (result < 0)
         return result;
     struct rpc *rpc = rpc_new(&identity);
-    for (uint32_t i = 0;; i++) {
+    bool refused = false;
+    for (uint32_t i = 0, in_vain = 0;; i++) {
         result = ask_to_join(rpc, &addrs[i % addr_count], joining, deadline_ns);
-        const bool is_answer = result == 0 || result == -EACCES || result == -EALREADY ||
-                               result == -ENOSPC || result == -ERR_CORRUPT_WIRE;
-        const bool may_pass = result == -ERR_BUSY || result == -ERR_CONN_LOST;
-        if (is_answer || (!may_pass && i + 1 >= addr_count) || env_now_ns() >= deadline_ns)
+        if (result == 0 || result == -EALREADY || result == -ENOSPC || result == -ERR_CORRUPT_WIRE)
             return result;
+        const bool may_pass = result == -ERR_BUSY || result == -ERR_CONN_LOST;
+        refused |= result == -EACCES;
+        in_vain = may_pass ? 0 : in_vain + 1;
+        if (in_vain == addr_count || env_now_ns() >= deadline_ns)
+            return refused ? -EACCES : result;
         fiber_sleep(may_pass ? AGAIN_NS : 0);
     }
 }

@@ -40,6 +40,7 @@ struct times_change {
     enum times_verb verb;
     uint32_t file;
     uint32_t client;
+    uint32_t life; /* of its host: what it keeps back dies with that */
     uint64_t begin_ns;
     uint64_t end_ns; /* UINT64_MAX: no answer */
     struct file_time mtime;
@@ -253,6 +254,7 @@ static struct times_change *times_begin(struct world_client *client, enum times_
     *change = (struct times_change){.verb = verb,
                                     .file = file,
                                     .client = client->index,
+                                    .life = client->lives,
                                     .begin_ns = world_now_ns(client->world),
                                     .end_ns = UINT64_MAX,
                                     .mtime = {own->times_count * NS_PER_S}};
@@ -316,7 +318,7 @@ static void times_look(struct world *world, struct client *client, uint32_t file
                    file, last->client, (double)last->mtime.ns / 1e9, (double)last->end_ns / 1e9,
                    (double)attr.mtime.ns / 1e9);
     if (last->verb == TIMES_WRITE && is_set && last->end_ns + late_ns < begin_ns &&
-        world->clients[last->client].lives == own->times_life[last->client])
+        world->clients[last->client].lives == last->life)
         world_fail(world, "/time%u: client%u wrote at %.6f, and the time is still one set before",
                    file, last->client, (double)last->end_ns / 1e9);
 }

@@ -358,21 +358,24 @@ void pair_walk(struct pair *pair, struct client *client, pair_visit_fn fn, void 
 struct description {
     const struct pair *pair;
     FILE *file;
+    bool only_sent; /* what is not sent to the other site is left out */
 };
 
 static may_yield void describe(void *context, struct client *client, const char *path,
                                const struct wire_attr *attr)
 {
-    const char *unread = ((struct description *)context)->pair->unread;
+    const struct description *description = context;
+    const char *unread = description->pair->unread;
     const bool reads = S_ISREG(attr->mode) && !(unread && strstr(path, unread) == path);
-    FILE *file = ((struct description *)context)->file;
+    FILE *file = description->file;
     const struct map_view *view = map_client_view(client_map(client));
     char names[XATTR_BYTES], value[XATTR_BYTES];
     struct client_bytes all = {names, sizeof names, 0};
     uint64_t bytes = 0;
-    if (!map_view_sends_inode(view, attr->ino, attr->volume))
+    if (description->only_sent && !map_view_sends_inode(view, attr->ino, attr->volume))
         return;
-    const uint32_t nlink = map_view_sends(view, attr->volume) ? attr->nlink : 0;
+    const bool has_links = !description->only_sent || map_view_sends(view, attr->volume);
+    const uint32_t nlink = has_links ? attr->nlink : 0;
     const bool is_volume = map_view_volume(view, attr->volume)->root == attr->ino;
     char *content = reads ? pair_read(client, attr->ino, &bytes) : NULL;
     fprintf(file,
@@ -395,15 +398,21 @@ static may_yield void describe(void *context, struct client *client, const char 
     fprintf(file, "\n");
 }
 
-char *pair_describe(struct pair *pair, struct client *client, uint64_t dir)
+static may_yield char *describe_tree(struct pair *pair, struct client *client, uint64_t dir,
+                                     bool only_sent)
 {
     char *text;
     size_t bytes;
-    struct description description = {pair, open_memstream(&text, &bytes)};
+    struct description description = {pair, open_memstream(&text, &bytes), only_sent};
     struct walk walk = {pair, client, describe, &description, ""};
     walk_dir(&walk, dir);
     fclose(description.file);
     return text;
+}
+
+char *pair_describe(struct pair *pair, struct client *client, uint64_t dir)
+{
+    return describe_tree(pair, client, dir, false);
 }
 
 void pair_expect_same(struct pair *pair, const char *one, const char *other, const char *what)
@@ -420,7 +429,7 @@ void pair_compare(struct pair *pair)
 {
     char *texts[2];
     for (uint32_t i = 0; i < 2; i++)
-        texts[i] = pair_describe(pair, pair->sites[i]->mounts[1], CFS_ROOT_INO);
+        texts[i] = describe_tree(pair, pair->sites[i]->mounts[1], CFS_ROOT_INO, true);
     pair_expect_same(pair, texts[0], texts[1], "the trees differ");
     const char *parked = strstr(texts[0], " parked");
     if (parked)

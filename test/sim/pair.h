@@ -80,8 +80,8 @@ may_yield void pair_walk(struct pair *pair, struct client *client, pair_visit_fn
 may_yield char *pair_read(struct client *client, uint64_t ino, uint64_t *ret_bytes);
 may_yield int pair_write(struct client_file *file, uint64_t offset, struct slice bytes,
                          bool appends);
-/* A line for each name below the directory, with numbers, attributes and a hash of the bytes. What
- * is not sent to the other site is left out. free(3) it. */
+/* A line for each name below the directory, with numbers, attributes and a hash of the bytes.
+ * free(3) it. */
 may_yield char *pair_describe(struct pair *pair, struct client *client, uint64_t dir);
 /* Fail with `what` and the first line in which two such texts differ. */
 void pair_expect_same(struct pair *pair, const char *one, const char *other, const char *what);
