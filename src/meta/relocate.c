@@ -28,6 +28,8 @@
  * Q6. A truncation cuts the data before the inode has its new size, and may have been given up in
  *     between. Until it is repeated, servers of data refuse to read what it has cut (data/cut.c).
  *     Nobody would refuse that of a copy, so the file moves later.
+ * Q7. The row says on media that all has moved, before the old objects go. Else a cold start could
+ *     bring back a row that names them.
  *
  * Crash cases. A step is done again, since the row did not change. So is the cleaning.
  *
@@ -218,9 +220,10 @@ static may_yield int clean(struct meta_op *op, struct txn_inode *inode)
         .change = inode->row.change + 1, /* Q3 */
         .durable = true,
     };
+    const int result = PLANT(META_MOVED_UNFLUSHED) ? 0 : group_flush(op->mg->group); /* Q7 */
     place_settle(place);
-    if (PLANT(META_MOVED_LEFT))
-        return 0;
+    if (result < 0 || PLANT(META_MOVED_LEFT))
+        return result;
     return data_truncate_file(&op->service->asker, &truncation,
                               env_now_ns() + META_DATA_PATIENCE_NS);
 }

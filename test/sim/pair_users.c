@@ -46,6 +46,8 @@ static may_yield int put_record(struct pair_user *user, struct client_file *file
     free(record);
     if (result == 0)
         result = client_fsync(file);
+    log_debug("user-record", "number=%u site=%u ino=%llx bytes=%u result=%d", number, user->site,
+              (unsigned long long)client_file_ino(file), cells * CELL, result);
     return result < 0 ? result : (int)number;
 }
 

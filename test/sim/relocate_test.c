@@ -5,7 +5,8 @@
  * by one of them only. One also fills whole objects and makes holes of them. Meanwhile the number
  * of copies changes again and again. In every second seed the server that moves the file dies each
  * time, and comes back. In the end the other mount reads in every block what was written last,
- * holes are holes, and the offline check finds nothing. Virtual time; arguments: seeds. */
+ * holes are holes, and the offline check finds nothing. Then small files move, and all nodes lose
+ * power just when the old objects have gone. Virtual time; arguments: seeds. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,6 +20,7 @@
 #include "map/admin.h"
 
 enum { NODES = 4, MOUNTS = 2, OBJECTS = 9, BLOCKS = 40, CHANGES = 6, BLOCK = DATA_BLOCK_BYTES };
+enum { BLACKOUTS = 6 };
 enum { WHOLE = 6 }; /* objects behind these, with one block or none */
 #define MOVE_NS     (50 * NS_PER_MS)
 #define PATIENCE_NS (20 * NS_PER_S)
@@ -242,6 +244,60 @@ static void use_and_change(struct run *run)
         step(run, i, read_fiber);
 }
 
+/* ---- a blackout after the move --------------------------------------------------------------- */
+
+static may_yield void set_copies(struct run *run, uint32_t copies)
+{
+    CHECK(map_client_set_volume(run->now->map, 0, MAP_VOLUME_REDUNDANCY,
+                                map_redundancy(1, copies - 1), env_now_ns() + PATIENCE_NS));
+}
+
+/* A flush of one copy reaches one node, which may have no copy of the inode. */
+static void move_small_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct mount *mount = run->now;
+    const struct client_place place = {CFS_ROOT_INO, slice_of("file", 4)};
+    struct wire_attr attr = {0};
+    CHECK(client_release(mount->file));
+    CHECK(client_unlink(mount->client, &root, place.dir, place.name));
+    set_copies(run, 1);
+    while (moves(map_client_view(mount->map)) || !cluster_is_whole(&run->cluster, mount->map))
+        fiber_sleep(50 * NS_PER_MS);
+    CHECK(client_create(mount->client, &root, &place, S_IFREG | 0644, true, &mount->file));
+    if (!run->failed)
+        CHECK(write_block(mount, 1, 's'));
+    if (!run->failed)
+        CHECK(client_fsync(mount->file));
+    set_copies(run, 2);
+    while (!run->failed && attr.place.before != 2) {
+        fiber_sleep(50 * NS_PER_US);
+        CHECK(client_getattr(mount->client, &root, client_file_ino(mount->file), &attr));
+    }
+    run->done = true;
+}
+
+static void read_small_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct mount *mount = run->now;
+    CHECK(client_release(mount->file));
+    CHECK(client_open(mount->client, &root, client_file_ino(run->mounts[0].file), &mount->file));
+    if (!run->failed)
+        CHECK(check_block(mount, place_of(1), 's'));
+    run->done = true;
+}
+
+static void move_and_black_out(struct run *run)
+{
+    step(run, 0, move_small_fiber);
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_power_off(&run->cluster, i);
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_restart(&run->cluster, i);
+    step(run, 1, read_small_fiber);
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
@@ -264,6 +320,8 @@ static bool run_seed(uint64_t seed, bool asked)
         blocks += run->filled[i];
     if (counts.data_bytes != blocks * BLOCK && !run->failed)
         run->failed = "holes do not stay holes";
+    for (uint32_t i = 0; i < BLACKOUTS && !run->failed; i++)
+        move_and_black_out(run);
     printf("%u changes, %u writes\n", run->changes, run->writes);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
