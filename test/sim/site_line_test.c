@@ -746,6 +746,52 @@ static may_yield void nobody_else_speaks(struct pair *pair)
     }
 }
 
+/* A client that becomes the applier of site 1. */
+static may_yield struct client *usurp(struct pair *pair, uint64_t term)
+{
+    const struct client_options options = {.hard = true, .brief = true, .applies = true};
+    struct map_client *map;
+    struct client *client = cluster_client_as(pair->sites[1]->cluster, &options, &map);
+    PAIR_CHECK(pair, map_client_wait_newer(map, 0, env_now_ns() + ADMIN_NS));
+    for (uint32_t i = 0; i < map_client_view(map)->header->meta_groups; i++) {
+        const struct map_view *view = map_client_view(map);
+        struct client_feed_call call = {
+            .type = RPC_FEED_CLAIM,
+            .group = view->groups[i].id,
+            .req = {.size = term, .mode = 1, .change = view->site->since}};
+        PAIR_EXPECT(pair, client_feed_call(client, &call) == 0 && call.rep.eof);
+        mem_free(call.tail);
+    }
+    return client;
+}
+
+/* An applier loses its place between the bytes of a write and their size. It still answers a
+ * recall. The offline check finds the bytes if nobody has cut them. */
+static may_yield void a_former_applier_leaves_nothing(struct pair *pair)
+{
+    static const uint8_t bytes[64 << 10] = {1};
+    const struct wire_feed_step step = {.does = FEED_MAKES, .inode.mode = S_IFREG | 0644};
+    const struct client_feed_call make = {.type = RPC_FEED_STEP,
+                                          .req.ino = site_own_ino(1, false),
+                                          .value = slice_of(&step, sizeof step)};
+    const struct slice all = slice_of(bytes, sizeof bytes);
+    struct client_file *file;
+    struct wire_attr attr;
+    pair_cut(pair, 0, true);
+    pair_cut(pair, 1, true);
+    if (!PAIR_CHECK(pair, client_feed_make(usurp(pair, 1000), &make, &file)))
+        return;
+    PAIR_CHECK(pair, pair_write(file, 0, all, false));
+    PAIR_CHECK(pair, client_fsync(file));
+    (void)usurp(pair, 1001);
+    PAIR_EXPECT(pair, pair_write(file, 3 * OBJECT_BYTES, all, false) < 0 || client_fsync(file) < 0);
+    PAIR_CHECK(pair, client_getattr(mount_of(pair, 1), &pair_root, make.req.ino, &attr));
+    PAIR_EXPECT(pair, attr.size == sizeof bytes);
+    (void)client_release(file); /* it is refused everything but that */
+    pair_cut(pair, 0, false);
+    pair_cut(pair, 1, false);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {a_snapshot_has_all_steps,
@@ -767,6 +813,7 @@ static may_yield void run_fiber(void *arg)
                                                              the_administrator_says_when,
                                                              owners_have_other_numbers,
                                                              nobody_else_speaks,
+                                                             a_former_applier_leaves_nothing,
                                                              many_renames,
                                                              many_names};
     struct pair *pair = arg;
