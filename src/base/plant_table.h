@@ -266,7 +266,7 @@ X(SITE_STAMP_BACK, "sites", 4, "a second change of a file keeps the stamp of the
 X(SITE_LOSER_DROPPED, "sites", 4, "the version that loses is overwritten without a copy")
 X(SITE_NAME_FIRST, "sites", 4, "a name is applied before the data that it had")
 X(SITE_DELEGATION_IGNORED, "site-line", 1, "the applier changes a directory that a mount has")
-X(SITE_DEPOSED_UNCUT, "site-line", 1, "bytes of a former applier stay behind the end of a file")
+X(SITE_DEPOSED_UNCUT, "site-applier", 1, "bytes of a former applier stay behind the end of a file")
 X(SITE_SENT_UNSAFE, "site-line", 1, "a change is sent before it is on media")
 /* upgrades */
 X(LEVEL_JOURNAL_EARLY, "sim-upgrade", 8, "the journal gets a new format before finalize")

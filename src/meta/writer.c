@@ -56,8 +56,8 @@
  * Crash cases. The rows are in the group's log, so a new primary knows all writers. The holder
  * dies, or does not answer: after META_LEASE_NS and a margin it no longer tells its programs that
  * something is written, and the lease is taken from it. What it had written behind the end of the
- * file, without telling the size, is cut (stray.c). So is that of an applier whose place another one
- * has taken (F4 in feed.c). */
+ * file, without telling the size, is cut (stray.c). So is that of an applier whose place another
+ * one has taken (F4 in feed.c). */
 #include "meta/writer.h"
 
 #include "base/hash.h"

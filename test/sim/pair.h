@@ -51,6 +51,8 @@ void pair_fail(struct pair *pair, const char *format, ...) printf_like(2, 3);
 /* Fail if the result is an error. Returns whether it is none. */
 bool pair_check(struct pair *pair, int result, const char *what);
 #define PAIR_CHECK(pair, call) pair_check(pair, call, #call)
+#define PAIR_EXPECT(pair, condition)                                                               \
+    ((condition) ? (void)0 : pair_fail(pair, "%s: %s", __func__, #condition))
 
 uint32_t pair_below(struct pair *pair, uint32_t bound);
 

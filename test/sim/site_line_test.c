@@ -17,8 +17,6 @@
 enum { FILE_BYTES = 8 << 20, LINKS = 600, RENAMES = 500, CHURN = 12000 };
 enum { BURSTS = 10, BURST = 40 };
 #define ADMIN_NS (60 * NS_PER_S)
-#define PAIR_EXPECT(pair, condition)                                                               \
-    ((condition) ? (void)0 : pair_fail(pair, "%s: %s", __func__, #condition))
 
 static struct client *mount_of(const struct pair *pair, uint32_t site)
 {
@@ -94,12 +92,6 @@ static may_yield void remove_file(struct pair *pair, const char *name)
                client_unlink(mount_of(pair, 0), &pair_root, CFS_ROOT_INO, in_root(name).name));
 }
 
-static void cut(struct pair *pair, bool on)
-{
-    pair_cut(pair, 0, on);
-    pair_cut(pair, 1, on);
-}
-
 static may_yield void set(struct pair *pair, uint32_t site, const struct map_site_settings *wanted)
 {
     struct map_client *map = client_map(mount_of(pair, site));
@@ -124,9 +116,9 @@ static may_yield void bytes_travel_once(struct pair *pair)
     while (sent_bytes(pair) < before + FILE_BYTES / 2)
         fiber_sleep(NS_PER_MS);
     fiber_sleep(150 * NS_PER_MS); /* that half has come */
-    cut(pair, true);
+    pair_cut_both(pair, true);
     pair_hold(pair, 300 * NS_PER_S);
-    cut(pair, false);
+    pair_cut_both(pair, false);
     PAIR_EXPECT(pair, settle(pair, before) <= FILE_BYTES * 3 / 2 + 64 * KIB);
     before = sent_bytes(pair);
     (void)put(pair, "big", 5 * MIB + 100, 10, true);
@@ -302,10 +294,10 @@ static may_yield void attributes_trade_room(struct pair *pair)
     for (uint32_t grows = 0; grows < 2; grows++) {
         struct client_bytes value = {malloc(META_XATTR_VALUE_MAX), META_XATTR_VALUE_MAX, 0};
         pair_settle(pair);
-        cut(pair, true);
+        pair_cut_both(pair, true);
         PAIR_CHECK(pair, set_xattr(pair, ino, names[!grows], 1));
         PAIR_CHECK(pair, set_xattr(pair, ino, names[grows], META_XATTR_VALUE_MAX));
-        cut(pair, false);
+        pair_cut_both(pair, false);
         pair_settle(pair);
         PAIR_CHECK(pair, client_getxattr(mount_of(pair, 1), &pair_root, ino,
                                          slice_of(names[grows], 6), &value));
@@ -440,12 +432,12 @@ static may_yield void each_lost_name_has_a_report(struct pair *pair)
     struct wire_attr attr;
     const uint64_t dir = make_delegated(pair, "twins"), ino = make_files(pair, 0, dir, BURST, 1);
     const struct client_place places[] = {{dir, slice_of("100", 3)}, {dir, slice_of("101", 3)}};
-    cut(pair, true);
+    pair_cut_both(pair, true);
     for (uint32_t i = 0; i < ARRAY_COUNT(places); i++)
         PAIR_CHECK(pair, client_link(mount_of(pair, 0), &pair_root, ino, &places[i], &attr));
     pair_hold(pair, 2 * NS_PER_S);
     (void)make_files(pair, 1, dir, 100, ARRAY_COUNT(places));
-    cut(pair, false);
+    pair_cut_both(pair, false);
     pair_settle(pair);
     PAIR_EXPECT(pair, count_conflicts(pair) == before + ARRAY_COUNT(places));
     pair_compare(pair);
@@ -564,7 +556,7 @@ static may_yield void nothing_leaves_before_its_flush(struct pair *pair)
 static may_yield uint64_t heal(struct pair *pair)
 {
     const uint64_t before = applier_calls(pair);
-    cut(pair, false);
+    pair_cut_both(pair, false);
     pair_settle(pair);
     return applier_calls(pair) - before;
 }
@@ -585,7 +577,7 @@ static may_yield void many_names(struct pair *pair)
     pair_settle(pair);
     for (uint32_t round = 0; round < 3; round++) {
         const uint32_t nlink = round < 2 ? LINKS + 1 : 1;
-        cut(pair, true);
+        pair_cut_both(pair, true);
         for (uint32_t i = 0; i < LINKS; i++) {
             const struct client_place from = {dirs[i], first}, to = {dirs[i], second};
             PAIR_CHECK(pair, round == 0   ? client_link(client, &pair_root, ino, &from, &attr)
@@ -609,7 +601,7 @@ static may_yield void many_renames(struct pair *pair)
         char names[2][16] = {"z"};
         (void)(is_dir ? make_dir(pair, "z") : put(pair, "z", 0, 10, true));
         pair_settle(pair);
-        cut(pair, true);
+        pair_cut_both(pair, true);
         for (uint32_t i = 0; i < count; i++) {
             snprintf(names[!(i % 2)], sizeof names[0], "r%u-%u", is_dir, i);
             const struct client_place from = in_root(names[i % 2]), to = in_root(names[!(i % 2)]);
@@ -635,7 +627,7 @@ static may_yield void the_unsent_have_paths(struct pair *pair)
     append(pair, 0, dir, "same");
     append(pair, 0, CFS_ROOT_INO, "gone");
     pair_settle(pair);
-    cut(pair, true);
+    pair_cut_both(pair, true);
     append(pair, 0, dir, "kept");
     append(pair, 0, dir, "new");
     remove_file(pair, "gone");
@@ -644,7 +636,7 @@ static may_yield void the_unsent_have_paths(struct pair *pair)
     for (uint32_t i = 0; i < ARRAY_COUNT(wanted); bytes += strlen(wanted[i++]))
         PAIR_EXPECT(pair, strstr(text, wanted[i]));
     PAIR_EXPECT(pair, strlen(text) == bytes);
-    cut(pair, false);
+    pair_cut_both(pair, false);
 }
 
 /* F6 of meta/feed.c */
@@ -653,7 +645,7 @@ static may_yield void churn_leaves_no_feed(struct pair *pair)
     const struct client_place place = in_root("tmp");
     struct site_state state;
     struct wire_attr attr;
-    cut(pair, true);
+    pair_cut_both(pair, true);
     for (uint32_t i = 0; i < CHURN; i++) {
         PAIR_CHECK(pair,
                    client_mknod(mount_of(pair, 0), &pair_root, &place, S_IFREG | 0644, 0, &attr));
@@ -664,7 +656,7 @@ static may_yield void churn_leaves_no_feed(struct pair *pair)
     PAIR_EXPECT(pair, state.out.count == 1 && state.out.sums[0].inodes < CHURN / 4 &&
                           state.line.line_error != 0);
     site_state_fini(&state);
-    cut(pair, false);
+    pair_cut_both(pair, false);
     pair_settle(pair);
 }
 
@@ -705,12 +697,12 @@ static may_yield void owners_have_other_numbers(struct pair *pair)
     struct wire_attr attr;
     settings.ids[0] = (struct map_id_range){MAP_ID_USER, 5, 1005, 10};
     set(pair, 1, &settings);
-    cut(pair, true);
+    pair_cut_both(pair, true);
     const uint64_t ino = put(pair, "owned", 0, 10, true);
     PAIR_CHECK(pair, client_setattr(mount_of(pair, 0), &pair_root, ino, &owner, &attr));
     PAIR_CHECK(pair, client_setxattr(mount_of(pair, 0), &pair_root, ino, name,
                                      slice_of(acl, sizeof acl), 0));
-    cut(pair, false);
+    pair_cut_both(pair, false);
     pair_settle(pair);
     PAIR_EXPECT(pair, client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 &&
                           attr.uid == 1007 && attr.mode == (S_IFREG | 0660));
@@ -723,73 +715,6 @@ static may_yield void owners_have_other_numbers(struct pair *pair)
     PAIR_EXPECT(pair,
                 client_getattr(mount_of(pair, 1), &pair_root, ino, &attr) == 0 && attr.uid == 7);
     remove_file(pair, "owned");
-}
-
-/* Only the applier applies, and only the other site takes turns. */
-static may_yield void nobody_else_speaks(struct pair *pair)
-{
-    const struct wire_site_turn turn = {.term = 1000};
-    const struct wire_feed_step step = {0};
-    struct client_feed_call plain = {
-        .type = RPC_FEED_STEP, .req.ino = CFS_ROOT_INO, .value = slice_of(&step, sizeof step)};
-    struct rpc_call call = {
-        .type = RPC_SITE_TURN, .body = &turn, .deadline_ns = env_now_ns() + ADMIN_NS};
-    struct net_addr addr;
-    PAIR_EXPECT(pair, client_feed_call(mount_of(pair, 0), &plain) == -EPERM);
-    plain.req.flags = META_APPLIES;
-    PAIR_EXPECT(pair, client_feed_call(mount_of(pair, 0), &plain) == -ERR_NOT_APPLIER);
-    for (uint32_t site = 0; site < 2; site++) {
-        map_node_addr(&pair->sites[site]->cluster->map_nodes[0], &addr);
-        PAIR_EXPECT(pair,
-                    rpc_call(client_asker(mount_of(pair, site))->rpc, &addr, &call) == -EPERM);
-        rpc_call_fini(&call);
-    }
-}
-
-/* A client that becomes the applier of site 1. */
-static may_yield struct client *usurp(struct pair *pair, uint64_t term)
-{
-    const struct client_options options = {.hard = true, .brief = true, .applies = true};
-    struct map_client *map;
-    struct client *client = cluster_client_as(pair->sites[1]->cluster, &options, &map);
-    PAIR_CHECK(pair, map_client_wait_newer(map, 0, env_now_ns() + ADMIN_NS));
-    for (uint32_t i = 0; i < map_client_view(map)->header->meta_groups; i++) {
-        const struct map_view *view = map_client_view(map);
-        struct client_feed_call call = {
-            .type = RPC_FEED_CLAIM,
-            .group = view->groups[i].id,
-            .req = {.size = term, .mode = 1, .change = view->site->since}};
-        PAIR_EXPECT(pair, client_feed_call(client, &call) == 0 && call.rep.eof);
-        mem_free(call.tail);
-    }
-    return client;
-}
-
-/* An applier loses its place between the bytes of a write and their size. It still answers a
- * recall. The offline check finds the bytes if nobody has cut them. */
-static may_yield void a_former_applier_leaves_nothing(struct pair *pair)
-{
-    static const uint8_t bytes[64 << 10] = {1};
-    const struct wire_feed_step step = {.does = FEED_MAKES, .inode.mode = S_IFREG | 0644};
-    const struct client_feed_call make = {.type = RPC_FEED_STEP,
-                                          .req.ino = site_own_ino(1, false),
-                                          .value = slice_of(&step, sizeof step)};
-    const struct slice all = slice_of(bytes, sizeof bytes);
-    struct client_file *file;
-    struct wire_attr attr;
-    pair_cut(pair, 0, true);
-    pair_cut(pair, 1, true);
-    if (!PAIR_CHECK(pair, client_feed_make(usurp(pair, 1000), &make, &file)))
-        return;
-    PAIR_CHECK(pair, pair_write(file, 0, all, false));
-    PAIR_CHECK(pair, client_fsync(file));
-    (void)usurp(pair, 1001);
-    PAIR_EXPECT(pair, pair_write(file, 3 * OBJECT_BYTES, all, false) < 0 || client_fsync(file) < 0);
-    PAIR_CHECK(pair, client_getattr(mount_of(pair, 1), &pair_root, make.req.ino, &attr));
-    PAIR_EXPECT(pair, attr.size == sizeof bytes);
-    (void)client_release(file); /* it is refused everything but that */
-    pair_cut(pair, 0, false);
-    pair_cut(pair, 1, false);
 }
 
 static may_yield void run_fiber(void *arg)
@@ -812,8 +737,6 @@ static may_yield void run_fiber(void *arg)
                                                              steps_outlast_a_turn_to_one_way,
                                                              the_administrator_says_when,
                                                              owners_have_other_numbers,
-                                                             nobody_else_speaks,
-                                                             a_former_applier_leaves_nothing,
                                                              many_renames,
                                                              many_names};
     struct pair *pair = arg;

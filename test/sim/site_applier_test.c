@@ -1,0 +1,97 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: only the applier applies, and one that has lost its place leaves nothing behind. Method:
+ * the test's own clients claim the feeds of a site. Virtual time; arguments: seeds. */
+#include <sys/stat.h>
+
+#include "base/mem.h"
+#include "client/client_feed.h"
+#include "client/client_volume.h"
+#include "map/site.h"
+#include "pair.h"
+#include "site/site_internal.h"
+
+#define ADMIN_NS (60 * NS_PER_S)
+
+/* Only the applier applies, and only the other site takes turns. */
+static may_yield void nobody_else_speaks(struct pair *pair)
+{
+    const struct wire_site_turn turn = {.term = 1000};
+    const struct wire_feed_step step = {0};
+    struct client_feed_call plain = {
+        .type = RPC_FEED_STEP, .req.ino = CFS_ROOT_INO, .value = slice_of(&step, sizeof step)};
+    struct rpc_call call = {
+        .type = RPC_SITE_TURN, .body = &turn, .deadline_ns = env_now_ns() + ADMIN_NS};
+    struct net_addr addr;
+    PAIR_EXPECT(pair, client_feed_call(pair->sites[0]->mounts[0], &plain) == -EPERM);
+    plain.req.flags = META_APPLIES;
+    PAIR_EXPECT(pair, client_feed_call(pair->sites[0]->mounts[0], &plain) == -ERR_NOT_APPLIER);
+    for (uint32_t site = 0; site < 2; site++) {
+        map_node_addr(&pair->sites[site]->cluster->map_nodes[0], &addr);
+        PAIR_EXPECT(pair, rpc_call(client_asker(pair->sites[site]->mounts[0])->rpc, &addr, &call) ==
+                              -EPERM);
+        rpc_call_fini(&call);
+    }
+}
+
+/* A client that becomes the applier of site 1. */
+static may_yield struct client *usurp(struct pair *pair, uint64_t term)
+{
+    const struct client_options options = {.hard = true, .brief = true, .applies = true};
+    struct map_client *map;
+    struct client *client = cluster_client_as(pair->sites[1]->cluster, &options, &map);
+    PAIR_CHECK(pair, map_client_wait_newer(map, 0, env_now_ns() + ADMIN_NS));
+    for (uint32_t i = 0; i < map_client_view(map)->header->meta_groups; i++) {
+        const struct map_view *view = map_client_view(map);
+        struct client_feed_call call = {
+            .type = RPC_FEED_CLAIM,
+            .group = view->groups[i].id,
+            .req = {.size = term, .mode = 1, .change = view->site->since}};
+        PAIR_EXPECT(pair, client_feed_call(client, &call) == 0 && call.rep.eof);
+        mem_free(call.tail);
+    }
+    return client;
+}
+
+/* An applier loses its place between the bytes of a write and their size. It still answers a
+ * recall. The offline check finds the bytes if nobody has cut them. */
+static may_yield void a_former_applier_leaves_nothing(struct pair *pair)
+{
+    static const uint8_t bytes[64 << 10] = {1};
+    const struct wire_feed_step step = {.does = FEED_MAKES, .inode.mode = S_IFREG | 0644};
+    const struct client_feed_call make = {.type = RPC_FEED_STEP,
+                                          .req.ino = site_own_ino(1, false),
+                                          .value = slice_of(&step, sizeof step)};
+    const struct slice all = slice_of(bytes, sizeof bytes);
+    struct client_file *file;
+    struct wire_attr attr;
+    pair_cut_both(pair, true);
+    if (!PAIR_CHECK(pair, client_feed_make(usurp(pair, 1000), &make, &file)))
+        return;
+    PAIR_CHECK(pair, pair_write(file, 0, all, false));
+    PAIR_CHECK(pair, client_fsync(file));
+    (void)usurp(pair, 1001);
+    PAIR_EXPECT(pair, pair_write(file, 3 * OBJECT_BYTES, all, false) < 0 || client_fsync(file) < 0);
+    PAIR_CHECK(pair, client_getattr(pair->sites[1]->mounts[0], &pair_root, make.req.ino, &attr));
+    PAIR_EXPECT(pair, attr.size == sizeof bytes);
+    (void)client_release(file); /* it is refused everything but that */
+    pair_cut_both(pair, false);
+}
+
+static may_yield void run_fiber(void *arg)
+{
+    struct pair *pair = arg;
+    pair_connect(pair);
+    pair_join(pair, 0);
+    pair_settle(pair);
+    nobody_else_speaks(pair);
+    a_former_applier_leaves_nothing(pair);
+    pair_settle(pair);
+    pair_hold(pair, 15 * NS_PER_S); /* orphans go */
+    pair->done = true;
+}
+
+int main(int argc, char **argv)
+{
+    static struct pair pair;
+    return pair_test_main(argc, argv, 1, &pair, run_fiber);
+}
