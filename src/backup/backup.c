@@ -26,6 +26,7 @@
  * K3. The *floor* is the cut before the newest one. Blobs and chains are deleted only if they died
  *     before it. So the root before the newest one is whole too, and one bad PUT does no harm.
  * K4. Old data that are rewritten lie in a pack without a blob for a moment. No cut is made then.
+ *     A target begins no rewrite from a round's first request until it has answered for the cut.
  * K5. A chain is in a root before its first segment, and one process writes it, once. So no object
  *     is unknown, and no segment's name is used twice.
  * K6. A bucket that fails delays cuts and deletes, and nothing else.

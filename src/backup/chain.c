@@ -378,6 +378,8 @@ void chain_serve(void *context, struct rpc_request *request)
                                                .segments = backup->chain->row.segments};
     const struct buf_slice groups = list_groups(backup->chain, view, body->cut);
     backup->chain->used |= body->cut != 0;
+    if (body->cut != 0)
+        data_backup_answered(backup->options.data);
     rpc_reply(request, 0, &reply, (struct slice){0}, groups);
     buf_put(groups.buf);
 }

@@ -9,6 +9,8 @@
 /* A cut is being made: begin no rewrite of uploaded data for some seconds (K4). floor: the stamp
  * before which a blob must have died to be deleted (K3). */
 void data_backup_prepare(struct data_service *service, uint64_t floor);
+/* This target has answered for the cut: rewrites may begin again. */
+void data_backup_answered(struct data_service *service);
 /* The number of the pack whose row this is; 0: it is another row of a data group. value.data NULL:
  * it was deleted. *ret_unsaved: the pack has data from older blobs, and no blob yet. */
 uint64_t data_backup_pack(struct slice key, struct slice value, bool *ret_unsaved);

@@ -149,6 +149,11 @@ void data_backup_prepare(struct data_service *service, uint64_t floor)
     tier->cut_ns = env_now_ns() + CUT_NS;
 }
 
+void data_backup_answered(struct data_service *service)
+{
+    service->tier->cut_ns = 0;
+}
+
 bool data_tier_may_rewrite(const struct data_service *service)
 {
     return env_now_ns() >= service->tier->cut_ns;

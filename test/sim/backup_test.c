@@ -389,6 +389,20 @@ static void rewritten_files_stay_whole(struct run *run)
     act(run, bucket_fiber);
 }
 
+/* A round holds rewrites back, and the next one follows at once. */
+static void backups_leave_time_for_rewrites(struct run *run)
+{
+    run->bucket.place.backup_s = 2;
+    act(run, bucket_fiber);
+    add_old_files(run);
+    set(run, MAP_VOLUME_SQUEEZE, 1 + MAP_SQUEEZE_OFF);
+    AWAIT(tier_of(run).queue_bytes > 0);
+    run->bucket.place.backup_s = DAY_S / 2;
+    act(run, bucket_fiber);
+    sim_run_for(run->cluster.sim, PATIENCE_NS);
+    AWAIT(tier_of(run).queue_bytes == 0);
+}
+
 static void everything_goes_wrong(struct run *run)
 {
     struct sim *sim = run->cluster.sim;
@@ -459,6 +473,7 @@ static bool run_seed(uint64_t seed, bool asked)
                                                    young_files_are_named,
                                                    deleted_files_outlive_their_cuts,
                                                    rewritten_files_stay_whole,
+                                                   backups_leave_time_for_rewrites,
                                                    everything_goes_wrong,
                                                    old_chains_go};
     struct run *run = calloc(1, sizeof *run);
