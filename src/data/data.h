@@ -109,8 +109,9 @@ struct data_request {
 };
 /* One OBJ_ call to the group of the object, with routing by the map, retried until deadline_ns.
  * payload may be empty; for OBJ_WRITE it has request.bytes, and the CRCs are computed here.
- * 0, -ERR_TIMED_OUT, or the primary's final answer (-ERR_NO_SPACE, -ERR_CORRUPT_DATA, -EINVAL,
- * -ERR_CANCELED: a later order was here). */
+ * 0, -ERR_TIMED_OUT, or the primary's final answer (-ERR_NO_SPACE, -ERR_CORRUPT_DATA, -EINVAL).
+ * -ERR_BUSY: a later order was there, of the inode's next primary, or of the caller's own from
+ * before the object's slot went to this group. The caller's client has to ask again. */
 may_yield must_check int data_call(struct map_asker *asker, const struct data_request *request,
                                    struct buf_slice payload, uint64_t deadline_ns);
 /* A file, and its change number as the caller knows it: -ERR_TRUNCATED if a later truncation has

@@ -120,7 +120,9 @@ int data_call(struct map_asker *asker, const struct data_request *request, struc
     }
     int result =
         map_wait_object(asker->map, request->file, request->index, deadline_ns, &routed.group);
-    return result < 0 ? result : call_patiently(&routed);
+    if (result == 0)
+        result = call_patiently(&routed);
+    return result == -ERR_CANCELED ? -ERR_BUSY : result;
 }
 
 /* ---- removing a file's data ------------------------------------------------------------------ */

@@ -60,8 +60,6 @@ int op_spill(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode)
             result = data_call(&service->asker, &write, (struct buf_slice){buf, 0, META_INLINE_MAX},
                                env_now_ns() + META_DATA_PATIENCE_NS);
         buf_put(buf);
-        if (result == -ERR_CANCELED)
-            return -ERR_NOT_PRIMARY; /* who is it now has been there */
         if (result < 0)
             return result;
         op_inline_store(txn, inode, NULL, 0);
