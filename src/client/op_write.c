@@ -174,7 +174,7 @@ static may_yield int write_objects(struct client_inode *inode, uint64_t offset,
     const struct client_put put = {
         .offset = offset, .stop = offset + data.bytes, .fn = write_pieces, .context = &write};
     const int result = client_put_objects(inode, &put, end);
-    if (result == -ERR_NO_SPACE && write.count > 1)
+    if ((result == -ERR_NO_SPACE && write.count > 1) || result == -ERR_NOT_APPLIER)
         client_cut_strays(inode, put.stop, result);
     return result;
 }

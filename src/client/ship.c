@@ -130,7 +130,7 @@ static may_yield int send_batch(struct batch *batch)
         result = gather_each(batch->count - batch->sent, width, send_run, batch);
     if (result == 0 && batch->end > inode->attr.size)
         result = client_inode_tell(inode, batch->end, &batch->held, holes_in(batch));
-    if (result == -ERR_NO_SPACE)
+    if (result == -ERR_NO_SPACE || result == -ERR_NOT_APPLIER)
         client_cut_strays(inode, batch->end, result);
     return result;
 }

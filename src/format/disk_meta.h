@@ -164,8 +164,6 @@ FORMAT_SIZE(struct disk_inode, 200);
 #define DISK_INODE_NO_LIFE UINT32_MAX /* in life: a cut of strays has not succeeded */
 /* In flags: a cut of the file's strays has begun, and has not ended (meta/stray.c). */
 #define DISK_INODE_CUTTING 0x00800000u
-/* In flags: the write lease was last given to an applier of the other site's changes. */
-#define DISK_INODE_BY_APPLIER 0x00400000u
 /* In flags: the file has had bytes in the metadata. A move of them to object 0 may have been begun
  * and given up, so there may be some. */
 #define DISK_INODE_FILLED 0x80000000u

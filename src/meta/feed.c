@@ -24,7 +24,8 @@
  *     on media before the first byte. The holder's times make the mark. If the holder is silent, or
  *     the group has lost its memory meanwhile, the file counts as written.
  * F3. The applier's changes get no marks, and it changes nothing that has one.
- * F4. A group takes changes of one applier: the session that has claimed the highest term.
+ * F4. A group takes changes of one applier: the session that has claimed the highest term. A former
+ *     one may only have the bytes cut whose size it could not tell any more (stray.c).
  * F5. A transaction that began before a volume was sent, and so has no marks, is not appended.
  * F6. The feed has rows only for inodes that the other site has, or that are here, and for the
  *     names that these have had. What is made and removed between two looks of the applier leaves
@@ -267,11 +268,12 @@ int feed_admit(struct meta_op *op, struct meta_txn *txn, enum rpc_type type)
 {
     struct txn_inode *inode;
     struct feed_rows rows;
-    if (op->req->session != op->mg->applier.session)
-        return -ERR_NOT_APPLIER;
-    txn->terms.applier = op->req->session;
+    const bool tidies = type == RPC_GROW && (op->req->flags & META_STRAYS);
+    if (op->req->session != op->mg->applier.session && (!tidies || PLANT(SITE_DEPOSED_UNCUT)))
+        return -ERR_NOT_APPLIER; /* F4 */
+    txn->terms.applier = op->mg->applier.session;
     txn->unlimited = true; /* the other site has acknowledged it */
-    if (type == RPC_FEED_STEP)
+    if (type == RPC_FEED_STEP || tidies)
         return 0;
     int result = txn_inode(txn, op->req->ino, &inode);
     if (result == 0)

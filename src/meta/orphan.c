@@ -45,9 +45,14 @@ void orphan_init(struct meta_group *mg)
 
 /* ---- becoming one ---------------------------------------------------------------------------- */
 
+bool orphan_has_strays(const struct disk_inode *row)
+{
+    return row->writer != 0 || row->life == DISK_INODE_NO_LIFE;
+}
+
 bool orphan_has_objects(const struct disk_inode *row)
 {
-    return S_ISREG(row->mode) && (!(row->flags & ATTR_INLINE) || row->writer != 0);
+    return S_ISREG(row->mode) && (!(row->flags & ATTR_INLINE) || orphan_has_strays(row));
 }
 
 /* No client has it open, and one record can delete all that belongs to it. */

@@ -22,6 +22,8 @@ void orphan_init(struct meta_group *mg);
 
 /* May the file have data in objects? A client that writes to it may not have told a size yet. */
 bool orphan_has_objects(const struct disk_inode *row);
+/* May a file have bytes behind its end? It has a writer, or a cut has not succeeded (stray.c). */
+bool orphan_has_strays(const struct disk_inode *row);
 /* The transaction takes the last name of inode: delete the inode with it, or make it an orphan. */
 void orphan_add(struct meta_txn *txn, struct txn_inode *inode);
 /* It makes inode without a name. The caller has it open. */

@@ -75,17 +75,16 @@ static may_yield int delete_data(struct meta_txn *txn, struct meta_orphan *orpha
                                  const struct txn_inode *inode)
 {
     struct meta_service *service = txn->mg->service;
-    uint64_t writer = inode->row.writer;
     if (!orphan_has_objects(&inode->row))
         return 0;
     int result = orphan_mark(txn->mg, orphan);
-    if (result == 0 && writer != 0)
+    if (result == 0 && inode->row.writer != 0)
         result = stop_writers(txn, inode);
     if (result < 0)
         return result;
     uint64_t end = MAX(inode->row.size, inode->row.promised);
-    return relocate_delete(service, txn_object(inode, 0),
-                           writer ? META_FILE_SIZE_MAX : MAX(end, (uint64_t)META_INLINE_MAX));
+    end = orphan_has_strays(&inode->row) ? META_FILE_SIZE_MAX : MAX(end, (uint64_t)META_INLINE_MAX);
+    return relocate_delete(service, txn_object(inode, 0), end);
 }
 
 /* 0: it is gone, or is no orphan. -EAGAIN: not yet. */

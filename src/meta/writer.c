@@ -56,8 +56,7 @@
  * Crash cases. The rows are in the group's log, so a new primary knows all writers. The holder
  * dies, or does not answer: after META_LEASE_NS and a margin it no longer tells its programs that
  * something is written, and the lease is taken from it. What it had written behind the end of the
- * file, without telling the size, is cut (stray.c). So is that of an applier whose place another
- * one has taken (F4 in feed.c). */
+ * file, without telling the size, is cut (stray.c). */
 #include "meta/writer.h"
 
 #include "base/hash.h"
@@ -111,13 +110,6 @@ struct handover {
     bool silent; /* somebody has stopped without a word */
 };
 
-/* Was the holder an applier that is one no more? It answers, but its sizes were refused. */
-static bool is_deposed(const struct meta_group *mg, const struct disk_inode *row, uint64_t holder)
-{
-    return (row->flags & DISK_INODE_BY_APPLIER) && holder != mg->applier.session &&
-           !PLANT(SITE_DEPOSED_UNCUT);
-}
-
 /* The row says so, if it still names the one who had it. */
 static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct handover *over)
 {
@@ -131,7 +123,7 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
         inode->row.change += over->to != 0; /* as writer_grant does */
         inode->row.grants += over->to != 0;
         inode->dirty = true;
-        if (over->silent || is_deposed(mg, &inode->row, over->from))
+        if (over->silent)
             result = strays_cut(op, inode);
         if (result == 0 && over->silent)
             result = feed_mark_silent(&txn, inode);
@@ -321,8 +313,6 @@ int writer_grant(struct meta_op *op, struct meta_txn *txn, struct txn_inode *ino
             writer_changes(inode);
         row->writer =
             wanted && !(op->req->flags & META_ALONE) && !op->applies ? META_WRITERS : session;
-        row->flags &= ~DISK_INODE_BY_APPLIER;
-        row->flags |= op->applies ? DISK_INODE_BY_APPLIER : 0;
         row->change++; /* so that the new holder can tell this grant from one that was recalled */
         inode->dirty = true;
         inode->data = true; /* L1 */
