@@ -324,6 +324,10 @@ void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *ro
 
 int op_admit(const struct meta_op *op)
 {
+    /* A relay passes a node on as an administrator. What an applier sends that way must not count
+     * as a program's change: it would get a mark, and no term would shut it out (F4 in feed.c). */
+    if (op->applies && op->request->caller.role != KEY_NODE)
+        return -EPERM;
     return group_admit(op->service->host, &op->sender);
 }
 
@@ -658,8 +662,7 @@ void meta_serve(struct meta_service *service, const struct meta_verb *verb,
         .deadline_ns = env_now_ns() + META_OP_PATIENCE_NS,
         .locks = verb->change != NULL,
         .grows = verb->type == RPC_GROW,
-        .applies = request->caller.role == KEY_NODE &&
-                   (((const struct wire_meta_req *)request->body)->flags & META_APPLIES),
+        .applies = ((const struct wire_meta_req *)request->body)->flags & META_APPLIES,
     };
     int result = meta_find_serving(service, request->header->group, request->header->epoch,
                                    verb->change != NULL, &op.mg);
