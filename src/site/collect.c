@@ -43,6 +43,7 @@ struct collector {
     struct offers sent;
     bool watched[MAP_NODES_MAX + 1];
     struct memo memos[MEMOS];
+    struct memo spare; /* for an inode whose place another one keeps; it lasts until the next one */
 };
 
 void offers_fini(struct offers *offers)
@@ -197,11 +198,18 @@ static void ask_for(struct turn *turn, uint64_t ino, enum why why)
         turn->whys[count] = (uint8_t)why;
 }
 
+/* A file that waits for its recall keeps its place. Else two of them would push each other out, and
+ * wait anew for ever. The one that comes second has no memory, and is recalled at once. */
 static struct memo *memo_of(const struct site *site, uint64_t ino)
 {
     struct memo *memo = &site->collector->memos[hash_u64(ino) % MEMOS];
-    if (memo->ino != ino)
-        *memo = (struct memo){.ino = ino};
+    if (memo->ino == ino)
+        return memo;
+    if (memo->busy_ns != 0 && env_now_ns() < memo->busy_ns + BUSY_NS) {
+        site->collector->spare = (struct memo){.ino = ino, .busy_ns = env_now_ns()};
+        return &site->collector->spare;
+    }
+    *memo = (struct memo){.ino = ino};
     return memo;
 }
 
@@ -210,7 +218,7 @@ static struct memo *memo_of(const struct site *site, uint64_t ino)
 static bool may_recall(struct site *site, const struct offer *offer)
 {
     struct memo *memo = memo_of(site, offer->head.ino);
-    const uint64_t now_ns = env_now_ns();
+    const uint64_t now_ns = env_now_ns(); /* not before that of a spare memo */
     const uint64_t pass_ns = offer->head.size / (BUSY_BYTES_PER_S / 1000) * NS_PER_MS;
     if (memo->busy_ns == 0)
         memo->busy_ns = now_ns + (AGAIN_NS << memo->tries) + MIN(pass_ns, BUSY_NS);
