@@ -281,7 +281,9 @@ uint32_t meta_life(const struct meta_service *service, uint64_t ino)
 
 uint64_t meta_next_order(struct meta_group *mg)
 {
-    return (uint64_t)group_epoch(mg->group) << 32 | ++mg->truncations;
+    /* The group of a former primary goes on as a backup, in the epoch of the next one. */
+    const uint64_t epoch = mg->dead ? 0 : group_epoch(mg->group);
+    return epoch << 32 | ++mg->truncations;
 }
 
 int meta_order_of(struct meta_group *mg, bool flush, uint32_t *ret_epoch)

@@ -178,7 +178,7 @@ struct meta_group *meta_group_get(struct meta_group *mg);
 void meta_group_put(struct meta_group *mg);
 
 /* Of truncations, in order of execution: the inode is locked, and another primary has a greater
- * epoch. */
+ * epoch. What a former primary still begins has the lowest orders. */
 uint64_t meta_next_order(struct meta_group *mg);
 
 /* The group that serves an inode. -ERR_STALE_MAP: no map yet. */
