@@ -218,7 +218,7 @@ static struct memo *memo_of(const struct site *site, uint64_t ino)
 static bool may_recall(struct site *site, const struct offer *offer)
 {
     struct memo *memo = memo_of(site, offer->head.ino);
-    const uint64_t now_ns = env_now_ns(); /* not before that of a spare memo */
+    const uint64_t now_ns = env_now_ns(); /* after memo_of, so that a spare memo is due */
     const uint64_t pass_ns = offer->head.size / (BUSY_BYTES_PER_S / 1000) * NS_PER_MS;
     if (memo->busy_ns == 0)
         memo->busy_ns = now_ns + (AGAIN_NS << memo->tries) + MIN(pass_ns, BUSY_NS);
