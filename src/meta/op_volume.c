@@ -24,6 +24,7 @@
  * are, and cannot be linked there. */
 #include <sys/stat.h>
 
+#include "base/plant.h"
 #include "meta/clone.h"
 #include "meta/op.h"
 #include "meta/take.h"
@@ -101,6 +102,8 @@ may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
         if (result < 0)
             return result;
         dir->row.volume = wanted;
+        if (!PLANT(META_BORN_ELSEWHERE))
+            dir->row.born = 0; /* V4 of past.c; while no snapshot is known, nobody else sets it */
         dir->marks |= FEED_BIT(FEED_BORDER);
         op_touch(op, dir);
     }

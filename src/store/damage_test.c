@@ -131,6 +131,8 @@ static void superblock_lost(void *arg)
 
 /* ---- journal ---- */
 
+static uint64_t written_next_lsn;
+
 static void journal_written(void *arg)
 {
     struct world *world = arg;
@@ -178,6 +180,51 @@ static void test_journal_damage(void **state)
     world_crash(&world, true);
     world_run(&world, journal_clean_again, &world);
     world_fini(&world);
+}
+
+/* Nothing behind the last entry proves that it was durable. */
+static void test_journal_end_unreadable(void **state)
+{
+    struct world world;
+    world_init(&world, 5, 64);
+    world_run(&world, journal_written, &world);
+    uint64_t tail =
+        segment_block(world.store, world.store->journal.segment) + world.store->journal.block;
+    world_crash(&world, false);
+    sim_disk_break(world.sim, "disk", (tail - 3) * STORE_BLOCK_BYTES, 3 * STORE_BLOCK_BYTES);
+    world_run(&world, journal_reopened, &world);
+    world_fini(&world);
+}
+
+static void set_read_errors(struct world *world, uint32_t ppm)
+{
+    struct sim_disk_config config = *sim_disk_config(world->sim, "disk");
+    config.read_error_ppm = ppm;
+    sim_disk_configure(world->sim, "disk", &config);
+}
+
+static void journal_opened_with_errors(void *arg)
+{
+    struct world *world = arg;
+    set_read_errors(world, 250000);
+    world_open(world);
+    set_read_errors(world, 0);
+    if (world->open_result == 0 && !world->store->health.journal_damaged)
+        CHECK(world, world->store->journal.next_lsn >= written_next_lsn);
+}
+
+/* A store that opens without a complaint has all that was durable. */
+static void test_journal_read_errors(void **state)
+{
+    for (uint64_t seed = 1; seed <= 40; seed++) {
+        struct world world;
+        world_init(&world, seed, 64);
+        world_run(&world, journal_written, &world);
+        written_next_lsn = world.store->journal.next_lsn;
+        world_crash(&world, false);
+        world_run(&world, journal_opened_with_errors, &world);
+        world_fini(&world);
+    }
 }
 
 /* ---- device ---- */
@@ -318,10 +365,15 @@ static void test_format_cut(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_one_copy),       cmocka_unit_test(test_both_copies),
-        cmocka_unit_test(test_many_changes),   cmocka_unit_test(test_superblock),
-        cmocka_unit_test(test_journal_damage), cmocka_unit_test(test_fenced),
-        cmocka_unit_test(test_refused),        cmocka_unit_test(test_format_cut)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_one_copy),
+                                       cmocka_unit_test(test_both_copies),
+                                       cmocka_unit_test(test_many_changes),
+                                       cmocka_unit_test(test_superblock),
+                                       cmocka_unit_test(test_journal_damage),
+                                       cmocka_unit_test(test_fenced),
+                                       cmocka_unit_test(test_refused),
+                                       cmocka_unit_test(test_format_cut),
+                                       cmocka_unit_test(test_journal_end_unreadable),
+                                       cmocka_unit_test(test_journal_read_errors)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

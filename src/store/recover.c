@@ -7,7 +7,8 @@
  * they name did not. So these extents are read and compared with the checksum in the record. The
  * tail is cut at the first entry with an extent that fails.
  *
- * R1  What is replayed is a prefix of what was journaled, and contains all that was durable.
+ * R1  What is replayed is a prefix of what was journaled, and contains all that was durable. If
+ *     a read fails, the journal counts as damaged, or the store does not open.
  * R2  Replay computes the same table, the same live counts and the same pins as at run time, since
  *     the segment table holds the counts as of the first record replayed. The exception are
  *     segments whose data was gone before they were used for nodes (S5).
@@ -120,34 +121,38 @@ static int record_next(const struct store *store, struct reader *reader, struct 
     return 0;
 }
 
-static may_yield bool extents_intact(struct store *store, const struct record_view *view,
-                                     uint8_t *buffer)
+/* -EIO: one cannot be read. -ERR_CORRUPT_DISK: one has other bytes. */
+static may_yield int check_extents(struct store *store, const struct record_view *view,
+                                   uint8_t *buffer)
 {
     for (uint32_t i = 0; i < view->head.extent_count; i++) {
         const struct disk_record_extent *extent = &view->extents[i];
         uint32_t bytes = extent->blocks * STORE_BLOCK_BYTES;
         if (!(extent->flags & DISK_EXTENT_CRC))
             continue;
-        if (disk_read(store->disk, extent->block * STORE_BLOCK_BYTES, buffer, bytes) < 0 ||
-            crc32c(0, buffer, bytes) != extent->crc)
-            return false;
+        if (disk_read(store->disk, extent->block * STORE_BLOCK_BYTES, buffer, bytes) < 0)
+            return -EIO;
+        if (crc32c(0, buffer, bytes) != extent->crc)
+            return -ERR_CORRUPT_DISK;
     }
-    return true;
+    return 0;
 }
 
-static may_yield bool entry_intact(struct store *store, const struct disk_journal_entry *entry)
+static may_yield int check_entry(struct store *store, const struct disk_journal_entry *entry)
 {
     uint8_t *buffer =
         mem_alloc_aligned(STORE_EXTENT_BLOCKS_MAX * STORE_BLOCK_BYTES, STORE_BLOCK_BYTES);
     struct reader reader;
     reader_init(&reader, entry + 1, entry->bytes - sizeof *entry);
-    bool intact = true;
-    for (uint32_t i = 0; i < entry->count && intact; i++) {
+    int result = 0;
+    for (uint32_t i = 0; i < entry->count && result == 0; i++) {
         struct record_view view;
-        intact = record_next(store, &reader, &view) == 0 && extents_intact(store, &view, buffer);
+        result = record_next(store, &reader, &view);
+        if (result == 0)
+            result = check_extents(store, &view, buffer);
     }
     mem_free(buffer);
-    return intact;
+    return result;
 }
 
 static int replay_log(struct store *store, const struct record_view *view, uint64_t lsn)
@@ -255,13 +260,19 @@ static may_yield int replay_all(struct store *store, struct outcome *outcome)
     const struct disk_journal_entry *entry;
     for (uint32_t i = 0; i < outcome->entries && result == 0; i++) {
         entry = scan_next(&scan);
-        if (!entry)
-            break; /* read well a moment ago: a failing device; stop here */
+        if (!entry || (scan.unread && !outcome->damaged)) { /* R1 */
+            log_error("store-replay-failed", "lsn=%llu error=EIO why=\"it was read a moment ago\"",
+                      (unsigned long long)scan.at.lsn);
+            result = PLANT(STORE_REPLAY_SHORT) ? 0 : -EIO;
+            break;
+        }
         bool trusted =
             entry->lsn + entry->count - 1 <= outcome->flushed_lsn || PLANT(STORE_TAIL_TRUSTED);
-        if (!trusted && !entry_intact(store, entry)) {
-            log_info("store-journal-cut", "lsn=%llu data is missing",
-                     (unsigned long long)entry->lsn);
+        const int tail = trusted ? 0 : check_entry(store, entry);
+        if (tail < 0) {
+            log_info("store-journal-cut", "lsn=%llu data %s", (unsigned long long)entry->lsn,
+                     tail == -EIO ? "cannot be read" : "is missing");
+            outcome->damaged |= tail == -EIO; /* it may have been durable */
             scan.at = scan.before;
             break;
         }

@@ -7,7 +7,8 @@
  *
  * The end is either the *torn tail* (what was being written when the power failed) or *damage*. It
  * is damage if something proves that more had been durable: the superblock's flushed_lsn, or a
- * later valid entry whose flushed_lsn is at or behind the end.
+ * later valid entry whose flushed_lsn is at or behind the end. It is damage, too, if a block on the
+ * way cannot be read: nobody knows what it holds.
  */
 #include "store/scan.h"
 
@@ -43,8 +44,19 @@ void scan_fini(struct scan *scan)
     scan->window = NULL;
 }
 
-/* Load up to count blocks from block (absolute) into the window; fewer at the segment's end. NULL:
- * read error. */
+static may_yield bool load(struct scan *scan, uint64_t block, uint32_t blocks)
+{
+    scan->window_blocks = 0;
+    if (disk_read(scan->store->disk, block * STORE_BLOCK_BYTES, scan->window->data,
+                  blocks * STORE_BLOCK_BYTES) < 0)
+        return false;
+    scan->window_block = block;
+    scan->window_blocks = blocks;
+    return true;
+}
+
+/* The bytes of those blocks (absolute). The window reads ahead, but not where that has failed: a
+ * bad sector must not hide the entries before it. NULL: read error. */
 static may_yield const uint8_t *look(struct scan *scan, uint64_t block, uint32_t blocks)
 {
     uint64_t end = scan->window_block + scan->window_blocks;
@@ -53,12 +65,12 @@ static may_yield const uint8_t *look(struct scan *scan, uint64_t block, uint32_t
             (block / scan->store->segment_blocks + 1) * scan->store->segment_blocks;
         uint64_t room = MIN((uint64_t)WINDOW_BYTES / STORE_BLOCK_BYTES, segment_end - block);
         assert(blocks <= room);
-        scan->window_blocks = 0;
-        if (disk_read(scan->store->disk, block * STORE_BLOCK_BYTES, scan->window->data,
-                      room * STORE_BLOCK_BYTES) < 0)
+        if (segment_end != scan->bad_segment_end && !load(scan, block, (uint32_t)room))
+            scan->bad_segment_end = segment_end;
+        if (segment_end == scan->bad_segment_end && !load(scan, block, blocks)) {
+            scan->unread = !PLANT(STORE_UNREAD_IS_END);
             return NULL;
-        scan->window_block = block;
-        scan->window_blocks = (uint32_t)room;
+        }
     }
     return scan->window->data + (block - scan->window_block) * STORE_BLOCK_BYTES;
 }
@@ -148,6 +160,11 @@ static may_yield bool proof_in(struct scan *scan, uint32_t segment, uint32_t blo
 
 bool scan_damaged(struct scan *scan)
 {
+    if (scan->unread) {
+        log_error("store-journal-damaged", "ends at lsn=%llu, and a block of it cannot be read",
+                  (unsigned long long)scan->at.lsn);
+        return true;
+    }
     if (scan->flushed_lsn >= scan->at.lsn) {
         log_error("store-journal-damaged", "ends at lsn=%llu, was durable up to %llu",
                   (unsigned long long)scan->at.lsn, (unsigned long long)scan->flushed_lsn);

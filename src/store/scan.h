@@ -23,6 +23,8 @@ struct scan {
     struct buf *window;
     uint64_t window_block;
     uint32_t window_blocks;
+    bool unread;              /* a block that was needed could not be read */
+    uint64_t bad_segment_end; /* of the segment in which reading ahead has failed last */
 };
 
 /* Start where the superblock says. -EIO: nothing to fini. */
@@ -30,7 +32,7 @@ may_yield must_check int scan_init(struct scan *scan, struct store *store);
 void scan_fini(struct scan *scan);
 /* The next entry (valid until the next call), or NULL: the end is at scan->at. */
 may_yield const struct disk_journal_entry *scan_next(struct scan *scan);
-/* After the end: was there more that had been durable? Logs the finding. */
+/* After the end: may there have been more that was durable? Logs the finding. */
 may_yield bool scan_damaged(struct scan *scan);
 /* Read a segment's head. -EIO, -ERR_CORRUPT_DISK. */
 may_yield must_check int scan_head(struct scan *scan, uint32_t segment,

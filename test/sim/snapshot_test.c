@@ -7,7 +7,9 @@
  * Second part: two mounts count in turns, each in a file of its own, and one tells the other past
  * the file system. Meanwhile snapshots are taken. In each, the second file is as far as the first
  * one, or one behind. In some seeds the first one closes its file now and then, and a third mount
- * is silent while snapshots are taken. Virtual time; arguments: seeds. */
+ * is silent while snapshots are taken.
+ * Third part: a directory that was made after a snapshot becomes a volume when that snapshot is
+ * gone. The first snapshot of the new volume sees it. Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
@@ -327,6 +329,31 @@ static void count_take_fiber(void *arg)
 
 /* ---- the run --------------------------------------------------------------------------------- */
 
+/* ---- third part ------------------------------------------------------------------------------ */
+
+static void border_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client *client = run->now->client;
+    const struct client_place dir = {run->volume, slice_of("w", 1)};
+    struct wire_attr attr = {0};
+    uint32_t silent;
+    take(run, 0);
+    CHECK(client_mknod(client, &root, &dir, S_IFDIR | 0755, 0, &attr));
+    forget(run, 0);
+    fiber_sleep(15 * NS_PER_S); /* all groups forget it */
+    const struct map_volume volume = {.root = attr.ino, .parent = attr.volume};
+    const struct client_place shot = {attr.ino, slice_of("s", 1)};
+    CHECK(map_client_add_volume(run->now->map, &volume, env_now_ns() + PATIENCE_NS));
+    CHECK(client_set_volume(client, &root, attr.ino, true));
+    CHECK(client_snapshot(client, &root, &shot, true, &silent));
+    (void)dir_of(run, "/v/w/.snapshots/s");
+    CHECK(client_snapshot(client, &root, &shot, false, &silent));
+    run->done = true;
+}
+
+/* ---- the run --------------------------------------------------------------------------------- */
+
 static void step(struct run *run, uint32_t mount, fiber_fn fn)
 {
     run->now = &run->mounts[mount];
@@ -378,6 +405,7 @@ static bool run_seed(uint64_t seed, bool asked)
         step(run, below(run, MOUNTS), snapshot_fiber);
     }
     step(run, 0, end_fiber);
+    step(run, 0, border_fiber);
     count_in_turns(run);
     sim_run_for(run->cluster.sim, 15 * NS_PER_S); /* what nobody sees any more goes */
     if (!run->failed && cluster_fsck(&run->cluster, true, &counts) > 0)
