@@ -7,7 +7,8 @@
  * Way. A file that may have holes says so (ATTR_SPARSE): once somebody has made it longer without
  * writing, written behind its end, punched a hole, or asked for room. Of such a file, all groups
  * that may have a part are asked what they have. Of others nobody is asked: their blocks follow
- * from the size.
+ * from the size. But the flag comes from mounts, which may lie. So who looks for data in a large
+ * file asks in any case: the other site would else be sent terabytes of zeroes.
  *
  * Promised blocks (op_fallocate.c) count as room, and are holes for those who look for data.
  *
@@ -24,7 +25,8 @@
 #include "base/mem.h"
 
 enum { WIDTH = 32, BLOCKS = OBJECT_BYTES / DATA_BLOCK_BYTES };
-#define NOWHERE UINT64_MAX
+#define NOWHERE        UINT64_MAX
+#define BELIEVED_BYTES (1024 * MIB)
 
 /* What one group has of the file, from a position on. */
 struct part {
@@ -246,7 +248,8 @@ int client_seek(struct client_file *file, uint64_t offset, bool hole, uint64_t *
         result = client_inode_refresh(inode);
     uint64_t size = inode->attr.size, at = offset / DATA_BLOCK_BYTES;
     uint64_t end = div_up(size, DATA_BLOCK_BYTES);
-    bool is_sparse = (inode->attr.flags & ATTR_SPARSE) && !client_inode_inline(inode) &&
+    const bool doubts = !hole && size > BELIEVED_BYTES;
+    bool is_sparse = ((inode->attr.flags & ATTR_SPARSE) || doubts) && !client_inode_inline(inode) &&
                      !client_is_past(inode->ino);
     if (result == 0 && offset >= size)
         result = -ENXIO;
