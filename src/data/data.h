@@ -84,7 +84,8 @@ void data_bucket_from_config(const struct object_config *config, struct map_buck
                              struct map_bucket_secrets *secrets);
 /* Cells that this target still has to give away, since it is drained. 0 also if it is to stay. */
 uint64_t data_service_cells_left(const struct data_service *service);
-/* By a map of that version or a later one, was no cell of the group's packs missing? */
+/* By a map of that version or a later one, was no cell of the group's packs missing? Also true if
+ * the only ones are of packs with more cells than the cluster has nodes. */
 bool data_packs_kept(const struct data_service *service, uint32_t group, uint64_t version);
 /* Read and verify everything on this node's device, in physical order, at most rate_bytes_per_s (0:
  * no limit), and repair what is damaged. Scrubs also run by themselves; this call starts one now.

@@ -529,7 +529,12 @@ void data_service_packs(const struct data_service *service, struct data_packs *r
 bool data_packs_kept(const struct data_service *service, uint32_t group, uint64_t version)
 {
     const struct data_group *dg = data_group_find(service, group);
-    return !service->packs || (dg && dg->keeping.whole >= version);
+    if (!service->packs || !dg)
+        return !service->packs;
+    const struct data_packs *packs = &dg->keeping.packs;
+    const uint32_t nodes = map_client_view(service->asker.map)->header->node_count;
+    return dg->keeping.whole >= version ||
+           (packs->hosts_needed > nodes && packs->missing == packs->homeless);
 }
 
 /* All that data_pack_some and data_rest_look go by. */

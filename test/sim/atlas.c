@@ -227,6 +227,7 @@ static void disk_lies(struct world *world, uint32_t node)
 static void bucket_fails(struct world *world)
 {
     const uint32_t how = world_below(world, 6);
+    world->bucket = (struct doubt){.begin_ns = world_bucket_wait_ns(world)};
     if (how < 3)
         object_sim_set_faults(
             world->store,
@@ -246,7 +247,8 @@ static void doubt_begin(struct world *world, enum fault_kind kind)
     if (!is_doubtful(kind))
         return;
     assert(world->doubt_count < DOUBTS_MAX);
-    world->doubts[world->doubt_count++].begin_ns = world_now_ns(world);
+    /* What a client has acknowledged may still wait for the bucket. */
+    world->doubts[world->doubt_count++].begin_ns = world_bucket_wait_ns(world);
 }
 
 static void harm_client(struct world *world, const struct damage *damage)
@@ -337,6 +339,8 @@ static void damage_end(struct world *world, const struct damage *damage)
         if (world->doubts[i].end_ns == 0)
             world->doubts[i].end_ns = world_now_ns(world);
     }
+    if (damage->kind == FAULT_BUCKET)
+        world->bucket.end_ns = world_now_ns(world);
     world_tell(world, "---- %s ends, node %u", fault_name(damage->kind), damage->node + 1);
     switch (damage->kind) {
     case FAULT_MEMORY:

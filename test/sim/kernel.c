@@ -49,6 +49,7 @@ struct dentry {
     uint64_t dir;
     char name[NAME_BYTES];
     uint64_t ino;
+    uint64_t shown; /* to programs: another number if ino is a stand-in (front/fuse/moved.c) */
     uint64_t until_ns;
 };
 
@@ -199,6 +200,7 @@ static void learn_name(struct kernel *kernel, const struct client_place *place,
         dentry = calloc(1, sizeof *dentry);
         dentry->serial = ++kernel->last_serial;
         dentry->ino = entry->nodeid;
+        dentry->shown = entry->attr.ino;
         dentry_name(dentry, place);
         list_push_back(&kernel->dentries, &dentry->link);
     }
@@ -278,12 +280,15 @@ int kernel_lookup(struct kernel *kernel, const struct client_place *place, uint6
     struct inode *dir = inode_take(kernel, place->dir);
     const struct dentry *dentry = dentry_find(kernel, place);
     if (dentry) {
-        *ret_ino = dentry->ino;
+        *ret_ino = dentry->shown;
         if (env_now_ns() <= dentry->until_ns || revalidate(kernel, place, dentry))
             return 0;
     }
     lock_take(&dir->lock, false);
     int result = look_up_locked(kernel, place, false, ret_ino);
+    dentry = dentry_find(kernel, place);
+    if (result == 0 && dentry && dentry->ino == *ret_ino)
+        *ret_ino = dentry->shown;
     lock_give(&dir->lock);
     return result;
 }

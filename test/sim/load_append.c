@@ -43,7 +43,7 @@ static may_yield void append_one(struct world_client *client)
     struct client_file *open;
     int result = client_open(client->client, &writes, world->appends.inos[file], &open);
     if (result < 0) {
-        world_fail(world, "open of /append%u: %s", file, error_name(result));
+        world_open_failed(world, "/append", file, result);
         return;
     }
     struct buf *buf = buf_new(cells * CELL_BYTES);

@@ -190,7 +190,7 @@ static void step(struct world_client *client)
     choose(world, &op);
     int result = file_open(client, op.file);
     if (result < 0) {
-        world_fail(world, "open of file %u: %s", op.file, error_name(result));
+        world_open_failed(world, "/files/file", op.file, result);
         return;
     }
     uint32_t number = files_begin(&world->files, &op, world_now_ns(world));

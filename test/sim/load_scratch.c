@@ -78,10 +78,17 @@ static int look(struct scratch *scratch)
 
 static void end(struct scratch *scratch, const char **ret_verb, int *ret_result)
 {
-    *ret_verb = "unlink when full";
+    *ret_verb = "unlink without bytes";
     *ret_result =
         client_unlink(scratch->client, &world_root, scratch->place.dir, scratch->place.name);
     (void)client_release(scratch->file); /* lazy; nothing depends on it */
+}
+
+/* The mount may have lost its write lease just while the file got other copies (docs/limits.md). */
+static bool has_moved(const struct world *world, int result)
+{
+    return result == -EIO && (world->scenario.loads & 1u << LOAD_COPIES) &&
+           !world_is_sure(world, world_now_ns(world));
 }
 
 static void live(struct scratch *scratch, const char **ret_verb, int *ret_result)
@@ -96,7 +103,7 @@ static void live(struct scratch *scratch, const char **ret_verb, int *ret_result
         return;
     *ret_verb = "write";
     *ret_result = write_all(scratch);
-    if (world_is_full(scratch->world, *ret_result)) {
+    if (world_is_full(scratch->world, *ret_result) || has_moved(scratch->world, *ret_result)) {
         end(scratch, ret_verb, ret_result);
         return;
     }

@@ -25,8 +25,6 @@
 #define STALL_TRASH_DEATH_NS (20 * NS_PER_S)
 /* Who takes a snapshot waits for mounts that are silent, and for a second attempt. */
 #define STALL_SNAPSHOT_MAX_NS (25 * NS_PER_S)
-/* A GET that the store has swallowed ends after 20 s, and later readers wait for it. */
-#define BUCKET_AFTER_NS (21 * NS_PER_S)
 
 static const uint32_t losses = 1u << FAULT_CRASH | 1u << FAULT_POWER | 1u << FAULT_PAUSE |
                                1u << FAULT_CUT | 1u << FAULT_RESET | 1u << FAULT_CLIENT |

@@ -124,6 +124,22 @@ bool world_is_sure(const struct world *world, uint64_t acknowledged_ns)
     return true;
 }
 
+#define IO_TIMEOUT_NS (60 * NS_PER_S) /* the default of clients */
+
+uint64_t world_bucket_wait_ns(const struct world *world)
+{
+    const struct doubt *bucket = &world->bucket;
+    const uint64_t now_ns = world_now_ns(world);
+    const bool over = bucket->end_ns != 0 && now_ns > bucket->end_ns + BUCKET_AFTER_NS;
+    return bucket->begin_ns == 0 || over ? now_ns : bucket->begin_ns;
+}
+
+void world_open_failed(struct world *world, const char *name, uint32_t number, int result)
+{
+    if (result != -EIO || world_now_ns(world) < world_bucket_wait_ns(world) + IO_TIMEOUT_NS)
+        world_fail(world, "open of %s%u: %s", name, number, error_name(result));
+}
+
 /* ---- nodes -------------------------------------------------------------------------------- */
 
 /* W3. */

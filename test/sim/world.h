@@ -96,6 +96,7 @@ struct world {
         uint64_t end_ns;
     } doubts[DOUBTS_MAX]; /* when a client was dead, or cut off */
     uint32_t doubt_count;
+    struct doubt bucket; /* the last time in which requests may have waited for it all along */
     uint64_t fill_free_bytes; /* before all */
     struct stalls stalls;
     struct upgrade upgrade;
@@ -164,6 +165,13 @@ may_yield bool world_wait_whole(struct world *world);
 /* Clients send what they write a moment after they acknowledge it. Was every client alive and in
  * touch around that time, so that it came to the servers? */
 bool world_is_sure(const struct world *world, uint64_t acknowledged_ns);
+/* A GET that the store has swallowed ends after 20 s, and later readers wait for it. */
+#define BUCKET_AFTER_NS (21 * NS_PER_S)
+/* Since when a request may have been waiting for the bucket; now, if none can be. */
+uint64_t world_bucket_wait_ns(const struct world *world);
+/* An open has failed. That is a failure of the run, unless it has waited in vain for a mount whose
+ * writes wait for the bucket. */
+void world_open_failed(struct world *world, const char *name, uint32_t number, int result);
 /* Sleep, restarting nodes whose process has ended. */
 may_yield void world_hold(struct world *world, uint64_t duration_ns);
 
