@@ -76,10 +76,13 @@ void rpc_tell(const struct rpc_conn *rconn, uint32_t type, int status, const voi
         witness->saw(witness->context, &act);
 }
 
-/* Not so what only says "ask again", nor the many steps of a check, a warmup or a watch. */
+/* Not so what only says "ask again", nor the many steps of a check, a warmup or a watch, nor
+ * what is read for the other site. */
 static bool is_act(uint32_t type, int status)
 {
-    if ((type == RPC_TIER_CHECK || type == RPC_TIER_WARM || type == RPC_TOP) && status != -EPERM)
+    const bool is_step = type == RPC_TIER_CHECK || type == RPC_TIER_WARM || type == RPC_TOP ||
+                         type == RPC_FEED_LIST || type == RPC_FEED_GET;
+    if (is_step && status != -EPERM)
         return false;
     if (type == RPC_TRACE && status == 0) /* its beginning has another status */
         return false;
