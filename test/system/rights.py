@@ -4,6 +4,7 @@ import os
 import shutil
 import struct
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -85,6 +86,41 @@ def closed_files(a, b):
         put(f"{a}/closed{i}", "secret", 0o600)
         result = as_user(STRANGER, [], lambda path=f"{b}/closed{i}": hammer(path))()
         check(result == {"secrets": 0}, f"what was closed stays closed: {result}")
+
+
+def may_read(path):
+    os.setegid(STRANGER)
+    os.seteuid(STRANGER)
+    try:
+        return os.access(path, os.R_OK, effective_ids=True)
+    finally:
+        os.seteuid(0)
+        os.setegid(0)
+
+
+def busy_inodes(a, b):
+    """The kernel drops an answer if the inode has changed since it asked, and then goes by the rights that it had."""
+    put(f"{a}/grown", "short", 0o600)
+    put(f"{b}/grown", "somewhat longer", 0o666)
+    check(may_read(f"{a}/grown"), "a file that has grown elsewhere has its new mode here")
+    put(f"{a}/written", "")
+    os.mkdir(f"{a}/filled")
+    for name, work in (("written", "fd = os.open(p, os.O_WRONLY)\nwhile True: os.pwrite(fd, b'x', 0)"),
+                       ("filled", "while True: os.mknod(p + '/x'); os.unlink(p + '/x')")):
+        busy = subprocess.Popen([sys.executable, "-c", f"import os, sys\np = sys.argv[1]\nprint(flush=True)\n{work}", f"{a}/{name}"],
+                                stdout=subprocess.PIPE)
+        try:
+            busy.stdout.readline()
+            wrong = 0
+            for mode in (0o700, 0o777) * ROUNDS:
+                os.chmod(f"{b}/{name}", mode)
+                wrong += may_read(f"{a}/{name}") != (mode == 0o777)
+            check(busy.poll() is None, "the other program is still at work")
+        finally:
+            busy.kill()
+            busy.communicate()
+        allowed = name == "filled"  # one check in 5000 goes wrong in a directory (docs/limits.md)
+        check(wrong <= allowed, f"{name}: {wrong} of {2 * ROUNDS} checks went by the old mode")
 
 
 def team(a, b):
@@ -238,6 +274,7 @@ def test():
     try:
         create_races(demo.mnt, other)
         closed_files(demo.mnt, other)
+        busy_inodes(demo.mnt, other)
         team(demo.mnt, other)
         lists(demo.mnt, other)
         owners(demo.mnt, other)

@@ -11,15 +11,24 @@
  * in a directory.
  *
  * Invariants.
- * C1. An answer from before the answer to a change has been taken, or is dropped.
- * C2. A later answer to a request from before the change is valid for no time. */
+ * C1. An answer from before the answer to a change has been taken, or is dropped, or is valid
+ *     for no time.
+ * C2. A later answer to a request from before the change is valid for no time.
+ * C3. An answer that has brought a directory new rights gets time to be taken. If it were dropped,
+ *     the kernel would let its program in, or refuse it, by the old ones.
+ *
+ * Limits. A notification may leave between the kernel's question and the first answer with new
+ * rights. Then one check goes by the old ones. */
 #include "front/fuse/changed.h"
+
+#include <sys/stat.h>
 
 #include "base/hash.h"
 #include "base/plant.h"
 #include "front/fuse/fuse_internal.h"
 
 #define SEVERAL   UINT32_MAX
+#define TAKEN_NS  (20 * NS_PER_MS) /* the thread that has asked runs on by then */
 #define FORGET_NS (50 * NS_PER_MS) /* the same rename may have the directory locked */
 
 static struct fuse_changed *row_of(const struct fuse_request *request, uint64_t ino)
@@ -27,13 +36,29 @@ static struct fuse_changed *row_of(const struct fuse_request *request, uint64_t 
     return &request->front->changed[hash_u64(ino) % FUSE_NAMED];
 }
 
+void fuse_answers_dropped(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_changed *row = &front->changed[hash_u64(ino) % FUSE_NAMED];
+    *row = (struct fuse_changed){.ino = ino, .ns = row->ns, .dropped = true};
+}
+
+void fuse_await_rights(const struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_inode *dir = fuse_inode_find(front, ino);
+    if (dir && dir->rights_ns != 0 && env_now_ns() < dir->rights_ns + TAKEN_NS)
+        fiber_sleep(dir->rights_ns + TAKEN_NS - env_now_ns());
+}
+
 void fuse_changed(struct fuse_request *request, uint64_t ino)
 {
     struct fuse_changed *row = row_of(request, ino);
     const bool taken = row->ino == ino && (row->thread == 0 || row->thread == request->head.pid);
     *row = (struct fuse_changed){.ino = ino, .ns = env_now_ns()};
-    if (!taken && !PLANT(FUSE_CHANGE_UNTOLD))
-        fuse_forget_attr(request, ino); /* C1 */
+    if (taken || PLANT(FUSE_CHANGE_UNTOLD))
+        return;
+    fuse_await_rights(request->front, ino);
+    if (row->ino != ino || !row->dropped) /* by a recall meanwhile; newer rights may follow that */
+        fuse_forget_attr(request, ino);   /* C1 */
 }
 
 void fuse_name_changed(struct fuse_request *request, uint64_t node,
@@ -48,15 +73,27 @@ void fuse_name_changed(struct fuse_request *request, uint64_t node,
     fuse_notice_put(notice);
 }
 
+/* C3. The kernel takes the answer to SETATTR in any case. */
+static void note_rights(const struct fuse_request *request, const struct wire_attr *attr)
+{
+    struct fuse_inode *dir =
+        S_ISDIR(attr->mode) ? fuse_inode_find(request->front, attr->ino) : NULL;
+    if (dir && request->head.opcode != FUSE_SETATTR &&
+        (dir->attr.mode != attr->mode || dir->attr.uid != attr->uid || dir->attr.gid != attr->gid))
+        dir->rights_ns = env_now_ns();
+}
+
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr)
 {
     struct fuse_changed *row = row_of(request, attr->ino);
     const uint32_t thread = request->head.pid; /* 0 in another namespace of processes */
     if (request->node != request->head.nodeid && attr->ino == request->head.nodeid)
         return 0; /* D1 in inodes.c */
+    note_rights(request, attr);
     if (row->ns >= request->begun_ns && row->ino != 0)
         return 0; /* C2 */
-    if (row->ino == attr->ino)
+    const uint64_t keep_ns = client_keep_attr_ns(request->front->client, attr, request->begun_ns);
+    if (row->ino == attr->ino && keep_ns > 0)
         row->thread = thread != 0 && (row->thread == 0 || row->thread == thread) ? thread : SEVERAL;
-    return client_keep_attr_ns(request->front->client, attr, request->begun_ns);
+    return keep_ns;
 }

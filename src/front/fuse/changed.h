@@ -6,20 +6,27 @@
 
 #include "client/client.h"
 
+struct fuse_front;
 struct fuse_request;
 
 struct fuse_changed {
     uint64_t ino;    /* the last inode of this row that was changed, */
     uint64_t ns;     /* and when */
     uint32_t thread; /* who was given its attributes since; 0: nobody; UINT32_MAX: several */
+    bool dropped;    /* the kernel was told to drop answers about it since */
 };
 
+/* Before the kernel is told to forget the inode: wait until it has taken new rights (C3). */
+may_yield void fuse_await_rights(const struct fuse_front *front, uint64_t ino);
+/* The kernel is about to drop all answers about the inode that are under way. */
+void fuse_answers_dropped(struct fuse_front *front, uint64_t ino);
 /* Before the answer to a rename of this inode, or to a change of its extended attributes. */
 may_yield void fuse_changed(struct fuse_request *request, uint64_t ino);
 /* Before the answer to a change of this name. node: by which the kernel has named the directory. */
 may_yield void fuse_name_changed(struct fuse_request *request, uint64_t node,
                                  const struct client_place *place);
-/* The request is answered with these attributes. Returns how long the kernel may keep them. */
+/* The request is answered with these attributes. Returns how long the kernel may keep them. Call it
+ * before fuse_inode_told. */
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr);
 
 #endif

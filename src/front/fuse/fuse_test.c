@@ -59,13 +59,12 @@ static void test_describe(void *context, const struct fuse_load *load, char *tex
 static void front_start(void)
 {
     const struct client_options options = {.believe_ns = 1500 * NS_PER_MS};
-    memset(&device, 0, sizeof device);
-    device.device.writev = test_writev;
-    device.device.notify = test_writev;
+    device = (struct test_device){.device = {.writev = test_writev, .notify = test_writev}};
     const struct fuse_keep_fds fds = {.memory = -1, .keeper = -1};
     struct fuse_options fuse_options = {.mountpoint = "/mnt", .describe = test_describe};
     CHECK(fuse_keep_open(&fds, &fuse_options.keep) == 0);
     fuse_front_init(&front, fake_client(&options), &fuse_options);
+    front.devices[0] = &device.device;
 }
 
 /* ---- requests ------------------------------------------------------------------------------ */

@@ -18,12 +18,13 @@ struct fuse_inode {
     struct slice target;         /* of a symbolic link, the row's own; empty: not known */
     /* The rest is for directories. */
     struct client_place place; /* the name is the row's own */
-    uint32_t moves;            /* how often the kernel was to move it */
-    uint32_t checker; /* the thread + 1 whose last move may only have checked another name */
-    bool placed;      /* nothing else has come to that place since */
-    bool unsure;      /* the kernel may have it in another directory */
-    bool expired;     /* the kernel asks before it uses the name */
-    bool dead;        /* the kernel may take it for removed, for as long as it has it */
+    uint64_t rights_ns; /* when an answer first had its present mode and owners; 0: all had */
+    uint32_t moves;     /* how often the kernel was to move it */
+    uint32_t checker;   /* the thread + 1 whose last move may only have checked another name */
+    bool placed;        /* nothing else has come to that place since */
+    bool unsure;        /* the kernel may have it in another directory */
+    bool expired;       /* the kernel asks before it uses the name */
+    bool dead;          /* the kernel may take it for removed, for as long as it has it */
 };
 
 struct fuse_inodes {

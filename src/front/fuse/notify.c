@@ -29,6 +29,10 @@
  * kernel counts itself, so a mount that is alone sends none. A store costs the kernel the rest of
  * the answer. So if the mode or an owner is new, a visit brings that.
  *
+ * A kernel that drops an answer checks rights by what it had before, however old that is. So a
+ * visit brings new rights whenever the answer may be dropped. If programs write the file, another
+ * visit keeps them out meanwhile. Directories can have no visits (C3 in changed.c).
+ *
  * Others come too early. The kernel learns of an inode only when the program runs on that has asked
  * for its name. Before that it says that it does not know the inode, and would believe our old
  * answer later. So it is told again, for ANSWER_LATE_NS after that answer. About an inode that it
@@ -53,6 +57,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "front/fuse/changed.h"
 #include "front/fuse/patience.h"
 #include "front/fuse/share.h"
 #include "front/fuse/tail.h"
@@ -304,6 +309,8 @@ static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device
     uint64_t *forgot_ns = &front->forgot_ns[hash_u64(ino) % FUSE_NAMED];
     const uint64_t began_ns = env_now_ns();
     *forgot_ns = began_ns + NS_PER_S; /* until it has ended */
+    if (from < 0)
+        fuse_answers_dropped(front, ino);
     int64_t sent = from < 0 ? device->writev(device, parts, 2) : device->notify(device, parts, 2);
     note_failure(ino, sent);
     *forgot_ns = env_now_ns();
@@ -383,6 +390,12 @@ void fuse_drop_range(struct fuse_front *front, uint64_t ino, uint64_t from, uint
     (void)forget_inode(front, front->devices[0], ino, (int64_t)from, (int64_t)(to - from));
 }
 
+static bool is_written(struct fuse_front *front, uint64_t ino)
+{
+    return client_uses(front->client, ino, CLIENT_USE_WRITE) > 0 ||
+           client_uses(front->client, ino, CLIENT_USE_DIRECT) > 0;
+}
+
 /* A store makes the kernel drop the answer, and cannot make a file shorter. So it is sent only if
  * the file has grown, or if the answer is surely dropped anyway. */
 bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
@@ -394,18 +407,21 @@ bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
     const bool known = size->ino == attr->ino, grown = known && attr->size > size->size;
     const bool news = !known || grown || is_under_way(size);
     const bool cut = fuse_is_cut(request->front, attr);
-    const bool same_rights = known && size->rights == rights_of(attr);
+    const bool overtaken = forgot_ns + ASKED_NS >= request->begun_ns;
+    const bool taken = !overtaken && !is_written(request->front, attr->ino) &&
+                       !client_has_grown(request->front->client, attr->ino);
+    const bool has_rights = taken || (known && size->rights == rights_of(attr));
     size_set(request->front, (struct fuse_size){.ino = attr->ino,
                                                 .size = attr->size,
                                                 .grown_ns = news ? env_now_ns() : 0,
-                                                .rights = same_rights ? size->rights : 0,
+                                                .rights = has_rights ? rights_of(attr) : 0,
                                                 .cut = cut});
     const bool stored = tell_growth(request, attr, grown, known);
     if (stored && known)
         return true;
-    if (grown ? forgot_ns + ASKED_NS >= request->begun_ns : !known && forgot_ns > request->begun_ns)
+    if (grown ? overtaken : !known && forgot_ns > request->begun_ns)
         fuse_forget_pages(request, attr->ino, 0, 0); /* as if it had heard of the size */
-    return stored;
+    return !taken;
 }
 
 /* 0: the kernel has taken the attributes that a visit has brought. Errors of fuse_visit_look. */
@@ -420,10 +436,21 @@ static may_yield int visit_tells(struct fuse_front *front, uint64_t ino, bool lo
     }
 }
 
+static bool lacks_rights(struct fuse_front *front, const struct wire_attr *attr)
+{
+    const struct fuse_size *size = size_row(front, attr->ino);
+    return size->ino != attr->ino || size->rights != rights_of(attr);
+}
+
+bool fuse_rights_at_risk(struct fuse_front *front, const struct wire_attr *attr)
+{
+    return is_written(front, attr->ino) && lacks_rights(front, attr);
+}
+
 void fuse_tell_rights(struct fuse_request *request, const struct wire_attr *attr)
 {
     struct fuse_size *size = size_row(request->front, attr->ino);
-    if (size->ino == attr->ino && size->rights == rights_of(attr))
+    if (!lacks_rights(request->front, attr))
         return;
     if (visit_tells(request->front, attr->ino, false, env_now_ns() + VISIT_NS) == 0 &&
         size->ino == attr->ino)
@@ -633,6 +660,7 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
     uint64_t pause_ns = AGAIN_MIN_NS;
     share_recall(front->share, ino);
     pages = pages && !PLANT(FUSE_PAGES_LEFT);
+    fuse_await_rights(front, ino);
     fuse_drop_begins(front, &drop, pages ? ino : 0);
     while (forget_inode(front, front->devices[0], ino, pages ? 0 : -1, 0) == -ENOENT &&
            env_now_ns() < *fuse_named_ns(front, ino) + ANSWER_LATE_NS) {

@@ -73,6 +73,7 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
         return 0;
     }
     if (result == 0 && (fuse_tail_shrinks(request->front, ret_attr) ||
+                        (!by_file && fuse_rights_at_risk(request->front, ret_attr)) ||
                         (fuse_tail_at_risk(request->front, ret_attr->ino) &&
                          fuse_tail_grows(request->front, ret_attr))))
         result = get_attr_guarded(request, by_file, ret_attr);

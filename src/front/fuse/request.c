@@ -330,9 +330,9 @@ void fuse_attr_out_encode(struct fuse_request *request, const struct wire_attr *
 {
     struct client *client = request->front->client;
     *ret_attr = (struct fuse_attr_out){0};
-    fuse_inode_told(request->front, request->node, attr, 0);
     duration_encode(fuse_keep_attr_ns(request, attr), &ret_attr->attr_valid,
                     &ret_attr->attr_valid_nsec);
+    fuse_inode_told(request->front, request->node, attr, 0);
     fuse_attr_encode(attr, &ret_attr->attr);
     ret_attr->attr.ino = fuse_shown_ino(request->front, attr->ino);
     (void)client_told(client, attr, request->begun_ns);

@@ -29,8 +29,10 @@ may_yield void fuse_store_size(struct fuse_request *request, const struct wire_a
                                uint32_t flags);
 /* The answer to a question has a file's size. The kernel drops such an answer if it had to forget
  * something meanwhile, or if a program writes. So it is told a greater size in another way.
- * True: that makes it drop the answer. */
+ * True: it may drop the answer, for any of these reasons. */
 may_yield bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr);
+/* Does the kernel perhaps lack these rights, while a write may make it drop any answer? */
+bool fuse_rights_at_risk(struct fuse_front *front, const struct wire_attr *attr);
 /* Then, if it may have asked to check rights: it is told new ones in another way, too. */
 may_yield void fuse_tell_rights(struct fuse_request *request, const struct wire_attr *attr);
 /* Before the answer to a question by an open file. If an lseek asks, and the kernel may have missed
