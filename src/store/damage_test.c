@@ -167,14 +167,21 @@ static void journal_clean_again(void *arg)
     CHECK(world, store_check(world->store) == 0);
 }
 
+/* Returns the block behind the journal's last entry. */
+static uint64_t crash_with_journal(struct world *world)
+{
+    world_init(world, 5, 64);
+    world_run(world, journal_written, world);
+    const uint64_t tail =
+        segment_block(world->store, world->store->journal.segment) + world->store->journal.block;
+    world_crash(world, false);
+    return tail;
+}
+
 static void test_journal_damage(void **state)
 {
     struct world world;
-    world_init(&world, 5, 64);
-    world_run(&world, journal_written, &world);
-    uint64_t tail =
-        segment_block(world.store, world.store->journal.segment) + world.store->journal.block;
-    world_crash(&world, false);
+    const uint64_t tail = crash_with_journal(&world);
     sim_disk_flip_bit(world.sim, "disk", (tail - 8) * STORE_BLOCK_BYTES + 77, 2);
     world_run(&world, journal_reopened, &world);
     world_crash(&world, true);
@@ -186,11 +193,7 @@ static void test_journal_damage(void **state)
 static void test_journal_end_unreadable(void **state)
 {
     struct world world;
-    world_init(&world, 5, 64);
-    world_run(&world, journal_written, &world);
-    uint64_t tail =
-        segment_block(world.store, world.store->journal.segment) + world.store->journal.block;
-    world_crash(&world, false);
+    const uint64_t tail = crash_with_journal(&world);
     sim_disk_break(world.sim, "disk", (tail - 3) * STORE_BLOCK_BYTES, 3 * STORE_BLOCK_BYTES);
     world_run(&world, journal_reopened, &world);
     world_fini(&world);
