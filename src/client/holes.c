@@ -8,7 +8,7 @@
  * writing, written behind its end, punched a hole, or asked for room. Of such a file, all groups
  * that may have a part are asked what they have. Of others nobody is asked: their blocks follow
  * from the size. But the flag comes from mounts, which may lie. So who looks for data in a large
- * file asks in any case: the other site would else be sent terabytes of zeroes.
+ * file asks in any case: else two sites would compare terabytes of zeroes.
  *
  * Promised blocks (op_fallocate.c) count as room, and are holes for those who look for data.
  *

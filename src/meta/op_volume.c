@@ -102,8 +102,10 @@ may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
         if (result < 0)
             return result;
         dir->row.volume = wanted;
+        /* Numbers count in a volume (V4 of past.c). past_keep sets born only while the group
+         * knows a snapshot. */
         if (!PLANT(META_BORN_ELSEWHERE))
-            dir->row.born = 0; /* V4 of past.c; while no snapshot is known, nobody else sets it */
+            dir->row.born = 0;
         dir->marks |= FEED_BIT(FEED_BORDER);
         op_touch(op, dir);
     }

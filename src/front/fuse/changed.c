@@ -28,7 +28,6 @@
 #include "front/fuse/fuse_internal.h"
 
 #define SEVERAL   UINT32_MAX
-#define TAKEN_NS  (20 * NS_PER_MS) /* the thread that has asked runs on by then */
 #define FORGET_NS (50 * NS_PER_MS) /* the same rename may have the directory locked */
 
 static struct fuse_changed *row_of(const struct fuse_request *request, uint64_t ino)
@@ -45,8 +44,8 @@ void fuse_answers_dropped(struct fuse_front *front, uint64_t ino)
 void fuse_await_rights(const struct fuse_front *front, uint64_t ino)
 {
     const struct fuse_inode *dir = fuse_inode_find(front, ino);
-    if (dir && dir->rights_ns != 0 && env_now_ns() < dir->rights_ns + TAKEN_NS)
-        fiber_sleep(dir->rights_ns + TAKEN_NS - env_now_ns());
+    if (dir && dir->rights_ns != 0 && env_now_ns() < dir->rights_ns + ANSWER_LATE_NS)
+        fiber_sleep(dir->rights_ns + ANSWER_LATE_NS - env_now_ns());
 }
 
 void fuse_changed(struct fuse_request *request, uint64_t ino)
@@ -57,8 +56,9 @@ void fuse_changed(struct fuse_request *request, uint64_t ino)
     if (taken || PLANT(FUSE_CHANGE_UNTOLD))
         return;
     fuse_await_rights(request->front, ino);
-    if (row->ino != ino || !row->dropped) /* by a recall meanwhile; newer rights may follow that */
-        fuse_forget_attr(request, ino);   /* C1 */
+    /* A recall may have dropped the answers meanwhile. Later ones may have newer rights (C3). */
+    if (row->ino != ino || !row->dropped)
+        fuse_forget_attr(request, ino); /* C1 */
 }
 
 void fuse_name_changed(struct fuse_request *request, uint64_t node,

@@ -6,12 +6,14 @@
 
 #include "client/client.h"
 
+#define ANSWER_LATE_NS (20 * NS_PER_MS) /* the thread that has asked takes its answer by then */
+
 struct fuse_front;
 struct fuse_request;
 
 struct fuse_changed {
-    uint64_t ino;    /* the last inode of this row that was changed, */
-    uint64_t ns;     /* and when */
+    uint64_t ino;    /* the last inode of this row that was changed or forgotten */
+    uint64_t ns;     /* of the last change in this row */
     uint32_t thread; /* who was given its attributes since; 0: nobody; UINT32_MAX: several */
     bool dropped;    /* the kernel was told to drop answers about it since */
 };

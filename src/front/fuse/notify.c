@@ -63,13 +63,12 @@
 #include "front/fuse/tail.h"
 #include "front/fuse/visit.h"
 
-#define ANSWER_LATE_NS (20 * NS_PER_MS)
-#define STORE_NS       (5 * NS_PER_MS)
-#define GROWTH_NS      NS_PER_S  /* a store has begun by then, and only waits for its page */
-#define VISIT_NS       NS_PER_S  /* a visit may wait for the asker, by the lock of the root */
-#define ASKED_NS       NS_PER_MS /* a request was sent so long before we read it, at most */
-#define EPOCH_NS       (20 * NS_PER_MS)
-#define AGAIN_MIN_NS   (50 * NS_PER_US)
+#define STORE_NS     (5 * NS_PER_MS)
+#define GROWTH_NS    NS_PER_S  /* a store has begun by then, and only waits for its page */
+#define VISIT_NS     NS_PER_S  /* a visit may wait for the asker, by the lock of the root */
+#define ASKED_NS     NS_PER_MS /* a request was sent so long before we read it, at most */
+#define EPOCH_NS     (20 * NS_PER_MS)
+#define AGAIN_MIN_NS (50 * NS_PER_US)
 
 enum { SIZE_WAYS = 16 };
 
@@ -390,6 +389,7 @@ void fuse_drop_range(struct fuse_front *front, uint64_t ino, uint64_t from, uint
     (void)forget_inode(front, front->devices[0], ino, (int64_t)from, (int64_t)(to - from));
 }
 
+/* Files for direct I/O count also if they only read. */
 static bool is_written(struct fuse_front *front, uint64_t ino)
 {
     return client_uses(front->client, ino, CLIENT_USE_WRITE) > 0 ||
