@@ -293,6 +293,7 @@ X(FUSE_CHANGE_UNTOLD, "lease", 1, "a late answer hides what another program has 
 X(FUSE_REMOVED_STALE, "front-fuse-names", 1, "programs get ESTALE in a removed directory")
 X(FUSE_DEAD_DIR, "front-fuse-names", 1, "the kernel gets a directory that it takes for removed")
 X(FUSE_NO_STAND_IN, "front-fuse-names", 1, "the kernel meets a moved directory in its second try")
+X(FUSE_DIR_MOVED_TWICE, "lease", 4, "two mounts give a directory the same name, and both succeed")
 X(FUSE_MOVED_TWICE, "lease", 4, "two mounts move one file to the same name, and both succeed")
 X(FUSE_DIRECT_VOLATILE, "front-fuse", 1, "a direct write with O_DSYNC is answered from memory")
 X(FUSE_WAITS_ANEW, "front-fuse", 1, "each request of a call waits for silent servers anew")

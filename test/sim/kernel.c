@@ -22,7 +22,8 @@
  *  N5. Before a name is made or replaced the daemon is asked about it. An absent name is not kept.
  *
  *  N6. A rename whose two names stand for one inode does nothing. The daemon is not asked, though
- *      the names were looked up one after the other (front/fuse/moved.c).
+ *      the names were looked up one after the other (front/fuse/moved.c). But a directory cannot
+ *      get another parent while the rename has locked both: that is ESTALE (__d_unalias).
  *  N7. A rename or removal that gets ESTALE begins anew, once, and asks about all names.
  *
  * Not here. Pages (kernel_pages.c); negative names; second tries of other calls. */
@@ -481,7 +482,7 @@ static int rename_locked(struct kernel *kernel, const struct client_place *from,
     if (result < 0 && (result != -ENOENT || (flags & META_RENAME_EXCHANGE)))
         return result;
     if (result == 0 && replaced == ino) /* N6 */
-        return 0;
+        return from->dir != to->dir && S_ISDIR(inode_take(kernel, ino)->attr.mode) ? -ESTALE : 0;
     char names[2 * NAME_BYTES] = {0};
     memcpy(names, from->name.data, from->name.bytes);
     memcpy(names + from->name.bytes + 1, to->name.data, to->name.bytes);

@@ -24,6 +24,7 @@ struct run {
     struct kernel *kernels[MOUNTS];
     struct map_client *map; /* of the last mount */
     uint64_t dirs[2];
+    uint32_t claims; /* so far: each has names of its own */
     const char *failed;
     int error;
     bool done;
@@ -162,22 +163,22 @@ static void claim_fiber(void *arg)
     claim->done = true;
 }
 
-/* Both mounts move a file to the same new name: one of them has it then. */
-static void claimed(struct run *run)
+/* Both mounts move a file or a directory to the same new name: one of them has it then. */
+static void claimed(struct run *run, uint32_t type, uint64_t to_dir)
 {
-    char names[2][8];
+    char names[2][16];
     for (uint32_t i = 0; i < CLAIMS && !run->failed; i++) {
         struct claim claims[MOUNTS];
-        (void)snprintf(names[0], sizeof names[0], "j%u", i);
-        (void)snprintf(names[1], sizeof names[1], "k%u", i);
-        const struct call file = {.place = in(run->dirs[0], names[0]), .mode = S_IFREG | 0644};
+        (void)snprintf(names[0], sizeof names[0], "j%u", run->claims);
+        (void)snprintf(names[1], sizeof names[1], "k%u", run->claims++);
+        const struct call file = {.place = in(run->dirs[0], names[0]), .mode = type | 0755};
         (void)on(run, i % MOUNTS, make, file);
         for (uint32_t k = 0; k < MOUNTS; k++) {
             claims[k] = (struct claim){.pause_ns = k * i * CLAIM_STEP_NS};
             claims[k].call = (struct call){.kernel = run->kernels[k],
                                            .act = move,
                                            .place = file.place,
-                                           .to = in(run->dirs[1], names[1])};
+                                           .to = in(to_dir, names[1])};
             reactor_spawn(sim_node_reactor(run->programs[k]), "claim", claim_fiber, &claims[k]);
         }
         wait_ns(run, REST_NS);
@@ -309,7 +310,9 @@ static bool in_turns(uint64_t seed)
     }
     removed(run);
     replaced(run);
-    claimed(run);
+    claimed(run, S_IFREG, run->dirs[1]);
+    claimed(run, S_IFDIR, run->dirs[0]);
+    claimed(run, S_IFDIR, run->dirs[1]);
     crossed(run);
     overtaken(run);
     stopped(run);

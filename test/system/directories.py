@@ -13,12 +13,13 @@ import os
 import random
 import signal
 import sys
+import threading
 import time
 
 import cluster
 from cluster import Cluster, check, note
 
-THREADS, HELD, CLONE_FS = 6, 4, 0x200
+THREADS, HELD, JOBS, CLONE_FS = 6, 4, 600, 0x200
 LOCAL_ERRORS = {"ENOENT", "EEXIST", "ENOTEMPTY", "EINVAL"}
 
 
@@ -105,6 +106,23 @@ def replaced_link(pool, here, there):
     check(set(counts) == {"ok"} and writer.result(), f"a link is replaced: {counts}")
 
 
+def claimed(pool, here, there):
+    """Programs share work by rename: who can move a directory has it. The new name is beside the old one, or elsewhere."""
+    def claim(top):
+        results = []
+        for job, name in enumerate(names):
+            together.wait()
+            results.append(outcome(os.rename, f"{top}/queue/{job}", f"{top}/{name}"))
+        return results
+
+    names = [f"{('queue', 'taken')[job % 30 == 0]}/{job}.taken" for job in range(JOBS)]
+    together = threading.Barrier(2, timeout=60)
+    for name in ["taken"] + [f"queue/{job}" for job in range(JOBS)]:
+        os.makedirs(f"{here}/{name}")
+    counts = collections.Counter(tuple(sorted(both)) for both in zip(*pool.map(claim, (here, there))))
+    check(set(counts) == {("ENOENT", "ok")}, f"one mount gets each directory: {counts}")
+
+
 def storm(top, end):
     counts, held = collections.Counter(), collections.deque()
     check(ctypes.CDLL(None).unshare(CLONE_FS) == 0, "a working directory of its own")
@@ -148,6 +166,7 @@ def test():
         for scene in (moved, passed_through, removed):
             scene(demo.mnt, other)
         replaced_link(pool, demo.mnt, other)
+        claimed(pool, demo.mnt, other)
         turned_over(demo, other)
         end = time.monotonic() + (float(sys.argv[1]) if sys.argv[1:] else 6)
         counts = sum(pool.map(storm, [demo.mnt, other] * (THREADS // 2), [end] * THREADS), collections.Counter())

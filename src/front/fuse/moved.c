@@ -8,7 +8,8 @@
  *  - Programs share work by rename: who can move a file has it. If another mount moves the file to
  *    the same new name after the kernel has looked up the old one, both names lead to one inode.
  *    The kernel takes them for two links of a file, of which a rename does nothing and succeeds. It
- *    never asks us, and both programs have the file.
+ *    never asks us, and both programs have the file. So it is with a directory that keeps its
+ *    parent: the kernel gives its entry the new name, and then has nothing left to do.
  *
  * Way. The answer is ESTALE. The kernel then unlocks the directories and begins the whole call
  * again, and it asks for every name anew. For the first, the server refuses the change that comes
@@ -161,7 +162,7 @@ int fuse_change_ends(struct fuse_request *request, const struct client_place *fr
     return result;
 }
 
-/* ---- files that have moved --------------------------------------------------------------- */
+/* ---- two names of one inode -------------------------------------------------------------- */
 
 static may_yield bool still_leads(struct fuse_request *request, const struct client_place *place,
                                   uint64_t ino)
@@ -223,18 +224,28 @@ static may_yield int check_rename(struct fuse_request *request, const struct fus
     return is_forgotten(try, FORGET_NS) ? 0 : -ERR_CROSSED;
 }
 
-int fuse_check_moved(struct fuse_request *request, const struct client_place *place,
-                     const struct wire_attr *attr)
+/* The thread finds the inode at the place. Errors as of fuse_check_moved. */
+static may_yield int check_found(struct fuse_request *request, const struct client_place *place,
+                                 const struct wire_attr *attr)
 {
     struct fuse_looked *row = own_looked(request);
     const struct fuse_looked before = *row;
     row->pid = request->head.pid;
     fuse_looked_set(row, place, attr->ino);
-    bool same = before.pid == row->pid && before.ino == attr->ino && !PLANT(FUSE_MOVED_TWICE);
-    fuse_note_name(request, place, attr);
-    if (same && fuse_looked_is(&before, place))
+    if (before.pid != row->pid || before.ino != attr->ino || PLANT(FUSE_MOVED_TWICE))
+        return 0;
+    if (fuse_looked_is(&before, place))
         return check_again(request, place);
-    return same ? check_rename(request, &before, place, attr->ino) : 0;
+    if (S_ISDIR(attr->mode) && (before.dir != place->dir || PLANT(FUSE_DIR_MOVED_TWICE)))
+        return 0; /* a rename has locked both parents, so the kernel cannot move it */
+    return check_rename(request, &before, place, attr->ino);
+}
+
+int fuse_check_moved(struct fuse_request *request, const struct client_place *place,
+                     const struct wire_attr *attr)
+{
+    fuse_note_name(request, place, attr);
+    return check_found(request, place, attr);
 }
 
 /* ---- directories that the kernel takes for removed ------------------------------------------- */
@@ -426,7 +437,9 @@ int fuse_reply_dir(struct fuse_request *request, const struct client_place *plac
     const struct client_place there = {request->node, place->name};
     uint64_t stand_in = 0;
     bool stays = false;
-    forget_own_looked(request);
+    const int result = check_found(request, place, attr);
+    if (result < 0)
+        return result;
     if (!is_dead(request, attr->ino) && fuse_dir_is_elsewhere(front, attr->ino, there.dir)) {
         const bool above = fuse_dir_is_above(front, attr->ino, there.dir);
         stays = above || !shake_off(request, attr->ino);
