@@ -76,6 +76,9 @@
       "reads of the file are wrong", FSCK_COPY)                                                    \
     X(DATA_NO_INODE, PROBLEM, "data of a file that is not there", "it takes space",                \
       "start the cluster: it deletes what a loss of all power has left")                           \
+    X(DATA_NOT_MOVED, NOTE, "the first block of a small file that is not there",                   \
+      "a write that was to enlarge the file was given up; the block takes 4 KiB",                  \
+      "nothing to do: the cluster deletes it within a day")                                        \
     X(DATA_NO_FILE, NOTE, "data in objects of what keeps none there",                              \
       "a write was interrupted; it takes space until the file is deleted", "nothing to do")        \
     X(DATA_BEHIND, NOTE, "data behind the end of a file",                                          \

@@ -444,6 +444,10 @@ static void add_run(void *context, const struct data_fsck_run *run)
     const uint32_t copies = map_view_group(view, run->group)->copies;
     bool strays = found && S_ISREG(found->mode) && copies != found->place.copies &&
                   copies != found->place.before;
+    if (!found && run->end * DATA_BLOCK_BYTES <= META_INLINE_MAX) { /* op_spill */
+        fsck_tell(pass->fsck, FSCK_DATA_NOT_MOVED, "inode %llx", (unsigned long long)run->file.ino);
+        return;
+    }
     if (!found || found->volume != run->file.volume) {
         if (run->file.ino != pass->stray_ino)
             fsck_tell(pass->fsck, FSCK_DATA_NO_INODE, "inode %llx, from block %llu on",

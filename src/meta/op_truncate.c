@@ -8,7 +8,10 @@
  * were fsynced while the file was inline must survive the death of all nodes, and the client does
  * not know that the data group has them now. So the object is durable before the record is made. A
  * truncation does the same: if the new size survived the death of all nodes and the cut of the data
- * did not, the old bytes would show when the file grows. */
+ * did not, the old bytes would show when the file grows.
+ *
+ * Limits. The deletion of an inline file asks no group of data. So the block of a move that was
+ * given up outlives the file, for a day at most (data/lost.c). */
 #include <sys/stat.h>
 
 #include "data/data.h"

@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "base/log.h"
+#include "client/client_posix.h"
 #include "cluster_fsck.h"
 #include "data/extent.h"
 #include "meta/key.h"
@@ -17,6 +18,7 @@ enum { EDITS_MAX = 4, BIG_BYTES = 5 << 20, XATTR_BYTES = 3 };
 
 /* The files there are: where their rows lie. */
 struct places {
+    uint64_t block; /* a file with one block, which is in an object */
     uint64_t dir, other, file, big, symlink;
 };
 
@@ -100,6 +102,13 @@ static void fill_fiber(void *arg)
                                    slice_of(large, sizeof large), 0);
     write_file(run, places->file, 100);
     write_file(run, places->big, BIG_BYTES);
+    places->block = make(run, CFS_ROOT_INO, "block", S_IFREG | 0644);
+    write_file(run, places->block, META_INLINE_MAX + 1);
+    struct client_file *file;
+    run->failed |= client_open(run->client, &root, places->block, &file);
+    assert(run->failed == 0);
+    run->failed |= client_truncate(file, &root, META_INLINE_MAX);
+    run->failed |= client_release(file);
     run->done = true;
 }
 
@@ -381,6 +390,11 @@ static void data_no_inode(struct run *run)
     edit_row(run, META_TABLE_INODE, run->places.big);
     edit_name(run, run->places.dir, "big");
 }
+static void data_not_moved(struct run *run)
+{
+    edit_row(run, META_TABLE_INODE, run->places.block);
+    edit_name(run, CFS_ROOT_INO, "block");
+}
 static void data_behind(struct run *run)
 {
     edit_inode(run, run->places.big, SIZE, MIB + 1);
@@ -442,6 +456,7 @@ static const struct {
     {no_root, FSCK_ROOT},
     {doubt, FSCK_DOUBT},
     {data_no_inode, FSCK_DATA_NO_INODE},
+    {data_not_moved, FSCK_DATA_NOT_MOVED},
     {data_behind, FSCK_DATA_BEHIND},
     {data_row, FSCK_SPACE},
     {request_row, FSCK_ROW},
