@@ -487,6 +487,7 @@ static uint64_t episode(struct world *world, uint64_t last_ns, uint32_t upgraded
     assert(count > 0);
     if (count > 1 || !stalls_is_loss(damage[0].kind))
         stalls_rough(&world->stalls, true);
+    world->stalls.begun++;
     for (uint32_t i = 0; i < count; i++) {
         doubt_begin(world, damage[i].kind);
         world->stalls.deaths += damage[i].kind == FAULT_CRASH || damage[i].kind == FAULT_POWER;

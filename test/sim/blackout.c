@@ -91,13 +91,14 @@ void blackout_run(struct world *world)
 {
     bool power = world_below(world, 8) > 0;
     uint32_t late = choose_late(world);
+    const bool needs_all = cluster_lacks_hosts(&world->cluster); /* reads wait for the late */
     more_to_do(world);
     if (world_below(world, 8) > 0)
         await_fsync(world);
     all_die(world, power);
     fiber_sleep(world_between(world, 0, DARK_MAX_NS));
     restart(world, ~late);
-    if (late && world_below(world, 4) == 0)
+    if (late && (world_below(world, 4) == 0 || needs_all))
         world_hold(world, world_between(world, 0, LATE_MAX_NS)); /* about when they are given up */
     else if (late)
         world_look(world); /* B2, B3 */

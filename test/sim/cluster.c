@@ -503,6 +503,21 @@ static bool packs_are_kept(const struct cluster *cluster, const struct map_view 
     return true;
 }
 
+bool cluster_lacks_hosts(const struct cluster *cluster)
+{
+    for (uint32_t i = 0; i < cluster->node_count; i++) {
+        const struct cluster_member *member = &cluster->members[i];
+        struct data_packs packs;
+        if (member->removed || !member->done || member->result < 0 ||
+            !sim_node_up(member->sim_node))
+            continue;
+        data_service_packs(member->node->data, &packs);
+        if (packs.homeless > 0)
+            return true;
+    }
+    return false;
+}
+
 bool cluster_is_whole(const struct cluster *cluster, struct map_client *map)
 {
     const struct map_view *view = map_client_view(map);

@@ -122,6 +122,8 @@ may_yield must_check int cluster_add_bucket(struct map_client *map, struct objec
 /* Memory for client_options.kept, which outlives the host. Each process raises its life first. */
 struct client_kept *cluster_kept_new(uint64_t session);
 void cluster_kept_free(struct client_kept *kept);
+/* Do packs lack cells for which no host is left? They may then bear no further loss. */
+bool cluster_lacks_hosts(const struct cluster *cluster);
 /* The newest map knows every node that was not removed in its present life, and all copies are in
  * sync: the next death is not a second one. */
 bool cluster_is_whole(const struct cluster *cluster, struct map_client *map);

@@ -254,6 +254,7 @@ static may_yield void join(struct everything *everything)
     pair_users_start(&everything->users, 0);
     everything->sides[inviter].passed = EVERYTHING_IS_UP;
     fiber_sleep(random_below(&pair->random, JOIN_MAX_NS));
+    pair->clocks_jump = everything->sides[inviter].world->scenario.faults & 1u << FAULT_CLOCK;
     pair_join(pair, inviter);
     world_tell(everything->sides[inviter].world, "---- the other site has joined");
     pass_both(everything, EVERYTHING_IS_UP);

@@ -8,6 +8,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "cluster_fsck.h"
+#include "map/admin.h"
 #include "site/site_internal.h"
 
 enum { ENTRIES_MAX = 4096, XATTR_BYTES = 1024, FLAPS = 12 };
@@ -117,6 +118,14 @@ void pair_connect(struct pair *pair)
     }
 }
 
+/* An invitation lasts for an hour by the servers' clocks. */
+static may_yield bool prolong(struct pair *pair, struct map_client *map)
+{
+    struct map_site_settings settings = map_client_view(map)->site->settings;
+    settings.invited_ns += 24 * SITE_INVITED_NS;
+    return PAIR_CHECK(pair, map_client_set_site(map, &settings, NULL, env_now_ns() + ADMIN_NS));
+}
+
 void pair_join(struct pair *pair, uint32_t inviter)
 {
     const struct pair_site *host = pair->sites[inviter];
@@ -126,6 +135,8 @@ void pair_join(struct pair *pair, uint32_t inviter)
         map_node_addr(&host->cluster->map_nodes[i], &addrs[i]);
     if (!PAIR_CHECK(pair,
                     site_invite(client_map(host->mounts[0]), env_now_ns() + ADMIN_NS, &invitation)))
+        return;
+    if (pair->clocks_jump && !prolong(pair, client_map(host->mounts[0])))
         return;
     /* It gives up when no address has answered. An operator tries again then. */
     const uint64_t end_ns = env_now_ns() + ADMIN_NS;

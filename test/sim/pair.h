@@ -29,6 +29,7 @@ struct pair {
     struct pair_site *sites[2]; /* that are joined now */
     uint32_t site_count;
     const char *unread; /* NULL, or how the paths begin whose bytes are not compared */
+    bool clocks_jump;   /* by hours, also on most servers of a site */
     bool done;
     bool failed;
 };

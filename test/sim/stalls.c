@@ -6,18 +6,19 @@
  * wait for the detection (1.5 s of lease, and an election if the node led the map), the takeover
  * and the repetition, and for nothing else, however long the node stays away. The takeover has a
  * wait of 1.15 s for the leases of the last primary. One may meet two losses in a row: 2.85 s, and
- * 4.05 s with an election. A client that is cut off from one node finds another way
- * within 4 s, and that may come on top. Damage that slows things down, several victims at once and
- * blackouts are *rough*: what overlaps them, or the time until all is whole again, is not judged.
- * On full disks writers also wait for the cleaner: 3 s for each request of an operation, and then
- * they are told that there is no room. */
+ * 4.05 s with an election. Each further one must come before a takeover has ended. A client that is
+ * cut off from one node finds another way within 4 s, and that may come on top. Damage that slows
+ * things down, several victims at once and blackouts are *rough*: what overlaps them, or the time
+ * until all is whole again, is not judged. On full disks writers also wait for the cleaner: 3 s for
+ * each request of an operation, and then they are told that there is no room. */
 #include "stalls.h"
 
 #include "base/assert.h"
 #include "world.h"
 
 #define STALL_MAX_NS      (7 * NS_PER_S)
-#define STALL_CUT_MAX_NS  (10 * NS_PER_S) /* where clients are cut off as well */
+#define STALL_CUT_MAX_NS  (10 * NS_PER_S)    /* where clients are cut off as well */
+#define STALL_FURTHER_NS  (4050 * NS_PER_MS) /* for each loss after the second */
 #define STALL_FULL_MAX_NS (12 * NS_PER_S)
 /* Writes wait while the trash makes room. After a server's death, nothing is deleted for 10 s. */
 #define STALL_TRASH_MAX_NS (30 * NS_PER_S)
@@ -42,8 +43,10 @@ void stalls_rough(struct stalls *stalls, bool on)
     assert(!on || !stalls->rough);
     stalls->rough = on;
     stalls->roughs += on;
-    if (!on)
-        stalls->healed = stalls->deaths;
+    if (on)
+        return;
+    stalls->healed = stalls->deaths;
+    stalls->ended = stalls->begun;
 }
 
 void stalls_after_bucket(struct world *world)
@@ -58,7 +61,7 @@ struct stalls_op stalls_begin(const struct world *world)
     const struct stalls *first = world->cluster.site ? &world->other->stalls : own;
     return (struct stalls_op){world_now_ns(world), own->roughs + first->roughs,
                               own->rough || first->rough || world_now_ns(world) < own->calm_ns,
-                              own->healed};
+                              own->healed, own->ended};
 }
 
 void stalls_end(struct world *world, const struct stalls_op *op, uint32_t client, uint32_t load,
@@ -70,6 +73,7 @@ void stalls_end(struct world *world, const struct stalls_op *op, uint32_t client
         return;
     bool cut = world->scenario.faults & (1u << FAULT_CUT_CLIENT);
     uint64_t most_ns = cut ? STALL_CUT_MAX_NS : STALL_MAX_NS;
+    most_ns += (MAX(stalls->begun - op->ended, 2u) - 2) * STALL_FURTHER_NS;
     const uint32_t further_deaths = MAX(stalls->deaths - op->healed, 1u) - 1;
     if (world->scenario.small)
         most_ns = world->scenario.loads & (1u << LOAD_TRASH)

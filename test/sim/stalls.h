@@ -17,6 +17,8 @@ struct stalls {
     uint32_t roughs;     /* how often there was some */
     uint32_t deaths;     /* of single nodes, */
     uint32_t healed;     /* and how many of them were before all was whole last */
+    uint32_t begun;      /* episodes of any damage, */
+    uint32_t ended;      /* and those after which all was whole again */
     uint64_t longest_ns; /* of the operations judged */
 };
 
@@ -25,6 +27,7 @@ struct stalls_op {
     uint32_t roughs;
     bool rough;
     uint32_t healed;
+    uint32_t ended;
 };
 
 /* Is such damage no more than the loss of a node? */
