@@ -34,6 +34,8 @@
  *     It is on this name alone: a lease on the directory would have all its names recalled again.
  * E7. No rest ends early. Each attempt of a change takes leases for its answer. Without the rest,
  *     two changes in one directory would wait out each other's new leases for ever.
+ * E8. Who was told is not told again, also if he recalls the same item meanwhile. Otherwise two
+ *     changes of one inode would recall each other's old leases in turns, until those end.
  *
  * An inode that one client changes while others look at it gets no leases for LEASE_REST_NS
  * (*rest*). Everybody asks the server then, which costs less than recalls for each change. Only who
@@ -66,6 +68,7 @@ struct lease_told {
     struct list link;        /* in leases->told_by_age */
     uint64_t at_ns;
     uint64_t but;
+    uint64_t but_ns; /* when that one was told last; 0: never */
 };
 
 struct lease_rest {
@@ -243,10 +246,15 @@ static uint64_t item_hash(const struct lease_item *item)
     return item->name.bytes ? name_key(item) : hash_u64(item->ino);
 }
 
+static uint64_t told_ns(const struct lease_told *told, uint64_t session)
+{
+    return session == told->but ? told->but_ns : told->at_ns;
+}
+
 /* E5 */
 static bool knows(const struct lease *lease, const struct lease_told *told)
 {
-    return told && lease->granted_ns < told->at_ns && lease->session != told->but;
+    return told && lease->granted_ns < told_ns(told, lease->session);
 }
 
 struct holders {
@@ -325,9 +333,12 @@ void lease_told(struct leases *leases, const struct lease_item *item, uint64_t b
 {
     uint64_t hash = item_hash(item);
     struct htable_node *node = htable_first(&leases->told, hash);
-    if (node)
-        told_free(leases, container_of(node, struct lease_told, node));
     struct lease_told *told = mem_zalloc(sizeof *told);
+    if (node) {
+        struct lease_told *before = container_of(node, struct lease_told, node);
+        told->but_ns = told_ns(before, but); /* E8 */
+        told_free(leases, before);
+    }
     told->at_ns = began_ns;
     told->but = but;
     htable_insert(&leases->told, &told->node, hash);

@@ -52,7 +52,8 @@ static void change(struct leases *leases, struct random *random, uint64_t now_ns
             assert_int_equal(found, 0);
         else if (may_use(ino, name, session, now_ns))
             assert_int_equal(found, 1);
-        else if (now_ns >= model.granted_ns[ino][session] + META_LEASE_NS + LEASE_MARGIN_NS)
+        else if (now_ns >= model.granted_ns[ino][session] + META_LEASE_NS + LEASE_MARGIN_NS ||
+                 model.knows_ns[ino][name][session] > model.granted_ns[ino][session]) /* E8 */
             assert_int_equal(found, 0);
         if (found)
             model.knows_ns[ino][name][session] = now_ns;

@@ -19,7 +19,7 @@ import time
 import cluster
 from cluster import Cluster, check, note
 
-THREADS, HELD, JOBS, CLONE_FS = 6, 4, 600, 0x200
+THREADS, HELD, JOBS, CLONE_FS = 6, 4, 1000, 0x200
 LOCAL_ERRORS = {"ENOENT", "EEXIST", "ENOTEMPTY", "EINVAL"}
 
 
@@ -115,7 +115,7 @@ def claimed(pool, here, there):
             results.append(outcome(os.rename, f"{top}/queue/{job}", f"{top}/{name}"))
         return results
 
-    names = [f"{('queue', 'taken')[job % 30 == 0]}/{job}.taken" for job in range(JOBS)]
+    names = [f"{('queue', 'taken')[job % 4 == 0]}/{job}.taken" for job in range(JOBS)]
     together = threading.Barrier(2, timeout=60)
     for name in ["taken"] + [f"queue/{job}" for job in range(JOBS)]:
         os.makedirs(f"{here}/{name}")
