@@ -81,7 +81,6 @@ static may_yield struct conn *line_for(uint32_t type)
 
 static may_yield void shoot(struct slice part)
 {
-    const struct map_view *view = map_client_view(stage->map);
     struct reader at;
     struct shot shot;
     reader_init(&at, part.data, part.bytes);
@@ -89,6 +88,7 @@ static may_yield void shoot(struct slice part)
     struct conn *line = reader_ok(&at) ? line_for(shot.type) : NULL;
     if (!line)
         return;
+    const struct map_view *view = map_client_view(stage->map); /* lent until the next wait */
     uint32_t payload_bytes = MIN((uint32_t)shot.payload_bytes, (uint32_t)reader_left(&at));
     const struct map_group *group = &view->groups[shot.group % view->header->group_count];
     struct wire_header header = {.type = shot.type,
