@@ -1,0 +1,149 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""Two mounts make one call each at the same moment, on the same names. Both results, and the tree that both mounts show
+afterwards, must be those of a local file system that gets the two calls in some order. Programs lock and share work so.
+
+usage: races.py [SECONDS [SEED]]
+"""
+import collections
+import concurrent.futures
+import errno
+import os
+import random
+import shutil
+import stat
+import sys
+import threading
+import time
+
+import cluster
+from calls import AT_FDCWD, EXCHANGE, NOREPLACE, raw
+from cluster import Cluster, check, note
+
+NAMES = ["file", "file2", "link", "dir", "dir2", "new", "sub/file", "sub/dir", "sub/new"]
+APART_S = 0.002  # at most, between the two calls
+SLOW_S = 0.5
+AT_EMPTY_PATH = 0x1000
+
+
+def plant(top):
+    """Each inode has a mode of its own."""
+    os.makedirs(f"{top}/sub")
+    os.symlink("nowhere", f"{top}/link")
+    for number, name in enumerate(name for name in NAMES if "file" in name or "dir" in name):
+        if "dir" in name:
+            os.mkdir(f"{top}/{name}", 0o700 + number)
+        else:
+            with open(os.open(f"{top}/{name}", os.O_WRONLY | os.O_CREAT, 0o600 + number), "wb") as file:
+                file.write(b"x" * (1 + number))
+
+
+def show(path):
+    found = os.lstat(path)
+    return (oct(found.st_mode),) + (() if stat.S_ISDIR(found.st_mode) else (found.st_size, found.st_nlink))
+
+
+def tree(top):
+    return sorted((os.path.relpath(f"{path}/{name}", top), *show(f"{path}/{name}"))
+                  for path, dirs, files in os.walk(top) for name in dirs + files)
+
+
+def opens(flags):
+    return lambda path: os.close(os.open(path, flags | os.O_NOFOLLOW, 0o640))
+
+
+def renames(flags):
+    return lambda old, new: raw("renameat2", AT_FDCWD, old, AT_FDCWD, new, flags)
+
+
+ONE_NAME = {
+    "unlink": os.unlink, "rmdir": os.rmdir, "mkdir": lambda path: os.mkdir(path, 0o750), "mkfifo": os.mkfifo,
+    "symlink": lambda path: os.symlink("elsewhere", path), "kind": lambda path: stat.S_IFMT(os.lstat(path).st_mode),
+    "create": opens(os.O_WRONLY | os.O_CREAT | os.O_EXCL), "open or create": opens(os.O_RDWR | os.O_CREAT),
+}
+TWO_NAMES = {
+    "rename": renames(0), "noreplace": renames(NOREPLACE), "exchange": renames(EXCHANGE),
+    "link": lambda old, new: os.link(old, new, follow_symlinks=False),
+}
+
+
+def draw(names):
+    if random.random() < 0.45:
+        return random.choice(list(ONE_NAME)), random.choice(names)
+    return random.choice(["rename"] + list(TWO_NAMES)), *random.sample(names, 2)
+
+
+def attempt(function, *arguments):
+    try:
+        return function(*arguments) or "ok"
+    except OSError as error:
+        return errno.errorcode[error.errno]
+
+
+def act(top, call):
+    return attempt({**ONE_NAME, **TWO_NAMES}[call[0]], *(f"{top}/{name}" for name in call[1:]))
+
+
+def link_around(top, calls, who):
+    """Linux finds the file of a link before it locks anything. So the other call may come in between."""
+    held = os.open(f"{top}/{calls[who][1]}", os.O_PATH | os.O_NOFOLLOW)
+    results = {1 - who: act(top, calls[1 - who])}
+    results[who] = attempt(raw, "linkat", held, "", AT_FDCWD, f"{top}/{calls[who][2]}", AT_EMPTY_PATH)
+    os.close(held)
+    return results
+
+
+def in_turns(top, calls):
+    """What a local file system gives for each order."""
+    outcomes = []
+    links = [who for who, call in enumerate(calls) if call[0] == "link" and "new" not in call[1]]
+    for order in [(0, 1), (1, 0)] + links:
+        plant(top)
+        results = link_around(top, calls, order) if order in links else {who: act(top, calls[who]) for who in order}
+        outcomes.append(([results[0], results[1]], tree(top)))
+        shutil.rmtree(top)
+    return outcomes
+
+
+def at_once(pool, tops, calls):
+    """Returns the results, and the seconds that they took."""
+    def run(top, call, pause_s):
+        together.wait()
+        time.sleep(pause_s)
+        return act(top, call)
+
+    together = threading.Barrier(2, timeout=60)
+    plant(random.choice(tops))
+    for top in tops:  # what its kernel knows
+        for name in random.sample(NAMES, random.choice([0, 3, len(NAMES)])):
+            act(top, ("kind", name))
+    pauses = random.sample([0, random.random() ** 2 * APART_S], 2)
+    begin = time.monotonic()
+    return list(pool.map(run, tops, calls, pauses)), time.monotonic() - begin
+
+
+def test():
+    seed = int(sys.argv[2]) if sys.argv[2:] else random.getrandbits(32)
+    random.seed(seed)
+    demo, counts, wrong = Cluster(), collections.Counter(), []
+    with demo.second_mount() as other, concurrent.futures.ThreadPoolExecutor(2) as pool:
+        end = time.monotonic() + (float(sys.argv[1]) if sys.argv[1:] else 10)
+        while time.monotonic() < end:
+            names = random.sample(NAMES, random.choice([2, 3]))
+            calls = [draw(names)] * 2 if random.random() < 0.25 else [draw(names), draw(names)]
+            outcomes = in_turns(f"{demo.base}/local", calls)
+            if outcomes[0] == outcomes[1]:
+                continue
+            tops = [f"{mnt}/{counts['races']}" for mnt in (demo.mnt, other)]
+            results, seconds = at_once(pool, tops, calls)
+            trees = [tree(top) for top in tops]
+            counts.update(races=1, slow=seconds > SLOW_S)
+            if trees[0] != trees[1] or (results, trees[0]) not in outcomes:
+                wrong.append(f"{calls}: {results}, locally {[outcome[0] for outcome in outcomes]}; "
+                             f"tree as in order {[order for order in (0, 1) if outcomes[order][1] == trees[0]]}, "
+                             f"on one mount only: {set(trees[0]) ^ set(trees[1])}")
+    check(not wrong, f"seed {seed}: {len(wrong)} of {counts['races']} races:\n" + "\n".join(wrong))
+    note(f"{counts['races']} races, {counts['slow']} of them took more than {SLOW_S} s")
+
+
+cluster.main(test)
