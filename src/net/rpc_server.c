@@ -77,11 +77,14 @@ void rpc_tell(const struct rpc_conn *rconn, uint32_t type, int status, const voi
 }
 
 /* Not so what only says "ask again", nor the many steps of a check, a warmup or a watch, nor
- * what is read for the other site. */
-static bool is_act(uint32_t type, int status)
+ * what servers read for the other site. */
+static bool is_act(const struct rpc_request *request, int status)
 {
-    const bool is_step = type == RPC_TIER_CHECK || type == RPC_TIER_WARM || type == RPC_TOP ||
-                         type == RPC_FEED_LIST || type == RPC_FEED_GET;
+    const uint32_t type = request->header->type;
+    const bool for_site =
+        (type == RPC_FEED_LIST || type == RPC_FEED_GET) && request->conn->caller.role == KEY_NODE;
+    const bool is_step =
+        type == RPC_TIER_CHECK || type == RPC_TIER_WARM || type == RPC_TOP || for_site;
     if (is_step && status != -EPERM)
         return false;
     if (type == RPC_TRACE && status == 0) /* its beginning has another status */
@@ -96,7 +99,7 @@ void rpc_reply(struct rpc_request *request, int status, const void *body, struct
                struct buf_slice payload)
 {
     assert(request->msg); /* answered once */
-    if (is_act(request->header->type, status))
+    if (is_act(request, status))
         rpc_tell(request->conn, request->header->type, status, request->body);
     rpc_count_answer(request, status, payload.bytes);
     if (request->rpc->trace_count > 0)

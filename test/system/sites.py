@@ -6,6 +6,7 @@ The simulator tests the rules of merging. This tests the commands, the real line
 import concurrent.futures
 import errno
 import fcntl
+import json
 import os
 import re
 import subprocess
@@ -302,6 +303,11 @@ def check_without_majority(site):
         check(words in done.stdout and "client-timeout" not in done.stderr, f"{done}")
 
 
+def feed_readers(site):
+    with open(os.path.join(site.dir, "audit")) as file:
+        return {act["role"] for act in map(json.loads, file) if act["act"] in ("feed_list", "feed_get")}
+
+
 def test_failover(a, b, c):
     check("nothing to resume" in b.claudefs("site", "resume"), "resume says what it has not done")
     shown = a.claudefs("stats")
@@ -347,6 +353,8 @@ def test_new_site(b, c):
     os.unlink(c.path("attrs"))
     unsent = sorted(c.claudefs("site", "status", "--unsent").splitlines())
     check(unsent == ["changed  /home/text", "removed  /attrs"], f"it can tell what it has not sent: {unsent}")
+    roles = feed_readers(b) | feed_readers(c)
+    check(roles == {"admin"}, f"the audit log has an administrator's reads of the feed, and no server's: {roles}")
 
 
 def test():
