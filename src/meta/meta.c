@@ -283,7 +283,7 @@ uint64_t meta_next_order(struct meta_group *mg)
 {
     /* The group of a former primary goes on as a backup, in the epoch of the next one. */
     const uint64_t epoch = mg->dead ? 0 : group_epoch(mg->group);
-    return epoch << 32 | ++mg->truncations;
+    return epoch << 32 | ++mg->orders;
 }
 
 int meta_order_of(struct meta_group *mg, bool flush, uint32_t *ret_epoch)

@@ -91,10 +91,10 @@ struct meta_group {
     struct waitq lock_queues[META_LOCK_QUEUES];
 
     uint64_t txn_number;
-    uint32_t truncations; /* begun here: the low half of their order */
-    struct list running;  /* struct meta_txn that have participants and are not decided */
-    struct htable parts;  /* struct meta_part: our share in others' transactions */
-    struct list settled;  /* struct meta_decided whose row is to be removed */
+    uint32_t orders;     /* given here: the low half of meta_next_order */
+    struct list running; /* struct meta_txn that have participants and are not decided */
+    struct htable parts; /* struct meta_part: our share in others' transactions */
+    struct list settled; /* struct meta_decided whose row is to be removed */
     uint32_t settled_count;
     bool forgetting; /* a fiber removes some of them */
     bool moving;     /* a fiber has files moved (mover.c) */
@@ -145,7 +145,6 @@ struct meta_group {
     bool has_limits;        /* some account has (quota.c) */
     struct htable accounts; /* and who may have how much of it (quota.c) */
     struct htable pots;
-    uint32_t quota_number;
     uint64_t ino_next;
     uint64_t ino_limit;
     struct fiber_mutex ino_mutex;
@@ -177,8 +176,8 @@ struct meta_group {
 struct meta_group *meta_group_get(struct meta_group *mg);
 void meta_group_put(struct meta_group *mg);
 
-/* Of truncations, in order of execution: the inode is locked, and another primary has a greater
- * epoch. What a former primary still begins has the lowest orders. */
+/* Numbers truncations and the steward's messages in the order in which they begin. A later primary
+ * has a greater epoch. What a former primary still begins has the lowest orders. */
 uint64_t meta_next_order(struct meta_group *mg);
 
 /* The group that serves an inode. -ERR_STALE_MAP: no map yet. */

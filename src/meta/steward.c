@@ -90,11 +90,6 @@ static may_yield int tell_group(void *context, uint32_t index)
     return 0;
 }
 
-static uint64_t next_number(struct meta_group *mg)
-{
-    return (uint64_t)group_epoch(mg->group) << 32 | ++mg->quota_number;
-}
-
 /* Have all groups give back what they do not use. */
 static may_yield int collect(struct meta_group *mg, struct pot *pot)
 {
@@ -105,8 +100,10 @@ static may_yield int collect(struct meta_group *mg, struct pot *pot)
     const struct map_view *view = map_client_view(mg->service->map);
     struct round *round = mem_zalloc(sizeof *round);
     round->service = mg->service;
-    round->body = (struct wire_quota_tell_req){
-        .whose = pot->whose, .since = pot->since, .number = next_number(mg), .lacks = pot->empty};
+    round->body = (struct wire_quota_tell_req){.whose = pot->whose,
+                                               .since = pot->since,
+                                               .number = meta_next_order(mg),
+                                               .lacks = pot->empty};
     round->deadline_ns = env_now_ns() + TELL_NS;
     for (uint32_t i = 0; i < view->header->group_count; i++) {
         if (view->groups[i].kind == MAP_GROUP_META)
@@ -194,7 +191,7 @@ static may_yield int give(struct meta_group *mg, struct pot *pot,
         return refuse(mg, pot);
     pot->short_ns = 0;
     const uint32_t groups = map_client_view(mg->service->map)->header->meta_groups;
-    reply->number = next_number(mg);
+    reply->number = meta_next_order(mg);
     reply->more = (struct quota_amount){take(&pot->left.bytes, need->bytes, groups),
                                         take(&pot->left.inodes, need->inodes, groups)};
     return 0;
