@@ -21,6 +21,7 @@
 #include "cmd/device_watch.h"
 #include "cmd/demo_dir.h"
 #include "cmd/format.h"
+#include "cmd/heap_watch.h"
 #include "cmd/hook.h"
 #include "cmd/join.h"
 #include "cmd/keys.h"
@@ -249,6 +250,7 @@ static may_yield void start_fiber(void *arg)
         monitor_server(server->node, MAX(server->options.slice.count, 1u), &server->monitor);
         process_ready_say(server->ready_fd, "ok");
         supervisor_tell("READY=1");
+        heap_watch();
         feed_watchdog(server);
         return;
     }

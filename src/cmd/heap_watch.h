@@ -1,0 +1,13 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_CMD_HEAP_WATCH_H
+#define CFS_CMD_HEAP_WATCH_H
+
+/* Has the C library give freed memory back to the kernel. */
+
+#include "base/defs.h"
+
+/* Do so from now on, in a fiber of the running reactor, for all threads of the process. Without
+ * /proc it does nothing. */
+void heap_watch(void);
+
+#endif
