@@ -8,8 +8,7 @@
  *  - Programs share work by rename: who can move a file has it. If another mount moves the file to
  *    the same new name after the kernel has looked up the old one, both names lead to one inode.
  *    The kernel takes them for two links of a file, of which a rename does nothing and succeeds. It
- *    never asks us, and both programs have the file. So it is with a directory that keeps its
- *    parent: the kernel gives its entry the new name, and then has nothing left to do.
+ *    never asks us, and both programs have the file.
  *
  * Way. The answer is ESTALE. The kernel then unlocks the directories and begins the whole call
  * again, and it asks for every name anew. For the first, the server refuses the change that comes
@@ -34,6 +33,10 @@
  * again, the answer is a stand-in (inodes.c): in a second try, and in mkdir and its like, which
  * have none, while others change names here. So it is if the kernel has the directory above the new
  * place. It would say ELOOP.
+ *
+ * A directory that has kept its parent is simply given its new name by the kernel. A rename that
+ * has just found it by the old one then has nothing left to do, and succeeds. So that thread gets a
+ * stand-in, too, and its rename comes to us. ESTALE would not do: the name may be part of a path.
  *
  * After rmdir, or a rename over a directory, the kernel takes the directory that it had there for
  * removed (S_DEAD). It shows no names in it from then on, and makes none. But another mount may
@@ -162,7 +165,7 @@ int fuse_change_ends(struct fuse_request *request, const struct client_place *fr
     return result;
 }
 
-/* ---- two names of one inode -------------------------------------------------------------- */
+/* ---- files that have moved --------------------------------------------------------------- */
 
 static may_yield bool still_leads(struct fuse_request *request, const struct client_place *place,
                                   uint64_t ino)
@@ -224,28 +227,18 @@ static may_yield int check_rename(struct fuse_request *request, const struct fus
     return is_forgotten(try, FORGET_NS) ? 0 : -ERR_CROSSED;
 }
 
-/* The thread finds the inode at the place. Errors as of fuse_check_moved. */
-static may_yield int check_found(struct fuse_request *request, const struct client_place *place,
-                                 const struct wire_attr *attr)
+int fuse_check_moved(struct fuse_request *request, const struct client_place *place,
+                     const struct wire_attr *attr)
 {
     struct fuse_looked *row = own_looked(request);
     const struct fuse_looked before = *row;
     row->pid = request->head.pid;
     fuse_looked_set(row, place, attr->ino);
-    if (before.pid != row->pid || before.ino != attr->ino || PLANT(FUSE_MOVED_TWICE))
-        return 0;
-    if (fuse_looked_is(&before, place))
-        return check_again(request, place);
-    if (S_ISDIR(attr->mode) && (before.dir != place->dir || PLANT(FUSE_DIR_MOVED_TWICE)))
-        return 0; /* a rename has locked both parents, so the kernel cannot move it */
-    return check_rename(request, &before, place, attr->ino);
-}
-
-int fuse_check_moved(struct fuse_request *request, const struct client_place *place,
-                     const struct wire_attr *attr)
-{
+    bool same = before.pid == row->pid && before.ino == attr->ino && !PLANT(FUSE_MOVED_TWICE);
     fuse_note_name(request, place, attr);
-    return check_found(request, place, attr);
+    if (same && fuse_looked_is(&before, place))
+        return check_again(request, place);
+    return same ? check_rename(request, &before, place, attr->ino) : 0;
 }
 
 /* ---- directories that the kernel takes for removed ------------------------------------------- */
@@ -430,6 +423,21 @@ static uint64_t new_stand_in(struct fuse_front *front, const struct client_place
     return fuse_stand_in(front, place, attr);
 }
 
+/* Has a rename found the directory by the name beside this one, and may it still hold it? The row
+ * then stays as it is: the kernel repeats the LOOKUP if it had another inode by this name. */
+static may_yield bool is_found_twice(struct fuse_request *request, const struct client_place *place,
+                                     uint64_t ino)
+{
+    struct fuse_looked *row = own_looked(request);
+    if (row->pid == request->head.pid && row->ino == ino && row->dir == place->dir &&
+        !fuse_looked_is(row, place) && !PLANT(FUSE_DIR_MOVED_TWICE) && caller_renames(request) &&
+        !shake_off(request, ino))
+        return true;
+    row->pid = request->head.pid;
+    fuse_looked_set(row, place, ino);
+    return false;
+}
+
 int fuse_reply_dir(struct fuse_request *request, const struct client_place *place,
                    const struct wire_attr *attr)
 {
@@ -437,18 +445,18 @@ int fuse_reply_dir(struct fuse_request *request, const struct client_place *plac
     const struct client_place there = {request->node, place->name};
     uint64_t stand_in = 0;
     bool stays = false;
-    const int result = check_found(request, place, attr);
-    if (result < 0)
-        return result;
-    if (!is_dead(request, attr->ino) && fuse_dir_is_elsewhere(front, attr->ino, there.dir)) {
+    const bool twice = is_found_twice(request, place, attr->ino);
+    if (!twice && !is_dead(request, attr->ino) &&
+        fuse_dir_is_elsewhere(front, attr->ino, there.dir)) {
         const bool above = fuse_dir_is_above(front, attr->ino, there.dir);
         stays = above || !shake_off(request, attr->ino);
         if (stays && (above || has_no_other_try(request)))
             stand_in = new_stand_in(front, &there, attr);
     }
-    if (stand_in == 0 && is_dead(request, attr->ino)) { /* also if it has died meanwhile */
+    if (stand_in == 0 && (twice || is_dead(request, attr->ino))) { /* it may have died meanwhile */
         stand_in = fuse_stand_in_at(front, &there, attr->ino);
-        stand_in = stand_in ? stand_in : new_stand_in(front, &there, attr);
+        if (stand_in == 0 || stand_in == attr->ino) /* another thread may have found it there */
+            stand_in = new_stand_in(front, &there, attr);
     }
     *own_found(request) = (struct fuse_found){request->head.pid, fuse_hash_place(&there),
                                               stand_in ? stand_in : attr->ino};

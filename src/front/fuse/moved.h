@@ -57,8 +57,7 @@ void fuse_victims_die(struct fuse_front *front, const struct fuse_victims *victi
 may_yield void fuse_moved_sees(const struct fuse_request *request);
 /* The kernel forgets so many answers about this node. */
 void fuse_moved_forgets(struct fuse_front *front, uint64_t node, uint64_t lookups);
-/* Answer a LOOKUP that has found this directory at the place. Errors as of fuse_reply and of the
- * next one. */
+/* Answer a LOOKUP that has found this directory at the place. As fuse_reply. */
 may_yield int fuse_reply_dir(struct fuse_request *request, const struct client_place *place,
                              const struct wire_attr *attr);
 /* A LOOKUP found this file at the place. 0, or the error that is the answer instead. */
