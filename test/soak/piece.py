@@ -105,7 +105,7 @@ class Piece:
         while True:
             for site in self.sites:
                 for name, (pid, url) in site.running.copy().items():
-                    self.watch.sample(site.name, name, pid, url)
+                    self.watch.sample(site.name, name, pid, url, site.store.port)
             used = sum(os.stat(path).st_blocks * 512 for path in glob.glob(f"{self.top}/[ab]/demo/node*/*")) + \
                 int(run("du", "-scB1", self.record, *(site.store.folder for site in self.sites), ok=None, timeout=None).split()[-2])
             check(used < DISK_BYTES_MAX, f"{self.top} takes {used >> 20} MiB")

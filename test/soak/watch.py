@@ -8,14 +8,17 @@ that gets its first work for the other site makes a client and buffers, and keep
 A server that has started anew may take two of them late, for it has two clients. So its heap may rise to that of the site's oldest server.
 
 The caches of a server fill for hours, and would hide a leak. So memory is judged without them, and they have a bound.
+So it is with its connections to the bucket.
 """
 import collections
+import contextlib
 import http.client
+import os
 import statistics
 import time
 
 import web
-from cluster import Failure, check, cpu_ns, descriptors, memory_bytes
+from cluster import Failure, check, cpu_ns, memory_bytes
 
 MIB = 1 << 20
 LIFE_S_MIN = 600  # a shorter life shows no trend
@@ -25,7 +28,8 @@ RESIDENT_BYTES_MAX = 256 * MIB
 CACHE_BYTES_MAX = 96 * MIB
 HEAP_BYTES_MAX = 48 * MIB  # of a floor
 ALLOWANCES = {"heap": 4 * MIB, "resident": 48 * MIB, "descriptors": 3}  # the C library keeps what a peak took
-SERVER_DESCRIPTORS = 20  # instead: its connections to the bucket come and go
+SERVER_DESCRIPTORS = 20  # instead: its peers come and go
+BUCKET_CONNECTIONS_MAX = 64  # of a server
 # What shows that a feature was at work: (metric, labels). A gauge counts with its highest value.
 COUNTERS = {
     "leases recalled": ("mount_recalls_total", {}),
@@ -47,6 +51,18 @@ def has_trend(values, allowance):
     return min(third - second, fourth - third) > allowance / 4 and fourth - second > allowance
 
 
+def descriptors(pid, port):
+    """How many are no connections to the port, and how many are."""
+    links = []
+    for fd in os.listdir(f"/proc/{pid}/fd"):
+        with contextlib.suppress(FileNotFoundError):
+            links.append(os.readlink(f"/proc/{pid}/fd/{fd}"))
+    with open(f"/proc/{pid}/net/tcp") as table:
+        sockets = {f"socket:[{row[9]}]" for row in map(str.split, table) if row[2].endswith(f":{port:04X}")}
+    connections = sum(link in sockets for link in links)
+    return len(links) - connections, connections
+
+
 class Life:
     """Of one process."""
 
@@ -63,12 +79,13 @@ class Watch:
         self.file, self.lives = file, collections.defaultdict(Life)
         self.uptimes, self.restarts, self.cpu_ns = (collections.Counter() for _ in range(3))  # by process
 
-    def sample(self, site, name, pid, url):
+    def sample(self, site, name, pid, url, bucket_port):
         """url: of its metrics, or None. A process that ends or does not answer meanwhile is left out."""
         try:
             metrics = url and web.Metrics(url)
             check(not url or metrics.values("memory_bytes"), "its reactor has answered")
-            figures = {"resident": memory_bytes(pid, "RssAnon") + memory_bytes(pid, "RssShmem"), "descriptors": descriptors(pid)}
+            figures = {"resident": memory_bytes(pid, "RssAnon") + memory_bytes(pid, "RssShmem")}
+            figures["descriptors"], to_bucket = descriptors(pid, bucket_port)
             used_ns = cpu_ns(pid)
         except (OSError, Failure, http.client.HTTPException):
             return
@@ -78,6 +95,7 @@ class Watch:
         life = self.lives[site, name, pid, self.restarts[pid]]
         life.end, self.cpu_ns[pid] = time.monotonic(), used_ns
         check(figures["resident"] < RESIDENT_BYTES_MAX, f"{name} of site {site} has {figures['resident'] // MIB} MiB")
+        check(to_bucket <= BUCKET_CONNECTIONS_MAX, f"{name} of site {site} has {to_bucket} connections to the bucket")
         cached = int(metrics.sum("memory_cache_bytes")) if metrics else 0
         check(cached < CACHE_BYTES_MAX, f"{name} of site {site} has {cached // MIB} MiB in caches")
         figures["resident"] -= cached
@@ -87,7 +105,7 @@ class Watch:
                                                   for what, (metric, labels) in COUNTERS.items()})
         for figure, value in figures.items():
             life.figures[figure].append(value)
-        print(int(time.time()), site, name, pid, *(figures.get(figure, "-") for figure in ALLOWANCES), cached,
+        print(int(time.time()), site, name, pid, *(figures.get(figure, "-") for figure in ALLOWANCES), cached, to_bucket,
               file=self.file, flush=True)
 
     def counters(self, site):
