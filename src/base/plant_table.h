@@ -286,7 +286,7 @@ X(FUSE_LATE_READER_LEFT, "pages", 1, "who opens while a direct write waits keeps
 X(FUSE_SIZE_UNGUARDED, "sizes", 4, "the kernel's size grows while a writer has the old one")
 X(FUSE_TAIL_UNMENDED, "sizes", 4, "a page that a write has zeroed by an old size stays")
 X(FUSE_ADDED_UNTOLD, "sizes", 4, "the kernel zeroes what a call adds, without a lease")
-X(FUSE_CUT_UNGUARDED, "sizes", 64, "who learns of a cut zeroes what a writer has copied")
+X(FUSE_CUT_UNGUARDED, "sizes", 160, "who learns of a cut zeroes what a writer has copied")
 X(FUSE_HOLE_UNMENDED, "sizes", 4, "a store beside a new hole brings its old bytes back")
 X(FUSE_CALL_UNAWAITED, "sizes", 4, "the write lease goes before the kernel has zeroed")
 X(FUSE_CHANGE_UNTOLD, "lease", 1, "a late answer hides what another program has changed")
