@@ -3,21 +3,12 @@
 
 The matrix has calls by name. Here are descriptors and mappings that are older than the flag, bytes
 that were written a moment before it, and programs that copy and remove such files."""
-import errno
 import mmap
 import os
 import subprocess
 
 import cluster
-from cluster import Cluster, check, note, run
-
-
-def outcome(call, *args):
-    try:
-        result = call(*args)
-    except OSError as error:
-        return errno.errorcode[error.errno]
-    return "ok" if result is None else result
+from cluster import Cluster, check, note, outcome, run
 
 
 def chattr(flag, path):

@@ -60,6 +60,15 @@ def raises(kind, call, *arguments, **options):
     raise Failure(f"{call.__name__}{arguments} raises no {kind.__name__}")
 
 
+def outcome(call, *args):
+    """What the call returns ("ok" for None), or the name of its errno."""
+    try:
+        result = call(*args)
+    except OSError as error:
+        return errno.errorcode[error.errno]
+    return "ok" if result is None else result
+
+
 def error_of(work):
     """The errno of work(), or 0."""
     try:

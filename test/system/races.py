@@ -7,7 +7,6 @@ usage: races.py [SECONDS [SEED]]
 """
 import collections
 import concurrent.futures
-import errno
 import os
 import random
 import shutil
@@ -18,12 +17,12 @@ import time
 
 import cluster
 from calls import AT_FDCWD, EXCHANGE, NOREPLACE, raw
-from cluster import Cluster, check, note
+from cluster import Cluster, check, note, outcome
 
 NAMES = ["file", "file2", "link", "dir", "dir2", "new", "sub/file", "sub/dir", "sub/new"]
 APART_S = 0.002  # at most, between the two calls
 SLOW_S = 0.5
-AT_EMPTY_PATH = 0x1000
+AT_SYMLINK_FOLLOW = 0x400
 
 
 def plant(top):
@@ -73,22 +72,16 @@ def draw(names):
     return random.choice(["rename"] + list(TWO_NAMES)), *random.sample(names, 2)
 
 
-def attempt(function, *arguments):
-    try:
-        return function(*arguments) or "ok"
-    except OSError as error:
-        return errno.errorcode[error.errno]
-
-
 def act(top, call):
-    return attempt({**ONE_NAME, **TWO_NAMES}[call[0]], *(f"{top}/{name}" for name in call[1:]))
+    return outcome({**ONE_NAME, **TWO_NAMES}[call[0]], *(f"{top}/{name}" for name in call[1:])) or "ok"
 
 
 def link_around(top, calls, who):
     """Linux finds the file of a link before it locks anything. So the other call may come in between."""
     held = os.open(f"{top}/{calls[who][1]}", os.O_PATH | os.O_NOFOLLOW)
     results = {1 - who: act(top, calls[1 - who])}
-    results[who] = attempt(raw, "linkat", held, "", AT_FDCWD, f"{top}/{calls[who][2]}", AT_EMPTY_PATH)
+    results[who] = outcome(raw, "linkat", AT_FDCWD, f"/proc/self/fd/{held}", AT_FDCWD, f"{top}/{calls[who][2]}",
+                           AT_SYMLINK_FOLLOW) or "ok"
     os.close(held)
     return results
 
@@ -139,9 +132,10 @@ def test():
             trees = [tree(top) for top in tops]
             counts.update(races=1, slow=seconds > SLOW_S)
             if trees[0] != trees[1] or (results, trees[0]) not in outcomes:
-                wrong.append(f"{calls}: {results}, locally {[outcome[0] for outcome in outcomes]}; "
+                wrong.append(f"{calls}: {results}, locally {[local[0] for local in outcomes]}; "
                              f"tree as in order {[order for order in (0, 1) if outcomes[order][1] == trees[0]]}, "
                              f"on one mount only: {set(trees[0]) ^ set(trees[1])}")
+    check(counts["races"] > 0, "no race was run")
     check(not wrong, f"seed {seed}: {len(wrong)} of {counts['races']} races:\n" + "\n".join(wrong))
     note(f"{counts['races']} races, {counts['slow']} of them took more than {SLOW_S} s")
 
