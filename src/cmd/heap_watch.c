@@ -2,7 +2,7 @@
 /* Memory that is free, and still resident.
  *
  * Problem. The C library returns only the end of a heap to the kernel. Caches pin blocks all over
- * it, so the holes between them stay. A server with 60 MiB in use had 34 MiB of holes.
+ * it, so the holes between them stay. A server with 56 MiB in use had 32 MiB of holes.
  *
  * Way. malloc_trim returns the pages of all holes. It locks one heap after the other, and that
  * heap's reactor may have to wait. So it is called only when the process has grown by a quarter

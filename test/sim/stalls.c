@@ -6,11 +6,11 @@
  * wait for the detection (1.5 s of lease, and an election if the node led the map), the takeover
  * and the repetition, and for nothing else, however long the node stays away. The takeover has a
  * wait of 1.15 s for the leases of the last primary. One may meet two losses in a row: 2.85 s, and
- * 4.05 s with an election. Each further one must come before a takeover has ended. A client that is
- * cut off from one node finds another way within 4 s, and that may come on top. Damage that slows
- * things down, several victims at once and blackouts are *rough*: what overlaps them, or the time
- * until all is whole again, is not judged. On full disks writers also wait for the cleaner: 3 s for
- * each request of an operation, and then they are told that there is no room. */
+ * 4.05 s with an election. A further loss during a takeover may add that much again. A client that
+ * is cut off from one node finds another way within 4 s, and that may come on top. Damage that
+ * slows things down, several victims at once and blackouts are *rough*: what overlaps them, or the
+ * time until all is whole again, is not judged. On full disks writers also wait for the cleaner: 3
+ * s for each request of an operation, and then they are told that there is no room. */
 #include "stalls.h"
 
 #include "base/assert.h"

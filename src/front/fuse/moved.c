@@ -34,8 +34,8 @@
  * have none, while others change names here. So it is if the kernel has the directory above the new
  * place. It would say ELOOP.
  *
- * A directory that has kept its parent is simply given its new name by the kernel. A rename that
- * has just found it by the old one then has nothing left to do, and succeeds. So that thread gets a
+ * If a directory has kept its parent, the kernel just gives its entry the new name. A rename that
+ * has found it by the old name then has nothing left to do, and succeeds. So that thread gets a
  * stand-in, too, and its rename comes to us. ESTALE would not do: the name may be part of a path.
  *
  * After rmdir, or a rename over a directory, the kernel takes the directory that it had there for
