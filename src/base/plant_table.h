@@ -126,6 +126,7 @@ X(META_TRASH_EARLY, "trash", 4, "what was removed is deleted before its time is 
 X(META_TRASH_STAYS, "trash", 4, "what was restored is still in the trash")
 X(META_TRASH_LAST_ONLY, "trash", 4, "of a file with several names, only the last one can come back")
 X(META_LEAVER_NAMED, "ended", 1, "a mount that has ended still counts among those with leases")
+X(META_LEAVER_AWAITED, "ended", 1, "the leases of a mount that has ended are waited out")
 X(META_SNAPSHOT_UNHELD, "snapshot", 30, "changes go on while groups mark a snapshot")
 /* data */
 X(DATA_READ_UNCHECKED, "data-cluster", 2, "checksums are not looked at on reads")

@@ -36,6 +36,8 @@
  *     two changes in one directory would wait out each other's new leases for ever.
  * E8. Who was told is not told again, also if he recalls the same item meanwhile. Otherwise two
  *     changes of one inode would recall each other's old leases in turns, until those end.
+ * E9. A session that ends in order says so, and what it was granted until then counts no more.
+ *     Otherwise the next program would wait for a second to change what the last one has seen.
  *
  * An inode that one client changes while others look at it gets no leases for LEASE_REST_NS
  * (*rest*). Everybody asks the server then, which costs less than recalls for each change. Only who
@@ -46,7 +48,8 @@
  * Crash cases. Leases are in memory. A new primary does not know those of the last one, so it
  * waits until they have all ended before anybody else changes what they may cover (stranger.c).
  *
- * Limits. A lease costs 64 bytes for a second, so does what was told. A rest does for two. */
+ * Limits. A lease costs 64 bytes for a second, so does what was told. A rest does for two,
+ * and a session that has left for one. */
 #include "meta/lease.h"
 
 #include "base/assert.h"
@@ -71,12 +74,72 @@ struct lease_told {
     uint64_t but_ns; /* when that one was told last; 0: never */
 };
 
-struct lease_rest {
-    struct htable_node node; /* in leases->rests */
-    struct list link;        /* in leases->rests_by_age */
-    uint64_t ino;
+/* Something holds for a key until a time. In one table all marks last equally long. */
+struct lease_mark {
+    struct htable_node node; /* in marks->rows */
+    struct list link;        /* in marks->by_age */
+    uint64_t key;
     uint64_t until_ns;
 };
+
+static void marks_init(struct lease_marks *marks)
+{
+    htable_init(&marks->rows);
+    list_init(&marks->by_age);
+}
+
+/* Forget the oldest mark if it has ended by then. Returns whether there was such a one. */
+static bool marks_drop(struct lease_marks *marks, uint64_t now_ns)
+{
+    if (list_empty(&marks->by_age))
+        return false;
+    struct lease_mark *oldest = list_first(&marks->by_age, struct lease_mark, link);
+    if (now_ns < oldest->until_ns)
+        return false;
+    list_remove(&oldest->link);
+    htable_remove(&marks->rows, &oldest->node);
+    mem_free(oldest);
+    return true;
+}
+
+static void marks_fini(struct lease_marks *marks)
+{
+    while (marks_drop(marks, UINT64_MAX))
+        continue;
+    htable_fini(&marks->rows);
+}
+
+static struct lease_mark *marks_find(const struct lease_marks *marks, uint64_t key)
+{
+    struct htable_node *node;
+    for (node = htable_first(&marks->rows, hash_u64(key)); node; node = htable_next(node)) {
+        struct lease_mark *mark = container_of(node, struct lease_mark, node);
+        if (mark->key == key)
+            return mark;
+    }
+    return NULL;
+}
+
+/* 0: there is no mark. */
+static uint64_t marks_until_ns(const struct lease_marks *marks, uint64_t key)
+{
+    const struct lease_mark *mark = marks_find(marks, key);
+    return mark ? mark->until_ns : 0;
+}
+
+static void marks_set(struct lease_marks *marks, uint64_t key, uint64_t until_ns)
+{
+    struct lease_mark *mark = marks_find(marks, key);
+    if (mark) {
+        list_remove(&mark->link);
+    } else {
+        mark = mem_zalloc(sizeof *mark);
+        mark->key = key;
+        htable_insert(&marks->rows, &mark->node, hash_u64(key));
+    }
+    mark->until_ns = until_ns;
+    list_push_back(&marks->by_age, &mark->link);
+}
 
 void leases_init(struct leases *leases)
 {
@@ -85,15 +148,8 @@ void leases_init(struct leases *leases)
     list_init(&leases->by_age);
     htable_init(&leases->told);
     list_init(&leases->told_by_age);
-    htable_init(&leases->rests);
-    list_init(&leases->rests_by_age);
-}
-
-static void rest_free(struct leases *leases, struct lease_rest *rest)
-{
-    list_remove(&rest->link);
-    htable_remove(&leases->rests, &rest->node);
-    mem_free(rest);
+    marks_init(&leases->rests);
+    marks_init(&leases->left);
 }
 
 static void told_free(struct leases *leases, struct lease_told *told)
@@ -116,9 +172,8 @@ void leases_fini(struct leases *leases)
         lease_free(leases, list_first(&leases->by_age, struct lease, link));
     while (!list_empty(&leases->told_by_age))
         told_free(leases, list_first(&leases->told_by_age, struct lease_told, link));
-    while (!list_empty(&leases->rests_by_age))
-        rest_free(leases, list_first(&leases->rests_by_age, struct lease_rest, link));
-    htable_fini(&leases->rests);
+    marks_fini(&leases->rests);
+    marks_fini(&leases->left);
     htable_fini(&leases->rows);
     htable_fini(&leases->told);
 }
@@ -164,29 +219,21 @@ static void drop_ended(struct leases *leases, uint64_t now_ns)
             break;
         told_free(leases, oldest);
     }
-    for (uint32_t i = 0; i < 2 && !list_empty(&leases->rests_by_age); i++) {
-        struct lease_rest *oldest = list_first(&leases->rests_by_age, struct lease_rest, link);
-        if (now_ns < oldest->until_ns)
-            break;
-        rest_free(leases, oldest);
+    for (uint32_t i = 0; i < 2; i++) {
+        (void)marks_drop(&leases->rests, now_ns);
+        (void)marks_drop(&leases->left, now_ns);
     }
 }
 
-static struct lease_rest *find_rest(const struct leases *leases, uint64_t ino)
+/* E9 */
+static bool counts(const struct leases *leases, const struct lease *lease, uint64_t now_ns)
 {
-    struct htable_node *node;
-    for (node = htable_first(&leases->rests, hash_u64(ino)); node; node = htable_next(node)) {
-        struct lease_rest *rest = container_of(node, struct lease_rest, node);
-        if (rest->ino == ino)
-            return rest;
-    }
-    return NULL;
+    return now_ns < end_ns(lease) && end_ns(lease) > marks_until_ns(&leases->left, lease->session);
 }
 
 bool lease_rests(const struct leases *leases, uint64_t ino, uint64_t now_ns)
 {
-    const struct lease_rest *rest = find_rest(leases, ino);
-    return rest && now_ns < rest->until_ns;
+    return now_ns < marks_until_ns(&leases->rests, ino);
 }
 
 static void keep(struct leases *leases, uint64_t key, uint64_t session, uint64_t now_ns)
@@ -224,7 +271,7 @@ void lease_keep(struct leases *leases, const struct lease_item *item, uint64_t s
 static bool held(const struct leases *leases, uint64_t key, uint64_t session, uint64_t now_ns)
 {
     const struct lease *lease = find(leases, key, session);
-    return lease && now_ns < end_ns(lease);
+    return lease && counts(leases, lease, now_ns);
 }
 
 bool lease_held(const struct leases *leases, const struct lease_item *item, uint64_t session,
@@ -281,7 +328,7 @@ static void add_holders(const struct leases *leases, uint64_t key, struct holder
     for (; node && holders->count < holders->room; node = htable_next(node)) {
         const struct lease *lease = container_of(node, struct lease, node);
         if (lease->key == key && lease->session != holders->but &&
-            holders->now_ns < end_ns(lease) && !knows(lease, holders->told) &&
+            counts(leases, lease, holders->now_ns) && !knows(lease, holders->told) &&
             !has_holder(holders, lease->session))
             holders->all[holders->count++] = (struct lease_holder){lease->session, end_ns(lease)};
     }
@@ -316,16 +363,13 @@ bool lease_held_elsewhere(const struct leases *leases, const struct lease_item *
 void lease_rest(struct leases *leases, uint64_t ino, uint64_t now_ns)
 {
     drop_ended(leases, now_ns);
-    struct lease_rest *rest = find_rest(leases, ino);
-    if (rest) {
-        list_remove(&rest->link);
-    } else {
-        rest = mem_zalloc(sizeof *rest);
-        rest->ino = ino;
-        htable_insert(&leases->rests, &rest->node, hash_u64(ino));
-    }
-    rest->until_ns = now_ns + LEASE_REST_NS;
-    list_push_back(&leases->rests_by_age, &rest->link);
+    marks_set(&leases->rests, ino, now_ns + LEASE_REST_NS);
+}
+
+void lease_leave(struct leases *leases, uint64_t session, uint64_t now_ns)
+{
+    drop_ended(leases, now_ns);
+    marks_set(&leases->left, session, now_ns + TERM_NS);
 }
 
 void lease_told(struct leases *leases, const struct lease_item *item, uint64_t but,

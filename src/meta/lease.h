@@ -37,13 +37,18 @@ static inline void lease_change_add(struct lease_change *change, const struct le
     change->items[change->count++] = *item;
 }
 
+struct lease_marks {
+    struct htable rows; /* struct lease_mark, by key */
+    struct list by_age;
+};
+
 struct leases {
     struct htable rows; /* struct lease, by inode */
     struct list by_age; /* the same, those that end first in front */
     struct htable told; /* struct lease_told, by item: whose holders know */
     struct list told_by_age;
-    struct htable rests; /* struct lease_rest, by inode */
-    struct list rests_by_age;
+    struct lease_marks rests; /* by inode */
+    struct lease_marks left;  /* by session: its leases that end by that time do not count */
 };
 
 void leases_init(struct leases *leases);
@@ -55,6 +60,8 @@ bool lease_grant(struct leases *leases, uint64_t ino, uint64_t session, uint64_t
 
 /* The session was told nothing of the inode after all. */
 void lease_drop(struct leases *leases, uint64_t ino, uint64_t session);
+/* The session uses nothing any more of what it was granted until now. */
+void lease_leave(struct leases *leases, uint64_t session, uint64_t now_ns);
 /* May the session still use what it knows of the item? */
 bool lease_held(const struct leases *leases, const struct lease_item *item, uint64_t session,
                 uint64_t now_ns);

@@ -121,8 +121,30 @@ static void rests(void **state)
         assert_false(lease_grant(&leases, ino, 1, NS_PER_S + LEASE_REST_NS - 1));
     for (uint64_t ino = 1; ino <= 10000; ino++)
         lease_rest(&leases, 20000 + ino, NS_PER_S + LEASE_REST_NS);
-    assert_int_equal(leases.rests.count, 10000);
+    assert_int_equal(leases.rests.rows.count, 10000);
     assert_true(lease_grant(&leases, 1, 1, NS_PER_S + LEASE_REST_NS));
+    leases_fini(&leases);
+}
+
+/* E9. It holds for that session alone, and not for later grants. */
+static void leaving(void **state)
+{
+    (void)state;
+    struct leases leases;
+    struct lease_holder holders[HOLDERS_MAX];
+    const struct lease_item first = item_of(1, 0), second = item_of(2, 0);
+    leases_init(&leases);
+    assert_true(lease_grant(&leases, 1, 1, NS_PER_S));
+    assert_true(lease_grant(&leases, 1, 2, NS_PER_S));
+    lease_leave(&leases, 1, NS_PER_S);
+    assert_true(lease_grant(&leases, 2, 1, NS_PER_S + 1));
+    assert_int_equal(lease_holders(&leases, &first, 3, NS_PER_S + 2, holders, HOLDERS_MAX), 1);
+    assert_int_equal(holders[0].session, 2);
+    assert_true(lease_held(&leases, &second, 1, NS_PER_S + 2));
+    assert_true(lease_grant(&leases, 3, 2, NS_PER_S + META_LEASE_NS + LEASE_MARGIN_NS - 1));
+    assert_false(lease_held(&leases, &first, 1, NS_PER_S + META_LEASE_NS + LEASE_MARGIN_NS - 1));
+    assert_true(lease_grant(&leases, 3, 2, 4 * NS_PER_S));
+    assert_int_equal(leases.left.rows.count, 0);
     leases_fini(&leases);
 }
 
@@ -132,6 +154,7 @@ int main(void)
         cmocka_unit_test(against_a_model),
         cmocka_unit_test(ends),
         cmocka_unit_test(rests),
+        cmocka_unit_test(leaving),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

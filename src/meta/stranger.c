@@ -105,6 +105,8 @@ bool stranger_is_known(struct meta_group *mg, uint64_t session)
 
 int stranger_leaves(struct meta_group *mg, uint64_t session)
 {
+    if (!PLANT(META_LEAVER_AWAITED))
+        lease_leave(&mg->service->leases, session, env_now_ns());
     struct meta_lessee *lessee = lessee_find(mg, session);
     if (!lessee || !lessee->named)
         return 0;

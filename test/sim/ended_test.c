@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: nobody waits for commands and mounts that have ended: neither who looks at a file that they
- * wrote, nor a snapshot after a server has died.
+ * wrote, nor who changes what they have seen, nor a snapshot after a server has died.
  * Method: some clients make directories all over the cluster. Commands end without a word, mounts
  * say that they end. Then each server dies once, and a mount takes snapshots: at once, and all that
  * are there answer. Virtual time; arguments: seeds. */
@@ -13,7 +13,8 @@
 #include "cluster.h"
 
 enum { NODES = 3, CLIENTS = 4, DIRS = 12, FILE_BYTES = 20000 };
-#define AT_ONCE_NS NS_PER_S /* less than a wait for somebody who does not answer */
+#define AT_ONCE_NS NS_PER_S            /* less than a wait for somebody who does not answer */
+#define CHANGE_NS  (META_LEASE_NS / 2) /* less than what is left of a lease of his */
 
 struct run {
     struct cluster cluster;
@@ -100,6 +101,22 @@ static void look_fiber(void *arg)
     run->done = true;
 }
 
+/* A directory of the last client. He has had a lease on it if he was a mount. */
+static void change_fiber(void *arg)
+{
+    struct run *run = arg;
+    char name[16];
+    uint64_t begun_ns = env_now_ns();
+    const struct client_place place = place_of("d", run->made - 1, name);
+    struct wire_attr attr = {0};
+    CHECK(client_lookup(run->client, &root, place.dir, place.name, &attr));
+    const struct client_place inner = {attr.ino, place.name};
+    CHECK(client_mknod(run->client, &root, &inner, S_IFDIR | 0755, 0, &attr));
+    if (env_now_ns() - begun_ns >= CHANGE_NS)
+        run->failed = "a lease of a client that has ended is waited out";
+    run->done = true;
+}
+
 static void snapshot_fiber(void *arg)
 {
     struct run *run = arg;
@@ -144,6 +161,7 @@ static bool run_seed(uint64_t seed, bool asked)
             sim_node_crash(run->others);
             sim_node_restart(run->others);
             run_fiber(run, run->mounts, look_fiber);
+            run_fiber(run, run->mounts, change_fiber);
         }
         if (!sim_run_until(sim, is_whole, run, sim_now_ns(sim) + 60 * NS_PER_S))
             run->failed = "a server does not come back";
