@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Machines with two links: one is cut while programs write and read. No call takes a second.
 Then MPTCP is set up, and a new mount keeps its connections when a link is cut."""
+import ipaddress
 import os
 import tempfile
 import threading
@@ -89,6 +90,10 @@ def multipath(names, mount, mnt):
     for machine, name in enumerate(names):
         network.inside(name, "ip", "mptcp", "limits", "set", "subflows", "2", "add_addr_accepted", "2")
         network.inside(name, "sh", "-c", "echo 1 >/proc/sys/net/mptcp/stale_loss_cnt")  # as ADR-0021 says
+        for link in range(2):  # and this, too
+            own = ipaddress.ip_interface(f"{network.address(machine, link)}/24")
+            network.inside(name, "ip", "route", "change", str(own.network), "dev", f"eth{link}", "src", str(own.ip),
+                           "rto_min", "50ms")
         if machine != MOUNT:
             network.inside(name, "ip", "mptcp", "endpoint", "add", network.address(machine, 1), "signal")
     run(CLAUDEFS, "umount", mnt)

@@ -13,7 +13,10 @@
 #define SOL_MPTCP 284
 #endif
 
-enum { PATHS_MAX = 8 }; /* the kernel makes no more */
+enum {
+    PATHS_MAX = 8,    /* the kernel makes no more */
+    UNTRIED_MS = 500, /* by then it has tried another path, if it ever will */
+};
 
 /* False: the socket has plain TCP. */
 static bool look_at_mptcp(int fd, struct mptcp_info *ret_info)
@@ -31,7 +34,8 @@ bool linux_mptcp_adds_paths(int fd)
 }
 
 /* The host is silent for as long as it is on all paths. A dead path keeps its bytes for long,
- * so only the whole connection says whether some are unconfirmed. */
+ * so only the whole connection says whether some are unconfirmed. The kernel tries another path
+ * after 200 ms, so one that has nothing to confirm is not silent yet. */
 static void mptcp_progress(int fd, const struct mptcp_info *info, struct conn_progress *progress)
 {
     struct {
@@ -40,7 +44,7 @@ static void mptcp_progress(int fd, const struct mptcp_info *info, struct conn_pr
     } all = {.head = {.size_subflow_data = sizeof all.head, .size_user = sizeof all.paths[0]}};
     socklen_t bytes = sizeof all;
     uint32_t silent_ms = UINT32_MAX;
-    bool has_room = false;
+    bool has_room = false, untried = false;
     if (getsockopt(fd, SOL_MPTCP, MPTCP_TCPINFO, &all, &bytes) < 0)
         return;
     for (uint32_t i = 0; i < MIN(all.head.num_subflows, (uint32_t)PATHS_MAX); i++) {
@@ -49,7 +53,10 @@ static void mptcp_progress(int fd, const struct mptcp_info *info, struct conn_pr
         progress->bytes += path.tcpi_bytes_received + path.tcpi_bytes_acked;
         silent_ms = MIN(silent_ms, path.tcpi_last_ack_recv);
         has_room = has_room || path.tcpi_snd_wnd >= path.tcpi_snd_mss;
+        untried = untried || (path.tcpi_unacked == 0 && path.tcpi_notsent_bytes == 0);
     }
+    if (untried && silent_ms < UNTRIED_MS)
+        return;
     if (info->mptcpi_write_seq != info->mptcpi_snd_una && (has_room || silent_ms == UINT32_MAX))
         progress->silent_ns = MAX(silent_ms, 1u) * NS_PER_MS;
 }
