@@ -1,46 +1,47 @@
 # SPDX-License-Identifier: MIT
 """Somebody listens on the network. He learns nothing, or file data alone if the cluster was made so."""
 import contextlib
+import ctypes
 import os
 import signal
 import socket
+import struct
 import subprocess
 import sys
 import tempfile
-import threading
 
 import cluster
 from cluster import CLAUDEFS, SKIPPED, check, run, start_ticks, wait_for
 
 ALL = socket.htons(3)  # ETH_P_ALL
+SO_RCVBUFFORCE, SOL_PACKET, PACKET_STATISTICS = 33, 263, 6
+CLONE_NEWNET = 0x40000000
+ROOM = 256 << 20  # for packets that wait
 
 
-class Listener(threading.Thread):
-    """Notes which of the words go over the loopback device."""
+class Listener:
+    """Keeps all packets that go over the loopback device."""
 
-    def __init__(self, *words):
-        super().__init__(daemon=True)
-        self.words, self.heard, self.over = words, set(), False
-        self.socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, ALL)
+    def __init__(self):
+        self.socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, ALL)
+        self.socket.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, ROOM)
         self.socket.bind(("lo", 0))
-        self.socket.settimeout(0.2)
-        self.start()
 
-    def run(self):
-        while not self.over:
-            with contextlib.suppress(TimeoutError):
-                packet = self.socket.recv(1 << 16)
-                self.heard.update(word for word in self.words if word in packet)
-
-    def end(self):
-        self.over = True
-        self.join()
-        self.socket.close()
-        return self.heard
+    def end(self, *words):
+        """Which of the words were in them."""
+        heard = set()
+        with self.socket:
+            with contextlib.suppress(BlockingIOError):
+                while True:
+                    packet = self.socket.recv(1 << 20)
+                    heard.update(word for word in words if word in packet)
+            seen, lost = struct.unpack("II", self.socket.getsockopt(SOL_PACKET, PACKET_STATISTICS, 8))
+        check(seen > 0 and lost == 0, f"the listener has lost {lost} of {seen} packets")
+        return heard
 
 
 def heard_of(base, *options):
-    """What a listener hears of a file that is written and read in a new cluster."""
+    """What a listener hears of a file that is written in a new cluster."""
     folder, mnt = os.path.join(base, "server"), os.path.join(base, "mnt")
     data, name = f"data-{os.getpid()}".encode(), f"name-{os.getpid()}".encode()
     os.mkdir(mnt)
@@ -49,11 +50,13 @@ def heard_of(base, *options):
     try:
         run(CLAUDEFS, "init", "--dir", folder, "--size", "2G", "--listen", address, *options)
         run(CLAUDEFS, "mount", address, mnt)
-        listener = Listener(data, name)
+        listener = Listener()
         with open(os.path.join(mnt.encode(), name), "wb") as file:
             file.write(data * 200000)
+            file.flush()
+            os.fsync(file.fileno())  # close does not wait for the data
         check(name in os.listdir(mnt.encode()), "the file")
-        return {word.split(b"-")[0] for word in listener.end()}
+        return {word.split(b"-")[0] for word in listener.end(data, name)}
     finally:
         subprocess.run(["umount", "-l", mnt], capture_output=True, check=False)
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
@@ -65,9 +68,10 @@ def heard_of(base, *options):
 
 
 def test():
-    if os.geteuid() != 0:
-        print("only root can listen: skipped")
+    if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:  # other tests would drown ours
+        print("only root can listen, in a network namespace of his own: skipped")
         sys.exit(SKIPPED)
+    run("ip", "link", "set", "lo", "up")
     base = tempfile.mkdtemp(prefix="claudefs-test-")
     try:
         check(heard_of(base) == set(), "something was readable")
