@@ -40,6 +40,7 @@
  * Not here. Replication (group), data (data), caching and retries (client). */
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/plant.h"
 #include "map/site.h"
 #include "meta/clone.h"
 #include "meta/feed.h"
@@ -282,7 +283,7 @@ uint32_t meta_life(const struct meta_service *service, uint64_t ino)
 uint64_t meta_next_order(struct meta_group *mg)
 {
     /* The group of a former primary goes on as a backup, in the epoch of the next one. */
-    const uint64_t epoch = mg->dead ? 0 : group_epoch(mg->group);
+    const uint64_t epoch = mg->dead && !PLANT(META_FORMER_OUTRANKS) ? 0 : group_epoch(mg->group);
     return epoch << 32 | ++mg->orders;
 }
 

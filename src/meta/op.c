@@ -324,8 +324,8 @@ void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *ro
 
 int op_admit(const struct meta_op *op)
 {
-    /* A relay passes a node on as an administrator. What an applier sends that way must not count
-     * as a program's change: it would get a mark, and no term would shut it out (F4 in feed.c). */
+    /* Such a request must not count as a program's change instead: it would get a mark, and no
+     * term would shut it out (F4 in feed.c). */
     if (op->applies && op->request->caller.role != KEY_NODE)
         return -EPERM;
     return group_admit(op->service->host, &op->sender);

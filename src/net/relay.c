@@ -6,6 +6,12 @@
  * the first of them, so the server at the far end knows the client's session, and requests happen
  * once and in order as over any connection. When one side ends, so does the other.
  *
+ * Invariants.
+ * Y1. The far server hears first whose key the client has shown, and goes by that. A client inside
+ *     a server, such as the applier, keeps the role of a node. Nobody says HELLO as a node this way.
+ * Y2. Nothing is passed on twice. The second relay would see the key of the first, and introduce
+ *     any client as a node.
+ *
  * Limits. RELAYS_MAX at a time, to nodes of the map only. Messages take memory like those of
  * clients (rpc_door.c): a large one waits until there is some, and until the other side has taken
  * most of what was sent to it. A side that stands still ends the relay. */
@@ -158,12 +164,11 @@ void rpc_relay_sweep(struct rpc *rpc, uint32_t sweeps_max)
     }
 }
 
-/* The other server has to know for whom we speak. Not for a node: that one speaks for itself. */
+/* Y1 */
 static void introduce(struct relay *relay, struct conn *far)
 {
     const struct key_owner *owner = conn_owner(relay->near.conn);
-    const struct wire_relay_req req = {.role = MIN((uint32_t)owner->role, (uint32_t)KEY_ADMIN),
-                                       .key = owner->number};
+    const struct wire_relay_req req = {.role = owner->role, .key = owner->number};
     struct wire_header header = {.type = RPC_RELAY};
     uint32_t head_bytes = rpc_encode(relay->rpc, &header, &req, sizeof req, NULL, 0);
     conn_send(far, relay->rpc->scratch, head_bytes, (struct buf_slice){0});

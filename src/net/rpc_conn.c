@@ -60,7 +60,7 @@ static void relay(struct rpc_conn *rconn, const struct msg *msg)
     struct wire_relay_req req;
     struct slice tail;
     bool whole = rpc_split_body(msg, &req, sizeof req, &tail) == 0;
-    if (whole && req.role != KEY_STRANGER && req.role < KEY_NODE && !rconn->relayed &&
+    if (whole && req.role != KEY_STRANGER && req.role <= KEY_NODE && !rconn->relayed &&
         conn_owner(conn)->role == KEY_NODE) {
         rconn->relayed = true;
         rconn->caller.role = (enum key_role)req.role;
@@ -119,7 +119,8 @@ static void message(struct conn *conn, void *context, struct msg *msg)
         rpc_call_answered(rconn, msg);
         return;
     }
-    if (!rconn->peer && !rconn->greeted && msg->header->type == RPC_RELAY) {
+    const bool is_first = !rconn->greeted && (!rconn->relayed || PLANT(NET_RELAYED_TWICE));
+    if (!rconn->peer && is_first && msg->header->type == RPC_RELAY) { /* Y2 in relay.c */
         relay(rconn, msg);
         msg_free(msg);
         return;

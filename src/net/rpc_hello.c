@@ -216,7 +216,8 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
     const struct format_uuid *ours = &rpc->identity.cluster;
     if (!rconn->relayed)
         rconn->caller = rpc_caller_of(rconn->conn);
-    if (hello.node && rconn->caller.role != KEY_NODE && !PLANT(NET_WORD_IS_PROOF)) {
+    const bool may_be_node = rconn->caller.role == KEY_NODE && !rconn->relayed;
+    if (hello.node && !may_be_node && !PLANT(NET_WORD_IS_PROOF)) {
         rpc_tell(rconn, RPC_HELLO, -EPERM, NULL);
         return -EPERM;
     }

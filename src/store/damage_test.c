@@ -199,6 +199,44 @@ static void test_journal_end_unreadable(void **state)
     world_fini(&world);
 }
 
+static struct store_extent last_extent;
+
+static void data_written(void *arg)
+{
+    struct world *world = arg;
+    struct store_batch batch;
+    uint8_t key[9];
+    build(world);
+    struct buf *buf = buf_new(STORE_BLOCK_BYTES);
+    memset(buf->data, 'd', STORE_BLOCK_BYTES);
+    const struct buf_slice data = {buf, 0, STORE_BLOCK_BYTES};
+    CHECK(world, store_extent_write(world->store, data, 1, &last_extent) == 0);
+    buf_put(buf);
+    store_batch_init(&batch);
+    store_batch_extent_add(&batch, last_extent, test_row_key(0, key));
+    CHECK(world, store_wait_durable(world->store, store_commit(world->store, &batch)) == 0);
+    store_batch_fini(&batch);
+}
+
+static void opened_as_damaged(void *arg)
+{
+    struct world *world = arg;
+    world_open(world);
+    CHECK(world, world->open_result == 0 && world->store->health.journal_damaged);
+}
+
+/* The last entry is cut off with its data, and somebody has been told that it is durable. */
+static void test_journal_data_unreadable(void **state)
+{
+    struct world world;
+    world_init(&world, 5, 64);
+    world_run(&world, data_written, &world);
+    world_crash(&world, false);
+    sim_disk_break(world.sim, "disk", last_extent.block * STORE_BLOCK_BYTES, STORE_BLOCK_BYTES);
+    world_run(&world, opened_as_damaged, &world);
+    world_fini(&world);
+}
+
 static void set_read_errors(struct world *world, uint32_t ppm)
 {
     struct sim_disk_config config = *sim_disk_config(world->sim, "disk");
@@ -377,6 +415,7 @@ int main(void)
                                        cmocka_unit_test(test_refused),
                                        cmocka_unit_test(test_format_cut),
                                        cmocka_unit_test(test_journal_end_unreadable),
+                                       cmocka_unit_test(test_journal_data_unreadable),
                                        cmocka_unit_test(test_journal_read_errors)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -272,7 +272,8 @@ static may_yield int replay_all(struct store *store, struct outcome *outcome)
         if (tail < 0) {
             log_info("store-journal-cut", "lsn=%llu data %s", (unsigned long long)entry->lsn,
                      tail == -EIO ? "cannot be read" : "is missing");
-            outcome->damaged |= tail == -EIO; /* it may have been durable */
+            /* What cannot be read may have been durable. */
+            outcome->damaged |= tail == -EIO && !PLANT(STORE_UNREAD_IS_TORN);
             scan.at = scan.before;
             break;
         }

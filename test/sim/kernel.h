@@ -49,7 +49,8 @@ struct kernel_file;
 may_yield int kernel_open(struct kernel *kernel, uint64_t ino, uint32_t flags,
                           struct kernel_file **ret_file);
 /* From now on, who opens a file, adds room or makes a hole stands still for so long before he
- * touches pages. So does who has asked for the attributes of a directory, before he takes them. */
+ * touches pages. So does who has asked for the attributes of a directory, before he takes them,
+ * and who has copied into a valid page, before he sends it. */
 void kernel_stall_calls(struct kernel *kernel, uint64_t ns);
 may_yield int kernel_close(struct kernel_file *file);
 may_yield int kernel_fsync(struct kernel_file *file);

@@ -400,6 +400,8 @@ static int write_through(struct kernel_file *file, uint64_t offset, struct slice
         if (!locked)
             stall(); /* for the next page of its source */
     }
+    if (!locked && file->kernel->call_stall_ns)
+        fiber_sleep(file->kernel->call_stall_ns);
     for (uint32_t i = 0; i < count; i++)
         await_writeback(pages[i]);
     for (uint32_t i = 0; i < count; i++)

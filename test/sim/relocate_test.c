@@ -6,7 +6,8 @@
  * of copies changes again and again. In every second seed the server that moves the file dies each
  * time, and comes back. In the end the other mount reads in every block what was written last,
  * holes are holes, and the offline check finds nothing. Then small files move, and all nodes lose
- * power just when the old objects have gone. Virtual time; arguments: seeds. */
+ * power just when the old objects have gone. At last the inode's primary is drained, and its
+ * numbers stay below those of the next one (Q4). Virtual time; arguments: seeds. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,7 +18,10 @@
 #include "client/client_internal.h"
 #include "cluster_fsck.h"
 #include "format/disk_data.h"
+#include "group/group_internal.h"
 #include "map/admin.h"
+#include "meta/meta_internal.h"
+#include "node/node_internal.h"
 
 enum { NODES = 4, MOUNTS = 2, OBJECTS = 9, BLOCKS = 40, CHANGES = 6, BLOCK = DATA_BLOCK_BYTES };
 enum { BLACKOUTS = 6 };
@@ -44,6 +48,7 @@ struct run {
     uint8_t stamps[BLOCKS]; /* what was written last; 0: nothing */
     bool filled[WHOLE];
     bool crashes;
+    struct meta_group *former; /* of the file, at a node that has lost it */
     uint32_t turns;
     uint32_t crashed; /* after so many changes */
     uint32_t copies;  /* that are wanted in the end */
@@ -298,6 +303,74 @@ static void move_and_black_out(struct run *run)
     step(run, 1, read_small_fiber);
 }
 
+/* ---- a former primary ------------------------------------------------------------------------ */
+
+/* The file's group at its primary. NULL: it has none now. */
+static struct meta_group *served(const struct run *run, struct sim_node **ret_node)
+{
+    const struct map_group *home = client_inode_home(run->mounts[0].file->inode);
+    if (home->primary == 0)
+        return NULL;
+    const struct cluster_member *member = &run->cluster.members[home->primary - 1];
+    *ret_node = member->sim_node;
+    return group_user(group_find(member->node->host, home->id));
+}
+
+static bool has_settled(void *context)
+{
+    struct run *run = context;
+    struct sim_node *node;
+    return cluster_is_whole(&run->cluster, run->mounts[0].map) && served(run, &node);
+}
+
+static bool is_replaced(void *context)
+{
+    const struct run *run = context;
+    struct sim_node *node;
+    const struct meta_group *now = served(run, &node);
+    return now && now != run->former && group_epoch(now->group) == group_epoch(run->former->group);
+}
+
+static void drain_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct mount *mount = run->now;
+    CHECK(cluster_drain(&run->cluster, mount->map,
+                        client_inode_home(mount->file->inode)->primary - 1));
+    run->done = true;
+}
+
+/* As a step would that has waited all the time. The former primary has given more numbers. */
+static void go_on_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct sim_node *node;
+    struct meta_group *next = served(run, &node);
+    EXPECT(run->former->dead);
+    run->former->orders += next->orders + 1;
+    EXPECT(meta_next_order(run->former) < meta_next_order(next));
+    meta_group_put(run->former);
+    run->done = true;
+}
+
+static int await(struct run *run, bool (*is_so)(void *context))
+{
+    struct sim *sim = run->cluster.sim;
+    return sim_run_until(sim, is_so, run, sim_now_ns(sim) + 3 * PATIENCE_NS) ? 0 : -ERR_TIMED_OUT;
+}
+
+static void replace_primary(struct run *run)
+{
+    struct sim_node *node;
+    CHECK(await(run, has_settled));
+    if (run->failed)
+        return;
+    run->former = meta_group_get(served(run, &node));
+    step(run, 0, drain_fiber);
+    CHECK(await(run, is_replaced));
+    RUN_ON(node, go_on_fiber);
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
@@ -322,6 +395,7 @@ static bool run_seed(uint64_t seed, bool asked)
         run->failed = "holes do not stay holes";
     for (uint32_t i = 0; i < BLACKOUTS && !run->failed; i++)
         move_and_black_out(run);
+    replace_primary(run);
     printf("%u changes, %u writes\n", run->changes, run->writes);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);

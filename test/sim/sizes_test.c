@@ -18,11 +18,12 @@
 #include "cluster.h"
 #include "kernel.h"
 
-enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 28, REOPEN_ONE_IN = 20 };
+enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 29, REOPEN_ONE_IN = 20 };
 enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, CUTS = 8, NONE = CELLS };
 enum { NO_PROCESS = 1 << 30 };  /* numbers of threads: the daemon finds none of them in /proc */
 enum { ADDERS = 4 };            /* scenes: by either call, with the write lease and without */
-enum { SCENES = ADDERS + 4 };   /* holes: by either open, in the inode and in an object */
+enum { PUNCHERS = ADDERS + 4 }; /* holes: by either open, in the inode and in an object */
+enum { SCENES = PUNCHERS + 1 }; /* a cut beside a write */
 #define STUCK_NS (4 * NS_PER_S) /* below ENDED_NS of latch.c */
 #define STEP_NS  (400 * NS_PER_MS)
 
@@ -299,6 +300,48 @@ static void late_puncher_fiber(void *arg)
     program->done = true;
 }
 
+/* A whole page needs no READ, which would tell the kernel the size. */
+static may_yield void change_first_page(struct program *program)
+{
+    struct run *run = program->run;
+    const uint32_t stamp = ++run->last_stamp;
+    uint8_t bytes[KERNEL_PAGE_BYTES];
+    for (uint32_t i = 0; i < sizeof bytes / CELL_BYTES; i++) {
+        run->file.cells[i].begun = run->file.cells[i].ended = stamp;
+        cell_fill(bytes + i * CELL_BYTES, stamp, i);
+    }
+    CHECK(kernel_write(program->file, 0, slice_of(bytes, sizeof bytes)));
+}
+
+/* T6. Another mount cuts the file. A writer here knows nothing of that, and stands still when he
+ * has copied his bytes. Then a second program here asks for the size. */
+static void late_writer_fiber(void *arg)
+{
+    struct program *program = arg;
+    struct run *run = program->run;
+    struct kernel *kernel = run->kernels[program->mount];
+    const bool writes = program == &run->programs[0], cuts = program == &run->programs[1];
+    struct fuse_attr attr;
+    fiber_set_work(&program->thread);
+    CHECK(kernel_open(kernel, run->file.ino, O_RDWR, &program->file));
+    const uint64_t began_ns = env_now_ns();
+    if (writes) {
+        CHECK(kernel_truncate(program->file, CELLS * CELL_BYTES));
+        fiber_sleep_until(began_ns + 2 * STEP_NS);
+        kernel_stall_calls(kernel, 2 * STEP_NS);
+        change_first_page(program);
+        kernel_stall_calls(kernel, 0);
+    } else if (cuts) {
+        fiber_sleep_until(began_ns + STEP_NS);
+        CHECK(kernel_truncate(program->file, CELL_BYTES));
+    } else if (program == &run->programs[MOUNTS]) {
+        fiber_sleep_until(began_ns + 3 * STEP_NS);
+        CHECK(kernel_getattr(kernel, run->file.ino, &attr));
+    }
+    CHECK(run->failed ? 0 : kernel_close(program->file));
+    program->done = true;
+}
+
 static void make_fiber(void *arg)
 {
     struct program *program = arg;
@@ -374,7 +417,9 @@ static bool run_seed(uint64_t seed, bool asked)
         perform(run, 1, run->hosts, make_fiber);
         if (run->files <= SCENES)
             perform(run, MOUNTS + 1, run->hosts,
-                    run->files <= ADDERS ? late_adder_fiber : late_puncher_fiber);
+                    run->files <= ADDERS     ? late_adder_fiber
+                    : run->files <= PUNCHERS ? late_puncher_fiber
+                                             : late_writer_fiber);
         else
             perform(run, PROGRAMS, run->hosts, program_fiber);
         perform(run, MOUNTS, run->hosts, verify_fiber);
