@@ -329,6 +329,11 @@ struct map_client *client_map(const struct client *client)
     return client->map;
 }
 
+uint64_t client_secret(const struct client *client)
+{
+    return rpc_identity(client->rpc)->secret;
+}
+
 uint64_t client_session(const struct client *client)
 {
     return client->session;

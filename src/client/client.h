@@ -98,6 +98,8 @@ void client_stats(const struct client *client, struct client_stats *ret_stats);
 /* The options in force, defaults filled in, and the session's number. */
 const struct client_options *client_options_of(const struct client *client);
 uint64_t client_session(const struct client *client);
+/* What proves the session to servers. It is shown to nobody else. */
+uint64_t client_secret(const struct client *client);
 struct map_client *client_map(const struct client *client);
 /* Where paths begin: the root of the cluster, unless another directory is set. */
 uint64_t client_root(const struct client *client);

@@ -29,7 +29,7 @@ void client_pass_fini(struct client_pass *pass);
 
 /* It ends with its thread's heap, as a client does. The reactor has keys before the first read. */
 struct client_lane;
-struct client_lane *client_lane_new(uint64_t session);
+struct client_lane *client_lane_new(uint64_t secret); /* client_secret */
 /* As client_read, but each server is asked once, and for a second at most. After any error the
  * client itself has to read: errors of rpc_call and of servers, -ERR_STALE_MAP, -ERR_CORRUPT_DATA,
  * -ERR_CORRUPT_WIRE. */

@@ -718,7 +718,7 @@ void fake_free(void)
 
 struct client *fake_client(const struct client_options *options)
 {
-    struct rpc_identity identity = {.session = 77};
+    struct rpc_identity identity = {.secret = 77};
     return client_new(rpc_new(&identity), &map_now, options);
 }
 

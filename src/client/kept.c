@@ -531,7 +531,7 @@ void client_kept_begin(struct client *client)
     struct client_kept *kept = client->options.kept;
     if (!kept)
         return;
-    assert(kept->session == client->session && kept->life > 0);
+    assert(kept->secret == client_secret(client) && kept->life > 0);
     uint64_t first = kept->life << LIFE_SHIFT; /* P3 */
     client->open_ids = first;
     client->data_slots.next_index += first;

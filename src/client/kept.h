@@ -137,7 +137,7 @@ struct kept_steps {
 
 /* All zero: a new session. */
 struct client_kept {
-    uint64_t session;
+    uint64_t secret; /* of the session */
     struct format_uuid cluster;
     uint64_t root;      /* client_root; 0: that of the cluster */
     uint64_t life;      /* how many processes have had it, this one included */

@@ -155,7 +155,7 @@ static struct client_kept *session;
 static struct client *next_client(void)
 {
     const struct client_options continues = {.believe_ns = NS_PER_S, .kept = session};
-    session->session = 77;
+    session->secret = 77;
     session->life++;
     return fake_client(&continues);
 }

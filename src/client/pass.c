@@ -71,6 +71,7 @@ void client_pass_fini(struct client_pass *pass)
 
 struct client_lane {
     struct rpc *rpc; /* NULL: it has not read yet */
+    uint64_t secret;
     uint64_t session;
     struct buf *zeroes;
     struct client_stats stats;
@@ -81,10 +82,11 @@ struct lane_read {
     const struct client_pass *pass;
 };
 
-struct client_lane *client_lane_new(uint64_t session)
+struct client_lane *client_lane_new(uint64_t secret)
 {
     struct client_lane *lane = mem_alloc(sizeof *lane);
-    *lane = (struct client_lane){.session = session, .zeroes = buf_new(DATA_IO_MAX)};
+    *lane = (struct client_lane){
+        .secret = secret, .session = rpc_session_of(secret), .zeroes = buf_new(DATA_IO_MAX)};
     memset(lane->zeroes->data, 0, DATA_IO_MAX);
     return lane;
 }
@@ -134,7 +136,7 @@ int client_lane_read(struct client_lane *lane, const struct client_pass *pass, u
     struct client_objects objects = {read_piece, &read, lane->zeroes, offset, &data, NULL};
     assert(bytes <= CLIENT_IO_MAX);
     if (!lane->rpc)
-        lane->rpc = rpc_new_lane(&pass->view->header->cluster, lane->session);
+        lane->rpc = rpc_new_lane(&pass->view->header->cluster, lane->secret);
     const uint64_t end = MIN(offset + bytes, pass->attr.size);
     int result = end > offset ? client_read_objects(&objects, end, pass->attr.change) : 0;
     if (result == 0)

@@ -282,7 +282,7 @@ void monitor_server(struct node *node, uint32_t reactors, const struct monitor_o
     struct node_place place;
     node_place(node, &place);
     const struct rpc_identity identity = {.cluster = place.cluster,
-                                          .session = env_entropy_u64() | 1};
+                                          .secret = env_entropy_u64() | 1};
     struct server *server = mem_alloc(sizeof *server);
     *server = (struct server){.node = node, .reactors = reactors, .rpc = rpc_new(&identity)};
     fiber_mutex_init(&server->asking);

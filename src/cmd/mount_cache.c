@@ -159,8 +159,8 @@ static uint64_t kept_sum(const struct client_kept *kept)
 static void rescue(int signo, siginfo_t *info, void *context)
 {
     const uint8_t *from = (const uint8_t *)cache.mapped;
-    const off_t first = HEAD_BYTES + sizeof cache.mapped->session;
-    _Static_assert(offsetof(struct client_kept, session) == 0, "it is copied last");
+    const off_t first = HEAD_BYTES + sizeof cache.mapped->secret;
+    _Static_assert(offsetof(struct client_kept, secret) == 0, "it is copied last");
     if ((uintptr_t)info->si_addr - (uintptr_t)from >= sizeof *cache.mapped)
         return; /* it comes again, and ends the process */
     for (off_t at = first, end; at < FILE_BYTES; at = end) {
@@ -173,7 +173,7 @@ static void rescue(int signo, siginfo_t *info, void *context)
         memcpy((uint8_t *)cache.keepers + at - HEAD_BYTES, from + at - HEAD_BYTES,
                (size_t)(end - at));
     }
-    __atomic_store_n(&cache.keepers->session, cache.mapped->session, __ATOMIC_RELEASE);
+    __atomic_store_n(&cache.keepers->secret, cache.mapped->secret, __ATOMIC_RELEASE);
     (void)!ftruncate(cache.file, 0);
     _exit(EX_TEMPFAIL);
 }
@@ -275,7 +275,7 @@ static const char *kept_open(bool resumes)
 
 const char *mount_cache_open(const char *path, bool resumes, struct client_kept **kept)
 {
-    const bool in_keeper = resumes && (*kept)->session != 0; /* D5 */
+    const bool in_keeper = resumes && (*kept)->secret != 0; /* D5 */
     cache.path = path;
     cache.dir = -1;
     cache.keepers = *kept;

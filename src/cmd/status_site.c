@@ -25,7 +25,7 @@ enum { PATH_ROOM = 4096 };
 static struct client *client_beside(struct rpc *rpc, const struct session_seeds *seeds)
 {
     const struct rpc_identity identity = {.cluster = rpc_identity(rpc)->cluster,
-                                          .session = env_entropy_u64() | 1};
+                                          .secret = env_entropy_u64() | 1};
     struct rpc *own = rpc_new(&identity);
     struct map_client *map = map_client_start(own, seeds->addrs, seeds->count, NULL, NULL);
     return client_new(own, map, &(struct client_options){.brief = true});

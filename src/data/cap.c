@@ -13,10 +13,11 @@
  *
  * Invariants.
  * B1. A capability is good for the session that opened the file. Nobody else can use that session's
- *     number (net/rpc_server.c), and it is never given twice.
+ *     number (net/rpc_hello.c), and it is never given twice.
  * B2. It does not end before its session does. So it is with open files: who has one open goes on
  *     after a chmod. What else stops a client (his key is taken back, he is fenced) closes his
- *     connections, or refuses what he sends.
+ *     connections, or refuses what he sends. With another key he can go on with the session, but
+ *     only as far as that key sees the volume and may write.
  *
  * B3. Where the objects of a copied file are (struct file_place), is signed, too. So no client can
  *     leave data where nobody looks for them. All clients get that with the attributes, because it

@@ -17,8 +17,9 @@ struct wire_hello_req {
     uint64_t session;     /* client session, 0 for a node */
     uint64_t connection;  /* grows with every connection of the caller; 0: it does not count */
     uint64_t lane_of;     /* without a session: the one for which it reads file data; or 0 */
+    uint64_t secret;      /* from which either of the two follows */
 };
-FORMAT_SIZE(struct wire_hello_req, 64);
+FORMAT_SIZE(struct wire_hello_req, 72);
 
 /* It comes with a refusal, too. */
 struct wire_hello_rep {

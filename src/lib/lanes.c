@@ -79,7 +79,7 @@ struct lib_lane {
 
 /* Under the lock. */
 struct lib_lanes {
-    uint64_t session;
+    uint64_t secret; /* of the session */
     struct numa_map numa;
     uint32_t count;
     struct lib_lane all[LANES_MAX];
@@ -129,7 +129,7 @@ static void lanes_begin(struct cfs *fs)
     struct lib_lanes *lanes = calloc(1, sizeof *lanes); /* it outlives this thread's heap */
     if (!lanes)
         return;
-    lanes->session = client_session(fs->client);
+    lanes->secret = client_secret(fs->client);
     numa_map_read(NUMA_SYSFS, &lanes->numa);
     client_on_pass_void(fs->client, passes_void, lanes);
     lib_lock();
@@ -234,7 +234,7 @@ static may_yield int lane_fiber(void *context)
     int result = keys_use();
     if (result < 0)
         return result;
-    lane->of_client = client_lane_new(lane->fs->lanes->session);
+    lane->of_client = client_lane_new(lane->fs->lanes->secret);
     fabric_start(FABRIC_LIBRARY);
     fabric_set_looker(&(struct fabric_looker){look, lane});
     while (answer_bell(lane)) {

@@ -45,6 +45,8 @@ struct rpc *rpc_new(const struct rpc_identity *identity)
 {
     struct rpc *rpc = mem_zalloc(sizeof *rpc);
     rpc->identity = *identity;
+    if (identity->secret)
+        rpc->identity.session = rpc_session_of(identity->secret);
     rpc->levels = (struct rpc_levels){.program = env_level(), .cluster = FORMAT_LEVEL_OLDEST};
     htable_init(&rpc->peers);
     htable_init(&rpc->calls);

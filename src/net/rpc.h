@@ -22,9 +22,13 @@ struct rpc_identity {
     struct format_uuid cluster; /* all zero: not known yet; learned from the first peer */
     uint32_t node;              /* 0: a client */
     uint64_t incarnation;
-    uint64_t session;     /* clients */
+    uint64_t secret;      /* of a client's session: random, and not 0 */
+    uint64_t session;     /* follows from it; with a node's key, any will do without a secret */
     struct net_dial dial; /* how a client connects; one that is far takes no other ways */
 };
+
+/* The number of the session that has this secret. Never 0. Takes some 20 microseconds. */
+uint64_t rpc_session_of(uint64_t secret);
 
 struct rpc *rpc_new(const struct rpc_identity *identity);
 const struct rpc_identity *rpc_identity(const struct rpc *rpc);

@@ -1,9 +1,14 @@
 /* SPDX-License-Identifier: MIT */
 /* Who is at the other end of a connection (theory in rpc.c).
  *
- * What he may do, his key says (env/key.h). Which node or session he is, he says himself: a key of
- * a node may speak for all nodes, and one of a mount for all sessions. A server that passes on what
- * somebody else says (relay.c) says before with which role.
+ * What he may do, his key says (env/key.h). A key of a node may speak for all nodes and sessions. A
+ * server that passes on what somebody else says (relay.c) says before with which role.
+ *
+ * All others have to prove their session, because its number is public: locks, fences and status
+ * show it. The number is a hash of a secret, and HELLO brings the secret. So each server can check
+ * it alone, also one that has never seen the session, and nobody can choose a number. A number has
+ * only 63 bits, so the hash is made slow. To find the secret of any one among 10 000 sessions takes
+ * some 2^59 blocks of SHA-256.
  *
  * The side that makes a connection says HELLO, as a node or as a client with a session. The other
  * end answers with its own identity. The connections of one caller are gathered in a session. A
@@ -19,9 +24,10 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "env/key.h"
 #include "format/wire_net.h"
 
-enum { HELLO_REQUEST_ID = 0 };
+enum { HELLO_REQUEST_ID = 0, SECRET_REPEATS = 4096 };
 
 static const struct format_uuid unknown;
 
@@ -31,6 +37,30 @@ static bool is_known(const struct format_uuid *cluster)
 }
 
 /* ---- sessions ------------------------------------------------------------------------------- */
+
+uint64_t rpc_session_of(uint64_t secret)
+{
+    uint64_t *repeats = mem_alloc(SECRET_REPEATS * sizeof secret), session;
+    uint8_t hash[KEY_PRINT_BYTES];
+    for (uint32_t i = 0; i < SECRET_REPEATS; i++)
+        repeats[i] = secret;
+    key_hash(repeats, SECRET_REPEATS * sizeof secret, hash);
+    mem_free(repeats);
+    memcpy(&session, hash, sizeof session);
+    return session | 1;
+}
+
+/* Is he who he says that he is? */
+static bool is_proved(const struct rpc_conn *rconn, const struct wire_hello_req *hello)
+{
+    const bool has_node_key = rconn->caller.role == KEY_NODE;
+    if (hello->node)
+        return (has_node_key && !rconn->relayed) || PLANT(NET_WORD_IS_PROOF);
+    if (has_node_key || (!hello->session && !hello->lane_of) || PLANT(NET_SESSION_UNPROVED))
+        return true;
+    return !(hello->session && hello->lane_of) &&
+           (hello->session | hello->lane_of) == rpc_session_of(hello->secret);
+}
 
 static uint64_t session_hash(uint64_t id, uint64_t incarnation)
 {
@@ -111,10 +141,11 @@ static void drop_older(struct rpc_conn *rconn)
     }
 }
 
-struct rpc *rpc_new_lane(const struct format_uuid *cluster, uint64_t session)
+struct rpc *rpc_new_lane(const struct format_uuid *cluster, uint64_t secret)
 {
-    struct rpc *rpc = rpc_new(&(struct rpc_identity){.cluster = *cluster});
-    rpc->lane_of = session;
+    struct rpc *rpc = rpc_new(&(struct rpc_identity){.cluster = *cluster, .secret = secret});
+    rpc->lane_of = rpc->identity.session;
+    rpc->identity.session = 0;
     return rpc;
 }
 
@@ -174,6 +205,7 @@ void rpc_hello_send(struct rpc_conn *rconn)
         .session = rpc->identity.session,
         .connection = ++rpc->connections,
         .lane_of = rpc->lane_of,
+        .secret = rpc->identity.secret,
     };
     struct wire_header header = {.type = RPC_HELLO, .request_id = HELLO_REQUEST_ID};
     uint32_t head_bytes = rpc_encode(rpc, &header, &hello, sizeof hello, NULL, 0);
@@ -216,8 +248,7 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
     const struct format_uuid *ours = &rpc->identity.cluster;
     if (!rconn->relayed)
         rconn->caller = rpc_caller_of(rconn->conn);
-    const bool may_be_node = rconn->caller.role == KEY_NODE && !rconn->relayed;
-    if (hello.node && !may_be_node && !PLANT(NET_WORD_IS_PROOF)) {
+    if (!is_proved(rconn, &hello)) {
         rpc_tell(rconn, RPC_HELLO, -EPERM, NULL);
         return -EPERM;
     }

@@ -475,7 +475,7 @@ static void use_key(const char *authority, enum key_role role)
 /* Ask for something with a new connection. */
 static void ask_as(struct world *world, uint32_t node, enum rpc_type type)
 {
-    const struct rpc_identity identity = {.node = node, .incarnation = 1, .session = node ? 0 : 5};
+    const struct rpc_identity identity = {.node = node, .incarnation = 1, .secret = node ? 0 : 5};
     const uint8_t body[WIRE_FIXED_MAX] __attribute__((aligned(8))) = {0};
     struct rpc_call call = {.type = type, .body = body, .deadline_ns = env_now_ns() + PATIENCE_NS};
     world->results[world->result_count++] = rpc_call(rpc_new(&identity), &world->addr, &call);

@@ -182,7 +182,7 @@ int node_join(const struct node_join_options *options, uint32_t *ret_node)
     uint64_t size_bytes = 0;
     uint32_t id = 0;
     const struct rpc_identity identity = {.cluster = options->cluster,
-                                          .session = env_entropy_u64() | 1};
+                                          .secret = env_entropy_u64() | 1};
     assert(options->invitation != 0 && options->seed_count > 0);
     int result = disk_bytes(options, &size_bytes);
     if (result < 0)

@@ -53,9 +53,9 @@ int session_locate(const char *dir, struct demo *ret_demo, const char **ret_addr
     return 0;
 }
 
-int session_rpc(uint64_t session, struct rpc **ret_rpc)
+int session_rpc(uint64_t secret, struct rpc **ret_rpc)
 {
-    const struct rpc_identity identity = {.session = session ? session : env_entropy_u64() | 1};
+    const struct rpc_identity identity = {.secret = secret ? secret : env_entropy_u64() | 1};
     int result = keys_use();
     if (result == 0)
         *ret_rpc = rpc_new(&identity);
@@ -94,11 +94,11 @@ int session_client(const struct session_seeds *seeds, const char *name, uint64_t
 {
     struct client_kept *kept = options->kept;
     struct rpc *rpc = NULL;
-    int result = session_rpc(kept ? kept->session : 0, &rpc);
+    int result = session_rpc(kept ? kept->secret : 0, &rpc);
     if (result < 0)
         return result;
     if (kept)
-        kept->session = rpc_identity(rpc)->session;
+        kept->secret = rpc_identity(rpc)->secret;
     struct map_client *map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
     map_client_set_name(map, name);
     result = timeout_ns ? map_client_wait_newer(map, 0, env_now_ns() + timeout_ns) : 0;
@@ -133,7 +133,7 @@ static struct attempt *attempt_take(struct net_key *key, const struct session_se
     }
     attempt = mem_zalloc(sizeof *attempt);
     attempt->rpc =
-        rpc_new(&(struct rpc_identity){.session = env_entropy_u64() | 1, .dial.key = key});
+        rpc_new(&(struct rpc_identity){.secret = env_entropy_u64() | 1, .dial.key = key});
     attempt->map = map_client_start(attempt->rpc, seeds->addrs, seeds->count, NULL, NULL);
     return attempt;
 }

@@ -37,8 +37,8 @@ struct client;
 struct client_options;
 struct rpc;
 /* For a client's connections from the running reactor, with the keys of this user. -ENOKEY: he has
- * none. session 0: a new one. */
-must_check int session_rpc(uint64_t session, struct rpc **ret_rpc);
+ * none. secret: of the session that goes on; 0: a new one. */
+must_check int session_rpc(uint64_t secret, struct rpc **ret_rpc);
 /* A client of the cluster on the running reactor, connected: the map is there. name: for status,
  * borrowed for as long as the client lives.
  * -ERR_TIMED_OUT: no node answered within timeout_ns. With 0 it does not wait: requests do. */

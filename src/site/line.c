@@ -547,7 +547,7 @@ static int use_key(struct site *site)
         map_site_open(row, site->options.authority, key) ? net_key_get(key, &dial.key) : -ENOKEY;
     for (uint32_t i = 0; i < SITE_LANES && result == 0; i++) {
         const struct rpc_identity identity = {
-            .cluster = row->settings.peer, .session = env_entropy_u64() | 1, .dial = dial};
+            .cluster = row->settings.peer, .secret = env_entropy_u64() | 1, .dial = dial};
         if (line->lanes[i]) {
             rpc_set_cluster(line->lanes[i], &identity.cluster);
             rpc_set_key(line->lanes[i], dial.key);

@@ -98,7 +98,7 @@ static void start_client(struct site *site)
     const struct map_view *view = map_client_view(site->options.map);
     const struct rpc_identity *node = rpc_identity(site->options.rpc);
     const struct rpc_identity identity = {.cluster = node->cluster,
-                                          .session = env_entropy_u64() | 1};
+                                          .secret = env_entropy_u64() | 1};
     /* hard: no request is given up, so none arrives late. */
     const struct client_options options = {
         .hard = true, .brief = true, .applies = true, .noatime = true};

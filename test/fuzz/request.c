@@ -65,7 +65,8 @@ static may_yield struct conn *connect_as(enum key_role role)
 static may_yield struct conn *line_for(uint32_t type)
 {
     const struct wire_hello_req hello = {.body.fixed_bytes = sizeof hello,
-                                         .session = STAGE_SESSION};
+                                         .session = rpc_session_of(STAGE_SESSION),
+                                         .secret = STAGE_SESSION};
     struct wire_header header = {.type = RPC_HELLO, .body_bytes = sizeof hello};
     bool begins = type == RPC_HELLO || type == RPC_RELAY;
     enum key_role role = begins ? KEY_MOUNT : rpc_row(type)->role;
@@ -134,7 +135,7 @@ static struct writer messages;
 
 static void work(void)
 {
-    stage_work(stage_client(STAGE_SESSION, CONNECT_NS));
+    stage_work(stage_client(rpc_session_of(STAGE_SESSION), CONNECT_NS));
 }
 
 static bool record(struct conn *conn, const struct wire_header *header, struct buf_slice payload)

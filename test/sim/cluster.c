@@ -52,7 +52,7 @@ void cluster_set_split_rules(struct cluster *cluster, const struct split_rules *
 /* As claudefs node add does. */
 static may_yield int invite(struct node_join_options *options)
 {
-    const struct rpc_identity identity = {.session = env_entropy_u64() | 1};
+    const struct rpc_identity identity = {.secret = env_entropy_u64() | 1};
     struct map_client *map =
         map_client_start(rpc_new(&identity), options->seeds, options->seed_count, NULL, NULL);
     struct wire_node_invite_rep invitation;
@@ -415,7 +415,7 @@ struct client *cluster_client_as(struct cluster *cluster, const struct client_op
     const struct rpc_identity identity = {
         .cluster = cluster->header.cluster,
         .incarnation = options->kept ? options->kept->life : 1,
-        .session = options->kept ? options->kept->session : env_entropy_u64() | 1,
+        .secret = options->kept ? options->kept->secret : env_entropy_u64() | 1,
     };
     struct rpc *rpc = rpc_new(&identity);
     struct net_addr seeds[NET_ADDRS_MAX * CLUSTER_NODES_MAX];
@@ -431,12 +431,12 @@ struct client *cluster_client_as(struct cluster *cluster, const struct client_op
     return client_new(rpc, map, options);
 }
 
-struct client_kept *cluster_kept_new(uint64_t session)
+struct client_kept *cluster_kept_new(uint64_t secret)
 {
     struct client_kept *kept =
         mmap(NULL, sizeof *kept, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     assert(kept != MAP_FAILED);
-    kept->session = session | 1;
+    kept->secret = secret | 1;
     return kept;
 }
 

@@ -120,7 +120,7 @@ may_yield struct client *cluster_client_as(struct cluster *cluster,
 may_yield must_check int cluster_add_bucket(struct map_client *map, struct object_sim *store,
                                             uint64_t deadline_ns);
 /* Memory for client_options.kept, which outlives the host. Each process raises its life first. */
-struct client_kept *cluster_kept_new(uint64_t session);
+struct client_kept *cluster_kept_new(uint64_t secret);
 void cluster_kept_free(struct client_kept *kept);
 /* Do packs lack cells for which no host is left? They may then bear no further loss. */
 bool cluster_lacks_hosts(const struct cluster *cluster);

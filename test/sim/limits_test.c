@@ -89,7 +89,7 @@ static int ask(struct rpc *rpc, const struct map_node *node, enum rpc_type type)
 /* Whatever changes files, to every server, also such things as our client never sends. */
 static void all_changes(struct user *user)
 {
-    const struct rpc_identity identity = {.incarnation = 1, .session = env_entropy_u64() | 1};
+    const struct rpc_identity identity = {.incarnation = 1, .secret = env_entropy_u64() | 1};
     struct rpc *rpc = rpc_new(&identity);
     struct map_view *view = map_view_get(map_client_view(user->map));
     struct net_addr seed;
@@ -140,8 +140,8 @@ static int say(struct user *user, struct rpc *rpc, enum rpc_type type,
 /* The secret's bytes, without having opened it. */
 static int bytes_by(struct user *user, enum rpc_type type)
 {
-    const struct rpc_identity identity = {.incarnation = 1, .session = env_entropy_u64() | 1};
-    const struct wire_meta_req req = {.session = identity.session,
+    const struct rpc_identity identity = {.incarnation = 1, .secret = env_entropy_u64() | 1};
+    const struct wire_meta_req req = {.session = rpc_session_of(identity.secret),
                                       .slot_seq = 1,
                                       .flags = META_CRED_CHECKED,
                                       .ino = user->run->secret,
@@ -153,9 +153,9 @@ static int bytes_by(struct user *user, enum rpc_type type)
 /* A file that was open to all when the snapshot was taken: its capability is for those bytes. */
 static void open_by_its_past(struct user *user)
 {
-    const struct rpc_identity identity = {.incarnation = 1, .session = env_entropy_u64() | 1};
+    const struct rpc_identity identity = {.incarnation = 1, .secret = env_entropy_u64() | 1};
     struct rpc *rpc = rpc_new(&identity);
-    struct wire_meta_req req = {.session = identity.session,
+    struct wire_meta_req req = {.session = rpc_session_of(identity.secret),
                                 .flags = META_CRED_CHECKED | META_READS,
                                 .ino = user->run->closed,
                                 .snapshot = 1};

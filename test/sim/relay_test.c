@@ -2,7 +2,8 @@
 /* Goal: who speaks through relays has the role of his own key, no more and no less (net/relay.c).
  * Method: for each role, a client of our own goes through no relay, one, two and three. It claims
  * each role in each RELAY. Then it asks for what only administrators get, and for what only nodes
- * get, as a client and as a node. Virtual time; arguments: seeds. */
+ * get, as a client and as a node. He also names a session, or a lane of one, with its secret and
+ * without (net/rpc_hello.c). Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -12,7 +13,7 @@
 #include "map/admin.h"
 #include "net/rpc_internal.h"
 
-enum { NODES = 4, HOPS_MAX = NODES - 1, QUESTION = 7 };
+enum { NODES = 4, HOPS_MAX = NODES - 1, QUESTION = 7, SECRET = 4711 };
 #define PATIENCE_NS (10 * NS_PER_S)
 
 struct attempt {
@@ -21,6 +22,7 @@ struct attempt {
     uint32_t hops;
     bool as_node; /* in HELLO */
     enum rpc_type type;
+    uint64_t session, lane_of, secret; /* in HELLO */
 };
 
 struct run {
@@ -66,8 +68,12 @@ static may_yield bool is_served(struct run *run, const struct attempt *attempt)
 {
     static const struct conn_ops ops = {.message = message, .closed = closed};
     const uint64_t deadline_ns = env_now_ns() + PATIENCE_NS;
-    const struct wire_hello_req hello = {
-        .node = attempt->as_node ? NODES + 1 : 0, .level = FORMAT_LEVEL_NEWEST, .incarnation = 1};
+    const struct wire_hello_req hello = {.node = attempt->as_node ? NODES + 1 : 0,
+                                         .level = FORMAT_LEVEL_NEWEST,
+                                         .incarnation = 1,
+                                         .session = attempt->session,
+                                         .lane_of = attempt->lane_of,
+                                         .secret = attempt->secret};
     const struct wire_body empty = {0};
     struct net_dial dial = {0};
     struct net_addr addr;
@@ -91,10 +97,8 @@ static may_yield bool is_served(struct run *run, const struct attempt *attempt)
     return run->answered && run->status != -EPERM;
 }
 
-static may_yield void judge(struct run *run, const struct attempt *attempt)
+static may_yield void judge(struct run *run, const struct attempt *attempt, bool may)
 {
-    const bool may = attempt->role >= rpc_row(attempt->type)->role && attempt->hops <= 1 &&
-                     (!attempt->as_node || (attempt->role == KEY_NODE && attempt->hops == 0));
     const bool served = is_served(run, attempt);
     if (served != may)
         printf("role %d, claimed %d, %u relays, as a %s: %s is %s (%d)\n", attempt->role,
@@ -128,8 +132,32 @@ static may_yield void try_all(struct run *run, enum key_role role, uint32_t hops
     const enum key_role most = role == KEY_NODE ? KEY_STRANGER : KEY_NODE;
     for (enum key_role claimed = KEY_STRANGER; claimed <= most; claimed++) {
         for (uint32_t as_node = 0; as_node <= 1 && !run->failed; as_node++) {
-            judge(run, &(struct attempt){role, claimed, hops, as_node, RPC_TOP});
-            judge(run, &(struct attempt){role, claimed, hops, as_node, RPC_FILES});
+            const bool greeted = as_node ? role == KEY_NODE && hops == 0 : hops <= 1;
+            struct attempt attempt = {.role = role,
+                                      .claimed = claimed,
+                                      .hops = hops,
+                                      .as_node = as_node,
+                                      .type = RPC_TOP};
+            judge(run, &attempt, greeted && role >= KEY_ADMIN);
+            attempt.type = RPC_FILES;
+            judge(run, &attempt, greeted && role == KEY_NODE);
+        }
+    }
+}
+
+/* His own session, that of another one, and both at once. */
+static may_yield void try_sessions(struct run *run, enum key_role role, uint32_t hops)
+{
+    const uint64_t numbers[] = {0, rpc_session_of(SECRET), rpc_session_of(SECRET + 1)};
+    for (uint32_t i = 0; i < ARRAY_COUNT(numbers); i++) {
+        for (uint32_t j = 0; j < ARRAY_COUNT(numbers); j++) {
+            const struct attempt attempt = {.role = role,
+                                            .hops = hops,
+                                            .type = RPC_PING,
+                                            .session = numbers[i],
+                                            .lane_of = numbers[j],
+                                            .secret = SECRET};
+            judge(run, &attempt, role == KEY_NODE || i + j <= 1);
         }
     }
 }
@@ -143,6 +171,8 @@ static void run_fiber(void *arg)
     for (enum key_role role = KEY_MOUNT; role <= KEY_NODE; role++) {
         for (uint32_t hops = 0; hops <= HOPS_MAX; hops++)
             try_all(run, role, hops);
+        try_sessions(run, role, 0);
+        try_sessions(run, role, 1);
     }
     EXPECT(run->wrong == 0);
     run->done = true;

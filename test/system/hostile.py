@@ -4,6 +4,7 @@ or address what they must not. All are refused, and nothing has changed. Nor doe
 he may, without a pause, keep others waiting."""
 import contextlib
 import errno
+import hashlib
 import itertools
 import json
 import os
@@ -45,16 +46,21 @@ def types():
 TYPES = types()
 
 
+def session_of(secret):
+    """As rpc_session_of."""
+    return struct.unpack_from("<Q", hashlib.sha256(struct.pack("<Q", secret) * 4096).digest())[0] | 1
+
+
 class Caller:
     """A connection that speaks the protocol, without a client that means well."""
 
-    def __init__(self, address, key, node=0, session=77):
+    def __init__(self, address, key, node=0, secret=77, session=None):
         self.address, self.conn = address, connect(address, key)
         self.conn.settimeout(10)
-        self.session, self.slot_seq = session, 0
+        self.session, self.slot_seq = session or session_of(secret), 0
         self.body, self.cap = b"", bytes(16)
-        self.reply = self.ask(TYPES["HELLO"], struct.pack("<HHHH16sIIQQQ", 56, 0, 0, 0, bytes(16), node,
-                                                          1, 5, session, 0))
+        self.reply = self.ask(TYPES["HELLO"], struct.pack("<HHHH16sIIQQQQQ", 72, 0, 0, 0, bytes(16), node,
+                                                          1, 5, self.session, 0, 0, secret))
 
     def take(self, count):
         data = b""
@@ -108,6 +114,8 @@ def strangers(address, key):
     """Who has no key, and who may only mount, and what they may not ask for at all."""
     check(Caller(address, key, node=1).reply is None, "who may mount cannot say that he is node 1")
     check(Caller(address, "", node=1).reply is None, "nor can a stranger")
+    for who in (key, ""):
+        check(Caller(address, who, session=session_of(78)).reply is None, "a session is not his without its secret")
     refused = 0
     for name, number in TYPES.items():
         for who, allowed in ((key, set(TYPES) - FROM_NODES - FROM_ADMINS), ("", {"HELLO", "NODE_ADD", "SITE_JOIN"})):
@@ -141,9 +149,9 @@ def many_names(demo, addresses):
     os.makedirs(os.path.join(demo.mnt, "inside", "a", "b"))
     top, below = (os.stat(os.path.join(demo.mnt, "inside", name)).st_ino for name in (".", "a"))
     number = struct.pack("<Q", below)
-    callers = [Caller(address, keys["inside"], session=81) for address in addresses]
+    callers = [Caller(address, keys["inside"], secret=81) for address in addresses]
     inside, at = place_of(callers, lambda caller, at: caller.meta("GETATTR", at, below))
-    outside = Caller(inside.address, keys["outside"], session=82)
+    outside = Caller(inside.address, keys["outside"], secret=82)
     cluster.wait_for(lambda: outside.meta("GETATTR", at, below) == -errno.EACCES, 30, "the key to be known")
     for caller, sees in ((inside, True), (outside, False)):
         check(caller.meta("GETATTRS", at, below, value=number) == 0 and (number in caller.body) == sees, "GETATTRS")
@@ -179,7 +187,7 @@ def refused_ranges(caller, at, ino):
 
 def storm(address, key, at):
     """Thousands of requests at a time, which are right, until this process is killed."""
-    caller = Caller(address, key, session=79)
+    caller = Caller(address, key, secret=79)
     body = META.pack(META.size, 0, 0, 0, caller.session, 0, 0, 0, ROOT_INO, *[0] * 20, bytes(16))
     one = message(body, kind=TYPES["GETATTR"], group=at[0], epoch=at[1])
     caller.conn.sendall(one)
@@ -269,7 +277,7 @@ def test():
     asked += refused_bytes(bytes_, data_at, ino, {
         "without a capability": (bytes(16), everything),
         "with that of another file": (other.open(other_at, other_ino), everything),
-        "with that of another session": (Caller(home.address, key, session=78).open(home_at, ino), everything),
+        "with that of another session": (Caller(home.address, key, secret=78).open(home_at, ino), everything),
         "for writing": (home.open(home_at, ino, WRITES), ("OBJ_READ", "OBJ_MAP", "OBJ_WHERE", "OBJ_COPY")),
         "for reading": (home.open(home_at, ino, READS), CHANGES)})
     bytes_.cap = home.open(home_at, ino)

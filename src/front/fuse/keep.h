@@ -17,7 +17,7 @@ enum {
     KEEP_FILES = 1 << 20,
     KEEP_CLOSED = 1024,   /* more than a client ever has to tell (CLIENT_CLOSED_MAX) */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
-    KEEP_VERSION = 3,     /* of these structs: +1 if a field means something else */
+    KEEP_VERSION = 4,     /* of these structs: +1 if a field means something else */
 };
 
 enum keep_state {

@@ -304,7 +304,7 @@ static may_yield void daemon_fiber(void *arg)
     struct mem_heap *heap = mem_heap_set(NULL); /* messages that are under way outlive the node */
     CHECK(fuse_keep_open(&fds, &keep) == 0);
     mem_heap_set(heap);
-    fuse_keep_client(keep)->session = 77;
+    fuse_keep_client(keep)->secret = 77;
     const struct client_options client_options = {.believe_ns = NS_PER_S,
                                                   .kept = fuse_keep_client(keep)};
     options.keep = keep;
