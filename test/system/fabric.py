@@ -7,6 +7,7 @@ usage: fabric.py [SERVER CLIENT IP]     with two network namespaces: verbs, for 
 import contextlib
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -14,12 +15,14 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import cluster
 from cluster import BUILD, CLAUDEFS, check, cpu_ns, note, run, server_pid, wait_for
 
 PROGRAM = os.path.join(BUILD, "test", "library", "library_fabric")
 FILE_BYTES = 3 << 20
+PLANTED_BYTES = 4096
 
 
 class Server:
@@ -128,6 +131,41 @@ def falls_back(one):
         check("1 fell back to TCP: no RDMA device" in text, text)
 
 
+def plant(pid, done):
+    """The client's file, made as soon as the server's own has its version. None: the client was faster."""
+    with contextlib.suppress(FileExistsError, FileNotFoundError):
+        while not done:
+            found = re.search(r"(/dev/shm/claudefs-fabric-\w+-)s$", "".join(shared_memory(pid)), re.MULTILINE)
+            if not found:
+                continue
+            with open(found[1] + "s", "rb") as servers:
+                version = servers.read(1)
+            if any(version):
+                planted = open(found[1] + "c", "xb", buffering=0)
+                os.fchmod(planted.fileno(), 0o666)
+                planted.write(version.ljust(PLANTED_BYTES, b"\0"))
+                return planted if os.path.exists(found[1] + "s") else os.unlink(planted.name)
+    return None
+
+
+def planted_file(one):
+    """libfabric takes over a file that is there already. Its owner could write into the client's queues."""
+    for _ in range(10):
+        done = []
+        with ThreadPoolExecutor() as pool:
+            planting = pool.submit(plant, server_pid(one.folder), done)
+            try:
+                with client(one, "shm", "copy", ""):
+                    pass
+            finally:
+                done.append(True)
+        if planting.result():
+            with planting.result() as planted:
+                check(os.fstat(planted.fileno()).st_size == PLANTED_BYTES, "a client uses a file that all can write")
+            return
+    raise cluster.Failure("the client has always been faster")
+
+
 def test():
     os.environ["CLAUDEFS_FABRIC_POLL_US"] = "50000"  # also a busy machine gets frames then
     if len(sys.argv) == 4:
@@ -140,6 +178,7 @@ def test():
         copies(one, "shm", True, "lanes")
         ends(one)
         falls_back(one)
+        planted_file(one)
     os.environ["CLAUDEFS_FABRIC"] = "tcp"
     with server("127.0.0.1") as one:
         copies(one, "tcp", False)  # file data is to be encrypted

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* libfabric is loaded when the first endpoint is opened, and four of its habits are curbed.
+/* libfabric is loaded when the first endpoint is opened, and five of its habits are curbed.
  *
  * Locks. The provider shm of release 1.17 has a spin lock in each endpoint's shared memory, and
  * both processes take it. The client holds it during each copy of RMA. A client that is killed or
@@ -19,6 +19,9 @@
  * Room. shm makes its file sparse. If anybody fills /dev/shm later, the next new page kills the
  * process by SIGBUS. So its ftruncate allocates the pages, or fails.
  *
+ * Files. shm takes over a file of its name that is there already, whoever has made it, and believes
+ * the pointers in it. Any user can see the names. So its shm_open refuses what is not ours alone.
+ *
  * I1. All replacements act as the originals outside libfabric_enter and libfabric_leave. The
  *     program may use the same library for its MPI.
  * I2. Each entry changes by one store, so another thread may be inside the library meanwhile.
@@ -34,6 +37,7 @@
 #include "env/fabric/fabric_port.h"
 
 #include <dlfcn.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <link.h>
 #include <pthread.h>
@@ -42,6 +46,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -121,6 +126,19 @@ static const char *no_cache_getenv(const char *name)
 static int allocating_ftruncate(int fd, off_t bytes)
 {
     return guard.inside ? fallocate(fd, 0, 0, bytes) : ftruncate(fd, bytes); /* I1 */
+}
+
+static int private_shm_open(const char *name, int flags, mode_t mode)
+{
+    const int fd = shm_open(name, flags, mode);
+    struct stat file;
+    if (fd < 0 || !guard.inside) /* I1 */
+        return fd;
+    if (fstat(fd, &file) == 0 && file.st_uid == geteuid() && !(file.st_mode & (S_IRWXG | S_IRWXO)))
+        return fd;
+    close(fd);
+    errno = EACCES;
+    return -1;
 }
 
 /* ---- the table of imports -------------------------------------------------------------------- */
@@ -222,6 +240,7 @@ static void load(void)
         import_replace(map, "pthread_spin_lock", (uintptr_t)bounded_lock) &&
         import_replace(map, "sigaction", (uintptr_t)no_sigaction) &&
         import_replace(map, "getenv", (uintptr_t)no_cache_getenv) &&
+        import_replace(map, "shm_open", (uintptr_t)private_shm_open) &&
         import_replace(map, "ftruncate", (uintptr_t)allocating_ftruncate))
         loaded = &found;
 }
