@@ -327,6 +327,14 @@ const struct map_rights *map_view_rights(const struct map_view *view,
 {
     WRONG("asked for a client only");
 }
+const struct map_volume *map_view_volume(const struct map_view *view, uint32_t id)
+{
+    WRONG("there is no map");
+}
+const struct map_class *map_view_class(const struct map_view *view, uint32_t copies)
+{
+    WRONG("there is no map");
+}
 bool map_view_retains(const struct map_view *view, uint32_t volume)
 {
     WRONG("asked for a client only");

@@ -4,10 +4,16 @@
 #include "data/data_internal.h"
 
 #include "base/plant.h"
+#include "format/disk_data.h"
 #include "format/disk_meta.h"
 #include "map/rights.h"
 
 _Static_assert(DATA_OBJECTS_MAX == META_FILE_SIZE_MAX / OBJECT_BYTES, "the same limit");
+
+static const struct map_view *view_of(const struct data_service *service)
+{
+    return service->asker.map ? map_client_view(service->asker.map) : NULL;
+}
 
 /* Directories have no data, and 0 names nothing. */
 static bool is_file(const struct file_id *file)
@@ -61,6 +67,10 @@ int data_check_request(const struct data_service *service, const struct rpc_requ
         (body->file.volume >= DATA_VOLUME_HOLDS &&
          (!shared || request->header->type != RPC_OBJ_FETCH)))
         return -EINVAL;
+    const struct map_view *view = view_of(service);
+    if (request->header->type == RPC_OBJ_COPY && view &&
+        map_view_class(view, body->from.copies)->count == 0)
+        return -ERR_NOT_PRIMARY; /* its groups may be new; to wait for them would hold locks */
     if (request->header->type == RPC_OBJ_TRUNCATE || request->header->type == RPC_OBJ_MAP ||
         shared || PLANT(DATA_PLACE_IGNORED))
         return 0; /* they are about all objects that the group has of the file */
@@ -70,7 +80,7 @@ int data_check_request(const struct data_service *service, const struct rpc_requ
 static int check_date(const struct data_service *service, const struct rpc_request *request)
 {
     const struct wire_obj_req *body = request->body;
-    const struct map_view *view = service->asker.map ? map_client_view(service->asker.map) : NULL;
+    const struct map_view *view = view_of(service);
     uint32_t type = request->header->type;
     bool reads = type == RPC_OBJ_READ || type == RPC_OBJ_FETCH || type == RPC_OBJ_MAP ||
                  type == RPC_OBJ_WHERE || type == RPC_OBJ_SYNC;
@@ -84,7 +94,7 @@ static int check_date(const struct data_service *service, const struct rpc_reque
 static int check_loss(const struct data_service *service, const struct rpc_request *request)
 {
     const struct wire_obj_req *body = request->body;
-    const struct map_view *view = service->asker.map ? map_client_view(service->asker.map) : NULL;
+    const struct map_view *view = view_of(service);
     const struct map_group *group = view ? map_view_group(view, request->header->group) : NULL;
     const uint32_t type = request->header->type;
     if (!group || type == RPC_OBJ_SYNC || type == RPC_OBJ_TRUNCATE ||
@@ -101,22 +111,48 @@ int data_check_volume(const struct data_service *service, const struct rpc_reque
     return result < 0 ? result : check_loss(service, request);
 }
 
+/* A capability may be older than the key that shows it (B2 in cap.c). A volume that our map lacks
+ * is new, or has no data. */
+static bool is_hidden(const struct data_service *service, const struct rpc_request *request,
+                      uint32_t volume)
+{
+    const struct map_view *view = view_of(service);
+    return view && map_view_volume(view, volume) &&
+           !map_rights_see(map_view_rights(view, &request->caller), view, volume);
+}
+
+static bool has_right(const struct data_service *service, const struct rpc_request *request,
+                      const struct file_id *file, const struct wire_cap *cap, uint32_t right)
+{
+    const struct wire_obj_req *body = request->body;
+    return cap_allows(&service->secret, body->session, file, cap, right) &&
+           !is_hidden(service, request, file->volume);
+}
+
+/* For stat, so without a capability. Smaller ranges would tell where the holes are. */
+static bool may_count(const struct data_service *service, const struct rpc_request *request)
+{
+    const struct wire_obj_req *body = request->body;
+    const struct map_view *view = view_of(service);
+    return body->offset == 0 && body->room % DATA_OBJECT_BLOCKS == 0 &&
+           map_rights_see(map_view_rights(view, &request->caller), view, body->file.volume);
+}
+
 bool data_may_ask(const struct data_service *service, const struct rpc_request *request)
 {
     const struct wire_obj_req *body = request->body;
-    const struct siphash_key *secret = &service->secret;
     uint32_t type = request->header->type;
     if (request->peer_node || type == RPC_OBJ_SYNC || PLANT(DATA_CAP_UNSEEN))
         return true;
-    if (body->file.spread_proof != cap_spread_proof(secret, body->file))
+    if (body->slot >= DATA_SERVER_SLOT(UINT32_MAX) ||
+        body->file.spread_proof != cap_spread_proof(&service->secret, body->file))
         return false;
-    if (type == RPC_OBJ_MAP && (body->flags & OBJ_COUNT)) {
-        const struct map_view *view = map_client_view(service->asker.map);
-        return map_rights_see(map_view_rights(view, &request->caller), view, body->file.volume);
-    }
+    if (type == RPC_OBJ_MAP && (body->flags & OBJ_COUNT))
+        return may_count(service, request);
+    if (type == RPC_OBJ_MAP && body->cap.snapshot != 0)
+        return false; /* it shows the file as it is now */
     bool reads = type == RPC_OBJ_READ || type == RPC_OBJ_MAP || type == RPC_OBJ_WHERE;
-    return cap_allows(secret, body->session, &body->file, &body->cap,
-                      reads ? CAP_READS : CAP_WRITES) &&
+    return has_right(service, request, &body->file, &body->cap, reads ? CAP_READS : CAP_WRITES) &&
            (type != RPC_OBJ_COPY ||
-            cap_allows(secret, body->session, &body->from, &body->from_cap, CAP_READS));
+            has_right(service, request, &body->from, &body->from_cap, CAP_READS));
 }

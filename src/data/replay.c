@@ -48,7 +48,7 @@
  * The primary of an inode writes once itself: the bytes of a small file that moves to objects. For
  * this write the inode counts as a session, and the order (data.h) is its sequence number. So a
  * late write of a former primary of the inode is refused, in any epoch of the data group, once the
- * next primary has written.
+ * next primary has written. door.c refuses the slots of such writes to clients.
  *
  * Not here. Truncations come from the inode's primary and have their own order (cut.c). */
 #include "data/data_internal.h"

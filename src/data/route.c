@@ -107,7 +107,7 @@ int data_call(struct map_asker *asker, const struct data_request *request, struc
     }
     if (request->order) { /* replay.c: the inode as a session with one slot */
         routed.body.session = request->file.ino;
-        routed.body.slot = UINT64_MAX - request->file.volume;
+        routed.body.slot = DATA_SERVER_SLOT(request->file.volume);
         routed.body.slot_seq = request->order;
         routed.body.flags |= OBJ_RETRY;
     }

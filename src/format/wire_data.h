@@ -84,6 +84,9 @@ struct wire_cap {
 };
 FORMAT_SIZE(struct wire_cap, 16);
 
+/* The slot of a server's own writes to a file of that volume. No client may use one. */
+#define DATA_SERVER_SLOT(volume) (UINT64_MAX - (volume))
+
 /* Clients need a capability, but for OBJ_SYNC, and for OBJ_MAP with OBJ_COUNT, which only tells
  * what stat(2) does. */
 struct wire_obj_req {

@@ -7,8 +7,8 @@
  * once and in order as over any connection. When one side ends, so does the other.
  *
  * Invariants.
- * Y1. The far server hears first whose key the client has shown, and goes by that. A client inside
- *     a server, such as the applier, keeps the role of a node. Nobody says HELLO as a node this way.
+ * Y1. The far server hears first whose key the client has shown, and goes by that. A client in a
+ *     server, such as the applier, keeps the role of a node. Nobody says HELLO as a node this way.
  * Y2. Nothing is passed on twice. The second relay would see the key of the first, and introduce
  *     any client as a node.
  *

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: no message of a client that breaks the rules ends a server, halts a group, or changes the
  * data of others. Method: a session that begins with a normal HELLO sends requests for data to
- * groups of metadata, requests for metadata to groups of data, truncations of inode 0, and
- * thousands of requests with likely and unlikely numbers of every type; then a client works as
- * always. Virtual time; arguments: seeds. */
+ * groups of metadata, requests for metadata to groups of data, truncations of inode 0, fields that
+ * only servers may use, and thousands of requests with likely and unlikely numbers of every type;
+ * then a client works as always. Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -15,6 +15,7 @@
 #include "cluster.h"
 #include "cluster_fsck.h"
 #include "data/cap.h"
+#include "format/disk_data.h"
 #include "format/disk_meta.h"
 #include "format/wire_data.h"
 #include "format/wire_meta.h"
@@ -152,6 +153,47 @@ static void misplaced_data(struct run *run, struct buf *block)
     }
 }
 
+static int send_for(struct run *run, enum rpc_type type, const struct wire_obj_req *req)
+{
+    const struct map_group *group =
+        map_view_of_object(map_client_view(run->map), req->file, req->index);
+    return send(run, &(struct message){.type = type, .group = group, .body = req});
+}
+
+/* He has opened the file, and asks for more than that allows. */
+static void beyond_his_rights(struct run *run)
+{
+    const struct file_id file = {.ino = 4242};
+    const struct wire_obj_req usual = {
+        .file = file, .bytes = DATA_BLOCK_BYTES, .cap = opened(file)};
+    struct wire_obj_req req = usual;
+    struct siphash_key secret;
+    if (send_for(run, RPC_OBJ_PUNCH, &req) != 0 || send_for(run, RPC_OBJ_MAP, &req) != 0)
+        run->failed = "a request that is right is refused";
+    req.slot = UINT64_MAX;
+    if (send_for(run, RPC_OBJ_PUNCH, &req) != -EACCES)
+        run->failed = "a client uses the slot of a server";
+    req = usual;
+    req.cap.snapshot = 1;
+    cap_secret(SIM_AUTHORITY, &secret);
+    cap_sign(&secret, 0, file, &req.cap);
+    if (send_for(run, RPC_OBJ_MAP, &req) != -EACCES)
+        run->failed = "the capability of a snapshot shows the holes of today";
+    for (uint32_t i = 0; i < 3; i++) {
+        req = (struct wire_obj_req){.file = file,
+                                    .flags = OBJ_COUNT,
+                                    .offset = i == 1 ? DATA_BLOCK_BYTES : 0,
+                                    .room = i == 2 ? 1 : DATA_OBJECT_BLOCKS};
+        if (send_for(run, RPC_OBJ_MAP, &req) != (i ? -EACCES : 0))
+            run->failed = "single blocks are counted without a capability";
+    }
+    req = usual;
+    req.from = (struct file_id){.ino = 4243, .copies = MAP_COPIES_MAX};
+    req.from_cap = opened(req.from);
+    if (send_for(run, RPC_OBJ_COPY, &req) != -ERR_NOT_PRIMARY)
+        run->failed = "a copy holds its locks while it waits for groups that are not there";
+}
+
 /* A number as it might stand in a message: small, a size, a border, or any. */
 static uint64_t number(struct run *run)
 {
@@ -220,6 +262,7 @@ static void run_fiber(void *arg)
         run->failed = "cannot write before";
     wrong_data(run, buf);
     misplaced_data(run, buf);
+    beyond_his_rights(run);
     for (uint32_t i = 0; i < NOISE; i++)
         noise(run, buf);
     if (file_write(run, "after", buf) < 0)

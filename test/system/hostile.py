@@ -140,6 +140,25 @@ def only_reads(demo, addresses, ino):
     return len(answers)
 
 
+def another_key(demo, addresses, keys):
+    """A session that goes on with a key for another volume has nothing of what it had opened."""
+    path = os.path.join(demo.mnt, "inside", "file")
+    with open(path, "wb") as file:
+        file.write(bytes(100000))
+        os.fsync(file.fileno())
+    ino, volume = os.stat(path).st_ino, 2
+    callers = [Caller(address, keys["inside"], secret=83) for address in addresses]
+    home, at = place_of(callers, lambda caller, at: caller.meta("GETATTR", at, ino))
+    cap = home.open(at, ino)
+    for caller in callers:
+        caller.cap = cap
+    inside, at = place_of(callers, lambda caller, at: caller.data("OBJ_READ", at, ino, 0, 0, 4096, volume))
+    outside = Caller(inside.address, keys["outside"], secret=83)
+    outside.cap = cap
+    status = outside.data("OBJ_READ", at, ino, 0, 0, 4096, volume)
+    check(status == -errno.EACCES, f"a capability under a key for another volume: {status}")
+
+
 def many_names(demo, addresses):
     """A key for one volume learns nothing of another one by the verbs that take any inode."""
     keys = {"outside": os.path.join(demo.scratch, "outside.key"), "inside": os.path.join(demo.scratch, "inside.key")}
@@ -157,6 +176,7 @@ def many_names(demo, addresses):
         check(caller.meta("GETATTRS", at, below, value=number) == 0 and (number in caller.body) == sees, "GETATTRS")
         caller.meta("WALK", at, below, ino2=top, value=b"a/b/")
         check((number in caller.body) == sees, "WALK")
+    another_key(demo, addresses, keys)
     for value in (b"", b"a", b"//", b"../", b"a/" * 33):
         check(inside.meta("WALK", at, below, ino2=top, value=value) == -errno.EINVAL, f"WALK of {value}")
 
