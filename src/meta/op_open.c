@@ -82,8 +82,9 @@ static bool is_open(const struct meta_op *op, const struct disk_inode *row)
 {
     const struct wire_meta_req *req = op->req;
     const struct file_id file = {.ino = req->ino, .volume = row->volume};
+    const uint32_t rights = rights_of(req->flags) | (req->flags & META_WANT_DATA ? CAP_READS : 0);
     return (req->flags & META_IS_OPEN) && req->cap.mac != 0 && req->cap.snapshot == req->snapshot &&
-           cap_allows(&op->service->secret, req->session, &file, &req->cap, rights_of(req->flags));
+           cap_allows(&op->service->secret, req->session, &file, &req->cap, rights);
 }
 
 static may_yield int open_read(struct meta_op *op, struct disk_inode *row)

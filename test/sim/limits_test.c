@@ -117,55 +117,88 @@ static void reader(struct user *user)
     all_changes(user);
 }
 
-/* A request as no client of ours would send it. */
-static int say(struct user *user, struct rpc *rpc, enum rpc_type type,
-               const struct wire_meta_req *req, struct wire_meta_rep *ret_rep)
+/* A session of a client that is not ours. */
+struct forger {
+    struct map_client *map;
+    struct rpc *rpc;
+    uint64_t session;
+    uint64_t slot_seq;
+    struct wire_meta_rep rep; /* the last answer, */
+    uint8_t tail[128];        /* and how its tail begins */
+};
+
+static struct forger forger_new(struct map_client *map)
 {
-    const struct map_view *view = map_client_view(user->map);
-    const struct map_group *group = map_view_of_ino(view, req->ino);
+    const struct rpc_identity identity = {.incarnation = 1, .secret = env_entropy_u64() | 1};
+    return (struct forger){
+        .map = map, .rpc = rpc_new(&identity), .session = rpc_session_of(identity.secret)};
+}
+
+/* A request as no client of ours would send it. */
+static int say_with(struct forger *forger, enum rpc_type type, struct wire_meta_req req,
+                    struct slice tail)
+{
+    const struct map_view *view = map_client_view(forger->map);
+    const struct map_group *group = map_view_of_ino(view, shard_ino(req.ino, req.shard));
     struct rpc_call call = {.type = type,
                             .group = group->id,
                             .epoch = group->epoch,
-                            .body = req,
+                            .body = &req,
+                            .tail = {tail},
                             .deadline_ns = env_now_ns() + PATIENCE_NS};
     struct net_addr addr;
+    req.session = forger->session;
+    req.slot_seq = req.flags & META_RETRY ? forger->slot_seq : ++forger->slot_seq;
     map_node_addr(map_view_node(view, group->primary), &addr);
-    int result = rpc_call(rpc, &addr, &call);
-    if (result == 0 && !rpc_reply_body(&call, ret_rep, sizeof *ret_rep, NULL))
+    int result = rpc_call(forger->rpc, &addr, &call);
+    if (result == 0 && !rpc_reply_body(&call, &forger->rep, sizeof forger->rep, &tail))
         result = -ERR_CORRUPT_WIRE;
+    if (result == 0 && tail.bytes > 0)
+        memcpy(forger->tail, tail.data, MIN(tail.bytes, sizeof forger->tail));
     rpc_call_fini(&call);
     return result;
+}
+
+static int say(struct forger *forger, enum rpc_type type, struct wire_meta_req req)
+{
+    return say_with(forger, type, req, (struct slice){0});
 }
 
 /* The secret's bytes, without having opened it. */
 static int bytes_by(struct user *user, enum rpc_type type)
 {
-    const struct rpc_identity identity = {.incarnation = 1, .secret = env_entropy_u64() | 1};
-    const struct wire_meta_req req = {.session = rpc_session_of(identity.secret),
-                                      .slot_seq = 1,
-                                      .flags = META_CRED_CHECKED,
-                                      .ino = user->run->secret,
-                                      .size = 1};
-    struct wire_meta_rep rep;
-    return say(user, rpc_new(&identity), type, &req, &rep);
+    struct forger forger = forger_new(user->map);
+    const struct wire_meta_req req = {
+        .flags = META_CRED_CHECKED, .ino = user->run->secret, .size = 1};
+    return say(&forger, type, req);
 }
 
 /* A file that was open to all when the snapshot was taken: its capability is for those bytes. */
 static void open_by_its_past(struct user *user)
 {
-    const struct rpc_identity identity = {.incarnation = 1, .secret = env_entropy_u64() | 1};
-    struct rpc *rpc = rpc_new(&identity);
-    struct wire_meta_req req = {.session = rpc_session_of(identity.secret),
-                                .flags = META_CRED_CHECKED | META_READS,
-                                .ino = user->run->closed,
-                                .snapshot = 1};
-    struct wire_meta_rep rep;
-    expect(user->run, "open it as it was", say(user, rpc, RPC_OPEN, &req, &rep), 0);
-    req.cap = rep.cap;
+    struct forger forger = forger_new(user->map);
+    struct wire_meta_req req = {
+        .flags = META_CRED_CHECKED | META_READS, .ino = user->run->closed, .snapshot = 1};
+    expect(user->run, "open it as it was", say(&forger, RPC_OPEN, req), 0);
+    req.cap = forger.rep.cap;
     req.flags |= META_IS_OPEN;
-    expect(user->run, "again", say(user, rpc, RPC_OPEN, &req, &rep), 0);
+    expect(user->run, "again", say(&forger, RPC_OPEN, req), 0);
     req.snapshot = 0;
-    expect(user->run, "open it as it is", say(user, rpc, RPC_OPEN, &req, &rep), -EACCES);
+    expect(user->run, "open it as it is", say(&forger, RPC_OPEN, req), -EACCES);
+}
+
+/* Anybody may open a file for nothing. That capability is good for nothing. */
+static void open_for_nothing(struct user *user)
+{
+    struct forger forger = forger_new(user->map);
+    struct wire_meta_req req = {.ino = user->run->secret};
+    for (; req.snapshot <= 1; req.snapshot++) {
+        req.flags = 0;
+        expect(user->run, "open it for nothing", say(&forger, RPC_OPEN, req), 0);
+        req.cap = forger.rep.cap;
+        req.flags = META_IS_OPEN | META_WANT_DATA;
+        expect(user->run, "and ask for its bytes", say(&forger, RPC_OPEN, req), -EACCES);
+    }
 }
 
 static void squashed(struct user *user)
@@ -179,6 +212,7 @@ static void squashed(struct user *user)
     for (size_t i = 0; i < ARRAY_COUNT(types); i++)
         expect(run, rpc_row(types[i])->name, bytes_by(user, types[i]), -EACCES);
     open_by_its_past(user);
+    open_for_nothing(user);
     expect(run, "make in root's directory",
            make(user->client, &liar, CFS_ROOT_INO, "nobody", S_IFREG | 0644, &attr), -EACCES);
     expect(run, "make elsewhere",
