@@ -95,6 +95,15 @@ static int check_list_name(const struct meta_op *op, uint64_t dir, struct slice 
     return slice_equal(name, list) && map_view_volume_at(view, dir) ? -EPERM : 0;
 }
 
+/* Only servers ask without a session. They only read, and get nothing that a session holds. */
+static bool needs_session(const struct meta_op *op, const struct meta_verb *verb)
+{
+    const enum rpc_type type = verb->type;
+    return op->request->caller.role != KEY_NODE || verb->change || (op->req->flags & META_LEASE) ||
+           type == RPC_OPEN || type == RPC_RELEASE || type == RPC_DELEGATE ||
+           type == RPC_DELEGATIONS;
+}
+
 int op_decode(struct meta_op *op, const struct meta_verb *verb, struct slice tail)
 {
     const struct wire_meta_req *req = op->req;
@@ -111,8 +120,9 @@ int op_decode(struct meta_op *op, const struct meta_verb *verb, struct slice tai
     if (!reader_ok(&reader) || req->ino == 0 ||
         (req->shard > 0 && (req->shard >= SHARD_NUMBERS || !shard_takes(verb))))
         return -ERR_CORRUPT_WIRE;
-    if (verb->change &&
-        (req->session == 0 || req->slot >= META_SLOTS_PER_SESSION || req->slot_seq == 0))
+    if (req->session == 0 && needs_session(op, verb))
+        return -ERR_CORRUPT_WIRE;
+    if (verb->change && (req->slot >= META_SLOTS_PER_SESSION || req->slot_seq == 0))
         return -ERR_CORRUPT_WIRE;
     int result = req->snapshot && verb->change ? -EROFS : 0;
     bool parent = (verb->flags & META_VERB_PARENT) && op_name_is_parent(op->name);

@@ -305,6 +305,19 @@ static void ends(struct user *user)
     expect(user->run, "and no longer", last_ns < user->run->ends_ns + ENDED_NS, true);
 }
 
+/* Nobody gets what only a session can hold without one, whatever his key. */
+static void without_session(struct run *run, struct map_client *map)
+{
+    struct forger forger = forger_new(map);
+    struct wire_meta_req req = {.ino = run->home, .size = 100};
+    forger.session = 0;
+    expect(run, "open as nobody", say(&forger, RPC_OPEN, req), -ERR_CORRUPT_WIRE);
+    expect(run, "delegate to nobody", say(&forger, RPC_DELEGATE, req), -ERR_CORRUPT_WIRE);
+    req.flags = META_LEASE;
+    for (uint32_t i = 0; i < TRIES; i++) /* the first ones only make the session known */
+        expect(run, "lease to nobody", say(&forger, RPC_GETATTR, req), -ERR_CORRUPT_WIRE);
+}
+
 /* Nothing outside of the volume is there, by whatever name or number. */
 static void confined(struct user *user)
 {
@@ -331,6 +344,7 @@ static void confined(struct user *user)
     expect(run, "a first one", client_link(client, &liar, run->secret, &other, &attr), -EACCES);
     for (size_t i = 0; i < ARRAY_COUNT(types); i++)
         expect(run, rpc_row(types[i])->name, bytes_by(user, types[i]), -EACCES);
+    without_session(run, user->map);
 }
 
 static void user_fiber(void *arg)
@@ -436,6 +450,7 @@ static void after_fiber(void *arg)
         if (result == 0)
             expect(run, "its owner in the cluster", attr.uid, names[i].uid);
     }
+    without_session(run, map);
     run->done = true;
 }
 
