@@ -375,6 +375,20 @@ void meta_service_settle(struct meta_service *service)
 
 /* ---- serving ------------------------------------------------------------------------------ */
 
+/* The file is registered again, and gets a capability. The request may ask for more than the first
+ * time, or come with another key. So it is judged anew. */
+static may_yield int open_again(struct meta_op *op, uint64_t ino)
+{
+    struct disk_inode row;
+    op->rep.open_id = op_register_open(op, ino);
+    const int result = op_peek_inode(op, ino, &row);
+    if (result < 0)
+        return result == -ESTALE ? 0 : result;
+    if (!map_rights_renumber(&op->rights) || op_check_open(op, ino, &row, 0) == 0)
+        op_reply_open(op, &row, op->rep.open_id);
+    return 0;
+}
+
 /* What happened the first time, with the inode's present attributes if it is here. */
 static may_yield int reply_again(struct meta_op *op, const struct disk_request *done)
 {
@@ -385,16 +399,12 @@ static may_yield int reply_again(struct meta_op *op, const struct disk_request *
     op->rep.attr = done->attr;
     op->rep.attr_valid = 1;
     uint64_t ino = done->attr.ino;
-    if (meta_group_of_ino(op->service, ino, &group) == 0 && group == op->mg->id) {
-        if (op->req->flags & META_OPEN)
-            op_reply_open(op, op_register_open(op, ino));
-        bool there = op_inode(op, ino, &row) == 0;
-        if (there)
-            op_reply_attr(op, ino, &row);
-        if (map_rights_renumber(&op->rights) && (!there || op_check_open(op, ino, &row, 0) < 0))
-            op->rep.cap = (struct wire_cap){0}; /* it may ask for more than the first time */
-    }
-    return 0;
+    if (meta_group_of_ino(op->service, ino, &group) < 0 || group != op->mg->id)
+        return 0;
+    const int result = op->req->flags & META_OPEN ? open_again(op, ino) : 0;
+    if (result == 0 && op_inode(op, ino, &row) == 0)
+        op_reply_attr(op, ino, &row);
+    return result;
 }
 
 static void put_request_row(struct meta_op *op, const struct meta_verb *verb, struct meta_txn *txn)

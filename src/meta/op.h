@@ -153,7 +153,11 @@ bool op_is_overtaking(const struct meta_op *op);
 /* Register an open file of the session that asks. Returns its id. */
 uint64_t op_register_open(struct meta_op *op, uint64_t ino);
 /* The attributes of a file that was opened are in the reply: add its id, and the capability. */
-void op_reply_open(struct meta_op *op, uint64_t open_id);
+void op_reply_open(struct meta_op *op, const struct disk_inode *row, uint64_t open_id);
+/* A new capability for the asker, who has been judged. rights: of enum wire_cap_rights. It lacks
+ * CAP_WRITES if nobody may write to the file (op_protect.c). */
+struct wire_cap op_sign(const struct meta_op *op, uint64_t ino, const struct disk_inode *row,
+                        uint32_t rights);
 
 /* May the inode be changed in a way that these of ATTR_FIXED forbid, or none of them (0)? A date of
  * its volume always counts. 0, -EPERM; -EROFS: only the other site changes it (op_protect.c). */

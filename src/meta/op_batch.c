@@ -11,7 +11,6 @@
 
 #include "base/mem.h"
 #include "base/plant.h"
-#include "data/cap.h"
 #include "map/site.h"
 #include "meta/op.h"
 
@@ -140,17 +139,21 @@ static may_yield int check_step(struct meta_op *op, struct meta_txn *txn,
 }
 
 /* The mount has not opened the file at the server, and needs a capability for its objects. */
-static void reply_leased(struct meta_op *op)
+static may_yield int reply_leased(struct meta_op *op, struct meta_txn *txn)
 {
     const struct wire_attr *attr = &op->rep.attr;
-    const struct file_id file = {.ino = attr->ino, .volume = attr->volume};
+    struct txn_inode *inode;
+    const int result = txn_inode(txn, attr->ino, &inode);
+    if (result < 0)
+        return result;
     const struct wire_leased leased = {
         .ino = attr->ino,
         .place = attr->place,
         .spread_proof = attr->spread_proof,
-        .cap = cap_make(&op->service->secret, op->req->session, file, CAP_READS | CAP_WRITES),
+        .cap = op_sign(op, inode->ino, &inode->row, CAP_READS | CAP_WRITES),
     };
     memcpy(peer_bytes_add(&op->tail, sizeof leased), &leased, sizeof leased);
+    return 0;
 }
 
 /* op->req is that of the step. */
@@ -173,7 +176,7 @@ static may_yield int take_step(struct meta_op *op, struct meta_txn *txn,
     if (result == 0 && step->type == RPC_MKDIR && txn->delegated)
         result = delegation_extend(op->mg, op->req->session, step->made);
     if (result == 0 && op->grows && (op->req->flags & META_WRITER))
-        reply_leased(op);
+        result = reply_leased(op, txn);
     return result;
 }
 

@@ -34,7 +34,7 @@ static may_yield int add_new(struct meta_op *op, struct meta_txn *txn, uint32_t 
 /* CREATE of a name that is there: open it. The caller's kernel has checked permissions of the
  * directory only. */
 static may_yield int open_existing(struct meta_op *op, struct meta_txn *txn,
-                                   const struct txn_dentry *dentry)
+                                   const struct txn_dentry *dentry, struct txn_inode **ret_inode)
 {
     struct txn_inode *dir, *inode;
     int result = op->cred.checked ? 0 : op_lock_dir(op, txn, dentry, &dir);
@@ -63,6 +63,7 @@ static may_yield int open_existing(struct meta_op *op, struct meta_txn *txn,
     if (result < 0)
         return result;
     op_reply_attr(op, inode->ino, &inode->row);
+    *ret_inode = inode;
     return 0;
 }
 
@@ -75,7 +76,7 @@ may_yield int op_create(struct meta_op *op, struct meta_txn *txn)
     if (result < 0)
         return result;
     if (dentry->row.ino != 0) {
-        result = open_existing(op, txn, dentry);
+        result = open_existing(op, txn, dentry, &inode);
     } else {
         result = add_new(op, txn, mode, &inode);
         if (result == 0)
@@ -86,7 +87,7 @@ may_yield int op_create(struct meta_op *op, struct meta_txn *txn)
             op_reply_attr(op, inode->ino, &inode->row);
     }
     if (result == 0 && (op->req->flags & META_OPEN))
-        op_reply_open(op, op_register_open(op, op->rep.attr.ino));
+        op_reply_open(op, &inode->row, op_register_open(op, inode->ino));
     return result;
 }
 
@@ -105,7 +106,7 @@ may_yield int op_tmpfile(struct meta_op *op, struct meta_txn *txn)
     inode->row.flags |= DISK_INODE_NAMELESS;
     orphan_make(txn, inode);
     op_reply_attr(op, inode->ino, &inode->row);
-    op_reply_open(op, op_register_open(op, inode->ino));
+    op_reply_open(op, &inode->row, op_register_open(op, inode->ino));
     return 0;
 }
 

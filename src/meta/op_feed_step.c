@@ -487,7 +487,7 @@ may_yield int op_feed_step(struct meta_op *op, struct meta_txn *txn)
     op->flushes = step.asked.does & FEED_DURABLE;
     if (op->req->flags & META_OPEN) {
         op_reply_attr(op, step.inode->ino, &step.inode->row);
-        op_reply_open(op, op_register_open(op, step.inode->ino));
+        op_reply_open(op, &step.inode->row, op_register_open(op, step.inode->ino));
     }
     return 0;
 }

@@ -11,7 +11,8 @@
 
 #define AGE_MAX_NS (86400 * NS_PER_S)
 
-/* Who has the file open already goes on as before. */
+/* Who says that he has the file open already is not refused: he may have opened it in a delegated
+ * directory, and have no capability to show. But his word gets him none to write (op_sign). */
 static int check_fixed(const struct wire_meta_req *req, const struct disk_inode *row)
 {
     if (!(req->flags & META_WRITES) || (req->flags & META_IS_OPEN))
@@ -65,18 +66,6 @@ static uint32_t rights_of(uint32_t access)
            (access & META_WRITES ? CAP_WRITES : 0);
 }
 
-void op_reply_open(struct meta_op *op, uint64_t open_id)
-{
-    const struct wire_attr *attr = &op->rep.attr;
-    const struct file_id file = {.ino = attr->ino, .volume = attr->volume};
-    op->rep.open_id = open_id;
-    if (!S_ISREG(attr->mode))
-        return;
-    op->rep.cap =
-        (struct wire_cap){.rights = rights_of(op->req->flags), .snapshot = op->req->snapshot};
-    cap_sign(&op->service->secret, op->req->session, file, &op->rep.cap);
-}
-
 /* The session shows that it has the file open, for as much as it asks now. */
 static bool is_open(const struct meta_op *op, const struct disk_inode *row)
 {
@@ -85,6 +74,27 @@ static bool is_open(const struct meta_op *op, const struct disk_inode *row)
     const uint32_t rights = rights_of(req->flags) | (req->flags & META_WANT_DATA ? CAP_READS : 0);
     return (req->flags & META_IS_OPEN) && req->cap.mac != 0 && req->cap.snapshot == req->snapshot &&
            cap_allows(&op->service->secret, req->session, &file, &req->cap, rights);
+}
+
+struct wire_cap op_sign(const struct meta_op *op, uint64_t ino, const struct disk_inode *row,
+                        uint32_t rights)
+{
+    const struct file_id file = {.ino = ino, .volume = row->volume};
+    struct wire_cap cap = {.rights = rights, .snapshot = op->req->snapshot};
+    if (!op->applies && op_check_fixed(row, ATTR_IMMUTABLE) < 0) /* the other site has judged */
+        cap.rights &= ~(uint32_t)CAP_WRITES;
+    cap_sign(&op->service->secret, op->req->session, file, &cap);
+    return cap;
+}
+
+void op_reply_open(struct meta_op *op, const struct disk_inode *row, uint64_t open_id)
+{
+    const uint64_t ino = op->rep.attr.ino;
+    op->rep.open_id = open_id;
+    if (!S_ISREG(row->mode))
+        return;
+    const bool has_one = ino == op->req->ino && is_open(op, row);
+    op->rep.cap = has_one ? op->req->cap : op_sign(op, ino, row, rights_of(op->req->flags));
 }
 
 static may_yield int open_read(struct meta_op *op, struct disk_inode *row)
@@ -141,7 +151,7 @@ static may_yield int open_past(struct meta_op *op)
     if (result < 0)
         return result;
     op_reply_attr(op, op->req->ino, &row);
-    op_reply_open(op, op->req->open_id);
+    op_reply_open(op, &row, op->req->open_id);
     return 0;
 }
 
@@ -225,7 +235,7 @@ may_yield int op_open(struct meta_op *op)
         return result;
     }
     op_reply_attr(op, ino, &row);
-    op_reply_open(op, open_id);
+    op_reply_open(op, &row, open_id);
     return 0;
 }
 

@@ -14,6 +14,7 @@
 #include "map/admin.h"
 #include "map/rights.h"
 #include "format/posix_acl.h"
+#include "format/wire_delegation.h"
 
 enum { NODES = 3, KEYS = 6, SECRET_BYTES = 100, TRIES = 5, OUTSIDE = 100000 };
 #define PATIENCE_NS (10 * NS_PER_S)
@@ -318,6 +319,30 @@ static void without_session(struct run *run, struct map_client *map)
         expect(run, "lease to nobody", say(&forger, RPC_GETATTR, req), -ERR_CORRUPT_WIRE);
 }
 
+/* He says that he has an immutable file open already, or that it was in a delegated directory. */
+static void write_to_immutable(struct user *user)
+{
+    struct run *run = user->run;
+    struct forger forger = forger_new(user->map);
+    struct wire_attr attr;
+    struct wire_leased leased;
+    expect(run, "make one", make(user->client, &liar, run->home, "fix", S_IFREG | 0644, &attr), 0);
+    expect(run, "protect it", client_protect(user->client, &liar, attr.ino, ATTR_IMMUTABLE), 0);
+    const uint32_t flags = META_OPEN | META_IS_OPEN | META_READS | META_WRITES;
+    const struct wire_meta_req open = {.ino = attr.ino, .flags = flags};
+    expect(run, "say it is open", say(&forger, RPC_OPEN, open), 0);
+    expect(run, "rights by OPEN", forger.rep.cap.rights, CAP_READS);
+    const struct wire_meta_req create = {.ino = run->home, .flags = flags, .name_bytes = 3};
+    expect(run, "say so by name", say_with(&forger, RPC_CREATE, create, slice_of("fix", 3)), 0);
+    expect(run, "rights by CREATE", forger.rep.cap.rights, CAP_READS);
+    const struct wire_step step = {.type = RPC_GROW,
+                                   .req = {.ino = attr.ino, .flags = META_WRITER}};
+    const struct wire_meta_req batch = {.ino = attr.ino, .value_bytes = sizeof step};
+    expect(run, "a step", say_with(&forger, RPC_BATCH, batch, slice_of(&step, sizeof step)), 0);
+    memcpy(&leased, forger.tail + sizeof(struct wire_delegations), sizeof leased);
+    expect(run, "rights by BATCH", leased.cap.rights, CAP_READS);
+}
+
 /* Nothing outside of the volume is there, by whatever name or number. */
 static void confined(struct user *user)
 {
@@ -345,6 +370,7 @@ static void confined(struct user *user)
     for (size_t i = 0; i < ARRAY_COUNT(types); i++)
         expect(run, rpc_row(types[i])->name, bytes_by(user, types[i]), -EACCES);
     without_session(run, user->map);
+    write_to_immutable(user);
 }
 
 static void user_fiber(void *arg)
