@@ -401,7 +401,9 @@ static may_yield int reply_again(struct meta_op *op, const struct disk_request *
     uint64_t ino = done->attr.ino;
     if (meta_group_of_ino(op->service, ino, &group) < 0 || group != op->mg->id)
         return 0;
-    const int result = op->req->flags & META_OPEN ? open_again(op, ino) : 0;
+    const bool opens =
+        done->type == RPC_CREATE || done->type == RPC_TMPFILE || done->type == RPC_FEED_STEP;
+    const int result = opens && (op->req->flags & META_OPEN) ? open_again(op, ino) : 0;
     if (result == 0 && op_inode(op, ino, &row) == 0)
         op_reply_attr(op, ino, &row);
     return result;

@@ -343,6 +343,29 @@ static void write_to_immutable(struct user *user)
     expect(run, "rights by BATCH", leased.cap.rights, CAP_READS);
 }
 
+/* He repeats a request, and asks for more than the first time. */
+static void open_by_repeating(struct user *user)
+{
+    const uint32_t more = META_RETRY | META_OPEN | META_READS | META_WRITES;
+    const struct slice name = slice_of("again", 5);
+    struct run *run = user->run;
+    struct forger forger = forger_new(user->map);
+    struct wire_meta_req req = {.ino = run->home, .mode = 0644, .name_bytes = 5};
+    expect(run, "create", say_with(&forger, RPC_CREATE, req, name), 0);
+    const uint64_t ino = forger.rep.attr.ino;
+    req.flags = more;
+    expect(run, "create again", say_with(&forger, RPC_CREATE, req, name), 0);
+    expect(run, "rights of its maker", forger.rep.cap.rights, CAP_READS | CAP_WRITES);
+    expect(run, "protect that", client_protect(user->client, &liar, ino, ATTR_IMMUTABLE), 0);
+    expect(run, "and again", say_with(&forger, RPC_CREATE, req, name), 0);
+    expect(run, "rights by a repeated CREATE", forger.rep.cap.rights, CAP_READS);
+    req = (struct wire_meta_req){.ino = ino};
+    expect(run, "protect it no more", say(&forger, RPC_PROTECT, req), 0);
+    req.flags = more;
+    expect(run, "repeat that", say(&forger, RPC_PROTECT, req), 0);
+    expect(run, "rights by a verb that opens nothing", forger.rep.cap.rights, 0);
+}
+
 /* Nothing outside of the volume is there, by whatever name or number. */
 static void confined(struct user *user)
 {
@@ -371,6 +394,7 @@ static void confined(struct user *user)
         expect(run, rpc_row(types[i])->name, bytes_by(user, types[i]), -EACCES);
     without_session(run, user->map);
     write_to_immutable(user);
+    open_by_repeating(user);
 }
 
 static void user_fiber(void *arg)
