@@ -84,13 +84,19 @@ static bool is_plain(const struct wire_meta_req *req)
            (req->flags & (META_WRITER | META_WRITER_ENDS | META_GAP));
 }
 
+/* Anybody may give a lease back. Who takes it can keep all others waiting. */
+static bool needs_right(const struct wire_meta_req *req)
+{
+    return !is_plain(req) || (req->flags & (META_WRITER | META_AHEAD | META_GAP));
+}
+
 may_yield int op_grow(struct meta_op *op, struct meta_txn *txn)
 {
     struct txn_inode *inode;
     int result = writer_lock(op, txn, &inode);
     if (result == 0)
         result = op_check_file(&inode->row);
-    if (result == 0 && (!is_plain(op->req) || (op->req->flags & (META_AHEAD | META_GAP))))
+    if (result == 0 && needs_right(op->req))
         result = op_check_use(op, inode->ino, &inode->row, CAP_WRITES);
     if (result == 0 && !is_plain(op->req))
         result = op_check_fixed(&inode->row, ATTR_IMMUTABLE);

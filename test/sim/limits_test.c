@@ -202,6 +202,14 @@ static void open_for_nothing(struct user *user)
     }
 }
 
+/* Who has the write lease can keep all others from the file. */
+static void lease_without_open(struct user *user)
+{
+    struct forger forger = forger_new(user->map);
+    const struct wire_meta_req req = {.flags = META_WRITER | META_ALONE, .ino = user->run->closed};
+    expect(user->run, "take the write lease", say(&forger, RPC_GROW, req), -EACCES);
+}
+
 static void squashed(struct user *user)
 {
     static const enum rpc_type types[] = {RPC_INLINE_READ, RPC_INLINE_WRITE, RPC_GROW,
@@ -214,6 +222,7 @@ static void squashed(struct user *user)
         expect(run, rpc_row(types[i])->name, bytes_by(user, types[i]), -EACCES);
     open_by_its_past(user);
     open_for_nothing(user);
+    lease_without_open(user);
     expect(run, "make in root's directory",
            make(user->client, &liar, CFS_ROOT_INO, "nobody", S_IFREG | 0644, &attr), -EACCES);
     expect(run, "make elsewhere",
