@@ -38,6 +38,8 @@
  *     changes of one inode would recall each other's old leases in turns, until those end.
  * E9. A session that ends in order says so, and what it was granted until then counts no more.
  *     Otherwise the next program would wait for a second to change what the last one has seen.
+ * E10. A key for one volume gets no lease outside of it, not even for a moment: a recall tells
+ *     names, and is waited for. So the row is read once more, before the grant (op_may_watch).
  *
  * An inode that one client changes while others look at it gets no leases for LEASE_REST_NS
  * (*rest*). Everybody asks the server then, which costs less than recalls for each change. Only who

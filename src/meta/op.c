@@ -170,6 +170,20 @@ static bool may_lease(const struct meta_op *op, uint64_t ino)
            rpc_session_connected(op->request) && stranger_is_known(op->mg, session);
 }
 
+bool op_may_watch(struct meta_op *op, uint64_t ino)
+{
+    struct disk_inode row;
+    struct meta_key key;
+    if (!(op->req->flags & META_LEASE))
+        return false;
+    if (op->rights.volume == 0)
+        return true;
+    key_of_ino(&key, op->mg->id, META_TABLE_INODE, ino);
+    const int bytes = group_get(op->mg->group, key_slice(&key), &row, sizeof row, &op->seen_seq);
+    return bytes == sizeof row && !op->mg->dead &&
+           map_rights_see(&op->rights, map_client_view(op->service->map), row.volume);
+}
+
 bool op_lease_one(struct meta_op *op, uint64_t ino)
 {
     return may_lease(op, ino) &&
@@ -250,7 +264,8 @@ static may_yield int read_unwritten(struct meta_op *op, struct rival *rival,
                                     struct disk_inode *ret_row)
 {
     const uint64_t ino = rival->ino;
-    (void)op_lease(op, ino);
+    if (op_may_watch(op, ino))
+        (void)op_lease(op, ino);
     for (;;) {
         const uint64_t ends = op->mg->delegations.ends;
         int result = op_peek_inode(op, ino, ret_row);

@@ -106,6 +106,9 @@ uint64_t op_numbers_proof(const struct meta_op *op, uint64_t number);
 may_yield bool op_attr_at_hand(struct meta_op *op, uint64_t ino, struct wire_attr *ret_attr);
 /* What the request's name means, if the caller may search its directory. Errors of LOOKUP. */
 may_yield must_check int op_find_name(struct meta_op *op, struct disk_dentry *ret_dentry);
+/* May the asker get a lease on an inode whose row has not been read yet? Under a key for one volume
+ * only if this group has the row, and he may see it (E10 of lease.c). Waits for no lock. */
+may_yield bool op_may_watch(struct meta_op *op, uint64_t ino);
 /* Give the asker a lease on an inode of this group, if he takes leases, before the rows are read or
  * while they are locked (E1 of lease.c). False: he must not keep what he is told. op_inode calls it
  * for the inode that it reads, op_reply_attr for one that is locked. */

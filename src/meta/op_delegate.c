@@ -232,12 +232,11 @@ may_yield int op_delegations(struct meta_op *op)
     reader_init(&reader, op->value.data, op->value.bytes);
     for (uint32_t i = 0; i < count; i++) {
         const struct lease_item item = {.ino = reader_u64(&reader)};
-        struct disk_inode row;
         if (item.ino == 0)
             return -ERR_CORRUPT_WIRE;
         if (i >= op->req->size)
             delegation_return(op->mg, session, item.ino, op->req->change);
-        else if (keeps && (op->rights.volume == 0 || op_peek_inode(op, item.ino, &row) != -EACCES))
+        else if (keeps && op_may_watch(op, item.ino))
             lease_keep(&op->service->leases, &item, session, env_now_ns()); /* G5 */
     }
     if (op->req->mode & DELEGATION_ENDS_ALL)

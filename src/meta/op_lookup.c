@@ -82,7 +82,8 @@ int op_find_name(struct meta_op *op, struct disk_dentry *ret_dentry)
 may_yield int op_lookup(struct meta_op *op)
 {
     const bool is_past = op->req->snapshot != 0;
-    uint32_t leased = is_past || op_lease(op, op->req->ino) ? ATTR_NAME_LEASED : 0;
+    const bool keeps = is_past || (op_may_watch(op, op->req->ino) && op_lease(op, op->req->ino));
+    const uint32_t leased = keeps ? ATTR_NAME_LEASED : 0;
     int result = op->cred.checked ? op_await_dir(op, op->req->ino) : check_dir(op);
     result = MIN(result, 0);
     for (uint32_t i = 0; result == 0 && i < LOOKUP_TRIES; i++) {

@@ -31,8 +31,8 @@ bool op_attr_at_hand(struct meta_op *op, uint64_t ino, struct wire_attr *ret_att
     if (meta_group_of_ino(op->service, ino, &group) < 0 || group != op->mg->id)
         return false;
     key_of_ino(&key, group, META_TABLE_INODE, ino);
+    const bool leased = op_may_watch(op, ino) && op_lease_one(op, ino);
     const uint64_t ends = op->mg->delegations.ends; /* G1 of delegation.c */
-    bool leased = op_lease_one(op, ino);
     if (meta_lock_wait(op->mg, key_slice(&key), false, env_now_ns()) < 0 ||
         group_get(op->mg->group, key_slice(&key), &row, sizeof row, &op->seen_seq) != sizeof row ||
         writer_is_other(&row, op->req->session) || op_is_delegated(op, ino, &row) ||

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 
 #include "client/client_volume.h"
+#include "client/client_where.h"
 #include "base/log.h"
 #include "cluster.h"
 #include "env/key.h"
@@ -22,6 +23,8 @@ enum { NODES = 3, KEYS = 6, SECRET_BYTES = 100, TRIES = 5, OUTSIDE = 100000 };
 #define ENDED_NS    (2 * NS_PER_S)
 
 enum { READS, READS_FAR, SQUASHED, MAPPED, ENDS, CONFINED };
+enum { BY_GETATTRS, BY_PARENT, BY_SHARD, BY_DELEGATIONS, WAYS };
+enum { ROUNDS = 1000 };
 
 struct run;
 struct user {
@@ -36,10 +39,11 @@ struct user {
 struct run {
     struct cluster cluster;
     struct user users[KEYS];
-    uint64_t open_dir; /* all may write there */
-    uint64_t secret;   /* a small file of root, mode 0600 */
-    uint64_t closed;   /* another one, which was open to all in a snapshot */
-    uint64_t home;     /* the directory of volume 1 */
+    uint64_t open_dir;       /* all may write there */
+    uint64_t secret;         /* a small file of root, mode 0600 */
+    uint64_t closed;         /* another one, which was open to all in a snapshot */
+    uint64_t home;           /* the directory of volume 1 */
+    uint64_t watchers[WAYS]; /* sessions that have asked for a lease on the root */
     uint64_t ends_ns;
     uint32_t failed;
     bool done;
@@ -60,6 +64,24 @@ static int make(struct client *client, const struct client_cred *cred, uint64_t 
 {
     const struct client_place place = {dir, slice_of(name, strlen(name))};
     return client_mknod(client, cred, &place, mode, 0, ret_attr);
+}
+
+/* A directory at the server of the root. near: also in its group; else in another one. */
+static uint64_t make_by_root(struct client *client, struct map_client *map, uint64_t dir,
+                             const char *name, bool near)
+{
+    struct wire_attr attr;
+    for (uint32_t i = 0; i < ROUNDS; i++) {
+        if (make(client, &liar, dir, name, S_IFDIR | 0777, &attr) < 0)
+            break;
+        const struct map_group *root = map_view_of_ino(map_client_view(map), CFS_ROOT_INO);
+        const struct map_group *group = map_view_of_ino(map_client_view(map), attr.ino);
+        if (group->primary == root->primary && (group == root) == near)
+            return attr.ino;
+        if (client_rmdir(client, &liar, dir, slice_of(name, strlen(name))) < 0)
+            break;
+    }
+    return 0;
 }
 
 static int open_close(struct client *client, const struct client_cred *cred, uint64_t ino)
@@ -375,6 +397,61 @@ static void open_by_repeating(struct user *user)
     expect(run, "rights by a verb that opens nothing", forger.rep.cap.rights, 0);
 }
 
+/* A new session, as soon as it gets leases in the group of the inode. */
+static struct forger watcher_new(struct user *user, uint32_t way, uint64_t ino)
+{
+    struct forger forger = forger_new(user->map);
+    const struct wire_meta_req req = {.flags = META_LEASE, .ino = ino};
+    int result = 0;
+    while (result == 0 && !(forger.rep.attr.flags & ATTR_LEASED))
+        result = say(&forger, RPC_GETATTR, req);
+    expect(user->run, "ask for a lease", result, 0);
+    user->run->watchers[way] = forger.session;
+    return forger;
+}
+
+/* The holder of a lease on a directory is told the names that change there, and is waited for. */
+static void watch_the_root(struct user *user)
+{
+    struct run *run = user->run;
+    const uint64_t root = CFS_ROOT_INO;
+    const struct slice list = slice_of(&root, sizeof root);
+    struct wire_attr attr;
+    expect(run, "a first directory, which tends to stay near",
+           make(user->client, &liar, run->home, "first", S_IFDIR | 0777, &attr), 0);
+    const uint64_t far = make_by_root(user->client, user->map, run->home, "far", false);
+    expect(run, "a directory in another group", far != 0, true);
+
+    struct forger by[WAYS];
+    for (uint32_t way = 0; way < WAYS; way++)
+        by[way] =
+            watcher_new(user, way, way == BY_SHARD || way == BY_DELEGATIONS ? far : run->home);
+
+    struct wire_meta_req req = {.flags = META_LEASE, .ino = far, .change = 1};
+    int result = -EAGAIN;
+    while (result == -EAGAIN) /* until the leases of the others have ended */
+        result = say(&by[BY_DELEGATIONS], RPC_DELEGATE, req);
+    expect(run, "a delegation", result, 0);
+    req = (struct wire_meta_req){.flags = META_LEASE, .ino = far, .size = 1, .value_bytes = 8};
+    expect(run, "keep the root", say_with(&by[BY_DELEGATIONS], RPC_DELEGATIONS, req, list), 0);
+
+    const struct map_view *view = map_client_view(user->map);
+    req = (struct wire_meta_req){.flags = META_LEASE, .ino = root, .shard = 1};
+    while (req.shard < SHARD_NUMBERS - 1 &&
+           map_view_of_ino(view, shard_ino(root, req.shard)) != map_view_of_ino(view, far))
+        req.shard++;
+    expect(run, "a shard of the root", say(&by[BY_SHARD], RPC_GETATTR, req), -ERR_ELSEWHERE);
+
+    req = (struct wire_meta_req){.flags = META_LEASE, .ino = run->home, .value_bytes = 16};
+    const uint64_t both[] = {run->home, root};
+    expect(run, "the root in a list",
+           say_with(&by[BY_GETATTRS], RPC_GETATTRS, req, slice_of(both, sizeof both)), 0);
+
+    req = (struct wire_meta_req){.flags = META_LEASE, .ino = run->home, .name_bytes = 2};
+    expect(run, "the parent", say_with(&by[BY_PARENT], RPC_LOOKUP, req, slice_of("..", 2)),
+           -EACCES);
+}
+
 /* Nothing outside of the volume is there, by whatever name or number. */
 static void confined(struct user *user)
 {
@@ -404,6 +481,7 @@ static void confined(struct user *user)
     without_session(run, user->map);
     write_to_immutable(user);
     open_by_repeating(user);
+    watch_the_root(user);
 }
 
 static void user_fiber(void *arg)
@@ -466,8 +544,8 @@ static void before_fiber(void *arg)
     expect(run, "the map", map_client_wait_newer(map, 0, env_now_ns() + PATIENCE_NS), 0);
     expect(run, "a directory", make(client, &root, CFS_ROOT_INO, "open", S_IFDIR | 0777, &attr), 0);
     run->open_dir = attr.ino;
-    expect(run, "another", make(client, &root, CFS_ROOT_INO, "home", S_IFDIR | 0777, &attr), 0);
-    run->home = attr.ino;
+    run->home = make_by_root(client, map, CFS_ROOT_INO, "home", true);
+    expect(run, "another", run->home != 0, true);
     expect(run, "a volume",
            map_client_add_volume(map, &(struct map_volume){.root = run->home},
                                  env_now_ns() + PATIENCE_NS),
@@ -487,6 +565,20 @@ static void before_fiber(void *arg)
     run->done = true;
 }
 
+/* A bit for each of the watchers who has a lease on the inode. */
+static uint32_t watchers_of(struct run *run, struct client *client, uint64_t ino)
+{
+    struct client_holders *holders = calloc(1, sizeof *holders);
+    uint32_t ways = 0;
+    expect(run, "holders", client_holders(client, &liar, ino, (struct slice){0}, holders), 0);
+    for (uint32_t i = 0; i < holders->count; i++) {
+        for (uint32_t way = 0; way < WAYS; way++)
+            ways |= holders->all[i].session == run->watchers[way] ? 1u << way : 0;
+    }
+    free(holders);
+    return ways;
+}
+
 static void after_fiber(void *arg)
 {
     static const struct {
@@ -502,6 +594,9 @@ static void after_fiber(void *arg)
     struct map_client *map;
     struct client *client = cluster_client(&run->cluster, &map);
     struct wire_attr attr;
+    expect(run, "leases outside", watchers_of(run, client, CFS_ROOT_INO), 0);
+    expect(run, "leases inside", watchers_of(run, client, run->home),
+           1 << BY_GETATTRS | 1 << BY_PARENT);
     for (size_t i = 0; i < ARRAY_COUNT(names); i++) {
         const struct slice name = slice_of(names[i].name, strlen(names[i].name));
         int result = client_lookup(client, &liar, run->open_dir, name, &attr);
@@ -532,7 +627,7 @@ int main(void)
 {
     struct run *run = calloc(1, sizeof *run);
     log_set_level(LOG_ERROR);
-    cluster_start(&run->cluster, 1, NODES, 2);
+    cluster_start_wide(&run->cluster, 1, NODES, 2, 2 * NODES);
     struct sim_node *admin = sim_node_new(run->cluster.sim, "10.0.0.100");
     bool done = cluster_run_fiber(&run->cluster, admin, before_fiber, run, &run->done);
     for (uint32_t i = 0; i < KEYS && done; i++) {
