@@ -34,6 +34,7 @@ int op_lock_dir(struct meta_op *op, struct meta_txn *txn, const struct txn_dentr
 {
     struct txn_inode *dir;
     int result = dentry ? shard_lock(op, txn, dentry, &dir) : txn_shard(txn, op->req->ino, 0, &dir);
+    op->blind = result < 0; /* it may be of a volume that his key does not see */
     if (result < 0)
         return result;
     if (!S_ISDIR(dir->row.mode))

@@ -266,6 +266,17 @@ static void apply(struct rename *rename)
     trash_add(op, rename->txn, rename->target, rename->to);
 }
 
+/* The error tells what a name means, so it is only for one who may search the directories. both:
+ * it also tells of the new name. */
+static may_yield int tell_of_names(struct rename *rename, bool both, int error)
+{
+    struct meta_op *op = rename->op;
+    int result = op_lock_dir(op, rename->txn, rename->from, &rename->from_dir);
+    if ((result == 0 || op_is_refusal(op, result)) && both)
+        result = op_lock_dir(op, rename->txn, rename->to, &rename->to_dir);
+    return result < 0 && !op_is_refusal(op, result) ? result : error;
+}
+
 may_yield int op_rename(struct meta_op *op, struct meta_txn *txn)
 {
     uint32_t flags = op->req->flags & (META_RENAME_NOREPLACE | META_RENAME_EXCHANGE);
@@ -285,13 +296,11 @@ may_yield int op_rename(struct meta_op *op, struct meta_txn *txn)
     if (result < 0)
         return result;
     const bool lacks = rename.from->row.ino == 0 || (rename.exchange && rename.to->row.ino == 0);
-    if (lacks || ((flags & META_RENAME_NOREPLACE) && rename.to->row.ino != 0)) {
-        result = op_lock_dir(op, txn, rename.from, &rename.from_dir);
-        if ((result == 0 || op_is_refusal(op, result)) && (rename.exchange || !lacks))
-            result = op_lock_dir(op, txn, rename.to, &rename.to_dir);
-        return result < 0 && !op_is_refusal(op, result) ? result : lacks ? -ENOENT : -EEXIST;
-    }
+    if (lacks || ((flags & META_RENAME_NOREPLACE) && rename.to->row.ino != 0))
+        return tell_of_names(&rename, rename.exchange || !lacks, lacks ? -ENOENT : -EEXIST);
     result = check_tree(&rename);
+    if (result == -EINVAL)
+        return tell_of_names(&rename, true, result);
     if (result == 0)
         result = lock_inodes(&rename);
     if (result == 0)

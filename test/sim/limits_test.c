@@ -472,6 +472,11 @@ static void confined(struct user *user)
     expect(run, "make outside",
            make(client, &liar, run->open_dir, "confined", S_IFREG | 0644, &attr), -EACCES);
     expect(run, "move it out", client_rename(client, &liar, &inside, &outside, 0), -EACCES);
+    const struct client_place there = {CFS_ROOT_INO, slice_of("home", 4)};
+    expect(run, "guess a name outside",
+           client_rename(client, &liar, &inside, &there, META_RENAME_NOREPLACE), -EACCES);
+    expect(run, "guess the way to the volume",
+           client_rename(client, &liar, &inside, &there, META_RENAME_EXCHANGE), -EACCES);
     expect(run, "a second name for the secret",
            client_link(client, &liar, run->secret, &inside, &attr), -EEXIST);
     const struct client_place other = {run->home, slice_of("link", 4)};
