@@ -104,6 +104,31 @@ static bool needs_session(const struct meta_op *op, const struct meta_verb *verb
            type == RPC_DELEGATIONS;
 }
 
+/* check_volume judges the inode as the request's snapshot sees it. So a verb that reads what is
+ * there now must not name one. Verbs for any inode judge by themselves. */
+static int check_snapshot(const struct wire_meta_req *req, const struct meta_verb *verb)
+{
+    if (req->snapshot == 0)
+        return 0;
+    if (verb->change)
+        return -EROFS;
+    switch ((int)verb->type) {
+    case RPC_LOOKUP:
+    case RPC_GETATTR:
+    case RPC_READLINK:
+    case RPC_OPEN:
+    case RPC_READDIR:
+    case RPC_GETXATTR:
+    case RPC_LISTXATTR:
+    case RPC_INLINE_READ:
+    case RPC_SYNC:
+    case RPC_GETLOCK:
+        return 0;
+    default:
+        return verb->flags & META_VERB_ANY_INO ? 0 : -EINVAL;
+    }
+}
+
 int op_decode(struct meta_op *op, const struct meta_verb *verb, struct slice tail)
 {
     const struct wire_meta_req *req = op->req;
@@ -124,7 +149,7 @@ int op_decode(struct meta_op *op, const struct meta_verb *verb, struct slice tai
         return -ERR_CORRUPT_WIRE;
     if (verb->change && (req->slot >= META_SLOTS_PER_SESSION || req->slot_seq == 0))
         return -ERR_CORRUPT_WIRE;
-    int result = req->snapshot && verb->change ? -EROFS : 0;
+    int result = check_snapshot(req, verb);
     bool parent = (verb->flags & META_VERB_PARENT) && op_name_is_parent(op->name);
     if (result == 0 && (verb->flags & META_VERB_NAME) && !parent)
         result = op_check_name(op->name);
@@ -667,7 +692,7 @@ static may_yield int check_volume(struct meta_op *op, const struct meta_verb *ve
     bool many = verb->flags & META_VERB_ANY_INO || verb->type == RPC_RELEASE;
     many |= op->req->snapshot == META_SNAPSHOTS; /* it looks by itself */
     int result = op->rights.volume == 0 || many ? 0 : op_peek_inode(op, op->req->ino, &row);
-    return result == -EACCES ? result : 0;
+    return result == -ESTALE || result == -ERR_ELSEWHERE ? 0 : result; /* the verb finds none */
 }
 
 static may_yield int run(struct meta_op *op, const struct meta_verb *verb)

@@ -191,7 +191,7 @@ may_yield int op_delegate(struct meta_op *op)
 {
     const uint64_t ino = op->req->ino;
     struct disk_inode dir;
-    int result = op->req->snapshot ? -EROFS : op_peek_inode(op, ino, &dir);
+    int result = op_peek_inode(op, ino, &dir);
     if (result < 0)
         return result;
     if (op->req->mode & DELEGATION_GOES_ON) {

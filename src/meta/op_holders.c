@@ -64,9 +64,7 @@ may_yield int op_holders(struct meta_op *op)
     struct disk_dentry dentry = {.ino = op->req->ino};
     struct disk_inode row;
     uint32_t group;
-    int result = op->req->snapshot ? -EINVAL : 0;
-    if (result == 0 && op->name.bytes > 0)
-        result = op_find_name(op, &dentry);
+    int result = op->name.bytes > 0 ? op_find_name(op, &dentry) : 0;
     if (result == 0)
         result = meta_group_of_ino(op->service, dentry.ino, &group);
     if (result < 0)

@@ -51,8 +51,6 @@ may_yield int op_walk_step(struct meta_op *op)
     struct disk_dentry dentry = {.ino = op->req->ino};
     struct disk_inode dir;
     op->rights.volume = op->req->volume;
-    if (op->req->snapshot)
-        return -EINVAL;
     if (op->name.bytes > 0) {
         int result = op_check_name(op->name);
         if (result == 0)

@@ -452,6 +452,19 @@ static void watch_the_root(struct user *user)
            -EACCES);
 }
 
+/* A snapshot that does not exist has no inode by which the volume could be told. */
+static void ask_by_no_snapshot(struct user *user)
+{
+    const struct wire_chase chase = {0};
+    struct forger forger = forger_new(user->map);
+    struct wire_meta_req req = {.ino = CFS_ROOT_INO, .snapshot = 12345};
+    expect(user->run, "limits outside", say(&forger, RPC_LIMITS, req), -EINVAL);
+    expect(user->run, "attributes outside", say(&forger, RPC_GETATTR, req), -ESTALE);
+    req.value_bytes = sizeof chase;
+    expect(user->run, "locks outside",
+           say_with(&forger, RPC_LOCK_CHASE, req, slice_of(&chase, sizeof chase)), -EINVAL);
+}
+
 /* Nothing outside of the volume is there, by whatever name or number. */
 static void confined(struct user *user)
 {
@@ -486,6 +499,7 @@ static void confined(struct user *user)
     without_session(run, user->map);
     write_to_immutable(user);
     open_by_repeating(user);
+    ask_by_no_snapshot(user);
     watch_the_root(user);
 }
 
