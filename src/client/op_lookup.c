@@ -3,9 +3,11 @@
 
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "client/client_posix.h"
 
 enum { CENSUS_WIDTH = 32 };
 
@@ -175,6 +177,24 @@ static may_yield int lookup_once(struct client *client, const struct client_cred
     return 1;
 }
 
+/* No server is asked for the name of the list of snapshots, so the right to search is judged here.
+ * The server judges who reads the list, or passes it. */
+static may_yield int look_up_list(struct client *client, const struct client_cred *cred,
+                                  uint64_t dir, uint64_t list, struct wire_attr *ret_attr)
+{
+    struct wire_attr attr;
+    uint32_t may = X_OK;
+    int result = 0;
+    if (cred && !cred->checked) {
+        result = client_getattr(client, cred, dir, &attr);
+        if (result == 0)
+            result = client_may(client, cred, &attr, &may);
+    }
+    if (result < 0)
+        return result;
+    return may & X_OK ? client_getattr(client, cred, list, ret_attr) : -EACCES;
+}
+
 int client_lookup(struct client *client, const struct client_cred *cred, uint64_t dir,
                   struct slice name, struct wire_attr *ret_attr)
 {
@@ -184,7 +204,7 @@ int client_lookup(struct client *client, const struct client_cred *cred, uint64_
         return result;
     uint64_t list = client_past_list(client, dir, name);
     if (list)
-        return client_getattr(client, cred, list, ret_attr);
+        return look_up_list(client, cred, dir, list, ret_attr);
     const struct client_place place = {dir, name};
     const bool in_image = delegated_is_ours(client, dir);
     if (!in_image && ahead_find(client, cred, &place, ret_attr))

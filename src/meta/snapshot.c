@@ -532,7 +532,7 @@ int snapshot_read_list(struct meta_op *op, enum rpc_type type)
         return -ENOENT;
     const uint32_t id = volume->id;
     if (type == RPC_LOOKUP || type == RPC_READDIR || type == RPC_OPEN) {
-        int result = check_list(op, type == RPC_LOOKUP ? CRED_EXEC : CRED_READ);
+        int result = check_list(op, type == RPC_LOOKUP ? CRED_EXEC : CRED_READ | CRED_EXEC);
         if (result < 0)
             return result;
     }

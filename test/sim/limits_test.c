@@ -465,6 +465,27 @@ static void ask_by_no_snapshot(struct user *user)
            say_with(&forger, RPC_LOCK_CHASE, req, slice_of(&chase, sizeof chase)), -EINVAL);
 }
 
+/* The list of snapshots lies in the volume's directory, which he may read but not search. */
+static void list_without_search(struct user *user)
+{
+    const struct client_cred other = {.uid = 1000, .gid = 1000};
+    const struct slice name = slice_of(META_SNAPSHOTS_NAME, strlen(META_SNAPSHOTS_NAME));
+    struct run *run = user->run;
+    struct forger forger = forger_new(user->map);
+    const struct wire_meta_req req = {
+        .ino = run->home, .uid = 1000, .gid = 1000, .volume = 1, .snapshot = META_SNAPSHOTS};
+    struct wire_attr attr;
+    for (uint32_t searches = 0; searches <= 1; searches++) {
+        const struct client_setattr set = {.valid = META_SET_MODE, .mode = 0774 | searches};
+        const int wanted = searches ? 0 : -EACCES;
+        expect(run, "a mode", client_setattr(user->client, &liar, run->home, &set, &attr), 0);
+        expect(run, "find the list", client_lookup(user->client, &other, run->home, name, &attr),
+               wanted);
+        expect(run, "open the list", say(&forger, RPC_OPEN, req), wanted);
+        expect(run, "read the list", say(&forger, RPC_READDIR, req), wanted);
+    }
+}
+
 /* Nothing outside of the volume is there, by whatever name or number. */
 static void confined(struct user *user)
 {
@@ -500,6 +521,7 @@ static void confined(struct user *user)
     write_to_immutable(user);
     open_by_repeating(user);
     ask_by_no_snapshot(user);
+    list_without_search(user);
     watch_the_root(user);
 }
 
