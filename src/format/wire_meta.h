@@ -230,8 +230,9 @@ struct wire_meta_req {
     /* OPEN with META_IS_OPEN: that of the first time. INLINE_READ, INLINE_WRITE, GROW, TRUNCATE: of
      * an open file. */
     struct wire_cap cap;
-    /* Verbs that read files (check_snapshot in meta/op.c): as that snapshot of that volume sees it. META_SNAPSHOTS: ino is
-     * the volume's directory, and stands for the list of its snapshots. 0: as it is. */
+    /* Verbs that read files (check_snapshot in meta/op.c): as that snapshot of that volume sees it.
+     * META_SNAPSHOTS: ino is the volume's directory, and stands for the list of its snapshots. 0:
+     * as it is. */
     uint32_t snapshot;
     uint32_t volume;
 };
