@@ -3,7 +3,10 @@
  *
  * I1. After conn_over or conn_close no callback is made (conn->over).
  * I2. A fiber that waits for the backlog never touches the conn after the connection is over. The
- *     result is put into its wait record, which is on its own stack. */
+ *     result is put into its wait record, which is on its own stack.
+ * I3. At the other end of a connection that we have made is a node's key. The handshake takes any key
+ *     of the cluster, but who calls believes the maps that he gets, and hands over data and secrets. */
+#include "base/plant.h"
 #include "env/reactor_internal.h"
 
 struct backlog_wait {
@@ -96,6 +99,10 @@ int net_connect_by(struct net_dial dial, const struct net_addr *addr, uint64_t d
     int error = reactor->backend->net_connect(reactor, addr, deadline_ns, dial, &conn);
     if (error)
         return error;
+    if (conn->owner.role != KEY_NODE && !PLANT(NET_ANY_KEY_SERVES)) { /* I3 */
+        conn_close(conn);
+        return -EKEYREJECTED;
+    }
     conn_set_ops(conn, ops, context);
     *ret_conn = conn;
     return 0;

@@ -229,7 +229,7 @@ struct conn_ops {
 extern const struct conn_ops conn_ops_ignore;
 
 /* Connect. -ENOKEY: we have no key for the cluster that is there, or none at all; -EKEYREJECTED:
- * the other end has none of ours. -ERR_CONN_REFUSED: a host answered that nothing listens there
+ * the other end is no node of ours. -ERR_CONN_REFUSED: a host answered that nothing listens there
  * (proof that the process is gone); -ERR_TIMED_OUT; -EHOSTUNREACH, -ENETUNREACH. */
 may_yield must_check int net_connect(const struct net_addr *addr, uint64_t deadline_ns,
                                      const struct conn_ops *ops, void *context,

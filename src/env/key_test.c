@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: only who has a key of the same authority gets a connection, and each end knows what the
- * other one may be.
+ * other one may be. Only a node's key makes a server.
  * Method: over loopback, a server with a key is called with keys of all kinds. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -53,12 +53,12 @@ static void accepted(struct listener *listener, void *context, struct conn *conn
     conn_set_ops(conn, &ops, context);
 }
 
-static void serve(struct world *world)
+static void serve(struct world *world, enum key_role role)
 {
     char text[KEY_TEXT_MAX];
     const char *texts[1] = {text};
     struct listener *listener;
-    assert_int_equal(key_new(world->authorities[0], KEY_NODE, text), 0);
+    assert_int_equal(key_new(world->authorities[0], role, text), 0);
     assert_int_equal(net_use_keys(texts, 1), 0);
     assert_int_equal(net_addr_parse("127.0.0.1:0", &world->addr), 0);
     assert_int_equal(net_listen(&world->addr, accepted, world, &listener), 0);
@@ -107,6 +107,24 @@ static void texts_are_checked(struct world *world)
     assert_int_equal(key_read("", &owner), -EINVAL);
 }
 
+/* Neither a stranger nor a key of any role takes them for a server. */
+static void impostors_are_left(struct world *world)
+{
+    char text[KEY_TEXT_MAX];
+    const char *texts[1] = {text};
+    uint8_t print[KEY_PRINT_BYTES];
+    assert_int_equal(key_print(world->authorities[0], print), 0);
+    for (enum key_role impostor = KEY_MOUNT; impostor < KEY_NODE; impostor++) {
+        serve(world, impostor);
+        key_stranger(&clusters[0], print, text);
+        assert_int_equal(call(world, texts, 1), -EKEYREJECTED);
+        for (enum key_role role = KEY_MOUNT; role <= KEY_NODE; role++) {
+            assert_int_equal(key_new(world->authorities[0], role, text), 0);
+            assert_int_equal(call(world, texts, 1), -EKEYREJECTED);
+        }
+    }
+}
+
 static void main_fiber(void *arg)
 {
     struct world *world = arg;
@@ -118,7 +136,7 @@ static void main_fiber(void *arg)
     for (uint32_t i = 0; i < 2; i++)
         assert_int_equal(key_new_authority(&clusters[i], world->authorities[i]), 0);
     texts_are_checked(world);
-    serve(world);
+    serve(world, KEY_NODE);
     assert_int_equal(key_new(world->authorities[0], KEY_MOUNT, mount), 0);
     assert_int_equal(key_new(world->authorities[1], KEY_ADMIN, foreign), 0);
     assert_int_equal(call(world, one, 1), 0);
@@ -133,6 +151,7 @@ static void main_fiber(void *arg)
     print[5] ^= 1;
     key_stranger(&clusters[0], print, stranger);
     assert_int_equal(call(world, none, 1), -EKEYREJECTED);
+    impostors_are_left(world);
     linux_reactor_stop(world->reactor);
 }
 

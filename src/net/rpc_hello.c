@@ -224,8 +224,7 @@ static int take_answer(struct rpc_conn *rconn, const struct msg *msg)
     int result = rpc_split_body(msg, &hello, sizeof hello, &tail);
     if (result < 0)
         return result;
-    if (rpc_caller_of(rconn->conn).role == KEY_NODE)
-        rpc_hear_level(rpc, hello.cluster_level);
+    rpc_hear_level(rpc, hello.cluster_level); /* it is a node: I3 in env/conn.c */
     if (status < 0 || hello.cluster_level < FORMAT_LEVEL_OLDEST) /* it, or we, are too new */
         return -ERR_WRONG_VERSION;
     if (!is_known(&rpc->identity.cluster))

@@ -511,6 +511,26 @@ static void test_roles(void **state)
     assert_memory_equal(world.results, expected, sizeof expected);
 }
 
+/* The one who listens has a key for mounting. */
+static void meets_impostor(void *arg)
+{
+    struct world *world = arg;
+    use_key(SIM_AUTHORITY, KEY_MOUNT);
+    assert_int_equal(net_addr_parse("10.0.0.2:7000", &world->addr), 0);
+    server_fiber(world);
+    assert_int_equal(world->listening, 0);
+    ask_as(world, 0, RPC_PING);
+    world->done = true;
+}
+
+static void test_impostor(void **state)
+{
+    struct world world;
+    world_run(&world, meets_impostor);
+    assert_int_equal(world.results[0], -EKEYREJECTED);
+    assert_int_equal(world.served, 0);
+}
+
 static void ignore_end(struct rpc_async *async)
 {
 }
@@ -639,6 +659,7 @@ int main(void)
                                        cmocka_unit_test(test_slow_peer),
                                        cmocka_unit_test(test_top),
                                        cmocka_unit_test(test_trace),
-                                       cmocka_unit_test(test_roles)};
+                                       cmocka_unit_test(test_roles),
+                                       cmocka_unit_test(test_impostor)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

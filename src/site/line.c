@@ -307,7 +307,8 @@ static may_yield void serve_lag(struct site *site, struct rpc_request *request)
     site_state_fini(&state);
 }
 
-/* Over a lane of ours, the other end has proved that it is a node of the other site. */
+/* Who calls us shows the key for mounting that SITE_JOIN has given him. Over a lane of ours, the
+ * other end has shown a node's key of the other site (I3 in env/conn.c). */
 static may_yield void serve_line(void *service, struct rpc_request *request)
 {
     struct site *site = service;
