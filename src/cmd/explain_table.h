@@ -407,7 +407,7 @@ EVENT("rpc-refused",
       "Its connection is closed.",
       "Find out who is at peer=. If it is your machine, check its key, its version and the "
       "addresses that it uses.")
-EVENT("rpc-stalled", "A peer has stopped in the middle of a message.",
+EVENT("rpc-stalled", "A peer has stopped in the middle of a message, or reads no answers.",
       "Its connection is closed. It may connect again.",
       "If only large transfers stall, run claudefs doctor on that machine: it checks the MTU.")
 EVENT("rpc-clock", "A peer's clock is more than 500 ms ahead of this server's.",

@@ -60,15 +60,22 @@ static inline may_yield bool test_peer_wait(const struct test_peer *peer, int re
     return error == SSL_ERROR_WANT_WRITE && linux_fd_poll(peer->fd, POLLOUT, 0) > 0;
 }
 
-/* Prove the tests' key over a non-blocking socket. False: the other side ends it. */
-static inline may_yield bool test_peer_open(struct test_peer *peer, int fd, bool connects)
+static inline void test_peer_use_key(SSL_CTX *context)
 {
-    SSL_CTX *context = SSL_CTX_new(TLS_method());
     BIO *in = BIO_new_mem_buf(test_key_text, -1);
     EVP_PKEY *pair = PEM_read_bio_PrivateKey(in, NULL, NULL, NULL);
     X509 *cert = PEM_read_bio_X509(in, NULL, NULL, NULL);
     bool made = SSL_CTX_use_certificate(context, cert) && SSL_CTX_use_PrivateKey(context, pair);
     assert(made);
+    X509_free(cert);
+    EVP_PKEY_free(pair);
+    BIO_free(in);
+}
+
+/* The handshake over a non-blocking socket. It frees the context. False: the other side ends it. */
+static inline may_yield bool test_peer_shake(struct test_peer *peer, SSL_CTX *context, int fd,
+                                             bool connects)
+{
     SSL_CTX_set_num_tickets(context, 0);
     SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
     *peer = (struct test_peer){fd, SSL_new(context)};
@@ -77,11 +84,23 @@ static inline may_yield bool test_peer_open(struct test_peer *peer, int fd, bool
     do
         result = connects ? SSL_connect(peer->ssl) : SSL_accept(peer->ssl);
     while (result != 1 && test_peer_wait(peer, result));
-    X509_free(cert);
-    EVP_PKEY_free(pair);
-    BIO_free(in);
     SSL_CTX_free(context);
     return result == 1;
+}
+
+/* The same with the tests' key. */
+static inline may_yield bool test_peer_open(struct test_peer *peer, int fd, bool connects)
+{
+    SSL_CTX *context = SSL_CTX_new(TLS_method());
+    test_peer_use_key(context);
+    return test_peer_shake(peer, context, fd, connects);
+}
+
+static inline may_yield void test_peer_connect_keyless(struct test_peer *peer,
+                                                       const struct net_addr *server)
+{
+    bool open = test_peer_shake(peer, SSL_CTX_new(TLS_method()), test_peer_dial(server), true);
+    assert(open);
 }
 
 static inline may_yield void test_peer_connect(struct test_peer *peer,

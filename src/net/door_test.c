@@ -340,6 +340,107 @@ static void test_beat_first(void **state)
     assert_int_equal(world.served_before, 0);
 }
 
+/* ---- floods --------------------------------------------------------------------------------- */
+
+static void be_patient(struct world *world)
+{
+    const struct rpc_limits limits = {.memory_bytes = MEMORY, .stall_ns = 100 * TIMEOUT};
+    rpc_set_limits(world->server, &limits);
+}
+
+/* Say HELLO, repeat one request, and read nothing. The server has to end that before it keeps so
+ * many bytes of answers. */
+static void flood(struct world *world, struct test_peer *guest, uint32_t type, uint32_t body_bytes,
+                  uint64_t kept_max)
+{
+    uint8_t data[16 << 10], body[4000] = {0};
+    const struct wire_body begin = {.fixed_bytes = sizeof begin};
+    const uint64_t end_ns = env_now_ns() + TIMEOUT;
+    size_t bytes = put_hello(data, 0), at = 0;
+    assert_int_equal(test_peer_push(guest, data, bytes), bytes);
+    memcpy(body, &begin, sizeof begin);
+    for (bytes = 0; bytes + sizeof(struct wire_header) + body_bytes <= sizeof data;)
+        bytes += put(data + bytes, type, body, body_bytes, 0);
+    while (world->server->accepted > 0) {
+        at = (at + test_peer_push(guest, data + at, bytes - at)) % bytes;
+        fiber_yield();
+        assert_in_range(net_backlog(), 0, kept_max);
+        assert_true(env_now_ns() < end_ns);
+    }
+    test_peer_close(guest);
+}
+
+static int refuse_all(void *context, const struct rpc_caller *caller, uint32_t type)
+{
+    return -EKEYREJECTED;
+}
+
+static bool is_here(void *context, uint32_t node, struct net_addr *ret_addr)
+{
+    *ret_addr = ((const struct world *)context)->addr;
+    return true;
+}
+
+static void stranger_floods(void *arg)
+{
+    struct world *world = arg;
+    struct test_peer guest;
+    be_patient(world);
+    test_peer_connect_keyless(&guest, &world->addr);
+    flood(world, &guest, RPC_PING, 0, 64 << 10); /* he may not */
+    test_peer_connect_keyless(&guest, &world->addr);
+    flood(world, &guest, RPC_NODE_ADD, 200, 128 << 10); /* he may */
+}
+
+static void refused_floods(void *arg)
+{
+    struct world *world = arg;
+    struct test_peer guest;
+    be_patient(world);
+    rpc_set_gate(world->server, &(struct rpc_gate){.admit = refuse_all});
+    test_peer_connect(&guest, &world->addr);
+    flood(world, &guest, RPC_PING, 0, MIB / 2);
+}
+
+static void client_floods(void *arg)
+{
+    struct world *world = arg;
+    struct test_peer guest;
+    be_patient(world);
+    test_peer_connect(&guest, &world->addr);
+    flood(world, &guest, RPC_PING, 8, MEMORY); /* they wait, and the others are answered "busy" */
+}
+
+/* The server passes the requests on to itself. */
+static void relayed_floods(void *arg)
+{
+    struct world *world = arg;
+    const struct wire_relay_req req = {.body.fixed_bytes = sizeof req, .node = 1};
+    struct test_peer guest;
+    uint8_t data[256];
+    be_patient(world);
+    rpc_set_guide(world->server, &(struct rpc_guide){.addr = is_here, .context = world});
+    test_peer_connect(&guest, &world->addr);
+    const size_t bytes = put(data, RPC_RELAY, &req, sizeof req, 0);
+    assert_int_equal(test_peer_push(&guest, data, bytes), bytes);
+    while (list_empty(&world->server->conns) ||
+           !list_last(&world->server->conns, struct rpc_conn, link)->relayed)
+        fiber_sleep(NS_PER_MS);
+    flood(world, &guest, RPC_PING, 4000, 2 * MEMORY);
+    assert_true(world->served > 1000);
+}
+
+#define TEST_OF(body)                                                                              \
+    static void test_##body(void **state)                                                          \
+    {                                                                                              \
+        struct world world;                                                                        \
+        world_run(&world, body);                                                                   \
+    }
+TEST_OF(stranger_floods)
+TEST_OF(refused_floods)
+TEST_OF(client_floods)
+TEST_OF(relayed_floods)
+
 /* ---- turns ---------------------------------------------------------------------------------- */
 
 /* One sends hundreds of requests, and then another one a single request. */
@@ -444,9 +545,11 @@ int main(void)
     log_set_level(LOG_ERROR);
     (void)signal(SIGPIPE, SIG_IGN); /* OpenSSL writes to sockets that may be closed */
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_halves),    cmocka_unit_test(test_slow),
-        cmocka_unit_test(test_no_reader), cmocka_unit_test(test_beat_first),
-        cmocka_unit_test(test_storm),     cmocka_unit_test(test_nonsense),
+        cmocka_unit_test(test_halves),          cmocka_unit_test(test_slow),
+        cmocka_unit_test(test_no_reader),       cmocka_unit_test(test_beat_first),
+        cmocka_unit_test(test_storm),           cmocka_unit_test(test_nonsense),
+        cmocka_unit_test(test_stranger_floods), cmocka_unit_test(test_refused_floods),
+        cmocka_unit_test(test_client_floods),   cmocka_unit_test(test_relayed_floods),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

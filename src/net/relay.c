@@ -14,7 +14,8 @@
  *
  * Limits. RELAYS_MAX at a time, to nodes of the map only. Messages take memory like those of
  * clients (rpc_door.c): a large one waits until there is some, and until the other side has taken
- * most of what was sent to it. A side that stands still ends the relay. */
+ * most of what was sent to it. A side that stands still ends the relay. Small messages do not wait,
+ * so a side that leaves too many of them unread ends it, too (D8 in rpc_door.c). */
 #include "net/rpc_internal.h"
 
 #include "base/assert.h"
@@ -23,8 +24,9 @@
 
 enum {
     RELAYS_MAX = 512,
-    RELAY_EARLY_MAX = 1024,     /* small messages that come while we connect */
-    RELAY_BACKLOG_MAX = 8 << 20 /* above it, large messages for that side wait */
+    RELAY_EARLY_MAX = 1024,      /* small messages that come while we connect */
+    RELAY_BACKLOG_MAX = 8 << 20, /* above it, large messages for that side wait */
+    RELAY_UNREAD_MAX = 4 * RELAY_BACKLOG_MAX,
 };
 
 struct side {
@@ -89,6 +91,8 @@ static void message(struct conn *conn, void *context, struct msg *msg)
     side->receiving_bytes = 0;
     if (side->other->conn) {
         pass(side->other->conn, msg);
+        if (rpc_door_overflows(relay->rpc, side->other->conn, RELAY_UNREAD_MAX))
+            relay_end(relay);
         return;
     }
     assert(relay->connecting);

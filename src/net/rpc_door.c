@@ -32,6 +32,9 @@
  *     an answer of their own caller (a recall), who has to be served meanwhile.
  * D7. READY_MAX requests of a client wait for their turn. Then nothing more is read from it, until
  *     half of them have begun. These wait for nobody but the reactor, so this ends.
+ * D8. A refusal is answered at once, so D3 does not hold it back. It ends the connection instead if
+ *     the caller has left more unread than an honest one does. That is very little for a stranger,
+ *     and for everybody when memory is used far beyond the limit.
  *
  * Not here. How a connection is paused: env/. The limit of descriptors: env/linux/. */
 #include "net/rpc_internal.h"
@@ -52,6 +55,8 @@ enum {
     AHEAD_MAX = 32,         /* small requests; a larger one costs more */
     AHEAD_BYTES = 32 << 10, /* cost as much as a small request */
     READY_MAX = 64,
+    UNREAD_STRANGER_MAX = 16 << 10, /* he waits for one answer at a time */
+    UNREAD_REFUSED_MAX = 256 << 10, /* refusals of twice RPC_CONN_REQUESTS_MAX requests */
 };
 #define LOG_PAUSE_NS (10 * NS_PER_S)
 
@@ -241,12 +246,35 @@ static void read_on(struct rpc *rpc)
 
 /* ---- requests ------------------------------------------------------------------------------- */
 
+/* D3. */
+static uint64_t share_bytes(const struct rpc *rpc)
+{
+    return MAX(rpc->limits.memory_bytes / 2 / CONN_SHARE, (uint64_t)1 << 20);
+}
+
+bool rpc_door_overflows(const struct rpc *rpc, const struct conn *conn, uint64_t unread_max)
+{
+    const uint64_t limit = rpc->limits.memory_bytes;
+    const bool is_short = used(rpc) > limit + limit / 2; /* D2: the largest message still fits */
+    return conn_backlog(conn) > (is_short ? MIN(unread_max, (uint64_t)CONN_BYTES) : unread_max);
+}
+
+bool rpc_door_is_deaf(const struct rpc_conn *rconn)
+{
+    const struct rpc *rpc = rconn->rpc;
+    if (rconn->caller.role == KEY_STRANGER)
+        return rpc_door_overflows(rpc, rconn->conn, UNREAD_STRANGER_MAX);
+    if (rconn->refusal)
+        return rpc_door_overflows(rpc, rconn->conn, UNREAD_REFUSED_MAX);
+    return is_client(rconn) && rpc_door_overflows(rpc, rconn->conn, share_bytes(rpc) + MEMORY_MIN);
+}
+
 /* D1, D3. */
 static bool may_start(const struct rpc_request *request)
 {
     const struct rpc_conn *rconn = request->conn;
     const struct rpc *rpc = rconn->rpc;
-    uint64_t share = MAX(rpc->limits.memory_bytes / 2 / CONN_SHARE, (uint64_t)1 << 20);
+    uint64_t share = share_bytes(rpc);
     uint64_t theirs = conn_backlog(rconn->conn) + rconn->replying_bytes;
     if (request->reply_bytes == 0)
         return theirs == 0 || (theirs < share && used(rpc) <= rpc->limits.memory_bytes);

@@ -4,6 +4,7 @@
 
 #include "env/key.h"
 #include "format/metric.h"
+#include "net/door.h"
 #include "net/jam.h"
 #include "net/level.h"
 #include "net/rpc_fabric_internal.h"
@@ -53,12 +54,6 @@ struct rpc_way {
     struct timer look;
     uint64_t away_ns; /* since when it is not reached at its first address */
     uint64_t back_ns; /* between two attempts to go back there */
-};
-
-/* Does a connection stand still? (rpc_door.c, D5) */
-struct rpc_pace {
-    uint64_t bytes;  /* the connection's progress when it last moved */
-    uint32_t sweeps; /* the sweeps since then */
 };
 
 /* A process that we call, named by its first address. */
@@ -216,30 +211,7 @@ void rpc_peer_connect(struct rpc_peer *peer);
 /* Go on over conn, which is new. Calls under way end with -ERR_CONN_LOST. */
 void rpc_peer_change(struct rpc_peer *peer, struct conn *conn);
 
-/* rpc_door.c */
-void rpc_door_init(struct rpc *rpc);
-void rpc_door_open(struct rpc *rpc); /* it listens */
-void rpc_door_turn(struct turn_hook *hook);
-/* True if there is no room for another client or, before HELLO (greeted false), for another
- * connection. */
-bool rpc_door_full(const struct rpc *rpc, bool greeted);
-int rpc_door_room(struct conn *conn, void *context, const struct wire_header *header);
-void rpc_door_sent(struct conn *conn, void *context);
-/* May the request begin now? Otherwise it waits here, and begins later. */
-bool rpc_door_admit(struct rpc_request *request);
-/* Call rpc_request_spawn when it is the caller's turn. */
-void rpc_door_start(struct rpc_request *request);
-/* The fiber that was made for the request runs. */
-void rpc_door_begun(const struct rpc_request *request);
-void rpc_door_release(struct rpc *rpc, uint64_t bytes);
-/* May a client's large message of so many bytes be received now? */
-bool rpc_door_fits(const struct rpc *rpc, uint64_t bytes);
-/* D5; greeted: it may be silent between two messages. Once a sweep. */
-bool rpc_door_still(struct conn *conn, struct rpc_pace *pace, bool greeted, uint32_t sweeps_max);
-/* Something was freed or sent: what waits is looked at soon. */
-void rpc_door_wake(struct rpc *rpc);
-/* The connection is over. */
-void rpc_door_leave(struct rpc_conn *rconn);
+/* rpc_door.c (the limits are in door.h) */
 /* Log what happened with a peer, why, and with which effect; a line of a kind per interval. */
 struct rpc_peer_event {
     const char *name;

@@ -146,6 +146,8 @@ static int admit(struct rpc *rpc, const struct rpc_conn *rconn, const struct msg
     if (rpc->requests_now >= RPC_REQUESTS_MAX ||
         (rconn->refs > RPC_CONN_REQUESTS_MAX && !rconn->peer_node))
         return -ERR_BUSY;
+    if (rconn->caller.role == KEY_STRANGER && rpc_door_is_deaf(rconn))
+        return -ERR_BUSY; /* he has no share in which requests could wait */
     return 0;
 }
 
@@ -160,14 +162,21 @@ static bool speaks_for(const struct rpc_conn *rconn, uint32_t type, const void *
            (reads && rconn->lane_of == session);
 }
 
+/* This may end the connection (D8 in rpc_door.c). */
 static void refuse(struct rpc *rpc, struct rpc_conn *rconn, struct msg *msg, int error)
 {
+    static const struct rpc_peer_event deaf = {"rpc-stalled", "it asks on, and reads no answers",
+                                               NULL};
     if (error != -ERR_BUSY)
         rpc->stats.refused++;
     if (error == -EPERM || error == -EROFS)
         rpc_tell(rconn, msg->header->type, error, NULL);
     rpc_answer(rconn, msg->header, error, NULL, (struct slice){0}, (struct buf_slice){0});
     msg_free(msg);
+    if (rpc_door_is_deaf(rconn)) {
+        rpc_log_peer(rconn, &rpc->stalled_log, &deaf);
+        rpc_conn_drop(rconn, -ERR_CONN_LOST);
+    }
 }
 
 void rpc_request_spawn(struct rpc_request *request)
