@@ -314,6 +314,37 @@ static void test_no_reader(void **state)
     assert_true(world.held_max <= MEMORY / 2 + MIB);
 }
 
+/* A request of a type that has no fiber waits behind unread replies. */
+static void inline_waits(void *arg)
+{
+    struct world *world = arg;
+    uint8_t data[4096], body[4000] = {0};
+    const struct wire_body begin = {.fixed_bytes = sizeof begin};
+    const struct rpc_limits limits = {.memory_bytes = MEMORY, .stall_ns = TIMEOUT};
+    const uint64_t end_ns = env_now_ns() + TIMEOUT;
+    struct test_peer guest;
+    rpc_set_limits(world->server, &limits);
+    test_peer_connect(&guest, &world->addr);
+    assert_true(test_peer_write(&guest, data, (int)put_hello(data, 0)) > 0);
+    memcpy(body, &begin, sizeof begin);
+    const int bytes = (int)put(data, RPC_PING, body, sizeof body, 0);
+    while (list_empty(&world->server->request_waiters) && env_now_ns() < end_ns) {
+        assert_int_equal(test_peer_write(&guest, data, bytes), bytes);
+        fiber_yield();
+    }
+    const uint64_t asked = world->server->stats.requests;
+    assert_true(world->served < asked);
+    while (world->served < asked)
+        assert_true(test_peer_read(&guest, data, sizeof data) > 0);
+    test_peer_close(&guest);
+}
+
+static void test_inline_waits(void **state)
+{
+    struct world world;
+    world_run(&world, inline_waits);
+}
+
 /* All arrive in one piece, the heartbeat last. */
 static void beat_last(void *arg)
 {
@@ -545,11 +576,12 @@ int main(void)
     log_set_level(LOG_ERROR);
     (void)signal(SIGPIPE, SIG_IGN); /* OpenSSL writes to sockets that may be closed */
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_halves),          cmocka_unit_test(test_slow),
-        cmocka_unit_test(test_no_reader),       cmocka_unit_test(test_beat_first),
-        cmocka_unit_test(test_storm),           cmocka_unit_test(test_nonsense),
-        cmocka_unit_test(test_stranger_floods), cmocka_unit_test(test_refused_floods),
-        cmocka_unit_test(test_client_floods),   cmocka_unit_test(test_relayed_floods),
+        cmocka_unit_test(test_halves),         cmocka_unit_test(test_slow),
+        cmocka_unit_test(test_no_reader),      cmocka_unit_test(test_beat_first),
+        cmocka_unit_test(test_storm),          cmocka_unit_test(test_nonsense),
+        cmocka_unit_test(test_inline_waits),   cmocka_unit_test(test_stranger_floods),
+        cmocka_unit_test(test_refused_floods), cmocka_unit_test(test_client_floods),
+        cmocka_unit_test(test_relayed_floods),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -125,7 +125,10 @@ static may_yield void serve_fiber(void *arg)
     struct rpc_request *request = arg;
     rpc_door_begun(request);
     struct rpc_handler *handler = &request->rpc->handlers[request->header->type];
-    handler->fn(handler->service, request);
+    if (handler->inline_fn) /* it has waited at the door */
+        handler->inline_fn(handler->service, request);
+    else
+        handler->fn(handler->service, request);
 }
 
 /* Whether a request may be let in. 0 or the error to answer with. */
