@@ -11,6 +11,10 @@
  * -ERR_BUSY: a newer map has it. */
 must_check int map_view_admit(const struct map_view *view, const struct rpc_caller *caller,
                               uint32_t type, uint64_t wall_ns);
+/* Does the map that this member of the map group has agreed to say -EKEYREJECTED? It may be ahead
+ * of the one that its node follows. */
+bool map_server_rejects(const struct map_server *server, const struct rpc_caller *caller,
+                        uint64_t wall_ns);
 /* The greatest number of a key for mounting, also of one that was taken back. 0: there is none. */
 uint64_t map_view_newest_mount_key(const struct map_view *view);
 /* The rights of a caller who was admitted. Borrowed as the view. */

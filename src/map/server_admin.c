@@ -204,6 +204,12 @@ static may_yield void handle_node_change(void *service, struct rpc_request *requ
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
+bool map_server_rejects(const struct map_server *server, const struct rpc_caller *caller,
+                        uint64_t wall_ns)
+{
+    return map_view_admit(server->view, caller, RPC_HELLO, wall_ns) == -EKEYREJECTED;
+}
+
 static may_yield int propose_key(struct map_server *server, enum map_command_type type,
                                  const struct map_key *key)
 {

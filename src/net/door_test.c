@@ -509,6 +509,32 @@ static void test_storm(void **state)
     assert_true(world.served_before < STORM / 4);
 }
 
+static int admit_one(void *context, const struct rpc_caller *caller, uint32_t type)
+{
+    return ((const struct world *)context)->served == 0 ? 0 : -EKEYREJECTED;
+}
+
+/* Two orders arrive in one piece. The key counts no more when it is the turn of the second. */
+static void revoked_meanwhile(void *arg)
+{
+    struct world *world = arg;
+    const struct wire_node_invite_req order = {.body.fixed_bytes = sizeof order};
+    struct test_peer guest;
+    uint8_t data[1024];
+    rpc_set_gate(world->server, &(struct rpc_gate){admit_one, world});
+    test_peer_connect(&guest, &world->addr);
+    size_t bytes = put_hello(data, 0);
+    for (uint32_t i = 0; i < 2; i++)
+        bytes += put(data + bytes, RPC_NODE_INVITE, &order, sizeof order, 0);
+    assert_int_equal(test_peer_push(&guest, data, bytes), bytes);
+    wait_served(world, 1);
+    while (world->server->requests_now > 0)
+        fiber_yield();
+    assert_int_equal(world->served, 1);
+    test_peer_close(&guest);
+}
+TEST_OF(revoked_meanwhile)
+
 /* ---- nonsense ------------------------------------------------------------------------------- */
 
 /* A message of that type, sound for env, whose body is of any length and content. */
@@ -581,7 +607,7 @@ int main(void)
         cmocka_unit_test(test_storm),          cmocka_unit_test(test_nonsense),
         cmocka_unit_test(test_inline_waits),   cmocka_unit_test(test_stranger_floods),
         cmocka_unit_test(test_refused_floods), cmocka_unit_test(test_client_floods),
-        cmocka_unit_test(test_relayed_floods),
+        cmocka_unit_test(test_relayed_floods), cmocka_unit_test(test_revoked_meanwhile),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -120,12 +120,23 @@ void rpc_refuse(struct rpc_request *request, int error)
     rpc_reply_status(request, error);
 }
 
+/* An administrator's request may have waited, and the gate may know more by now. */
+static int admit_again(const struct rpc_request *request)
+{
+    const uint32_t type = request->header->type;
+    return rpc_row(type)->role == KEY_ADMIN ? rpc_gate_admit(request->rpc, &request->caller, type)
+                                            : 0;
+}
+
 static may_yield void serve_fiber(void *arg)
 {
     struct rpc_request *request = arg;
     rpc_door_begun(request);
     struct rpc_handler *handler = &request->rpc->handlers[request->header->type];
-    if (handler->inline_fn) /* it has waited at the door */
+    const int result = admit_again(request);
+    if (result < 0)
+        rpc_reply_status(request, result);
+    else if (handler->inline_fn) /* it has waited at the door */
         handler->inline_fn(handler->service, request);
     else
         handler->fn(handler->service, request);

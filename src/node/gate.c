@@ -3,7 +3,11 @@
  *
  * Each request is looked at. Besides, connections by a key that counts no more are closed: when a
  * new map takes it back, and when its time is over. Time is looked at each LOOK_NS, for as long as
- * a key is going to end. */
+ * a key is going to end.
+ *
+ * A member of the map group has a second map, by which it serves administrators. After a start it
+ * may lead while the node has an old map, or none. So a key has to count in both. The second one
+ * admits nobody by itself: other services take a key's rights from the first (A2 in map/rights.c). */
 #include "base/hash.h"
 #include "map/rights.h"
 #include "node/node_internal.h"
@@ -24,7 +28,10 @@ static int admit(void *context, const struct rpc_caller *caller, uint32_t type)
 {
     const struct node *node = context;
     const struct map_view *view = node->map ? map_client_view(node->map) : NULL;
-    return map_view_admit(view, caller, type, wall_ns(node));
+    const uint64_t now_ns = wall_ns(node);
+    if (node->map_server && map_server_rejects(node->map_server, caller, now_ns))
+        return -EKEYREJECTED;
+    return map_view_admit(view, caller, type, now_ns);
 }
 
 void node_gate_review(struct node *node)

@@ -5,17 +5,19 @@
  * off from the root's server. He takes one key after the other back while they work. In the end he
  * gives out keys until he is refused, and can still take back one that the map does not list, as a
  * server's. By then the map has forgotten the keys that he took back. They get nothing, not even a
- * map. He goes on giving out and taking back, and an administrator's key is never forgotten. */
+ * map. He goes on giving out and taking back, and an administrator's key is never forgotten.
+ * He takes back one more of these, and all servers start again. Its owner asks them without a pause. */
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/log.h"
 #include "cluster.h"
 #include "env/key.h"
+#include "format/wire_map.h"
 #include "map/admin.h"
 #include "map/rights.h"
 
-enum { OWNERS = 3, RELAYED = 2, NODES = 3, UNLISTED = 4711, TURNS = 20 };
+enum { OWNERS = 3, RELAYED = 2, NODES = 3, UNLISTED = 4711, TURNS = 20, RESTARTS = 3 };
 #define PATIENCE_NS (10 * NS_PER_S)
 #define REVOKED_NS  NS_PER_S
 
@@ -32,7 +34,10 @@ struct run {
     struct cluster cluster;
     struct owner owners[OWNERS];
     uint64_t revoked_ns[OWNERS];
-    uint32_t primary; /* of the root */
+    char last_admin[KEY_TEXT_MAX];
+    uint32_t asking;            /* fibers that do so with this key */
+    uint32_t granted, rejected; /* of their requests */
+    uint32_t primary;           /* of the root */
     uint32_t failed;
     bool done;
 };
@@ -127,7 +132,7 @@ static void go_on(struct run *run, struct map_client *map, uint64_t revoked_admi
     run->failed += map_client_add_key(map, &admin, env_now_ns() + PATIENCE_NS, text) != -ENOSPC;
     run->failed +=
         map_client_revoke_key(map, run->owners[0].number, env_now_ns() + PATIENCE_NS) < 0;
-    run->failed += map_client_add_key(map, &admin, env_now_ns() + PATIENCE_NS, text) < 0;
+    run->failed += map_client_add_key(map, &admin, env_now_ns() + PATIENCE_NS, run->last_admin) < 0;
     fiber_sleep(REVOKED_NS);
     view = map_client_view(map);
     run->failed += view->header->key_count != count || !map_view_key(view, revoked_admin) ||
@@ -168,6 +173,59 @@ static void fill_fiber(void *arg)
     run->done = true;
 }
 
+/* An invitation would give him the authority. */
+static void ask_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct rpc *rpc = rpc_new(&(struct rpc_identity){0});
+    const struct wire_node_invite_req body = {0};
+    struct net_addr addr;
+    map_node_addr(&run->cluster.map_nodes[run->asking++], &addr);
+    for (;;) {
+        struct rpc_call call = {
+            .type = RPC_NODE_INVITE, .body = &body, .deadline_ns = env_now_ns() + PATIENCE_NS};
+        const int result = rpc_call(rpc, &addr, &call);
+        rpc_call_fini(&call);
+        run->granted += result == 0;
+        run->rejected += result == -EKEYREJECTED;
+        fiber_sleep(NS_PER_MS);
+    }
+}
+
+static void revoked_admin_fiber(void *arg)
+{
+    struct run *run = arg;
+    const char *texts[1] = {run->last_admin};
+    struct key_owner said = {0};
+    struct map_client *map;
+    (void)cluster_client(&run->cluster, &map);
+    run->failed += key_read(run->last_admin, &said) < 0 ||
+                   map_client_revoke_key(map, said.number, env_now_ns() + PATIENCE_NS) < 0;
+    run->failed += net_use_keys(texts, 1) < 0;
+    for (uint32_t i = 0; i < NODES; i++)
+        fiber_spawn("ask", ask_fiber, run);
+    run->done = true;
+}
+
+/* The map's leader is ready before its own node has the newest map. */
+static void restart_all(struct run *run)
+{
+    struct sim_node *host = sim_node_new(run->cluster.sim, "10.0.0.111");
+    run->done = false;
+    run->failed += !cluster_run_fiber(&run->cluster, host, revoked_admin_fiber, run, &run->done);
+    for (uint32_t round = 0; round < RESTARTS; round++) {
+        for (uint32_t i = 0; i < NODES; i++)
+            cluster_crash(&run->cluster, i);
+        for (uint32_t i = 0; i < NODES; i++)
+            cluster_restart(&run->cluster, i);
+        run->rejected = 0;
+        sim_run_for(run->cluster.sim, PATIENCE_NS / 2);
+        run->failed += run->rejected == 0;
+    }
+    printf("a revoked key asks for invitations: it gets %u\n", run->granted);
+    run->failed += run->granted;
+}
+
 int main(void)
 {
     struct run *run = calloc(1, sizeof *run);
@@ -191,6 +249,7 @@ int main(void)
     run->done = false;
     struct sim_node *late = sim_node_new(run->cluster.sim, "10.0.0.110");
     done = done && cluster_run_fiber(&run->cluster, late, forgotten_fiber, run, &run->done);
+    restart_all(run);
     bool passed = done && run->failed == 0;
     for (uint32_t i = 0; i < OWNERS; i++) {
         const struct owner *owner = &run->owners[i];
