@@ -303,7 +303,11 @@ static may_yield void handle_key_revoke(void *service, struct rpc_request *reque
 {
     struct map_server *server = service;
     const struct wire_key_revoke_req *body = request->body;
-    server_reply_changed(server, request, key_revoke(server, body->number));
+    /* A node asks only to give the other site a new key, for a join that is repeated. */
+    int result = request->peer_node ? 0 : server_site_shut_out(server, body->number);
+    if (result == 0)
+        result = key_revoke(server, body->number);
+    server_reply_changed(server, request, result);
 }
 
 static may_yield int copies_raise(struct map_server *server, uint32_t copies)

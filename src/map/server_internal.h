@@ -185,6 +185,9 @@ void server_reply_changed(const struct map_server *server, struct rpc_request *r
 void server_volume_register(struct map_server *server);
 void server_bucket_register(struct map_server *server);
 void server_site_register(struct map_server *server);
+/* If this is the key of the other site, end its invitation (X5 in site.c). 0, -ERR_NOT_LEADER,
+ * -ERR_BUSY. */
+may_yield must_check int server_site_shut_out(struct map_server *server, uint64_t key);
 /* Propose a command about a volume. As server_propose. */
 may_yield must_check int server_propose_volume(struct map_server *server,
                                                const struct map_command *command,

@@ -49,6 +49,18 @@ static may_yield int site_set(struct map_server *server, struct slice tail)
     return server_propose(server, slice_of(&entry, sizeof entry));
 }
 
+int server_site_shut_out(struct map_server *server, uint64_t key)
+{
+    if (!server_leads(server) || !server->view)
+        return -ERR_NOT_LEADER;
+    struct map_site_settings settings = server->view->site->settings;
+    if (settings.key != key || !map_site_may_join_again(&settings))
+        return 0;
+    settings.invited_ns = 0;
+    const int result = site_set(server, slice_of(&settings, sizeof settings));
+    return result == -ERR_CAS_FAILED ? -ERR_BUSY : result;
+}
+
 static may_yield void handle_site_set(void *service, struct rpc_request *request)
 {
     server_reply_changed(service, request, site_set(service, request->tail));

@@ -13,7 +13,9 @@
  *     looks at them.
  * X3. The numbers of a site only grow. So no two sites ever make the same inode number.
  * X4. When the other site is replaced or forgotten, what this one has received becomes its own to
- *     send. Else a new, empty site would be the only one that may change it. */
+ *     send. Else a new, empty site would be the only one that may change it.
+ * X5. An invitation outlasts the pairing, since the answer with the key may be lost. It ends before
+ *     the first turn of the other site, and before an administrator takes that site's key back. */
 #include "map/site.h"
 
 #include "base/errors.h"
@@ -79,6 +81,11 @@ bool map_site_is_open(const struct map_site_settings *settings, uint64_t wall_ns
     const uint32_t minute = (uint32_t)(wall_ns / (60 * NS_PER_S) % MAP_SITE_DAY_MINUTES);
     const uint32_t from = settings->from_minute, to = settings->to_minute;
     return from < to ? minute >= from && minute < to : minute >= from || minute < to;
+}
+
+bool map_site_may_join_again(const struct map_site_settings *settings)
+{
+    return settings->state == MAP_SITE_PAIRED && settings->invited_ns != 0;
 }
 
 bool map_site_valid(const struct map_site_settings *settings)

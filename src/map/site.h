@@ -32,6 +32,8 @@ bool map_view_refuses_locks(const struct map_view *view, uint32_t volume);
 bool map_view_is_unseeded(const struct map_view *view);
 /* May changes travel at this time? */
 bool map_site_is_open(const struct map_site_settings *settings, uint64_t wall_ns);
+/* Has nobody ended the invitation by which the other site has joined? (X5) */
+bool map_site_may_join_again(const struct map_site_settings *settings);
 
 bool map_site_valid(const struct map_site_settings *settings);
 bool map_send_valid(const struct map_volume *volume);

@@ -43,6 +43,15 @@ int site_invite(struct map_client *map, uint64_t deadline_ns,
     return result;
 }
 
+int site_end_invitation(struct map_client *map, uint64_t deadline_ns)
+{
+    struct map_site_settings settings = settings_of(map);
+    if (!map_site_may_join_again(&settings))
+        return 0;
+    settings.invited_ns = 0;
+    return map_client_set_site(map, &settings, NULL, deadline_ns);
+}
+
 /* ---- joining --------------------------------------------------------------------------------- */
 
 struct joining {
@@ -157,8 +166,10 @@ static may_yield int flush_mounts(struct client *client)
 int site_set_state(struct client *client, enum map_site_state state, uint64_t deadline_ns)
 {
     struct map_client *map = client_map(client);
+    int result = site_end_invitation(map, deadline_ns); /* else revoking changes the settings */
+    if (result < 0)
+        return result;
     struct map_site_settings settings = settings_of(map);
-    int result = 0;
     if (settings.state == MAP_SITE_NONE)
         return -ENOENT;
     if (state == MAP_SITE_PAIRED && settings.state == MAP_SITE_ALONE)

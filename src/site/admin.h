@@ -22,6 +22,8 @@ struct site_invitation {
  * -ENOSPC: there have been too many. */
 may_yield must_check int site_invite(struct map_client *map, uint64_t deadline_ns,
                                      struct site_invitation *ret_invitation);
+/* The site that has joined cannot do so again (X5 in map/site.c). As map_client_set_site. */
+may_yield must_check int site_end_invitation(struct map_client *map, uint64_t deadline_ns);
 /* Make the client's cluster the other site of the one that has invited it, and which is reached at
  * these addresses (1 to MAP_SITE_ADDRS_MAX). May be repeated.
  * -ENOTEMPTY: this cluster has files; -EEXIST: it has another site; -EINVAL: it has made the

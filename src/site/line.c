@@ -321,7 +321,10 @@ static may_yield void serve_line(void *service, struct rpc_request *request)
         return;
     }
     site->line.heard_ns = env_now_ns();
-    if (type == RPC_SITE_TURN)
+    if (type == RPC_SITE_TURN &&
+        site_end_invitation(site->options.map, env_now_ns() + SITE_ADMIN_NS) < 0)
+        rpc_reply_status(request, -ERR_BUSY);
+    else if (type == RPC_SITE_TURN)
         serve_turn(site, request);
     else if (type == RPC_SITE_WAIT)
         serve_wait(site, request);
