@@ -399,7 +399,7 @@ EVENT("connections-refused", "The server has used up its share of file descripto
       "New clients wait. Those that are connected go on.",
       "Raise the limit of open files (ulimit -Hn, LimitNOFILE=), and restart the server.")
 EVENT("rpc-full", "The server has as many clients as its memory allows.",
-      "New connections are closed.",
+      "New clients are refused. Connections that have shown no valid key are closed.",
       "Restart the server with a larger --memory. If you have fewer clients than that, check who "
       "is at peer=.")
 EVENT("rpc-refused",

@@ -16,9 +16,13 @@ struct rpc_pace {
 void rpc_door_init(struct rpc *rpc);
 void rpc_door_open(struct rpc *rpc); /* it listens */
 void rpc_door_turn(struct turn_hook *hook);
-/* True if there is no room for another client or, before HELLO (greeted false), for another
- * connection. */
-bool rpc_door_full(const struct rpc *rpc, bool greeted);
+/* A connection was made to us. Returns the one that has to go for want of room (D9), or NULL. That
+ * may be the new one. */
+struct rpc_conn *rpc_door_enter(struct rpc_conn *rconn);
+/* Its HELLO was taken, and its key counts. */
+void rpc_door_proved(struct rpc_conn *rconn);
+/* True if there is no room for another client. */
+bool rpc_door_full(const struct rpc *rpc);
 int rpc_door_room(struct conn *conn, void *context, const struct wire_header *header);
 void rpc_door_sent(struct conn *conn, void *context);
 /* May the request begin now? Otherwise it waits here, and begins later. */

@@ -472,6 +472,88 @@ TEST_OF(refused_floods)
 TEST_OF(client_floods)
 TEST_OF(relayed_floods)
 
+/* ---- places --------------------------------------------------------------------------------- */
+
+enum { CLIENTS_MAX = MEMORY / (64 << 10), PLACES = CLIENTS_MAX + CLIENTS_MAX / 4 };
+
+static void greet(const struct test_peer *guest)
+{
+    uint8_t data[256];
+    assert_true(test_peer_write(guest, data, (int)put_hello(data, 0)) > 0);
+    assert_true(test_peer_read(guest, data, sizeof data) > 0);
+}
+
+static int refuse_one(void *context, const struct rpc_caller *caller, uint32_t type)
+{
+    return *(const bool *)context ? -EKEYREJECTED : 0;
+}
+
+/* A stranger and a refused caller say HELLO, and then nothing. So does a client, who may. */
+static void idlers(void *arg)
+{
+    struct world *world = arg;
+    struct test_peer stranger, refused;
+    bool refuses = false;
+    be_patient(world);
+    rpc_set_gate(world->server, &(struct rpc_gate){refuse_one, &refuses});
+    assert_int_equal(ping(world), 0);
+    test_peer_connect_keyless(&stranger, &world->addr);
+    greet(&stranger);
+    refuses = true;
+    test_peer_connect(&refused, &world->addr);
+    greet(&refused);
+    rpc_set_limits(world->server, &(struct rpc_limits){.memory_bytes = MEMORY, .stall_ns = STALL});
+    timer_arm(&world->server->sweep, env_now_ns());
+    assert_true(strangers_leave(world));
+    assert_true(rpc_has_session(world->server, 5));
+    test_peer_close(&stranger);
+    test_peer_close(&refused);
+}
+TEST_OF(idlers)
+
+/* He announces a large message, for which the server would keep memory. */
+static void stranger_is_brief(void *arg)
+{
+    struct world *world = arg;
+    const struct wire_node_add_req body = {.body.fixed_bytes = sizeof body};
+    struct test_peer stranger;
+    uint8_t data[1024];
+    be_patient(world);
+    assert_int_equal(ping(world), 0);
+    test_peer_connect_keyless(&stranger, &world->addr);
+    greet(&stranger);
+    const size_t bytes = put(data, RPC_NODE_ADD, &body, sizeof body, WIRE_PAYLOAD_MAX);
+    assert_int_equal(test_peer_push(&stranger, data, bytes), bytes);
+    assert_true(strangers_leave(world));
+    test_peer_close(&stranger);
+}
+TEST_OF(stranger_is_brief)
+
+/* Connections that say nothing take all places. A client and a node get in, and stay. */
+static void squatters(void *arg)
+{
+    struct world *world = arg;
+    struct rpc *callers[] = {world->client,
+                             rpc_new(&(struct rpc_identity){.node = 2, .incarnation = 1})};
+    int fds[PLACES];
+    be_patient(world);
+    for (uint32_t round = 0; round < 2 * ARRAY_COUNT(callers); round++) {
+        const uint32_t before = world->server->stats.conns;
+        for (uint32_t i = 0; i < PLACES; i++) {
+            fds[i] = test_peer_dial(&world->addr);
+            while (world->server->stats.conns <= before + i)
+                fiber_yield();
+        }
+        assert_in_range(world->server->accepted, CLIENTS_MAX, PLACES);
+        world->client = callers[round % ARRAY_COUNT(callers)];
+        assert_int_equal(ping(world), 0);
+        assert_int_equal(world->client->connections, 1);
+        for (uint32_t i = 0; i < PLACES; i++)
+            close(fds[i]);
+    }
+}
+TEST_OF(squatters)
+
 /* ---- turns ---------------------------------------------------------------------------------- */
 
 /* One sends hundreds of requests, and then another one a single request. */
@@ -608,6 +690,8 @@ int main(void)
         cmocka_unit_test(test_inline_waits),   cmocka_unit_test(test_stranger_floods),
         cmocka_unit_test(test_refused_floods), cmocka_unit_test(test_client_floods),
         cmocka_unit_test(test_relayed_floods), cmocka_unit_test(test_revoked_meanwhile),
+        cmocka_unit_test(test_idlers),         cmocka_unit_test(test_stranger_is_brief),
+        cmocka_unit_test(test_squatters),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -176,6 +176,7 @@ struct rpc_conn *rpc_conn_new(struct rpc *rpc, struct conn *conn, struct rpc_pee
     list_init(&rconn->queue);
     list_init(&rconn->ready);
     list_init(&rconn->crowd_link);
+    list_init(&rconn->unproved_link);
     rpc_jam_init(rconn);
     list_push_back(&rpc->conns, &rconn->link);
     rpc->stats.conns++;
@@ -190,9 +191,10 @@ static void accepted(struct listener *listener, void *context, struct conn *conn
     conn_peer_addr(conn, &addr);
     struct rpc_conn *rconn = rpc_conn_new(rpc, conn, NULL, &addr);
     rpc->accepted++;
-    if (rpc_door_full(rpc, false)) {
-        rpc_log_peer(rconn, &rpc->full_log, &full);
-        rpc_conn_drop(rconn, -ERR_CONN_LOST);
+    struct rpc_conn *surplus = rpc_door_enter(rconn);
+    if (surplus) {
+        rpc_log_peer(surplus, &rpc->full_log, &full);
+        rpc_conn_drop(surplus, -ERR_CONN_LOST);
     }
 }
 

@@ -11,7 +11,7 @@
  *     request served, reply sent, connection closed --> rpc_door_turn: they go on <---+
  *     request may begin -----> run queue of the reactor, or rconn->ready behind those of its caller
  *                              --> too many there: connection paused, in rpc->crowd
- *     timer --> sweep: closes connections that stand still
+ *     timer --> sweep: closes connections that stand still, or stay unproved
  *
  * Invariants.
  * D1. used() counts memory for messages received and for replies until they are sent. A client's
@@ -35,6 +35,9 @@
  * D8. A refusal is answered at once, so D3 does not hold it back. It ends the connection instead if
  *     the caller has left more unread than an honest one does. That is very little for a stranger,
  *     and for everybody when memory is used far beyond the limit.
+ * D9. A connection made to us is *unproved* until it has said HELLO with a key that counts. It takes
+ *     no client's place, and the oldest of them gives way to a new connection. It is closed after
+ *     stall_ns, but not while a request of it is served. A stranger sends no large message.
  *
  * Not here. How a connection is paused: env/. The limit of descriptors: env/linux/. */
 #include "net/rpc_internal.h"
@@ -66,6 +69,7 @@ void rpc_door_init(struct rpc *rpc)
     list_init(&rpc->request_waiters);
     list_init(&rpc->relay_waiters);
     list_init(&rpc->crowd);
+    list_init(&rpc->unproved);
     list_init(&rpc->relays);
     turn_hook_init(&rpc->door, rpc_door_turn);
     rpc_set_limits(rpc, &(struct rpc_limits){0});
@@ -92,6 +96,38 @@ void rpc_log_peer(struct rpc_conn *rconn, struct rpc_log_gate *gate,
     log_warn(event->name, "peer=%s why=\"%s\" effect=\"%s\" times=%u", text, event->why,
              event->effect ? event->effect : "connection closed", gate->count);
     *gate = (struct rpc_log_gate){.next_ns = now_ns + LOG_PAUSE_NS};
+}
+
+/* ---- places --------------------------------------------------------------------------------- */
+
+static uint64_t clients_max(const struct rpc *rpc)
+{
+    return rpc->limits.memory_bytes / CONN_BYTES;
+}
+
+struct rpc_conn *rpc_door_enter(struct rpc_conn *rconn)
+{
+    struct rpc *rpc = rconn->rpc;
+    list_push_back(&rpc->unproved, &rconn->unproved_link);
+    rpc->unproved_count++;
+    const bool has_room = rpc->accepted <= clients_max(rpc) + clients_max(rpc) / 4; /* D2 */
+    return has_room ? NULL : list_first(&rpc->unproved, struct rpc_conn, unproved_link);
+}
+
+static void unproved_remove(struct rpc_conn *rconn)
+{
+    rconn->rpc->unproved_count -= !list_empty(&rconn->unproved_link);
+    list_remove(&rconn->unproved_link);
+}
+
+void rpc_door_proved(struct rpc_conn *rconn)
+{
+    unproved_remove(rconn);
+}
+
+bool rpc_door_full(const struct rpc *rpc)
+{
+    return rpc->accepted - rpc->unproved_count >= clients_max(rpc);
 }
 
 /* ---- memory --------------------------------------------------------------------------------- */
@@ -151,8 +187,8 @@ int rpc_door_room(struct conn *conn, void *context, const struct wire_header *he
     uint32_t bytes = header->body_bytes + header->payload_bytes;
     if (rconn->peer)
         return 1; /* we chose whom to hear */
-    if (!rconn->greeted)
-        return -ERR_CORRUPT_WIRE;                                       /* HELLO is small */
+    if (!rconn->greeted || rconn->caller.role == KEY_STRANGER)
+        return -ERR_CORRUPT_WIRE; /* HELLO is small, and so is a request to join */
     bool waits = is_client(rconn) && !list_empty(&rpc->memory_waiters); /* D4 */
     if (!waits && fits(rconn, bytes)) {
         receive(rconn, bytes);
@@ -352,6 +388,7 @@ void rpc_door_turn(struct turn_hook *hook)
 void rpc_door_leave(struct rpc_conn *rconn)
 {
     struct list *link;
+    unproved_remove(rconn);
     list_remove(&rconn->memory_link);
     list_remove(&rconn->request_link);
     rpc_door_release(rconn->rpc, rconn->receiving_bytes);
@@ -380,6 +417,26 @@ bool rpc_door_still(struct conn *conn, struct rpc_pace *pace, bool greeted, uint
     return ++pace->sweeps >= sweeps_max;
 }
 
+/* D9. Once a sweep. */
+static bool overstays(struct rpc_conn *rconn)
+{
+    const bool is_served = rconn->refs > 1;
+    return !list_empty(&rconn->unproved_link) && ++rconn->unproved_sweeps > SWEEPS && !is_served;
+}
+
+static void cut_off(struct rpc_conn *rconn)
+{
+    static const struct rpc_peer_event stalled = {
+        "rpc-stalled", "it stood still in the middle of a message", NULL};
+    static const struct rpc_peer_event unproved = {"rpc-refused", "it has shown no key that counts",
+                                                   NULL};
+    if (rconn->unproved_sweeps > SWEEPS)
+        rpc_log_peer(rconn, &rconn->rpc->refused_log, &unproved);
+    else
+        rpc_log_peer(rconn, &rconn->rpc->stalled_log, &stalled);
+    rpc_conn_drop(rconn, -ERR_CONN_LOST);
+}
+
 static void sweep(struct timer *timer)
 {
     struct rpc *rpc = container_of(timer, struct rpc, sweep);
@@ -390,19 +447,16 @@ static void sweep(struct timer *timer)
                    used(rpc) + DATA_IO_MAX > rpc->limits.memory_bytes / 2; /* no read begins */
     uint32_t sweeps_max = pressed ? SWEEPS_PRESSED : SWEEPS;
     list_for_each_safe (rconn, after, &rpc->conns, link) {
-        if (rconn->peer || PLANT(NET_HALF_KEPT) ||
+        if (rconn->peer || PLANT(NET_HALF_KEPT))
+            continue;
+        if (!overstays(rconn) &&
             !rpc_door_still(rconn->conn, &rconn->pace, rconn->greeted, sweeps_max))
             continue;
         list_remove(&rconn->link);
         list_push_back(&still, &rconn->link);
     }
-    while (!list_empty(&still)) {
-        rconn = list_first(&still, struct rpc_conn, link);
-        static const struct rpc_peer_event stalled = {
-            "rpc-stalled", "it stood still in the middle of a message", NULL};
-        rpc_log_peer(rconn, &rpc->stalled_log, &stalled);
-        rpc_conn_drop(rconn, -ERR_CONN_LOST);
-    }
+    while (!list_empty(&still))
+        cut_off(list_first(&still, struct rpc_conn, link));
     rpc_relay_sweep(rpc, sweeps_max);
     timer_arm(timer, env_now_ns() + rpc->limits.stall_ns / SWEEPS);
 }
@@ -411,10 +465,4 @@ void rpc_door_open(struct rpc *rpc)
 {
     timer_init(&rpc->sweep, sweep);
     timer_arm(&rpc->sweep, env_now_ns() + rpc->limits.stall_ns / SWEEPS);
-}
-
-bool rpc_door_full(const struct rpc *rpc, bool greeted)
-{
-    uint64_t clients_max = rpc->limits.memory_bytes / CONN_BYTES;
-    return rpc->accepted > clients_max + (greeted ? 0 : clients_max / 4); /* D2 */
 }

@@ -255,7 +255,7 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
     rconn->peer_incarnation = hello.incarnation;
     rconn->peer_level = MAX(hello.level, (uint32_t)FORMAT_LEVEL_FIRST);
     rconn->lane_of = hello.lane_of;
-    if (!hello.node && rpc_door_full(rpc, true))
+    if (!hello.node && rpc_door_full(rpc))
         return -ERR_BUSY;
     if (!session_join(rconn, &hello))
         return -ERR_CONN_LOST;
@@ -269,6 +269,8 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
         rconn->refusal = refused;
     if (rconn->refusal)
         rpc_tell(rconn, RPC_HELLO, rconn->refusal, NULL);
+    else if (rconn->caller.role != KEY_STRANGER)
+        rpc_door_proved(rconn);
     struct wire_hello_rep reply = {
         .cluster = *ours,
         .node = rpc->identity.node,

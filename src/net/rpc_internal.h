@@ -101,6 +101,8 @@ struct rpc_conn {
     struct list crowd_link;
     uint32_t ahead; /* cost of those that have a fiber which has not run yet */
     struct rpc_pace pace;
+    struct list unproved_link;
+    uint32_t unproved_sweeps;
     struct rpc_fabric fabric;
     struct rpc_jam jam;
 };
@@ -141,9 +143,11 @@ struct rpc {
     uint32_t requests_now;
     /* rpc_door.c */
     struct rpc_limits limits;
-    uint64_t held_bytes;        /* messages received or being so, and room for replies being made */
-    uint32_t accepted;          /* connections to us */
-    struct list memory_waiters; /* connections with a message for which there is no room */
+    uint64_t held_bytes;  /* messages received or being so, and room for replies being made */
+    uint32_t accepted;    /* connections to us */
+    struct list unproved; /* of these, those without a key that counts; the oldest first */
+    uint32_t unproved_count;
+    struct list memory_waiters;  /* connections with a message for which there is no room */
     struct list request_waiters; /* connections with requests that wait */
     struct list crowd;           /* connections from which nothing is read: many requests wait */
     struct turn_hook door;
