@@ -175,7 +175,7 @@ static may_yield int act_join(struct file_job *job)
         {-EEXIST, "this cluster has another site already", "claudefs site status shows it"},
         {-EINVAL, "this cluster has made the token itself",
          "run this on the other site, or name that with --dir or --cluster"},
-        {-EACCES, "the token is wrong, or older than an hour", FIX_INVITE},
+        {-EACCES, "the token is wrong, used, or older than an hour", FIX_INVITE},
         {-EALREADY, "another site has joined with this token", FIX_INVITE},
         {-EKEYREJECTED, "who answers there is not the cluster of the token", FIX_REACH},
         {-ENOSPC, "there have been as many sites as inode numbers can tell apart", NULL},

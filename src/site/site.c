@@ -175,13 +175,12 @@ enum wire_site_rest site_rest(const struct site *site)
 
 /* ---- a new site ------------------------------------------------------------------------------ */
 
-static bool is_invited(const struct site *site, const struct map_site_settings *settings,
-                       const struct wire_site_join_req *req)
+static bool knows_secret(const struct map_site_settings *settings,
+                         const struct wire_site_join_req *req)
 {
     uint8_t hash[KEY_PRINT_BYTES];
     key_hash(req->secret, sizeof req->secret, hash);
-    return site_wall_ns(site) < settings->invited_ns &&
-           memcmp(hash, settings->invitation, sizeof hash) == 0;
+    return memcmp(hash, settings->invitation, sizeof hash) == 0;
 }
 
 /* The former key goes first: while the map names it, it is good for nothing but the line. */
@@ -219,10 +218,12 @@ static may_yield int admit_site(struct site *site, const struct wire_site_join_r
     const bool again = settings.state == MAP_SITE_PAIRED;
     if ((int32_t)((uint32_t)settings.version - req->after) <= 0)
         return -ERR_BUSY; /* our map is older than the invitation */
-    if (!is_invited(site, &settings, req))
+    if (!knows_secret(&settings, req))
         return -EACCES;
     if (again != (memcmp(&settings.peer, &req->cluster, sizeof req->cluster) == 0))
         return -EALREADY;
+    if (site_wall_ns(site) >= settings.invited_ns) /* also if it was ended: X5 in map/site.c */
+        return -EACCES;
     const uint64_t number = MAX((uint64_t)settings.last_number + !again, req->last_number + 1ull);
     if (number > MAP_SITE_NUMBER_MAX)
         return -ENOSPC;
