@@ -4,8 +4,8 @@
  * I1. After conn_over or conn_close no callback is made (conn->over).
  * I2. A fiber that waits for the backlog never touches the conn after the connection is over. The
  *     result is put into its wait record, which is on its own stack.
- * I3. At the other end of a connection that we have made is a node's key. The handshake takes any key
- *     of the cluster, but who calls believes the maps that he gets, and hands over data and secrets. */
+ * I3. At the other end of a connection that we have made is a node's key. The handshake takes any
+ *     key of the cluster, but a caller believes maps, and hands over data and secrets. */
 #include "base/plant.h"
 #include "env/reactor_internal.h"
 

@@ -14,8 +14,8 @@
  *
  * Limits. RELAYS_MAX at a time, to nodes of the map only. Messages take memory like those of
  * clients (rpc_door.c): a large one waits until there is some, and until the other side has taken
- * most of what was sent to it. A side that stands still ends the relay. Small messages do not wait,
- * so a side that leaves too many of them unread ends it, too (D8 in rpc_door.c). */
+ * most of what was sent to it. A side that stands still ends the relay. Small messages do not
+ * wait, so a side that leaves too many of them unread ends it, too (D8 in rpc_door.c). */
 #include "net/rpc_internal.h"
 
 #include "base/assert.h"

@@ -35,9 +35,9 @@
  * D8. A refusal is answered at once, so D3 does not hold it back. It ends the connection instead if
  *     the caller has left more unread than an honest one does. That is very little for a stranger,
  *     and for everybody when memory is used far beyond the limit.
- * D9. A connection made to us is *unproved* until it has said HELLO with a key that counts. It takes
- *     no client's place, and the oldest of them gives way to a new connection. It is closed after
- *     stall_ns, but not while a request of it is served. A stranger sends no large message.
+ * D9. A connection made to us is *unproved* until it has said HELLO with a key that counts. It
+ *     takes no client's place, and the oldest of them gives way to a new connection. It is closed
+ *     after stall_ns, but not while a request of it is served. A stranger sends no large message.
  *
  * Not here. How a connection is paused: env/. The limit of descriptors: env/linux/. */
 #include "net/rpc_internal.h"

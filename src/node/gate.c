@@ -7,7 +7,7 @@
  *
  * A member of the map group has a second map, by which it serves administrators. After a start it
  * may lead while the node has an old map, or none. So a key has to count in both. The second one
- * admits nobody by itself: other services take a key's rights from the first (A2 in map/rights.c). */
+ * admits nobody by itself: services take a key's rights from the first (A2 in map/rights.c). */
 #include "base/hash.h"
 #include "map/rights.h"
 #include "node/node_internal.h"

@@ -6,7 +6,7 @@
  * gives out keys until he is refused, and can still take back one that the map does not list, as a
  * server's. By then the map has forgotten the keys that he took back. They get nothing, not even a
  * map. He goes on giving out and taking back, and an administrator's key is never forgotten.
- * He takes back one more of these, and all servers start again. Its owner asks them without a pause. */
+ * He takes back one more of these, and all servers start again. Its owner keeps asking them. */
 #include <stdio.h>
 #include <stdlib.h>
 
