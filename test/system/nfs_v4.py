@@ -367,6 +367,18 @@ def rebooting(lab, minor):
     expect(client.at(file.fh, op.READ(file.stateid, 0, 1)), "BADSESSION", "EXPIRED", "BAD_STATEID", "STALE_STATEID")
 
 
+def lurking(lab, minor):
+    """Another user asks for a name while it has no state, and confirms it when it has."""
+    client, top, _ = begin(lab, "lurking", minor)
+    confirm = Client4(lab.gateways[1].connect(port=0), minor, client.name, auth=user(BERT)).apply()
+    file = client.open(top, "file", how=create())
+    expect(client.lock(file, Owner(), 0, 1))
+    expect(confirm(), "CLID_INUSE")
+    expect(lab.gateways[1].v4(minor).test_lock(file.fh, 0, 1), "DENIED")
+    client.close(file)
+    expect(confirm())
+
+
 def sessions(lab):
     client = Client4(lab.gateways[1].connect(), 1).register(complete=False)
     top = client.find("data")
@@ -624,7 +636,8 @@ def test():
     lab.export("labelled", "--labels")
     lab.gateway(1)
     lab.run(*((part, minor) for part in (compounds, root) for minor in (0, 1, 2)),
-            *((part, minor) for part in (attributes, names, listing, opening, shares, data, locking, rebooting, acls)
+            *((part, minor) for part in (attributes, names, listing, opening, shares, data, locking, rebooting, lurking,
+                                        acls)
               for minor in (0, 2)),
             owners, sessions, slots, xattrs, labels, copying, holes)
 

@@ -295,6 +295,15 @@ class Client4:
             expect(self.run(op.RECLAIM_COMPLETE(False)))
         return self
 
+    def apply(self):
+        """The first step of register. The function that this returns takes the second one, and gives its reply."""
+        if self.minor == 0:
+            told = expect(self.run(op.SETCLIENTID(self.verifier, self.name, 1, ("tcp", "0.0.0.0.0.0"), 1))).SETCLIENTID
+            return lambda: self.run(op.SETCLIENTID_CONFIRM(told.clientid, told.confirm))
+        told = expect(self.exchange_id()).EXCHANGE_ID
+        self.clientid = told.clientid
+        return lambda: patiently(lambda: self.create_session(told.sequence))
+
     def exchange_id(self, flags=0, **options):
         return patiently(lambda: self.bare(op.EXCHANGE_ID(self.verifier, self.name, flags, 0, []), **options))
 

@@ -9,7 +9,8 @@
  * K2. A client may reclaim for one lease, if the roster has its name and its boot.
  * K3. A client of 4.1 whose gateway lives is passed on to it, so it has one id at all gateways.
  * K4. A name that has state belongs to its principal. Names are easy to guess, so under AUTH_SYS
- *     the user counts, and whether his port vouches for him.
+ *     the user counts, and whether his port vouches for him. The earlier client may get state
+ *     between the two steps, so the second one decides. Nothing yields between that and its end.
  * K5. A client whose call is being served does not expire: the cluster may be what it waits for.
  *     Nor does any while the gateway hears nobody.
  * K6. A client is confirmed only when earlier ones with its name have ended. Their owners have the
@@ -114,6 +115,12 @@ uint64_t v4_principal(const struct nfs_call *call)
 bool v4_client_may_reclaim(const struct v4_client *client)
 {
     return !client->reclaimed && env_now_ns() < client->reclaims_until_ns;
+}
+
+/* K4 */
+static bool is_taken(const struct v4_client *client, uint64_t principal)
+{
+    return client && client->principal != principal && client->state_count > 0;
 }
 
 /* ---- ending ---------------------------------------------------------------------------------- */
@@ -275,10 +282,22 @@ int v4_client_enter(struct v4_client *client)
                : 0;
 }
 
+/* K4. While the client has not ended, no other one with its name can be confirmed (K1). */
+static may_yield int end_earlier(const struct v4_client *client)
+{
+    struct v4_client *earlier = named(client->gateway, client->name, true);
+    if (client->ended)
+        return V4_STALE_CLIENTID;
+    if (is_taken(earlier, client->principal))
+        return V4_CLID_INUSE;
+    if (earlier)
+        end(earlier, false);
+    return client->ended ? V4_STALE_CLIENTID : 0;
+}
+
 int v4_client_confirm(struct v4_client *client)
 {
     struct nfs_gateway *gateway = client->gateway;
-    struct v4_client *earlier;
     struct roster_entry entry = {0};
     await_ends(client); /* they may remove the entry */
     int result = roster_read(gateway, (struct roster_key){ROSTER_V4, client->name}, &entry);
@@ -292,11 +311,11 @@ int v4_client_confirm(struct v4_client *client)
             client->has_sessions ? entry.gateway : 0; /* 4.0 does not say when it ends */
     }
     const bool was_elsewhere = client->reclaims_until_ns != 0;
-    result = v4_client_enter(client);
+    result = end_earlier(client);
+    if (result == 0)
+        result = v4_client_enter(client);
     if (was_elsewhere && !trunk_reach(gateway, entry.gateway, &entry.way.local))
         roster_mourn(gateway, entry.gateway, &entry.way.local);
-    while (result == 0 && !client->ended && (earlier = named(gateway, client->name, true)))
-        end(earlier, false);
     await_ends(client);
     if (result != 0 || client->ended)
         return result != 0 ? result : V4_STALE_CLIENTID;
@@ -314,12 +333,6 @@ static may_yield int name_of(struct nfs_call *call, struct slice text, uint64_t 
     return exports_know(call) ? 0 : -EACCES;
 }
 
-/* K4 */
-static bool is_taken(const struct nfs_call *call, const struct v4_client *client)
-{
-    return client && client->principal != v4_principal(call) && client->state_count > 0;
-}
-
 /* ---- 4.0 ------------------------------------------------------------------------------------- */
 
 int v4_op_setclientid(struct nfs_call *call, const void *in)
@@ -331,7 +344,7 @@ int v4_op_setclientid(struct nfs_call *call, const void *in)
         return result;
     call->compound->changes = true; /* not before: a stranger would push out the kept replies */
     struct v4_client *client = named(call->gateway, name, true);
-    if (is_taken(call, client)) {
+    if (is_taken(client, v4_principal(call))) {
         call_put(call, netaddr4, &(struct netaddr4){.netid = {NULL, 0}});
         return V4_CLID_INUSE;
     }
@@ -450,7 +463,7 @@ int v4_op_exchange_id(struct nfs_call *call, const void *in)
     const bool is_same = is_his && client->boot == args->verifier;
     if ((args->flags & EXCHANGE_UPDATE) && !is_same)
         return !client ? -ENOENT : is_his ? V4_NOT_SAME : -EPERM;
-    if (is_taken(call, client))
+    if (is_taken(client, v4_principal(call)))
         return V4_CLID_INUSE;
     if (!is_same)
         client = client_new_for(call, name, args->verifier);

@@ -205,7 +205,8 @@ int v4_op_create_session(struct nfs_call *call, const void *in)
     if (result == 0)
         call_put(call, create_session4_res, &client->created);
     fiber_mutex_unlock(&client->confirming);
-    v4_client_renew(client);
+    if (client->confirmed) /* else calls that fail would keep it for ever */
+        v4_client_renew(client);
     v4_client_put(client);
     return result;
 }

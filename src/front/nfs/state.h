@@ -54,7 +54,8 @@ struct v4_client *v4_client_named(struct nfs_gateway *gateway, uint64_t name);
 void v4_client_renew(struct v4_client *client);
 /* R1 in roster.c. Call it again when former or denies have changed. */
 may_yield must_check int v4_client_enter(struct v4_client *client);
-/* The client takes the place of an earlier one with its name. The caller holds confirming. */
+/* The client takes the place of an earlier one with its name. The caller holds confirming.
+ * V4_CLID_INUSE: the name belongs to another principal. */
 may_yield must_check int v4_client_confirm(struct v4_client *client);
 /* 4.0: connect for callbacks, in the background. */
 void v4_client_probe(struct v4_client *client);
