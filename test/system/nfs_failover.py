@@ -8,7 +8,7 @@ import time
 
 import cluster
 from cluster import check, wait_for
-from nfs_lab import ANNA, MIB, Lab, LocalLocks, contents, meanwhile, put_file, same
+from nfs_lab import ANNA, BERT, MIB, Lab, LocalLocks, contents, meanwhile, put_file, same
 from nfs_rpc import PATIENCE_S, Connection, of_universal, unpack, user
 from nfs_wire3 import FILE_SYNC, UNSTABLE, Client3, LockHost, expect, next_of, patiently
 from nfs_wire4 import (ALL, ANONYMOUS, FF_DEVICE, FF_LAYOUT, FLEX_FILES, NO_DELEGATION, READ, WRITE, Client4, Owner,
@@ -28,6 +28,10 @@ class Holder:
         self.file = self.client.open(self.client.find("data/" + folder), "file")
         expect(self.client.lock(self.file, self.owner, offset, 10))
 
+    def thief(self, gateway):
+        """Another user, who wants its name."""
+        return Client4(gateway.connect(), self.client.minor, self.client.name, auth=user(BERT))
+
     def move(self, gateway):
         """It learns that its state is lost, and reclaims it."""
         client, old = self.client, self.file
@@ -38,7 +42,10 @@ class Holder:
         else:
             expect(client.run(), "BADSESSION")
             expect(patiently(lambda: client.create_session(client.identity.sequence + 1)), "STALE_CLIENTID")
+        expect(self.thief(gateway).apply()(), "CLID_INUSE")
         client.register(complete=False)
+        if client.minor > 0:
+            expect(self.thief(gateway).exchange_id(), "CLID_INUSE")
         self.file, self.owner = client.open(old.fh, CLAIM_PREVIOUS, owner=Owner(old.owner.name)), Owner(self.owner.name)
         expect(client.lock(self.file, self.owner, self.offset, 10, reclaim=True))
 
@@ -223,6 +230,8 @@ def moving(lab):
     path = lab.folder("moving") + "/file"
     with LocalLocks(path) as local:
         holders = [Holder(doomed, minor, "moving", 10 * minor) for minor in (0, 1)]
+        for holder in holders:
+            expect(holder.thief(heir).apply()(), "CLID_INUSE")
         rival = heir.v4(1)
         rivals_file = rival.open(rival.find("data/moving"), "file")
 

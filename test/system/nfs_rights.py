@@ -21,7 +21,7 @@ from nfs_rpc import (AUTH_SYS, PATIENCE_S, RPCSEC_GSS, Auth, Closed, Connection,
                      user)
 from nfs_wire3 import (DIR, FILE_SYNC, GUARDED, MAY_DELETE, MAY_EXECUTE, MAY_EXTEND, MAY_LOOKUP, MAY_MODIFY, MAY_READ,
                        MOUNT, NFS3, SERVER_TIME, Client3, LockHost, expect, sattr)
-from nfs_wire4 import ANONYMOUS, FLEX_FILES, NFS4, READ, WRITE, Client4, create, op
+from nfs_wire4 import ANONYMOUS, FLEX_FILES, NFS4, READ, WRITE, Client4, Owner, create, op
 
 REALM, SERVICE, PASSWORD = "NFS.TEST", "nfs/gateway.test", "sesame"
 KRB5_OID = bytes.fromhex("2a864886f712010202")
@@ -244,6 +244,17 @@ def forging(lab):
         expect(trusted.CREATE(found.fh, "x", (GUARDED, sattr())), "ACCES")
 
 
+def squatting(lab):
+    """A user's own program has a client's name first, at another gateway. It gets nothing of that client."""
+    put_file(lab.folder("squatting") + "/file", mode=0o666)
+    squatter = lab.gateways[2].v4(0, port=0)
+    client, owner = lab.gateways[1].v4(0, squatter.name), Owner()
+    expect(client.lock(client.open(client.find("guests/squatting"), "file"), owner, 0, 1))
+    his = squatter.open(squatter.find("guests/squatting"), "file", deny=WRITE)  # a denial is noted in the roster
+    expect(squatter.lock(his, Owner(owner.name), 0, 1), "DENIED")
+    expect(Client4(squatter.connection, 0, client.name).apply()(), "CLID_INUSE")
+
+
 def refusing(lab):
     """One user's refused write does not make all clients write again."""
     lab.demo.claudefs("quota", "set", "/data", "--user", "1077", "bytes=1M")
@@ -444,8 +455,9 @@ def test():
         "-addext", "subjectAltName=IP:127.0.0.11", "-keyout", key, "-out", certificate)
     lab.gateway(1, "--keytab", start_kdc(lab.demo.scratch), "--tls-cert", certificate, "--tls-key", key)
     lab.gateway(2)
-    lab.run(users3, users4, squashing, read_only, addresses, forging, refusing, (kerberos, Gss.NONE), (kerberos, Gss.INTEGRITY),
-            (kerberos, Gss.PRIVACY), flavors, tampering, tls, removing)
+    lab.run(users3, users4, squashing, read_only, addresses, forging, squatting, refusing,
+            (kerberos, Gss.NONE), (kerberos, Gss.INTEGRITY), (kerberos, Gss.PRIVACY), flavors, tampering, tls,
+            removing)
 
 
 cluster.main(test)

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Two NFS gateways and a FUSE mount on one file: contents, delegations, locks, trunking, and silent clients."""
 import concurrent.futures
+import contextlib
 import fcntl
 import itertools
 import os
@@ -323,6 +324,25 @@ def expiring(lab):
         expect(again.try_open(files[3].fh, (1, 0)), "NO_GRACE")
 
 
+def renaming(lab):
+    """A name is free for another principal when its client has expired, or when its dead gateway's grace has ended."""
+    doomed, heir = lab.gateway(4), lab.gateways[3]
+    silent, orphan = heir.v4(0), doomed.v4(1)
+    doomed.end()
+
+    def confirm(client, gateway):
+        with contextlib.closing(gateway.connect()) as connection:
+            return Client4(connection, client.minor, client.name, auth=user(1000)).apply()()
+
+    def grace_is_over():
+        Client4(silent.connection, 0, silent.name).apply()  # this one is never confirmed
+        return confirm(orphan, heir).status == "OK"
+    expect(confirm(silent, lab.gateways[1]), "CLID_INUSE")
+    expect(confirm(orphan, heir), "CLID_INUSE")
+    wait_for(grace_is_over, PATIENCE_S, "the end of grace", 0.2)
+    wait_for(lambda: confirm(silent, lab.gateways[1]).status == "OK", PATIENCE_S, "the end of a lease", 0.2)
+
+
 def test():
     lab = Lab()
     lab.export("data", "--squash", "none")
@@ -330,7 +350,7 @@ def test():
     lab.gateway(2)
     lab.gateway(3, "--lease", f"{SHORT_LEASE_S}s")
     lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, many_ranges, waiting, cancelling, trunking,
-            keeping, expiring)
+            keeping, expiring, renaming)
 
 
 cluster.main(test)

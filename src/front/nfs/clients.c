@@ -8,13 +8,18 @@
  * K1. A name has at most one confirmed client, and one that is not.
  * K2. A client may reclaim for one lease, if the roster has its name and its boot.
  * K3. A client of 4.1 whose gateway lives is passed on to it, so it has one id at all gateways.
- * K4. A name that has state belongs to its principal. Names are easy to guess, so under AUTH_SYS
- *     the user counts, and whether his port vouches for him. The earlier client may get state
- *     between the two steps, so the second one decides. Nothing yields between that and its end.
+ * K4. A name that has state, or may reclaim some, belongs to its principal. Names are easy to
+ *     guess, so under AUTH_SYS the user counts, and whether his port vouches for him. The earlier
+ *     client may get state between the two steps, so the second one decides. Nothing yields between
+ *     that decision and the earlier client's end.
  * K5. A client whose call is being served does not expire: the cluster may be what it waits for.
  *     Nor does any while the gateway hears nobody.
  * K6. A client is confirmed only when earlier ones with its name have ended. Their owners have the
- *     same numbers, so they would give back its locks. */
+ *     same numbers, so they would give back its locks.
+ * K7. A name that another gateway has entered belongs to that entry's principal, unless anybody can
+ *     claim to be him. If that gateway is dead, the end of its grace period removes the entry.
+ * K8. An entry goes with the last client of its name, confirmed or not. Else K7 would keep the name
+ *     for as long as the gateway lives. */
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
@@ -23,6 +28,7 @@
 #include "front/nfs/v4.h"
 
 enum { CLIENTS_MAX = 1 << 16, UNCONFIRMED_MAX = 1024 };
+enum { PRINCIPAL_KINDS = 3, PRINCIPAL_USERS_PORT = 2 }; /* the low bits of v4_principal */
 enum {
     EXCHANGE_METADATA_SERVER = 0x20000,
     EXCHANGE_UPDATE = 0x40000000,
@@ -109,7 +115,15 @@ uint64_t v4_principal(const struct nfs_call *call)
     const struct nfs_caller *caller = &call->caller;
     if (caller->principal)
         return caller->principal;
-    return (uint64_t)caller->uid << 2 | (caller->way.peer.port >= NFS_PORT_OF_USERS ? 2 : 0);
+    return (uint64_t)caller->uid << 2 |
+           (caller->way.peer.port >= NFS_PORT_OF_USERS ? PRINCIPAL_USERS_PORT : 0);
+}
+
+/* K7 */
+static bool is_taken_elsewhere(const struct v4_client *client, const struct roster_entry *entry)
+{
+    return entry->gateway != client->gateway->number && entry->principal != client->principal &&
+           (entry->principal & PRINCIPAL_KINDS) != PRINCIPAL_USERS_PORT;
 }
 
 bool v4_client_may_reclaim(const struct v4_client *client)
@@ -120,7 +134,8 @@ bool v4_client_may_reclaim(const struct v4_client *client)
 /* K4 */
 static bool is_taken(const struct v4_client *client, uint64_t principal)
 {
-    return client && client->principal != principal && client->state_count > 0;
+    return client && client->principal != principal &&
+           (client->state_count > 0 || v4_client_may_reclaim(client));
 }
 
 /* ---- ending ---------------------------------------------------------------------------------- */
@@ -137,42 +152,62 @@ static void unlist(struct v4_client *client)
     sessions_end(client);
 }
 
-/* One that is not confirmed has nothing. NULL is fine. */
-static void drop(struct v4_client *client)
-{
-    if (client)
-        unlist(client);
-    v4_client_put(client);
-}
-
 static void end_begin(struct v4_client *client)
 {
     unlist(client);
     list_push_back(&client->gateway->clients->ending, &client->link);
 }
 
-static may_yield void end_finish(struct v4_client *client, bool leaves_roster)
+/* K8 */
+static may_yield void leave_roster(struct v4_client *client)
+{
+    fiber_mutex_lock(&client->confirming); /* its entry may be on its way */
+    fiber_mutex_unlock(&client->confirming);
+    struct v4_client *heir = named(client->gateway, client->name, false);
+    if (heir)
+        heir->is_entered = true;
+    else if (!named(client->gateway, client->name, true))
+        roster_remove(client->gateway, (struct roster_key){ROSTER_V4, client->name});
+}
+
+static may_yield void end_finish(struct v4_client *client)
 {
     while (!list_empty(&client->states))
         state_end(list_first(&client->states, struct v4_state, link));
-    if (leaves_roster && !named(client->gateway, client->name, true) &&
-        !named(client->gateway, client->name, false))
-        roster_remove(client->gateway, (struct roster_key){ROSTER_V4, client->name});
+    if (client->is_entered)
+        leave_roster(client);
     list_remove(&client->link);
     waitq_wake_all(&client->gateway->clients->ended);
     v4_client_put(client);
 }
 
-static may_yield void end(struct v4_client *client, bool leaves_roster)
+static may_yield void end(struct v4_client *client)
 {
     end_begin(client);
-    end_finish(client, leaves_roster);
+    end_finish(client);
 }
 
 /* It may wait for a group that is down. Other clients expire meanwhile. */
 static may_yield void expire_fiber(void *arg)
 {
-    end_finish(arg, true);
+    end_finish(arg);
+}
+
+static void expire(struct v4_client *client)
+{
+    end_begin(client);
+    fiber_spawn("nfs-expire", expire_fiber, client);
+}
+
+/* One that is not confirmed has an entry at most. NULL is fine. */
+static void drop(struct v4_client *client)
+{
+    if (client && client->is_entered) {
+        expire(client);
+    } else if (client) {
+        unlist(client);
+        v4_client_put(client);
+    }
 }
 
 static bool is_ending(const struct v4_clients *clients, uint64_t name)
@@ -185,10 +220,10 @@ static bool is_ending(const struct v4_clients *clients, uint64_t name)
     return false;
 }
 
-/* K6 */
+/* K6. The client's own end waits for the caller. */
 static may_yield void await_ends(const struct v4_client *client)
 {
-    while (is_ending(client->gateway->clients, client->name))
+    while (!client->ended && is_ending(client->gateway->clients, client->name))
         (void)waitq_wait(&client->gateway->clients->ended, 0); /* no deadline */
 }
 
@@ -222,8 +257,7 @@ static may_yield void sweep_fiber(void *arg)
             net_addr_print(&client->way.peer, peer);
             if (client->state_count > 0)
                 log_info("nfs-expired", "client=%s states=%u", peer, client->state_count);
-            end_begin(client);
-            fiber_spawn("nfs-expire", expire_fiber, client);
+            expire(client);
             fiber_yield();
         }
     }
@@ -256,6 +290,7 @@ static struct v4_client *client_new_for(struct nfs_call *call, uint64_t name, ui
                                  .refs = 1,
                                  .renewed_ns = env_now_ns(),
                                  .has_sessions = call->compound->head.minor > 0};
+    client->owner_seed = nfs_digest(gateway, name, slice_of(&client->principal, sizeof(uint64_t)));
     fiber_mutex_init(&client->confirming);
     list_init(&client->states);
     list_init(&client->owners);
@@ -270,16 +305,36 @@ static struct v4_client *client_new_for(struct nfs_call *call, uint64_t name, ui
     return client;
 }
 
-int v4_client_enter(struct v4_client *client)
+static may_yield int enter(struct v4_client *client)
 {
     const struct roster_entry entry = {.flags = client->denies ? ROSTER_DENIES : 0,
                                        .former = client->former,
                                        .boot = client->boot,
                                        .principal = client->principal,
                                        .way = client->way};
+    client->is_entered = true;
     return roster_write(client->gateway, (struct roster_key){ROSTER_V4, client->name}, entry) < 0
                ? V4_DELAY
                : 0;
+}
+
+int v4_client_enter(struct v4_client *client)
+{
+    struct roster_entry entry;
+    fiber_mutex_lock(&client->confirming); /* K8 */
+    const int found =
+        roster_read(client->gateway, (struct roster_key){ROSTER_V4, client->name}, &entry);
+    int result = found < 0 && found != -ENOENT ? V4_DELAY : 0;
+    if (result == 0 && !client->ended && !(found == 0 && is_taken_elsewhere(client, &entry)))
+        result = enter(client);
+    fiber_mutex_unlock(&client->confirming);
+    return result;
+}
+
+static may_yield void mourn_if_dead(struct nfs_gateway *gateway, const struct roster_entry *entry)
+{
+    if (!trunk_reach(gateway, entry->gateway, &entry->way.local))
+        roster_mourn(gateway, entry->gateway, &entry->way.local);
 }
 
 /* K4. While the client has not ended, no other one with its name can be confirmed (K1). */
@@ -291,7 +346,7 @@ static may_yield int end_earlier(const struct v4_client *client)
     if (is_taken(earlier, client->principal))
         return V4_CLID_INUSE;
     if (earlier)
-        end(earlier, false);
+        end(earlier);
     return client->ended ? V4_STALE_CLIENTID : 0;
 }
 
@@ -303,6 +358,10 @@ int v4_client_confirm(struct v4_client *client)
     int result = roster_read(gateway, (struct roster_key){ROSTER_V4, client->name}, &entry);
     if (result < 0 && result != -ENOENT)
         return V4_DELAY;
+    if (result == 0 && is_taken_elsewhere(client, &entry)) {
+        mourn_if_dead(gateway, &entry);
+        return V4_CLID_INUSE;
+    }
     if (result == 0 && entry.gateway != gateway->number && entry.boot == client->boot &&
         entry.principal == client->principal) { /* K2 */
         client->reclaims_until_ns = env_now_ns() + gateway->options.lease_ns;
@@ -313,9 +372,9 @@ int v4_client_confirm(struct v4_client *client)
     const bool was_elsewhere = client->reclaims_until_ns != 0;
     result = end_earlier(client);
     if (result == 0)
-        result = v4_client_enter(client);
-    if (was_elsewhere && !trunk_reach(gateway, entry.gateway, &entry.way.local))
-        roster_mourn(gateway, entry.gateway, &entry.way.local);
+        result = enter(client);
+    if (was_elsewhere)
+        mourn_if_dead(gateway, &entry);
     await_ends(client);
     if (result != 0 || client->ended)
         return result != 0 ? result : V4_STALE_CLIENTID;
@@ -333,6 +392,13 @@ static may_yield int name_of(struct nfs_call *call, struct slice text, uint64_t 
     return exports_know(call) ? 0 : -EACCES;
 }
 
+/* K4. One that is being confirmed may have its right to reclaim already. */
+static bool is_name_taken(const struct nfs_call *call, uint64_t name)
+{
+    return is_taken(named(call->gateway, name, true), v4_principal(call)) ||
+           is_taken(named(call->gateway, name, false), v4_principal(call));
+}
+
 /* ---- 4.0 ------------------------------------------------------------------------------------- */
 
 int v4_op_setclientid(struct nfs_call *call, const void *in)
@@ -344,7 +410,7 @@ int v4_op_setclientid(struct nfs_call *call, const void *in)
         return result;
     call->compound->changes = true; /* not before: a stranger would push out the kept replies */
     struct v4_client *client = named(call->gateway, name, true);
-    if (is_taken(client, v4_principal(call))) {
+    if (is_name_taken(call, name)) {
         call_put(call, netaddr4, &(struct netaddr4){.netid = {NULL, 0}});
         return V4_CLID_INUSE;
     }
@@ -463,7 +529,7 @@ int v4_op_exchange_id(struct nfs_call *call, const void *in)
     const bool is_same = is_his && client->boot == args->verifier;
     if ((args->flags & EXCHANGE_UPDATE) && !is_same)
         return !client ? -ENOENT : is_his ? V4_NOT_SAME : -EPERM;
-    if (is_taken(client, v4_principal(call)))
+    if (is_name_taken(call, name))
         return V4_CLID_INUSE;
     if (!is_same)
         client = client_new_for(call, name, args->verifier);
@@ -482,7 +548,7 @@ int v4_op_destroy_client(struct nfs_call *call, const void *in)
         return V4_WRONG_CRED;
     if (client->session_count > 0 || client->state_count > client->revoked_count)
         return V4_CLIENTID_BUSY;
-    end(client, client->confirmed);
+    end(client);
     return 0;
 }
 

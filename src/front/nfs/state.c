@@ -50,7 +50,7 @@ uint32_t states_count(const struct v4_states *states, enum v4_kind kind)
 
 uint64_t owner_number(const struct v4_client *client, struct slice name, enum v4_kind kind)
 {
-    return nfs_digest(client->gateway, client->name + kind, name);
+    return nfs_digest(client->gateway, client->owner_seed + kind, name);
 }
 
 static void owner_free(struct v4_owner *owner)

@@ -18,12 +18,14 @@ struct v4_client {
     uint64_t name; /* in the roster; the same at all gateways */
     uint64_t boot; /* its verifier */
     uint64_t principal;
+    uint64_t owner_seed; /* of name and principal: no other principal gets its owners' locks */
     struct stream_way way;
     uint32_t refs;
     uint32_t calls; /* that are being served */
     uint64_t renewed_ns;
     bool has_sessions; /* 4.1 and later */
     bool confirmed, ended;
+    bool is_entered; /* the roster may have its name as this gateway's */
     struct fiber_mutex confirming;
     uint32_t former; /* as in the roster */
     uint64_t reclaims_until_ns;
@@ -52,7 +54,7 @@ struct v4_client *v4_client_find(struct nfs_gateway *gateway, uint64_t id);
 /* The confirmed one with this name. Borrowed, or NULL. */
 struct v4_client *v4_client_named(struct nfs_gateway *gateway, uint64_t name);
 void v4_client_renew(struct v4_client *client);
-/* R1 in roster.c. Call it again when former or denies have changed. */
+/* R1 in roster.c. Call it when former or denies have changed. Another principal's entry stays. */
 may_yield must_check int v4_client_enter(struct v4_client *client);
 /* The client takes the place of an earlier one with its name. The caller holds confirming.
  * V4_CLID_INUSE: the name belongs to another principal. */
