@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: MIT
 """Who may do what through an NFS gateway: users, squashing, addresses, ports, forged handles, Kerberos and TLS."""
 import atexit
+import fcntl
 import itertools
 import os
 import pwd
+import socket
 import ssl
+import struct
 import subprocess
 import sys
 
@@ -27,6 +30,8 @@ REALM, SERVICE, PASSWORD = "NFS.TEST", "nfs/gateway.test", "sesame"
 KRB5_OID = bytes.fromhex("2a864886f712010202")
 KRB5_FLAVOR = 390003  # krb5i and krb5p follow (RFC 2623)
 TRUSTED = "127.0.0.7"  # only this client may use the exports `private` and `whole`
+OUTSIDER = "192.0.2.1"  # no export is for it
+SET_ADDRESS = 0x8916  # SIOCSIFADDR
 ALL_RIGHTS = 0x3f
 
 
@@ -439,6 +444,44 @@ def tls(lab):
         raise Failure("a call that came in the clear counts as one under TLS")
 
 
+def kept_results(lab):
+    """The results in a slot go only to a caller who could have asked for them."""
+    gateway, authority = lab.gateways[1], os.path.join(lab.demo.scratch, "tls.crt")
+    client = Client4(gateway.connect(source=TRUSTED).start_tls(NFS4, authority), 1).register()
+    for export in ("data", "private"):
+        put_file(lab.path(export, "kept_results"), b"secret")
+
+    def secure(**options):
+        return gateway.connect(**options).start_tls(NFS4, authority)
+
+    def repeated(exports, connection):
+        reads = [step for export in exports
+                 for step in (op.PUTFH(client.find(export + "/kept_results")), op.READ(ANONYMOUS, 0, 6))]
+        expect(client.run(*reads))
+        return client.bare(op.SEQUENCE(client.session, client.sequence, 0, 0, False), connection=connection)
+    for exports, connection in ((["tls"], gateway.connect(source=TRUSTED)), (["data"], secure(source=TRUSTED, port=0)),
+                                (["private"], secure()), (["private", "data"], secure()),
+                                (["data", "private"], secure())):
+        expect(repeated(exports, connection), "SEQ_FALSE_RETRY")
+    for exports, connection in ((["tls"], secure()), (["private", "data"], secure(source=TRUSTED))):
+        same(expect(repeated(exports, connection)).READ.data, b"secret", "a repetition on another connection")
+
+
+def outsiders(lab):
+    """A machine without an export cannot use a session. Its own machine can, and so hears that its export is gone."""
+    with socket.socket() as any_socket:
+        fcntl.ioctl(any_socket, SET_ADDRESS,
+                    struct.pack("16sH2x4s16x", b"lo:1", socket.AF_INET, socket.inet_aton(OUTSIDER)))
+    gateway = lab.gateways[1]
+    expect(gateway.v4(1).run(connection=gateway.connect(source=OUTSIDER)), "ACCES")
+    lab.export("outside", volume="/data", clients=OUTSIDER)
+    wait_for(lambda: gateway.v3(source=OUTSIDER).try_mount("/outside").status == "OK", PATIENCE_S, "the new export")
+    client = gateway.v4(1, source=OUTSIDER)
+    top = client.find("outside")
+    lab.demo.claudefs("export", "remove", "outside", "--keys", lab.keys)
+    wait_for(lambda: client.at(top).status == "STALE", PATIENCE_S, "the end of the export")
+
+
 def test():
     lab = Lab()
     lab.export("data", "--squash", "none")
@@ -457,7 +500,7 @@ def test():
     lab.gateway(2)
     lab.run(users3, users4, squashing, read_only, addresses, forging, squatting, refusing,
             (kerberos, Gss.NONE), (kerberos, Gss.INTEGRITY), (kerberos, Gss.PRIVACY), flavors, tampering, tls,
-            removing)
+            kept_results, outsiders, removing)
 
 
 cluster.main(test)

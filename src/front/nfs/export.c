@@ -132,6 +132,8 @@ int export_admit(struct nfs_call *call, const struct nfs_export *export)
 {
     const struct map_key *key = export_key(export);
     const struct nfs_caller *caller = &call->caller;
+    call->asked.several |= call->asked.export && call->asked.export != export;
+    call->asked.export = export;
     if (!key)
         return -ESTALE;
     const uint32_t flags = key->export.flags;

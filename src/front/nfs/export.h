@@ -31,7 +31,7 @@ may_yield struct nfs_export *export_named(struct nfs_call *call, struct slice na
 bool export_is_for(const struct nfs_call *call, const struct nfs_export *export);
 may_yield bool exports_know(struct nfs_call *call);
 /* May he use it now? -ESTALE: it was removed; -EACCES: not from his address or port;
- * -EKEYREJECTED: not with this proof of who he is. */
+ * -EKEYREJECTED: not with this proof of who he is. The export is noted in call->asked. */
 must_check int export_admit(struct nfs_call *call, const struct nfs_export *export);
 /* Its flavors, as MOUNT numbers them, the strongest first. Returns how many. */
 enum { EXPORT_FLAVORS_MAX = 4, FLAVOR_KRB5 = 390003 };

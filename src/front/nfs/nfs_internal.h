@@ -64,12 +64,19 @@ struct nfs_caller {
     uint32_t groups[META_GROUPS_MAX];
 };
 
+/* The exports that were asked to admit a call. */
+struct nfs_asked {
+    const struct nfs_export *export; /* the last one, or NULL */
+    bool several;
+};
+
 struct nfs_call {
     struct nfs_gateway *gateway;
     struct nfs_link *link; /* NULL: it came in a datagram, or from another gateway */
     bool passed;           /* from another gateway */
     struct nfs_caller caller;
     struct client_cred cred; /* of the caller */
+    struct nfs_asked asked;
     struct onc_call head;
     struct buf *request; /* the arguments lie in it */
     XDR in;

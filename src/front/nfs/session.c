@@ -6,14 +6,16 @@
  *
  * Invariants.
  * E1. No compound is served twice in a slot. If its results were not kept, the repetition hears so.
- * E2. Kept results go only to the user who asked for them.
+ * E2. Kept results go only to the user who asked for them, with the same proof. At another address
+ *     he gets them only if they are of one export at most, and that export admits him there.
  * E3. All slots together keep CACHED_MAX bytes at most. Above that, compounds that ask for their
  *     results to be kept are delayed.
  * E4. A callback has the one slot of the back channel.
+ * E5. A session serves only addresses that have an export, and its client's own. That one has to
+ *     hear that its last export is gone.
  *
  * Limits. Slots are in this gateway's memory. After its death a client has a new session, and may
  * repeat there what the dead one has done. */
-#include "base/hash.h"
 #include "base/mem.h"
 #include "front/nfs/link.h"
 #include "front/nfs/roster.h"
@@ -34,8 +36,11 @@ enum { STATUS_CALLBACKS_DOWN = 1, STATUS_REVOKED = 0x40 };
 struct v4_slot {
     uint32_t sequence;
     bool busy, used;
-    uint64_t user;
-    void *results; /* NULL: they were not kept */
+    uint32_t proof; /* of who has asked, */
+    uint64_t principal;
+    struct net_addr peer;
+    struct nfs_asked asked; /* and for which exports */
+    void *results;          /* NULL: they were not kept */
     uint32_t bytes;
 };
 
@@ -87,22 +92,36 @@ void sessions_end(struct v4_client *client)
         session_end(list_first(&client->sessions, struct v4_session, link));
 }
 
-/* 0, or as v4_pass. */
+static bool is_at(const struct nfs_call *call, const struct net_addr *machine)
+{
+    return memcmp(call->caller.way.peer.ip, machine->ip, sizeof machine->ip) == 0;
+}
+
+static struct v4_session *own_session(struct nfs_gateway *gateway, const struct sessionid4 *id)
+{
+    const struct v4_client *client = v4_client_named(gateway, id->name);
+    struct v4_session *session;
+    if (!client || id->gateway != gateway->number)
+        return NULL;
+    list_for_each (session, &client->sessions, link) {
+        if (session->id.number == id->number)
+            return session;
+    }
+    return NULL;
+}
+
+/* 0, -EACCES, or as v4_pass. */
 static may_yield int session_of(struct nfs_call *call, const struct sessionid4 *id,
                                 struct v4_session **ret_session)
 {
     struct nfs_gateway *gateway = call->gateway;
-    struct v4_client *client =
-        id->gateway == gateway->number ? v4_client_named(gateway, id->name) : NULL;
-    struct v4_session *session;
+    const struct v4_session *session = own_session(gateway, id);
     struct roster_entry entry;
-    if (client) {
-        list_for_each (session, &client->sessions, link) {
-            *ret_session = session;
-            if (session->id.number == id->number)
-                return 0;
-        }
-    }
+    if (session && !is_at(call, &session->client->way.peer) && !exports_know(call)) /* E5 */
+        return -EACCES; /* after V4_BADSESSION, a client would make sessions for ever */
+    *ret_session = own_session(gateway, id); /* it may have ended meanwhile */
+    if (*ret_session)
+        return 0;
     if (id->gateway == gateway->number || call->passed || !exports_know(call))
         return V4_BADSESSION;
     if (!trunk_knows(gateway, id->gateway) &&
@@ -257,15 +276,20 @@ int v4_op_backchannel(struct nfs_call *call, const void *in)
 
 /* ---- slots ----------------------------------------------------------------------------------- */
 
-static uint64_t user_of(const struct nfs_call *call)
+/* E2 */
+static bool may_repeat(struct nfs_call *call, const struct v4_slot *slot)
 {
-    return hash_u64(call->caller.principal) ^ call->caller.uid;
+    const struct nfs_asked *asked = &slot->asked;
+    if (slot->principal != v4_principal(call) || slot->proof != call->caller.proof)
+        return false;
+    return is_at(call, &slot->peer) ||
+           (!asked->several && (!asked->export || export_admit(call, asked->export) == 0));
 }
 
-/* E1, E2 */
+/* E1 */
 static int repeat(struct nfs_call *call, const struct v4_slot *slot)
 {
-    if (slot->user != user_of(call))
+    if (!may_repeat(call, slot))
         return V4_SEQ_FALSE_RETRY;
     if (!slot->results)
         return V4_RETRY_UNCACHED_REP;
@@ -297,7 +321,12 @@ int v4_op_sequence(struct nfs_call *call, const void *in)
     if (args->cache && call->gateway->cached_bytes - slot->bytes >= CACHED_MAX) /* E3 */
         return V4_DELAY;
     slot_clear(call->gateway, slot);
-    *slot = (struct v4_slot){args->slot.sequence, true, true, user_of(call), NULL, 0};
+    *slot = (struct v4_slot){.sequence = args->slot.sequence,
+                             .busy = true,
+                             .used = true,
+                             .proof = call->caller.proof,
+                             .principal = v4_principal(call),
+                             .peer = call->caller.way.peer};
     session->refs++;
     client->calls++;
     compound->client = client;
@@ -329,6 +358,7 @@ void session_finish(struct nfs_call *call)
         slot->bytes = results.bytes;
         call->gateway->cached_bytes += results.bytes;
     }
+    slot->asked = call->asked;
     slot->busy = false;
     compound->client->calls--;
     v4_client_renew(compound->client);
