@@ -200,6 +200,17 @@ def addresses(lab):
     check(not is_refused(high.connection, high.mount("/guests")), "an export for any port")
 
 
+def kept_replies(lab):
+    """A user's own program does not get the reply that was kept for its machine."""
+    gateway = lab.gateways[1]
+    top, xid = gateway.v3().mount("/data"), gateway.connect().new_xid()
+
+    def make(**options):
+        return gateway.connect(**options).call(NFS3, "MKDIR", top, "kept_replies", sattr(), xid=xid)
+    same(expect(make()), make(), "a repetition from another port")
+    expect(make(port=0), "ACCES")
+
+
 def forging(lab):
     """No handle leads out of its export, whatever is mixed into it."""
     client, trusted = lab.gateways[1].v3(), lab.gateways[1].v3(source=TRUSTED)
@@ -498,7 +509,7 @@ def test():
         "-addext", "subjectAltName=IP:127.0.0.11", "-keyout", key, "-out", certificate)
     lab.gateway(1, "--keytab", start_kdc(lab.demo.scratch), "--tls-cert", certificate, "--tls-key", key)
     lab.gateway(2)
-    lab.run(users3, users4, squashing, read_only, addresses, forging, squatting, refusing,
+    lab.run(users3, users4, squashing, read_only, addresses, kept_replies, forging, squatting, refusing,
             (kerberos, Gss.NONE), (kerberos, Gss.INTEGRITY), (kerberos, Gss.PRIVACY), flavors, tampering, tls,
             kept_results, outsiders, removing)
 

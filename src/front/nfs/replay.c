@@ -5,15 +5,20 @@
  * would fail. So a call is known by the client's address, the user, its xid and its first bytes. A
  * repetition waits for the first one, and gets its results.
  *
+ * No export admits a repetition. So all that an export looks at is part of the key, and the key is
+ * a hash under a secret: nobody can make a call that has another call's key.
+ *
  * Limits. KEPT_MAX replies of up to BYTES_MAX, for KEPT_NS, in this gateway alone. */
-#include "base/hash.h"
 #include "base/mem.h"
+#include "base/siphash.h"
 #include "front/nfs/nfs_internal.h"
 
 enum { KEPT_MAX = 16384, BYTES_MAX = 2048, HASHED_BYTES = 512 };
+enum { IP_WORDS = 2, HEAD_WORDS = IP_WORDS + 8 }; /* what is hashed before the arguments */
 #define KEPT_NS (300 * NS_PER_S)
 
 struct nfs_replays {
+    struct siphash_key secret;
     struct htable table;
     struct list kept; /* the oldest first */
     uint32_t kept_count;
@@ -31,6 +36,7 @@ struct nfs_replay {
 struct nfs_replays *replays_new(void)
 {
     struct nfs_replays *replays = mem_zalloc(sizeof *replays);
+    replays->secret = (struct siphash_key){{env_entropy_u64(), env_entropy_u64()}};
     htable_init(&replays->table);
     list_init(&replays->kept);
     waitq_init(&replays->ended);
@@ -41,12 +47,20 @@ static uint64_t key_of(struct nfs_call *call)
 {
     const struct slice arguments = call_rest(call);
     const struct nfs_caller *caller = &call->caller;
-    const uint64_t words[] = {call->head.xid, call->head.program_version, call->head.procedure,
-                              caller->uid,    caller->principal,          caller->proof,
-                              arguments.bytes};
-    uint64_t key = hash_bytes(words, sizeof words, call->gateway->number);
-    key = hash_bytes(caller->way.peer.ip, sizeof caller->way.peer.ip, key);
-    return hash_bytes(arguments.data, MIN(arguments.bytes, (uint32_t)HASHED_BYTES), key);
+    const uint32_t bytes = MIN(arguments.bytes, (uint32_t)HASHED_BYTES);
+    uint64_t words[HEAD_WORDS + HASHED_BYTES / 8] = {[IP_WORDS] = call->head.xid,
+                                                     call->head.program_version,
+                                                     call->head.procedure,
+                                                     caller->uid,
+                                                     caller->principal,
+                                                     caller->proof,
+                                                     caller->way.peer.port < NFS_PORT_OF_USERS,
+                                                     arguments.bytes};
+    _Static_assert(sizeof caller->way.peer.ip == IP_WORDS * sizeof *words, "the address is first");
+    memcpy(words, caller->way.peer.ip, sizeof caller->way.peer.ip);
+    if (bytes > 0)
+        memcpy(words + HEAD_WORDS, arguments.data, bytes);
+    return siphash(&call->gateway->replays->secret, words, HEAD_WORDS + (bytes + 7) / 8);
 }
 
 static void forget(struct nfs_replays *replays, struct nfs_replay *replay)
