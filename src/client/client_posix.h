@@ -40,7 +40,8 @@ may_yield must_check int client_file_getattr(struct client_file *file,
                                              const struct client_cred *cred,
                                              struct wire_attr *ret_attr);
 /* Call before the bytes of a file change, and after: it loses its capabilities, and unless cred is
- * root's, its set-id bits. Asks nobody if it has neither. Errors as client_setattr. */
+ * root's in the cluster (after squash and id map), its set-id bits. Asks nobody if it has neither.
+ * Errors as client_setattr. */
 may_yield must_check int client_disarm(struct client *client, const struct client_cred *cred,
                                        const struct wire_attr *attr);
 /* False: client_fallocate answers this mode with -EOPNOTSUPP. */

@@ -23,6 +23,7 @@
 
 #include "base/mem.h"
 #include "client/client_internal.h"
+#include "map/rights.h"
 
 enum { PATH_BYTES_MAX = 4096, OPEN_TRIES = 64 };
 
@@ -108,7 +109,8 @@ int client_disarm(struct client *client, const struct client_cred *cred,
     const bool set_gid = (attr->mode & S_ISGID) && (attr->mode & S_IXGRP);
     struct wire_attr after;
     int result = 0;
-    if (cred->uid != 0 && ((attr->mode & S_ISUID) || set_gid))
+    if (((attr->mode & S_ISUID) || set_gid) &&
+        map_rights_id_in(client_rights(client), MAP_ID_USER, cred->uid) != 0)
         result = client_setattr(client, &writer, attr->ino, &set, &after);
     if (result == 0 && (attr->flags & ATTR_CAPABLE))
         result = client_removexattr(client, &writer, attr->ino,

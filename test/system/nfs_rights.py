@@ -160,6 +160,19 @@ def squashing(lab):
     same(fourth.attrs(fourth.open(top, "new", how=create()).fh, "owner"), {"owner": str(NOBODY)}, "root in NFS 4")
 
 
+def set_id(lab):
+    """Only who is root in the cluster keeps the set-id bits of a file that he changes."""
+    path, root = lab.folder("set_id") + "/file", lab.gateways[1].v3()
+    for export, owner, status, left in (("data", 3005, "OK", 0o6777), ("squashed", NOBODY, "OK", 0o777),
+                                        ("shifted", 3005, "PERM", 0o6777), ("shifted", 3000, "OK", 0o777),
+                                        ("mapped", 3000, "OK", 0o777)):
+        for change in (lambda fh: root.write(fh, 0, b"evil"), lambda fh: root.SETATTR(fh, sattr(size=1), None)):
+            put_file(path, b"code", 0o6777, owner)
+            expect(change(root.find(root.mount(f"/{export}/set_id"), "file")), status)
+            same((os.stat(path).st_mode & 0o7777, contents(path) == b"code"), (left, status != "OK"),
+                 f"the file after a change by root of {export}")
+
+
 def read_only(lab):
     path, client = lab.folder("read_only"), lab.gateways[1].v3()
     put_file(path + "/file", b"text", 0o666)
@@ -500,6 +513,7 @@ def test():
     lab.export("whole", volume="/", clients=TRUSTED + "/32,10.0.0.0/8")
     for name, *options in (("squashed",), ("guests", "--squash", "all:77:78", "--any-port"),
                            ("mapped", "--idmap", "0:3000:100"),
+                           ("shifted", "--idmap", "0:3000:100", "--squash", "none"),
                            ("frozen", "--read-only", "--squash", "none"), ("kerberos", "--sec", "krb5,krb5i,krb5p"),
                            ("sealed", "--sec", "krb5p"), ("tls", "--tls")):
         lab.export(name, *options, volume="/data")
@@ -509,7 +523,7 @@ def test():
         "-addext", "subjectAltName=IP:127.0.0.11", "-keyout", key, "-out", certificate)
     lab.gateway(1, "--keytab", start_kdc(lab.demo.scratch), "--tls-cert", certificate, "--tls-key", key)
     lab.gateway(2)
-    lab.run(users3, users4, squashing, read_only, addresses, kept_replies, forging, squatting, refusing,
+    lab.run(users3, users4, squashing, set_id, read_only, addresses, kept_replies, forging, squatting, refusing,
             (kerberos, Gss.NONE), (kerberos, Gss.INTEGRITY), (kerberos, Gss.PRIVACY), flavors, tampering, tls,
             kept_results, outsiders, removing)
 

@@ -339,10 +339,7 @@ int nfs_file_disarm(struct nfs_call *call, struct nfs_file *file)
         return -EIO;
     client_file_attr(file->open, &attr);
     file->written = ++call->gateway->files->changes;
-    struct client_cred cred = call->cred;
-    if (client_rights(file->node.export->client)->squash != MAP_SQUASH_NONE && cred.uid == 0)
-        cred.uid = NFS_NOBODY; /* his writes take set-id bits away, too */
-    return client_disarm(file->node.export->client, &cred, &attr);
+    return client_disarm(file->node.export->client, &call->cred, &attr);
 }
 
 int nfs_file_hear(struct nfs_file *file)
