@@ -8,7 +8,10 @@
  * Way. A path that lies on a mount means what is there. Any other one is the cluster's, and so is
  * cfs:/home. The process of the mount says which cluster it serves, and at which inode its place
  * begins. So this holds for mounts of a part of a cluster, and for bind mounts, too. What is told
- * to the user is named as he named it. */
+ * to the user is named as he named it.
+ *
+ * Invariant. Only mounts of root and of the caller are believed (mount_hear). Another user's mount
+ * could name any inode, and the caller's key would act on that. A path there is an error. */
 #include "cmd/files_internal.h"
 
 #include <errno.h>
@@ -85,20 +88,19 @@ static const char *plain(const char *path)
 int file_find_mount(const char *argument, struct file_mount *ret_mount)
 {
     struct mount_told told;
-    struct mount_at at;
     *ret_mount = (struct file_mount){0};
     if (file_remote(argument))
         return EX_OK;
     int result = mount_hear(argument, &told);
     if (result == 0)
-        result = mount_find(argument, &at);
-    if (result == 0)
-        *ret_mount = (struct file_mount){.place = report_text("%s", at.place),
+        *ret_mount = (struct file_mount){.place = told.place,
                                          .cluster = told.cluster,
                                          .addresses = told.addresses,
-                                         .ino = told.ino};
-    if (result == -ENOTCONN || result == -ECONNABORTED || result == -ETIMEDOUT)
-        return mount_silent("cannot ask the mount which cluster that is", argument, result);
+                                         .ino = told.ino,
+                                         .argument = argument,
+                                         .below = told.below};
+    if (mount_is_unheard(result))
+        return mount_unheard("cannot ask the mount which cluster that is", argument, result);
     return EX_OK;
 }
 
@@ -134,6 +136,8 @@ const char *file_path(const struct file_job *job, const char *argument)
     const struct file_mount *mount = &job->mount;
     const char *remote = file_remote(argument);
     struct mount_at at;
+    if (mount->place && strcmp(argument, mount->argument) == 0) /* mounts may have changed since */
+        return plain(report_text("%s/%s", mount->path, mount->below));
     if (!remote && mount->place && mount_find(argument, &at) == 0 &&
         strcmp(at.place, mount->place) == 0)
         return plain(report_text("%s/%s", mount->path, at.below));

@@ -58,9 +58,10 @@ int file_path_run(const struct command_line *line, may_yield int (*run)(struct f
     struct file_job job = {.line = line, .run = run};
     const bool named = command_value(line, "cluster") || command_value(line, "dir");
     int exit_code = EX_OK;
-    for (int i = 0; i < line->count && exit_code == EX_OK && !job.mount.place; i++) {
+    for (int i = 0; i < line->count && exit_code == EX_OK; i++) {
+        struct file_mount later; /* the first mount counts, but any may be refused */
         if (command_takes_path(line, i))
-            exit_code = file_find_mount(line->arguments[i], &job.mount);
+            exit_code = file_find_mount(line->arguments[i], job.mount.place ? &later : &job.mount);
     }
     if (exit_code == EX_OK)
         exit_code = job.mount.place && !named ? session_seeds_at(job.mount.addresses, &job.seeds)

@@ -13,6 +13,8 @@ struct file_mount {
     uint64_t ino;        /* and its inode */
     const char *cluster; /* an id, as text */
     const char *addresses; /* of its servers */
+    const char *argument;  /* by which the mount was found, */
+    const char *below;     /* and what it names from the place on */
 };
 
 /* A file command under way, in a fiber, with a client. */

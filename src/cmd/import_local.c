@@ -142,11 +142,9 @@ static void take_over(const struct client_cred *cred, struct wire_attr *attr)
 /* An import from its own cluster could feed itself for ever, or delete its source. */
 static bool is_own_cluster(const struct local *local, const struct import_item *dir)
 {
-    struct mount_told told;
     char ours[37];
     uuid_print(&map_client_view(client_map(local->job->client))->header->cluster, ours);
-    return mount_hear(report_text("%s%s", local->path, dir->path), &told) == 0 &&
-           strcmp(told.cluster, ours) == 0;
+    return mount_claims_cluster(report_text("%s%s", local->path, dir->path), ours);
 }
 
 static may_yield int local_open(struct import_source *source, struct import_item *item)

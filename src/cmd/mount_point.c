@@ -2,12 +2,14 @@
 #include "cmd/mount_point.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <mntent.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/mount.h>
 #include <sys/wait.h>
 #include <sys/xattr.h>
@@ -19,7 +21,6 @@
 
 enum {
     LAYERS_MAX = 64, /* mounts on top of each other that are looked at */
-    LINE_BYTES = 8192,
     ASK_TIMEOUT_MS = 5000,
 };
 
@@ -39,33 +40,53 @@ static void unescape(char *text)
     *out = '\0';
 }
 
-/* The next line of the mount table: the place (in line), and whether a ClaudeFS is there. NULL: the
- * end. */
-static const char *next_mount(FILE *table, char line[LINE_BYTES], bool *ret_ours)
+/* Do the options of a mount say that a user other than root and us has made it? The kernel writes
+ * them. That user chooses the other fields of the mount table. */
+static bool names_other_user(const char *options)
 {
-    while (fgets(line, LINE_BYTES, table)) {
-        char *place = strchr(line, ' ');
+    static const char name[] = ",user_id=";
+    const char *user = options ? strstr(options, name) : NULL;
+    const unsigned long uid = user ? strtoul(user + strlen(name), NULL, 10) : 0;
+    return uid != 0 && uid != geteuid();
+}
+
+/* A line of the mount table. */
+struct row {
+    char *line; /* the caller frees it after the last one */
+    size_t room;
+    const char *place;
+    bool ours;    /* a ClaudeFS is there */
+    bool foreign; /* another user's FUSE mount, of any type */
+};
+
+/* False: the end. */
+static bool next_mount(FILE *table, struct row *row)
+{
+    while (getline(&row->line, &row->room, table) > 0) {
+        char *place = strchr(row->line, ' ');
         char *type = place ? strchr(place + 1, ' ') : NULL;
         if (!type)
             continue;
         *type++ = '\0';
         unescape(place + 1);
-        *ret_ours = strncmp(type, "fuse.claudefs ", 14) == 0;
-        return place + 1;
+        row->place = place + 1;
+        row->ours = strncmp(type, "fuse.claudefs ", 14) == 0;
+        row->foreign = names_other_user(strchr(type, ' '));
+        return true;
     }
-    return NULL;
+    return false;
 }
 
 bool mount_present(const char *path)
 {
-    char line[LINE_BYTES];
-    const char *place;
-    bool ours, present = false;
+    struct row row = {0};
+    bool present = false;
     FILE *table = fopen("/proc/self/mounts", "re");
     if (!table)
         return false;
-    while (!present && (place = next_mount(table, line, &ours)))
-        present = ours && strcmp(place, path) == 0;
+    while (!present && next_mount(table, &row))
+        present = row.ours && strcmp(row.place, path) == 0;
+    free(row.line);
     fclose(table);
     return present;
 }
@@ -110,24 +131,25 @@ bool mount_is_awaited(const char *path)
     return awaited;
 }
 
-/* The place of the mount that a path without links lies in. False: that is no ClaudeFS. */
-static bool mount_around(const char *path, char ret_place[PATH_MAX])
+/* The place of the mount that a path without links lies in. False: that is no ClaudeFS.
+ * or_foreign: another user's mount counts, too. He may have put it there to hide a ClaudeFS. */
+static bool mount_around(const char *path, bool or_foreign, char ret_place[PATH_MAX])
 {
-    char line[LINE_BYTES];
-    const char *place;
-    bool ours, found = false;
+    struct row row = {0};
+    bool found = false;
     size_t longest = 0;
     FILE *table = fopen("/proc/self/mounts", "re");
     if (!table)
         return false;
-    while ((place = next_mount(table, line, &ours))) {
-        size_t bytes = strlen(place);
-        if (!lies_in(path, place) || bytes < longest || bytes >= PATH_MAX)
+    while (next_mount(table, &row)) {
+        size_t bytes = strlen(row.place);
+        if (!lies_in(path, row.place) || bytes < longest || bytes >= PATH_MAX)
             continue; /* of mounts at one place, the last one lies on top */
         longest = bytes;
-        found = ours;
-        memcpy(ret_place, place, bytes + 1);
+        found = row.ours || (or_foreign && row.foreign);
+        memcpy(ret_place, row.place, bytes + 1);
     }
+    free(row.line);
     fclose(table);
     return found;
 }
@@ -159,7 +181,7 @@ int mount_find(const char *path, struct mount_at *ret_at)
     for (const char *up = path; (up = strstr(up, "..")); up += 2)
         bytes = (size_t)(up - path); /* what comes before may lead in and out again */
     bool from_here = path[0] != '/' && bytes == 0 && strncmp(path, "..", 2) != 0;
-    if (from_here && getcwd(real, sizeof real) && mount_around(real, ret_at->place))
+    if (from_here && getcwd(real, sizeof real) && mount_around(real, true, ret_at->place))
         return note_below(ret_at, real, path);
     while (path[bytes] != '\0') {
         bytes += strspn(path + bytes, "/");
@@ -168,27 +190,64 @@ int mount_find(const char *path, struct mount_at *ret_at)
         part[bytes] = '\0';
         if (!realpath(part, real))
             return -errno;
-        if (mount_around(real, ret_at->place))
+        if (mount_around(real, true, ret_at->place))
             return note_below(ret_at, real, path + bytes);
     }
     return -EINVAL;
 }
 
-/* Takes as long as the mount's process likes. */
-static int ask(const char *path, char *text, size_t text_bytes)
+/* The first line of a file that begins so; NULL if there is none. The caller frees it. */
+static char *line_of(const char *path, const char *begin)
 {
-    struct mount_at at;
-    int result = mount_find(path, &at);
-    if (result < 0)
-        return result;
-    ssize_t bytes = getxattr(at.place, FUSE_DESCRIPTION, text, text_bytes - 1);
-    if (bytes < 0)
-        return -errno;
-    text[bytes] = '\0';
-    return 0;
+    char *line = NULL;
+    size_t room = 0;
+    bool found = false;
+    FILE *file = fopen(path, "re");
+    while (file && !found && getline(&line, &room, file) > 0)
+        found = strncmp(line, begin, strlen(begin)) == 0;
+    if (file)
+        (void)fclose(file);
+    if (found)
+        return line;
+    free(line);
+    return NULL;
 }
 
-int mount_ask(const char *path, char *text, size_t text_bytes)
+/* Has a user other than root and us made the mount that fd lies in? The descriptor decides, and not
+ * a path: he can mount over a place at any moment, and with any type. */
+static bool is_foreign(int fd)
+{
+    static const char id_name[] = "mnt_id:";
+    char *id = line_of(report_text("/proc/self/fdinfo/%d", fd), id_name);
+    char *row = id ? line_of("/proc/self/mountinfo",
+                             report_text("%lu ", strtoul(id + strlen(id_name), NULL, 10)))
+                   : NULL;
+    const bool foreign = !row || names_other_user(strrchr(row, ' '));
+    free(id);
+    free(row);
+    return foreign;
+}
+
+/* Takes as long as the mount's process likes. */
+static int ask(const char *path, char *text, size_t text_bytes, struct mount_asked *asked)
+{
+    int result = mount_find(path, &asked->at);
+    if (result < 0)
+        return result;
+    const int fd = open(asked->at.place, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    asked->is_foreign = fd < 0 || is_foreign(fd); /* his mount may bar the way */
+    if (fd < 0)
+        return -errno;
+    ssize_t bytes =
+        getxattr(report_text("/proc/self/fd/%d", fd), FUSE_DESCRIPTION, text, text_bytes - 1);
+    result = bytes < 0 ? -errno : 0;
+    close(fd);
+    text[MAX(bytes, (ssize_t)0)] = '\0';
+    return result;
+}
+
+/* In a process of its own, which shares the memory of asked. */
+static int ask_apart(const char *path, char *text, size_t text_bytes, struct mount_asked *asked)
 {
     struct process_ready answer;
     int result = process_ready_open(&answer);
@@ -202,7 +261,7 @@ int mount_ask(const char *path, char *text, size_t text_bytes)
         return -errno;
     }
     if (pid == 0) { /* the kernel lets nobody go who waits for a process that is stopped */
-        result = ask(path, text, text_bytes);
+        result = ask(path, text, text_bytes, asked);
         process_ready_say(answer.write_fd, result < 0 ? report_text("%d", result) : text);
         _exit(0);
     }
@@ -214,12 +273,26 @@ int mount_ask(const char *path, char *text, size_t text_bytes)
     return text[0] == '-' ? (int)strtol(text, NULL, 10) : 0;
 }
 
+int mount_ask(const char *path, char *text, size_t text_bytes, struct mount_asked *asked)
+{
+    struct mount_asked *shared =
+        mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    *asked = (struct mount_asked){0};
+    if (shared == MAP_FAILED)
+        return -errno;
+    int result = ask_apart(path, text, text_bytes, shared);
+    *asked = *shared;
+    munmap(shared, sizeof *shared);
+    return result;
+}
+
 enum mount_state mount_look(const char *path)
 {
     char text[FUSE_DESCRIPTION_MAX];
+    struct mount_asked asked;
     if (!mount_present(path))
         return MOUNT_NONE;
-    int result = mount_ask(path, text, sizeof text);
+    int result = mount_ask(path, text, sizeof text, &asked);
     return result == -ENOTCONN || result == -ECONNABORTED ? MOUNT_DEAD : MOUNT_ALIVE;
 }
 
@@ -238,7 +311,7 @@ int mount_end(const char *path, enum mount_end how)
     char top[PATH_MAX];
     if (!mount_present(path))
         return -EINVAL;
-    if (!mount_around(path, top)) /* the kernel would unmount what lies on top */
+    if (!mount_around(path, false, top)) /* the kernel would unmount what lies on top */
         return -EBUSY;
     if (geteuid() != 0)
         return run_fusermount(path, how);

@@ -22,7 +22,7 @@ bool mount_is_awaited(const char *path);
 /* The places of all that this user may unmount, the newest first. Their number. */
 enum { MOUNTS_MAX = 256 };
 uint32_t mount_list(const char *ret_places[MOUNTS_MAX]);
-/* Where a path enters a ClaudeFS. */
+/* Where a path enters a ClaudeFS, or another user's FUSE mount, which may hide one. */
 struct mount_at {
     char place[PATH_MAX]; /* of the mount */
     char below[PATH_MAX]; /* the path from there on, as it was given: "", "a/b" */
@@ -30,10 +30,17 @@ struct mount_at {
 /* 0; -EINVAL: it does not, or why path cannot be followed. Looks at other file systems only, unless
  * path has ".." in it. */
 must_check int mount_find(const char *path, struct mount_at *ret_at);
+/* The mount that was asked. Any user can mount a program that calls itself ClaudeFS, and lies. */
+struct mount_asked {
+    struct mount_at at;
+    bool is_foreign; /* neither root nor this user has made it: do not act on what it says */
+};
 /* Ask the process of the mount in which path lies for the text of claudefs mount --show. 0;
  * -EINVAL: path is not on ClaudeFS; -ENOTCONN or -ECONNABORTED: the process has ended; -ETIMEDOUT:
- * it does not answer; or why path cannot be looked at. Takes some seconds at most. */
-must_check int mount_ask(const char *path, char *text, size_t text_bytes);
+ * it does not answer; or why path cannot be looked at. Takes some seconds at most. asked is set
+ * after a failure, too, as far as it is known. */
+must_check int mount_ask(const char *path, char *text, size_t text_bytes,
+                         struct mount_asked *asked);
 /* Is a ClaudeFS mounted there, and has its process ended? Does not wait for servers. */
 enum mount_state mount_look(const char *path);
 

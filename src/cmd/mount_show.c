@@ -133,12 +133,22 @@ static const char *value_of(const char *text, const char *name)
     return "";
 }
 
+static bool is_silent(int result)
+{
+    return result == -ENOTCONN || result == -ECONNABORTED || result == -ETIMEDOUT;
+}
+
 int mount_hear(const char *path, struct mount_told *ret_told)
 {
     char text[FUSE_DESCRIPTION_MAX];
-    int result = mount_ask(path, text, sizeof text);
+    struct mount_asked asked;
+    int result = mount_ask(path, text, sizeof text, &asked);
+    if (asked.is_foreign && !is_silent(result)) /* its errors may be lies, too */
+        return -EXDEV;
     if (result < 0)
         return result;
+    ret_told->place = report_text("%s", asked.at.place);
+    ret_told->below = report_text("%s", asked.at.below);
     ret_told->cluster = value_of(text, CLUSTER);
     ret_told->addresses = value_of(text, ADDRESSES);
     ret_told->ino = strtoull(value_of(text, INODE), NULL, 10);
@@ -147,9 +157,31 @@ int mount_hear(const char *path, struct mount_told *ret_told)
     return 0;
 }
 
-int mount_silent(const char *what, const char *path, int result)
+bool mount_claims_cluster(const char *path, const char *cluster)
+{
+    char text[FUSE_DESCRIPTION_MAX];
+    struct mount_asked asked;
+    return mount_ask(path, text, sizeof text, &asked) == 0 &&
+           strcmp(value_of(text, CLUSTER), cluster) == 0;
+}
+
+bool mount_is_unheard(int result)
+{
+    return result == -EXDEV || is_silent(result);
+}
+
+int mount_unheard(const char *what, const char *path, int result)
 {
     const bool hangs = result == -ETIMEDOUT;
+    if (result == -EXDEV)
+        return report_error(
+            EX_NOPERM,
+            &(struct report){.what = what,
+                             .where = report_safe(path),
+                             .why = "another user has made this mount, so it could say anything",
+                             .effect = "nothing was done",
+                             .fix = "run this as that user; or, for a path in the cluster, write "
+                                    "cfs:/PATH"});
     return report_error(
         EX_UNAVAILABLE,
         &(struct report){.what = what,
@@ -165,13 +197,14 @@ int mount_show(const char *path)
 {
     static const char what[] = "cannot say what is in force";
     char text[FUSE_DESCRIPTION_MAX];
-    int result = mount_ask(path, text, sizeof text);
+    struct mount_asked asked;
+    int result = mount_ask(path, text, sizeof text, &asked);
     if (result == 0) {
         fputs(text, stdout);
         return fflush(stdout) == 0 ? EX_OK : EX_IOERR;
     }
-    if (result == -ENOTCONN || result == -ECONNABORTED || result == -ETIMEDOUT)
-        return mount_silent(what, path, result);
+    if (is_silent(result))
+        return mount_unheard(what, path, result);
     const bool other = result == -EINVAL;
     return report_error(
         other ? EX_NOINPUT : report_exit_code(result),

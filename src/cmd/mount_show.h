@@ -16,17 +16,22 @@ void mount_describe_features(const struct fuse_features *features, char *text);
 
 /* What commands have to know of the mount in which path lies. Texts live as long as the program. */
 struct mount_told {
+    const char *place;     /* of the mount that has answered, */
+    const char *below;     /* and the path from there on */
     const char *cluster;   /* its id, as text, */
     const char *addresses; /* servers of it, */
     uint64_t ino;          /* and the inode at the place of the mount */
     int pid;               /* that serves it */
     const char *text;      /* all that claudefs mount --show prints */
 };
-/* 0, or as mount_ask. */
+/* 0; -EXDEV: neither root nor this user has made the mount; or as mount_ask. */
 must_check int mount_hear(const char *path, struct mount_told *ret_told);
-/* Report that its process does not answer, which is why `what` failed. result: -ENOTCONN,
- * -ECONNABORTED or -ETIMEDOUT. An exit code. */
-int mount_silent(const char *what, const char *path, int result);
+/* Does the mount in which path lies say that it is of this cluster? That may be a lie. */
+bool mount_claims_cluster(const char *path, const char *cluster);
+/* Does this result of mount_hear say that a mount is there, and that it cannot be used? */
+bool mount_is_unheard(int result);
+/* Report such a result, which is why `what` failed. An exit code. */
+int mount_unheard(const char *what, const char *path, int result);
 
 /* Print that of the mount in which path lies, or a report. Returns an exit code, within some
  * seconds in any case. */

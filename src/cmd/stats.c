@@ -10,7 +10,6 @@
 #include <sysexits.h>
 
 #include "base/mem.h"
-#include "cmd/mount_point.h"
 #include "cmd/mount_show.h"
 #include "cmd/report.h"
 #include "cmd/status_internal.h"
@@ -240,12 +239,9 @@ static int find_mount(const char *path, const char **ret_place)
 {
     static const char what[] = "cannot show the figures of a mount";
     struct mount_told told;
-    struct mount_at at;
     int result = mount_hear(path, &told);
-    if (result == 0)
-        result = mount_find(path, &at);
-    if (result == -ENOTCONN || result == -ECONNABORTED || result == -ETIMEDOUT)
-        return mount_silent(what, path, result);
+    if (mount_is_unheard(result))
+        return mount_unheard(what, path, result);
     if (result < 0)
         return report_error(
             EX_NOINPUT,
@@ -253,7 +249,7 @@ static int find_mount(const char *path, const char **ret_place)
                              .where = path,
                              .why = result == -EINVAL ? "it is not on ClaudeFS" : strerror(-result),
                              .fix = "findmnt -t fuse.claudefs lists the mounts"});
-    *ret_place = report_text("%s", at.place);
+    *ret_place = told.place;
     return EX_OK;
 }
 

@@ -224,7 +224,8 @@ static bool add_mount(struct bundle *bundle, uint32_t number, const char *place)
     struct mount_told told;
     const int result = mount_hear(place, &told);
     if (result < 0) {
-        note(bundle, name, report_text("%s: %s", place, error_text(result)));
+        const char *why = result == -EXDEV ? "it is another user's mount" : error_text(result);
+        note(bundle, name, report_text("%s: %s", report_safe(place), why));
         return true;
     }
     if (is_foreign(bundle, &told))

@@ -4,6 +4,7 @@
 Runs in a mount namespace of its own, where it may put mount.claudefs into /sbin.
 """
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -11,7 +12,7 @@ import time
 
 import cluster
 from cluster import CLAUDEFS, SKIPPED, Cluster, Failure, check, run, wait_for
-from own_mounts import NOBODY, home_of_nobody, install_helper, mounts
+from own_mounts import NOBODY, forged_mount, home_of_nobody, install_helper, mounts
 
 
 def options(addresses, mnt):
@@ -124,6 +125,38 @@ def show(addresses, mnt, scratch):
     run("umount", mnt)
 
 
+def outcome(*argv):
+    done = subprocess.run([CLAUDEFS, *argv], capture_output=True, text=True, timeout=60, check=False)
+    return done.returncode, done.stdout + done.stderr
+
+
+def forgery(demo, mnt):
+    """A user's own mount says that his directory is /home. Root's commands do not believe it."""
+    demo.claudefs("volume", "create", "/home")
+    his = f"{mnt}/home/eve"
+    os.mkdir(his)
+    os.chown(his, 65534, 65534)
+    lie = run(CLAUDEFS, "mount", "--show", mnt)
+    lie = re.sub(r"(?m)^inode .*", f"inode {os.stat(f'{mnt}/home').st_ino}", lie)
+
+    def refused(*argv):
+        code, text = outcome(*argv)
+        check(code == 77 and "another user" in text and "cfs:/PATH" in text, f"{argv}: {code}, {text}")
+
+    with forged_mount(his, lie):
+        refused("snapshot", "create", his, "forged")
+        refused("snapshot", "clone", f"{mnt}/home", "none", his)
+    with forged_mount(his, ""):  # an error must not make it a path of the cluster
+        refused("snapshot", "create", his, "forged")
+    os.chdir(his)
+    with forged_mount(his, lie, "other"):  # "." must not become the cluster's root
+        refused("snapshot", "create", ".", "forged", "--dir", demo.dir)
+    os.chdir("/")
+    with demo.second_mount("root=/home/eve", name="covered") as covered, forged_mount(covered, lie, "other"):
+        refused("snapshot", "create", covered, "forged")
+    check(os.listdir(f"{mnt}/home/.snapshots") == [], "nothing was done to /home")
+
+
 def user(demo):
     """An ordinary user's cluster: mounted by fusermount3, whose options have commas between them, as
     addresses do; and the user may write in it."""
@@ -148,6 +181,8 @@ def user(demo):
     finally:
         run(*tool, "demo", "down", "--dir", place, "--wipe")
     check(not os.path.exists(place), "nothing is left")
+    with demo.second_mount() as ours:
+        forgery(demo, ours)
 
 
 def test():

@@ -1,7 +1,12 @@
 # SPDX-License-Identifier: MIT
 """What a test may change after cluster.own_mount_table(): /sbin, /etc and /dev/fuse."""
+import contextlib
+import errno
 import os
+import socket
+import struct
 import subprocess
+import threading
 
 import cluster
 from cluster import CLAUDEFS, run
@@ -56,3 +61,29 @@ def home_of_nobody(demo):
         cluster.note("users cannot run claudefs or open /dev/fuse here: not tried")
         return None
     return home
+
+
+def answer_with(device, text):
+    """A FUSE daemon that has one answer for all extended attributes; an error if that is empty."""
+    init, getxattr = 26, 22
+    with contextlib.suppress(OSError), open(device, "r+b", buffering=0) as kernel:
+        while request := kernel.read(1 << 17):
+            kind, unique = struct.unpack_from("<IQ", request, 4)
+            body = {init: struct.pack("<II56x", 7, 31), getxattr: text.encode()}.get(kind)
+            head = struct.pack("<IiQ", 16 + len(body or b""), 0 if body else -errno.EINVAL, unique)
+            kernel.write(head + (body or b""))
+
+
+@contextlib.contextmanager
+def forged_mount(place, text, subtype="claudefs"):
+    """Nobody mounts a daemon of his own on a directory of his. It describes itself with this text."""
+    ours, his = socket.socketpair()
+    with ours, his:
+        subprocess.run([*NOBODY, "fusermount3", "-o", f"subtype={subtype}", place], check=True,
+                       pass_fds=[his.fileno()], env={**os.environ, "_FUSE_COMMFD": str(his.fileno())})
+        device = socket.recv_fds(ours, 1, 1)[1][0]
+    threading.Thread(target=answer_with, args=(device, text), daemon=True).start()
+    try:
+        yield
+    finally:
+        run("umount", "--no-canonicalize", "--no-mtab", "--lazy", place)
