@@ -3,10 +3,27 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sysexits.h>
 
 #include "cmd/process.h"
 #include "cmd/report.h"
+#include "env/linux.h"
+
+int demo_dir_require_own(const char *path)
+{
+    struct stat status;
+    if (stat(path, &status) == 0 && linux_file_is_own(&status, S_IWGRP | S_IWOTH))
+        return 0;
+    return report_error(
+        EX_NOPERM,
+        &(struct report){.what = "will not use this directory",
+                         .where = path,
+                         .why = "it is not yours, or others can write to it",
+                         .effect = "nothing was changed",
+                         .fix = "run this as its owner, or name a new directory with --dir; if it "
+                                "is yours and holds nothing of others: chmod go-w"});
+}
 
 int demo_dir_require(const char *dir, struct demo *ret_demo)
 {
@@ -28,7 +45,7 @@ int demo_dir_require(const char *dir, struct demo *ret_demo)
                            .why = why ? why : strerror(-result),
                            .effect = "its nodes, if any, are left alone",
                            .fix = "restore the file, or stop the nodes and remove the directory"});
-    return 0;
+    return demo_dir_require_own(path);
 }
 
 const char *demo_command(const struct demo *demo, const char *words)

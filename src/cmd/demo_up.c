@@ -104,6 +104,8 @@ static int create(const struct command_line *line, struct demo *demo,
                                                   demo->node_count, demo->size_bytes);
     choose_addresses(demo);
     int result = demo_make_dirs(demo->dir);
+    if (result == 0 && demo_dir_require_own(demo->dir) != EX_OK)
+        return EX_NOPERM;
     if (result == 0)
         result = format_disks(demo, command_flag(line, "encrypt"), restore);
     if (result == 0)

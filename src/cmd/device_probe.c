@@ -25,6 +25,7 @@
 #include "cmd/report.h"
 #include "cmd/session.h"
 #include "env/disk_cipher.h"
+#include "env/linux.h"
 #include "node/node.h"
 
 enum { LOOK_BYTES = 1 << 20, LOOKS = 16 };
@@ -208,7 +209,8 @@ static bool object(struct report *report, const char *why, const char *fix)
     return true;
 }
 
-bool device_objects(const char *path, bool force, uint64_t size_bytes, struct report *ret_report)
+static bool content_objects(const char *path, bool force, uint64_t size_bytes,
+                            struct report *ret_report)
 {
     struct stat info;
     struct device_probe probe;
@@ -252,6 +254,19 @@ bool device_objects(const char *path, bool force, uint64_t size_bytes, struct re
         return object(ret_report, "it is not all zeroes: there may be something on it",
                       "look at it; if it is to be overwritten, add --force");
     return false;
+}
+
+bool device_objects(const char *path, bool force, uint64_t size_bytes, struct report *ret_report)
+{
+    struct stat info;
+    if (content_objects(path, force, size_bytes, ret_report))
+        return true;
+    /* This is for the advice. disk_open decides, by the file that it has opened. */
+    if (stat(path, &info) < 0 || !S_ISREG(info.st_mode) || linux_file_is_own(&info, 077))
+        return false;
+    return object(ret_report, "the file is not yours alone: others could read all files and keys",
+                  "remove it, and add --size SIZE to have it made; or, if nobody has it open, "
+                  "make it yours and chmod 600 it");
 }
 
 int device_refuse(const char *path, bool force, uint64_t size_bytes)

@@ -46,6 +46,7 @@
 #include "base/log.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
+#include "env/linux.h"
 #include "format/disk_cache.h"
 #include "front/fuse/keep.h"
 
@@ -73,7 +74,7 @@ static const char *dir_open(const char *path, int *ret_dir)
     const int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (dir < 0 || fstat(dir, &status) < 0)
         return report_text("cache_dir %s: %s", path, strerror(errno));
-    if (status.st_uid != geteuid() || (status.st_mode & 077))
+    if (!linux_file_is_own(&status, 077))
         return report_text("cache_dir %s must be yours, and closed to others (chmod 700)", path);
     *ret_dir = dir;
     return NULL;

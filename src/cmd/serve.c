@@ -227,7 +227,9 @@ static int server_plan(const struct command_line *line, const char *device,
         result = demo_make_dirs(server->dir);
     if (result < 0)
         return cannot("cannot use the directory of the server", place->dir, result);
-    int exit_code = refuse_running(server->dir, place->taken_over);
+    int exit_code = demo_dir_require_own(server->dir);
+    if (exit_code == EX_OK)
+        exit_code = refuse_running(server->dir, place->taken_over);
     if (exit_code != EX_OK)
         return exit_code;
     if (!server->force && !place->taken_over && serve_noted(server->dir, "address"))

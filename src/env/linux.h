@@ -51,6 +51,10 @@ enum { LINUX_SIGNALS_MAX = 8 };
 must_check int linux_reactor_on_signal(struct reactor *reactor, int signo,
                                        void (*fn)(void *context, int signo), void *context);
 
+/* Does the file belong to the user of this process, and has it none of the mode bits `denied`? */
+struct stat;
+bool linux_file_is_own(const struct stat *status, uint32_t denied);
+
 /* File descriptors that are neither disk nor connection (the FUSE device, terminals). fd must be
  * O_NONBLOCK: these try at once and wait for readiness only if they must. They return the count,
  * or -errno as read(2), writev(2); a signal does not end them. Do not close a descriptor while a

@@ -42,6 +42,7 @@ umount -l /mnt
 cd /
 chmod 1777 /tmp && mkdir -m 1777 /dev/shm && ln -s /proc/self/fd /dev/fd
 truncate -s 4G /dev/nvme1n1 /dev/nvme2n1 /dev/sdb # so a server has one reactor and one port
+chmod 600 /dev/nvme1n1 /dev/nvme2n1 /dev/sdb
 ln -sf /usr/local/bin/claudefs /sbin/mount.claudefs
 rm -f /etc/fstab /etc/hosts && : >/etc/fstab && echo 127.0.0.1 localhost $NAME >/etc/hosts
 sed -i '/:1000:/d' /etc/passwd /etc/group

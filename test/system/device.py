@@ -3,6 +3,7 @@
 shows what is there."""
 import os
 import shutil
+import subprocess
 
 import cluster
 from cluster import CLAUDEFS, Cluster, check, note, run
@@ -47,6 +48,43 @@ def test_format(folder):
     os.unlink(disk)
 
 
+def test_private(folder):
+    """A store has all files and the authority. It is not made where another user can get at it."""
+    def refused(code, says, *argv):
+        done = subprocess.run([CLAUDEFS, *argv], capture_output=True, text=True, timeout=60, check=False)
+        if done.returncode == 0:
+            cluster.kill_servers([place])
+            run(CLAUDEFS, "demo", "down", "--dir", place, ok=None)
+        check(done.returncode == code and says in done.stderr, f"{argv}: {done.returncode}, {done.stderr}")
+
+    place, disk = os.path.join(folder, "place"), os.path.join(folder, "place", "node1", "disk")
+    plan = ["--authority", os.path.join(folder, "authority"), "--node", "1", "--nodes", "127.0.0.1:7000"]
+    demo_up = ["demo", "up", "--nodes", "1", "--copies", "1", "--size", "1G", "--no-mount", "--dir", place]
+    me, others = os.geteuid(), [65534] if os.geteuid() == 0 else []
+    os.makedirs(os.path.dirname(disk))
+    os.chmod(place, 0o755)
+    for size in (0, 1 << 30):
+        for owner, mode in [(me, 0o644), (me, 0o620)] + [(other, 0o600) for other in others]:
+            run("truncate", "-s", size, disk)
+            os.chown(disk, owner, -1)
+            os.chmod(disk, mode)
+            refused(65, "chmod 600", "device", "format", disk, "--size", "1G", "--force", *plan)
+            refused(77, "cannot make", *demo_up)  # only the open file is looked at here
+            check(os.stat(disk).st_blocks == 0, "nothing was written")
+    os.chown(disk, me, -1)
+    os.chmod(disk, 0o600)
+    run(CLAUDEFS, "device", "format", disk, *plan)
+    os.unlink(disk)
+    for owner, mode in [(me, 0o1777), (me, 0o775)] + [(other, 0o755) for other in others]:
+        os.chown(place, owner, -1)
+        os.chmod(place, mode)
+        refused(77, "chmod go-w", "init", "--size", "1G", "--dir", place)
+        refused(77, "chmod go-w", *demo_up)
+    shutil.copy(os.path.join(folder, "cluster.json"), place)
+    refused(77, "chmod go-w", "demo", "kill", "1", "--dir", place)
+    shutil.rmtree(place)
+
+
 def test_check(demo):
     with open(os.path.join(demo.dir, "source"), "wb") as file:
         file.write(b"".join((MARK % i).ljust(BLOCK, b".") for i in range(600)))
@@ -81,6 +119,7 @@ def test():
     run(CLAUDEFS, "device", "list")
     demo = Cluster(size="1G", mount=False)
     test_format(demo.dir)
+    test_private(demo.dir)
     test_check(demo)
 
 

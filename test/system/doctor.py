@@ -125,6 +125,7 @@ def new_devices(base):
     for name, size in (("blank", 1 << 30), ("small", 1 << 20), ("used", 1 << 30)):
         with open(f"{base}/{name}", "wb") as file:
             file.truncate(size)
+        os.chmod(file.name, 0o600)
     run("mkfs.ext4", "-q", "-F", f"{base}/used")
     passes(doctor(f"{base}/blank"), "devices")
     findings = doctor(f"{base}/small", f"{base}/used", os.fsdecode(b"/dev/n\xffne"), base)
@@ -214,7 +215,7 @@ def with_a_pulled_disk(base, machine):
 def test():
     cluster.own_mount_table()
     if os.path.isdir("/var/lib/claudefs"):  # this machine's real server is not ours
-        run("mount", "-t", "tmpfs", "none", "/var/lib/claudefs")
+        run("mount", "-t", "tmpfs", "-o", "mode=755", "none", "/var/lib/claudefs")
     with tempfile.TemporaryDirectory(prefix="claudefs-doctor-") as base, network(2, links=2) as machines:
         os.chmod(base, 0o755)
         os.environ["LD_PRELOAD"] = compiled(f"{base}/clock.so", clocks.SOURCE + TIME_SERVICE, "-shared", "-fPIC")
@@ -222,7 +223,7 @@ def test():
         new_devices(base)
         with_a_demo()
         os.mkdir(f"{base}/server")
-        with mounted(f"{base}/server", "-t", "tmpfs", "-o", "size=600M", "none"):
+        with mounted(f"{base}/server", "-t", "tmpfs", "-o", "size=600M,mode=755", "none"):
             try:
                 with_a_server(base, *machines)
                 with_a_pulled_disk(base, machines[1])

@@ -48,6 +48,7 @@ def scenes(base, folders, mnt, names):
     def disk(name):
         with open(os.path.join(base, name), "wb") as file:
             file.truncate(CORES * 4 << 30)
+        os.chmod(file.name, 0o600)
         return file.name
 
     def status():

@@ -122,6 +122,11 @@ static int size_up_block(struct linux_disk *disk, dev_t device)
     return why ? -ENOTSUP : 0;
 }
 
+bool linux_file_is_own(const struct stat *status, uint32_t denied)
+{
+    return status->st_uid == geteuid() && !(status->st_mode & denied);
+}
+
 /* Learn kind and size; give a new file its size. */
 static int size_up(struct linux_disk *disk, uint64_t size_bytes, uint32_t flags)
 {
@@ -135,6 +140,8 @@ static int size_up(struct linux_disk *disk, uint64_t size_bytes, uint32_t flags)
         return nvme_open(disk, flags);
     if (!S_ISREG(stat.st_mode))
         return -EINVAL;
+    if ((flags & DISK_CREATE) && !linux_file_is_own(&stat, 077))
+        return -EPERM; /* a store has all files, and the authority */
     (void)snprintf(info->kind, sizeof info->kind, "file");
     info->block_bytes = 512;
     /* Only files: the node of a device lies in memory too, what is written through it does not. */
