@@ -319,13 +319,14 @@ int command_volume_set(const struct command_line *line)
 
 /* ---- create ---------------------------------------------------------------------------------- */
 
-int volume_make_dir(struct file_job *job, const char *path, struct wire_attr *ret_attr)
+int volume_make_dir(struct file_job *job, const char *path, uint32_t mode,
+                    struct wire_attr *ret_attr)
 {
     struct client_place place;
     struct file_names names;
     int result = client_walk_parent(job->client, &job->cred, path, &place.dir, &place.name);
     if (result == 0)
-        result = client_mknod(job->client, &job->cred, &place, S_IFDIR | 0755, 0, ret_attr);
+        result = client_mknod(job->client, &job->cred, &place, S_IFDIR | mode, 0, ret_attr);
     if (result != -EEXIST)
         return result;
     result = client_lookup(job->client, &job->cred, place.dir, place.name, ret_attr);
@@ -349,7 +350,7 @@ static may_yield int act_create(struct file_job *job)
     struct wire_attr attr;
     if (!take_wishes(job, &wishes))
         return EX_USAGE;
-    int result = volume_make_dir(job, path, &attr);
+    int result = volume_make_dir(job, path, 0755, &attr);
     const struct map_volume *known =
         result == 0 || result == -ENOTEMPTY ? volume_at(job, attr.ino) : NULL;
     if (known && known->id == attr.volume)

@@ -18,10 +18,10 @@ int command_volume_set(const struct command_line *line);
 int command_volume_list(const struct command_line *line);
 int command_volume_remove(const struct command_line *line);
 
-/* Make a directory, or take one that is there and empty. -ENOTEMPTY, -ENOTDIR: *ret_attr is set. */
+/* Make a directory of this mode, or take one that is there and empty. -ENOTEMPTY, -ENOTDIR: *ret_attr is set. */
 struct file_job;
 struct wire_attr;
-may_yield must_check int volume_make_dir(struct file_job *job, const char *path,
+may_yield must_check int volume_make_dir(struct file_job *job, const char *path, uint32_t mode,
                                          struct wire_attr *ret_attr);
 /* Report why there is no new volume; the exit code. */
 may_yield int volume_failed(struct file_job *job, const char *what, const char *path, int result);

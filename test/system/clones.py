@@ -4,10 +4,12 @@ a clone of a busy one."""
 import glob
 import os
 import shutil
+import struct
 import subprocess
 import time
 
-from cluster import Cluster, check, main, note, put, run, wait_for
+from cluster import CLAUDEFS, Cluster, check, main, note, put, run, wait_for
+from own_mounts import NOBODY
 from snapshots import SOURCE, digest
 
 CLIENTS = 4
@@ -70,6 +72,45 @@ def own_redundancy(demo, mnt):
     with open(f"{mnt}/three-too/file", "rb") as file:
         check(file.read() == data, "the clone has the file")
     check(written() - before < len(data), f"it was not copied: {written() - before} bytes were written")
+
+
+def rights(demo, mnt):
+    """A clone is never open to somebody whom its origin refuses."""
+    def rights_of(path):
+        status = os.stat(path)
+        return status.st_mode, status.st_uid, status.st_gid, {name: os.getxattr(path, name) for name in os.listxattr(path)}
+
+    demo.claudefs("volume", "create", "/secret")
+    os.chown(f"{mnt}/secret", 1000, 65534)
+    os.chmod(f"{mnt}/secret", 0o750)
+    demo.claudefs("snapshot", "create", "/secret", "one")
+    os.makedirs(f"{mnt}/shared/empty")
+    os.chown(f"{mnt}/shared", 65534, 65534)
+    entries = ((1, 7, -1), (2, 7, 1001), (4, 5, -1), (16, 7, -1), (32, 5, -1))  # setfacl -d -m u:1001:rwx
+    os.setxattr(f"{mnt}/shared", "system.posix_acl_default",
+                struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *entry) for entry in entries))
+    before = rights_of(f"{mnt}/shared/empty")
+    key = f"{demo.scratch}/plain.key"
+    demo.claudefs("key", "add", "plain", key)
+    demo.claudefs("snapshot", "clone", "/secret", "one", "/shared/empty", ok=(77,), env={**os.environ, "CLAUDEFS_KEY": key})
+    check(rights_of(f"{mnt}/shared/empty") == before, "a refused clone leaves its directory as it was")
+    for name in ("new", "empty"):
+        demo.claudefs("snapshot", "clone", "/secret", "one", f"/shared/{name}")
+        got = rights_of(f"{mnt}/shared/{name}")
+        check(got == rights_of(f"{mnt}/secret"), f"the clone has other rights than its origin: {got}")
+
+    # Nobody has an administrator's key, and cannot give the clone its owner: the command stops half way.
+    shutil.copy(demo.key(), key)
+    os.chown(key, 65534, 65534)
+    os.chmod(demo.base, 0o755)
+    os.mkdir(f"{mnt}/shared/half-empty")
+    os.chown(f"{mnt}/shared/half-empty", 65534, 65534)
+    for name in ("half-new", "half-empty"):
+        run(*NOBODY, CLAUDEFS, "snapshot", "clone", "/secret", "one", f"/shared/{name}", "--dir", demo.dir,
+            ok=(77,), env={**os.environ, "CLAUDEFS_KEY": key})
+        check(f"/shared/{name}" in demo.claudefs("volume", "ls"), "the clone was made")
+        mode = os.stat(f"{mnt}/shared/{name}").st_mode
+        check(mode & 0o077 == 0, f"half a clone is open to others: {mode:o}")
 
 
 def removal(demo, mnt):
@@ -166,6 +207,7 @@ def test():
     clone_of_clone(demo, demo.mnt)
     removal(demo, demo.mnt)
     own_redundancy(demo, demo.mnt)
+    rights(demo, demo.mnt)
     with demo.second_mount() as other:  # the first one is the owner's alone
         postgres(demo, other)
     demo.down()
