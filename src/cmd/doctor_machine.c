@@ -107,11 +107,12 @@ static void check_mount(struct doctor *doctor, const char *place)
 {
     struct mount_told told;
     const int result = mount_hear(place, &told); /* the mount of another user may refuse us */
+    const char *shown = report_safe(place);
     if (result == -ENOTCONN || result == -ECONNABORTED)
-        doctor_find(doctor, STATUS_ERROR, report_text("%s is dead: its process has ended", place),
-                    report_text("mount it again, or claudefs umount %s", place));
+        doctor_find(doctor, STATUS_ERROR, report_text("%s is dead: its process has ended", shown),
+                    report_text("mount it again, or claudefs umount %s", shown));
     if (result == -ETIMEDOUT)
-        doctor_find(doctor, STATUS_ERROR, report_text("%s does not answer", place),
+        doctor_find(doctor, STATUS_ERROR, report_text("%s does not answer", shown),
                     "if ps -C claudefs -o pid,stat,args shows a T, send that process SIGCONT");
 }
 

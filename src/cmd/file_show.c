@@ -48,6 +48,12 @@ static const char *time_text(struct file_time time)
     return report_text("%s", text);
 }
 
+/* Others have chosen the name. A script needs it as it is. */
+static const char *shown_name(const char *name)
+{
+    return isatty(STDOUT_FILENO) ? report_safe(name) : name;
+}
+
 static may_yield int print_entry(struct file_job *job, const char *path, const char *name,
                                  const struct wire_attr *attr)
 {
@@ -55,7 +61,7 @@ static may_yield int print_entry(struct file_job *job, const char *path, const c
     char target[META_SYMLINK_MAX + 1] = "";
     uint32_t bytes;
     if (!command_flag(job->line, "long")) {
-        printf("%s\n", name);
+        printf("%s\n", shown_name(name));
         return EX_OK;
     }
     if (S_ISLNK(attr->mode)) {
@@ -65,8 +71,8 @@ static may_yield int print_entry(struct file_job *job, const char *path, const c
     }
     mode_text(attr->mode, mode);
     printf("%s %3u %5u %5u %12llu %s %s%s%s\n", mode, attr->nlink, attr->uid, attr->gid,
-           (unsigned long long)attr->size, time_text(attr->mtime), name, target[0] ? " -> " : "",
-           target);
+           (unsigned long long)attr->size, time_text(attr->mtime), shown_name(name),
+           target[0] ? " -> " : "", shown_name(target));
     return EX_OK;
 }
 

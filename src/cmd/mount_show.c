@@ -200,7 +200,9 @@ int mount_show(const char *path)
     struct mount_asked asked;
     int result = mount_ask(path, text, sizeof text, &asked);
     if (result == 0) {
-        fputs(text, stdout);
+        char *rest = text; /* another user's program may have written it */
+        for (const char *line; (line = strsep(&rest, "\n"));)
+            printf("%s%s", report_safe(line), rest ? "\n" : "");
         return fflush(stdout) == 0 ? EX_OK : EX_IOERR;
     }
     if (is_silent(result))

@@ -191,7 +191,8 @@ static void show(struct search *search, const struct client_trashed *entry, cons
     (void)strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S", localtime_r(&since, &parts));
     const char *name = report_text("%.*s", (int)entry->name.bytes, (const char *)entry->name.data);
     printf("%s  %5u  %12llu  %s%s\n", text, entry->by, (unsigned long long)entry->size,
-           file_shown(search->job, file_join(dir, name)), S_ISDIR(entry->mode) ? "/" : "");
+           report_safe(file_shown(search->job, file_join(dir, name))),
+           S_ISDIR(entry->mode) ? "/" : "");
 }
 
 static may_yield int act_list(struct file_job *job)
@@ -373,13 +374,13 @@ static may_yield int restore(struct search *search)
     if (S_ISDIR(attr.mode))
         restore_below(search, attr.ino);
     if (search->error < 0)
-        return report_error(
-            report_exit_code(search->error),
-            &(struct report){.what = "cannot restore all",
-                             .where = file_shown(search->job, file_join(target, search->failed)),
-                             .why = file_why(search->job, target, search->error),
-                             .effect = "the rest is there",
-                             .fix = "try again: it goes on with what is missing"});
+        return report_error(report_exit_code(search->error),
+                            &(struct report){.what = "cannot restore all",
+                                             .where = report_safe(file_shown(
+                                                 search->job, file_join(target, search->failed))),
+                                             .why = file_why(search->job, target, search->error),
+                                             .effect = "the rest is there",
+                                             .fix = "try again: it goes on with what is missing"});
     if (search->newest.id.ino == 0 && search->restored + search->taken == 0) {
         printf("%s: nothing of it is in the trash\n", file_shown(search->job, target));
         return EX_OK;

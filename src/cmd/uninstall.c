@@ -87,7 +87,7 @@ static void print_traces(const struct traces *traces)
     const struct leaver *server = &traces->server;
     printf("this will go:\n");
     for (uint32_t i = 0; i < traces->mount_count; i++)
-        printf("  mount    %s\n", traces->mounts[i]);
+        printf("  mount    %s\n", report_safe(traces->mounts[i]));
     for (uint32_t i = 0; i < traces->line_count; i++)
         printf("  fstab    the line of %s\n", traces->lines[i]);
     for (uint32_t i = 0; i < server->device_count; i++) {
@@ -148,7 +148,7 @@ static int remove_traces(const struct traces *traces)
     for (uint32_t i = 0; i < traces->mount_count; i++) {
         int result = mount_end(traces->mounts[i], MOUNT_END_ORDERLY);
         if (result < 0 && result != -EINVAL)
-            return stopped_at(traces->mounts[i], result,
+            return stopped_at(report_safe(traces->mounts[i]), result,
                               "end the programs that use it (fuser -vm PATH), unmount what is "
                               "mounted on it, and try again");
     }

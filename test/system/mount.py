@@ -157,6 +157,16 @@ def forgery(demo, mnt):
     check(os.listdir(f"{mnt}/home/.snapshots") == [], "nothing was done to /home")
 
 
+def escapes(demo, home):
+    """What a user has chosen does not reach root's terminal as it is."""
+    place = f"{home}/\x1b[2J"
+    run(*NOBODY, "mkdir", place)
+    with forged_mount(place, "one \x1b[2J\ntwo\n"):
+        check(outcome("mount", "--show", place) == (0, "one \\x1b[2J\ntwo\n"), "mount --show has escapes")
+        text = outcome("uninstall", "--dry-run")[1]
+        check("/\\x1b[2J" in text and "\x1b" not in text, f"uninstall: {text!r}")
+
+
 def user(demo):
     """An ordinary user's cluster: mounted by fusermount3, whose options have commas between them, as
     addresses do; and the user may write in it."""
@@ -183,6 +193,7 @@ def user(demo):
     check(not os.path.exists(place), "nothing is left")
     with demo.second_mount() as ours:
         forgery(demo, ours)
+        escapes(demo, home)
 
 
 def test():

@@ -3,8 +3,9 @@
 import filecmp
 import os
 import shutil
+import subprocess
 
-from cluster import Cluster, as_user, check, main, note, put, read, run, wait_for
+from cluster import CLAUDEFS, Cluster, as_user, check, main, note, put, read, run, wait_for
 
 SOURCE = os.path.join(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))), "src", "base")
 
@@ -69,6 +70,23 @@ def names(demo, home):
     os.unlink(f"{home}/two outside")
 
 
+def escapes(demo, home):
+    """A name forges no line, and does not steer the terminal."""
+    name, safe = "a\n\x1b[2J", "a\\x0a\\x1b[2J"
+    os.mkdir(f"{home}/odd")
+    os.symlink(name, f"{home}/odd/{name}")
+    check(demo.claudefs("ls", "cfs:/home/odd") == name + "\n", "a script gets the name as it is")
+    for words, count in ((["ls"], 1), (["ls", "-l"], 2)):
+        ours, its = os.openpty()
+        with open(ours, "rb", buffering=0) as screen, open(its, "wb") as terminal:
+            subprocess.run([CLAUDEFS, *words, "cfs:/home/odd", "--dir", demo.dir], stdout=terminal, check=True)
+            shown = screen.readline().decode()
+        check(shown.count(safe) == count, f"{words} at a terminal: {shown!r}")
+    os.unlink(f"{home}/odd/{name}")
+    text = demo.claudefs("trash", "ls", "/home/odd")
+    check(text.endswith(f"/home/odd/{safe}\n"), f"trash ls: {text!r}")
+
+
 def policy(demo, home):
     check("  24h" in demo.claudefs("volume", "ls") or "  1d" in demo.claudefs("volume", "ls"), "volume ls shows it")
     demo.claudefs("volume", "set", "/home", "trash=0s", ok=(64,))
@@ -88,6 +106,7 @@ def test():
     files(demo, home)
     tree(demo, home)
     names(demo, home)
+    escapes(demo, home)
     policy(demo, home)
     demo.down()
     note(demo.claudefs("fsck", "--dir", demo.dir).strip().splitlines()[-2])
