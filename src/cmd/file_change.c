@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* claudefs mv, rm, mkdir. */
+#include <limits.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sysexits.h>
@@ -7,9 +8,6 @@
 #include "base/mem.h"
 #include "cmd/files_internal.h"
 #include "cmd/report.h"
-
-/* Depth of directories that rm -r and cp -r follow: paths are bounded by PATH_MAX anyway. */
-enum { DEPTH_MAX = 2048 };
 
 /* ---- mv ------------------------------------------------------------------------------------- */
 
@@ -64,7 +62,6 @@ int command_mv(const struct command_line *line)
 struct rm_level {
     uint64_t parent;
     uint64_t ino;
-    const char *path;
     const char *name;
     struct file_names list;
     uint32_t next;
@@ -95,47 +92,76 @@ static may_yield int rm_forced(struct file_job *job, uint64_t dir, const char *n
     return result < 0 ? result : rm_entry(job, dir, name, ret_is_dir, ret_attr);
 }
 
+/* The way down has no limit: any user can make a tree that is deeper than a path can say. */
+struct rm_way {
+    struct rm_level *levels;
+    uint32_t depth;
+    uint32_t room;
+};
+
+static may_yield int rm_enter(struct file_job *job, struct rm_way *way, uint64_t parent,
+                              uint64_t ino, const char *name)
+{
+    struct rm_level level = {.parent = parent, .ino = ino, .name = name};
+    int result = file_list(job, ino, &level.list);
+    if (result < 0)
+        return result;
+    if (way->depth == way->room) {
+        way->room = MAX(2 * way->room, 64u);
+        way->levels = mem_realloc(way->levels, way->room * sizeof way->levels[0]);
+    }
+    way->levels[way->depth++] = level;
+    return 0;
+}
+
+/* Remove the next entry of the deepest directory, or enter it, or remove that directory. */
+static may_yield int rm_step(struct file_job *job, struct rm_way *way, bool forces)
+{
+    struct rm_level *level = &way->levels[way->depth - 1];
+    struct wire_attr attr;
+    bool is_dir = false;
+    if (level->next == level->list.count) {
+        file_names_fini(&level->list);
+        way->depth--;
+        return client_rmdir(job->client, &job->cred, level->parent,
+                            slice_of(level->name, strlen(level->name)));
+    }
+    const char *child = level->list.names[level->next++];
+    int result = forces ? rm_forced(job, level->ino, child, &is_dir, &attr)
+                        : rm_entry(job, level->ino, child, &is_dir, &attr);
+    if (result < 0 || !is_dir)
+        return result;
+    if (file_begins_volume(job, attr.ino))
+        return -EBUSY; /* claudefs volume rm */
+    return rm_enter(job, way, level->ino, attr.ino, child);
+}
+
+/* The path of the entry at which a step has failed. Its end is left out if it is too long. */
+static const char *rm_path(const struct rm_way *way, const char *path)
+{
+    for (uint32_t i = 0; i < way->depth; i++) {
+        const struct rm_level *level = &way->levels[i];
+        if (strlen(path) >= PATH_MAX)
+            return file_join(path, "...");
+        path = file_join(path, level->list.names[level->next - 1]);
+    }
+    return path;
+}
+
 /* Depth first with an own stack. The first failure is reported and ends it. */
 int file_remove_tree(struct file_job *job, const struct client_place *place, const char *path,
                      uint64_t ino, bool forces)
 {
     const char *name = report_text("%.*s", (int)place->name.bytes, (const char *)place->name.data);
-    struct rm_level *levels = mem_zalloc(DEPTH_MAX * sizeof *levels);
-    uint32_t depth = 1;
-    levels[0] = (struct rm_level){.parent = place->dir, .ino = ino, .path = path, .name = name};
-    int result = file_list(job, ino, &levels[0].list);
-    while (result == 0 && depth > 0) {
-        struct rm_level *level = &levels[depth - 1];
-        struct wire_attr attr;
-        bool is_dir = false;
-        path = level->path;
-        if (level->next == level->list.count) {
-            result = client_rmdir(job->client, &job->cred, level->parent,
-                                  slice_of(level->name, strlen(level->name)));
-            file_names_fini(&level->list);
-            depth--;
-            continue;
-        }
-        const char *child = level->list.names[level->next++];
-        result = forces ? rm_forced(job, level->ino, child, &is_dir, &attr)
-                        : rm_entry(job, level->ino, child, &is_dir, &attr);
-        path = file_join(level->path, child);
-        if (result == 0 && is_dir) {
-            result = depth == DEPTH_MAX                  ? -ENAMETOOLONG
-                     : file_begins_volume(job, attr.ino) ? -EBUSY /* claudefs volume rm */
-                                                         : 0;
-            if (result == 0) {
-                levels[depth] = (struct rm_level){
-                    .parent = level->ino, .ino = attr.ino, .path = path, .name = child};
-                result = file_list(job, attr.ino, &levels[depth].list);
-                depth += result == 0;
-            }
-        }
-    }
-    while (depth > 0)
-        file_names_fini(&levels[--depth].list);
-    mem_free(levels);
-    return result < 0 ? file_failed(job, "remove", path, result) : EX_OK;
+    struct rm_way way = {0};
+    int result = rm_enter(job, &way, place->dir, ino, name);
+    while (result == 0 && way.depth > 0)
+        result = rm_step(job, &way, forces);
+    int exit_code = result < 0 ? file_failed(job, "remove", rm_path(&way, path), result) : EX_OK;
+    while (way.depth > 0)
+        file_names_fini(&way.levels[--way.depth].list);
+    mem_free(way.levels);
+    return exit_code;
 }
 
 int file_remove_below(struct file_job *job, const char *path, uint64_t ino)

@@ -166,7 +166,15 @@ def with_all_files(demo, mnt):
     put(f"{mnt}/outer/inner/file", b"x")
     demo.claudefs("volume", "rm", "-r", "/outer/inner", ok=(77,), env={**os.environ, "CLAUDEFS_KEY": key})
     demo.claudefs("volume", "rm", "-r", "/outer", ok=(74,))
+    done = subprocess.run([CLAUDEFS, "rm", "-r", "cfs:/outer", "--dir", demo.dir], capture_output=True, text=True, check=False)
+    check("cannot remove /outer/inner\n" in done.stderr, f"rm -r names what stops it: {done.stderr}")
     check(read(f"{mnt}/outer/inner/file") == b"x", "only an admin empties a volume, and only the one that he names")
+    at = os.open(f"{mnt}/outer/inner", os.O_RDONLY)
+    for _ in range(2100):  # deeper than any path
+        os.mkdir("d", dir_fd=at)
+        above, at = at, os.open("d", os.O_RDONLY, dir_fd=at)
+        os.close(above)
+    os.close(at)
     for path in ("/outer/inner", "/outer"):
         demo.claudefs("volume", "rm", "-r", path)
     check(not os.path.exists(f"{mnt}/outer"), "volume rm -r removes the files, too")
