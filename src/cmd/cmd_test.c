@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <jansson.h>
 #include <pthread.h>
+#include <pwd.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -244,6 +245,19 @@ static void test_demo_dir(void **state)
     assert_non_null(why);
     unlink(file);
     rmdir(dir);
+}
+
+/* Any user could make a directory in /tmp first. */
+static void test_demo_dir_without_home(void **state)
+{
+    char path[DEMO_PATH_MAX];
+    const struct passwd *user = getpwuid(geteuid());
+    const char *home = report_text("%s", user ? user->pw_dir : "/nonexistent");
+    (void)state;
+    unsetenv("XDG_STATE_HOME");
+    unsetenv("HOME");
+    assert_int_equal(demo_dir_resolve(NULL, path), 0);
+    assert_string_equal(path, report_text("%s/.claudefs/demo", home));
 }
 
 static void test_uuid(void **state)
@@ -678,15 +692,25 @@ static void test_site_lag(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_default_memory), cmocka_unit_test(test_command_lines),
-        cmocka_unit_test(test_mount_options),  cmocka_unit_test(test_demo_dir),
-        cmocka_unit_test(test_uuid),           cmocka_unit_test(test_process),
-        cmocka_unit_test(test_texts),          cmocka_unit_test(test_devices),
-        cmocka_unit_test(test_rights),         cmocka_unit_test(test_volume_settings),
-        cmocka_unit_test(test_lasting_names),  cmocka_unit_test(test_unit_names),
-        cmocka_unit_test(test_fstab),          cmocka_unit_test(test_nameless_status),
-        cmocka_unit_test(test_redact),         cmocka_unit_test(test_site_token),
-        cmocka_unit_test(test_safe_texts),     cmocka_unit_test(test_site_lag),
+        cmocka_unit_test(test_default_memory),
+        cmocka_unit_test(test_command_lines),
+        cmocka_unit_test(test_mount_options),
+        cmocka_unit_test(test_demo_dir),
+        cmocka_unit_test(test_uuid),
+        cmocka_unit_test(test_process),
+        cmocka_unit_test(test_texts),
+        cmocka_unit_test(test_devices),
+        cmocka_unit_test(test_rights),
+        cmocka_unit_test(test_volume_settings),
+        cmocka_unit_test(test_lasting_names),
+        cmocka_unit_test(test_unit_names),
+        cmocka_unit_test(test_fstab),
+        cmocka_unit_test(test_nameless_status),
+        cmocka_unit_test(test_redact),
+        cmocka_unit_test(test_site_token),
+        cmocka_unit_test(test_safe_texts),
+        cmocka_unit_test(test_site_lag),
+        cmocka_unit_test(test_demo_dir_without_home),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

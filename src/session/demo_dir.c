@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <jansson.h>
 #include <limits.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -46,10 +47,21 @@ static int copy_path(char path[DEMO_PATH_MAX], const char *text)
     return snprintf(path, DEMO_PATH_MAX, "%s", text) < DEMO_PATH_MAX ? 0 : -ENAMETOOLONG;
 }
 
+/* Never a place such as /tmp, where another user could have put a demo of his. */
+static const char *home_dir(void)
+{
+    char room[4096];
+    struct passwd user, *found = NULL;
+    const char *home = secure_getenv("HOME");
+    if (home)
+        return home;
+    (void)getpwuid_r(geteuid(), &user, room, sizeof room, &found); /* found says it */
+    return found ? text_format("%s", found->pw_dir) : "/nonexistent";
+}
+
 int demo_dir_resolve(const char *dir, char path[DEMO_PATH_MAX])
 {
     const char *state = secure_getenv("XDG_STATE_HOME");
-    const char *home = secure_getenv("HOME");
     if (dir && dir[0] == '/')
         return copy_path(path, dir);
     if (dir) {
@@ -60,7 +72,7 @@ int demo_dir_resolve(const char *dir, char path[DEMO_PATH_MAX])
     }
     if (state && state[0] == '/')
         return copy_path(path, text_format("%s/claudefs/demo", state));
-    return copy_path(path, text_format("%s/.claudefs/demo", home ? home : "/tmp"));
+    return copy_path(path, text_format("%s/.claudefs/demo", home_dir()));
 }
 
 const char *demo_path(const struct demo *demo, const char *name)
