@@ -106,13 +106,40 @@ static int parse_options(const char *list, const char *path, struct mount_option
                                                    .fix = "claudefs mount --help lists them"});
 }
 
+/* Is there an address such as https://user:password@host/ in the text? */
+static bool has_login(const char *text)
+{
+    for (const char *at = text; (at = strstr(at, "://"));) {
+        at += strlen("://");
+        if (at[strcspn(at, "@/")] == '@')
+            return true;
+    }
+    return false;
+}
+
+/* All users see both texts: in the mount table, in the list of processes, and by --show. */
+static int refuse_login(const char *addresses, const char *source, const char *path)
+{
+    if (!has_login(addresses) && !has_login(source))
+        return EX_OK;
+    return report_error(
+        EX_USAGE,
+        &(struct report){.what = "cannot mount",
+                         .where = path,
+                         .why = "the address has a user or a password, and all users could read it",
+                         .effect = "nothing was mounted",
+                         .fix = "serve the list without a login, or name servers as HOST:PORT"});
+}
+
 int mount_start(const struct mount_start *given)
 {
     struct mount_start start = *given;
     struct mount_options options;
     struct process_ready ready;
     char text[256];
-    int exit_code = parse_options(start.options, start.path, &options);
+    int exit_code = refuse_login(start.addresses, mount_source(&start), start.path);
+    if (exit_code == EX_OK)
+        exit_code = parse_options(start.options, start.path, &options);
     if (exit_code != EX_OK)
         return exit_code;
     if (!start.log_path)
@@ -154,7 +181,9 @@ static const char *absolute(const char *path)
 static int keep(const struct mount_serve *serve)
 {
     struct mount_options options;
-    int exit_code = parse_options(serve->options, serve->path, &options);
+    int exit_code = refuse_login(serve->addresses, serve->source, serve->path);
+    if (exit_code == EX_OK)
+        exit_code = parse_options(serve->options, serve->path, &options);
     if (exit_code == EX_OK)
         exit_code = make_way(serve->path);
     if (exit_code != EX_OK)

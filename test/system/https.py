@@ -58,7 +58,7 @@ def test():
     first, *others = [node["addr"] for node in demo.status()["nodes"]]
     web = web_server(cert, {
         "/list": f"# the lab\n\n{first} # the first one\r\n{', '.join(others)}\n", "/none": "# nobody\n",
-        "/long": "#" * (64 << 10), "/wrong": f"{first}\n<html>\n", "/late": 2 * FETCH_S})
+        "/long": "#" * (64 << 10), "/wrong": f"{first}\n<html>\n", "/late": 2 * FETCH_S, "/@lab": first})
     trust = {"SSL_CERT_FILE": cert + ".crt"}
     code, text = ask(web + "/list", **trust)
     check((code, text) == (0, "found\n"), text)
@@ -81,7 +81,13 @@ def test():
     mnt = os.path.join(demo.scratch, "mnt")
     os.mkdir(mnt)
     try:
-        run(CLAUDEFS, "mount", web + "/list", mnt, env={**PLAIN, **trust})
+        secret = web.replace("//", "//anna:sesame@") + "/list"
+        for argv in ([secret], [f"{first},{secret}"], [first, "--source", secret], [secret, "--foreground"]):
+            done = subprocess.run([CLAUDEFS, "mount", argv[0], mnt, *argv[1:]], capture_output=True, text=True,
+                                  env={**PLAIN, **trust}, timeout=30, check=False)
+            check(done.returncode == 64 and "password" in done.stderr and "sesame" not in done.stderr,
+                  f"all users would see the password: {done}")
+        run(CLAUDEFS, "mount", web + "/@lab", mnt, env={**PLAIN, **trust})
         check(os.listdir(mnt) == ["found"], "a mount by the same address")
     finally:
         subprocess.run(["umount", "-l", mnt], capture_output=True, check=False)
