@@ -32,10 +32,10 @@ void device_probe_patiently(const char *path, struct device_probe *ret_probe);
 bool device_is_blank(const char *path);
 /* Is it a device of zones? They are not shared out among reactors. */
 bool device_is_zoned(const char *path);
-/* Would a format destroy something, have nothing to write on, or write where others can read? EX_OK,
- * or an exit code after a report that says what is there and how to go on. force: what is there may
- * be destroyed unless it is in use. size_bytes: of the file to make where there is none; 0: none is
- * to be made. */
+/* Would a format destroy something, have nothing to write on, or write where others can read?
+ * EX_OK, or an exit code after a report that says what is there and how to go on. force: what is
+ * there may be destroyed unless it is in use. size_bytes: of the file to make where there is none;
+ * 0: none is to be made. */
 must_check int device_refuse(const char *path, bool force, uint64_t size_bytes);
 /* The same judgement without a report. True: it is refused, and ret_report has why and fix. */
 struct report;

@@ -18,7 +18,8 @@ int command_volume_set(const struct command_line *line);
 int command_volume_list(const struct command_line *line);
 int command_volume_remove(const struct command_line *line);
 
-/* Make a directory of this mode, or take one that is there and empty. -ENOTEMPTY, -ENOTDIR: *ret_attr is set. */
+/* Make a directory of this mode, or take one that is there and empty.
+ * -ENOTEMPTY, -ENOTDIR: *ret_attr is set. */
 struct file_job;
 struct wire_attr;
 may_yield must_check int volume_make_dir(struct file_job *job, const char *path, uint32_t mode,

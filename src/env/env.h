@@ -132,9 +132,8 @@ enum disk_open_flags {
 };
 
 /* Open a device for this reactor and lock it against a second process.
- * size_bytes: with DISK_CREATE, the size of a new file; else ignored.
- * -ENOENT, -EACCES, -EBUSY (another process has it), -EINVAL (not a file or block device).
- * -EPERM: with DISK_CREATE, the file is another user's, or its mode gives others a right. */
+ * With DISK_CREATE: size_bytes is the size of a new file; -EPERM unless the file is ours alone.
+ * -ENOENT, -EACCES, -EBUSY (another process has it), -EINVAL (not a file or block device). */
 must_check int disk_open(const char *path, uint64_t size_bytes, uint32_t flags,
                          struct disk **ret_disk);
 /* Open a part of a device (bytes, from offset on) as a disk of its own, so that each reactor has
