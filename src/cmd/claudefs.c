@@ -770,7 +770,7 @@ static const struct command commands[] = {
      session_options, 1, -1, command_cat},
     {"cp", "SOURCE... TARGET", "Copy into, out of or within the cluster",
      "Paths in the cluster are written cfs:/path, others are local. Modes and times are kept.\n"
-     "Shows progress on a terminal.",
+     "A copy with another owner loses its set-id bits. Shows progress on a terminal.",
      "claudefs cp -r /usr/include cfs:/", recursive_options, 2, -1, command_cp},
     {"import", "s3://BUCKET/PREFIX|DIRECTORY PATH", "Copy a large tree in while it is in use",
      "PATH becomes a copy of the source; files of the same name are replaced. DIRECTORY may be a\n"

@@ -1,11 +1,21 @@
 /* SPDX-License-Identifier: MIT */
 /* claudefs cp: between local paths and the cluster, in any direction.
  *
- * A tree is copied breadth first from a list of directories; their modes and times are set at the
- * end, deepest first, because copying into them changes them. */
+ * Problem. Root may copy from and into directories of users, who change names there meanwhile.
+ *
+ * Way. A tree is copied depth first, with a stack of open directories. A directory gets its mode and
+ * times when it is left, because copying into it changes them.
+ *
+ * Invariants.
+ * C1. Only the paths of the command line follow symbolic links. Any other name is looked up in the
+ *     directory that is open.
+ * C2. Attributes and bytes go through one descriptor, or one inode number. So the bytes of one file
+ *     never get the mode of another.
+ * C3. A copy has set-id bits only for ids that its source has, too. */
 #include <errno.h>
 #include <dirent.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -22,21 +32,33 @@ enum { COPY_BYTES = 1 << 20 };
 struct place {
     bool remote;
     const char *path;
+    const char *name; /* NULL: the path is one of the command line. Else it is only for reports, */
+    int dir_fd;       /* and the name is in this local directory, */
+    uint64_t dir_ino; /* or in this remote one */
+};
+
+/* What was found or made at a place. */
+struct node {
+    struct place place;
+    struct wire_attr attr;
+    int fd;                   /* -1: remote */
+    struct client_file *file; /* a remote regular file */
+    uint64_t offset;
 };
 
 struct copied_dir {
-    struct place from;
-    struct place to;
-    struct wire_attr attr;
+    struct node from;
+    struct node to;
+    struct file_names list;
+    uint32_t next; /* in list */
 };
 
 struct copy {
     struct file_job *job;
     struct buf *buf;
-    struct copied_dir *dirs; /* found so far; those from next on are still to be copied */
+    struct copied_dir *dirs; /* from the top down to the one that is being copied */
     uint32_t dir_count;
     uint32_t dir_room;
-    uint32_t next;
     struct file_progress progress;
     int exit_code;
 };
@@ -57,39 +79,65 @@ static may_yield void failed(struct copy *copy, const char *verb, const struct p
         copy->exit_code = exit_code;
 }
 
-static struct place inside(const struct place *dir, const char *name)
+static struct place inside(const struct node *dir, const char *name)
 {
-    return (struct place){dir->remote, file_join(dir->path, name)};
+    return (struct place){dir->place.remote, file_join(dir->place.path, name),
+                          report_text("%s", name), dir->fd, dir->attr.ino};
 }
 
-/* ---- one place ------------------------------------------------------------------------------ */
+/* ---- local places --------------------------------------------------------------------------- */
 
-static may_yield int look(struct copy *copy, const struct place *place, bool follow,
-                          struct wire_attr *attr)
+static int local_dir(const struct place *place)
 {
-    struct file_job *job = copy->job;
-    if (place->remote)
-        return client_walk(job->client, &job->cred, place->path, follow, attr);
+    return place->name ? place->dir_fd : AT_FDCWD;
+}
+
+static const char *local_name(const struct place *place)
+{
+    return place->name ? place->name : place->path;
+}
+
+/* C1, C2 */
+static int local_open(struct node *node, int flags)
+{
+    const struct place *place = &node->place;
     struct stat status;
-    if ((follow ? stat : lstat)(place->path, &status) < 0)
+    flags |= O_CLOEXEC | (place->name ? O_NOFOLLOW : 0);
+    node->fd = openat(local_dir(place), local_name(place), flags, 0600);
+    if (node->fd < 0 || fstat(node->fd, &status) < 0)
         return -errno;
-    *attr = file_attr_of(&status);
+    node->attr = file_attr_of(&status);
     return 0;
 }
 
-static may_yield int names_of(struct copy *copy, const struct place *dir,
-                              struct file_names *ret_list)
+/* O_PATH comes first, so that no device or FIFO is ever opened. */
+static int local_open_source(struct node *node)
+{
+    char path[32];
+    int result = local_open(node, O_PATH);
+    if (result < 0 || !S_ISREG(node->attr.mode))
+        return result;
+    snprintf(path, sizeof path, "/proc/self/fd/%d", node->fd);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    close(node->fd);
+    node->fd = fd;
+    return 0;
+}
+
+static int local_list(const struct node *dir, struct file_names *ret_list)
 {
     struct file_names list = {0};
     struct dirent *entry;
-    if (dir->remote) {
-        struct wire_attr attr;
-        int result = look(copy, dir, true, &attr);
-        return result < 0 ? result : file_list(copy->job, attr.ino, ret_list);
-    }
-    DIR *stream = opendir(dir->path);
-    if (!stream)
+    int fd = openat(dir->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
         return -errno;
+    DIR *stream = fdopendir(fd);
+    if (!stream) {
+        close(fd);
+        return -ENOMEM;
+    }
     while ((entry = readdir(stream)) != NULL) {
         if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
             file_names_add(&list, entry->d_name, strlen(entry->d_name));
@@ -100,146 +148,156 @@ static may_yield int names_of(struct copy *copy, const struct place *dir,
     return 0;
 }
 
-static may_yield int make_remote(struct copy *copy, const char *path, uint32_t mode,
-                                 const char *target)
+/* ---- remote places -------------------------------------------------------------------------- */
+
+static may_yield int remote_place(struct file_job *job, const struct place *place,
+                                  struct client_place *ret_at)
 {
-    struct file_job *job = copy->job;
-    struct client_place place;
-    struct wire_attr attr;
-    int result = client_walk_parent(job->client, &job->cred, path, &place.dir, &place.name);
+    if (!place->name)
+        return client_walk_parent(job->client, &job->cred, place->path, &ret_at->dir,
+                                  &ret_at->name);
+    *ret_at = (struct client_place){place->dir_ino, slice_of(place->name, strlen(place->name))};
+    return 0;
+}
+
+/* C1 */
+static may_yield int remote_look(struct file_job *job, struct node *node)
+{
+    const struct place *place = &node->place;
+    if (!place->name)
+        return client_walk(job->client, &job->cred, place->path, true, &node->attr);
+    return client_lookup(job->client, &job->cred, place->dir_ino,
+                         slice_of(place->name, strlen(place->name)), &node->attr);
+}
+
+static may_yield int remote_open_source(struct file_job *job, struct node *node)
+{
+    struct client_cred cred = job->cred;
+    int result = -ESTALE;
+    cred.access = META_READS;
+    for (uint32_t i = 0; i < FILE_OPEN_TRIES && result == -ESTALE; i++) { /* replaced meanwhile */
+        result = remote_look(job, node);
+        if (result == 0 && S_ISREG(node->attr.mode))
+            result = client_open(job->client, &cred, node->attr.ino, &node->file);
+    }
+    return result;
+}
+
+static may_yield int remote_make_file(struct file_job *job, struct node *node)
+{
+    const struct client_setattr empty = {.valid = META_SET_SIZE};
+    struct client_cred cred = job->cred;
+    struct client_place at;
+    cred.access = META_WRITES;
+    int result = remote_place(job, &node->place, &at);
+    if (result == 0)
+        result = client_create(job->client, &cred, &at, S_IFREG | 0600, false, &node->file);
     if (result < 0)
         return result;
-    if (target)
-        return client_symlink(job->client, &job->cred, &place, slice_of(target, strlen(target)),
-                              &attr);
-    return client_mknod(job->client, &job->cred, &place, mode, 0, &attr);
+    client_file_attr(node->file, &node->attr);
+    if (node->attr.size == 0)
+        return 0;
+    return client_setattr(job->client, &job->cred, node->attr.ino, &empty, &node->attr);
+}
+
+/* ---- either side ---------------------------------------------------------------------------- */
+
+/* End with node_close, also if it could not be opened. */
+static struct node node_at(const struct place *place)
+{
+    return (struct node){.place = *place, .fd = -1};
+}
+
+static may_yield int node_close(struct node *node)
+{
+    int result = node->file ? client_release(node->file) : 0;
+    if (node->fd >= 0 && close(node->fd) < 0)
+        result = -errno;
+    node->file = NULL;
+    node->fd = -1;
+    return result;
 }
 
 /* The directory may exist. */
-static may_yield int make_dir(struct copy *copy, const struct place *dir)
+static may_yield int make_dir(struct file_job *job, struct node *dir)
 {
-    int result;
-    if (dir->remote)
-        result = make_remote(copy, dir->path, S_IFDIR | 0700, NULL);
-    else
-        result = mkdir(dir->path, 0700) < 0 ? -errno : 0;
-    return result == -EEXIST ? 0 : result;
+    const struct place *place = &dir->place;
+    struct client_place at;
+    if (!place->remote) {
+        if (mkdirat(local_dir(place), local_name(place), 0700) < 0 && errno != EEXIST)
+            return -errno;
+        return local_open(dir, O_RDONLY | O_DIRECTORY);
+    }
+    int result = remote_place(job, place, &at);
+    if (result == 0)
+        result = client_mknod(job->client, &job->cred, &at, S_IFDIR | 0700, 0, &dir->attr);
+    if (result == -EEXIST || result == -EINVAL) /* the second: the root has no parent */
+        result = remote_look(job, dir);
+    return result == 0 && !S_ISDIR(dir->attr.mode) ? -ENOTDIR : result;
 }
 
-static may_yield int set_attr(struct copy *copy, const struct place *place,
-                              const struct wire_attr *attr)
+/* C3 */
+static uint32_t mode_of_copy(const struct wire_attr *from, const struct wire_attr *to)
 {
-    struct file_job *job = copy->job;
-    if (place->remote) {
-        struct wire_attr now;
-        const struct client_setattr set = {
-            .valid = META_SET_MODE | META_SET_ATIME | META_SET_MTIME,
-            .mode = attr->mode & 07777,
-            .atime = attr->atime,
-            .mtime = attr->mtime,
-        };
-        int result = look(copy, place, false, &now);
-        return result < 0 ? result : client_setattr(job->client, &job->cred, now.ino, &set, &now);
+    const uint32_t lost = from->uid != to->uid   ? S_ISUID | S_ISGID
+                          : from->gid != to->gid ? S_ISGID
+                                                 : 0;
+    return from->mode & 07777 & ~lost;
+}
+
+/* Give the copy its mode and times, and close it. A terminal or a pipe stays as it is. */
+static may_yield int finish(struct file_job *job, const struct node *from, struct node *to)
+{
+    const struct client_setattr set = {
+        .valid = META_SET_MODE | META_SET_ATIME | META_SET_MTIME,
+        .mode = mode_of_copy(&from->attr, &to->attr),
+        .atime = from->attr.atime,
+        .mtime = from->attr.mtime,
+    };
+    if (to->place.remote) {
+        int result = node_close(to);
+        return result < 0 ? result
+                          : client_setattr(job->client, &job->cred, to->attr.ino, &set, &to->attr);
     }
-    struct timespec times[2] = {file_time_split(attr->atime), file_time_split(attr->mtime)};
-    if (chmod(place->path, attr->mode & 07777) < 0 ||
-        utimensat(AT_FDCWD, place->path, times, 0) < 0)
+    const struct timespec times[2] = {file_time_split(set.atime), file_time_split(set.mtime)};
+    const bool is_copy = S_ISREG(to->attr.mode) || S_ISDIR(to->attr.mode);
+    if (is_copy && (fchmod(to->fd, set.mode) < 0 || futimens(to->fd, times) < 0))
         return -errno;
-    return 0;
+    return node_close(to);
 }
 
 /* ---- file content --------------------------------------------------------------------------- */
 
-/* An open file on either side. */
-struct stream {
-    int fd; /* -1: remote */
-    struct client_file *file;
-    uint64_t offset;
-};
-
-static may_yield int open_source(struct copy *copy, const struct place *from,
-                                 struct stream *ret_stream)
-{
-    struct stream stream = {.fd = -1};
-    int result = 0;
-    if (from->remote) {
-        result = file_open(copy->job, from->path, &stream.file);
-    } else {
-        stream.fd = open(from->path, O_RDONLY | O_CLOEXEC);
-        result = stream.fd < 0 ? -errno : 0;
-    }
-    *ret_stream = stream;
-    return result;
-}
-
-static may_yield int open_target(struct copy *copy, const struct place *to,
-                                 struct stream *ret_stream)
-{
-    struct file_job *job = copy->job;
-    struct stream stream = {.fd = -1};
-    struct wire_attr attr;
-    struct client_place place;
-    struct client_cred cred = job->cred;
-    int result;
-    cred.access = META_WRITES;
-    if (to->remote) {
-        result = client_walk_parent(job->client, &job->cred, to->path, &place.dir, &place.name);
-        if (result == 0)
-            result = client_create(job->client, &cred, &place, S_IFREG | 0600, false, &stream.file);
-        if (result == 0)
-            client_file_attr(stream.file, &attr);
-        if (result == 0 && attr.size > 0) {
-            const struct client_setattr empty = {.valid = META_SET_SIZE};
-            result = client_setattr(job->client, &job->cred, attr.ino, &empty, &attr);
-            if (result < 0)
-                (void)client_release(stream.file); /* the first error counts */
-        }
-    } else {
-        stream.fd = open(to->path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-        result = stream.fd < 0 ? -errno : 0;
-    }
-    *ret_stream = stream;
-    return result;
-}
-
-static may_yield int stream_close(struct stream *stream)
-{
-    if (stream->file)
-        return client_release(stream->file);
-    return close(stream->fd) < 0 ? -errno : 0;
-}
-
 /* Fill the buffer as far as the file goes; its use is 0 at the end. */
-static may_yield int stream_read(struct stream *stream, struct buf *buf)
+static may_yield int node_read(struct node *node, struct buf *buf)
 {
-    if (stream->file) {
+    if (node->file) {
         struct client_data data;
-        int result = client_read(stream->file, stream->offset, COPY_BYTES, &data);
+        int result = client_read(node->file, node->offset, COPY_BYTES, &data);
         if (result < 0)
             return result;
         buf->bytes = data.bytes;
         client_data_copy(&data, buf->data);
         client_data_fini(&data);
     } else {
-        ssize_t got = read(stream->fd, buf->data, COPY_BYTES);
+        ssize_t got = read(node->fd, buf->data, COPY_BYTES);
         if (got < 0)
             return -errno;
         buf->bytes = (uint32_t)got;
     }
-    stream->offset += buf->bytes;
+    node->offset += buf->bytes;
     return 0;
 }
 
-static may_yield int stream_write(struct stream *stream, struct buf *buf)
+static may_yield int node_write(struct node *node, struct buf *buf)
 {
-    if (stream->file) {
-        int result =
-            client_write(stream->file, stream->offset, (struct buf_slice){buf, 0, buf->bytes});
-        stream->offset += buf->bytes;
+    if (node->file) {
+        int result = client_write(node->file, node->offset, (struct buf_slice){buf, 0, buf->bytes});
+        node->offset += buf->bytes;
         return result;
     }
     for (uint32_t done = 0; done < buf->bytes;) {
-        ssize_t put = write(stream->fd, buf->data + done, buf->bytes - done);
+        ssize_t put = write(node->fd, buf->data + done, buf->bytes - done);
         if (put < 0)
             return -errno;
         done += (uint32_t)put;
@@ -247,13 +305,13 @@ static may_yield int stream_write(struct stream *stream, struct buf *buf)
     return 0;
 }
 
-static may_yield int copy_bytes(struct copy *copy, struct stream *from, struct stream *to)
+static may_yield int copy_bytes(struct copy *copy, struct node *from, struct node *to)
 {
     for (;;) {
-        int result = stream_read(from, copy->buf);
+        int result = node_read(from, copy->buf);
         if (result < 0 || copy->buf->bytes == 0)
             return result;
-        result = stream_write(to, copy->buf);
+        result = node_write(to, copy->buf);
         if (result < 0)
             return result;
         copy->progress.bytes += copy->buf->bytes;
@@ -261,116 +319,139 @@ static may_yield int copy_bytes(struct copy *copy, struct stream *from, struct s
     }
 }
 
-static may_yield void copy_file(struct copy *copy, const struct place *from, const struct place *to,
-                                const struct wire_attr *attr)
+static may_yield void copy_file(struct copy *copy, struct node *from, const struct place *place)
 {
-    struct stream source;
-    struct stream target;
-    int result = open_source(copy, from, &source);
-    if (result < 0) {
-        failed(copy, "read", from, result);
-        return;
-    }
-    result = open_target(copy, to, &target);
-    if (result == 0) {
-        result = copy_bytes(copy, &source, &target);
-        int closed = stream_close(&target);
-        result = result < 0 ? result : closed;
-    }
-    (void)stream_close(&source); /* only read */
+    struct node to = node_at(place);
+    int result = place->remote ? remote_make_file(copy->job, &to)
+                               : local_open(&to, O_WRONLY | O_CREAT | O_TRUNC);
     if (result == 0)
-        result = set_attr(copy, to, attr);
+        result = copy_bytes(copy, from, &to);
+    if (result == 0)
+        result = finish(copy->job, from, &to);
+    (void)node_close(&to); /* it is open only after an error, and the first one counts */
     if (result < 0)
-        failed(copy, "copy to", to, result);
+        failed(copy, "copy to", place, result);
     else
         copy->progress.files++;
 }
 
 /* ---- trees ---------------------------------------------------------------------------------- */
 
-static may_yield void copy_link(struct copy *copy, const struct place *from, const struct place *to,
-                                const struct wire_attr *attr)
+static may_yield int make_link(struct file_job *job, const struct place *place, const char *target)
+{
+    struct client_place at;
+    struct wire_attr attr;
+    if (!place->remote)
+        return symlinkat(target, local_dir(place), local_name(place)) < 0 ? -errno : 0;
+    int result = remote_place(job, place, &at);
+    if (result < 0)
+        return result;
+    return client_symlink(job->client, &job->cred, &at, slice_of(target, strlen(target)), &attr);
+}
+
+static may_yield void copy_link(struct copy *copy, const struct node *from, const struct place *to)
 {
     struct file_job *job = copy->job;
     char target[META_SYMLINK_MAX + 1];
     uint32_t bytes = 0;
     int result = 0;
-    if (from->remote) {
-        result = client_readlink(job->client, &job->cred, attr->ino, target, &bytes);
+    if (from->place.remote) {
+        result = client_readlink(job->client, &job->cred, from->attr.ino, target, &bytes);
     } else {
-        ssize_t got = readlink(from->path, target, sizeof target - 1);
+        ssize_t got = readlinkat(from->fd, "", target, sizeof target - 1);
         result = got < 0 ? -errno : 0;
         bytes = got < 0 ? 0 : (uint32_t)got;
     }
     target[bytes] = '\0';
-    if (result == 0 && to->remote)
-        result = make_remote(copy, to->path, S_IFLNK, target);
-    else if (result == 0)
-        result = symlink(target, to->path) < 0 ? -errno : 0;
+    if (result == 0)
+        result = make_link(job, to, target);
     if (result < 0)
-        failed(copy, "copy", from, result);
+        failed(copy, "copy", &from->place, result);
     else
         copy->progress.files++;
 }
 
-static may_yield void copy_entry(struct copy *copy, const struct place *from,
-                                 const struct place *to, bool follow)
+/* Takes from over. The limit of paths ends the copy of a directory into itself. */
+static may_yield void enter_dir(struct copy *copy, struct node *from, const struct place *to)
 {
-    struct wire_attr attr;
-    int result = look(copy, from, follow, &attr);
+    struct copied_dir dir = {.from = *from, .to = node_at(to)};
+    int result = strlen(to->path) < PATH_MAX ? make_dir(copy->job, &dir.to) : -ENAMETOOLONG;
     if (result < 0) {
-        failed(copy, "read", from, result);
-    } else if (S_ISREG(attr.mode)) {
-        copy_file(copy, from, to, &attr);
-    } else if (S_ISLNK(attr.mode)) {
-        copy_link(copy, from, to, &attr);
-    } else if (S_ISDIR(attr.mode) && command_flag(copy->job->line, "recursive")) {
-        if (copy->dir_count == copy->dir_room) {
-            copy->dir_room = copy->dir_room ? 2 * copy->dir_room : 64;
-            copy->dirs = mem_realloc(copy->dirs, copy->dir_room * sizeof copy->dirs[0]);
-        }
-        copy->dirs[copy->dir_count++] = (struct copied_dir){*from, *to, attr};
-    } else {
-        failed(copy, S_ISDIR(attr.mode) ? "copy (without -r)" : "copy this kind of file:", from,
-               S_ISDIR(attr.mode) ? -EISDIR : -EOPNOTSUPP);
+        failed(copy, "make", to, result);
+        (void)node_close(&dir.to); /* nothing was written */
+        return;
     }
+    result = from->place.remote ? file_list(copy->job, from->attr.ino, &dir.list)
+                                : local_list(from, &dir.list);
+    if (result < 0)
+        failed(copy, "list", &from->place, result);
+    if (copy->dir_count == copy->dir_room) {
+        copy->dir_room = copy->dir_room ? 2 * copy->dir_room : 64;
+        copy->dirs = mem_realloc(copy->dirs, copy->dir_room * sizeof copy->dirs[0]);
+    }
+    copy->dirs[copy->dir_count++] = dir;
+    from->fd = -1;
+}
+
+static may_yield void leave_dir(struct copy *copy)
+{
+    struct copied_dir *dir = &copy->dirs[--copy->dir_count];
+    int result = finish(copy->job, &dir->from, &dir->to);
+    if (result < 0)
+        failed(copy, "set mode and times of", &dir->to.place, result);
+    (void)node_close(&dir->to);   /* the first error counts */
+    (void)node_close(&dir->from); /* only read */
+    file_names_fini(&dir->list);
+}
+
+static may_yield void copy_entry(struct copy *copy, const struct place *place,
+                                 const struct place *to)
+{
+    struct node from = node_at(place);
+    int result = place->remote ? remote_open_source(copy->job, &from) : local_open_source(&from);
+    const uint32_t mode = from.attr.mode;
+    if (result < 0)
+        failed(copy, "read", place, result);
+    else if (S_ISREG(mode))
+        copy_file(copy, &from, to);
+    else if (S_ISLNK(mode))
+        copy_link(copy, &from, to);
+    else if (!S_ISDIR(mode))
+        failed(copy, "copy this kind of file:", place, -EOPNOTSUPP);
+    else if (command_flag(copy->job->line, "recursive"))
+        enter_dir(copy, &from, to);
+    else
+        failed(copy, "copy (without -r)", place, -EISDIR);
+    (void)node_close(&from); /* only read */
 }
 
 static may_yield void copy_dirs(struct copy *copy)
 {
-    for (; copy->next < copy->dir_count; copy->next++) {
-        const struct copied_dir dir = copy->dirs[copy->next]; /* the array may move */
-        struct file_names list;
-        int result = make_dir(copy, &dir.to);
-        if (result < 0) {
-            failed(copy, "make", &dir.to, result);
+    while (copy->dir_count > 0) {
+        struct copied_dir *dir = &copy->dirs[copy->dir_count - 1];
+        if (dir->next == dir->list.count) {
+            leave_dir(copy);
             continue;
         }
-        result = names_of(copy, &dir.from, &list);
-        if (result < 0) {
-            failed(copy, "list", &dir.from, result);
-            continue;
-        }
-        for (uint32_t i = 0; i < list.count; i++) {
-            const struct place from = inside(&dir.from, list.names[i]);
-            const struct place to = inside(&dir.to, list.names[i]);
-            copy_entry(copy, &from, &to, false);
-            file_progress_show(&copy->progress, false);
-        }
-        file_names_fini(&list);
-    }
-    for (uint32_t i = copy->dir_count; i > 0; i--) {
-        const struct copied_dir *dir = &copy->dirs[i - 1];
-        int result = set_attr(copy, &dir->to, &dir->attr);
-        if (result < 0)
-            failed(copy, "set mode and times of", &dir->to, result);
+        const char *name = dir->list.names[dir->next++];
+        const struct place from = inside(&dir->from, name), to = inside(&dir->to, name);
+        copy_entry(copy, &from, &to);
+        file_progress_show(&copy->progress, false);
     }
 }
 
 static struct place place_of(const char *argument)
 {
     const char *remote = file_remote(argument);
-    return remote ? (struct place){true, remote} : (struct place){false, argument};
+    return (struct place){.remote = remote != NULL, .path = remote ? remote : argument};
+}
+
+/* The root, "." and ".." have no name of their own: what they hold goes into the directory. */
+static struct place place_in(const struct node *dir, const struct place *from)
+{
+    const char *name = file_base(from->path);
+    return *name && strcmp(name, ".") != 0 && strcmp(name, "..") != 0 ? inside(dir, name)
+                                                                      : dir->place;
 }
 
 static may_yield int run_cp(struct file_job *job)
@@ -378,20 +459,20 @@ static may_yield int run_cp(struct file_job *job)
     int last = job->line->count - 1;
     struct copy copy = {.job = job, .buf = buf_new(COPY_BYTES)};
     file_progress_init(&copy.progress);
-    struct place target = place_of(job->line->arguments[last]);
-    struct wire_attr attr;
-    bool into = look(&copy, &target, true, &attr) == 0 && S_ISDIR(attr.mode);
+    const struct place target = place_of(job->line->arguments[last]);
+    struct node dir = node_at(&target);
+    int result = target.remote ? remote_look(job, &dir) : local_open(&dir, O_PATH);
+    bool into = result == 0 && S_ISDIR(dir.attr.mode);
     if (last > 1 && !into)
         failed(&copy, "copy into", &target, -ENOTDIR);
     for (int i = 0; i < last && copy.exit_code == EX_OK; i++) {
-        struct place from = place_of(job->line->arguments[i]);
-        struct place to = into ? inside(&target, file_base(from.path)) : target;
-        copy_entry(&copy, &from, &to, true);
+        const struct place from = place_of(job->line->arguments[i]);
+        const struct place to = into ? place_in(&dir, &from) : target;
+        copy_entry(&copy, &from, &to);
         copy_dirs(&copy);
-        copy.dir_count = 0;
-        copy.next = 0;
     }
     file_progress_show(&copy.progress, true);
+    (void)node_close(&dir); /* only looked at */
     buf_put(copy.buf);
     mem_free(copy.dirs);
     return copy.exit_code;

@@ -14,7 +14,7 @@
 #include "cmd/process.h"
 #include "cmd/report.h"
 
-enum { OPEN_TRIES = 16, PROGRESS_MS = 200 };
+enum { PROGRESS_MS = 200 };
 #define CONNECT_TIMEOUT_NS (5 * NS_PER_S)
 
 static may_yield int job_fiber(void *context)
@@ -87,7 +87,7 @@ int file_open(struct file_job *job, const char *path, struct client_file **ret_f
     struct client_cred cred = job->cred;
     int result = -ESTALE;
     cred.access = META_READS;
-    for (uint32_t i = 0; i < OPEN_TRIES && result == -ESTALE; i++) { /* replaced meanwhile */
+    for (uint32_t i = 0; i < FILE_OPEN_TRIES && result == -ESTALE; i++) { /* replaced meanwhile */
         struct wire_attr attr;
         result = client_walk(job->client, &cred, path, true, &attr);
         if (result == 0 && S_ISDIR(attr.mode))

@@ -38,6 +38,7 @@ int file_path_run(const struct command_line *line, may_yield int (*run)(struct f
 may_yield int file_job_each(struct file_job *job,
                             may_yield int (*each)(struct file_job *job, const char *path));
 
+enum { FILE_OPEN_TRIES = 16 }; /* of a name whose file is replaced meanwhile */
 /* Open what path names for reading. -EISDIR, -ESTALE (it is replaced faster than that), ... */
 may_yield must_check int file_open(struct file_job *job, const char *path,
                                    struct client_file **ret_file);

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: MIT
 """claudefs ls, stat, cat, cp, mv, rm, mkdir on a cluster that is not mounted."""
+import fcntl
 import os
 import re
+import signal
 import subprocess
 
 import cluster
@@ -30,6 +32,86 @@ def groups_help():
     check(cluster.run(CLAUDEFS, "help", "job", "ls") == cluster.run(CLAUDEFS, "job", "ls", "--help"), "help job ls")
     for words in (("volume",), ("volume", "frobnicate"), ("frobnicate", "--help"), ("help", "frobnicate")):
         cluster.run(CLAUDEFS, *words, ok=(64,))
+
+
+def folder(demo, name, *files):
+    """A local directory with these files. Each holds the directory's name."""
+    top = os.path.join(demo.scratch, name)
+    os.mkdir(top)
+    for file in files:
+        os.makedirs(os.path.dirname(f"{top}/{file}"), exist_ok=True)
+        cluster.put(f"{top}/{file}", name.encode())
+    return top
+
+
+def cp_set_id(demo):
+    """A copy is the caller's. It has set-id bits only for ids that the source has, too."""
+    top = folder(demo, "ids", "own", "user", "group")
+    for name, uid, gid in (("own", 0, 0), ("user", 1000, 1000), ("group", 0, 1000)):
+        os.chown(f"{top}/{name}", uid, gid)
+        os.chmod(f"{top}/{name}", 0o6755)
+    demo.claudefs("cp", "-r", top, "cfs:/copied")
+    demo.claudefs("import", top, "cfs:/imported")  # with owners
+    for source in ("copied", "imported"):
+        back = os.path.join(demo.scratch, source)
+        demo.claudefs("cp", "-r", f"cfs:/{source}", back)
+        modes = [oct(os.stat(f"{back}/{name}").st_mode & 0o7777) for name in ("own", "user", "group")]
+        check(modes == ["0o6755", "0o755", "0o4755"], f"modes of what was {source}: {modes}")
+    demo.claudefs("rm", "-r", "cfs:/copied", "cfs:/imported")
+
+
+def cp_meanwhile(demo, leased, change, source, target):
+    """cp -r. A lease stops it when it opens that local file, until change() is done."""
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGIO])
+    with open(leased, "rb") as file:
+        fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        command = subprocess.Popen([CLAUDEFS, "cp", "-r", source, target, "--dir", demo.dir])
+        check(signal.sigtimedwait([signal.SIGIO], 30), f"cp opens {leased}")
+        change()
+    command.wait(60)
+
+
+def cp_swapped_source(demo):
+    """A directory becomes a link to a secret one while cp is in it."""
+    secret, top = folder(demo, "secret", "a", "b"), folder(demo, "tree", "dir/a", "dir/b")
+
+    def swap_here():
+        os.rename(f"{top}/dir", f"{top}/away")
+        os.symlink(secret, f"{top}/dir")
+    cp_meanwhile(demo, f"{top}/dir/a", swap_here, top, "cfs:/tree")
+    check(demo.claudefs("cat", "cfs:/tree/dir/b") == "tree", "cp stays in the local directory that it has opened")
+
+    links, into = folder(demo, "links"), folder(demo, "into", "tree/dir/a")
+    os.symlink("/secret", f"{links}/dir")
+    demo.claudefs("cp", "-r", secret, links, "cfs:/")
+
+    def swap_there():
+        demo.claudefs("mv", "cfs:/tree/dir", "cfs:/tree/away")
+        demo.claudefs("mv", "cfs:/links/dir", "cfs:/tree")
+    cp_meanwhile(demo, f"{into}/tree/dir/a", swap_there, "cfs:/tree", into)
+    check(cluster.read(f"{into}/tree/dir/b") == b"tree", "cp stays in the cluster's directory that it has opened")
+    demo.claudefs("rm", "-r", "cfs:/tree", "cfs:/secret", "cfs:/links")
+
+
+def cp_planted_target(demo):
+    """Links wait where the copy is to go. cp follows only one that the caller names."""
+    victim, planted = folder(demo, "victim", "file"), folder(demo, "planted")
+    gift = folder(demo, "gift", "file", "dir/file")
+    os.mkdir(f"{planted}/gift")
+    os.symlink(f"{victim}/file", f"{planted}/gift/file")
+    os.symlink("../../victim", f"{planted}/gift/dir")
+    demo.claudefs("cp", "-r", victim, planted, gift, "cfs:/")
+    for target in (planted, "cfs:/planted"):
+        demo.claudefs("cp", "-r", "cfs:/gift", target, ok=None)
+    found = cluster.read_text(f"{victim}/file"), demo.claudefs("cat", "cfs:/victim/file")
+    check(found == ("victim", "victim"), f"nothing is written through a link: {found}")
+    fails(demo, "cp", "cfs:/gift/file", f"{planted}/gift")
+    demo.claudefs("cp", "cfs:/gift/file", f"{planted}/gift/file")
+    check(cluster.read(f"{victim}/file") == b"gift", "a link that is named is followed")
+    check(demo.claudefs("cp", "cfs:/gift/file", "/dev/stdout") == "gift", "cp into a pipe")
+    demo.claudefs("cp", "-r", f"{gift}/.", "cfs:/victim")
+    check(demo.claudefs("cat", "cfs:/victim/dir/file") == "gift", "DIR/. means what is in it")
+    demo.claudefs("rm", "-r", "cfs:/victim", "cfs:/planted", "cfs:/gift")
 
 
 def test():
@@ -74,6 +156,10 @@ def test():
     check(fails(demo, "rm", "cfs:/again") == 64, "rm of a directory wants -r")
     demo.claudefs("rm", "-r", "cfs:/again", "cfs:/a")
     check(demo.claudefs("ls", "cfs:/") == "", "rm -r removed all")
+    if os.geteuid() == 0:
+        cp_set_id(demo)
+    cp_swapped_source(demo)
+    cp_planted_target(demo)
     check(fails(demo, "ls", "/local/path") == 64, "a local path is refused")
     check(subprocess.run([CLAUDEFS, "frobnicate"], capture_output=True, check=False).returncode
           == 64, "an unknown command is a usage error")
