@@ -145,7 +145,7 @@ static bool claim(struct restore *restore, const struct pair *pair)
     return true;
 }
 
-/* Are they of one kind? Else the claim is given up. */
+/* Are they of one kind, with the same rights? Else the claim is given up. */
 static may_yield int check_claim(void *context, uint32_t index)
 {
     struct pairs *pairs = context;
@@ -159,7 +159,7 @@ static may_yield int check_claim(void *context, uint32_t index)
     int result = client_getattr(job->client, &job->cred, ino, &attr);
     bool known = restore->whole || pair->now->is_dir || attr.nlink == 1; /* all its names are */
     if (result == 0 && known)
-        result = restore_fits(job, restore_past(restore, pair->then->ino), ino);
+        result = restore_may_stand(job, restore_past(restore, pair->then->ino), &attr);
     if (result == 0) {
         restore_find(restore, pair->then->ino)->now = 0;
         restore_find(restore, ino)->taken = false;

@@ -14,7 +14,8 @@
 
 enum { PIECE_BYTES = 1 << 20, BLOCK_BYTES = 4096, NAMES_ROOM = 64 << 10, VALUE_ROOM = 64 << 10 };
 
-int restore_fits(struct file_job *job, uint64_t past, uint64_t ino)
+/* Can restore_inode make one out of the other? 1, or 0: it is of another kind. */
+static may_yield int fits(struct file_job *job, uint64_t past, uint64_t ino)
 {
     char was_target[META_SYMLINK_MAX + 1], target[META_SYMLINK_MAX + 1];
     struct wire_attr was, is;
@@ -333,6 +334,18 @@ static may_yield int other_rights(struct file_job *job, uint64_t past, const str
     return then.bytes != now.bytes || memcmp(lists[0], lists[1], now.bytes) != 0;
 }
 
+int restore_may_stand(struct file_job *job, uint64_t past, const struct wire_attr *is)
+{
+    struct wire_attr was;
+    int result = fits(job, past, is->ino);
+    if (result != 1 || (is->uid == job->cred.uid && !(is->mode & 077))) /* as by restore_make */
+        return result;
+    result = client_getattr(job->client, &job->cred, past, &was);
+    if (result == 0)
+        result = other_rights(job, past, &was, is);
+    return result < 0 ? result : !result;
+}
+
 int restore_inode(struct file_job *job, uint64_t past, uint64_t ino)
 {
     struct wire_attr was, is;
@@ -420,7 +433,7 @@ int restore_is_same(struct file_job *job, uint64_t past, uint64_t ino, bool byte
         ((was.flags ^ is.flags) & ATTR_FIXED) ||
         (!S_ISDIR(was.mode) && (was.size != is.size || was.mtime.ns != is.mtime.ns)))
         return 0;
-    result = restore_fits(job, past, ino);
+    result = fits(job, past, ino);
     if (result == 1)
         result = same_xattrs(job, past, ino);
     if (result == 1 && bytes && S_ISREG(was.mode))

@@ -6,8 +6,10 @@
 
 #include "cmd/files_internal.h"
 
-/* Can restore_inode make one out of the other? 1, or 0: it is of another kind. */
-may_yield must_check int restore_fits(struct file_job *job, uint64_t past, uint64_t ino);
+/* May the inode with these attributes stand for past, which is gone? 1, or 0: it is of another
+ * kind, or somebody may have it open who had no right to past. */
+may_yield must_check int restore_may_stand(struct file_job *job, uint64_t past,
+                                           const struct wire_attr *is);
 /* Have two inodes the same kind, attributes and extended attributes, and, with bytes, the same
  * bytes? 1, or 0. Times of directories do not count. */
 may_yield must_check int restore_is_same(struct file_job *job, uint64_t past, uint64_t ino,

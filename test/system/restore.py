@@ -10,7 +10,7 @@ import struct
 import subprocess
 from random import Random
 
-from cluster import CLAUDEFS, Cluster, check, main, note, put, run, wait_for
+from cluster import CLAUDEFS, Cluster, check, main, note, outcome, put, run, wait_for
 
 ROUNDS, CHANGES = 4, 60
 ACL = "system.posix_acl_access"
@@ -235,6 +235,35 @@ def limits(demo, mnt):
     check({name: os.path.getsize(f"{top}/{name}") for name in lengths} == lengths, "the lengths are back")
 
 
+def planted(demo, mnt):
+    """A user has taken the names of a file and a directory that are gone, and keeps both open."""
+    top, victim, user = f"{mnt}/shared", 1000, 1001
+    demo.claudefs("volume", "create", "/shared")
+    os.mkdir(f"{top}/dir", 0o700)
+    for name in ("file", "dir/inner", "edited", "begun"):
+        put(f"{top}/{name}", b"secret")
+        os.chmod(f"{top}/{name}", 0o600)
+    for name in ("file", "dir", "edited", "begun"):
+        os.chown(f"{top}/{name}", victim, victim)
+    demo.claudefs("snapshot", "create", "/shared", "one")
+    shutil.rmtree(f"{top}/dir")
+    os.mkdir(f"{top}/dir", 0o700)
+    os.chown(f"{top}/dir", user, user)
+    for name, owner, mode in (("file", user, 0o600), ("edited", victim, 0o600), ("begun", 0, 0o700)):
+        os.unlink(f"{top}/{name}")
+        put(f"{top}/{name}", b"")
+        os.chown(f"{top}/{name}", owner, owner)
+        os.chmod(f"{top}/{name}", mode)
+    fds = {name: os.open(f"{top}/{name}", os.O_RDONLY) for name in ("file", "dir", "edited", "begun")}
+    demo.claudefs("snapshot", "restore", "/shared", "one")
+    same(tree(top), tree(f"{top}/.snapshots/one"), "names that a user had taken")
+    seen = {name: outcome(os.listdir, fd) if name == "dir" else os.pread(fd, 9, 0) for name, fd in fds.items()}
+    for fd in fds.values():
+        os.close(fd)
+    check(seen["file"] == b"" and seen["dir"] != ["inner"], f"his descriptors show nothing: {seen}")
+    check(seen["edited"] == seen["begun"] == b"secret", f"what an editor or a restore has made stays: {seen}")
+
+
 def refusals(demo, top):
     before = tree(top)
     demo.claudefs("snapshot", "restore", "/home", "none", ok=(66,))
@@ -282,6 +311,7 @@ def test():
     stopped(demo, top)
     clone(demo, demo.mnt)
     limits(demo, demo.mnt)
+    planted(demo, demo.mnt)
     refusals(demo, top)
     demo.down()
     note(demo.claudefs("fsck", "--dir", demo.dir).strip().splitlines()[-2])
