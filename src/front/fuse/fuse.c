@@ -40,7 +40,8 @@
  *
  * Limits. FUSE_SERVING_MAX requests are served at once, others wait in the order of their coming.
  * Reading pauses when keep.c has no buffer left: that takes 512 programs that write 1 MiB each, or
- * 16384 that ask. Requests that wait for locks are not among those served.
+ * 16384 that ask. Requests that wait for locks are not among those served, and have half of the
+ * buffers at most (op_lock.c).
  *
  * Not here. INIT (feature.c), FUSE over io_uring (queues.c). The kernel's writeback cache and
  * passthrough are not used (ADR-0017, ADR-0058). */

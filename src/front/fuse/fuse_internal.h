@@ -30,6 +30,9 @@ enum {
     FUSE_AGAIN_COUNT = 1024,
     FUSE_NAMED = 4096,
     FUSE_WAITED = 1024,
+    FUSE_LOCK_WAITS_MAX = 8192,  /* requests that wait for locks (op_lock.c) */
+    FUSE_LOCK_WAITS_FREE = 256,  /* of these, so many count for no user, */
+    FUSE_LOCK_WAITS_USER = 2048, /* and so many more may be of one */
     FUSE_CALLER_TEXT = 4096,
     FUSE_BLOCK_BYTES = 128 << 10, /* st_blksize: what programs buffer by */
     FUSE_DIR_SELF = 1,            /* readdir offsets: behind ".", behind "..", then ours */
@@ -121,7 +124,9 @@ struct fuse_front {
     struct list latch_waiters;
     struct fuse_waited waited_threads[FUSE_WAITED];
     struct fuse_waited waited_inodes[FUSE_WAITED];
-    struct fuse_try tries[FUSE_TRIES]; /* by number */
+    uint32_t lock_waits;                 /* requests that may wait for locks, */
+    uint32_t lock_waits_of[FUSE_WAITED]; /* and those of each user, by a hash */
+    struct fuse_try tries[FUSE_TRIES];   /* by number */
     struct fuse_found found[FUSE_TRIES];
     struct fuse_looked looked[FUSE_LOOKED]; /* by number */
     struct fuse_changers changers;

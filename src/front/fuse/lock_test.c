@@ -15,7 +15,7 @@
 #include "client/client_test_util.h"
 #include "front/fuse/keep.h"
 
-enum { WAITING = FUSE_SERVING_MAX + 100, REQUESTS = 2 * WAITING };
+enum { WAITING = FUSE_SERVING_MAX + 100, REQUESTS = 2 * KEEP_REQUESTS };
 
 static struct {
     struct fuse_front front;
@@ -27,6 +27,7 @@ static struct {
     uint32_t read;
     int answers[REQUESTS]; /* 1: none yet */
     uint32_t answered;
+    uint32_t uid; /* of the next requests */
     bool over;
 } test;
 
@@ -68,6 +69,7 @@ static uint32_t ask(uint32_t opcode, uint64_t ino, struct slice body)
         .opcode = opcode,
         .unique = 2 * (index + 1),
         .nodeid = ino,
+        .uid = test.uid,
     };
     test.answers[index] = 1;
     memcpy(test.requests[index].bytes, &head, sizeof head);
@@ -97,6 +99,51 @@ static void check_answer(uint32_t index, int error)
     for (uint32_t i = 0; i < 20 && test.answers[index] == 1; i++)
         fiber_sleep(NS_PER_MS);
     CHECK(test.answers[index] == error);
+}
+
+/* A user asks for so many locks that are taken. Returns how many of his requests wait. */
+static uint32_t flood(uint64_t fh, uint32_t uid, uint32_t count)
+{
+    const uint32_t first = test.asked;
+    uint32_t waiting = 0;
+    test.uid = uid;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct fuse_lk_in in = {.fh = fh,
+                                      .owner = 100 + first + i,
+                                      .lk = {0, 9, F_WRLCK, 1},
+                                      .lk_flags = FUSE_LK_FLOCK};
+        (void)ask(FUSE_SETLKW, client_file_ino(fuse_handle_find(&test.front.handles, fh)),
+                  slice_of(&in, sizeof in));
+        if (i % 128 == 0)
+            fiber_sleep(NS_PER_MS);
+    }
+    fiber_sleep(100 * NS_PER_MS);
+    check_answer(ask(FUSE_GETATTR, 1, slice_of(&(struct fuse_getattr_in){0}, 16)), 0);
+    for (uint32_t i = first; i < first + count; i++) {
+        CHECK(test.answers[i] == 1 || test.answers[i] == -ENOLCK);
+        waiting += test.answers[i] == 1;
+    }
+    return waiting;
+}
+
+/* More programs want to wait than there are buffers for requests. */
+static void check_floods(uint64_t fh)
+{
+    const uint32_t unanswered = test.asked - test.answered;
+    fake.locked = true;
+    uint32_t waiting = flood(fh, 1000, KEEP_REQUESTS + 1);
+    CHECK(waiting == FUSE_LOCK_WAITS_FREE + FUSE_LOCK_WAITS_USER);
+    for (uint32_t uid = 1001; uid < 1005; uid++)
+        waiting += flood(fh, uid, FUSE_LOCK_WAITS_USER);
+    CHECK(waiting == FUSE_LOCK_WAITS_MAX);
+    fake.locked = false;
+    check_answer(ask_lock(FUSE_SETLKW, fh, 1, F_WRLCK), 0); /* it need not wait */
+    fiber_sleep(6 * NS_PER_S);
+    CHECK(test.asked - test.answered == unanswered);
+    fake.locked = true;
+    CHECK(flood(fh, 1000, 2 * FUSE_LOCK_WAITS_FREE) == 2 * FUSE_LOCK_WAITS_FREE);
+    fake.locked = false;
+    fiber_sleep(6 * NS_PER_S);
 }
 
 static void body(void)
@@ -136,6 +183,7 @@ static void body(void)
     fiber_sleep(6 * NS_PER_S); /* no server calls them here: they ask again by themselves */
     for (uint32_t i = 0; i < WAITING; i++)
         CHECK(test.answers[first + i] == (i == 7 ? -EINTR : 0));
+    check_floods(fh);
     test.over = true;
     while (test.front.readers > 0)
         (void)waitq_wait(&test.front.idle, 0);

@@ -1,9 +1,18 @@
 /* SPDX-License-Identifier: MIT */
 /* Locks of flock(2) and fcntl(2). The kernel keeps none of them itself then, and ends none: FLUSH
- * ends those of the process that closes a descriptor, RELEASE those of the open file. */
-#include "front/fuse/fuse_internal.h"
+ * ends those of the process that closes a descriptor, RELEASE those of the open file.
+ *
+ * A request that waits for a lock keeps its buffer. Without a free buffer no request is read, not
+ * even the unlock. So only FUSE_LOCK_WAITS_MAX requests wait, and one user has only a share of
+ * these. Any other request gets the lock at once, or ENOLCK. */
+#include "front/fuse/keep.h"
+#include "front/fuse/patience.h"
 
 #include <fcntl.h>
+
+#include "base/hash.h"
+
+_Static_assert(2 * FUSE_LOCK_WAITS_MAX <= KEEP_SMALL_COUNT, "buffers are left for other requests");
 
 static int mode_of(uint32_t type, uint32_t *ret_mode)
 {
@@ -73,11 +82,32 @@ int fuse_op_setlk(struct fuse_request *request)
     return set_lock(request, NULL);
 }
 
+/* The user may have to be read from /proc. So he is not asked for while few requests wait. */
+static uint32_t *waits_of_caller(const struct fuse_request *request)
+{
+    struct fuse_front *front = request->front;
+    if (front->lock_waits < FUSE_LOCK_WAITS_FREE)
+        return NULL;
+    return &front->lock_waits_of[hash_u64(fuse_caller_uid(request)) % FUSE_WAITED];
+}
+
 int fuse_op_setlkw(struct fuse_request *request)
 {
+    struct fuse_front *front = request->front;
     struct fuse_device *device = request->device;
-    if (!device->may_wait || device->may_wait(device, request->head.unique))
-        return set_lock(request, &request->patience);
-    int result = set_lock(request, NULL);
-    return result == -EAGAIN ? -ENOLCK : result;
+    uint32_t *own = waits_of_caller(request);
+    int result;
+    if (front->lock_waits == FUSE_LOCK_WAITS_MAX || (own && *own == FUSE_LOCK_WAITS_USER) ||
+        (device->may_wait && !device->may_wait(device, request->head.unique))) {
+        result = set_lock(request, NULL);
+        return result == -EAGAIN ? -ENOLCK : result;
+    }
+    front->lock_waits++;
+    if (own)
+        (*own)++;
+    result = set_lock(request, &request->patience);
+    if (own)
+        (*own)--;
+    front->lock_waits--;
+    return result;
 }
