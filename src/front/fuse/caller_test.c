@@ -10,6 +10,7 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
@@ -112,11 +113,25 @@ static void test_uid(void)
     close(ready[1]);
 }
 
+/* A thread chooses its name, and that is the first row of its status. */
+static void test_name(void)
+{
+    const struct fuse_request request = {.head.pid = (uint32_t)gettid()};
+    char text[FUSE_CALLER_TEXT];
+    assert_int_equal(prctl(PR_SET_NAME, "SigPnd:100"), 0); /* SIGKILL */
+    assert_int_equal(fuse_caller_wish(&request), FUSE_STAYS);
+    assert_int_equal(prctl(PR_SET_NAME, "\nCapEff:123"), 0);
+    assert_true(fuse_caller_status(&request, text));
+    assert_int_not_equal(fuse_status_mask(text, "CapEff:"), 0x123);
+    assert_int_not_equal(fuse_status_mask(text, "CapBnd:"), 0);
+}
+
 static void main_fiber(void *arg)
 {
     test_renames();
     test_appends();
     test_uid();
+    test_name();
     linux_reactor_stop(arg);
 }
 

@@ -144,6 +144,8 @@ uint32_t fuse_caller_groups(const struct fuse_request *request, uint32_t groups[
 uint64_t fuse_status_mask(const char *text, const char *name)
 {
     const char *line = strstr(text, name);
+    while (line && (line == text || line[-1] != '\n')) /* the thread's name may hold anything */
+        line = strstr(line + 1, name);
     return line ? strtoull(line + strlen(name), NULL, 16) : 0;
 }
 
