@@ -268,9 +268,9 @@ static bool device_gone(struct fuse_device *base)
 }
 
 /* Threads that change names have odd numbers (kernel.c), requests of others even ones. */
-static bool device_renames(struct fuse_device *base, uint32_t thread)
+static bool device_renames(const struct fuse_request *request)
 {
-    return thread % 2 != 0;
+    return request->head.pid % 2 != 0;
 }
 
 void kernel_device_init(struct kernel_device *device, struct sim_node *programs,

@@ -1,7 +1,10 @@
 # SPDX-License-Identifier: MIT
 """File locks between programs on two mounts: flock, fcntl, open file description locks."""
+import contextlib
+import ctypes
 import errno
 import fcntl
+import mmap
 import os
 import random
 import signal
@@ -55,8 +58,8 @@ class Program:
 
     # ---- in the process
 
-    def do_open(self, name, path):
-        self.fds[name] = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
+    def do_open(self, name, path, flags=os.O_RDWR):
+        self.fds[name] = os.open(path, flags | os.O_CREAT, 0o644)
 
     def do_close(self, name):
         os.close(self.fds.pop(name))
@@ -135,6 +138,22 @@ class Program:
             base.execute("INSERT INTO rows VALUES (?, ?)", (os.getpid(), number))
             base.execute("COMMIT")
         base.close()
+
+    def do_exec(self):
+        os.execv("/bin/true", ["true"])
+
+    def do_write_and_exec(self, name):
+        """The write is asynchronous."""
+        io_setup, io_submit = {"x86_64": (206, 209), "aarch64": (0, 2)}[os.uname().machine]
+        pwrite = 1
+        call, context, page = ctypes.CDLL(None).syscall, ctypes.c_ulong(), mmap.mmap(-1, 4096)
+        os.set_inheritable(self.fds[name], True)  # else the exec waits for its close first
+        page.write(b"x" * 4096)
+        block = struct.pack("QIIHhIQQqQII", 0, 0, 0, pwrite, 0, self.fds[name],
+                            ctypes.addressof(ctypes.c_char.from_buffer(page)), 4096, 0, 0, 0, 0)
+        call(io_setup, 1, ctypes.byref(context))
+        same(call(io_submit, context, ctypes.c_long(1), (ctypes.c_char_p * 1)(block)), 1, "io_submit")
+        self.do_exec()
 
     # ---- outside
 
@@ -469,6 +488,40 @@ def test_daemons(paths, keepers, seconds=4):
             program.kill()
 
 
+def ends(demo, program, what):
+    """If it does not, the mount is aborted: nothing else ends a program that waits in execve(2)."""
+    try:
+        wait_for(lambda: os.waitpid(program.pid, os.WNOHANG)[0], 20, what)
+    except cluster.Failure:
+        ctypes.CDLL(None).umount2(demo.mnt.encode(), 1)  # MNT_FORCE
+        raise
+
+
+def test_exec_closes(demo):
+    """In older kernels, execve(2) waits for the mount while it keeps readers of /proc/PID/stat out."""
+    one, = programs([f"{demo.mnt}/exec"])
+    same(one("lock", "f", WRITE), 0, "lock")
+    one.begin("exec")
+    ends(demo, one, "an exec that closes a locked file")
+
+
+def test_exec_writes(demo, other):
+    """The same for /proc/PID/syscall. The daemon stands still until the program waits in execve(2)."""
+    cluster.put(f"{other}/written", bytes(8192))  # so the first write here asks /proc whether it appends
+    one = Program()
+    same(one("open", "f", f"{demo.mnt}/written", os.O_WRONLY | os.O_DIRECT), 0, "open")
+    daemon = demo.mount_pid()
+    os.kill(daemon, signal.SIGSTOP)
+    try:
+        one.begin("write_and_exec", "f")
+        with contextlib.suppress(cluster.Failure):  # another kernel may wait elsewhere
+            wait_for(lambda: "State:\tD" in cluster.read_text(f"/proc/{one.pid}/status"), 2, "the exec")
+    finally:
+        os.kill(daemon, signal.SIGCONT)
+    ends(demo, one, "an exec that waits for a write")
+    same(cluster.read(f"{other}/written"), b"x" * 4096 + bytes(4096), "the file")
+
+
 def address(demo):
     return demo.status()["nodes"][0]["addr"]
 
@@ -488,6 +541,8 @@ def test():
                 say(f"{name}, {len(set(tops))} mounts")
                 part([f"{top}/{name}{len(set(tops))}" for top in tops])
         test_close(f"{demo.mnt}/close")
+        test_exec_closes(demo)
+        test_exec_writes(demo, other)
         test_deadlock(both)
         for place in (0, 100000):  # in the metadata, and in objects
             test_count([f"{top}/count{place}" for top in both], place)

@@ -21,10 +21,13 @@
 #include <cmocka.h>
 
 #include "env/linux.h"
+#include "front/fuse/aside.h"
 #include "front/fuse/patience.h"
 
 #define PATIENCE_S 60
 #define COMPUTES   (CLOCKS_PER_SEC / 1000)
+
+static struct fuse_device device;
 
 static void test_renames(void)
 {
@@ -35,13 +38,17 @@ static void test_renames(void)
     pid_t child = fork();
     if (child == 0)
         _exit(open(path, O_RDONLY) < 0);
+    struct fuse_request request = {.head.pid = (uint32_t)child};
     time_t end = time(NULL) + PATIENCE_S; /* the child comes to the call in its own time */
-    while (fuse_thread_renames(NULL, (uint32_t)child) && time(NULL) < end)
+    while (fuse_thread_renames(&request) && time(NULL) < end)
         fiber_sleep(NS_PER_MS);
-    assert_false(fuse_thread_renames(NULL, (uint32_t)child));
+    assert_false(fuse_thread_renames(&request));
+    request.replied = true; /* then it may be at an exec, and /proc is not read */
+    assert_int_equal(fuse_caller_call(&request), -1);
+    request.replied = false;
     kill(child, SIGKILL);
     assert_int_equal(waitpid(child, NULL, 0), child);
-    assert_true(fuse_thread_renames(NULL, (uint32_t)child)); /* nobody knows what it did */
+    assert_true(fuse_thread_renames(&request)); /* nobody knows what it did */
     unlink(path);
     rmdir(dir);
 }
@@ -64,11 +71,11 @@ static bool appends_with(int flags, bool computes)
             ;
         _exit(pwritev2(ends[1], &part, 1, -1, flags) < 0);
     }
-    struct fuse_request request = {.head.pid = (uint32_t)child};
+    struct fuse_request request = {.head.pid = (uint32_t)child, .device = &device};
     time_t end = time(NULL) + PATIENCE_S;
     while (!computes && fuse_caller_call(&request) != SYS_pwritev2 && time(NULL) < end)
         fiber_sleep(NS_PER_MS);
-    bool appends = fuse_caller_rwf(&request) == RWF_APPEND;
+    bool appends = fuse_caller_rwf(&request, true) == RWF_APPEND;
     kill(child, SIGKILL);
     assert_int_equal(waitpid(child, NULL, 0), child);
     close(ends[0]);
@@ -128,6 +135,7 @@ static void test_name(void)
 
 static void main_fiber(void *arg)
 {
+    device.aside = fuse_aside_new();
     test_renames();
     test_appends();
     test_uid();

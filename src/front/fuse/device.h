@@ -28,6 +28,7 @@ may_yield int64_t fuse_notifier_write(struct fuse_notifier *notifier, const stru
 may_yield void fuse_notifier_visit(struct fuse_notifier *notifier, const char *name,
                                    const char *attribute);
 
+struct fuse_aside;
 struct fuse_request;
 /* Has a call the lock of the inode whose attributes it asks for? */
 enum fuse_lock_state { FUSE_HAS_LOCK, FUSE_HAS_NO_LOCK, FUSE_MAY_HAVE_LOCK };
@@ -42,12 +43,12 @@ struct fuse_device {
     may_yield int64_t (*notify)(struct fuse_device *device, const struct iovec *parts, int count);
     /* Is the mount over? */
     may_yield bool (*gone)(struct fuse_device *device);
-    /* Is the thread at a rename? True also if nobody knows. May be NULL: nobody does. */
-    may_yield bool (*renames)(struct fuse_device *device, uint32_t thread);
+    /* Is the calling thread at a rename? True also if nobody knows. May be NULL: nobody does. */
+    may_yield bool (*renames)(const struct fuse_request *request);
     /* Is it surely at a call that makes or takes a name? May be NULL: nobody knows. */
-    may_yield bool (*changes_name)(struct fuse_device *device, uint32_t thread);
+    may_yield bool (*changes_name)(const struct fuse_request *request);
     /* The same for calls that fail if the name is there: mkdir, mknod, symlink, link. */
-    may_yield bool (*adds_name)(struct fuse_device *device, uint32_t thread);
+    may_yield bool (*adds_name)(const struct fuse_request *request);
     /* by_file: the kernel has named an open file. May be NULL: nobody knows. */
     may_yield enum fuse_lock_state (*has_lock)(const struct fuse_request *request, bool by_file);
     /* Look up a name in the root of the mount, and remove that attribute unless it is NULL, as a
@@ -56,6 +57,7 @@ struct fuse_device {
     int fd;
     uint32_t channel; /* its number */
     struct fuse_notifier *notifier;
+    struct fuse_aside *aside; /* NULL: no read of /proc blocks */
     /* Wait until there is something to read. NULL: a read that finds nothing costs nothing. */
     may_yield void (*await)(struct fuse_device *device);
     /* May this request stay without an answer for long? NULL: all may. */

@@ -58,6 +58,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "env/linux.h"
+#include "front/fuse/aside.h"
 #include "front/fuse/queues.h"
 #include "front/fuse/share.h"
 
@@ -500,6 +501,7 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
         .fd = fd,
         .channel = channel,
         .notifier = &front->notifier,
+        .aside = channel == 0 ? fuse_aside_new() : front->devices[0]->aside,
         .await = device_await,
     };
     return device;

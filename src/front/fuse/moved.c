@@ -62,7 +62,7 @@
 static may_yield bool caller_renames(const struct fuse_request *request)
 {
     struct fuse_device *device = request->device;
-    return !device->renames || device->renames(device, request->head.pid);
+    return !device->renames || device->renames(request);
 }
 
 /* ---- second tries ------------------------------------------------------------------------ */
@@ -411,8 +411,7 @@ static may_yield bool has_no_other_try(const struct fuse_request *request)
 {
     struct fuse_device *device = request->device;
     return (is_trying(request, LOCKED_NS) && !PLANT(FUSE_NO_STAND_IN)) ||
-           (others_change_names(request) && device->adds_name &&
-            device->adds_name(device, request->head.pid));
+           (others_change_names(request) && device->adds_name && device->adds_name(request));
 }
 
 /* 0: there are too many. */

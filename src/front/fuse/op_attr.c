@@ -89,7 +89,7 @@ static may_yield bool needs_rights_only(const struct fuse_request *request)
 {
     struct fuse_device *device = request->device;
     return client_has_echo(request->front->client, request->head.nodeid) && device->changes_name &&
-           device->changes_name(device, request->head.pid);
+           device->changes_name(request);
 }
 
 int fuse_op_getattr(struct fuse_request *request)

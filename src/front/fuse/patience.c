@@ -19,12 +19,13 @@
  * W2. What was dropped is not sent to a server again. Else an old write could come after the next
  *     program's.
  * W3. Requests that are answered soon are not disturbed by signals (I5 in fuse.c).
+ * W4. The reactor reads "stat" and "syscall" only of a thread that cannot be in the middle of an
+ *     exec (aside.c). "status" takes no lock.
  *
  * Limits. Tables of fixed size: who is displaced waits anew. Signals of programs that the mount's
  * process cannot see (another world of process numbers) are looked at as harmless ones. */
 #include "front/fuse/patience.h"
 
-#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -35,6 +36,7 @@
 
 #include "base/hash.h"
 #include "base/plant.h"
+#include "front/fuse/aside.h"
 
 #define AFTER_NS  (200 * NS_PER_MS)
 #define LEAST_NS  (50 * NS_PER_MS)
@@ -92,23 +94,9 @@ void fuse_patience_ends(struct fuse_request *request)
 
 /* ---- signals --------------------------------------------------------------------------------- */
 
-/* A file of the calling thread in /proc. False: it is of another world of processes, or gone. */
-static bool thread_read(uint32_t thread, const char *name, char text[FUSE_CALLER_TEXT])
-{
-    char path[48];
-    snprintf(path, sizeof path, "/proc/%u/%s", thread, name);
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    ssize_t bytes = read(fd, text, FUSE_CALLER_TEXT - 1);
-    close(fd);
-    text[MAX(bytes, 0)] = '\0';
-    return bytes > 0;
-}
-
 bool fuse_caller_status(const struct fuse_request *request, char text[FUSE_CALLER_TEXT])
 {
-    return thread_read(request->head.pid, "status", text);
+    return fuse_thread_read(request->head.pid, "status", text);
 }
 
 uint32_t fuse_caller_uid(const struct fuse_request *request)
@@ -172,19 +160,33 @@ bool fuse_caller_exits(const struct fuse_request *request)
 {
     char text[FUSE_CALLER_TEXT];
     unsigned flags = 0;
-    if (!thread_read(request->head.pid, "stat", text))
+    /* W4: an exec closes files, too. But only a thread that ends has no memory by then. */
+    if (!fuse_caller_status(request, text) || !strstr(text, "\nThreads:") ||
+        strstr(text, "\nVmSize:") || !fuse_thread_read(request->head.pid, "stat", text))
         return false;
     const char *rest = strrchr(text, ')'); /* the name before it may hold anything */
     return rest && sscanf(rest, ") %*c %*d %*d %*d %*d %*d %u", &flags) == 1 &&
            (flags & EXIT_BY_SIGNAL);
 }
 
+/* W4. A thread that has its answer is at another call, or another thread has its number by now. */
+static may_yield bool call_read_once(const struct fuse_request *request, bool runs_on,
+                                     char text[FUSE_CALLER_TEXT])
+{
+    if (request->replied)
+        return false;
+    if ((runs_on || request->again) && request->device->aside)
+        return fuse_aside_read(request->device->aside, request->head.pid, text);
+    return fuse_thread_read(request->head.pid, "syscall", text);
+}
+
 /* The thread's system call. The kernel shows it only of a thread that sleeps, and this one may have
  * made its request a moment ago. One that does not wait for us (asynchronous I/O) may run on. */
-static may_yield bool call_read(uint32_t thread, char text[FUSE_CALLER_TEXT])
+static may_yield bool call_read(const struct fuse_request *request, bool runs_on,
+                                char text[FUSE_CALLER_TEXT])
 {
     for (uint64_t pause_ns = 20 * NS_PER_US;; pause_ns *= 2) {
-        if (!thread_read(thread, "syscall", text))
+        if (!call_read_once(request, runs_on, text))
             return false;
         if (strncmp(text, "running", 7) != 0 || pause_ns > ASLEEP_NS)
             return true;
@@ -192,18 +194,13 @@ static may_yield bool call_read(uint32_t thread, char text[FUSE_CALLER_TEXT])
     }
 }
 
-static may_yield long call_of(uint32_t thread)
+long fuse_caller_call(const struct fuse_request *request)
 {
     char text[FUSE_CALLER_TEXT], *end;
-    if (!call_read(thread, text))
+    if (!call_read(request, false, text))
         return -1;
     long number = strtol(text, &end, 10);
     return end == text ? -1 : number;
-}
-
-long fuse_caller_call(const struct fuse_request *request)
-{
-    return call_of(request->head.pid);
 }
 
 static bool is_among(long number, const long *calls, size_t count)
@@ -261,8 +258,8 @@ enum fuse_lock_state fuse_thread_has_lock(const struct fuse_request *request, bo
     unsigned long third;
     bool seen;
     do {
-        seen = call_read(request->head.pid, text);
-    } while (seen && strncmp(text, "running", 7) == 0 && !request->replied && !request->again);
+        seen = call_read(request, false, text);
+    } while (seen && strncmp(text, "running", 7) == 0 && !request->again);
     if (!seen || sscanf(text, "%ld %*x %*x %lx", &number, &third) != 2 || number < 0)
         return FUSE_MAY_HAVE_LOCK;
     if (!by_file)
@@ -282,19 +279,19 @@ enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool b
     return device->has_lock ? device->has_lock(request, by_file) : FUSE_MAY_HAVE_LOCK;
 }
 
-int fuse_caller_rwf(const struct fuse_request *request)
+int fuse_caller_rwf(const struct fuse_request *request, bool runs_on)
 {
     char text[FUSE_CALLER_TEXT];
     long number;
     unsigned flags;
-    return call_read(request->head.pid, text) &&
+    return call_read(request, runs_on, text) &&
                    sscanf(text, "%ld %*x %*x %*x %*x %*x %x", &number, &flags) == 2 &&
                    number == SYS_pwritev2
                ? (int)flags
                : 0;
 }
 
-bool fuse_thread_renames(struct fuse_device *device, uint32_t thread)
+bool fuse_thread_renames(const struct fuse_request *request)
 {
     static const long renames[] = {
 #ifdef SYS_rename /* not on machines that are younger than the others */
@@ -305,7 +302,7 @@ bool fuse_thread_renames(struct fuse_device *device, uint32_t thread)
 #endif
         SYS_renameat, SYS_renameat2, SYS_io_uring_enter,
     };
-    long number = call_of(thread);
+    long number = fuse_caller_call(request);
     for (uint32_t i = 0; i < ARRAY_COUNT(renames); i++) {
         if (number == renames[i])
             return true;
@@ -324,13 +321,13 @@ static bool is_adding(long number)
     return is_among(number, calls, ARRAY_COUNT(calls));
 }
 
-bool fuse_thread_adds_name(struct fuse_device *device, uint32_t thread)
+bool fuse_thread_adds_name(const struct fuse_request *request)
 {
-    return is_adding(call_of(thread));
+    return is_adding(fuse_caller_call(request));
 }
 
 /* A 32-bit program has other numbers. Those of its stat(2) are not among these. */
-bool fuse_thread_changes_name(struct fuse_device *device, uint32_t thread)
+bool fuse_thread_changes_name(const struct fuse_request *request)
 {
     static const long calls[] = {
 #ifdef SYS_open
@@ -338,6 +335,6 @@ bool fuse_thread_changes_name(struct fuse_device *device, uint32_t thread)
 #endif
         SYS_openat, SYS_unlinkat, SYS_renameat, SYS_renameat2,
     };
-    const long number = call_of(thread);
+    const long number = fuse_caller_call(request);
     return is_adding(number) || is_among(number, calls, ARRAY_COUNT(calls));
 }

@@ -23,19 +23,20 @@ may_yield long fuse_caller_call(const struct fuse_request *request);
 /* Has that call the lock of the inode whose attributes it asks for? by_file: the kernel has named
  * an open file. */
 may_yield enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool by_file);
-/* The flags of its pwritev2(2): RWF_APPEND, ... 0: it is in another call, or not known. */
-may_yield int fuse_caller_rwf(const struct fuse_request *request);
+/* The flags of its pwritev2(2): RWF_APPEND, ... 0: it is in another call, or not known.
+ * runs_on: perhaps the thread does not wait for the answer. */
+may_yield int fuse_caller_rwf(const struct fuse_request *request, bool runs_on);
 #ifndef RWF_NOAPPEND
 #define RWF_NOAPPEND 0x20 /* since Linux 6.9 */
 #endif
 /* struct fuse_device.renames, from /proc. */
-may_yield bool fuse_thread_renames(struct fuse_device *device, uint32_t thread);
+may_yield bool fuse_thread_renames(const struct fuse_request *request);
 /* struct fuse_device.has_lock, the same way. */
 may_yield enum fuse_lock_state fuse_thread_has_lock(const struct fuse_request *request,
                                                     bool by_file);
 /* struct fuse_device.changes_name and adds_name, the same way. */
-may_yield bool fuse_thread_changes_name(struct fuse_device *device, uint32_t thread);
-may_yield bool fuse_thread_adds_name(struct fuse_device *device, uint32_t thread);
+may_yield bool fuse_thread_changes_name(const struct fuse_request *request);
+may_yield bool fuse_thread_adds_name(const struct fuse_request *request);
 /* The user who asks. If the kernel does not tell, it is the one of his process, whatever the mount
  * maps: right for what only the host's root may. FUSE_ID_UNKNOWN: not known. */
 uint32_t fuse_caller_uid(const struct fuse_request *request);

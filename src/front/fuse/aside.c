@@ -1,0 +1,144 @@
+/* SPDX-License-Identifier: MIT */
+/* Reads of /proc that may block.
+ *
+ * Problem. execve(2) holds a lock (exec_update_lock) that readers of /proc/PID/syscall and
+ * /proc/PID/stat wait for. In older kernels it waits for the mount meanwhile: for asynchronous
+ * writes, and for the close of files. If the reactor read such a file then, both would wait for ever.
+ *
+ * Way. A thread that waits for our answer cannot come to an exec, so the reactor reads its files
+ * (W4 in patience.c). For any other thread a helper thread reads. The request waits for a while, and
+ * then leaves the read behind.
+ *
+ * Invariants.
+ * A1. Reads about one thread end in the order of their coming. So the parts of an append keep theirs.
+ * A2. Only the first read about a thread has a helper. If it was left behind, the others fail at once.
+ *
+ * Limits. While HELPERS_MAX reads are left behind, all reads fail. */
+#include "front/fuse/aside.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/mem.h"
+#include "env/blocking.h"
+
+#define STEP_NS (100 * NS_PER_MS)
+
+enum {
+    HELPERS_MAX = 64,
+    STEPS_MAX = 20
+}; /* in steps, so that a pause of this process is only one */
+
+struct fuse_aside {
+    struct blocking *helpers; /* NULL: none was needed yet */
+    struct list looks;
+    uint32_t left_count;
+};
+
+struct look {
+    struct list link; /* in aside->looks */
+    struct fuse_aside *aside;
+    struct waitq wait;
+    uint32_t thread;
+    bool running; /* its fiber does */
+    bool done;
+    bool left; /* by its request: its fiber frees it */
+    bool seen;
+    char text[FUSE_CALLER_TEXT];
+};
+
+bool fuse_thread_read(uint32_t thread, const char *name, char text[FUSE_CALLER_TEXT])
+{
+    char path[48];
+    snprintf(path, sizeof path, "/proc/%u/%s", thread, name);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    ssize_t bytes = read(fd, text, FUSE_CALLER_TEXT - 1);
+    close(fd);
+    text[MAX(bytes, 0)] = '\0';
+    return bytes > 0;
+}
+
+struct fuse_aside *fuse_aside_new(void)
+{
+    struct fuse_aside *aside = mem_zalloc(sizeof *aside);
+    list_init(&aside->looks);
+    return aside;
+}
+
+static struct look *first_about(struct fuse_aside *aside, uint32_t thread)
+{
+    struct look *look;
+    list_for_each (look, &aside->looks, link) {
+        if (look->thread == thread)
+            return look;
+    }
+    return NULL;
+}
+
+static void look_free(struct look *look)
+{
+    list_remove(&look->link);
+    struct look *next = first_about(look->aside, look->thread);
+    if (next)
+        waitq_wake_all(&next->wait); /* A1 */
+    mem_free(look);
+}
+
+static int64_t on_helper(void *arg)
+{
+    struct look *look = arg;
+    return fuse_thread_read(look->thread, "syscall", look->text);
+}
+
+static may_yield void look_fiber(void *arg)
+{
+    struct look *look = arg;
+    look->seen = blocking_call(look->aside->helpers, on_helper, look) > 0;
+    look->running = false;
+    look->done = true;
+    waitq_wake_all(&look->wait);
+    if (look->left) {
+        look->aside->left_count--;
+        look_free(look);
+    }
+}
+
+static may_yield void look_await(struct look *look)
+{
+    for (uint32_t step = 0; step < STEPS_MAX && !look->done; step++) {
+        const struct look *first = first_about(look->aside, look->thread);
+        if (first->left)
+            return; /* A2 */
+        if (first == look && !look->running) {
+            look->running = true;
+            fiber_spawn("fuse-aside", look_fiber, look);
+        }
+        (void)waitq_wait(&look->wait, env_now_ns() + STEP_NS);
+    }
+}
+
+bool fuse_aside_read(struct fuse_aside *aside, uint32_t thread, char text[FUSE_CALLER_TEXT])
+{
+    if (aside->left_count >= HELPERS_MAX ||
+        (!aside->helpers && blocking_new(1, HELPERS_MAX, &aside->helpers) < 0))
+        return false;
+    struct look *look = mem_zalloc(sizeof *look);
+    look->aside = aside;
+    look->thread = thread;
+    waitq_init(&look->wait);
+    list_push_back(&aside->looks, &look->link);
+    look_await(look);
+    if (look->running) {
+        look->left = true;
+        aside->left_count++;
+        return false;
+    }
+    const bool seen = look->seen;
+    memcpy(text, look->text, FUSE_CALLER_TEXT);
+    look_free(look);
+    return seen;
+}
