@@ -3,8 +3,8 @@
  *
  * Problem. Root may copy from and into directories of users, who change names there meanwhile.
  *
- * Way. A tree is copied depth first, with a stack of open directories. A directory gets its mode and
- * times when it is left, because copying into it changes them.
+ * Way. A tree is copied depth first, with a stack of open directories. A directory gets its mode
+ * and times when it is left, because copying into it changes them.
  *
  * Invariants.
  * C1. Only the paths of the command line follow symbolic links. Any other name is looked up in the

@@ -19,9 +19,9 @@
  * below it. So the order of step 3 does not matter, but for directories that are made anew.
  *
  * Where a file is gone and another one of its kind has the name, as editors do it, that one
- * stays and gets the bytes. So a second restore finds nothing to do. It needs the same owner, group,
- * mode and ACL, because a user may have made it and may keep it open. What only the caller can open
- * stays, too: a restore that was stopped leaves such inodes. The same holds for directories.
+ * stays and gets the bytes. So a second restore finds nothing to do. It needs the same owner,
+ * group, mode and ACL, because a user may have made it and may keep it open. What only the caller
+ * can open stays, too: a stopped restore leaves such inodes. The same holds for directories.
  *
  * For a directory or file that is no volume, the tree is walked instead, then and now: what has
  * moved out of it stays where it is, and comes back as a copy.

@@ -3,15 +3,15 @@
  *
  * Problem. execve(2) holds a lock (exec_update_lock) that readers of /proc/PID/syscall and
  * /proc/PID/stat wait for. In older kernels it waits for the mount meanwhile: for asynchronous
- * writes, and for the close of files. If the reactor read such a file then, both would wait for ever.
+ * writes, and for the close of files. If the reactor read such a file then, both would hang.
  *
  * Way. A thread that waits for our answer cannot come to an exec, so the reactor reads its files
- * (W4 in patience.c). For any other thread a helper thread reads. The request waits for a while, and
- * then leaves the read behind.
+ * (W4 in patience.c). For any other thread a helper thread reads. The request waits for a while,
+ * and then leaves the read behind.
  *
  * Invariants.
- * A1. Reads about one thread end in the order of their coming. So the parts of an append keep theirs.
- * A2. Only the first read about a thread has a helper. If it was left behind, the others fail at once.
+ * A1. Reads about one thread end in the order of their coming. So an append stays in order.
+ * A2. Only the first read about a thread has a helper. If it was left behind, the others fail.
  *
  * Limits. While HELPERS_MAX reads are left behind, all reads fail. */
 #include "front/fuse/aside.h"

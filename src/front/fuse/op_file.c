@@ -512,7 +512,7 @@ static may_yield bool wants_append(const struct fuse_request *request,
     client_file_attr(file, &attr);
     if ((in->flags & O_APPEND) && in->offset == attr.size)
         return true;
-    /* Only a write around the pages can be asynchronous. O_DIRECT does not tell: fcntl changes it. */
+    /* Only a direct write can be asynchronous. O_DIRECT does not tell: fcntl changes it. */
     int flags = fuse_caller_rwf(request, in->write_flags & FUSE_WRITE_LOCKOWNER);
     return in->flags & O_APPEND ? !(flags & RWF_NOAPPEND) : (flags & RWF_APPEND) != 0;
 }
