@@ -26,10 +26,8 @@
 
 #define STEP_NS (100 * NS_PER_MS)
 
-enum {
-    HELPERS_MAX = 64,
-    STEPS_MAX = 20
-}; /* in steps, so that a pause of this process is only one */
+enum { HELPERS_MAX = 64 };
+enum { STEPS_MAX = 20 }; /* a request waits in steps, so that a pause of this process is only one */
 
 struct fuse_aside {
     struct blocking *helpers; /* NULL: none was needed yet */
