@@ -10,7 +10,7 @@
  * and then leaves the read behind.
  *
  * Invariants.
- * A1. Reads about one thread end in the order of their coming. So an append stays in order.
+ * A1. Reads about one thread end in the order of their coming.
  * A2. Only the first read about a thread has a helper. If it was left behind, the others fail.
  *
  * Limits. While HELPERS_MAX reads are left behind, all reads fail. */

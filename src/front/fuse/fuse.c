@@ -432,6 +432,8 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->interrupted);
     for (uint32_t i = 0; i < FUSE_PLACES; i++)
         list_init(&front->places[i]);
+    for (uint32_t i = 0; i < FUSE_WAITED; i++)
+        fiber_mutex_init(&front->append_turns[i]);
 }
 
 void fuse_channel_start(struct fuse_front *front, struct fuse_device *device)

@@ -122,6 +122,7 @@ struct fuse_front {
     struct fuse_changed changed[FUSE_NAMED];   /* by inode */
     struct fuse_latch latches[FUSE_WAITED];    /* by inode */
     struct list latch_waiters;
+    struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
     struct fuse_waited waited_threads[FUSE_WAITED];
     struct fuse_waited waited_inodes[FUSE_WAITED];
     uint32_t lock_waits;                 /* requests that may wait for locks, */

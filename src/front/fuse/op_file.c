@@ -503,20 +503,6 @@ static may_yield void drop_pages(struct fuse_request *request, const struct clie
     fuse_forget_pages(request, attr.ino, in->flags & O_APPEND ? appended_at : in->offset, 0);
 }
 
-/* The kernel turns RWF_APPEND into an offset, that of the end as it knows it, and does not tell of
- * RWF_NOAPPEND either. */
-static may_yield bool wants_append(const struct fuse_request *request,
-                                   const struct client_file *file, const struct fuse_write_in *in)
-{
-    struct wire_attr attr;
-    client_file_attr(file, &attr);
-    if ((in->flags & O_APPEND) && in->offset == attr.size)
-        return true;
-    /* Only a direct write can be asynchronous. O_DIRECT does not tell: fcntl changes it. */
-    int flags = fuse_caller_rwf(request, in->write_flags & FUSE_WRITE_LOCKOWNER);
-    return in->flags & O_APPEND ? !(flags & RWF_NOAPPEND) : (flags & RWF_APPEND) != 0;
-}
-
 static may_yield int write_part(struct fuse_request *request, struct client_file *file,
                                 struct fuse_write_in *in, struct buf_slice data)
 {
@@ -525,7 +511,7 @@ static may_yield int write_part(struct fuse_request *request, struct client_file
     int result = in->flags & O_APPEND ? 1 : client_write_alone(file, in->offset, data);
     if (result != 1)
         return result;
-    bool appends = wants_append(request, file, in); /* another mount may have moved the end */
+    bool appends = fuse_caller_appends(request, file, in); /* others may have moved the end */
     in->flags = appends ? in->flags | O_APPEND : in->flags & ~(uint32_t)O_APPEND;
     /* The kernel also cuts a write through pages at the end of a page that it lacks. */
     bool more = in->size > request->front->features.io_bytes - 4096 ||

@@ -1,16 +1,22 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: a descriptor that can be mapped goes around the kernel's pages only if the kernel can map
- * it then (Linux 6.6). An append through pages leaves none at a wrong place.
+ * it then (Linux 6.6). An append through pages leaves none at a wrong place. The parts of an
+ * asynchronous append stay in order.
  * Method: requests as bytes, with a client on fake servers behind them. */
 #include <fcntl.h>
 #include <setjmp.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
 #include "client/client_test_util.h"
+#include "env/gather.h"
 #include "front/fuse/keep.h"
 
 enum { PAGE = 4096, DROPS_MAX = 4 };
@@ -19,6 +25,7 @@ static struct {
     struct fuse_front front;
     struct fuse_device device;
     uint64_t ino;
+    uint32_t thread; /* who asks */
     uint8_t reply[256];
     bool replied;
     struct {
@@ -51,6 +58,7 @@ static void serve(uint32_t opcode, struct slice fixed, struct slice rest)
     const struct fuse_in_header head = {.len = (uint32_t)(sizeof head + fixed.bytes + rest.bytes),
                                         .opcode = opcode,
                                         .unique = 2,
+                                        .pid = test.thread,
                                         .nodeid = test.ino};
     struct buf *buf = buf_new(head.len);
     struct writer writer;
@@ -134,6 +142,38 @@ static void append_body(void)
     CHECK(test.drops[1].what.len == 0);
 }
 
+/* Only the second part names the end that the client knows. So only the first one asks /proc. */
+static may_yield int append_part(void *context, uint32_t index)
+{
+    const char byte = (char)('1' + index);
+    const struct fuse_write_in in = {
+        .fh = *(uint64_t *)context, .offset = index, .size = 1, .flags = O_WRONLY | O_APPEND};
+    serve(FUSE_WRITE, slice_of(&in, sizeof in), slice_of(&byte, 1));
+    return 0;
+}
+
+/* The writer runs on, so /proc is asked again and again. */
+static void parts_body(void)
+{
+    struct client_data data;
+    char bytes[PAGE];
+    start();
+    uint64_t fh = open_as(O_RDWR | O_APPEND).fh;
+    append(fh, 0, 1);
+    const pid_t child = fork();
+    for (const time_t end = time(NULL) + 60; child == 0;) {
+        if (time(NULL) > end)
+            _exit(0);
+    }
+    test.thread = (uint32_t)child;
+    CHECK(child > 0 && gather_each(2, (struct gather_width){"part", 2}, append_part, &fh) == 0);
+    CHECK(child > 0 && kill(child, SIGKILL) == 0 && waitpid(child, NULL, 0) == child);
+    CHECK(client_read(fuse_handle_find(&test.front.handles, fh), 0, PAGE, &data) >= 0);
+    client_data_copy(&data, bytes);
+    CHECK(data.bytes == 3 && memcmp(bytes + 1, "12", 2) == 0);
+    client_data_fini(&data);
+}
+
 static void run(void (*body)(void))
 {
     fake_start(20);
@@ -151,8 +191,14 @@ static void test_append(void **state)
     run(append_body);
 }
 
+static void test_parts(void **state)
+{
+    run(parts_body);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_maps), cmocka_unit_test(test_append)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_maps), cmocka_unit_test(test_append),
+                                       cmocka_unit_test(test_parts)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -21,11 +21,14 @@
  * W3. Requests that are answered soon are not disturbed by signals (I5 in fuse.c).
  * W4. The reactor reads "stat" and "syscall" only of a thread that cannot be in the middle of an
  *     exec (aside.c). "status" takes no lock.
+ * W5. Writes to one file learn in the order of their coming whether they append. The kernel sends
+ *     all parts of an asynchronous write at once, and only some of them have to wait for /proc.
  *
  * Limits. Tables of fixed size: who is displaced waits anew. Signals of programs that the mount's
  * process cannot see (another world of process numbers) are looked at as harmless ones. */
 #include "front/fuse/patience.h"
 
+#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -289,6 +292,23 @@ int fuse_caller_rwf(const struct fuse_request *request, bool runs_on)
                    number == SYS_pwritev2
                ? (int)flags
                : 0;
+}
+
+/* W5. The kernel turns RWF_APPEND into an offset, that of the end as it knows it, and does not tell
+ * of RWF_NOAPPEND either. */
+bool fuse_caller_appends(const struct fuse_request *request, const struct client_file *file,
+                         const struct fuse_write_in *in)
+{
+    struct fiber_mutex *turn =
+        &request->front->append_turns[hash_u64(request->head.nodeid) % FUSE_WAITED];
+    struct wire_attr attr;
+    fiber_mutex_lock(turn);
+    client_file_attr(file, &attr);
+    const bool at_end = (in->flags & O_APPEND) && in->offset == attr.size;
+    /* Only a direct write can be asynchronous. O_DIRECT does not tell: fcntl changes it. */
+    const int flags = at_end ? 0 : fuse_caller_rwf(request, in->write_flags & FUSE_WRITE_LOCKOWNER);
+    fiber_mutex_unlock(turn);
+    return in->flags & O_APPEND ? !(flags & RWF_NOAPPEND) : (flags & RWF_APPEND) != 0;
 }
 
 bool fuse_thread_renames(const struct fuse_request *request)
