@@ -12,6 +12,7 @@
 
 #include "base/errors.h"
 #include "cmd/device_probe.h"
+#include "cmd/demo_dir.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
 #include "cmd/serve.h"
@@ -138,6 +139,11 @@ int leaver_look(const char *dir, const char *addresses, struct leaver *leaver)
         return EX_OK;
     for (uint32_t name = 2; name <= SERVE_DEVICES_MAX; name++) /* also half-made ones */
         add_device(leaver, report_text("%s/device%u", dir, name));
+    for (uint32_t i = 0; i < leaver->device_count; i++) { /* they name processes and disks */
+        const int exit_code = demo_dir_require_own(leaver->devices[i].dir);
+        if (exit_code != EX_OK)
+            return exit_code;
+    }
     ask(leaver, dir, addresses);
     if (leaver->asked && leaver->standing.further)
         return report_error(

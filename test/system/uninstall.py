@@ -127,6 +127,8 @@ def not_ours(base):
             init(others[0], disk, "--force")  # the disk has another store now
         kill_servers(others[:1])
         init(others[1])
+        os.chmod(others[1], 0o777)  # another user could have named any process and any disk there
+        run(CLAUDEFS, "uninstall", "--dir", others[1], "--yes", "--force", ok=(os.EX_NOPERM,))
         remove(pattern)
         check(os.path.exists(disk) and os.listdir(others[0]), "another server's disk and directory stay")
         check(os.listdir(pattern) == ["device2.old"] and start_ticks(server_pid(others[1])), "and so does this one")
