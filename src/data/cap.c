@@ -70,11 +70,15 @@ uint64_t cap_spread_proof(const struct siphash_key *secret, struct file_id file)
     return file.spread ? siphash(secret, words, ARRAY_COUNT(words)) : 0;
 }
 
-uint64_t cap_lead(const struct siphash_key *secret, uint64_t session, const struct wire_lead *lead)
+uint64_t cap_lead(const struct siphash_key *secret, const struct cap_holder *holder,
+                  const struct wire_lead *lead)
 {
-    const uint64_t words[] = {session, lead->cell.pack,
+    const uint64_t words[] = {holder->session,
+                              holder->key,
+                              lead->cell.pack,
                               (uint64_t)lead->cell.group << 32 | lead->cell.cell,
-                              (uint64_t)lead->first << 32 | lead->blocks, lead->target};
+                              (uint64_t)lead->first << 32 | lead->blocks,
+                              lead->target};
     return siphash(secret, words, ARRAY_COUNT(words));
 }
 

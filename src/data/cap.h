@@ -17,8 +17,14 @@ void cap_sign(const struct siphash_key *secret, uint64_t session, struct file_id
 /* Does it give the session that right (or none: 0) to the file? */
 bool cap_allows(const struct siphash_key *secret, uint64_t session, const struct file_id *file,
                 const struct wire_cap *cap, uint32_t right);
+/* A lead names no volume, so it is good only under the key that it was given to. */
+struct cap_holder {
+    uint64_t session;
+    uint64_t key;
+};
 /* For the mac of a lead (data/direct.c), which is not looked at. */
-uint64_t cap_lead(const struct siphash_key *secret, uint64_t session, const struct wire_lead *lead);
+uint64_t cap_lead(const struct siphash_key *secret, const struct cap_holder *holder,
+                  const struct wire_lead *lead);
 /* For file_id.spread_proof; 0 if it has the places of its own number. */
 uint64_t cap_spread_proof(const struct siphash_key *secret, struct file_id file);
 

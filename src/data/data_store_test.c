@@ -534,11 +534,13 @@ static void check_lead(struct world *world, const struct wire_cell_req *cell)
     struct wire_cell_read_req read = {
         .session = SESSION,
         .lead = {.cell = cell->id, .target = 1, .first = cell->first, .blocks = 1}};
-    read.lead.mac = cap_lead(&secret, SESSION, &read.lead);
+    read.lead.mac = cap_lead(&secret, &(struct cap_holder){SESSION, 0}, &read.lead);
     REQUIRE(world, ask_cell(world, RPC_CELL_READ, &read, 0, 0, 0) == 0);
     read.lead.blocks = 2;
     REQUIRE(world, ask_cell(world, RPC_CELL_READ, &read, 0, 0, 0) == -EACCES);
-    read.lead.mac = cap_lead(&secret, SESSION + 1, &read.lead);
+    read.lead.mac = cap_lead(&secret, &(struct cap_holder){SESSION + 1, 0}, &read.lead);
+    REQUIRE(world, ask_cell(world, RPC_CELL_READ, &read, 0, 0, 0) == -EACCES);
+    read.lead.mac = cap_lead(&secret, &(struct cap_holder){SESSION, 1}, &read.lead);
     REQUIRE(world, ask_cell(world, RPC_CELL_READ, &read, 0, 0, 0) == -EACCES);
 }
 

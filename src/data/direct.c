@@ -20,7 +20,7 @@
  *     read, and nothing else that is in the pack. Compressed frames begin anywhere in a block, and
  *     may have blocks that are not his any more: the primary reads them for him.
  *
- * Limits. A lead is good for as long as the session, as a capability is. */
+ * Limits. A lead is good for as long as the session and its key. */
 #include "data/direct.h"
 
 #include "base/plant.h"
@@ -28,7 +28,8 @@
 
 /* False: the client had better ask us. */
 static bool lead_to_cells(const struct data_service *service, const struct data_pack *pack,
-                          const struct data_span *span, uint64_t session, struct data_leads *leads)
+                          const struct data_span *span, const struct cap_holder *holder,
+                          struct data_leads *leads)
 {
     const uint32_t cell_bytes = data_pack_cell_bytes(&pack->row);
     if (span->to > pack->row.data * cell_bytes)
@@ -43,7 +44,7 @@ static bool lead_to_cells(const struct data_service *service, const struct data_
                                    .target = target,
                                    .first = from % cell_bytes / DATA_BLOCK_BYTES,
                                    .blocks = count / DATA_BLOCK_BYTES};
-        lead->mac = cap_lead(&service->secret, session, lead);
+        lead->mac = cap_lead(&service->secret, holder, lead);
         leads->bytes += count;
         leads->far_bytes += cell_is_here(service, target) ? 0 : count;
     }
@@ -51,14 +52,14 @@ static bool lead_to_cells(const struct data_service *service, const struct data_
 }
 
 static may_yield bool lead_to_span(struct data_service *service, const struct data_io *io,
-                                   const struct data_span *span, uint64_t session,
+                                   const struct data_span *span, const struct cap_holder *holder,
                                    struct data_leads *leads)
 {
     struct data_pack pack = {io->runs[span->first].extent.block & ~DATA_PACKED, io->group, {0}};
     const uint32_t begin = leads->bytes;
     if (data_pack_look(service, io->group, pack.number, &pack.row) != 1 ||
         data_pack_cells(&pack.row) == 0 || /* another group or a bucket has the bytes */
-        !lead_to_cells(service, &pack, span, session, leads))
+        !lead_to_cells(service, &pack, span, holder, leads))
         return false;
     for (uint32_t i = 0; i < span->count; i++) {
         const struct data_run *run = &io->runs[span->first + i];
@@ -87,25 +88,25 @@ static void set_hole_crcs(const struct data_service *service, struct data_io *io
     }
 }
 
-static may_yield bool find_leads(struct data_service *service, struct data_io *io, uint64_t session,
-                                 struct data_leads *leads)
+static may_yield bool find_leads(struct data_service *service, struct data_io *io,
+                                 const struct cap_holder *holder, struct data_leads *leads)
 {
     for (uint32_t i = 0; i < io->run_count;) {
         if (!(io->runs[i].extent.block & DATA_PACKED))
             return false;
         const struct data_span span = data_span_at(io, i);
-        if (!lead_to_span(service, io, &span, session, leads))
+        if (!lead_to_span(service, io, &span, holder, leads))
             return false;
         i += span.count;
     }
     return leads->far_bytes > 0;
 }
 
-int data_lead(struct data_service *service, struct data_io *io, uint64_t session,
+int data_lead(struct data_service *service, struct data_io *io, const struct cap_holder *holder,
               struct data_leads *leads)
 {
     int result = service->packs ? data_look_range(service, io) : 0;
-    if (result < 0 || !service->packs || !find_leads(service, io, session, leads)) {
+    if (result < 0 || !service->packs || !find_leads(service, io, holder, leads)) {
         leads->count = 0;
         io->looked = service->packs && result == 0; /* data_read goes on with that */
         return result;
@@ -137,7 +138,8 @@ void data_serve_cell_read(void *context, struct rpc_request *request)
     const struct wire_cell_read_req *body = request->body;
     const struct wire_lead *lead = &body->lead;
     const struct map_sender sender = map_sender_of(request);
-    if (lead->mac != cap_lead(&service->secret, body->session, lead) && !PLANT(DATA_LEAD_UNSEEN)) {
+    const struct cap_holder holder = {body->session, request->caller.key};
+    if (lead->mac != cap_lead(&service->secret, &holder, lead) && !PLANT(DATA_LEAD_UNSEEN)) {
         rpc_refuse(request, -EACCES); /* G3 */
         return;
     }

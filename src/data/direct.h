@@ -4,6 +4,7 @@
 
 /* Clients that read cells of packs themselves (theory in direct.c). */
 
+#include "data/cap.h"
 #include "data/packed.h"
 
 struct data_leads {
@@ -15,10 +16,10 @@ struct data_leads {
     struct wire_packed_run runs[PACKED_RUNS_MAX];
 };
 
-/* Look up what io names, for that session of a client. leads: all zero. Errors of data_look_range.
+/* Look up what io names, for that client. leads: all zero. Errors of data_look_range.
  */
 may_yield must_check int data_lead(struct data_service *service, struct data_io *io,
-                                   uint64_t session, struct data_leads *leads);
+                                   const struct cap_holder *holder, struct data_leads *leads);
 /* Answer an OBJ_READ with them. */
 void data_lead_reply(struct rpc_request *request, const struct data_io *io,
                      const struct data_leads *leads);

@@ -120,7 +120,8 @@ static may_yield int read_object(struct data_service *service, const struct rpc_
     if (result == 0 && io->snapshot && !knows_snapshot(service, io))
         return -ESTALE;
     if (result == 0 && (body->flags & OBJ_DIRECT) && !request->peer_node)
-        result = data_lead(service, io, body->session, leads);
+        result =
+            data_lead(service, io, &(struct cap_holder){body->session, request->caller.key}, leads);
     if (result == 0 && leads->count == 0)
         result = data_read(service, io);
     if (result == 0 && io->snapshot == 0 && data_is_cut(service, header->group, body) &&
