@@ -291,8 +291,11 @@ static uint64_t share_bytes(const struct rpc *rpc)
 bool rpc_door_overflows(const struct rpc *rpc, const struct conn *conn, uint64_t unread_max)
 {
     const uint64_t limit = rpc->limits.memory_bytes;
-    const bool is_short = used(rpc) > limit + limit / 2; /* D2: the largest message still fits */
-    return conn_backlog(conn) > (is_short ? MIN(unread_max, (uint64_t)CONN_BYTES) : unread_max);
+    const uint64_t room = used(rpc) > 2 * limit + limit / 4
+                              ? CONN_BYTES                             /* not by nodes alone: D2 */
+                          : used(rpc) > limit + limit / 2 ? MEMORY_MIN /* large replies fit */
+                                                          : UINT64_MAX;
+    return conn_backlog(conn) > MIN(unread_max, room);
 }
 
 bool rpc_door_is_deaf(const struct rpc_conn *rconn)
