@@ -88,7 +88,7 @@ static may_yield bool is_served(struct run *run, const struct attempt *attempt)
         say(run, (struct wire_header){.type = RPC_RELAY}, &req, sizeof req);
     }
     say(run, (struct wire_header){.type = RPC_HELLO}, &hello, sizeof hello);
-    say(run, (struct wire_header){.type = attempt->type, .request_id = QUESTION}, &empty,
+    say(run, (struct wire_header){.type = (uint16_t)attempt->type, .request_id = QUESTION}, &empty,
         sizeof empty);
     while (run->conn && !run->answered && !run->failed)
         CHECK(waitq_wait(&run->wait, deadline_ns));

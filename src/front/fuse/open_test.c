@@ -160,10 +160,12 @@ static void parts_body(void)
     start();
     uint64_t fh = open_as(O_RDWR | O_APPEND).fh;
     append(fh, 0, 1);
+    const time_t end = time(NULL) + 60;
     const pid_t child = fork();
-    for (const time_t end = time(NULL) + 60; child == 0;) {
-        if (time(NULL) > end)
-            _exit(0);
+    if (child == 0) {
+        while (time(NULL) < end)
+            continue;
+        _exit(0);
     }
     test.thread = (uint32_t)child;
     CHECK(child > 0 && gather_each(2, (struct gather_width){"part", 2}, append_part, &fh) == 0);
