@@ -299,7 +299,7 @@ may_yield int op_rename(struct meta_op *op, struct meta_txn *txn)
     if (lacks || ((flags & META_RENAME_NOREPLACE) && rename.to->row.ino != 0))
         return tell_of_names(&rename, rename.exchange || !lacks, lacks ? -ENOENT : -EEXIST);
     result = check_tree(&rename);
-    if (result == -EINVAL)
+    if (result == -EINVAL && !PLANT(META_REMOVED_BELOW)) /* this finds a removed one, too */
         return tell_of_names(&rename, true, result);
     if (result == 0)
         result = lock_inodes(&rename);
