@@ -27,7 +27,7 @@ struct rpc_identity {
     struct net_dial dial; /* how a client connects; one that is far takes no other ways */
 };
 
-/* The number of the session that has this secret. Never 0. Takes some 20 microseconds. */
+/* The number of the session that has this secret. Never 0. It hashes 32 KiB. */
 uint64_t rpc_session_of(uint64_t secret);
 
 struct rpc *rpc_new(const struct rpc_identity *identity);
