@@ -83,7 +83,9 @@ bool relaxed_is_recent(const struct client_inode *inode, uint64_t at_ns, uint64_
     return at_ns != 0 && env_now_ns() < at_ns + stale_ns && !known_outlived(inode); /* X2 */
 }
 
-enum { ROWS = 4096 };
+/* A name may stand in any of WAYS rows. With one, two names of a path could displace each other at
+ * each walk. */
+enum { ROWS = 4096, WAYS = 8 };
 
 struct recent_name {
     uint64_t dir;
@@ -147,15 +149,34 @@ static void attr_remember(struct client_recent *recent, const struct wire_attr *
     recent->attrs[hash_u64(attr->ino) % ROWS] = (struct client_dir_attr){*attr, asked_ns};
 }
 
+static bool is_row_of(const struct recent_name *row, uint32_t uid, uint64_t dir, struct slice name)
+{
+    return row->dir == dir && row->uid == uid && slice_equal(name, slice_of(row->name, row->bytes));
+}
+
+/* The row that has the name, or else the oldest one that it may take. */
+static struct recent_name *name_row(struct client_recent *recent, uint32_t uid, uint64_t dir,
+                                    struct slice name)
+{
+    const uint64_t first = hash_bytes(name.data, name.bytes, dir) % (ROWS / WAYS) * WAYS;
+    struct recent_name *rows = &recent->names[first], *oldest = rows;
+    for (struct recent_name *row = rows; row < rows + WAYS; row++) {
+        if (is_row_of(row, uid, dir, name))
+            return row;
+        if (row->asked_ns < oldest->asked_ns)
+            oldest = row;
+    }
+    return oldest;
+}
+
 int relaxed_lookup(struct client *client, const struct client_cred *cred, uint64_t dir,
                    struct slice name, struct wire_attr *ret_attr)
 {
     if (!cred || cred->stale_ns == 0)
         return client_lookup(client, cred, dir, name, ret_attr);
     struct client_recent *recent = recent_of(client);
-    struct recent_name *row = &recent->names[hash_bytes(name.data, name.bytes, dir) % ROWS];
-    if (row->dir == dir && row->uid == cred->uid &&
-        slice_equal(name, slice_of(row->name, row->bytes)) &&
+    struct recent_name *row = name_row(recent, cred->uid, dir, name);
+    if (is_row_of(row, cred->uid, dir, name) &&
         counts(client, dir, row->asked_ns, cred->stale_ns)) {
         *ret_attr = (struct wire_attr){.ino = row->ino, .mode = row->kind};
         return 0;
@@ -165,6 +186,7 @@ int relaxed_lookup(struct client *client, const struct client_cred *cred, uint64
     if (result < 0 || client_is_past(ret_attr->ino)) /* X4 */
         return result;
     assert(name.bytes <= sizeof row->name);
+    row = name_row(recent, cred->uid, dir, name); /* others may have filled rows meanwhile */
     *row = (struct recent_name){.dir = dir,
                                 .ino = ret_attr->ino,
                                 .asked_ns = asked_ns,

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "base/hash.h"
 #include "cluster.h"
 
 enum { NODES = 12, TREES = 6, RACES = 60, PATH_BYTES = 512 };
@@ -205,6 +206,29 @@ static void check_changes(struct run *run)
         race(run, i);
 }
 
+/* ---- what it remembers (client/relaxed.c) ---------------------------------------------------- */
+
+/* Two names of one path have the same place in the table. Neither pushes the other one out. */
+static void check_rivals(struct run *run)
+{
+    const struct client_cred stale = {.checked = true, .stale_ns = 3600 * NS_PER_S};
+    const struct client_place from = in(CFS_ROOT_INO, "rival"), to = in(CFS_ROOT_INO, "gone");
+    const uint64_t dir = make(run, CFS_ROOT_INO, "rival", S_IFDIR | 0755);
+    const uint16_t place = (uint16_t)hash_bytes(from.name.data, from.name.bytes, from.dir);
+    char name[16], path[PATH_BYTES];
+    struct wire_attr attr;
+    uint32_t number = 0;
+    do
+        (void)snprintf(name, sizeof name, "%u", number++);
+    while ((uint16_t)hash_bytes(name, strlen(name), dir) != place);
+    const uint64_t ino = make(run, dir, name, S_IFREG | 0644);
+    (void)snprintf(path, sizeof path, "/rival/%s", name);
+    CHECK(client_walk(run->walker, &stale, path, true, &attr));
+    CHECK(client_rename(run->maker, &root, &from, &to, 0));
+    CHECK(client_walk(run->walker, &stale, path, true, &attr));
+    EXPECT(attr.ino == ino && walk(run, path) == -ENOENT);
+}
+
 static void run_fiber(void *arg)
 {
     struct run *run = arg;
@@ -215,8 +239,10 @@ static void run_fiber(void *arg)
     while (!cluster_all_in_sync(&run->cluster, map))
         fiber_sleep(50 * NS_PER_MS);
     time_all(run);
-    if (!run->far)
+    if (!run->far) {
         check_changes(run);
+        check_rivals(run);
+    }
     run->done = true;
 }
 
