@@ -6,7 +6,8 @@
  * name and its place. A wrong answer may be a passing fault, so a read is tried several times.
  *
  * Each bucket has two S3 clients. The operator's limits apply to the one for background work, so a
- * program's read never queues behind an upload. */
+ * program's read never queues behind an upload. Each request takes a connection. So the reads of
+ * programs queue behind TIER_GETS_MAX others, or a slow store would use up the descriptors. */
 #include <stdio.h>
 
 #include "base/log.h"
@@ -107,9 +108,10 @@ static struct blob_link *link_new(const struct map_bucket *row, const char *auth
     memcpy(link->name, row->place.name, sizeof link->name);
     memcpy(link->key, secrets.blob_key, sizeof link->key);
     data_bucket_config(&row->place, &secrets, &config);
+    config.limits = (struct object_limits){.parallel_max = TIER_GETS_MAX};
     int result = object_open(&config, &link->clients[LANE_PROGRAMS]);
-    config.limits.bytes_per_s = row->place.bytes_per_s;
-    config.limits.requests_per_s = row->place.requests_per_s;
+    config.limits = (struct object_limits){.bytes_per_s = row->place.bytes_per_s,
+                                           .requests_per_s = row->place.requests_per_s};
     if (result == 0 && object_open(&config, &link->clients[LANE_BACKGROUND]) == 0)
         return link;
     link_put(link);

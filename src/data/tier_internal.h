@@ -11,6 +11,7 @@
 enum tier_job { TIER_UPLOAD, TIER_EVICT, TIER_RECALL, TIER_COLLECT, TIER_DELETE, TIER_JOBS };
 #define TIER_NO_JOB TIER_JOBS
 enum { TIER_QUEUE_MAX = 256, TIER_WORKERS = 8, TIER_HEATS = 1024 };
+enum { TIER_GETS_MAX = 64 }; /* at once for programs, of one target at one bucket */
 
 struct tier_entry {
     uint64_t rank; /* the lowest goes first */

@@ -164,6 +164,46 @@ static void readers_take_turns_in_little_memory(struct run *run)
     remove_files(run, last + 1 - FILES);
 }
 
+enum { SMALL_READS = FILE_BYTES / DATA_BLOCK_BYTES };
+_Static_assert(SMALL_READS > NODES * TIER_GETS_MAX, "some server has to queue reads");
+
+static int read_one_block(void *context, uint32_t index)
+{
+    struct client_data data;
+    const int result = client_read(context, index * DATA_BLOCK_BYTES, DATA_BLOCK_BYTES, &data);
+    if (result < 0)
+        return result;
+    const uint32_t bytes = data.bytes;
+    client_data_fini(&data);
+    return bytes == DATA_BLOCK_BYTES ? 0 : -EBADMSG;
+}
+
+/* No GET has been answered when this looks. */
+static void count_gets(void *context)
+{
+    struct run *run = context;
+    const uint64_t before = stored(run)->gets;
+    fiber_sleep(SLOW_NS - NS_PER_S);
+    const uint64_t at_once = stored(run)->gets - before;
+    EXPECT(at_once >= TIER_GETS_MAX && at_once <= NODES * TIER_GETS_MAX);
+}
+
+static void small_readers_share_few_connections(struct run *run)
+{
+    const uint32_t file = add_cold_file(run);
+    struct client_file *open = NULL;
+    CHECK(open_file(run, file, &open));
+    if (!open)
+        return;
+    FAULTS(.delay_ns = SLOW_NS);
+    fiber_spawn("count-gets", count_gets, run);
+    const struct gather_width all = {"read", SMALL_READS};
+    CHECK(gather_each(SMALL_READS, all, read_one_block, open));
+    FAULTS(0);
+    CHECK(client_release(open));
+    remove_files(run, file);
+}
+
 static int punch_from_second_chunk(void *context, uint32_t index)
 {
     struct run *run = context;
@@ -223,6 +263,7 @@ static void play_all(struct run *run)
     PLAY(reads_outwait_many_ranges);
     PLAY(a_queue_outwaits_an_outage);
     PLAY(readers_take_turns_in_little_memory);
+    PLAY(small_readers_share_few_connections);
     PLAY(equal_files_outwait_an_outage);
     PLAY(nothing_is_left);
 }
