@@ -49,6 +49,7 @@ struct member {
     uint32_t bytes;
     uint32_t offset;       /* the new one */
     uint32_t family_bytes; /* of a base, with its followers */
+    uint16_t gap;          /* the bytes before it that no frame has */
     uint16_t base;         /* NONE: it is no follower */
     uint16_t next;         /* of its family, or NONE */
     uint16_t last;         /* of a base: the end of that list */
@@ -204,7 +205,8 @@ static bool lay_out(struct alike *alike)
         if (alike->members[first].base != NONE)
             continue;
         if (packed->method == PACK_RAW && packed->offset % DATA_BLOCK_BYTES == 0) /* L4 */
-            at = (uint32_t)round_up(at, DATA_BLOCK_BYTES);
+            alike->members[first].gap = (uint16_t)(round_up(at, DATA_BLOCK_BYTES) - at);
+        at += alike->members[first].gap;
         for (uint32_t i = first; i != NONE; i = alike->members[i].next) {
             alike->members[i].offset = at;
             at += alike->members[i].bytes;
@@ -220,6 +222,7 @@ static void move(struct alike *alike, uint32_t frame)
 {
     struct disk_data_packed *packed = &alike->pack->frames[frame].packed;
     const struct member *member = &alike->members[frame];
+    memset(alike->pack->data + member->offset - member->gap, 0, member->gap);
     memcpy(alike->pack->data + member->offset, alike->copy + packed->offset, member->bytes);
     packed->offset = member->offset;
     packed->bytes = member->bytes;

@@ -49,6 +49,7 @@ static void add(uint32_t text, uint32_t blocks, uint32_t volume, enum pack_metho
     memcpy(frame, (const uint8_t[]){0x37, 0xa4, 0x30, 0xec}, 4);
     uint32_t left = squeeze(squeezer, method, slice_of(frame, bytes), data + pack.bytes, bytes);
     if (method == PACK_RAW) {
+        memset(data + pack.bytes, 0, BLOCK_BYTES);
         pack.bytes = (uint32_t)round_up(pack.bytes, BLOCK_BYTES);
         memcpy(data + pack.bytes, frame, bytes);
         left = bytes;
@@ -67,6 +68,17 @@ static int read_run(const struct disk_data_packed *packed, uint8_t *out)
     int result = unsqueeze_run(squeezer, packed, input + back, packed->blocks - packed->skip, out);
     mem_free(input);
     return result;
+}
+
+static void assert_gaps_are_zero(void)
+{
+    uint8_t *rest = mem_alloc(pack.bytes + 1);
+    memcpy(rest, data, pack.bytes);
+    for (uint32_t i = 0; i < pack.count; i++)
+        memset(rest + frames[i].packed.offset, 0, frames[i].packed.bytes);
+    for (uint32_t at = 0; at < pack.bytes; at++)
+        assert_int_equal(rest[at], 0);
+    mem_free(rest);
 }
 
 /* Do the job, and read all frames. Returns the number of followers. */
@@ -91,6 +103,7 @@ static uint32_t share(void)
                             (size_t)(packed.blocks - packed.skip) * BLOCK_BYTES);
         followers += packed.base_back != 0;
     }
+    assert_gaps_are_zero();
     assert_true(followers ? pack.bytes < before : pack.bytes == before); /* L5 */
     return followers;
 }
