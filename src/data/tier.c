@@ -84,11 +84,11 @@ static enum tier_job take_entry(struct tier_bucket *bucket, struct worker *worke
         if ((bucket->turn == TIER_UPLOAD || bucket->turn == TIER_EVICT) &&
             !group_job_may(bucket->service->host, MAP_JOB_TIER))
             continue;
-        while (!queue->fills && queue->next < queue->count) {
-            const struct tier_entry *entry = &queue->entries[queue->next++];
-            if (is_taken(bucket->service->tier, entry)) /* B5 */
+        struct tier_entry entry;
+        while (tier_queue_take(queue, &entry)) {
+            if (is_taken(bucket->service->tier, &entry)) /* B5 */
                 continue;
-            worker->entry = *entry;
+            worker->entry = entry;
             return (enum tier_job)bucket->turn;
         }
     }
@@ -119,9 +119,7 @@ static may_yield void worker_fiber(void *arg)
         log_debug("data-tier", "group=%u pack=%llu job=%u error=%s effect=\"tried again\"",
                   worker->entry.group, (unsigned long long)worker->entry.pack, job,
                   error_name(result));
-        struct tier_queue *queue = &bucket->queues[job];
-        if (result == -ERR_NO_BUCKET && !queue->fills)
-            queue->next = queue->count; /* after an outage the oldest pack is the first again */
+        tier_queue_failed(&bucket->queues[job], result == -ERR_NO_BUCKET);
         fiber_sleep(pause_ns);
         pause_ns = MIN(2 * pause_ns, PAUSE_MAX_NS);
     }
@@ -149,19 +147,6 @@ struct look {
     struct wire_status_tier counted;
     struct tier_garbage garbage[MAP_BUCKETS_MAX + 1];
 };
-
-/* A full queue keeps the entries with the lowest ranks. */
-static void enqueue(struct tier_queue *queue, struct tier_entry entry)
-{
-    if (!queue->fills ||
-        (queue->count == TIER_QUEUE_MAX && entry.rank >= queue->entries[TIER_QUEUE_MAX - 1].rank))
-        return;
-    queue->count += queue->count < TIER_QUEUE_MAX;
-    uint32_t at = queue->count - 1;
-    for (; at > 0 && queue->entries[at - 1].rank > entry.rank; at--)
-        queue->entries[at] = queue->entries[at - 1];
-    queue->entries[at] = entry;
-}
 
 static void count_blob(struct look *look, const struct disk_data_pack *row)
 {
@@ -191,8 +176,8 @@ static void look_at_pack(struct look *look, const struct data_pack *pack, uint64
         return;
     }
     look->again_s = 0;
-    enqueue(&look->service->tier->buckets[plan.bucket]->queues[plan.job],
-            (struct tier_entry){plan.rank, pack->number, pack->group});
+    tier_queue_add(&look->service->tier->buckets[plan.bucket]->queues[plan.job],
+                   (struct tier_entry){plan.rank, pack->number, pack->group});
     if (plan.job == TIER_UPLOAD) {
         look->counted.queue_bytes += pack->row.bytes;
         look->counted.oldest_s = MAX(look->counted.oldest_s, now_s - MIN(now_s, plan.due_s));
@@ -221,16 +206,6 @@ static may_yield void look_at_group(struct look *look, uint32_t id)
         look->again_s = 0;
 }
 
-/* Only empty queues are filled. So packs that fail each time cannot keep the others waiting. */
-static void open_queues(struct tier_bucket *bucket)
-{
-    for (struct tier_queue *queue = bucket->queues; queue < bucket->queues + TIER_JOBS; queue++) {
-        queue->fills = queue->next == queue->count;
-        if (queue->fills)
-            queue->next = queue->count = 0;
-    }
-}
-
 /* Returns when to look again if nothing changes. */
 static may_yield uint64_t look_at_all(struct data_service *service)
 {
@@ -240,7 +215,8 @@ static may_yield uint64_t look_at_all(struct data_service *service)
     for (uint32_t number = 1; number <= buckets; number++) {
         if (!tier->buckets[number])
             tier->buckets[number] = bucket_start(service);
-        open_queues(tier->buckets[number]);
+        for (uint32_t job = 0; job < TIER_JOBS; job++)
+            tier_queue_open(&tier->buckets[number]->queues[job]);
     }
     uint64_t count;
     struct htable_node **nodes = htable_nodes(&service->groups, &count);
@@ -250,7 +226,7 @@ static may_yield uint64_t look_at_all(struct data_service *service)
     for (uint32_t number = 1; number <= buckets; number++) {
         struct tier_bucket *bucket = tier->buckets[number];
         for (uint32_t job = 0; job < TIER_JOBS; job++)
-            bucket->queues[job].fills = false;
+            tier_queue_close(&bucket->queues[job]);
         tier_set_garbage(bucket, look.garbage[number]);
         tier->poked |= bucket->collects;
         waitq_wake_all(&bucket->work);

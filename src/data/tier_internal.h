@@ -6,24 +6,13 @@
 
 #include "data/packer.h"
 #include "data/tier.h"
+#include "data/tier_queue.h"
 #include "map/bucket.h"
 
 enum tier_job { TIER_UPLOAD, TIER_EVICT, TIER_RECALL, TIER_COLLECT, TIER_DELETE, TIER_JOBS };
 #define TIER_NO_JOB TIER_JOBS
-enum { TIER_QUEUE_MAX = 256, TIER_WORKERS = 8, TIER_HEATS = 1024 };
+enum { TIER_WORKERS = 8, TIER_HEATS = 1024 };
 enum { TIER_GETS_MAX = 64 }; /* at once for programs, of one target at one bucket */
-
-struct tier_entry {
-    uint64_t rank; /* the lowest goes first */
-    uint64_t pack;
-    uint32_t group; /* 0: none */
-};
-struct tier_queue {
-    uint32_t next;
-    uint32_t count;
-    bool fills; /* a look adds entries, and workers keep off */
-    struct tier_entry entries[TIER_QUEUE_MAX];
-};
 
 /* The blobs of a bucket as they will be after the rewrites that are decided. */
 struct tier_garbage {
