@@ -4,6 +4,7 @@
 
 #include "data/data.h"
 #include "data/extent.h"
+#include "map/map.h"
 
 /* A cell of a pack that is damaged where it lies. */
 struct data_damaged {
@@ -27,6 +28,15 @@ struct data_rest {
     struct data_key from;
 };
 
+/* The shared blocks of a group that wait for a pack of one kind (packer.c). */
+struct data_backlog {
+    struct list link; /* in data_keeping.backlogs */
+    struct map_pack_policy policy;
+    uint64_t from;     /* earlier records have shared none of them */
+    uint64_t since_ns; /* they wait for others to be packed with */
+    uint64_t blocks;   /* a guess, which says when to count them */
+};
+
 /* How fast something is done. */
 struct data_pace {
     uint64_t since_ns;
@@ -47,17 +57,17 @@ struct data_wishes {
 
 /* What the primary of a group remembers of its packs (theory in pack_keep.c). */
 struct data_keeping {
-    uint64_t changes;    /* data_group.changes when nothing was left to be packed or given back */
-    uint64_t map;        /* the map's version then */
-    uint64_t whole;      /* the same when no cell was missing */
-    uint64_t wake_ns;    /* then, what waits may have waited for long enough; 0: nothing does */
-    uint64_t retry_ns;   /* no pack is made before that, since one failed; 0: none did */
-    uint32_t failures;   /* one after the other */
-    uint64_t again_ns;   /* blocks that wait are not counted again before */
-    uint64_t wait_ns;    /* since when blocks wait for others to be packed with; 0: none do */
-    uint64_t seen;       /* data_wishes.all for which the next two hold */
-    uint64_t from;       /* what earlier records have shared is packed as it should be (packer.c) */
-    struct list streams; /* packs that streams are making (stream.c) */
+    uint64_t changes;     /* data_group.changes when nothing was left to be packed or given back */
+    uint64_t map;         /* the map's version then */
+    uint64_t whole;       /* the same when no cell was missing */
+    uint64_t wake_ns;     /* then, what waits may have waited for long enough; 0: nothing does */
+    uint64_t retry_ns;    /* no pack is made before that, since one failed; 0: none did */
+    uint32_t failures;    /* one after the other */
+    uint64_t again_ns;    /* blocks that wait are not counted again before */
+    uint64_t seen;        /* data_wishes.all for which the next one holds */
+    uint64_t from;        /* what earlier records have shared is in place or in a backlog */
+    struct list backlogs; /* in the order of their turns */
+    struct list streams;  /* packs that streams are making (stream.c) */
     struct data_rest rest;
     uint64_t rests_ns; /* when it was seen that some files are too young (rest.c); 0: none were */
     uint64_t cold_ns;  /* when the next warm pack gets cold (cool.c); 0: none is known */

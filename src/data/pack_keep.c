@@ -491,7 +491,7 @@ static may_yield bool look_at(struct data_service *service, struct data_group *d
                   error_name(made));
     if (keep.count == 0 && !keep.waits && busy >= 0 && busy != DATA_REST_MORE && made == 0 &&
         dg->keeping.damaged_count == 0 && dg->keeping.retry_ns == 0) {
-        const bool waits = busy == 1 || dg->keeping.wait_ns != 0 || dg->keeping.again_ns != 0;
+        const bool waits = busy == 1 || !list_empty(&dg->keeping.backlogs);
         dg->keeping.changes = changes;
         dg->keeping.map = version;
         /* The target may get full meanwhile: then files have rested earlier (rest.c). */

@@ -8,11 +8,17 @@
  * block.
  *
  * Shared blocks are ordered by the record that has shared them. So new ones are the last, and a
- * pass begins behind those that are packed as they should be (keeping.from). It begins at the first
- * ones again when volumes want something else, or a pack has become waste.
+ * pass sorts only those (keeping.from). It begins at the first ones again when volumes want
+ * something else, or a pack has become waste.
  *
  * Small packs would be many. So the blocks of a group wait for others, but for no longer than they
- * had to rest before. They are not read before there are enough. */
+ * had to rest before. They are not read before there are enough.
+ *
+ * Blocks that want the same kind of pack are a *backlog*. Each backlog has its own clock and its
+ * own place among the rows, and they take turns. So no volume holds up another one.
+ *
+ * Invariant. A row before keeping.from is in place, or some backlog begins at it or before it. A
+ * walk that passes a row of another kind notes it there, so a row may change its kind. */
 #include "data/packer.h"
 
 #include "base/log.h"
@@ -27,7 +33,8 @@
 #include "map/bucket.h"
 #include "pack/alike.h"
 
-#define RETRY_NS (30 * NS_PER_S) /* a host may be full: all cells were written for nothing */
+#define RETRY_NS  (30 * NS_PER_S) /* a host may be full: all cells were written for nothing */
+#define UNCOUNTED (UINT64_MAX / 2 / DATA_BLOCK_BYTES) /* blocks: enough to be counted anew */
 enum {
     GATHER_BYTES = 16 << 20, /* of a pack, at most */
     MEMORY_SHARE = 16,       /* of the node's: the same, if that is less */
@@ -36,8 +43,7 @@ enum {
     BLOCKS_MAX = PACK_BYTES_MAX / DATA_BLOCK_BYTES + PACK_CELLS_MAX,
     FRAMES_MAX = 8192,                                                 /* of a pack */
     ROW_FRAMES_MAX = DATA_EXTENT_BLOCKS_MAX / BUNDLE_FRAME_BLOCKS + 1, /* if it is cut once */
-    TRIED_MAX = 8,
-    BATCH_ROWS = 32, /* that are read at once, */
+    BATCH_ROWS = 32,                                                   /* that are read at once, */
     BATCH_PIECES = 2 * BATCH_ROWS,
     PIECE_LEAST = 2, /* blocks: a far pack takes some hundred bytes itself */
     BATCH_BLOCKS = 512,
@@ -50,7 +56,8 @@ struct packing {
     struct data_service *service;
     struct data_group *dg;
     struct data_change change;
-    struct map_pack_policy policy; /* m and k are 0 until the first blocks have come */
+    struct data_backlog *backlog;
+    struct map_pack_policy policy; /* the backlog's */
     uint32_t most;                 /* bytes of frames */
     uint32_t enough;               /* bytes of files, to make it at once */
     struct buf *room;
@@ -58,13 +65,12 @@ struct packing {
     uint32_t used;
     uint32_t frame_count;
     uint64_t blocks;
-    struct map_pack_policy tried[TRIED_MAX]; /* that have too little for a pack by now */
-    uint32_t tried_count;
     bool moves;             /* some blocks come out of another pack, which can go then */
     bool heir;              /* some were in a blob before */
-    bool found;             /* some need not be packed, since others have them, */
-    bool comes;             /* or will have them soon */
-    bool passed;            /* a row that is to be packed, now or later */
+    bool found;             /* some need not be packed, since others have them */
+    bool passed;            /* a row that may be of the backlog: it begins there */
+    uint64_t sorted;        /* keeping.from before this pass */
+    uint64_t left_blocks;   /* of all backlogs */
     uint64_t looked_number; /* the pack of the last row, and what it is */
     struct disk_data_pack looked;
     struct disk_data_frame frames[FRAMES_MAX];
@@ -134,7 +140,9 @@ static may_yield void add_blocks(struct packing *packing, const struct data_row 
     struct bundle bundle;
     data_job_bundle(packing->service, packing->policy.squeeze, data, &bundle);
     if (bundle.shape.method == PACK_RAW) { /* at a block's border: it is read without a copy */
-        packing->used = (uint32_t)round_up(packing->used, DATA_BLOCK_BYTES);
+        const uint32_t gap = (uint32_t)round_up(packing->used, DATA_BLOCK_BYTES) - packing->used;
+        memset(packing->bytes + packing->used, 0, gap); /* the last pack had other volumes' bytes */
+        packing->used += gap;
         memcpy(&packing->crcs[packing->used / DATA_BLOCK_BYTES], crcs, blocks * sizeof crcs[0]);
     }
     if (buf_slice_data(&bundle.data) != packing->bytes + packing->used)
@@ -169,51 +177,86 @@ static bool has_shape(const struct disk_data_pack *pack, const struct map_pack_p
            (data_pack_cells(pack) <= hosts || PLANT(DATA_PACKS_TOO_WIDE));
 }
 
-/* Is the pack as the volume wants it, and is most of it still used? 1 or 0. Sets the method of a
- * policy that cools. */
+/* Make packing->looked that pack. 1, or 0: there is none. */
+static may_yield int look_at_pack(struct packing *packing, uint64_t number)
+{
+    if (number == packing->looked_number)
+        return 1;
+    packing->looked_number = 0;
+    int result = data_pack_look(packing->service, packing->dg->id, number, &packing->looked);
+    if (result > 0)
+        packing->looked_number = number;
+    return result;
+}
+
+/* Is the pack as the volume wants it, and is most of it still used? 1 or 0. Makes the policy that
+ * of its successor. */
 static may_yield int is_good(struct packing *packing, uint64_t number,
                              struct map_pack_policy *policy)
 {
-    struct disk_data_pack *pack = &packing->looked;
-    if (number != packing->looked_number) {
-        packing->looked_number = 0;
-        int result = data_pack_look(packing->service, packing->dg->id, number, pack);
-        if (result <= 0)
-            return result;
-        packing->looked_number = number;
-    }
+    const struct disk_data_pack *pack = &packing->looked;
+    int result = look_at_pack(packing, number);
+    if (result <= 0)
+        return result;
     if (data_pack_is_far(pack) || data_pack_is_evicted(pack)) /* B5 in tier.c */
         return 1;
     if (policy->cools)
         policy->squeeze = data_cool_method(&packing->change, pack, policy->after_s);
-    const uint32_t hosts = map_client_view(packing->service->asker.map)->hosts;
-    return has_shape(pack, policy, hosts) && pack->method == policy->squeeze &&
-           !data_pack_is_waste(pack) && data_tier_suits(packing->service, &pack->blob, policy);
-}
-
-static bool is_tried(const struct packing *packing, const struct map_pack_policy *policy)
-{
-    for (uint32_t i = 0; i < packing->tried_count; i++) {
-        if (memcmp(policy, &packing->tried[i], sizeof *policy) == 0)
-            return true;
+    if (data_pack_is_waste(pack) || !data_tier_suits(packing->service, &pack->blob, policy)) {
+        if (!data_tier_hurries(packing->service, policy)) /* a hurry takes no parity from a pack */
+            data_tier_narrow(packing->service, policy);
+        return 0;
     }
-    return false;
+    const uint32_t hosts = map_client_view(packing->service->asker.map)->hosts;
+    return has_shape(pack, policy, hosts) && pack->method == policy->squeeze;
 }
 
 /* Are the row's blocks where their volume wants them? 1 or 0. */
 static may_yield int is_in_place(struct packing *packing, const struct data_row *row,
                                  struct map_pack_policy *ret_policy)
 {
-    const struct map_view *view = map_client_view(packing->service->asker.map);
+    struct data_service *service = packing->service;
     const uint64_t number = data_row_pack(row);
-    int good = !map_view_volume_packs(view, row->volume, ret_policy) ||
-               (number == 0 && !data_pack_gains(ret_policy));
-    const uint32_t copies = data_group_copies(packing->service, packing->dg->id);
+    if (!map_view_volume_packs(map_client_view(service->asker.map), row->volume, ret_policy) ||
+        (number == 0 && !data_pack_gains(ret_policy)))
+        return 1;
+    const uint32_t copies = data_group_copies(service, packing->dg->id);
     ret_policy->m = MAX(ret_policy->m, copies - 1); /* F5 */
     if (number == 0)
-        data_tier_narrow(packing->service, ret_policy);
-    good |= ret_policy->k + ret_policy->m > view->hosts_up; /* nobody could have the cells */
-    return good || number == 0 ? good : is_good(packing, number, ret_policy);
+        data_tier_narrow(service, ret_policy);
+    const int good = number == 0 ? 0 : is_good(packing, number, ret_policy);
+    const uint32_t hosts_up = map_client_view(service->asker.map)->hosts_up;
+    return good != 0 ? good : ret_policy->k + ret_policy->m > hosts_up; /* nobody has the cells */
+}
+
+/* ---- backlogs ------------------------------------------------------------------------------- */
+
+/* Does what is_in_place says hold until keeping.from is set back? Else a host may be away for a
+ * moment only. */
+static bool verdicts_last(const struct data_service *service)
+{
+    return service->wishes.map == map_client_view(service->asker.map)->header->version;
+}
+
+/* The backlog of that kind, which begins at the row or before it from now on. */
+static struct data_backlog *note_row(struct data_keeping *keeping, const struct data_row *row,
+                                     const struct map_pack_policy *policy)
+{
+    struct data_backlog *backlog;
+    list_for_each (backlog, &keeping->backlogs, link) {
+        if (memcmp(policy, &backlog->policy, sizeof *policy) != 0)
+            continue;
+        if (row->file.ino < backlog->from) {
+            backlog->from = row->file.ino;
+            backlog->blocks = UNCOUNTED;
+        }
+        return backlog;
+    }
+    backlog = mem_alloc(sizeof *backlog);
+    *backlog = (struct data_backlog){
+        .policy = *policy, .from = row->file.ino, .since_ns = env_now_ns(), .blocks = UNCOUNTED};
+    list_push_back(&keeping->backlogs, &backlog->link);
+    return backlog;
 }
 
 /* Are the row's blocks to come into this pack? 1 or 0. */
@@ -224,25 +267,16 @@ static may_yield int is_wanted(struct packing *packing, const struct data_row *r
     int good = is_in_place(packing, row, &policy);
     if (good < 0)
         return good;
-    const bool lasts = /* else a host may be away for a moment only */
-        packing->service->wishes.map ==
-        map_client_view(packing->service->asker.map)->header->version;
-    if (good && !packing->passed && lasts)
-        packing->dg->keeping.from = row->file.ino;
-    const bool heir = !good && policy.tier && number != 0 &&
+    const bool ours = !good && note_row(&packing->dg->keeping, row, &policy) == packing->backlog;
+    if (!packing->passed)
+        packing->backlog->from = row->file.ino;
+    packing->passed |= ours || !verdicts_last(packing->service);
+    const bool heir = ours && policy.tier && number != 0 &&
                       (packing->looked.blob.kept || packing->looked.blob.heir);
-    if (good || is_tried(packing, &policy) || (heir && !data_tier_may_rewrite(packing->service)) ||
-        (packing->policy.k != 0 && memcmp(&policy, &packing->policy, sizeof policy) != 0)) {
-        packing->passed |= !good;
+    if (!ours || (heir && !data_tier_may_rewrite(packing->service)))
         return 0;
-    }
-    packing->passed = true;
     packing->heir |= heir;
     packing->moves |= number != 0;
-    if (packing->policy.k == 0) {
-        packing->policy = policy;
-        set_size(packing);
-    }
     return 1;
 }
 
@@ -251,6 +285,7 @@ struct batch {
     struct packing *packing;
     uint8_t *data; /* of the first one; the others' follow */
     uint32_t blocks;
+    uint32_t lost;   /* of these blocks: they cannot be read */
     uint32_t passed; /* rows, of the whole walk */
     uint32_t count;
     struct data_row rows[BATCH_PIECES];
@@ -274,6 +309,7 @@ static may_yield int read_row(void *context, uint32_t index)
     memcpy(&batch->crcs[batch->at[index]], io->crcs, io->blocks * sizeof io->crcs[0]);
     data_io_give(service, io);
     batch->out[index] = result == -ERR_CORRUPT_DATA; /* it stays where it is, and is told of */
+    batch->lost += batch->out[index] ? row->extent.blocks : 0;
     return batch->out[index] ? 0 : result;
 }
 
@@ -292,7 +328,7 @@ static may_yield int next_rows(struct batch *batch, struct store_iter *iter,
                                const struct data_key *end)
 {
     struct slice key, value;
-    batch->blocks = batch->count = 0;
+    batch->blocks = batch->lost = batch->count = 0;
     while (has_room(batch)) {
         struct data_row *row = &batch->rows[batch->count];
         int result = data_iter_next(iter, end, &batch->passed, &key, &value);
@@ -309,6 +345,7 @@ static may_yield int next_rows(struct batch *batch, struct store_iter *iter,
         batch->at[batch->count++] = batch->blocks;
         batch->blocks += row->extent.blocks;
     }
+    batch->packing->passed = true; /* others may follow */
     return batch->count > 0;
 }
 
@@ -383,7 +420,6 @@ static may_yield int find_equals(struct batch *batch)
         const struct data_piece *piece = &pieces[i];
         batch->out[which[i]] = piece->far != 0 || piece->comes;
         packing->found |= piece->far != 0;
-        packing->comes |= piece->comes;
         if (!batch->out[which[i]])
             packing->prints[packing->print_count++] = (struct print){
                 piece->print, piece->shared, piece->first, packing->dg->id, piece->blocks};
@@ -415,14 +451,13 @@ static may_yield int take_rows(struct batch *batch)
     return result;
 }
 
-/* Call take for the group's shared blocks that are wanted, until *most bytes of them have come, or
- * the pack is full. The first ones set *most. Returns the number of blocks. */
-static may_yield int64_t walk(struct packing *packing, const uint32_t *most,
+/* Call take for the blocks of the backlog, until `most` bytes of them have come, or the pack is
+ * full. Returns the number of blocks. */
+static may_yield int64_t walk(struct packing *packing, uint32_t most,
                               may_yield int (*take)(struct batch *batch))
 {
     const uint32_t group = packing->dg->id;
-    const struct data_key from =
-        data_key_make(group, data_shared_file(packing->dg->keeping.from), 0);
+    const struct data_key from = data_key_make(group, data_shared_file(packing->backlog->from), 0);
     const struct data_key end = data_key_end(group, data_shared_file(UINT64_MAX));
     struct batch *batch = mem_alloc(sizeof *batch);
     struct store_iter *iter = store_iter_new(packing->service->store);
@@ -430,47 +465,78 @@ static may_yield int64_t walk(struct packing *packing, const uint32_t *most,
     int more, result = 0;
     batch->packing = packing;
     batch->passed = 0;
+    packing->passed = false;
     store_iter_seek(iter, data_key_slice(&from));
     do {
         more = next_rows(batch, iter, &end);
         result = more < 0 ? more : take(batch);
-        blocks += batch->blocks;
-    } while (more == 1 && result == 0 && (uint64_t)blocks * DATA_BLOCK_BYTES < *most);
+        blocks += batch->blocks - batch->lost;
+    } while (more == 1 && result == 0 && (uint64_t)blocks * DATA_BLOCK_BYTES < most);
     store_iter_free(iter);
     mem_free(batch);
     return result < 0 ? result : blocks;
 }
 
-/* For status: how much is to be packed. It goes through all shared rows, so not each time if there
- * are many. */
-static may_yield int count_left(struct packing *packing)
+/* Call note for the rows from that record on. policy NULL: the row is in place. */
+static may_yield int survey(struct packing *packing, uint64_t first,
+                            void (*note)(struct packing *packing, const struct data_row *row,
+                                         const struct map_pack_policy *policy))
 {
-    struct data_keeping *keeping = &packing->dg->keeping;
     const uint32_t group = packing->dg->id;
-    const struct data_key from = data_key_make(group, data_shared_file(keeping->from), 0);
+    const struct data_key from = data_key_make(group, data_shared_file(first), 0);
     const struct data_key end = data_key_end(group, data_shared_file(UINT64_MAX));
-    const uint64_t began_ns = env_now_ns();
+    struct store_iter *iter = store_iter_new(packing->service->store);
     struct map_pack_policy policy;
     struct slice key, value;
     struct data_row row;
-    uint64_t blocks = 0;
     uint32_t rows = 0;
     int result = 0;
-    if (began_ns < keeping->count_ns)
-        return 0;
-    struct store_iter *iter = store_iter_new(packing->service->store);
     store_iter_seek(iter, data_key_slice(&from));
     while (result >= 0 && (result = data_iter_next(iter, &end, &rows, &key, &value)) == 1) {
         if (data_row_parse(key, value, &row) < 0)
             continue;    /* fsck tells */
         row.crcs = NULL; /* its memory goes when we yield */
         result = is_in_place(packing, &row, &policy);
-        blocks += result == 0 ? row.extent.blocks : 0;
+        if (result >= 0)
+            note(packing, &row, result == 0 ? &policy : NULL);
     }
     store_iter_free(iter);
-    keeping->packs.pack_left_bytes = blocks * DATA_BLOCK_BYTES;
-    keeping->count_ns = env_now_ns() + (env_now_ns() - began_ns) * IDLE_SHARE;
     return MIN(result, 0);
+}
+
+/* Add a new row to its backlog. */
+static void sort_row(struct packing *packing, const struct data_row *row,
+                     const struct map_pack_policy *policy)
+{
+    struct data_keeping *keeping = &packing->dg->keeping;
+    const uint32_t blocks = row->file.ino > packing->sorted ? row->extent.blocks : 0;
+    if (policy)
+        note_row(keeping, row, policy)->blocks += blocks;
+    if (verdicts_last(packing->service))
+        keeping->from = row->file.ino;
+}
+
+static void count_row(struct packing *packing, const struct data_row *row,
+                      const struct map_pack_policy *policy)
+{
+    packing->left_blocks += policy ? row->extent.blocks : 0;
+}
+
+/* For status: how much is to be packed. It goes through many rows, so not each time. */
+static may_yield int count_left(struct packing *packing)
+{
+    struct data_keeping *keeping = &packing->dg->keeping;
+    const uint64_t began_ns = env_now_ns();
+    const struct data_backlog *backlog;
+    uint64_t first = keeping->from;
+    if (began_ns < keeping->count_ns)
+        return 0;
+    list_for_each (backlog, &keeping->backlogs, link)
+        first = MIN(first, backlog->from);
+    const int result = survey(packing, first, count_row);
+    keeping->packs.pack_left_bytes = packing->left_blocks * DATA_BLOCK_BYTES;
+    keeping->count_ns = env_now_ns() + (env_now_ns() - began_ns) * IDLE_SHARE;
+    return result;
 }
 
 static void note_packed(struct packing *packing)
@@ -557,35 +623,32 @@ static bool pays(const struct packing *packing)
                copies * packing->blocks * DATA_BLOCK_BYTES;
 }
 
-/* Are there enough blocks for a pack, or have they waited for long enough? 1 or 0. */
-static may_yield int is_time(struct packing *packing)
+/* Are there enough blocks for a pack, or have they waited for long enough? */
+static bool is_due(const struct packing *packing)
 {
-    struct data_group *dg = packing->dg;
-    int64_t blocks = walk(packing, &packing->enough, leave_rows);
-    if (blocks <= 0) {
-        if (packing->tried_count == 0)
-            dg->keeping.wait_ns = 0;
-        return (int)blocks;
-    }
-    if (dg->keeping.wait_ns == 0)
-        dg->keeping.wait_ns = env_now_ns();
-    return (uint64_t)blocks * DATA_BLOCK_BYTES >= packing->enough ||
+    const struct data_backlog *backlog = packing->backlog;
+    const uint64_t wait_ns = data_rest_s(packing->service, packing->policy.after_s) * NS_PER_S;
+    return backlog->blocks * DATA_BLOCK_BYTES >= packing->enough ||
            data_tier_hurries(packing->service, &packing->policy) ||
-           env_now_ns() >= dg->keeping.wait_ns +
-                               data_rest_s(packing->service, packing->policy.after_s) * NS_PER_S;
+           env_now_ns() >= backlog->since_ns + wait_ns;
 }
 
-/* 1: a pack was made, or others had some blocks, and there may be more to do; 0: there was nothing,
- * or too little. */
+/* The same after a count, for the backlog's own number may be too high. 1 or 0. */
+static may_yield int is_time(struct packing *packing)
+{
+    if (!is_due(packing))
+        return 0;
+    const int64_t blocks = walk(packing, packing->enough, leave_rows);
+    packing->backlog->blocks = blocks > 0 ? (uint64_t)blocks : UNCOUNTED;
+    return blocks <= 0 ? (int)blocks : is_due(packing);
+}
+
+/* 1: a pack was made, or others had some blocks, and there may be more to do; 0: there was too
+ * little. */
 static may_yield int make_one(struct packing *packing)
 {
-    int result = is_time(packing);
-    if (result <= 0)
-        return result;
     take_room(packing);
-    int64_t blocks = walk(packing, &packing->most, take_rows);
-    if (packing->tried_count == 0) /* else those may still wait */
-        packing->dg->keeping.wait_ns = packing->comes ? env_now_ns() : 0;
+    int64_t blocks = walk(packing, packing->most, take_rows);
     if (blocks < 0 || packing->blocks == 0)
         return blocks < 0 ? (int)blocks : packing->found;
     const struct map_pack_policy *policy = &packing->policy;
@@ -602,7 +665,7 @@ static may_yield int make_one(struct packing *packing)
     packing->pack.blob.heir = packing->heir;
     if (!pays(packing))
         return packing->found; /* until there is more */
-    result = write_pack(packing);
+    const int result = write_pack(packing);
     struct data_keeping *keeping = &packing->dg->keeping;
     keeping->retry_ns = result < 0 ? env_now_ns() + (RETRY_NS << MIN(keeping->failures, 7u)) : 0;
     keeping->failures = result < 0 ? keeping->failures + 1 : 0;
@@ -611,19 +674,45 @@ static may_yield int make_one(struct packing *packing)
     return result < 0 ? result : 1;
 }
 
-/* Blocks of one kind do not keep those of another one waiting. */
+/* As make_one, if it is time. Afterwards, packing->passed says whether the backlog may have rows. */
+static may_yield int serve(struct packing *packing, struct data_backlog *backlog)
+{
+    packing->backlog = backlog;
+    packing->policy = backlog->policy;
+    packing->used = packing->frame_count = packing->print_count = 0;
+    packing->blocks = 0;
+    packing->moves = packing->heir = packing->found = false;
+    packing->passed = true;
+    set_size(packing);
+    int result = is_time(packing);
+    if (result <= 0)
+        return result;
+    result = make_one(packing);
+    if (result >= 0)
+        backlog->since_ns = env_now_ns();
+    if (result != 0)
+        backlog->blocks = UNCOUNTED;
+    return result;
+}
+
+/* Serve backlogs until one makes a pack, or fails. That one is the last in the next pass. */
 static may_yield int make(struct packing *packing)
 {
-    int result;
-    while ((result = make_one(packing)) == 0 && packing->policy.k != 0 &&
-           packing->tried_count < TRIED_MAX) {
-        packing->tried[packing->tried_count++] = packing->policy;
-        packing->policy = (struct map_pack_policy){0};
-        packing->used = packing->frame_count = packing->print_count = 0;
-        packing->blocks = 0;
-        packing->moves = packing->heir = false;
+    struct list *backlogs = &packing->dg->keeping.backlogs;
+    for (struct list *link = backlogs->next, *next; link != backlogs; link = next) {
+        struct data_backlog *backlog = container_of(link, struct data_backlog, link);
+        const int result = serve(packing, backlog);
+        next = link->next; /* serve may have added some */
+        if (result == 0 && packing->passed)
+            continue;
+        list_remove(link);
+        if (result != 0) {
+            list_push_back(backlogs, link);
+            return result;
+        }
+        mem_free(backlog);
     }
-    return result;
+    return 0;
 }
 
 int data_pack_some(struct data_service *service, struct data_group *dg, struct group *group)
@@ -639,13 +728,15 @@ int data_pack_some(struct data_service *service, struct data_group *dg, struct g
     packing->service = service;
     packing->dg = dg;
     packing->change = data_change_own(service, group, group_epoch(group));
-    set_size(packing);
-    int result = count_left(packing);
+    packing->sorted = dg->keeping.from;
+    int result = survey(packing, packing->sorted, sort_row);
+    if (result == 0)
+        result = count_left(packing);
     if (result == 0)
         result = make(packing);
     if (result == 0)
         dg->keeping.packs.pack_left_bytes = 0; /* the rest waits for more */
-    if (result == 0 && packing->passed)        /* they are looked at from the first one on */
+    if (result == 0 && !list_empty(&dg->keeping.backlogs))
         dg->keeping.again_ns = env_now_ns() + (env_now_ns() - began_ns) * IDLE_SHARE;
     mem_free(packing);
     return result;

@@ -72,6 +72,7 @@ struct data_group *data_group_of(struct data_service *service, uint32_t id)
     dg->id = id;
     waitq_init(&dg->idle);
     snapshot_hold_init(&dg->hold);
+    list_init(&dg->keeping.backlogs);
     list_init(&dg->keeping.streams);
     htable_init(&dg->locks);
     htable_init(&dg->callers);

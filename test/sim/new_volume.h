@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "client/client.h"
+#include "client/client_volume.h"
 #include "map/admin.h"
 
 /* What claudefs volume create does, as root. ret_attr: of the volume's directory. */

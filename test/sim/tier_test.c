@@ -10,10 +10,13 @@
 #include "base/mem.h"
 #include "data/data.h"
 #include "map/admin.h"
+#include "new_volume.h"
 #include "tier_run.h"
 #include "weather.h"
 
 enum { ROUNDS = 12 };
+
+static const struct client_cred root = {.checked = true};
 
 /* ---- scenes ---------------------------------------------------------------------------------- */
 
@@ -320,6 +323,73 @@ static void late_puts_leave_nothing(struct run *run)
     AWAIT(stored(run)->objects == 0);
 }
 
+enum { VOLUMES = 12, VOLUME_FILES = 16, SMALL_BYTES = 2 * DATA_BLOCK_BYTES, UPLOAD_S = 20 };
+
+static void add_small_files(struct run *run, uint64_t dir, struct buf *buf)
+{
+    for (char name = 'a'; name < 'a' + VOLUME_FILES && !run->failed; name++) {
+        const struct client_place place = {dir, slice_of(&name, 1)};
+        struct client_file *open = NULL;
+        CHECK(client_create(run->client, &root, &place, S_IFREG | 0644, true, &open));
+        if (!open)
+            return;
+        CHECK(client_write(open, 0, (struct buf_slice){buf, 0, SMALL_BYTES}));
+        CHECK(client_release(open));
+    }
+}
+
+/* Each volume has packs of its own, and too little to fill one. All wait at the same time. */
+static void volumes_wait_side_by_side(struct run *run)
+{
+    struct wire_attr dirs[VOLUMES] = {0};
+    struct buf *buf = buf_new(CHUNK_BYTES);
+    fill(run, 0, 0, buf->data);
+    set(run, MAP_VOLUME_PACK_AFTER, UPLOAD_S);
+    set(run, MAP_VOLUME_UPLOAD, UPLOAD_S);
+    for (uint32_t i = 0; i < VOLUMES && !run->failed; i++) {
+        const char name = (char)('a' + i);
+        const struct client_place place = {CFS_ROOT_INO, slice_of(&name, 1)};
+        CHECK(new_volume(run->client, &place, 0755, &dirs[i]));
+        add_small_files(run, dirs[i].ino, buf);
+    }
+    buf_put(buf);
+    const uint64_t written_ns = env_now_ns();
+    AWAIT(sums(run).tier.blob_bytes >= VOLUMES * VOLUME_FILES * SMALL_BYTES);
+    EXPECT(env_now_ns() < written_ns + 4 * UPLOAD_S * NS_PER_S); /* one rest, and one wait */
+    for (uint32_t i = 0; i < VOLUMES * VOLUME_FILES && !run->failed; i++) {
+        const char name = (char)('a' + i % VOLUME_FILES);
+        CHECK(client_unlink(run->client, &root, dirs[i / VOLUME_FILES].ino, slice_of(&name, 1)));
+    }
+    AWAIT(stored(run)->objects == 0);
+    fiber_sleep(PATIENCE_NS); /* virtual: the last deletes are logged */
+    pass_days(run, 1);
+}
+
+/* The tier leaves a pack that is mostly garbage to the packer. Its shape needs three hosts. */
+static void garbage_outlives_a_host(struct run *run)
+{
+    if (run->copies == NODES)
+        return;
+    set(run, MAP_VOLUME_REDUNDANCY, map_redundancy(2, 1));
+    set(run, MAP_VOLUME_PACK_AFTER, 1);
+    set(run, MAP_VOLUME_UPLOAD, 7 * DAY_S);
+    set(run, MAP_VOLUME_EVICT_AFTER, 1);
+    add_files(run, 1);
+    AWAIT(sums(run).packed_bytes >= FILE_BYTES);
+    order(run, cluster_crash, 1u << (NODES - 1));
+    fiber_sleep(PATIENCE_NS); /* virtual: the map sees that it is down */
+    CHECK(cluster_remove(&run->cluster, run->map, NODES - 1));
+    CHECK(write_chunks(run, 0, 0, CHUNKS - 2));
+    fiber_sleep(PATIENCE_NS);
+    set(run, MAP_VOLUME_UPLOAD, 1);
+    AWAIT(sums(run).flash_bytes == 0);
+    check_files(run);
+    remove_files(run, 0);
+    AWAIT(stored(run)->objects == 0);
+    fiber_sleep(PATIENCE_NS);
+    pass_days(run, 1);
+}
+
 /* ---- the run --------------------------------------------------------------------------------- */
 
 static void play_all(struct run *run)
@@ -341,6 +411,8 @@ static void play_all(struct run *run)
     PLAY(more_than_flash_holds);
     PLAY(a_volume_leaves_its_bucket);
     PLAY(late_puts_leave_nothing);
+    PLAY(volumes_wait_side_by_side);
+    PLAY(garbage_outlives_a_host);
 }
 
 static bool run_seed(uint64_t seed, bool asked)
