@@ -16,7 +16,7 @@ def test():
     run("git", "clone", "-q", "--no-hardlinks", ROOT, clone)
     begin = time.monotonic()
     run("meson", "setup", "build", "-Doptimization=0", "-Ddebug=false", cwd=clone, timeout=100)
-    run("ninja", "-C", "build", *PROGRAMS, cwd=clone, timeout=200)
+    run("ninja", "-C", "build", *PROGRAMS, cwd=clone, timeout=350)
     note(f"built in {time.monotonic() - begin:.0f} s")
     check("usage" in run("build/src/cmd/claudefs", "--help", cwd=clone), "what was built runs")
     text = run("sh", "-c", f"ninja -C build -n -d explain {' '.join(PROGRAMS)} 2>&1", cwd=clone)

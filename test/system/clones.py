@@ -173,7 +173,7 @@ def postgres(demo, mnt):
     load = None
     try:
         run(*first.bench("-i", "-q"))
-        load = subprocess.Popen(first.bench("-c", str(CLIENTS), "-T", "60", "-n"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        load = subprocess.Popen(first.bench("-c", str(CLIENTS), "-T", "600", "-n"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         wait_for(lambda: int(first.ask("select count(*) from pgbench_history")) > 200, 60, "a load")
         sure = int(first.ask("select count(*) from pgbench_history"))
         demo.claudefs("snapshot", "create", "/db", "busy")

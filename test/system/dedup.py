@@ -24,7 +24,6 @@ def pack(demo, names, least, seconds):
     begin = time.monotonic()
     for name in names:
         run("cp", "-a", TREE, f"{demo.mnt}/rest/{name}", timeout=seconds)
-    os.sync()
     wait_for(lambda: packed(demo)["packed_bytes"] >= least, seconds, "the files to be packed", 0.2)
     found = packed(demo)
     note(f"{found['packed_bytes'] / MIB:.1f} MiB of files take {found['disk_bytes'] / MIB:.1f} MiB, "

@@ -9,7 +9,7 @@ import threading
 
 import cluster
 from cluster import Cluster, as_user, check, run, start_ticks, wait_for
-from web import Metrics, pages
+from web import Metrics, eventually, pages
 
 FILES, OTHER_USER = 1200, 4321
 
@@ -31,7 +31,11 @@ def equal(source, copy):
 
 def creates(demo):
     """How many files the servers have been asked to make, one by one."""
-    return sum(Metrics(page + "metrics").sum("request_duration_seconds_count", op="create") for page in pages(demo).values())
+    def of(page):
+        metrics = Metrics(page + "metrics")
+        check(set(metrics.values("reactor_up")) == {1}, "all reactors are in the answer")
+        return metrics.sum("request_duration_seconds_count", op="create")
+    return eventually(lambda: sum(map(of, pages(demo).values())))
 
 
 def few_requests(demo, other, source):

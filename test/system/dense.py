@@ -48,7 +48,8 @@ def write(server):
         files[f"text{number}"] = os.urandom(MIB // 2).hex()
         with open(f"{server.mnt}/text{number}", "w") as file:
             file.write(files[f"text{number}"])
-    os.sync()
+            file.flush()
+            os.fsync(file.fileno())
     return files
 
 
@@ -64,6 +65,7 @@ def pack(server):
     server.remount()
     files = write(server)
     full = server.device("fast")["used_bytes"]
+    server.ask("volume", "set", "/", "pack_after=1s", "compress=zstd")
     wait_for(lambda: server.packed()["packed_bytes"] >= FILES * MIB, 60, "the files to be packed", 0.2)
     cells = server.packed()["disk_bytes"]
     wait_for(lambda: server.device("fast")["used_bytes"] < full - FILES * MIB * 3 // 4, 30, "the blocks to go", 0.2)
@@ -108,7 +110,6 @@ def test():
         said = run(CLAUDEFS, "device", "add", "--dir", server.folder, "--size", "2G", "--class", "dense")
         check("one more device" in said, said)
         run(CLAUDEFS, "device", "add", "--dir", server.folder, "--size", "2G", "--class", "slow", ok=(64,))
-        server.ask("volume", "set", "/", "pack_after=1s", "compress=zstd")
         files = pack(server)
         process = dies(server, files)
         leaves(server, files, process)

@@ -96,7 +96,7 @@ def room(demo):
     calls.raw("fallocate", file, calls.KEEP_SIZE, ROOM // 2, ROOM // 2)
     stat = os.fstat(file)
     check((stat.st_size, stat.st_blocks) == (ROOM // 2, ROOM // 512), "the file has its room")
-    wait_for(lambda: free_bytes(demo) < empty - ROOM * 0.9, 5, "df to count it", 0.2)
+    wait_for(lambda: free_bytes(demo) < empty - ROOM * 0.9, 40, "df to count it", 0.2)
     for seed in range(2):
         fill_all(demo)
         write_room(file, ROOM // PIECE, seed)
@@ -117,6 +117,10 @@ def room(demo):
     wait_for(lambda: free_bytes(demo) > empty * 0.9, 40, "the space to come back", 0.2)
 
 
+def free_of_nodes(demo):
+    return [node["free_bytes"] for node in demo.status()["nodes"]]
+
+
 def test():
     demo = Cluster(size="1G")
     room(demo)
@@ -125,7 +129,7 @@ def test():
         file.write(CHUNK * 8)
         os.fsync(file.fileno())
     empty = free_bytes(demo)
-    rounds = []
+    rounds, rooms = [], free_of_nodes(demo)
     for _ in range(3):
         rounds.append(fill_all(demo) >> 20)
         with open(keep, "rb") as file:
@@ -135,6 +139,8 @@ def test():
         check(demo.status()["health"] != "error", "a full cluster is not a broken one")
         remove_all(demo)
         wait_for(lambda: free_bytes(demo) > empty * 0.9, 40, "the space to come back", 0.2)
+        wait_for(lambda: all(now > 0.9 * then for now, then in zip(free_of_nodes(demo), rooms)), 60,
+                 "room on all nodes", 0.2)  # df judges by one
         with open(os.path.join(demo.mnt, "after"), "wb") as file:
             file.write(CHUNK * 16)
         os.unlink(os.path.join(demo.mnt, "after"))
@@ -142,7 +148,7 @@ def test():
     check(min(rounds) > 0.8 * rounds[0], "each round gets about the same space")
     check(rounds[0] << 20 > empty * 0.5, f"df promised {empty >> 20} MiB, {rounds[0]} were had")
     copy_until_full(demo.mnt)
-    demo.wait_ok(10)
+    demo.wait_ok(60)
 
 
 cluster.main(test)

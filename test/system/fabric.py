@@ -92,7 +92,7 @@ def is_idle(*pids):
         total = sum(map(cpu_ns, pids))
         for pid in pids:
             for task in os.listdir(f"/proc/{pid}/task"):
-                with open(f"/proc/{pid}/task/{task}/schedstat") as file:
+                with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/task/{task}/schedstat") as file:
                     total += int(file.read().split()[1])
         return total
     before = busy_ns()

@@ -104,9 +104,9 @@ class Caller:
 
 def place_of(callers, ask):
     """Which server answers a request that is right, and for which group and epoch?"""
-    for caller, *at in itertools.product(callers, GROUPS, EPOCHS):
-        if ask(caller, at) == 0:
-            return caller, at
+    for epoch, group, caller in itertools.product(EPOCHS, GROUPS, callers):  # early epochs are likely
+        if ask(caller, [group, epoch]) == 0:
+            return caller, [group, epoch]
     raise cluster.Failure("no server answers a request that is right")
 
 

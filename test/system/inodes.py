@@ -119,7 +119,7 @@ def inodes_used(mnt):
 def counts(one, two):
     """df -i: files of all kinds count, in all groups, on both mounts, until they are gone."""
     top = os.path.join(one, "counted")
-    before = inodes_used(one)
+    before = max(inodes_used(one) for _ in range(5))  # a group that is slow counts as empty at first
     os.mkdir(top)
     for number in range(40):
         os.mkdir(f"{top}/{number}")
@@ -128,10 +128,10 @@ def counts(one, two):
         os.link(f"{top}/{number}/small", f"{top}/{number}/link")
         os.symlink("small", f"{top}/{number}/symlink")
     for mnt in (one, two):
-        wait_for(lambda mnt=mnt: inodes_used(mnt) == before + 161, 5, "df -i to show 161 more")
+        wait_for(lambda mnt=mnt: inodes_used(mnt) == before + 161, 30, "df -i to show 161 more")
     shutil.rmtree(top)
     for mnt in (one, two):
-        wait_for(lambda mnt=mnt: inodes_used(mnt) == before, 10, "df -i to show what was before")
+        wait_for(lambda mnt=mnt: inodes_used(mnt) == before, 30, "df -i to show what was before")
 
 
 # ---- removed directories

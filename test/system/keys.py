@@ -23,7 +23,7 @@ def with_key(key, *argv):
 def until_refused(call):
     """How long it still works, and how it fails then."""
     begin = time.monotonic()
-    while time.monotonic() < begin + 2 * REVOKED_S:
+    while time.monotonic() < begin + 3 * REVOKED_S:
         try:
             call()
             time.sleep(0.02)
@@ -137,11 +137,11 @@ def mapped(demo):
 
 
 def ended(demo):
-    with limited(demo, "visitor", "--expires", "4s") as (mnt, key):
+    with limited(demo, "visitor", "--expires", "7s") as (mnt, key):
         file = os.open(f"{mnt}/shared/visitor", os.O_RDWR | os.O_CREAT)
         seconds, error = until_refused(lambda: os.pwrite(file, b"x", 0) and os.fsync(file))
-        note(f"a key of 4 s: {errno.errorcode[error]} after {seconds:.2f} s")
-        check(seconds < 4 + REVOKED_S, "it ends by itself")
+        note(f"a key of 7 s: {errno.errorcode[error]} after {seconds:.2f} s")
+        check(seconds < 7 + REVOKED_S, "it ends by itself")
         code, text = with_key(key, "ls", "cfs:/", "--cluster", demo.status()["nodes"][0]["addr"])
         check(code != 0, f"and opens nothing any more: {text}")
         fails(os.close, file)

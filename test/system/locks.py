@@ -412,7 +412,8 @@ def test_mount_death(demo, paths, keeper):
     begin = time.monotonic()
     daemon = cluster.child(keeper)
     os.kill(keeper, signal.SIGKILL)  # first, or it starts another daemon
-    os.kill(daemon, signal.SIGKILL)
+    with contextlib.suppress(ProcessLookupError):  # it ends with its keeper
+        os.kill(daemon, signal.SIGKILL)
     same(one.result(GRACE + 10), 0, "the lock of a dead mount")
     note(f"the lock of a dead mount was free after {time.monotonic() - begin:.1f} s")
     for program in (one, two):

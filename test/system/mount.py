@@ -3,6 +3,7 @@
 
 Runs in a mount namespace of its own, where it may put mount.claudefs into /sbin.
 """
+import contextlib
 import os
 import re
 import signal
@@ -115,7 +116,8 @@ def show(addresses, mnt, scratch):
     os.kill(daemon, signal.SIGCONT)
     check(f"mounted at  {mnt}\n" in ask(deep), "it goes on")
     for process in (pid, daemon):
-        os.kill(process, signal.SIGKILL)
+        with contextlib.suppress(ProcessLookupError):  # the daemon ends with its keeper
+            os.kill(process, signal.SIGKILL)
         wait_for(lambda: cluster.start_ticks(process) is None, 5, "the mount's process to end")
     check("has ended" in ask(deep, 69), "a process that has ended")
     run("umount", "-l", mnt)

@@ -66,7 +66,6 @@ def used(demo):
 def pack(demo, ours, seconds):
     """Copy the tree, and wait until nearly all of it is packed."""
     shutil.copytree(ours, f"{demo.mnt}/rest/tree", symlinks=True)
-    os.sync()
     sizes = [os.lstat(os.path.join(ours, name)).st_size for name in names_of(ours)]
     least = 0.95 * sum(size for size in sizes if size > 4096)  # smaller ones are with the metadata
     wait_for(lambda: packed(demo)["packed_bytes"] >= least, seconds, "the files to be packed", 0.2)

@@ -17,8 +17,11 @@ def thread_ns(pid):
     """name -> CPU time of the reactors' threads (not the kernel's workers for them)"""
     found = {}
     for task in os.listdir(f"/proc/{pid}/task"):
-        with open(f"/proc/{pid}/task/{task}/comm") as file:
-            name = file.read().strip()
+        try:
+            with open(f"/proc/{pid}/task/{task}/comm") as file:
+                name = file.read().strip()
+        except (FileNotFoundError, ProcessLookupError):  # a worker has ended
+            continue
         if not name.startswith("iou-"):
             with open(f"/proc/{pid}/task/{task}/schedstat") as file:
                 found[name] = int(file.read().split()[0])

@@ -67,8 +67,7 @@ def test():
         file.flush()
         os.fsync(file.fileno())
     node = disk_with_data(demo)
-    demo.kill(node, "TERM")
-    wait_for(lambda: node_of(demo.status(), node)["state"] != "up", 10, "the node to stop")
+    demo.stop(node, "TERM")
     data, metadata = damage_disk(demo, node)
     check(data == FLIPS and metadata == 1, f"{data} blocks and {metadata} tree nodes damaged")
     log = open(os.path.join(demo.base, "scrubbing.log"), "wb")
@@ -82,6 +81,8 @@ def test():
         check(all(job["rate_bytes_per_s"] == 8 << 20 for job in scrubs(demo)),
               f"the jobs are {scrubs(demo)}")
         wait_for(lambda: device_of(demo.status(), node)["scrubs"] >= 2, 60, "two scrubs")
+        wait_for(lambda: (done := demo.status()["damage"])["data_repairs"] >= data and
+                 done["metadata_repairs"] >= metadata, 60, "the repairs")
         status = demo.status()
         counted, device = status["damage"], device_of(status, node)
         check(device["scrub_found"] >= 1 and counted["data_repairs"] >= data,
