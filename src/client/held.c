@@ -73,6 +73,8 @@
  *     stays. Else the drop of H7 would wait for a writeback, that for the lease, and that for a
  *     recall, which waits for the drop.
  * H20. A recall of the write lease waits for a latch to go: the kernel has yet to zero pages.
+ * H21. A recall waits for a write that the last process had begun (P5 in kept.c). That write needs
+ *     the lease. So until it has ended, writes ask as in H11, and do not wait for the recall.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -289,6 +291,11 @@ static uint64_t patience_end_ns(const struct client *client)
     return deadline_ns ? deadline_ns : UINT64_MAX;
 }
 
+bool held_owes_write(const struct client_inode *inode)
+{
+    return inode->behind.fenced || inode->held.agains > 0 || inode->unsettled > 0; /* H11, H21 */
+}
+
 static may_yield int get_writer(struct client_inode *inode, bool alone)
 {
     struct client_held *held = &inode->held;
@@ -299,8 +306,8 @@ static may_yield int get_writer(struct client_inode *inode, bool alone)
         int result = client_inode_ask_writer(inode, alone, 0);
         if (result < 0)
             return result;
-        if (inode->behind.fenced || held->agains > 0)
-            fiber_sleep(CLIENT_BACKOFF_MIN_NS); /* the recall waits for us (H11) */
+        if (held_owes_write(inode))
+            fiber_sleep(CLIENT_BACKOFF_MIN_NS);
         else if (!has_writer(inode, alone))
             wait_for_recall(held);
     }
@@ -334,7 +341,7 @@ int held_take_writer(struct client_inode *inode, bool alone)
     struct client_held *held = &inode->held;
     bool goes_on = alone && env_now_ns() < held->part_until;
     goes_on = goes_on || drops_pages(inode);
-    if (!goes_on || !has_writer(inode, alone))
+    if (inode->unsettled == 0 && (!goes_on || !has_writer(inode, alone))) /* H21 */
         wait_for_recall(held);
     return ask_writer(inode, alone);
 }

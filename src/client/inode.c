@@ -153,7 +153,7 @@ int client_inode_ask_writer(struct client_inode *inode, bool alone, uint64_t end
     meta.req.grant = wire_grant(inode->behind.life, inode->behind.grants);
     if (inode->behind.fenced) /* a shared lease would hide whether others have written (ship.c) */
         meta.req.flags |= META_ALONE;
-    bool is_recalled = held->recalls > 0 && (inode->behind.fenced || held->agains > 0);
+    bool is_recalled = held->recalls > 0 && held_owes_write(inode);
     if (held->writer == CLIENT_WRITES_ALONE || is_recalled || inode->restored) /* H12 */
         meta.req.flags |= META_WRITER_STILL;
     if (held->users > 0 || (meta.req.flags & META_WRITER_STILL))

@@ -10,6 +10,7 @@
 
 #include <cmocka.h>
 
+#include "client/client_internal.h"
 #include "client/client_test_util.h"
 #include "client/file_lock.h"
 #include "client/kept_calls.h"
@@ -196,6 +197,40 @@ static void lease_body(void)
     CHECK(fake.writer_flags & META_WRITER_STILL);
 }
 
+static int recalled;
+
+static void recall_fiber(void *inode)
+{
+    recalled = held_recall(inode, &(struct wire_recall_req){.flags = RECALL_WRITER});
+}
+
+/* H21 in held.c: a recall waits for the write that the last process had begun. */
+static void begun_write_body(void)
+{
+    static uint8_t bytes[100000];
+    struct client_opened opened;
+    struct client_file *file = create(next_client(), "file");
+    CHECK(write_at(file, 0, bytes, sizeof bytes) == 0);
+    client_file_opened(file, &opened);
+    struct client *next = next_client();
+    struct client_file *restored = client_file_restore(next, &opened);
+    CHECK(client_file_ready(restored) == 0);
+    client_pages_dropped(next, restored->inode->ino);
+    static struct kept_work work = {.count = 1, .calls = {{.state = KEPT_SENT}}};
+    work.calls[0].type = RPC_INLINE_WRITE;
+    work.calls[0].req.meta.ino = restored->inode->ino;
+    struct client_inode *inode = client_work_hold(next, &work);
+    recalled = 1;
+    fiber_spawn("recall", recall_fiber, inode);
+    fiber_sleep(NS_PER_MS);
+    CHECK(held_take_writer(inode, true) == 0 && (fake.writer_flags & META_WRITER_STILL));
+    CHECK(recalled == 1);
+    held_give(inode);
+    client_work_let(inode);
+    fiber_sleep(10 * NS_PER_MS);
+    CHECK(recalled == 0);
+}
+
 /* A write that needs no new size leaves a modification time to be sent. */
 static void mtime_body(void)
 {
@@ -294,12 +329,22 @@ static void own_lease(void **state)
     run(lease_body);
 }
 
+static void begun_write(void **state)
+{
+    run(begun_write_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(each_instruction), cmocka_unit_test(locker), cmocka_unit_test(locks),
-        cmocka_unit_test(fsync_covers),     cmocka_unit_test(mtime),  cmocka_unit_test(numbers),
+        cmocka_unit_test(each_instruction),
+        cmocka_unit_test(locker),
+        cmocka_unit_test(locks),
+        cmocka_unit_test(fsync_covers),
+        cmocka_unit_test(mtime),
+        cmocka_unit_test(numbers),
         cmocka_unit_test(own_lease),
+        cmocka_unit_test(begun_write),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -210,6 +210,7 @@ def two_mounts(demo):
         note(f"two mounts appended {sum(counts)} lines")
         longest = max(kill_while(keepers, places, shared, 4))
         note(f"a read and a write beside others took {longest:.1f} s at most")
+        check(longest < 8, "no recall waits until the server gives up")
         grown_meanwhile(demo.mnt, mnt, keepers[1])
     finally:
         run("umount", "-f", "-l", mnt)
