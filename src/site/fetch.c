@@ -19,7 +19,8 @@
  * after the last pass all the same, with the mark of that pass, so the next fetch follows.
  *
  * Invariants.
- * G1. A fetch changes nothing that has a name. So it needs no turn (S2).
+ * G1. A fetch changes nothing that has a name. So it needs no turn (S2). One that is dropped while
+ *     it runs may still write. Until it has ended, its inode gets no name and no other fetch.
  * G2. What it has fetched is on media when it is done. The inode is before its first byte: else
  *     bytes could outlive it, and be in the holes of the next inode of that number.
  * G3. Staged pieces fit one state of the file here. If that changes, they are thrown away.
@@ -59,7 +60,7 @@ struct stage {
 };
 
 struct fetch {
-    struct htable_node node; /* in fetcher.all, unless it is dropped */
+    struct htable_node node; /* in fetcher.all */
     struct list link;        /* in fetcher.queue or fetcher.done */
     struct site *site;
     struct wire_feed_inode head; /* theirs, for this pass */
@@ -70,7 +71,7 @@ struct fetch {
     uint32_t passes;
     uint64_t done_ns;
     bool is_new;
-    bool dropped;
+    bool dropped; /* it is freed as soon as it does not run */
     struct client_file *into;
     struct client_file *base; /* the file that lives here, */
     uint64_t base_change;     /* as it was (G3) */
@@ -386,7 +387,7 @@ static may_yield int fetch_windows(void *context, uint32_t index)
         if (fetcher->flight_bytes < fetcher->flight_max)
             waitq_wake_one(&fetcher->room);
         window.bytes = buf_new(window.count);
-        result = fetch->error ? 0 : fetch_window(&window);
+        result = fetch->error || fetch->dropped ? 0 : fetch_window(&window);
         buf_put(window.bytes);
         fetcher->flight_bytes -= charge;
         waitq_wake_one(&fetcher->room);
@@ -422,6 +423,7 @@ static may_yield void fetch_free(struct fetch *fetch)
         (void)client_release(fetch->into);
     if (fetch->base)
         (void)client_release(fetch->base);
+    htable_remove(&fetch->site->fetcher->all, &fetch->node); /* G1 */
     for (uint32_t i = 0; i < fetch->stage_count; i++)
         mem_free(fetch->stages[i]);
     mem_free(fetch->stages);
@@ -437,12 +439,12 @@ static may_yield void run_fiber(void *arg)
         fetch->state = FETCH_RUNNING;
         fetch->error = 0;
         fetch->error = run_pass(fetch);
-        fetch->state = FETCH_DONE;
-        fetch->done_ns = env_now_ns();
         if (fetch->dropped) {
             fetch_free(fetch);
             continue;
         }
+        fetch->state = FETCH_DONE;
+        fetch->done_ns = env_now_ns();
         list_push_back(&fetcher->done, &fetch->link);
         if (fetch->error == 0) /* else the other site offers it again, after a while */
             ino_set_add(&site->wants, fetch->head.ino);
@@ -486,14 +488,18 @@ static struct fetch *find(const struct site *site, uint64_t ino)
 void fetch_drop(struct site *site, uint64_t ino)
 {
     struct fetch *fetch = find(site, ino);
-    if (!fetch)
+    if (!fetch || fetch->dropped)
         return;
-    htable_remove(&site->fetcher->all, &fetch->node);
     fetch->dropped = true;
     if (fetch->state == FETCH_RUNNING)
         return;
     list_remove(&fetch->link);
     fetch_free(fetch);
+}
+
+bool fetch_exists(const struct site *site, uint64_t ino)
+{
+    return find(site, ino) != NULL;
 }
 
 void fetcher_tidy(struct site *site)
@@ -532,7 +538,7 @@ static bool goes_on(int error)
 /* 1: it is ready; 0: it runs, or has another pass; an error: it is of no use. */
 static int review(struct fetch *fetch, const struct offer *theirs, const struct offer *ours)
 {
-    if (fetch->is_new == offer_lives(ours))
+    if (fetch->dropped || fetch->is_new == offer_lives(ours))
         return -ESTALE;
     if (fetch->state == FETCH_QUEUED)
         aim_at(fetch, theirs);
@@ -568,7 +574,8 @@ int fetch_get(struct site *site, const struct offer *theirs, const struct offer 
     if (result != -ESTALE && result != -ERR_CHANGED)
         return result;
     result = site_volume_at(site, theirs->head.root, &volume);
-    if (result < 0 || site->fetcher->all.count == FETCHES_MAX)
+    if (result < 0 || site->fetcher->all.count == FETCHES_MAX ||
+        fetch_exists(site, theirs->head.ino)) /* G1 */
         return result;
     fetch = mem_zalloc(sizeof *fetch);
     fetch->site = site;

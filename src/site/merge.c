@@ -416,6 +416,11 @@ static may_yield int make_named(struct merge *merge, const struct offer_link *ad
     const struct wire_feed_inode *ours = &merge->ours.head, *theirs = &merge->theirs->head;
     struct fetch *fetch = NULL;
     int result = 0;
+    if (theirs->state & FEED_CARRIED) { /* it may have been larger (G1 of fetch.c) */
+        fetch_drop(merge->site, theirs->ino);
+        if (fetch_exists(merge->site, theirs->ino))
+            return MERGE_WAITS;
+    }
     step_values(&merge->step, merge->theirs);
     if (S_ISREG(theirs->mode) && !(theirs->state & FEED_CARRIED)) {
         result = get_fetch(merge, &fetch);

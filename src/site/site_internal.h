@@ -188,6 +188,8 @@ bool fetch_differs(const struct fetch *fetch);
 may_yield must_check int fetch_commit(struct fetch *fetch);
 /* Nobody needs the bytes of that inode any more, if there are any. */
 may_yield void fetch_drop(struct site *site, uint64_t ino);
+/* Has the inode a fetch? One that is dropped counts until it has stopped writing. */
+bool fetch_exists(const struct site *site, uint64_t ino);
 /* After a turn: give up what nobody has asked for lately. */
 may_yield void fetcher_tidy(struct site *site);
 uint32_t fetcher_count(const struct site *site);
