@@ -23,7 +23,8 @@
  * F2. Bytes in objects change without the inode. So a row says that a write lease was given, and is
  *     on media before the first byte. The holder's times make the mark. If the holder is silent, or
  *     the group has lost its memory meanwhile, the file counts as written.
- * F3. The applier's changes get no marks, and it changes nothing that has one.
+ * F3. The applier's changes get no marks, and it changes nothing that has one. It gives no
+ *     capability to bytes that have one, or that a program may be writing.
  * F4. A group takes changes of one applier: the session that has claimed the highest term. A former
  *     one may only have the bytes cut whose size it could not tell any more (stray.c).
  * F5. A transaction that began before a volume was sent, and so has no marks, is not appended.
@@ -264,6 +265,12 @@ static enum feed_part part_of_verb(const struct meta_op *op, enum rpc_type type)
     return type == RPC_VOLUME ? FEED_BORDER : FEED_DATA;
 }
 
+static bool gives_capability(const struct meta_op *op, enum rpc_type type)
+{
+    return type == RPC_SETXATTR &&
+           slice_equal(op->name, slice_of(META_CAPABILITY, strlen(META_CAPABILITY)));
+}
+
 int feed_admit(struct meta_op *op, struct meta_txn *txn, enum rpc_type type)
 {
     struct txn_inode *inode;
@@ -281,8 +288,10 @@ int feed_admit(struct meta_op *op, struct meta_txn *txn, enum rpc_type type)
     if (result < 0)
         return result;
     const enum feed_part part = part_of_verb(op, type);
-    const bool leased = part == FEED_DATA && (rows.stored & 1u << FEED_ROW_LEASED);
-    return rows.ledger.marks[part] != 0 || leased ? -ERR_CHANGED : 0; /* F3 */
+    const bool needs_bytes =
+        part == FEED_DATA || (S_ISREG(inode->row.mode) && gives_capability(op, type));
+    const bool written = rows.ledger.marks[FEED_DATA] != 0 || (rows.stored & 1u << FEED_ROW_LEASED);
+    return rows.ledger.marks[part] != 0 || (needs_bytes && written) ? -ERR_CHANGED : 0; /* F3 */
 }
 
 int feed_check(const struct meta_group *mg, const struct feed_terms *terms)

@@ -339,7 +339,10 @@ static bool needs_verbs(const struct merge *merge, enum feed_part part)
 static may_yield int take_part(struct merge *merge, enum feed_part part)
 {
     const struct offer *ours = &merge->ours, *theirs = merge->theirs;
-    int result = privileged_parts(theirs) & FEED_BIT(part) ? check_privileges(merge, part) : 0;
+    const bool is_privileged = privileged_parts(theirs) & FEED_BIT(part);
+    if (is_privileged && part == FEED_XATTRS && merge->step.head.sets)
+        return merge_run(merge, &merge->step); /* bytes and rights come before a capability */
+    int result = is_privileged ? check_privileges(merge, part) : 0;
     if (result < 0 || !needs_verbs(merge, part))
         return MIN(result, 0);
     const struct site_xattrs change = {part, ours->xattrs, theirs->xattrs,

@@ -77,6 +77,34 @@ static may_yield void a_former_applier_leaves_nothing(struct pair *pair)
     pair_cut_both(pair, false);
 }
 
+/* F3 of meta/feed.c. A program writes between the applier's look and its next request. At first it
+ * still has the file open. */
+static may_yield void no_capability_for_unsent_bytes(struct pair *pair)
+{
+    const struct client_place place = {CFS_ROOT_INO, slice_of("tool", 4)};
+    const struct slice name = slice_of(META_CAPABILITY, strlen(META_CAPABILITY));
+    static const uint32_t net_raw[5] = {0x2000001, 1 << 13}; /* struct vfs_cap_data */
+    const struct slice value = slice_of(net_raw, sizeof net_raw);
+    struct client_file *file;
+    struct wire_attr attr;
+    if (!PAIR_CHECK(pair, client_mknod(pair->sites[0]->mounts[0], &pair_root, &place,
+                                       S_IFREG | 0777, 0, &attr)))
+        return;
+    pair_hold(pair, NS_PER_S); /* the mount has sent its steps */
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    struct client *applier = usurp(pair, 2000);
+    if (!PAIR_CHECK(pair, client_open(pair->sites[1]->mounts[0], &pair_root, attr.ino, &file)))
+        return;
+    PAIR_CHECK(pair, pair_write(file, 2 * META_INLINE_MAX, slice_of("x", 1), false));
+    PAIR_EXPECT(pair,
+                client_setxattr(applier, &site_root, attr.ino, name, value, 0) == -ERR_CHANGED);
+    PAIR_CHECK(pair, client_release(file));
+    PAIR_EXPECT(pair,
+                client_setxattr(applier, &site_root, attr.ino, name, value, 0) == -ERR_CHANGED);
+    pair_cut_both(pair, false);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     struct pair *pair = arg;
@@ -85,6 +113,7 @@ static may_yield void run_fiber(void *arg)
     pair_settle(pair);
     nobody_else_speaks(pair);
     a_former_applier_leaves_nothing(pair);
+    no_capability_for_unsent_bytes(pair);
     pair_settle(pair);
     pair_hold(pair, 15 * NS_PER_S); /* orphans go */
     pair->done = true;

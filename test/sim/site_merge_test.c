@@ -95,10 +95,39 @@ static may_yield void late_bytes_go_nowhere(struct pair *pair)
     set_rate(pair, 0);
 }
 
+/* ---- privileges ------------------------------------------------------------------------------ */
+
+/* On site 0. The number is in its value. */
+static may_yield void give_capability(struct pair *pair, uint64_t ino, uint32_t number)
+{
+    const uint32_t value[5] = {0x2000001, number}; /* struct vfs_cap_data */
+    PAIR_CHECK(pair, client_setxattr(mount_of(pair, 0), &pair_root, ino, text_of(META_CAPABILITY),
+                                     slice_of(value, sizeof value), 0));
+}
+
+/* One offer carries the bytes, a closed mode and the capability. */
+static may_yield void a_capability_comes_last(struct pair *pair)
+{
+    const uint64_t ino = put(pair, 0, "tool", 0, 10);
+    struct wire_feed_inode there = {0};
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    (void)put(pair, 0, "tool", 0, 20);
+    set_attr(pair, ino, (struct client_setattr){.valid = META_SET_MODE, .mode = 0700});
+    give_capability(pair, ino, 1);
+    pair_cut_both(pair, false);
+    for (const uint64_t end_ns = env_now_ns() + ADMIN_NS;
+         !(there.flags & ATTR_CAPABLE) && env_now_ns() < end_ns;)
+        there = look_there(pair, ino);
+    PAIR_EXPECT(pair, (there.flags & ATTR_CAPABLE) && there.size == 20);
+    PAIR_EXPECT(pair, there.mode == (S_IFREG | 0700));
+}
+
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {
         late_bytes_go_nowhere,
+        a_capability_comes_last,
     };
     struct pair *pair = arg;
     pair_connect(pair);
