@@ -15,7 +15,9 @@
  *
  * Set-id bits and capabilities are *privileges*. A write takes them away, so they must never meet
  * bytes that their giver has not seen. The site that has written takes the rights without them,
- * which is a change of its own. The other site takes the bytes only after that. */
+ * which is a change of its own. The other site takes the bytes only after that. Their privileges
+ * also wait for their bytes: until these are here, the part gets no receipt. If our own privileges
+ * keep the bytes out, we take the part without theirs meanwhile. */
 #include "site/merge.h"
 
 #include <stdlib.h>
@@ -186,17 +188,29 @@ static bool are_privileges_settled(const struct merge *merge)
              (marked_parts(&merge->ours) | offer_new_parts(merge->theirs, &merge->ours)));
 }
 
+/* Has that part privileges for bytes that are not here after the step? */
+static bool awaits_bytes(const struct merge *merge, enum feed_part part)
+{
+    const struct wire_feed_step *head = &merge->step.head;
+    const uint64_t mark = merge->theirs->head.marks[FEED_DATA];
+    return (privileged_parts(merge->theirs) & FEED_BIT(part)) && mark != 0 &&
+           mark != head->inode.receipts[FEED_DATA] && merge->ours.head.marks[FEED_DATA] == 0;
+}
+
 /* The step is to take that part, which has privileges. 1: without them. */
 static may_yield int check_privileges(struct merge *merge, enum feed_part part)
 {
     struct wire_feed_step *head = &merge->step.head;
     const uint64_t mark = merge->theirs->head.marks[part];
     struct conflict conflict = {SITE_CONFLICT_PRIVILEGE, &merge->ours, mark, .keeps = false};
+    const bool is_early = awaits_bytes(merge, part);
     head->expects |= FEED_BIT(FEED_DATA);
-    if (merge->ours.head.marks[FEED_DATA] == 0)
+    if (merge->ours.head.marks[FEED_DATA] == 0 && !is_early)
         return 0;
     if (part == FEED_RIGHTS)
         head->inode.mode &= ~set_id_bits(head->inode.mode);
+    if (is_early)
+        return 1;
     head->fills |= FEED_BIT(part);
     head->stamp = MAX(head->stamp, mark + 1);
     const int result = conflict_report(merge->site, &conflict);
@@ -355,9 +369,11 @@ static may_yield int merge_part(struct merge *merge, enum feed_part part)
     const struct offer *ours = &merge->ours, *theirs = merge->theirs;
     const uint64_t own = ours->head.marks[part];
     struct step *step = &merge->step;
+    const bool is_early = awaits_bytes(merge, part);
     int result = 0;
     if (!offer_same(ours, theirs, part)) {
-        if (own != 0 && merge_is_later(merge, own, theirs->head.marks[part])) {
+        if ((own != 0 && merge_is_later(merge, own, theirs->head.marks[part])) ||
+            (is_early && !(privileged_parts(ours) & FEED_BIT(part)))) {
             merge->waits = true;
             return MERGE_NEXT;
         }
@@ -374,6 +390,8 @@ static may_yield int merge_part(struct merge *merge, enum feed_part part)
         step->head.sets |= FEED_BIT(part) & PLAIN_PARTS;
         step->head.expects |= FEED_BIT(part) & PLAIN_PARTS;
         step->head.drops |= FEED_BIT(part);
+        if (is_early)
+            return merge_run(merge, step);
     }
     step_receive(step, part, theirs->head.marks[part]);
     return MERGE_NEXT;
@@ -408,10 +426,13 @@ static void step_whole(struct merge *merge, uint64_t data_mark)
         parts &= ~FEED_BIT(FEED_RIGHTS);
         head->inode.mode &= ~(uint32_t)(S_IRWXG | S_IRWXO); /* until its list is there */
     }
-    for (uint32_t part = 0; part < FEED_PARTS; part++) {
-        const uint64_t mark = part == FEED_DATA ? data_mark : theirs->marks[part];
-        step_receive(&merge->step, part, parts & FEED_BIT(part) ? mark : 0);
+    step_receive(&merge->step, FEED_DATA, data_mark);
+    if (awaits_bytes(merge, FEED_RIGHTS)) {
+        parts &= ~FEED_BIT(FEED_RIGHTS);
+        head->inode.mode &= ~set_id_bits(theirs->mode);
     }
+    for (uint32_t part = FEED_DATA + 1; part < FEED_PARTS; part++)
+        step_receive(&merge->step, part, parts & FEED_BIT(part) ? theirs->marks[part] : 0);
 }
 
 static may_yield int make_named(struct merge *merge, const struct offer_link *add)
@@ -445,6 +466,16 @@ static may_yield int make_named(struct merge *merge, const struct offer_link *ad
     return result;
 }
 
+/* A removed inode comes back with other bytes. Their capability follows, if they have one. */
+static may_yield int disarm(struct merge *merge)
+{
+    const int result =
+        client_removexattr(merge->site->client, &site_root, merge->ours.head.ino, capability);
+    return result == -ENODATA || result == -ESTALE ? -ERR_CHANGED
+           : result < 0                            ? result
+                                                   : MERGE_AGAIN;
+}
+
 static may_yield int merge_missing(struct merge *merge)
 {
     const struct offer *ours = &merge->ours, *theirs = merge->theirs;
@@ -465,7 +496,7 @@ static may_yield int merge_missing(struct merge *merge)
                      : client_open(merge->site->client, &site_keeper, ours->head.ino, &open);
     if (result < 0)
         return result == -ESTALE ? -ERR_CHANGED : result;
-    result = make_named(merge, add);
+    result = ours->head.flags & ATTR_CAPABLE ? disarm(merge) : make_named(merge, add);
     if (open)
         (void)client_release(open); /* nothing was written by it */
     return result;

@@ -123,11 +123,77 @@ static may_yield void a_capability_comes_last(struct pair *pair)
     PAIR_EXPECT(pair, there.mode == (S_IFREG | 0700));
 }
 
+enum { GROWTH_BYTES = 16 << 10, GROWTHS = 60 };
+
+/* For how many growths the file on site 1 has its privileges: their giver has seen so many. */
+static may_yield uint32_t privileges_there(struct pair *pair, uint64_t ino)
+{
+    const struct wire_feed_inode there = look_there(pair, ino);
+    uint32_t value[5] = {0};
+    if (there.nlink == 0)
+        return 0;
+    const int result = client_getxattr(mount_of(pair, 1), &pair_root, ino, text_of(META_CAPABILITY),
+                                       &(struct client_bytes){value, sizeof value, 0});
+    return result == 0 ? value[1] : there.mode & S_ISUID ? there.uid : 0;
+}
+
+/* The file never rests, and gets other privileges after each write. At first site 1 lacks it. Then
+ * site 1 has it with the privileges of older bytes. */
+static may_yield void privileges_follow_their_bytes(struct pair *pair)
+{
+    struct client_setattr set_id = {.valid = META_SET_UID | META_SET_MODE, .mode = 04755};
+    for (uint32_t round = 0; round < 4 && !pair->failed; round++) {
+        const char *name = round < 2 ? "set-id" : "capable";
+        const uint32_t first = round % 2 * GROWTHS, end = first + GROWTHS;
+        uint64_t ino = 0;
+        for (uint32_t i = first; i < end; i++) {
+            ino = put(pair, 0, name, (uint64_t)i * GROWTH_BYTES, GROWTH_BYTES);
+            set_id.uid = i + 1;
+            if (round < 2)
+                set_attr(pair, ino, set_id);
+            else
+                give_capability(pair, ino, i + 1);
+            pair_hold(pair, 30 * NS_PER_MS);
+            const uint64_t seen = privileges_there(pair, ino);
+            PAIR_EXPECT(pair, look_there(pair, ino).size >= seen * GROWTH_BYTES);
+        }
+        pair_settle(pair);
+        PAIR_EXPECT(pair, privileges_there(pair, ino) == end);
+    }
+}
+
+/* Site 1 has removed the file, but has it open. A user writes it on site 0, so it comes back. */
+static may_yield void a_capability_does_not_come_back(struct pair *pair)
+{
+    const struct client_place place = in_root("revived");
+    const uint64_t ino = put(pair, 0, "revived", 0, 10);
+    struct wire_feed_inode there = {0};
+    struct client_file *file;
+    give_capability(pair, ino, 1);
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    if (!PAIR_CHECK(pair, client_open(mount_of(pair, 1), &site_reader, ino, &file)))
+        return;
+    PAIR_CHECK(pair, client_unlink(mount_of(pair, 1), &pair_root, place.dir, place.name));
+    PAIR_CHECK(pair,
+               client_removexattr(mount_of(pair, 0), &pair_root, ino, text_of(META_CAPABILITY)));
+    (void)put(pair, 0, "revived", 0, 20);
+    pair_hold(pair, NS_PER_S); /* the mounts have sent their steps */
+    pair_cut_both(pair, false);
+    for (const uint64_t end_ns = env_now_ns() + ADMIN_NS;
+         there.nlink == 0 && env_now_ns() < end_ns;)
+        there = look_there(pair, ino);
+    PAIR_EXPECT(pair, there.size == 20 && !(there.flags & ATTR_CAPABLE));
+    PAIR_CHECK(pair, client_release(file));
+}
+
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {
         late_bytes_go_nowhere,
         a_capability_comes_last,
+        privileges_follow_their_bytes,
+        a_capability_does_not_come_back,
     };
     struct pair *pair = arg;
     pair_connect(pair);
