@@ -542,9 +542,11 @@ static uint32_t look_flags(const struct offer *theirs)
 {
     const uint32_t parts = offer_lives(theirs) ? marked_parts(theirs) : 0;
     const uint32_t data = FEED_BIT(FEED_DATA);
-    return (parts & (data | privileged_parts(theirs)) || offer_names_stamp(theirs) ? LOOK_RECALLS
-                                                                                   : 0) |
-           (parts & (data | FEED_BIT(FEED_RIGHTS) | FEED_BIT(FEED_XATTRS)) ? LOOK_XATTRS : 0);
+    const bool has_names = offer_names_stamp(theirs) != 0;
+    const bool recalls = has_names || (parts & (data | privileged_parts(theirs)));
+    const bool may_unite = has_names && (theirs->head.ino & META_INO_DIR); /* lists decide that */
+    const bool lists = parts & (data | FEED_BIT(FEED_RIGHTS) | FEED_BIT(FEED_XATTRS));
+    return (recalls ? LOOK_RECALLS : 0) | (lists || may_unite ? LOOK_XATTRS : 0);
 }
 
 static may_yield int merge_entry(struct batch *batch, struct entry *entry)

@@ -17,6 +17,7 @@
  * What a site finds out about another inode counts only with that inode's offer from the same turn.
  * Without it, a mark of ours may be one whose receipt is on its way. */
 #include "base/mem.h"
+#include "format/posix_acl.h"
 #include "site/merge.h"
 
 enum { PAGE_BYTES = 4 << 10, OWN_LOOKS_MAX = 64, DEPTH_MAX = 4096 };
@@ -145,25 +146,55 @@ int merge_find_own(struct merge *merge, uint64_t dir, struct own_entry *ret_own)
     return result;
 }
 
-/* Would the entries of a closed directory be open to somebody else in the other one? */
-static bool would_expose(const struct wire_feed_inode *dir, const struct wire_feed_inode *other)
+/* Empty if the inode has no access control list. */
+static struct slice acl_of(const struct offer *offer)
 {
+    struct slice name, value;
+    struct reader list;
+    reader_init(&list, offer->xattrs.data, offer->xattrs.bytes);
+    while (offer_next_xattr(&list, &name, &value)) {
+        if (slice_equal(name, slice_of(META_ACL_ACCESS, strlen(META_ACL_ACCESS))))
+            return value;
+    }
+    return (struct slice){0};
+}
+
+/* The mode of a directory with a list does not say who may enter. So the other one needs the same
+ * list and group, and an owner who may do all here. That owner counts as one of the group. */
+static bool is_as_closed(const struct offer *dir, const struct offer *other)
+{
+    const struct acl_case who = {.uid = other->head.uid,
+                                 .gid = other->head.gid,
+                                 .owner = dir->head.uid,
+                                 .owner_group = dir->head.gid};
+    struct acl acl;
+    return who.gid == who.owner_group && acl_decode(acl_of(dir), &acl) == 0 &&
+           slice_equal(acl_of(dir), acl_of(other)) &&
+           (who.uid == who.owner || acl_judge(&acl, &who, S_IRWXO) == 0);
+}
+
+/* Would the entries of a closed directory be open to somebody else in the other one? Both offers
+ * have their extended attributes. */
+static bool would_expose(const struct offer *closed, const struct offer *heir)
+{
+    const struct wire_feed_inode *dir = &closed->head, *other = &heir->head;
     const uint32_t open = S_IROTH | S_IXOTH;
     const bool is_shared = dir->gid == other->gid && (dir->mode & S_IRWXG) == S_IRWXG;
+    if (dir->flags & ATTR_ACL)
+        return !is_as_closed(closed, heir);
     if ((dir->mode & open) == open)
         return false;
     return (dir->uid != other->uid && !is_shared) || (other->mode & ~dir->mode & 077) ||
-           (dir->gid != other->gid && (other->mode & S_IRWXG)) ||
-           (other->flags & ~dir->flags & ATTR_ACL);
+           (dir->gid != other->gid && (other->mode & S_IRWXG)) || (other->flags & ATTR_ACL);
 }
 
 static may_yield int may_inherit(struct merge *merge, uint64_t heir)
 {
     struct offer its;
-    int result = site_look(merge->site, heir, 0, &its);
+    int result = site_look(merge->site, heir, LOOK_XATTRS, &its);
     if (result < 0)
         return result;
-    result = !would_expose(&merge->ours.head, &its.head);
+    result = !would_expose(&merge->ours, &its);
     offer_fini(&its);
     return result;
 }
@@ -287,8 +318,7 @@ static may_yield int unite(struct merge *merge, const struct occupant *occupant,
     }
     if (loser->size > 0)
         return move_entries(merge, loser->ino, winner->ino, step->head.volume);
-    const bool differs =
-        loser->mode != winner->mode || loser->uid != winner->uid || loser->gid != winner->gid;
+    const bool differs = !offer_same(&occupant->ours, &merge->ours, FEED_RIGHTS);
     int result =
         differs ? conflict_lose(merge->site, &occupant->ours, SITE_CONFLICT_RIGHTS, stamp) : 0;
     return result < 0 ? result : replace(merge, occupant, 0);
@@ -310,9 +340,11 @@ static may_yield int contest(struct merge *merge, const struct occupant *occupan
     const bool is_new = !offer_lives(&merge->ours) ||
                         (merge->step.head.from_dir == occupant->add->dir &&
                          slice_equal(from, merge_parking(0, merge->ours.head.ino, room).name));
+    /* Once it is here, their offer may come without its lists. */
+    const struct offer *winner = offer_lives(&merge->ours) ? &merge->ours : merge->theirs;
     if (is_new && offer_is_dir(its) && offer_is_dir(merge->theirs) && !its->head.begins &&
         !merge->theirs->head.begins && !offer_new_name(occupant->entry->theirs, its) &&
-        !would_expose(&its->head, &merge->theirs->head))
+        !would_expose(its, winner))
         return unite(merge, occupant, stamp);
     return evict_occupant(merge, occupant, stamp);
 }
@@ -356,8 +388,8 @@ int merge_occupied(struct merge *merge, const struct offer_link *add)
         return merge_run(merge, &merge->step);
     }
     occupant.entry = merge_need(merge, ino);
-    result =
-        occupant.entry ? site_look(merge->site, ino, LOOK_RECALLS, &occupant.ours) : MERGE_BLOCKED;
+    const uint32_t flags = LOOK_RECALLS | (ino & META_INO_DIR ? LOOK_XATTRS : 0);
+    result = occupant.entry ? site_look(merge->site, ino, flags, &occupant.ours) : MERGE_BLOCKED;
     if (result != 0)
         return result;
     const struct offer *its = occupant.entry->theirs;

@@ -16,6 +16,7 @@
 
 enum { WORDS_MAX = 4, BIG_BYTES = 1500 << 10, TEXT_MAX = 512 };
 #define ADMIN_NS (60 * NS_PER_S)
+#define ACL      "," META_ACL_ACCESS
 
 /* A tree is its paths: "d/" a directory, "f=x" a file of these letters, "f=X" a large one that
  * ends with x. Other modes than the usual ones, and attributes, follow. A report is its kind and
@@ -72,6 +73,18 @@ static const struct rule rules[] = {
      "create:e e/ e/f=x"},
     {"", "mkdir d;chmod d 700;put d/f a", "mkdir d;chmod d 700", "d/ d/f=a", ""},
     {"mkdir d;chmod d 700", "put d/f a", "rmdir d;mkdir d", "d/", "replace:d d/ d/f=a"},
+    {"", "mkdir d;acl d 7;put d/f a", "mkdir d;acl d 7;put d/g b", "d/" ACL " d/f=a d/g=b", ""},
+    {"", "mkdir d;acl d 7;put d/f a", "mkdir d;acl d 6", "d/" ACL, "create:d d/" ACL " d/f=a"},
+    {"", "mkdir d;acl d 7;put d/f a", "mkdir d;chmod d 770", "d/", "create:d d/" ACL " d/f=a"},
+    {"", "mkdir d;acl d 7;put d/f a", "mkdir d;acl d 7;chown d 6", "d/" ACL,
+     "create:d d/" ACL " d/f=a"},
+    {"", "mkdir d;acl d 7;put d/f a", "mkdir d;acl d 7;chown d 7", "d/" ACL " d/f=a",
+     "rights:d d=,770" ACL},
+    {"", "mkdir d;chmod d 775;put d/f a", "mkdir d;acl d 7;chmod d 775", "d/" ACL " d/f=a",
+     "rights:d d=,775"},
+    {"mkdir d;acl d 7", "put d/f a", "rmdir d;mkdir d;acl d 6", "d/" ACL,
+     "replace:d d/" ACL " d/f=a"},
+    {"mkdir d;acl d 7", "put d/f a", "rmdir d;mkdir d;acl d 7", "d/" ACL " d/f=a", ""},
     {"put f X", "fix f", "put f B", "f=B,fixed", ""},
     {"put f x", "ln f g", "ln f h", "f=x g=x h=x", ""},
     {"put f x;ln f g", "rm f", "put g b", "g=b", ""},
@@ -133,7 +146,14 @@ static may_yield int change_inode(struct client *client, char *const *words,
                                      .most = {.bytes = 2 * MIB}};
     const struct client_setattr owner = {.valid = META_SET_UID, .uid = (uint32_t)number};
     const uint32_t net_raw[5] = {0x2000001, 1 << 13}; /* struct vfs_cap_data */
+    /* The owner and that user may do all, and nobody else may do anything. The mode is 770. */
+    const uint32_t acl[] = {2,          0x70001, UINT32_MAX, 0x70002, (uint32_t)number, 0x00004,
+                            UINT32_MAX, 0x70010, UINT32_MAX, 0x00020, UINT32_MAX};
     struct wire_attr after;
+    if (strcmp(words[0], "acl") == 0)
+        return client_setxattr(client, &pair_root, attr->ino,
+                               slice_of(META_ACL_ACCESS, strlen(META_ACL_ACCESS)),
+                               slice_of(acl, sizeof acl), 0);
     if (strcmp(words[0], "chown") == 0)
         return client_setattr(client, &pair_root, attr->ino, &owner, &after);
     if (strcmp(words[0], "cap") == 0)
