@@ -37,9 +37,8 @@ static void step_own(struct site *site, struct step *step, uint64_t ino, uint32_
 
 /* ---- directories ----------------------------------------------------------------------------- */
 
-/* Somebody who may write there has made the name. It could be his own directory, to read losers. */
-static may_yield int push_aside(struct site *site, struct client_place place, uint64_t ino,
-                                uint32_t volume)
+/* Both sites try the same name first. A user can take that one, too, but not a random one. */
+int conflict_push_aside(struct site *site, struct client_place place, uint64_t ino, uint32_t volume)
 {
     char name[META_NAME_MAX];
     struct offer ours;
@@ -47,14 +46,19 @@ static may_yield int push_aside(struct site *site, struct client_place place, ui
     int result = site_look(site, ino, 0, &ours);
     if (result < 0)
         return result;
-    snprintf(name, sizeof name, "%.*s~%llx", (int)MIN(place.name.bytes, 200u),
-             (const char *)place.name.data, (unsigned long long)ino);
     step_init(&step, &ours);
     step_remove(&step, place);
-    step_add(&step, (struct client_place){place.dir, text_of(name)}, volume);
     step.head.does |= FEED_OWN;
     offer_fini(&ours);
-    return step_run(site, &step);
+    result = -EEXIST;
+    for (uint32_t i = 0; i < 2 && result == -EEXIST; i++) {
+        snprintf(name, sizeof name, "%.*s~%llx", (int)MIN(place.name.bytes, 200u),
+                 (const char *)place.name.data,
+                 (unsigned long long)(i == 0 ? ino : env_entropy_u64()));
+        step_add(&step, (struct client_place){place.dir, text_of(name)}, volume);
+        result = step_run(site, &step);
+    }
+    return result;
 }
 
 /* *dir becomes its entry of that name, which is made if need be. */
@@ -69,8 +73,8 @@ static may_yield int enter(struct site *site, uint64_t *dir, struct slice name, 
             *dir = ino;
             return 0;
         }
-        if (result == 0 && ino != 0) {
-            result = push_aside(site, place, ino, volume);
+        if (result == 0 && ino != 0) { /* it could be a user's own directory, to read losers */
+            result = conflict_push_aside(site, place, ino, volume);
         } else if (result == 0) {
             ino = site_own_ino(hash_bytes(name.data, name.bytes, *dir + salt), true);
             step_own(site, &step, ino, S_IFDIR | S_IRWXU);

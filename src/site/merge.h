@@ -121,6 +121,10 @@ may_yield must_check int conflict_report(struct site *site, struct conflict *con
 /* Report that a part of the inode loses, and keep a copy of it, or of its attributes. */
 may_yield must_check int conflict_lose(struct site *site, const struct offer *ours,
                                        enum site_conflict kind, uint64_t stamp);
+/* A user has given the inode a name that the merge needs. Rename it to NAME~NUMBER, as a change of
+ * this site. Errors of step_run. */
+may_yield must_check int conflict_push_aside(struct site *site, struct client_place place,
+                                             uint64_t ino, uint32_t volume);
 /* Tell the administrator of a report that has come from the other site. */
 may_yield void conflict_heard(struct site *site, const struct offer *report);
 

@@ -7,7 +7,8 @@
  *                                   conflicts; of two new directories, its entries go to theirs
  *     it has lost the name there    it is replaced, in one step. If it must not end here, or not
  *                                   yet, it is *parked*: it waits as .site-NUMBER until its own
- *                                   offer is merged. That ends every ring of renames
+ *                                   offer is merged. That ends every ring of renames. A user's
+ *                                   file of that name is renamed first
  *
  * Their rename makes a cycle here. Their other renames on the way come first. If the cycle is still
  * there, each site has a part in it. The latest rename is undone, by the site that has made it.
@@ -274,6 +275,21 @@ static may_yield int replace(struct merge *merge, const struct occupant *occupan
     return result == -EINVAL ? result : as_changed(result);
 }
 
+/* Run a step that adds a name. If that is the inode's parking place, another inode has to leave. */
+static may_yield int run_parking(struct merge *merge, const struct step *step)
+{
+    char room[PARKING_BYTES];
+    const struct client_place parking = merge_parking(step->head.to_dir, step->ino, room);
+    uint64_t other;
+    int result = merge_run(merge, step);
+    if (result != -EEXIST || !slice_equal(step->to, parking.name))
+        return as_changed(result);
+    result = site_find(merge->site, parking, &other);
+    if (result == 0 && other != 0 && other != step->ino)
+        result = conflict_push_aside(merge->site, parking, other, step->head.volume);
+    return result < 0 ? as_changed(result) : -ERR_CHANGED;
+}
+
 /* A file gets a second name there, so that its first one is never absent. */
 static may_yield int move_aside(struct merge *merge, const struct occupant *occupant,
                                 struct client_place to, uint32_t does)
@@ -284,7 +300,7 @@ static may_yield int move_aside(struct merge *merge, const struct occupant *occu
     if (offer_is_dir(&occupant->ours))
         step_remove(&step, link_place(occupant->add));
     step.head.does |= does;
-    return as_changed(merge_run(merge, &step));
+    return run_parking(merge, &step);
 }
 
 static may_yield int evict_occupant(struct merge *merge, const struct occupant *occupant,
@@ -314,7 +330,7 @@ static may_yield int unite(struct merge *merge, const struct occupant *occupant,
     if (!offer_lives(&merge->ours)) {
         step_add(step, merge_parking(occupant->add->dir, winner->ino, room), step->head.volume);
         step->head.note_count = 0;
-        return as_changed(merge_run(merge, step));
+        return run_parking(merge, step);
     }
     if (loser->size > 0)
         return move_entries(merge, loser->ino, winner->ino, step->head.volume);

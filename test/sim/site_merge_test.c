@@ -187,13 +187,82 @@ static may_yield void a_capability_does_not_come_back(struct pair *pair)
     PAIR_CHECK(pair, client_release(file));
 }
 
+/* ---- names that the merge needs -------------------------------------------------------------- */
+
+/* A user makes the file PREFIX + NUMBER in the root, on site 0. */
+static may_yield void take_name(struct pair *pair, const char *prefix, uint64_t ino)
+{
+    char name[64];
+    snprintf(name, sizeof name, "%s%llx", prefix, (unsigned long long)ino);
+    (void)put(pair, 0, name, 0, 1);
+}
+
+/* No conflict has come before, so the root has no directory for them yet. */
+static may_yield void the_name_for_conflicts_is_taken(struct pair *pair)
+{
+    take_name(pair, SITE_CONFLICTS_NAME "~", put(pair, 0, SITE_CONFLICTS_NAME, 0, 1));
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    for (uint32_t site = 0; site < 2; site++)
+        (void)put(pair, site, "contested", 0, 10);
+    pair_cut_both(pair, false);
+    pair_settle(pair);
+    pair_compare(pair);
+}
+
+static may_yield uint64_t make_dir(struct pair *pair, uint32_t site, const char *name)
+{
+    const struct client_place place = in_root(name);
+    struct wire_attr attr = {0};
+    PAIR_CHECK(pair,
+               client_mknod(mount_of(pair, site), &pair_root, &place, S_IFDIR | 0755, 0, &attr));
+    return attr.ino;
+}
+
+/* pair_compare would take the user's files for parked ones. Returns how many there were. */
+static may_yield uint32_t remove_parking_names(struct pair *pair)
+{
+    const struct client_readdir what = {.dir = CFS_ROOT_INO, .bytes = 16 << 10};
+    struct client_dir_page page;
+    struct client_dirent entry;
+    uint32_t count = 0;
+    if (!PAIR_CHECK(pair, client_readdir(mount_of(pair, 0), &pair_root, &what, &page)))
+        return 0;
+    while (client_dir_next(&page, &entry) == 1) {
+        if (entry.name.bytes > 6 && memcmp(entry.name.data, ".site-", 6) == 0)
+            count += PAIR_CHECK(
+                pair, client_unlink(mount_of(pair, 0), &pair_root, CFS_ROOT_INO, entry.name));
+    }
+    client_dir_page_fini(&page);
+    return count;
+}
+
+/* First two files change places. Then two new directories of one name merge. */
+static may_yield void parking_names_are_taken(struct pair *pair)
+{
+    const struct client_place left = in_root("left"), right = in_root("right");
+    take_name(pair, ".site-", put(pair, 0, "left", 0, 10));
+    take_name(pair, ".site-", put(pair, 0, "right", 0, 20));
+    pair_settle(pair);
+    PAIR_CHECK(pair,
+               client_rename(mount_of(pair, 0), &pair_root, &left, &right, META_RENAME_EXCHANGE));
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    (void)make_dir(pair, 1, "twin");
+    pair_hold(pair, 2 * NS_PER_S);
+    take_name(pair, ".site-", make_dir(pair, 0, "twin"));
+    pair_cut_both(pair, false);
+    pair_settle(pair);
+    PAIR_EXPECT(pair, remove_parking_names(pair) == 3);
+    pair_settle(pair);
+    pair_compare(pair);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {
-        late_bytes_go_nowhere,
-        a_capability_comes_last,
-        privileges_follow_their_bytes,
-        a_capability_does_not_come_back,
+        late_bytes_go_nowhere,           a_capability_comes_last, privileges_follow_their_bytes,
+        the_name_for_conflicts_is_taken, parking_names_are_taken, a_capability_does_not_come_back,
     };
     struct pair *pair = arg;
     pair_connect(pair);
