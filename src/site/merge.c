@@ -401,13 +401,21 @@ static may_yield int merge_parts(struct merge *merge)
 {
     const uint32_t parts = offer_new_parts(merge->theirs, &merge->ours);
     int result = MERGE_NEXT;
+    bool is_full = false;
     step_values(&merge->step, merge->theirs);
     for (uint32_t part = 0; part < FEED_PARTS && result == MERGE_NEXT; part++) {
+        const struct wire_feed_step before = merge->step.head;
         if (parts & FEED_BIT(part))
             result = part == FEED_DATA ? merge_bytes(merge) : merge_part(merge, part);
+        if (result == -ENOSPC && part == FEED_RIGHTS) { /* their attributes may make room */
+            merge->step.head = before;
+            is_full = true;
+            result = MERGE_NEXT;
+        }
     }
-    return result == MERGE_NEXT && merge->step.head.receives ? merge_run(merge, &merge->step)
-                                                             : result;
+    if (result == MERGE_NEXT && merge->step.head.receives)
+        return merge_run(merge, &merge->step);
+    return result == MERGE_NEXT && is_full ? -ENOSPC : result;
 }
 
 /* ---- an inode that is not here --------------------------------------------------------------- */

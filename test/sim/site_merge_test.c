@@ -187,6 +187,30 @@ static may_yield void a_capability_does_not_come_back(struct pair *pair)
     PAIR_CHECK(pair, client_release(file));
 }
 
+/* ---- no room --------------------------------------------------------------------------------- */
+
+/* An extended attribute makes room for an access control list. */
+static may_yield void a_list_takes_the_last_row(struct pair *pair)
+{
+    const uint32_t acl[] = {2,          0x60001, UINT32_MAX, 0x40002, 7,         0x00004,
+                            UINT32_MAX, 0x60010, UINT32_MAX, 0x00020, UINT32_MAX};
+    const uint64_t ino = put(pair, 0, "full", 0, 1);
+    struct client *client = mount_of(pair, 0);
+    char name[16];
+    for (uint32_t i = 0; i < META_XATTR_ROWS_MAX; i++) {
+        snprintf(name, sizeof name, "user.%u", i);
+        PAIR_CHECK(pair, client_setxattr(client, &pair_root, ino, text_of(name), text_of("x"), 0));
+    }
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    PAIR_CHECK(pair, client_removexattr(client, &pair_root, ino, text_of(name)));
+    PAIR_CHECK(pair, client_setxattr(client, &pair_root, ino, text_of(META_ACL_ACCESS),
+                                     slice_of(acl, sizeof acl), 0));
+    pair_cut_both(pair, false);
+    pair_settle(pair);
+    PAIR_EXPECT(pair, look_there(pair, ino).flags & ATTR_ACL);
+}
+
 /* ---- names that the merge needs -------------------------------------------------------------- */
 
 /* A user makes the file PREFIX + NUMBER in the root, on site 0. */
@@ -263,6 +287,7 @@ static may_yield void run_fiber(void *arg)
     static may_yield void (*const cases[])(struct pair *) = {
         late_bytes_go_nowhere,           a_capability_comes_last, privileges_follow_their_bytes,
         the_name_for_conflicts_is_taken, parking_names_are_taken, a_capability_does_not_come_back,
+        a_list_takes_the_last_row,
     };
     struct pair *pair = arg;
     pair_connect(pair);
