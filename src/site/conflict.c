@@ -233,15 +233,36 @@ int conflict_report(struct site *site, struct conflict *conflict)
 
 /* ---- a copy of the loser --------------------------------------------------------------------- */
 
+/* Copy the first `size` bytes, but pass holes. ret_end: where the copy ends. */
+static may_yield int copy_data(struct client_file *file, struct client_file *copy, uint64_t size,
+                               uint64_t *ret_end)
+{
+    uint64_t end = 0, at;
+    int result = 0;
+    while (end < size && (result = client_seek(file, end, false, &at)) == 0 && at < size &&
+           (result = client_copy(file, at, copy, at, size - at)) > 0)
+        end = at + (uint64_t)result;
+    if (result < 0 && result != -ENXIO)
+        return result;
+    *ret_end = end;
+    return 0;
+}
+
+/* The size comes last: only an empty copy can share the blocks of the file. */
 static may_yield int copy_bytes(struct site *site, const struct offer *ours,
                                 struct client_file *copy)
 {
+    const struct client_setattr set = {.valid = META_SET_SIZE, .size = ours->head.size};
     struct client_file *file;
+    struct wire_attr attr;
+    uint64_t end = 0;
     int result = client_open(site->client, &site_reader, ours->head.ino, &file);
     if (result < 0)
         return result == -ESTALE ? -ERR_CHANGED : result;
-    result = site_copy(file, copy, 0, ours->head.size);
+    result = copy_data(file, copy, set.size, &end);
     (void)client_release(file); /* nothing was written by it */
+    if (result == 0 && end < set.size)
+        result = client_setattr(site->client, &site_root, client_file_ino(copy), &set, &attr);
     return result < 0 ? result : client_fsync(copy);
 }
 

@@ -127,7 +127,8 @@ int site_read(struct client_file *file, uint64_t offset, uint32_t bytes, uint8_t
     return result;
 }
 
-int site_copy(struct client_file *from, struct client_file *to, uint64_t offset, uint64_t bytes)
+static may_yield int copy_range(struct client_file *from, struct client_file *to, uint64_t offset,
+                                uint64_t bytes)
 {
     for (const uint64_t end = offset + bytes; offset < end;) {
         int result = client_copy(from, offset, to, offset, end - offset);
@@ -604,7 +605,7 @@ static may_yield int commit_stage(struct fetch *fetch, const struct stage *stage
         const uint64_t from = start + (uint64_t)first * SITE_PIECE_BYTES;
         const uint64_t to = MIN(start + (uint64_t)end * SITE_PIECE_BYTES, fetch->head.size);
         if (is_staged(stage, first) && from < to)
-            result = site_copy(fetch->into, file, from, to - from);
+            result = copy_range(fetch->into, file, from, to - from);
     }
     return result;
 }

@@ -193,9 +193,6 @@ bool fetch_exists(const struct site *site, uint64_t ino);
 /* After a turn: give up what nobody has asked for lately. */
 may_yield void fetcher_tidy(struct site *site);
 uint32_t fetcher_count(const struct site *site);
-/* Copy a range between two open files, at the same place. Returns errors of client_copy. */
-may_yield must_check int site_copy(struct client_file *from, struct client_file *to,
-                                   uint64_t offset, uint64_t bytes);
 /* Read a range into room; zeroes behind the end of the file. Returns how many bytes it had. */
 may_yield must_check int site_read(struct client_file *file, uint64_t offset, uint32_t bytes,
                                    uint8_t *room);

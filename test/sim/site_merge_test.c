@@ -95,6 +95,54 @@ static may_yield void late_bytes_go_nowhere(struct pair *pair)
     set_rate(pair, 0);
 }
 
+static may_yield void find_loser(void *context, struct client *client, const char *path,
+                                 const struct wire_attr *attr)
+{
+    (void)client;
+    if (strstr(path, SITE_CONFLICTS_NAME) && strstr(path, "/vast"))
+        *(struct wire_attr *)context = *attr;
+}
+
+enum { SAMPLE_BYTES = 8 << 10 };
+
+static may_yield void read_at(struct pair *pair, uint64_t ino, uint64_t offset,
+                              uint8_t room[SAMPLE_BYTES])
+{
+    struct client_file *file;
+    if (!PAIR_CHECK(pair, client_open(mount_of(pair, 0), &site_reader, ino, &file)))
+        return;
+    PAIR_CHECK(pair, site_read(file, offset, SAMPLE_BYTES, room));
+    PAIR_CHECK(pair, client_release(file));
+}
+
+/* The loser has bytes at its start and in its middle, and ends with a hole. This case is the last
+ * one: pair_compare would read all holes. */
+static may_yield void a_vast_loser_is_kept_soon(struct pair *pair)
+{
+    const uint64_t size = META_FILE_SIZE_MAX / 16, places[] = {0, size / 2 - SAMPLE_BYTES / 2};
+    const uint64_t ino = put(pair, 0, "vast", places[0], SAMPLE_BYTES);
+    uint8_t written[ARRAY_COUNT(places)][SAMPLE_BYTES] = {0}, kept[SAMPLE_BYTES] = {0};
+    struct wire_attr loser = {0};
+    set_attr(pair, ino, (struct client_setattr){.valid = META_SET_SIZE, .size = size});
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    (void)put(pair, 0, "vast", places[1], SAMPLE_BYTES);
+    for (uint32_t i = 0; i < ARRAY_COUNT(places); i++)
+        read_at(pair, ino, places[i], written[i]);
+    pair_hold(pair, 2 * NS_PER_S);
+    (void)put(pair, 1, "vast", places[0], SAMPLE_BYTES);
+    const uint64_t began_ns = env_now_ns();
+    pair_cut_both(pair, false);
+    pair_settle(pair);
+    PAIR_EXPECT(pair, env_now_ns() < began_ns + 20 * NS_PER_S);
+    pair_walk(pair, mount_of(pair, 0), find_loser, &loser);
+    PAIR_EXPECT(pair, loser.size == size);
+    for (uint32_t i = 0; i < ARRAY_COUNT(places) && !pair->failed; i++) {
+        read_at(pair, loser.ino, places[i], kept);
+        PAIR_EXPECT(pair, memcmp(kept, written[i], sizeof kept) == 0);
+    }
+}
+
 /* ---- privileges ------------------------------------------------------------------------------ */
 
 /* On site 0. The number is in its value. */
@@ -285,9 +333,9 @@ static may_yield void parking_names_are_taken(struct pair *pair)
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {
-        late_bytes_go_nowhere,           a_capability_comes_last, privileges_follow_their_bytes,
-        the_name_for_conflicts_is_taken, parking_names_are_taken, a_capability_does_not_come_back,
-        a_list_takes_the_last_row,
+        late_bytes_go_nowhere,           a_capability_comes_last,   privileges_follow_their_bytes,
+        the_name_for_conflicts_is_taken, parking_names_are_taken,   a_capability_does_not_come_back,
+        a_list_takes_the_last_row,       a_vast_loser_is_kept_soon,
     };
     struct pair *pair = arg;
     pair_connect(pair);
