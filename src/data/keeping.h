@@ -35,6 +35,8 @@ struct data_backlog {
     uint64_t from;     /* earlier records have shared none of them */
     uint64_t since_ns; /* they wait for others to be packed with */
     uint64_t blocks;   /* a guess, which says when to count them */
+    uint64_t retry_ns; /* no pack is made before that, since one failed */
+    uint32_t failures; /* one after the other */
 };
 
 /* How fast something is done. */
@@ -61,12 +63,12 @@ struct data_keeping {
     uint64_t map;         /* the map's version then */
     uint64_t whole;       /* the same when no cell was missing */
     uint64_t wake_ns;     /* then, what waits may have waited for long enough; 0: nothing does */
-    uint64_t retry_ns;    /* no pack is made before that, since one failed; 0: none did */
-    uint32_t failures;    /* one after the other */
     uint64_t again_ns;    /* blocks that wait are not counted again before */
     uint64_t seen;        /* data_wishes.all for which the next one holds */
     uint64_t from;        /* what earlier records have shared is in place or in a backlog */
     struct list backlogs; /* in the order of their turns */
+    bool has_waste;       /* some rows before `from` may be in no backlog yet */
+    uint64_t sort_ns;     /* they are not looked for before */
     struct list streams;  /* packs that streams are making (stream.c) */
     struct data_rest rest;
     uint64_t rests_ns; /* when it was seen that some files are too young (rest.c); 0: none were */

@@ -206,8 +206,7 @@ static may_yield int find_work(struct keep *keep)
             keep->deferred |= work.gone != 0;
             continue;
         }
-        if (data_pack_is_waste(&work.pack.row))
-            keep->dg->keeping.from = 0; /* some rows are to come into another one */
+        keep->dg->keeping.has_waste |= work.pack.row.live > 0 && data_pack_is_waste(&work.pack.row);
         if (!has_work(keep, &work) || keep->count == WORK_MAX) /* the others are next */
             continue;
         if (keep->count == keep->room) {
@@ -458,11 +457,24 @@ static bool may_have_work(const struct data_service *service, const struct data_
 static void forget_wishes(struct data_keeping *keeping)
 {
     keeping->from = keeping->rests_ns = keeping->count_ns = keeping->again_ns = 0;
-    keeping->failures = 0;
+    data_pack_retry(keeping);
     keeping->rescan = keeping->rest.stopped = false;
 }
 
-/* Do what there is to do in a group, and make one pack. True: there may be more to do. */
+/* A look walks over all rows of the group. So it goes on with packs for as long as that has taken.
+ * Returns as data_pack_some, for the last one. */
+static may_yield int make_packs(const struct keep *keep, uint64_t looked_ns)
+{
+    const uint64_t until_ns = env_now_ns() + (keep->count > 0 ? 0 : looked_ns);
+    int made;
+    do
+        made = data_pack_some(keep->service, keep->dg, keep->group);
+    while (made == 1 && env_now_ns() < until_ns &&
+           group_job_may(keep->service->host, MAP_JOB_PACK));
+    return made;
+}
+
+/* Do what there is to do in a group, and make packs. True: there may be more to do. */
 static may_yield bool look_at(struct data_service *service, struct data_group *dg)
 {
     struct group *group;
@@ -478,6 +490,7 @@ static may_yield bool look_at(struct data_service *service, struct data_group *d
     if (dg->keeping.seen != service->wishes.all || dg->keeping.rescan)
         forget_wishes(&dg->keeping);
     dg->keeping.seen = service->wishes.all;
+    const uint64_t began_ns = env_now_ns();
     int busy = look_after(&keep);
     if (keep.count == 0 && !keep.deferred && busy == 0)
         dg->keeping.whole = version;
@@ -485,13 +498,13 @@ static may_yield bool look_at(struct data_service *service, struct data_group *d
         return keep.done > 0; /* nothing is noted, so the group is looked at again */
     if (busy == 0)
         busy = data_rest_look(service, dg, group);
-    int made = busy < 0 ? busy : data_pack_some(service, dg, group);
+    int made = busy < 0 ? busy : make_packs(&keep, env_now_ns() - began_ns);
     if (made < 0)
         log_debug("data-pack", "group=%u error=%s effect=\"tried again\"", dg->id,
                   error_name(made));
     if (keep.count == 0 && !keep.waits && busy >= 0 && busy != DATA_REST_MORE && made == 0 &&
-        dg->keeping.damaged_count == 0 && dg->keeping.retry_ns == 0) {
-        const bool waits = busy == 1 || !list_empty(&dg->keeping.backlogs);
+        dg->keeping.damaged_count == 0 && !data_pack_is_held_up(&dg->keeping)) {
+        const bool waits = busy == 1 || dg->keeping.has_waste || !list_empty(&dg->keeping.backlogs);
         dg->keeping.changes = changes;
         dg->keeping.map = version;
         /* The target may get full meanwhile: then files have rested earlier (rest.c). */

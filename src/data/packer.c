@@ -14,8 +14,8 @@
  * Small packs would be many. So the blocks of a group wait for others, but for no longer than they
  * had to rest before. They are not read before there are enough.
  *
- * Blocks that want the same kind of pack are a *backlog*. Each backlog has its own clock and its
- * own place among the rows, and they take turns. So no volume holds up another one.
+ * Blocks that want the same kind of pack are a *backlog*. Each backlog has its own clocks and its
+ * own place among the rows, and they take turns. So no kind holds up another one.
  *
  * Invariant. A row before keeping.from is in place, or some backlog begins at it or before it. A
  * walk that passes a row of another kind notes it there, so a row may change its kind. */
@@ -516,6 +516,24 @@ static void sort_row(struct packing *packing, const struct data_row *row,
         keeping->from = row->file.ino;
 }
 
+/* Rows of waste may lie anywhere, and there is new waste all the time. So the walk over all rows
+ * gets only a share of the time. */
+static may_yield int sort_rows(struct packing *packing)
+{
+    struct data_keeping *keeping = &packing->dg->keeping;
+    const uint64_t began_ns = env_now_ns();
+    const bool all = keeping->has_waste && began_ns >= keeping->sort_ns;
+    if (all) {
+        keeping->from = 0;
+        keeping->has_waste = false;
+    }
+    packing->sorted = keeping->from;
+    const int result = survey(packing, packing->sorted, sort_row);
+    if (all)
+        keeping->sort_ns = env_now_ns() + (env_now_ns() - began_ns) * IDLE_SHARE;
+    return result;
+}
+
 static void count_row(struct packing *packing, const struct data_row *row,
                       const struct map_pack_policy *policy)
 {
@@ -636,7 +654,7 @@ static bool is_due(const struct packing *packing)
 /* The same after a count, for the backlog's own number may be too high. 1 or 0. */
 static may_yield int is_time(struct packing *packing)
 {
-    if (!is_due(packing))
+    if (!is_due(packing) || env_now_ns() < packing->backlog->retry_ns)
         return 0;
     const int64_t blocks = walk(packing, packing->enough, leave_rows);
     packing->backlog->blocks = blocks > 0 ? (uint64_t)blocks : UNCOUNTED;
@@ -666,11 +684,11 @@ static may_yield int make_one(struct packing *packing)
     if (!pays(packing))
         return packing->found; /* until there is more */
     const int result = write_pack(packing);
-    struct data_keeping *keeping = &packing->dg->keeping;
-    keeping->retry_ns = result < 0 ? env_now_ns() + (RETRY_NS << MIN(keeping->failures, 7u)) : 0;
-    keeping->failures = result < 0 ? keeping->failures + 1 : 0;
+    struct data_backlog *backlog = packing->backlog;
     if (result == 0)
         note_packed(packing);
+    else
+        backlog->retry_ns = env_now_ns() + (RETRY_NS << MIN(backlog->failures++, 7u));
     return result < 0 ? result : 1;
 }
 
@@ -688,8 +706,10 @@ static may_yield int serve(struct packing *packing, struct data_backlog *backlog
     if (result <= 0)
         return result;
     result = make_one(packing);
-    if (result >= 0)
+    if (result >= 0) {
         backlog->since_ns = env_now_ns();
+        backlog->failures = 0;
+    }
     if (result != 0)
         backlog->blocks = UNCOUNTED;
     return result;
@@ -715,12 +735,28 @@ static may_yield int make(struct packing *packing)
     return 0;
 }
 
+bool data_pack_is_held_up(const struct data_keeping *keeping)
+{
+    const struct data_backlog *backlog;
+    list_for_each (backlog, &keeping->backlogs, link) {
+        if (backlog->failures > 0)
+            return true;
+    }
+    return false;
+}
+
+void data_pack_retry(struct data_keeping *keeping)
+{
+    struct data_backlog *backlog;
+    list_for_each (backlog, &keeping->backlogs, link)
+        backlog->retry_ns = 0;
+}
+
 int data_pack_some(struct data_service *service, struct data_group *dg, struct group *group)
 {
     const uint64_t began_ns = env_now_ns();
-    if (began_ns < MAX(dg->keeping.retry_ns, dg->keeping.again_ns))
+    if (began_ns < dg->keeping.again_ns)
         return 0;
-    dg->keeping.retry_ns = dg->keeping.again_ns = 0;
     /* What is read has to show what earlier primaries have done (F1 in far.c). */
     if (group_find_serving(service->host, MAP_GROUP_DATA, dg->id, 0, true, &group) < 0)
         return 0;
@@ -728,13 +764,12 @@ int data_pack_some(struct data_service *service, struct data_group *dg, struct g
     packing->service = service;
     packing->dg = dg;
     packing->change = data_change_own(service, group, group_epoch(group));
-    packing->sorted = dg->keeping.from;
-    int result = survey(packing, packing->sorted, sort_row);
+    int result = sort_rows(packing);
     if (result == 0)
         result = count_left(packing);
     if (result == 0)
         result = make(packing);
-    if (result == 0)
+    if (result == 0 && !data_pack_is_held_up(&dg->keeping))
         dg->keeping.packs.pack_left_bytes = 0; /* the rest waits for more */
     if (result == 0 && !list_empty(&dg->keeping.backlogs))
         dg->keeping.again_ns = env_now_ns() + (env_now_ns() - began_ns) * IDLE_SHARE;

@@ -42,6 +42,10 @@ void data_cool_look(struct data_keeping *keeping);
  * store, the group, and cell_put; what was begun is given back later. */
 may_yield must_check int data_pack_some(struct data_service *service, struct data_group *dg,
                                         struct group *group);
+/* Has the last pack of some kind failed? */
+bool data_pack_is_held_up(const struct data_keeping *keeping);
+/* Such kinds are tried again without a pause. */
+void data_pack_retry(struct data_keeping *keeping);
 /* Log which frames are in a pack (DISK_DATA_FILL). */
 may_yield must_check int data_fill_append(struct data_change *change, uint64_t number,
                                           const struct disk_data_frame *frames, uint32_t count);

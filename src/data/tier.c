@@ -263,7 +263,8 @@ static void wake_packer(struct data_service *service, bool rescan)
     struct htable_node **nodes = htable_nodes(&service->groups, &count);
     for (uint64_t i = 0; i < count; i++) {
         struct data_keeping *keeping = &container_of(nodes[i], struct data_group, node)->keeping;
-        keeping->rests_ns = keeping->retry_ns = 0;
+        keeping->rests_ns = 0;
+        data_pack_retry(keeping);
         keeping->wake_ns = MIN(keeping->wake_ns, env_now_ns());
         keeping->rescan |= rescan;
     }
