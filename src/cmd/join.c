@@ -180,8 +180,8 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
         report.why = "the cluster, or what is on the disk, is of another version of ClaudeFS";
         report.fix = "install the version that its servers run: claudefs upgrade status";
     } else if (result == -EALREADY) {
-        report.why = "another server has joined with this token";
-        report.fix = "make a new token for each: claudefs node add";
+        report.why = "the token has been used, by an earlier try or by somebody else";
+        report.fix = "make a new token: claudefs node add. The audit log says who has used it";
     } else if (result == -EKEYREJECTED) {
         report.why = "who answers there is not the cluster of the token";
         report.fix = "make a new token: claudefs node add";

@@ -92,7 +92,7 @@ struct map_node {
     uint16_t state;
     uint16_t level;       /* the newest format level known to */
     uint64_t incarnation; /* the process that is (or last was) up, which its targets share */
-    uint64_t invitation;  /* the number of that by which it has joined; 0: one of the first */
+    uint64_t invitation;  /* by which it has joined (J1 in map/server_admin.c); 0: a first one */
     uint8_t ip[16];       /* struct net_addr's ip and port; this address is the target's name */
     uint8_t other_ip[16]; /* by which it can be reached, too, at the same port; all zero: none */
     uint16_t port;        /* 0: another device has replaced it, and has its addresses */

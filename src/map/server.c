@@ -120,6 +120,7 @@ static void view_set(struct map_server *server, struct map_view *view)
     buf_put(server->view_buf);
     server->view_buf = NULL;
     map_history_note(&server->history, before, view);
+    server_note_invitations(server);
     controller_map_changed(server, before);
     map_view_put(before);
     waitq_wake_all(&server->changed);

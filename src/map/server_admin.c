@@ -12,28 +12,43 @@
 #include "map/rights.h"
 
 /* An operator's requests to add, drain and remove nodes. The controller does what follows from them
- * (it moves replicas, changes voters, removes the map's entry). */
+ * (it moves replicas, changes voters, removes the map's entry).
+ *
+ * An invitation gives the authority, and others may have seen it. So it is good for one stranger:
+ * J1. It is known by the low half of its number. The map keeps that half with the node.
+ * J2. The other half in the map is a seal over the session of who has asked first. Only he can
+ *     prove that session (net/rpc_hello.c), so only he may ask again, also at another leader.
+ * J3. A node may leave the map, or come again with another invitation. So each member of the map
+ *     group also remembers the last ones that it has seen, as long as its process lives.
+ * J4. The leader proposes one node at a time, so each request sees those before it. */
 
 enum {
+    INVITED_MINUTES = 10,
     ADD_TRIES_MAX = 5,
     KEY_TRIES = 3,
 };
-#define INVITED_NS (10 * 60 * NS_PER_S)
+#define MINUTE_NS (60 * NS_PER_S)
 
 /* ---- NODE_INVITE ----------------------------------------------------------------------------- */
 
-/* It follows from the authority, the time and the number. So every member of the map group knows
- * it, and it stands in no map. */
-uint64_t map_invitation(const char *authority, uint64_t number, uint64_t wall_ns)
+/* Every member of the map group can compute it, and nobody without the authority. */
+static uint64_t secret_of(const char *authority, const char *purpose, uint64_t number,
+                          uint64_t detail)
 {
-    char text[KEY_TEXT_MAX + 32];
+    char text[KEY_TEXT_MAX + 64];
     uint8_t hash[KEY_PRINT_BYTES];
     uint64_t secret;
-    int bytes = snprintf(text, sizeof text, "invitation %llu %llu %s", (unsigned long long)number,
-                         (unsigned long long)(wall_ns / INVITED_NS), authority);
+    int bytes = snprintf(text, sizeof text, "%s %llu %llu %s", purpose, (unsigned long long)number,
+                         (unsigned long long)detail, authority);
     key_hash(text, (size_t)bytes, hash);
     memcpy(&secret, hash, sizeof secret);
     return secret;
+}
+
+/* It stands in no map. */
+uint64_t map_invitation(const char *authority, uint64_t number, uint64_t wall_ns)
+{
+    return secret_of(authority, "invitation", number, wall_ns / MINUTE_NS);
 }
 
 /* The clock of a leader may be wrong. */
@@ -47,9 +62,12 @@ static bool is_invited(struct map_server *server, uint64_t number, uint64_t secr
 {
     const char *authority = server->options.authority;
     uint64_t now_ns = cluster_wall_ns(server);
-    return secret == map_invitation(authority, number, now_ns) ||
-           secret == map_invitation(authority, number, now_ns - INVITED_NS) ||
-           secret == map_invitation(authority, number, now_ns + INVITED_NS);
+    const uint64_t first_ns = now_ns - INVITED_MINUTES * MINUTE_NS;
+    for (uint32_t i = 0; i <= 2 * INVITED_MINUTES; i++) { /* its maker's clock may be ahead */
+        if (secret == map_invitation(authority, number, first_ns + i * MINUTE_NS))
+            return true;
+    }
+    return false;
 }
 
 static void handle_node_invite(void *service, struct rpc_request *request)
@@ -67,13 +85,48 @@ static void handle_node_invite(void *service, struct rpc_request *request)
 
 /* ---- NODE_ADD -------------------------------------------------------------------------------- */
 
+/* What the map keeps of an invitation (J1, J2). */
+static uint64_t sealed(const struct map_server *server, uint64_t number, uint64_t session)
+{
+    return secret_of(server->options.authority, "asker", number, session) << 32 | (uint32_t)number;
+}
+
 static const struct map_node *added_before(const struct map_view *view, uint64_t invitation)
 {
     for (uint32_t i = 0; i < view->header->node_count; i++) {
-        if (view->nodes[i].invitation == invitation)
+        if ((uint32_t)view->nodes[i].invitation == (uint32_t)invitation)
             return &view->nodes[i];
     }
     return NULL;
+}
+
+static bool is_spent(const struct map_server *server, uint64_t invitation)
+{
+    for (uint32_t i = 0; i < ARRAY_COUNT(server->spent); i++) {
+        if (server->spent[i] == (uint32_t)invitation)
+            return true;
+    }
+    return false;
+}
+
+void server_note_invitations(struct map_server *server)
+{
+    for (uint32_t i = 0; i < server->view->header->node_count; i++) {
+        const struct map_node *node = &server->view->nodes[i];
+        if (machine_node_awaited(node) && !is_spent(server, node->invitation))
+            server->spent[server->spent_count++ % ARRAY_COUNT(server->spent)] =
+                (uint32_t)node->invitation;
+    }
+}
+
+/* known: the node that the map has by this invitation, or NULL. wanted: with its seal. */
+static bool may_use(const struct map_server *server, const struct map_node *known,
+                    const struct map_node *wanted)
+{
+    if (!known)
+        return !is_spent(server, wanted->invitation);
+    return known->invitation == wanted->invitation && machine_node_awaited(known) &&
+           machine_same_addresses(known, wanted);
 }
 
 static may_yield int propose_add(struct map_server *server, const struct wire_node_add_req *body,
@@ -90,7 +143,12 @@ static may_yield int propose_add(struct map_server *server, const struct wire_no
     entry.node.id = id;
     if (entry.node.name[0] == 0)
         (void)snprintf(entry.node.name, sizeof entry.node.name, "node%u", entry.node.id);
-    return server_propose(server, slice_of(&entry, sizeof entry));
+    if (server->adds_node) /* J4 */
+        return -ERR_BUSY;
+    server->adds_node = true;
+    const int result = server_propose(server, slice_of(&entry, sizeof entry));
+    server->adds_node = false;
+    return result;
 }
 
 static may_yield int add_once(struct map_server *server, const struct wire_node_add_req *body)
@@ -110,26 +168,30 @@ static may_yield int add_once(struct map_server *server, const struct wire_node_
     return propose_add(server, body, header->last_node + 1, there ? there->id : 0);
 }
 
-static may_yield int node_add(struct map_server *server, const struct wire_node_add_req *body,
-                              uint32_t *ret_node)
+static may_yield int node_add(struct map_server *server, const struct wire_node_add_req *asked,
+                              uint64_t session, uint32_t *ret_node)
 {
-    if (body->node.invitation == 0 || body->node.port == 0 || body->node.size_bytes == 0 ||
-        !memchr(body->node.name, 0, MAP_NAME_BYTES) || !memchr(body->node.rack, 0, MAP_NAME_BYTES))
+    struct wire_node_add_req body = *asked;
+    if (body.node.invitation == 0 || body.node.port == 0 || body.node.size_bytes == 0 ||
+        !memchr(body.node.name, 0, MAP_NAME_BYTES) || !memchr(body.node.rack, 0, MAP_NAME_BYTES))
         return -EINVAL;
+    if (!server_leads(server) || !server->view)
+        return -ERR_NOT_LEADER;
+    if (!is_invited(server, body.node.invitation, body.secret))
+        return -EACCES;
+    body.node.invitation = sealed(server, body.node.invitation, session);
     for (uint32_t i = 0; i < ADD_TRIES_MAX; i++) {
-        if (!server_leads(server) || !server->view)
+        if (!server_leads(server))
             return -ERR_NOT_LEADER;
-        const struct map_node *known = added_before(server->view, body->node.invitation);
-        if (!is_invited(server, body->node.invitation, body->secret))
-            return -EACCES;
-        if (known && (!machine_node_awaited(known) || !machine_same_addresses(known, &body->node)))
+        const struct map_node *known = added_before(server->view, body.node.invitation);
+        if (!may_use(server, known, &body.node))
             return -EALREADY;
         if (known &&
-            known->size_bytes == body->node.size_bytes / map_view_slices(server->view, known)) {
+            known->size_bytes == body.node.size_bytes / map_view_slices(server->view, known)) {
             *ret_node = known->id;
             return 0;
         }
-        int result = add_once(server, body);
+        int result = add_once(server, &body);
         if (result < 0 && result != -ERR_CAS_FAILED) /* somebody else was added meanwhile */
             return result;
     }
@@ -158,7 +220,8 @@ static may_yield void handle_node_add(void *service, struct rpc_request *request
     struct wire_node_add_rep reply = {0};
     struct buf_slice keys = {0};
     const bool too_old = server->view && request->peer_level < server->view->header->level;
-    int result = too_old ? -ERR_WRONG_VERSION : node_add(server, body, &reply.node);
+    int result =
+        too_old ? -ERR_WRONG_VERSION : node_add(server, body, request->peer_session, &reply.node);
     if (result == 0)
         result = make_keys(server, &keys);
     reply.map_version = server->view ? server->view->header->version : 0;

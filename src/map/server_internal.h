@@ -110,6 +110,9 @@ struct map_server {
     struct waitq changed;       /* view, role */
     struct list proposals;
     uint64_t proposed_key; /* the number of the last key for mounting that we have proposed */
+    uint32_t spent[64];    /* invitations, a ring (J3 in server_admin.c), */
+    uint32_t spent_count;  /* and how many it has ever had */
+    bool adds_node;        /* such a proposal is under way (J4) */
     struct list reads;
     uint64_t read_id;    /* of the newest confirmation asked for, */
     uint64_t read_round; /* the round of heartbeats before which it was, */
@@ -178,6 +181,8 @@ void server_register(struct map_server *server);
 
 /* server_admin.c */
 void server_admin_register(struct map_server *server);
+/* The view is new: remember by which invitations its new nodes have come. */
+void server_note_invitations(struct map_server *server);
 /* The answer to a change (struct wire_map_changed): the map in which it can be seen. */
 void server_reply_changed(const struct map_server *server, struct rpc_request *request, int result);
 

@@ -3,7 +3,8 @@
  * device with all a node needs to know. Until it has the key, it is a stranger with an
  * invitation, who knows the cluster by the fingerprint of its authority. Nothing is written
  * before the cluster has answered, except that a file which is to be the disk is made, empty. If
- * the answer is lost, the request is repeated with the same invitation. */
+ * the answer is lost, the request is repeated with the same invitation, and in the same session:
+ * its secret tells us from others who know the invitation. */
 #include <stdio.h>
 
 #include "base/assert.h"

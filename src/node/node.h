@@ -65,7 +65,7 @@ struct node_join_options {
     bool force;
     bool encrypt; /* the device, also if the cluster was made without */
     struct format_uuid cluster;
-    uint64_t invitation;            /* its number (asking again with the same gets the same id), */
+    uint64_t invitation;            /* its number (it is good for one call that registers), */
     uint64_t secret;                /* its secret, */
     uint8_t print[KEY_PRINT_BYTES]; /* and the cluster's authority, by which we know the cluster */
     const struct net_addr *seeds;   /* of some of its nodes */
@@ -87,7 +87,8 @@ struct node_join_options {
  * joined by it), -EADDRINUSE (another node has this address), -ENOSPC (the cluster has no more
  * ids), -EINVAL (no such host), -EBUSY (the device to replace is up), -ERR_NO_QUORUM (a group waits
  * for that device), -ERR_GIVEN_UP (it needs accept_loss), -ERR_WRONG_CLUSTER, and those of
- * node_format: after those, the cluster waits for this node. Try again, or remove it by its id. */
+ * node_format: after those, the cluster waits for this node. Try again with a new invitation, or
+ * remove it by its id. */
 may_yield must_check int node_join(const struct node_join_options *options, uint32_t *ret_node);
 
 /* What an administrator has done to the cluster, or somebody was refused (audit.c). */

@@ -6,16 +6,22 @@
  * gives out keys until he is refused, and can still take back one that the map does not list, as a
  * server's. By then the map has forgotten the keys that he took back. They get nothing, not even a
  * map. He goes on giving out and taking back, and an administrator's key is never forgotten.
- * He takes back one more of these, and all servers start again. Its owner keeps asking them. */
+ * He takes back one more of these, and all servers start again. Its owner keeps asking them.
+ *
+ * Second goal: an invitation gives keys to one stranger only, for ten minutes. Method: two
+ * strangers know it, and send the same requests. */
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/log.h"
 #include "cluster.h"
 #include "env/key.h"
 #include "format/wire_map.h"
 #include "map/admin.h"
 #include "map/rights.h"
+#include "map/server_internal.h"
+#include "node/node_internal.h"
 
 enum { OWNERS = 3, RELAYED = 2, NODES = 3, UNLISTED = 4711, TURNS = 20, RESTARTS = 3 };
 #define PATIENCE_NS (10 * NS_PER_S)
@@ -39,6 +45,7 @@ struct run {
     uint32_t granted, rejected; /* of their requests */
     uint32_t primary;           /* of the root */
     uint32_t failed;
+    bool wants_new_leader;
     bool done;
 };
 
@@ -226,6 +233,134 @@ static void restart_all(struct run *run)
     run->failed += run->granted;
 }
 
+/* ---- invitations ----------------------------------------------------------------------------- */
+
+struct guest {
+    struct run *run;
+    struct rpc *rpc;
+    const struct wire_node_invite_rep *invitation;
+    uint16_t port;
+    int result; /* 1: he is asking */
+};
+
+static struct guest guest_new(struct run *run, const struct wire_node_invite_rep *invitation)
+{
+    struct rpc_identity identity = {.secret = env_entropy_u64() | 1};
+    char stranger[KEY_TEXT_MAX];
+    key_stranger(&run->cluster.header.cluster, invitation->print, stranger);
+    run->failed += net_key_get(stranger, &identity.dial.key) < 0;
+    return (struct guest){run, rpc_new(&identity), invitation, 7000, 1};
+}
+
+static may_yield int guest_ask(struct guest *guest)
+{
+    struct wire_node_add_req body = {
+        .secret = guest->invitation->secret,
+        .node = {.invitation = guest->invitation->number, .port = guest->port, .size_bytes = GIB}};
+    int result = -ERR_BUSY;
+    for (uint32_t i = 0; result < 0 && result != -EACCES && result != -EALREADY; i++) {
+        struct rpc_call call = {
+            .type = RPC_NODE_ADD, .body = &body, .deadline_ns = env_now_ns() + NS_PER_S};
+        struct net_addr addr;
+        fiber_sleep(i < NODES ? 0 : 100 * NS_PER_MS);
+        map_node_addr(&guest->run->cluster.map_nodes[i % NODES], &addr);
+        result = rpc_call(guest->rpc, &addr, &call);
+        rpc_call_fini(&call);
+    }
+    return result;
+}
+
+static void guest_fiber(void *arg)
+{
+    struct guest *guest = arg;
+    guest->result = guest_ask(guest);
+}
+
+static void expect(struct run *run, const char *what, int result, int wanted)
+{
+    if (result != wanted)
+        printf("%s: %d, not %d\n", what, result, wanted);
+    run->failed += result != wanted;
+}
+
+/* main starts the map's leader anew. */
+static may_yield void change_leader(struct run *run)
+{
+    run->wants_new_leader = true;
+    while (run->wants_new_leader)
+        fiber_sleep(NS_PER_MS);
+}
+
+static may_yield void ask_at_once(struct run *run, struct guest *one, struct guest *other)
+{
+    fiber_spawn("guest", guest_fiber, one);
+    guest_fiber(other);
+    while (one->result == 1)
+        fiber_sleep(NS_PER_MS);
+    expect(run, "two at once", one->result + other->result, -EALREADY);
+}
+
+static void invitations_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_node_invite_rep tokens[4] = {0};
+    struct map_client *map;
+    (void)cluster_client(&run->cluster, &map);
+    const uint64_t invited_ns = env_now_ns();
+    for (uint32_t i = 0; i < ARRAY_COUNT(tokens); i++)
+        run->failed += map_client_invite(map, env_now_ns() + PATIENCE_NS, &tokens[i]) < 0;
+    struct guest honest = guest_new(run, &tokens[0]), thief = guest_new(run, &tokens[0]);
+    expect(run, "the first", guest_ask(&honest), 0);
+    expect(run, "the second", guest_ask(&thief), -EALREADY);
+    change_leader(run);
+    expect(run, "the second, at another leader", guest_ask(&thief), -EALREADY);
+    expect(run, "the first again", guest_ask(&honest), 0);
+    /* The node comes again with a new invitation, which takes the place of the old in the map. */
+    honest.invitation = thief.invitation = &tokens[1];
+    ask_at_once(run, &honest, &thief);
+    thief.invitation = &tokens[0];
+    thief.port = 7100;
+    expect(run, "one that has left the map", guest_ask(&thief), -EALREADY);
+    fiber_sleep(invited_ns + 595 * NS_PER_S - env_now_ns());
+    thief.invitation = &tokens[2];
+    thief.port = 7200;
+    expect(run, "in the tenth minute", guest_ask(&thief), 0);
+    fiber_sleep(75 * NS_PER_S);
+    thief.invitation = &tokens[3];
+    thief.port = 7300;
+    expect(run, "in the twelfth minute", guest_ask(&thief), -EACCES);
+    run->done = true;
+}
+
+static void restart_leader(struct cluster *cluster)
+{
+    for (uint32_t i = 0; i < NODES; i++) {
+        if (!server_leads(cluster->members[i].node->map_server))
+            continue;
+        cluster_crash(cluster, i);
+        sim_run_for(cluster->sim, PATIENCE_NS);
+        cluster_restart(cluster, i);
+        return;
+    }
+    WRONG("the map has no leader");
+}
+
+static bool invitations_hold(void)
+{
+    static struct run run;
+    cluster_start(&run.cluster, 1, NODES, 2);
+    reactor_spawn(sim_node_reactor(sim_node_new(run.cluster.sim, "10.0.0.100")), "guests",
+                  invitations_fiber, &run);
+    while (!run.done && sim_now_ns(run.cluster.sim) < 1000 * NS_PER_S) {
+        sim_run_for(run.cluster.sim, 100 * NS_PER_MS);
+        if (run.wants_new_leader)
+            restart_leader(&run.cluster);
+        run.wants_new_leader = false;
+    }
+    cluster_free(&run.cluster);
+    return run.done && run.failed == 0;
+}
+
 int main(void)
 {
     struct run *run = calloc(1, sizeof *run);
@@ -260,8 +395,9 @@ int main(void)
         printf("owner %u: %u looks, %s\n", i, owner->looks,
                owner->refusal ? error_name(owner->refusal) : "no refusal");
     }
-    printf("%s\n", passed ? "ok" : "FAILED");
     cluster_free(&run->cluster);
     free(run);
+    passed = invitations_hold() && passed;
+    printf("%s\n", passed ? "ok" : "FAILED");
     return passed ? 0 : 1;
 }
