@@ -634,7 +634,7 @@ static void test_redact(void **state)
 static void test_site_token(void **state)
 {
     const struct site_invitation made = {
-        {{0xf0, 2}}, {3, UINT64_MAX}, {[KEY_PRINT_BYTES - 1] = 0xab}, 7};
+        {{0xf0, 2}}, {3, UINT64_MAX}, {[KEY_PRINT_BYTES - 1] = 0xab}, 7, 0};
     struct site_invitation read;
     char token[SITE_TOKEN_MAX];
     const char *addresses;

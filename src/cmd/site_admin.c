@@ -16,6 +16,7 @@
 #include "cmd/report.h"
 #include "cmd/site_state.h"
 #include "cmd/site_token.h"
+#include "session/keys.h"
 #include "map/admin.h"
 #include "map/rights.h"
 #include "map/site.h"
@@ -176,7 +177,7 @@ static may_yield int act_join(struct file_job *job)
         {-EINVAL, "this cluster has made the token itself",
          "run this on the other site, or name that with --dir or --cluster"},
         {-EACCES, "the token is wrong, used, or older than an hour", FIX_INVITE},
-        {-EALREADY, "another site has joined with this token", FIX_INVITE},
+        {-EALREADY, "another site has joined with this token, or another user", FIX_INVITE},
         {-EKEYREJECTED, "who answers there is not the cluster of the token", FIX_REACH},
         {-ENOSPC, "there have been as many sites as inode numbers can tell apart", NULL},
         {-ECONNREFUSED, "no server listens there", FIX_REACH},
@@ -199,6 +200,7 @@ static may_yield int act_join(struct file_job *job)
     int exit_code = take_addresses(addresses, &seeds);
     if (exit_code != EX_OK)
         return exit_code;
+    invitation.asker = keys_secret(invitation.secret[0]); /* the command may be repeated */
     int result = site_join(job->client, &invitation, seeds.addrs, seeds.count, order_deadline_ns());
     if (result < 0)
         return refuse("cannot join the other site", addresses, refusals, result);

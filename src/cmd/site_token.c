@@ -7,7 +7,7 @@
 
 static const char prefix[] = "cfsite1";
 static const char digits[] = "0123456789abcdef";
-_Static_assert(sizeof prefix + 4 + 2 * sizeof(struct site_invitation) <= SITE_TOKEN_MAX,
+_Static_assert(sizeof prefix + 4 + 2 * offsetof(struct site_invitation, asker) <= SITE_TOKEN_MAX,
                "a token has four fields, with two digits for each byte");
 
 static char *put_field(char *text, const void *field, size_t bytes)

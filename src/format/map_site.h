@@ -48,7 +48,7 @@ struct map_site_settings {
     struct format_uuid peer;
     uint64_t key;           /* the number of the other site's key here; 0: this site calls it */
     uint64_t invited_ns;    /* an invitation is good until then, by the cluster's wall clock, */
-    uint8_t invitation[32]; /* and its secret has this SHA-256 */
+    uint8_t invitation[32]; /* and its secret has this SHA-256; see ASKER_AT in site/site.c */
     uint64_t bytes_per_s;   /* each way; 0: no limit */
     uint16_t from_minute;   /* of the day, UTC: changes travel from then, */
     uint16_t to_minute;     /* until then. Both the same: always */

@@ -15,7 +15,8 @@
  * X4. When the other site is replaced or forgotten, what this one has received becomes its own to
  *     send. Else a new, empty site would be the only one that may change it.
  * X5. An invitation outlasts the pairing, since the answer with the key may be lost. It ends before
- *     the first turn of the other site, and before an administrator takes that site's key back. */
+ *     the first turn of the other site, and before an administrator takes that site's key back.
+ *     Meanwhile it is good only for the session that has used it first. */
 #include "map/site.h"
 
 #include "base/errors.h"

@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -12,6 +13,7 @@
 #include "base/errors.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "env/env.h"
 #include "env/key.h"
 #include "session/text.h"
 
@@ -109,7 +111,8 @@ void keys_choose(const char *path)
     chosen = path;
 }
 
-int keys_use(void)
+/* The caller frees it. */
+static struct found *find_keys(void)
 {
     const char *named = chosen ? chosen : secure_getenv("CLAUDEFS_KEY");
     struct found *found = mem_zalloc(sizeof *found);
@@ -121,6 +124,28 @@ int keys_use(void)
         take_all(found, keys_folder());
         take_all(found, KEYS_MACHINE);
     }
+    return found;
+}
+
+uint64_t keys_secret(uint64_t purpose)
+{
+    struct found *found = find_keys();
+    uint64_t sum = found->count > 0 ? 0 : env_entropy_u64();
+    for (uint32_t i = 0; i < found->count; i++) { /* in any order */
+        char text[KEY_TEXT_MAX + 32];
+        uint64_t hash[KEY_PRINT_BYTES / sizeof sum];
+        const int bytes =
+            snprintf(text, sizeof text, "%llu %s", (unsigned long long)purpose, found->rows[i]);
+        key_hash(text, (size_t)bytes, (uint8_t *)hash);
+        sum += hash[0];
+    }
+    mem_free(found);
+    return sum | 1;
+}
+
+int keys_use(void)
+{
+    struct found *found = find_keys();
     int result = found->shortage    ? found->shortage
                  : found->count > 0 ? net_use_keys(found->rows, found->count)
                                     : -ENOKEY;

@@ -32,6 +32,9 @@ must_check int keys_read(const char *path, char *text, size_t bytes);
 void keys_choose(const char *path);
 /* Have the running reactor use this user's keys. -ENOKEY: there is none. */
 must_check int keys_use(void);
+/* A secret that follows from this user's keys, so each of his processes gets the same for one
+ * purpose. It tells nothing of the keys. Never 0. Call it on a reactor. */
+uint64_t keys_secret(uint64_t purpose);
 /* What to tell somebody whose key is missing, or is refused. */
 const char *keys_advice(void);
 

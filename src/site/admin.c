@@ -82,7 +82,8 @@ static may_yield int ask_to_join(struct rpc *rpc, const struct net_addr *addr,
 static may_yield int get_key(const struct site_invitation *invitation, const struct net_addr *addrs,
                              uint32_t addr_count, struct joining *joining, uint64_t deadline_ns)
 {
-    struct rpc_identity identity = {.cluster = invitation->cluster, .dial.far = true};
+    struct rpc_identity identity = {
+        .cluster = invitation->cluster, .secret = invitation->asker, .dial.far = true};
     char stranger[KEY_TEXT_MAX];
     key_stranger(&invitation->cluster, invitation->print, stranger);
     int result = net_key_get(stranger, &identity.dial.key);

@@ -16,6 +16,7 @@ struct site_invitation {
     uint64_t secret[2];
     uint8_t print[KEY_PRINT_BYTES]; /* of the cluster's authority */
     uint32_t after;                 /* as in wire_site_join_req */
+    uint64_t asker; /* not in the token: who joins sets a secret, the same each time that he asks */
 };
 /* Let one other cluster join, within SITE_INVITED_NS. After a failover, it takes the place of the
  * site that is gone (X4 of map/site.c). -EEXIST: there is another site;
@@ -25,7 +26,7 @@ may_yield must_check int site_invite(struct map_client *map, uint64_t deadline_n
 /* The site that has joined cannot do so again (X5 in map/site.c). As map_client_set_site. */
 may_yield must_check int site_end_invitation(struct map_client *map, uint64_t deadline_ns);
 /* Make the client's cluster the other site of the one that has invited it, and which is reached at
- * these addresses (1 to MAP_SITE_ADDRS_MAX). May be repeated.
+ * these addresses (1 to MAP_SITE_ADDRS_MAX). May be repeated by the same asker.
  * -ENOTEMPTY: this cluster has files; -EEXIST: it has another site; -EINVAL: it has made the
  * invitation itself; -EACCES: the invitation is wrong or too old; -EALREADY: it was used;
  * -EKEYREJECTED: another cluster is at that address; -ENOSPC; errors of connecting. */

@@ -175,12 +175,16 @@ enum wire_site_rest site_rest(const struct site *site)
 
 /* ---- a new site ------------------------------------------------------------------------------ */
 
+/* The first half of the invitation's hash stands for its secret. Who joins replaces the second by
+ * his session, so that nobody else may ask again (X5 in map/site.c). */
+enum { ASKER_AT = KEY_PRINT_BYTES / 2 };
+
 static bool knows_secret(const struct map_site_settings *settings,
                          const struct wire_site_join_req *req)
 {
     uint8_t hash[KEY_PRINT_BYTES];
     key_hash(req->secret, sizeof req->secret, hash);
-    return memcmp(hash, settings->invitation, sizeof hash) == 0;
+    return memcmp(hash, settings->invitation, ASKER_AT) == 0;
 }
 
 /* The former key goes first: while the map names it, it is good for nothing but the line. */
@@ -208,7 +212,7 @@ static may_yield int replace_key(struct site *site, struct map_site_settings *se
 }
 
 static may_yield int admit_site(struct site *site, const struct wire_site_join_req *req,
-                                char key[KEY_TEXT_MAX], uint32_t *ret_number)
+                                uint64_t session, char key[KEY_TEXT_MAX], uint32_t *ret_number)
 {
     const uint64_t deadline_ns = env_now_ns() + SITE_ADMIN_NS;
     const struct map_view *view = map_client_view(site->options.map);
@@ -224,6 +228,8 @@ static may_yield int admit_site(struct site *site, const struct wire_site_join_r
         return -EALREADY;
     if (site_wall_ns(site) >= settings.invited_ns) /* also if it was ended: X5 in map/site.c */
         return -EACCES;
+    if (again && memcmp(settings.invitation + ASKER_AT, &session, sizeof session) != 0)
+        return -EALREADY;
     const uint64_t number = MAX((uint64_t)settings.last_number + !again, req->last_number + 1ull);
     if (number > MAP_SITE_NUMBER_MAX)
         return -ENOSPC;
@@ -232,6 +238,7 @@ static may_yield int admit_site(struct site *site, const struct wire_site_join_r
         return result;
     settings.state = MAP_SITE_PAIRED;
     settings.peer = req->cluster;
+    memcpy(settings.invitation + ASKER_AT, &session, sizeof session);
     settings.last_number = (uint16_t)number;
     settings.addr_count = 0;
     *ret_number = (uint32_t)number;
@@ -244,7 +251,7 @@ static may_yield void serve_join(void *service, struct rpc_request *request)
     struct wire_site_join_rep reply = {0};
     char key[KEY_TEXT_MAX];
     fiber_mutex_lock(&site->join_mutex);
-    int result = admit_site(site, request->body, key, &reply.number);
+    int result = admit_site(site, request->body, request->peer_session, key, &reply.number);
     fiber_mutex_unlock(&site->join_mutex);
     rpc_reply(request, result == -ESTALE ? -ERR_BUSY : result, &reply,
               slice_of(key, result == 0 ? strlen(key) : 0), (struct buf_slice){0});

@@ -112,7 +112,7 @@ void fuzz_token_make(void)
     assert(result == 0);
     join_token_print(&token, text);
     fuzz_keep("token", text, strlen(text));
-    site_token_print(&(struct site_invitation){{{1, 2, 3}}, {4, 5}, {6, 7}, 8}, text);
+    site_token_print(&(struct site_invitation){{{1, 2, 3}}, {4, 5}, {6, 7}, 8, 0}, text);
     const char *site = report_text("%s@%s", text, list);
     fuzz_keep("site", site, strlen(site));
     fuzz_keep("addresses", list, strlen(list));

@@ -138,6 +138,7 @@ void pair_join(struct pair *pair, uint32_t inviter)
         return;
     if (pair->clocks_jump && !prolong(pair, client_map(host->mounts[0])))
         return;
+    invitation.asker = ~invitation.secret[0] | 1;
     /* It gives up when no address has answered. An operator tries again then. */
     const uint64_t end_ns = env_now_ns() + ADMIN_NS;
     int result;

@@ -44,7 +44,7 @@ static may_yield int ask_to_join(struct pair *pair, const struct site_invitation
         .secret = {invitation->secret[0], invitation->secret[1]},
         .after = invitation->after};
     struct rpc_call call = {.type = RPC_SITE_JOIN, .body = &req};
-    struct rpc_identity identity = {0};
+    struct rpc_identity identity = {.secret = invitation->asker};
     char stranger[KEY_TEXT_MAX];
     struct net_addr addr;
     key_stranger(&invitation->cluster, invitation->print, stranger);
@@ -56,12 +56,13 @@ static may_yield int ask_to_join(struct pair *pair, const struct site_invitation
         call.deadline_ns = env_now_ns() + ADMIN_NS;
         (void)rpc_call(rpc, &addr, &call);
         rpc_call_fini(&call);
-    } while (call.status == -ERR_BUSY);
+    } while (call.status == -ERR_BUSY || call.status == -ERR_CONN_LOST); /* to his older one */
     pair_hold(pair, NS_PER_S);
     return call.status;
 }
 
-/* Who has lost the answer may ask again. Who has lost the key by an administrator may not. */
+/* Who has lost the answer may ask again, and nobody else. Who has lost the key by an administrator
+ * may not. */
 static may_yield void revoked_stays_out(struct pair *pair)
 {
     struct client *client = pair->sites[0]->mounts[0];
@@ -69,8 +70,12 @@ static may_yield void revoked_stays_out(struct pair *pair)
     struct site_invitation invitation;
     if (!PAIR_CHECK(pair, site_invite(map, env_now_ns() + ADMIN_NS, &invitation)))
         return;
+    struct site_invitation stolen = invitation;
+    invitation.asker = 1;
+    stolen.asker = 2;
     for (uint32_t i = 0; i < 3; i++)
         PAIR_CHECK(pair, ask_to_join(pair, &invitation));
+    PAIR_EXPECT(pair, ask_to_join(pair, &stolen) == -EALREADY);
     PAIR_CHECK(pair,
                map_client_revoke_key(map, inviter_settings(pair)->key, env_now_ns() + ADMIN_NS));
     PAIR_EXPECT(pair, ask_to_join(pair, &invitation) == -EACCES);
@@ -108,6 +113,7 @@ static may_yield void join_at_a_node_in_trouble(struct pair *pair,
     cut_from_last(pair, true, true);
     if (!PAIR_CHECK(pair, site_invite(map, env_now_ns() + ADMIN_NS, invitation)))
         return;
+    invitation->asker = 3;
     fiber_spawn("trouble", trouble_fiber, pair);
     PAIR_CHECK(pair,
                site_join(pair->sites[1]->mounts[0], invitation, &addr, 1, env_now_ns() + ADMIN_NS));
