@@ -322,7 +322,7 @@ static const struct command commands[] = {
      "If systemd runs and ClaudeFS is installed, the server is a service, and starts at boot.",
      "claudefs init /dev/nvme1n1", init_options, 0, 1, command_init},
     {"join", "TOKEN [DEVICE]", "Make this machine a server of a cluster that runs",
-     "claudefs node add prints the token, which is good for ten minutes.",
+     "claudefs node add prints a token for ten minutes. TOKEN - reads it from standard input.",
      "claudefs join cfs1.TOKEN /dev/nvme1n1", join_options, 1, 2, command_join},
     {"uninstall", "", "Remove this machine's server, its data, mounts and keys",
      "It shows what will go, and asks. It refuses a server that its cluster still needs: drain it\n"

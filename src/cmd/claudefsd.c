@@ -297,7 +297,7 @@ static int join(const struct command_line *line, struct server *server)
                              .host = server->options.host,
                              .reactors = server->reactors};
     uint32_t node;
-    if (join_token_parse(command_value(line, "join"), &token) < 0)
+    if (join_token_parse(command_take_secret(command_value(line, "join")), &token) < 0)
         return report_error(
             EX_USAGE, &(struct report){.what = "--join has no token",
                                        .effect = "nothing was written",
@@ -438,7 +438,8 @@ static const struct command_option options[] = {
      "with --format: file data is not encrypted on the network, only protected against changes "
      "(the same on every node)"},
     {"join", 0, "TOKEN",
-     "become a node of a running cluster (token: claudefs node add), and serve"},
+     "become a node of a running cluster (token: claudefs node add; -: read it from standard "
+     "input), and serve"},
     {"listen", 0, "ADDR,...",
      "with --join: HOST:PORT to serve at (default: chosen); with a second link: "
      "HOST:PORT,HOST:PORT"},

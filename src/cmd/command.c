@@ -8,9 +8,12 @@
 #include <string.h>
 #include <sysexits.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "cmd/report.h"
+
+enum { SECRET_BYTES_MAX = 4096 };
 
 static const struct command_option no_options[] = {{NULL, 0, NULL, NULL}};
 
@@ -195,6 +198,22 @@ const char *command_value(const struct command_line *line, const char *name)
 bool command_flag(const struct command_line *line, const char *name)
 {
     return command_value(line, name) != NULL;
+}
+
+char *command_take_secret(const char *word)
+{
+    static char secret[SECRET_BYTES_MAX];
+    if (strcmp(word, "-") != 0) {
+        (void)snprintf(secret, sizeof secret, "%s", word);
+        memset((char *)(uintptr_t)word, 'x', strlen(word)); /* argv is not constant */
+        return secret;
+    }
+    if (isatty(STDIN_FILENO))
+        fputs("token: ", stderr);
+    if (!fgets(secret, sizeof secret, stdin))
+        secret[0] = '\0';
+    secret[strcspn(secret, " \t\r\n")] = '\0';
+    return secret;
 }
 
 /* min and max: as the user would write them. */

@@ -55,6 +55,10 @@ bool command_takes_path(const struct command_line *line, int place);
 /* The value of an option: NULL if it was not given, "" for a flag. */
 const char *command_value(const struct command_line *line, const char *name);
 bool command_flag(const struct command_line *line, const char *name);
+/* A word of the command line that is a secret; for "-", a line of standard input. The word is
+ * overwritten, since all users can read the arguments of a process. The copy lasts until the next
+ * call. */
+char *command_take_secret(const char *word);
 /* A number between min and max, or a size ("8G", "512M", binary units). False after having told
  * the user what is wrong with it. Untouched if the option was not given. */
 must_check bool command_number(const struct command_line *line, const char *name, uint64_t min,

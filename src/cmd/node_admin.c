@@ -261,7 +261,8 @@ int command_node_add(const struct command_line *line)
            "  claudefs join %s /dev/DISK\n\n"
            "it registers itself, formats the disk and serves; replicas move there by themselves\n"
            "(claudefs node list shows them). The token is good for one server\n"
-           "and ten minutes. Keep it to yourself.\n",
+           "and ten minutes. Keep it to yourself: on a machine with other users, write -\n"
+           "in its place, and paste it when asked.\n",
            text);
     return EX_OK;
 }

@@ -439,7 +439,7 @@ int command_join(const struct command_line *line)
     struct join_token token;
     const struct place place = wanted_place(line);
     uint32_t node;
-    if (join_token_parse(line->arguments[0], &token) < 0)
+    if (join_token_parse(command_take_secret(line->arguments[0]), &token) < 0)
         return report_error(
             EX_USAGE, &(struct report){.what = "this is no token",
                                        .effect = "nothing was changed",

@@ -211,6 +211,7 @@ static may_yield int act_join(struct file_job *job)
 
 int command_site_join(const struct command_line *line)
 {
+    line->arguments[0] = command_take_secret(line->arguments[0]);
     return file_job_run(line, act_join);
 }
 

@@ -12,7 +12,7 @@
  "claudefs site invite, on the other site, prints the argument. The servers of this site call\n"
  "those addresses, so only the other site needs an open port. Write other addresses, up to 8,\n"
  "if a gateway lies between the two. If users have other numbers here, run claudefs site set\n"
- "--idmap first.",
+ "--idmap first. The argument - reads TOKEN@ADDR from standard input, unseen by other users.",
  "claudefs site join cfsite1.0123...@192.0.2.1:7400", session_options, 1, 1, command_site_join},
 {"site status", "", "Show the line to the other site, and what waits to travel",
  "For each volume and way: the bytes that wait, and for how long the oldest change has waited.\n"

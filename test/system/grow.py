@@ -2,7 +2,9 @@
 """A cluster grows and shrinks under a mounted tree: a fourth node joins, replicas move there, the
 first node is drained and removed; nothing is lost, and no file is unreadable meanwhile."""
 import os
+import re
 import shutil
+import subprocess
 import time
 
 import cluster
@@ -27,6 +29,22 @@ def spread(demo):
 def at_rest(demo):
     status = demo.status()
     return status["health"] == "ok" and not status["jobs"]
+
+
+def secret_token(demo, disk):
+    """A token does not stay in a server's arguments. It may come from standard input, and is good once."""
+    token = next(word for word in demo.claudefs("node", "add").split() if word.startswith("cfs1."))
+    with subprocess.Popen([CLAUDEFSD, "--disk", disk, "--size", "1G", "--join", token], stdin=subprocess.DEVNULL,
+                          stderr=subprocess.PIPE, text=True) as server:
+        try:
+            check(any("joined as node" in line for line in server.stderr), "a server joins")
+            check(token.split(".")[2] not in cluster.read_text(f"/proc/{server.pid}/cmdline"), "its arguments have no token")
+        finally:
+            server.kill()
+    for argv in ([cluster.CLAUDEFS, "join", "-", "--dir", disk + "-dir"], [CLAUDEFSD, "--disk", disk + "2", "--join", "-"]):
+        done = subprocess.run([*argv, "--size", "1G"], input=token + "\n", capture_output=True, text=True, timeout=60)
+        check(done.returncode != 0 and "the token has been used" in done.stderr, f"a second join: {done.stderr}")
+    wait_for(lambda: re.search("node_add.*EALREADY", cluster.read_text(demo.dir + "/audit")), 10, "the refusal in the audit log")
 
 
 def test():
@@ -63,6 +81,7 @@ def test():
     disk = os.path.join(demo.scratch, "disk")
     text = run(CLAUDEFSD, "--disk", disk, "--size", "1G", "--join", "cfs1.nonsense", ok=(64,))
     check(not os.path.exists(disk) and not text, "a wrong token writes nothing")
+    secret_token(demo, disk)
 
 
 cluster.main(test)

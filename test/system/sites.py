@@ -11,6 +11,7 @@ import os
 import re
 import subprocess
 import tarfile
+import tempfile
 import time
 
 import cluster
@@ -75,7 +76,10 @@ def test_join(a, b, stranger):
     b.write("file", b"")
     b.refuses("has files", "site", "join", token + there)
     os.unlink(b.path("file"))
-    b.join(token, relay)
+    with tempfile.TemporaryFile("w+") as pasted:
+        print(token + there, file=pasted, flush=True)
+        pasted.seek(0)
+        b.claudefs("site", "join", "-", stdin=pasted)
     stranger.refuses("another site has joined", "site", "join", token + there)
     a.refuses("has one already", "site", "invite")
     a.refuses("name them on the other one", "site", "set", "--addresses", "127.0.0.1:1")
