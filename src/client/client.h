@@ -139,7 +139,8 @@ may_yield must_check int client_rename(struct client *client, const struct clien
                                        const struct client_place *from,
                                        const struct client_place *to, uint32_t flags);
 
-/* A path from the root; symbolic links on the way are followed, the last one if follow. -ELOOP. */
+/* A path from the root; symbolic links on the way are followed, the last one if follow. -ELOOP;
+ * -EACCES: also if the last one is refused (path_may_follow). */
 may_yield must_check int client_walk(struct client *client, const struct client_cred *cred,
                                      const char *path, bool follow, struct wire_attr *ret_attr);
 /* The directory of the path's last component, and that component (points into path).

@@ -4,7 +4,7 @@
  * Several plain names in a row go to one server as a WALK, which finds them all (meta/op_walk.c).
  * This file keeps the rules: dots, symbolic links, snapshots. Where a WALK ends early or gets no
  * answer, the remaining names are looked up one by one. */
-#include "client/client_internal.h"
+#include "client/path.h"
 
 #include <string.h>
 #include <sys/stat.h>
@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "client/client_internal.h"
 #include "format/wire_names.h"
 
 enum { PATH_BYTES_MAX = 4096, DEPTH_MAX = 256, PATH_PAGE_BYTES = 64 << 10 };
@@ -25,8 +26,8 @@ struct walk {
     uint32_t depth;
     uint32_t links;
     bool whole[DEPTH_MAX]; /* by depth: all attributes are there, not only inode and kind */
-    bool wants_attr;
-    bool plods;                              /* no more WALK */
+    bool is_whole_path;    /* else it leads to a parent, whose attributes are not wanted */
+    bool plods;            /* no more WALK */
     struct wire_walked found[META_WALK_MAX]; /* by the last WALK */
     uint32_t found_count;
     uint32_t found_used;
@@ -114,7 +115,7 @@ static may_yield int leap(struct walk *walk, uint64_t dir, const char *rest)
     walk->found_attr.ino = 0;
     if (count < 2)
         return 0;
-    const bool wants_attr = walk->wants_attr && !*rest;
+    const bool wants_attr = walk->is_whole_path && !*rest;
     const struct slice way =
         slice_of(walk->target, wants_attr ? before_last : writer_bytes(&names));
     struct meta_call meta = {
@@ -156,6 +157,29 @@ static may_yield int find(struct walk *walk, uint64_t dir, struct slice name,
 
 /* ---- the rules ------------------------------------------------------------------------------- */
 
+static may_yield int rights_of(struct client *client, const struct client_cred *cred, uint64_t ino,
+                               struct wire_attr *ret_attr)
+{
+    struct client_cred passing = *cred;
+    passing.passes = true;
+    return cred->stale_ns ? relaxed_getattr(client, cred, ino, ret_attr)
+                          : client_getattr(client, &passing, ino, ret_attr);
+}
+
+/* A walk may know only number and kind of the two. So their owners are asked for. */
+int path_may_follow(struct client *client, const struct client_cred *cred, uint64_t dir,
+                    uint64_t link)
+{
+    struct wire_attr of_dir, of_link;
+    int result = rights_of(client, cred, dir, &of_dir);
+    if (result < 0 || (of_dir.mode & (S_ISVTX | S_IWOTH)) != (S_ISVTX | S_IWOTH))
+        return result;
+    result = rights_of(client, cred, link, &of_link);
+    if (result < 0)
+        return result;
+    return of_link.uid == cred->uid || of_link.uid == of_dir.uid ? 0 : -EACCES;
+}
+
 /* One component. *ret_restart: a link was put in front, start over with walk->rest. */
 static may_yield int step(struct walk *walk, struct slice name, const char *after, bool follow,
                           bool *ret_restart)
@@ -178,7 +202,9 @@ static may_yield int step(struct walk *walk, struct slice name, const char *afte
     if (S_ISLNK(attr.mode) && (!last || follow)) {
         *ret_restart = true;
         walk->found_used = walk->found_count;
-        return put_link_in_front(walk, after, &attr);
+        if (last && walk->is_whole_path)
+            result = path_may_follow(walk->client, walk->cred, here->ino, attr.ino);
+        return result < 0 ? result : put_link_in_front(walk, after, &attr);
     }
     if (walk->depth == DEPTH_MAX)
         return -ENAMETOOLONG;
@@ -226,7 +252,7 @@ static may_yield int walk_exact(struct walk *walk, bool follow)
     struct wire_attr *last = &walk->stack[walk->depth - 1];
     const bool is_shard = (last->flags & ATTR_SPLIT) && !(cred && cred->passes);
     walk->cred = cred;
-    if (result == 0 && walk->wants_attr && (is_shard || !walk->whole[walk->depth - 1]))
+    if (result == 0 && walk->is_whole_path && (is_shard || !walk->whole[walk->depth - 1]))
         result = client_getattr(walk->client, walk->cred, last->ino, last);
     return result;
 }
@@ -242,9 +268,9 @@ static void walk_begin(struct walk *walk, const char *path, bool plods)
     walk->found_count = walk->found_used = 0;
 }
 
-/* Without wants_attr, only inode and kind are sure to be there. */
+/* Without is_whole_path, only inode and kind are sure to be there. */
 static may_yield int walk_path(struct client *client, const struct client_cred *cred,
-                               const char *path, bool follow, bool wants_attr,
+                               const char *path, bool follow, bool is_whole_path,
                                struct wire_attr *ret_attr)
 {
     if (strlen(path) >= PATH_BYTES_MAX)
@@ -253,7 +279,7 @@ static may_yield int walk_path(struct client *client, const struct client_cred *
     struct walk *walk = mem_alloc(sizeof *walk); /* too large for a stack, and slow to clear */
     walk->client = client;
     walk->cred = cred;
-    walk->wants_attr = wants_attr;
+    walk->is_whole_path = is_whole_path;
     walk_begin(walk, path, stale);
     int result = stale ? walk_stale(walk, follow) : walk_exact(walk, follow);
     if (result == -ESTALE && !stale) { /* it was removed since: what does the name say now? */

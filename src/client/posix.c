@@ -23,6 +23,7 @@
 
 #include "base/mem.h"
 #include "client/client_internal.h"
+#include "client/path.h"
 #include "map/rights.h"
 
 enum { PATH_BYTES_MAX = 4096, OPEN_TRIES = 64 };
@@ -167,7 +168,9 @@ static may_yield int follow_link(struct opening *open, const struct client_place
                                  uint64_t link)
 {
     uint32_t bytes;
-    int result = client_readlink(open->client, &open->cred, link, open->target, &bytes);
+    int result = path_may_follow(open->client, &open->cred, place->dir, link);
+    if (result == 0)
+        result = client_readlink(open->client, &open->cred, link, open->target, &bytes);
     if (result < 0)
         return result;
     size_t at = open->target[0] == '/' ? 0 : (size_t)((const char *)place->name.data - open->path);

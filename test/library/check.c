@@ -63,13 +63,14 @@ int main(int argc, char **argv)
         const char *name;
         void (*run)(void);
     } cases[] = {
-        {"paths", case_paths},     {"files", case_files},         {"attributes", case_attributes},
-        {"listing", case_listing}, {"arguments", case_arguments}, {"ring", case_ring},
-        {"threads", case_threads}, {"growth", case_growth},       {"mapped", case_mapped},
-        {"locks", case_locks},     {"users", case_users},         {"failure", case_failure},
-        {"guest", case_guest},     {"fork", case_fork},           {"exit", case_exit},
-        {"lanes", case_lanes},     {"extremes", case_extremes},   {"privileges", case_privileges},
-        {"search", case_search},   {"first", case_first},         {"ends", case_ends},
+        {"paths", case_paths},       {"files", case_files},         {"attributes", case_attributes},
+        {"listing", case_listing},   {"arguments", case_arguments}, {"ring", case_ring},
+        {"threads", case_threads},   {"growth", case_growth},       {"mapped", case_mapped},
+        {"locks", case_locks},       {"users", case_users},         {"failure", case_failure},
+        {"guest", case_guest},       {"fork", case_fork},           {"exit", case_exit},
+        {"lanes", case_lanes},       {"extremes", case_extremes},   {"privileges", case_privileges},
+        {"search", case_search},     {"first", case_first},         {"ends", case_ends},
+        {"symlinks", case_symlinks},
     };
     char name[64];
     size_t index = 0;

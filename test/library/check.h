@@ -56,6 +56,7 @@ void case_exit(void);
 void case_ends(void);
 void case_first(void);
 void case_search(void);
+void case_symlinks(void);
 void case_privileges(void);
 
 #endif

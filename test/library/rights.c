@@ -101,3 +101,53 @@ void case_search(void)
     IS(entry.stat.size, 4);
     OK(cfs_disconnect(guest));
 }
+
+/* ---- links in a directory like /tmp ---------------------------------------------------------- */
+
+static void refuses_to_follow(struct cfs *follower)
+{
+    static const uint64_t flags[] = {O_RDONLY, O_RDONLY | CFS_O_STALE, O_WRONLY | O_TRUNC,
+                                     O_WRONLY | O_CREAT | O_TRUNC};
+    struct cfs_stat stat;
+    for (size_t i = 0; i < 2 * COUNT(flags); i++) { /* the second time, names are remembered */
+        IS(cfs_open(follower, "a/tmp/out", flags[i / 2], 0600), -EACCES);
+        IS(cfs_open(follower, "chain", flags[i / 2], 0600), -EACCES);
+    }
+    IS(cfs_open(follower, "a/tmp/dangling", O_WRONLY | O_CREAT, 0600), -EACCES);
+    IS(cfs_chmod(follower, "a/tmp/out", 0777), -EACCES);
+    IS(cfs_stat(follower, "a/tmp/up/", &stat), -EACCES);
+    OK(cfs_lstat(follower, "a/tmp/out", &stat));
+    OK(cfs_stat(follower, "a/tmp/up/secret", &stat)); /* only the end of a path is judged */
+    IS(stat.size, 4);
+    OK(cfs_close(follower, OK(cfs_open(follower, "a/tmp/up/secret", O_CREAT, 0600))));
+}
+
+static void follows(struct cfs *follower)
+{
+    OK(cfs_close(follower, OK(cfs_open(follower, "a/tmp/out", O_RDONLY, 0))));
+    OK(cfs_close(follower, OK(cfs_open(follower, "a/tmp/out", O_CREAT, 0600))));
+}
+
+/* As Linux with fs.protected_symlinks=1. */
+void case_symlinks(void)
+{
+    struct cfs *guest = connect_guest();
+    put_file("secret", "text", 0644);
+    OK(cfs_mkdir(fs, "a", 0755));
+    OK(cfs_mkdir(fs, "a/tmp", 0755));
+    OK(cfs_chmod(fs, "a/tmp", 01777));
+    OK(cfs_symlink(fs, "a/tmp/out", "chain"));
+    OK(cfs_symlink(guest, "/secret", "a/tmp/out"));
+    OK(cfs_symlink(guest, "/new", "a/tmp/dangling"));
+    OK(cfs_symlink(guest, "../..", "a/tmp/up"));
+    refuses_to_follow(fs);
+    follows(guest);
+    OK(cfs_chmod(fs, "a/tmp", 0777));
+    follows(fs);
+    OK(cfs_chmod(fs, "a/tmp", 01775));
+    follows(fs);
+    OK(cfs_chmod(fs, "a/tmp", 01777));
+    OK(chown("a/tmp", GUEST, GUEST));
+    follows(fs);
+    OK(cfs_disconnect(guest));
+}
