@@ -68,6 +68,7 @@ static struct {
     struct lib_event changed; /* a state, visitors, forking or busy */
     struct list all;
     uint32_t busy; /* threads of connections that do not stand still */
+    uint32_t life;
     bool forking;
     bool exiting;
     bool exit_hooked;
@@ -92,6 +93,11 @@ void lib_unlock(void)
 }
 
 /* ---- under the lock -------------------------------------------------------------------------- */
+
+uint32_t lib_life(void)
+{
+    return process.life;
+}
 
 int lib_wait(struct lib_event *event, const struct timespec *monotonic_deadline)
 {
@@ -464,9 +470,9 @@ static void after_fork_child(void)
         fs->reactor = NULL;
         fs->bell = -1;
         fs->state = LIB_OFF;
-        fs->life++;
         fs->visitors = fs->rings = 0;
     }
+    process.life++;
     process.forking = false;
     lib_unlock();
     pthread_setcancelstate(state, &state);

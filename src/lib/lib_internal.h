@@ -33,7 +33,6 @@ struct cfs {
     /* Under the lock. */
     struct list link; /* all connections */
     enum lib_state state;
-    uint32_t life;     /* grows in the child of each fork */
     uint32_t visitors; /* threads between lib_enter and lib_leave */
     uint32_t rings;
     struct list calls;    /* for the reactor */
@@ -111,6 +110,8 @@ struct lib_call {
 /* The one lock of the process. */
 void lib_lock(void);
 void lib_unlock(void);
+/* Under the lock. It grows in the child of each fork. */
+uint32_t lib_life(void);
 /* Under the lock. lib_wait releases it until the next lib_wake, or for a shorter time. 0 or
  * -ETIMEDOUT. */
 int lib_wait(struct lib_event *event, const struct timespec *monotonic_deadline);

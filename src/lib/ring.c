@@ -10,7 +10,8 @@
  * R3. The bytes of a request without a registered buffer are copied by the program's threads: of a
  *     write by the one that submits it, of a read by the one that reaps it (B3 in bridge.c). So are
  *     those in a GPU, unless a fabric has put them there.
- * R4. A ring belongs to one life of its connection. In the child of a fork it can only be freed.
+ * R4. A ring belongs to one life of the process. In the child of a fork it can only be freed.
+ *     Its connection may be gone there.
  * R5. A connection does not begin to end while it has a ring, unless the program exits. A ring is
  *     not freed while a thread waits in it.
  *
@@ -53,7 +54,7 @@ static int ring_lock(const struct cfs_ring *ring, int *ret_cancel_state)
     if (!ring || lib_is_reactor())
         return ring ? -EDEADLK : -EINVAL;
     lib_lock();
-    if (ring->life != ring->fs->life) { /* R4 */
+    if (ring->life != lib_life()) { /* R4 */
         lib_unlock();
         return -ENOTCONN;
     }
@@ -115,7 +116,7 @@ int cfs_ring_new(struct cfs *fs, uint32_t entries, uint32_t flags, struct cfs_ri
     for (uint32_t i = 0; i < entries; i++)
         list_push_back(&ring->free, &ring->slots[i].call.link);
     lib_lock();
-    ring->life = fs->life;
+    ring->life = lib_life();
     result = fs->state == LIB_UP ? 0 : -ENOTCONN; /* R5 */
     fs->rings += result == 0;
     lib_unlock();

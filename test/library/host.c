@@ -154,6 +154,20 @@ static void worker(int parents_fd, struct cfs_ring *ring, int ring_fd, int numbe
     exit(0);
 }
 
+/* The parent's ring does not keep a child from ending the connection. It stays what it was. */
+static void leaver(struct cfs_ring *ring)
+{
+    const size_t bytes = malloc_usable_size(fs);
+    OK(cfs_disconnect(fs));
+    void *volatile reused = malloc(bytes); /* as a program would, that goes on */
+    TRUE(reused);
+    explicit_bzero(reused, bytes);
+    IS(cfs_ring_fd(ring), -ENOTCONN);
+    OK(cfs_ring_free(ring));
+    free(reused);
+    exit(0);
+}
+
 void case_fork(void)
 {
     struct cfs_ring *ring;
@@ -168,8 +182,10 @@ void case_fork(void)
         IS(pthread_create(&threads[1], NULL, keep_connecting, NULL), 0);
     while (!reading)
         usleep(1000);
-    for (int i = 0; i < 8; i++) {
+    for (int i = 0; i < 9; i++) {
         pid_t pid = OK(fork());
+        if (pid == 0 && i == 8)
+            leaver(ring);
         if (pid == 0)
             worker(fd, ring, ring_fd, i);
         reap_child(pid);
