@@ -17,6 +17,7 @@
  * program's own, is taken for the old file until the kernel has released that. A bad pointer ends
  * in SIGSEGV instead of EFAULT. docs/fast.md has more. */
 #include <dirent.h>
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -31,11 +32,6 @@
 #define EXPORT(name, function)                                                                     \
     extern __typeof__(function) export_##name __asm__(#name)                                       \
         __attribute__((alias(#function), visibility("default")))
-#define NEXT(name, type)                                                                           \
-    ({                                                                                             \
-        static void *_Atomic slot;                                                                 \
-        (type) preload_next(&slot, name);                                                          \
-    })
 
 /* ---- reads and writes ------------------------------------------------------------------------ */
 
@@ -259,8 +255,8 @@ static long own_syscall(long number, ...)
 #undef X
     if (effect)
         effect(&words);
-    const long result =
-        NEXT("syscall", syscall_fn)(number, words.a, words.b, words.c, words.d, words.e, words.f);
+    const syscall_fn next = (syscall_fn)preload_next(&preload.next_syscall, "syscall");
+    const long result = next(number, words.a, words.b, words.c, words.d, words.e, words.f);
     if (effect)
         effect(&words);
     return result;
@@ -279,33 +275,41 @@ static long close_stream(any_fn next, FILE *stream, const struct words *words)
     return result;
 }
 
-#define STREAM(name, which)                                                                        \
+#define STREAMS(X) X(fclose, a) X(pclose, a) X(endmntent, a) X(freopen, c) X(freopen64, c)
+#define X(name, which)                                                                             \
+    static void *_Atomic next_##name;                                                              \
     static long own_##name(long a, long b, long c)                                                 \
     {                                                                                              \
-        return close_stream(NEXT(#name, any_fn), (FILE *)which, &(struct words){a, b, c, .d = 0}); \
+        return close_stream((any_fn)preload_next(&next_##name, #name), (FILE *)which,              \
+                            &(struct words){a, b, c, .d = 0});                                     \
     }                                                                                              \
-    EXPORT(name, own_##name)
-STREAM(fclose, a);
-STREAM(pclose, a);
-STREAM(endmntent, a);
-STREAM(freopen, c);
-STREAM(freopen64, c);
+    EXPORT(name, own_##name);
+STREAMS(X)
+#undef X
+
+static void *_Atomic next_closedir;
 
 static int own_closedir(DIR *dir)
 {
     const struct words fd = {.a = dir ? dirfd(dir) : -1};
     closes_one(&fd);
-    const int result = NEXT("closedir", int (*)(DIR *))(dir);
+    const int result = ((int (*)(DIR *))preload_next(&next_closedir, "closedir"))(dir);
     closes_one(&fd);
     return result;
 }
 EXPORT(closedir, own_closedir);
 
-/* dlsym(3) takes locks. These may come first in a signal handler, or in the child of a fork. */
+/* dlsym(3) waits for a thread that is in dlopen(3), and erases what dlerror(3) has to say. So all
+ * are looked up here. Only constructors that run before this one look one up by themselves. */
 __attribute__((constructor)) static void find_next(void)
 {
     (void)NEXT_IO(read), (void)NEXT_IO(pread64), (void)NEXT_IO(write), (void)NEXT_IO(pwrite64);
-#define X(name, effect) (void)preload_next(&next_##name, #name);
+    (void)preload_next(&preload.next_syscall, "syscall");
+    (void)preload_next(&next_closedir, "closedir");
+#define X(name, unused) (void)preload_next(&next_##name, #name);
     EFFECTS(X)
+    LIBRARY_EFFECTS(X)
+    STREAMS(X)
 #undef X
+    (void)dlerror(); /* an older C library lacks some */
 }

@@ -31,6 +31,7 @@ struct preload {
     bool counts;
     bool is_eager;
     pid_t pid;
+    void *_Atomic next_syscall;
     atomic_ulong counted[COUNTS];
 };
 extern struct preload preload;

@@ -35,8 +35,7 @@ void *preload_next(void *_Atomic *slot, const char *name)
 
 long preload_call_with(const long words[7])
 {
-    static void *_Atomic slot;
-    long (*next)(long, ...) = (long (*)(long, ...))preload_next(&slot, "syscall");
+    long (*next)(long, ...) = (long (*)(long, ...))preload_next(&preload.next_syscall, "syscall");
     const int before = errno;
     long result = next(words[0], words[1], words[2], words[3], words[4], words[5], words[6]);
     result = result == -1 ? -errno : result;
