@@ -211,14 +211,21 @@ static ssize_t ask_kernel(struct file *file, const struct io *io, uint64_t offse
 
 /* ---- the offset ------------------------------------------------------------------------------ */
 
-/* What was not used of the range is given back. All who share the offset meanwhile find the end of
- * the file, and give theirs back, too. */
-static ssize_t transfer(struct file *file, const struct io *io)
+/* False: the descriptor cannot seek. It was closed unseen, and may be a socket by now. */
+static bool take_range(const struct io *io, uint64_t *ret_offset)
 {
     const long end = io->at_offset ? 0 : preload_call(SYS_lseek, io->fd, (long)io->bytes, SEEK_CUR);
     if (end < 0)
-        return end;
-    const uint64_t offset = io->at_offset ? (uint64_t)io->offset : (uint64_t)end - io->bytes;
+        files_forget((unsigned)io->fd, (unsigned)io->fd);
+    else
+        *ret_offset = io->at_offset ? (uint64_t)io->offset : (uint64_t)end - io->bytes;
+    return end >= 0;
+}
+
+/* What was not used of the range is given back. All who share the offset meanwhile find the end of
+ * the file, and give theirs back, too. */
+static ssize_t transfer(struct file *file, const struct io *io, uint64_t offset)
+{
     ssize_t result = serve(file, io, offset);
     if (result < 0)
         result = ask_kernel(file, io, offset);
@@ -238,18 +245,19 @@ ssize_t preload_io(const struct io *io)
 {
     const bool is_small = io->bytes > 0 && io->bytes <= SHARE_IO_MAX && io->data;
     struct file *file = NULL;
+    uint64_t offset;
     if (is_small && GUESS(preload.is_on)) {
         pthread_testcancel();
         file = file_get(io->fd);
     }
     if (file && !board_lives(file->board))
         files_forget((unsigned)io->fd, (unsigned)io->fd); /* the next daemon is asked soon */
-    if (!file || !is_ours(file, io)) {
+    if (!file || !is_ours(file, io) || !take_range(io, &offset)) {
         file_put(file);
         preload_count(io->writes ? COUNT_WRITES_KERNEL : COUNT_READS_KERNEL);
         return io->kernel(io->fd, io->data, io->bytes, io->offset);
     }
-    const ssize_t result = transfer(file, io);
+    const ssize_t result = transfer(file, io, offset);
     file_put(file);
     if (result < 0)
         errno = (int)-result;
