@@ -3,12 +3,14 @@
 #include "cmd/run.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sysexits.h>
 #include <unistd.h>
 
 #include "cmd/report.h"
+#include "format/share.h"
 #include <cmd/version.h> /* made by meson.build */
 
 #define LIBRARY "libclaudefs-preload.so"
@@ -27,6 +29,17 @@ static const char *find_library(void)
     free(self);
     free(found);
     return path;
+}
+
+static void note_filters(void)
+{
+    char status[SHARE_STATUS_BYTES];
+    const int fd = open(SHARE_STATUS_PATH, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    const long filters = share_filters(status, read(fd, status, sizeof status));
+    close(fd);
+    setenv(SHARE_FILTERS_VARIABLE, report_text("%ld", filters), 1);
 }
 
 int command_run_program(const struct command_line *line)
@@ -48,6 +61,7 @@ int command_run_program(const struct command_line *line)
                1);
     if (command_flag(line, "stats"))
         setenv("CLAUDEFS_PRELOAD_STATS", "1", 1);
+    note_filters();
     execvp(line->arguments[0], line->arguments);
     const int error = errno;
     return report_error(error == ENOENT ? EXIT_NOT_FOUND : EXIT_CANNOT_RUN,

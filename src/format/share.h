@@ -6,6 +6,8 @@
  * (theory in front/fuse/share.c). Nothing here is a pointer, and all sizes are fixed, so it may be
  * mapped at any address. Times are of CLOCK_MONOTONIC. */
 
+#include <stdlib.h>
+#include <string.h>
 #include <sys/ioctl.h>
 
 #include "base/defs.h"
@@ -133,5 +135,23 @@ struct share_watch {
 };
 FORMAT_SIZE(struct share_watch, 8 + SHARE_PATH_MAX + 88 + 8 * SHARE_MARKS_MAX);
 #define SHARE_WATCH _IOWR(0xcf, 3, struct share_watch)
+
+/* A filter of seccomp outlasts an exec, and may kill a program for the calls that attach. `claudefs
+ * run` puts the number of its own filters into this variable. They are a container's, say. */
+#define SHARE_FILTERS_VARIABLE "CLAUDEFS_PRELOAD_FILTERS"
+#define SHARE_STATUS_PATH      "/proc/self/status"
+enum { SHARE_STATUS_BYTES = 16 << 10 };
+
+/* That number, from the result of one read of the file. -1: it cannot be told. Linux before 5.9
+ * says only whether there are any. */
+static inline long share_filters(char status[SHARE_STATUS_BYTES], long bytes)
+{
+    if (bytes <= 0 || bytes >= SHARE_STATUS_BYTES)
+        return -1;
+    status[bytes] = '\0';
+    const char *line = strstr(status, "\nSeccomp_filters:");
+    line = line ? line : strstr(status, "\nSeccomp:");
+    return line ? strtol(strchr(line, ':') + 1, NULL, 10) : 0;
+}
 
 #endif

@@ -61,6 +61,21 @@ static bool is_set(const char *name)
     return value && *value && strcmp(value, "0") != 0;
 }
 
+/* It makes only calls that the loader has just made, so no filter kills it. */
+static bool has_new_filter(void)
+{
+    static char status[SHARE_STATUS_BYTES];
+    const char *known = getenv(SHARE_FILTERS_VARIABLE);
+    const long fd =
+        preload_call(SYS_openat, AT_FDCWD, (long)SHARE_STATUS_PATH, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return true;
+    const long filters =
+        share_filters(status, preload_call(SYS_read, fd, (long)status, sizeof status));
+    (void)preload_call(SYS_close, fd);
+    return filters < 0 || filters > (known ? strtol(known, NULL, 10) : 0);
+}
+
 /* Many programs close their standard error before they end. */
 static struct {
     long fd;
@@ -69,7 +84,7 @@ static struct {
 
 __attribute__((constructor)) static void begin(void)
 {
-    if (getauxval(AT_SECURE) || pthread_atfork(NULL, NULL, in_child) != 0)
+    if (getauxval(AT_SECURE) || has_new_filter() || pthread_atfork(NULL, NULL, in_child) != 0)
         return;
     in_child();
     preload.counts = is_set("CLAUDEFS_PRELOAD_STATS");

@@ -4,16 +4,28 @@
  *     preload_check matrix MOUNTED LOCAL    each way to read or write, across each event
  *     preload_check changes MOUNTED OTHER   each change through OTHER is seen by the next call
  *     preload_check race MOUNTED OTHER      the same for threads that never stop reading
- *     preload_check follow FILE             for each line of input, print the file's first word */
+ *     preload_check follow FILE             for each line of input, print the file's first word
+ *     preload_check loader                  no first call goes to the loader
+ *     preload_check socket FILE             a socket gets the number of a file, unseen
+ *     preload_check confine PROGRAM...      run it under a filter that kills for socket(2)
+ *     preload_check contain PROGRAM...      run it under a filter that allows everything */
+#include <dirent.h>
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
+#include <mntent.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
@@ -242,10 +254,56 @@ static void follow(const char *path)
     }
 }
 
+/* ---- what the program does to itself --------------------------------------------------------- */
+
+/* dlsym waits for a thread that is in dlopen. That it was called shows: it erases the error. */
+static void loader(void)
+{
+    TRUE(!dlopen("/no/such/library", RTLD_NOW));
+    TRUE(syscall(SYS_getpid) > 0 && seteuid(geteuid()) == 0 && closedir(opendir("/")) == 0);
+    TRUE(fclose(freopen("/dev/null", "r", fopen("/dev/null", "r"))) == 0);
+    TRUE(endmntent(setmntent("/dev/null", "r")) == 1 && pclose(popen(":", "r")) == 0);
+    closefrom(1000);
+    TRUE(dlerror());
+}
+
+static void become_socket(const char *path)
+{
+    long (*unseen)(long, ...) =
+        (long (*)(long, ...))dlsym(dlopen("libc.so.6", RTLD_NOW), "syscall");
+    const int fd = make(AT_FDCWD, path, O_RDWR, 1);
+    int pair[2];
+    char byte;
+    TRUE(socketpair(AF_UNIX, SOCK_STREAM, 0, pair) == 0 && read(fd, &byte, 1) == 1);
+    TRUE(unseen(SYS_dup3, pair[0], fd, 0) == fd);
+    TRUE(write(fd, "a", 1) == 1 && read(pair[1], &byte, 1) == 1 && byte == 'a');
+    TRUE(write(pair[1], "b", 1) == 1 && read(fd, &byte, 1) == 1 && byte == 'b');
+}
+
+static void run_filtered(unsigned for_socket, char **argv)
+{
+    struct sock_filter code[] = {
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_socket, 0, 1),
+        BPF_STMT(BPF_RET | BPF_K, for_socket),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+    };
+    const struct sock_fprog filter = {sizeof code / sizeof *code, code};
+    TRUE(prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0);
+    TRUE(prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) == 0 && execvp(*argv, argv) == 0);
+}
+
 int main(int argc, char **argv)
 {
+    TRUE(argc >= 2);
+    if (strcmp(argv[1], "confine") == 0)
+        run_filtered(SECCOMP_RET_KILL_PROCESS, argv + 2);
+    if (strcmp(argv[1], "contain") == 0)
+        run_filtered(SECCOMP_RET_ALLOW, argv + 2);
+    if (argc == 2)
+        return loader(), 0;
     if (argc == 3)
-        return follow(argv[2]), 0;
+        return (*argv[1] == 'f' ? follow : become_socket)(argv[2]), 0;
     TRUE(argc == 4);
     const int one = open(argv[2], O_RDONLY), other = open(argv[3], O_RDONLY);
     TRUE(one >= 0 && other >= 0);

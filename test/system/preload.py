@@ -121,6 +121,26 @@ def command(demo):
     run(CLAUDEFS, "run", "no-such-program", ok=(127,))
 
 
+def loader(_):
+    served(CHECK, "loader")
+
+
+def reused(demo):
+    _, counts = served(CHECK, "socket", folder(demo, "reused") + "/file")
+    check(counts["reads_shared"] + counts["reads_ring"], f"the descriptor was served: {counts}")
+
+
+def filters(demo):
+    """A filter of seccomp outlasts an exec. One that was there before `claudefs run` is a container's."""
+    path = folder(demo, "filters") + "/file"
+    cluster.put(path, b"text")
+    argv = ["dd", f"if={path}", "status=none"]
+    for more in ([], ["env", "-u", "CLAUDEFS_PRELOAD_FILTERS"]):
+        check(served(*more, CHECK, "confine", *argv)[0] == b"text", "a confined program lives")
+    done = subprocess.run([CHECK, "contain", CLAUDEFS, "run", "--stats", *argv], capture_output=True, env=EAGER, timeout=60)
+    check(done.stdout == b"text" and re.search(rb"reads_(shared|ring)=[1-9]", done.stderr), f"a container is served: {done}")
+
+
 def rings(demo):
     with open(f"/proc/{demo.mount_pid()}/maps") as file:
         return len(re.findall("claudefs-(?:ring|window)", file.read()))
@@ -284,7 +304,7 @@ def garbage(demo):
 
 def test():
     demo = cluster.Cluster()
-    for case in (command, matrix, changes, programs, hostile, hidden, garbage, deaths):
+    for case in (command, loader, reused, filters, matrix, changes, programs, hostile, hidden, garbage, deaths):
         if case.__name__ in sys.argv[1:] or not sys.argv[1:]:
             begin = time.monotonic()
             case(demo)
