@@ -5,6 +5,9 @@
  * wants, then the next ones of the groups that have news. It adds what these need on the other
  * site: their new directories, and the heirs of the names that they have lost.
  *
+ * Wants may fill a turn, because offers that need each other have to meet. But the next turn then
+ * takes fewer of them, so they do not starve the feeds. What is left out comes by its feed.
+ *
  * The feeds alone say what is left to do. A memo only saves work: an offer that has not changed is
  * not made again at once, and a file that is being written is left alone for a while. */
 #include "base/hash.h"
@@ -14,6 +17,7 @@
 
 enum {
     LISTED_MAX = SITE_OFFERS_MAX / 2, /* the rest is for what they need */
+    WANTS_FEW = SITE_OFFERS_MAX / 2,  /* these leave room for the feeds */
     MEMOS = 1 << 14,
     BYTES_MAX = SITE_TURN_BYTES_MAX - SITE_WANTS_MAX * 8 - SITE_OFFERS_MAX,
     BUSY_BYTES_PER_S = 200 << 20, /* the two sites compare a file at about this rate */
@@ -40,6 +44,7 @@ struct collector {
     struct feed *feeds; /* by the index of their groups */
     uint32_t feed_count;
     uint32_t next_feed;
+    uint32_t wants_max; /* that the next turn takes */
     struct offers sent;
     bool watched[MAP_NODES_MAX + 1];
     struct memo memos[MEMOS];
@@ -77,6 +82,7 @@ void collector_reset(struct site *site)
     struct collector *collector = site->collector;
     memset(collector->memos, 0, sizeof collector->memos);
     offers_fini(&collector->sent);
+    collector->wants_max = SITE_WANTS_MAX;
     for (uint32_t i = 0; i < collector->feed_count; i++)
         make_due(&collector->feeds[i], env_now_ns());
 }
@@ -351,7 +357,7 @@ static may_yield int list_feeds(struct turn *turn)
     struct collector *collector = turn->site->collector;
     const uint64_t now_ns = env_now_ns();
     int result = 0;
-    turn->first = MIN(turn->inos.count, SITE_OFFERS_MAX / 4u); /* wants do not starve the feeds */
+    turn->first = MIN(turn->inos.count, SITE_OFFERS_MAX / 4u);
     for (uint32_t i = 0; i < collector->feed_count && result == 0; i++) {
         const struct feed *feed = &collector->feeds[collector->next_feed];
         if (turn->inos.count >= LISTED_MAX + turn->first)
@@ -367,13 +373,16 @@ static may_yield int list_feeds(struct turn *turn)
 int collector_collect(struct site *site, const struct ino_set *wants,
                       const struct offers **ret_offers)
 {
-    struct offers *sent = &site->collector->sent;
+    struct collector *collector = site->collector;
+    struct offers *sent = &collector->sent;
+    const uint32_t wanted = MIN(wants->count, collector->wants_max);
     struct turn *turn = mem_zalloc(sizeof *turn);
     turn->site = site;
     offers_fini(sent);
     sent->all = mem_alloc(SITE_OFFERS_MAX * sizeof *sent->all);
-    for (uint32_t i = 0; i < wants->count; i++)
+    for (uint32_t i = 0; i < wanted; i++)
         ask_for(turn, wants->all[i], WHY_WANTED);
+    collector->wants_max = wanted > WANTS_FEW ? WANTS_FEW : SITE_WANTS_MAX;
     int result = list_feeds(turn);
     while (result == 0 && turn->first < turn->inos.count) {
         const uint32_t end = turn->inos.count;

@@ -28,7 +28,7 @@ foreach name : ['clone', 'snapshot']
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 120)
 endforeach
-foreach name : ['levels', 'sites', 'site_applier', 'site_join', 'site_line', 'site_merge', 'site_rules', 'split']
+foreach name : ['levels', 'sites', 'site_applier', 'site_join', 'site_line', 'site_merge', 'site_rules', 'site_share', 'split']
   test('sim-' + name, executable(name + '_test', files(name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
