@@ -8,6 +8,9 @@
  * Wants may fill a turn, because offers that need each other have to meet. But the next turn then
  * takes fewer of them, so they do not starve the feeds. What is left out comes by its feed.
  *
+ * Offers get their bytes in the order in which they were asked for. A cursor goes back to the first
+ * inode that has found no room. So large offers delay what is behind them, but do not starve it.
+ *
  * The feeds alone say what is left to do. A memo only saves work: an offer that has not changed is
  * not made again at once, and a file that is being written is left alone for a while. */
 #include "base/hash.h"
@@ -20,7 +23,8 @@ enum {
     WANTS_FEW = SITE_OFFERS_MAX / 2,  /* these leave room for the feeds */
     MEMOS = 1 << 14,
     BYTES_MAX = SITE_TURN_BYTES_MAX - SITE_WANTS_MAX * 8 - SITE_OFFERS_MAX,
-    BUSY_BYTES_PER_S = 200 << 20, /* the two sites compare a file at about this rate */
+    WANTS_FEW_BYTES = BYTES_MAX / 4, /* these leave room for the largest offer */
+    BUSY_BYTES_PER_S = 200 << 20,    /* the two sites compare a file at about this rate */
     TRIES_MAX = 6,
 };
 #define AGAIN_NS (200 * NS_PER_MS) /* doubles with each try */
@@ -71,10 +75,15 @@ static void make_due(struct feed *feed, uint64_t at_ns)
     feed->due_ns = feed->due_ns ? MIN(feed->due_ns, at_ns) : at_ns;
 }
 
-static void look_again(struct site *site, uint64_t ino, uint64_t at_ns)
+static uint32_t feed_index(const struct site *site, uint64_t ino)
 {
     const struct map_view *view = site_view(site);
-    make_due(&site->collector->feeds[map_view_of_ino(view, ino) - view->groups], at_ns);
+    return (uint32_t)(map_view_of_ino(view, ino) - view->groups);
+}
+
+static void look_again(struct site *site, uint64_t ino, uint64_t at_ns)
+{
+    make_due(&site->collector->feeds[feed_index(site, ino)], at_ns);
 }
 
 void collector_reset(struct site *site)
@@ -194,6 +203,7 @@ struct turn {
     uint8_t whys[SITE_WANTS_MAX];
     uint32_t first; /* and from where on they are read now */
     uint32_t bytes;
+    struct offer offers[SITE_WANTS_MAX]; /* of each; head.ino 0: it has none */
 };
 
 static void ask_for(struct turn *turn, uint64_t ino, enum why why)
@@ -308,20 +318,15 @@ static may_yield int complete(struct turn *turn, struct offer *offer)
 static may_yield int collect_one(void *context, uint32_t index)
 {
     struct turn *turn = context;
-    struct offers *sent = &turn->site->collector->sent;
     const uint64_t ino = turn->inos.all[turn->first + index];
     struct offer offer = {0};
-    int result = turn->bytes < BYTES_MAX
-                     ? read_offer(turn->site, ino, turn->whys[turn->first + index], &offer)
-                     : -ERR_CHANGED;
+    if (turn->bytes > BYTES_MAX)
+        return 0; /* those before it have taken all room */
+    int result = read_offer(turn->site, ino, turn->whys[turn->first + index], &offer);
     if (result == 1 && (result = complete(turn, &offer)) == 0) {
-        const uint32_t bytes = offer_bytes(&offer);
-        turn->bytes = MIN(turn->bytes + bytes, BYTES_MAX + 1u);
-        if (turn->bytes <= BYTES_MAX) {
-            sent->all[sent->count++] = offer;
-            return 0;
-        }
-        result = -ERR_CHANGED;
+        turn->bytes += offer_bytes(&offer);
+        turn->offers[turn->first + index] = offer;
+        return 0;
     }
     offer_fini(&offer);
     if (result < 0)
@@ -370,6 +375,45 @@ static may_yield int list_feeds(struct turn *turn)
     return result;
 }
 
+/* The inodes from `end` on have found no room, and that one was listed or wanted. The next turn
+ * begins with a feed that has had no offer in this one. */
+static void go_back(struct turn *turn, uint32_t end)
+{
+    struct site *site = turn->site;
+    struct collector *collector = site->collector;
+    uint32_t want_bytes = 0;
+    for (uint32_t i = turn->inos.count; i-- > end;) {
+        if (turn->whys[i] == WHY_LISTED) {
+            collector->next_feed = feed_index(site, turn->inos.all[i]);
+            collector->feeds[collector->next_feed].cursor = turn->inos.all[i];
+        }
+    }
+    for (uint32_t i = 0; i < end; i++) {
+        if (turn->whys[i] == WHY_LISTED)
+            collector->next_feed =
+                (feed_index(site, turn->inos.all[i]) + 1) % collector->feed_count;
+        else if (turn->offers[i].head.ino != 0)
+            want_bytes += offer_bytes(&turn->offers[i]);
+    }
+    if (want_bytes > WANTS_FEW_BYTES)
+        collector->wants_max = 0;
+}
+
+/* Move the offers that have room to `sent`. Returns the index of the first one that has none. */
+static uint32_t take_fitting(const struct turn *turn, struct offers *sent)
+{
+    uint32_t bytes = 0;
+    for (uint32_t i = 0; i < turn->inos.count; i++) {
+        if (turn->offers[i].head.ino == 0)
+            continue;
+        bytes += offer_bytes(&turn->offers[i]);
+        if (bytes > BYTES_MAX)
+            return i;
+        sent->all[sent->count++] = turn->offers[i];
+    }
+    return turn->inos.count;
+}
+
 int collector_collect(struct site *site, const struct ino_set *wants,
                       const struct offers **ret_offers)
 {
@@ -384,11 +428,19 @@ int collector_collect(struct site *site, const struct ino_set *wants,
         ask_for(turn, wants->all[i], WHY_WANTED);
     collector->wants_max = wanted > WANTS_FEW ? WANTS_FEW : SITE_WANTS_MAX;
     int result = list_feeds(turn);
+    const uint32_t listed_end = turn->inos.count;
     while (result == 0 && turn->first < turn->inos.count) {
         const uint32_t end = turn->inos.count;
         const struct gather_width width = {"site-collect", SITE_WIDTH};
         result = gather_each(end - turn->first, width, collect_one, turn);
         turn->first = end;
+    }
+    const uint32_t fitting = take_fitting(turn, sent);
+    if (fitting < listed_end)
+        go_back(turn, fitting);
+    for (uint32_t i = fitting; i < turn->inos.count; i++) {
+        look_again(site, turn->inos.all[i], env_now_ns());
+        offer_fini(&turn->offers[i]);
     }
     mem_free(turn);
     *ret_offers = sent;

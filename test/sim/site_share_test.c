@@ -5,14 +5,23 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
+#include "node/node_internal.h"
 #include "pair.h"
 #include "site/site_internal.h"
 
-enum { BYSTANDERS = 16, DEPTH = 2500 };
+enum { BYSTANDERS = 16, DEPTH = 2500, HEAVY = 24, HEAVY_XATTRS = 15 };
 
 static struct client *mount_of(const struct pair *pair, uint32_t site)
 {
     return pair->sites[site]->mounts[0];
+}
+
+static struct site *applier_of(const struct pair *pair, uint32_t site)
+{
+    const struct cluster_member *member = pair->sites[site]->cluster->members;
+    while (member->node->site->term == 0)
+        member++;
+    return member->node->site;
 }
 
 static struct client_place place_of(uint64_t dir, const char *name)
@@ -78,9 +87,72 @@ static may_yield void a_chain_of_directories(struct pair *pair)
         PAIR_CHECK(pair, client_rmdir(mount_of(pair, 0), &pair_root, dirs[i], slice_of("d", 1)));
 }
 
+/* ---- bytes ----------------------------------------------------------------------------------- */
+
+struct heavy {
+    struct pair *pair;
+    uint64_t inos[HEAVY];
+    uint32_t fibers;
+    bool stops;
+};
+
+static may_yield void set_xattr(struct pair *pair, uint64_t ino, uint32_t number, uint32_t bytes)
+{
+    static const uint8_t value[META_XATTR_VALUE_MAX];
+    char name[16];
+    const struct slice key = slice_of(name, (uint32_t)sprintf(name, "user.%u", number));
+    PAIR_CHECK(pair, client_setxattr(pair->sites[0]->mounts[1], &pair_root, ino, key,
+                                     slice_of(value, bytes), 0));
+}
+
+static may_yield void touch_fiber(void *arg)
+{
+    struct heavy *heavy = arg;
+    for (uint32_t round = 0; !heavy->stops; round++) {
+        for (uint32_t i = 0; i < HEAVY; i++)
+            set_xattr(heavy->pair, heavy->inos[i], HEAVY_XATTRS, round % 8);
+        fiber_sleep(200 * NS_PER_MS);
+    }
+    heavy->fibers--;
+}
+
+/* As if they were blocked on site 1 in each turn. */
+static may_yield void want_fiber(void *arg)
+{
+    struct heavy *heavy = arg;
+    for (; !heavy->stops; fiber_sleep(NS_PER_MS)) {
+        for (uint32_t i = 0; i < HEAVY; i++)
+            ino_set_add(&applier_of(heavy->pair, 1)->wants, heavy->inos[i]);
+    }
+    heavy->fibers--;
+}
+
+/* A few of them fill a turn, and they change all the time. */
+static may_yield void files_with_large_attributes(struct pair *pair)
+{
+    struct heavy heavy = {pair, .fibers = 2};
+    char name[16];
+    pair_cut_both(pair, true);
+    for (uint32_t i = 0; i < HEAVY; i++) {
+        snprintf(name, sizeof name, "h%u", i);
+        heavy.inos[i] = make(pair, 0, CFS_ROOT_INO, name, S_IFDIR);
+        for (uint32_t k = 0; k < HEAVY_XATTRS; k++)
+            set_xattr(pair, heavy.inos[i], k, META_XATTR_VALUE_MAX);
+    }
+    fiber_spawn("touch", touch_fiber, &heavy);
+    pair_cut_both(pair, false);
+    PAIR_EXPECT(pair, all_arrive(pair, 1, heavy.inos, HEAVY, 20));
+    fiber_spawn("want", want_fiber, &heavy);
+    pair_hold(pair, 300 * NS_PER_MS);
+    PAIR_EXPECT(pair, others_get_through(pair, 0, 20));
+    for (heavy.stops = true; heavy.fibers > 0;)
+        pair_hold(pair, 100 * NS_PER_MS);
+}
+
 static may_yield void run_fiber(void *arg)
 {
-    static may_yield void (*const cases[])(struct pair *) = {a_chain_of_directories};
+    static may_yield void (*const cases[])(struct pair *) = {a_chain_of_directories,
+                                                             files_with_large_attributes};
     struct pair *pair = arg;
     pair_connect(pair);
     pair_join(pair, 0);
