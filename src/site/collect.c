@@ -323,7 +323,10 @@ static may_yield int collect_one(void *context, uint32_t index)
     if (turn->bytes > BYTES_MAX)
         return 0; /* those before it have taken all room */
     int result = read_offer(turn->site, ino, turn->whys[turn->first + index], &offer);
-    if (result == 1 && (result = complete(turn, &offer)) == 0) {
+    const bool offers = result == 1 && (result = complete(turn, &offer)) == 0;
+    if (result == 0 && !(offer.head.state & FEED_BUSY) && turn->site->stuck_error == -ERR_TIMED_OUT)
+        site_note_stuck(turn->site, ino, 0); /* the mount has let go */
+    if (offers) {
         turn->bytes += offer_bytes(&offer);
         turn->offers[turn->first + index] = offer;
         return 0;

@@ -99,7 +99,7 @@ static void start_client(struct site *site)
     const struct rpc_identity *node = rpc_identity(site->options.rpc);
     const struct rpc_identity identity = {.cluster = node->cluster,
                                           .secret = env_entropy_u64() | 1};
-    /* hard: no request is given up, so none arrives late. */
+    /* hard: no change is given up, so none arrives late. Looks may be (step.c). */
     const struct client_options options = {
         .hard = true, .brief = true, .applies = true, .noatime = true};
     struct net_addr seeds[SEEDS_MAX];

@@ -56,6 +56,7 @@ struct site {
     struct fiber_mutex turn_mutex;
     uint64_t term;       /* that we have claimed in all groups; 0: none */
     uint64_t known_term; /* the highest that a group or the other site has named */
+    uint64_t wary_ns;    /* until then, a look does not wait long for a mount (step.c) */
     uint64_t stuck_ino;
     uint64_t stuck_ns; /* when the log said so last */
     int stuck_error;
@@ -90,10 +91,10 @@ enum site_look_flags {
     LOOK_XATTRS = 4,
 };
 /* An inode as it is here, with all its links. There need not be one. -ERR_CHANGED: it changes too
- * fast; errors of the client. */
+ * fast; -ERR_TIMED_OUT: a mount keeps it; errors of the client. */
 may_yield must_check int site_look(struct site *site, uint64_t ino, uint32_t flags,
                                    struct offer *ret_offer);
-/* What the name means here; 0: nothing. */
+/* What the name means here; 0: nothing. -ERR_TIMED_OUT: a mount keeps the directory. */
 may_yield must_check int site_find(struct site *site, struct client_place place, uint64_t *ret_ino);
 /* One name of an inode that lives here. room: for the name. -ENOENT: none was found. */
 may_yield must_check int site_find_name(struct site *site, const struct offer *ours,

@@ -1,13 +1,54 @@
 /* SPDX-License-Identifier: MIT */
 /* The applier and its own cluster: it looks at an inode, and changes it by a step. */
 #include "base/mem.h"
+#include "client/kept.h"
 #include "site/site_internal.h"
 
 enum { LOOK_TRIES = 4, PAGE_BYTES = 64 << 10 };
+#define PATIENT_NS (10 * NS_PER_S)
+#define HASTY_NS   NS_PER_S
+#define WARY_NS    (60 * NS_PER_S)
 
 const struct client_cred site_root = {.checked = true};
 const struct client_cred site_reader = {.checked = true, .access = META_READS};
 const struct client_cred site_keeper = {.checked = true, .access = META_STAYS};
+
+/* ---- waiting for mounts ---------------------------------------------------------------------- */
+
+/* A request may wait for a recall, which a mount can draw out for ever. The whole turn waits with
+ * it. So a request that only reads is given up: it does no harm if it arrives late. After one long
+ * wait, all are short for a while, so that many such inodes do not add up. */
+struct wait {
+    struct client_work work;
+    struct client_patience patience;
+    uint64_t began_ns;
+};
+
+static void wait_begin(const struct site *site, struct wait *wait)
+{
+    wait->began_ns = env_now_ns();
+    client_patience_init(&wait->patience);
+    wait->patience.until_ns =
+        wait->began_ns + (wait->began_ns < site->wary_ns ? HASTY_NS : PATIENT_NS);
+    client_work_begin(&wait->work, site->client, NULL);
+    client_patience_use(&wait->patience);
+}
+
+/* Returns the result of the request, or -ERR_TIMED_OUT. */
+static int wait_end(struct site *site, struct wait *wait, int result)
+{
+    client_work_end(&wait->work);
+    if (env_now_ns() > wait->began_ns + PATIENT_NS / 2)
+        site->wary_ns = env_now_ns() + WARY_NS;
+    return result < 0 && wait->patience.in_vain ? -ERR_TIMED_OUT : result;
+}
+
+static may_yield int call_recalling(struct site *site, struct client_feed_call *call)
+{
+    struct wait wait;
+    wait_begin(site, &wait);
+    return wait_end(site, &wait, client_feed_call(site->client, call));
+}
 
 /* ---- looking --------------------------------------------------------------------------------- */
 
@@ -37,7 +78,8 @@ static may_yield int get_page(struct site *site, uint64_t ino, uint32_t flags,
         memcpy(key + sizeof after->dir, after->name.data, after->name.bytes);
         call.value = slice_of(key, sizeof after->dir + after->name.bytes);
     }
-    int result = client_feed_call(site->client, &call);
+    int result =
+        flags & LOOK_RECALLS ? call_recalling(site, &call) : client_feed_call(site->client, &call);
     reader_init(&reader, call.tail, call.rep.tail_bytes);
     if (result == 0)
         result = offer_take(&reader, ret_page);
@@ -95,11 +137,15 @@ static may_yield int get_xattrs(struct site *site, uint64_t ino, struct bytes *l
 {
     char *names = mem_alloc(META_XATTR_NAMES_MAX + META_XATTR_VALUE_MAX);
     struct client_bytes all = {names, META_XATTR_NAMES_MAX, 0};
-    int result = client_listxattr(site->client, &site_root, ino, &all);
+    struct wait wait;
+    wait_begin(site, &wait);
+    int result = wait_end(site, &wait, client_listxattr(site->client, &site_root, ino, &all));
     for (uint32_t at = 0; result == 0 && at < all.bytes;) {
         const struct slice name = slice_of(names + at, strnlen(names + at, all.bytes - at));
         struct client_bytes value = {names + META_XATTR_NAMES_MAX, META_XATTR_VALUE_MAX, 0};
-        result = client_getxattr(site->client, &site_root, ino, name, &value);
+        wait_begin(site, &wait);
+        result =
+            wait_end(site, &wait, client_getxattr(site->client, &site_root, ino, name, &value));
         bytes_add(list, &value.bytes, sizeof value.bytes);
         bytes_add(list, name.data, name.bytes);
         bytes_add(list, "", 1);
@@ -149,7 +195,7 @@ int site_find(struct site *site, struct client_place place, uint64_t *ret_ino)
 {
     struct client_feed_call call = {
         .type = RPC_LOOKUP, .req = {.ino = place.dir}, .name = place.name};
-    int result = client_feed_call(site->client, &call);
+    int result = call_recalling(site, &call);
     mem_free(call.tail);
     *ret_ino = result == 0 ? call.rep.attr.ino : 0;
     return result == -ENOENT || result == -ESTALE || result == -ENOTDIR ? 0 : result;

@@ -3,8 +3,10 @@
  * does its worst, and small files of another one have to arrive meanwhile. Virtual time; arguments:
  * seeds. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 
+#include "client/client_internal.h"
 #include "node/node_internal.h"
 #include "pair.h"
 #include "site/site_internal.h"
@@ -149,10 +151,62 @@ static may_yield void files_with_large_attributes(struct pair *pair)
         pair_hold(pair, 100 * NS_PER_MS);
 }
 
+/* ---- recalls --------------------------------------------------------------------------------- */
+
+static may_yield void serve_busy(void *client, struct rpc_request *request)
+{
+    const struct wire_recall_req *req = request->body;
+    if (!(req->flags & RECALL_WRITER)) {
+        client_serve_recall(client, request);
+        return;
+    }
+    fiber_sleep(400 * NS_PER_MS);
+    rpc_reply_status(request, -ERR_BUSY);
+}
+
+static void serve_recalls(struct client *client, rpc_handler_fn handler)
+{
+    rpc_unregister(client->asker.rpc, RPC_RECALL);
+    rpc_register(client->asker.rpc, RPC_RECALL, handler, client);
+}
+
+static may_yield struct client_file *write_open(struct pair *pair, struct client *client,
+                                                uint64_t ino)
+{
+    static const uint8_t bytes[2 * META_INLINE_MAX] = {1};
+    struct client_file *file;
+    if (!PAIR_CHECK(pair, client_open(client, &pair_root, ino, &file)))
+        exit(1);
+    PAIR_CHECK(pair, pair_write(file, 0, slice_of(bytes, sizeof bytes), true));
+    return file;
+}
+
+/* Site 0 looks at the file to offer it, and then to merge what site 1 has written. */
+static may_yield void a_mount_keeps_its_lease(struct pair *pair)
+{
+    struct client *hostile = pair->sites[0]->mounts[1];
+    const uint64_t ino = make(pair, 0, CFS_ROOT_INO, "kept", S_IFREG);
+    pair_settle(pair);
+    serve_recalls(hostile, serve_busy);
+    struct client_file *file = write_open(pair, hostile, ino);
+    pair_hold(pair, 2 * NS_PER_S);
+    PAIR_EXPECT(pair, others_get_through(pair, 0, 20));
+    PAIR_EXPECT(pair, applier_of(pair, 0)->stuck_ino == ino);
+    PAIR_CHECK(pair, client_release(write_open(pair, mount_of(pair, 1), ino)));
+    for (uint32_t i = 0; i < 10; i++) { /* the waits are short now */
+        PAIR_EXPECT(pair, others_get_through(pair, i % 2, 6));
+        pair_hold(pair, NS_PER_S);
+    }
+    serve_recalls(hostile, client_serve_recall);
+    PAIR_CHECK(pair, client_release(file));
+    pair_settle(pair);
+    PAIR_EXPECT(pair, applier_of(pair, 0)->stuck_ino == 0);
+}
+
 static may_yield void run_fiber(void *arg)
 {
-    static may_yield void (*const cases[])(struct pair *) = {a_chain_of_directories,
-                                                             files_with_large_attributes};
+    static may_yield void (*const cases[])(struct pair *) = {
+        a_chain_of_directories, files_with_large_attributes, a_mount_keeps_its_lease};
     struct pair *pair = arg;
     pair_connect(pair);
     pair_join(pair, 0);
@@ -161,6 +215,7 @@ static may_yield void run_fiber(void *arg)
         cases[i](pair);
         pair_settle(pair);
     }
+    pair_compare(pair);
     pair_hold(pair, 15 * NS_PER_S); /* orphans go */
     pair->done = true;
 }
