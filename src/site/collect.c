@@ -281,8 +281,11 @@ static may_yield int read_offer(struct site *site, uint64_t ino, enum why why, s
     }
     if (result < 0)
         return result;
-    if (head->state & FEED_NOT_SENT)
+    if (head->state & FEED_NOT_SENT) {
+        if (head->link_count > OFFER_LINKS_MAX) /* the look may have left some out */
+            look_again(site, ino, env_now_ns());
         return let_go(site, offer, true, true);
+    }
     if (PLANT(SITE_TOMBSTONE_EARLY) && !offer_lives(offer))
         result = let_go(site, offer, true, false);
     if ((head->state & FEED_LEASED) && !offer_has_marks(offer))

@@ -138,7 +138,7 @@ static may_yield int drop_seen(struct merge *merge)
     }
     if (offer_has_receipts(theirs) && !(merge->entry->verdict & SITE_TAKEN)) {
         struct offer flushed; /* the marks have gone before, or newer ones have their place */
-        int result = site_look(merge->site, ours->head.ino, LOOK_DURABLE, &flushed);
+        int result = site_look_for(merge->site, theirs, LOOK_DURABLE, &flushed);
         if (result < 0)
             return result;
         result = offer_digest(&flushed) == offer_digest(ours) ? 0 : -ERR_CHANGED;
@@ -564,7 +564,7 @@ static may_yield int merge_entry(struct batch *batch, struct entry *entry)
     int result = MERGE_AGAIN;
     for (uint32_t looks = 0, changed = 0; result == MERGE_AGAIN; looks++) {
         *merge = (struct merge){batch->site, batch, entry, entry->theirs, .waits = false};
-        result = site_look(batch->site, ino, look_flags(entry->theirs), &merge->ours);
+        result = site_look_for(batch->site, entry->theirs, look_flags(entry->theirs), &merge->ours);
         if (result == 0)
             result = merge_once(merge);
         offer_fini(&merge->ours);

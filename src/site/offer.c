@@ -144,25 +144,28 @@ uint32_t offer_bytes(const struct offer *offer)
     return (uint32_t)bytes;
 }
 
+void offer_put_link(const struct offer_link *link, struct writer *writer)
+{
+    const struct wire_feed_link row = {link->dir,  link->mark,  link->receipt,
+                                       link->heir, link->flags, link->name.bytes};
+    writer_put(writer, &row, sizeof row);
+    put_padded(writer, link->name);
+}
+
 void offer_put(const struct offer *offer, struct writer *writer)
 {
     struct wire_feed_inode head = offer->head;
     head.data_bytes = offer->data.bytes;
     head.xattr_bytes = offer->xattrs.bytes;
     writer_put(writer, &head, sizeof head);
-    for (uint32_t i = 0; i < head.link_count; i++) {
-        const struct offer_link *link = &offer->links[i];
-        const struct wire_feed_link row = {link->dir,  link->mark,  link->receipt,
-                                           link->heir, link->flags, link->name.bytes};
-        writer_put(writer, &row, sizeof row);
-        put_padded(writer, link->name);
-    }
+    for (uint32_t i = 0; i < head.link_count; i++)
+        offer_put_link(&offer->links[i], writer);
     put_padded(writer, offer->data);
     put_padded(writer, offer->xattrs);
 }
 
 /* Receipts count as names do: the other site cannot go on without them. */
-static bool goes_first(const struct offer_link *link)
+bool offer_link_goes_first(const struct offer_link *link)
 {
     return (link->flags & FEED_PRESENT) || link->receipt != 0;
 }
@@ -173,12 +176,12 @@ void offer_cut_links(struct offer *offer)
     if (offer->head.link_count <= OFFER_LINKS_MAX)
         return;
     for (uint32_t i = 0; i < offer->head.link_count; i++)
-        first += goes_first(&offer->links[i]);
+        first += offer_link_goes_first(&offer->links[i]);
     uint32_t others = OFFER_LINKS_MAX - MIN(first, (uint32_t)OFFER_LINKS_MAX);
     for (uint32_t i = 0; i < offer->head.link_count && kept < OFFER_LINKS_MAX; i++) {
-        if (!goes_first(&offer->links[i]) && others == 0)
+        if (!offer_link_goes_first(&offer->links[i]) && others == 0)
             continue;
-        others -= !goes_first(&offer->links[i]);
+        others -= !offer_link_goes_first(&offer->links[i]);
         offer->links[kept++] = offer->links[i];
     }
     offer->head.link_count = kept;

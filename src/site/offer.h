@@ -37,6 +37,9 @@ void offer_fini(struct offer *offer);
 uint32_t offer_bytes(const struct offer *offer);
 /* writer has room for offer_bytes. */
 void offer_put(const struct offer *offer, struct writer *writer);
+void offer_put_link(const struct offer_link *link, struct writer *writer);
+/* Is it more than a tombstone: a name, or a receipt? */
+bool offer_link_goes_first(const struct offer_link *link);
 /* Keep OFFER_LINKS_MAX links at most: first the names that it has. */
 void offer_cut_links(struct offer *offer);
 /* Give owners, and those whom access control lists name, their numbers on this site (inward) or on

@@ -89,11 +89,16 @@ enum site_look_flags {
     LOOK_RECALLS = 1, /* the write lease first */
     LOOK_DURABLE = 2, /* what it returns is on media */
     LOOK_XATTRS = 4,
+    LOOK_ALL_LINKS = 8, /* whatever memory they take */
 };
-/* An inode as it is here, with all its links. There need not be one. -ERR_CHANGED: it changes too
+/* An inode as it is here. There need not be one. It has all names and receipts, but of other links
+ * only the first ones: more than an offer holds. -ERR_CHANGED: it changes too
  * fast; -ERR_TIMED_OUT: a mount keeps it; errors of the client. */
 may_yield must_check int site_look(struct site *site, uint64_t ino, uint32_t flags,
                                    struct offer *ret_offer);
+/* The same for the inode of their offer, and also with each link that this has. */
+may_yield must_check int site_look_for(struct site *site, const struct offer *theirs,
+                                       uint32_t flags, struct offer *ret_offer);
 /* What the name means here; 0: nothing. -ERR_TIMED_OUT: a mount keeps the directory. */
 may_yield must_check int site_find(struct site *site, struct client_place place, uint64_t *ret_ino);
 /* One name of an inode that lives here. room: for the name. -ENOENT: none was found. */

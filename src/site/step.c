@@ -5,6 +5,7 @@
 #include "site/site_internal.h"
 
 enum { LOOK_TRIES = 4, PAGE_BYTES = 64 << 10 };
+enum { TOMBSTONES_MAX = OFFER_LINKS_MAX + 1 }; /* more than an offer holds, so it says "more" */
 #define PATIENT_NS (10 * NS_PER_S)
 #define HASTY_NS   NS_PER_S
 #define WARY_NS    (60 * NS_PER_S)
@@ -52,6 +53,12 @@ static may_yield int call_recalling(struct site *site, struct client_feed_call *
 
 /* ---- looking --------------------------------------------------------------------------------- */
 
+struct look {
+    uint64_t ino;
+    uint32_t flags;
+    const struct offer *theirs; /* that it is compared with; it may be empty */
+};
+
 struct bytes {
     uint8_t *data;
     size_t used;
@@ -64,12 +71,13 @@ static uint8_t *bytes_add(struct bytes *bytes, const void *more, size_t count)
     return count ? memcpy(bytes->data + bytes->used - count, more, count) : bytes->data;
 }
 
-static may_yield int get_page(struct site *site, uint64_t ino, uint32_t flags,
+static may_yield int get_page(struct site *site, const struct look *look,
                               const struct offer_link *after, struct offer *ret_page)
 {
+    const uint32_t flags = look->flags;
     uint8_t key[sizeof after->dir + META_NAME_MAX];
     struct client_feed_call call = {.type = RPC_FEED_GET,
-                                    .req = {.ino = ino,
+                                    .req = {.ino = look->ino,
                                             .flags = (flags & LOOK_RECALLS ? META_ALONE : 0) |
                                                      (flags & LOOK_DURABLE ? META_WRITTEN : 0)}};
     struct reader reader;
@@ -87,31 +95,59 @@ static may_yield int get_page(struct site *site, uint64_t ino, uint32_t flags,
     return result;
 }
 
-static void add_links(struct bytes *all, const struct offer *page)
+/* A file may have had any number of names. The tombstones that a look leaves out stay in the feed,
+ * and come to the front when those before them have gone. *tombstones: how many it has kept. */
+static bool keeps_link(const struct look *look, const struct offer_link *link, uint32_t *tombstones)
 {
-    const uint32_t around = (uint32_t)(sizeof page->head + round_up(page->data.bytes, 8));
-    bytes_add(all, page->bytes, offer_bytes(page) - around);
+    if ((look->flags & LOOK_ALL_LINKS) || offer_link_goes_first(link) ||
+        offer_link(look->theirs, link->dir, link->name)->dir != 0)
+        return true;
+    if (*tombstones == TOMBSTONES_MAX)
+        return false;
+    ++*tombstones;
+    return true;
+}
+
+/* Returns how many it has added. */
+static uint32_t add_links(struct bytes *all, const struct look *look, const struct offer *page,
+                          uint32_t *tombstones)
+{
+    const uint32_t room = offer_bytes(page);
+    uint8_t *kept = mem_alloc(room);
+    struct writer writer;
+    uint32_t count = 0;
+    writer_init(&writer, kept, room);
+    for (uint32_t i = 0; i < page->head.link_count; i++) {
+        if (!keeps_link(look, &page->links[i], tombstones))
+            continue;
+        offer_put_link(&page->links[i], &writer);
+        count++;
+    }
+    bytes_add(all, kept, writer_bytes(&writer));
+    mem_free(kept);
+    return count;
 }
 
 /* offer has the first page. Each change of a name changes the inode, so equal pages are of one
  * moment. */
-static may_yield int get_other_pages(struct site *site, uint32_t flags, struct offer *offer)
+static may_yield int get_other_pages(struct site *site, const struct look *look,
+                                     struct offer *offer)
 {
     struct wire_feed_inode head = offer->head;
     struct bytes all = {0};
     struct reader reader;
+    uint32_t tombstones = 0;
     int result = 0;
     bytes_add(&all, &head, sizeof head);
-    add_links(&all, offer);
+    head.link_count = add_links(&all, look, offer, &tombstones);
     while (result == 0 && (offer->head.state & FEED_MORE_LINKS)) {
         struct offer page;
-        result = get_page(site, head.ino, flags, &offer->links[offer->head.link_count - 1], &page);
+        result = get_page(site, look, &offer->links[offer->head.link_count - 1], &page);
         if (result < 0)
             break;
         offer_fini(offer);
         *offer = page;
-        add_links(&all, offer);
-        head.link_count += page.head.link_count;
+        head.link_count += add_links(&all, look, offer, &tombstones);
         result = page.head.change == head.change ? 0 : -ERR_CHANGED;
     }
     head.state &= ~(uint32_t)FEED_MORE_LINKS;
@@ -125,11 +161,11 @@ static may_yield int get_other_pages(struct site *site, uint32_t flags, struct o
     return result;
 }
 
-static may_yield int get(struct site *site, uint64_t ino, uint32_t flags, struct offer *ret_offer)
+static may_yield int get(struct site *site, const struct look *look, struct offer *ret_offer)
 {
-    int result = get_page(site, ino, flags, NULL, ret_offer);
+    int result = get_page(site, look, NULL, ret_offer);
     return result == 0 && (ret_offer->head.state & FEED_MORE_LINKS)
-               ? get_other_pages(site, flags, ret_offer)
+               ? get_other_pages(site, look, ret_offer)
                : result;
 }
 
@@ -157,19 +193,18 @@ static may_yield int get_xattrs(struct site *site, uint64_t ino, struct bytes *l
 }
 
 /* The attributes belong to the marks if these are the same before and after. */
-static may_yield int look_once(struct site *site, uint64_t ino, uint32_t flags,
-                               struct offer *ret_offer)
+static may_yield int look_once(struct site *site, const struct look *look, struct offer *ret_offer)
 {
     struct bytes list = {0};
     struct offer offer;
-    int result = get(site, ino, flags, &offer);
-    if (result == 0 && (flags & LOOK_XATTRS) && (offer.head.state & FEED_HAS_XATTRS) &&
+    int result = get(site, look, &offer);
+    if (result == 0 && (look->flags & LOOK_XATTRS) && (offer.head.state & FEED_HAS_XATTRS) &&
         !(offer.head.state & FEED_GOING)) {
         const struct wire_feed_inode before = offer.head;
         offer_fini(&offer);
-        result = get_xattrs(site, ino, &list);
+        result = get_xattrs(site, look->ino, &list);
         if (result == 0)
-            result = get(site, ino, flags, &offer);
+            result = get(site, look, &offer);
         offer.more_bytes = list.data;
         offer.xattrs = slice_of(list.data, list.used);
         if (result == 0 && (offer.head.marks[FEED_XATTRS] != before.marks[FEED_XATTRS] ||
@@ -183,12 +218,19 @@ static may_yield int look_once(struct site *site, uint64_t ino, uint32_t flags,
     return result;
 }
 
-int site_look(struct site *site, uint64_t ino, uint32_t flags, struct offer *ret_offer)
+int site_look_for(struct site *site, const struct offer *theirs, uint32_t flags,
+                  struct offer *ret_offer)
 {
+    const struct look look = {theirs->head.ino, flags, theirs};
     int result = -ERR_CHANGED;
     for (uint32_t i = 0; i < LOOK_TRIES && result == -ERR_CHANGED; i++)
-        result = look_once(site, ino, flags, ret_offer);
+        result = look_once(site, &look, ret_offer);
     return result;
+}
+
+int site_look(struct site *site, uint64_t ino, uint32_t flags, struct offer *ret_offer)
+{
+    return site_look_for(site, &(struct offer){.head.ino = ino}, flags, ret_offer);
 }
 
 int site_find(struct site *site, struct client_place place, uint64_t *ret_ino)

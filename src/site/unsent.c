@@ -87,7 +87,7 @@ static may_yield int add_inode(struct listing *listing, uint64_t ino)
 {
     struct offer ours;
     bool is_named = false;
-    int result = site_look(&listing->site, ino, 0, &ours);
+    int result = site_look(&listing->site, ino, LOOK_ALL_LINKS, &ours);
     if (result < 0)
         return result;
     const bool is_sent = !(ours.head.state & FEED_NOT_SENT);

@@ -12,6 +12,7 @@
 #include "site/site_internal.h"
 
 enum { BYSTANDERS = 16, DEPTH = 2500, HEAVY = 24, HEAVY_XATTRS = 15 };
+enum { RENAMES = 3 * OFFER_LINKS_MAX };
 
 static struct client *mount_of(const struct pair *pair, uint32_t site)
 {
@@ -203,10 +204,46 @@ static may_yield void a_mount_keeps_its_lease(struct pair *pair)
     PAIR_EXPECT(pair, applier_of(pair, 0)->stuck_ino == 0);
 }
 
+/* ---- tombstones ------------------------------------------------------------------------------ */
+
+/* The file loses "z", whose tombstone is behind all that a look keeps. It gets "z" anew from the
+ * other site. If the merge overlooked that tombstone, it would stay and take the name away. */
+static may_yield void a_file_has_had_many_names(struct pair *pair)
+{
+    const uint64_t dir = make(pair, 0, CFS_ROOT_INO, "renamed", S_IFDIR);
+    const uint64_t ino = make(pair, 0, dir, "first", S_IFREG);
+    const struct client_place last = place_of(dir, "z");
+    const struct client_options plain = {.hard = true}; /* a batch would fold the renames */
+    struct map_client *map;
+    struct site site = {.client = cluster_client_as(pair->sites[0]->cluster, &plain, &map)};
+    char names[2][16] = {"first", "z"};
+    struct wire_attr attr;
+    struct offer offer = {0};
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    for (uint32_t i = 0; i < RENAMES; i++) {
+        const struct client_place from = place_of(dir, names[i % 2]);
+        const struct client_place to = place_of(dir, names[!(i % 2)]);
+        PAIR_CHECK(pair, client_rename(site.client, &pair_root, &from, &to, 0));
+        snprintf(names[i % 2], sizeof names[0], "r%u", i);
+    }
+    PAIR_CHECK(pair, client_link(mount_of(pair, 1), &pair_root, ino, &last, &attr));
+    PAIR_CHECK(pair, site_look(&site, ino, 0, &offer));
+    PAIR_EXPECT(pair, offer.head.link_count <= OFFER_LINKS_MAX + 2);
+    offer_fini(&offer);
+    pair_cut_both(pair, false);
+    pair_settle(pair);
+    for (uint32_t i = 0; i < 2; i++)
+        PAIR_EXPECT(pair,
+                    client_lookup(mount_of(pair, i), &pair_root, dir, last.name, &attr) == 0 &&
+                        attr.nlink == 2);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {
-        a_chain_of_directories, files_with_large_attributes, a_mount_keeps_its_lease};
+        a_chain_of_directories, files_with_large_attributes, a_mount_keeps_its_lease,
+        a_file_has_had_many_names};
     struct pair *pair = arg;
     pair_connect(pair);
     pair_join(pair, 0);
