@@ -381,8 +381,8 @@ static may_yield int list_feeds(struct turn *turn)
     return result;
 }
 
-/* The inodes from `end` on have found no room, and that one was listed or wanted. The next turn
- * begins with a feed that has had no offer in this one. */
+/* The inodes from `end` on have found no room. The next turn begins behind the last feed that has
+ * had some, or else with the first one that has had none. */
 static void go_back(struct turn *turn, uint32_t end)
 {
     struct site *site = turn->site;

@@ -92,8 +92,8 @@ enum site_look_flags {
     LOOK_ALL_LINKS = 8, /* whatever memory they take */
 };
 /* An inode as it is here. There need not be one. It has all names and receipts, but of other links
- * only the first ones: more than an offer holds. -ERR_CHANGED: it changes too
- * fast; -ERR_TIMED_OUT: a mount keeps it; errors of the client. */
+ * only the first ones: more than an offer holds. -ERR_CHANGED: it changes too fast; -ERR_TIMED_OUT:
+ * a mount keeps it; errors of the client. */
 may_yield must_check int site_look(struct site *site, uint64_t ino, uint32_t flags,
                                    struct offer *ret_offer);
 /* The same for the inode of their offer, and also with each link that this has. */

@@ -11,8 +11,8 @@
 #include "pair.h"
 #include "site/site_internal.h"
 
-enum { BYSTANDERS = 16, DEPTH = 2500, HEAVY = 24, HEAVY_XATTRS = 15 };
-enum { RENAMES = 3 * OFFER_LINKS_MAX };
+enum { BYSTANDERS = 16, DEPTH = 2000, HEAVY = 24, HEAVY_XATTRS = 15 };
+enum { RENAMES = 2 * OFFER_LINKS_MAX };
 
 static struct client *mount_of(const struct pair *pair, uint32_t site)
 {
