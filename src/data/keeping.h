@@ -62,6 +62,7 @@ struct data_keeping {
     uint64_t changes;     /* data_group.changes when nothing was left to be packed or given back */
     uint64_t map;         /* the map's version then */
     uint64_t whole;       /* the same when no cell was missing */
+    uint64_t next;        /* the pack with which the next look begins to take work */
     uint64_t wake_ns;     /* then, what waits may have waited for long enough; 0: nothing does */
     uint64_t again_ns;    /* blocks that wait are not counted again before */
     uint64_t seen;        /* data_wishes.all for which the next one holds */

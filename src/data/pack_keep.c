@@ -11,9 +11,13 @@
  * gives a pack back while it is being made; streams have a rule of their own (T2 in stream.c).
  * Hosts are many, and groups are led by all of them: so all take part when one is lost.
  *
- * Packs that have lost the most cells come first. At full speed, the work fills the network cards.
- * So a target that programs use goes gently: one small step at a time. It goes at full speed only
- * for packs that the next loss would destroy. */
+ * A look at a group takes all packs with damaged cells, and WORK_MAX others. It takes none whose
+ * cells have no host to go to, or whose job is held back. The next look goes on behind those
+ * others, so packs that fail each time keep none waiting.
+ *
+ * Of these, packs that have lost the most cells come first. At full speed, the work fills the
+ * network cards. So a target that programs use goes gently: one small step at a time. It goes at
+ * full speed only for packs that the next loss would destroy. */
 #include <stdlib.h>
 
 #include "base/hash.h"
@@ -59,9 +63,11 @@ struct keep {
     uint32_t count;
     uint32_t room;
     uint32_t done;
+    uint32_t taken;  /* packs that count for WORK_MAX */
+    uint64_t next;   /* the first pack that was one too many; 0: none */
     uint32_t moving; /* packs that only move */
-    bool deferred;   /* a pack that a stream is making has a cell in the wrong place */
-    bool waits;      /* for hosts that are down, and may come back, or for others to move */
+    bool deferred;   /* some work is left to a later look */
+    bool waits;      /* for hosts that are down, and may come back, or for streams */
 };
 
 /* --- how fast --------------------------------------------------------------------------------- */
@@ -136,15 +142,51 @@ static void look_at_cells(struct keep *keep, struct work *work)
     work->missing |= work->damaged;
 }
 
-/* Is there something to do now? */
-static bool has_work(struct keep *keep, const struct work *work)
+/* Of the cells that are to go elsewhere: for how many is no host up? */
+static uint32_t homeless_cells(const struct map_view *view, const struct work *work)
 {
-    if (work->pack.row.live == 0 || work->gone != 0 || work->damaged != 0)
+    const uint32_t cells = data_pack_cells(&work->pack.row);
+    const uint32_t gone = (uint32_t)__builtin_popcountll(work->gone);
+    return cells > view->hosts_up ? MIN(gone, cells - view->hosts_up) : 0;
+}
+
+/* The job that takes its cells elsewhere. */
+static enum map_job_kind job_of(const struct work *work)
+{
+    return work->gone & work->missing ? MAP_JOB_REBUILD : MAP_JOB_REBALANCE;
+}
+
+/* Is there something that can be done now, apart from damage? */
+static bool has_work(const struct keep *keep, const struct work *work)
+{
+    const struct map_view *view = map_client_view(keep->service->asker.map);
+    if (work->pack.row.live == 0)
         return true;
-    const bool moves = work->moves != 0 && keep->moving < MOVES_MAX;
-    keep->moving += moves;
-    keep->waits |= work->moves != 0;
-    return moves;
+    if ((work->gone | work->moves) == 0 || !group_job_may(keep->service->host, job_of(work)))
+        return false;
+    return (uint32_t)__builtin_popcountll(work->gone) > homeless_cells(view, work) ||
+           (work->moves != 0 && keep->moving < MOVES_MAX);
+}
+
+static bool is_urgent(const struct work *work)
+{
+    return work->pack.row.live == 0 || work->gone != 0 || work->damaged != 0;
+}
+
+/* Does this look take the pack? */
+static bool take(struct keep *keep, const struct work *work)
+{
+    if (work->damaged != 0)
+        return true;
+    if (work->pack.number < keep->dg->keeping.next || keep->next != 0 || !has_work(keep, work))
+        return false;
+    if (keep->taken == WORK_MAX) {
+        keep->next = work->pack.number;
+        return false;
+    }
+    keep->taken++;
+    keep->moving += !is_urgent(work);
+    return true;
 }
 
 /* For status: what there is to do, and what cannot be done. */
@@ -153,7 +195,7 @@ static void count_work(const struct map_view *view, const struct work *work,
 {
     const uint32_t cells = data_pack_cells(&work->pack.row);
     const uint32_t gone = (uint32_t)__builtin_popcountll(work->gone);
-    const uint32_t homeless = cells > view->hosts_up ? MIN(gone, cells - view->hosts_up) : 0;
+    const uint32_t homeless = homeless_cells(view, work);
     const uint32_t made = gone - homeless + (uint32_t)__builtin_popcountll(work->damaged);
     if (data_pack_is_evicted(&work->pack.row) ||
         (work->pack.row.blob.state && !work->pack.row.live))
@@ -207,8 +249,10 @@ static may_yield int find_work(struct keep *keep)
             continue;
         }
         keep->dg->keeping.has_waste |= work.pack.row.live > 0 && data_pack_is_waste(&work.pack.row);
-        if (!has_work(keep, &work) || keep->count == WORK_MAX) /* the others are next */
+        if (!take(keep, &work)) {
+            keep->deferred |= is_urgent(&work) || work.moves != 0;
             continue;
+        }
         if (keep->count == keep->room) {
             keep->room = MAX(2 * keep->room, 16u);
             keep->work = mem_realloc(keep->work, keep->room * sizeof keep->work[0]);
@@ -216,6 +260,7 @@ static may_yield int find_work(struct keep *keep)
         keep->work[keep->count++] = work;
     }
     data_iter_give(keep->service, iter);
+    keep->dg->keeping.next = keep->next;
     keep->dg->keeping.packs = packs;
     keep->dg->keeping.removed = removed;
     keep->dg->keeping.uncounted = false;
@@ -341,7 +386,7 @@ static uint64_t choose_others(const struct work *work, uint16_t targets[PACK_CEL
 static may_yield uint64_t move_cells(const struct work *work, uint16_t targets[PACK_CELLS_MAX])
 {
     struct group_host *host = work->service->host;
-    const enum map_job_kind kind = work->gone & work->missing ? MAP_JOB_REBUILD : MAP_JOB_REBALANCE;
+    const enum map_job_kind kind = job_of(work);
     if (!group_job_may(host, kind))
         return 0;
     const uint64_t moved = copy_cells(work, targets, choose_others(work, targets));
@@ -379,8 +424,7 @@ static may_yield int do_work(void *context, uint32_t index)
     if (result < 0)
         log_debug("data-pack", "group=%u pack=%llu error=%s effect=\"tried again\"", keep->dg->id,
                   (unsigned long long)work->pack.number, error_name(result));
-    const bool hurry = work->pack.row.live == 0 || work->gone != 0 || work->damaged != 0;
-    keep->done += result > 0 && hurry;
+    keep->done += result > 0 && is_urgent(work);
     return 0; /* others may succeed */
 }
 
@@ -502,8 +546,8 @@ static may_yield bool look_at(struct data_service *service, struct data_group *d
     if (made < 0)
         log_debug("data-pack", "group=%u error=%s effect=\"tried again\"", dg->id,
                   error_name(made));
-    if (keep.count == 0 && !keep.waits && busy >= 0 && busy != DATA_REST_MORE && made == 0 &&
-        dg->keeping.damaged_count == 0 && !data_pack_is_held_up(&dg->keeping)) {
+    if (keep.count == 0 && !keep.deferred && !keep.waits && busy >= 0 && busy != DATA_REST_MORE &&
+        made == 0 && dg->keeping.damaged_count == 0 && !data_pack_is_held_up(&dg->keeping)) {
         const bool waits = busy == 1 || dg->keeping.has_waste || !list_empty(&dg->keeping.backlogs);
         dg->keeping.changes = changes;
         dg->keeping.map = version;
