@@ -128,10 +128,11 @@ static void look_at_cells(struct keep *keep, struct work *work)
     for (uint32_t c = 0; c < cells; c++) {
         const uint32_t target = work->pack.row.targets[c];
         const bool gone = is_gone(keep->service, target);
+        const bool up = data_target_is_up(keep->service, target);
         work->gone |= (uint64_t)gone << c;
         work->moves |= (uint64_t)(!gone && keep->service->better[target] != 0) << c;
-        work->missing |= (uint64_t)!data_target_is_up(keep->service, target) << c;
-        keep->waits |= !gone && keep->service->down_ns[target] != 0;
+        work->missing |= (uint64_t)!up << c;
+        keep->waits |= !gone && !up; /* by the map: down_ns may be older */
     }
     for (uint32_t i = 0; i < dg->keeping.damaged_count; i++) {
         const struct data_damaged *damaged = &dg->keeping.damaged[i];
