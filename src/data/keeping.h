@@ -6,12 +6,14 @@
 #include "data/extent.h"
 #include "map/map.h"
 
+enum { DATA_DAMAGED_MAX = 4096 /* cells of a group: 64 KiB */ };
+
 /* A cell of a pack that is damaged where it lies. */
 struct data_damaged {
     uint64_t pack;
     uint32_t cell;
     bool seen;  /* by the look at packs that is under way */
-    bool stuck; /* it could not be made: too many others are missing */
+    bool stuck; /* a look could not make it: too many others are missing, say */
 };
 
 /* The newest snapshot of a volume at some time (rest.c). */
@@ -78,14 +80,14 @@ struct data_keeping {
     uint64_t count_ns; /* what is left to be packed is not counted again before */
     struct data_aged *aged; /* of volumes that are packed and have snapshots */
     uint32_t aged_count;
-    struct data_packs packs;         /* as they were when they were looked at */
-    struct data_damaged damaged[32]; /* cells that hosts have told of, */
-    uint32_t damaged_count;          /* since packs were looked at */
-    uint32_t removed;                /* targets that the cluster had removed by then */
-    bool uncounted;                  /* they were not looked at yet */
-    bool rescan;                     /* the tier wants all blocks to be looked at again */
-    uint32_t recalls;                /* packs whose cells are being made from their blobs */
-    bool mending;                    /* cells are on their way */
+    struct data_packs packs;      /* as they were when they were looked at */
+    struct data_damaged *damaged; /* cells that hosts have told of, */
+    uint32_t damaged_count;       /* in the order of their packs */
+    uint32_t removed;             /* targets that the cluster had removed by then */
+    bool uncounted;               /* they were not looked at yet */
+    bool rescan;                  /* the tier wants all blocks to be looked at again */
+    uint32_t recalls;             /* packs whose cells are being made from their blobs */
+    bool mending;                 /* cells are on their way */
 };
 
 #endif

@@ -123,7 +123,7 @@ static bool is_gone(const struct data_service *service, uint32_t target)
 
 static void look_at_cells(struct keep *keep, struct work *work)
 {
-    const struct data_group *dg = keep->dg;
+    const struct data_keeping *keeping = &keep->dg->keeping;
     const uint32_t cells = data_pack_cells(&work->pack.row);
     for (uint32_t c = 0; c < cells; c++) {
         const uint32_t target = work->pack.row.targets[c];
@@ -134,13 +134,26 @@ static void look_at_cells(struct keep *keep, struct work *work)
         work->missing |= (uint64_t)!up << c;
         keep->waits |= !gone && !up; /* by the map: down_ns may be older */
     }
-    for (uint32_t i = 0; i < dg->keeping.damaged_count; i++) {
-        const struct data_damaged *damaged = &dg->keeping.damaged[i];
-        if (damaged->pack == work->pack.number && damaged->cell < cells) /* a host has said so */
-            work->damaged |= 1ull << damaged->cell;
+    for (uint32_t i = data_damaged_from(keeping, work->pack.number);
+         i < keeping->damaged_count && keeping->damaged[i].pack == work->pack.number; i++) {
+        if (keeping->damaged[i].cell < cells) /* a host has said so */
+            work->damaged |= 1ull << keeping->damaged[i].cell;
     }
     work->damaged &= ~work->gone;
     work->missing |= work->damaged;
+}
+
+/* This look does not mend these damaged cells, so they stay noted. */
+static void keep_damaged(struct data_keeping *keeping, const struct work *work)
+{
+    for (uint32_t i = data_damaged_from(keeping, work->pack.number);
+         i < keeping->damaged_count && keeping->damaged[i].pack == work->pack.number; i++) {
+        struct data_damaged *damaged = &keeping->damaged[i];
+        if (work->damaged >> damaged->cell & 1) {
+            damaged->seen = false;
+            damaged->stuck = true;
+        }
+    }
 }
 
 /* Of the cells that are to go elsewhere: for how many is no host up? */
@@ -247,6 +260,7 @@ static may_yield int find_work(struct keep *keep)
         if (work.pack.number >= horizon) { /* T2, T5 in stream.c */
             keep->waits = true;
             keep->deferred |= work.gone != 0;
+            keep_damaged(&keep->dg->keeping, &work);
             continue;
         }
         keep->dg->keeping.has_waste |= work.pack.row.live > 0 && data_pack_is_waste(&work.pack.row);
@@ -434,16 +448,17 @@ static void forget_damaged(const struct keep *keep)
 {
     struct data_keeping *keeping = &keep->dg->keeping;
     uint32_t kept = 0;
+    for (uint32_t i = 0; i < keep->count; i++)
+        keep_damaged(keeping, &keep->work[i]);
     for (uint32_t i = 0; i < keeping->damaged_count; i++) {
-        struct data_damaged damaged = keeping->damaged[i];
-        damaged.stuck = false;
-        for (uint32_t w = 0; w < keep->count && damaged.seen && !damaged.stuck; w++)
-            damaged.stuck = keep->work[w].pack.number == damaged.pack &&
-                            (keep->work[w].damaged >> damaged.cell & 1);
-        if (damaged.stuck || !damaged.seen)
-            keeping->damaged[kept++] = damaged;
+        if (!keeping->damaged[i].seen)
+            keeping->damaged[kept++] = keeping->damaged[i];
     }
     keeping->damaged_count = kept;
+    if (kept == 0) {
+        mem_free(keeping->damaged);
+        keeping->damaged = NULL;
+    }
 }
 
 /* Do what find_work finds. Errors of the store and the group; what fails for one pack stays. */
@@ -563,7 +578,8 @@ void data_service_packs(const struct data_service *service, struct data_packs *r
     uint64_t count;
     struct htable_node **nodes = htable_nodes(&service->groups, &count);
     const uint32_t removed = service->packs ? removed_targets(service) : 0;
-    *ret_packs = (struct data_packs){.pack_rate = data_pace_rate(&service->packs_made),
+    *ret_packs = (struct data_packs){.missing = service->unnoted_cells,
+                                     .pack_rate = data_pace_rate(&service->packs_made),
                                      .mend_rate = data_pace_rate(&service->cells_made)};
     for (uint64_t i = 0; i < count; i++) {
         const struct data_keeping *keeping =
@@ -664,13 +680,15 @@ static may_yield int is_held(struct data_service *service, const struct data_gro
     return result == 1 ? data_pack_is_far(&row) && row.far.group == group : result;
 }
 
-/* 0: the cell may go. A cell that is moving has no row that says so yet. */
+/* 0: the cell may go. A cell that is moving has no row that says so yet. -ERR_BUSY: its damage
+ * cannot be noted now, so its host has to tell again. */
 static may_yield int is_needed(struct data_service *service, struct data_group *dg,
                                const struct cell_held *held, uint32_t target)
 {
     struct disk_data_pack pack;
-    if (held->damaged && held->cell < PACK_CELLS_MAX)
-        (void)data_pack_damaged(dg, held->pack, held->cell);
+    if (held->damaged && held->cell < PACK_CELLS_MAX &&
+        !data_pack_damaged(dg, held->pack, held->cell))
+        return -ERR_BUSY;
     /* Asked before the row is read: the move may end meanwhile. */
     if (dg->keeping.mending || dg->keeping.recalls > 0)
         return 1;

@@ -228,26 +228,51 @@ int data_pack_look(struct data_service *service, uint32_t group, uint64_t pack,
     return data_pack_get(service->store, &key, ret_pack);
 }
 
-bool data_pack_damaged(struct data_group *dg, uint64_t pack, uint32_t cell)
+uint32_t data_damaged_from(const struct data_keeping *keeping, uint64_t pack)
 {
-    struct data_keeping *keeping = &dg->keeping;
+    uint32_t low = 0, high = keeping->damaged_count;
+    while (low < high) {
+        const uint32_t middle = (low + high) / 2;
+        if (keeping->damaged[middle].pack < pack)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+/* A cell that is stuck will be found again. It does not keep others out. */
+static bool drop_stuck(struct data_keeping *keeping)
+{
     for (uint32_t i = 0; i < keeping->damaged_count; i++) {
-        if (keeping->damaged[i].pack == pack && keeping->damaged[i].cell == cell)
+        struct data_damaged *damaged = &keeping->damaged[i];
+        if (damaged->stuck) {
+            memmove(damaged, damaged + 1, (--keeping->damaged_count - i) * sizeof *damaged);
             return true;
-    }
-    const struct data_damaged damaged = {.pack = pack, .cell = cell};
-    keeping->map = 0; /* look at it soon */
-    if (keeping->damaged_count < ARRAY_COUNT(keeping->damaged)) {
-        keeping->damaged[keeping->damaged_count++] = damaged;
-        return true;
-    }
-    for (uint32_t i = 0; i < keeping->damaged_count; i++) {
-        if (keeping->damaged[i].stuck) { /* it will be found again, but does not keep others out */
-            keeping->damaged[i] = damaged;
-            break;
         }
     }
     return false;
+}
+
+bool data_pack_damaged(struct data_group *dg, uint64_t pack, uint32_t cell)
+{
+    struct data_keeping *keeping = &dg->keeping;
+    for (uint32_t i = data_damaged_from(keeping, pack);
+         i < keeping->damaged_count && keeping->damaged[i].pack == pack; i++) {
+        if (keeping->damaged[i].cell == cell)
+            return true;
+    }
+    keeping->map = 0; /* look at it soon */
+    const bool full = keeping->damaged_count == DATA_DAMAGED_MAX;
+    if (full && !drop_stuck(keeping))
+        return false;
+    if (!keeping->damaged)
+        keeping->damaged = mem_alloc(DATA_DAMAGED_MAX * sizeof keeping->damaged[0]);
+    const uint32_t at = data_damaged_from(keeping, pack);
+    struct data_damaged *damaged = &keeping->damaged[at];
+    memmove(damaged + 1, damaged, (keeping->damaged_count++ - at) * sizeof *damaged);
+    *damaged = (struct data_damaged){.pack = pack, .cell = cell};
+    return !full;
 }
 
 bool data_target_is_up(const struct data_service *service, uint32_t target)

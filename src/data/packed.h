@@ -31,6 +31,8 @@ bool data_target_is_up(const struct data_service *service, uint32_t target);
 /* A cell is to be made anew where it lies. False: there are many already, and it has to be found
  * again. */
 bool data_pack_damaged(struct data_group *dg, uint64_t pack, uint32_t cell);
+/* The index in keeping->damaged of the first cell of that pack, or of a later one. */
+uint32_t data_damaged_from(const struct data_keeping *keeping, uint64_t pack);
 /* Runs that lie together in a pack, and are read as one, with their dictionaries. */
 struct data_span {
     uint32_t first; /* run */

@@ -13,7 +13,7 @@
  *     a host      asked in this process --a day, or it has another process--> due
  *
  * A host stays due if it did not answer, or if more is missing than can be noted at a time
- * (data_pack_damaged).
+ * (data_pack_damaged). Status counts those cells, too.
  *
  * Not here. Bytes that have changed: the scrub of their host finds them. */
 #include <stdlib.h>
@@ -48,6 +48,7 @@ struct seek {
     struct sought *sought;                     /* to be asked for next */
     uint32_t count;
     uint32_t missing; /* in this round */
+    uint32_t unnoted; /* of these */
 };
 
 /* ---- questions ------------------------------------------------------------------------------- */
@@ -70,8 +71,11 @@ static may_yield int note_missing(struct seek *seek, const struct sought *sought
         pack.targets[id->cell] != sought->target || PLANT(DATA_CELLS_UNSOUGHT))
         return 0;
     seek->missing++;
-    if (!data_pack_damaged(data_group_of(seek->service, id->group), id->pack, id->cell))
-        seek->hosts[sought->target].stays_due = true;
+    if (data_pack_damaged(data_group_of(seek->service, id->group), id->pack, id->cell))
+        return 0;
+    seek->hosts[sought->target].stays_due = true;
+    seek->unnoted++;
+    seek->service->unnoted_cells = MAX(seek->service->unnoted_cells, seek->unnoted);
     return 0;
 }
 
@@ -207,8 +211,10 @@ void cell_seek_fiber(void *arg)
         fiber_sleep(pause_ns);
         const uint64_t began_ns = env_now_ns();
         const struct map_view *view = map_client_view(seek->service->asker.map);
+        seek->unnoted = 0;
         if (seek->service->packs && view && any_due(seek, view))
             look(seek);
+        seek->service->unnoted_cells = seek->unnoted;
         pause_ns = MAX(LOOK_NS, (env_now_ns() - began_ns) * IDLE_SHARE);
     }
 }
