@@ -16,9 +16,11 @@
  *      room there than the copies that they replace.
  * CP2. A cell on a fast device moves to a dense one of its host as soon as that has room. This is
  *      twice the room that CP1 asks for, so that no cell moves to and fro.
+ * CP3. A device that is nearly full is chosen only if no other host is left. So room counts for
+ *      more than a rack of its own.
  *
  * Limits. What is known of room is some seconds old. If a cell finds none, its pack is made anew
- * later. */
+ * later. A cell that shares a rack because of CP3 stays there. */
 #include "base/mem.h"
 #include "base/plant.h"
 #include "data/packer.h"
@@ -50,6 +52,7 @@ uint64_t data_pack_choose(const struct map_view *view, const uint64_t *room, uin
 {
     const uint32_t node_count = view->header->node_count;
     struct placement_node *nodes = mem_alloc(node_count * sizeof *nodes);
+    struct placement_node *roomy = mem_alloc(node_count * sizeof *roomy);
     uint32_t taken[PACK_CELLS_MAX], taken_count = 0;
     uint8_t best[MAP_NODES_MAX + 1] = {0}; /* by host */
     uint64_t placed = 0;
@@ -61,6 +64,9 @@ uint64_t data_pack_choose(const struct map_view *view, const uint64_t *room, uin
         const uint32_t here = rank(room, node);
         const uint64_t weight = 1 + room_of(room, node) / MIB;
         placement_node_init(&nodes[i], node, here > 0 && here == best[node->host] ? weight : 0);
+        roomy[i] = nodes[i];
+        if (room_of(room, node) < ROOM_BYTES)
+            roomy[i].weight = 0;
         for (uint32_t c = 0; c < count; c++) {
             if (!(missing >> c & 1) && targets[c] == node->id)
                 taken[taken_count++] = i;
@@ -69,13 +75,16 @@ uint64_t data_pack_choose(const struct map_view *view, const uint64_t *room, uin
     for (uint32_t c = 0; c < count; c++) {
         if (!(missing >> c & 1))
             continue;
-        int32_t chosen = placement_choose(nodes, node_count, key, taken, taken_count);
+        int32_t chosen = placement_choose(roomy, node_count, key, taken, taken_count);
+        if (chosen < 0) /* CP3 */
+            chosen = placement_choose(nodes, node_count, key, taken, taken_count);
         if (chosen < 0 || nodes[chosen].weight == 0)
             break;
         placed |= 1ull << c;
         targets[c] = (uint16_t)nodes[chosen].node;
         taken[taken_count++] = (uint32_t)chosen;
     }
+    mem_free(roomy);
     mem_free(nodes);
     return placed;
 }
