@@ -629,22 +629,38 @@ static void note_wishes(struct data_wishes *wishes, const struct map_view *view)
     }
 }
 
-/* Until the next look: not longer than a rate holds work back. */
-static uint64_t look_pause_ns(const struct data_service *service)
+/* Until a rate lets work go on that it holds back now. UINT64_MAX: none does. */
+static uint64_t rate_wait_ns(const struct data_service *service)
 {
     static const enum map_job_kind kinds[] = {MAP_JOB_REBUILD, MAP_JOB_REBALANCE, MAP_JOB_PACK};
-    uint64_t pause_ns = LOOK_NS;
+    uint64_t least_ns = UINT64_MAX;
     for (size_t i = 0; i < ARRAY_COUNT(kinds); i++) {
         const uint64_t wait_ns = group_job_wait_ns(service->host, kinds[i]);
-        pause_ns = wait_ns ? MIN(pause_ns, wait_ns) : pause_ns;
+        least_ns = wait_ns ? MIN(least_ns, wait_ns) : least_ns;
     }
-    return pause_ns;
+    return least_ns;
+}
+
+/* Until the next look. Looks that do nothing take a small share of the time. But work that has used
+ * up its rate goes on as soon as it may: at *due_ns. That costs one look for each that did work. */
+static uint64_t look_pause_ns(const struct data_service *service, uint64_t began_ns, bool more,
+                              uint64_t *due_ns)
+{
+    const uint64_t now_ns = env_now_ns(), wait_ns = rate_wait_ns(service);
+    if (more) {
+        *due_ns = wait_ns == UINT64_MAX ? 0 : now_ns + wait_ns;
+        return 0;
+    }
+    const uint64_t rest_ns = MIN((now_ns - began_ns) * IDLE_SHARE, REPLACE_NS);
+    const uint64_t pause_ns = MAX(MIN(wait_ns, LOOK_NS), rest_ns);
+    const uint64_t left_ns = *due_ns - MIN(*due_ns, now_ns);
+    return began_ns < *due_ns ? MIN(pause_ns, left_ns) : pause_ns;
 }
 
 void data_pack_fiber(void *arg)
 {
     struct data_service *service = arg;
-    uint64_t pause_ns = LOOK_NS;
+    uint64_t pause_ns = LOOK_NS, due_ns = 0;
     for (;;) {
         bool more = false;
         fiber_sleep(pause_ns);
@@ -664,8 +680,7 @@ void data_pack_fiber(void *arg)
         mem_free(nodes);
         if (!more)
             data_pack_rest(service);
-        const uint64_t rest_ns = (env_now_ns() - began_ns) * IDLE_SHARE;
-        pause_ns = more ? 0 : MAX(look_pause_ns(service), MIN(rest_ns, REPLACE_NS));
+        pause_ns = look_pause_ns(service, began_ns, more, &due_ns);
     }
 }
 
