@@ -11,7 +11,11 @@
  *
  * One file moves at a time in each process, so that programs notice little. A mount that is silent
  * for a moment loses nothing for it: if it has the file open for writing, the file moves later, for
- * SPARE_NS. A new primary begins anew. */
+ * SPARE_NS. A new primary begins anew.
+ *
+ * A file that fails keeps no other waiting. Half a copy cannot be given back, since programs write
+ * to it. So files that seem too large for the room that is left move last: the others may make room
+ * for them. They are tried in the end, because they may be mostly holes. */
 #include "meta/relocate.h"
 
 #include <sys/stat.h>
@@ -24,6 +28,14 @@ enum { BATCH = 256 };
 #define LATE_NS  (META_OP_PATIENCE_NS + NS_PER_S)
 #define PAUSE_NS (2 * NS_PER_S)
 #define SPARE_NS (30 * NS_PER_S) /* for so long, silent mounts are not fenced for a move */
+
+struct walk {
+    uint64_t from;  /* the inode with which it goes on; 0: that was all */
+    bool takes_all; /* also files that seem too large */
+    bool passed;    /* over such a file */
+    int64_t moved;  /* files */
+    int error;      /* of the last file that failed */
+};
 
 /* The newest map by which files have to move; 0: none. */
 static uint64_t newest_change(const struct meta_service *service)
@@ -42,31 +54,55 @@ static bool is_off(const struct meta_group *mg, const struct disk_inode *row)
            (row->place.copies != wanted.copies || row->place.before != wanted.before);
 }
 
-/* The next files that have to move, from an inode on. *from: where to go on; 0: that was all. */
-static may_yield int find_some(struct meta_group *mg, uint64_t *from, uint64_t inos[BATCH])
+/* Of all targets that may be members of groups, as of some seconds ago. */
+static uint64_t room_bytes(const struct meta_service *service)
 {
+    const struct map_view *view = map_client_view(service->map);
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < view->header->node_count; i++) {
+        const struct map_node *node = &view->nodes[i];
+        if (node->state == MAP_NODE_UP && node->intent == MAP_NODE_KEEP && !node->dense)
+            bytes += group_host_free_bytes(service->host, node);
+    }
+    return bytes;
+}
+
+static bool fits(const struct meta_group *mg, const struct disk_inode *row, uint64_t room)
+{
+    const uint32_t copies = relocate_new(mg->service, row->volume).copies;
+    return MAX(row->size, row->promised) <= room / MAX(copies, 1u);
+}
+
+/* The next files that have to move. */
+static may_yield int find_some(struct meta_group *mg, struct walk *walk, uint64_t inos[BATCH])
+{
+    const uint64_t room = room_bytes(mg->service);
     struct group_iter *iter = group_iter_new(mg->group);
     struct meta_key key_from, end;
     struct slice key, value;
     struct disk_inode row;
     uint64_t seen_seq = 0;
     int count = 0, result;
-    key_of_ino(&key_from, mg->id, META_TABLE_INODE, *from);
+    key_of_ino(&key_from, mg->id, META_TABLE_INODE, walk->from);
     key_table_only(&end, mg->id, META_TABLE_INODE + 1);
     group_iter_seek(iter, key_slice(&key_from));
     while ((result = group_iter_next(iter, key_slice(&end), &key, &value, &seen_seq)) > 0) {
         if (value.bytes != sizeof row)
             continue; /* fsck tells */
         memcpy(&row, value.data, sizeof row);
-        *from = key_ino(key) + 1;
-        if (is_off(mg, &row))
+        walk->from = key_ino(key) + 1;
+        if (!is_off(mg, &row))
+            continue;
+        if (walk->takes_all || fits(mg, &row, room))
             inos[count++] = key_ino(key);
+        else
+            walk->passed = true;
         if (count == BATCH)
             break;
     }
     group_iter_free(iter);
     if (result == 0)
-        *from = 0;
+        walk->from = 0;
     return result < 0 ? result : count;
 }
 
@@ -92,27 +128,34 @@ static may_yield int move_file(struct meta_group *mg, uint64_t ino, bool spares)
     return result < 0 ? result : steps > 0;
 }
 
-/* One walk. How many files have moved, or an error: -ERR_BUSY if only files are left whose writers
- * are silent, or that cannot be read. */
-static may_yield int64_t move_all(struct meta_group *mg, bool spares)
+/* Errors of the group; those of files are in the walk. */
+static may_yield int walk_once(struct meta_group *mg, struct walk *walk, bool spares)
 {
-    uint64_t inos[BATCH], from = 1;
-    int64_t moved = 0;
-    bool busy = false;
-    while (from != 0 && !mg->dead) {
-        int count = find_some(mg, &from, inos);
+    uint64_t inos[BATCH];
+    while (walk->from != 0 && !mg->dead) {
+        int count = find_some(mg, walk, inos);
         if (count < 0)
             return count;
         for (int i = 0; i < count; i++) {
             int result = move_file(mg, inos[i], spares);
-            if (result < 0 && result != -ERR_BUSY && result != -ERR_CORRUPT_DATA &&
-                result != -ERR_GIVEN_UP)
-                return result;
-            busy |= result < 0;
-            moved += MAX(result, 0);
+            walk->error = result < 0 ? result : walk->error;
+            walk->moved += MAX(result, 0);
         }
     }
-    return busy ? -ERR_BUSY : moved;
+    return 0;
+}
+
+/* Walk until all files were tried. How many the last walk has moved, or an error: -ERR_BUSY if a
+ * file's writer is silent, say. */
+static may_yield int64_t move_all(struct meta_group *mg, bool spares)
+{
+    struct walk walk = {0};
+    int result;
+    do {
+        walk = (struct walk){.from = 1, .takes_all = walk.passed && walk.moved == 0};
+        result = walk_once(mg, &walk, spares);
+    } while (result == 0 && walk.passed);
+    return result < 0 ? result : walk.error < 0 ? walk.error : walk.moved;
 }
 
 static may_yield void mover_fiber(void *arg)

@@ -6,8 +6,9 @@
  * of copies changes again and again. In every second seed the server that moves the file dies each
  * time, and comes back. In the end the other mount reads in every block what was written last,
  * holes are holes, and the offline check finds nothing. Then small files move, and all nodes lose
- * power just when the old objects have gone. At last the inode's primary is drained, and its
- * numbers stay below those of the next one (Q4). Virtual time; arguments: seeds. */
+ * power just when the old objects have gone. Then a file moves though two before it find no room.
+ * At last the inode's primary is drained, and its numbers stay below those of the next one (Q4).
+ * Virtual time; arguments: seeds. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,7 +22,9 @@
 #include "group/group_internal.h"
 #include "map/admin.h"
 #include "meta/meta_internal.h"
+#include "net/rpc_internal.h"
 #include "node/node_internal.h"
+#include "plain_file.h"
 
 enum { NODES = 4, MOUNTS = 2, OBJECTS = 9, BLOCKS = 40, CHANGES = 6, BLOCK = DATA_BLOCK_BYTES };
 enum { BLACKOUTS = 6 };
@@ -49,6 +52,10 @@ struct run {
     bool filled[WHOLE];
     bool crashes;
     struct meta_group *former; /* of the file, at a node that has lost it */
+    struct rpc_handler copiers[NODES];
+    uint64_t refused; /* the inode whose copies find no room */
+    uint64_t huge;    /* the one that takes all room, */
+    bool full;        /* and has done so */
     uint32_t turns;
     uint32_t crashed; /* after so many changes */
     uint32_t copies;  /* that are wanted in the end */
@@ -303,6 +310,61 @@ static void move_and_black_out(struct run *run)
     step(run, 1, read_small_fiber);
 }
 
+/* ---- files that find no room ----------------------------------------------------------------- */
+
+static void copy_if_room(void *context, struct rpc_request *request)
+{
+    struct run *run = context;
+    const struct wire_obj_req *body = request->body;
+    uint32_t node = 0;
+    while (run->cluster.members[node].node->rpc != request->rpc)
+        node++;
+    run->full |= body->file.ino == run->huge;
+    if (run->full || body->file.ino == run->refused)
+        rpc_reply_status(request, -ERR_NO_SPACE);
+    else
+        run->copiers[node].fn(run->copiers[node].service, request);
+}
+
+static may_yield struct wire_attr attr_of(struct run *run, const char *name)
+{
+    struct wire_attr attr = {0};
+    CHECK(
+        client_lookup(run->now->client, &root, CFS_ROOT_INO, slice_of(name, strlen(name)), &attr));
+    return attr;
+}
+
+static void no_room_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct mount *mount = run->now;
+    const struct client_setattr huge = {.valid = META_SET_SIZE, .size = 100 * GIB};
+    struct wire_attr attr;
+    while (moves(map_client_view(mount->map)) || !cluster_is_whole(&run->cluster, mount->map))
+        fiber_sleep(50 * NS_PER_MS);
+    for (uint32_t i = 0; i < 3; i++)
+        CHECK(plain_file_make(mount->client, i, 100 * BLOCK));
+    run->refused = attr_of(run, "file0").ino;
+    run->huge = attr_of(run, "file1").ino;
+    CHECK(client_setattr(mount->client, &root, run->huge, &huge, &attr));
+    for (uint32_t i = 0; i < NODES; i++) {
+        struct rpc_handler *handler = &run->cluster.members[i].node->rpc->handlers[RPC_OBJ_COPY];
+        run->copiers[i] = *handler;
+        *handler = (struct rpc_handler){.fn = copy_if_room, .service = run};
+    }
+    set_copies(run, 3);
+    fiber_sleep(2 * PATIENCE_NS);
+    EXPECT(attr_of(run, "file2").place.before == 3);
+    EXPECT(attr_of(run, "file0").place.before == 2 && run->full);
+    run->refused = run->huge = 0;
+    run->full = false;
+    while (moves(map_client_view(mount->map)))
+        fiber_sleep(50 * NS_PER_MS);
+    for (uint32_t i = 0; i < 3; i++)
+        CHECK(plain_file_check_start(mount->client, i, 100 * BLOCK));
+    run->done = true;
+}
+
 /* ---- a former primary ------------------------------------------------------------------------ */
 
 /* The file's group at its primary. NULL: it has none now. */
@@ -395,6 +457,7 @@ static bool run_seed(uint64_t seed, bool asked)
         run->failed = "holes do not stay holes";
     for (uint32_t i = 0; i < BLACKOUTS && !run->failed; i++)
         move_and_black_out(run);
+    step(run, 0, no_room_fiber);
     replace_primary(run);
     printf("%u changes, %u writes\n", run->changes, run->writes);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
