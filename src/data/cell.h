@@ -69,6 +69,7 @@ struct cells {
     struct fiber_mutex gentle; /* a step of mending beside programs (pack_keep.c) */
     uint64_t left;             /* while the target is drained: cells that it has, */
     bool counted;              /* if that is known */
+    uint32_t unnoted; /* cells of its groups that are missing, beyond those noted (seek.c) */
 };
 uint32_t *cell_puts(struct cells *cells, struct file_id file);
 struct cell_damage *cell_damage_find(struct cells *cells, struct file_id file); /* or NULL */

@@ -65,7 +65,6 @@ struct data_service {
     struct data_wishes wishes;
     struct data_pace packs_made;         /* bytes of files, */
     struct data_pace cells_made;         /* and of cells that were made anew */
-    uint32_t unnoted_cells;              /* missing, but too many to be noted (seek.c) */
     uint64_t down_ns[MAP_NODES_MAX + 1]; /* targets: since when; 0: they are up */
     uint64_t room[MAP_NODES_MAX + 1];    /* of targets: as last told (cell_place.c) */
     uint16_t better[MAP_NODES_MAX + 1];  /* who is to have a target's cells; 0: itself */

@@ -578,7 +578,7 @@ void data_service_packs(const struct data_service *service, struct data_packs *r
     uint64_t count;
     struct htable_node **nodes = htable_nodes(&service->groups, &count);
     const uint32_t removed = service->packs ? removed_targets(service) : 0;
-    *ret_packs = (struct data_packs){.missing = service->unnoted_cells,
+    *ret_packs = (struct data_packs){.missing = service->packs ? service->cells->unnoted : 0,
                                      .pack_rate = data_pace_rate(&service->packs_made),
                                      .mend_rate = data_pace_rate(&service->cells_made)};
     for (uint64_t i = 0; i < count; i++) {

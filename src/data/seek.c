@@ -75,7 +75,7 @@ static may_yield int note_missing(struct seek *seek, const struct sought *sought
         return 0;
     seek->hosts[sought->target].stays_due = true;
     seek->unnoted++;
-    seek->service->unnoted_cells = MAX(seek->service->unnoted_cells, seek->unnoted);
+    seek->service->cells->unnoted = MAX(seek->service->cells->unnoted, seek->unnoted);
     return 0;
 }
 
@@ -214,7 +214,7 @@ void cell_seek_fiber(void *arg)
         seek->unnoted = 0;
         if (seek->service->packs && view && any_due(seek, view))
             look(seek);
-        seek->service->unnoted_cells = seek->unnoted;
+        seek->service->cells->unnoted = seek->unnoted;
         pause_ns = MAX(LOOK_NS, (env_now_ns() - began_ns) * IDLE_SHARE);
     }
 }
