@@ -692,7 +692,7 @@ static may_yield int make_one(struct packing *packing)
     return result < 0 ? result : 1;
 }
 
-/* As make_one, if it is time. Afterwards, packing->passed says whether the backlog may have rows. */
+/* As make_one, if it is time. Then packing->passed says whether the backlog may have rows. */
 static may_yield int serve(struct packing *packing, struct data_backlog *backlog)
 {
     packing->backlog = backlog;
