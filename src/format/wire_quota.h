@@ -71,16 +71,21 @@ struct wire_quota_tell_req {
     struct quota_id whose;
     uint64_t since;
     uint64_t number;
-    uint32_t lacks; /* 1: there is nothing left for him, so his oldest files in the trash go */
+    uint32_t lacks; /* 1: his oldest file in the trash goes, and the next ones up to share */
     uint32_t zero;
+    struct quota_amount share;
+    struct quota_amount wanted; /* not 0: look whether the trash has so much of his */
 };
-FORMAT_SIZE(struct wire_quota_tell_req, 48);
+FORMAT_SIZE(struct wire_quota_tell_req, 80);
 struct wire_quota_tell_rep {
     struct wire_body body;
     struct quota_amount has;
     uint32_t leaves; /* 1: deleted files are about to go, and count still */
     uint32_t zero;
+    struct quota_amount offer; /* what the last look has found in the trash, */
+    uint32_t oldest_s;         /* and when the first of it was removed */
+    uint32_t gives;            /* 1: what the trash gives up for him counts still */
 };
-FORMAT_SIZE(struct wire_quota_tell_rep, 32);
+FORMAT_SIZE(struct wire_quota_tell_rep, 56);
 
 #endif

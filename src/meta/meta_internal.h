@@ -120,11 +120,8 @@ struct meta_group {
 
     struct splitter splitter;
 
-    bool sweeping_trash;        /* a fiber looks after what was removed (trash.c), */
-    struct quota_id yields_for; /* whose removed files were looked for last, */
-    struct trash_id yielded;    /* and how far; ino 0: all */
-    bool yielding;              /* another one makes room for somebody who has reached his limit */
-    bool trash_is_new;          /* and there may be something that it has not seen */
+    bool sweeping_trash; /* a fiber looks after what was removed (trash.c), */
+    bool trash_is_new;   /* and there may be something that it has not seen */
 
     struct disk_applier applier; /* who brings the changes of the other site (feed.c) */
     uint64_t looked_stamp;       /* it has not seen inodes that were made later */

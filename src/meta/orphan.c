@@ -192,6 +192,11 @@ bool orphan_is_deleting(const struct meta_group *mg, uint64_t ino)
     return orphan && orphan->deleting && !PLANT(META_HALF_DELETED);
 }
 
+bool orphan_is_leaving(const struct meta_group *mg, uint64_t ino)
+{
+    return find(mg, ino) && !meta_open_any(mg, ino);
+}
+
 bool orphan_in_round(const struct meta_group *mg, const struct meta_orphan *orphan)
 {
     return orphan->round > mg->orphan_rounds;

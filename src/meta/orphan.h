@@ -42,6 +42,8 @@ must_check int orphan_adopt_row(struct meta_group *mg, struct slice key, struct 
 
 /* Has the deletion of this inode begun? Then it counts as gone, even if rows are left. */
 bool orphan_is_deleting(const struct meta_group *mg, uint64_t ino);
+/* Is the inode an orphan that waits only for the reaper? */
+bool orphan_is_leaving(const struct meta_group *mg, uint64_t ino);
 /* Make durable that the deletion has begun. Call before the first data are deleted (O2). 0, or as
  * meta_append and group_flush. */
 may_yield must_check int orphan_mark(struct meta_group *mg, struct meta_orphan *orphan);

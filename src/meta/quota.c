@@ -28,11 +28,14 @@
  *     the steward has asked all groups for the first time.
  * Q2. Answers of the steward have numbers. A group that has given back its allowance ignores older
  *     ones, also those of an earlier primary of the steward's group.
- * Q3. To give back is always safe. So a QUOTA_TELL may come late, or twice.
+ * Q3. To give back is always safe. So a QUOTA_TELL may come late, or twice. The trash heeds only
+ *     one that is newer than all before.
  * Q4. Only what makes somebody have more is ever refused.
  * Q5. Who has more than his limit, because it was lowered or because root gave him something, gets
  *     nothing back when he removes a part. So after a QUOTA_TELL, an allowance shrinks with what
  *     there is, until the steward gives something again.
+ * Q6. The trash gives way only if it has all that is missing, and only when what it gave before is
+ *     deleted. It gives what is missing, and a little more to who keeps coming back.
  *
  * Deleted files count until their data are gone. So while there are any, or a trash that can give
  * way, the steward has who lacks something ask again for two seconds before he is refused
@@ -70,6 +73,7 @@ struct account {
     uint64_t since;               /* by these limits (map_volume.limits); 0: none is known */
     uint64_t number;              /* of the last QUOTA_TELL (Q2) */
     bool bytes_end, inodes_end;   /* nothing was given since: perhaps there is too much (Q5) */
+    struct trash_yielding yielding;
 };
 
 /* ---- accounts -------------------------------------------------------------------------------- */
@@ -359,11 +363,12 @@ void quota_serve_tell(void *context, struct rpc_request *request)
     }
     struct account *account = account_take(mg, &body->whose);
     account_close(mg, account, body->since); /* Q3 */
+    if (body->number > account->number)      /* Q3 */
+        trash_yield(mg, &account->yielding, body);
     account->number = MAX(account->number, body->number);
     reply.has = account->most;
-    if (body->lacks)
-        trash_yield(mg, &body->whose);
-    reply.leaves = mg->yielding || !list_empty(&mg->orphans);
+    trash_offer(&account->yielding, &reply);
+    reply.leaves = !list_empty(&mg->orphans);
     meta_group_put(mg);
     rpc_reply(request, 0, &reply, (struct slice){0}, (struct buf_slice){0});
 }

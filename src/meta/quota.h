@@ -56,6 +56,11 @@ static inline uint64_t quota_rest(uint64_t most, uint64_t has)
     return most == QUOTA_NO_LIMIT ? most : most - MIN(most, has);
 }
 
+static inline bool quota_covers(const struct quota_amount *there, const struct quota_amount *need)
+{
+    return need->bytes <= there->bytes && need->inodes <= there->inodes;
+}
+
 /* QUOTA_ASK and QUOTA_TELL; context is the service. */
 may_yield void quota_serve_ask(void *context, struct rpc_request *request);
 void quota_serve_tell(void *context, struct rpc_request *request);

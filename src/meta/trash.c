@@ -30,7 +30,8 @@
  * then two, four and so on, until that is over. Until the trash is empty, a write that finds no
  * room is asked again by its client, rather than fail (group_host_makes_room).
  *
- * Who has reached a limit has his own oldest files given up (trash_yield).
+ * Who has reached a limit has his own oldest files given up. Each group looks how much of his it
+ * has, and offers that. The steward of the limit says which groups give up how much (steward.c).
  * In a volume with a date (map/retain.c) nothing is given up before that.
  *
  * Invariants.
@@ -38,6 +39,7 @@
  * R2. The lock of an inode covers that row in TRASH. disk_inode.trashed says which row that is.
  * R3. Rows in TRASH are not in memory. How many orphans are made of them at once is limited.
  * R4. Rows of other names may be left when the inode is gone. They say nothing then.
+ * R5. A group says that it gives for an owner until those files are deleted, or somebody opens them.
  *
  * Crash cases. A new primary looks through the trash from the start.
  *
@@ -50,21 +52,22 @@
 
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/mem.h"
 #include "base/plant.h"
 #include "map/site.h"
+#include "meta/open.h"
 #include "meta/orphan.h"
+#include "meta/quota.h"
 
 enum {
     BATCH = 256,
     BACKLOG = 1024,  /* orphans in memory; then wait for the reaper, */
-    YIELDED = 64,    /* at once, for who has reached his limit, */
-    LOOKED = 4096,   /* of so many that are looked at */
     REAP_TURNS = 40, /* for so many REAP_NS at most: they may be open */
+    LATE_S = 60,     /* a row may be written so long after the second in its key */
 };
-#define LOOK_NS (2 * NS_PER_S)
-#define REAP_NS (50 * NS_PER_MS)
-#define NEWS_NS (300 * NS_PER_MS) /* a heartbeat */
+#define LOOK_NS  (2 * NS_PER_S)
+#define REAP_NS  (50 * NS_PER_MS)
+#define OFFER_NS (10 * NS_PER_S)   /* so long an offer holds */
+#define NEWS_NS  (300 * NS_PER_MS) /* a heartbeat */
 
 static uint32_t second_of(struct file_time time)
 {
@@ -210,19 +213,19 @@ static may_yield int give_up(struct meta_group *mg, const struct trash_id *id)
 
 /* ---- the sweep ------------------------------------------------------------------------------- */
 
-/* Up to BATCH rows of a volume that were written before a second, the oldest first. Returns how
- * many. */
-static may_yield int find_some(struct meta_group *mg, uint32_t volume, uint64_t before_s,
+/* Up to BATCH rows of a volume, from one on, that were written before a second, the oldest first.
+ * Returns how many. */
+static may_yield int find_some(struct meta_group *mg, struct trash_id from, uint64_t before_s,
                                struct trash_id ids[BATCH])
 {
     struct group_iter *iter = group_iter_new(mg->group);
-    struct trash_id from = {.volume = volume}, end = {.volume = volume + 1};
+    struct trash_id end = {.volume = from.volume + 1};
     struct meta_key key_from, key_end;
     struct slice key, value;
     uint64_t seen_seq = 0;
     int count = 0, result = 0;
     if (before_s <= UINT32_MAX)
-        end = (struct trash_id){.volume = volume, .second = (uint32_t)before_s};
+        end = (struct trash_id){.volume = from.volume, .second = (uint32_t)before_s};
     key_trash(&key_from, mg->id, &from);
     key_trash(&key_end, mg->id, &end);
     group_iter_seek(iter, key_slice(&key_from));
@@ -284,7 +287,7 @@ static may_yield int sweep_volume(struct meta_group *mg, uint32_t volume)
     struct trash_id ids[BATCH];
     int count;
     do {
-        count = find_some(mg, volume, due_before_s(mg, volume), ids);
+        count = find_some(mg, (struct trash_id){.volume = volume}, due_before_s(mg, volume), ids);
         for (int i = 0; i < count; i++) {
             int result = mg->dead ? -ERR_NOT_PRIMARY : give_up(mg, &ids[i]);
             if (result < 0)
@@ -325,7 +328,8 @@ static may_yield int give_oldest(struct meta_group *mg, uint32_t volume, uint32_
 {
     const uint64_t before = mg->orphan_inodes.count;
     struct trash_id ids[BATCH];
-    int found = find_some(mg, volume, UINT64_MAX, ids), result = MIN(found, 0);
+    const int found = find_some(mg, (struct trash_id){.volume = volume}, UINT64_MAX, ids);
+    int result = MIN(found, 0);
     for (int i = 0; i < MIN(found, (int)count) && result == 0; i++)
         result = mg->dead ? -ERR_NOT_PRIMARY : give_up(mg, &ids[i]);
     if (result == 0)
@@ -393,74 +397,152 @@ void trash_sweep(struct meta_group *mg)
 
 /* ---- for who has reached his limit ----------------------------------------------------------- */
 
-struct yielding {
-    struct meta_group *mg;
-    struct quota_id whose;
+/* A pass over his files, the oldest first, until they make up an amount. */
+struct pass {
+    const struct trash_yielding *yielding;
+    struct quota_amount goal;
+    struct quota_amount found;
+    uint32_t oldest_s; /* of his files; UINT32_MAX: he has none */
+    bool gives;        /* they are given up */
 };
 
-static may_yield bool counts_for(struct meta_group *mg, uint64_t ino, const struct quota_id *whose)
+static bool is_through(const struct pass *pass)
 {
+    return pass->found.inodes > 0 && quota_covers(&pass->found, &pass->goal);
+}
+
+/* 1: the row is of a file of his whose end makes room. 0: it is not. */
+static may_yield int count_row(struct pass *pass, const struct trash_id *id)
+{
+    struct meta_group *mg = pass->yielding->mg;
+    const struct quota_id *whose = &pass->yielding->whose;
     struct disk_inode row;
     struct meta_key key;
     uint64_t seen_seq = 0;
-    key_of_ino(&key, mg->id, META_TABLE_INODE, ino);
-    if (group_get(mg->group, key_slice(&key), &row, sizeof row, &seen_seq) != sizeof row)
-        return false;
+    if (id->link != 0)
+        return 0;
+    key_of_ino(&key, mg->id, META_TABLE_INODE, id->ino);
+    const int result = group_get(mg->group, key_slice(&key), &row, sizeof row, &seen_seq);
+    if (result != sizeof row)
+        return result == -ENOENT ? 0 : MIN(result, 0);
     const uint32_t ids[QUOTA_KINDS] = {0, row.uid, row.gid, row.project};
-    return ids[whose->kind] == whose->id;
+    if (ids[whose->kind] != whose->id)
+        return 0;
+    pass->oldest_s = MIN(pass->oldest_s, id->second);
+    if (mg->dead || meta_open_any(mg, id->ino))
+        return mg->dead ? -ERR_NOT_PRIMARY : 0;
+    pass->found.bytes += usage_of_inode(&row, true).bytes;
+    pass->found.inodes++;
+    return 1;
 }
 
-/* Where the last look for the same one has ended, or at the oldest file of the volume. */
-static struct trash_id look_from(struct meta_group *mg, const struct quota_id *whose)
+/* R5 */
+static may_yield void await_end(const struct meta_group *mg, uint64_t ino)
 {
-    if (memcmp(&mg->yields_for, whose, sizeof *whose) != 0 || mg->yielded.ino == 0)
-        mg->yielded = (struct trash_id){.volume = whose->volume};
-    mg->yields_for = *whose;
-    return mg->yielded;
+    for (uint64_t ns = NS_PER_MS; !mg->dead && orphan_is_leaving(mg, ino);
+         ns = MIN(2 * ns, REAP_NS))
+        fiber_sleep(ns);
 }
 
-/* His oldest files, so many at most, among the next LOOKED of the volume. */
+static may_yield int pass_batch(struct pass *pass, const struct trash_id *ids, int count)
+{
+    struct meta_group *mg = pass->yielding->mg;
+    uint64_t given[BATCH];
+    uint32_t given_count = 0;
+    int result = 0;
+    for (int i = 0; i < count && result >= 0 && !is_through(pass); i++) {
+        result = count_row(pass, &ids[i]);
+        if (result == 1 && pass->gives) {
+            given[given_count++] = ids[i].ino;
+            result = give_up(mg, &ids[i]);
+        }
+    }
+    for (uint32_t i = 0; i < given_count; i++)
+        await_end(mg, given[i]);
+    return MIN(result, 0);
+}
+
+static may_yield int pass_run(struct pass *pass)
+{
+    const struct trash_yielding *yielding = pass->yielding;
+    struct trash_id ids[BATCH], from = {yielding->whose.volume, yielding->from_s, 0, 0};
+    pass->oldest_s = UINT32_MAX;
+    while (!yielding->mg->dead && trash_gives_way(yielding->mg, from.volume)) {
+        const int count = find_some(yielding->mg, from, UINT64_MAX, ids);
+        const int result = count < 0 ? count : pass_batch(pass, ids, count);
+        if (result < 0 || count < BATCH || is_through(pass))
+            return result;
+        from = ids[BATCH - 1];
+        from.link++;
+        fiber_yield();
+    }
+    return -ERR_CANCELED;
+}
+
+static may_yield void look(struct trash_yielding *yielding)
+{
+    const uint32_t now_s = second_of(file_time_at(group_wall_ns(yielding->mg->group)));
+    struct pass pass = {.yielding = yielding, .goal = yielding->wanted};
+    const int result = pass_run(&pass);
+    yielding->offer = result == 0 ? pass.found : (struct quota_amount){0};
+    yielding->oldest_s = pass.oldest_s;
+    yielding->offered_ns = env_now_ns();
+    if (result == 0)
+        yielding->from_s = MIN(pass.oldest_s, now_s > LATE_S ? now_s - LATE_S : 0);
+}
+
 static may_yield void yield_fiber(void *arg)
 {
-    struct yielding *yielding = arg;
+    struct trash_yielding *yielding = arg;
     struct meta_group *mg = yielding->mg;
-    struct group_iter *iter = group_iter_new(mg->group);
-    const struct trash_id first = look_from(mg, &yielding->whose),
-                          behind = {.volume = yielding->whose.volume + 1};
-    struct trash_id ids[YIELDED];
-    struct meta_key from, end;
-    struct slice key, value;
-    uint64_t seen_seq = 0;
-    uint32_t count = 0;
-    key_trash(&from, mg->id, &first);
-    key_trash(&end, mg->id, &behind);
-    group_iter_seek(iter, key_slice(&from));
-    for (uint32_t i = 0; i < LOOKED && count < YIELDED && !mg->dead; i++) {
-        if (group_iter_next(iter, key_slice(&end), &key, &value, &seen_seq) <= 0) {
-            mg->yielded.ino = 0;
-            break;
-        }
-        ids[count] = mg->yielded = key_trash_id(key);
-        count += ids[count].link == 0 && counts_for(mg, ids[count].ino, &yielding->whose);
+    while (!mg->dead && (yielding->looks || yielding->gives)) {
+        struct pass pass = {
+            .yielding = yielding, .goal = yielding->share, .gives = yielding->gives};
+        yielding->looks = false;
+        if (pass.gives)
+            (void)pass_run(&pass); /* he asks again */
+        if (!mg->dead)
+            look(yielding);
+        if (pass.gives)
+            yielding->gives = false;
     }
-    group_iter_free(iter);
-    for (uint32_t i = 0; i < count && !mg->dead; i++)
-        (void)give_up(mg, &ids[i]); /* he asks again */
-    mg->yielding = false;
+    yielding->runs = false;
     meta_group_put(mg);
-    mem_free(yielding);
 }
 
-void trash_yield(struct meta_group *mg, const struct quota_id *whose)
+bool trash_gives_way(const struct meta_group *mg, uint32_t volume)
 {
-    const struct map_view *view = map_client_view(mg->service->map);
-    const struct map_volume *volume = map_view_volume(view, whose->volume);
-    if (mg->yielding || mg->dead || !volume || volume->trash_s == 0 || volume->retain_s != 0)
+    const struct map_volume *row = map_view_volume(map_client_view(mg->service->map), volume);
+    return row && row->trash_s > 0 && row->retain_s == 0;
+}
+
+void trash_yield(struct meta_group *mg, struct trash_yielding *yielding,
+                 const struct wire_quota_tell_req *told)
+{
+    if (mg->dead || !trash_gives_way(mg, told->whose.volume))
         return;
-    struct yielding *yielding = mem_alloc(sizeof *yielding);
-    *yielding = (struct yielding){meta_group_get(mg), *whose};
-    mg->yielding = true;
+    if (told->lacks && !yielding->gives) {
+        yielding->share = told->share;
+        yielding->gives = true;
+    }
+    if (told->wanted.bytes > 0 || told->wanted.inodes > 0) {
+        yielding->wanted = told->wanted;
+        yielding->looks = true;
+    }
+    if (yielding->runs || !(yielding->looks || yielding->gives))
+        return;
+    yielding->mg = meta_group_get(mg);
+    yielding->whose = told->whose;
+    yielding->runs = true;
     fiber_spawn("meta-yield", yield_fiber, yielding);
+}
+
+void trash_offer(const struct trash_yielding *yielding, struct wire_quota_tell_rep *reply)
+{
+    reply->gives = yielding->gives;
+    reply->oldest_s = yielding->oldest_s;
+    if (env_now_ns() < yielding->offered_ns + OFFER_NS)
+        reply->offer = yielding->offer;
 }
 
 bool meta_has_trash(const struct meta_service *service)
