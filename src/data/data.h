@@ -143,6 +143,7 @@ struct data_truncation {
     uint64_t change; /* of the inode, after it */
     uint64_t room;   /* what lies before this offset becomes zeroes, and keeps its room */
     bool durable;    /* when the call returns 0 */
+    bool hurries;    /* -EAGAIN at once if one of the groups has no primary */
 };
 may_yield must_check int data_truncate_file(struct map_asker *asker,
                                             const struct data_truncation *truncation,

@@ -156,6 +156,15 @@ static uint32_t *groups_of(const struct map_view *view, struct file_id file, uin
     return groups;
 }
 
+static bool are_served(const struct map_view *view, const uint32_t *groups, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        if (map_view_group(view, groups[i])->primary == 0)
+            return false;
+    }
+    return true;
+}
+
 /* A truncation under way in several groups. */
 struct cuts {
     struct routed routed; /* of all, but for the group */
@@ -205,8 +214,11 @@ int data_truncate_file(struct map_asker *asker, const struct data_truncation *tr
     uint32_t *groups = groups_of(map_client_view(asker->map), truncation->file, first, last,
                                  truncation->order == 0, &count);
     cuts.groups = groups;
-    result =
-        gather_each(count, (struct gather_width){"data-cut", CUT_FIBERS_MAX}, cut_group, &cuts);
+    const struct gather_width width = {"data-cut", CUT_FIBERS_MAX};
+    if (truncation->hurries && !are_served(map_client_view(asker->map), groups, count))
+        result = -EAGAIN;
+    else
+        result = gather_each(count, width, cut_group, &cuts);
     mem_free(groups);
     return result;
 }

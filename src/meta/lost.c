@@ -30,7 +30,7 @@ static may_yield int delete_if_lost(struct meta_group *mg, const struct file_id 
         return MIN(result, 0);
     result = meta_wait(mg, seen_seq); /* it may be a deletion that is under way */
     if (result == 0)
-        result = relocate_delete(mg->service, *file, META_FILE_SIZE_MAX);
+        result = relocate_delete(mg->service, *file, NULL, META_FILE_SIZE_MAX);
     return result < 0 ? result : 1;
 }
 

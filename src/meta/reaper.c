@@ -23,6 +23,7 @@
 
 enum { REAPERS_MAX = 4 };
 #define REAP_RETRY_NS (2 * NS_PER_S)
+#define REAP_PAUSE_NS NS_PER_MS /* after a failure: very many orphans may fail at once */
 
 static may_yield int delete_xattrs(struct meta_txn *txn, const struct txn_inode *inode)
 {
@@ -84,7 +85,7 @@ static may_yield int delete_data(struct meta_txn *txn, struct meta_orphan *orpha
         return result;
     uint64_t end = MAX(inode->row.size, inode->row.promised);
     end = orphan_has_strays(&inode->row) ? META_FILE_SIZE_MAX : MAX(end, (uint64_t)META_INLINE_MAX);
-    return relocate_delete(service, txn_object(inode, 0), end);
+    return relocate_delete(service, txn_object(inode, 0), &inode->row.place, end);
 }
 
 /* 0: it is gone, or is no orphan. -EAGAIN: not yet. */
@@ -148,6 +149,7 @@ static may_yield void reap_one(struct meta_group *mg, struct meta_orphan *orphan
                  (unsigned long long)orphan->ino, error_name(result));
     orphan->not_before_ns = env_now_ns() + REAP_RETRY_NS;
     list_push_back(&mg->orphans, &orphan->link);
+    fiber_sleep(REAP_PAUSE_NS);
 }
 
 static may_yield void reaper_fiber(void *arg)

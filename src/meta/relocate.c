@@ -89,7 +89,13 @@ int relocate_truncate(struct meta_service *service, const struct txn_inode *inod
     return result;
 }
 
-int relocate_delete(struct meta_service *service, struct file_id file, uint64_t size)
+static bool is_of_file(const struct file_place *place, uint32_t copies)
+{
+    return !place || copies == place->copies || copies == place->before;
+}
+
+int relocate_delete(struct meta_service *service, struct file_id file,
+                    const struct file_place *place, uint64_t size)
 {
     const struct map_class *classes = map_client_view(service->map)->header->classes;
     uint64_t deadline_ns = env_now_ns() + META_DATA_PATIENCE_NS;
@@ -98,10 +104,12 @@ int relocate_delete(struct meta_service *service, struct file_id file, uint64_t 
     for (uint32_t copies = 0; copies <= MAP_COPIES_MAX; copies++)
         known[copies] = classes[copies].count > 0;
     for (uint32_t copies = 0; copies <= MAP_COPIES_MAX && result == 0; copies++) {
-        struct data_truncation truncation = {.file = file, .size = size};
+        struct data_truncation truncation = {.file = file, .size = size, .hurries = true};
         truncation.file.copies = copies;
         if (known[copies])
             result = data_truncate_file(&service->asker, &truncation, deadline_ns);
+        if (result == -EAGAIN && !is_of_file(place, copies))
+            result = 0; /* data/lost.c finds what is left there */
     }
     return result;
 }

@@ -14,9 +14,11 @@ may_yield must_check int relocate_truncate(struct meta_service *service,
                                            const struct txn_inode *inode,
                                            const struct data_truncation *what);
 /* Delete all objects of a file whose data end at size, also those that a client has written where
- * they do not belong: servers of data do not know which copies count. */
+ * they do not belong: servers of data do not know which copies count. Those may stay for a day if
+ * their groups are away. place: NULL if it is not known. -EAGAIN: a group of the file's own has no
+ * primary. */
 may_yield must_check int relocate_delete(struct meta_service *service, struct file_id file,
-                                         uint64_t size);
+                                         const struct file_place *place, uint64_t size);
 
 /* mover.c: have the group's files moved, if the map wants that. Cheap if not. */
 void meta_mover_kick(struct meta_group *mg);

@@ -8,7 +8,8 @@
  * holes are holes, and the offline check finds nothing. Then small files move, and all nodes lose
  * power just when the old objects have gone. Then a file moves though two before it find no room.
  * At last the inode's primary is drained, and its numbers stay below those of the next one (Q4).
- * Virtual time; arguments: seeds. */
+ * In a cluster of its own, files are deleted while groups with one copy are away. Virtual time;
+ * arguments: seeds. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,17 +18,19 @@
 #include "base/assert.h"
 #include "base/errors.h"
 #include "client/client_internal.h"
+#include "client/client_quota.h"
 #include "cluster_fsck.h"
 #include "format/disk_data.h"
 #include "group/group_internal.h"
 #include "map/admin.h"
 #include "meta/meta_internal.h"
 #include "net/rpc_internal.h"
+#include "new_volume.h"
 #include "node/node_internal.h"
 #include "plain_file.h"
 
 enum { NODES = 4, MOUNTS = 2, OBJECTS = 9, BLOCKS = 40, CHANGES = 6, BLOCK = DATA_BLOCK_BYTES };
-enum { BLACKOUTS = 6 };
+enum { BLACKOUTS = 6, DELETED = 40 };
 enum { WHOLE = 6 }; /* objects behind these, with one block or none */
 #define MOVE_NS     (50 * NS_PER_MS)
 #define PATIENCE_NS (20 * NS_PER_S)
@@ -51,6 +54,7 @@ struct run {
     uint8_t stamps[BLOCKS]; /* what was written last; 0: nothing */
     bool filled[WHOLE];
     bool crashes;
+    uint64_t volumes[2];       /* the second one has one copy */
     struct meta_group *former; /* of the file, at a node that has lost it */
     struct rpc_handler copiers[NODES];
     uint64_t refused; /* the inode whose copies find no room */
@@ -433,6 +437,95 @@ static void replace_primary(struct run *run)
     RUN_ON(node, go_on_fiber);
 }
 
+/* ---- deleting while groups are away ---------------------------------------------------------- */
+
+static struct client_place nth_place(const struct run *run, uint32_t volume, uint32_t index,
+                                     char name[16])
+{
+    const int bytes = snprintf(name, 16, "f%u", index);
+    return (struct client_place){run->volumes[volume], slice_of(name, (size_t)bytes)};
+}
+
+/* Files that reach so far may have objects in all groups. */
+static void make_many_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct mount *mount = run->now;
+    const struct client_place place = {CFS_ROOT_INO, slice_of("one", 3)};
+    const struct client_setattr set = {.valid = META_SET_SIZE, .size = 1ull << 40};
+    struct wire_attr attr = {0};
+    char name[16];
+    mount->client = cluster_client(&run->cluster, &mount->map);
+    CHECK(new_volume(mount->client, &place, 0755, &attr));
+    run->volumes[0] = CFS_ROOT_INO;
+    run->volumes[1] = attr.ino;
+    CHECK(map_client_set_volume(mount->map, 1, MAP_VOLUME_REDUNDANCY, map_redundancy(1, 0),
+                                env_now_ns() + PATIENCE_NS));
+    while (moves(map_client_view(mount->map)) || !cluster_is_whole(&run->cluster, mount->map))
+        fiber_sleep(50 * NS_PER_MS);
+    for (uint32_t i = 0; i < 2 * DELETED && !run->failed; i++) {
+        const struct client_place file = nth_place(run, i % 2, i / 2, name);
+        CHECK(client_create(mount->client, &root, &file, S_IFREG | 0644, true, &mount->file));
+        if (run->failed)
+            break;
+        CHECK(write_block(mount, 1, 'd'));
+        CHECK(client_setattr(mount->client, &root, client_file_ino(mount->file), &set, &attr));
+        CHECK(client_release(mount->file));
+    }
+    run->done = true;
+}
+
+static may_yield uint64_t inodes_of(struct run *run, uint32_t volume)
+{
+    const struct quota_id whose = {volume, QUOTA_VOLUME, 0, 0};
+    struct client_quota quota = {0};
+    CHECK(client_quota_get(run->now->client, &root, &whose, 0, &quota));
+    return quota.has.inodes;
+}
+
+/* Those with one copy come first, and have to wait. They hold up no others. */
+static void delete_many_fiber(void *arg)
+{
+    struct run *run = arg;
+    char name[16];
+    for (uint32_t i = 0; i < 2 * DELETED; i++) {
+        const struct client_place file = nth_place(run, i < DELETED, i % DELETED, name);
+        CHECK(client_unlink(run->now->client, &root, file.dir, file.name));
+    }
+    fiber_sleep(3 * NS_PER_S);
+    EXPECT(inodes_of(run, 0) == 1);
+    EXPECT(inodes_of(run, 1) == 1 + DELETED);
+    run->done = true;
+}
+
+/* The index of a node that has a group with one copy. */
+static uint32_t keeper_of_one(const struct run *run)
+{
+    const struct file_id file = {.ino = CFS_ROOT_INO, .copies = 1};
+    return map_view_of_object(map_client_view(run->now->map), file, 0)->primary - 1;
+}
+
+static bool delete_while_away(uint64_t seed)
+{
+    struct run *run = calloc(1, sizeof *run);
+    struct fsck_counts counts = {0};
+    cluster_start_wide(&run->cluster, seed, NODES, 2, 1);
+    run->mounts[0].host = sim_node_new(run->cluster.sim, "10.0.0.100");
+    step(run, 0, make_many_fiber);
+    sim_run_for(run->cluster.sim, PATIENCE_NS);
+    const uint32_t victim = run->failed ? 0 : keeper_of_one(run);
+    cluster_crash(&run->cluster, victim);
+    sim_run_for(run->cluster.sim, PATIENCE_NS);
+    step(run, 0, delete_many_fiber);
+    cluster_restart(&run->cluster, victim);
+    sim_run_for(run->cluster.sim, 2 * PATIENCE_NS);
+    EXPECT(run->failed || cluster_fsck(&run->cluster, true, &counts) == 0);
+    EXPECT(counts.orphans == 0 && counts.data_bytes == 0);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    free(run);
+    return passed;
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
@@ -462,7 +555,7 @@ static bool run_seed(uint64_t seed, bool asked)
     printf("%u changes, %u writes\n", run->changes, run->writes);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
-    return passed;
+    return passed && (seed % 2 == 0 || delete_while_away(seed));
 }
 
 int main(int argc, char **argv)
