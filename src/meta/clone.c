@@ -30,6 +30,8 @@
  *     another group makes something below it. If a loss of all power takes the names, the directory
  *     is still shallow, and K1 finds the inodes again.
  * K5. The snapshot stays for as long as the clone has a directory.
+ * K6. Nobody waits for the lock of an inode while he has clone_mutex. The inode may be of a clone
+ *     itself: its fill has the lock, and needs the mutex.
  *
  * Crash cases. A fill that was cut short leaves the inode shallow, and is done again: it finds the
  * inodes that it made (K1), and writes the same names and bytes. Its requests to data are numbered
@@ -204,34 +206,62 @@ static may_yield int make_inode(struct making *making, uint64_t ino)
     return append_old(op->mg, &making->batch, &op->seen_seq);
 }
 
-/* K1 */
+/* K1. -ENOENT: it has not been made. */
+static may_yield int find_made(struct meta_op *op, uint64_t ino, uint64_t *ret_ino)
+{
+    struct meta_key key;
+    key_cloned(&key, op->mg->id, (uint32_t)op->req->size, ino);
+    int result = group_get(op->mg->group, key_slice(&key), ret_ino, sizeof *ret_ino, &op->seen_seq);
+    return MIN(result, 0);
+}
+
+/* K6. 1: others have had the mutex meanwhile. They find all that was made before. */
+static may_yield int lock_origin(struct making *making, struct meta_locks *locks, uint64_t ino)
+{
+    struct meta_op *op = making->op;
+    struct meta_key key;
+    if (ino == op->req->ino2)
+        return 0; /* it is being filled: who asks has locked it */
+    key_of_ino(&key, op->mg->id, META_TABLE_INODE, ino);
+    int result = meta_lock_take(locks, key_slice(&key), env_now_ns());
+    if (result != -ERR_TXN_ABORTED)
+        return result;
+    making->inodes = 0;
+    result = append_old(op->mg, &making->batch, &op->seen_seq);
+    if (result < 0)
+        return result;
+    fiber_mutex_unlock(&op->mg->clone_mutex);
+    result = meta_lock_take(locks, key_slice(&key), op->deadline_ns);
+    fiber_mutex_lock(&op->mg->clone_mutex);
+    return op->mg->dead ? -ERR_NOT_PRIMARY : result < 0 ? result : 1;
+}
+
 static may_yield int find_or_make(struct making *making, uint64_t ino, uint64_t *ret_ino)
 {
     struct meta_op *op = making->op;
     struct meta_locks locks;
-    struct meta_key key;
     uint32_t group;
-    key_cloned(&key, op->mg->id, (uint32_t)op->req->size, ino);
-    int result = group_get(op->mg->group, key_slice(&key), ret_ino, sizeof *ret_ino, &op->seen_seq);
+    int result = find_made(op, ino, ret_ino);
     if (result != -ENOENT)
-        return MIN(result, 0);
+        return result;
     if (meta_group_of_ino(op->service, ino, &group) < 0 || group != op->mg->id)
         return -ERR_STALE_MAP;
     meta_locks_init(&locks, op->mg);
-    key_of_ino(&key, op->mg->id, META_TABLE_INODE, ino);
-    result = ino == op->req->ino2 ? 0 /* it is being filled: who asks has locked it */
-                                  : meta_lock_take(&locks, key_slice(&key), op->deadline_ns);
-    if (result == 0)
+    result = lock_origin(making, &locks, ino);
+    if (result >= 0)
+        result = result == 1 ? find_made(op, ino, ret_ino) : -ENOENT;
+    if (result == -ENOENT) {
         result = make_inode(making, ino);
+        *ret_ino = making->ino;
+    }
     meta_locks_release(&locks);
-    *ret_ino = making->ino;
     return result == -ERR_TXN_ABORTED ? -ERR_BUSY : result;
 }
 
 static may_yield int make_all(struct meta_op *op)
 {
     struct making making = {.op = op};
-    uint64_t ino, made;
+    uint64_t ino, made = 0;
     int result = reserve(op->mg);
     store_batch_init(&making.batch);
     for (uint32_t at = 0; at < op->value.bytes && result == 0; at += sizeof ino) {

@@ -6,6 +6,7 @@
  * one has to have the text that it had. Snapshots are taken of all, some of clones that nobody has
  * looked into. They, and what is cloned from them, have to have the text of that moment. Now and
  * then a node dies; in the end all lose their power, and the offline check finds nothing wrong.
+ * In a cluster of its own, a clone and its clone are filled at the same time.
  * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
@@ -21,6 +22,7 @@
 #include "new_volume.h"
 
 enum { NODES = 4, MOUNTS = 2, VOLUMES = 6, SNAPSHOTS = 10, STEPS = 24, CHANGES = 12 };
+enum { MANY = 1000 }; /* names: several pages */
 #define PATIENCE_NS (20 * NS_PER_S)
 
 struct mount {
@@ -332,6 +334,74 @@ static void lose_all_power(struct run *run)
     sim_run_for(run->cluster.sim, 30 * NS_PER_S);
 }
 
+/* ---- two fills at once ----------------------------------------------------------------------- */
+
+/* Volume 1 of volume 0, and so on. */
+static may_yield void clone_last(struct run *run)
+{
+    struct client *client = run->now->client;
+    const uint32_t last = run->volume_count - 1;
+    struct wire_attr attr = {0};
+    char name[16];
+    uint32_t silent;
+    struct client_place place = {run->volumes[last], name_of("s", last, name)};
+    CHECK(client_snapshot(client, &root, &place, true, &silent));
+    run->shots[last].volume = last;
+    place = (struct client_place){CFS_ROOT_INO, name_of("v", last + 1, name)};
+    CHECK(client_mknod(client, &root, &place, S_IFDIR | 0755, 0, &attr));
+    CHECK(client_clone(client, &root, &attr, shot_dir(run, last), env_now_ns() + PATIENCE_NS));
+    run->volumes[run->volume_count++] = attr.ino;
+}
+
+static void look_fiber(void *arg)
+{
+    struct run *run = arg;
+    (void)find(run, "/v1/x/f0");
+    run->compared++;
+}
+
+/* The second clone needs the directory x of the first one, while that is locked for its fill. */
+static void twice_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_place place = {run->volumes[0], slice_of("x", 1)};
+    struct wire_attr attr = {0};
+    char name[16];
+    CHECK(client_mknod(run->now->client, &root, &place, S_IFDIR | 0755, 0, &attr));
+    place.dir = attr.ino;
+    for (uint32_t i = 0; i < MANY; i++) {
+        place.name = name_of("f", i, name);
+        CHECK(client_mknod(run->now->client, &root, &place, S_IFREG | 0644, 0, &attr));
+    }
+    clone_last(run);
+    (void)find(run, "/v1/x");
+    clone_last(run);
+    const uint64_t begun_ns = env_now_ns();
+    fiber_spawn("look", look_fiber, run);
+    (void)find(run, "/v2/x");
+    while (run->compared == 0)
+        fiber_sleep(NS_PER_MS);
+    EXPECT(env_now_ns() - begun_ns < 2 * NS_PER_S);
+    (void)find(run, "/v2/x/f0");
+    run->done = true;
+}
+
+static bool fill_twice(uint64_t seed)
+{
+    struct run *run = calloc(1, sizeof *run);
+    struct fsck_counts counts;
+    cluster_start(&run->cluster, seed, NODES, 2);
+    run->now = run->mounts;
+    run->now->host = sim_node_new(run->cluster.sim, "10.0.0.100");
+    RUN_ON(run->now->host, open_fiber);
+    RUN_ON(run->now->host, twice_fiber);
+    sim_run_for(run->cluster.sim, 15 * NS_PER_S);
+    EXPECT(run->failed || cluster_fsck(&run->cluster, true, &counts) == 0);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    free(run);
+    return passed;
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
@@ -369,7 +439,7 @@ static bool run_seed(uint64_t seed, bool asked)
            run->compared);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
-    return passed;
+    return passed && (seed % 4 != 1 || fill_twice(seed));
 }
 
 int main(int argc, char **argv)
