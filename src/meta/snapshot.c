@@ -15,6 +15,9 @@
  *     RELEASE  changes go on. All say that they were held until now, or there is no snapshot
  *     KEEP     all groups make it durable; then the snapshot is in the list
  *
+ * A group is held for one snapshot at a time, of whichever volume. So all who take one hold the same
+ * group first, and wait for their turn there. Else each would get some groups, and all would fail.
+ *
  * Invariants.
  * W1. Between the last answer to MARK and the first RELEASE, no change was acknowledged in any
  *     group that comes after its record. So every change that is acknowledged after its group's
@@ -57,6 +60,7 @@ enum { STEP_WIDTH = 64, HOLD_MS_MIN = 100, ATTEMPTS = 6, LIST_BYTES = 32 << 10 }
 #define KEEP_NS   (8 * NS_PER_S)
 #define FORGET_NS (4 * NS_PER_S)
 #define TIDY_NS   (2 * NS_PER_S)
+#define TURN_NS   (4 * NS_PER_MS) /* at most, between two questions */
 #define LOOK_NS   (100 * NS_PER_MS)
 
 /* ---- one step, in many groups ---------------------------------------------------------------- */
@@ -129,6 +133,24 @@ static may_yield int take_step(struct taking *taking, enum wire_snapshot_what wh
     return result < 0 ? result : taking->error;
 }
 
+/* Hold the root's group, as soon as nobody else does. */
+static may_yield int await_turn(struct taking *taking, uint64_t patience_ns)
+{
+    const struct map_view *view = taking->view;
+    const uint64_t end_ns = env_now_ns() + patience_ns;
+    taking->groups[0] = (uint32_t)(map_view_of_ino(view, CFS_ROOT_INO) - view->groups);
+    taking->step.what = SNAPSHOT_HOLD;
+    while (!taking->mg->dead) {
+        taking->deadline_ns = env_now_ns() + patience_ns;
+        taking->error = 0;
+        (void)ask_group(taking, 0);
+        if (taking->error != -ERR_CANCELED || env_now_ns() >= end_ns)
+            return taking->error;
+        fiber_sleep(random_below(&taking->mg->random, TURN_NS));
+    }
+    return -ERR_NOT_PRIMARY;
+}
+
 static void taking_begin(struct taking *taking, struct meta_group *mg, struct snapshot_id id)
 {
     *taking = (struct taking){
@@ -158,6 +180,8 @@ static may_yield int take_once(struct taking *taking, uint32_t hold_ms)
     taking->silent = 0;
     taking->step.hold_ms = hold_ms;
     int result = take_step(taking, SNAPSHOT_FLUSH, FLUSH_NS);
+    if (result == 0)
+        result = await_turn(taking, hold_ns);
     if (result == 0)
         result = take_step(taking, SNAPSHOT_HOLD, hold_ns);
     if (result == 0)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: a volume with a schedule has the snapshots that the schedule says, whoever is primary.
  * Method: two hours pass after a schedule was set, a day ends among them, and servers die and come
- * back. Virtual time; arguments: seeds. */
+ * back. In a cluster of its own, many volumes are due at once. Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,8 +9,9 @@
 #include "client/client_volume.h"
 #include "cluster.h"
 #include "map/map.h"
+#include "new_volume.h"
 
-enum { NODES = 3, COPIES = 2, LIST_BYTES = 512 };
+enum { NODES = 3, COPIES = 2, LIST_BYTES = 512, VOLUMES = 60, WIDE = 12 };
 #define MINUTES_NS (60 * NS_PER_S)
 
 struct run {
@@ -21,6 +22,9 @@ struct run {
     struct map_client *map;
     char list[LIST_BYTES];
     const struct wire_schedule *schedule;
+    uint64_t volumes[VOLUMES];
+    uint32_t begun, ended; /* volumes */
+    const char *failed;
     int error;
     bool done;
 };
@@ -93,6 +97,70 @@ static void pass(struct run *run, uint64_t minutes)
     }
 }
 
+/* ---- many volumes ---------------------------------------------------------------------------- */
+
+static void one_fiber(void *arg)
+{
+    static const struct wire_schedule hourly = {.keep = {1, 0, 0, 0}};
+    struct run *run = arg;
+    struct wire_schedule now;
+    CHECK(client_schedule(run->client, &root, run->volumes[run->begun++], &hourly, &now));
+    run->ended++;
+}
+
+/* Each attempt takes a number. */
+static may_yield uint32_t attempts_of(struct run *run, uint32_t volume)
+{
+    struct wire_attr list = {0};
+    struct client_dir_page page;
+    struct client_dirent entry = {0};
+    char path[32];
+    (void)snprintf(path, sizeof path, "/v%u/.snapshots", volume);
+    CHECK(client_walk(run->client, &root, path, true, &list));
+    const struct client_readdir what = {.dir = list.ino, .bytes = 4096};
+    CHECK(client_readdir(run->client, &root, &what, &page));
+    if (run->failed)
+        return 0;
+    EXPECT(client_dir_next(&page, &entry) == 1);
+    client_dir_page_fini(&page);
+    return (uint32_t)entry.cookie - 1;
+}
+
+static void many_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr = {0};
+    uint32_t attempts = 0;
+    char name[16];
+    run->client = cluster_client(&run->cluster, &run->map);
+    for (uint32_t i = 0; i < VOLUMES; i++) {
+        const int bytes = snprintf(name, sizeof name, "v%u", i);
+        const struct client_place place = {CFS_ROOT_INO, slice_of(name, (size_t)bytes)};
+        CHECK(new_volume(run->client, &place, 0755, &attr));
+        run->volumes[i] = attr.ino;
+    }
+    fiber_sleep(15 * NS_PER_S);
+    for (uint32_t i = 0; i < VOLUMES; i++)
+        fiber_spawn("one", one_fiber, run);
+    fiber_sleep(30 * NS_PER_S); /* a schedule tries again after a minute */
+    EXPECT(run->ended == VOLUMES);
+    for (uint32_t i = 0; i < VOLUMES; i++)
+        attempts += attempts_of(run, i);
+    printf("%u attempts\n", attempts);
+    EXPECT(attempts <= VOLUMES + VOLUMES / 3);
+    run->done = true;
+}
+
+static bool many_are_due(uint64_t seed)
+{
+    struct run *run = calloc(1, sizeof *run);
+    cluster_start_wide(&run->cluster, seed, WIDE, COPIES, 2 * WIDE);
+    RUN_ON(sim_node_new(run->cluster.sim, "10.0.0.100"), many_fiber);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    free(run);
+    return passed;
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     static const struct wire_schedule two = {.keep = {2, 1, 0, 0}}, off = {{0}};
@@ -116,7 +184,7 @@ static bool run_seed(uint64_t seed, bool asked)
     printf("%s seed %llu\n", passed ? "ok" : "FAILED", (unsigned long long)seed);
     cluster_free(&run->cluster);
     free(run);
-    return passed;
+    return passed && many_are_due(seed);
 }
 
 int main(int argc, char **argv)
