@@ -146,7 +146,7 @@ int op_check_move(struct meta_txn *txn, uint64_t ino, uint64_t dir)
         if (result < 0)
             return result;
     }
-    return -ERR_CORRUPT_DISK;
+    return -ENAMETOOLONG;
 }
 
 /* Directories that change their parent. */
