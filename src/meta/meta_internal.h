@@ -163,7 +163,8 @@ struct meta_group {
     bool sweeping; /* a fiber removes those that are left */
     bool sweep_wanted;
     struct list orphans;         /* struct meta_orphan */
-    struct htable orphan_inodes; /* the same by inode number */
+    struct list open_orphans;    /* those that the reaper has found open */
+    struct htable orphan_inodes; /* both by inode number */
     uint64_t orphan_rounds;      /* in which deletions were marked durably (orphan.c) */
     struct fiber_mutex orphan_mutex;
     uint32_t reapers;        /* fibers at work */

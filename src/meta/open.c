@@ -4,8 +4,8 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "meta/orphan.h"
 #include "meta/range_row.h"
-#include "meta/reaper.h"
 
 /* A session that has something open here. */
 struct meta_session {
@@ -61,8 +61,9 @@ static void session_expired(struct timer *timer)
     while ((link = list_pop_front(&session->opens))) {
         struct meta_open *open = list_entry(link, struct meta_open, link);
         struct meta_group *mg = open->mg;
+        const uint64_t ino = open->ino;
         open_free(open);
-        meta_reaper_kick(mg);
+        orphan_closed(mg, ino);
         range_session_ended(mg, session->id);
         count++;
     }
@@ -184,8 +185,7 @@ void meta_open_remove(struct meta_group *mg, uint64_t session, uint64_t ino, uin
     open_free(open);
     if (list_empty(&owner->opens))
         session_free(owner);
-    if (!list_empty(&mg->orphans) && !meta_open_any(mg, ino))
-        meta_reaper_kick(mg);
+    orphan_closed(mg, ino);
 }
 
 bool meta_open_any(const struct meta_group *mg, uint64_t ino)

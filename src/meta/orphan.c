@@ -20,6 +20,8 @@
  *
  * What is removed in a volume with a trash becomes an orphan only later (trash.c).
  *
+ * Open orphans may be many, and stay for days. The reaper sets them aside when it first meets them.
+ *
  * Marks are written in rounds, one at a time. A round marks the orphans that are next, so one flush
  * serves many. */
 #include "meta/orphan.h"
@@ -31,6 +33,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "meta/open.h"
+#include "meta/quota.h"
 #include "meta/reaper.h"
 #include "meta/trash.h"
 
@@ -39,6 +42,7 @@ enum { ROUND_MAX = 256 }; /* marks in one record */
 void orphan_init(struct meta_group *mg)
 {
     list_init(&mg->orphans);
+    list_init(&mg->open_orphans);
     htable_init(&mg->orphan_inodes);
     fiber_mutex_init(&mg->orphan_mutex);
 }
@@ -184,6 +188,50 @@ void orphan_adopt_changes(struct meta_group *mg, struct slice changes)
     }
 }
 
+/* ---- while it is open ------------------------------------------------------------------------ */
+
+void orphan_set_aside(struct meta_group *mg, struct meta_orphan *orphan)
+{
+    const uint64_t ino = orphan->ino;
+    struct disk_inode row;
+    struct meta_key key;
+    uint64_t seen_seq = 0;
+    assert(!orphan->taken && !orphan_in_round(mg, orphan));
+    orphan->aside = true;
+    list_remove(&orphan->link);
+    list_push_back(&mg->open_orphans, &orphan->link);
+    key_of_ino(&key, mg->id, META_TABLE_INODE, ino);
+    const int result = group_get(mg->group, key_slice(&key), &row, sizeof row, &seen_seq);
+    orphan = mg->dead ? NULL : find(mg, ino);
+    if (orphan && result == sizeof row)
+        orphan->owner = (struct usage_owner){row.volume, row.uid, row.gid, row.project};
+}
+
+void orphan_closed(struct meta_group *mg, uint64_t ino)
+{
+    struct meta_orphan *orphan = mg->dead ? NULL : find(mg, ino);
+    if (!orphan || meta_open_any(mg, ino))
+        return;
+    if (orphan->aside) {
+        orphan->aside = false;
+        list_remove(&orphan->link);
+        list_push_back(&mg->orphans, &orphan->link);
+    }
+    meta_reaper_kick(mg);
+}
+
+bool orphan_may_leave(const struct meta_group *mg, const struct quota_id *whose)
+{
+    const struct meta_orphan *orphan;
+    if (!list_empty(&mg->orphans))
+        return true;
+    list_for_each (orphan, &mg->open_orphans, link) {
+        if (quota_counts_for(&orphan->owner, whose))
+            return true;
+    }
+    return false;
+}
+
 /* ---- ceasing to be one ----------------------------------------------------------------------- */
 
 bool orphan_is_deleting(const struct meta_group *mg, uint64_t ino)
@@ -272,7 +320,10 @@ void orphan_free(struct meta_group *mg, struct meta_orphan *orphan)
 
 void orphan_forget_all(struct meta_group *mg)
 {
+    struct list *link;
     assert(mg->dead);
+    while ((link = list_pop_front(&mg->open_orphans)))
+        list_push_back(&mg->orphans, link);
     while (!list_empty(&mg->orphans)) {
         struct meta_orphan *orphan = list_first(&mg->orphans, struct meta_orphan, link);
         list_remove(&orphan->link);

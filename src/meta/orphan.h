@@ -8,14 +8,16 @@
 #include "meta/txn.h"
 
 struct meta_orphan {
-    struct list link;        /* in mg->orphans */
+    struct list link;        /* in mg->orphans, or mg->open_orphans */
     struct htable_node node; /* in mg->orphan_inodes */
     uint64_t ino;
     struct file_time since;
-    uint64_t not_before_ns; /* after a failure to delete it */
-    uint64_t round;         /* in which its mark was written; 0: this primary has written none */
-    bool taken;             /* a fiber works on it */
-    bool deleting;          /* the deletion has begun: the inode is gone for everybody else */
+    uint64_t not_before_ns;   /* after a failure to delete it */
+    uint64_t round;           /* in which its mark was written; 0: this primary has written none */
+    struct usage_owner owner; /* of one in mg->open_orphans */
+    bool aside;               /* it is there */
+    bool taken;               /* a fiber works on it */
+    bool deleting;            /* the deletion has begun: the inode is gone for everybody else */
 };
 
 void orphan_init(struct meta_group *mg);
@@ -39,6 +41,15 @@ void orphan_adopt_changes(struct meta_group *mg, struct slice changes);
 /* Hand over one that a new primary finds in the table. -ERR_CORRUPT_DISK: this is no row of an
  * orphan. */
 must_check int orphan_adopt_row(struct meta_group *mg, struct slice key, struct slice value);
+
+/* The orphan is open: the reaper does not look at it until orphan_closed. It may be freed when the
+ * call returns. */
+may_yield void orphan_set_aside(struct meta_group *mg, struct meta_orphan *orphan);
+/* Somebody has closed the inode, which may be an orphan. */
+void orphan_closed(struct meta_group *mg, uint64_t ino);
+/* May deleted files that count for him be about to go? His open ones may: a kernel tells late that
+ * a file was closed. */
+bool orphan_may_leave(const struct meta_group *mg, const struct quota_id *whose);
 
 /* Has the deletion of this inode begun? Then it counts as gone, even if rows are left. */
 bool orphan_is_deleting(const struct meta_group *mg, uint64_t ino);

@@ -57,6 +57,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "meta/orphan.h"
 #include "meta/trash.h"
 
 #define ASK_NS     (3 * NS_PER_S)
@@ -82,6 +83,11 @@ static struct quota_id id_of(const struct usage_owner *owner, uint32_t kind)
 {
     const uint32_t ids[QUOTA_KINDS] = {0, owner->uid, owner->gid, owner->project};
     return (struct quota_id){.volume = owner->volume, .kind = kind, .id = ids[kind]};
+}
+
+bool quota_counts_for(const struct usage_owner *owner, const struct quota_id *whose)
+{
+    return owner->volume == whose->volume && id_of(owner, whose->kind).id == whose->id;
 }
 
 static uint64_t hash_of(const struct quota_id *whose)
@@ -368,7 +374,7 @@ void quota_serve_tell(void *context, struct rpc_request *request)
     account->number = MAX(account->number, body->number);
     reply.has = account->most;
     trash_offer(&account->yielding, &reply);
-    reply.leaves = !list_empty(&mg->orphans);
+    reply.leaves = orphan_may_leave(mg, &body->whose);
     meta_group_put(mg);
     rpc_reply(request, 0, &reply, (struct slice){0}, (struct buf_slice){0});
 }

@@ -10,6 +10,8 @@
 void quota_init(struct meta_group *mg);
 void quota_fini(struct meta_group *mg);
 
+/* Do the inodes of this owner count for him? */
+bool quota_counts_for(const struct usage_owner *owner, const struct quota_id *whose);
 /* An owner has so much more in the group (usage.c). */
 void quota_count(struct meta_group *mg, const struct usage_owner *owner,
                  const struct disk_usage *more);

@@ -116,8 +116,7 @@ static struct meta_orphan *next_due(struct meta_group *mg, uint64_t now_ns, uint
     struct meta_orphan *orphan;
     *ret_wait_ns = 0;
     list_for_each (orphan, &mg->orphans, link) {
-        if (orphan->taken || orphan_in_round(mg, orphan) ||
-            (meta_open_any(mg, orphan->ino) && !PLANT(META_OPEN_DELETED)))
+        if (orphan->taken || orphan_in_round(mg, orphan))
             continue;
         if (orphan->not_before_ns <= now_ns)
             return orphan;
@@ -163,7 +162,9 @@ static may_yield void reaper_fiber(void *arg)
             wait_ns = grace_end_ns - now_ns;
         else
             orphan = next_due(mg, now_ns, &wait_ns);
-        if (orphan)
+        if (orphan && meta_open_any(mg, orphan->ino) && !PLANT(META_OPEN_DELETED))
+            orphan_set_aside(mg, orphan);
+        else if (orphan)
             reap_one(mg, orphan);
         else if (wait_ns > 0 && mg->reapers == 1)
             fiber_sleep(wait_ns);

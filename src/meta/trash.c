@@ -425,8 +425,8 @@ static may_yield int count_row(struct pass *pass, const struct trash_id *id)
     const int result = group_get(mg->group, key_slice(&key), &row, sizeof row, &seen_seq);
     if (result != sizeof row)
         return result == -ENOENT ? 0 : MIN(result, 0);
-    const uint32_t ids[QUOTA_KINDS] = {0, row.uid, row.gid, row.project};
-    if (ids[whose->kind] != whose->id)
+    const struct usage_owner owner = {row.volume, row.uid, row.gid, row.project};
+    if (!quota_counts_for(&owner, whose))
         return 0;
     pass->oldest_s = MIN(pass->oldest_s, id->second);
     if (mg->dead || meta_open_any(mg, id->ino))

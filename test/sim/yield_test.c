@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: who has reached a limit gets room from the trash, and the trash loses no more than that.
+ * A deleted file that another user has open does not make him wait.
  * Method: each scene has a cluster of its own, and a volume with a limit. Files have no data: they
  * count as far as they reach. Virtual time; arguments: seeds, which take the scenes in turn. */
 #include <stdio.h>
@@ -22,8 +23,9 @@ struct run {
     struct map_client *map;
     uint64_t dirs[DIRS];
     uint32_t names;
-    uint64_t oldest;  /* in the trash */
-    uint32_t helpers; /* fibers beside that of the scene */
+    uint64_t oldest;          /* in the trash */
+    struct client_file *open; /* and deleted */
+    uint32_t helpers;         /* fibers beside that of the scene */
     const char *failed;
     int error;
     bool done;
@@ -199,6 +201,39 @@ static void two_fiber(void *arg)
     await_helpers(run);
 }
 
+static void close_fiber(void *arg)
+{
+    struct run *run = arg;
+    fiber_sleep(300 * NS_PER_MS);
+    CHECK(client_release(run->open));
+    run->helpers--;
+}
+
+/* Anna has a deleted file open. Bert is refused at once. Anna is not, since a kernel tells late
+ * that a file was closed. */
+static void deleted_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_cred anna = cred_of(ANNA);
+    char name[16];
+    set(run, MAP_VOLUME_TRASH, 0);
+    CHECK(client_open(run->client, &anna, make(run, ANNA, FILE_BYTES, true), &run->open));
+    run->names--; /* the same name again */
+    const struct client_place was = new_place(run, name);
+    CHECK(client_unlink(run->client, &anna, was.dir, was.name));
+    (void)make(run, BERT, FILE_BYTES, true);
+    limit(run, QUOTA_USER, QUOTA_ALL, FILE_BYTES);
+    const uint64_t ino = make(run, BERT, 0, true), begun_ns = env_now_ns();
+    EXPECT(grow(run, ino, FILE_BYTES) == -EDQUOT);
+    EXPECT(env_now_ns() - begun_ns < NS_PER_S / 2);
+    if (!run->failed) {
+        run->helpers++;
+        fiber_spawn("close", close_fiber, run);
+        (void)make(run, ANNA, FILE_BYTES, true);
+    }
+    await_helpers(run);
+}
+
 static const struct scene {
     fiber_fn fn;
     uint32_t groups; /* of metadata */
@@ -206,7 +241,7 @@ static const struct scene {
     bool restarts;
 } scenes[] = {
     {little_fiber, 4, true, false}, {little_fiber, 4, true, true}, {much_fiber, 4, true, false},
-    {steady_fiber, 4, true, false}, {two_fiber, 1, false, false},
+    {steady_fiber, 4, true, false}, {two_fiber, 1, false, false},  {deleted_fiber, 4, false, false},
 };
 
 static bool run_seed(uint64_t seed, bool asked)
