@@ -15,8 +15,8 @@
  *     RELEASE  changes go on. All say that they were held until now, or there is no snapshot
  *     KEEP     all groups make it durable; then the snapshot is in the list
  *
- * A group is held for one snapshot at a time, of whichever volume. So all who take one hold the same
- * group first, and wait for their turn there. Else each would get some groups, and all would fail.
+ * A group is held for one snapshot at a time, of whichever volume. So all who take one hold the
+ * same group first, and wait for their turn there. Else each would get some groups, and none all.
  *
  * Invariants.
  * W1. Between the last answer to MARK and the first RELEASE, no change was acknowledged in any

@@ -39,7 +39,7 @@
  * R2. The lock of an inode covers that row in TRASH. disk_inode.trashed says which row that is.
  * R3. Rows in TRASH are not in memory. How many orphans are made of them at once is limited.
  * R4. Rows of other names may be left when the inode is gone. They say nothing then.
- * R5. A group says that it gives for an owner until those files are deleted, or somebody opens them.
+ * R5. A group says that it gives for an owner until those files are deleted or open.
  *
  * Crash cases. A new primary looks through the trash from the start.
  *
