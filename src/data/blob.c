@@ -5,9 +5,10 @@
  * The store is not trusted. A piece counts only if its tag is right, and the tag binds it to its
  * name and its place. A wrong answer may be a passing fault, so a read is tried several times.
  *
- * Each bucket has two S3 clients. The operator's limits apply to the one for background work, so a
- * program's read never queues behind an upload. Each request takes a connection. So the reads of
- * programs queue behind TIER_GETS_MAX others, or a slow store would use up the descriptors. */
+ * Each bucket has three S3 clients. The operator's limits apply to the one for background work, so
+ * a program's read never queues behind an upload. Each request takes a connection. So the reads of
+ * programs queue behind TIER_GETS_MAX others, or a slow store would use up the descriptors. Probes
+ * do not queue, so a bucket that is busy does not seem to be away. */
 #include <stdio.h>
 
 #include "base/log.h"
@@ -51,7 +52,7 @@ uint64_t blob_patience_ns(const struct disk_data_pack *row)
 
 /* ---- clients --------------------------------------------------------------------------------- */
 
-enum lane { LANE_PROGRAMS, LANE_BACKGROUND, LANES };
+enum lane { LANE_PROGRAMS, LANE_PROBES, LANE_BACKGROUND, LANES };
 
 /* The clients for one version of a bucket's row. */
 struct blob_link {
@@ -108,11 +109,16 @@ static struct blob_link *link_new(const struct map_bucket *row, const char *auth
     memcpy(link->name, row->place.name, sizeof link->name);
     memcpy(link->key, secrets.blob_key, sizeof link->key);
     data_bucket_config(&row->place, &secrets, &config);
-    config.limits = (struct object_limits){.parallel_max = TIER_GETS_MAX};
-    int result = object_open(&config, &link->clients[LANE_PROGRAMS]);
-    config.limits = (struct object_limits){.bytes_per_s = row->place.bytes_per_s,
-                                           .requests_per_s = row->place.requests_per_s};
-    if (result == 0 && object_open(&config, &link->clients[LANE_BACKGROUND]) == 0)
+    const struct object_limits limits[LANES] = {
+        [LANE_PROGRAMS] = {.parallel_max = TIER_GETS_MAX},
+        [LANE_BACKGROUND] = {.bytes_per_s = row->place.bytes_per_s,
+                             .requests_per_s = row->place.requests_per_s}};
+    int result = 0;
+    for (uint32_t lane = 0; lane < LANES && result == 0; lane++) {
+        config.limits = limits[lane];
+        result = object_open(&config, &link->clients[lane]);
+    }
+    if (result == 0)
         return link;
     link_put(link);
     return NULL;
@@ -287,7 +293,7 @@ int blob_get(struct data_service *service, const struct data_pack *pack, uint8_t
 int blob_probe(struct data_service *service, const struct data_pack *pack)
 {
     const uint32_t bytes = plain_bytes(&pack->row);
-    return get_kept(service, pack, LANE_PROGRAMS, bytes - 1, bytes, NULL);
+    return get_kept(service, pack, LANE_PROBES, bytes - 1, bytes, NULL);
 }
 
 struct sealing {

@@ -29,7 +29,7 @@ CACHE_BYTES_MAX = 96 * MIB
 HEAP_BYTES_MAX = 48 * MIB  # of a floor
 ALLOWANCES = {"heap": 4 * MIB, "resident": 48 * MIB, "descriptors": 3}  # the C library keeps what a peak took
 SERVER_DESCRIPTORS = 20  # instead: its peers come and go
-BUCKET_CONNECTIONS_MAX = 64 + 8 + 2  # of a server with one reactor: TIER_GETS_MAX, TIER_WORKERS, and the backup
+BUCKET_CONNECTIONS_MAX = 64 + 2 * 8 + 16 + 2  # of a server with one reactor: TIER_GETS_MAX, TIER_WORKERS and their probes, PROBES_MAX, the backup
 # What shows that a feature was at work: (metric, labels). A gauge counts with its highest value.
 COUNTERS = {
     "leases recalled": ("mount_recalls_total", {}),
