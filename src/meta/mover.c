@@ -15,7 +15,10 @@
  *
  * A file that fails keeps no other waiting. Half a copy cannot be given back, since programs write
  * to it. So files that seem too large for the room that is left move last: the others may make room
- * for them. They are tried in the end, because they may be mostly holes. */
+ * for them. They are tried in the end, because they may be mostly holes.
+ *
+ * A file that is half moved needs the groups of both numbers. So no move begins while one of the
+ * new groups is away, and of the files that seem too large only one is left without room. */
 #include "meta/relocate.h"
 
 #include <sys/stat.h>
@@ -33,8 +36,16 @@ struct walk {
     uint64_t from;  /* the inode with which it goes on; 0: that was all */
     bool takes_all; /* also files that seem too large */
     bool passed;    /* over such a file */
+    bool is_full;   /* one that was tried has found no room */
     int64_t moved;  /* files */
     int error;      /* of the last file that failed */
+};
+
+struct found {
+    uint64_t ino;
+    uint32_t volume;
+    bool begun; /* its move */
+    bool fits;
 };
 
 /* The newest map by which files have to move; 0: none. */
@@ -74,7 +85,7 @@ static bool fits(const struct meta_group *mg, const struct disk_inode *row, uint
 }
 
 /* The next files that have to move. */
-static may_yield int find_some(struct meta_group *mg, struct walk *walk, uint64_t inos[BATCH])
+static may_yield int find_some(struct meta_group *mg, struct walk *walk, struct found found[BATCH])
 {
     const uint64_t room = room_bytes(mg->service);
     struct group_iter *iter = group_iter_new(mg->group);
@@ -93,8 +104,10 @@ static may_yield int find_some(struct meta_group *mg, struct walk *walk, uint64_
         walk->from = key_ino(key) + 1;
         if (!is_off(mg, &row))
             continue;
-        if (walk->takes_all || fits(mg, &row, room))
-            inos[count++] = key_ino(key);
+        const struct found file = {key_ino(key), row.volume, row.place.copies != row.place.before,
+                                   fits(mg, &row, room)};
+        if (walk->takes_all || file.fits)
+            found[count++] = file;
         else
             walk->passed = true;
         if (count == BATCH)
@@ -128,16 +141,31 @@ static may_yield int move_file(struct meta_group *mg, uint64_t ino, bool spares)
     return result < 0 ? result : steps > 0;
 }
 
+static bool may_begin(const struct meta_group *mg, const struct walk *walk,
+                      const struct found *file)
+{
+    const struct map_view *view = map_client_view(mg->service->map);
+    const struct map_class *to =
+        map_view_class(view, relocate_new(mg->service, file->volume).copies);
+    for (uint32_t i = to->first; i < to->first + to->count; i++) {
+        if (view->groups[i].primary == 0)
+            return false;
+    }
+    return file->fits || !walk->is_full;
+}
+
 /* Errors of the group; those of files are in the walk. */
 static may_yield int walk_once(struct meta_group *mg, struct walk *walk, bool spares)
 {
-    uint64_t inos[BATCH];
+    struct found found[BATCH];
     while (walk->from != 0 && !mg->dead) {
-        int count = find_some(mg, walk, inos);
+        int count = find_some(mg, walk, found);
         if (count < 0)
             return count;
         for (int i = 0; i < count; i++) {
-            int result = move_file(mg, inos[i], spares);
+            const bool may = found[i].begun || may_begin(mg, walk, &found[i]);
+            int result = may ? move_file(mg, found[i].ino, spares) : -ERR_BUSY;
+            walk->is_full |= result == -ERR_NO_SPACE && !found[i].fits;
             walk->error = result < 0 ? result : walk->error;
             walk->moved += MAX(result, 0);
         }

@@ -346,11 +346,12 @@ static void no_room_fiber(void *arg)
     struct wire_attr attr;
     while (moves(map_client_view(mount->map)) || !cluster_is_whole(&run->cluster, mount->map))
         fiber_sleep(50 * NS_PER_MS);
-    for (uint32_t i = 0; i < 3; i++)
+    for (uint32_t i = 0; i < 4; i++)
         CHECK(plain_file_make(mount->client, i, 100 * BLOCK));
     run->refused = attr_of(run, "file0").ino;
     run->huge = attr_of(run, "file1").ino;
     CHECK(client_setattr(mount->client, &root, run->huge, &huge, &attr));
+    CHECK(client_setattr(mount->client, &root, attr_of(run, "file3").ino, &huge, &attr));
     for (uint32_t i = 0; i < NODES; i++) {
         struct rpc_handler *handler = &run->cluster.members[i].node->rpc->handlers[RPC_OBJ_COPY];
         run->copiers[i] = *handler;
@@ -360,11 +361,12 @@ static void no_room_fiber(void *arg)
     fiber_sleep(2 * PATIENCE_NS);
     EXPECT(attr_of(run, "file2").place.before == 3);
     EXPECT(attr_of(run, "file0").place.before == 2 && run->full);
+    EXPECT(attr_of(run, "file3").place.copies == 2); /* it has not begun to move */
     run->refused = run->huge = 0;
     run->full = false;
     while (moves(map_client_view(mount->map)))
         fiber_sleep(50 * NS_PER_MS);
-    for (uint32_t i = 0; i < 3; i++)
+    for (uint32_t i = 0; i < 4; i++)
         CHECK(plain_file_check_start(mount->client, i, 100 * BLOCK));
     run->done = true;
 }
