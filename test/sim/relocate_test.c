@@ -57,6 +57,7 @@ struct run {
     uint64_t volumes[2];       /* the second one has one copy */
     struct meta_group *former; /* of the file, at a node that has lost it */
     struct rpc_handler copiers[NODES];
+    uint64_t slow;    /* the inode whose copies take long */
     uint64_t refused; /* the inode whose copies find no room */
     uint64_t huge;    /* the one that takes all room, */
     bool full;        /* and has done so */
@@ -316,13 +317,15 @@ static void move_and_black_out(struct run *run)
 
 /* ---- files that find no room ----------------------------------------------------------------- */
 
-static void copy_if_room(void *context, struct rpc_request *request)
+static may_yield void copy_if_room(void *context, struct rpc_request *request)
 {
     struct run *run = context;
     const struct wire_obj_req *body = request->body;
     uint32_t node = 0;
     while (run->cluster.members[node].node->rpc != request->rpc)
         node++;
+    if (body->file.ino == run->slow)
+        fiber_sleep(MOVE_NS);
     run->full |= body->file.ino == run->huge;
     if (run->full || body->file.ino == run->refused)
         rpc_reply_status(request, -ERR_NO_SPACE);
@@ -368,6 +371,31 @@ static void no_room_fiber(void *arg)
         fiber_sleep(50 * NS_PER_MS);
     for (uint32_t i = 0; i < 4; i++)
         CHECK(plain_file_check_start(mount->client, i, 100 * BLOCK));
+    run->done = true;
+}
+
+/* Q1. Who has the write lease alone asks nobody before he overwrites a block. Each block is written
+ * again while later objects are copied. */
+static void lone_writer_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct mount lone = *run->now;
+    const struct client_place place = {CFS_ROOT_INO, slice_of("lone", 4)};
+    CHECK(client_create(lone.client, &root, &place, S_IFREG | 0644, true, &lone.file));
+    if (run->failed)
+        return;
+    run->slow = client_file_ino(lone.file);
+    for (uint32_t round = 0; (round < 2 || moves(map_client_view(lone.map))) && !run->failed;
+         round++) {
+        for (uint32_t i = 0; i < BLOCKS; i++) {
+            CHECK(check_block(&lone, place_of(i), (uint8_t)round));
+            CHECK(write_block(&lone, i, (uint8_t)(round + 1)));
+        }
+        if (round == 0)
+            set_copies(run, 2);
+        fiber_sleep(MOVE_NS);
+    }
+    CHECK(client_release(lone.file));
     run->done = true;
 }
 
@@ -553,6 +581,7 @@ static bool run_seed(uint64_t seed, bool asked)
     for (uint32_t i = 0; i < BLACKOUTS && !run->failed; i++)
         move_and_black_out(run);
     step(run, 0, no_room_fiber);
+    step(run, 0, lone_writer_fiber);
     replace_primary(run);
     printf("%u changes, %u writes\n", run->changes, run->writes);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
