@@ -624,6 +624,13 @@ void client_pages_dropped(struct client *client, uint64_t ino)
         inode->restored = false;
 }
 
+void client_all_pages_dropped(struct client *client)
+{
+    for (struct htable_node *node = htable_walk(&client->inodes, NULL); node;
+         node = htable_walk(&client->inodes, node))
+        container_of(node, struct client_inode, node)->restored = false;
+}
+
 int client_file_ready(struct client_file *file)
 {
     struct client_inode *inode = client_inode_get(file->inode);    /* the file may be closed */

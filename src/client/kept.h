@@ -197,6 +197,9 @@ struct client_file *client_file_restore(struct client *client, const struct clie
 void client_files_restored(struct client *client);
 /* The adapter has dropped all pages of an inode that it had since an earlier process. */
 void client_pages_dropped(struct client *client, uint64_t ino);
+/* The same for all restored files. Until then, their requests for the write lease go before those
+ * of other mounts (H12 in held.c). */
+void client_all_pages_dropped(struct client *client);
 /* Make sure that the attributes of the file are known. Only a restored one needs it. Errors as
  * client_getattr. */
 may_yield must_check int client_file_ready(struct client_file *file);

@@ -55,6 +55,7 @@ static may_yield void pages_fiber(void *arg)
             client_pages_dropped(front->client, ino);
         }
     }
+    client_all_pages_dropped(front->client); /* the others have none, or were closed */
 }
 
 struct closed {
