@@ -161,17 +161,23 @@ static struct client *next_client(void)
     return fake_client(&continues);
 }
 
+/* A file that one process has written, as the next process has it. */
+static struct client_file *written_and_restored(struct client_opened *ret_opened)
+{
+    static uint8_t bytes[100000];
+    struct client_file *file = create(next_client(), "file");
+    CHECK(write_at(file, 0, bytes, sizeof bytes) == 0);
+    client_file_opened(file, ret_opened);
+    struct client_file *restored = client_file_restore(next_client(), ret_opened);
+    CHECK(client_file_ready(restored) == 0);
+    return restored;
+}
+
 /* An fsync also covers what an earlier process wrote, until that is known to be durable. */
 static void fsync_body(void)
 {
-    static uint8_t bytes[100000];
     struct client_opened opened;
-    struct client_file *file = create(next_client(), "file");
-    CHECK(write_at(file, 0, bytes, sizeof bytes) == 0);
-    client_file_opened(file, &opened);
-    struct client *next = next_client();
-    struct client_file *restored = client_file_restore(next, &opened);
-    CHECK(client_file_ready(restored) == 0);
+    struct client_file *restored = written_and_restored(&opened);
     uint32_t asked = fake.calls[RPC_OBJ_SYNC];
     CHECK(client_fsync(restored) == 0 && fake.calls[RPC_OBJ_SYNC] > asked);
     asked = fake.calls[RPC_OBJ_SYNC];
@@ -207,19 +213,13 @@ static void recall_fiber(void *inode)
 /* H21 in held.c: a recall waits for the write that the last process had begun. */
 static void begun_write_body(void)
 {
-    static uint8_t bytes[100000];
     struct client_opened opened;
-    struct client_file *file = create(next_client(), "file");
-    CHECK(write_at(file, 0, bytes, sizeof bytes) == 0);
-    client_file_opened(file, &opened);
-    struct client *next = next_client();
-    struct client_file *restored = client_file_restore(next, &opened);
-    CHECK(client_file_ready(restored) == 0);
-    client_pages_dropped(next, restored->inode->ino);
+    struct client_file *restored = written_and_restored(&opened);
+    client_pages_dropped(restored->client, restored->inode->ino);
     static struct kept_work work = {.count = 1, .calls = {{.state = KEPT_SENT}}};
     work.calls[0].type = RPC_INLINE_WRITE;
     work.calls[0].req.meta.ino = restored->inode->ino;
-    struct client_inode *inode = client_work_hold(next, &work);
+    struct client_inode *inode = client_work_hold(restored->client, &work);
     recalled = 1;
     fiber_spawn("recall", recall_fiber, inode);
     fiber_sleep(NS_PER_MS);
