@@ -12,6 +12,7 @@
 #include "base/log.h"
 #include "cluster.h"
 #include "env/key.h"
+#include "forger.h"
 #include "map/admin.h"
 #include "map/rights.h"
 #include "format/posix_acl.h"
@@ -140,60 +141,13 @@ static void reader(struct user *user)
     all_changes(user);
 }
 
-/* A session of a client that is not ours. */
-struct forger {
-    struct map_client *map;
-    struct rpc *rpc;
-    uint64_t session;
-    uint64_t slot_seq;
-    struct wire_meta_rep rep; /* the last answer, */
-    uint8_t tail[128];        /* and how its tail begins */
-};
-
-static struct forger forger_new(struct map_client *map)
-{
-    const struct rpc_identity identity = {.incarnation = 1, .secret = env_entropy_u64() | 1};
-    return (struct forger){
-        .map = map, .rpc = rpc_new(&identity), .session = rpc_session_of(identity.secret)};
-}
-
-/* A request as no client of ours would send it. */
-static int say_with(struct forger *forger, enum rpc_type type, struct wire_meta_req req,
-                    struct slice tail)
-{
-    const struct map_view *view = map_client_view(forger->map);
-    const struct map_group *group = map_view_of_ino(view, shard_ino(req.ino, req.shard));
-    struct rpc_call call = {.type = type,
-                            .group = group->id,
-                            .epoch = group->epoch,
-                            .body = &req,
-                            .tail = {tail},
-                            .deadline_ns = env_now_ns() + PATIENCE_NS};
-    struct net_addr addr;
-    req.session = forger->session;
-    req.slot_seq = req.flags & META_RETRY ? forger->slot_seq : ++forger->slot_seq;
-    map_node_addr(map_view_node(view, group->primary), &addr);
-    int result = rpc_call(forger->rpc, &addr, &call);
-    if (result == 0 && !rpc_reply_body(&call, &forger->rep, sizeof forger->rep, &tail))
-        result = -ERR_CORRUPT_WIRE;
-    if (result == 0 && tail.bytes > 0)
-        memcpy(forger->tail, tail.data, MIN(tail.bytes, sizeof forger->tail));
-    rpc_call_fini(&call);
-    return result;
-}
-
-static int say(struct forger *forger, enum rpc_type type, struct wire_meta_req req)
-{
-    return say_with(forger, type, req, (struct slice){0});
-}
-
 /* The secret's bytes, without having opened it. */
 static int bytes_by(struct user *user, enum rpc_type type)
 {
     struct forger forger = forger_new(user->map);
     const struct wire_meta_req req = {
         .flags = META_CRED_CHECKED, .ino = user->run->secret, .size = 1};
-    return say(&forger, type, req);
+    return forger_say(&forger, type, req);
 }
 
 /* A file that was open to all when the snapshot was taken: its capability is for those bytes. */
@@ -202,12 +156,12 @@ static void open_by_its_past(struct user *user)
     struct forger forger = forger_new(user->map);
     struct wire_meta_req req = {
         .flags = META_CRED_CHECKED | META_READS, .ino = user->run->closed, .snapshot = 1};
-    expect(user->run, "open it as it was", say(&forger, RPC_OPEN, req), 0);
+    expect(user->run, "open it as it was", forger_say(&forger, RPC_OPEN, req), 0);
     req.cap = forger.rep.cap;
     req.flags |= META_IS_OPEN;
-    expect(user->run, "again", say(&forger, RPC_OPEN, req), 0);
+    expect(user->run, "again", forger_say(&forger, RPC_OPEN, req), 0);
     req.snapshot = 0;
-    expect(user->run, "open it as it is", say(&forger, RPC_OPEN, req), -EACCES);
+    expect(user->run, "open it as it is", forger_say(&forger, RPC_OPEN, req), -EACCES);
 }
 
 /* Anybody may open a file for nothing. That capability is good for nothing. */
@@ -217,10 +171,10 @@ static void open_for_nothing(struct user *user)
     struct wire_meta_req req = {.ino = user->run->secret};
     for (; req.snapshot <= 1; req.snapshot++) {
         req.flags = 0;
-        expect(user->run, "open it for nothing", say(&forger, RPC_OPEN, req), 0);
+        expect(user->run, "open it for nothing", forger_say(&forger, RPC_OPEN, req), 0);
         req.cap = forger.rep.cap;
         req.flags = META_IS_OPEN | META_WANT_DATA;
-        expect(user->run, "and ask for its bytes", say(&forger, RPC_OPEN, req), -EACCES);
+        expect(user->run, "and ask for its bytes", forger_say(&forger, RPC_OPEN, req), -EACCES);
     }
 }
 
@@ -229,7 +183,7 @@ static void lease_without_open(struct user *user)
 {
     struct forger forger = forger_new(user->map);
     const struct wire_meta_req req = {.flags = META_WRITER | META_ALONE, .ino = user->run->closed};
-    expect(user->run, "take the write lease", say(&forger, RPC_GROW, req), -EACCES);
+    expect(user->run, "take the write lease", forger_say(&forger, RPC_GROW, req), -EACCES);
 }
 
 static void squashed(struct user *user)
@@ -343,11 +297,11 @@ static void without_session(struct run *run, struct map_client *map)
     struct forger forger = forger_new(map);
     struct wire_meta_req req = {.ino = run->home, .size = 100};
     forger.session = 0;
-    expect(run, "open as nobody", say(&forger, RPC_OPEN, req), -ERR_CORRUPT_WIRE);
-    expect(run, "delegate to nobody", say(&forger, RPC_DELEGATE, req), -ERR_CORRUPT_WIRE);
+    expect(run, "open as nobody", forger_say(&forger, RPC_OPEN, req), -ERR_CORRUPT_WIRE);
+    expect(run, "delegate to nobody", forger_say(&forger, RPC_DELEGATE, req), -ERR_CORRUPT_WIRE);
     req.flags = META_LEASE;
     for (uint32_t i = 0; i < TRIES; i++) /* the first ones only make the session known */
-        expect(run, "lease to nobody", say(&forger, RPC_GETATTR, req), -ERR_CORRUPT_WIRE);
+        expect(run, "lease to nobody", forger_say(&forger, RPC_GETATTR, req), -ERR_CORRUPT_WIRE);
 }
 
 /* He says that he has an immutable file open already, or that it was in a delegated directory. */
@@ -361,15 +315,17 @@ static void write_to_immutable(struct user *user)
     expect(run, "protect it", client_protect(user->client, &liar, attr.ino, ATTR_IMMUTABLE), 0);
     const uint32_t flags = META_OPEN | META_IS_OPEN | META_READS | META_WRITES;
     const struct wire_meta_req open = {.ino = attr.ino, .flags = flags};
-    expect(run, "say it is open", say(&forger, RPC_OPEN, open), 0);
+    expect(run, "say it is open", forger_say(&forger, RPC_OPEN, open), 0);
     expect(run, "rights by OPEN", forger.rep.cap.rights, CAP_READS);
     const struct wire_meta_req create = {.ino = run->home, .flags = flags, .name_bytes = 3};
-    expect(run, "say so by name", say_with(&forger, RPC_CREATE, create, slice_of("fix", 3)), 0);
+    expect(run, "say so by name", forger_say_with(&forger, RPC_CREATE, create, slice_of("fix", 3)),
+           0);
     expect(run, "rights by CREATE", forger.rep.cap.rights, CAP_READS);
     const struct wire_step step = {.type = RPC_GROW,
                                    .req = {.ino = attr.ino, .flags = META_WRITER}};
     const struct wire_meta_req batch = {.ino = attr.ino, .value_bytes = sizeof step};
-    expect(run, "a step", say_with(&forger, RPC_BATCH, batch, slice_of(&step, sizeof step)), 0);
+    expect(run, "a step", forger_say_with(&forger, RPC_BATCH, batch, slice_of(&step, sizeof step)),
+           0);
     memcpy(&leased, forger.tail + sizeof(struct wire_delegations), sizeof leased);
     expect(run, "rights by BATCH", leased.cap.rights, CAP_READS);
 }
@@ -382,18 +338,18 @@ static void open_by_repeating(struct user *user)
     struct run *run = user->run;
     struct forger forger = forger_new(user->map);
     struct wire_meta_req req = {.ino = run->home, .mode = 0644, .name_bytes = 5};
-    expect(run, "create", say_with(&forger, RPC_CREATE, req, name), 0);
+    expect(run, "create", forger_say_with(&forger, RPC_CREATE, req, name), 0);
     const uint64_t ino = forger.rep.attr.ino;
     req.flags = more;
-    expect(run, "create again", say_with(&forger, RPC_CREATE, req, name), 0);
+    expect(run, "create again", forger_say_with(&forger, RPC_CREATE, req, name), 0);
     expect(run, "rights of its maker", forger.rep.cap.rights, CAP_READS | CAP_WRITES);
     expect(run, "protect that", client_protect(user->client, &liar, ino, ATTR_IMMUTABLE), 0);
-    expect(run, "and again", say_with(&forger, RPC_CREATE, req, name), 0);
+    expect(run, "and again", forger_say_with(&forger, RPC_CREATE, req, name), 0);
     expect(run, "rights by a repeated CREATE", forger.rep.cap.rights, CAP_READS);
     req = (struct wire_meta_req){.ino = ino};
-    expect(run, "protect it no more", say(&forger, RPC_PROTECT, req), 0);
+    expect(run, "protect it no more", forger_say(&forger, RPC_PROTECT, req), 0);
     req.flags = more;
-    expect(run, "repeat that", say(&forger, RPC_PROTECT, req), 0);
+    expect(run, "repeat that", forger_say(&forger, RPC_PROTECT, req), 0);
     expect(run, "rights by a verb that opens nothing", forger.rep.cap.rights, 0);
 }
 
@@ -404,7 +360,7 @@ static struct forger watcher_new(struct user *user, uint32_t way, uint64_t ino)
     const struct wire_meta_req req = {.flags = META_LEASE, .ino = ino};
     int result = 0;
     while (result == 0 && !(forger.rep.attr.flags & ATTR_LEASED))
-        result = say(&forger, RPC_GETATTR, req);
+        result = forger_say(&forger, RPC_GETATTR, req);
     expect(user->run, "ask for a lease", result, 0);
     user->run->watchers[way] = forger.session;
     return forger;
@@ -430,25 +386,26 @@ static void watch_the_root(struct user *user)
     struct wire_meta_req req = {.flags = META_LEASE, .ino = far, .change = 1};
     int result = -EAGAIN;
     while (result == -EAGAIN) /* until the leases of the others have ended */
-        result = say(&by[BY_DELEGATIONS], RPC_DELEGATE, req);
+        result = forger_say(&by[BY_DELEGATIONS], RPC_DELEGATE, req);
     expect(run, "a delegation", result, 0);
     req = (struct wire_meta_req){.flags = META_LEASE, .ino = far, .size = 1, .value_bytes = 8};
-    expect(run, "keep the root", say_with(&by[BY_DELEGATIONS], RPC_DELEGATIONS, req, list), 0);
+    expect(run, "keep the root", forger_say_with(&by[BY_DELEGATIONS], RPC_DELEGATIONS, req, list),
+           0);
 
     const struct map_view *view = map_client_view(user->map);
     req = (struct wire_meta_req){.flags = META_LEASE, .ino = root, .shard = 1};
     while (req.shard < SHARD_NUMBERS - 1 &&
            map_view_of_ino(view, shard_ino(root, req.shard)) != map_view_of_ino(view, far))
         req.shard++;
-    expect(run, "a shard of the root", say(&by[BY_SHARD], RPC_GETATTR, req), -ERR_ELSEWHERE);
+    expect(run, "a shard of the root", forger_say(&by[BY_SHARD], RPC_GETATTR, req), -ERR_ELSEWHERE);
 
     req = (struct wire_meta_req){.flags = META_LEASE, .ino = run->home, .value_bytes = 16};
     const uint64_t both[] = {run->home, root};
     expect(run, "the root in a list",
-           say_with(&by[BY_GETATTRS], RPC_GETATTRS, req, slice_of(both, sizeof both)), 0);
+           forger_say_with(&by[BY_GETATTRS], RPC_GETATTRS, req, slice_of(both, sizeof both)), 0);
 
     req = (struct wire_meta_req){.flags = META_LEASE, .ino = run->home, .name_bytes = 2};
-    expect(run, "the parent", say_with(&by[BY_PARENT], RPC_LOOKUP, req, slice_of("..", 2)),
+    expect(run, "the parent", forger_say_with(&by[BY_PARENT], RPC_LOOKUP, req, slice_of("..", 2)),
            -EACCES);
 }
 
@@ -458,11 +415,11 @@ static void ask_by_no_snapshot(struct user *user)
     const struct wire_chase chase = {0};
     struct forger forger = forger_new(user->map);
     struct wire_meta_req req = {.ino = CFS_ROOT_INO, .snapshot = 12345};
-    expect(user->run, "limits outside", say(&forger, RPC_LIMITS, req), -EINVAL);
-    expect(user->run, "attributes outside", say(&forger, RPC_GETATTR, req), -ESTALE);
+    expect(user->run, "limits outside", forger_say(&forger, RPC_LIMITS, req), -EINVAL);
+    expect(user->run, "attributes outside", forger_say(&forger, RPC_GETATTR, req), -ESTALE);
     req.value_bytes = sizeof chase;
     expect(user->run, "locks outside",
-           say_with(&forger, RPC_LOCK_CHASE, req, slice_of(&chase, sizeof chase)), -EINVAL);
+           forger_say_with(&forger, RPC_LOCK_CHASE, req, slice_of(&chase, sizeof chase)), -EINVAL);
 }
 
 /* The list of snapshots lies in the volume's directory, which he may read but not search. */
@@ -481,8 +438,8 @@ static void list_without_search(struct user *user)
         expect(run, "a mode", client_setattr(user->client, &liar, run->home, &set, &attr), 0);
         expect(run, "find the list", client_lookup(user->client, &other, run->home, name, &attr),
                wanted);
-        expect(run, "open the list", say(&forger, RPC_OPEN, req), wanted);
-        expect(run, "read the list", say(&forger, RPC_READDIR, req), wanted);
+        expect(run, "open the list", forger_say(&forger, RPC_OPEN, req), wanted);
+        expect(run, "read the list", forger_say(&forger, RPC_READDIR, req), wanted);
     }
 }
 

@@ -1,5 +1,5 @@
 # Whole clusters in one process; see cluster.h.
-cluster_lib = static_library('cluster', files('cluster.c', 'cluster_fsck.c', 'meta_model.c', 'pair.c', 'pair_users.c',
+cluster_lib = static_library('cluster', files('cluster.c', 'cluster_fsck.c', 'forger.c', 'meta_model.c', 'pair.c', 'pair_users.c',
   'plain_file.c', 'scale_grow.c', 'scale_world.c', 'tier_run.c', 'tree.c'), include_directories: inc)
 sim_libs = [cluster_lib, node_lib, client_lib, meta_lib, data_lib, group_lib, map_lib, raft_lib, store_lib,
             net_lib, env_lib, format_lib, base_lib]
