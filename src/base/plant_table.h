@@ -84,6 +84,8 @@ X(META_LEASE_LEFT_BEHIND, "lease", 8, "a name that moves leaves its mover's leas
 X(META_USAGE_FORGOTTEN, "quota", 4, "a file grows, and nobody counts it")
 X(META_BELOW_TWICE, "quota", 1, "a directory is told twice what is below it")
 X(META_DELETED_UNTOLD, "lease", 4, "a file is deleted, and those who look at it are not told")
+X(META_ANCESTORS_UNSEEN, "sim-closed", 1, "a key that squashes gets below a closed directory")
+X(META_CLIMBS_ONCE, "sim-closed", 1, "a file is judged by a directory that it has left")
 X(META_KERNEL_BELIEVED, "sim-limits", 1, "under a key that squashes, a mount's kernel judges")
 X(META_RENAME_UNCHECKED, "meta-posix", 1, "a directory can be moved below itself")
 X(META_REMOVED_BELOW, "meta-posix", 1, "a removed directory still counts as below its parent")

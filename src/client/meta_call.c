@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/plant.h"
+#include "map/rights.h"
 
 bool attr_plausible(const struct wire_attr *attr)
 {
@@ -186,16 +187,18 @@ static may_yield int ask_if_done(struct client *client, struct meta_call *meta)
     return result == -ERR_CANCELED ? -ERR_REVOKED : result;
 }
 
-/* Requests for bytes are judged by what this client has open (data/cap.c). */
+/* Requests for bytes are judged by what this client has open (data/cap.c). Under a key that
+ * renumbers, others are, too (C2 of meta/ancestor.c). */
 static void show_cap(struct client *client, struct meta_call *meta)
 {
-    bool reads = meta->type == RPC_INLINE_READ;
-    if (!reads && meta->type != RPC_INLINE_WRITE && meta->type != RPC_GROW &&
-        meta->type != RPC_TRUNCATE)
+    const bool writes =
+        meta->type == RPC_INLINE_WRITE || meta->type == RPC_GROW || meta->type == RPC_TRUNCATE;
+    if (!writes && meta->type != RPC_INLINE_READ &&
+        (meta->req.cap.mac != 0 || !map_rights_renumber(client_rights(client))))
         return;
     const struct client_inode *inode = client_inode_find(client, meta->req.ino);
     if (inode)
-        meta->req.cap = reads && inode->reads.mac ? inode->reads : inode->writes;
+        meta->req.cap = !writes && inode->reads.mac ? inode->reads : inode->writes;
 }
 
 /* Send the request until a shard takes it (X1 of shards.c). kept: its note, or NULL. */

@@ -162,6 +162,8 @@ struct disk_inode {
 FORMAT_SIZE(struct disk_inode, 200);
 #define META_WRITERS       UINT64_MAX
 #define DISK_INODE_NO_LIFE UINT32_MAX /* in life: a cut of strays has not succeeded */
+/* In flags: it may have a name in another directory than its parent (meta/ancestor.c). */
+#define DISK_INODE_LINKED 0x00400000u
 /* In flags: a cut of the file's strays has begun, and has not ended (meta/stray.c). */
 #define DISK_INODE_CUTTING 0x00800000u
 /* In flags: the file has had bytes in the metadata. A move of them to object 0 may have been begun

@@ -37,7 +37,7 @@
      (number) == RPC_OBJ_TRUNCATE || (number) == RPC_RELOCATE || (number) == RPC_VOLUMES_MOVED ||  \
      (number) == RPC_WALK_STEP || (number) == RPC_CLONE || (number) == RPC_RECALL ||               \
      (number) == RPC_LOCK_CALL || (number) == RPC_FEED_CLAIM || (number) == RPC_FEED_STEP ||       \
-     (number) == RPC_FEED_WAIT || (number) == RPC_SHARD_JOIN ||                                    \
+     (number) == RPC_FEED_WAIT || (number) == RPC_SHARD_JOIN || (number) == RPC_ANCESTOR ||        \
      ((number) >= RPC_TXN_LOCK && (number) <= RPC_BACKUP_PART))
 #define IS_OF_ADMINS(number)                                                                       \
     ((number) == RPC_NODE_CHANGE || (number) == RPC_NODE_INVITE || (number) == RPC_GROUP_SKIP ||   \
@@ -59,7 +59,7 @@
 #define IS_IN_SESSION(number)                                                                      \
     (((number) >= 40 && (number) <= 74) || ((number) >= RPC_TRASH && (number) <= RPC_CLONE) ||     \
      ((number) >= 100 && (number) <= RPC_FEED_SUM) ||                                              \
-     ((number) >= RPC_DELEGATE && (number) != RPC_WALK_STEP))
+     ((number) >= RPC_DELEGATE && (number) != RPC_WALK_STEP && (number) != RPC_ANCESTOR))
 FORMAT_OFFSET(struct wire_meta_req, session, RPC_SESSION_AT);
 FORMAT_OFFSET(struct wire_obj_req, session, RPC_SESSION_AT);
 

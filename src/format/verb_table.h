@@ -28,6 +28,10 @@ META_VERB(WALK, walk, 141, READ, META_VERB_ANY_INO)
  * META_WANT_ATTR -> attr as of LOOKUP, cookie = the same for as long as the name and who may look
  * it up are. Without a name: attr of ino, if it is at hand. */
 META_VERB(WALK_STEP, walk_step, 142, READ, 0)
+/* Only servers, among themselves (meta/ancestor.c). ino, value = struct map_rights of a key ->
+ * cookie = the directory above it, or 0; eof: that one is of the present. mode 1: -EACCES if none
+ * of the key's users may search ino. */
+META_VERB(ANCESTOR, ancestor, 143, READ, 0)
 /* ino -> attr; with ATTR_SPLIT, cookie = how many names the shard has */
 META_VERB(GETATTR, getattr, 41, READ, 0)
 /* ino, value = u64[] of inodes of its group, META_ATTRS_MAX at most -> tail: struct wire_attr[].

@@ -227,8 +227,8 @@ struct wire_meta_req {
     /* GROW: how long ago mtime was. OPEN, TRUNCATE: how old the attributes may be by which the
      * kernel has judged the caller's rights to this inode; 0: it has not. */
     uint64_t age_ns;
-    /* OPEN with META_IS_OPEN: that of the first time. INLINE_READ, INLINE_WRITE, GROW, TRUNCATE: of
-     * an open file. */
+    /* OPEN with META_IS_OPEN: that of the first time. INLINE_READ, INLINE_WRITE, GROW, TRUNCATE,
+     * and all verbs under a key that renumbers: of an open file, if there is one. */
     struct wire_cap cap;
     /* Verbs that read files (check_snapshot in meta/op.c): as that snapshot of that volume sees it.
      * META_SNAPSHOTS: ino is the volume's directory, and stands for the list of its snapshots. 0:

@@ -39,7 +39,7 @@
       FSCK_REPORT)                                                                                 \
     X(NAME_TYPE, PROBLEM, "a name and its inode say different types", "listings are wrong",        \
       FSCK_COPY)                                                                                   \
-    X(DIR_PARENT, PROBLEM, "a directory's parent is not where its name is", "\"..\" is wrong",     \
+    X(DIR_PARENT, PROBLEM, "an inode's parent is not where its name is", "\"..\" is wrong",        \
       "rename it")                                                                                 \
     X(DIR_NAMES, PROBLEM, "a directory has not exactly one name", "it is lost, or seen twice",     \
       FSCK_REPORT)                                                                                 \

@@ -12,7 +12,8 @@
  *                         meta/txn_rows.c). Who cannot open a file there has no capability for its
  *                         bytes (data/cap.c)
  *     squash, ids         metadata servers, where a request is decoded and where its answer leaves
- *                         (meta/op_caller.c); for access control lists, meta/op_acl.c
+ *                         (meta/op_caller.c); for access control lists, meta/op_acl.c; for the
+ *                         directories above an inode, meta/ancestor.c
  *     export              NFS gateways, which have the key: they alone know who their clients are
  *
  * Invariants.
@@ -175,6 +176,16 @@ uint32_t map_rights_id_out(const struct map_rights *rights, enum map_id_kind kin
             return id;
     }
     return MAP_ID_OVERFLOW;
+}
+
+uint32_t map_rights_pose(const struct map_rights *rights, enum map_id_kind kind, uint32_t id)
+{
+    const uint32_t tries[] = {id, 0}; /* root may be squashed to it */
+    for (uint32_t i = 0; i < ARRAY_COUNT(tries); i++) {
+        if (map_rights_id_in(rights, kind, map_rights_id_out(rights, kind, tries[i])) == id)
+            return id;
+    }
+    return map_rights_id_in(rights, kind, MAP_ID_NONE);
 }
 
 /* ---- validation ------------------------------------------------------------------------------ */

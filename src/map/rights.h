@@ -50,6 +50,9 @@ enum { MAP_ID_NONE = UINT32_MAX, MAP_ID_OVERFLOW = 65534 };
 uint32_t map_rights_id_in(const struct map_rights *rights, enum map_id_kind kind, uint32_t id);
 /* The other way. MAP_ID_OVERFLOW: the mount has no number for him. */
 uint32_t map_rights_id_out(const struct map_rights *rights, enum map_id_kind kind, uint32_t id);
+/* Who a client becomes that tries all to be `id` of the cluster: that one if the key lets it, else
+ * another one that it can be. */
+uint32_t map_rights_pose(const struct map_rights *rights, enum map_id_kind kind, uint32_t id);
 
 /* A number of the other site in this cluster (inward), or the other way. No two numbers become
  * one: those whose place a range takes get those that it leaves free. All others stay. */

@@ -25,7 +25,7 @@
  * Z3. Nobody sees such a change but who asks for the sum: leases and snapshots go on
  *     (DISK_INODE_QUIET).
  * Z4. The other site can bring a removed directory back, and its sum begins at 0. So in a volume
- *     that is sent, a file that loses one of its names counts in the volume's directory. And a
+ *     that is sent, a file that may have left its directory counts in that of the volume. And a
  *     removed directory stays an orphan until it has heard all, so no old news reach the new one.
  *
  * What counts. All that has a name, and is not in the trash. A file counts in the directory where

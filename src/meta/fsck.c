@@ -58,6 +58,7 @@ struct found_inode {
     struct file_place place;
     struct disk_usage below; /* as its row says, less what is there */
     bool shallow;            /* it lacks names or bytes (clone.c) */
+    bool linked;             /* DISK_INODE_LINKED */
     bool is_inline;
     bool has_inline;
     bool orphan;
@@ -178,6 +179,7 @@ static may_yield void add_inode(struct pass *pass, struct slice key, struct slic
         .trashed = row.trashed,
         .place = row.place,
         .shallow = row.flags & DISK_INODE_SHALLOW,
+        .linked = !S_ISDIR(row.mode) && (row.flags & DISK_INODE_LINKED),
         .is_inline = S_ISLNK(row.mode) || (S_ISREG(row.mode) && (row.flags & ATTR_INLINE)),
     };
 }
@@ -262,7 +264,7 @@ static may_yield void name_of_inode(struct pass *pass, uint64_t dir, const struc
         return;
     found->names++;
     pass->fsck->counts.late_names += row->stamp > found->stamp;
-    if (S_ISDIR(found->mode) && found->parent != dir)
+    if (!found->linked && found->parent != dir)
         tell_inode(pass, FSCK_DIR_PARENT, found->ino, "");
 }
 

@@ -40,6 +40,7 @@
  *     Otherwise the next program would wait for a second to change what the last one has seen.
  * E10. A key for one volume gets no lease outside of it, not even for a moment: a recall tells
  *     names, and is waited for. So the row is read once more, before the grant (op_may_watch).
+ *     Nor does a key that renumbers get one on or below a closed directory (ancestor.c).
  *
  * An inode that one client changes while others look at it gets no leases for LEASE_REST_NS
  * (*rest*). Everybody asks the server then, which costs less than recalls for each change. Only who

@@ -50,6 +50,7 @@ struct meta_service {
     struct htable sessions;     /* struct meta_session */
     struct leases leases;       /* of all groups */
     struct walk_guess *guesses; /* op_walk.c; or NULL */
+    struct open_dir *open_dirs; /* ancestor.c; or NULL */
     struct meta_leaver leavers[META_LEAVERS];
     struct meta_leaver fenced[META_LEAVERS];    /* and not granted a write lease since */
     uint64_t recalled_dirs[META_RECALLED_DIRS]; /* by hash: not delegated before that time */

@@ -9,6 +9,7 @@
 #include "base/plant.h"
 #include "data/cap.h"
 #include "map/site.h"
+#include "meta/ancestor.h"
 #include "meta/clone.h"
 #include "meta/feed.h"
 #include "meta/open.h"
@@ -123,6 +124,7 @@ static int check_snapshot(const struct wire_meta_req *req, const struct meta_ver
     case RPC_INLINE_READ:
     case RPC_SYNC:
     case RPC_GETLOCK:
+    case RPC_ANCESTOR:
         return 0;
     default:
         return verb->flags & META_VERB_ANY_INO ? 0 : -EINVAL;
@@ -201,12 +203,15 @@ bool op_may_watch(struct meta_op *op, uint64_t ino)
     struct meta_key key;
     if (!(op->req->flags & META_LEASE))
         return false;
-    if (op->rights.volume == 0)
+    const bool renumbers = map_rights_renumber(&op->rights);
+    if (op->rights.volume == 0 && !renumbers)
         return true;
     key_of_ino(&key, op->mg->id, META_TABLE_INODE, ino);
     const int bytes = group_get(op->mg->group, key_slice(&key), &row, sizeof row, &op->seen_seq);
     return bytes == sizeof row && !op->mg->dead &&
-           map_rights_see(&op->rights, map_client_view(op->service->map), row.volume);
+           map_rights_see(&op->rights, map_client_view(op->service->map), row.volume) &&
+           (!renumbers || op_key_searches(op, ino, &row) == 0) &&
+           ancestors_are_open(op, ino, &row) && !op->mg->dead;
 }
 
 bool op_lease_one(struct meta_op *op, uint64_t ino)
@@ -362,7 +367,9 @@ void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *ro
         return;
     }
     bool moves = row->writer == META_WRITERS; /* those who share it tell the others nothing */
-    if (!moves && (op->locks ? op_lease(op, ino) : has_lease(op, ino)))
+    const bool may_be_closed =                /* E10 of lease.c */
+        S_ISDIR(row->mode) && row->uid != op->cred.uid && map_rights_renumber(&op->rights);
+    if (!moves && (op->locks && !may_be_closed ? op_lease(op, ino) : has_lease(op, ino)))
         op->rep.attr.flags |= ATTR_LEASED;
     if (row->writer == META_WRITERS)
         op->rep.attr.flags |= ATTR_WRITERS;
@@ -632,6 +639,8 @@ static may_yield int change_once(struct meta_op *op, const struct meta_verb *ver
     if (result == 0 && !freeing)
         result = group_wait_space(op->mg->group, false);
     if (result == 0)
+        result = ancestors_check(op, verb);
+    if (result == 0)
         result = change(op, verb);
     int waited = await_change(op); /* M4: failures, too */
     meta_replay_end(replay);
@@ -642,9 +651,13 @@ static may_yield int change_once(struct meta_op *op, const struct meta_verb *ver
 
 static may_yield int read_verb(struct meta_op *op, const struct meta_verb *verb)
 {
+    int result = ancestors_check(op, verb);
+    if (result == -ERR_NOT_PRIMARY)
+        return result;
     op->now = file_time_at(group_wall_ns(op->mg->group));
-    int result =
-        op->req->snapshot == META_SNAPSHOTS ? snapshot_read_list(op, verb->type) : verb->read(op);
+    if (result == 0)
+        result = op->req->snapshot == META_SNAPSHOTS ? snapshot_read_list(op, verb->type)
+                                                     : verb->read(op);
     if (op->rep.snapshot == 0)
         op->rep.snapshot = op->req->snapshot;
     if (result == 0 && op->req->snapshot)

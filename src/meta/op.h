@@ -10,6 +10,7 @@
 #include "meta/txn.h"
 
 enum { OP_LEASES_MAX = 4 };
+enum { META_DEPTH_MAX = 65536 }; /* directories that a server passes on its way up */
 
 /* What was found out about the last inode that was read as a snapshot sees it (past.c). */
 struct op_past {
@@ -106,8 +107,8 @@ uint64_t op_numbers_proof(const struct meta_op *op, uint64_t number);
 may_yield bool op_attr_at_hand(struct meta_op *op, uint64_t ino, struct wire_attr *ret_attr);
 /* What the request's name means, if the caller may search its directory. Errors of LOOKUP. */
 may_yield must_check int op_find_name(struct meta_op *op, struct disk_dentry *ret_dentry);
-/* May the asker get a lease on an inode whose row has not been read yet? Under a key for one volume
- * only if this group has the row, and he may see it (E10 of lease.c). Waits for no lock. */
+/* May the asker get a lease on an inode whose row has not been read yet? Under a key with limits
+ * only if this group has the row, and he may see it (E10 of lease.c). Waits for no recall. */
 may_yield bool op_may_watch(struct meta_op *op, uint64_t ino);
 /* Give the asker a lease on an inode of this group, if he takes leases, before the rows are read or
  * while they are locked (E1 of lease.c). False: he must not keep what he is told. op_inode calls it
@@ -146,7 +147,8 @@ void op_take_caller(struct meta_op *op);
 /* The attributes are for the asker: give the owner his number there. */
 void op_show_owner(const struct meta_op *op, struct wire_attr *attr);
 /* May the session use bytes of the file by the capability that it shows? right: of enum
- * wire_cap_rights. Only asked under a key that renumbers: 0, -EACCES. */
+ * wire_cap_rights; 0: any capability for it will do. Only asked under a key that renumbers:
+ * 0, -EACCES. */
 must_check int op_check_use(const struct meta_op *op, uint64_t ino, const struct disk_inode *row,
                             uint32_t right);
 /* Wait for a moment while another session's change of the inode has leases recalled. */
@@ -229,6 +231,10 @@ may_yield must_check int op_judge(struct meta_op *op, uint64_t ino, const struct
 /* The same, unless the kernel has checked permissions. */
 may_yield must_check int op_access(struct meta_op *op, uint64_t ino, const struct disk_inode *row,
                                    uint32_t want);
+/* May any user of the caller's key search the inode, or make that so? 0, also if it is no
+ * directory; -EACCES. */
+may_yield must_check int op_key_searches(struct meta_op *op, uint64_t ino,
+                                         const struct disk_inode *row);
 /* A new inode in dir gets the list that dir has for it, or loses what the caller's umask says. */
 may_yield must_check int op_inherit_acl(struct meta_op *op, struct meta_txn *txn,
                                         const struct txn_inode *dir, struct txn_inode *inode);

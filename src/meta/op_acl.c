@@ -123,6 +123,34 @@ int op_access(struct meta_op *op, uint64_t ino, const struct disk_inode *row, ui
     return op->cred.checked ? 0 : op_judge(op, ino, row, want);
 }
 
+/* A client does best if it is one user, or of one group, that the list names. Or it is nobody. */
+int op_key_searches(struct meta_op *op, uint64_t ino, const struct disk_inode *row)
+{
+    const struct map_rights *rights = &op->rights;
+    struct acl acl;
+    if (!S_ISDIR(row->mode) || map_rights_pose(rights, MAP_ID_USER, 0) == 0 ||
+        map_rights_pose(rights, MAP_ID_USER, row->uid) == row->uid)
+        return 0;
+    acl_of_mode(row->mode, &acl);
+    const int result = row->flags & ATTR_ACL ? load(op, ino, ACCESS, &acl) : 0;
+    if (result < 0)
+        return result;
+    for (uint32_t i = 0; i <= acl.count; i++) {
+        const enum map_id_kind kind = i < acl.count ? acl_names(&acl.entries[i]) : MAP_ID_NEITHER;
+        const uint32_t uid = kind == MAP_ID_USER ? acl.entries[i].id : (uint32_t)MAP_ID_NONE;
+        const uint32_t gid = kind == MAP_ID_GROUP ? acl.entries[i].id
+                             : i < acl.count      ? row->gid
+                                                  : (uint32_t)MAP_ID_NONE;
+        const struct acl_case who = {.uid = map_rights_pose(rights, MAP_ID_USER, uid),
+                                     .gid = map_rights_pose(rights, MAP_ID_GROUP, gid),
+                                     .owner = row->uid,
+                                     .owner_group = row->gid};
+        if (acl_judge(&acl, &who, CRED_EXEC) == 0)
+            return 0;
+    }
+    return -EACCES;
+}
+
 /* ---- changes --------------------------------------------------------------------------------- */
 
 int op_inherit_acl(struct meta_op *op, struct meta_txn *txn, const struct txn_inode *dir,

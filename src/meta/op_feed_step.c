@@ -10,6 +10,7 @@
 
 #include "base/plant.h"
 #include "map/site.h"
+#include "meta/ancestor.h"
 #include "meta/feed.h"
 #include "meta/open.h"
 #include "meta/orphan.h"
@@ -362,10 +363,10 @@ static may_yield int add_name(struct step *step)
         result = op_touch_dir(step->op, step->to_dir, 1, is_dir);
     if (result < 0)
         return result;
-    if (step->from || inode->row.nlink == 0)
-        inode->row.parent = step->to_dir->ino;
-    if (!step->from)
-        inode->row.nlink = is_dir ? 2 : inode->row.nlink + 1;
+    if (step->from)
+        inode_move_to(&inode->row, step->to_dir->ino);
+    else
+        inode_link_in(&inode->row, step->to_dir->ino);
     txn_dentry_set(step->txn, step->to, inode->ino, inode->row.mode);
     if (step->asked.does & FEED_OWN)
         mark_link(step, inode->ino, step->to, FEED_PRESENT);

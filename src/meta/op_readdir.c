@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "format/wire_names.h"
+#include "meta/ancestor.h"
 #include "meta/clone.h"
 #include "meta/past.h"
 #include "meta/shard.h"
@@ -37,7 +38,8 @@ bool op_attr_at_hand(struct meta_op *op, uint64_t ino, struct wire_attr *ret_att
         group_get(op->mg->group, key_slice(&key), &row, sizeof row, &op->seen_seq) != sizeof row ||
         writer_is_other(&row, op->req->session) || op_is_delegated(op, ino, &row) ||
         ends != op->mg->delegations.ends || row.writer == META_WRITERS || row.nlink == 0 ||
-        !map_rights_see(&op->rights, map_client_view(op->service->map), row.volume))
+        !map_rights_see(&op->rights, map_client_view(op->service->map), row.volume) ||
+        !ancestors_are_open(op, ino, &row))
         return false;
     meta_note_fixed(op->service, op->applies, &row);
     meta_attr(op, ino, &row, ret_attr);
@@ -60,7 +62,7 @@ static may_yield bool past_entry_attr(struct meta_op *op, uint64_t ino, struct w
     uint32_t group;
     struct disk_inode row;
     if (!(op->req->flags & META_WANT_ATTR) || meta_group_of_ino(op->service, ino, &group) < 0 ||
-        group != op->mg->id || past_inode(op, ino, &row) < 0)
+        group != op->mg->id || past_inode(op, ino, &row) < 0 || !ancestors_are_open(op, ino, &row))
         return false;
     meta_attr(op, ino, &row, ret_attr);
     op_show_owner(op, ret_attr);

@@ -9,13 +9,12 @@
  * moves change parents, and readers wait for moves that are decided but not finished. */
 #include <sys/stat.h>
 
+#include "meta/ancestor.h"
 #include "meta/shard.h"
 #include "meta/stranger.h"
 #include "meta/trash.h"
 
 #include "base/plant.h"
-
-enum { DEPTH_MAX = 65536 };
 
 struct rename {
     struct meta_op *op;
@@ -137,7 +136,7 @@ int op_check_move(struct meta_txn *txn, uint64_t ino, uint64_t dir)
     result = txn_lock_get(txn, key_slice(&key), &nothing, sizeof nothing);
     if (result != -ENOENT)
         return result < 0 ? result : -ERR_CORRUPT_DISK;
-    for (uint32_t depth = 0; depth < DEPTH_MAX; depth++) {
+    for (uint32_t depth = 0; depth < META_DEPTH_MAX; depth++) {
         if (dir == ino && !PLANT(META_RENAME_UNCHECKED))
             return -EINVAL;
         if (dir == CFS_ROOT_INO)
@@ -248,11 +247,11 @@ static void apply(struct rename *rename)
     struct meta_op *op = rename->op;
     struct disk_dentry from = rename->from->row, to = rename->to->row;
     txn_dentry_set(rename->txn, rename->to, from.ino, from.mode);
-    rename->moved->row.parent = rename->to->dir;
+    inode_move_to(&rename->moved->row, rename->to->dir);
     op_touch(op, rename->moved);
     if (rename->exchange) {
         txn_dentry_set(rename->txn, rename->from, to.ino, to.mode);
-        rename->target->row.parent = rename->from->dir;
+        inode_move_to(&rename->target->row, rename->from->dir);
         op_touch(op, rename->target);
         return;
     }

@@ -2,6 +2,7 @@
 /* TRASH, RESTORE: what was removed, for its owner or root (theory in trash.c). */
 #include <sys/stat.h>
 
+#include "meta/ancestor.h"
 #include "meta/op.h"
 #include "meta/participant.h"
 #include "meta/trash.h"
@@ -142,9 +143,7 @@ may_yield int op_restore(struct meta_op *op, struct meta_txn *txn)
     result = op_touch_dir(op, dir, 1, is_dir);
     if (result < 0)
         return result;
-    inode->row.nlink = is_dir ? 2 : inode->row.nlink + 1;
-    if (!is_named)
-        inode->row.parent = dir->ino;
+    inode_link_in(&inode->row, dir->ino);
     txn_dentry_set(txn, dentry, inode->ino, inode->row.mode);
     op_touch(op, inode);
     op_reply_attr(op, inode->ino, &inode->row);

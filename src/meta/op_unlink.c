@@ -2,6 +2,7 @@
 /* LINK, UNLINK, RMDIR: names of inodes that exist. */
 #include <sys/stat.h>
 
+#include "meta/ancestor.h"
 #include "meta/op.h"
 #include "meta/orphan.h"
 #include "meta/trash.h"
@@ -30,7 +31,7 @@ may_yield int op_link(struct meta_op *op, struct meta_txn *txn)
     if (nameless)
         orphan_name(txn, inode);
     txn_dentry_set(txn, dentry, inode->ino, inode->row.mode);
-    inode->row.nlink++;
+    inode_link_in(&inode->row, dir->ino);
     op_touch(op, inode);
     op_reply_attr(op, inode->ino, &inode->row);
     return 0;

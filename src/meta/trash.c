@@ -97,7 +97,8 @@ void trash_add(const struct meta_op *op, struct meta_txn *txn, struct txn_inode 
     const bool lives = !S_ISDIR(inode->row.mode) && inode->row.nlink > 0;
     uint8_t value[META_TRASH_MAX];
     struct meta_key key;
-    if (lives && inode->row.parent == was->dir && map_view_sends(view, inode->row.volume))
+    if (lives && (inode->row.flags & DISK_INODE_LINKED) && inode->row.parent == was->dir &&
+        map_view_sends(view, inode->row.volume))
         inode->row.parent = volume->root; /* Z4 of below.c */
     if (!volume || volume->trash_s == 0 || (lives && PLANT(META_TRASH_LAST_ONLY))) {
         if (!lives)
