@@ -40,8 +40,6 @@ int op_check_use(const struct meta_op *op, uint64_t ino, const struct disk_inode
     const struct wire_cap *cap = &op->req->cap;
     if (!map_rights_renumber(&op->rights))
         return 0;
-    if (right == CAP_READS && (cap->rights & CAP_WRITES))
-        right = CAP_WRITES; /* who writes part of a block reads the rest */
     return cap->snapshot == op->req->snapshot &&
                    cap_allows(&op->service->secret, op->req->session, &file, cap, right)
                ? 0

@@ -181,6 +181,17 @@ static bool may_lock(const struct meta_op *op)
            meta_open_by(op->mg, op->req->ino, op->req->session);
 }
 
+/* Anybody may open a file for nothing. Only who may use its bytes may keep others from them. */
+static int check_locker(const struct meta_op *op, const struct txn_inode *inode)
+{
+    if (S_ISREG(inode->row.mode) && op_check_use(op, inode->ino, &inode->row, CAP_READS) < 0 &&
+        op_check_use(op, inode->ino, &inode->row, CAP_WRITES) < 0)
+        return -EACCES;
+    if (map_view_refuses_locks(map_client_view(op->service->map), inode->row.volume))
+        return -ENOLCK; /* it would not hold on the other site */
+    return 0;
+}
+
 may_yield int op_lock(struct meta_op *op, struct meta_txn *txn)
 {
     struct txn_inode *inode;
@@ -188,9 +199,8 @@ may_yield int op_lock(struct meta_op *op, struct meta_txn *txn)
     int result = may_lock(op) ? txn_shard(txn, op->req->ino, 0, &inode) : -ERR_BUSY;
     if (result == -ESTALE && op->req->mode == RANGE_FREE)
         return 0; /* its locks are swept */
-    if (result == 0 && op->req->mode != RANGE_FREE &&
-        map_view_refuses_locks(map_client_view(op->service->map), inode->row.volume))
-        return -ENOLCK; /* it would not hold on the other site */
+    if (result == 0 && op->req->mode != RANGE_FREE)
+        result = check_locker(op, inode);
     if (result == 0)
         result = look_up(op, &txn->seen_seq, &look);
     if (result < 0)

@@ -107,10 +107,14 @@ may_yield int op_trash(struct meta_op *op)
         if (result <= 0)
             break;
         const struct trash_id id = key_trash_id(key);
-        op->rep.cookie = (uint64_t)id.volume << 32 | id.second;
-        op->rep.open_id = id.ino;
-        op->rep.ahead = id.link + 1;
-        result = add_entry(op, &id, value);
+        const bool sees = map_rights_see(&op->rights, map_client_view(op->service->map), id.volume);
+        const struct trash_id next =
+            sees ? (struct trash_id){id.volume, id.second, id.ino, id.link + 1}
+                 : (struct trash_id){.volume = id.volume + 1};
+        op->rep.cookie = (uint64_t)next.volume << 32 | next.second;
+        op->rep.open_id = next.ino;
+        op->rep.ahead = next.link;
+        result = sees ? add_entry(op, &id, value) : 0;
         if (result < 0 && result != -EACCES && result != -ENOENT)
             break;
         result = 0;

@@ -43,6 +43,8 @@ struct run {
     uint64_t open_dir;       /* all may write there */
     uint64_t secret;         /* a small file of root, mode 0600 */
     uint64_t closed;         /* another one, which was open to all in a snapshot */
+    uint64_t letters;        /* one that all may write to, and only root may read */
+    uint64_t trashed;        /* one that was removed */
     uint64_t home;           /* the directory of volume 1 */
     uint64_t watchers[WAYS]; /* sessions that have asked for a lease on the root */
     uint64_t ends_ns;
@@ -178,6 +180,28 @@ static void open_for_nothing(struct user *user)
     }
 }
 
+/* A lock would stop those who may use the file. */
+static void lock_without_rights(struct user *user)
+{
+    struct forger forger = forger_new(user->map);
+    struct wire_meta_req req = {.flags = META_OPEN, .ino = user->run->secret};
+    expect(user->run, "keep it open for nothing", forger_say(&forger, RPC_OPEN, req), 0);
+    req = (struct wire_meta_req){.ino = req.ino, .mode = RANGE_SHARED, .cap = forger.rep.cap};
+    expect(user->run, "and lock it", forger_say(&forger, RPC_LOCK, req), -EACCES);
+}
+
+static void read_as_writer(struct user *user)
+{
+    struct forger forger = forger_new(user->map);
+    struct wire_meta_req req = {.flags = META_OPEN | META_WRITES, .ino = user->run->letters};
+    expect(user->run, "open it to write", forger_say(&forger, RPC_OPEN, req), 0);
+    req = (struct wire_meta_req){.ino = req.ino, .mode = RANGE_EXCLUSIVE, .cap = forger.rep.cap};
+    expect(user->run, "lock that", forger_say(&forger, RPC_LOCK, req), 0);
+    expect(user->run, "read that", forger_say(&forger, RPC_INLINE_READ, req), -EACCES);
+    req.flags = META_WANT_DATA;
+    expect(user->run, "have it with an open", forger_say(&forger, RPC_OPEN, req), -EACCES);
+}
+
 /* Who has the write lease can keep all others from the file. */
 static void lease_without_open(struct user *user)
 {
@@ -198,6 +222,8 @@ static void squashed(struct user *user)
         expect(run, rpc_row(types[i])->name, bytes_by(user, types[i]), -EACCES);
     open_by_its_past(user);
     open_for_nothing(user);
+    lock_without_rights(user);
+    read_as_writer(user);
     lease_without_open(user);
     expect(run, "make in root's directory",
            make(user->client, &liar, CFS_ROOT_INO, "nobody", S_IFREG | 0644, &attr), -EACCES);
@@ -443,6 +469,15 @@ static void list_without_search(struct user *user)
     }
 }
 
+/* The answer says where to go on. Does that name the removed file? */
+static bool trash_tells(struct run *run, struct map_client *map)
+{
+    struct forger forger = forger_new(map);
+    const struct wire_meta_req req = {.ino = run->trashed};
+    expect(run, "list the trash", forger_say(&forger, RPC_TRASH, req), 0);
+    return forger.rep.open_id == run->trashed;
+}
+
 /* Nothing outside of the volume is there, by whatever name or number. */
 static void confined(struct user *user)
 {
@@ -475,6 +510,7 @@ static void confined(struct user *user)
     for (size_t i = 0; i < ARRAY_COUNT(types); i++)
         expect(run, rpc_row(types[i])->name, bytes_by(user, types[i]), -EACCES);
     without_session(run, user->map);
+    expect(run, "the trash outside", trash_tells(run, user->map), false);
     write_to_immutable(user);
     open_by_repeating(user);
     ask_by_no_snapshot(user);
@@ -531,6 +567,21 @@ static void close_it(struct run *run, struct client *client)
     expect(run, "not for all", client_setattr(client, &liar, run->closed, &set, &attr), 0);
 }
 
+static void fill_trash(struct run *run, struct client *client)
+{
+    struct wire_attr attr;
+    expect(run, "a trash",
+           map_client_set_volume(client_map(client), 0, MAP_VOLUME_TRASH, 86400,
+                                 env_now_ns() + PATIENCE_NS),
+           0);
+    fiber_sleep(NS_PER_S); /* all servers have that map */
+    expect(run, "a file for it", make(client, &liar, CFS_ROOT_INO, "old", S_IFREG | 0644, &attr),
+           0);
+    expect(run, "remove that", client_unlink(client, &liar, CFS_ROOT_INO, slice_of("old", 3)), 0);
+    run->trashed = attr.ino;
+    expect(run, "root finds it", trash_tells(run, client_map(client)), true);
+}
+
 static void before_fiber(void *arg)
 {
     struct run *run = arg;
@@ -551,6 +602,9 @@ static void before_fiber(void *arg)
     expect(run, "it begins", client_set_volume(client, &root, run->home, true), 0);
     expect(run, "a secret", make(client, &root, CFS_ROOT_INO, "secret", S_IFREG | 0600, &attr), 0);
     run->secret = attr.ino;
+    expect(run, "letters", make(client, &root, CFS_ROOT_INO, "letters", S_IFREG | 0622, &attr), 0);
+    run->letters = attr.ino;
+    fill_trash(run, client);
     close_it(run, client);
     struct client_file *file;
     struct buf *buf = buf_new(SECRET_BYTES);
