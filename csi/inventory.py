@@ -21,7 +21,8 @@ C3. A record stays for as long as another one names it as its parent. A deleted 
 C4. Only a ready record gets a child, and only under its claim. So a sweep may trust an old listing.
 C5. A cluster has a limited number of volumes in its life, and Kubernetes repeats a failed
     call for ever. So a call that keeps failing uses up none: parameters are tried first, and a
-    volume that was made is kept for the next attempt.
+    volume that was made is kept for the next attempt. An attempt at a snapshot removes what the
+    one before has left.
 
 A clone of a volume begins with a snapshot that is born deleted. By C3 it goes with the clone.
 """
@@ -194,6 +195,9 @@ class Inventory:
             self.claudefs("snapshot", "create", self.path(snapshot.parent), snapshot.id)
 
     def begin_snapshot(self, name, volume):
+        for failed in self.records.all():  # C5. It was never ready, so it has no child (C4)
+            if (failed.kind, failed.name, failed.state, failed.taken_s) == ("snapshot", name, "deleted", 0):
+                self._try_remove(failed)
         snapshot = Record(new_id(name), "snapshot", name, "new", volume.size_bytes, parent=volume.id)
         self.records.put(snapshot)
         return snapshot
@@ -226,6 +230,14 @@ class Inventory:
             self._when_free("snapshot", "rm", self.path(record.parent), record.id)
         self.records.remove(record)
 
+    def _try_remove(self, record):
+        """The caller does not hold its claim. A failure is logged, and waits for the next sweep."""
+        try:
+            with self.claims.hold(record.id):
+                self._remove(record)
+        except Refusal as refusal:
+            logging.warning("sweep of=%s why=\"%s\"", record.id, refusal)
+
     def sweep(self, own_id):
         """Remove all that is deleted and has no child. The caller holds no claim.
 
@@ -240,13 +252,11 @@ class Inventory:
                 return
             for record in due:
                 tried.add(record.id)
-                try:
-                    with self.claims.hold(record.id, WAIT_S if record.id == own_id else 0):
+                if record.id == own_id:
+                    with self.claims.hold(record.id, WAIT_S):
                         self._remove(record)
-                except Refusal as refusal:
-                    if record.id == own_id:
-                        raise
-                    logging.warning("sweep of=%s why=\"%s\"", record.id, refusal)
+                else:
+                    self._try_remove(record)
 
     def free_bytes(self, copies=None):
         """What programs can still write, with so many copies, or with those of the cluster."""

@@ -42,10 +42,11 @@ MIB = 1 << 20
 CALLS = {method: (f"/csi.v1.{service}/{method}", *classes)
          for service, methods in protocol.load().items() for method, classes in methods.items()}
 # The controller's claudefs. While FAULTS exists, each kind of change fails once, after its effect.
-# While FAULTS.gate exists, a quota waits.
+# While FAULTS.gate exists, a quota waits. While FAULTS.KIND exists, that kind fails, and adds a line to it.
 FAULTY = """#!/bin/sh
 kind=$1-${{2##*/*}}
 if [ $kind = quota-set ] && [ -p {faults}.gate ]; then read -r _ <{faults}.gate; fi
+if [ -f "{faults}.$kind" ]; then echo >>"{faults}.$kind"; exit 74; fi
 {claudefs} "$@" || exit
 case $kind in ls-* | cat-* | stat-* | *-ls) exit ;; esac
 if mkdir {faults}/$kind 2>/dev/null; then echo "claudefs: planted" >&2; exit 75; fi
@@ -429,6 +430,15 @@ def snapshots(w):
         check(len(w.controller("ListSnapshots", **fields).entries) == count, f"{count} snapshots for {fields}")
 
 
+def lasting_faults(w):
+    before = len(os.listdir(f"{w.top}/records"))
+    write(f"{w.faults}.snapshot-create", "")
+    for _ in range(3):
+        w.controller("CreateSnapshot", "INTERNAL", name="never", source_volume_id=w.other)
+    os.unlink(f"{w.faults}.snapshot-create")
+    check(len(os.listdir(f"{w.top}/records")) <= before + 1, "a call that keeps failing leaves one record at most")
+
+
 def static_volume(w):
     """As docs/kubernetes.md says."""
     w.claudefs("volume", "create", "/archive")
@@ -482,8 +492,8 @@ def deleting(w):
 
 def test():
     world = World()
-    for step in (identity, bad_requests, provisioning, pods, keys, quota, plugin_dies, mount_dies, snapshots, deleting,
-                 static_volume):
+    for step in (identity, bad_requests, provisioning, pods, keys, quota, plugin_dies, mount_dies, snapshots,
+                 lasting_faults, deleting, static_volume):
         say(step.__name__)
         step(world)
 
