@@ -279,6 +279,8 @@ static may_yield int read_offer(struct site *site, uint64_t ino, enum why why, s
         offer_fini(offer);
         result = site_look(site, ino, flags, offer);
     }
+    if (result == 0)
+        result = site_clear_parking(site, offer);
     if (result < 0)
         return result;
     if (head->state & FEED_NOT_SENT) {

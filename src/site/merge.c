@@ -525,7 +525,9 @@ static may_yield int merge_once(struct merge *merge)
 {
     const struct offer *ours = &merge->ours, *theirs = merge->theirs;
     step_init(&merge->step, ours);
-    int result = merge_unpark(merge);
+    int result = site_clear_parking(merge->site, ours);
+    if (result == MERGE_NEXT)
+        result = merge_unpark(merge);
     if (result == MERGE_NEXT)
         result = drop_seen(merge);
     if (result != MERGE_NEXT)

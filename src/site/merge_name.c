@@ -16,7 +16,9 @@
  * N6. A link that needs nothing gets its receipt last. Until then it tells what the other site has
  *     done.
  * N7. A look reads all links. So one look serves many steps of a file that has many names, and a
- *     turn makes NAME_STEPS_MAX of them at most: all other inodes wait for the turn's end. */
+ *     turn makes NAME_STEPS_MAX of them at most: all other inodes wait for the turn's end.
+ * N8. A parking name has no mark. If a program gives an inode its own parking name, only the mark
+ *     tells the two apart. So that name is pushed aside before the inode is offered or merged. */
 #include <stdio.h>
 
 #include "site/merge.h"
@@ -27,6 +29,59 @@ struct client_place merge_parking(uint64_t dir, uint64_t ino, char room[PARKING_
 {
     const int bytes = snprintf(room, PARKING_BYTES, ".site-%llx", (unsigned long long)ino);
     return (struct client_place){dir, slice_of(room, (size_t)bytes)};
+}
+
+/* N8. A loser in the conflicts keeps the name that its report says. */
+static bool looks_parked(const struct offer *ours, const struct offer_link *link)
+{
+    char room[PARKING_BYTES];
+    return (link->flags & FEED_PRESENT) && ino_site(link->dir) != INO_SITE_KEPT &&
+           slice_equal(link->name, merge_parking(0, ours->head.ino, room).name);
+}
+
+static may_yield int push_own(struct site *site, const struct offer *ours,
+                              const struct offer_link *link)
+{
+    struct step step;
+    uint32_t volume;
+    uint64_t ino;
+    int result = site_find(site, link_place(link), &ino);
+    if (result < 0)
+        return result;
+    if (ino != ours->head.ino) { /* a mark without its name would keep the inode back for ever */
+        step_init(&step, ours);
+        step_note(&step, FEED_DROP, link, link->mark);
+        return step_run(site, &step);
+    }
+    result = site_volume_at(site, ours->head.root, &volume);
+    return result < 0 ? result : conflict_push_aside(site, link_place(link), ino, volume);
+}
+
+int site_clear_parking(struct site *site, const struct offer *ours)
+{
+    for (uint32_t i = 0; i < ours->head.link_count && !(ours->head.state & FEED_NOT_SENT); i++) {
+        if (!looks_parked(ours, &ours->links[i]))
+            continue;
+        const int result = push_own(site, ours, &ours->links[i]);
+        return result < 0 ? result : -ERR_CHANGED;
+    }
+    return 0;
+}
+
+/* As site_find. -ERR_CHANGED: a program has given the inode that name since the look (N8). */
+static may_yield int find_parked(struct merge *merge, struct client_place parking,
+                                 uint64_t *ret_ino)
+{
+    struct offer now;
+    int result = site_find(merge->site, parking, ret_ino);
+    if (result < 0 || *ret_ino != merge->ours.head.ino)
+        return result;
+    result = site_look(merge->site, *ret_ino, 0, &now);
+    if (result < 0)
+        return result;
+    result = looks_parked(&now, offer_link(&now, parking.dir, parking.name)) ? -ERR_CHANGED : 0;
+    offer_fini(&now);
+    return result;
 }
 
 static bool is_same_place(const struct offer_link *a, const struct offer_link *b)
@@ -125,7 +180,7 @@ static may_yield int try_going(struct merge *merge, const struct offer_link *lin
         named = 0;
     if (result == 0 && link->dir != going->unparked &&
         (named != ino || offer_names(&merge->ours) > 1)) { /* N5 */
-        result = site_find(merge->site, parking, &parked);
+        result = find_parked(merge, parking, &parked);
         going->unparked = parked == ino ? 0 : link->dir;
     }
     if (result < 0 || (named != ino && parked != ino))
@@ -182,7 +237,7 @@ int merge_unpark(struct merge *merge)
         if ((i > 0 && theirs->links[i - 1].dir == dir) || has_going(merge, &theirs->links[i]) ||
             offer_link(ours, dir, parking.name)->mark != 0)
             continue;
-        int result = site_find(merge->site, parking, &parked);
+        int result = find_parked(merge, parking, &parked);
         if (result < 0)
             return result;
         if (parked != ours->head.ino)
@@ -280,7 +335,7 @@ static may_yield int add_name(struct merge *merge, const struct offer_link *add,
             return merge_run(merge, &merge->step);
         }
         if (result == 0)
-            result = site_find(merge->site, going->at, &found);
+            result = find_parked(merge, going->at, &found);
     }
     if (result < 0)
         return result;

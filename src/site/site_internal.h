@@ -176,6 +176,9 @@ may_yield must_check int collector_judged(struct site *site, struct slice verdic
 /* Merge what the other site has offered. ret_verdicts: one for each. An error ends the attempt. */
 may_yield must_check int site_merge(struct site *site, const struct offers *offers,
                                     uint8_t *ret_verdicts);
+/* Push one name aside that a program has given the inode, and that is its parking name (N8 of
+ * merge_name.c). 0: it has none. -ERR_CHANGED: look again. Errors of step_run. */
+may_yield must_check int site_clear_parking(struct site *site, const struct offer *ours);
 
 /* ---- fetch.c, serve.c: the bytes of large files ---------------------------------------------- */
 

@@ -9,7 +9,7 @@
 #include "map/admin.h"
 #include "map/site.h"
 #include "pair.h"
-#include "site/site_internal.h"
+#include "site/merge.h"
 
 #define ADMIN_NS (60 * NS_PER_S)
 
@@ -330,12 +330,78 @@ static may_yield void parking_names_are_taken(struct pair *pair)
     pair_compare(pair);
 }
 
+static may_yield void give_name(struct pair *pair, uint64_t ino, struct client_place place)
+{
+    struct wire_attr attr;
+    PAIR_CHECK(pair, client_link(mount_of(pair, 0), &pair_root, ino, &place, &attr));
+}
+
+/* N8 of site/merge_name.c. A user of site 0 links a file to its own parking name. Then either site
+ * removes the first name, before or after the link has travelled. */
+static may_yield void a_file_is_named_after_its_number(struct pair *pair)
+{
+    for (uint32_t i = 0; i < 4 && !pair->failed; i++) {
+        char room[PARKING_BYTES];
+        const uint64_t ino = put(pair, 0, "first", 0, 10);
+        pair_settle(pair);
+        pair_cut_both(pair, i >= 2);
+        give_name(pair, ino, merge_parking(CFS_ROOT_INO, ino, room));
+        if (i < 2)
+            pair_settle(pair);
+        PAIR_CHECK(
+            pair, client_unlink(mount_of(pair, i % 2), &pair_root, CFS_ROOT_INO, text_of("first")));
+        pair_hold(pair, 2 * NS_PER_S);
+        pair_cut_both(pair, false);
+        pair_settle(pair);
+        PAIR_EXPECT(pair, look_there(pair, ino).nlink == 1);
+        give_name(pair, ino, in_root("second"));
+        pair_settle(pair);
+        PAIR_EXPECT(pair, look_there(pair, ino).nlink == 2);
+        PAIR_CHECK(pair,
+                   client_unlink(mount_of(pair, 0), &pair_root, CFS_ROOT_INO, text_of("second")));
+        PAIR_EXPECT(pair, remove_parking_names(pair) == 1);
+    }
+}
+
+/* The same name comes between a look and its step. The test is no applier, so a step would fail
+ * with another error. */
+static may_yield void the_name_comes_after_the_look(struct pair *pair)
+{
+    char room[PARKING_BYTES];
+    const uint64_t ino = put(pair, 0, "early", 0, 10);
+    const struct client_place from = in_root("early"), to = merge_parking(CFS_ROOT_INO, ino, room);
+    struct offer_link link = {.dir = CFS_ROOT_INO, .name = from.name};
+    const struct offer theirs = {.head = {.ino = ino, .link_count = 1}, .links = &link};
+    struct site site = {.client = mount_of(pair, 0)};
+    struct merge merge = {.site = &site, .theirs = &theirs};
+    give_name(pair, ino, in_root("other"));
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    pair_hold(pair, 30 * NS_PER_S); /* the real applier has no turn any more */
+    PAIR_CHECK(pair, site_look(&site, ino, 0, &merge.ours));
+    PAIR_CHECK(pair, client_rename(site.client, &pair_root, &from, &to, 0));
+    PAIR_EXPECT(pair, merge_unpark(&merge) == -ERR_CHANGED);
+    offer_fini(&merge.ours);
+    pair_cut_both(pair, false);
+    pair_settle(pair);
+    PAIR_EXPECT(pair, remove_parking_names(pair) == 1);
+    pair_settle(pair);
+    pair_compare(pair);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {
-        late_bytes_go_nowhere,           a_capability_comes_last,   privileges_follow_their_bytes,
-        the_name_for_conflicts_is_taken, parking_names_are_taken,   a_capability_does_not_come_back,
-        a_list_takes_the_last_row,       a_vast_loser_is_kept_soon,
+        late_bytes_go_nowhere,
+        a_capability_comes_last,
+        privileges_follow_their_bytes,
+        the_name_for_conflicts_is_taken,
+        parking_names_are_taken,
+        a_capability_does_not_come_back,
+        a_list_takes_the_last_row,
+        a_file_is_named_after_its_number,
+        the_name_comes_after_the_look,
+        a_vast_loser_is_kept_soon, /* last: pair_compare would read all of it */
     };
     struct pair *pair = arg;
     pair_connect(pair);
