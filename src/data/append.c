@@ -241,8 +241,8 @@ int data_append_range(struct data_change *change, enum disk_data_kind kind, uint
     return data_append_plain(change, payload, sizeof payload);
 }
 
-int data_append_rows(struct data_service *service, uint32_t group, enum disk_data_kind kind,
-                     struct slice rows, uint32_t count)
+int data_append_rows(struct data_service *service, uint32_t group, uint32_t epoch,
+                     enum disk_data_kind kind, struct slice rows, uint32_t count)
 {
     const struct disk_data_record head = {.kind = kind, .blocks = count};
     uint8_t payload[sizeof head + DATA_FORGET_MAX * sizeof(struct disk_data_request)];
@@ -252,7 +252,8 @@ int data_append_rows(struct data_service *service, uint32_t group, enum disk_dat
     struct data_change change = {.service = service, .sender = {.is_server = true}};
     int result = store_reserve(service->store, 0, STORE_FREES);
     if (result == 0)
-        result = group_find_serving(service->host, MAP_GROUP_DATA, group, 0, true, &change.group);
+        result =
+            group_find_serving(service->host, MAP_GROUP_DATA, group, epoch, true, &change.group);
     if (result < 0)
         return result;
     change.epoch = group_epoch(change.group);

@@ -24,6 +24,7 @@ struct group_host {
     uint32_t extent_blocks_max; /* how this member cuts what it gets */
     /* Gets the extents of an append that was refused; NULL: none is. */
     void (*forget)(struct store *store, const struct store_extent *extents, uint32_t count);
+    int (*before_write)(struct group_host *host); /* runs once; it may refuse the next writer */
     struct group group;
     struct data_service *service;
     struct rpc *rpc;

@@ -52,6 +52,12 @@ uint32_t group_epoch(const struct group *group)
 int group_find_serving(struct group_host *host, enum map_group_kind kind, uint32_t group,
                        uint32_t epoch, bool for_write, struct group **ret_group)
 {
+    if (for_write && host->before_write) {
+        const int result = host->before_write(host);
+        host->before_write = NULL;
+        if (result < 0)
+            return result;
+    }
     if (!host->primary || group != FAKE_GROUP)
         return -ERR_NOT_PRIMARY;
     if (epoch != 0 && epoch != host->epoch)

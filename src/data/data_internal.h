@@ -252,10 +252,10 @@ may_yield must_check int data_append_range(struct data_change *change, enum disk
  * change->source is not there any more, or the log has another end than change->end. */
 may_yield must_check int data_append_plain(struct data_change *change, uint8_t *payload,
                                            size_t bytes);
-/* Log that these rows are to be deleted: FORGET, if they have not changed, or PURGE. */
+/* Log in that epoch (0: any) that these rows go: FORGET, if they have not changed, or PURGE. */
 may_yield must_check int data_append_rows(struct data_service *service, uint32_t group,
-                                          enum disk_data_kind kind, struct slice rows,
-                                          uint32_t count);
+                                          uint32_t epoch, enum disk_data_kind kind,
+                                          struct slice rows, uint32_t count);
 /* A truncation begins, or its record is applied: remember which change of the inode it is. */
 void data_cut_note(struct data_service *service, uint32_t group, struct file_id file,
                    uint64_t change);

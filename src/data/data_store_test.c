@@ -13,6 +13,7 @@
 #include "data/check.h"
 #include "data/data_stores.h"
 #include "data/packer.h"
+#include "data/past.h"
 #include "env/sim.h"
 
 static void model_fiber(void *arg)
@@ -590,14 +591,88 @@ static void test_cells_malformed(void **state)
     model_run(cells_malformed_fiber, &cells.world);
 }
 
+/* ---- the sweep of the past ------------------------------------------------------------------- */
+
+static const struct snapshot_id first_snapshot = {0, 1};
+
+/* Sweep a block that only a snapshot sees which the host does not know. True: it has stayed. */
+static bool survives_sweep(struct world *world, int (*before_write)(struct group_host *))
+{
+    struct store *stores[2];
+    struct data_seen seen;
+    struct data_sight sight = {
+        .group = FAKE_GROUP, .file.ino = INO, .blocks = 1, .snapshot = 1, .seen = &seen};
+    data_stores_open(world, stores, DATA_STORES_BYTES);
+    world_init(world, stores, 1);
+    struct group_host *host = &world->hosts[0];
+    struct data_group *dg = data_group_of(host->service, FAKE_GROUP);
+    REQUIRE(world, model_call(world, RPC_OBJ_WRITE, 0, DATA_BLOCK_BYTES, world->bytes) == 0);
+    snapshots_add(&dg->snapshots, first_snapshot);
+    REQUIRE(world, model_call(world, RPC_OBJ_WRITE, 0, DATA_BLOCK_BYTES, world->bytes) == 0);
+    REQUIRE(world, data_past_look(host->service, &sight) == 0 && sight.missing == 0);
+    snapshots_remove(&dg->snapshots, first_snapshot);
+    host->before_write = before_write;
+    data_past_sweep(host->service, dg);
+    while (dg->sweeping)
+        fiber_sleep(NS_PER_MS);
+    REQUIRE(world, !host->before_write && data_past_look(host->service, &sight) == 0);
+    return sight.missing == 0;
+}
+
+/* A copy has brought the snapshot's row, and no record. The host learns of it as primary. */
+static int lead_again(struct group_host *host)
+{
+    host->epoch++;
+    snapshots_add(&data_group_of(host->service, FAKE_GROUP)->snapshots, first_snapshot);
+    return 0;
+}
+
+static void outlives_fiber(void *arg)
+{
+    struct world *world = arg;
+    REQUIRE(world, survives_sweep(world, lead_again));
+    world->done = true;
+}
+
+static void test_sweep_outlives_its_epoch(void **state)
+{
+    struct world world = {0};
+    model_run(outlives_fiber, &world);
+}
+
+static int lack_lease(struct group_host *host)
+{
+    return -ERR_NO_LEASE;
+}
+
+static void goes_on_fiber(void *arg)
+{
+    struct world *world = arg;
+    REQUIRE(world, !survives_sweep(world, lack_lease));
+    world->done = true;
+}
+
+static void test_sweep_goes_on(void **state)
+{
+    struct world world = {0};
+    model_run(goes_on_fiber, &world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_model),        cmocka_unit_test(test_damage),
-        cmocka_unit_test(test_cleaner),      cmocka_unit_test(test_full),
-        cmocka_unit_test(test_promised),     cmocka_unit_test(test_cells),
-        cmocka_unit_test(test_cells_damage), cmocka_unit_test(test_cells_go),
-        cmocka_unit_test(test_cells_full),   cmocka_unit_test(test_cells_malformed),
+        cmocka_unit_test(test_model),
+        cmocka_unit_test(test_damage),
+        cmocka_unit_test(test_cleaner),
+        cmocka_unit_test(test_full),
+        cmocka_unit_test(test_promised),
+        cmocka_unit_test(test_cells),
+        cmocka_unit_test(test_cells_damage),
+        cmocka_unit_test(test_cells_go),
+        cmocka_unit_test(test_cells_full),
+        cmocka_unit_test(test_cells_malformed),
+        cmocka_unit_test(test_sweep_outlives_its_epoch),
+        cmocka_unit_test(test_sweep_goes_on),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,7 +22,8 @@
  *     one row at most.
  * N3. Who reads as of a snapshot looks at the present rows first, and then at those that have
  *     ended. So a row that moves meanwhile is found in one of the two tables.
- * N4. A row goes when no snapshot is left that sees it.
+ * N4. A row goes when no snapshot is left that sees it. Only a primary knows all snapshots. So it
+ *     finds such a row and appends its end in one epoch.
  *
  * Cost. Nothing without snapshots. Then a row for each run of blocks that is written for the first
  * time since the newest one. A read of an old state looks at each state in which the object was
@@ -35,6 +36,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+
+#define SWEEP_AGAIN_NS NS_PER_S
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
@@ -246,25 +249,44 @@ struct sweep {
     struct data_group *dg;
 };
 
+/* After a refusal, no row is read until the group takes records again. */
+static may_yield int sweep_once(const struct sweep *sweep, bool was_refused,
+                                struct disk_data_past *rows)
+{
+    const uint32_t id = sweep->dg->id;
+    struct data_key from = data_past_begin(id);
+    struct group *group;
+    int result =
+        group_find_serving(sweep->service->host, MAP_GROUP_DATA, id, 0, was_refused, &group);
+    if (result < 0)
+        return result;
+    const uint32_t epoch = group_epoch(group); /* N4 */
+    while (result == 0 && (result = find_unseen(sweep->service, sweep->dg, &from, rows)) > 0) {
+        const uint32_t count = (uint32_t)result;
+        result = data_append_rows(sweep->service, id, epoch, DISK_DATA_PURGE,
+                                  slice_of(rows, count * sizeof *rows), count);
+    }
+    return result;
+}
+
+/* Another primary begins anew by itself. While we stay primary, nobody else would. */
 static may_yield void sweep_fiber(void *arg)
 {
     struct sweep *sweep = arg;
     struct data_group *dg = sweep->dg;
     struct disk_data_past *rows = mem_alloc(DATA_FORGET_MAX * sizeof *rows);
     int result = 0;
-    while (dg->sweeps_again && result >= 0) {
-        struct data_key from = data_past_begin(dg->id);
+    while (dg->sweeps_again) {
         dg->sweeps_again = false;
-        while ((result = find_unseen(sweep->service, dg, &from, rows)) > 0) {
-            uint32_t count = (uint32_t)result;
-            result = data_append_rows(sweep->service, dg->id, DISK_DATA_PURGE,
-                                      slice_of(rows, count * sizeof *rows), count);
-            if (result < 0)
-                break; /* the next primary begins anew */
+        result = sweep_once(sweep, result < 0, rows);
+        if (result == 0)
+            continue;
+        log_debug("data-sweep", "group=%u error=%s", dg->id, error_name(result));
+        if (result == -ERR_WRONG_EPOCH || error_retry_class(result) == RETRY_LATER) {
+            dg->sweeps_again = true;
+            fiber_sleep(SWEEP_AGAIN_NS);
         }
     }
-    if (result < 0)
-        log_debug("data-sweep", "group=%u error=%s", dg->id, error_name(result));
     dg->sweeping = false;
     mem_free(rows);
     mem_free(sweep);

@@ -228,7 +228,7 @@ static may_yield int forget_session(struct data_service *service, uint32_t group
             break;
         slot = rows[count - 1].slot + 1;
         int result =
-            data_append_rows(service, group, DISK_DATA_FORGET,
+            data_append_rows(service, group, 0, DISK_DATA_FORGET,
                              slice_of(rows, (size_t)count * sizeof *rows), (uint32_t)count);
         count = result < 0 ? result : count;
     } while (count == DATA_FORGET_MAX);

@@ -348,7 +348,7 @@ static void silent_fiber(void *arg)
     const struct disk_data_request old = {OTHER, 3, last.seq, DATA_PROGRESS_DONE};
     const struct ask next = {OTHER, last.seq + 1, BLOCK, BLOCK, 'd', false};
     REQUIRE(world, write(world, 0, &next) == 0);
-    REQUIRE(world, data_append_rows(world->hosts[0].service, FAKE_GROUP, DISK_DATA_FORGET,
+    REQUIRE(world, data_append_rows(world->hosts[0].service, FAKE_GROUP, 0, DISK_DATA_FORGET,
                                     slice_of(&old, sizeof old), 1) == 0);
     model_quiesce(world);
     REQUIRE(world, request_rows(world, 0, OTHER) == 1 && request_rows(world, 1, OTHER) == 1);
