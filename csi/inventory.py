@@ -92,9 +92,9 @@ class Inventory:
         rows = self.claudefs.json("snapshot", "ls", self.path(volume_id))["snapshots"]
         return {row["name"]: row["taken_s"] for row in rows}
 
-    def _when_free(self, *words):
+    def _when_free(self, pauses_s, *words):
         """A removal. For a moment, a server may still know a clone or snapshot that has just gone, and says EBUSY."""
-        for pause_s in BUSY_PAUSES_S:
+        for pause_s in pauses_s:
             if self.claudefs(*words, ok=(0, os.EX_NOINPUT, os.EX_IOERR), limit_s=None).code != os.EX_IOERR:
                 return
             time.sleep(pause_s)
@@ -180,12 +180,12 @@ class Inventory:
             raise Refusal(Code.FAILED_PRECONDITION, f"{path} has snapshots that Kubernetes has not taken, "
                           f"such as {foreign[0]}: remove them with claudefs snapshot rm")
 
-    def _remove_volume(self, volume):
+    def _remove_volume(self, volume, pauses_s=BUSY_PAUSES_S):
         path = self.path(volume.id)
         if self.claudefs("stat", path, ok=(0, os.EX_NOINPUT)).code != 0:
             return
         if path in self._volumes():
-            self._when_free("volume", "rm", "--recursive", path)
+            self._when_free(pauses_s, "volume", "rm", "--recursive", path)
         self.claudefs("rm", "--recursive", path, ok=(0, os.EX_NOINPUT))  # a killed command leaves a bare directory
 
     # ---- snapshots
@@ -223,18 +223,18 @@ class Inventory:
             self.claudefs("rm", self.key_path(record), self.key_path(record) + ".new", ok=(0, os.EX_NOINPUT))
         self._advance(record, "deleted")
 
-    def _remove(self, record):
+    def _remove(self, record, pauses_s):
         if record.kind == "volume":
-            self._remove_volume(record)
+            self._remove_volume(record, pauses_s)
         else:
-            self._when_free("snapshot", "rm", self.path(record.parent), record.id)
+            self._when_free(pauses_s, "snapshot", "rm", self.path(record.parent), record.id)
         self.records.remove(record)
 
-    def _try_remove(self, record):
+    def _try_remove(self, record, pauses_s=()):
         """The caller does not hold its claim. A failure is logged, and waits for the next sweep."""
         try:
             with self.claims.hold(record.id):
-                self._remove(record)
+                self._remove(record, pauses_s)
         except Refusal as refusal:
             logging.warning("sweep of=%s why=\"%s\"", record.id, refusal)
 
@@ -250,13 +250,14 @@ class Inventory:
             due = [record for record in records if record.state == "deleted" and record.id not in kept]
             if not due:
                 return
+            pauses_s = BUSY_PAUSES_S if tried else ()  # only in a later round has a child just gone
             for record in due:
                 tried.add(record.id)
                 if record.id == own_id:
                     with self.claims.hold(record.id, WAIT_S):
-                        self._remove(record)
+                        self._remove(record, BUSY_PAUSES_S)
                 else:
-                    self._try_remove(record)
+                    self._try_remove(record, pauses_s)
 
     def free_bytes(self, copies=None):
         """What programs can still write, with so many copies, or with those of the cluster."""

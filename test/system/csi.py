@@ -431,12 +431,18 @@ def snapshots(w):
 
 
 def lasting_faults(w):
+    w.controller("DeleteVolume", volume_id="none")  # sweeps what earlier faults have left
     before = len(os.listdir(f"{w.top}/records"))
     write(f"{w.faults}.snapshot-create", "")
     for _ in range(3):
         w.controller("CreateSnapshot", "INTERNAL", name="never", source_volume_id=w.other)
     os.unlink(f"{w.faults}.snapshot-create")
     check(len(os.listdir(f"{w.top}/records")) <= before + 1, "a call that keeps failing leaves one record at most")
+    write(f"{w.faults}.snapshot-rm", "")
+    w.controller("DeleteVolume", volume_id="none")
+    tries = len(read_text(f"{w.faults}.snapshot-rm"))
+    os.unlink(f"{w.faults}.snapshot-rm")
+    check(tries == 1, f"a deletion does not wait for what others have left: {tries} tries")
 
 
 def static_volume(w):
