@@ -58,6 +58,17 @@ def meanwhile(work, *arguments):
     return future
 
 
+@contextlib.contextmanager
+def stopped(*pids):
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
+
+
 class LocalLocks:
     """An owner of locks in a file of the FUSE mount."""
 

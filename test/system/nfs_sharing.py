@@ -9,7 +9,7 @@ import time
 
 import cluster
 from cluster import Failure, check, wait_for
-from nfs_lab import MIB, Lab, LocalLocks, contents, meanwhile, put_file, same
+from nfs_lab import MIB, Lab, LocalLocks, contents, meanwhile, put_file, same, stopped
 from nfs_rpc import PATIENCE_S, user
 from nfs_wire3 import DIR, NLM, NSM, UNSTABLE, LockHost, expect, next_of, sattr
 from nfs_wire4 import ALL, ANONYMOUS, NO_DELEGATION, READ, WRITE, Client4, Owner, create, op
@@ -269,6 +269,24 @@ def cancelling(lab):
         wait_for(lambda: local.is_free(10, 10), PATIENCE_S, "the end of a lock whose wait is cancelled")
 
 
+def rebooting(lab):
+    """NLM: a machine locks again while the locks of its earlier boot are ended. Linux gives owners the same numbers."""
+    owners = 30
+    with LocalLocks(lab.folder("rebooting") + "/file") as local:
+        third = lab.gateways[1].v3()
+        fh = third.find(third.mount("/data/rebooting"), "file")
+        host = LockHost("127.0.0.65").connect(lab.gateways[1].address)
+        for svid in range(owners):
+            expect(host.lock(fh, svid, 1, svid), "GRANTED")
+        with stopped(lab.gateways[1].process.pid):
+            calls = {svid: host.connection.begin(NLM, "LOCK", b"", False, True, host.range(fh, owners + svid, 1, svid),
+                                                 False, host.state + 2) for svid in (0, owners - 2, owners - 1)}
+        for call in calls.values():
+            expect(call(), "GRANTED")
+        same([svid for svid in calls if local.is_free(owners + svid, 1)], [], "the owners who have lost a new lock")
+        check(local.is_free(0, owners), "a lock of the earlier boot stays")
+
+
 def trunking(lab):
     """One session has connections to two gateways."""
     path, client = lab.folder("trunking"), lab.gateways[1].v4(1)
@@ -349,8 +367,8 @@ def test():
     lab.gateway(1)
     lab.gateway(2)
     lab.gateway(3, "--lease", f"{SHORT_LEASE_S}s")
-    lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, many_ranges, waiting, cancelling, trunking,
-            keeping, expiring, renaming)
+    lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, many_ranges, waiting, cancelling, rebooting,
+            trunking, keeping, expiring, renaming)
 
 
 cluster.main(test)

@@ -16,6 +16,8 @@
  * M2. An owner has the same number at every gateway that gets that address.
  * M3. A hold lives while it has locks, a reservation, or a call or fiber that uses it.
  * M4. A wait that was cancelled gives back what it has got. Its owner's next lock comes after that.
+ * M5. A restart marks all holds of the machine at once. An owner of the new boot may have the
+ *     number of an old one. So he empties a marked hold before he uses it.
  *
  * Limits. The locks of a machine that never comes back stay until this gateway ends. */
 #include "front/nfs/nlm.h"
@@ -74,6 +76,7 @@ struct hold {
     uint64_t owner;
     struct nfs_file *file;
     uint32_t refs;
+    bool is_old; /* M5 */
     bool shares;
     struct nfs_share share;
 };
@@ -252,7 +255,16 @@ static bool may_end(struct nfs_call *call, const struct hold *hold)
     return result == 0 || result == -ESTALE;
 }
 
-/* The machine has restarted. Holds that it makes meanwhile are left alone. */
+/* M5. The caller has a reference. */
+static may_yield void empty_if_old(struct hold *hold)
+{
+    if (!hold->is_old)
+        return;
+    hold->is_old = false;
+    client_unlock(hold->file->open, hold->owner); /* his next lock comes after this */
+}
+
+/* The machine has restarted. What it locks meanwhile is left alone. */
 static may_yield void host_forget(struct nfs_call *call, struct host *host)
 {
     struct wait *wait;
@@ -262,17 +274,19 @@ static may_yield void host_forget(struct nfs_call *call, struct host *host)
         if (wait->hold->host == host && may_end(call, wait->hold))
             client_patience_end(&wait->patience);
     }
-    list_for_each (hold, &host->holds, link)
+    list_for_each (hold, &host->holds, link) {
         count++;
+        if (may_end(call, hold)) {
+            hold->is_old = true;
+            unshare_hold(hold);
+        }
+    }
     for (; count > 0 && !list_empty(&host->holds); count--) {
         hold = list_first(&host->holds, struct hold, link);
         list_remove(&hold->link);
         list_push_back(&host->holds, &hold->link);
-        if (!may_end(call, hold))
-            continue;
         hold->refs++;
-        unshare_hold(hold);
-        client_unlock(hold->file->open, hold->owner);
+        empty_if_old(hold);
         hold_put(hold);
     }
 }
@@ -472,6 +486,8 @@ static may_yield int serve_lock(struct nfs_call *call, const void *in)
         if (restarted)
             host_forget(call, hold->host);
     }
+    if (result == 0)
+        empty_if_old(hold);
     lock.reclaims = args->reclaims;
     while (result == 0 && has_cancelled(call->gateway->nlm, hold))
         (void)waitq_wait(&call->gateway->nlm->wait_ended, 0); /* no deadline */
