@@ -11,13 +11,14 @@ import cluster
 from cluster import Failure, check, wait_for
 from nfs_lab import MIB, Lab, LocalLocks, contents, meanwhile, put_file, same, stopped
 from nfs_rpc import PATIENCE_S, user
-from nfs_wire3 import DIR, NLM, NSM, UNSTABLE, LockHost, expect, next_of, sattr
-from nfs_wire4 import ALL, ANONYMOUS, NO_DELEGATION, READ, WRITE, Client4, Owner, create, op
+from nfs_wire3 import DIR, FILE_SYNC, NFS3, NLM, NSM, UNSTABLE, LockHost, expect, next_of, sattr
+from nfs_wire4 import ALL, ANONYMOUS, NFS4, NO_DELEGATION, READ, WRITE, Client4, Owner, create, op
 
 SHORT_LEASE_S = 4  # of gateway 3
 RECALL_S = 0.9  # a little less than the cluster waits for a delegation
 REVOKED_RECALLABLE = 0x40
 RANGES_MAX = 250  # of an owner in a file
+LINK_CALLS_MAX = 48  # of one connection at a time
 
 
 def coherence(lab):
@@ -361,6 +362,24 @@ def renaming(lab):
     wait_for(lambda: confirm(silent, lab.gateways[1]).status == "OK", PATIENCE_S, "the end of a lease", 0.2)
 
 
+def outage(lab):
+    """Writes wait for the cluster and fill a connection. A renewal waits behind them. Its client does not expire."""
+    put_file(lab.folder("outage") + "/file")
+    gateway = lab.gateway(5, "--lease", "2s")
+    silent = gateway.v4(0, source="127.0.0.2")
+    fh = silent.open(silent.find("data/outage"), "file").fh
+    client = gateway.v4(0)
+    with stopped(*lab.demo.pids(mount=False)):
+        writes = [client.connection.begin(NFS3, "WRITE", fh, 3 * index, 3, FILE_SYNC, b"old", xid=1 << 31 | index)
+                  for index in range(LINK_CALLS_MAX)]
+        renewal = client.connection.begin(NFS4, "COMPOUND", b"", 0, [op.RENEW(client.clientid)])
+        silent.run(op.RENEW(silent.clientid))  # its lease now ends after that of the other client
+        gateway.await_event("nfs-expired")
+    expect(renewal())
+    for write in writes:
+        expect(write())
+
+
 def test():
     lab = Lab()
     lab.export("data", "--squash", "none")
@@ -368,7 +387,7 @@ def test():
     lab.gateway(2)
     lab.gateway(3, "--lease", f"{SHORT_LEASE_S}s")
     lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, many_ranges, waiting, cancelling, rebooting,
-            trunking, keeping, expiring, renaming)
+            trunking, keeping, expiring, renaming, outage)
 
 
 cluster.main(test)

@@ -13,7 +13,8 @@
  *     client may get state between the two steps, so the second one decides. Nothing yields between
  *     that decision and the earlier client's end.
  * K5. A client whose call is being served does not expire: the cluster may be what it waits for.
- *     Nor does any while the gateway hears nobody.
+ *     Nor does one whose machine has a call that waits for room: that may be its renewal. Nor does
+ *     any while the gateway hears nobody.
  * K6. A client is confirmed only when earlier ones with its name have ended. Their owners have the
  *     same numbers, so they would give back its locks.
  * K7. A name that another gateway has entered belongs to that entry's principal, unless anybody can
@@ -250,7 +251,7 @@ static may_yield void sweep_fiber(void *arg)
             drop(client);
         while ((client = oldest(&clients->confirmed, lease_ns + lease_ns / 2))) {
             char peer[NET_ADDR_TEXT_MAX];
-            if (client->calls > 0) { /* K5 */
+            if (client->calls > 0 || links_put_off(gateway->links, &client->way.peer)) { /* K5 */
                 v4_client_renew(client);
                 continue;
             }

@@ -66,6 +66,7 @@ struct nfs_link {
     uint32_t refs;
     uint32_t calls;
     bool accepted, closed, trusted, tls, wants_tls;
+    bool is_put_off;   /* its next record waits for room */
     bool receiving;    /* the peer owes the rest of a record */
     uint64_t moved_ns; /* when bytes went last, or had to begin to */
     struct list queue; /* struct record */
@@ -108,6 +109,16 @@ void links_metrics(const struct nfs_links *links, struct writer *samples)
 bool links_are_stuck(const struct nfs_links *links)
 {
     return links->serving >= CALLS_MAX && env_now_ns() >= links->served_ns + STALLED_NS;
+}
+
+bool links_put_off(const struct nfs_links *links, const struct net_addr *machine)
+{
+    const struct nfs_link *link;
+    list_for_each (link, &links->all, link) {
+        if (link->is_put_off && memcmp(link->way.peer.ip, machine->ip, sizeof machine->ip) == 0)
+            return true;
+    }
+    return false;
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
@@ -335,7 +346,9 @@ static may_yield struct buf *receive_fragments(struct nfs_link *link, bool *ret_
         if (!buf) {
             const uint32_t room = last ? MAX(bytes, 1u) : NFS_RECORD_MAX;
             *ret_has_turn = await_turn(link, room);
+            link->is_put_off = true;
             await_room(link);
+            link->is_put_off = false;
             buf = hold(link, buf_new(room));
             link->moved_ns = env_now_ns();
         }

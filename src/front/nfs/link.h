@@ -12,6 +12,8 @@ must_check int links_listen(struct nfs_gateway *gateway, struct net_addr *addr);
 void links_metrics(const struct nfs_links *links, struct writer *samples);
 /* All places for calls are taken, and none has become free for a while: no client is heard. */
 bool links_are_stuck(const struct nfs_links *links);
+/* Does a call of that machine wait for room, so that the gateway has not read it? */
+bool links_put_off(const struct nfs_links *links, const struct net_addr *machine);
 
 struct nfs_link *link_get(struct nfs_link *link);
 void link_put(struct nfs_link *link);           /* NULL is fine */
