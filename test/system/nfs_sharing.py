@@ -363,7 +363,8 @@ def renaming(lab):
 
 
 def outage(lab):
-    """Writes wait for the cluster and fill a connection. A renewal waits behind them. Its client does not expire."""
+    """Writes wait for the cluster and fill a connection. A renewal waits behind them. Its client does not expire.
+    The client has also repeated a write by then. That repetition does not undo a later write."""
     put_file(lab.folder("outage") + "/file")
     gateway = lab.gateway(5, "--lease", "2s")
     silent = gateway.v4(0, source="127.0.0.2")
@@ -373,11 +374,17 @@ def outage(lab):
         writes = [client.connection.begin(NFS3, "WRITE", fh, 3 * index, 3, FILE_SYNC, b"old", xid=1 << 31 | index)
                   for index in range(LINK_CALLS_MAX)]
         renewal = client.connection.begin(NFS4, "COMPOUND", b"", 0, [op.RENEW(client.clientid)])
-        silent.run(op.RENEW(silent.clientid))  # its lease now ends after that of the other client
+        # The silent one's lease now ends after that of the other client, unless this machine is very slow.
+        is_long = silent.run(op.RENEW(silent.clientid)).status == "OK"
         gateway.await_event("nfs-expired")
     expect(renewal())
     for write in writes:
         expect(write())
+    third = gateway.v3()
+    expect(third.write(fh, 0, b"new"))
+    if is_long:
+        expect(third.WRITE(fh, 0, 3, FILE_SYNC, b"old", xid=1 << 31))
+    same(third.read(fh, 0, 6), b"newold", "the file after a late repetition")
 
 
 def test():

@@ -12,7 +12,7 @@ from nfs_rpc import (AUTH_SYS, PATIENCE_S, ROOT, Connection, Refused, call_head,
                      unpack, user)
 from nfs_wire3 import (CHR, DATA_SYNC, DIR, EXCLUSIVE, FIFO, FILE_SYNC, GUARDED, LNK, MOUNT, NFS3, NLM, NSM, PORTMAP,
                        REG, RPCBIND, SERVER_TIME, SOCK, UNCHECKED, UNSTABLE, expect, sattr)
-from nfs_wire4 import NFS4
+from nfs_wire4 import ANONYMOUS, NFS4, op
 from web import Metrics
 
 TYPES = {stat.S_IFREG: REG, stat.S_IFDIR: DIR, stat.S_IFCHR: CHR, stat.S_IFLNK: LNK, stat.S_IFSOCK: SOCK,
@@ -323,16 +323,32 @@ def retransmitting(lab):
     same(struct.unpack_from(">I", open_reply(client.connection.receive(7))[1]), (0,), "REMOVE, twice at once")
 
 
+def counts(lab):
+    samples = Metrics(f"http://{lab.gateways[1].host}:9100/metrics").samples
+    return {(name, *labels.values()): value for name, labels, value in samples if name.startswith("nfs_")}
+
+
+def writing_once(lab, version):
+    """A write comes again while it is at work. If both were served, the slower one could undo the client's next write."""
+    client, top, _ = begin(lab, f"once{version}")
+    fh, blob = client.create(top, "file"), bytes(777)
+    program, name, *values = (NFS3, "WRITE", fh, 0, len(blob), FILE_SYNC, blob) if version == 3 else (
+        NFS4, "COMPOUND", b"", 0, [op.PUTFH(fh), op.WRITE(ANONYMOUS, 0, FILE_SYNC, blob)])
+    procedure, takes, gives = program.procedures[name]
+    before = counts(lab)
+    client.connection.socket.sendall(frame(ROOT.seal(call_head(7, program, procedure), pack(takes, *values))[0]) * 2)
+    for _ in range(2):
+        expect(unpack(gives, open_reply(client.connection.receive(7))[1]))
+    same([value - before[key] for key, value in counts(lab).items() if "writ" in key[0]], [len(blob)], "bytes written")
+
+
 def metrics(lab):
-    def counts():
-        samples = Metrics(f"http://{lab.gateways[1].host}:9100/metrics").samples
-        return {(name, *labels.values()): value for name, labels, value in samples if name.startswith("nfs_")}
     client, top, _ = begin(lab, "metrics")
     file = client.create(top, "a-secret-name")
-    before = counts()
+    before = counts(lab)
     for _ in range(17):
         expect(client.write(file, 0, bytes(1000)))
-    after = counts()
+    after = counts(lab)
     grown = {key: value - before.get(key, 0) for key, value in after.items() if value != before.get(key, 0)}
     check({17, 17000} <= set(grown.values()), f"17 writes of 1000 bytes count as {grown}")
     check("secret" not in str(after), "the metrics tell a name")
@@ -353,7 +369,7 @@ def test():
     lab.gateway(1, "--metrics", "127.0.0.11:9100")
     lab.gateway(2)
     lab.run(programs, mounting, creating, naming, setting, data, listing, retransmitting, (tools, 3), (tools, 4),
-            metrics, starting)
+            (writing_once, 3), (writing_once, 4), metrics, starting)
 
 
 cluster.main(test)

@@ -153,6 +153,8 @@ struct nfs_replay;
 struct nfs_replays *replays_new(void);
 /* Call before a call is served. NULL: it has been served before, and the results are appended. */
 may_yield struct nfs_replay *replay_begin(struct nfs_call *call);
+/* Has the client repeated the call, or has it waited long enough to do so? */
+bool replay_is_likely(const struct nfs_replay *replay);
 /* keep: the call must not be served again. */
 void replay_end(struct nfs_call *call, struct nfs_replay *replay, bool keep);
 

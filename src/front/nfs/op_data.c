@@ -79,6 +79,7 @@ int v4_op_write(struct nfs_call *call, const void *in)
     if (result != 0)
         return result;
     result = nfs_file_write(call, file, args->offset, args->data, args->stable);
+    call->compound->has_written |= result == 0;
     nfs_file_put(file);
     call_put(call, write4_res, &res);
     return result;

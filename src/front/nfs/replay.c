@@ -5,6 +5,10 @@
  * would fail. So a call is known by the client's address, the user, its xid and its first bytes. A
  * repetition waits for the first one, and gets its results.
  *
+ * A second WRITE could undo a later one: the client goes on when it has either reply. Replies to
+ * all writes would push out the others. So one is kept only if its repetition has come, or if it
+ * took so long that a repetition may be on its way.
+ *
  * No export admits a repetition. So all that an export looks at is part of the key, and the key is
  * a hash under a secret: nobody can make a call that has another call's key.
  *
@@ -16,6 +20,7 @@
 enum { KEPT_MAX = 16384, BYTES_MAX = 2048, HASHED_BYTES = 512 };
 enum { IP_WORDS = 2, HEAD_WORDS = IP_WORDS + 8 }; /* what is hashed before the arguments */
 #define KEPT_NS (300 * NS_PER_S)
+#define SLOW_NS NS_PER_S
 
 struct nfs_replays {
     struct siphash_key secret;
@@ -28,7 +33,8 @@ struct nfs_replays {
 struct nfs_replay {
     struct htable_node node;
     struct list link;
-    uint64_t ended_ns;
+    uint64_t begun_ns, ended_ns;
+    bool is_repeated;
     void *results; /* NULL: it is being served */
     uint32_t bytes;
 };
@@ -89,17 +95,24 @@ struct nfs_replay *replay_begin(struct nfs_call *call)
     struct htable_node *node;
     forget_old(replays);
     while ((node = htable_first(&replays->table, key))) {
-        const struct nfs_replay *first = container_of(node, struct nfs_replay, node);
+        struct nfs_replay *first = container_of(node, struct nfs_replay, node);
         if (first->results) {
             call_put(call, encoded, &(struct encoded){slice_of(first->results, first->bytes)});
             return NULL;
         }
+        first->is_repeated = true;
         (void)waitq_wait(&replays->ended, 0); /* no deadline */
     }
     struct nfs_replay *replay = mem_zalloc(sizeof *replay);
+    replay->begun_ns = env_now_ns();
     list_init(&replay->link);
     htable_insert(&replays->table, &replay->node, key);
     return replay;
+}
+
+bool replay_is_likely(const struct nfs_replay *replay)
+{
+    return replay->is_repeated || env_now_ns() >= replay->begun_ns + SLOW_NS;
 }
 
 void replay_end(struct nfs_call *call, struct nfs_replay *replay, bool keep)

@@ -531,7 +531,7 @@ static may_yield int serve_readdirplus(struct nfs_call *call, const void *in)
 /* ---- the table ------------------------------------------------------------------------------- */
 
 /* The low bits: how many absent attributes a failure has. */
-enum { ABSENT = 7, ONCE = 8 };
+enum { ABSENT = 7, ONCE = 8, WRITES = 16 };
 static const struct nfs_verb verbs[NFS_SERVED_V4] = {
     [1] = {"v3_getattr", NFS_TAKES(slice), serve_getattr, 0},
     [2] = {"v3_setattr", NFS_TAKES(setattr3), serve_setattr, 2 | ONCE},
@@ -539,7 +539,7 @@ static const struct nfs_verb verbs[NFS_SERVED_V4] = {
     [4] = {"v3_access", NFS_TAKES(access3), serve_access, 1},
     [5] = {"v3_readlink", NFS_TAKES(slice), serve_readlink, 1},
     [6] = {"v3_read", NFS_TAKES(range3), serve_read, 1},
-    [7] = {"v3_write", NFS_TAKES(write3), serve_write, 2},
+    [7] = {"v3_write", NFS_TAKES(write3), serve_write, 2 | ONCE | WRITES},
     [8] = {"v3_create", NFS_TAKES(create3), serve_create, 2 | ONCE},
     [9] = {"v3_mkdir", NFS_TAKES(mkdir3), serve_mkdir, 2 | ONCE},
     [10] = {"v3_symlink", NFS_TAKES(symlink3), serve_symlink, 2 | ONCE},
@@ -574,7 +574,8 @@ int v3_serve(struct nfs_call *call)
             call_put_u32(call, false);
     }
     if (replay)
-        replay_end(call, replay, result == 0);
+        replay_end(call, replay,
+                   result == 0 && (!(verb->flags & WRITES) || replay_is_likely(replay)));
     call_count(call, call->head.procedure, verb->name, begun_ns, nfs_status(result));
     return result == -EBADMSG ? ONC_GARBAGE : result == -EKEYREJECTED ? -ONC_TOO_WEAK : ONC_SUCCESS;
 }

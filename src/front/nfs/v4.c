@@ -414,7 +414,8 @@ int v4_serve(struct nfs_call *call)
     if (compound.session)
         session_finish(call);
     if (replay)
-        replay_end(call, replay, compound.changes);
+        replay_end(call, replay,
+                   compound.changes || (compound.has_written && replay_is_likely(replay)));
     call->compound = NULL;
     return ONC_SUCCESS;
 }

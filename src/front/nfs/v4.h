@@ -24,6 +24,7 @@ struct compound {
     uint32_t op;        /* and its number */
     struct v4_place current, saved;
     bool changes; /* it must not be served twice */
+    bool has_written;
     /* Of SEQUENCE: */
     struct v4_client *client;
     struct v4_session *session;
