@@ -148,10 +148,24 @@ def granting(lab):
 
 
 def keeping(lab):
-    """A client that keeps a recalled delegation loses it."""
+    """A client that keeps a recalled delegation loses it. One that answers no callback loses all in about that time."""
     path, client = lab.folder("keeping"), lab.gateways[3].v4(1, callbacks=True)
     put_file(path + "/file", b"old")
-    file = delegated(client, client.find("data/keeping"), "file")
+    names = [f"deaf{index}" for index in range(16)]  # a callback waits 5 s, so these take twice PATIENCE_S in turn
+    for name in names:
+        put_file(f"{path}/{name}")
+        expect(client.run())
+    deaf, top = lab.gateways[3].v4(1, callbacks=True), client.find("data/keeping")
+    deaf.connection.serve, kept = lambda _call: None, []
+    for name in names:
+        kept.append(delegated(deaf, top, name).delegation)
+        expect(client.run())
+    for name in names:
+        meanwhile(os.chmod, f"{path}/{name}", 0o600)
+    revoking = meanwhile(
+        wait_for, lambda: set(expect(deaf.run(op.TEST_STATEID(kept))).TEST_STATEID.statuses) == {"DELEG_REVOKED"},
+        PATIENCE_S, "the end of the delegations of a deaf client", 0.1)
+    file = delegated(client, top, "file")
     changing = meanwhile(put_file, path + "/file", b"new")
     wait_for(lambda: expect(client.run()).SEQUENCE.flags & REVOKED_RECALLABLE, PATIENCE_S, "the flag of revoked state")
     wait_for(lambda: expect(client.run()) and changing.done(), PATIENCE_S, "the write")
@@ -161,6 +175,7 @@ def keeping(lab):
     expect(client.run(op.FREE_STATEID(file.delegation)))
     same((expect(client.run()).SEQUENCE.flags & REVOKED_RECALLABLE, client.read(file)), (0, b"new"),
          "after FREE_STATEID")
+    revoking.result()
 
 
 def locks(lab):

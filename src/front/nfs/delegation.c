@@ -80,7 +80,8 @@ static may_yield void take_back(struct v4_state *state)
     struct cb_recall4 callback = {CB4_RECALL, state->id, false, handle_make(&state->node, &room)};
     bool told = false;
     for (uint64_t pause_ns = AGAIN_NS; !state->ended && env_now_ns() < deadline_ns; pause_ns *= 2) {
-        told = told || v4_client_call(client, XDR_ITEM(cb_recall4, &callback)) == V4_OK;
+        told =
+            told || v4_client_call(client, XDR_ITEM(cb_recall4, &callback), deadline_ns) == V4_OK;
         const uint64_t until_ns = told ? deadline_ns : MIN(env_now_ns() + pause_ns, deadline_ns);
         while (!state->ended && waitq_wait(&state->changed, until_ns) == 0)
             continue;

@@ -127,7 +127,8 @@ static may_yield void recall_fiber(void *arg)
     int status = V4_DELAY;
     while (!state->ended && env_now_ns() < deadline_ns && (status == V4_DELAY || status == V4_OK)) {
         if (status == V4_DELAY)
-            status = v4_client_call(state->client, XDR_ITEM(cb_layoutrecall4, &callback));
+            status =
+                v4_client_call(state->client, XDR_ITEM(cb_layoutrecall4, &callback), deadline_ns);
         if (!state->ended && (status == V4_DELAY || status == V4_OK))
             (void)waitq_wait(&state->changed, env_now_ns() + NS_PER_S); /* either ends the wait */
     }

@@ -421,7 +421,7 @@ static may_yield int call_session(struct v4_session *session, struct slice opera
     return result;
 }
 
-int v4_client_call(struct v4_client *client, struct xdr_item operation)
+int v4_client_call(struct v4_client *client, struct xdr_item operation, uint64_t deadline_ns)
 {
     uint32_t room[CALLBACK_BYTES / 4], cred_room[8];
     const struct slice bytes = xdr_write(room, sizeof room, operation);
@@ -429,7 +429,8 @@ int v4_client_call(struct v4_client *client, struct xdr_item operation)
     if (session) {
         session->refs++;
         fiber_mutex_lock(&session->back_slot);
-        const int result = call_session(session, bytes);
+        const int result =
+            env_now_ns() < deadline_ns ? call_session(session, bytes) : -ERR_TIMED_OUT;
         fiber_mutex_unlock(&session->back_slot);
         session_put(session);
         return result;

@@ -72,8 +72,10 @@ void sessions_end(struct v4_client *client);
 /* Is there a way for callbacks? Has it something that may be recalled? */
 bool v4_client_hears(const struct v4_client *client);
 bool v4_client_is_called(const struct v4_client *client);
-/* One operation of a callback. Returns its status, or errors of link_ask. */
-may_yield int v4_client_call(struct v4_client *client, struct xdr_item operation);
+/* One operation of a callback. Returns its status, or errors of link_ask. It is not sent if its
+ * turn comes after the deadline. */
+may_yield int v4_client_call(struct v4_client *client, struct xdr_item operation,
+                             uint64_t deadline_ns);
 
 /* ---- owners and states (state.c) ------------------------------------------------------------- */
 
