@@ -123,6 +123,21 @@ def recalls(lab, minor):
         within_patience(lambda suffix: recall_by(holder, top, path, name + suffix, change))
 
 
+def idle(lab):
+    """A delegation is all that a gateway has. The gateway still recalls it before it removes the file."""
+    path, gateway = lab.folder("idle"), lab.gateway(6)
+    holder, third = gateway.v4(1, callbacks=True), gateway.v3(source="127.0.0.2")
+    top = holder.find("data/idle")
+    put_file(path + "/file", b"old")
+    file = delegated(holder, top, "file")
+    holder.close(file)
+    removing = meanwhile(third.REMOVE, top, "file")
+    next_of(holder.calls, "the recall")
+    same(os.listdir(path), ["file"], "the names before the delegation is back")
+    expect(holder.at(file.fh, op.DELEGRETURN(file.delegation)))
+    expect(removing.result(PATIENCE_S))
+
+
 def granting(lab):
     path, gateway = lab.folder("granting"), lab.gateways[1]
     one, two, far = gateway.v4(1, callbacks=True), gateway.v4(0, callbacks=True), lab.gateways[2].v4(2, callbacks=True)
@@ -409,7 +424,7 @@ def test():
     lab.gateway(2)
     lab.gateway(3, "--lease", f"{SHORT_LEASE_S}s")
     lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, many_ranges, waiting, cancelling, rebooting,
-            trunking, keeping, expiring, renaming, outage)
+            idle, trunking, keeping, expiring, renaming, outage)
 
 
 cluster.main(test)

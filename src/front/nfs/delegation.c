@@ -35,6 +35,11 @@ static void recall(struct v4_state *state)
     waitq_wake_all(&state->changed);
 }
 
+bool delegations_any(const struct nfs_gateway *gateway)
+{
+    return states_count(gateway->states, V4_DELEGATION) > 0;
+}
+
 int delegations_break(struct nfs_gateway *gateway, uint64_t ino)
 {
     const uint64_t deadline_ns = env_now_ns() + CLIENT_PAGES_NS;

@@ -6,6 +6,7 @@
 
 #include "front/nfs/nfs_internal.h"
 
+bool delegations_any(const struct nfs_gateway *gateway);
 /* Call before the inode changes. -EAGAIN: a client has not given its delegation back yet. */
 may_yield must_check int delegations_break(struct nfs_gateway *gateway, uint64_t ino);
 /* A client_forget_fn; context: the gateway. */

@@ -250,7 +250,8 @@ static may_yield int name_goes(struct nfs_call *call, const struct nfs_node *dir
     *ret_ino = 0;
     if (is_dots(name))
         return -EINVAL;
-    if ((dir->ino != CFS_ROOT_INO && !files_any(call->gateway)) ||
+    if ((dir->ino != CFS_ROOT_INO && !files_any(call->gateway) &&
+         !delegations_any(call->gateway)) ||
         client_lookup(dir->export->client, &call->cred, dir->ino, name, &attr) < 0)
         return 0;
     *ret_ino = attr.ino;
