@@ -3,6 +3,8 @@
 layouts come back when a node dies."""
 import concurrent.futures
 import os
+import select
+import socket
 import threading
 import time
 
@@ -10,7 +12,7 @@ import cluster
 from cluster import check, wait_for
 from nfs_lab import ANNA, BERT, MIB, Lab, LocalLocks, contents, meanwhile, put_file, same
 from nfs_rpc import PATIENCE_S, Connection, of_universal, unpack, user
-from nfs_wire3 import FILE_SYNC, UNSTABLE, Client3, LockHost, expect, next_of, patiently
+from nfs_wire3 import FILE_SYNC, NLM, UNSTABLE, Client3, LockHost, expect, next_of, patiently
 from nfs_wire4 import (ALL, ANONYMOUS, FF_DEVICE, FF_LAYOUT, FLEX_FILES, NO_DELEGATION, READ, WRITE, Client4, Owner,
                        op)
 
@@ -18,6 +20,7 @@ SESSION_S = 10  # the cluster keeps the session of a dead gateway so long
 CLAIM_PREVIOUS = (1, 0)
 OBJECT, OBJECTS = 4 * MIB, 60  # so many that each node has one
 PNFS_MDS = 0x20000
+TELLERS_MAX = 64  # machines that a gateway tells of its restart at a time
 
 
 class Holder:
@@ -110,6 +113,23 @@ def notifying(lab):
         check(not local.is_free(0, 10), "a reclaimed lock does not hold")
         expect(host.unlock(fh, 0, 10), "GRANTED")
         check(local.is_free(0, 10), "a reclaimed lock stays after UNLOCK")
+
+
+def notifying_all(lab):
+    """Machines that do not answer keep no other one from hearing of a restart."""
+    gateway = lab.gateway(7, "--node", 99)
+    third = gateway.v3()
+    fh = third.create(third.mount("/data"), "notifying all")
+    hosts = [f"127.0.1.{number}" for number in range(1, TELLERS_MAX + 9)]
+    locks = [gateway.connect(source=host).begin(NLM, "LOCK", b"", False, True, (host, fh, b"", 1, index, 1), False, 1)
+             for index, host in enumerate(hosts)]
+    for lock in locks:
+        expect(lock(), "GRANTED")
+    gateway.end()
+    portmappers = [socket.create_server((host, 111)) for host in hosts]  # they answer nothing
+    gateway.start()
+    wait_for(lambda: len(select.select(portmappers, [], [], 0)[0]) == len(hosts), PATIENCE_S, "a call to each machine")
+    gateway.end()
 
 # ---- layouts
 
@@ -244,7 +264,7 @@ def moving(lab):
         thief = meanwhile(steal)
         doomed.end()
         late = time.monotonic() + SESSION_S + 2
-        lab.run_parts(layouts, restarting, notifying)
+        lab.run_parts(layouts, restarting, notifying, notifying_all)
         concurrent.futures.wait([thief], late - time.monotonic())
         liar = Client4(heir.connect(source="127.0.0.2"), 1).register(complete=False)
         expect(liar.try_open(rivals_file.fh, CLAIM_PREVIOUS), "NO_GRACE")

@@ -47,6 +47,7 @@ struct nfs_roster {
     struct list graces;
     uint32_t grace_count;
     uint32_t tellers;
+    struct waitq teller_ended;
 };
 
 struct grace {
@@ -65,6 +66,7 @@ struct nfs_roster *roster_new(void)
 {
     struct nfs_roster *roster = mem_zalloc(sizeof *roster);
     list_init(&roster->graces);
+    waitq_init(&roster->teller_ended);
     return roster;
 }
 
@@ -183,6 +185,7 @@ static may_yield void teller_fiber(void *arg)
         log_debug("nfs-grace-begins", "error=%s effect=\"a client is told later\"",
                   error_name(result));
     telling->gateway->roster->tellers--;
+    waitq_wake_all(&telling->gateway->roster->teller_ended);
     mem_free(telling);
 }
 
@@ -199,8 +202,9 @@ static may_yield void count_awaited(void *context, struct roster_key key,
     grace->found_denier |= entry->flags & ROSTER_DENIES;
     if (is_away && grace->is_over)
         remove_entry(gateway, key);
-    if (is_away && grace->tells && key.kind == ROSTER_NLM &&
-        gateway->roster->tellers < TELLERS_MAX) {
+    if (is_away && grace->tells && key.kind == ROSTER_NLM) {
+        while (gateway->roster->tellers == TELLERS_MAX) /* each has a deadline */
+            (void)waitq_wait(&gateway->roster->teller_ended, 0);
         struct telling *telling = mem_alloc(sizeof *telling);
         *telling = (struct telling){gateway, entry->way};
         gateway->roster->tellers++;
@@ -225,8 +229,10 @@ static may_yield void grace_fiber(void *arg)
     uint64_t told_ns = begun_ns;
     char addr[NET_ADDR_TEXT_MAX];
     net_addr_print(&grace->addr, addr);
-    look(grace);
+    look(grace); /* it tells nobody: R2 needs the count soon, and telling may wait */
     log_info("nfs-grace-begins", "address=%s clients=%u", addr, grace->awaited);
+    grace->tells = true;
+    look(grace);
     while (grace->awaited > 0 && !grace->is_over) {
         fiber_sleep(LOOK_PAUSE_NS);
         grace->is_over = env_now_ns() >= begun_ns + lease_ns;
@@ -251,7 +257,7 @@ void roster_mourn(struct nfs_gateway *gateway, uint32_t number, const struct net
     if (number == gateway->number || roster->grace_count == GRACES_MAX)
         return;
     grace = mem_alloc(sizeof *grace);
-    *grace = (struct grace){.gateway = gateway, .former = number, .addr = *addr, .tells = true};
+    *grace = (struct grace){.gateway = gateway, .former = number, .addr = *addr};
     list_push_back(&roster->graces, &grace->link);
     roster->grace_count++;
     fiber_spawn("nfs-grace", grace_fiber, grace);
