@@ -115,6 +115,25 @@ def notifying(lab):
         check(local.is_free(0, 10), "a reclaimed lock stays after UNLOCK")
 
 
+def notifying_twice(lab):
+    """A gateway dies before a machine has reclaimed its lock there. The next one tells that machine, too."""
+    gateway = lab.gateway(8, "--node", 99)
+    third = gateway.v3()
+    fh = third.create(third.mount("/data"), "notifying twice")
+    slow, other = (LockHost(f"127.0.0.5{number}").connect(gateway.address) for number in (3, 4))
+    expect(slow.lock(fh, 0, 10), "GRANTED")
+    gateway.end()
+    gateway.start()
+    state = next_of(slow.notices, "the first notice").state
+    expect(other.connect(gateway.address).lock(fh, 10, 10), "GRANTED")  # the roster now has this gateway's address
+    gateway.end()
+    gateway.start()
+    while next_of(slow.notices, "the second notice").state == state:
+        pass  # a notice may come twice
+    expect(slow.connect(gateway.address).lock(fh, 0, 10, reclaim=True), "GRANTED")
+    gateway.end()
+
+
 def notifying_all(lab):
     """Machines that do not answer keep no other one from hearing of a restart."""
     gateway = lab.gateway(7, "--node", 99)
@@ -264,7 +283,7 @@ def moving(lab):
         thief = meanwhile(steal)
         doomed.end()
         late = time.monotonic() + SESSION_S + 2
-        lab.run_parts(layouts, restarting, notifying, notifying_all)
+        lab.run_parts(layouts, restarting, notifying, notifying_twice, notifying_all)
         concurrent.futures.wait([thief], late - time.monotonic())
         liar = Client4(heir.connect(source="127.0.0.2"), 1).register(complete=False)
         expect(liar.try_open(rivals_file.fh, CLAIM_PREVIOUS), "NO_GRACE")

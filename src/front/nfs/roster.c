@@ -284,16 +284,35 @@ bool roster_awaits_denier(const struct nfs_gateway *gateway)
 
 /* ---- addresses and hosts --------------------------------------------------------------------- */
 
+static void mourn_if_left(void *context, struct roster_key key, const struct roster_entry *entry)
+{
+    const struct telling *heir = context;
+    (void)key;
+    if (memcmp(&entry->way.local, &heir->way.local, sizeof heir->way.local) == 0)
+        roster_mourn(heir->gateway, entry->gateway, &heir->way.local);
+}
+
+/* The last gateway at this address may have died before all machines had reclaimed their locks.
+ * Their entries name an earlier one. Clients of NFS 4 come by themselves. */
+static may_yield void mourn_earlier(struct nfs_gateway *gateway, const struct net_addr *addr)
+{
+    if (scan(gateway, "l", mourn_if_left, &(struct telling){gateway, {.local = *addr}}) < 0)
+        log_debug("nfs-roster", "effect=\"only the last gateway's machines are told\"");
+}
+
 int roster_take_address(struct nfs_gateway *gateway, const struct net_addr *addr)
 {
     const struct roster_key key = {ROSTER_ADDRESS, hash_bytes(addr, sizeof *addr, 0)};
     struct roster_entry entry;
     const int result = roster_read(gateway, key, &entry);
+    if (result == 0 ? entry.gateway == gateway->number : result != -ENOENT)
+        return result;
     if (result == 0)
         roster_mourn(gateway, entry.gateway, addr);
-    if (result == -ENOENT || (result == 0 && entry.gateway != gateway->number))
-        return roster_write(gateway, key, (struct roster_entry){.way.local = *addr});
-    return result;
+    const int written = roster_write(gateway, key, (struct roster_entry){.way.local = *addr});
+    if (result == 0)
+        mourn_earlier(gateway, addr); /* after the write, so that later callers do not scan */
+    return written;
 }
 
 static may_yield void take_address(struct nfs_gateway *gateway, const struct net_addr *addr)
