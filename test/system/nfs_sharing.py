@@ -224,6 +224,21 @@ def locks(lab):
         same((found.exclusive, found.offset, found.length), (True, 5, 7), "NLM's TEST of the mount's lock")
 
 
+def losing(lab):
+    """An owner locks while the file is open for reading only. He loses the lock. Then he must not write."""
+    put_file(lab.folder("losing") + "/file", b"old")
+    client, owner = lab.gateways[1].v4(0), Owner()
+    top = client.find("data/losing")
+    file = client.open(top, "file", READ)
+    expect(client.lock(file, owner, 0, 10, READ))
+    file = client.open(top, "file", owner=file.owner)
+    expect(client.lock(file, owner, 0, 10))
+    twin = lab.gateways[2].v4(0, client.name)  # its owner takes the range away
+    expect(twin.lock(twin.open(top, "file"), Owner(owner.name), 0, 10))
+    expect(client.lock(file, owner, 20, 1), "IO")
+    expect(client.at(file.fh, op.WRITE(owner.stateid, 0, FILE_SYNC, b"new")), "IO")
+
+
 def many_ranges(lab):
     """An owner at the limit hears an error, not that he should wait."""
     lab.folder("ranges")
@@ -424,7 +439,7 @@ def test():
     lab.gateway(2)
     lab.gateway(3, "--lease", f"{SHORT_LEASE_S}s")
     lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, many_ranges, waiting, cancelling, rebooting,
-            idle, trunking, keeping, expiring, renaming, outage)
+            losing, idle, trunking, keeping, expiring, renaming, outage)
 
 
 cluster.main(test)

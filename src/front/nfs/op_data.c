@@ -3,6 +3,7 @@
  * (client/op_copy.c). */
 #include <linux/falloc.h>
 
+#include "client/client_lock.h"
 #include "client/client_posix.h"
 #include "front/nfs/v4.h"
 
@@ -40,6 +41,8 @@ int v4_file_at(struct nfs_call *call, const struct v4_place *place, const struct
         result = v4_check_seqid(call, state, id);
     if (result != 0)
         return result;
+    if (state->kind == V4_LOCK && client_lock_lost(state->file->open))
+        return -EIO; /* the call may get another file than the one that has locked */
     const struct v4_state *open = state->kind == V4_LOCK ? state->open : state;
     struct nfs_file *file = access == NFS_WRITES ? open->writer : open->file;
     if (!file && access == NFS_WRITES)
