@@ -263,6 +263,7 @@ class Cluster:
         mnt = os.path.join(self.base, name)
         os.makedirs(mnt, exist_ok=True)
         run(CLAUDEFS, "mount", addresses, mnt, "-o", options, "--log", os.path.join(self.dir, name + ".log"),
+            "--pid-file", os.path.join(self.base, name + ".pid"),
             env={**os.environ, "CLAUDEFS_KEY": key} if key else self.env)
         try:
             yield mnt
@@ -309,8 +310,9 @@ class Cluster:
         check(start_ticks(pid) == ticks, f"node{node} is not running")
         return pid
 
-    def keeper_pid(self):
-        with open(os.path.join(self.dir, "mount.pid")) as file:
+    def keeper_pid(self, name=None):
+        """name: that of a second mount."""
+        with open(f"{self.base}/{name}.pid" if name else f"{self.dir}/mount.pid") as file:
             return int(file.read().split()[0])
 
     def mount_pid(self):
