@@ -474,7 +474,7 @@ static void put_request_row(struct meta_op *op, const struct meta_verb *verb, st
 static void undo_attempt(struct meta_op *op)
 {
     if (op->rep.open_id && !op->mg->dead)
-        meta_open_remove(op->mg, op->req->session, op->rep.attr.ino, op->rep.open_id);
+        meta_open_withdraw(op->mg, op->req->session, op->rep.attr.ino, op->rep.open_id);
     op->rep = (struct wire_meta_rep){0};
     op->tail.bytes = 0;
     op->leased_count = 0;

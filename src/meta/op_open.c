@@ -121,9 +121,10 @@ static may_yield int open_read(struct meta_op *op, struct disk_inode *row)
 }
 
 /* Register first, then read the inode. An unlink that did not see the registration is seen here,
- * because the read waits for the transaction that holds the inode. */
+ * because the read waits for the transaction that holds the inode.
+ * *open_id: of this request, or 0. */
 static may_yield int register_and_read(struct meta_op *op, struct disk_inode *row,
-                                       uint64_t *ret_open_id)
+                                       uint64_t *open_id)
 {
     uint64_t ino = op->req->ino;
     struct meta_key key;
@@ -133,7 +134,9 @@ static may_yield int register_and_read(struct meta_op *op, struct disk_inode *ro
     if (op->mg->dead)
         return -ERR_NOT_PRIMARY;
     if (op->req->flags & META_OPEN) {
-        *ret_open_id = op_register_open(op, ino);
+        const uint64_t before = *open_id;
+        *open_id = op_register_open(op, ino);
+        meta_open_withdraw(op->mg, op->req->session, ino, before);
         key_of_ino(&key, op->mg->id, META_TABLE_INODE, ino);
         result = meta_lock_wait(op->mg, key_slice(&key), true, op->deadline_ns);
     }
@@ -212,6 +215,17 @@ static may_yield int meet_programs(struct meta_op *op, struct disk_inode *row)
     return result > 0 ? open_read(op, row) : result; /* it may have changed meanwhile */
 }
 
+/* A file without a name goes as soon as nobody has it registered. So a failure that passes must not
+ * end the registration of a file that a program has open. */
+static void unregister(const struct meta_op *op, uint64_t open_id, int error)
+{
+    const struct wire_meta_req *req = op->req;
+    if (error_retry_class(error) == RETRY_NEVER)
+        meta_open_remove(op->mg, req->session, req->ino, open_id);
+    else if (!(req->flags & META_IS_OPEN))
+        meta_open_withdraw(op->mg, req->session, req->ino, open_id);
+}
+
 may_yield int op_open(struct meta_op *op)
 {
     uint64_t ino = op->req->ino, open_id = 0;
@@ -231,7 +245,7 @@ may_yield int op_open(struct meta_op *op)
         result = meet_programs(op, &row);
     if (result < 0) {
         if (open_id && !op->mg->dead)
-            meta_open_remove(op->mg, op->req->session, ino, open_id);
+            unregister(op, open_id, result);
         return result;
     }
     op_reply_attr(op, ino, &row);

@@ -23,6 +23,7 @@ struct meta_open {
     struct meta_session *session;
     uint64_t ino;
     uint64_t id;
+    uint32_t claims;   /* requests that have registered it, and have not failed */
     uint32_t access;   /* META_READS, META_WRITES, META_EXECS, META_PAGES: */
     uint64_t pages_ns; /* as of when */
 };
@@ -144,6 +145,7 @@ uint64_t meta_open_add(struct meta_group *mg, const struct meta_opening *opening
     assert(!mg->dead);
     struct meta_open *open = opening->id ? open_find(mg, opening->session, ino, opening->id) : NULL;
     if (open) {
+        open->claims += open->claims < UINT32_MAX;
         open->access |= opening->access;
         if (opening->access & META_PAGES)
             open->pages_ns = env_now_ns();
@@ -154,6 +156,7 @@ uint64_t meta_open_add(struct meta_group *mg, const struct meta_opening *opening
     open->session = session_take(mg->service, opening->session);
     open->ino = ino;
     open->id = opening->id ? opening->id : random_u64(&mg->random) | 1;
+    open->claims = 1;
     open->access = opening->access;
     open->pages_ns = env_now_ns();
     list_push_back(&open->session->opens, &open->link);
@@ -186,6 +189,13 @@ void meta_open_remove(struct meta_group *mg, uint64_t session, uint64_t ino, uin
     if (list_empty(&owner->opens))
         session_free(owner);
     orphan_closed(mg, ino);
+}
+
+void meta_open_withdraw(struct meta_group *mg, uint64_t session, uint64_t ino, uint64_t open_id)
+{
+    struct meta_open *open = open_find(mg, session, ino, open_id);
+    if (open && --open->claims == 0)
+        meta_open_remove(mg, session, ino, open_id);
 }
 
 bool meta_open_any(const struct meta_group *mg, uint64_t ino)

@@ -17,6 +17,8 @@ struct meta_opening {
 uint64_t meta_open_add(struct meta_group *mg, const struct meta_opening *opening);
 /* Unknown ids are fine. */
 void meta_open_remove(struct meta_group *mg, uint64_t session, uint64_t ino, uint64_t open_id);
+/* Undo one meta_open_add. Others with the same id stay: a client may send a request twice. */
+void meta_open_withdraw(struct meta_group *mg, uint64_t session, uint64_t ino, uint64_t open_id);
 bool meta_open_any(const struct meta_group *mg, uint64_t ino);
 /* Has the session it open? */
 bool meta_open_by(const struct meta_group *mg, uint64_t ino, uint64_t session);

@@ -14,7 +14,9 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "client/client_adapter.h"
 #include "cluster_fsck.h"
+#include "forger.h"
 
 enum {
     NODES = 7,
@@ -36,8 +38,10 @@ struct run {
     uint32_t silent;     /* files whose group has none now */
     uint32_t halved;     /* files that can be deleted in part only */
     uint32_t gone;       /* files that the client cannot read any more */
-    bool dead;           /* the victims */
+    uint32_t made;
+    bool dead; /* the victims */
     bool done;
+    const char *failed;
     int error;
 };
 
@@ -287,6 +291,46 @@ static bool none_is_half_there(struct run *run)
     return do_fiber(run, check_half_fiber) && do_fiber(run, close_fiber);
 }
 
+/* A second session asks again about its open file, while the writer is too busy for a recall. The
+ * flags are of the first time, and of the second one. */
+static void ask_in_vain(struct run *run, uint32_t first, uint32_t second)
+{
+    struct forger other = forger_new(run->map);
+    struct client_inode *pages;
+    make_file(run, run->made);
+    struct client_file *file = run->files[run->made++];
+    struct wire_meta_req req = {.ino = client_file_ino(file), .flags = first, .open_id = 1};
+    CHECK(forger_say(&other, RPC_OPEN, req));
+    CHECK(write_file(file));
+    CHECK(client_pages_take(file, 0, BYTES, &pages));
+    req.flags = META_OPEN | second;
+    EXPECT(forger_say(&other, RPC_OPEN, req) == -ERR_BUSY);
+    client_pages_give(pages);
+    CHECK(client_release(file));
+    fiber_sleep(LATER_S * NS_PER_S);
+    const struct wire_release closed = {.ino = req.ino, .open_id = 1};
+    req = (struct wire_meta_req){.ino = req.ino};
+    EXPECT(forger_say(&other, RPC_GETATTR, req) == (first || second ? 0 : -ESTALE));
+    req.value_bytes = sizeof closed;
+    CHECK(forger_say_with(&other, RPC_RELEASE, req, slice_of(&closed, sizeof closed)));
+}
+
+static void busy_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->client = cluster_client(&run->cluster, &run->map);
+    ask_in_vain(run, META_OPEN, META_IS_OPEN); /* as a new daemon does */
+    ask_in_vain(run, 0, META_IS_OPEN);         /* as at a new primary */
+    ask_in_vain(run, META_OPEN, 0);            /* one of two copies of a request fails */
+    ask_in_vain(run, 0, 0);                    /* it was never open */
+    run->done = true;
+}
+
+static bool all_survive_refusals(struct run *run)
+{
+    return do_fiber(run, busy_fiber);
+}
+
 static bool run_case(uint64_t seed, const char *name, bool (*survive)(struct run *run))
 {
     struct run *run = calloc(1, sizeof *run);
@@ -302,6 +346,8 @@ static bool run_case(uint64_t seed, const char *name, bool (*survive)(struct run
            passed ? "ok" : "FAILED", (unsigned long long)seed, name, run->victims[0],
            run->victims[1], run->moved, run->silent, run->halved, run->gone, error_name(run->error),
            (unsigned long long)found.orphans);
+    if (run->failed)
+        printf("  at %s\n", run->failed);
     cluster_free(&run->cluster);
     free(run);
     return passed;
@@ -312,7 +358,8 @@ static bool run_seed(uint64_t seed, bool asked)
     (void)asked;
     bool deaths = run_case(seed, "deaths", all_survive_deaths);
     bool isolation = run_case(seed, "isolation", all_survive_isolation);
-    return run_case(seed, "half deleted", none_is_half_there) && isolation && deaths;
+    bool refusals = run_case(seed, "refusals", all_survive_refusals);
+    return run_case(seed, "half deleted", none_is_half_there) && refusals && isolation && deaths;
 }
 
 int main(int argc, char **argv)
