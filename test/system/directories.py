@@ -68,6 +68,21 @@ def turned_over(demo, there):
     os.close(held)
 
 
+def next_daemon(demo, there):
+    """It knows the directories that the kernel has got from the last one."""
+    here = demo.mnt
+    for name in ("a/before", "gone"):
+        os.mkdir(f"{here}/{name}")
+    held = [os.open(f"{here}/{name}", os.O_PATH) for name in ("a/before", "gone")]
+    os.kill(demo.mount_pid(), signal.SIGKILL)
+    os.rename(f"{there}/a/before", f"{there}/b/before")
+    os.rmdir(f"{there}/gone")
+    os.rename(f"{here}/b/before", f"{here}/c/before")
+    check([os.fstat(fd).st_nlink for fd in held] == [2, 0], "one has moved, and one was removed")
+    for fd in held:
+        os.close(fd)
+
+
 def removed(here, there):
     """O_PATH is like a working directory: servers do not hear of it."""
     os.mkdir(f"{here}/removed")
@@ -165,6 +180,7 @@ def test():
     with demo.second_mount() as other, concurrent.futures.ThreadPoolExecutor(THREADS) as pool:
         for scene in (moved, passed_through, removed):
             scene(demo.mnt, other)
+        next_daemon(demo, other)
         replaced_link(pool, demo.mnt, other)
         claimed(pool, demo.mnt, other)
         turned_over(demo, other)

@@ -37,6 +37,7 @@ struct fuse_hold {
     struct list link; /* in front->holds */
     struct fuse_front *front;
     struct client_file *file;
+    uint64_t open_id;
     uint64_t asked_ns; /* when the thread asked what it was told of the file */
     uint32_t pid;
     bool over;
@@ -45,7 +46,7 @@ struct fuse_hold {
 
 static struct fuse_again *again_place(const struct fuse_request *request)
 {
-    return &request->front->again[request->head.pid % FUSE_AGAIN_COUNT];
+    return &request->front->threads->again[request->head.pid % FUSE_AGAIN_COUNT];
 }
 
 /* NULL: its thread is in no second try, as far as is known. */
@@ -124,6 +125,11 @@ void fuse_again_end(const struct fuse_request *request)
         again->thread = 0;
 }
 
+static struct fuse_held *held_of(const struct fuse_hold *hold)
+{
+    return &hold->front->threads->held[hold->pid % FUSE_AGAIN_COUNT];
+}
+
 static may_yield void hold_fiber(void *arg)
 {
     struct fuse_hold *hold = arg;
@@ -132,27 +138,51 @@ static may_yield void hold_fiber(void *arg)
         continue;
     list_remove(&hold->link);
     hold->front->hold_count--;
+    if (held_of(hold)->opened.open_id == hold->open_id)
+        held_of(hold)->thread = 0;
     (void)client_release(hold->file); /* only held */
     mem_free(hold);
 }
 
-static void hold_begin(struct fuse_request *request, struct client_file *file)
+static void hold_keep(struct fuse_hold *hold)
 {
-    struct fuse_front *front = request->front;
+    struct fuse_held *held = held_of(hold);
+    __atomic_store_n(&held->thread, 0, __ATOMIC_RELEASE);
+    __atomic_thread_fence(__ATOMIC_RELEASE);
+    held->asked_ns = hold->asked_ns;
+    client_file_opened(hold->file, &held->opened);
+    __atomic_store_n(&held->thread, hold->pid + 1, __ATOMIC_RELEASE);
+    hold->open_id = held->opened.open_id;
+}
+
+static void hold_begin(struct fuse_front *front, uint32_t pid, uint64_t asked_ns,
+                       struct client_file *file)
+{
     struct fuse_hold *hold;
     list_for_each (hold, &front->holds, link) {
-        if (hold->pid == request->head.pid) /* the thread has gone on */
+        if (hold->pid == pid) /* the thread has gone on */
             hold_end(hold);
     }
     hold = mem_zalloc(sizeof *hold);
     hold->front = front;
     hold->file = file;
-    hold->asked_ns = request->begun_ns;
-    hold->pid = request->head.pid;
+    hold->asked_ns = asked_ns;
+    hold->pid = pid;
+    hold_keep(hold);
     waitq_init(&hold->wait);
     list_push_back(&front->holds, &hold->link);
     front->hold_count++;
     fiber_spawn("fuse-hold", hold_fiber, hold);
+}
+
+void fuse_holds_resume(struct fuse_front *front)
+{
+    for (uint32_t i = 0; i < FUSE_AGAIN_COUNT; i++) {
+        const struct fuse_held *held = &front->threads->held[i];
+        if (held->thread != 0)
+            hold_begin(front, held->thread - 1, held->asked_ns,
+                       client_file_restore(front->client, &held->opened));
+    }
 }
 
 /* What the name says until a file is open that it named. */
@@ -166,7 +196,7 @@ static may_yield int look_and_hold(struct fuse_request *request, const struct cl
     for (uint32_t i = 0; i < LOOK_TRIES && S_ISREG(attr->mode); i++) {
         if (client_open(client, &cred, attr->ino, &file) == 0) {
             client_file_attr(file, attr);
-            hold_begin(request, file);
+            hold_begin(request->front, request->head.pid, request->begun_ns, file);
             return 0;
         }
         int result = client_lookup(client, &cred, place->dir, place->name, attr);

@@ -414,6 +414,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     front->machine.pages_max = FUSE_PAGES_MAX;
     front->features.io_bytes = FUSE_IO_MAX;
     front->handles.keep = options->keep;
+    front->threads = &options->keep->memory->threads;
     front->share = share_new(front);
     options->keep->front = front;
     client_pasts_keep(client, &options->keep->memory->pasts);
@@ -424,8 +425,8 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->stores);
     list_init(&front->probes);
     list_init(&front->visits);
-    htable_init(&front->inodes.by_node);
-    htable_init(&front->inodes.by_place);
+    fuse_inodes_init(front);
+    fuse_tries_init(front);
     list_init(&front->latch_waiters);
     waitq_init(&front->dropped);
     fuse_through_init(&front->through);

@@ -4,6 +4,7 @@
 
 #include "client/client_adapter.h"
 #include "client/client_lock.h"
+#include "client/kept.h"
 #include "front/fuse/changed.h"
 #include "front/fuse/device.h"
 #include "front/fuse/inodes.h"
@@ -77,6 +78,24 @@ struct fuse_again {
     uint64_t asked_ns;
 };
 
+/* The file that a thread's LOOKUP holds open for its OPEN. */
+struct fuse_held {
+    uint32_t thread; /* its number + 1, written last; 0: free */
+    uint64_t asked_ns;
+    struct client_opened opened;
+};
+
+/* What is known of the calls that threads are in, by their numbers. A call makes several requests,
+ * and the next daemon may get the later ones (M9 in keep.c). */
+struct fuse_threads {
+    struct fuse_again again[FUSE_AGAIN_COUNT]; /* again.c */
+    struct fuse_held held[FUSE_AGAIN_COUNT];
+    struct fuse_try tries[FUSE_TRIES]; /* moved.c */
+    struct fuse_found found[FUSE_TRIES];
+    struct fuse_looked looked[FUSE_LOOKED];
+    struct fuse_changers changers;
+};
+
 /* A thread or an inode whose last request got no answer from servers. */
 struct fuse_waited {
     uint64_t who;
@@ -114,26 +133,22 @@ struct fuse_front {
     struct fuse_handles handles;
     struct fuse_share *share;
     struct fuse_dir_rest dir_rests[FUSE_DIR_RESTS];
-    struct fuse_again again[FUSE_AGAIN_COUNT]; /* by number */
-    uint64_t named_ns[FUSE_NAMED];             /* see fuse_named_ns */
-    uint64_t forgot_ns[FUSE_NAMED];            /* by inode: when the kernel forgot something */
-    struct fuse_size sizes[FUSE_NAMED];        /* by inode */
-    struct fuse_late lates[FUSE_WAITED];       /* by inode */
-    struct fuse_changed changed[FUSE_NAMED];   /* by inode */
-    struct fuse_latch latches[FUSE_WAITED];    /* by inode */
+    struct fuse_threads *threads;            /* in the kept memory */
+    uint64_t named_ns[FUSE_NAMED];           /* see fuse_named_ns */
+    uint64_t forgot_ns[FUSE_NAMED];          /* by inode: when the kernel forgot something */
+    struct fuse_size sizes[FUSE_NAMED];      /* by inode */
+    struct fuse_late lates[FUSE_WAITED];     /* by inode */
+    struct fuse_changed changed[FUSE_NAMED]; /* by inode */
+    struct fuse_latch latches[FUSE_WAITED];  /* by inode */
     struct list latch_waiters;
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
     struct fuse_waited waited_threads[FUSE_WAITED];
     struct fuse_waited waited_inodes[FUSE_WAITED];
     uint32_t lock_waits;                 /* requests that may wait for locks, */
     uint32_t lock_waits_of[FUSE_WAITED]; /* and those of each user, by a hash */
-    struct fuse_try tries[FUSE_TRIES];   /* by number */
-    struct fuse_found found[FUSE_TRIES];
-    struct fuse_looked looked[FUSE_LOOKED]; /* by number */
-    struct fuse_changers changers;
-    struct fuse_inodes inodes; /* that the kernel has, */
-    struct fuse_names files;   /* and all else */
-    struct list holds;         /* files that LOOKUP holds open for an OPEN (again.c) */
+    struct fuse_inodes inodes;           /* that the kernel has, */
+    struct fuse_names files;             /* and all else */
+    struct list holds;                   /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
     struct list drops;    /* of pages (notify.c), */
     struct waitq dropped; /* and one has ended */
@@ -248,6 +263,8 @@ may_yield must_check int fuse_lookup(struct fuse_request *request, const struct 
 bool fuse_is_held(const struct fuse_request *request);
 /* The thread's try has come to its end. */
 void fuse_again_end(const struct fuse_request *request);
+/* Hold the files that an earlier daemon has held. */
+void fuse_holds_resume(struct fuse_front *front);
 
 /* Handlers: answer and return 0, or return a negative error, which is then the answer;
  * FUSE_NO_REPLY: there is none. */

@@ -19,9 +19,10 @@
  * D3. A row that is not unsure has the directory in which the kernel has it.
  * D4. A relaxed mount says ESTALE of a removed inode. Its kernel may have come by an old name.
  *
- * Crash. The next daemon knows the stand-ins, and the inodes that are looked up again.
+ * Crash. KEEP_INODES rows lie in the kept memory, without the targets of links. Of the others, the
+ * next daemon knows the stand-ins. An answer that it repeats may count twice, and the row stays.
  *
- * Limits. A row takes some 250 bytes. The kernel itself has four times as much for an inode. The
+ * Limits. A row takes some 500 bytes. The kernel itself has twice as much for an inode. The
  * kernel takes a stand-in for another directory also for flock and inotify. */
 #include "front/fuse/inodes.h"
 
@@ -81,16 +82,43 @@ static void put_at(struct fuse_front *front, struct fuse_inode *dir,
     unplace(front, there);
     unplace(front, dir);
     dir->place.dir = place->dir;
-    slice_set(&dir->place.name, place->name);
+    assert(place->name.bytes <= sizeof dir->name); /* a server has found or made it */
+    dir->place.name =
+        slice_of(memmove(dir->name, place->name.data, place->name.bytes), place->name.bytes);
     dir->placed = true;
     htable_insert(&front->inodes.by_place, &dir->by_place, fuse_hash_place(place));
+}
+
+static struct fuse_inode *row_take(struct fuse_front *front)
+{
+    struct keep_memory *memory = front->options.keep->memory;
+    if (front->inodes.free == 0)
+        return memory->inodes_top < KEEP_INODES ? &memory->inodes[memory->inodes_top++]
+                                                : mem_alloc(sizeof(struct fuse_inode));
+    struct fuse_inode *row = &memory->inodes[front->inodes.free - 1];
+    front->inodes.free = row->next_free;
+    return row;
+}
+
+static void row_give(struct fuse_front *front, struct fuse_inode *row)
+{
+    const uintptr_t index =
+        ((uintptr_t)row - (uintptr_t)front->options.keep->memory->inodes) / sizeof *row;
+    if (index >= KEEP_INODES) {
+        mem_free(row);
+        return;
+    }
+    __atomic_store_n(&row->is_used, 0, __ATOMIC_RELEASE);
+    row->next_free = front->inodes.free;
+    front->inodes.free = (uint32_t)index + 1;
 }
 
 static struct fuse_inode *row_new(struct fuse_front *front, uint64_t node,
                                   const struct wire_attr *attr)
 {
-    struct fuse_inode *dir = mem_alloc(sizeof *dir);
-    *dir = (struct fuse_inode){.attr = *attr};
+    struct fuse_inode *dir = row_take(front);
+    *dir = (struct fuse_inode){.node = node, .attr = *attr};
+    __atomic_store_n(&dir->is_used, 1, __ATOMIC_RELEASE);
     htable_insert(&front->inodes.by_node, &dir->by_node, node);
     return dir;
 }
@@ -176,9 +204,38 @@ void fuse_inode_forget(struct fuse_front *front, uint64_t node, uint64_t lookups
         kept_stand_in(front, node)->node = 0;
     unplace(front, row);
     htable_remove(&front->inodes.by_node, &row->by_node);
-    slice_set(&row->place.name, (struct slice){0});
     slice_set(&row->target, (struct slice){0});
-    mem_free(row);
+    row_give(front, row);
+}
+
+static void row_resume(struct fuse_front *front, struct fuse_inode *row)
+{
+    row->target = (struct slice){0};
+    row->place.name.data = row->name;
+    row->expired = false; /* the kernel may not have been told */
+    row->placed = row->placed && !fuse_dir_at(front, &row->place);
+    htable_insert(&front->inodes.by_node, &row->by_node, row->node);
+    if (row->placed)
+        htable_insert(&front->inodes.by_place, &row->by_place, fuse_hash_place(&row->place));
+}
+
+void fuse_inodes_init(struct fuse_front *front)
+{
+    struct keep_memory *memory = front->options.keep->memory;
+    htable_init(&front->inodes.by_node);
+    htable_init(&front->inodes.by_place);
+    for (uint32_t i = memory->inodes_top; i-- > 0;) {
+        if (memory->inodes[i].is_used)
+            row_resume(front, &memory->inodes[i]);
+        else
+            row_give(front, &memory->inodes[i]);
+    }
+    for (uint32_t i = 0; i < MIN(memory->stand_in_count, (uint32_t)KEEP_STAND_INS); i++) {
+        const struct keep_stand_in *kept = kept_stand_in(front, i);
+        if (kept->node != 0 && !fuse_inode_find(front, kept->node))
+            (void)row_new(front, kept->node,
+                          &(struct wire_attr){.ino = kept->ino, .mode = S_IFDIR});
+    }
 }
 
 /* ---- stand-ins ------------------------------------------------------------------------------- */
@@ -202,17 +259,7 @@ uint64_t fuse_stand_in_at(const struct fuse_front *front, const struct client_pl
                           uint64_t ino)
 {
     const struct fuse_inode *dir = fuse_dir_at(front, place);
-    return dir && dir->attr.ino == ino && !dir->dead ? dir->by_node.hash : 0;
-}
-
-void fuse_stand_ins_resume(struct fuse_front *front)
-{
-    for (uint32_t i = 0; i < KEEP_STAND_INS; i++) {
-        const struct keep_stand_in *kept = kept_stand_in(front, i);
-        if (kept->node != 0)
-            (void)row_new(front, kept->node,
-                          &(struct wire_attr){.ino = kept->ino, .mode = S_IFDIR});
-    }
+    return dir && dir->attr.ino == ino && !dir->dead ? dir->node : 0;
 }
 
 bool fuse_is_stand_in(const struct fuse_front *front, uint64_t node)

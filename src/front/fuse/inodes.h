@@ -10,14 +10,19 @@
 struct fuse_front;
 struct fuse_request;
 
+/* Rows outlive the daemon. The next one makes their pointers anew. */
 struct fuse_inode {
+    uint32_t is_used; /* written last */
+    uint32_t next_free;
+    uint64_t node;
     struct htable_node by_node;
     struct htable_node by_place; /* only if placed */
     uint64_t lookups;            /* answers that the kernel has not forgotten */
     struct wire_attr attr;       /* of the last one */
     struct slice target;         /* of a symbolic link, the row's own; empty: not known */
     /* The rest is for directories. */
-    struct client_place place; /* the name is the row's own */
+    struct client_place place; /* with this name: */
+    char name[META_NAME_MAX];
     uint64_t rights_ns; /* when an answer first had its present mode and owners; 0: all had */
     uint32_t moves;     /* how often the kernel was to move it */
     uint32_t checker;   /* the thread + 1 whose last move may only have checked another name */
@@ -30,8 +35,11 @@ struct fuse_inode {
 struct fuse_inodes {
     struct htable by_node;
     struct htable by_place;
+    uint32_t free; /* a row of the kept memory + 1; 0: none */
 };
 
+/* With the rows that an earlier daemon has left, if any. */
+void fuse_inodes_init(struct fuse_front *front);
 /* NULL: the kernel does not have it, as far as is known. Good until the next yield. */
 struct fuse_inode *fuse_inode_find(const struct fuse_front *front, uint64_t node);
 struct fuse_inode *fuse_dir_at(const struct fuse_front *front, const struct client_place *place);
@@ -60,8 +68,6 @@ uint64_t fuse_stand_in(struct fuse_front *front, const struct client_place *plac
 /* The stand-in that the kernel has for the directory at the place. 0: none that is of use. */
 uint64_t fuse_stand_in_at(const struct fuse_front *front, const struct client_place *place,
                           uint64_t ino);
-/* Take over those of an earlier daemon. */
-void fuse_stand_ins_resume(struct fuse_front *front);
 bool fuse_is_stand_in(const struct fuse_front *front, uint64_t node);
 
 /* The request has come to -ESTALE. If that is because its inode was removed: the attributes

@@ -15,6 +15,7 @@ enum {
     KEEP_SMALL_BYTES = 8 << 10, /* and such that hold one of this size */
     KEEP_REQUESTS = KEEP_LARGE_COUNT + KEEP_SMALL_COUNT,
     KEEP_FILES = 1 << 20,
+    KEEP_INODES = 1 << 16,
     KEEP_CLOSED = 1024,   /* more than a client ever has to tell (CLIENT_CLOSED_MAX) */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_VERSION = 4,     /* of these structs: +1 if a field means something else */
@@ -64,12 +65,15 @@ struct keep_memory {
     uint32_t device_number;  /* of fuse_device_number */
     uint32_t stand_in_count; /* numbers that were tried */
     struct keep_stand_in stand_ins[KEEP_STAND_INS];
+    uint32_t inodes_top; /* no row beyond was ever used */
+    struct fuse_threads threads;
     struct fuse_features features;
     struct client_kept client;
     struct kept_pasts pasts;
     struct client_opened closed[KEEP_CLOSED]; /* the last ones, in a ring */
     struct keep_request requests[KEEP_REQUESTS];
     struct keep_file files[KEEP_FILES];
+    struct fuse_inode inodes[KEEP_INODES];
     struct kept_work works[KEEP_REQUESTS];
     _Alignas(4096) uint8_t large[KEEP_LARGE_COUNT][FUSE_READ_BUFFER];
     uint8_t small[KEEP_SMALL_COUNT][KEEP_SMALL_BYTES];

@@ -37,6 +37,7 @@ static uint32_t files_restore(struct fuse_front *front)
             client_latch(front->client, kept->opened.ino, true); /* latch.c */
         count++;
     }
+    fuse_holds_resume(front);
     client_files_restored(front->client);
     return count;
 }
@@ -110,7 +111,6 @@ void fuse_keep_resume(struct fuse_front *front)
 {
     struct fuse_keep *keep = front->options.keep;
     uint32_t files = files_restore(front);
-    fuse_stand_ins_resume(front);
     fiber_spawn("fuse-pages", pages_fiber, front);
     closed_tell(front);
     for (uint32_t number = 0; number < KEEP_REQUESTS; number++) {

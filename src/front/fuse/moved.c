@@ -69,7 +69,13 @@ static may_yield bool caller_renames(const struct fuse_request *request)
 
 static struct fuse_try *try_place(const struct fuse_request *request)
 {
-    return &request->front->tries[request->head.pid % FUSE_TRIES];
+    return &request->front->threads->tries[request->head.pid % FUSE_TRIES];
+}
+
+void fuse_tries_init(struct fuse_front *front)
+{
+    for (uint32_t i = 0; i < FUSE_TRIES; i++)
+        front->threads->tries[i].notice = NULL; /* it was in the heap of that daemon */
 }
 
 static bool is_trying(const struct fuse_request *request, uint64_t within_ns)
@@ -127,14 +133,14 @@ void fuse_change_begins(struct fuse_request *request, const struct client_place 
 static void forget_looked(struct fuse_front *front, const struct client_place *place)
 {
     for (uint32_t i = 0; i < FUSE_LOOKED; i++) {
-        if (front->looked[i].ino != 0 && fuse_looked_is(&front->looked[i], place))
-            front->looked[i].ino = 0;
+        if (front->threads->looked[i].ino != 0 && fuse_looked_is(&front->threads->looked[i], place))
+            front->threads->looked[i].ino = 0;
     }
 }
 
 static struct fuse_looked *own_looked(const struct fuse_request *request)
 {
-    return &request->front->looked[request->head.pid % FUSE_LOOKED];
+    return &request->front->threads->looked[request->head.pid % FUSE_LOOKED];
 }
 
 /* What the thread looks up next is for another call. */
@@ -245,7 +251,7 @@ int fuse_check_moved(struct fuse_request *request, const struct client_place *pl
 
 static struct fuse_found *own_found(const struct fuse_request *request)
 {
-    return &request->front->found[request->head.pid % FUSE_TRIES];
+    return &request->front->threads->found[request->head.pid % FUSE_TRIES];
 }
 
 /* The table may have what another thread was told since. It lacks what is being moved. */
@@ -256,7 +262,7 @@ struct fuse_victims fuse_victims_at(const struct fuse_request *request,
     const struct fuse_inode *dir = fuse_dir_at(request->front, place);
     const bool is_own =
         found->thread == request->head.pid && found->place == fuse_hash_place(place);
-    return (struct fuse_victims){{dir ? dir->by_node.hash : 0, is_own ? found->node : 0}};
+    return (struct fuse_victims){{dir ? dir->node : 0, is_own ? found->node : 0}};
 }
 
 void fuse_victims_die(struct fuse_front *front, const struct fuse_victims *victims)
@@ -318,7 +324,7 @@ static bool takes_name(uint32_t opcode)
 
 static void note_changer(const struct fuse_request *request)
 {
-    struct fuse_changers *changers = &request->front->changers;
+    struct fuse_changers *changers = &request->front->threads->changers;
     const uint32_t opcode = request->head.opcode;
     if (!takes_name(opcode) && opcode != FUSE_CREATE && opcode != FUSE_MKDIR &&
         opcode != FUSE_MKNOD && opcode != FUSE_SYMLINK && opcode != FUSE_LINK)
@@ -331,7 +337,7 @@ static void note_changer(const struct fuse_request *request)
 
 static bool others_change_names(const struct fuse_request *request)
 {
-    const struct fuse_changers *changers = &request->front->changers;
+    const struct fuse_changers *changers = &request->front->threads->changers;
     const uint64_t ns =
         changers->last == request->head.pid ? changers->other_ns : changers->last_ns;
     return ns != 0 && env_now_ns() < ns + CHANGING_NS;
@@ -371,7 +377,7 @@ void fuse_moved_forgets(struct fuse_front *front, uint64_t node, uint64_t lookup
     struct fuse_inode *dir = fuse_inode_find(front, node);
     if (!dir || !dir->checker || lookups != 1)
         return;
-    struct fuse_try *try = &front->tries[(dir->checker - 1) % FUSE_TRIES];
+    struct fuse_try *try = &front->threads->tries[(dir->checker - 1) % FUSE_TRIES];
     if (try->thread == dir->checker && try->move == dir->moves && !try->from)
         end_try(try);
     dir->checker = 0;

@@ -276,6 +276,45 @@ static void forgotten_body(void)
     CHECK(!is_first_try("dropped", false, 2));
 }
 
+/* ---- the next daemon ------------------------------------------------------------------------- */
+
+static void next_daemon(void)
+{
+    const struct fuse_options mount = test.front.options;
+    fuse_front_init(&test.front, test.front.client, &mount);
+    test.front.devices[0] = &test.device;
+}
+
+static void kept_tries_body(void)
+{
+    start();
+    struct fuse_request request = {.front = &test.front, .head.pid = THREAD};
+    const struct client_place place = place_of(10, "x");
+    (void)fuse_change_ends(&request, &place, NULL, -ERR_CROSSED);
+    next_daemon();
+    fuse_change_begins(&request, &place, NULL);
+    CHECK(!request.cred.yields);
+}
+
+/* Rows beyond the kept ones work until the daemon ends. Free rows are used again. */
+static void kept_inodes_body(void)
+{
+    enum { FIRST = 1000, BEYOND = FIRST + KEEP_INODES };
+    start();
+    const struct client_place first = place_of(FIRST, "dir");
+    for (uint64_t ino = FIRST; ino <= BEYOND + 1; ino++)
+        note(ino, "dir", ino, S_IFDIR);
+    CHECK(fuse_dir_is_elsewhere(&test.front, BEYOND, 1));
+    forget(BEYOND + 1, 1);
+    forget(FIRST + 1, 1);
+    next_daemon();
+    CHECK(fuse_ino_at(&test.front, &first) == FIRST);
+    CHECK(!fuse_inode_find(&test.front, BEYOND) && !fuse_inode_find(&test.front, FIRST + 1));
+    note(1, "new", BEYOND, S_IFDIR);
+    next_daemon();
+    CHECK(fuse_inode_find(&test.front, BEYOND) && test.front.inodes.by_node.count == KEEP_INODES);
+}
+
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
 static uint64_t hold_past(struct client *client, uint64_t ino)
@@ -348,6 +387,12 @@ static void kept_pasts(void **state)
     play(kept_pasts_body);
 }
 
+static void next_daemons(void **state)
+{
+    play(kept_tries_body);
+    play(kept_inodes_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(owners),
@@ -355,6 +400,7 @@ int main(void)
                                        cmocka_unit_test(removed_directories),
                                        cmocka_unit_test(replaced_directories),
                                        cmocka_unit_test(second_tries),
+                                       cmocka_unit_test(next_daemons),
                                        cmocka_unit_test(kept_pasts)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
