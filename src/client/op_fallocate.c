@@ -131,14 +131,18 @@ static may_yield int allocate_objects(struct client_inode *inode, uint64_t offse
     return result;
 }
 
-static may_yield int allocate(struct client_inode *inode, uint64_t offset, uint64_t end)
+/* only_room: no later step sets the times. They move even if the room was there, as on ext4. */
+static may_yield int allocate(struct client_inode *inode, uint64_t offset, uint64_t end,
+                              bool only_room)
 {
     int result = client_inode_refresh(inode);
     if (result == 0 && client_is_fixed(inode->client, &inode->attr))
         result = -EPERM;
     bool has_holes = (inode->attr.flags & ATTR_SPARSE) || client_inode_inline(inode);
-    if (result < 0 || (!has_holes && end <= inode->attr.size))
+    if (result < 0)
         return result;
+    if (!has_holes && end <= inode->attr.size)
+        return only_room ? client_inode_grow(inode, 0, NULL, 0) : 0;
     result = check_room(inode, end - offset);
     return result < 0 ? result : allocate_objects(inode, offset, end);
 }
@@ -161,7 +165,7 @@ static may_yield int change_room(struct client_inode *inode, uint32_t mode, uint
         return -EOPNOTSUPP;
     if (kind == FALLOC_FL_PUNCH_HOLE)
         return punch(inode, offset, end, false);
-    int result = allocate(inode, offset, end);
+    int result = allocate(inode, offset, end, mode == FALLOC_FL_KEEP_SIZE);
     if (result == 0 && kind == FALLOC_FL_ZERO_RANGE)
         result = punch(inode, offset, end, true);
     return result < 0 || keeps_size ? result : client_inode_grow(inode, end, NULL, 0);

@@ -192,6 +192,11 @@ def files(top):
     check(os.pread(fd, 20000, 0) == b"x" * 1000 + bytes(5000) + b"x" * 4000, "punched hole")
     fallocate(fd, 0, 0, 20000)
     check(os.fstat(fd).st_size == 20000, "fallocate extends")
+    with open("dense", "wb", buffering=0) as dense:
+        dense.write(b"x" * 30000)
+        os.utime(dense.fileno(), (5, 5))
+        fallocate(dense.fileno(), FALLOC_FL_KEEP_SIZE, 23, 1000)
+        check(os.fstat(dense.fileno()).st_mtime > 5, "fallocate is a change, also if the room was there")
     os.unlink("f")
     check(os.fstat(fd).st_nlink == 0, "unlinked and open")
     os.pwrite(fd, b"alive", 15000)
