@@ -72,7 +72,9 @@
  * H19. If the file is opened for reading and writing again while its last close waits, the lease
  *     stays. Else the drop of H7 would wait for a writeback, that for the lease, and that for a
  *     recall, which waits for the drop.
- * H20. A recall of the write lease waits for a latch to go: the kernel has yet to zero pages.
+ * H20. A recall of the write lease waits for a latch to go: the kernel has yet to zero pages. A
+ *     new process latches all files, and does not know which leases are shared. Its own questions
+ *     wait for the recall of such a lease, and the latch for them. So STUCK_NS holds here, too.
  * H21. A recall waits for a write that the last process had begun (P5 in kept.c). That write needs
  *     the lease. So until it has ended, writes ask as in H11, and do not wait for the recall.
  *
@@ -491,9 +493,9 @@ static may_yield bool drain(struct client_inode *inode, bool writer, uint64_t de
     held->drains++;
     for (;;) {
         const bool early = env_now_ns() < stuck_ns;
-        const bool stuck = !early && writer && stores_unseen(inode) &&
-                           held->writer != CLIENT_WRITES_ALONE && !PLANT(CLIENT_MIXES_AT_ONCE);
-        const bool latched = writer && held->latched && !stuck && !PLANT(FUSE_CALL_UNAWAITED);
+        const bool may_cross = !early && writer && held->writer != CLIENT_WRITES_ALONE;
+        const bool stuck = may_cross && stores_unseen(inode) && !PLANT(CLIENT_MIXES_AT_ONCE);
+        const bool latched = writer && held->latched && !may_cross && !PLANT(FUSE_CALL_UNAWAITED);
         const bool used = held->users > (stuck ? held->lent : 0) || /* H18 */
                           (!writer && held->sheds > 0) || latched;  /* H16, H20 */
         if (latched)

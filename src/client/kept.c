@@ -233,7 +233,8 @@ static bool is_same(const struct kept_call *call, enum rpc_type type,
                call->req.obj.offset == obj->offset && call->req.obj.bytes == obj->bytes &&
                call->req.obj.change == obj->change;
     const struct wire_meta_req *then = &call->req.meta;
-    const uint32_t ignored = META_RETRY | META_CRED_CHECKED;
+    const uint32_t ignored =
+        META_RETRY | META_CRED_CHECKED | META_YIELDS; /* they say how, not what */
     return then->ino == meta->ino && then->ino2 == meta->ino2 && then->offset == meta->offset &&
            then->size == meta->size && ((then->flags ^ meta->flags) & ~ignored) == 0;
 }

@@ -231,6 +231,37 @@ static void begun_write_body(void)
     CHECK(recalled == 0);
 }
 
+static void ignore_latch(void *context, uint64_t ino)
+{
+}
+
+/* H20 in held.c: the lease may be a shared one. Then the adapter's requests wait for its recall. */
+static void latch_body(void)
+{
+    struct client_opened opened;
+    struct client_file *restored = written_and_restored(&opened);
+    client_on_latched(restored->client, ignore_latch);
+    client_latch(restored->client, opened.ino, true);
+    recall_fiber(restored->inode);
+    CHECK(recalled == 0);
+}
+
+/* One process takes a call for its first try, and the next one for its second. */
+static void other_try_body(void)
+{
+    static struct kept_work kept;
+    struct client_cred cred = fake_cred;
+    CHECK(client_release(create(next_client(), "file")) == 0);
+    for (uint32_t i = 0; i < 2; i++) {
+        struct client *client = next_client();
+        struct client_work work;
+        cred.yields = i == 0;
+        client_work_begin(&work, client, &kept);
+        CHECK(client_unlink(client, &cred, CFS_ROOT_INO, slice_of("file", 4)) == 0);
+        client_work_end(&work);
+    }
+}
+
 /* A write that needs no new size leaves a modification time to be sent. */
 static void mtime_body(void)
 {
@@ -334,6 +365,16 @@ static void begun_write(void **state)
     run(begun_write_body);
 }
 
+static void latch(void **state)
+{
+    run(latch_body);
+}
+
+static void other_try(void **state)
+{
+    run(other_try_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -345,6 +386,8 @@ int main(void)
         cmocka_unit_test(numbers),
         cmocka_unit_test(own_lease),
         cmocka_unit_test(begun_write),
+        cmocka_unit_test(other_try),
+        cmocka_unit_test(latch),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

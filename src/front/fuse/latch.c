@@ -16,7 +16,8 @@
  *     stored through a new mapping.
  * Z3. A close waits for the visit. That would keep the mount busy.
  *
- * Crash. The next daemon latches all files that are open for writing.
+ * Crash. The next daemon latches all files that are open for writing. A recall waits only a
+ * moment for such a latch (H20 in client/held.c).
  *
  * Limits. A latch goes after ENDED_NS in any case: who has the lock may wait for the recall. It
  * goes after LOOK_NS if no visit is possible. A fence takes the lease in spite of it. */
