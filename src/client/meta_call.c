@@ -196,7 +196,8 @@ static void show_cap(struct client *client, struct meta_call *meta)
     if (!writes && meta->type != RPC_INLINE_READ &&
         (meta->req.cap.mac != 0 || !map_rights_renumber(client_rights(client))))
         return;
-    const struct client_inode *inode = client_inode_find(client, meta->req.ino);
+    const struct client_inode *inode =
+        client_inode_find(client, meta->type == RPC_LINK ? meta->req.ino2 : meta->req.ino);
     if (inode)
         meta->req.cap = !writes && inode->reads.mac ? inode->reads : inode->writes;
 }

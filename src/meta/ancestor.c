@@ -24,7 +24,8 @@
  * Crash. Nothing is lost: the next server climbs again.
  *
  * Limits. No row lists the directories of a file with DISK_INODE_LINKED, so only its own mode
- * protects it. A program whose working directory lies below a closed one gets EACCES. */
+ * protects it. A program whose working directory lies below a closed one gets EACCES. A request
+ * waits while the group of a directory above is away. */
 #include "meta/ancestor.h"
 
 #include "base/hash.h"
@@ -33,6 +34,7 @@
 #include "meta/shard.h"
 
 enum { OPEN_DIRS = 8192, NOTED_MAX = 16 }; /* of a server; of one climb */
+#define OPTIONAL_NS NS_PER_S               /* of a request's time, for all that it can do without */
 
 /* An inode as a snapshot sees it, or as it is. ino 0: there is nothing above. */
 struct version {
@@ -45,6 +47,12 @@ struct open_dir {
     uint64_t key;
     struct version dir;
     uint64_t until_ns;
+};
+
+struct climber {
+    struct meta_op *op;
+    uint64_t deadline_ns;
+    uint64_t way; /* a hash of the directories that were asked (C4) */
 };
 
 /* ---- parents (C1) ---------------------------------------------------------------------------- */
@@ -67,6 +75,12 @@ void inode_link_in(struct disk_inode *row, uint64_t dir)
     row->nlink = S_ISDIR(row->mode) ? 2 : row->nlink + 1;
 }
 
+/* Its bytes are coming from the other site, and it may get a name anywhere (site/fetch.c). */
+static bool is_staged(const struct disk_inode *row)
+{
+    return row->parent == 0;
+}
+
 /* What has to be searched to find an inode of the request's snapshot. */
 static struct version above(const struct meta_op *op, uint64_t ino, const struct disk_inode *row)
 {
@@ -75,7 +89,7 @@ static struct version above(const struct meta_op *op, uint64_t ino, const struct
     const bool is_top = ino == CFS_ROOT_INO || (begins && begins->id == op->rights.volume);
     if (row->flags & DISK_INODE_LINKED)
         return (struct version){0};
-    if (!req->snapshot)
+    if (!req->snapshot || (op->past.foreign && !begins))
         return (struct version){.ino = is_top ? 0 : row->parent};
     if (row->volume != req->volume)
         return (struct version){0}; /* it shows as an empty directory (V4 of past.c) */
@@ -96,8 +110,8 @@ may_yield int op_ancestor(struct meta_op *op)
     int result = op_peek_inode(op, ino, &row);
     if (result == 0 && op->req->mode)
         result = op_key_searches(op, ino, &row);
-    if (result < 0)
-        return result;
+    if (result < 0 || is_staged(&row))
+        return result < 0 ? result : -EACCES;
     const struct version next = above(op, ino, &row);
     op->rep.cookie = next.ino;
     op->rep.eof = next.as_of.number == 0;
@@ -105,8 +119,9 @@ may_yield int op_ancestor(struct meta_op *op)
 }
 
 /* Replace *at by what is above it. searches: -EACCES if it is closed. */
-static may_yield int step_up(const struct meta_op *op, bool searches, struct version *at)
+static may_yield int step_up(const struct climber *climber, bool searches, struct version *at)
 {
+    const struct meta_op *op = climber->op;
     const struct wire_meta_req req = {.ino = at->ino,
                                       .mode = searches,
                                       .value_bytes = sizeof op->rights,
@@ -114,7 +129,7 @@ static may_yield int step_up(const struct meta_op *op, bool searches, struct ver
                                       .volume = at->as_of.volume};
     struct map_ask call = {.type = RPC_ANCESTOR,
                            .tail = {slice_of(&op->rights, sizeof op->rights)},
-                           .deadline_ns = op->deadline_ns};
+                           .deadline_ns = climber->deadline_ns};
     struct wire_meta_rep rep;
     struct slice tail;
     const int result = shard_ask(op->service, &req, &call, &rep, &tail);
@@ -134,9 +149,10 @@ static struct open_dir *place_of(const struct meta_op *op, const struct version 
     return &service->open_dirs[hash_bytes(dir, sizeof *dir, op->request->caller.key) % OPEN_DIRS];
 }
 
-/* Are this directory and all above it open? *way: becomes a hash of those that were asked. */
-static may_yield int climb(const struct meta_op *op, struct version at, uint64_t *way)
+/* Are this directory and all above it open? */
+static may_yield int climb(struct climber *climber, struct version at)
 {
+    const struct meta_op *op = climber->op;
     const uint64_t key = op->request->caller.key;
     uint64_t until_ns = env_now_ns() + ANCESTORS_KEPT_NS;
     struct version passed[NOTED_MAX];
@@ -150,8 +166,8 @@ static may_yield int climb(const struct meta_op *op, struct version at, uint64_t
         }
         if (depth < NOTED_MAX)
             passed[depth] = at;
-        *way = hash_u64(*way ^ at.ino);
-        const int result = depth < META_DEPTH_MAX ? step_up(op, true, &at) : -ENAMETOOLONG;
+        climber->way = hash_u64(climber->way ^ at.ino);
+        const int result = depth < META_DEPTH_MAX ? step_up(climber, true, &at) : -ENAMETOOLONG;
         if (result < 0)
             return result;
     }
@@ -160,16 +176,27 @@ static may_yield int climb(const struct meta_op *op, struct version at, uint64_t
     return 0;
 }
 
-static may_yield int climb_from(const struct meta_op *op, uint64_t ino,
-                                const struct disk_inode *row, uint64_t *way)
+static may_yield int climb_from(struct climber *climber, uint64_t ino, const struct disk_inode *row)
 {
-    return op_check_use(op, ino, row, 0) == 0 ? 0 : climb(op, above(op, ino, row), way); /* C2 */
+    if (op_check_use(climber->op, ino, row, 0) == 0) /* C2 */
+        return 0;
+    const int result = is_staged(row) ? -EACCES : climb(climber, above(climber->op, ino, row));
+    const bool is_removed_dir = S_ISDIR(row->mode) && row->nlink == 0; /* and so empty */
+    return result == -ESTALE && is_removed_dir ? 0 : result;
 }
 
 bool ancestors_are_open(struct meta_op *op, uint64_t ino, const struct disk_inode *row)
 {
-    uint64_t way = 0;
-    return !map_rights_renumber(&op->rights) || climb_from(op, ino, row, &way) == 0;
+    struct climber climber = {op, op->deadline_ns - META_OP_PATIENCE_NS + OPTIONAL_NS, 0};
+    return !map_rights_renumber(&op->rights) || climb_from(&climber, ino, row) == 0;
+}
+
+int ancestors_check_trashed(struct meta_op *op, uint64_t dir)
+{
+    struct climber climber = {op, op->deadline_ns, 0};
+    const int result =
+        map_rights_renumber(&op->rights) ? climb(&climber, (struct version){.ino = dir}) : 0;
+    return result == -ESTALE ? 0 : result;
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -181,23 +208,35 @@ static bool needs_open_way(const struct meta_verb *verb)
            verb->type != RPC_SYNC && verb->type != RPC_LOCK;
 }
 
-static may_yield int climb_from_first(struct meta_op *op, uint64_t *way)
+/* dir: the row of the request's first inode. Both are of one volume, or the verb refuses. */
+static may_yield int climb_from_second(struct climber *climber, enum rpc_type type,
+                                       const struct disk_inode *dir)
 {
-    const uint64_t ino = op->req->ino;
-    struct disk_inode row;
-    if (op->req->snapshot == META_SNAPSHOTS)
-        return climb(op, (struct version){.ino = ino}, way);
-    const int result = op_peek_inode(op, ino, &row);
-    return result < 0 ? result : climb_from(op, ino, &row, way);
+    struct version at = {.ino = climber->op->req->ino2};
+    if (type == RPC_RENAME || type == RPC_WALK)
+        return climb(climber, at);
+    if (at.ino == 0 || (type != RPC_LINK && type != RPC_RESTORE) ||
+        op_check_use(climber->op, at.ino, dir, 0) == 0)
+        return 0;
+    int result = step_up(climber, false, &at);
+    if (result < 0)
+        return result;
+    result = climb(climber, at);
+    return result == -ESTALE && type == RPC_RESTORE ? 0 : result; /* the trash has let that go */
 }
 
-static may_yield int climb_from_second(const struct meta_op *op, enum rpc_type type, uint64_t *way)
+static may_yield int climb_from_both(struct climber *climber, const struct meta_verb *verb)
 {
-    struct version at = {.ino = op->req->ino2};
-    if (at.ino == 0 || (type != RPC_LINK && type != RPC_RENAME && type != RPC_WALK))
-        return 0;
-    const int result = type == RPC_LINK ? step_up(op, false, &at) : 0;
-    return result < 0 ? result : climb(op, at, way);
+    const struct wire_meta_req *req = climber->op->req;
+    struct disk_inode row = {0};
+    if (!needs_open_way(verb))
+        return climb_from_second(climber, verb->type, &row);
+    if (req->snapshot == META_SNAPSHOTS)
+        return climb(climber, (struct version){.ino = req->ino});
+    int result = op_peek_inode(climber->op, req->ino, &row);
+    if (result == 0)
+        result = climb_from(climber, req->ino, &row);
+    return result < 0 ? result : climb_from_second(climber, verb->type, &row);
 }
 
 int ancestors_check(struct meta_op *op, const struct meta_verb *verb)
@@ -205,16 +244,14 @@ int ancestors_check(struct meta_op *op, const struct meta_verb *verb)
     if (!map_rights_renumber(&op->rights) || PLANT(META_ANCESTORS_UNSEEN))
         return 0;
     for (uint64_t last_way = 0; env_now_ns() < op->deadline_ns;) {
-        uint64_t way = 0;
-        int result = needs_open_way(verb) ? climb_from_first(op, &way) : 0;
-        if (result == 0)
-            result = climb_from_second(op, verb->type, &way);
+        struct climber climber = {op, op->deadline_ns, 0};
+        const int result = climb_from_both(&climber, verb);
         if (op->mg->dead)
             return -ERR_NOT_PRIMARY;
-        if ((result != -EACCES && result != -ESTALE) || way == last_way ||
+        if ((result != -EACCES && result != -ESTALE) || climber.way == last_way ||
             PLANT(META_CLIMBS_ONCE)) /* C4 */
             return result;
-        last_way = way;
+        last_way = climber.way;
     }
     return -ERR_BUSY;
 }

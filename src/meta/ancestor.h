@@ -13,8 +13,10 @@
  * the shard is not here. -ENAMETOOLONG: it lies too deep. -ERR_BUSY: a server is silent. */
 may_yield must_check int ancestors_check(struct meta_op *op, const struct meta_verb *verb);
 /* The same for an inode that the answer can do without. row: as the request's snapshot sees it.
- * A move at that moment may make it false. */
+ * A move at that moment, or a slow server, may make it false. */
 may_yield bool ancestors_are_open(struct meta_op *op, uint64_t ino, const struct disk_inode *row);
+/* The same for a name that was removed from dir. 0 also if that directory is gone for good. */
+may_yield must_check int ancestors_check_trashed(struct meta_op *op, uint64_t dir);
 
 /* The inode gets a further name, or its first one, in dir. */
 void inode_link_in(struct disk_inode *row, uint64_t dir);

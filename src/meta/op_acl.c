@@ -76,8 +76,8 @@ static may_yield int load(struct meta_op *op, uint64_t ino, enum which which, st
     result = group == op->mg->id
                  ? op_get(op, key_slice(&key), value, sizeof value)
                  : peer_lock_get(op->service, &nobody, 0, key_slice(&key), value, sizeof value);
-    if (result == -ERR_BUSY || (result == -ENOENT && group != op->mg->id && !op->locks))
-        return -ERR_TXN_ABORTED; /* a shard has read its row before the list was removed */
+    if (result == -ERR_BUSY || (result == -ENOENT && !op->locks))
+        return -ERR_TXN_ABORTED; /* the row was read before the list was removed */
     if (result < 0)
         return result == -ENOENT ? -ERR_CORRUPT_DISK : result;
     return acl_decode(slice_of(value, (uint32_t)result), ret_acl) < 0 ? -ERR_CORRUPT_DISK : 0;

@@ -52,6 +52,9 @@ static may_yield int add_entry(struct meta_op *op, const struct trash_id *id, st
     if (!may_have(op, &row) ||
         !map_rights_see(&op->rights, map_client_view(op->service->map), row.volume))
         return -EACCES;
+    result = ancestors_check_trashed(op, trash.dir);
+    if (result < 0)
+        return result;
     const struct wire_trashed head = {
         .ino = id->ino,
         .dir = trash.dir,

@@ -33,7 +33,7 @@ struct run {
     struct cluster cluster;
     struct user root;
     struct user users[KEYS];
-    uint64_t outer, volume, home, dir, file, moved;
+    uint64_t outer, volume, home, dir, file, moved, trashed;
     uint64_t linked; /* beside file, and in volume */
     uint64_t twice;  /* it has two names beside file */
     const struct door *door;
@@ -158,6 +158,7 @@ static void take_snapshot(struct run *run, struct user *user)
     const char name[] = {(char)('a' + (run->door - doors)), 0};
     uint32_t silent;
     IS(client_snapshot(user->client, &root, PLACE(run->volume, name), true, &silent), 0);
+    IS(client_snapshot(user->client, &root, PLACE(CFS_ROOT_INO, name), true, &silent), 0);
 }
 
 static void has_no_watchers(struct run *run, struct user *user)
@@ -208,6 +209,17 @@ static void begin_moves(struct run *run, struct user *user)
     (void)user;
     run->moving = true;
     fiber_spawn("moves", move_fiber, run);
+}
+
+static void fill_trash(struct run *run, struct user *user)
+{
+    const struct client_cred guest = {.uid = GUEST, .checked = true};
+    struct wire_attr attr = {0};
+    IS(map_client_set_volume(user->map, 1, MAP_VOLUME_TRASH, 3600, env_now_ns() + PATIENCE_NS), 0);
+    fiber_sleep(NS_PER_S); /* all servers have that map */
+    IS(client_mknod(user->client, &guest, PLACE(run->dir, "old"), S_IFREG | 0644, 0, &attr), 0);
+    IS(client_unlink(user->client, &root, run->dir, NAME("old")), 0);
+    run->trashed = attr.ino;
 }
 
 static void close_outer(struct run *run, struct user *user)
@@ -264,6 +276,8 @@ static void try_verbs(struct run *run, struct user *user)
     IS(forger_say_with(forger, RPC_RENAME, req, NAME("xy")), -EACCES);
     req = (struct wire_meta_req){.ino = run->volume, .ino2 = run->dir, .value_bytes = 5};
     IS(forger_say_with(forger, RPC_WALK, req, NAME("file/")), -EACCES);
+    req = (struct wire_meta_req){.ino = run->dir, .snapshot = 1}; /* of another volume */
+    IS(forger_say(forger, RPC_GETATTR, req), -EACCES);
 }
 
 /* A recall would tell him the names that go. His first requests only make his session known. */
@@ -318,6 +332,35 @@ static void try_moving(struct run *run, struct user *user)
     IS(run->moving, true);
     while (run->moving)
         IS(open_by_number(user, run->moved, 0), 0);
+}
+
+/* A directory and a file outlive the directory that they were in. */
+static void outlive_parent(struct run *run, struct user *user)
+{
+    const struct client_cred writer = {.checked = true};
+    struct client *client = user->client;
+    struct wire_attr parent = {0}, attr = {0};
+    IS(client_mknod(client, &root, PLACE(run->volume, "p"), S_IFDIR | 0755, 0, &parent), 0);
+    IS(client_mknod(client, &root, PLACE(parent.ino, "c"), S_IFDIR | 0755, 0, &attr), 0);
+    const struct wire_meta_req dir = {.flags = META_OPEN, .ino = attr.ino};
+    IS(forger_say(&user->forger, RPC_OPEN, dir), 0);
+    IS(client_tmpfile(client, &writer, parent.ino, S_IFREG | 0644, &user->kept), 0);
+    IS(client_rmdir(client, &root, parent.ino, NAME("c")), 0);
+    IS(client_rmdir(client, &root, run->volume, NAME("p")), 0);
+    fiber_sleep(2 * ANCESTORS_KEPT_NS);
+    IS(open_by_number(user, parent.ino, 0), -ESTALE);
+    IS(forger_say(&user->forger, RPC_GETATTR, dir), 0);
+    IS(client_link(client, &root, client_file_ino(user->kept), PLACE(run->volume, "t"), &attr), 0);
+}
+
+/* It is his, and was removed below home. */
+static void try_trash(struct run *run, struct user *user)
+{
+    const int wanted = run->door == &doors[DOOR_OPEN] ? 0 : -EACCES;
+    struct wire_meta_req req = {.ino = run->trashed, .mode = 1};
+    IS(forger_say(&user->forger, RPC_TRASH, req), wanted);
+    req = (struct wire_meta_req){.ino = run->volume, .ino2 = run->trashed, .name_bytes = 1};
+    IS(forger_say_with(&user->forger, RPC_RESTORE, req, NAME("r")), wanted);
 }
 
 /* What is above the volume of a key does not count. */
@@ -391,6 +434,11 @@ int main(void)
     all_play(run, try_hidden);
     play(run, &run->root, begin_moves);
     play(run, &run->users[NO_ROOT], try_moving);
+    play(run, &run->users[ALL_GUESTS], outlive_parent);
+    play(run, &run->root, fill_trash);
+    play(run, &run->users[ALL_GUESTS], try_trash);
+    change_door(run, DOOR_OPEN);
+    play(run, &run->users[ALL_GUESTS], try_trash);
     play(run, &run->root, close_outer);
     all_play(run, try_outer);
     const bool passed = run->failed == 0;
