@@ -5,12 +5,14 @@
 #include "client/client_adapter.h"
 #include "client/client_lock.h"
 #include "client/kept.h"
+#include "front/fuse/again.h"
 #include "front/fuse/changed.h"
 #include "front/fuse/device.h"
 #include "front/fuse/inodes.h"
 #include "front/fuse/fuse.h"
 #include "front/fuse/fuse_abi.h"
 #include "front/fuse/fuse_op.h"
+#include "front/fuse/handle.h"
 #include "front/fuse/latch.h"
 #include "front/fuse/moved.h"
 #include "front/fuse/names.h"
@@ -28,7 +30,6 @@ enum {
     FUSE_PLACES = 256,
     FUSE_BACKGROUND_MAX = 128,
     FUSE_DIR_RESTS = 64,
-    FUSE_AGAIN_COUNT = 1024,
     FUSE_NAMED = 4096,
     FUSE_WAITED = 1024,
     FUSE_LOCK_WAITS_MAX = 8192,  /* requests that wait for locks (op_lock.c) */
@@ -41,48 +42,12 @@ enum {
     FUSE_DIR_FIRST = 2, /* cookie c of the servers is offset c + FUSE_DIR_FIRST */
 };
 
-/* Open files by the number the kernel knows them by. */
-struct fuse_handle {
-    struct client_file *file; /* NULL: free */
-    bool direct;              /* open with FOPEN_DIRECT_IO, */
-    bool sync;                /* with O_DSYNC */
-    bool writes_plainly;      /* the descriptor can write, and neither appends nor syncs */
-    uint32_t generation;
-    uint32_t next_free;
-};
-struct fuse_handles {
-    struct fuse_handle *rows;
-    uint32_t room;
-    uint32_t free; /* index + 1; 0: none */
-    struct fuse_keep *keep;
-};
-uint64_t fuse_handle_add(struct fuse_handles *handles, struct client_file *file);
-/* NULL: no such handle. */
-struct fuse_handle *fuse_handle_row(const struct fuse_handles *handles, uint64_t fh);
-struct client_file *fuse_handle_find(const struct fuse_handles *handles, uint64_t fh);
-struct client_file *fuse_handle_remove(struct fuse_handles *handles, uint64_t fh);
-
 /* How far the kernel has read an open directory (op_dir.c). */
 struct fuse_dir_rest {
     uint64_t fh; /* 0: free */
     uint64_t offset;
     struct client_dir_page page; /* what it has not got of the last page */
     bool at_end;                 /* it has all */
-};
-
-/* A thread that got ESTALE and will try again, and the attributes that it got since. */
-struct fuse_again {
-    uint32_t thread; /* its number + 1; 0: free */
-    uint64_t since_ns;
-    uint64_t ino; /* whose attributes were told last */
-    uint64_t asked_ns;
-};
-
-/* The file that a thread's LOOKUP holds open for its OPEN. */
-struct fuse_held {
-    uint32_t thread; /* its number + 1, written last; 0: free */
-    uint64_t asked_ns;
-    struct client_opened opened;
 };
 
 /* What is known of the calls that threads are in, by their numbers. A call makes several requests,
@@ -247,24 +212,6 @@ void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *att
                        struct fuse_entry_out *ret_entry);
 void fuse_attr_out_encode(struct fuse_request *request, const struct wire_attr *attr,
                           struct fuse_attr_out *ret_attr);
-
-/* ---- second tries (again.c) ------------------------------------------------------------------ */
-
-/* The request is answered with ESTALE: its thread will walk the path again. */
-void fuse_expect_again(struct fuse_request *request);
-/* The request is answered with attributes of ino. */
-void fuse_told(struct fuse_request *request, uint64_t ino);
-/* How old are the attributes, at most, by which the kernel has judged the request's inode? */
-uint64_t fuse_judged_age_ns(const struct fuse_request *request);
-/* client_lookup for a LOOKUP. In a second try the file stays there until the thread opens it. */
-may_yield must_check int fuse_lookup(struct fuse_request *request, const struct client_place *place,
-                                     struct wire_attr *ret_attr);
-/* Is the request's inode held for its thread? */
-bool fuse_is_held(const struct fuse_request *request);
-/* The thread's try has come to its end. */
-void fuse_again_end(const struct fuse_request *request);
-/* Hold the files that an earlier daemon has held. */
-void fuse_holds_resume(struct fuse_front *front);
 
 /* Handlers: answer and return 0, or return a negative error, which is then the answer;
  * FUSE_NO_REPLY: there is none. */

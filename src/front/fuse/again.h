@@ -1,0 +1,46 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_FRONT_FUSE_AGAIN_H
+#define CFS_FRONT_FUSE_AGAIN_H
+
+/* The kernel's second try of an open (theory in again.c). */
+
+#include "client/client.h"
+#include "client/kept.h"
+
+struct fuse_front;
+struct fuse_request;
+
+enum { FUSE_AGAIN_COUNT = 1024 };
+
+/* A thread that got ESTALE and will try again, and the attributes that it got since. */
+struct fuse_again {
+    uint32_t thread; /* its number + 1; 0: free */
+    uint64_t since_ns;
+    uint64_t ino; /* whose attributes were told last */
+    uint64_t asked_ns;
+};
+
+/* The file that a thread's LOOKUP holds open for its OPEN. */
+struct fuse_held {
+    uint32_t thread; /* its number + 1, written last; 0: free */
+    uint64_t asked_ns;
+    struct client_opened opened;
+};
+
+/* The request is answered with ESTALE: its thread will walk the path again. */
+void fuse_expect_again(struct fuse_request *request);
+/* The request is answered with attributes of ino. */
+void fuse_told(struct fuse_request *request, uint64_t ino);
+/* How old are the attributes, at most, by which the kernel has judged the request's inode? */
+uint64_t fuse_judged_age_ns(const struct fuse_request *request);
+/* client_lookup for a LOOKUP. In a second try the file stays there until the thread opens it. */
+may_yield must_check int fuse_lookup(struct fuse_request *request, const struct client_place *place,
+                                     struct wire_attr *ret_attr);
+/* Is the request's inode held for its thread? */
+bool fuse_is_held(const struct fuse_request *request);
+/* The thread's try has come to its end. */
+void fuse_again_end(const struct fuse_request *request);
+/* Hold the files that an earlier daemon has held. */
+void fuse_holds_resume(struct fuse_front *front);
+
+#endif
