@@ -406,15 +406,6 @@ void behind_void(struct client_inode *inode)
     behind->fenced = true;
 }
 
-int client_file_error(struct client_file *file)
-{
-    const struct client_behind *behind = &file->inode->behind;
-    if (file->errors_heard == behind->errors)
-        return 0;
-    file->errors_heard = behind->errors;
-    return behind->error;
-}
-
 /* ---- what an earlier process has left ---------------------------------------------------- */
 
 static int by_order(const void *a, const void *b)

@@ -107,4 +107,11 @@ may_yield void behind_ship_fiber(void *arg);
 /* The run's bytes are no longer needed. */
 void behind_run_free(struct behind_run *run);
 
+/* ---- loss.c ---------------------------------------------------------------------------------- */
+
+/* A write that was acknowledged is lost. Each open file of the inode says this error once. */
+void loss_note(struct client_inode *inode, int error);
+/* All files of an earlier process are restored: give them the losses that it has not told of. */
+void losses_restore(struct client *client);
+
 #endif

@@ -99,6 +99,7 @@ struct client {
     uint64_t told_ns[CLIENT_RECALLS]; /* by inode: when a server had a time that was kept back */
     uint64_t fenced_ns;               /* what was asked for until then is void */
     struct behind_room behind_room;
+    bool restores_files;         /* client_files_restored has yet to come */
     struct delegated *delegated; /* NULL: it takes no directories */
     bool ends;                   /* whatever is open: write leases are given back */
     int64_t clock_ns;            /* how much servers' clocks are ahead of ours */

@@ -543,6 +543,7 @@ void client_kept_begin(struct client *client)
     client->locks.wait_numbers = first;
     if (kept->life == 1)
         return;
+    client->restores_files = true;
     lockers_restore(client);
     client->before = client_inode_take(client, 0);
     client->changes = first;
@@ -591,6 +592,7 @@ void client_file_opened(const struct client_file *file, struct client_opened *re
         .open_id = file->open_id,
         .access = file->access,
         .use = file->use,
+        .quiet = file->quiet,
         .cap = file->cap,
         .volume = file->inode->attr.volume,
     };
@@ -606,6 +608,7 @@ struct client_file *client_file_restore(struct client *client, const struct clie
     struct client_file *file = client_file_new(inode, &answer);
     if (inode->attr.ino == 0)
         inode->attr.volume = opened->volume;
+    file->quiet = opened->quiet;
     file->lost = true; /* no server knows that we still have it */
     if (client->delegated && opened->cap.mac == 0)
         client_file_inherit(file);

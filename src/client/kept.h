@@ -135,6 +135,14 @@ struct kept_steps {
         refused[KEPT_REFUSED]; /* a ring of inodes whose next fsync tells of a lost step; or 0 */
 };
 
+/* A lost write of which an open file has not told yet (loss.c). */
+struct kept_loss {
+    uint64_t ino; /* written last; 0: none */
+    int32_t error;
+    uint32_t zero;
+};
+enum { KEPT_LOSSES = 1024 };
+
 /* All zero: a new session. */
 struct client_kept {
     uint64_t secret; /* of the session */
@@ -147,6 +155,7 @@ struct client_kept {
     uint32_t zero;
     struct kept_mtime mtimes[KEPT_MTIMES];       /* by hash of the inode */
     struct kept_dirty dirty[MAP_GROUPS_MAX + 1]; /* by group */
+    struct kept_loss losses[KEPT_LOSSES];
     struct kept_locker lockers[KEPT_LOCKERS];
     struct kept_steps steps;
     struct kept_behind behind;
@@ -188,7 +197,7 @@ struct client_opened {
     uint32_t use;    /* enum client_use */
     struct wire_cap cap;
     uint32_t volume;
-    uint32_t zero;
+    uint32_t quiet; /* client_file_quiet */
 };
 void client_file_opened(const struct client_file *file, struct client_opened *ret_opened);
 /* The file that an earlier process had open. It is registered again soon. */

@@ -262,6 +262,31 @@ static void other_try_body(void)
     }
 }
 
+static int fsync_in_next(const struct client_opened *opened)
+{
+    struct client_file *restored = client_file_restore(next_client(), opened);
+    client_files_restored(restored->client);
+    CHECK(client_file_ready(restored) == 0 && !client_read_counts(restored));
+    return client_fsync(restored);
+}
+
+/* Bytes were taken and then lost. The next process tells of that, and the third one does not. */
+static void loss_body(void)
+{
+    static uint8_t bytes[100000];
+    struct client_opened opened;
+    fake.free_bytes = 1ull << 40;
+    struct client_file *file = create(next_client(), "file");
+    client_file_quiet(file);
+    CHECK(write_at(file, 0, bytes, sizeof bytes) == 0 && client_fsync(file) == 0);
+    fake.faults[RPC_OBJ_WRITE] = (struct fake_fault){.count = 1, .error = -ENOSPC};
+    CHECK(write_at(file, 0, bytes, sizeof bytes) == 0);
+    fiber_sleep(3 * NS_PER_S);
+    client_file_opened(file, &opened);
+    CHECK(fsync_in_next(&opened) == -ENOSPC);
+    CHECK(fsync_in_next(&opened) == 0);
+}
+
 /* A write that needs no new size leaves a modification time to be sent. */
 static void mtime_body(void)
 {
@@ -375,6 +400,11 @@ static void other_try(void **state)
     run(other_try_body);
 }
 
+static void loss(void **state)
+{
+    run(loss_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -388,6 +418,7 @@ int main(void)
         cmocka_unit_test(begun_write),
         cmocka_unit_test(other_try),
         cmocka_unit_test(latch),
+        cmocka_unit_test(loss),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -336,6 +336,7 @@ void client_files_restored(struct client *client)
             end(locker);
         locker->orphan = false;
     }
+    losses_restore(client);
 }
 
 void client_unlock(struct client_file *file, uint64_t owner)

@@ -237,6 +237,7 @@ int client_release(struct client_file *file)
     client_linger_room(file->client);
     client_locks_close(file);
     await_calls(file);
+    (void)client_file_error(file); /* nobody is left to tell */
     file->closing = true;
     inode->files--;
     inode->writing_files -= (file->access & META_WRITES) != 0;

@@ -263,12 +263,10 @@ static void batch_end(struct batch *batch)
 
 static void lose(struct batch *batch, int error)
 {
-    struct client_behind *behind = &batch->inode->behind;
     if (error == -ESTALE || error == -ENOENT)
         return; /* its last name went, and the file with it */
     int number = error_to_errno(error);
-    behind->error = number == ENOSPC || number == EDQUOT || number == EFBIG ? error : -EIO;
-    behind->errors++;
+    loss_note(batch->inode, number == ENOSPC || number == EDQUOT || number == EFBIG ? error : -EIO);
     batch->inode->client->behind_room.scarce = true;
     log_warn("client-write",
              "ino=%llx end=%llu runs=%u error=%s effect=\"what was written last is lost; the next "

@@ -40,10 +40,8 @@ static void forget(struct client *client, uint64_t ino)
     kept->refused[kept->refusals % KEPT_REFUSED] = ino;
     publish(&kept->refusals, kept->refusals + 1);
     known_disown(client, ino);
-    if (inode) {
-        inode->behind.error = -EIO;
-        inode->behind.errors++;
-    }
+    if (inode)
+        loss_note(inode, -EIO);
 }
 
 static void lose(struct delegated_group *group, const struct wire_step *step, struct slice tail,

@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: MIT */
+/* Writes that were acknowledged, and then lost.
+ *
+ * Problem. A write that was taken over (behind.c) may fail later. Each program that has the file
+ * open has to hear of that once, even if our process dies first.
+ *
+ * Way. The inode counts its losses, and each open file those that it has told of. A row of the kept
+ * memory names the inode until all of its files have told. The next process counts one loss for it.
+ *
+ * Limits. KEPT_LOSSES rows; further losses end with the process. The next process tells all files
+ * of the inode, also those that had told already. */
+#include "client/client_internal.h"
+
+/* ino 0: a free row. NULL: there is none. */
+static struct kept_loss *row_of(const struct client *client, uint64_t ino)
+{
+    struct client_kept *kept = client->options.kept;
+    for (uint32_t i = 0; kept && i < KEPT_LOSSES; i++) {
+        if (kept->losses[i].ino == ino)
+            return &kept->losses[i];
+    }
+    return NULL;
+}
+
+void loss_note(struct client_inode *inode, int error)
+{
+    const struct client *client = inode->client;
+    inode->behind.error = error;
+    inode->behind.errors++;
+    if (inode->files == 0 && !client->restores_files)
+        return;
+    struct kept_loss *row = row_of(client, inode->ino);
+    row = row ? row : row_of(client, 0);
+    if (!row)
+        return;
+    row->error = error;
+    __atomic_store_n(&row->ino, inode->ino, __ATOMIC_RELEASE);
+}
+
+void losses_restore(struct client *client)
+{
+    struct client_kept *kept = client->options.kept;
+    client->restores_files = false;
+    for (uint32_t i = 0; kept && i < KEPT_LOSSES; i++) {
+        struct kept_loss *row = &kept->losses[i];
+        struct client_inode *inode = row->ino ? client_inode_find(client, row->ino) : NULL;
+        if (inode && inode->files > 0)
+            loss_note(inode, row->error);
+        else if (row->ino)
+            row->ino = 0;
+    }
+}
+
+static bool has_untold(const struct client_inode *inode)
+{
+    const struct client_file *file;
+    list_for_each (file, &inode->client->files, link) {
+        if (file->inode == inode && !file->closing && file->errors_heard != inode->behind.errors)
+            return true;
+    }
+    return false;
+}
+
+int client_file_error(struct client_file *file)
+{
+    const struct client_inode *inode = file->inode;
+    if (file->errors_heard == inode->behind.errors)
+        return 0;
+    file->errors_heard = inode->behind.errors;
+    struct kept_loss *row = row_of(file->client, inode->ino);
+    if (row && !has_untold(inode))
+        row->ino = 0;
+    return inode->behind.error;
+}
