@@ -212,6 +212,7 @@ def two_mounts(demo):
         note(f"a read and a write beside others took {longest:.1f} s at most")
         check(longest < 8, "no recall waits until the server gives up")
         grown_meanwhile(demo.mnt, mnt, keepers[1])
+        mapped_directly(demo.mnt, mnt, keepers[1])
     finally:
         run("umount", "-f", "-l", mnt)
 
@@ -228,6 +229,18 @@ def grown_meanwhile(one, two, keeper):
     check(os.pread(files[1], 1000, 450000) == bytes(1000), "a hole of 1000 bytes")
     for file in files:
         os.close(file)
+
+
+def mapped_directly(one, two, keeper):
+    """A descriptor for appends goes around the pages. Its mapping has some all the same."""
+    with open(f"{one}/direct", "wb", buffering=0) as writer:
+        writer.write(b"x" * 30000)
+        with open(f"{two}/direct", "a+b") as file, mmap.mmap(file.fileno(), 4096, prot=mmap.PROT_READ) as mapped:
+            check(mapped[:3] == b"xxx", "the first bytes")
+            os.kill(cluster.child(keeper), signal.SIGKILL)
+            os.listdir(two)  # the next one serves
+            os.pwrite(writer.fileno(), b"new", 0)
+            check(mapped[:3] == b"new", "a mapping that is older than the daemon shows another mount's write")
 
 
 def without_keeper(demo):

@@ -192,6 +192,10 @@ static may_yield int look_and_hold(struct fuse_request *request, const struct cl
     struct client *client = request->front->client;
     struct client_cred cred = request->cred;
     struct client_file *file;
+    const struct fuse_held *held =
+        &request->front->threads->held[request->head.pid % FUSE_AGAIN_COUNT];
+    if (request->again && held->thread == request->head.pid + 1 && held->opened.ino == attr->ino)
+        return 0; /* a second open would have the same id */
     cred.access = META_STAYS;
     for (uint32_t i = 0; i < LOOK_TRIES && S_ISREG(attr->mode); i++) {
         if (client_open(client, &cred, attr->ino, &file) == 0) {

@@ -37,6 +37,8 @@
  * I8. An INTERRUPT comes after its request: one thread reads all channels, and a request is in the
  *     table before the next read. So an INTERRUPT whose request is unknown came too late, and is
  *     dropped. Requests of queues are seen when a turn ends, so there an INTERRUPT waits for that.
+ * I9. A program may close its file while a request about it is still served: the request was
+ *     interrupted, or an earlier daemon has answered it. The RELEASE waits for such requests.
  *
  * Limits. FUSE_SERVING_MAX requests are served at once, others wait in the order of their coming.
  * Reading pauses when keep.c has no buffer left: that takes 512 programs that write 1 MiB each, or
@@ -94,9 +96,33 @@ static void request_free(struct fuse_request *request)
     list_remove(&request->link);
     list_remove(&request->waiting);
     list_remove(&request->interrupted);
+    list_remove(&request->outrun);
     buf_put(request->buf);
     mem_free(request);
     waitq_wake_all(&front->idle);
+}
+
+static void note_outrun(struct fuse_request *request)
+{
+    if (list_empty(&request->outrun) && request->head.opcode != FUSE_RELEASE)
+        list_push_back(&request->front->outrun, &request->outrun);
+}
+
+static bool has_outrun(const struct fuse_request *release)
+{
+    const struct fuse_request *other;
+    list_for_each (other, &release->front->outrun, outrun) {
+        if (other->head.nodeid == release->head.nodeid ||
+            other->head.opcode == FUSE_COPY_FILE_RANGE) /* it has a second file */
+            return true;
+    }
+    return false;
+}
+
+void fuse_await_outrun(const struct fuse_request *release)
+{
+    while (has_outrun(release))
+        (void)waitq_wait(&release->front->idle, 0); /* they have their own patience */
 }
 
 /* An interrupted request has waited for a while (I5). True: there is nothing more to be done for
@@ -115,6 +141,7 @@ static may_yield bool interrupt_now(struct fuse_request *request, enum fuse_wish
         return true;                /* its own answer comes */
     list_remove(&request->waiting); /* nobody may begin it now */
     list_remove(&request->interrupted);
+    note_outrun(request);
     int result = fuse_reply_error(request, -EINTR);
     log_debug("fuse-interrupt", "opcode=%u reply=%d", request->head.opcode, result);
     if (!begun)
@@ -203,7 +230,10 @@ static may_yield void request_fiber(void *arg)
     struct fuse_request *request = arg;
     struct fuse_front *front = request->front;
     for (;;) {
+        const struct fuse_row *row = fuse_row(request->head.opcode);
         struct client_work work;
+        if (request->again && row && row->kind == FUSE_ASKS) /* for changes: M8 in keep.c */
+            note_outrun(request);
         client_work_begin(&work, front->client, fuse_keep_work(request->buf));
         if (fuse_keep_row(request->buf)->crashes >= KEEP_CRASHES_MAX)
             (void)fuse_reply_error(request, -EIO);
@@ -279,6 +309,7 @@ static void request_begin(struct fuse_front *front, struct buf *own, bool again)
     assert(result == 0); /* it has been looked at */
     list_init(&request->waiting);
     list_init(&request->interrupted);
+    list_init(&request->outrun);
     list_push_back(place_of(front, request->head.unique), &request->link);
     client_patience_init(&request->patience);
     if (row->interrupted)
@@ -312,7 +343,9 @@ void fuse_request_again(struct fuse_front *front, struct buf *buf)
     struct fuse_channel channel = {.front = front, .device = front->devices[row->channel]};
     struct fuse_in_header head;
     memcpy(&head, buf->data, sizeof head);
-    if (request_find(front, head.unique) || done_at_once(&channel, buf, head.len)) {
+    /* Counted twice, it would take a node away that the kernel still has. */
+    const bool forgets = head.opcode == FUSE_FORGET || head.opcode == FUSE_BATCH_FORGET;
+    if (forgets || request_find(front, head.unique) || done_at_once(&channel, buf, head.len)) {
         fuse_keep_answered(buf);
         buf_put(buf);
         return;
@@ -431,6 +464,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     waitq_init(&front->dropped);
     fuse_through_init(&front->through);
     list_init(&front->interrupted);
+    list_init(&front->outrun);
     for (uint32_t i = 0; i < FUSE_PLACES; i++)
         list_init(&front->places[i]);
     for (uint32_t i = 0; i < FUSE_WAITED; i++)

@@ -59,6 +59,7 @@ struct fuse_threads {
     struct fuse_found found[FUSE_TRIES];
     struct fuse_looked looked[FUSE_LOOKED];
     struct fuse_changers changers;
+    uint64_t renamed[FUSE_TRIES]; /* the last RENAME that the tables of names show */
 };
 
 /* A thread or an inode whose last request got no answer from servers. */
@@ -137,7 +138,8 @@ struct fuse_front {
     struct list places[FUSE_PLACES]; /* all requests, by their number */
     struct list waiting; /* those that no fiber has begun, in the order of their coming */
     struct list interrupted;
-    struct waitq idle; /* a reader or a request has ended, or started was set */
+    struct list outrun; /* requests that are served though the kernel may have their answer */
+    struct waitq idle;  /* a reader or a request has ended, or started was set */
 };
 
 struct fuse_channel {
@@ -150,6 +152,7 @@ struct fuse_request {
     struct list link;        /* in front->places */
     struct list waiting;     /* in front->waiting, or in none */
     struct list interrupted; /* in front->interrupted, or in none */
+    struct list outrun;      /* in front->outrun, or in none */
     struct fuse_front *front;
     struct fuse_device *device;
     struct buf *buf;
@@ -178,6 +181,8 @@ void fuse_channel_start(struct fuse_front *front, struct fuse_device *device);
 /* Around a wait of a request for later ones. It takes no place of those served meanwhile. */
 void fuse_serving_pauses(struct fuse_front *front);
 void fuse_serving_resumes(struct fuse_front *front);
+/* Before a RELEASE frees its file (I9). */
+may_yield void fuse_await_outrun(const struct fuse_request *release);
 /* Serve the request that *buf holds, which an earlier daemon has read. */
 may_yield void fuse_request_again(struct fuse_front *front, struct buf *buf);
 
@@ -198,6 +203,7 @@ may_yield void fuse_request_serve(struct fuse_request *request);
  * the request has been answered already (interrupted). */
 may_yield int fuse_reply(struct fuse_request *request, const void *data, uint32_t bytes);
 may_yield int fuse_reply_error(struct fuse_request *request, int error);
+may_yield int fuse_reply_written(struct fuse_request *request, uint32_t bytes);
 may_yield int fuse_reply_data(struct fuse_request *request, const struct client_data *data);
 may_yield int fuse_reply_entry(struct fuse_request *request, const struct wire_attr *attr);
 /* The same with this node. The kernel may keep neither the name nor the attributes. */

@@ -33,6 +33,7 @@
  *     for a lock can be killed only by it.
  * M8. An answer without data is noted before it is sent, and the next daemon does nothing but send
  *     it again. Otherwise it could lock what the program has unlocked since, or the reverse.
+ *     So is the answer to a write or a copy, which could land behind the next one.
  * M9. The kernel tries a call a second time after ESTALE, and no third time. So the next daemon
  *     knows which threads are in a second try, and where the kernel has each directory.
  *

@@ -18,7 +18,8 @@ enum {
     KEEP_INODES = 1 << 16,
     KEEP_CLOSED = 1024,   /* more than a client ever has to tell (CLIENT_CLOSED_MAX) */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
-    KEEP_VERSION = 4,     /* of these structs: +1 if a field means something else */
+    KEEP_WRITTEN = 4096,  /* above all errors */
+    KEEP_VERSION = 5,     /* of these structs: +1 if a field means something else */
 };
 
 enum keep_state {
@@ -34,7 +35,7 @@ struct keep_request {
     uint32_t channel;
     uint32_t crashes; /* of daemons, while it was under way */
     uint32_t interrupted;
-    uint32_t answer; /* 1 + errno, if the answer is nothing else; 0: it is not known */
+    uint32_t answer; /* 1 + errno, or KEEP_WRITTEN + bytes, if it is nothing else; 0: not known */
     uint64_t begun_ns;
 };
 

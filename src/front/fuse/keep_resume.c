@@ -51,7 +51,9 @@ static may_yield void pages_fiber(void *arg)
     for (uint32_t number = 0; number < memory->files_top; number++) {
         const struct keep_file *file = &memory->files[number];
         const uint64_t ino = file->opened.ino;
-        if (file->is_open && !(file->open_flags & FOPEN_DIRECT_IO)) {
+        const bool maps =
+            file->opened.access & (META_READS | META_EXECS); /* also with direct I/O */
+        if (file->is_open && (maps || !(file->open_flags & FOPEN_DIRECT_IO))) {
             fuse_serve_forget(front, ino, (struct slice){0}, true);
             client_pages_dropped(front->client, ino);
         }
@@ -183,6 +185,11 @@ bool fuse_keep_done(struct fuse_request *request)
     uint32_t answer = fuse_keep_row(request->buf)->answer;
     if (answer == 0)
         return opened_before(request);
-    (void)(answer == 1 ? fuse_reply(request, NULL, 0) : fuse_reply_error(request, 1 - (int)answer));
+    if (answer >= KEEP_WRITTEN)
+        (void)fuse_reply_written(request, answer - KEEP_WRITTEN);
+    else if (answer > 1)
+        (void)fuse_reply_error(request, 1 - (int)answer);
+    else
+        (void)fuse_reply(request, NULL, 0);
     return true;
 }

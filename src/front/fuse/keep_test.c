@@ -462,6 +462,88 @@ static void interrupted_wait(void **state)
     log_set_level(LOG_INFO);
 }
 
+/* ---- requests that the kernel has done with -------------------------------------------------- */
+
+static void end_with_file(struct program *program, const void *answer, uint32_t bytes)
+{
+    learn_file(program, answer);
+    program->over = true;
+}
+
+/* Returns at the moment of the answer, or after so long. True: it has come. */
+static bool call(uint32_t opcode, struct part in, struct part rest, uint64_t within_ns)
+{
+    struct program *program = &kernel.programs[0];
+    ask(program, opcode, program->ino, in, rest);
+    program->over = false;
+    (void)sim_run_until(fake.sim, all_over, NULL, sim_now_ns(fake.sim) + within_ns);
+    return program->over;
+}
+
+/* Returns its handle, at the moment at which a write has its answer. */
+static uint64_t start_with_file(uint64_t seed)
+{
+    static const uint8_t line[LONG_BYTES];
+    struct program *program = &kernel.programs[0];
+    log_set_level(LOG_ERROR);
+    world_start(seed);
+    for (uint32_t i = 0; i < PROGRAMS; i++)
+        kernel.programs[i] =
+            (struct program){.over = i > 0, .may_fail = true, .next = end_with_file};
+    create(program, "one", 0);
+    sim_run_for(fake.sim, 10 * NS_PER_MS);
+    program->next = end_program;
+    const struct fuse_write_in in = {.fh = program->fh, .size = sizeof line};
+    assert_true(
+        call(FUSE_WRITE, (struct part){&in, sizeof in}, (struct part){line, in.size}, NS_PER_S));
+    return program->fh;
+}
+
+/* It could land behind the program's next write. */
+static void answered_write(void **state)
+{
+    for (uint64_t seed = 1; seed <= 3; seed += 2) {
+        (void)start_with_file(seed);
+        kill_daemon();
+        sim_run_for(fake.sim, NS_PER_S);
+        struct client_stats stats;
+        client_stats(front.client, &stats);
+        assert_int_equal(stats.write_bytes, 0);
+        assert_int_equal(fake.inodes[kernel.programs[0].ino].size, LONG_BYTES);
+        world_end();
+    }
+}
+
+/* The next daemon reads again, and that is slow. It needs the file until it has ended. */
+static void close_after_answered_read(void **state)
+{
+    const struct fuse_read_in read = {.fh = start_with_file(2), .size = 10};
+    const struct fuse_release_in release = {.fh = read.fh};
+    assert_true(call(FUSE_READ, (struct part){&read, sizeof read}, (struct part){0}, NS_PER_S));
+    fake.faults[RPC_OBJ_READ] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
+    kill_daemon();
+    assert_false(
+        call(FUSE_RELEASE, (struct part){&release, sizeof release}, (struct part){0}, NS_PER_S));
+    fake.faults[RPC_OBJ_READ].count = 0;
+    sim_run_for(fake.sim, 2 * NS_PER_S);
+    assert_true(all_over(NULL) && fake.opens == 0);
+    world_end();
+}
+
+/* The kernel never repeats a RELEASE. */
+static void close_without_attributes(void **state)
+{
+    const struct fuse_release_in release = {.fh = start_with_file(2)};
+    sim_run_for(fake.sim, 5 * NS_PER_S);
+    fake.faults[RPC_GETATTR] = (struct fake_fault){.count = UINT32_MAX, .error = -EIO};
+    kill_daemon();
+    assert_true(
+        call(FUSE_RELEASE, (struct part){&release, sizeof release}, (struct part){0}, NS_PER_S));
+    sim_run_for(fake.sim, NS_PER_S);
+    assert_int_equal(fake.opens, 0);
+    world_end();
+}
+
 /* ---- each instruction ------------------------------------------------------------------------ */
 
 enum { FIRST_HANDLE = 63 };
@@ -593,6 +675,9 @@ int main(void)
         cmocka_unit_test(storm),
         cmocka_unit_test(fatal_request),
         cmocka_unit_test(interrupted_wait),
+        cmocka_unit_test(answered_write),
+        cmocka_unit_test(close_after_answered_read),
+        cmocka_unit_test(close_without_attributes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -20,6 +20,8 @@ static struct {
     struct fuse_device device;
     struct fuse_notify_inval_entry_out told;
     char told_name[META_NAME_MAX + 1];
+    uint64_t unique;
+    struct kept_work *work;
     int error;
     union {
         struct fuse_entry_out entry;
@@ -49,7 +51,7 @@ static int serve(uint32_t opcode, uint64_t node, struct slice fixed, const char 
     const size_t name_bytes = name ? strlen(name) + 1 : 0;
     const struct fuse_in_header head = {.len = (uint32_t)(sizeof head + fixed.bytes + name_bytes),
                                         .opcode = opcode,
-                                        .unique = 2,
+                                        .unique = test.unique += 2,
                                         .nodeid = node,
                                         .pid = THREAD};
     struct buf *buf = buf_new(head.len);
@@ -59,7 +61,7 @@ static int serve(uint32_t opcode, uint64_t node, struct slice fixed, const char 
     writer_put(&writer, &head, sizeof head);
     writer_put(&writer, fixed.data, fixed.bytes);
     writer_put(&writer, name ? name : "", name_bytes);
-    client_work_begin(&work, test.front.client, NULL);
+    client_work_begin(&work, test.front.client, test.work);
     CHECK(fuse_request_begin(&request, buf, head.len) == 0);
     fuse_request_serve(&request);
     client_work_end(&work);
@@ -296,6 +298,24 @@ static void kept_tries_body(void)
     CHECK(!request.cred.yields);
 }
 
+/* The last daemon had noted the rename, but not answered it. */
+static void kept_rename_body(void)
+{
+    const struct {
+        struct fuse_rename_in in;
+        char from[4];
+    } __attribute__((packed)) rename = {{.newdir = 1}, "old"};
+    static struct kept_work work;
+    start();
+    const uint64_t dir = make_dir(1, "old");
+    test.work = &work;
+    CHECK(serve(FUSE_RENAME, 1, slice_of(&rename, sizeof rename), "new") == 0);
+    next_daemon();
+    test.unique -= 2;
+    CHECK(serve(FUSE_RENAME, 1, slice_of(&rename, sizeof rename), "new") == 0);
+    CHECK(look_up(1, "new") == dir);
+}
+
 /* Rows beyond the kept ones work until the daemon ends. Free rows are used again. */
 static void kept_inodes_body(void)
 {
@@ -390,6 +410,7 @@ static void kept_pasts(void **state)
 static void next_daemons(void **state)
 {
     play(kept_tries_body);
+    play(kept_rename_body);
     play(kept_inodes_body);
 }
 

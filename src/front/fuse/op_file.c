@@ -9,7 +9,6 @@
 #include <unistd.h>
 
 #include "base/assert.h"
-#include "base/mem.h"
 #include "base/plant.h"
 #include "front/fuse/share.h"
 #include "front/fuse/tail.h"
@@ -38,7 +37,8 @@ static may_yield int find_file(const struct fuse_request *request, uint64_t fh, 
     if (!closes && client_lock_lost(file))
         return -EIO;
     *ret_file = file;
-    return client_file_ready(file);
+    const int result = client_file_ready(file);
+    return closes ? 0 : result; /* the kernel does not ask again */
 }
 
 static may_yield int take_file(struct fuse_request *request, void *in, uint32_t bytes,
@@ -185,7 +185,8 @@ int fuse_op_open(struct fuse_request *request)
         request->cred.access = META_STAYS;
     request->cred.judged_age_ns = fuse_judged_age_ns(request);
     result = client_open(request->front->client, &request->cred, request->head.nodeid, &file);
-    fuse_again_end(request);
+    if (result < 0)
+        fuse_again_end(request);
     if (result == -ESTALE)
         fuse_forget_attr(request, request->head.nodeid);
     if (result < 0)
@@ -196,6 +197,7 @@ int fuse_op_open(struct fuse_request *request)
         result = -ERR_CANCELED;
     else if (in.flags & O_TRUNC)
         result = open_truncate(request, file, in.open_flags);
+    fuse_again_end(request); /* not before: the next daemon may have to do all that again */
     if (result < 0) {
         (void)client_release(file);
         return result;
@@ -315,7 +317,9 @@ int fuse_op_release(struct fuse_request *request)
     int result = take_file(request, &in, sizeof in, &file);
     if (result < 0)
         return result;
-    (void)fuse_handle_remove(&request->front->handles, in.fh);
+    fuse_await_outrun(request);
+    if (!fuse_handle_remove(&request->front->handles, in.fh))
+        return -EBADF;
     share_closes(request->front->share, in.fh);
     if (client_file_access(file) & META_WRITES)
         fuse_latch_await(request); /* Z1 in latch.c */
@@ -553,9 +557,8 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
     if (result >= 0 && is_sync(request, &in) && !PLANT(FUSE_DIRECT_VOLATILE))
         result = (in.flags & O_SYNC) == O_SYNC ? client_fsync(file) : client_fdatasync(file);
     if (result >= 0) {
-        struct fuse_write_out out = {.size = in.size};
         fuse_note_end(request->front, request->head.nodeid, in.offset + in.size);
-        result = fuse_reply(request, &out, sizeof out);
+        result = fuse_reply_written(request, in.size);
     } else if (result == -EPERM && (in.write_flags & FUSE_WRITE_CACHE)) {
         result = refuse_page(request, &in);
     }
@@ -724,14 +727,14 @@ int fuse_op_copy(struct fuse_request *request)
         result = copy_safely(request, from, to, &in);
     if (result < 0)
         return result;
-    struct fuse_write_out out = {.size = (uint32_t)result};
+    const uint32_t copied = (uint32_t)result;
     secure_tail(request, to, in.off_out);
-    fuse_note_end(request->front, in.nodeid_out, in.off_out + out.size);
+    fuse_note_end(request->front, in.nodeid_out, in.off_out + copied);
     result = drop_capability(request, to); /* it may bring news, as a write does */
     if (result == 0)
         result = kill_as_by_write(request, to);
     const struct fuse_handle *row = fuse_handle_row(&request->front->handles, in.fh_out);
     if (result == 0 && row && row->sync)
         result = client_fsync(to);
-    return result < 0 ? result : fuse_reply(request, &out, sizeof out);
+    return result < 0 ? result : fuse_reply_written(request, copied);
 }

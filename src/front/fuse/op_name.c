@@ -194,10 +194,14 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
     result = fuse_change_ends(request, &from, &to, result);
     if (result < 0)
         return result;
-    if (!(flags & META_RENAME_EXCHANGE))
-        fuse_victims_die(request->front, &victims);
-    fuse_note_moved(request->front, &(struct client_place){request->node, from.name}, &there,
-                    flags & META_RENAME_EXCHANGE);
+    uint64_t *noted = &request->front->threads->renamed[request->head.pid % FUSE_TRIES];
+    if (*noted != request->head.unique) { /* else an earlier daemon has done this */
+        if (!(flags & META_RENAME_EXCHANGE))
+            fuse_victims_die(request->front, &victims);
+        fuse_note_moved(request->front, &(struct client_place){request->node, from.name}, &there,
+                        flags & META_RENAME_EXCHANGE);
+    }
+    *noted = request->head.unique;
     fuse_name_changed(request, request->node, &from);
     fuse_name_changed(request, node, &to);
     arrived(request, node, &to);

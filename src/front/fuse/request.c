@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Requests and replies as bytes: decoding with bounds, the table of opcodes, encoding. */
+#include "front/fuse/keep.h"
 #include "front/fuse/patience.h"
 #include "front/fuse/root.h"
 
@@ -224,6 +225,14 @@ int fuse_reply_error(struct fuse_request *request, int error)
     int number = error_to_errno(error);
     assert(error < 0 && number > 0 && number < 512); /* the kernel takes no others */
     return send_reply(request, parts, 1, -number);
+}
+
+int fuse_reply_written(struct fuse_request *request, uint32_t bytes)
+{
+    const struct fuse_write_out out = {.size = bytes};
+    if (request->answer && !request->replied)
+        *request->answer = KEEP_WRITTEN + bytes; /* M8 in keep.c */
+    return fuse_reply(request, &out, sizeof out);
 }
 
 int fuse_reply_data(struct fuse_request *request, const struct client_data *data)
