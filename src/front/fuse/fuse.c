@@ -38,7 +38,7 @@
  *     table before the next read. So an INTERRUPT whose request is unknown came too late, and is
  *     dropped. Requests of queues are seen when a turn ends, so there an INTERRUPT waits for that.
  * I9. A program may close its file while a request about it is still served: the request was
- *     interrupted, or an earlier daemon has answered it. The RELEASE waits for such requests.
+ *     interrupted, or an earlier daemon has answered it. The file is freed after such requests.
  *
  * Limits. FUSE_SERVING_MAX requests are served at once, others wait in the order of their coming.
  * Reading pauses when keep.c has no buffer left: that takes 512 programs that write 1 MiB each, or
@@ -108,21 +108,37 @@ static void note_outrun(struct fuse_request *request)
         list_push_back(&request->front->outrun, &request->outrun);
 }
 
-static bool has_outrun(const struct fuse_request *release)
+/* Arguments that speak of an open file begin with its handle. A copy has a second one. */
+static bool may_use(const struct fuse_request *request, uint64_t fh)
+{
+    struct fuse_copy_file_range_in in = {0};
+    memcpy(&in, request->buf->data + sizeof request->head,
+           MIN(sizeof in, request->head.len - sizeof request->head));
+    return in.fh_in == fh || (request->head.opcode == FUSE_COPY_FILE_RANGE && in.fh_out == fh);
+}
+
+static bool has_outrun(const struct fuse_front *front, uint64_t fh)
 {
     const struct fuse_request *other;
-    list_for_each (other, &release->front->outrun, outrun) {
-        if (other->head.nodeid == release->head.nodeid ||
-            other->head.opcode == FUSE_COPY_FILE_RANGE) /* it has a second file */
+    list_for_each (other, &front->outrun, outrun) {
+        if (may_use(other, fh))
             return true;
     }
     return false;
 }
 
-void fuse_await_outrun(const struct fuse_request *release)
+/* The kernel has only so many RELEASEs, reads ahead and writebacks under way. The others may wait
+ * for one of these, so the answer comes first. */
+void fuse_await_outrun(struct fuse_request *release, uint64_t fh)
 {
-    while (has_outrun(release))
-        (void)waitq_wait(&release->front->idle, 0); /* they have their own patience */
+    struct fuse_front *front = release->front;
+    if (!has_outrun(front, fh))
+        return;
+    (void)fuse_reply(release, NULL, 0); /* no program waits for it */
+    fuse_serving_pauses(front);
+    while (has_outrun(front, fh))
+        (void)waitq_wait(&front->idle, 0); /* they have their own patience */
+    fuse_serving_resumes(front);
 }
 
 /* An interrupted request has waited for a while (I5). True: there is nothing more to be done for

@@ -181,8 +181,8 @@ void fuse_channel_start(struct fuse_front *front, struct fuse_device *device);
 /* Around a wait of a request for later ones. It takes no place of those served meanwhile. */
 void fuse_serving_pauses(struct fuse_front *front);
 void fuse_serving_resumes(struct fuse_front *front);
-/* Before a RELEASE frees its file (I9). */
-may_yield void fuse_await_outrun(const struct fuse_request *release);
+/* Before a RELEASE frees its file (I9). It is answered if it has to wait. */
+may_yield void fuse_await_outrun(struct fuse_request *release, uint64_t fh);
 /* Serve the request that *buf holds, which an earlier daemon has read. */
 may_yield void fuse_request_again(struct fuse_front *front, struct buf *buf);
 

@@ -522,8 +522,10 @@ static void close_after_answered_read(void **state)
     assert_true(call(FUSE_READ, (struct part){&read, sizeof read}, (struct part){0}, NS_PER_S));
     fake.faults[RPC_OBJ_READ] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
     kill_daemon();
-    assert_false(
+    assert_true(
         call(FUSE_RELEASE, (struct part){&release, sizeof release}, (struct part){0}, NS_PER_S));
+    sim_run_for(fake.sim, NS_PER_S);
+    assert_int_equal(fake.opens, 1);
     fake.faults[RPC_OBJ_READ].count = 0;
     sim_run_for(fake.sim, 2 * NS_PER_S);
     assert_true(all_over(NULL) && fake.opens == 0);

@@ -317,10 +317,10 @@ int fuse_op_release(struct fuse_request *request)
     int result = take_file(request, &in, sizeof in, &file);
     if (result < 0)
         return result;
-    fuse_await_outrun(request);
     if (!fuse_handle_remove(&request->front->handles, in.fh))
         return -EBADF;
     share_closes(request->front->share, in.fh);
+    fuse_await_outrun(request, in.fh);
     if (client_file_access(file) & META_WRITES)
         fuse_latch_await(request); /* Z1 in latch.c */
     return reply_empty(request, client_release(file));
