@@ -265,6 +265,8 @@ static void other_try_body(void)
 static int fsync_in_next(const struct client_opened *opened)
 {
     struct client_file *restored = client_file_restore(next_client(), opened);
+    const struct client_opened reader = {.ino = opened->ino, .open_id = 99, .access = META_READS};
+    (void)client_file_restore(restored->client, &reader); /* it never asks */
     client_files_restored(restored->client);
     CHECK(client_file_ready(restored) == 0 && !client_read_counts(restored));
     return client_fsync(restored);
@@ -282,6 +284,12 @@ static void loss_body(void)
     fake.faults[RPC_OBJ_WRITE] = (struct fake_fault){.count = 1, .error = -ENOSPC};
     CHECK(write_at(file, 0, bytes, sizeof bytes) == 0);
     fiber_sleep(3 * NS_PER_S);
+    struct client_patience killed = {.dropped = true};
+    struct client_work work;
+    client_work_begin(&work, file->client, NULL);
+    client_patience_use(&killed);
+    CHECK(client_fsync(file) == -EIO); /* no program hears this */
+    client_work_end(&work);
     client_file_opened(file, &opened);
     CHECK(fsync_in_next(&opened) == -ENOSPC);
     CHECK(fsync_in_next(&opened) == 0);

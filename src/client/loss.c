@@ -5,10 +5,10 @@
  * open has to hear of that once, even if our process dies first.
  *
  * Way. The inode counts its losses, and each open file those that it has told of. A row of the kept
- * memory names the inode until all of its files have told. The next process counts one loss for it.
+ * memory names the inode until its writers have told. The next process counts one loss for it.
  *
  * Limits. KEPT_LOSSES rows; further losses end with the process. The next process tells all files
- * of the inode, also those that had told already. */
+ * of the inode, also those that had told already, or were opened after the loss. */
 #include "client/client_internal.h"
 
 /* ino 0: a free row. NULL: there is none. */
@@ -27,7 +27,7 @@ void loss_note(struct client_inode *inode, int error)
     const struct client *client = inode->client;
     inode->behind.error = error;
     inode->behind.errors++;
-    if (inode->files == 0 && !client->restores_files)
+    if (inode->writing_files == 0 && !client->restores_files)
         return;
     struct kept_loss *row = row_of(client, inode->ino);
     row = row ? row : row_of(client, 0);
@@ -44,7 +44,7 @@ void losses_restore(struct client *client)
     for (uint32_t i = 0; kept && i < KEPT_LOSSES; i++) {
         struct kept_loss *row = &kept->losses[i];
         struct client_inode *inode = row->ino ? client_inode_find(client, row->ino) : NULL;
-        if (inode && inode->files > 0)
+        if (inode && inode->writing_files > 0)
             loss_note(inode, row->error);
         else if (row->ino)
             row->ino = 0;
@@ -55,7 +55,8 @@ static bool has_untold(const struct client_inode *inode)
 {
     const struct client_file *file;
     list_for_each (file, &inode->client->files, link) {
-        if (file->inode == inode && !file->closing && file->errors_heard != inode->behind.errors)
+        if (file->inode == inode && !file->closing && (file->access & META_WRITES) &&
+            file->errors_heard != inode->behind.errors)
             return true;
     }
     return false;

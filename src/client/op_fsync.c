@@ -101,6 +101,12 @@ static may_yield int sync_groups(struct client_inode *inode)
     return -EIO;
 }
 
+/* The program was killed or interrupted. What it would have been told is for the next fsync. */
+static bool nobody_listens(void)
+{
+    return client_patience_over(0);
+}
+
 /* What an earlier process changed may belong to any inode (kept.c). */
 static may_yield int sync_before(struct client *client)
 {
@@ -109,7 +115,7 @@ static may_yield int sync_before(struct client *client)
     if (!before || before->dirty_count == 0)
         return 0;
     int result = sync_groups(before);
-    if (result < 0)
+    if (result < 0 && !nobody_listens())
         client_dirty_told(before, began);
     return result;
 }
@@ -126,7 +132,7 @@ static may_yield int sync_inode(struct client *client, uint64_t ino, bool times)
         result = sync_before(client);
     if (result == 0)
         result = sync_groups(inode);
-    if (result < 0)
+    if (result < 0 && !nobody_listens())
         client_dirty_told(inode, began);
     client_inode_put(inode);
     return result;
@@ -140,7 +146,7 @@ int client_sync_inode(struct client *client, uint64_t ino)
 static may_yield int sync_file(struct client_file *file, bool times)
 {
     int result = sync_inode(file->client, file->inode->ino, times);
-    int error = client_file_error(file);
+    int error = nobody_listens() ? -EIO : client_file_error(file);
     return result < 0 ? result : error;
 }
 
