@@ -208,6 +208,8 @@ X(CLIENT_AHEAD_YOUNG, "ahead", 1, "a kernel keeps what was read ahead beyond its
 X(CLIENT_CACHE_UNCHECKED, "cache", 1, "bytes from the local cache are not checked")
 X(CLIENT_CACHE_OLD, "cache", 1, "the local cache takes no notice of a file's change")
 X(CLIENT_CACHE_RACED, "cache", 1, "bytes that were read during a change enter the local cache")
+X(CLIENT_DROPPED_PASSED, "client-failure", 1, "a write overtakes a killed program's truncation")
+X(CLIENT_DROPPED_UNASKED, "client-failure", 1, "a killed program's truncation happens unnoticed")
 X(CLIENT_DROPPED_SENT, "client-failure", 1, "a killed program's write is sent again")
 X(CLIENT_SIZE_UNSENT, "client", 1, "the new size of a file is not sent")
 X(CLIENT_LOCKERS_FORGOTTEN, "front-keep", 1, "the next process does not know who has file locks")

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/log.h"
+#include "base/plant.h"
 
 /* A server that waits for the tier (data/tier.c) is alive, and a store's outage often lasts for
  * minutes. So such a call waits TIER_TIMEOUTS times as long as one that reaches no server. */
@@ -24,7 +25,7 @@ static int give_up(struct client *client, const struct map_ask *ask)
     return -EIO;
 }
 
-static struct client_patience *patience_now(void)
+struct client_patience *client_patience_now(void)
 {
     const struct client_work *work = fiber_work();
     return work ? work->patience : NULL;
@@ -43,9 +44,24 @@ void client_patience_drop(struct client *client, struct client_patience *patienc
     map_asker_look(&client->asker);
 }
 
+struct client_patience *client_tidying_begins(void)
+{
+    struct client_patience *patience = client_patience_now();
+    if (!patience || !patience->dropped)
+        return NULL;
+    client_patience_use(NULL);
+    return patience;
+}
+
+void client_tidying_ends(struct client_patience *dropped)
+{
+    if (dropped)
+        client_patience_use(dropped);
+}
+
 uint64_t client_deadline_ns(const struct client *client, uint64_t now_ns)
 {
-    const struct client_patience *patience = patience_now();
+    const struct client_patience *patience = client_patience_now();
     uint64_t until_ns = patience ? patience->until_ns : 0;
     if (client->options.hard)
         return until_ns;
@@ -55,14 +71,14 @@ uint64_t client_deadline_ns(const struct client *client, uint64_t now_ns)
 
 bool client_patience_over(uint64_t deadline_ns)
 {
-    const struct client_patience *patience = patience_now();
+    const struct client_patience *patience = client_patience_now();
     return (deadline_ns && env_now_ns() >= deadline_ns) || (patience && patience->dropped);
 }
 
 void client_patience_in_vain(void)
 {
-    if (patience_now())
-        patience_now()->in_vain = true;
+    if (client_patience_now())
+        client_patience_now()->in_vain = true;
 }
 
 bool client_wait(struct waitq *wait, uint64_t deadline_ns)
@@ -90,7 +106,7 @@ static bool waits_for_tier(const struct client *client)
 
 void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns)
 {
-    struct client_patience *patience = patience_now();
+    struct client_patience *patience = client_patience_now();
     if (*deadline_ns == 0 || !waits_for_tier(client))
         return;
     *deadline_ns += env_now_ns() - since_ns;
@@ -128,12 +144,20 @@ static may_yield int ask_patiently(struct client *client, struct map_ask *ask)
     }
 }
 
-static may_yield int call(struct client *client, struct map_ask *ask, bool optional)
+enum call_kind { CALL_PLAIN, CALL_OPTIONAL, CALL_UNDROPPED };
+
+/* Without a reply. Else a server has said so. */
+static bool was_dropped(const struct map_ask *ask, int result)
 {
-    struct client_patience *patience = patience_now();
+    return result == -ERR_CANCELED && !ask->rpc.reply;
+}
+
+static may_yield int call(struct client *client, struct map_ask *ask, enum call_kind kind)
+{
+    struct client_patience *patience = client_patience_now();
     if (!ask->deadline_ns)
         ask->deadline_ns = client_deadline_ns(client, env_now_ns());
-    ask->dropped = patience ? &patience->dropped : NULL;
+    ask->dropped = patience && kind != CALL_UNDROPPED ? &patience->dropped : NULL;
     const uint64_t replies = client->replies, began_ns = env_now_ns();
     int result = ask_patiently(client, ask);
     client->stats.calls += ask->attempts;
@@ -142,24 +166,36 @@ static may_yield int call(struct client *client, struct map_ask *ask, bool optio
         client->replies++;
         client->silent = false;
     }
-    if (result == -ERR_TIMED_OUT && optional)
+    if (result == -ERR_TIMED_OUT && kind == CALL_OPTIONAL)
         return -EIO;
     if (result == -ERR_TIMED_OUT && patience) {
         patience->in_vain = true;
         client->silent |= client->replies == replies && env_now_ns() >= began_ns + CLIENT_ROOT_NS;
     }
-    if (result == -ERR_TIMED_OUT)
-        return give_up(client, ask);
-    bool dropped = result == -ERR_CANCELED && !ask->rpc.reply; /* else a server says so */
-    return dropped ? -EIO : result;
+    return result == -ERR_TIMED_OUT ? give_up(client, ask) : result;
 }
 
 int client_call(struct client *client, struct map_ask *ask)
 {
-    return call(client, ask, false);
+    const int result = call(client, ask, CALL_PLAIN);
+    return was_dropped(ask, result) ? -EIO : result;
 }
 
 int client_call_optional(struct client *client, struct map_ask *ask)
 {
-    return call(client, ask, true);
+    const int result = call(client, ask, CALL_OPTIONAL);
+    return was_dropped(ask, result) ? -EIO : result;
+}
+
+int client_call_change(struct client *client, struct map_ask *ask, uint32_t ask_flag)
+{
+    int result = call(client, ask, CALL_PLAIN);
+    const uint32_t attempts = ask->attempts;
+    const bool sent = attempts > 0 || (*ask->retry_flags & ask->retry_flag);
+    if (!was_dropped(ask, result) || !sent || PLANT(CLIENT_DROPPED_UNASKED))
+        return result;
+    *ask->retry_flags |= ask->retry_flag | ask_flag;
+    result = call(client, ask, CALL_UNDROPPED);
+    ask->attempts += attempts;
+    return result;
 }

@@ -20,6 +20,7 @@
  *   held.c        write leases, and pages that a kernel may keep
  *   inode.c       inodes that are open or changed, lazy modification times
  *   dirty.c       what an fsync has to cover, also of closed files
+ *   dropped.c     changes whose program was killed
  *   kept.c        what the next process needs to continue the session
  *   four fibers: map (a new map wakes reassert), lazy (late mtimes), reassert (open files),
  *   linger (flushes)
@@ -149,6 +150,8 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
     waitq_init(&client->linger_wait);
     waitq_init(&client->linger_room);
     list_init(&client->files);
+    list_init(&client->droppable);
+    waitq_init(&client->dropped_ended);
     client_closed_init(client);
     client_accesses_init(client);
     client_pasts_init(&client->pasts);

@@ -142,20 +142,18 @@ static void patience_body(void)
     struct client *client = fake_client(&options);
     struct waiting_write write = {.client = client, .file = create(client, "f")};
     CHECK(write_at(write.file, OBJECT_BYTES, "x", 1) == 0); /* it is in objects */
-    /* whoever waits for it is killed: it ends, and is never sent again */
+    /* whoever waits for it is killed: it does not happen any more */
     fake.faults[RPC_OBJ_WRITE] = (struct fake_fault){0, 1u << 30, -ERR_NO_QUORUM, false};
     client_patience_init(&write.patience);
     fiber_spawn("write", waiting_write_fiber, &write);
     fiber_sleep(100 * NS_PER_MS);
-    uint64_t dropped_ns = env_now_ns();
     CHECK(write.ended_ns == 0);
     client_patience_drop(client, &write.patience);
     fiber_sleep(100 * NS_PER_MS);
-    uint32_t calls = fake.calls[RPC_OBJ_WRITE];
+    uint32_t applied = fake.applied[RPC_OBJ_WRITE];
     fake.faults[RPC_OBJ_WRITE].count = 0;
     fiber_sleep(5 * NS_PER_S);
-    CHECK(fake.calls[RPC_OBJ_WRITE] == calls);
-    CHECK(write.result == -EIO && write.ended_ns < dropped_ns + 100 * NS_PER_MS);
+    CHECK(fake.applied[RPC_OBJ_WRITE] == applied && write.result == -ERR_CANCELED);
     /* less patience than io_timeout */
     fake.faults[RPC_OBJ_WRITE].count = 1u << 30;
     write.ended_ns = 0;
@@ -174,6 +172,57 @@ static void patience(void **state)
 {
     fake_start(6);
     fake_run(patience_body);
+    fake_free();
+}
+
+/* The server does it at once, but its answers are lost for a while. */
+static void killed_fiber(void *arg)
+{
+    struct waiting_write *call = arg;
+    const struct client_setattr set = {.valid = META_SET_SIZE, .size = 1};
+    const uint64_t ino = client_file_ino(call->file);
+    struct client_work work;
+    struct client_file *file;
+    struct wire_attr attr;
+    client_work_begin(&work, call->client, NULL);
+    client_patience_use(&call->patience);
+    if (fake.faults[RPC_TRUNCATE].count > 0)
+        call->result = client_setattr(call->client, &fake_cred, ino, &set, &attr);
+    else if (client_open(call->client, &fake_cred, ino, &file) == 0)
+        call->result = client_release(file);
+    client_work_end(&work);
+}
+
+static void kill_in(struct waiting_write *call, enum rpc_type type)
+{
+    fake.faults[type] = (struct fake_fault){0, 20, -ERR_BUSY, true};
+    client_patience_init(&call->patience);
+    fiber_spawn("killed", killed_fiber, call);
+    fiber_sleep(100 * NS_PER_MS);
+    CHECK(fake.faults[type].count > 0);
+    client_patience_drop(call->client, &call->patience);
+}
+
+static void killed_body(void)
+{
+    static const uint8_t bytes[8192];
+    struct client *client = fake_client(&options);
+    struct waiting_write call = {.client = client, .file = create(client, "f")};
+    CHECK(write_at(call.file, 0, bytes, sizeof bytes) == 0);
+    kill_in(&call, RPC_TRUNCATE);
+    CHECK(write_at(call.file, 0, bytes, 100) == 0);
+    fiber_sleep(5 * NS_PER_S);
+    CHECK(fake.inodes[client_file_ino(call.file)].size == 100);
+    kill_in(&call, RPC_OPEN);
+    fiber_sleep(5 * NS_PER_S);
+    CHECK(fake.opens == 1);
+    CHECK(client_release(call.file) == 0);
+}
+
+static void killed(void **state)
+{
+    fake_start(6);
+    fake_run(killed_body);
     fake_free();
 }
 
@@ -626,6 +675,7 @@ int main(void)
         cmocka_unit_test(object_once),
         cmocka_unit_test(deadline),
         cmocka_unit_test(patience),
+        cmocka_unit_test(killed),
         cmocka_unit_test(silent_root),
         cmocka_unit_test(crowd_ends_in_time),
         cmocka_unit_test(damaged_reply),

@@ -12,6 +12,7 @@
 #include "client/data_io.h"
 #include "client/delegated.h"
 #include "client/dirty.h"
+#include "client/dropped.h"
 #include "client/file_lock.h"
 #include "client/held.h"
 #include "client/kept_calls.h"
@@ -71,7 +72,9 @@ struct client {
     uint32_t lost_count;
     struct waitq linger_wait; /* the fiber that asks for flushes */
     struct waitq linger_room;
-    struct list files; /* all struct client_file */
+    struct list files;     /* all struct client_file */
+    struct list droppable; /* struct client_change */
+    struct waitq dropped_ended;
     struct client_closed closed;
     struct client_accesses accesses;
     struct client_pasts pasts;
@@ -136,7 +139,11 @@ uint64_t client_duty_end_ns(const struct client *client);
  * Returns >= 0 or the callee's final error; -EIO after the deadline. Call map_ask_fini in any
  * case. */
 may_yield must_check int client_call(struct client *client, struct map_ask *ask);
-/* The same if the caller does without an answer: a timeout is neither counted nor logged. */
+/* The same for a request whose outcome the client has to know. If it is dropped on its way, it is
+ * sent with ask_flag among its retry_flags (dropped.c). -ERR_CANCELED: it has not happened. */
+may_yield must_check int client_call_change(struct client *client, struct map_ask *ask,
+                                            uint32_t ask_flag);
+/* As client_call, if the caller does without an answer. A timeout is not counted or logged. */
 may_yield must_check int client_call_optional(struct client *client, struct map_ask *ask);
 
 /* ---- inodes, open or changed (inode.c) ------------------------------------------------------- */

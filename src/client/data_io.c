@@ -102,7 +102,7 @@ static may_yield int send_change(struct client_inode *inode, struct map_ask *cal
     struct client *client = inode->client;
     uint32_t damaged = 0;
     for (;;) {
-        int result = client_call(client, call);
+        int result = client_call_change(client, call, OBJ_ASK);
         if (result >= 0) {
             note_change(inode, call);
             return 0;

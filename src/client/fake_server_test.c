@@ -639,6 +639,8 @@ static void serve_object(void *service, struct rpc_request *request)
     int status = not_here(request, (uint32_t)(uintptr_t)service);
     if (status == 0)
         status = fault_take(type, false);
+    if (status == 0 && (req->flags & OBJ_ASK))
+        status = -ERR_CANCELED; /* nothing is remembered here */
     uint64_t place = (uint64_t)req->index * OBJECT_BYTES + req->offset;
     if (status == 0 && type != RPC_OBJ_SYNC) {
         bool known = inode_of(req->file.ino) && fake.data[req->file.ino];
@@ -653,6 +655,7 @@ static void serve_object(void *service, struct rpc_request *request)
         return;
     }
     if (status == 0 && type == RPC_OBJ_WRITE) {
+        fake.applied[type]++;
         status = check_crcs(request, req);
         if (status == 0)
             memcpy(fake.data[req->file.ino] + place, buf_slice_data(&request->payload), req->bytes);

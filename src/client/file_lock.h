@@ -21,8 +21,9 @@ struct client_locker {
     struct kept_locker *row;   /* what he has */
     uint32_t refs;             /* fibers at work */
     struct fiber_mutex asking; /* one request at a time, so that row says what the server has */
-    uint64_t round;            /* of the last check */
-    bool orphan;               /* an earlier process has closed the file by which he asked */
+    const struct client_patience *asker; /* of the LOCK that is under way; or NULL */
+    uint64_t round;                      /* of the last check */
+    bool orphan; /* an earlier process has closed the file by which he asked */
 };
 
 struct client_lock_wait {

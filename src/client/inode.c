@@ -122,7 +122,8 @@ static may_yield int send_late(struct client_inode *inode, uint32_t flags)
         meta.req.age_ns = env_now_ns() - inode->mtime_at_ns + 1;
     }
     int result = meta_call_attr(inode->client, NULL, &meta, &attr);
-    client_inode_told(inode, meta.req.mtime); /* or nobody will ever know */
+    if (result != -ERR_CANCELED)
+        client_inode_told(inode, meta.req.mtime); /* or nobody will ever know */
     return result;
 }
 
@@ -280,7 +281,8 @@ int client_inode_grow(struct client_inode *inode, uint64_t size, const struct cl
     };
     struct wire_attr attr;
     int result = meta_call_attr(inode->client, NULL, &meta, &attr);
-    client_inode_told(inode, late);
+    if (result != -ERR_CANCELED)
+        client_inode_told(inode, late);
     return result;
 }
 

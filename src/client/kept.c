@@ -294,9 +294,11 @@ void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_n
         .route = MAP_ROUTE_INO,
         .ino = shard_ino(req.ino, req.shard),
         .body = &req,
+        .retry_flags = &req.flags,
+        .retry_flag = META_RETRY,
         .deadline_ns = deadline_ns,
     };
-    int result = client_call(client, &ask);
+    int result = client_call_change(client, &ask, META_ASK);
     map_ask_fini(&ask);
     call->status = MIN(result, 0);
     publish(&call->state, KEPT_ANSWERED);

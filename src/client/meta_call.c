@@ -183,7 +183,7 @@ static may_yield int ask_if_done(struct client *client, struct meta_call *meta)
 {
     meta->req.flags |= META_RETRY | META_ASK;
     meta->call.leans_on = 0;
-    int result = client_call(client, &meta->call);
+    int result = client_call_change(client, &meta->call, META_ASK);
     return result == -ERR_CANCELED ? -ERR_REVOKED : result;
 }
 
@@ -202,14 +202,25 @@ static void show_cap(struct client *client, struct meta_call *meta)
         meta->req.cap = !writes && inode->reads.mac ? inode->reads : inode->writes;
 }
 
+/* An OPEN registers a file, and may simply be repeated. */
+static may_yield int call_shard(struct client *client, struct meta_call *meta)
+{
+    if (meta->optional)
+        return client_call_optional(client, &meta->call);
+    if (is_mutating(meta->type))
+        return client_call_change(client, &meta->call, META_ASK);
+    if (meta->type == RPC_OPEN)
+        return client_call_change(client, &meta->call, 0);
+    return client_call(client, &meta->call);
+}
+
 /* Send the request until a shard takes it (X1 of shards.c). kept: its note, or NULL. */
 static may_yield int call_shards(struct client *client, struct meta_call *meta,
                                  struct kept_call *kept)
 {
     for (uint32_t bounces = 0;; bounces++) {
         meta->call.ino = shard_ino(meta->req.ino, meta->req.shard);
-        int result = meta->optional ? client_call_optional(client, &meta->call)
-                                    : client_call(client, &meta->call);
+        int result = call_shard(client, meta);
         if (result == -ERR_REVOKED && is_mutating(meta->type) && meta->call.attempts > 0 &&
             !PLANT(CLIENT_DONE_UNASKED))
             return ask_if_done(client, meta);
@@ -314,13 +325,27 @@ static may_yield int call(struct client *client, const struct client_cred *cred,
     return result;
 }
 
+/* Only calls of programs have credentials (X2 in dropped.c). */
+static may_yield int call_in_turn(struct client *client, const struct client_cred *cred,
+                                  struct meta_call *meta)
+{
+    struct client_change change;
+    if (!cred || !is_mutating(meta->type))
+        return call(client, cred, meta);
+    int result = client_change_begin(&change, client, meta->req.ino, meta->req.ino2);
+    if (result == 0)
+        result = call(client, cred, meta);
+    client_change_end(&change);
+    return result;
+}
+
 int meta_call_shard(struct client *client, const struct client_cred *cred, struct meta_call *meta)
 {
     meta->own_ino = meta->req.ino;
     show_cap(client, meta);
     int result = client_past_ask(client, meta, is_mutating(meta->type));
     if (result == 0)
-        result = call(client, cred, meta);
+        result = call_in_turn(client, cred, meta);
     client_past_answered(client, meta, meta->own_ino, result);
     return result;
 }

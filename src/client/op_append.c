@@ -44,10 +44,13 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
         return 0;
     struct client_inode *inode = client_inode_get(file->inode);
     struct held_write write;
+    struct client_change change;
     held_write_begins(inode, &write, inode->attr.size, UINT32_MAX);
     kept_wait_turn(inode);
     fiber_mutex_lock(&inode->append_lock);
-    int result = kept_appended() ? 1 : client_file_error(file);
+    int result = client_change_begin(&change, inode->client, inode->ino, 0);
+    if (result == 0)
+        result = kept_appended() ? 1 : client_file_error(file);
     if (result == 0)
         result = kept_written(inode); /* by an earlier process, perhaps */
     if (result == 0) {
@@ -55,6 +58,7 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
             result = append_inode(inode, data, more);
         while (result == -ERR_REVOKED || result == -ERR_TRUNCATED);
     }
+    client_change_end(&change);
     fiber_mutex_unlock(&inode->append_lock);
     held_write_ends(inode, &write);
     result = MIN(result, 0);

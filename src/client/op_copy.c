@@ -76,7 +76,7 @@ static may_yield int copy_pieces(void *context, const struct client_end *begun)
     const struct gather_width width = {"client-copy", COPY_OBJECTS};
     int result = gather_each(count, width, copy_piece, copy);
     copy->cut = result == -ERR_TRUNCATED;
-    if (result < 0)
+    if (result < 0 && result != -ERR_CANCELED) /* client_put_objects sees to that one */
         client_cut_strays(copy->to, copy->stop, result);
     return result;
 }
@@ -201,7 +201,10 @@ int client_copy(struct client_file *from, uint64_t from_offset, struct client_fi
         .offset = offset,
         .stop = offset + MIN(bytes, limit - offset),
     };
-    int result = client_must_append(to) ? -EPERM : client_file_error(to);
+    struct client_change change;
+    int result = client_change_begin(&change, to->client, copy.to->ino, 0);
+    if (result == 0)
+        result = client_must_append(to) ? -EPERM : client_file_error(to);
     if (result == 0)
         result = behind_settle(copy.from);
     int stopped = behind_stop(copy.to);
@@ -210,6 +213,7 @@ int client_copy(struct client_file *from, uint64_t from_offset, struct client_fi
     if (result == 0)
         result = copy_range(&copy);
     behind_go(copy.to);
+    client_change_end(&change);
     client_inode_put(copy.to);
     client_inode_put(copy.from);
     return result;

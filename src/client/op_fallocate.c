@@ -178,9 +178,12 @@ int client_fallocate(struct client_file *file, uint32_t mode, uint64_t offset, u
     if (offset > META_FILE_SIZE_MAX || bytes > META_FILE_SIZE_MAX - offset)
         return -EFBIG;
     struct client_inode *inode = client_inode_get(file->inode);
+    struct client_change change;
     int result = behind_stop(inode);
+    const int begun = client_change_begin(&change, inode->client, inode->ino, 0);
     if (result == 0)
-        result = change_room(inode, mode, offset, offset + bytes);
+        result = begun < 0 ? begun : change_room(inode, mode, offset, offset + bytes);
+    client_change_end(&change);
     behind_go(inode);
     client_inode_put(inode);
     return result;

@@ -118,7 +118,9 @@ static uint64_t digest_of(const struct client_locker *locker)
 static may_yield int send(struct client_locker *locker, struct meta_call *meta)
 {
     meta->kept = &locker->row->call;
+    locker->asker = client_patience_now();
     int result = meta_call_plain(locker->client, NULL, meta);
+    locker->asker = NULL;
     kept_locker_learn(locker->row);
     return MIN(result, 0);
 }
@@ -146,7 +148,9 @@ static may_yield void publish(struct client *client, uint64_t ino)
     if (!inode)
         return;
     client_inode_get(inode);
-    int result = client_inode_flush(inode);
+    int result = dropped_await(client, ino);
+    if (result == 0)
+        result = client_inode_flush(inode);
     client_inode_put(inode);
     if (result < 0)
         log_debug("client-lock", "ino=%llx error=%s effect=\"others may read old pages\"",
@@ -310,12 +314,18 @@ static void end(struct client_locker *locker)
     fiber_spawn("client-unlock", end_fiber, locker);
 }
 
+/* His program was killed, and the server may still give him the lock (X3 in dropped.c). */
+static bool is_asked_in_vain(const struct client_locker *locker)
+{
+    return locker->asker && locker->asker->dropped;
+}
+
 /* False: he has nothing to give back. */
 static bool end_begin(struct client_locker *locker)
 {
     if (locker->row->ending)
         return true;
-    if (locker_held(locker)->count == 0 && !locker->row->lost)
+    if (locker_held(locker)->count == 0 && !locker->row->lost && !is_asked_in_vain(locker))
         return false;
     end(locker);
     return true;

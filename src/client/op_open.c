@@ -156,8 +156,11 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
         meta.req.flags |= META_WANT_DATA;
     if (client->forget && (meta.req.flags & ACCESS & ~META_UNWRITTEN) == META_READS)
         meta.req.flags |= META_PAGES;
+    int result = dropped_await(client, ino);
+    if (result < 0)
+        return result;
     uint64_t asked_ns = env_now_ns();
-    int result = meta_call(client, cred, &meta);
+    result = meta_call(client, cred, &meta);
     const struct wire_attr *attr = &meta.rep.attr;
     if (result == 0 &&
         (!meta.rep.attr_valid || attr->ino != ino || meta.tail.bytes > META_INLINE_MAX))
@@ -211,7 +214,9 @@ static may_yield int release_rest(struct client_file *file, bool was_mixed)
 {
     struct client *client = file->client;
     struct client_inode *inode = file->inode;
+    struct client_patience *dropped = client_tidying_begins();
     int result = held_end(inode, was_mixed);
+    client_tidying_ends(dropped);
     await_calls(file);
     list_remove(&file->link);
     client->stats.open_files--;

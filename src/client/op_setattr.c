@@ -104,7 +104,7 @@ static may_yield int set_all(struct client *client, const struct client_cred *cr
     if (result == 0)
         result = client_inode_flush(inode); /* I7 */
     fiber_mutex_lock(&inode->meta_lock);
-    if (wanted.valid & (META_SET_MTIME | META_SET_MTIME_NOW))
+    if (result == 0 && (wanted.valid & (META_SET_MTIME | META_SET_MTIME_NOW)))
         inode->mtime_lazy.ns = 0; /* what the user says now counts */
     if (result == 0)
         result = setattr_locked(client, cred, ino, &wanted, &attr);
@@ -119,11 +119,15 @@ static may_yield int set_all(struct client *client, const struct client_cred *cr
 int client_setattr(struct client *client, const struct client_cred *cred, uint64_t ino,
                    const struct client_setattr *set, struct wire_attr *ret_attr)
 {
+    struct client_change change;
+    int result = client_change_begin(&change, client, ino, 0);
     known_change_begins(client, ino);
     if (set->valid & (META_SET_ATIME | META_SET_ATIME_NOW))
         client_access_forget(client, ino);
-    int result = set_all(client, cred, ino, set, ret_attr);
+    if (result == 0)
+        result = set_all(client, cred, ino, set, ret_attr);
     known_change_ends(client, ino);
+    client_change_end(&change);
     return result;
 }
 

@@ -44,9 +44,11 @@ int client_write_inline(struct client_inode *inode, uint64_t offset, struct slic
 void client_cut_strays(struct client_inode *inode, uint64_t stop, int error)
 {
     const bool answered = error != -EIO && error != -ERR_REVOKED;
+    struct client_patience *dropped = client_tidying_begins();
     if (answered && stop > inode->attr.size && client_inode_grow(inode, 0, NULL, META_STRAYS) < 0)
         log_warn("client-strays", "ino=%llx size=%llu effect=\"bytes may be left behind the end\"",
                  (unsigned long long)inode->ino, (unsigned long long)inode->attr.size);
+    client_tidying_ends(dropped);
 }
 
 int client_clear_gap(struct client_inode *inode)
@@ -163,8 +165,12 @@ int client_put_objects(struct client_inode *inode, const struct client_put *put,
 {
     const uint64_t size = inode->attr.size;
     const bool gap = put->offset > size || (put->sparse && put->stop > size);
-    const int result = gap ? client_clear_gap(inode) : 0;
-    return result < 0 ? result : put_and_tell(inode, put, end);
+    int result = gap ? client_clear_gap(inode) : 0;
+    if (result == 0)
+        result = put_and_tell(inode, put, end);
+    if (result == -ERR_CANCELED) /* X3 in dropped.c */
+        client_cut_strays(inode, put->stop, result);
+    return result;
 }
 
 static may_yield int write_objects(struct client_inode *inode, uint64_t offset,
@@ -285,10 +291,14 @@ static may_yield int write_file(struct client_file *file, uint64_t offset, struc
         return 0;
     struct client_inode *inode = client_inode_get(file->inode);
     struct held_write write;
+    struct client_change change;
     held_write_begins(inode, &write, offset, data.bytes);
-    int result = client_must_append(file) ? -EPERM : client_file_error(file);
+    int result = client_change_begin(&change, inode->client, inode->ino, 0);
+    if (result == 0)
+        result = client_must_append(file) ? -EPERM : client_file_error(file);
     if (result == 0)
         result = fn(inode, offset, data);
+    client_change_end(&change);
     held_write_ends(inode, &write);
     if (result == 0)
         inode->client->stats.write_bytes += data.bytes;

@@ -22,7 +22,13 @@ void client_patience_use(struct client_patience *patience);
 /* If calls have been waiting for the tier, the time since since_ns does not count: *deadline_ns and
  * this fiber's patience are extended by it. */
 void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns);
-/* The calls that use it end soon, with -EIO. */
+/* The calls that use it end soon, with -EIO or -ERR_CANCELED. One that has sent a change waits for
+ * its outcome (dropped.c). */
 void client_patience_drop(struct client *client, struct client_patience *patience);
+/* That of this fiber, or NULL. */
+struct client_patience *client_patience_now(void);
+/* Between these two, a fiber whose call was dropped waits as long as the options say. */
+struct client_patience *client_tidying_begins(void);
+void client_tidying_ends(struct client_patience *dropped);
 
 #endif

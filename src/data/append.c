@@ -43,6 +43,8 @@ int data_change_begin(struct data_service *service, const struct rpc_request *re
     if (result == 0)
         result = group_find_serving(service->host, MAP_GROUP_DATA, group_number,
                                     request->header->epoch, true, &change->group);
+    if (result == 0 && done == 0 && (body->flags & OBJ_ASK))
+        result = -ERR_CANCELED;
     if (result < 0 || done > 0) {
         data_lock_give(change->dg, &change->lock);
         return result < 0 ? result : 1;

@@ -20,7 +20,7 @@ struct ask {
     uint64_t at;
     uint32_t bytes;
     uint8_t fill; /* of a write */
-    bool retry;
+    uint32_t flags;
 };
 
 static void init(struct world *world)
@@ -37,7 +37,7 @@ static int send(struct world *world, uint32_t host, enum rpc_type type, const st
                                       .file.ino = INO,
                                       .offset = (uint32_t)ask->at,
                                       .bytes = ask->bytes,
-                                      .flags = ask->retry ? OBJ_RETRY : 0};
+                                      .flags = ask->flags};
     struct fake_reply *reply = mem_zalloc(sizeof *reply);
     uint8_t *bytes = mem_alloc(ask->bytes);
     memset(bytes, ask->fill, ask->bytes);
@@ -64,12 +64,16 @@ static void expect(struct world *world, uint64_t at, uint32_t count, uint8_t fil
 static void done_fiber(void *arg)
 {
     struct world *world = arg;
-    const struct ask first = {SESSION, 1, 100, 2 * BLOCK, 'a', false};
-    const struct ask over = {OTHER, 1, BLOCK, BLOCK, 'b', false};
+    const struct ask first = {SESSION, 1, 100, 2 * BLOCK, 'a', 0};
+    const struct ask over = {OTHER, 1, BLOCK, BLOCK, 'b', 0};
     struct ask again = first;
-    again.retry = true;
+    again.flags = OBJ_RETRY;
+    const struct ask if_done = {SESSION, 1, 100, 2 * BLOCK, 'a', OBJ_RETRY | OBJ_ASK};
     init(world);
+    REQUIRE(world, write(world, 0, &if_done) == -ERR_CANCELED);
+    model_check(world);
     REQUIRE(world, write(world, 0, &again) == 0); /* its first copy was lost on the way */
+    REQUIRE(world, write(world, 0, &if_done) == 0);
     REQUIRE(world, write(world, 0, &over) == 0);
     REQUIRE(world, write(world, 0, &again) == 0);
     expect(world, 100, 2 * BLOCK, 'a');
@@ -88,7 +92,7 @@ static void done_fiber(void *arg)
     model_check(world);
 
     /* the next one in the slot is another; the one before it has no business here any more */
-    const struct ask next = {SESSION, 2, 0, BLOCK, 'c', true};
+    const struct ask next = {SESSION, 2, 0, BLOCK, 'c', OBJ_RETRY};
     REQUIRE(world, write(world, 0, &next) == 0);
     REQUIRE(world, write(world, 0, &again) == -ERR_CANCELED);
     expect(world, 0, BLOCK, 'c');
@@ -131,9 +135,9 @@ static void underway_fiber(void *arg)
     init(world);
     struct data_group *dg = data_group_of(world->hosts[0].service, FAKE_GROUP);
     static struct copy copies[3];
-    copies[0] = (struct copy){world, {SESSION, 1, 0, BLOCK, 'a', false}, 1, false};
-    copies[1] = (struct copy){world, {OTHER, 1, 0, BLOCK, 'b', false}, 1, false};
-    copies[2] = (struct copy){world, {SESSION, 1, 0, BLOCK, 'a', true}, 1, false};
+    copies[0] = (struct copy){world, {SESSION, 1, 0, BLOCK, 'a', 0}, 1, false};
+    copies[1] = (struct copy){world, {OTHER, 1, 0, BLOCK, 'b', 0}, 1, false};
+    copies[2] = (struct copy){world, {SESSION, 1, 0, BLOCK, 'a', OBJ_RETRY}, 1, false};
     struct data_lock lock;
     data_lock_take(dg, &lock, INO, 0, 1);
     for (uint32_t i = 0; i < ARRAY_COUNT(copies); i++)
@@ -164,9 +168,9 @@ static void stale_fiber(void *arg)
     init(world);
     struct data_group *dg = data_group_of(world->hosts[0].service, FAKE_GROUP);
     static struct copy old;
-    const struct ask again = {SESSION, 1, 0, BLOCK, 'a', true};
-    const struct ask over = {OTHER, 1, 0, BLOCK, 'b', false};
-    old = (struct copy){world, {SESSION, 1, 0, BLOCK, 'a', false}, 1, false};
+    const struct ask again = {SESSION, 1, 0, BLOCK, 'a', OBJ_RETRY};
+    const struct ask over = {OTHER, 1, 0, BLOCK, 'b', 0};
+    old = (struct copy){world, {SESSION, 1, 0, BLOCK, 'a', 0}, 1, false};
     struct data_lock lock;
     data_lock_take(dg, &lock, INO, 0, 1);
     fiber_spawn("copy", copy_fiber, &old);
@@ -196,10 +200,10 @@ static void test_stale(void **state)
  * block, end, begin, and the one after done fails. What is done then is written again. */
 static void punch_after(struct world *world, uint64_t seq, uint32_t done)
 {
-    const struct ask base = {OTHER, 2 * seq, 0, 3 * BLOCK, 'x', false};
+    const struct ask base = {OTHER, 2 * seq, 0, 3 * BLOCK, 'x', 0};
     const struct ask over = {OTHER, 2 * seq + 1, done > 1 ? 0 : BLOCK, done > 1 ? 2 * BLOCK : BLOCK,
                              'b',   false};
-    struct ask punch = {SESSION, seq, 100, 2 * BLOCK, 0, false};
+    struct ask punch = {SESSION, seq, 100, 2 * BLOCK, 0, 0};
     REQUIRE(world, write(world, 0, &base) == 0);
     world->hosts[0].fails_in = done + 1;
     int result = send(world, 0, RPC_OBJ_PUNCH, &punch);
@@ -207,7 +211,7 @@ static void punch_after(struct world *world, uint64_t seq, uint32_t done)
     world->hosts[0].fails_in = 0;
     if (done > 0)
         REQUIRE(world, write(world, 0, &over) == 0);
-    punch.retry = true;
+    punch.flags = OBJ_RETRY;
     REQUIRE(world, send(world, 0, RPC_OBJ_PUNCH, &punch) == 0);
     expect(world, 0, 3 * BLOCK, 'x');
     expect(world, 100, 2 * BLOCK, 0);
@@ -220,9 +224,9 @@ static void punch_after(struct world *world, uint64_t seq, uint32_t done)
 static void punch_fiber(void *arg)
 {
     struct world *world = arg;
-    const struct ask over = {OTHER, 100, 0, 3 * BLOCK, 'b', false};
-    const struct ask hole = {OTHER, 50, 0, 3 * BLOCK, 0, false};
-    struct ask punch = {SESSION, 100, 100, 2 * BLOCK, 0, false};
+    const struct ask over = {OTHER, 100, 0, 3 * BLOCK, 'b', 0};
+    const struct ask hole = {OTHER, 50, 0, 3 * BLOCK, 0, 0};
+    struct ask punch = {SESSION, 100, 100, 2 * BLOCK, 0, 0};
     init(world);
     for (uint32_t done = 0; done <= 3; done++)
         punch_after(world, done + 1, done);
@@ -231,7 +235,7 @@ static void punch_fiber(void *arg)
     REQUIRE(world, send(world, 0, RPC_OBJ_PUNCH, &hole) == 0);
     REQUIRE(world, send(world, 0, RPC_OBJ_PUNCH, &punch) == 0);
     REQUIRE(world, write(world, 0, &over) == 0);
-    punch.retry = true;
+    punch.flags = OBJ_RETRY;
     REQUIRE(world, send(world, 0, RPC_OBJ_PUNCH, &punch) == 0);
     expect(world, 0, 3 * BLOCK, 'b');
     model_quiesce(world);
@@ -253,8 +257,8 @@ static void copy_after(struct world *world, uint64_t seq, uint32_t done)
 {
     const uint64_t source = OBJECT_BYTES + 100;
     const uint32_t bytes = DATA_IO_MAX + BLOCK;
-    const struct ask base = {OTHER, 2 * seq, 0, BLOCK, 'x', false};
-    const struct ask over = {OTHER, 2 * seq + 1, 0, BLOCK, 'b', false};
+    const struct ask base = {OTHER, 2 * seq, 0, BLOCK, 'x', 0};
+    const struct ask over = {OTHER, 2 * seq + 1, 0, BLOCK, 'b', 0};
     struct wire_obj_req body = {.session = SESSION,
                                 .slot = 3,
                                 .slot_seq = seq,
@@ -320,9 +324,9 @@ static uint32_t request_rows(struct world *world, uint32_t host, uint64_t sessio
 static void silent_fiber(void *arg)
 {
     struct world *world = arg;
-    const struct ask once = {SESSION, 1, 0, BLOCK, 'a', false};
-    struct ask last = {OTHER, 0, BLOCK, BLOCK, 'b', false};
-    const struct ask over = {SESSION, 2, BLOCK, BLOCK, 'c', false};
+    const struct ask once = {SESSION, 1, 0, BLOCK, 'a', 0};
+    struct ask last = {OTHER, 0, BLOCK, BLOCK, 'b', 0};
+    const struct ask over = {SESSION, 2, BLOCK, BLOCK, 'c', 0};
     init(world);
     REQUIRE(world, write(world, 0, &once) == 0);
     for (uint32_t i = 0; i < 8; i++) {
@@ -336,7 +340,7 @@ static void silent_fiber(void *arg)
         REQUIRE(world, request_rows(world, host, SESSION) == 0);
         REQUIRE(world, request_rows(world, host, OTHER) == 1);
     }
-    last.retry = true;
+    last.flags = OBJ_RETRY;
     REQUIRE(world, write(world, 0, &over) == 0);
     REQUIRE(world, write(world, 0, &last) == 0);
     expect(world, 0, BLOCK, 'a');
@@ -346,7 +350,7 @@ static void silent_fiber(void *arg)
 
     /* a row that changes while the record that names it is on its way stays */
     const struct disk_data_request old = {OTHER, 3, last.seq, DATA_PROGRESS_DONE};
-    const struct ask next = {OTHER, last.seq + 1, BLOCK, BLOCK, 'd', false};
+    const struct ask next = {OTHER, last.seq + 1, BLOCK, BLOCK, 'd', 0};
     REQUIRE(world, write(world, 0, &next) == 0);
     REQUIRE(world, data_append_rows(world->hosts[0].service, FAKE_GROUP, 0, DISK_DATA_FORGET,
                                     slice_of(&old, sizeof old), 1) == 0);

@@ -73,6 +73,7 @@ enum wire_obj_flags {
     OBJ_ROOM = 8,    /* OBJ_PUNCH, OBJ_MAP */
     OBJ_OLD = 16,    /* OBJ_COPY */
     OBJ_DIRECT = 32, /* OBJ_READ: the caller can read cells of packs himself */
+    OBJ_ASK = 64,    /* with OBJ_RETRY: what is not done yet is left undone: -ERR_CANCELED */
 };
 /* What the server that opened a file lets a session do with its bytes (data/cap.c). */
 enum wire_cap_rights { CAP_READS = 1, CAP_WRITES = 2 };

@@ -6,54 +6,19 @@ The writer's zeroes never replace that mount's bytes, however late they come (fr
 The writer waits for the last page, which a READ of the stopped daemon has locked. When the page is free, a real-time
 process has the writer's core. Meanwhile a third program brings the new size to the kernel, and stores into the page.
 """
-import contextlib
 import ctypes
 import mmap
 import os
-import signal
 import sys
 import tempfile
 import time
 
 import cluster
 from cluster import Cluster, check, run, wait_for
+from forks import await_sleep, end, start, state, stopped
 
 PAGE = mmap.PAGESIZE
 STALL_S = 0.15  # a busy machine may hide the fault, but cannot fail the test
-
-
-def start(work):
-    """The process that does the work."""
-    pid = os.fork()
-    if pid == 0:
-        try:
-            os._exit(0 if work() is not False else 2)
-        finally:
-            os._exit(1)
-    return pid
-
-
-def end(pid, what):
-    check(os.waitpid(pid, 0)[1] == 0, f"{what} has failed")
-
-
-def state(pid):
-    with open(f"/proc/{pid}/stat") as stat:
-        return stat.read().rsplit(")", 1)[1].split()[0]
-
-
-def await_sleep(pid):
-    wait_for(lambda: state(pid) in "DSZ", 30, "a program to wait for the mount", step=0.001)
-
-
-@contextlib.contextmanager
-def stopped(pid):
-    os.kill(pid, signal.SIGSTOP)
-    try:
-        wait_for(lambda: state(pid) == "T", 30, "the daemon to stop", step=0.001)
-        yield
-    finally:
-        os.kill(pid, signal.SIGCONT)
 
 
 def occupy(core, has_begun, written):

@@ -126,7 +126,7 @@ static void test_name(void)
     const struct fuse_request request = {.head.pid = (uint32_t)gettid()};
     char text[FUSE_CALLER_TEXT];
     assert_int_equal(prctl(PR_SET_NAME, "SigPnd:100"), 0); /* SIGKILL */
-    assert_int_equal(fuse_caller_wish(&request), FUSE_STAYS);
+    assert_int_equal(fuse_caller_wish(&request), FUSE_UNAWARE);
     assert_int_equal(prctl(PR_SET_NAME, "\nCapEff:123"), 0);
     assert_true(fuse_caller_status(&request, text));
     assert_int_not_equal(fuse_status_mask(text, "CapEff:"), 0x123);

@@ -146,19 +146,16 @@ void fuse_await_outrun(struct fuse_request *release, uint64_t fh)
 static may_yield bool interrupt_now(struct fuse_request *request, enum fuse_wish wish, bool late)
 {
     bool begun = list_empty(&request->waiting);
-    const struct fuse_row *row = fuse_row(request->head.opcode);
-    bool unsure = (begun || request->again) && row && row->kind != FUSE_ASKS; /* it may change */
+    bool unsure = (begun || request->again) && fuse_request_changes(request);
     if (request->replied)
         return true;
-    if (wish != FUSE_KILLED && (!late || (unsure && wish == FUSE_STAYS)))
+    if (wish != FUSE_KILLED && (!late || wish == FUSE_UNAWARE || (unsure && wish == FUSE_STAYS)))
         return false;
     client_patience_drop(request->front->client, &request->patience);
-    if (wish != FUSE_KILLED && unsure)
-        return true;                /* its own answer comes */
     list_remove(&request->waiting); /* nobody may begin it now */
     list_remove(&request->interrupted);
     note_outrun(request);
-    int result = fuse_reply_error(request, -EINTR);
+    int result = fuse_reply_error(request, unsure && wish != FUSE_KILLED ? -EIO : -EINTR);
     log_debug("fuse-interrupt", "opcode=%u reply=%d", request->head.opcode, result);
     if (!begun)
         request_free(request); /* else its fiber does; its own answer will go nowhere */

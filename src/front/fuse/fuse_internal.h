@@ -236,6 +236,8 @@ struct fuse_row {
     bool shows; /* stat(2) of its inode may say something else afterwards */
 };
 const struct fuse_row *fuse_row(uint32_t opcode); /* NULL: -ENOSYS */
+/* May it change anything? */
+bool fuse_request_changes(const struct fuse_request *request);
 
 /* ---- mounting (mount.c) ---------------------------------------------------------------------- */
 

@@ -253,7 +253,7 @@ int fuse_op_setattr(struct fuse_request *request)
     fuse_again_end(request);
     if (result == -ESTALE)
         result = set_remains(request, &set, &attr);
-    if (result < 0)
+    if (result < 0 || request->replied) /* W2 in patience.c */
         return result;
     const bool drops = (in.valid & FATTR_SIZE) && fuse_tail_after_cut(request, &attr);
     if (!(in.valid & FATTR_SIZE))

@@ -128,7 +128,7 @@ static may_yield int open_truncate(struct fuse_request *request, struct client_f
     if (open_flags & FUSE_OPEN_KILL_SUIDGID)
         set.valid |= CLIENT_KILL_PRIV;
     int result = client_setattr(request->front->client, &cred, client_file_ino(file), &set, &attr);
-    if (result == 0)
+    if (result == 0 && !request->replied)
         fuse_note_size(request->front, &attr);
     return result;
 }
@@ -234,7 +234,7 @@ static may_yield int reply_created(struct fuse_request *request, const struct fu
     /* The kernel would take the size (T1 in tail.c). Its second try looks the name up. */
     if (result == 0 && fuse_tail_withholds(request->front, &attr))
         result = -ESTALE;
-    if (result < 0) {
+    if (result < 0 || request->replied) {
         (void)client_release(file);
         return result;
     }
@@ -556,7 +556,7 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
         result = drop_capability(request, file);
     if (result >= 0 && is_sync(request, &in) && !PLANT(FUSE_DIRECT_VOLATILE))
         result = (in.flags & O_SYNC) == O_SYNC ? client_fsync(file) : client_fdatasync(file);
-    if (result >= 0) {
+    if (result >= 0 && !request->replied) {
         fuse_note_end(request->front, request->head.nodeid, in.offset + in.size);
         result = fuse_reply_written(request, in.size);
     } else if (result == -EPERM && (in.write_flags & FUSE_WRITE_CACHE)) {
@@ -654,7 +654,7 @@ static may_yield int make_hole(struct fuse_request *request, struct client_file 
     fuse_hole_begin(request, &hole, in->offset, end);
     if (result == 0)
         result = client_fallocate(file, in->mode, in->offset, in->length);
-    if (result == 0)
+    if (result == 0 && !request->replied)
         fuse_latch(request, hole.span.ino);
     if (result == 0 && client_file_is_mixed(file))
         fuse_hole_mend(request, &hole);
@@ -674,6 +674,8 @@ int fuse_op_fallocate(struct fuse_request *request)
         result = make_hole(request, file, &in);
     else
         result = client_fallocate(file, in.mode, in.offset, in.length);
+    if (request->replied) /* W2 in patience.c */
+        return result;
     if (result == 0)
         secure_tail(request, file, in.mode & FALLOC_FL_KEEP_SIZE ? 0 : in.offset + in.length);
     if (result == 0 && !(in.mode & FALLOC_FL_KEEP_SIZE))
@@ -701,6 +703,8 @@ static may_yield int copy_safely(struct fuse_request *request, struct client_fil
     if (client_file_is_mixed(to) && shares_pages(to, in->off_out, in->len))
         return -EOPNOTSUPP;
     const int copied = client_copy(from, in->off_in, to, in->off_out, in->len);
+    if (request->replied) /* W2 in patience.c */
+        return -ERR_CANCELED;
     if (copied <= 0 || !shares_pages(to, in->off_out, (uint64_t)copied))
         return copied;
     if (client_file_is_mixed(to))

@@ -12,12 +12,12 @@
  *
  *     request -> in vain? -> noted by thread and by inode -> next one within AFTER_NS: since then
  *     INTERRUPT -> its signals: killed? -> answered, and dropped
- *                               a signal that asks for the end? -> dropped, so it fails soon
+ *                               a signal that asks for the end? -> the same, later
  *
  * Invariants.
  * W1. However long others have waited, a request has LEAST_NS: servers may be back.
- * W2. What was dropped is not sent to a server again. Else an old write could come after the next
- *     program's.
+ * W2. A change that was dropped may have happened (client/dropped.c). The kernel has heard an
+ *     error, so it forgets what it knows of the inode once the outcome is known.
  * W3. Requests that are answered soon are not disturbed by signals (I5 in fuse.c).
  * W4. The reactor reads "stat" and "syscall" only of a thread that cannot be in the middle of an
  *     exec (aside.c). "status" takes no lock.
@@ -78,10 +78,28 @@ void fuse_patience_begin(struct fuse_request *request)
     client_patience_use(&request->patience);
 }
 
+/* W2 */
+static may_yield void forget_changed(struct fuse_request *request)
+{
+    struct fuse_copy_file_range_in copy;
+    struct fuse_drop drop;
+    const uint32_t opcode = request->head.opcode;
+    uint64_t ino = request->head.nodeid;
+    if (opcode == FUSE_COPY_FILE_RANGE && request->head.len >= sizeof request->head + sizeof copy) {
+        memcpy(&copy, request->buf->data + sizeof request->head, sizeof copy);
+        ino = copy.nodeid_out;
+    }
+    fuse_drop_begins(request->front, &drop, ino);
+    fuse_forget_pages(request, ino, 0, 0);
+    fuse_drop_ends(request->front, &drop);
+}
+
 void fuse_patience_end(struct fuse_request *request)
 {
     struct fuse_front *front = request->front;
     client_patience_use(NULL);
+    if (request->patience.dropped && fuse_request_changes(request))
+        forget_changed(request);
     if (!request->patience.in_vain)
         return;
     uint64_t thread = request->head.pid, inode = request->head.nodeid, now_ns = env_now_ns();
@@ -149,6 +167,8 @@ enum fuse_wish fuse_caller_wish(const struct fuse_request *request)
 {
     char text[FUSE_CALLER_TEXT];
     const uint64_t end = bit(SIGINT) | bit(SIGTERM) | bit(SIGHUP) | bit(SIGQUIT);
+    const uint64_t quiet = bit(SIGSTOP) | bit(SIGTSTP) | bit(SIGTTIN) | bit(SIGTTOU) |
+                           bit(SIGCONT) | bit(SIGCHLD) | bit(SIGURG) | bit(SIGWINCH);
     if (!fuse_caller_status(request, text))
         return FUSE_STAYS;
     uint64_t own = fuse_status_mask(text, "SigPnd:");
@@ -156,6 +176,9 @@ enum fuse_wish fuse_caller_wish(const struct fuse_request *request)
         return FUSE_KILLED;
     uint64_t seen = (own | fuse_status_mask(text, "ShdPnd:")) & ~fuse_status_mask(text, "SigBlk:") &
                     ~fuse_status_mask(text, "SigIgn:");
+    seen &= ~quiet | fuse_status_mask(text, "SigCgt:");
+    if (seen == 0)
+        return FUSE_UNAWARE;
     return seen & end ? FUSE_WANTS_END : FUSE_STAYS;
 }
 

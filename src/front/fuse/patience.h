@@ -6,11 +6,12 @@
 
 /* Around the work on a request, in its fiber. */
 void fuse_patience_begin(struct fuse_request *request);
-void fuse_patience_end(struct fuse_request *request);
+may_yield void fuse_patience_end(struct fuse_request *request);
 /* The request does not wait much longer. */
 void fuse_patience_ends(struct fuse_request *request);
 /* What the signals of the calling thread say. */
 enum fuse_wish {
+    FUSE_UNAWARE, /* it will see no signal: it is to be stopped, frozen or traced */
     FUSE_STAYS,
     FUSE_WANTS_END, /* it will see a signal by which people end programs */
     FUSE_KILLED,    /* it does not run again */

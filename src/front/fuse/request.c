@@ -4,6 +4,7 @@
 #include "front/fuse/patience.h"
 #include "front/fuse/root.h"
 
+#include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -103,6 +104,15 @@ const struct fuse_row *fuse_row(uint32_t opcode)
     if (opcode > FUSE_OPCODE_MAX || !rows[opcode].serve)
         return NULL;
     return &rows[opcode];
+}
+
+bool fuse_request_changes(const struct fuse_request *request)
+{
+    const struct fuse_row *row = fuse_row(request->head.opcode);
+    struct fuse_open_in in = {0};
+    if (request->head.opcode == FUSE_OPEN && request->head.len >= sizeof request->head + sizeof in)
+        memcpy(&in, request->buf->data + sizeof request->head, sizeof in);
+    return row && (row->kind != FUSE_ASKS || (in.flags & O_TRUNC));
 }
 
 int fuse_request_begin(struct fuse_request *request, struct buf *buf, uint32_t count)
