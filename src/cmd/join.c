@@ -174,7 +174,7 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
         report.why = "no map leader answers at these addresses";
         report.fix = "is the cluster up? claudefs status --cluster ADDR; then try again";
     } else if (result == -EACCES) {
-        report.why = "the token is too old, or of another cluster";
+        report.why = "the token is too old, or of another cluster, or older than a key revoke";
         report.fix = "make a new token: claudefs node add";
     } else if (result == -ERR_WRONG_VERSION) {
         report.why = "the cluster, or what is on the disk, is of another version of ClaudeFS";

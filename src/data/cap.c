@@ -17,7 +17,8 @@
  * B2. It does not end before its session does. So it is with open files: who has one open goes on
  *     after a chmod. What else stops a client (his key is taken back, he is fenced) closes his
  *     connections, or refuses what he sends. With another key he can go on with the session, but
- *     only as far as that key sees the volume and may write.
+ *     only as far as that key sees the volume and may write, and only if it makes him the same
+ *     users (map_rights_holder). So a mount can change its key, and a weaker key gains nothing.
  *
  * B3. Where the objects of a copied file are (struct file_place), is signed, too. So no client can
  *     leave data where nobody looks for them. All clients get that with the attributes, because it

@@ -125,7 +125,9 @@ static bool has_right(const struct data_service *service, const struct rpc_reque
                       const struct file_id *file, const struct wire_cap *cap, uint32_t right)
 {
     const struct wire_obj_req *body = request->body;
-    return cap_allows(&service->secret, body->session, file, cap, right) &&
+    const struct map_rights *rights = map_view_rights(view_of(service), &request->caller);
+    return cap_allows(&service->secret, map_rights_holder(rights, body->session), file, cap,
+                      right) &&
            !is_hidden(service, request, file->volume);
 }
 

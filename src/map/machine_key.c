@@ -9,6 +9,7 @@
  * K4. If there is no room for a new key, the map forgets the oldest key for mounting that was taken
  *     back. By K3 that one is still refused. Keys of other roles are never forgotten: they count
  *     unless the map says otherwise.
+ * K5. The invitation for another site ends with each key that may have made it.
  *
  * Logs may have commands from before K3, without MAP_KEY_IN_ORDER. They do what they did then. */
 #include "base/errors.h"
@@ -124,13 +125,18 @@ int machine_key_revoke(const struct map_view *view, const struct map_key *key,
         return -EINVAL;
     if (known && known->revoked)
         return -ERR_CAS_FAILED;
+    if (!known && view->header->key_count == MAP_KEYS_MAX)
+        return -ERR_CAS_FAILED;
     if (known) {
         map_draft_copy(ret_draft, view);
         ret_draft->keys[known - view->keys].revoked = 1;
-        return 0;
+    } else {
+        *insert(view, key->number, ret_draft) =
+            (struct map_key){.number = key->number, .revoked = 1};
     }
-    if (view->header->key_count == MAP_KEYS_MAX)
-        return -ERR_CAS_FAILED;
-    *insert(view, key->number, ret_draft) = (struct map_key){.number = key->number, .revoked = 1};
+    if ((!known || known->role != KEY_MOUNT) && view->site->settings.invited_ns != 0) { /* K5 */
+        ret_draft->site->settings.invited_ns = 0;
+        ret_draft->site->settings.version = view->header->version + 1;
+    }
     return 0;
 }

@@ -270,8 +270,8 @@ may_yield must_check int map_server_start(struct rpc *rpc, struct store *store,
                                           const struct map_server_options *options,
                                           struct map_server **ret_server);
 /* The secret of the invitation with that number. It is good in the minute of that time, and in the
- * ten before and after. */
-uint64_t map_invitation(const char *authority, uint64_t number, uint64_t wall_ns);
+ * ten before and after. revoked: so many keys that are not for mounting. */
+uint64_t map_invitation(const char *authority, uint64_t number, uint32_t revoked, uint64_t wall_ns);
 /* Has a member of the map group ever used this store? */
 may_yield must_check bool map_server_is_stored(struct store *store);
 /* Say whether the newest map names this node as a member (any state but MAP_VOTER_NONE). A member

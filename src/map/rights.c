@@ -31,6 +31,7 @@
  * says (data/cap.c). */
 #include "base/assert.h"
 #include "base/errors.h"
+#include "base/hash.h"
 #include "base/plant.h"
 #include "map/rights.h"
 
@@ -89,6 +90,15 @@ const struct map_rights *map_view_rights(const struct map_view *view,
 bool map_rights_renumber(const struct map_rights *rights)
 {
     return rights->squash != MAP_SQUASH_NONE || rights->ids[0].kinds != 0;
+}
+
+uint64_t map_rights_holder(const struct map_rights *rights, uint64_t session)
+{
+    if (!map_rights_renumber(rights))
+        return session;
+    struct map_rights users = *rights;
+    users.ends_ns = users.volume = users.read_only = 0;
+    return session ^ hash_bytes(&users, sizeof users, 0);
 }
 
 /* from and to: where a range begins, as counted on either side. */

@@ -45,6 +45,8 @@ static inline bool map_rights_see(const struct map_rights *rights, const struct 
 
 /* Is he somebody else here than on his own machine? Then what was checked there does not count. */
 bool map_rights_renumber(const struct map_rights *rights);
+/* Whom a capability names: the session, with the users that it may be (B2 in data/cap.c). */
+uint64_t map_rights_holder(const struct map_rights *rights, uint64_t session);
 enum { MAP_ID_NONE = UINT32_MAX, MAP_ID_OVERFLOW = 65534 };
 /* Who somebody is in the cluster, by his number in the mount. MAP_ID_NONE: nobody there. */
 uint32_t map_rights_id_in(const struct map_rights *rights, enum map_id_kind kind, uint32_t id);

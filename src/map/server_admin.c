@@ -20,7 +20,9 @@
  *     prove that session (net/rpc_hello.c), so only he may ask again, also at another leader.
  * J3. A node may leave the map, or come again with another invitation. So each member of the map
  *     group also remembers the last ones that it has seen, as long as its process lives.
- * J4. The leader proposes one node at a time, so each request sees those before it. */
+ * J4. The leader proposes one node at a time, so each request sees those before it.
+ * J5. All invitations end when the key of an administrator or a server is revoked. It may have made
+ *     them. The map never forgets such a key, so their count is a part of the secret. */
 
 enum {
     INVITED_MINUTES = 10,
@@ -46,9 +48,19 @@ static uint64_t secret_of(const char *authority, const char *purpose, uint64_t n
 }
 
 /* It stands in no map. */
-uint64_t map_invitation(const char *authority, uint64_t number, uint64_t wall_ns)
+uint64_t map_invitation(const char *authority, uint64_t number, uint32_t revoked, uint64_t wall_ns)
 {
-    return secret_of(authority, "invitation", number, wall_ns / MINUTE_NS);
+    return secret_of(authority, "invitation", number,
+                     (uint64_t)revoked << 32 | wall_ns / MINUTE_NS);
+}
+
+/* J5 */
+static uint32_t count_revoked(const struct map_view *view)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < view->header->key_count; i++)
+        count += view->keys[i].revoked && view->keys[i].role != KEY_MOUNT;
+    return count;
 }
 
 /* The clock of a leader may be wrong. */
@@ -61,10 +73,11 @@ static uint64_t cluster_wall_ns(struct map_server *server)
 static bool is_invited(struct map_server *server, uint64_t number, uint64_t secret)
 {
     const char *authority = server->options.authority;
+    const uint32_t revoked = count_revoked(server->view);
     uint64_t now_ns = cluster_wall_ns(server);
     const uint64_t first_ns = now_ns - INVITED_MINUTES * MINUTE_NS;
     for (uint32_t i = 0; i <= 2 * INVITED_MINUTES; i++) { /* its maker's clock may be ahead */
-        if (secret == map_invitation(authority, number, first_ns + i * MINUTE_NS))
+        if (secret == map_invitation(authority, number, revoked, first_ns + i * MINUTE_NS))
             return true;
     }
     return false;
@@ -77,7 +90,8 @@ static void handle_node_invite(void *service, struct rpc_request *request)
     struct wire_node_invite_rep reply = {.number = env_entropy_u64() | 1};
     int result = server_leads(server) && server->view ? 0 : -ERR_NOT_LEADER;
     if (result == 0) {
-        reply.secret = map_invitation(authority, reply.number, cluster_wall_ns(server));
+        reply.secret = map_invitation(authority, reply.number, count_revoked(server->view),
+                                      cluster_wall_ns(server));
         result = key_print(authority, reply.print);
     }
     rpc_reply(request, result, &reply, slice_of(NULL, 0), (struct buf_slice){0});

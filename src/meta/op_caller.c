@@ -40,8 +40,9 @@ int op_check_use(const struct meta_op *op, uint64_t ino, const struct disk_inode
     const struct wire_cap *cap = &op->req->cap;
     if (!map_rights_renumber(&op->rights))
         return 0;
+    const uint64_t holder = map_rights_holder(&op->rights, op->req->session);
     return cap->snapshot == op->req->snapshot &&
-                   cap_allows(&op->service->secret, op->req->session, &file, cap, right)
+                   cap_allows(&op->service->secret, holder, &file, cap, right)
                ? 0
                : -EACCES;
 }

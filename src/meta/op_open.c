@@ -2,6 +2,7 @@
 #include <sys/stat.h>
 
 #include "data/cap.h"
+#include "map/rights.h"
 #include "meta/clone.h"
 #include "meta/op.h"
 #include "meta/open.h"
@@ -72,8 +73,9 @@ static bool is_open(const struct meta_op *op, const struct disk_inode *row)
     const struct wire_meta_req *req = op->req;
     const struct file_id file = {.ino = req->ino, .volume = row->volume};
     const uint32_t rights = rights_of(req->flags) | (req->flags & META_WANT_DATA ? CAP_READS : 0);
+    const uint64_t holder = map_rights_holder(&op->rights, op->req->session);
     return (req->flags & META_IS_OPEN) && req->cap.mac != 0 && req->cap.snapshot == req->snapshot &&
-           cap_allows(&op->service->secret, req->session, &file, &req->cap, rights);
+           cap_allows(&op->service->secret, holder, &file, &req->cap, rights);
 }
 
 struct wire_cap op_sign(const struct meta_op *op, uint64_t ino, const struct disk_inode *row,
@@ -83,7 +85,7 @@ struct wire_cap op_sign(const struct meta_op *op, uint64_t ino, const struct dis
     struct wire_cap cap = {.rights = rights, .snapshot = op->req->snapshot};
     if (!op->applies && op_check_fixed(row, ATTR_IMMUTABLE) < 0) /* the other site has judged */
         cap.rights &= ~(uint32_t)CAP_WRITES;
-    cap_sign(&op->service->secret, op->req->session, file, &cap);
+    cap_sign(&op->service->secret, map_rights_holder(&op->rights, op->req->session), file, &cap);
     return cap;
 }
 

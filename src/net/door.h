@@ -22,7 +22,7 @@ struct rpc_conn *rpc_door_enter(struct rpc_conn *rconn);
 /* Its HELLO was taken, and its key counts. */
 void rpc_door_proved(struct rpc_conn *rconn);
 /* True if there is no room for another client. */
-bool rpc_door_full(const struct rpc *rpc);
+bool rpc_door_full(const struct rpc *rpc, enum key_role role);
 int rpc_door_room(struct conn *conn, void *context, const struct wire_header *header);
 void rpc_door_sent(struct conn *conn, void *context);
 /* May the request begin now? Otherwise it waits here, and begins later. */

@@ -478,8 +478,11 @@ enum { CLIENTS_MAX = MEMORY / (64 << 10), PLACES = CLIENTS_MAX + CLIENTS_MAX / 4
 
 static void greet(const struct test_peer *guest)
 {
+    const struct wire_hello_req hello = {
+        .body.fixed_bytes = sizeof hello, .session = rpc_session_of(9), .secret = 9};
     uint8_t data[256];
-    assert_true(test_peer_write(guest, data, (int)put_hello(data, 0)) > 0);
+    assert_true(test_peer_write(guest, data, (int)put(data, RPC_HELLO, &hello, sizeof hello, 0)) >
+                0);
     assert_true(test_peer_read(guest, data, sizeof data) > 0);
 }
 
@@ -502,6 +505,7 @@ static void idlers(void *arg)
     refuses = true;
     test_peer_connect(&refused, &world->addr);
     greet(&refused);
+    assert_false(rpc_has_session(world->server, rpc_session_of(9))); /* they keep no locks */
     rpc_set_limits(world->server, &(struct rpc_limits){.memory_bytes = MEMORY, .stall_ns = STALL});
     timer_arm(&world->server->sweep, env_now_ns());
     assert_true(strangers_leave(world));
@@ -553,6 +557,25 @@ static void squatters(void *arg)
     }
 }
 TEST_OF(squatters)
+
+/* Mounts take all places that they can get. An administrator still has one. */
+static void mounts_crowd(void *arg)
+{
+    struct world *world = arg;
+    static struct test_peer mounts[CLIENTS_MAX];
+    uint32_t count = 0;
+    be_patient(world);
+    for (; !rpc_door_full(world->server, KEY_MOUNT); count++) {
+        assert_true(count < CLIENTS_MAX);
+        test_peer_connect(&mounts[count], &world->addr);
+        greet(&mounts[count]);
+    }
+    assert_false(rpc_door_full(world->server, KEY_ADMIN));
+    assert_int_equal(ping(world), 0);
+    while (count > 0)
+        test_peer_close(&mounts[--count]);
+}
+TEST_OF(mounts_crowd)
 
 /* ---- turns ---------------------------------------------------------------------------------- */
 
@@ -691,7 +714,7 @@ int main(void)
         cmocka_unit_test(test_refused_floods), cmocka_unit_test(test_client_floods),
         cmocka_unit_test(test_relayed_floods), cmocka_unit_test(test_revoked_meanwhile),
         cmocka_unit_test(test_idlers),         cmocka_unit_test(test_stranger_is_brief),
-        cmocka_unit_test(test_squatters),
+        cmocka_unit_test(test_squatters),      cmocka_unit_test(test_mounts_crowd),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

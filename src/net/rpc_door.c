@@ -38,6 +38,7 @@
  * D9. A connection made to us is *unproved* until it has said HELLO with a key that counts. It
  *     takes no client's place, and the oldest of them gives way to a new connection. It is closed
  *     after stall_ns, but not while a request of it is served. A stranger sends no large message.
+ * D10. Keys for mounting leave 1 / ADMIN_SHARE of the places, so that they can be revoked.
  *
  * Not here. How a connection is paused: env/. The limit of descriptors: env/linux/. */
 #include "net/rpc_internal.h"
@@ -50,7 +51,8 @@
 
 enum {
     MEMORY_MIN = 2 * (WIRE_BODY_MAX + WIRE_PAYLOAD_MAX), /* the largest message fits in half */
-    CONN_SHARE = 4,         /* one connection has this part of what clients have */
+    CONN_SHARE = 4, /* one connection has this part of what clients have */
+    ADMIN_SHARE = 16,
     CONN_BYTES = 64 << 10,  /* what an idle connection takes */
     PACE_BYTES = 64 << 10,  /* who moves as much in stall_ns is slow, not gone */
     SWEEPS = 15,            /* in stall_ns */
@@ -125,9 +127,10 @@ void rpc_door_proved(struct rpc_conn *rconn)
     unproved_remove(rconn);
 }
 
-bool rpc_door_full(const struct rpc *rpc)
+bool rpc_door_full(const struct rpc *rpc, enum key_role role)
 {
-    return rpc->accepted - rpc->unproved_count >= clients_max(rpc);
+    const uint64_t kept = role == KEY_MOUNT ? clients_max(rpc) / ADMIN_SHARE : 0; /* D10 */
+    return rpc->accepted - rpc->unproved_count >= clients_max(rpc) - kept;
 }
 
 /* ---- memory --------------------------------------------------------------------------------- */

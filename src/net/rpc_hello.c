@@ -12,7 +12,8 @@
  *
  * The side that makes a connection says HELLO, as a node or as a client with a session. The other
  * end answers with its own identity. The connections of one caller are gathered in a session. A
- * newer one ends the older ones (I6), and requests to a client go over the newest.
+ * newer one ends the older ones (I6), and requests to a client go over the newest. A connection
+ * without a key that counts is not among them. Else who has lost his key could keep his locks.
  *
  * A *lane* is a connection from another reactor of a client. It reads file data in the name of the
  * session, and may do nothing else in that name. It is not among the session's connections: it ends
@@ -254,11 +255,10 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
     rconn->peer_node = hello.node;
     rconn->peer_incarnation = hello.incarnation;
     rconn->peer_level = MAX(hello.level, (uint32_t)FORMAT_LEVEL_FIRST);
+    rconn->session_id = hello.session;
     rconn->lane_of = hello.lane_of;
-    if (!hello.node && rpc_door_full(rpc))
+    if (!hello.node && rpc_door_full(rpc, rconn->caller.role))
         return -ERR_BUSY;
-    if (!session_join(rconn, &hello))
-        return -ERR_CONN_LOST;
     if (rconn->peer_level < (hello.node ? rpc->levels.cluster : (uint32_t)FORMAT_LEVEL_OLDEST))
         rconn->refusal = -ERR_WRONG_VERSION; /* V5 in map/level.c */
     if (is_known(&hello.cluster) && is_known(ours) &&
@@ -267,9 +267,12 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
     int refused = admit_conn(rconn);
     if (refused < 0)
         rconn->refusal = refused;
+    const bool has_key = !rconn->refusal && rconn->caller.role != KEY_STRANGER;
+    if (has_key && !session_join(rconn, &hello))
+        return -ERR_CONN_LOST;
     if (rconn->refusal)
         rpc_tell(rconn, RPC_HELLO, rconn->refusal, NULL);
-    else if (rconn->caller.role != KEY_STRANGER)
+    else if (has_key)
         rpc_door_proved(rconn);
     struct wire_hello_rep reply = {
         .cluster = *ours,

@@ -77,8 +77,9 @@ struct rpc_conn {
     struct rpc_peer *peer;       /* we made it, to call this one; NULL: it was made to us */
     struct rpc_session *session; /* of the caller that made it to us, after its HELLO */
     struct list session_link;
-    uint64_t lane_of;  /* the session for which it reads, without being one of its connections */
-    struct list calls; /* not answered yet. During a jam, the last ones keep their requests */
+    uint64_t session_id; /* as proved, also by a stranger */
+    uint64_t lane_of;    /* the session for which it reads, without being one of its connections */
+    struct list calls;   /* not answered yet. During a jam, the last ones keep their requests */
     uint32_t refs;
     bool greeted;             /* HELLO, or the answer to ours, has come */
     struct rpc_caller caller; /* for whom it speaks; known with the first message */

@@ -230,9 +230,9 @@ void rpc_serve(struct rpc_conn *rconn, struct msg *msg, uint32_t held_bytes)
     request->peer_node = rconn->peer_node;
     request->peer_level = rconn->peer_level;
     request->peer_incarnation = rconn->peer_incarnation;
-    request->peer_session = rconn->session   ? rconn->session->id
-                            : row->file_data ? rconn->lane_of
-                                             : 0;
+    request->peer_session = rconn->session_id ? rconn->session_id
+                            : row->file_data  ? rconn->lane_of
+                                              : 0;
     request->peer_addr = rconn->peer_addr;
     request->caller = rconn->caller;
     request->msg = msg;

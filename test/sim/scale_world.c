@@ -287,7 +287,7 @@ static void join_main(void *arg)
     struct net_addr leader;
     char text[40];
     uint32_t leads = 0;
-    struct wire_node_add_req body = {.secret = map_invitation(SIM_AUTHORITY, 99, env_wall_ns())};
+    struct wire_node_add_req body = {.secret = map_invitation(SIM_AUTHORITY, 99, 0, env_wall_ns())};
     body.node.invitation = 99;
     scale_addr(node->id, &own, text);
     memcpy(body.node.ip, own.ip, sizeof own.ip);

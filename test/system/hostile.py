@@ -157,6 +157,13 @@ def another_key(demo, addresses, keys):
     outside.cap = cap
     status = outside.data("OBJ_READ", at, ino, 0, 0, 4096, volume)
     check(status == -errno.EACCES, f"a capability under a key for another volume: {status}")
+    for name, limits, wanted in (("weaker", ["--squash", "all"], -errno.EACCES), ("successor", [], 0)):
+        key = os.path.join(demo.scratch, f"{name}.key")
+        demo.claudefs("key", "add", name, key, "--volume", "/inside", *limits)
+        second = Caller(inside.address, key, secret=83)
+        second.cap = cap
+        cluster.wait_for(lambda: second.data("OBJ_READ", at, ino, 0, 0, 4096, volume) == wanted, 30,
+                         f"the answer {wanted} to a capability under the key {name}")
 
 
 def many_names(demo, addresses):

@@ -167,6 +167,18 @@ def check_limits(demo):
         check(text in listed or os.getuid() != 0, f"key ls shows {text}: {listed}")
 
 
+def tokens_end(demo):
+    """An administrator whose key is revoked has nothing of the tokens that he has made."""
+    node, site = (next(word for word in demo.claudefs(*order).split() if word.startswith("cfs"))
+                  for order in (("node", "add"), ("site", "invite")))
+    demo.claudefs("key", "revoke", "helper")
+    other = Cluster(nodes=1, copies=1, size="1G", mount=False)
+    for argv in ([cluster.CLAUDEFSD, "--disk", f"{other.dir}/late.disk", "--size", "1G", "--join", node],
+                 [CLAUDEFS, "site", "join", site, "--dir", other.dir]):
+        done = subprocess.run(argv, capture_output=True, text=True, timeout=60)
+        check(done.returncode != 0 and "key revoke" in done.stderr, f"an old token: {done.stderr}")
+
+
 def test():
     demo = Cluster(size="1G")
     address = demo.status()["nodes"][0]["addr"]
@@ -210,6 +222,7 @@ def test():
         check(file.read() == "hello", "the others work on, and nothing has changed")
     check_audit(demo)
     check_limits(demo)
+    tokens_end(demo)
 
 
 cluster.main(test)
