@@ -14,7 +14,8 @@
  * Limit: Linux allows a process 65530 areas of memory (vm.max_map_count), and a guard page by
  * mprotect takes two. A server with 16 reactors starts more fibers than that allows. So only
  * PROTECTED_MAX stacks of a process get such a page. The others merge into one area with their
- * neighbours. They have a guard since Linux 6.13, and only spare room before.
+ * neighbours. They have a guard since Linux 6.13, and only spare room before. Unmapping such a
+ * stack would split the area. So it only gives its pages back, and its place is *vacant*.
  *
  * Fibers are resumed only by the scheduler (fiber_run), which runs on the stack that called
  * reactor_turn, and a fiber only ever switches back to the scheduler.
@@ -26,6 +27,7 @@
  *
  * Crash: reactor_drop forgets fibers without unwinding them (the simulator's node crash). */
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 
@@ -72,30 +74,67 @@ static bool guard(void *mapping)
     return false;
 }
 
-static struct fiber *fiber_map(uint32_t colour)
+static struct fiber *fiber_map(struct reactor *reactor)
 {
-    char *mapping = mmap(NULL, MAPPING_BYTES, PROT_READ | PROT_WRITE,
-                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK, -1, 0);
+    const uint32_t colour = reactor->colour++ % COLOURS;
+    const bool is_new = reactor->vacant_count == 0;
+    char *mapping = !is_new ? reactor->vacant[--reactor->vacant_count]
+                            : mmap(NULL, MAPPING_BYTES, PROT_READ | PROT_WRITE,
+                                   MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK, -1, 0);
     assert(mapping != MAP_FAILED);
     size_t top = MAPPING_BYTES - round_up(sizeof(struct fiber), 64) - colour * COLOUR_BYTES;
     struct fiber *fiber = (struct fiber *)(void *)(mapping + top);
     assert((uintptr_t)fiber % 64 == 0);
     fiber->mapping = mapping;
-    fiber->protected = guard(mapping);
+    fiber->protected = is_new && guard(mapping);
     return fiber;
 }
 
-void fiber_unmap(struct fiber *fiber)
+static void unmap(void *mapping)
+{
+    const int unmapped = munmap(mapping, MAPPING_BYTES);
+    assert(unmapped == 0);
+}
+
+static void fiber_free(struct reactor *reactor, struct fiber *fiber)
 {
 #if WITH_ASAN
     /* Poison outlives the mapping, and any later one may get these addresses. */
     __asan_unpoison_memory_region((uint8_t *)fiber->mapping + GUARD_BYTES,
                                   MAPPING_BYTES - GUARD_BYTES);
 #endif
-    if (fiber->protected)
+    if (fiber->protected) {
         atomic_fetch_sub(&protected_count, 1);
-    int unmapped = munmap(fiber->mapping, MAPPING_BYTES);
-    assert(unmapped == 0);
+        unmap(fiber->mapping);
+        return;
+    }
+    if (reactor->vacant_count % POOL_MAX == 0) {
+        struct mem_heap *heap = mem_heap_set(NULL); /* it outlasts a simulated crash */
+        reactor->vacant =
+            mem_realloc(reactor->vacant, (reactor->vacant_count + POOL_MAX) * sizeof(void *));
+        mem_heap_set(heap);
+    }
+    reactor->vacant[reactor->vacant_count++] = fiber->mapping;
+    (void)madvise(fiber->mapping, MAPPING_BYTES, MADV_DONTNEED); /* the guard stays */
+}
+
+static int by_address(const void *a, const void *b)
+{
+    return (uintptr_t) * (void *const *)a < (uintptr_t) * (void *const *)b ? -1 : 1;
+}
+
+void fiber_pool_fini(struct reactor *reactor)
+{
+    struct list *link;
+    while ((link = list_pop_front(&reactor->pool)) != NULL)
+        fiber_free(reactor, list_entry(link, struct fiber, link));
+    reactor->pool_count = 0;
+    if (reactor->vacant)
+        qsort(reactor->vacant, reactor->vacant_count, sizeof(void *), by_address);
+    while (reactor->vacant_count > 0)
+        unmap(reactor->vacant[--reactor->vacant_count]);
+    mem_free(reactor->vacant);
+    reactor->vacant = NULL;
 }
 
 /* The first switch to a fiber pops one frame of zeroes and default control words. */
@@ -127,7 +166,7 @@ struct fiber *fiber_take(struct reactor *reactor)
         fiber = list_entry(pooled, struct fiber, link);
         reactor->pool_count--;
     } else {
-        fiber = fiber_map(reactor->colour++ % COLOURS);
+        fiber = fiber_map(reactor);
         list_init(&fiber->link);
     }
 #if WITH_ASAN
@@ -151,7 +190,7 @@ void fiber_give(struct reactor *reactor, struct fiber *fiber)
     list_remove(&fiber->all_link);
     reactor->fiber_count--;
     if (reactor->pool_count >= POOL_MAX) {
-        fiber_unmap(fiber);
+        fiber_free(reactor, fiber);
         return;
     }
     list_push_front(&reactor->pool, &fiber->link);

@@ -92,10 +92,7 @@ void reactor_drop(struct reactor *reactor)
 void reactor_fini(struct reactor *reactor)
 {
     assert(reactor->fiber_count == 0 && !reactor->running);
-    struct list *link;
-    while ((link = list_pop_front(&reactor->pool)) != NULL)
-        fiber_unmap(list_entry(link, struct fiber, link));
-    reactor->pool_count = 0;
+    fiber_pool_fini(reactor);
     mem_free(reactor->timers);
     reactor->timers = NULL;
 }

@@ -64,6 +64,8 @@ struct reactor {
     struct list pool;   /* stacks to use again */
     struct net_key *named_keys;
     uint32_t pool_count;
+    uint32_t vacant_count;
+    void **vacant; /* mappings for stacks, without pages */
     uint32_t fiber_count;
     uint32_t colour; /* next stack colour */
     uint32_t no_yield_depth;
@@ -166,7 +168,7 @@ struct fiber *fiber_running(void);
 /* fiber.c */
 struct fiber *fiber_take(struct reactor *reactor);
 void fiber_give(struct reactor *reactor, struct fiber *fiber);
-void fiber_unmap(struct fiber *fiber);
+void fiber_pool_fini(struct reactor *reactor);
 void fiber_run(struct reactor *reactor, struct fiber *fiber);
 /* timer.c */
 void timer_heap_fire(struct reactor *reactor, uint64_t now_ns);

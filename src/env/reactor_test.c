@@ -60,10 +60,28 @@ static void count_and_yield(void *arg)
 
 enum { MANY = 40000 }; /* more than Linux allows with a guard page for each, by mprotect */
 
+static void stay(void *arg)
+{
+    fiber_sleep(2 * NS_PER_S);
+    count_and_yield(arg);
+}
+
+static uint32_t count_areas(void)
+{
+    FILE *maps = fopen("/proc/self/maps", "re");
+    uint32_t count = 0;
+    assert_non_null(maps);
+    for (int letter; (letter = getc(maps)) != EOF;)
+        count += letter == '\n';
+    fclose(maps);
+    return count;
+}
+
+/* Every second one ends early, which must not split the area of the others. */
 static void spawn_many(void *arg)
 {
     for (int i = 0; i < MANY; i++)
-        fiber_spawn("many", count_and_yield, arg);
+        fiber_spawn("many", i % 2 ? stay : count_and_yield, arg);
 }
 
 static void test_many(void **state)
@@ -72,6 +90,8 @@ static void test_many(void **state)
     for (int round = 0; round < 2; round++) {
         spawn(world, spawn_many, world);
         sim_run_for(world->sim, NS_PER_S);
+        assert_in_range(count_areas(), 0, MANY / 2);
+        sim_run_for(world->sim, 2 * NS_PER_S);
     }
     assert_int_equal(world->count, 2 * MANY);
 }
