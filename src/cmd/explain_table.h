@@ -571,8 +571,8 @@ EVENT("nfs-portmap",
       "Clients of NFS 3 cannot mount without port= and mountport=, or find no locks. NFS 4 works.",
       "Run claudefs doctor nfs on the gateway.")
 EVENT("nfs-refused",
-      "A client of NFS has come from an address or port that the export does not allow, or without "
-      "TLS.",
+      "A client of NFS has come from an address or port that the export does not allow, without "
+      "TLS, with bad credentials, or with a forged file handle.",
       "It gets no files.",
       "Compare the message with claudefs export ls. Mount with resvport, or add the export anew.")
 EVENT("nfs-roster", "A gateway cannot note a client in the volume /.gateways.",

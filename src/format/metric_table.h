@@ -43,7 +43,7 @@ METRIC(REQUESTS_PENDING, 16, "requests_pending", GAUGE, COUNT, "",
 METRIC(CONNECTIONS, 17, "connections", COUNTER, COUNT, "",
        "Connections that were made with mounts and servers.")
 METRIC(REFUSED, 18, "refused_messages", COUNTER, COUNT, "",
-       "Messages that were malformed, or not allowed.")
+       "Messages that were malformed, of an unknown type or another cluster, or not allowed.")
 METRIC(CLOCK_ERROR, 19, "clock_error_seconds", PEAK, SECONDS, "",
        "How far the clock is from those of other servers, if that is too far; else 0.")
 
@@ -195,7 +195,7 @@ METRIC(NFS_READ, 144, "nfs_read_bytes", COUNTER, BYTES, "",
 METRIC(NFS_WRITTEN, 145, "nfs_written_bytes", COUNTER, BYTES, "",
        "File data written by a gateway.")
 METRIC(NFS_REFUSALS, 146, "nfs_refusals", COUNTER, COUNT, "",
-       "Calls that were refused for their address, their port, or the lack of TLS.")
+       "Calls that were refused for their address, port, credentials, handle, or lack of TLS.")
 METRIC(NFS_CLIENTS, 147, "nfs_clients", GAUGE, COUNT, "",
        "Clients of NFS 4.")
 METRIC(NFS_STATES, 148, "nfs_states", GAUGE, COUNT, "kind",

@@ -224,6 +224,16 @@ def kept_replies(lab):
     expect(make(port=0), "ACCES")
 
 
+def logging(lab):
+    """The gateway's log tells of forged handles and bad credentials. It has one line a second, so ask on."""
+    gateway = lab.gateways[1]
+    client = gateway.v3()
+    top = client.mount("/data")
+    for fh, auth, why in ((top[:-1] + bytes([top[-1] ^ 1]), user(0), "the file handle is forged"),
+                          (top, Auth(AUTH_SYS, b""), "its credentials are not valid")):
+        wait_for(lambda: outcome(client.by(auth).GETATTR, fh) != "OK" and why in gateway.log(), PATIENCE_S, why)
+
+
 def forging(lab):
     """No handle leads out of its export, whatever is mixed into it."""
     client, trusted = lab.gateways[1].v3(), lab.gateways[1].v3(source=TRUSTED)
@@ -525,7 +535,7 @@ def test():
     lab.gateway(2)
     lab.run(users3, users4, squashing, set_id, read_only, addresses, kept_replies, forging, squatting, refusing,
             (kerberos, Gss.NONE), (kerberos, Gss.INTEGRITY), (kerberos, Gss.PRIVACY), flavors, tampering, tls,
-            kept_results, outsiders, removing)
+            kept_results, logging, outsiders, removing)
 
 
 cluster.main(test)

@@ -4,6 +4,7 @@
  * A reply begins in a small buffer. It moves to one of the largest size when something does not
  * fit, and then that is encoded again. */
 #include "format/metric_probe.h"
+#include "front/nfs/export.h"
 #include "front/nfs/link.h"
 
 enum { SMALL_REPLY_BYTES = 8 << 10, AUTH_BYTES_MAX = 400 };
@@ -260,6 +261,8 @@ static may_yield bool answer(struct nfs_call *call)
         return true;
     }
     int result = authenticate(call);
+    if (result == -ONC_BAD_CRED || result == -ONC_BAD_VERIFIER)
+        exports_refuse_proof(call);
     if (result > 0)
         return result == KERBEROS_ANSWERED;
     if (result == 0) {

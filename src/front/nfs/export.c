@@ -100,6 +100,11 @@ static int refuse(struct nfs_call *call, const char *name, const char *why, int 
     return result;
 }
 
+void exports_refuse_proof(struct nfs_call *call)
+{
+    (void)refuse(call, "-", "its credentials are not valid", 0);
+}
+
 bool exports_know(struct nfs_call *call)
 {
     const struct nfs_export *export;
@@ -202,7 +207,7 @@ int handle_take(struct nfs_call *call, struct slice bytes, struct nfs_node *ret_
     static const struct nfs_handle root;
     struct nfs_handle handle;
     if (bytes.bytes != sizeof handle)
-        return -EBADF;
+        return refuse(call, "-", "the file handle is malformed", -EBADF);
     memcpy(&handle, bytes.data, sizeof handle);
     if (memcmp(&handle, &root, sizeof root) == 0) {
         *ret_node = (struct nfs_node){0};
@@ -211,9 +216,11 @@ int handle_take(struct nfs_call *call, struct slice bytes, struct nfs_node *ret_
     if (!numbered(call->gateway, handle.key))
         exports_refresh(call->gateway);
     struct nfs_node node = {numbered(call->gateway, handle.key), handle.ino};
-    if (!node.export || !export_key(node.export) ||
-        handle.signature != signature_of(node.export, &handle) || handle.ino == 0 ||
-        client_is_past(handle.ino) || export_hides(node.export, handle.ino))
+    const struct map_key *key = node.export ? export_key(node.export) : NULL;
+    if (key && handle.signature != signature_of(node.export, &handle))
+        return refuse(call, key->name, "the file handle is forged", -ESTALE);
+    if (!key || handle.ino == 0 || client_is_past(handle.ino) ||
+        export_hides(node.export, handle.ino))
         return -ESTALE;
     if (handle.snapshot != 0 && export_is_for(call, node.export))
         node.ino = client_past_number(

@@ -33,6 +33,8 @@ may_yield bool exports_know(struct nfs_call *call);
 /* May he use it now? -ESTALE: it was removed; -EACCES: not from his address or port;
  * -EKEYREJECTED: not with this proof of who he is. The export is noted in call->asked. */
 must_check int export_admit(struct nfs_call *call, const struct nfs_export *export);
+/* Count and log a call whose credentials are malformed or false. */
+void exports_refuse_proof(struct nfs_call *call);
 /* Its flavors, as MOUNT numbers them, the strongest first. Returns how many. */
 enum { EXPORT_FLAVORS_MAX = 4, FLAVOR_KRB5 = 390003 };
 uint32_t export_flavors(const struct nfs_export *export, uint32_t flavors[EXPORT_FLAVORS_MAX]);

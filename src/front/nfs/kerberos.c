@@ -192,6 +192,7 @@ static may_yield int make_context(struct nfs_call *call)
         res.handle = slice_of(&context->node.hash, sizeof context->node.hash);
     } else {
         res.major = GSS_ERROR(res.major) ? res.major : GSS_S_FAILURE;
+        exports_refuse_proof(call);
         call_accept(call, (struct onc_auth){0});
     }
     call_put(call, sec_init_res, &res);
@@ -277,9 +278,13 @@ int kerberos_begin(struct nfs_call *call, struct slice signed_head, struct onc_a
     struct kerberos_context *context = context_of(kerberos, sec->handle);
     if (sec->service < SEC_PLAIN || sec->service > SEC_PRIVACY)
         return -ONC_BAD_CRED;
-    if (!context || sec->step == SEC_CONTINUE || verifier.flavor != ONC_GSS ||
-        !is_signed(context, signed_head, verifier.body)) /* G2 */
+    if (!context)
+        return -ONC_GSS_CRED; /* as for all clients after a restart */
+    if (sec->step == SEC_CONTINUE || verifier.flavor != ONC_GSS ||
+        !is_signed(context, signed_head, verifier.body)) { /* G2 */
+        exports_refuse_proof(call);
         return -ONC_GSS_CRED;
+    }
     if (sec->sequence >= SEQUENCE_MAX || env_now_ns() >= context->ends_ns)
         return -ONC_GSS_CONTEXT;
     if (!is_new(context, sec->sequence) || !accept_signed(call, context, sec->sequence))
