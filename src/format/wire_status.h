@@ -36,7 +36,7 @@ struct wire_status_rep {
     uint64_t node_errors;  /* metadata found bad: tree nodes, superblocks, journal */
     uint64_t node_repairs; /* of these, written anew from the good copy */
     uint64_t data_losses;  /* blocks with no good copy */
-    uint64_t wire_refused; /* messages refused as malformed */
+    uint64_t wire_refused; /* messages refused as malformed or not allowed */
     uint64_t scrub_done_bytes;
     uint64_t scrub_total_bytes; /* of the scrub that runs; 0: none */
     uint64_t scrub_rate;        /* bytes/s */

@@ -74,7 +74,6 @@ static may_yield int tell(struct meta_op *op, uint64_t ino, uint32_t last)
 may_yield int op_changed(struct meta_op *op)
 {
     const struct wire_meta_req *req = op->req;
-    const struct map_view *view = map_client_view(op->service->map);
     const struct snapshot_id older = {req->volume, req->snapshot};
     const struct snapshot_id newer = {req->volume, (uint32_t)req->size};
     struct snapshot_id last;
@@ -83,7 +82,7 @@ may_yield int op_changed(struct meta_op *op)
     uint64_t ino;
     uint32_t count = 0;
     int result;
-    if (!map_rights_see(&op->rights, view, req->volume))
+    if (op_check_volume(op, req->volume) < 0)
         return -EACCES;
     if (older.number == 0 || req->size > UINT32_MAX - 1 || req->offset > UINT32_MAX - 1)
         return -EINVAL;

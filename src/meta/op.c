@@ -131,6 +131,16 @@ static int check_snapshot(const struct wire_meta_req *req, const struct meta_ver
     }
 }
 
+static int check_names(struct meta_op *op, const struct meta_verb *verb)
+{
+    const bool parent = (verb->flags & META_VERB_PARENT) && op_name_is_parent(op->name);
+    int result = (verb->flags & META_VERB_NAME) && !parent ? op_check_name(op->name) : 0;
+    if (result == 0 && (verb->flags & META_VERB_NAME2))
+        result = op_check_name(op->name2);
+    op->misnamed = result < 0;
+    return result;
+}
+
 int op_decode(struct meta_op *op, const struct meta_verb *verb, struct slice tail)
 {
     const struct wire_meta_req *req = op->req;
@@ -152,11 +162,8 @@ int op_decode(struct meta_op *op, const struct meta_verb *verb, struct slice tai
     if (verb->change && (req->slot >= META_SLOTS_PER_SESSION || req->slot_seq == 0))
         return -ERR_CORRUPT_WIRE;
     int result = check_snapshot(req, verb);
-    bool parent = (verb->flags & META_VERB_PARENT) && op_name_is_parent(op->name);
-    if (result == 0 && (verb->flags & META_VERB_NAME) && !parent)
-        result = op_check_name(op->name);
-    if (result == 0 && (verb->flags & META_VERB_NAME2))
-        result = op_check_name(op->name2);
+    if (result == 0)
+        result = check_names(op, verb);
     if (result == 0 && verb->change && (verb->flags & META_VERB_NAME))
         result = check_list_name(op, req->ino, op->name);
     if (result == 0 && verb->change && (verb->flags & META_VERB_NAME2))
@@ -260,9 +267,7 @@ int op_peek_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
         return -ESTALE;
     if (result >= 0)
         meta_note_fixed(op->service, op->applies, ret_row);
-    if (result >= 0 &&
-        !map_rights_see(&op->rights, map_client_view(op->service->map), ret_row->volume) &&
-        !PLANT(META_VOLUME_OPEN))
+    if (result >= 0 && op_check_volume(op, ret_row->volume) < 0 && !PLANT(META_VOLUME_OPEN))
         return -EACCES;
     if (result >= 0 && inode_is_split(ret_row) && !op->req->snapshot)
         splitter_reads(op->mg, ino, ret_row);
@@ -531,6 +536,7 @@ static may_yield int attempt(struct meta_op *op, const struct meta_verb *verb)
     }
     txn_end(&txn);
     op->shallow = txn.shallow;
+    op->foreign |= txn.foreign;
     bool late = result == 0 && txn.change.shows;
     txn.change.shows = false;
     if ((result == -EDQUOT || result == -ERR_BUSY) && op->windows && !op->tight) {
@@ -758,6 +764,8 @@ void meta_serve(struct meta_service *service, const struct meta_verb *verb,
         op.rep = (struct wire_meta_rep){0};
         shard_map_put(&op.elsewhere, &op.rep);
         rpc_reply(request, result, &op.rep, (struct slice){0}, (struct buf_slice){0});
+    } else if (result < 0 && op_is_refused(&op, result)) {
+        rpc_refuse(request, result);
     } else if (result < 0) {
         rpc_reply_status(request, result);
     } else {

@@ -51,6 +51,8 @@ struct meta_op {
     uint64_t shallow; /* after -ERR_SHALLOW: what has to be filled (clone.c) */
     uint64_t made;    /* the number of the inode that a step makes (op_batch.c); 0: choose one */
     bool applies;     /* it brings a change of the other site (feed.c) */
+    bool foreign;     /* it has met something outside its key's volume */
+    bool misnamed;    /* it has a name that no path can hold */
     bool flushes;     /* its change is on media before the answer */
     bool waits;       /* for others, rather than to fence a silent mount, say: -ERR_BUSY */
 
@@ -159,6 +161,10 @@ bool op_is_overtaking(const struct meta_op *op);
 uint64_t op_register_open(struct meta_op *op, uint64_t ino);
 /* The attributes of a file that was opened are in the reply: add its id, and the capability. */
 void op_reply_open(struct meta_op *op, const struct disk_inode *row, uint64_t open_id);
+/* -EACCES: the asker's key does not see that volume. If the request ends so, it is a refusal. */
+must_check int op_check_volume(struct meta_op *op, uint32_t volume);
+/* Does a request that ends with this error belong in the audit log (rpc_refuse)? */
+bool op_is_refused(const struct meta_op *op, int error);
 /* A new capability for the asker, who has been judged. rights: of enum wire_cap_rights. It lacks
  * CAP_WRITES if nobody may write to the file (op_protect.c). */
 struct wire_cap op_sign(const struct meta_op *op, uint64_t ino, const struct disk_inode *row,

@@ -46,3 +46,31 @@ int op_check_use(const struct meta_op *op, uint64_t ino, const struct disk_inode
                ? 0
                : -EACCES;
 }
+
+int op_check_volume(struct meta_op *op, uint32_t volume)
+{
+    if (map_rights_see(&op->rights, map_client_view(op->service->map), volume))
+        return 0;
+    op->foreign = true;
+    return -EACCES;
+}
+
+/* Programs earn the same errors through honest mounts: by a file's mode, by a rename into itself,
+ * by a file that is too large. Those are no refusals. */
+bool op_is_refused(const struct meta_op *op, int error)
+{
+    if (op->request->caller.role == KEY_NODE)
+        return false;
+    switch (error) {
+    case -EACCES:
+        return op->foreign;
+    case -EPERM:
+        return op->applies; /* op_admit */
+    case -EFBIG:
+        return op->req->size > INT64_MAX || op->req->offset > INT64_MAX; /* beyond any off_t */
+    case -EINVAL:
+        return op->misnamed || !op->mg; /* the group is of another kind */
+    default:
+        return op->misnamed;
+    }
+}

@@ -45,7 +45,7 @@ may_yield int op_usage(struct meta_op *op)
     int result;
     if (whose.kind >= QUOTA_KINDS)
         return -ERR_CORRUPT_WIRE;
-    if (!map_rights_see(&op->rights, map_client_view(op->service->map), whose.volume))
+    if (op_check_volume(op, whose.volume) < 0)
         return -EACCES;
     /* A change that was answered may not have reached this group yet. */
     result = participant_await(op->mg, op->deadline_ns);

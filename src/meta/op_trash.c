@@ -49,8 +49,7 @@ static may_yield int add_entry(struct meta_op *op, const struct trash_id *id, st
     result = is_there(op, id, &row);
     if (result <= 0)
         return result < 0 ? result : -ENOENT;
-    if (!may_have(op, &row) ||
-        !map_rights_see(&op->rights, map_client_view(op->service->map), row.volume))
+    if (op_check_volume(op, row.volume) < 0 || !may_have(op, &row))
         return -EACCES;
     result = ancestors_check_trashed(op, trash.dir);
     if (result < 0)

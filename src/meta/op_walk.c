@@ -242,6 +242,7 @@ may_yield int op_walk(struct meta_op *op)
     if (!op->service->guesses)
         op->service->guesses = mem_zalloc(GUESSES * sizeof op->service->guesses[0]);
     int result = take_names(op, walk);
+    op->misnamed = result < 0;
     for (bool goes_on = result == 0; goes_on; goes_on = result > 0) {
         const uint32_t count = plan_round(walk);
         (void)gather_each(count, (struct gather_width){"meta-walk", STEPS_MAX}, step_ask,

@@ -88,6 +88,7 @@ struct meta_txn {
     bool trashes;     /* something in the coordinator's group */
     bool begun;       /* snapshots wait for its end (take.h) */
     bool unlimited;   /* whatever limits say (quota.c) */
+    bool foreign;     /* it has met an inode that its rights do not see */
     bool flushes;     /* it has to be on media before the answer */
     bool delegated;   /* all that it has locked is delegated to who asks */
     uint32_t steps;   /* verbs that run in it, if it is a batch; else 0 */

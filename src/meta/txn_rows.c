@@ -52,8 +52,10 @@ int txn_shard(struct meta_txn *txn, uint64_t ino, uint32_t shard, struct txn_ino
     if (result != sizeof row || row.mode == 0)
         return -ERR_CORRUPT_DISK;
     if (txn->rights &&
-        !map_rights_see(txn->rights, map_client_view(txn->mg->service->map), row.volume))
+        !map_rights_see(txn->rights, map_client_view(txn->mg->service->map), row.volume)) {
+        txn->foreign = true;
         return -EACCES;
+    }
     if (row.nlink == 0 && !txn->reaping && orphan_is_deleting(txn->mg, ino))
         return -ESTALE;
     if (group == txn->mg->id)

@@ -178,17 +178,17 @@ static void introduce(struct relay *relay, struct conn *far)
     conn_send(far, relay->rpc->scratch, head_bytes, (struct buf_slice){0});
 }
 
-static bool is_refused(const struct rpc *rpc, const struct conn *near)
+int rpc_relay_admit(const struct rpc *rpc, const struct conn *near)
 {
     const struct rpc_caller caller = rpc_caller_of(near);
-    return caller.role < KEY_MOUNT || rpc_gate_admit(rpc, &caller, RPC_HELLO) < 0;
+    return caller.role < KEY_MOUNT ? -EPERM : rpc_gate_admit(rpc, &caller, RPC_HELLO);
 }
 
 void rpc_relay_review(struct rpc *rpc)
 {
     struct relay *relay, *after;
     list_for_each_safe (relay, after, &rpc->relays, link) {
-        if (relay->near.conn && is_refused(rpc, relay->near.conn))
+        if (relay->near.conn && rpc_relay_admit(rpc, relay->near.conn) < 0)
             relay_end(relay);
     }
 }
@@ -214,13 +214,10 @@ static may_yield void connect_fiber(void *arg)
     rpc_door_wake(relay->rpc);
 }
 
-void rpc_relay_begin(struct rpc *rpc, struct conn *near, const struct msg *msg)
+void rpc_relay_begin(struct rpc *rpc, struct conn *near, uint32_t node)
 {
-    struct wire_relay_req req;
-    struct slice tail;
     struct net_addr addr;
-    if (rpc_split_body(msg, &req, sizeof req, &tail) < 0 || !rpc->guide.addr ||
-        is_refused(rpc, near) || !rpc->guide.addr(rpc->guide.context, req.node, &addr) ||
+    if (!rpc->guide.addr || !rpc->guide.addr(rpc->guide.context, node, &addr) ||
         rpc->relay_count >= RELAYS_MAX) {
         conn_close(near);
         return;

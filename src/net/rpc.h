@@ -169,7 +169,8 @@ void rpc_reply(struct rpc_request *request, int status, const void *body, struct
 /* Only a status. */
 void rpc_reply_status(struct rpc_request *request, int status);
 
-/* Refuse a request for want of rights, and tell the witness of it. */
+/* Refuse what the caller's key does not allow, or what no honest client sends. It is counted, and
+ * the witness is told. */
 void rpc_refuse(struct rpc_request *request, int error);
 
 /* Handler of one RPC type; must make sure that rpc_reply is called, now or later. FIBER types run
@@ -204,14 +205,16 @@ void rpc_review_keys(struct rpc *rpc);
 struct rpc_act {
     uint32_t type; /* RPC_HELLO: to connect */
     int status;    /* as answered; if negative, it was not done */
+    bool is_step;  /* one command may send any number of these */
+    uint32_t group;
     const void *body;
+    struct slice tail;    /* not checked; it may hold secrets */
     struct net_addr addr; /* from where */
     enum key_role role;   /* of his key, */
     uint64_t key;         /* and its number; 0: he has none, or it is not known */
 };
-/* Tell saw of each request that only administrators may make and each NODE_ADD, when it is
- * answered, and of each refusal for want of rights. body: the fixed struct of the request, or
- * NULL. */
+/* Tell saw of each administrative request when it is answered, and of each refusal. body: the fixed
+ * struct of the request, or NULL. */
 struct rpc_witness {
     void (*saw)(void *context, const struct rpc_act *act);
     void *context;
@@ -237,7 +240,7 @@ void rpc_on_session_closed(struct rpc *rpc, rpc_session_fn fn, void *context);
 struct rpc_stats {
     uint64_t requests; /* served */
     uint64_t calls;    /* made */
-    uint64_t refused;  /* malformed messages, unknown types, wrong cluster */
+    uint64_t refused;  /* messages that are malformed, unknown, or not allowed */
     uint32_t in_flight;
     uint32_t conns;
 };

@@ -67,9 +67,15 @@ static void relay(struct rpc_conn *rconn, const struct msg *msg)
         rconn->caller.key = req.key;
         return;
     }
+    const int result = whole ? rpc_relay_admit(rpc, conn) : -ERR_CORRUPT_WIRE;
+    if (result < 0)
+        rpc_tell(rconn, RPC_RELAY, result, whole ? &req : NULL);
     detach(rconn);
     rpc_conn_put(rconn);
-    rpc_relay_begin(rpc, conn, msg);
+    if (result < 0)
+        conn_close(conn);
+    else
+        rpc_relay_begin(rpc, conn, req.node);
 }
 
 static const struct rpc_peer_event full = {"rpc-full",
@@ -82,7 +88,6 @@ static void note_refused(struct rpc_conn *rconn, int error)
     const struct rpc_peer_event refused = {"rpc-refused", error_text(error), NULL};
     rpc_log_peer(rconn, &rconn->rpc->refused_log, &refused);
     rpc_tell(rconn, RPC_HELLO, error, NULL);
-    rconn->rpc->stats.refused++;
 }
 
 /* A message of a level beyond ours. env stops these, unless the process plays an older version. */

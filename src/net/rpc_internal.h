@@ -232,7 +232,7 @@ bool rpc_hear(struct rpc *rpc, uint64_t stamp, bool node);
 void rpc_serve(struct rpc_conn *rconn, struct msg *msg, uint32_t held_bytes);
 void rpc_request_spawn(struct rpc_request *request);
 void rpc_request_free(struct rpc_request *request);
-/* The witness hears of it. body NULL: it was not looked at. */
+/* Count a refusal, and tell the witness. body NULL: it was not looked at. */
 void rpc_tell(const struct rpc_conn *rconn, uint32_t type, int status, const void *body);
 /* body NULL: only a status */
 void rpc_answer(struct rpc_conn *rconn, const struct wire_header *asked, int status,
@@ -265,8 +265,10 @@ void rpc_links_init(struct rpc_peer *peer);
 /* The peer has a new connection, or more may be known of its addresses. */
 void rpc_links_connected(struct rpc_peer *peer);
 void rpc_links_watch(struct rpc_peer *peer); /* a call waits for the peer */
-/* relay.c: a connection to us has begun with RELAY. It is the callee's. */
-void rpc_relay_begin(struct rpc *rpc, struct conn *near, const struct msg *msg);
+/* relay.c: a connection to us has begun with RELAY. 0, or why its key is refused. */
+int rpc_relay_admit(const struct rpc *rpc, const struct conn *near);
+/* Pass on what an admitted connection says to that node. The connection is the callee's. */
+void rpc_relay_begin(struct rpc *rpc, struct conn *near, uint32_t node);
 /* There may be room again for what waits. */
 void rpc_relay_resume(struct rpc *rpc);
 /* End those of clients whose key no longer counts. */

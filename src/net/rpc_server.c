@@ -63,49 +63,97 @@ void rpc_set_witness(struct rpc *rpc, const struct rpc_witness *witness)
     rpc->witness = *witness;
 }
 
-void rpc_tell(const struct rpc_conn *rconn, uint32_t type, int status, const void *body)
+static void tell(const struct rpc_conn *rconn, struct rpc_act act)
 {
     const struct rpc_witness *witness = &rconn->rpc->witness;
-    const struct rpc_act act = {.type = type,
-                                .status = status,
-                                .body = body,
-                                .addr = rconn->peer_addr,
-                                .role = rconn->caller.role,
-                                .key = rconn->caller.key};
+    /* Before HELLO, only the connection knows whose key it was made with. */
+    const bool is_known = rconn->greeted || rconn->relayed || !rconn->conn;
+    const struct rpc_caller caller = is_known ? rconn->caller : rpc_caller_of(rconn->conn);
+    act.addr = rconn->peer_addr;
+    act.role = caller.role;
+    act.key = caller.key;
     if (witness->saw)
         witness->saw(witness->context, &act);
 }
 
-/* Not so what only says "ask again", nor the many steps of a check, a warmup or a watch, nor
- * what servers read for the other site. */
+void rpc_tell(const struct rpc_conn *rconn, uint32_t type, int status, const void *body)
+{
+    rconn->rpc->stats.refused++;
+    tell(rconn, (struct rpc_act){.type = type, .status = status, .body = body});
+}
+
+/* A command sends one of these for each inode, object or few packs. */
+static bool is_step(uint32_t type)
+{
+    return type == RPC_PROJECT || type == RPC_RESTORE || type == RPC_TIER_CHECK ||
+           type == RPC_TIER_WARM;
+}
+
+static void tell_request(const struct rpc_request *request, int status)
+{
+    const struct wire_header *header = request->header;
+    tell(request->conn, (struct rpc_act){.type = header->type,
+                                         .status = status,
+                                         .is_step = is_step(header->type),
+                                         .group = header->group,
+                                         .body = request->body,
+                                         .tail = request->tail});
+}
+
+static bool says_ask_again(int status)
+{
+    return status == -ERR_NOT_LEADER || status == -ERR_BUSY || status == -ERR_CAS_FAILED ||
+           status == -ERR_NOT_PRIMARY || status == -ERR_WRONG_EPOCH || status == -ERR_STALE_MAP ||
+           status == -ERR_RECOVERING || status == -ERR_ELSEWHERE;
+}
+
+/* Not so the many questions of a watch, nor what servers do for the other site. */
 static bool is_act(const struct rpc_request *request, int status)
 {
     const uint32_t type = request->header->type;
-    const bool for_site =
-        (type == RPC_FEED_LIST || type == RPC_FEED_GET) && request->conn->caller.role == KEY_NODE;
-    const bool is_step =
-        type == RPC_TIER_CHECK || type == RPC_TIER_WARM || type == RPC_TOP || for_site;
-    if (is_step && status != -EPERM)
+    if (type == RPC_TOP || says_ask_again(status))
         return false;
+    if (type == RPC_FEED_LIST || type == RPC_FEED_GET || is_step(type))
+        return request->caller.role != KEY_NODE;
     if (type == RPC_TRACE && status == 0) /* its beginning has another status */
         return false;
-    return (rpc_row(type)->role == KEY_ADMIN || type == RPC_NODE_ADD || type == RPC_SITE_JOIN) &&
-           status != -ERR_NOT_LEADER && status != -ERR_BUSY && status != -ERR_CAS_FAILED;
+    return rpc_row(type)->role == KEY_ADMIN || type == RPC_NODE_ADD || type == RPC_SITE_JOIN;
+}
+
+/* Errors that no race and no program's mistake can bring to an honest client. Where the error alone
+ * does not show that, the service calls rpc_refuse. */
+static bool is_refusal(const struct rpc_request *request, int status)
+{
+    const uint32_t type = request->header->type;
+    if (status >= 0 || request->caller.role == KEY_NODE)
+        return false;
+    if (request->caller.role == KEY_STRANGER)
+        return !says_ask_again(status);
+    return status == -ERR_CORRUPT_WIRE ||
+           (status == -EINVAL && type >= RPC_OBJ_READ && type <= RPC_OBJ_WHERE);
 }
 
 /* ---- answers --------------------------------------------------------------------------------- */
 
-void rpc_reply(struct rpc_request *request, int status, const void *body, struct slice tail,
-               struct buf_slice payload)
+static void finish(struct rpc_request *request, int status, const void *body, struct slice tail,
+                   struct buf_slice payload)
 {
-    assert(request->msg); /* answered once */
-    if (is_act(request, status))
-        rpc_tell(request->conn, request->header->type, status, request->body);
     rpc_count_answer(request, status, payload.bytes);
     if (request->rpc->trace_count > 0)
         rpc_trace_answer(request, status, body);
     rpc_answer(request->conn, request->header, status, body, tail, payload);
     rpc_request_free(request);
+}
+
+void rpc_reply(struct rpc_request *request, int status, const void *body, struct slice tail,
+               struct buf_slice payload)
+{
+    assert(request->msg); /* answered once */
+    const bool refused = is_refusal(request, status);
+    request->rpc->stats.refused += refused;
+    if (refused || is_act(request, status))
+        tell_request(request, status);
+    finish(request, status, body, tail, payload);
 }
 
 void rpc_reply_status(struct rpc_request *request, int status)
@@ -115,9 +163,10 @@ void rpc_reply_status(struct rpc_request *request, int status)
 
 void rpc_refuse(struct rpc_request *request, int error)
 {
+    assert(request->msg && error < 0);
     request->rpc->stats.refused++;
-    rpc_tell(request->conn, request->header->type, error, NULL);
-    rpc_reply_status(request, error);
+    tell_request(request, error);
+    finish(request, error, NULL, (struct slice){0}, (struct buf_slice){0});
 }
 
 /* An administrator's request may have waited, and the gate may know more by now. */
@@ -135,7 +184,7 @@ static may_yield void serve_fiber(void *arg)
     struct rpc_handler *handler = &request->rpc->handlers[request->header->type];
     const int result = admit_again(request);
     if (result < 0)
-        rpc_reply_status(request, result);
+        rpc_refuse(request, result);
     else if (handler->inline_fn) /* it has waited at the door */
         handler->inline_fn(handler->service, request);
     else
@@ -181,9 +230,9 @@ static void refuse(struct rpc *rpc, struct rpc_conn *rconn, struct msg *msg, int
 {
     static const struct rpc_peer_event deaf = {"rpc-stalled", "it asks on, and reads no answers",
                                                NULL};
-    if (error != -ERR_BUSY)
-        rpc->stats.refused++;
-    if (error == -EPERM || error == -EROFS)
+    if (error == -ERR_UNKNOWN_RPC && rpc_row(msg->header->type)->name)
+        rpc->stats.refused++; /* no line: honest callers look for the map group like this */
+    else if (error != -ERR_BUSY)
         rpc_tell(rconn, msg->header->type, error, NULL);
     rpc_answer(rconn, msg->header, error, NULL, (struct slice){0}, (struct buf_slice){0});
     msg_free(msg);
