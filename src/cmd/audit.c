@@ -15,7 +15,7 @@
 static json_t *text(const char *bytes)
 {
     json_t *string = json_string(bytes);
-    char safe[128];
+    char safe[1024];
     size_t count = 0;
     if (string)
         return string;

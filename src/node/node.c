@@ -575,5 +575,6 @@ void node_hand_over(struct node *node)
 
 int node_stop(struct node *node)
 {
+    node_audit_flush(node);
     return store_close(node->store);
 }

@@ -94,14 +94,14 @@ may_yield must_check int node_join(const struct node_join_options *options, uint
 /* What an administrator has done to the cluster, or somebody was refused (audit.c). */
 struct node_act {
     uint32_t node;      /* that has answered */
-    const char *act;    /* "connect", or the name of a request */
+    const char *act;    /* "connect", "untold", or the name of a request */
     const char *about;  /* "": it does not say */
     const char *role;   /* of his key, */
     uint64_t key;       /* its number (0: none), */
     const char *name;   /* and its name ("": it has none) */
     const char *from;   /* HOST:PORT */
     const char *result; /* "done", or an error's name */
-    uint32_t untold;    /* refusals before this one that were too many to be told */
+    uint32_t untold;    /* of the act "untold": how many lines were left out */
 };
 
 struct node_options {

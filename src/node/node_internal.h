@@ -19,9 +19,17 @@ enum { NODE_KEYS_MAX = 2 * KEY_TEXT_MAX };
 _Static_assert((int)NODE_KEYS_MAX <= (int)STORE_VALUE_MAX, "both keys fit into a row");
 
 /* audit.c */
+enum { AUDIT_BUDGETS = 64 };
+struct audit_budget {
+    struct rpc_caller whose;
+    uint32_t step;     /* the type of request that it is for; 0: refusals and failures */
+    uint32_t untold;   /* lines left out since the last count was written */
+    uint64_t whole_ns; /* from then on nothing of it is spent */
+};
 struct node_audit {
-    uint64_t full_ns; /* refusals up to this time have been told */
-    uint32_t untold;
+    struct audit_budget budgets[AUDIT_BUDGETS];
+    struct timer timer;
+    bool owes; /* a count is to be written, and the timer is armed */
 };
 
 struct node {
@@ -75,6 +83,12 @@ void node_gate_review(struct node *node);
 
 /* Tell options.acted of what is done to the cluster. Call it before the node listens. */
 void node_audit_start(struct node *node);
+/* Tell now how many lines were left out. */
+void node_audit_flush(struct node *node);
+/* Say what an act is about. view may be NULL. */
+enum { AUDIT_ABOUT_MAX = 640 };
+void node_audit_about(const struct rpc_act *act, const struct map_view *view,
+                      char ret_text[AUDIT_ABOUT_MAX]);
 
 /* Register the STATUS RPC. */
 void node_status_start(struct node *node);
