@@ -489,6 +489,34 @@ static may_yield int check_no_snapshots(struct file_job *job, const char *path)
     return result;
 }
 
+/* EX_OK if no volume lies in the one at path; else an exit code, after a report. */
+static may_yield int refuse_inner(struct file_job *job, const char *path, uint32_t id)
+{
+    struct map_view *view = map_view_get(map_client_view(client_map(job->client)));
+    const char *inner = NULL;
+    char text[PATH_ROOM];
+    for (uint32_t i = 0; i < view->header->volume_count && !inner; i++) {
+        const struct map_volume *volume = &view->volumes[i];
+        if (volume->root == 0 || volume->parent != id)
+            continue;
+        int result = client_path(job->client, &job->cred, volume->root, text, sizeof text);
+        if (result != -ENOENT &&
+            result != -ESTALE) /* a half-made one may have lost its directory */
+            inner =
+                result == 0 ? report_safe(file_shown(job, text)) : report_text("%u", volume->id);
+    }
+    map_view_put(view);
+    if (!inner)
+        return EX_OK;
+    return report_error(
+        report_exit_code(-EBUSY),
+        &(struct report){.what = "cannot remove the volume",
+                         .where = file_shown(job, path),
+                         .why = report_text("volume %s lies in it", inner),
+                         .effect = "it is as it was",
+                         .fix = "remove the volumes in it first; claudefs volume ls shows them"});
+}
+
 static may_yield int act_remove(struct file_job *job)
 {
     const char *path = file_first_path(job);
@@ -506,7 +534,9 @@ static may_yield int act_remove(struct file_job *job)
     /* Files go only after the server has accepted the caller, and if the volume can go, too. */
     if (result == -ENOTEMPTY && command_flag(job->line, "recursive")) {
         result = check_no_snapshots(job, path);
-        const int exit_code = result == 0 ? file_remove_below(job, path, attr.ino) : EX_OK;
+        int exit_code = result == 0 ? refuse_inner(job, path, id) : EX_OK;
+        if (result == 0 && exit_code == EX_OK)
+            exit_code = file_remove_below(job, path, attr.ino);
         if (exit_code != EX_OK)
             return exit_code;
         if (result == 0)

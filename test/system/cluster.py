@@ -102,6 +102,13 @@ def run(*argv, ok=(0,), timeout=120, cwd=None, env=None, stdin=subprocess.DEVNUL
     return done.stdout
 
 
+def complaint(code, *argv, **options):
+    """Run a command that has to fail with this exit code; its standard error."""
+    done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, **options)
+    check(done.returncode == code, f"not exit code {code}: {done}")
+    return done.stderr
+
+
 def read(path):
     with open(path, "rb") as file:
         return file.read()

@@ -6,7 +6,7 @@ import re
 import subprocess
 
 from calls import handle_of, open_handle
-from cluster import CLAUDEFS, Cluster, check, main, note, put, read, refused, run, wait_for
+from cluster import CLAUDEFS, Cluster, check, complaint, main, note, put, read, refused, run, wait_for
 
 
 def listed(demo):
@@ -165,7 +165,11 @@ def with_all_files(demo, mnt):
         demo.claudefs("volume", "create", path)
     put(f"{mnt}/outer/inner/file", b"x")
     demo.claudefs("volume", "rm", "-r", "/outer/inner", ok=(77,), env={**os.environ, "CLAUDEFS_KEY": key})
-    demo.claudefs("volume", "rm", "-r", "/outer", ok=(74,))
+    for name in "az":
+        put(f"{mnt}/outer/{name}", b"x")
+    text = complaint(74, CLAUDEFS, "volume", "rm", "-r", "/outer", "--dir", demo.dir)
+    check(sorted(os.listdir(f"{mnt}/outer")) == ["a", "inner", "z"], "a refused volume rm -r deletes nothing")
+    check("volume /outer/inner lies in it" in text, text)
     done = subprocess.run([CLAUDEFS, "rm", "-r", "cfs:/outer", "--dir", demo.dir], capture_output=True, text=True, check=False)
     check("cannot remove /outer/inner\n" in done.stderr, f"rm -r names what stops it: {done.stderr}")
     check(read(f"{mnt}/outer/inner/file") == b"x", "only an admin empties a volume, and only the one that he names")
