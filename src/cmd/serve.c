@@ -399,6 +399,7 @@ int serve_begin(const struct command_line *line, struct backup_restore *restore)
     if (page)
         printf("  page     %s in a browser of this machine\n", page);
     printf("  copies   one now; each server that joins adds one, up to three\n"
+           "  WARNING  " STATUS_ONE_COPY "\n"
            "\n"
            "add a server:  claudefs node add      prints what to type there\n"
            "mount it:      claudefs mount %s /mnt/cfs\n"

@@ -9,6 +9,9 @@
 
 enum status_health { STATUS_OK = 0, STATUS_WARN = 1, STATUS_ERROR = 2 }; /* also exit codes */
 
+/* The warning for a cluster that has one copy, and wants more. */
+#define STATUS_ONE_COPY "one copy only: if a disk fails, files are lost. Add a server"
+
 int command_status(const struct command_line *line);
 /* Print the status. demo, which may be NULL, adds what its directory knows. */
 int status_show(const char *addresses, const struct demo *demo);

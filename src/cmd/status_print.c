@@ -78,6 +78,12 @@ static struct totals totals_of(const struct status_view *view)
     return totals;
 }
 
+/* This is no matter of health: all works as it can, and scripts wait for "ok" after init. */
+static bool has_one_copy(const struct status_view *view)
+{
+    return view->has_map && view->map.copies == 1 && view->map.copies_wanted > 1;
+}
+
 /* ---- text ----------------------------------------------------------------------------------- */
 
 static void print_head(const struct status_view *view)
@@ -96,6 +102,8 @@ static void print_head(const struct status_view *view)
                view->codes[i]);
     if (view->reason_count > REASONS_SHOWN)
         printf("            and %u more (--json has all)\n", view->reason_count - REASONS_SHOWN);
+    if (has_one_copy(view))
+        printf("  WARNING   " STATUS_ONE_COPY "\n");
 }
 
 static const char *encrypted_text(const struct status_view *view, uint32_t count)
@@ -457,6 +465,8 @@ json_t *status_json(const struct status_view *view)
                              "map_version", json_u64(view->map.version), "copies",
                              (int)view->wanted_copies, "nodes", json_nodes(view));
     json_object_set_new(root, "codes", json_texts(view->codes, view->reason_count));
+    json_object_set_new(root, "warnings",
+                        has_one_copy(view) ? json_pack("[s]", STATUS_ONE_COPY) : json_array());
     json_object_set_new(root, "leader",
                         view->leader ? json_string(node_name(view, view->leader)) : json_null());
     json_object_set_new(

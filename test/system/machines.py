@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Three network namespaces play three machines: init, join, join, mount. Then a machine dies."""
 import contextlib
+import json
 import os
 import signal
 import subprocess
@@ -60,12 +61,18 @@ def test():
     with network(MACHINES) as names:
         def on(machine, *argv, **options):
             return run("ip", "netns", "exec", names[machine], CLAUDEFS, *argv, **options)
+
+        def status():
+            return json.loads(on(0, "status", "--json", "--dir", folders[0], ok=(0, 1)))
         try:
             begin = time.monotonic()
             said = on(0, "init", "--dir", folders[0], "--size", "2G")
             address = next(line.split()[1] for line in said.splitlines() if "address" in line)
             check(address.startswith("10.77.0.1:"), said)
             on(0, "status", "--dir", folders[0], ok=(0, 1))  # all groups serve, so it could be stopped now
+            for text in said, on(0, "status", "--dir", folders[0], ok=(0, 1)):
+                check("WARNING" in text and "one copy only" in text, text)
+            check("one copy only" in status()["warnings"][0], "programs are warned, too")
             inside(names[0], CLAUDEFS, "mount", address, mnt)
             check(os.path.ismount(mnt), "a mount")
             with open(os.path.join(mnt, "first"), "w") as file:
@@ -92,6 +99,7 @@ def test():
                 return "OK" in text.splitlines()[0] and "3 copies" in text
             wait_for(whole, 60, "three copies of everything")
             note(f"three copies of everything after {time.monotonic() - begin:.1f} s")
+            check(status()["warnings"] == [], "the warning has ended")
             os.kill(server_pid(folders[1]), signal.SIGKILL)
             with open(os.path.join(mnt, "second"), "w") as file:
                 file.write("of two")
