@@ -322,7 +322,8 @@ static const struct command commands[] = {
      "If systemd runs and ClaudeFS is installed, the server is a service, and starts at boot.",
      "claudefs init /dev/nvme1n1", init_options, 0, 1, command_init},
     {"join", "TOKEN [DEVICE]", "Make this machine a server of a cluster that runs",
-     "claudefs node add prints a token for ten minutes. TOKEN - reads it from standard input.",
+     "claudefs node add prints a token for ten minutes. TOKEN - reads it from standard input.\n"
+     "TOKEN@NAME finds the cluster by any server's address, by SRV records, or by an https list.",
      "claudefs join cfs1.TOKEN /dev/nvme1n1", join_options, 1, 2, command_join},
     {"uninstall", "", "Remove this machine's server, its data, mounts and keys",
      "It shows what will go, and asks. It refuses a server that its cluster still needs: drain it\n"
@@ -550,8 +551,7 @@ static const struct command commands[] = {
      command_volume_set},
     {"volume ls", "", "Show the volumes",
      "PACKED: after which time files are packed, how they are compressed, and whether equal ones "
-     "are "
-     "kept once.",
+     "are kept once.",
      "claudefs volume ls", status_options, 0, 0, command_volume_list},
     {"volume rm", "PATH", "Remove a volume",
      "It must be empty, or you say --recursive. Remove its snapshots first, also those that its\n"

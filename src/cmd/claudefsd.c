@@ -297,11 +297,8 @@ static int join(const struct command_line *line, struct server *server)
                              .host = server->options.host,
                              .reactors = server->reactors};
     uint32_t node;
-    if (join_token_parse(command_take_secret(command_value(line, "join")), &token) < 0)
-        return report_error(
-            EX_USAGE, &(struct report){.what = "--join has no token",
-                                       .effect = "nothing was written",
-                                       .fix = "claudefs node add, on the cluster, prints one"});
+    if (join_token_take(command_value(line, "join"), &token) != EX_OK)
+        return EX_USAGE;
     if (!command_size(line, "size", 512 * MIB, 1024 * TIB, &disk.size_bytes) ||
         !join_class(line, &disk.dense))
         return EX_USAGE;

@@ -43,9 +43,18 @@ void join_token_print(const struct join_token *token, char text[JOIN_TOKEN_MAX])
     }
 }
 
-int join_token_parse(const char *text, struct join_token *ret_token)
+const char *join_token_suffix(const char *cluster)
 {
-    struct join_token token;
+    if (!cluster || strpbrk(cluster, "@,") || !report_is_word(cluster)) /* @: a password */
+        return "";
+    const bool is_address = strchr(cluster, ':') || !cluster[strspn(cluster, "0123456789.")];
+    return !is_address || strncmp(cluster, "https://", 8) == 0 ? report_text("@%s", cluster) : "";
+}
+
+/* All but the seeds, of which it only finds the text. 0 or -EINVAL. */
+static int token_parse(const char *text, struct join_token *ret_token)
+{
+    struct join_token token = {0};
     if (strncmp(text, prefix, strlen(prefix)) != 0)
         return -EINVAL;
     text += strlen(prefix);
@@ -57,18 +66,36 @@ int join_token_parse(const char *text, struct join_token *ret_token)
         uuid_parse(report_text("%.32s", text), &token.cluster) < 0)
         return -EINVAL;
     char *middle, *end;
-    const char *why; /* a token is right or not */
     token.number = strtoull(report_text("%.16s", secret + 1), &middle, 16);
     token.secret = strtoull(secret + 17, &end, 16);
     for (size_t i = 0; i < sizeof token.print; i++) {
         if (sscanf(print + 1 + 2 * i, "%2hhx", &token.print[i]) != 1)
             return -EINVAL;
     }
-    if (*middle != '\0' || end != print || token.number == 0 ||
-        session_parse_seeds(seeds + 1, &token.seeds, &why) < 0)
+    if (*middle != '\0' || end != print || token.number == 0)
         return -EINVAL;
+    const char *name = seeds + strcspn(seeds, "@/"); /* an @ inside a URL does not count */
+    token.seeds.text = *name == '@' ? name + 1 : seeds + 1;
     *ret_token = token;
     return 0;
+}
+
+int join_token_take(const char *word, struct join_token *ret_token)
+{
+    struct join_token token;
+    if (token_parse(command_take_secret(word), &token) < 0)
+        return report_error(
+            EX_USAGE,
+            &(struct report){
+                .what = "this is no token",
+                .why = "a server needs one to join; a name or an address alone lets nobody in",
+                .effect = "nothing was changed",
+                .fix = "claudefs node add, on the cluster, prints one. To join by a name or an "
+                       "address, write TOKEN@NAME"});
+    int exit_code = session_seeds_at(token.seeds.text, &token.seeds);
+    if (exit_code == EX_OK)
+        *ret_token = token;
+    return exit_code;
 }
 
 /* ---- where to serve -------------------------------------------------------------------------- */
@@ -171,7 +198,7 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
                             .why = error_text(result),
                             .effect = "the disk was left as it is"};
     if (result == -ERR_TIMED_OUT) {
-        report.why = "no map leader answers at these addresses";
+        report.why = "no server answers there, or the map leader does not";
         report.fix = "is the cluster up? claudefs status --cluster ADDR; then try again";
     } else if (result == -EACCES) {
         report.why = "the token is too old, or of another cluster, or older than a key revoke";

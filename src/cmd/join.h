@@ -11,7 +11,7 @@
 enum { JOIN_TOKEN_MAX = 1024, JOIN_PORT_FIRST = 7400 };
 
 /* "cfs1.CLUSTER.SECRET.PRINT.ADDR,ADDR": cluster id, secret, the fingerprint of its authority, and
- * some of its addresses. */
+ * some of its addresses. With "@NAME" behind it, the servers of that name are asked instead. */
 struct join_token {
     struct format_uuid cluster;
     uint64_t number; /* of the invitation, */
@@ -20,8 +20,10 @@ struct join_token {
     struct session_seeds seeds;
 };
 void join_token_print(const struct join_token *token, char text[JOIN_TOKEN_MAX]);
-/* 0 or -EINVAL. The token borrows text. */
-must_check int join_token_parse(const char *text, struct join_token *ret_token);
+/* "@NAME" if cluster, which may be NULL, is a name that is fit to be pasted elsewhere; else "". */
+const char *join_token_suffix(const char *cluster);
+/* From a word of the command line (command_take_secret). EX_OK, or an exit code after a report. */
+must_check int join_token_take(const char *word, struct join_token *ret_token);
 
 struct join_disk {
     const char *path;

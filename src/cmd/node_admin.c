@@ -258,12 +258,12 @@ int command_node_add(const struct command_line *line)
     char text[JOIN_TOKEN_MAX];
     join_token_print(&talk.token, text);
     printf("on the new machine, with its disk or a file:\n\n"
-           "  claudefs join %s /dev/DISK\n\n"
+           "  claudefs join %s%s /dev/DISK\n\n"
            "it registers itself, formats the disk and serves; replicas move there by themselves\n"
            "(claudefs node list shows them). The token is good for one server\n"
            "and ten minutes. Keep it to yourself: on a machine with other users, write -\n"
            "in its place, and paste it when asked.\n",
-           text);
+           text, join_token_suffix(command_value(line, "cluster")));
     return EX_OK;
 }
 

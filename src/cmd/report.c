@@ -58,6 +58,11 @@ int report_exit_code(int result)
     }
 }
 
+bool report_is_word(const char *text)
+{
+    return text[0] && !strpbrk(text, " \t\n!\"#$&'()*;<>?[\\]^`{|}~");
+}
+
 const char *report_bytes(uint64_t bytes)
 {
     static const char units[][4] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB"};

@@ -36,6 +36,8 @@ const char *report_latency(uint64_t ns);
 const char *report_safe(const char *text);
 /* The same where the text must not grow: such bytes become '?', and backslashes stay. */
 void report_tame(char *text);
+/* Does a shell take the text as one word, and as it is? */
+bool report_is_word(const char *text);
 
 struct json_t;
 /* A JSON string of any bytes, as paths have them: unless the text is UTF-8, its bytes above 127

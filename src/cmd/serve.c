@@ -440,11 +440,8 @@ int command_join(const struct command_line *line)
     struct join_token token;
     const struct place place = wanted_place(line);
     uint32_t node;
-    if (join_token_parse(command_take_secret(line->arguments[0]), &token) < 0)
-        return report_error(
-            EX_USAGE, &(struct report){.what = "this is no token",
-                                       .effect = "nothing was changed",
-                                       .fix = "claudefs node add, on the cluster, prints one"});
+    if (join_token_take(line->arguments[0], &token) != EX_OK)
+        return EX_USAGE;
     int exit_code = server_plan(line, line->count > 1 ? line->arguments[1] : NULL, &place,
                                 &token.seeds.addrs[0], &server);
     if (exit_code == EX_OK)

@@ -122,7 +122,8 @@ FORMAT_SIZE(struct wire_node_invite_rep, 56);
 /* NODE_ADD: a new node registers itself with the leader before it formats its device. The same
  * invitation in the same session gets the same id, until the node has started. Other sessions get
  * -EALREADY. The payload of the answer has two texts that end with a zero byte: the node's key, and
- * the authority. */
+ * the authority. Any other server answers -ERR_NOT_LEADER. If it knows the leader, the tail has
+ * the leader's addresses, "HOST:PORT[,HOST:PORT]", without a zero byte. */
 struct wire_node_add_req {
     struct wire_body body;
     uint64_t secret; /* of NODE_INVITE */

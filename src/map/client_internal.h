@@ -60,6 +60,8 @@ void map_client_guide(struct map_client *client);
 
 /* Answer a MAP_GET from what this client follows. */
 may_yield void map_client_serve_get(struct map_client *client, struct rpc_request *request);
+/* Answer a NODE_ADD with -ERR_NOT_LEADER, and with where the leader is. */
+void map_client_refer(const struct map_client *client, struct rpc_request *request);
 /* Make one call to the leader. 0, the leader's answer, or -ERR_NOT_LEADER: no node answered as the
  * leader. */
 may_yield int map_client_call_leader(struct map_client *client, struct rpc_call *call);

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "env/key.h"
+#include "map/client_internal.h"
 #include "map/clock.h"
 #include "map/rights.h"
 
@@ -236,6 +237,10 @@ static may_yield void handle_node_add(void *service, struct rpc_request *request
     const bool too_old = server->view && request->peer_level < server->view->header->level;
     int result =
         too_old ? -ERR_WRONG_VERSION : node_add(server, body, request->peer_session, &reply.node);
+    if (result == -ERR_NOT_LEADER && server->client) {
+        map_client_refer(server->client, request);
+        return;
+    }
     if (result == 0)
         result = make_keys(server, &keys);
     reply.map_version = server->view ? server->view->header->version : 0;
@@ -427,6 +432,7 @@ void server_admin_register(struct map_server *server)
     rpc_register(server->rpc, RPC_COPIES_RAISE, handle_copies_raise, server);
     rpc_register(server->rpc, RPC_JOB_ORDER, handle_job_order, server);
     rpc_register(server->rpc, RPC_KEY_REVOKE, handle_key_revoke, server);
+    rpc_unregister(server->rpc, RPC_NODE_ADD); /* of the relay, if the node was no member before */
     rpc_register(server->rpc, RPC_NODE_ADD, handle_node_add, server);
     rpc_register(server->rpc, RPC_NODE_CHANGE, handle_node_change, server);
 }

@@ -20,6 +20,7 @@ struct join {
     const struct node_join_options *options;
     struct rpc *rpc;
     struct map_view *view;
+    struct net_addrs leader;  /* as the last answer names it; count 0: it does not */
     char keys[NODE_KEYS_MAX]; /* the node's, and behind it, */
     const char *authority;    /* the cluster's */
 };
@@ -69,6 +70,20 @@ static int take_keys(struct join *join, const struct msg *reply)
     return net_use_keys(texts, 1);
 }
 
+/* A server that does not lead may say who does. */
+static void take_leader(struct join *join, const struct rpc_call *call)
+{
+    struct wire_node_add_rep reply;
+    struct slice tail;
+    char text[NET_ADDRS_TEXT_MAX] = "";
+    if (!rpc_reply_body(call, &reply, sizeof reply, &tail) || tail.bytes == 0 ||
+        tail.bytes >= sizeof text)
+        return;
+    memcpy(text, tail.data, tail.bytes);
+    if (net_addrs_parse(text, &join->leader) < 0)
+        join->leader.count = 0;
+}
+
 static may_yield int ask_id(struct join *join, const struct net_addr *addr, uint64_t size_bytes,
                             uint32_t *ret_node)
 {
@@ -88,6 +103,9 @@ static may_yield int ask_id(struct join *join, const struct net_addr *addr, uint
         .type = RPC_NODE_ADD, .body = &body, .deadline_ns = ask_deadline_ns(join)};
     struct wire_node_add_rep reply;
     int result = rpc_call(join->rpc, addr, &call);
+    join->leader.count = 0;
+    if (result == -ERR_NOT_LEADER)
+        take_leader(join, &call);
     if (result == 0 && !rpc_reply_body(&call, &reply, sizeof reply, NULL))
         result = -ERR_CORRUPT_WIRE;
     if (result == 0)
@@ -127,6 +145,12 @@ static may_yield int register_node(struct join *join, uint64_t size_bytes, uint3
     for (uint32_t i = 0; env_now_ns() < options->deadline_ns; i++) {
         const struct net_addr *addr = &options->seeds[i % options->seed_count];
         result = ask_id(join, addr, size_bytes, ret_node);
+        const struct net_addrs leader =
+            join->leader; /* one step only: old news may go in circles */
+        for (uint32_t j = 0; j < leader.count && result != 0 && !is_final(result); j++) {
+            addr = &leader.at[j];
+            result = ask_id(join, addr, size_bytes, ret_node);
+        }
         if (result == 0)
             return fetch_map(join, addr, *ret_node);
         if (is_final(result))

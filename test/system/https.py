@@ -8,7 +8,7 @@ import threading
 import time
 
 import cluster
-from cluster import CLAUDEFS, Cluster, check, note, run
+from cluster import CLAUDEFS, Cluster, check, complaint, note, run
 
 FETCH_S = 10  # SEEDS_PAGE_SECONDS of session/seeds.h
 
@@ -47,6 +47,21 @@ def ask(address, **trust):
     return done.returncode, done.stdout + done.stderr
 
 
+def join_by_list(demo, web, pages, env):
+    """The list has only a member of the map group that does not lead."""
+    pages["/follower"] = next(node["addr"] for node in demo.status()["nodes"] if not node["leader"])
+    said = run(CLAUDEFS, "node", "add", "--cluster", web + "/follower", env=env)
+    token = next(word for word in said.split() if word.startswith("cfs1."))
+    check(token.endswith(f"@{web}/follower"), "the token has the name")
+    folder = os.path.join(demo.scratch, "joined")
+    place = ["--dir", folder, "--size", "1G"]
+    check("404" in complaint(64, CLAUDEFS, "join", token + "-not", *place, env=env), "only the name counts")
+    try:
+        run(CLAUDEFS, "join", token, *place, env=env)
+    finally:
+        cluster.kill_servers([folder])
+
+
 def test():
     demo = Cluster(size="1G", mount=cluster.can_mount())
     demo.claudefs("mkdir", "cfs:/found")
@@ -56,9 +71,10 @@ def test():
     with open(cert + ".crt") as crt, open(cert, "a") as both:
         both.write(crt.read())
     first, *others = [node["addr"] for node in demo.status()["nodes"]]
-    web = web_server(cert, {
+    pages = {
         "/list": f"# the lab\n\n{first} # the first one\r\n{', '.join(others)}\n", "/none": "# nobody\n",
-        "/long": "#" * (64 << 10), "/wrong": f"{first}\n<html>\n", "/late": 2 * FETCH_S, "/@lab": first})
+        "/long": "#" * (64 << 10), "/wrong": f"{first}\n<html>\n", "/late": 2 * FETCH_S, "/@lab": first}
+    web = web_server(cert, pages)
     trust = {"SSL_CERT_FILE": cert + ".crt"}
     code, text = ask(web + "/list", **trust)
     check((code, text) == (0, "found\n"), text)
@@ -76,6 +92,7 @@ def test():
     seconds = time.monotonic() - begin
     check(code == 64 and seconds < 2 * FETCH_S, f"{text} after {seconds:.0f} s")
     note(f"a silent web server is given up after {seconds:.0f} s")
+    join_by_list(demo, web, pages, {**PLAIN, **trust})
     if not cluster.can_mount():
         return
     mnt = os.path.join(demo.scratch, "mnt")

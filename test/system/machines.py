@@ -10,15 +10,16 @@ import tempfile
 import time
 
 import cluster
-from cluster import CLAUDEFS, check, note, run, server_pid, wait_for
+from cluster import CLAUDEFS, check, complaint, note, run, server_pid, wait_for
 from network import inside, network
 
 MACHINES = 3
 
 
 @contextlib.contextmanager
-def name_server(name, port):
-    """In this machine, cfs.lab has an SRV record for the first server. A DNS in few lines (RFC 1035)."""
+def name_server(name, address):
+    """In this machine, cfs.lab has an SRV record for that server. A DNS in few lines (RFC 1035)."""
+    host, port = address.split(":")
     folder = f"/etc/netns/{name}"  # ip netns exec puts what is there over /etc
     program = f"""
 import socket, struct
@@ -30,7 +31,7 @@ while True:
     end = asked.index(0, 12) + 5
     kind = struct.unpack(">H", asked[end - 4:end - 2])[0]
     row = {{33: struct.pack(">HHH", 0, 0, {port}) + b"\\x02s1\\x03cfs\\x03lab\\x00",
-           1: socket.inet_aton("10.77.0.1")}}.get(kind)
+           1: socket.inet_aton("{host}")}}.get(kind)
     count = 0 if row is None else 1
     answer = struct.pack(">HHHHHH", struct.unpack(">H", asked[:2])[0], 0x8580, 1, count, 0, 0) + asked[12:end]
     if row:
@@ -51,6 +52,10 @@ while True:
         run("rm", "-r", folder)
         with contextlib.suppress(OSError):
             os.rmdir(os.path.dirname(folder))  # if it was not there before
+
+
+def token_in(text):
+    return next(word for word in text.split() if word.startswith("cfs1."))
 
 
 def test():
@@ -77,10 +82,15 @@ def test():
             check(os.path.ismount(mnt), "a mount")
             with open(os.path.join(mnt, "first"), "w") as file:
                 file.write("of one server")
-            for machine in range(1, MACHINES):
-                invitation = on(0, "node", "add", "--dir", folders[0])
-                token = next(word for word in invitation.split() if word.startswith("cfs1."))
-                on(machine, "join", token, "--dir", folders[machine], "--size", "2G")
+            token = token_in(on(0, "node", "add", "--dir", folders[0]))
+            joined = on(1, "join", token, "--dir", folders[1], "--size", "2G")
+            second = next(line.split()[1] for line in joined.splitlines() if "address" in line)
+            with name_server(names[2], second):  # which is not in the map group
+                check(address in on(2, "node", "list", "--cluster", "cfs.lab"), "found by its name")
+                named = token_in(on(2, "node", "add", "--cluster", "cfs.lab"))
+                check(named.endswith("@cfs.lab"), "the token has the name")
+                on(2, "join", named, "--dir", folders[2], "--size", "2G")
+            check("TOKEN@NAME" in complaint(64, CLAUDEFS, "join", "cfs.lab"), "a name alone gets advice")
             note(f"init, join, join, mount: {time.monotonic() - begin:.1f} s")
             on(0, "init", "--dir", folders[0], "--size", "2G", ok=(69,))  # it serves already
             again, used = os.path.join(base, "again"), os.path.join(base, "used")
@@ -90,9 +100,6 @@ def test():
             on(0, "init", used, "--dir", again, ok=(65,))  # somebody's data, though without a signature
             on(0, "join", token, "--dir", again, "--size", "2G", ok=(77,))  # it was for one server
             run("rm", "-r", again, used)
-
-            with name_server(names[2], address.split(":")[1]):
-                check(address in on(2, "node", "list", "--cluster", "cfs.lab"), "found by its name")
 
             def whole():
                 text = on(0, "status", "--cluster", address, ok=None)
