@@ -55,6 +55,7 @@ struct server {
     struct monitor_options monitor;
     struct hook *hook;
     const char *audit_path; /* NULL: the log */
+    const char *pid_path;   /* NULL: none */
     int ready_fd;           /* -1: nobody waits for us */
     int exit_code;
     bool stopping;
@@ -241,12 +242,21 @@ static may_yield void feed_watchdog(struct server *server)
     }
 }
 
+/* Only with the disk's lock: a second start must not overwrite the note of the first. */
+static void note_pid(const char *path)
+{
+    int result = path ? process_write(path, getpid()) : 0;
+    if (result < 0)
+        fprintf(stderr, "claudefsd: cannot write %s: %s\n", path, error_text(result));
+}
+
 static may_yield void start_fiber(void *arg)
 {
     struct server *server = arg;
     disk_use_keyring(&keys_of_disks);
     int result = start_targets(server);
     if (result == 0) {
+        note_pid(server->pid_path);
         monitor_server(server->node, MAX(server->options.slice.count, 1u), &server->monitor);
         process_ready_say(server->ready_fd, "ok");
         supervisor_tell("READY=1");
@@ -357,6 +367,7 @@ static int run(const struct command_line *line)
     server.options.context = &server;
     server.options.opened = supervisor_return_rights;
     server.audit_path = command_value(line, "audit");
+    server.pid_path = command_value(line, "pid-file");
     if (!server.options.disk_path)
         return report_error(
             EX_USAGE,
@@ -412,6 +423,7 @@ static const struct command_option options[] = {
      "serve the page and /metrics at this port of 127.0.0.1, or off (default: a free one from "
      "17400 on; claudefs status names it)"},
     {"metrics", 0, "ADDR", "serve /metrics at HOST:PORT, too, to everybody who reaches it"},
+    {"pid-file", 0, "FILE", "write the id of the process there once the node serves"},
     {"ready-fd", 0, "FD", "write \"ok\" to this pipe once the node serves, or what is wrong"},
     {"format", 0, NULL, "prepare the disk for a new cluster instead of serving"},
     {"node", 0, "N",

@@ -14,7 +14,6 @@
 #include "cmd/mount_show.h"
 #include "cmd/report.h"
 #include "cmd/serve.h"
-#include "cmd/service.h"
 
 enum { COMMAND_BYTES = 4 * PATH_MAX };
 
@@ -125,10 +124,7 @@ static void add_server(struct machine *machine, const char *name, const char *di
         server->disk = machine_option_of(server->process.pid, "--disk");
     if (server->disk && server->disk[0] != '/')
         server->disk = NULL; /* nobody knows where that path begins */
-    if (!start && service_exists(dir))
-        start = report_text("systemctl start '%s'", service_name(dir));
-    server->start =
-        start ? start : report_text("claudefsd --disk %s", server->disk ? server->disk : "DEVICE");
+    server->start = start ? start : serve_start_command(dir);
 }
 
 static void find_demo_nodes(struct machine *machine)

@@ -180,10 +180,25 @@ static const char *server_program(void)
     return access(path, X_OK) == 0 ? path : NULL;
 }
 
-static const char *start_command(const char *dir)
+static const char *quoted(const char *text)
 {
-    return service_exists(dir) ? report_text("systemctl start '%s'", service_name(dir))
-                               : "claudefsd --disk DISK";
+    if (report_is_word(text))
+        return text;
+    const char *done = "";
+    for (const char *quote; (quote = strchr(text, '\'')) != NULL; text = quote + 1)
+        done = report_text("%s%.*s'\\''", done, (int)(quote - text), text);
+    return report_text("'%s%s'", done, text);
+}
+
+const char *serve_start_command(const char *dir)
+{
+    if (service_exists(dir))
+        return report_text("systemctl start '%s'", service_name(dir));
+    char whole[DEMO_PATH_MAX];
+    const char *program = server_program();
+    const char *at = quoted(demo_dir_resolve(dir, whole) == 0 ? whole : dir);
+    return report_text("%s --disk %s/device --audit %s/audit --pid-file %s/pid",
+                       program ? quoted(program) : "claudefsd", at, at, at);
 }
 
 /* EX_OK if no server runs in the directory. The server of a device that is to be replaced may run
@@ -240,7 +255,7 @@ static int server_plan(const struct command_line *line, const char *device,
                 .where = report_text("%s, at %s", server->dir, serve_noted(server->dir, "address")),
                 .effect = "nothing was changed",
                 .fix = report_text("start it: %s; for a second one: --dir DIR",
-                                   start_command(server->dir))});
+                                   serve_start_command(server->dir))});
     exit_code = choose_address(server, seed);
     if (exit_code != EX_OK)
         return exit_code;
@@ -330,9 +345,9 @@ static void print_server(const struct server *server, const struct format_uuid *
         printf("  service  %s; it starts at boot, and logs to the journal\n",
                service_name(server->dir));
     else
-        printf(
-            "  process  %s/pid, log, audit; after a restart of the machine: claudefsd --disk %s\n",
-            server->dir, server->disk);
+        printf("  process  %s/pid, log, audit; after a restart of the machine:\n"
+               "           %s\n",
+               server->dir, serve_start_command(server->dir));
     if (key)
         printf("  key      the disk is encrypted: " KEYS_DISK_ADVICE "\n", key);
 }

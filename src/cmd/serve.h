@@ -36,6 +36,8 @@ int command_device_replace(const struct command_line *line);
 /* The device of the server in DIR (NULL: where init puts it) with this path, or with this first
  * address. False: it has none. */
 bool serve_find_device(const char *dir, const char *name, struct serve_device *ret_device);
+/* The line for a shell that starts the server of DIR again, from any working directory. */
+const char *serve_start_command(const char *dir);
 /* What DIR/store-id says. False: there is no such note. */
 struct format_uuid;
 bool serve_noted_store(const char *dir, struct format_uuid *ret_cluster,

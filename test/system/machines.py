@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -56,6 +57,17 @@ while True:
 
 def token_in(text):
     return next(word for word in text.split() if word.startswith("cfs1."))
+
+
+def restart(name, folder, said):
+    """By the line that join has printed."""
+    argv = shlex.split(next(line for line in said.splitlines() if "claudefsd --disk" in line))
+    check(argv[argv.index("--audit") + 1] == f"{folder}/audit", f"the audit file goes on: {argv}")
+    with subprocess.Popen(["ip", "netns", "exec", name, *argv], cwd="/") as server:
+        try:
+            wait_for(lambda: cluster.read_text(f"{folder}/pid").startswith(f"{server.pid} "), 20, "a new pid file")
+        finally:
+            server.kill()
 
 
 def test():
@@ -112,6 +124,7 @@ def test():
                 file.write("of two")
             with open(os.path.join(mnt, "first")) as file:
                 check(file.read() == "of one server", "what was written first")
+            restart(names[1], folders[1], joined)
         finally:
             cluster.remove_servers(base, folders, mnt)
 
