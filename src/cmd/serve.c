@@ -410,6 +410,7 @@ int serve_begin(const struct command_line *line, struct backup_restore *restore)
     uuid_print(&plan->cluster, id);
     printf("a new cluster, %s, with one server\n", id);
     print_server(&server, &plan->cluster);
+    const char *mnt = geteuid() == 0 ? "/mnt/cfs" : "~/cfs";
     const char *page = status_page_of(server.addrs);
     if (page)
         printf("  page     %s in a browser of this machine\n", page);
@@ -417,9 +418,9 @@ int serve_begin(const struct command_line *line, struct backup_restore *restore)
            "  WARNING  " STATUS_ONE_COPY "\n"
            "\n"
            "add a server:  claudefs node add      prints what to type there\n"
-           "mount it:      claudefs mount %s /mnt/cfs\n"
+           "mount it:      mkdir -p %s && claudefs mount %s %s\n"
            "elsewhere, or as another user, a mount needs a key: claudefs key add NAME FILE\n",
-           server.addrs);
+           mnt, server.addrs, mnt);
     return EX_OK;
 }
 

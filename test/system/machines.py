@@ -74,7 +74,6 @@ def test():
     base = tempfile.mkdtemp(prefix="claudefs-test-")
     folders = [os.path.join(base, f"machine{number}") for number in range(MACHINES)]
     mnt = os.path.join(base, "mnt")
-    os.mkdir(mnt)
     with network(MACHINES) as names:
         def on(machine, *argv, **options):
             return run("ip", "netns", "exec", names[machine], CLAUDEFS, *argv, **options)
@@ -90,7 +89,8 @@ def test():
             for text in said, on(0, "status", "--dir", folders[0], ok=(0, 1)):
                 check("WARNING" in text and "one copy only" in text, text)
             check("one copy only" in status()["warnings"][0], "programs are warned, too")
-            inside(names[0], CLAUDEFS, "mount", address, mnt)
+            advice = said.split("mount it:")[1].splitlines()[0]
+            inside(names[0], "sh", "-c", advice.replace("claudefs", CLAUDEFS).replace("/mnt/cfs", mnt))
             check(os.path.ismount(mnt), "a mount")
             with open(os.path.join(mnt, "first"), "w") as file:
                 file.write("of one server")
