@@ -169,6 +169,9 @@ static int act_list(void *context, struct map_client *map)
                                                export_ways_text(&key->export))
                                  : "");
     }
+    const uint64_t own = map_client_own_key(map);
+    printf("\nyou use key %016llx%s\n", (unsigned long long)own,
+           map_view_key(view, own) ? "" : "; keys that init and join have made are not listed");
     return EX_OK;
 }
 
@@ -195,6 +198,7 @@ static may_yield int act_revoke(void *context, struct map_client *map)
 {
     const struct order *order = context;
     uint64_t number = find_key(map_client_view(map), order->name);
+    const bool listed = map_view_key(map_client_view(map), number) != NULL;
     int result = number ? map_client_revoke_key(map, number, env_now_ns() + ORDER_TIMEOUT_NS) : 0;
     if (number == 0 || result < 0)
         return report_error(number ? report_exit_code(result) : EX_USAGE,
@@ -205,6 +209,12 @@ static may_yield int act_revoke(void *context, struct map_client *map)
                                              .effect = "nothing was changed",
                                              .fix = "claudefs key ls shows all"});
     printf("%s does not count any more: servers close its connections\n", order->name);
+    if (number == map_client_own_key(map))
+        printf("warning: that is the key that you have just used\n");
+    else if (!listed)
+        printf(
+            "warning: the map did not list this number. That is right for a key that init or join\n"
+            "has made. If you have mistyped it, the key that you meant still counts\n");
     return EX_OK;
 }
 

@@ -593,7 +593,10 @@ void status_judge(const struct status_answers *answers, struct status_view *ret_
         job_judge(ret_view);
     } else {
         nodes_from_seeds(ret_view, seeds);
-        if (refused < 0)
+        if (refused == -EKEYREJECTED)
+            status_add_reason(ret_view, STATUS_ERROR, "no-key",
+                              report_text(KEYS_REJECTED ": %s", keys_advice()));
+        else if (refused < 0)
             status_add_reason(ret_view, STATUS_ERROR, "no-key",
                               report_text("you have no key for this cluster: %s", keys_advice()));
         else

@@ -64,6 +64,11 @@ int map_client_add_key(struct map_client *client, const struct map_key *key, uin
     return result;
 }
 
+uint64_t map_client_own_key(const struct map_client *client)
+{
+    return client->key;
+}
+
 int map_client_revoke_key(struct map_client *client, uint64_t number, uint64_t deadline_ns)
 {
     const struct wire_key_revoke_req body = {.number = number};

@@ -179,6 +179,16 @@ def tokens_end(demo):
         check(done.returncode != 0 and "key revoke" in done.stderr, f"an old token: {done.stderr}")
 
 
+def numbers(demo, admin, address):
+    """Of keys that the map does not list. admin has been revoked."""
+    check("did not list" in demo.claudefs("key", "revoke", "1234567812345678"), "a mistyped number gets a warning")
+    code, text = with_key(admin, "status", "--cluster", address)
+    check(code == 2 and "was revoked" in text, text)
+    own = demo.claudefs("key", "ls").split("you use key ")[1][:16]
+    demo.claudefs("key", "revoke", own, ok=None)  # its connection may be closed before the answer
+    cluster.wait_for(lambda: "was revoked" in demo.claudefs("status", ok=None), 3 * REVOKED_S, "the end of that key")
+
+
 def test():
     demo = Cluster(size="1G")
     address = demo.status()["nodes"][0]["addr"]
@@ -223,6 +233,7 @@ def test():
     check_audit(demo)
     check_limits(demo)
     tokens_end(demo)
+    numbers(demo, admin, address)
 
 
 cluster.main(test)
