@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sysexits.h>
 #include <unistd.h>
 
@@ -285,7 +286,11 @@ int join_cluster(const struct join_token *token, const struct join_disk *disk, u
     joining.options.reactors = reactors_wanted(disk, own->at[0]);
     char addrs[NET_ADDRS_TEXT_MAX];
     net_addrs_print(own, addrs);
+    struct stat before;
+    const bool is_new = lstat(disk->path, &before) < 0 && errno == ENOENT;
     result = session_run("join", join_fiber, &joining);
+    if (result < 0 && is_new && result != -EBUSY && result != -EEXIST) /* else: of another join */
+        (void)unlink(disk->path);                                      /* if it was made at all */
     if (result < 0)
         return not_joined(token, disk, addrs, result);
     *ret_node = joining.node;

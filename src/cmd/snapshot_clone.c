@@ -102,13 +102,14 @@ static may_yield int act_clone(struct file_job *job)
     int result = client_walk(job->client, &job->cred, origin, true, &from);
     if (result < 0)
         return snapshot_failed(job, "cannot clone the snapshot", origin, result);
-    result = volume_make_dir(job, target, S_IRWXU, &to);
+    uint64_t made = 0;
+    result = volume_make_dir(job, target, S_IRWXU, &to, &made);
     if (result == 0)
         result = clone_closed(job, &to, from.ino);
     if (result == 0)
         result = copy_attributes(job, to.ino, &from);
     if (result < 0)
-        return volume_failed(job, "cannot make a clone", target, result);
+        return volume_failed(job, "cannot make a clone", target, made, result);
     printf("%s is a clone of %s. The snapshot stays for as long as the clone does\n",
            file_shown(job, target), file_shown(job, origin));
     return EX_OK;

@@ -52,14 +52,6 @@ static may_yield int failed(struct file_job *job, const char *what, const char *
                                          .fix = fix});
 }
 
-int volume_failed(struct file_job *job, const char *what, const char *path, int result)
-{
-    return failed(job, what, path, result,
-                  result == -ENOTEMPTY
-                      ? "make the volume under another name, and move the files there"
-                      : NULL);
-}
-
 static const struct map_volume *volume_at(const struct file_job *job, uint64_t ino)
 {
     return map_view_volume_at(map_client_view(client_map(job->client)), ino);
@@ -320,13 +312,15 @@ int command_volume_set(const struct command_line *line)
 /* ---- create ---------------------------------------------------------------------------------- */
 
 int volume_make_dir(struct file_job *job, const char *path, uint32_t mode,
-                    struct wire_attr *ret_attr)
+                    struct wire_attr *ret_attr, uint64_t *ret_made)
 {
     struct client_place place;
     struct file_names names;
     int result = client_walk_parent(job->client, &job->cred, path, &place.dir, &place.name);
     if (result == 0)
         result = client_mknod(job->client, &job->cred, &place, S_IFDIR | mode, 0, ret_attr);
+    if (result == 0)
+        *ret_made = ret_attr->ino;
     if (result != -EEXIST)
         return result;
     result = client_lookup(job->client, &job->cred, place.dir, place.name, ret_attr);
@@ -341,6 +335,30 @@ int volume_make_dir(struct file_job *job, const char *path, uint32_t mode,
     return result;
 }
 
+static may_yield int remove_dir(struct file_job *job, const char *path)
+{
+    struct client_place place;
+    int result = client_walk_parent(job->client, &job->cred, path, &place.dir, &place.name);
+    return result < 0 ? result : client_rmdir(job->client, &job->cred, place.dir, place.name);
+}
+
+int volume_failed(struct file_job *job, const char *what, const char *path, uint64_t made,
+                  int result)
+{
+    if (made && (result == -ERR_TIMED_OUT || volume_at(job, made) || remove_dir(job, path) < 0))
+        return report_error(
+            report_exit_code(result),
+            &(struct report){.what = what,
+                             .where = file_shown(job, path),
+                             .why = why_not(job, path, result),
+                             .effect = "its directory was made, and stays",
+                             .fix = "claudefs volume ls shows whether it is a volume"});
+    return failed(job, what, path, result,
+                  result == -ENOTEMPTY
+                      ? "make the volume under another name, and move the files there"
+                      : NULL);
+}
+
 static may_yield int act_create(struct file_job *job)
 {
     struct map_client *map = client_map(job->client);
@@ -350,7 +368,8 @@ static may_yield int act_create(struct file_job *job)
     struct wire_attr attr;
     if (!take_wishes(job, &wishes))
         return EX_USAGE;
-    int result = volume_make_dir(job, path, 0755, &attr);
+    uint64_t made = 0;
+    int result = volume_make_dir(job, path, 0755, &attr, &made);
     const struct map_volume *known =
         result == 0 || result == -ENOTEMPTY ? volume_at(job, attr.ino) : NULL;
     if (known && known->id == attr.volume)
@@ -365,7 +384,7 @@ static may_yield int act_create(struct file_job *job)
         result = client_set_volume(job->client, &job->cred, attr.ino, true);
     known = result < 0 ? NULL : volume_at(job, attr.ino);
     if (!known)
-        return volume_failed(job, "cannot make a volume", path, result);
+        return volume_failed(job, "cannot make a volume", path, made, result);
     printf("%s is volume %u\n", file_shown(job, path), known->id);
     return set_all(job, attr.ino, &wishes);
 }

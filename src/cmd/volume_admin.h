@@ -23,9 +23,11 @@ int command_volume_remove(const struct command_line *line);
 struct file_job;
 struct wire_attr;
 may_yield must_check int volume_make_dir(struct file_job *job, const char *path, uint32_t mode,
-                                         struct wire_attr *ret_attr);
-/* Report why there is no new volume; the exit code. */
-may_yield int volume_failed(struct file_job *job, const char *what, const char *path, int result);
+                                         struct wire_attr *ret_attr, uint64_t *ret_made);
+/* Report why there is no new volume; the exit code. made: what volume_make_dir has set if the
+ * directory is new, else 0. A new one is removed, unless it may have become a volume. */
+may_yield int volume_failed(struct file_job *job, const char *what, const char *path, uint64_t made,
+                            int result);
 
 /* An element of volume ls --json. The caller owns it. path: NULL if it is not to be told. */
 struct json_t;

@@ -111,6 +111,7 @@ def test():
                 file.write(b"x")
             on(0, "init", used, "--dir", again, ok=(65,))  # somebody's data, though without a signature
             on(0, "join", token, "--dir", again, "--size", "2G", ok=(77,))  # it was for one server
+            check(os.listdir(again) == [], "a refused join leaves no file")
             run("rm", "-r", again, used)
 
             def whole():

@@ -161,6 +161,10 @@ def by_key(demo, mnt):
 def with_all_files(demo, mnt):
     key = os.path.join(demo.scratch, "plain.key")
     demo.claudefs("key", "add", "plain", key)
+    os.mkdir(f"{mnt}/old")
+    for path in ("/old", "/new"):
+        demo.claudefs("volume", "create", path, ok=(77,), env={**os.environ, "CLAUDEFS_KEY": key})
+    check({"old", "new"} & set(os.listdir(mnt)) == {"old"}, "after a refusal it is as it was")
     for path in ("/outer", "/outer/inner"):
         demo.claudefs("volume", "create", path)
     put(f"{mnt}/outer/inner/file", b"x")
