@@ -317,8 +317,8 @@ static const struct command commands[] = {
      demo_down_options, 0, 0, command_demo_down},
     {"init", "[DEVICE]", "Make a cluster whose first server is this machine",
      "The server runs in the background. It keeps its data on DEVICE, else on the largest disk of\n"
-     "this machine that is blank and that nobody uses, else in a file (--dir). A device on which\n"
-     "there is anything is refused. Further machines join with claudefs join.\n"
+     "this machine that is blank and that nobody uses, else in a file (--dir). It refuses a file\n"
+     "with any data, and a device with a known signature or data in one of 16 samples of 1 MiB.\n"
      "If systemd runs and ClaudeFS is installed, the server is a service, and starts at boot.",
      "claudefs init /dev/nvme1n1", init_options, 0, 1, command_init},
     {"join", "TOKEN [DEVICE]", "Make this machine a server of a cluster that runs",

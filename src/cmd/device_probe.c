@@ -132,6 +132,30 @@ static may_yield int look_for_data(struct disk *disk, bool *ret_empty)
     return result;
 }
 
+/* A regular file tells where its holes are, so all the rest is read. */
+static may_yield int look_through_file(const char *path, struct disk *disk, bool *ret_empty)
+{
+    const uint64_t size_bytes = disk_info(disk)->size_bytes;
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    uint8_t *look = mem_alloc_aligned(LOOK_BYTES, DISK_BLOCK_BYTES);
+    int result = 0;
+    *ret_empty = true;
+    for (uint64_t at = 0; at < size_bytes && *ret_empty; at += LOOK_BYTES) {
+        const off_t data = lseek(fd, (off_t)at, SEEK_DATA);
+        if (data < 0 ? errno == ENXIO : (uint64_t)data >= size_bytes)
+            break;
+        at = data < 0 ? at : round_down((uint64_t)data, DISK_BLOCK_BYTES);
+        const uint64_t bytes = MIN(size_bytes - at, (uint64_t)LOOK_BYTES);
+        result = disk_read(disk, at, look, bytes);
+        *ret_empty = result == 0 && all_zero(look, bytes);
+    }
+    mem_free(look);
+    close(fd);
+    return result;
+}
+
 void device_probe(const char *path, struct device_probe *ret_probe)
 {
     struct disk *disk;
@@ -145,7 +169,11 @@ void device_probe(const char *path, struct device_probe *ret_probe)
     }
     ret_probe->info = *disk_info(disk);
     find_signature(path, ret_probe->signature);
-    ret_probe->result = look_for_data(disk, &ret_probe->empty);
+    struct stat info;
+    const bool is_file =
+        stat(path, &info) == 0 && S_ISREG(info.st_mode) && !ret_probe->info.zone_bytes;
+    ret_probe->result = is_file ? look_through_file(path, disk, &ret_probe->empty)
+                                : look_for_data(disk, &ret_probe->empty);
     ret_probe->encrypted = disk_cipher_look(disk, &ret_probe->identity.cluster) > 0;
     ret_probe->ours =
         disk_cipher_open(disk) == 0 && store_identify(disk, &ret_probe->identity) == 0;

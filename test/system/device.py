@@ -34,9 +34,10 @@ def test_format(folder):
     junk = os.path.join(folder, "junk")
     with open(junk, "wb") as file:
         file.truncate(1 << 30)
-        file.seek(600000)
+        file.seek(100 << 20)  # between the samples that are taken of a device
         file.write(b"somebody's")
-    run(CLAUDEFS, "device", "format", junk, *plan, ok=(65,))
+    os.chmod(junk, 0o600)
+    check("not all zeroes" in cluster.complaint(65, CLAUDEFS, "device", "format", junk, *plan), "data is found")
     if shutil.which("mkfs.ext4"):
         os.truncate(junk, 0)
         os.truncate(junk, 1 << 30)
