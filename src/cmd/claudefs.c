@@ -549,10 +549,10 @@ static const struct command commands[] = {
      "inside it. With send=off, each site has its own files there.",
      "claudefs volume set /home redundancy=4+2 pack_after=10m compress=zstd", volume_options, 1, 12,
      command_volume_set},
-    {"volume ls", "", "Show the volumes",
+    {"volume ls", "[PATH]", "Show the volumes, or one and those inside it",
      "PACKED: after which time files are packed, how they are compressed, and whether equal ones "
      "are kept once.",
-     "claudefs volume ls", status_options, 0, 0, command_volume_list},
+     "claudefs volume ls", status_options, 0, 1, command_volume_list},
     {"volume rm", "PATH", "Remove a volume",
      "It must be empty, or you say --recursive. Remove its snapshots first, also those that its\n"
      "schedule or a restore has taken. A snapshot that a clone began with goes after the clone.",

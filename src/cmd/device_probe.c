@@ -246,6 +246,9 @@ static bool content_objects(const char *path, bool force, uint64_t size_bytes,
     if (!exists && strncmp(path, "/dev/", 5) == 0 && strncmp(path, "/dev/shm/", 9) != 0)
         return object(ret_report, "there is no such device, and a file there would lie in memory",
                       "claudefs device list shows the devices");
+    if (exists && S_ISDIR(info.st_mode))
+        return object(ret_report, "it is a directory",
+                      "name a device or a file; init and join take a directory as --dir DIR");
     if (!exists || (S_ISREG(info.st_mode) && info.st_size == 0)) {
         if (size_bytes > 0)
             return false; /* to be made */

@@ -8,7 +8,7 @@
 #include "env/key.h"
 #include "format/format.h"
 
-enum { JOIN_TOKEN_MAX = 1024, JOIN_PORT_FIRST = 7400 };
+enum { JOIN_TOKEN_MAX = 1024, JOIN_PORT_FIRST = SESSION_PORT_USUAL };
 
 /* "cfs1.CLUSTER.SECRET.PRINT.ADDR,ADDR": cluster id, secret, the fingerprint of its authority, and
  * some of its addresses. With "@NAME" behind it, the servers of that name are asked instead. */

@@ -216,6 +216,8 @@ static const char *why_not(int result)
         return "no node answers";
     if (result == -ENOKEY)
         return report_text("you have no key for it: %s", keys_advice());
+    if (result == -EKEYREJECTED)
+        return report_text(KEYS_REJECTED ": %s", keys_advice());
     if (result == -ENOENT || result == -ENOTDIR)
         return "the cluster has no such directory (root=PATH)";
     if (result == -ERR_WRONG_CLUSTER)

@@ -456,7 +456,15 @@ static void print_volume(const struct map_view *view, const struct map_volume *v
                volume_locks_text(view, volume->id));
 }
 
-static may_yield int act_list(struct file_job *job)
+static bool lies_in(const struct map_view *view, const struct map_volume *volume, uint32_t top)
+{
+    while (volume->id > top)
+        volume = map_view_volume(view, volume->parent); /* less than before */
+    return volume->id == top;
+}
+
+/* The volume top, and all inside it. */
+static may_yield int list_from(struct file_job *job, uint32_t top)
 {
     struct map_view *view = map_view_get(map_client_view(client_map(job->client)));
     json_t *list = command_flag(job->line, "json") ? json_array() : NULL;
@@ -466,7 +474,7 @@ static may_yield int act_list(struct file_job *job)
                "RETAINED UNTIL        PATH\n");
     for (uint32_t i = 0; i < view->header->volume_count; i++) {
         const struct map_volume *volume = &view->volumes[i];
-        if (volume->root == 0)
+        if (volume->root == 0 || !lies_in(view, volume, top))
             continue;
         int result = client_path(job->client, &job->cred, volume->root, path, sizeof path);
         if (list)
@@ -485,9 +493,23 @@ static may_yield int act_list(struct file_job *job)
     return EX_OK;
 }
 
+static may_yield int act_list(struct file_job *job)
+{
+    if (job->line->count == 0)
+        return list_from(job, 0);
+    const char *path = file_first_path(job);
+    struct wire_attr attr;
+    int result = client_walk(job->client, &job->cred, path, true, &attr);
+    if (result < 0)
+        return failed(job, "cannot show the volume", path, result, NULL);
+    const struct map_volume *volume = volume_at(job, attr.ino);
+    return volume ? list_from(job, volume->id)
+                  : not_a_volume("cannot show the volume", file_shown(job, path));
+}
+
 int command_volume_list(const struct command_line *line)
 {
-    return file_job_run(line, act_list);
+    return file_path_run(line, act_list);
 }
 
 /* ---- remove ---------------------------------------------------------------------------------- */
@@ -541,6 +563,11 @@ static may_yield int act_remove(struct file_job *job)
     const char *path = file_first_path(job);
     struct client_place place;
     struct wire_attr attr;
+    if (!file_base(path)[0])
+        return report_error(EX_USAGE, &(struct report){.what = "cannot remove the volume",
+                                                       .where = file_shown(job, path),
+                                                       .why = "it is the root of the cluster",
+                                                       .effect = "it is as it was"});
     int result = client_walk_parent(job->client, &job->cred, path, &place.dir, &place.name);
     if (result == 0)
         result = client_lookup(job->client, &job->cred, place.dir, place.name, &attr);

@@ -71,6 +71,13 @@ static void note_shortage(struct found *found, int result)
         found->shortage = result;
 }
 
+static const char *how_to_get(void)
+{
+    return text_format("ask an administrator for a key (claudefs key add NAME NAME.key); put it "
+                       "into %s, or name it with CLAUDEFS_KEY=FILE",
+                       keys_folder());
+}
+
 static void take(struct found *found, const char *path)
 {
     struct key_owner owner;
@@ -83,7 +90,9 @@ static void take(struct found *found, const char *path)
         found->rows[found->count++] = text;
     if (result == -EACCES)
         unused =
-            text_format("others can read %s, or you cannot, so it is not used: chmod 600", path);
+            faccessat(AT_FDCWD, path, R_OK, AT_EACCESS) == 0
+                ? text_format("others can read %s, so it is not used: chmod 600", path)
+                : text_format("you may not read %s. Work as its owner, or %s", path, how_to_get());
     if (result < 0 && result != -ENOENT)
         log_warn("key", "file=%s why=\"%s\" effect=\"it is not used\"", path,
                  result == -EACCES   ? "others can read it, or you cannot"
@@ -155,9 +164,5 @@ int keys_use(void)
 
 const char *keys_advice(void)
 {
-    if (unused)
-        return unused;
-    return text_format("who made the cluster has a key in ~/.claudefs/keys: put a copy into %s, or "
-                       "name it with CLAUDEFS_KEY=FILE",
-                       keys_folder());
+    return unused ? unused : how_to_get();
 }

@@ -117,8 +117,12 @@ static const char *resolve_any(char *addr, struct session_seeds *seeds)
         return resolve_page(addr, seeds);
     if (strstr(addr, "://"))
         return "a list of servers is taken from https only";
+    struct in_addr number;
+    if (inet_pton(AF_INET, addr, &number) == 1 && resolve(addr, SESSION_PORT_USUAL, seeds) == 0)
+        return NULL;
     if (!strchr(addr, ':') && resolve_service(addr, seeds) < 0)
-        return text_format("\"%s\" has no port, and no SRV records _claudefs._tcp", addr);
+        return text_format("\"%s\" has no port, and no SRV records _claudefs._tcp; try %s:%d", addr,
+                           addr, SESSION_PORT_USUAL);
     if (!strchr(addr, ':'))
         return NULL;
     if (!is_pair(addr))

@@ -6,6 +6,8 @@
 
 #include "env/env.h"
 
+enum { SESSION_PORT_USUAL = 7400 }; /* the first that a server tries */
+
 /* Run fn in a fiber of a new reactor, and free the reactor. Returns what fn returns, or the error
  * with which the reactor failed. */
 must_check int session_run_on(struct reactor *reactor, const char *name,

@@ -132,7 +132,7 @@ def new_devices(base):
     fails(findings, "devices", "error", "small: it has 1.0 MiB", "at least")
     fails(findings, "devices", "error", "used: it holds something: ext4", "--force")
     fails(findings, "devices", "error", r"/dev/n\?ne: No such file", "device list")
-    fails(findings, "devices", "error", "cannot be read as a disk", "device info")
+    fails(findings, "devices", "error", "it is a directory", "--dir DIR")
     check(sum(one["text"].startswith("/dev/none") for one in doctor(*["/dev/none"] * 500)) == 20, "a bounded report")
 
 

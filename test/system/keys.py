@@ -201,8 +201,12 @@ def test():
     check(code != 0 and "admin" in text, f"who may mount gives out no keys: {text}")
     os.chmod(key, 0o644)
     code, text = with_key(key, "ls", "cfs:/", "--cluster", address)
-    check(code != 0, f"a key that others can read is not used: {text}")
+    check(code != 0 and "chmod 600" in text, f"a key that others can read is not used: {text}")
     os.chmod(key, 0o600)
+    if os.getuid() == 0:
+        text = cluster.complaint(69, "setpriv", f"--reuid={USER}", CLAUDEFS, "ls", "cfs:/", "--cluster", address,
+                                 env={**os.environ, "CLAUDEFS_KEY": key})
+        check("key add" in text and "chmod" not in text, f"another user needs a key of his own: {text}")
 
     mnt = os.path.join(demo.scratch, "mnt")
     os.mkdir(mnt)
@@ -228,6 +232,7 @@ def test():
     begin = time.monotonic()
     code, text = with_key(key, "mount", address, mnt)
     check(code != 0 and time.monotonic() - begin < REVOKED_S, f"no new mount, and soon: {text}")
+    check("was revoked" in text and "key add" in text, f"it says why, and what helps: {text}")
     with open(os.path.join(demo.mnt, "file")) as file:
         check(file.read() == "hello", "the others work on, and nothing has changed")
     check_audit(demo)

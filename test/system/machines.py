@@ -112,6 +112,8 @@ def test():
             on(0, "init", used, "--dir", again, ok=(65,))  # somebody's data, though without a signature
             on(0, "join", token, "--dir", again, "--size", "2G", ok=(77,))  # it was for one server
             check(os.listdir(again) == [], "a refused join leaves no file")
+            check("is a directory" in complaint(65, CLAUDEFS, "init", base, "--dir", again), "it is no disk")
+            check(address in on(1, "node", "list", "--cluster", "10.77.0.1"), "the usual port is tried")
             run("rm", "-r", again, used)
 
             def whole():

@@ -169,6 +169,9 @@ def with_all_files(demo, mnt):
         demo.claudefs("volume", "create", path)
     put(f"{mnt}/outer/inner/file", b"x")
     demo.claudefs("volume", "rm", "-r", "/outer/inner", ok=(77,), env={**os.environ, "CLAUDEFS_KEY": key})
+    shown = [line.split()[-1] for line in demo.claudefs("volume", "ls", "/outer").splitlines()[1:]]
+    check(shown == ["/outer", "/outer/inner"], f"volume ls PATH shows {shown}")
+    check("the root of" in complaint(64, CLAUDEFS, "volume", "rm", "/", "--dir", demo.dir), "the root stays")
     for name in "az":
         put(f"{mnt}/outer/{name}", b"x")
     text = complaint(74, CLAUDEFS, "volume", "rm", "-r", "/outer", "--dir", demo.dir)
