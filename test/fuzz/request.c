@@ -3,12 +3,28 @@
  *
  * The input is a list of messages (struct shot, body, payload). The table of RPCs says which
  * key may send them; the map says to which groups they can go. */
+#include <sys/stat.h>
+
+#include "base/log.h"
+#include "format/shard.h"
+#include "format/wire_delegation.h"
+#include "format/wire_feed.h"
 #include "format/wire_net.h"
+#include "format/wire_quota.h"
+#include "format/wire_snapshot.h"
 #include "stage.h"
 
 enum { SHOTS_MAX = 64, PART_MAX = 16 << 10 };
 #define LISTEN_NS  (20 * NS_PER_MS)
 #define CONNECT_NS (5 * NS_PER_S)
+#define PAUSE_NS   (2 * META_LEASE_NS) /* a new group delegates nothing before that */
+
+/* Types of shots that are no messages. */
+enum {
+    SHOT_PAUSE = 254, /* once in an input */
+    SHOT_PLAIN_KEY,   /* as the first one: the mount's key translates no users */
+};
+_Static_assert((int)SHOT_PAUSE > (int)RPC_TYPE_MAX, "no RPC has these numbers");
 
 struct shot {
     uint8_t type;
@@ -17,11 +33,23 @@ struct shot {
 };
 
 static struct conn *lines[KEY_NODE + 1]; /* by role */
+static struct {
+    bool paused;
+    bool relayed;                /* the last message was RELAY */
+    bool decoded[UINT8_MAX + 1]; /* by type: an answer has not said that it is malformed, */
+    bool served[UINT8_MAX + 1];  /* or has had no error at all */
+} talk;
 
 /* ---- shots  ------------------------------------------------------------------------ */
 
 static void answered(struct conn *conn, void *context, struct msg *msg)
 {
+    const uint8_t type = (uint8_t)msg->header->type;
+    const int status = msg->header->status;
+    log_debug("fuzz-answer", "type=%s status=%s", rpc_row(type)->name ?: "none",
+              status < 0 ? error_name(status) : "ok");
+    talk.decoded[type] |= status != -ERR_CORRUPT_WIRE;
+    talk.served[type] |= status >= 0;
     msg_free(msg);
 }
 
@@ -70,8 +98,9 @@ static may_yield struct conn *line_for(uint32_t type)
     struct wire_header header = {.type = RPC_HELLO, .body_bytes = sizeof hello};
     bool begins = type == RPC_HELLO || type == RPC_RELAY;
     enum key_role role = begins ? KEY_MOUNT : rpc_row(type)->role;
-    if (begins)
+    if (begins && !talk.relayed)
         hang_up(role);
+    talk.relayed = type == RPC_RELAY;
     if (lines[role])
         return lines[role];
     struct conn *line = connect_as(role);
@@ -86,7 +115,10 @@ static may_yield void shoot(struct slice part)
     struct shot shot;
     reader_init(&at, part.data, part.bytes);
     reader_copy(&at, &shot, sizeof shot);
-    struct conn *line = reader_ok(&at) ? line_for(shot.type) : NULL;
+    if (shot.type == SHOT_PAUSE && !talk.paused)
+        fiber_sleep(PAUSE_NS);
+    talk.paused |= shot.type == SHOT_PAUSE;
+    struct conn *line = reader_ok(&at) && shot.type < SHOT_PAUSE ? line_for(shot.type) : NULL;
     if (!line)
         return;
     const struct map_view *view = map_client_view(stage->map); /* lent until the next wait */
@@ -126,12 +158,84 @@ static void speak(void)
 void fuzz_request(struct slice input)
 {
     struct stage new = {.input = input, .speak = speak};
+    const uint8_t *bytes = input.data;
+    new.plain_key = input.bytes > sizeof(uint16_t) && bytes[sizeof(uint16_t)] == SHOT_PLAIN_KEY;
+    memset(&talk, 0, sizeof talk);
     stage_play(&new);
 }
 
 /* ---- true messages -------------------------------------------------------------------------- */
 
 static struct writer messages;
+
+static const struct verb {
+    uint8_t type;
+    uint32_t flags;
+} verbs[] = {
+#define META_VERB(NAME, name, number, does, flags) {number, flags},
+#include "format/verb_table.h"
+#undef META_VERB
+};
+
+/* They are the same in each world. */
+static struct {
+    uint64_t file;                                           /* "before" */
+    uint8_t file_group, root_group, shard_group, data_group; /* as in a shot */
+    uint32_t node;
+} places;
+
+static void find_places(void)
+{
+    struct wire_attr attr;
+    const int result = client_lookup(stage_client(STAGE_SESSION, CONNECT_NS), &stage_root,
+                                     CFS_ROOT_INO, slice_of("before", 6), &attr);
+    assert(result == 0);
+    const struct map_view *view = map_client_view(stage->map);
+    places.file = attr.ino;
+    places.file_group = (uint8_t)(map_view_of_ino(view, attr.ino) - view->groups);
+    places.root_group = (uint8_t)(map_view_of_ino(view, CFS_ROOT_INO) - view->groups);
+    places.data_group =
+        (uint8_t)(map_view_of_object(view, attr_object(&attr, 0), 0) - view->groups);
+    places.shard_group =
+        (uint8_t)(map_view_of_ino(view, shard_ino(CFS_ROOT_INO, 1)) - view->groups);
+    places.node = view->nodes[0].id;
+}
+
+static void put_shot(uint8_t type, uint8_t group, const void *body, size_t bytes)
+{
+    const struct shot shot = {.type = type, .group = group};
+    writer_u16(&messages, (uint16_t)(sizeof shot + bytes));
+    writer_put(&messages, &shot, sizeof shot);
+    writer_put(&messages, body, bytes);
+}
+
+/* Keep the messages, and play them: `talk` says how far they have got. */
+static void finish(const char *name)
+{
+    assert(writer_ok(&messages));
+    fuzz_keep(name, messages.start, writer_bytes(&messages));
+    fuzz_request(slice_of(messages.start, writer_bytes(&messages)));
+    writer_init(&messages, messages.start, STAGE_INPUT);
+}
+
+static void work_delegated(void)
+{
+    const struct client_place from = stage_place(CFS_ROOT_INO, "g"),
+                              to = stage_place(CFS_ROOT_INO, "h");
+    put_shot(SHOT_PLAIN_KEY, 0, "", 0);
+    put_shot(SHOT_PAUSE, 0, "", 0);
+    fiber_sleep(PAUSE_NS);
+    stage->delegates = true;
+    struct client *client = stage_client(rpc_session_of(STAGE_SESSION), CONNECT_NS);
+    for (char name[] = "a"; name[0] <= 'h'; name[0]++) {
+        const struct client_place place = stage_place(CFS_ROOT_INO, name);
+        struct wire_attr attr;
+        (void)!client_mknod(client, &stage_root, &place, S_IFREG | 0644, 0, &attr);
+    }
+    (void)!client_rename(client, &stage_root, &from, &to, 0);
+    (void)!client_unlink(client, &stage_root, CFS_ROOT_INO, to.name);
+    stage_work(client);
+}
 
 static void work(void)
 {
@@ -158,33 +262,160 @@ static bool record(struct conn *conn, const struct wire_header *header, struct b
     return false;
 }
 
-/* The shortest message of every type that needs a key of this role. */
+/* What a verb needs beyond what its flags say. It is about the file, unless it names the root. */
+struct wish {
+    struct wire_meta_req req;
+    const char *name;
+    struct slice value;
+};
+
+static struct wish wish_of(uint8_t type)
+{
+    static const uint8_t zeroes[1024];
+    static const struct wire_chase chase = {.steps = 4};
+    static const struct wire_step step = {
+        .type = RPC_SETATTR, .req = {.ino = CFS_ROOT_INO, .valid = META_SET_MODE, .mode = 0777}};
+    static struct wire_release release = {.open_id = 1};
+    release.ino = places.file;
+    const struct wire_meta_req root = {.ino = CFS_ROOT_INO},
+                               lock = {.open_id = 3, .size = 9, .mode = RANGE_EXCLUSIVE};
+    const struct wish wishes[RPC_TYPE_MAX + 1] = {
+        [RPC_WALK] = {{.ino2 = CFS_ROOT_INO}, .value = slice_of("before/", 7)},
+        [RPC_WALK_STEP] = {root, .name = "before"},
+        [RPC_ANCESTOR] = {.value = slice_of(zeroes, sizeof(struct map_rights))},
+        [RPC_GETATTRS] = {.value = slice_of(&places.file, sizeof places.file)},
+        [RPC_SETATTR] = {.req = {.valid = META_SET_MODE, .mode = 0600}},
+        [RPC_VOLUME] = {.req = root},
+        [RPC_SNAPSHOT] = {.req = {.mode = 1, .change = 7}},
+        [RPC_SCHEDULE] = {root, .value = slice_of(zeroes, sizeof(struct wire_schedule))},
+        [RPC_RESTORE] = {{.ino2 = places.file}, .name = "back"},
+        [RPC_LIMITS] = {.req = root},
+        [RPC_LIMIT] = {root, .value = slice_of(zeroes, sizeof(struct wire_limit))},
+        [RPC_SHARD_JOIN] = {.req = {.ino = CFS_ROOT_INO, .shard = 1}},
+        [RPC_CREATE] = {{.mode = S_IFREG | 0644}, .name = "file"},
+        [RPC_TMPFILE] = {.req = {.ino = CFS_ROOT_INO, .mode = S_IFREG | 0644, .flags = META_OPEN}},
+        [RPC_MKNOD] = {{.mode = S_IFIFO | 0644}, .name = "fifo"},
+        [RPC_MKDIR] = {{.mode = S_IFDIR | 0755}, .name = "dir"},
+        [RPC_SYMLINK] = {.name = "symlink", .value = slice_of("before", 6)},
+        [RPC_LINK] = {{.ino2 = places.file}, .name = "link"},
+        [RPC_UNLINK] = {.name = "file"},
+        [RPC_RMDIR] = {.name = "dir"},
+        [RPC_RENAME] = {{.ino2 = CFS_ROOT_INO}, .name = "fifo"},
+        [RPC_OPEN] = {.req = {.flags = META_OPEN | META_READS | META_WANT_DATA}},
+        [RPC_RELEASE] = {.value = slice_of(&release, sizeof release)},
+        [RPC_READDIR] = {.req = {.ino = CFS_ROOT_INO, .size = 4096}},
+        [RPC_SETXATTR] = {.value = slice_of("value", 5)},
+        [RPC_INLINE_WRITE] = {.value = slice_of("bytes", 5)},
+        [RPC_GROW] = {.req = {.size = STAGE_LARGE, .flags = META_MOVE_OUT}},
+        [RPC_LOCK] = {.req = lock},
+        [RPC_GETLOCK] = {.req = lock},
+        [RPC_LOCK_CHASE] = {lock, .value = slice_of(&chase, sizeof chase)},
+        [RPC_FEED_CLAIM] = {.req = {.size = 1, .mode = places.node}},
+        [RPC_FEED_STEP] = {{.flags = META_APPLIES},
+                           .value = slice_of(zeroes, sizeof(struct wire_feed_step))},
+        [RPC_DELEGATE] = {.req = {.ino = CFS_ROOT_INO, .size = 100, .change = 1}},
+        [RPC_BATCH] = {root, .value = slice_of(&step, sizeof step)},
+    };
+    return wishes[type];
+}
+
+static void put_verb(const struct verb *verb)
+{
+    const struct wish wish = wish_of(verb->type);
+    const bool in_root = wish.req.ino || verb->flags & META_VERB_NAME;
+    const char *usual = verb->flags & META_VERB_NAME    ? "before"
+                        : verb->flags & META_VERB_XATTR ? "user.name"
+                                                        : "";
+    const char *name = wish.name ?: usual, *name2 = verb->flags & META_VERB_NAME2 ? "other" : "";
+    struct wire_meta_req req = wish.req;
+    uint8_t body[PART_MAX];
+    struct writer writer;
+    req.body.fixed_bytes = sizeof req;
+    req.session = rpc_session_of(STAGE_SESSION);
+    req.slot = verb->type;
+    req.slot_seq = 1;
+    req.ino = in_root ? CFS_ROOT_INO : places.file;
+    req.name_bytes = (uint16_t)strlen(name);
+    req.name2_bytes = (uint16_t)strlen(name2);
+    req.value_bytes = wish.value.bytes;
+    writer_init(&writer, body, sizeof body);
+    writer_put(&writer, &req, sizeof req);
+    writer_put(&writer, name, req.name_bytes);
+    writer_put(&writer, name2, req.name2_bytes);
+    writer_put(&writer, wish.value.data, req.value_bytes);
+    const uint8_t group = in_root ? places.root_group : places.file_group;
+    put_shot(verb->type, req.shard ? places.shard_group : group, body, writer_bytes(&writer));
+}
+
+/* Every verb of metadata that needs a key of this role. A new verb that needs a wish fails here. */
+static void make_verbs(enum key_role role, const char *name)
+{
+    put_shot(SHOT_PLAIN_KEY, 0, "", 0);
+    put_shot(SHOT_PAUSE, 0, "", 0);
+    for (size_t i = 0; i < ARRAY_COUNT(verbs); i++) {
+        if (rpc_row(verbs[i].type)->role == role)
+            put_verb(&verbs[i]);
+    }
+    finish(name);
+    for (size_t i = 0; i < ARRAY_COUNT(verbs); i++)
+        assert(rpc_row(verbs[i].type)->role != role || talk.decoded[verbs[i].type]);
+}
+
+static bool is_verb(uint32_t type)
+{
+    for (size_t i = 0; i < ARRAY_COUNT(verbs); i++) {
+        if (verbs[i].type == type)
+            return true;
+    }
+    return false;
+}
+
+/* The shortest message of every other type that needs a key of this role. */
 static void make_types(enum key_role role, const char *name)
 {
-    uint8_t part[sizeof(struct shot) + WIRE_FIXED_MAX];
-    writer_init(&messages, messages.start, STAGE_INPUT);
+    const uint64_t session = rpc_session_of(STAGE_SESSION);
     for (uint32_t type = 0; type <= RPC_TYPE_MAX; type++) {
         const struct rpc_row *row = rpc_row(type);
-        const struct shot shot = {.type = (uint8_t)type};
-        const struct wire_body body = {.fixed_bytes = row->request_bytes};
-        if (row->mode == RPC_MODE_NONE || row->role != role)
+        const struct wire_body head = {.fixed_bytes = row->request_bytes};
+        uint8_t body[WIRE_FIXED_MAX] = {0};
+        if (row->mode == RPC_MODE_NONE || row->role != role || is_verb(type))
             continue;
-        memset(part, 0, sizeof part);
-        memcpy(part, &shot, sizeof shot);
-        memcpy(part + sizeof shot, &body, sizeof body);
-        fuzz_put(&messages, part, sizeof shot + row->request_bytes);
+        memcpy(body, &head, sizeof head);
+        if (row->in_session)
+            memcpy(body + RPC_SESSION_AT, &session, sizeof session);
+        put_shot((uint8_t)type, row->in_session ? places.data_group : 0, body, row->request_bytes);
     }
-    fuzz_keep(name, messages.start, writer_bytes(&messages));
+    finish(name);
+}
+
+/* The only server passes messages on to itself. */
+static void make_relay(void)
+{
+    const struct wire_relay_req relay = {.body.fixed_bytes = sizeof relay, .node = places.node};
+    const struct wire_hello_req hello = {.body.fixed_bytes = sizeof hello,
+                                         .session = rpc_session_of(STAGE_SESSION),
+                                         .secret = STAGE_SESSION};
+    put_shot(RPC_RELAY, 0, &relay, sizeof relay);
+    put_shot(RPC_HELLO, 0, &hello, sizeof hello);
+    stage_play(&(struct stage){.speak = work, .sends = record});
+    finish("relay");
+    assert(talk.served[RPC_MKDIR]);
 }
 
 void fuzz_request_make(void)
 {
     static uint8_t input[STAGE_INPUT];
-    struct stage new = {.speak = work, .sends = record};
     writer_init(&messages, input, sizeof input);
-    stage_play(&new);
-    assert(writer_ok(&messages));
-    fuzz_keep("work", input, writer_bytes(&messages));
+    stage_play(&(struct stage){.speak = find_places});
+    stage_play(&(struct stage){.speak = work, .sends = record});
+    finish("work");
+    stage_play(&(struct stage){.speak = work_delegated, .sends = record});
+    finish("delegated");
+    assert(talk.served[RPC_DELEGATE] && talk.served[RPC_BATCH]);
+    make_relay();
+    make_verbs(KEY_MOUNT, "mount-verbs");
+    make_verbs(KEY_ADMIN, "admin-verbs");
+    make_verbs(KEY_NODE, "node-verbs");
     make_types(KEY_STRANGER, "stranger");
     make_types(KEY_MOUNT, "mount");
     make_types(KEY_ADMIN, "admin");

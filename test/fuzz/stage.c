@@ -51,7 +51,8 @@ static struct client *client_start(uint64_t session, uint64_t io_timeout_ns,
 {
     const struct rpc_identity identity = {
         .cluster = stage->cluster.header.cluster, .incarnation = 1, .session = session};
-    const struct client_options options = {.io_timeout_ns = io_timeout_ns};
+    const struct client_options options = {.io_timeout_ns = io_timeout_ns,
+                                           .delegates = stage->delegates};
     struct net_addr seed;
     struct rpc *rpc = rpc_new(&identity);
     map_node_addr(&stage->cluster.map_nodes[0], &seed);
@@ -102,7 +103,9 @@ static void observe_fiber(void *arg)
     const struct map_key key = {.role = KEY_MOUNT,
                                 .name = "speaker",
                                 .rights.ids = {{MAP_ID_USER | MAP_ID_GROUP, 0, 0, 1 << 20}}};
-    result = map_client_add_key(stage->map, &key, env_now_ns() + PATIENCE_NS, stage->mount_key);
+    const struct map_key plain = {.role = KEY_MOUNT, .name = "speaker"};
+    result = map_client_add_key(stage->map, stage->plain_key ? &plain : &key,
+                                env_now_ns() + PATIENCE_NS, stage->mount_key);
     assert(result == 0);
     stage->done = true;
 }

@@ -27,7 +27,9 @@ struct stage {
     struct client *client; /* the observer's */
     struct map_client *map;
     char mount_key[KEY_TEXT_MAX]; /* by which users are translated, each to himself */
-    bool trusted; /* more than a mount has spoken: the server need not serve afterwards */
+    bool plain_key;               /* or are not translated */
+    bool trusted;   /* more than a mount has spoken: the server need not serve afterwards */
+    bool delegates; /* the speaker's clients take directories */
     bool done;
     bool serves;
 };
