@@ -33,6 +33,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "site/heard.h"
 #include "site/site_internal.h"
 
 enum {
@@ -277,19 +278,9 @@ static may_yield int store_run(struct window *window, uint32_t first, uint32_t e
 static may_yield int store_window(struct window *window, struct slice frames)
 {
     const uint32_t count = (uint32_t)div_up(window->count, SITE_PIECE_BYTES);
-    int kinds[SITE_WINDOW_PIECES], result = 0;
-    struct reader reader;
-    reader_init(&reader, frames.data, frames.bytes);
-    for (uint32_t i = 0; i < count; i++) {
-        kinds[i] = frame_take(window->fetch->site->squeezer, &reader, window->req.seed,
-                              window->bytes->data + i * SITE_PIECE_BYTES, piece_bytes(window, i));
-        if (kinds[i] < 0)
-            return kinds[i];
-        if (kinds[i] == SITE_PIECE_ZERO && window->req.hashes[i] == 0)
-            kinds[i] = SITE_PIECE_SAME;
-        if (kinds[i] == PACK_ZSTD)
-            kinds[i] = PACK_RAW;
-    }
+    int kinds[SITE_WINDOW_PIECES];
+    int result = heard_window(window->fetch->site->squeezer, &window->req, frames,
+                              window->bytes->data, window->count, kinds);
     for (uint32_t first = 0, end; first < count && result >= 0; first = end) {
         for (end = first + 1; end < count && kinds[end] == kinds[first];)
             end++;

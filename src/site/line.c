@@ -18,6 +18,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "map/rights.h"
+#include "site/heard.h"
 #include "site/site_internal.h"
 
 #define HELLO_NS (10 * NS_PER_S)
@@ -135,63 +136,22 @@ static may_yield int speak(struct site *site, struct message *message)
     return 0;
 }
 
-static int unpack(struct site *site, const struct wire_site_turn *head, struct slice payload,
-                  uint8_t *content)
-{
-    struct reader frames;
-    reader_init(&frames, payload.data, payload.bytes);
-    for (uint32_t at = 0; at < head->bytes; at += SITE_PIECE_BYTES) {
-        const int method = frame_take(site->squeezer, &frames, head->seed, content + at,
-                                      MIN(head->bytes - at, (uint32_t)SITE_PIECE_BYTES));
-        if (method != PACK_RAW && method != PACK_ZSTD)
-            return -ERR_CORRUPT_WIRE;
-    }
-    return 0;
-}
-
-static int take_offers(struct site *site, struct reader *reader, uint32_t count,
-                       struct offers *offers)
-{
-    offers->all = mem_alloc((count + 1) * sizeof *offers->all);
-    for (; offers->count < count; offers->count++) {
-        int result = offer_take(reader, &offers->all[offers->count]);
-        if (result < 0)
-            return result;
-        offer_renumber(&offers->all[offers->count], settings_of(site)->ids, true);
-    }
-    return 0;
-}
-
 /* Take the other site's turn. Ours gets the verdicts, and its wants. */
 static may_yield int hear(struct site *site, const struct wire_site_turn *head,
                           struct slice payload, struct message *ours)
 {
-    struct offers offers = {0};
-    struct reader reader;
-    if (head->bytes > SITE_TURN_BYTES_MAX || head->want_count > SITE_WANTS_MAX ||
-        head->offer_count > SITE_OFFERS_MAX || head->verdict_count > SITE_OFFERS_MAX)
-        return -ERR_CORRUPT_WIRE;
+    struct heard_turn turn;
     pace_turn(site, payload.bytes, true);
-    uint8_t *content = mem_alloc(head->bytes + 1);
-    int result = unpack(site, head, payload, content);
-    reader_init(&reader, content, result == 0 ? head->bytes : 0);
-    ours->wants.count = 0;
-    for (uint32_t i = 0; i < head->want_count; i++) {
-        const uint64_t ino = reader_u64(&reader);
-        if (ino != 0 && ino >> 63 == 0)
-            ino_set_add(&ours->wants, ino);
-    }
-    const void *verdicts = reader_take(&reader, round_up(head->verdict_count, 8));
+    int result = heard_turn(site->squeezer, head, payload, &turn, &ours->wants);
+    for (uint32_t i = 0; i < turn.offers.count; i++)
+        offer_renumber(&turn.offers.all[i], settings_of(site)->ids, true);
     if (result == 0)
-        result = reader_ok(&reader) ? take_offers(site, &reader, head->offer_count, &offers)
-                                    : -ERR_CORRUPT_WIRE;
+        result = collector_judged(site, turn.verdicts);
+    mem_free(turn.content);
     if (result == 0)
-        result = collector_judged(site, slice_of(verdicts, head->verdict_count));
-    mem_free(content);
-    if (result == 0)
-        result = site_merge(site, &offers, ours->verdicts);
-    ours->head.verdict_count = offers.count;
-    offers_fini(&offers);
+        result = site_merge(site, &turn.offers, ours->verdicts);
+    ours->head.verdict_count = turn.offers.count;
+    offers_fini(&turn.offers);
     fetcher_tidy(site);
     return result;
 }
