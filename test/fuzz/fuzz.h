@@ -23,7 +23,7 @@ struct fuzz_target {
     X(fuse)    /* requests of a kernel to the daemon of a mount */                                 \
     X(ring)    /* what a program writes into memory that it shares with that daemon */             \
     X(nfs)     /* calls of all programs to a gateway for NFS */                                    \
-    X(marks)   /* a connection's bytes there, cut into records */ \
+    X(marks)   /* a connection's bytes there, cut into records */                                  \
     X(raft)    /* messages to a member of the map group */                                         \
     X(map)     /* a whole map */                                                                   \
     X(delta)   /* the changes since a map that we have */                                          \
@@ -35,8 +35,10 @@ struct fuzz_target {
     X(packed)  /* compressed frames of a device that was damaged */                                \
     X(object)  /* answers of an S3 store; files of credentials */                                  \
     X(token)   /* what people type or paste: tokens, addresses, options */                         \
-    X(offer)   /* offers and frames of the other site */ \
+    X(offer)   /* offers and frames of the other site */                                           \
     X(report)  /* reports of conflicts, and the paths in them */                                   \
+    X(spoken)  /* what comes over connections beside the RPCs; a table of decoders */              \
+    X(stored)  /* what is stored outside of the store; a table of decoders */                      \
     X(key)     /* key files */
 
 #define X(name)                                                                                    \
