@@ -52,8 +52,7 @@ const char *join_token_suffix(const char *cluster)
     return !is_address || strncmp(cluster, "https://", 8) == 0 ? report_text("@%s", cluster) : "";
 }
 
-/* All but the seeds, of which it only finds the text. 0 or -EINVAL. */
-static int token_parse(const char *text, struct join_token *ret_token)
+int join_token_parse(const char *text, struct join_token *ret_token)
 {
     struct join_token token = {0};
     if (strncmp(text, prefix, strlen(prefix)) != 0)
@@ -84,7 +83,7 @@ static int token_parse(const char *text, struct join_token *ret_token)
 int join_token_take(const char *word, struct join_token *ret_token)
 {
     struct join_token token;
-    if (token_parse(command_take_secret(word), &token) < 0)
+    if (join_token_parse(command_take_secret(word), &token) < 0)
         return report_error(
             EX_USAGE,
             &(struct report){

@@ -22,6 +22,8 @@ struct join_token {
 void join_token_print(const struct join_token *token, char text[JOIN_TOKEN_MAX]);
 /* "@NAME" if cluster, which may be NULL, is a name that is fit to be pasted elsewhere; else "". */
 const char *join_token_suffix(const char *cluster);
+/* All but the seeds, of which it only borrows the text. 0 or -EINVAL. */
+must_check int join_token_parse(const char *text, struct join_token *ret_token);
 /* From a word of the command line (command_take_secret). EX_OK, or an exit code after a report. */
 must_check int join_token_take(const char *word, struct join_token *ret_token);
 

@@ -26,6 +26,13 @@ static char *text_of(struct slice input)
 
 /* ---- token ---------------------------------------------------------------------------------- */
 
+static int parse_token(const char *text, struct join_token *token)
+{
+    const char *why;
+    const int result = join_token_parse(text, token);
+    return result < 0 ? result : session_parse_seeds(token->seeds.text, &token->seeds, &why);
+}
+
 static bool same(const struct join_token *one, const struct join_token *other)
 {
     return memcmp(&one->cluster, &other->cluster, sizeof one->cluster) == 0 &&
@@ -79,9 +86,9 @@ void fuzz_token(struct slice input)
     struct format_uuid uuid;
     struct fuse_keep_fds fds;
     const char *why = NULL;
-    if (join_token_parse(text, &token) == 0) {
+    if (parse_token(text, &token) == 0) {
         join_token_print(&token, again);
-        int result = join_token_parse(again, &other);
+        int result = parse_token(again, &other);
         assert(result == 0 && same(&token, &other));
     }
     if (session_parse_seeds(text, &seeds, &why) == 0)
