@@ -166,6 +166,7 @@ struct client_inode {
     struct client_behind behind;
     uint32_t small_writes;         /* since it was opened */
     uint32_t cuts;                 /* truncations by this client that have begun, or ended */
+    uint64_t object_changes;       /* requests that may have changed an object */
     uint32_t uses[CLIENT_USES];    /* of them, as adapters say */
     struct wire_cap reads, writes; /* of the last files that were opened for that */
     struct wire_attr attr;

@@ -177,6 +177,8 @@ static may_yield int change_piece(struct client_inode *inode, enum rpc_type type
         kept = kept_note_obj(type, req);
     }
     result = send_change(inode, &call, req, end_version != 0);
+    if (result != -ERR_CANCELED || type != RPC_OBJ_WRITE) /* the others may be done in part */
+        inode->object_changes++;
     kept_answer(kept, result, &call, NULL);
     if (slot && call.rpc.reply)
         slot_give(&client->data_slots, slot);

@@ -6,6 +6,8 @@
 #include "base/list.h"
 #include "client/patience.h"
 
+struct client_inode;
+
 /* A change that a program has asked for. It lives on the stack of the fiber that makes it. */
 struct client_change {
     struct list link; /* in client->droppable, if it can be dropped */
@@ -21,6 +23,9 @@ may_yield must_check int dropped_await(struct client *client, uint64_t ino);
  * client_change_end in any case. A change may be a part of another one. */
 may_yield must_check int client_change_begin(struct client_change *change, struct client *client,
                                              uint64_t ino, uint64_t ino2);
+/* The same for a write in place. A recall may need it, and then it does not wait (X2). */
+may_yield must_check int client_write_begin(struct client_change *change,
+                                            const struct client_inode *inode);
 void client_change_end(struct client_change *change);
 
 #endif

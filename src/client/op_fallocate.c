@@ -53,10 +53,12 @@ static may_yield int punch_objects(struct client_inode *inode, uint64_t offset, 
         result = client_punch_piece(inode, &piece, keeps_room);
         offset += piece.bytes;
     }
+    struct client_patience *dropped = client_tidying_begins();
     if (result == 0 && !(inode->attr.flags & ATTR_SPARSE))
         result = client_inode_grow(inode, 0, NULL, META_HOLES);
-    else if (result == 0)
+    else if (result == 0 || result == -ERR_CANCELED)
         client_inode_lazy_mtime(inode, client_now(inode->client));
+    client_tidying_ends(dropped);
     return result;
 }
 

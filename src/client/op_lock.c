@@ -148,9 +148,8 @@ static may_yield void publish(struct client *client, uint64_t ino)
     if (!inode)
         return;
     client_inode_get(inode);
-    int result = dropped_await(client, ino);
-    if (result == 0)
-        result = client_inode_flush(inode);
+    const int awaited = dropped_await(client, ino), flushed = client_inode_flush(inode);
+    const int result = MIN(awaited, flushed);
     client_inode_put(inode);
     if (result < 0)
         log_debug("client-lock", "ino=%llx error=%s effect=\"others may read old pages\"",

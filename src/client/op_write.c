@@ -166,10 +166,14 @@ int client_put_objects(struct client_inode *inode, const struct client_put *put,
     const uint64_t size = inode->attr.size;
     const bool gap = put->offset > size || (put->sparse && put->stop > size);
     int result = gap ? client_clear_gap(inode) : 0;
-    if (result == 0)
-        result = put_and_tell(inode, put, end);
-    if (result == -ERR_CANCELED) /* X3 in dropped.c */
+    if (result < 0)
+        return result;
+    const uint64_t changes = inode->object_changes;
+    result = put_and_tell(inode, put, end);
+    if (result == -ERR_CANCELED && changes != inode->object_changes) { /* X3 in dropped.c */
+        client_inode_lazy_mtime(inode, client_now(inode->client));
         client_cut_strays(inode, put->stop, result);
+    }
     return result;
 }
 
@@ -293,7 +297,7 @@ static may_yield int write_file(struct client_file *file, uint64_t offset, struc
     struct held_write write;
     struct client_change change;
     held_write_begins(inode, &write, offset, data.bytes);
-    int result = client_change_begin(&change, inode->client, inode->ino, 0);
+    int result = client_write_begin(&change, inode);
     if (result == 0)
         result = client_must_append(file) ? -EPERM : client_file_error(file);
     if (result == 0)

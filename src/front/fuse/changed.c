@@ -65,7 +65,7 @@ void fuse_name_changed(struct fuse_request *request, uint64_t node,
                        const struct client_place *place)
 {
     fuse_changed(request, place->dir);
-    if (node == place->dir)
+    if (node == place->dir && !request->patience.dropped) /* W2 in patience.c */
         return;
     fuse_forget_attr(request, place->dir); /* D2 in inodes.c */
     struct fuse_notice *notice = fuse_forget_name(request->front, place->dir, place->name, 0);

@@ -656,7 +656,7 @@ static may_yield int make_hole(struct fuse_request *request, struct client_file 
         result = client_fallocate(file, in->mode, in->offset, in->length);
     if (result == 0 && !request->replied)
         fuse_latch(request, hole.span.ino);
-    if (result == 0 && client_file_is_mixed(file))
+    if (result == 0 && !request->replied && client_file_is_mixed(file))
         fuse_hole_mend(request, &hole);
     fuse_passage_end(request->front, &hole);
     return result;

@@ -98,7 +98,8 @@ void fuse_patience_end(struct fuse_request *request)
 {
     struct fuse_front *front = request->front;
     client_patience_use(NULL);
-    if (request->patience.dropped && fuse_request_changes(request))
+    if (request->patience.dropped && fuse_request_changes(request) &&
+        fuse_row(request->head.opcode)->shows)
         forget_changed(request);
     if (!request->patience.in_vain)
         return;

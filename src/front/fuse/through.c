@@ -157,7 +157,8 @@ static may_yield void patch_writeback(struct fuse_front *front, const struct fus
         const uint64_t from = MAX(write->span.from, back->span.from);
         const uint64_t count = MIN(write->span.to, back->span.to) - from;
         uint8_t *to = back->bytes + (from - back->span.from);
-        if (write->kind == FUSE_PASS_WRITE && is_overtaken(front, write))
+        if (write->kind == FUSE_PASS_WRITE && !write->request->patience.dropped &&
+            is_overtaken(front, write))
             memcpy(to, write->bytes + (from - write->span.from), count);
         else if (write->kind == FUSE_PASS_ZEROES)
             memset(to, 0, count);
@@ -170,6 +171,7 @@ void fuse_passage_begin(struct fuse_request *request, struct fuse_passage *passa
     struct fuse_front *front = request->front;
     *passage = (struct fuse_passage){
         .kind = kind,
+        .request = request,
         .number = ++front->through.passage_count,
         .span = {request->head.nodeid, offset, offset + bytes.bytes, request->head.pid},
         .bytes = (uint8_t *)(uintptr_t)bytes.data,

@@ -53,6 +53,7 @@ struct fuse_passage {
         FUSE_PASS_HOLE,   /* the client makes it, */
         FUSE_PASS_ZEROES, /* and has made it */
     } kind;
+    const struct fuse_request *request; /* NULL for a hole */
     uint64_t number;
     struct fuse_span span;
     uint8_t *bytes; /* of the request; NULL for a READ */
