@@ -333,6 +333,10 @@ const struct map_rights *map_view_rights(const struct map_view *view,
 {
     WRONG("asked for a client only");
 }
+uint64_t map_rights_holder(const struct map_rights *rights, uint64_t session)
+{
+    WRONG("asked for a client only");
+}
 const struct map_volume *map_view_volume(const struct map_view *view, uint32_t id)
 {
     WRONG("there is no map");
