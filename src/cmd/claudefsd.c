@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
 #include <sysexits.h>
 #include <unistd.h>
@@ -194,6 +195,9 @@ static may_yield int open_device(struct server *server)
         server->memory_bytes = cluster_default_memory(
             reactors, there, (uint64_t)sysconf(_SC_PHYS_PAGES) * sysconf(_SC_PAGESIZE));
     server->options.memory_bytes = server->memory_bytes / reactors;
+    struct rlimit files; /* reactors raise the soft limit */
+    if (getrlimit(RLIMIT_NOFILE, &files) == 0)
+        server->options.descriptors = files.rlim_max / reactors;
     server->options.scrub_rate = div_up(server->options.scrub_rate, reactors);
     if (server->options.memory_bytes >= NODE_MEMORY_MIN)
         return 0;

@@ -156,13 +156,14 @@ static int act_list(void *context, struct map_client *map)
 {
     const struct map_view *view = map_client_view(map);
     (void)context;
-    printf("NAME                              ROLE   NUMBER            STATE    LIMITS\n");
+    printf("NAME                              ROLE     NUMBER            STATE    LIMITS\n");
     for (uint32_t i = 0; i < view->header->key_count; i++) {
         const struct map_key *key = &view->keys[i];
         char limits[KEY_RIGHTS_TEXT];
         key_rights_print(&key->rights, limits);
-        printf("%-32s  %-5s  %016llx  %-7s  %s%s%s\n", key->name[0] ? key->name : "-",
-               role_names[key->role], (unsigned long long)key->number,
+        printf("%-32s  %-7s  %016llx  %-7s  %s%s%s\n", key->name[0] ? key->name : "-",
+               map_view_is_gateway(view, key->number) ? "gateway" : role_names[key->role],
+               (unsigned long long)key->number,
                key->revoked ? "revoked" : (key_has_ended(key) ? "expired" : "ok"), limits,
                limits[0] && key->export.flags ? " " : "",
                key->export.flags ? report_text("nfs=%s %s", export_clients_text(&key->export),

@@ -85,6 +85,12 @@ const struct map_rights *map_view_rights(const struct map_view *view,
     return is_forgotten(view, caller) ? &nothing : &all;
 }
 
+bool map_view_is_gateway(const struct map_view *view, uint64_t number)
+{
+    const struct map_key *key = view ? map_view_key(view, number) : NULL;
+    return key && key->export.flags != 0;
+}
+
 /* ---- users and groups ------------------------------------------------------------------------ */
 
 bool map_rights_renumber(const struct map_rights *rights)

@@ -43,6 +43,9 @@ static inline bool map_rights_see(const struct map_rights *rights, const struct 
     return rights->volume == 0 || map_view_volume_inside(view, volume, rights->volume);
 }
 
+/* Has the key with that number the role gateway? That is a key for mounting which the map lists as
+ * an export. view may be NULL. */
+bool map_view_is_gateway(const struct map_view *view, uint64_t number);
 /* Is he somebody else here than on his own machine? Then what was checked there does not count. */
 bool map_rights_renumber(const struct map_rights *rights);
 /* Whom a capability names: the session, with the users that it may be (B2 in data/cap.c). */

@@ -65,7 +65,7 @@ bool op_is_refused(const struct meta_op *op, int error)
     case -EACCES:
         return op->foreign;
     case -EPERM:
-        return op->applies; /* op_admit */
+        return op->applies || op->request->header->type == RPC_LOCK; /* op_admit, op_lock */
     case -EFBIG:
         return op->req->size > INT64_MAX || op->req->offset > INT64_MAX; /* beyond any off_t */
     case -EINVAL:

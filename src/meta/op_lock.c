@@ -2,6 +2,7 @@
 /* LOCK, GETLOCK, LOCK_CHASE: file locks (theory in range_row.c). */
 #include "base/mem.h"
 #include "base/plant.h"
+#include "map/rights.h"
 #include "map/site.h"
 #include "meta/op.h"
 #include "meta/open.h"
@@ -192,10 +193,20 @@ static int check_locker(const struct meta_op *op, const struct txn_inode *inode)
     return 0;
 }
 
+/* A mount's locks end with its session. */
+static bool plays_gateway(const struct meta_op *op)
+{
+    const struct rpc_caller *caller = &op->request->caller;
+    return (op->req->flags & META_LOCK_LASTS) && caller->role == KEY_MOUNT &&
+           !map_view_is_gateway(map_client_view(op->service->map), caller->key);
+}
+
 may_yield int op_lock(struct meta_op *op, struct meta_txn *txn)
 {
     struct txn_inode *inode;
     struct look *look;
+    if (plays_gateway(op))
+        return -EPERM;
     int result = may_lock(op) ? txn_shard(txn, op->req->ino, 0, &inode) : -ERR_BUSY;
     if (result == -ESTALE && op->req->mode == RANGE_FREE)
         return 0; /* its locks are swept */

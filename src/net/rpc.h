@@ -186,6 +186,7 @@ void rpc_unregister(struct rpc *rpc, enum rpc_type type);
 struct rpc_limits {
     uint64_t memory_bytes; /* for messages received, replies made and not taken yet */
     uint64_t stall_ns;     /* a peer silent for so long inside a message is cut off */
+    uint64_t descriptors;  /* of the process, that this server may count on; 0: any number */
 };
 void rpc_set_limits(struct rpc *rpc, const struct rpc_limits *limits);
 /* Serve at addr; once for each address. Errors as net_listen. */

@@ -38,6 +38,7 @@
  * D9. A connection made to us is *unproved* until it has said HELLO with a key that counts. It
  *     takes no client's place, and the oldest of them gives way to a new connection. It is closed
  *     after stall_ns, but not while a request of it is served. A stranger sends no large message.
+ *     Together they have 1 / UNPROVED_SHARE of the descriptors.
  * D10. Keys for mounting leave 1 / ADMIN_SHARE of the places, so that they can be revoked.
  *
  * Not here. How a connection is paused: env/. The limit of descriptors: env/linux/. */
@@ -53,6 +54,7 @@ enum {
     MEMORY_MIN = 2 * (WIRE_BODY_MAX + WIRE_PAYLOAD_MAX), /* the largest message fits in half */
     CONN_SHARE = 4, /* one connection has this part of what clients have */
     ADMIN_SHARE = 16,
+    UNPROVED_SHARE = 4,
     CONN_BYTES = 64 << 10,  /* what an idle connection takes */
     PACE_BYTES = 64 << 10,  /* who moves as much in stall_ns is slow, not gone */
     SWEEPS = 15,            /* in stall_ns */
@@ -81,6 +83,7 @@ void rpc_set_limits(struct rpc *rpc, const struct rpc_limits *limits)
 {
     uint64_t memory_bytes = limits->memory_bytes ? limits->memory_bytes : RPC_MEMORY_DEFAULT;
     rpc->limits.memory_bytes = MAX(memory_bytes, (uint64_t)MEMORY_MIN);
+    rpc->limits.descriptors = limits->descriptors ? limits->descriptors : UINT64_MAX;
     rpc->limits.stall_ns = limits->stall_ns ? limits->stall_ns : RPC_STALL_NS;
 }
 
@@ -112,7 +115,8 @@ struct rpc_conn *rpc_door_enter(struct rpc_conn *rconn)
     struct rpc *rpc = rconn->rpc;
     list_push_back(&rpc->unproved, &rconn->unproved_link);
     rpc->unproved_count++;
-    const bool has_room = rpc->accepted <= clients_max(rpc) + clients_max(rpc) / 4; /* D2 */
+    const bool has_room = rpc->accepted <= clients_max(rpc) + clients_max(rpc) / 4 && /* D2 */
+                          rpc->unproved_count <= rpc->limits.descriptors / UNPROVED_SHARE + 1;
     return has_room ? NULL : list_first(&rpc->unproved, struct rpc_conn, unproved_link);
 }
 

@@ -16,6 +16,7 @@
 #include "node/node_internal.h"
 
 #include "base/errors.h"
+#include "map/rights.h"
 
 enum { AT_ONCE = 100 };
 enum { BUDGET_STRANGERS, BUDGET_SHARED, BUDGET_FIRST_OWN };
@@ -45,6 +46,7 @@ static void tell(const struct node *node, struct node_act told)
     const struct map_view *view = view_of(node);
     const struct map_key *key = view && told.key ? map_view_key(view, told.key) : NULL;
     told.node = node->config.node;
+    told.role = map_view_is_gateway(view, told.key) ? "gateway" : told.role;
     told.name = key ? key->name : "";
     node->options.acted(node->options.context, &told);
 }

@@ -372,7 +372,8 @@ static may_yield int open_storage(struct node *node, bool read_only)
     };
     node->rpc = rpc_new(&node->identity);
     const struct rpc_limits limits = {.memory_bytes =
-                                          node->options.memory_bytes / RPC_MEMORY_DIVISOR};
+                                          node->options.memory_bytes / RPC_MEMORY_DIVISOR,
+                                      .descriptors = node->options.descriptors};
     rpc_set_limits(node->rpc, &limits);
     node->data = data_service_new();
     node->meta = meta_service_new();

@@ -108,6 +108,7 @@ struct node_options {
     const char *disk_path;
     const char *release;     /* of the program, for status; may be NULL */
     uint64_t memory_bytes;   /* budget of this node; 0: NODE_MEMORY_DEFAULT */
+    uint64_t descriptors;    /* its share of those of the process; 0: any number */
     struct node_slice slice; /* of a device that the caller has open and so has locked */
     uint32_t host;           /* that it has to be of, by its configuration; 0: any */
     uint64_t incarnation;    /* of the process, the same for all its nodes; 0: a new one */

@@ -48,7 +48,9 @@ static void open_fiber(void *arg)
     struct client *client = cluster_client(&run->cluster, &map);
     CHECK(client_create(client, &root, &place, S_IFREG | 0666, false, &run->files[run->who]));
     for (uint32_t i = 0; run->who == MOUNT && i < ARRAY_COUNT(run->keys); i++) {
-        const struct map_key key = {.role = KEY_MOUNT, .name = {(char)('a' + i)}};
+        const struct map_key key = {.role = KEY_MOUNT,
+                                    .name = {(char)('a' + i)},
+                                    .export = {.flags = MAP_EXPORT_SYS, .net_count = 1}};
         CHECK(map_client_add_key(map, &key, env_now_ns() + PATIENCE_NS, run->keys[i]));
         run->map = map;
     }

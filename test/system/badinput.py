@@ -119,10 +119,23 @@ def try_disks(demo):
     demo.wait_ok(30)
 
 
+def few_descriptors():
+    """Strangers hold more connections than the server may have descriptors. It still answers at once."""
+    demo = Cluster(nodes=1, copies=1, size="1G", mount=False)
+    address = demo.status()["nodes"][0]["addr"]
+    demo.stop(1, "TERM")
+    run("prlimit", "--nofile=256:256", cluster.CLAUDEFS, "demo", "start", "1", "--dir", demo.dir)
+    strangers = [connect(address, "") for _ in range(300)]
+    connect(address, demo.key()).close()
+    for stranger in strangers:
+        stranger.close()
+
+
 def test():
     demo = Cluster(size="1G")
     try_ports(demo)
     try_disks(demo)
+    few_descriptors()
 
 
 cluster.main(test)

@@ -64,6 +64,7 @@ def first_export(demo, folder):
     listed = line_of(tool(demo, "export", "ls"), "home")
     check(listed == "home /home 10.1.0.0/16,fd00::/8,::1 ok sec=sys squash=root:65534:65534", listed)
     check("nfs=10.1.0.0/16" in line_of(tool(demo, "key", "ls"), "home"), "key ls shows that it is an export")
+    check(" gateway " in line_of(tool(demo, "key", "ls"), "home"), "and its role")
     check("export remove home" in tool(demo, *add, code=CANTCREAT), "a name is given once")
     check("home" not in tool(demo, "ls", "cfs:/", key=f"{folder}/gateway.key"), "gateways see their volume only")
     text = tool(demo, "export", "add", "more", "--clients", "any", "--keys", folder, code=None,

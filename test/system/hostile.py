@@ -22,7 +22,7 @@ from wire import HEADER, connect, message
 SOURCE = os.path.join(cluster.ROOT, "src", "format")
 META = struct.Struct("<HHHHQQIIQQQQQQQIIIIIIIHHHHIQQ16sII")  # struct wire_meta_req
 DATA = struct.Struct("<HHHHQQQQQQIIIIIIQQQQQIIQQQ16s16s")  # struct wire_obj_req
-OPEN, READS, WRITES = 16, 32768, 65536  # enum wire_meta_flags
+LOCK_LASTS, OPEN, READS, WRITES = 2, 16, 32768, 65536  # enum wire_meta_flags
 CAP_AT = 296  # in struct wire_meta_rep
 ROOT_INO = 1
 STORM_S, CALM_S = 3, 0.5
@@ -425,6 +425,7 @@ def test():
         foreign = [names.data(kind, at, ino, 0, 0, 4096) for kind in CHANGES]
         check(all(status < 0 for status in foreign), f"changes of data in a group that has none: {foreign}")
         check(bytes_.meta("MKDIR", data_at, ROOT_INO, b"new") == -errno.EINVAL, "a name in a group of data")
+        check(names.meta("LOCK", at, ROOT_INO, flags=LOCK_LASTS, mode=2) == -errno.EPERM, "a mount plays a gateway")
         names.session += 1
         forged = names.meta("MKDIR", at, ROOT_INO, b"forged")
         check(forged == -errno.EPERM, f"a request in the name of another session: {forged}")
