@@ -196,6 +196,7 @@ static void killed_fiber(void *arg)
 static void kill_in(struct waiting_write *call, enum rpc_type type)
 {
     fake.faults[type] = (struct fake_fault){0, 20, -ERR_BUSY, true};
+    call->result = -EINPROGRESS;
     client_patience_init(&call->patience);
     fiber_spawn("killed", killed_fiber, call);
     fiber_sleep(100 * NS_PER_MS);
@@ -211,7 +212,7 @@ static void killed_body(void)
     CHECK(write_at(call.file, 0, bytes, sizeof bytes) == 0);
     kill_in(&call, RPC_TRUNCATE);
     CHECK(write_at(call.file, 0, bytes, 100) == 0);
-    fiber_sleep(5 * NS_PER_S);
+    CHECK(call.result == 0); /* the write has waited until that was known */
     CHECK(fake.inodes[client_file_ino(call.file)].size == 100);
     kill_in(&call, RPC_OPEN);
     fiber_sleep(5 * NS_PER_S);
