@@ -85,6 +85,7 @@ void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, ui
     txn->trashes = false;
     txn->begun = false;
     txn->unlimited = false;
+    txn->foreign = false;
     txn->flushes = false;
     txn->terms = (struct feed_terms){0};
     txn->told.dir = 0;
