@@ -240,6 +240,7 @@ X(NET_ANY_KEY_SERVES, "net-rpc", 1, "who has a key for mounting can play a serve
 X(NET_KEY_LIVES_ON, "sim-keys", 1, "a key that was taken back still counts")
 X(NET_RELAY_UNUSED, "cut", 1, "a server that a client cannot reach is not asked through another")
 X(NET_RELAYED_TWICE, "relay", 1, "who goes through two relays gets the role of the first one")
+X(NET_REVOKED_SERVES, "sim-keys", 1, "a client calls a server whose key was taken back")
 X(NET_SESSION_UNPROVED, "relay", 1, "who knows the number of a session can speak for it")
 X(NET_DEAD_LINK_KEPT, "links", 1, "a connection over a dead link is kept while another link works")
 X(NET_SLEEP_IS_SILENCE, "net-rpc", 1, "a process that was stopped takes its sleep for silence")

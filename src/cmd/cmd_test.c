@@ -38,8 +38,8 @@
 #include "cmd/session.h"
 #include "cmd/site_token.h"
 #include "cmd/status_internal.h"
-#include "cmd/text_file.h"
 #include "cmd/volume_setting.h"
+#include "session/text_file.h"
 
 /* ---- command lines -------------------------------------------------------------------------- */
 

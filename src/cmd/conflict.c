@@ -501,6 +501,7 @@ static may_yield int act_drop(struct file_job *job)
                                              .fix = "name ids, or --all, or --older-than 30d"});
     if (age)
         dropping.before_ns = env_wall_ns() - MIN(age_ns, env_wall_ns());
+    session_announce(client_map(job->client), job->line);
     dropping.ids = json_array();
     if (line->count == 0)
         note(&search, search_all(&search));

@@ -276,7 +276,10 @@ static may_yield int act_restore(struct file_job *job)
         exit_code = file_enter_mount(job);
     if (exit_code == EX_OK)
         exit_code = conflict_find(job, job->line->arguments[0], &conflict);
-    return exit_code == EX_OK ? restore(job, &conflict, to) : exit_code;
+    if (exit_code != EX_OK)
+        return exit_code;
+    session_announce(client_map(job->client), job->line);
+    return restore(job, &conflict, to);
 }
 
 int command_conflict_restore(const struct command_line *line)

@@ -15,7 +15,7 @@
 #include "base/mem.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
-#include "cmd/text_file.h"
+#include "session/text_file.h"
 
 enum { FILE_BYTES_MAX = 4 << 20, LINE_BYTES_MAX = 3 * PATH_MAX };
 enum { LOCK_TIMEOUT_MS = 10000, LOCK_RETRY_MS = 10 };

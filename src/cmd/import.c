@@ -389,6 +389,7 @@ static may_yield int run_import(struct file_job *job)
                         : import_local_new(job, from, import.jobs, &import.source);
     if (exit_code != EX_OK)
         return exit_code;
+    session_announce(client_map(job->client), job->line);
     list_init(&import.stack);
     waitq_init(&import.idle);
     waitq_init(&import.piece_freed);

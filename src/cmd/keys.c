@@ -13,7 +13,7 @@
 #include "cmd/demo_dir.h"
 #include "cmd/demo_nodes.h"
 #include "cmd/report.h"
-#include "cmd/text_file.h"
+#include "session/text_file.h"
 
 #define DISKS_SUFFIX ".disks"
 

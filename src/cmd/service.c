@@ -32,7 +32,7 @@
 #include "cmd/device_probe.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
-#include "cmd/text_file.h"
+#include "session/text_file.h"
 
 #define LOGS "/var/log/claudefs"
 

@@ -8,14 +8,17 @@
 
 #include "base/assert.h"
 #include "base/errors.h"
+#include "base/log.h"
 #include "cmd/demo_dir.h"
 #include "cmd/keys.h"
 #include "cmd/mount_show.h"
 #include "cmd/report.h"
 #include "env/linux.h"
+#include "map/admin.h"
 #include "map/map.h"
 #include "net/rpc.h"
 
+enum { ANNOUNCED_MAX = 16 }; /* arguments */
 #define CONNECT_TIMEOUT_NS (5 * NS_PER_S)
 
 struct task {
@@ -27,7 +30,9 @@ static may_yield int task_fiber(void *context)
 {
     const struct task *task = context;
     disk_use_keyring(&keys_of_disks);
-    return task->fn(task->context);
+    const int result = task->fn(task->context);
+    keys_keep_renewed();
+    return result;
 }
 
 int session_run(const char *name, may_yield int (*fn)(void *context), void *context)
@@ -124,4 +129,22 @@ int session_map(const struct session_seeds *seeds,
     struct order order = {seeds, act, context};
     int exit_code = session_run("order", order_fiber, &order);
     return exit_code >= 0 ? exit_code : session_refused(seeds, exit_code);
+}
+
+void session_announce(struct map_client *map, const struct command_line *line)
+{
+    const struct command_option *options = line->command->options;
+    const char *text = line->command->name;
+    for (uint32_t i = 0; options[i].name; i++) {
+        if (line->values[i] && !line->values[i][0]) /* a value might be a secret */
+            text = report_text("%s --%s", text, options[i].name);
+    }
+    for (int i = 0; i < MIN(line->count, (int)ANNOUNCED_MAX); i++)
+        text = report_text("%s %s", text, line->arguments[i]);
+    if (line->count > ANNOUNCED_MAX)
+        text = report_text("%s and %d more", text, line->count - ANNOUNCED_MAX);
+    const int result = map_client_announce(map, text, env_now_ns() + CONNECT_TIMEOUT_NS);
+    if (result < 0)
+        log_warn("audit", "why=\"%s\" effect=\"the audit log lacks this command\"",
+                 session_why(result));
 }

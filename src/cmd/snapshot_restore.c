@@ -560,6 +560,7 @@ static may_yield int act_restore(struct file_job *job)
         result = linux_reactor_on_signal(reactor_self(), signals[i], on_stop, &restore);
     if (result < 0)
         return refused(&restore, result);
+    session_announce(client_map(job->client), job->line);
     name_undo(undo);
     const struct client_place list = place_at(restore.volume, undo);
     result = client_snapshot(job->client, &job->cred, &list, true, &silent);

@@ -31,6 +31,32 @@ int key_read(const char *text, struct key_owner *ret_owner)
     return reactor_self()->backend->key_look(text, ret_owner, print);
 }
 
+uint64_t key_next_end_s(void)
+{
+    return (env_wall_ns() + KEY_LIFE_NS) / NS_PER_S;
+}
+
+bool key_is_due(const struct key_owner *owner)
+{
+    return owner->ends_s != 0 && owner->ends_s < (env_wall_ns() + KEY_LIFE_NS / 3) / NS_PER_S;
+}
+
+bool key_succeeds(const struct key_owner *new, const struct key_owner *old)
+{
+    return old->role != KEY_STRANGER &&
+           new->role == old->role &&new->number ==
+               old->number &&new->ends_s >
+                   old->ends_s &&memcmp(&new->cluster, &old->cluster, sizeof old->cluster) ==
+               0 &&
+           memcmp(new->public_part, old->public_part, sizeof old->public_part) == 0;
+}
+
+int key_certify(const char *authority, const struct key_owner *owner,
+                char certificate[KEY_TEXT_MAX])
+{
+    return reactor_self()->backend->key_certify(authority, owner, certificate);
+}
+
 void key_hash(const void *data, size_t bytes, uint8_t ret_hash[KEY_PRINT_BYTES])
 {
     int made = EVP_Digest(data, bytes, ret_hash, NULL, EVP_sha256(), NULL);
@@ -53,6 +79,12 @@ int net_use_keys(const char *const *texts, uint32_t count)
 {
     struct reactor *reactor = reactor_self();
     return reactor->backend->net_use_keys(reactor, texts, count, NULL);
+}
+
+int net_renew_key(const char *certificate)
+{
+    struct reactor *reactor = reactor_self();
+    return reactor->backend->net_renew_key(reactor, certificate);
 }
 
 int net_key_get(const char *text, struct net_key **ret_key)

@@ -125,6 +125,37 @@ static void impostors_are_left(struct world *world)
     }
 }
 
+/* A server of the other site, say, could send anything as a certificate. */
+static void renewals_are_checked(struct world *world, char key[KEY_TEXT_MAX])
+{
+    char certificate[KEY_TEXT_MAX], other[KEY_TEXT_MAX];
+    struct key_owner owner, wrong;
+    assert_int_equal(key_read(key, &owner), 0);
+    assert_false(key_is_due(&owner));
+    assert_int_equal(net_use_keys(&(const char *){key}, 1), 0);
+    while (key_next_end_s() == owner.ends_s)
+        fiber_sleep(10 * NS_PER_MS);
+    assert_int_equal(net_renew_key("nonsense"), -EINVAL);
+    assert_int_equal(key_certify(key, &owner, certificate), -EINVAL); /* it may not sign */
+    assert_int_equal(key_certify(world->authorities[1], &owner, certificate), 0);
+    assert_int_equal(net_renew_key(certificate), -EINVAL);
+    assert_int_equal(key_new_numbered(world->authorities[0], owner.role, owner.number, other), 0);
+    assert_int_equal(net_renew_key(other), -EINVAL); /* for another secret */
+    wrong = owner;
+    wrong.role = KEY_ADMIN;
+    assert_int_equal(key_certify(world->authorities[0], &wrong, certificate), 0);
+    assert_int_equal(net_renew_key(certificate), -EINVAL);
+    assert_false(linux_key_update(key));
+
+    assert_int_equal(key_certify(world->authorities[0], &owner, certificate), 0);
+    assert_null(strstr(certificate, "PRIVATE"));
+    assert_int_equal(net_renew_key(certificate), 0);
+    assert_int_equal(net_renew_key(certificate), -EINVAL); /* it does not last longer */
+    assert_true(linux_key_update(key));
+    assert_int_equal(call(world, &(const char *){key}, 1), 0);
+    assert_true(world->seen.number == owner.number && world->seen.ends_s > owner.ends_s);
+}
+
 static void main_fiber(void *arg)
 {
     struct world *world = arg;
@@ -151,6 +182,7 @@ static void main_fiber(void *arg)
     print[5] ^= 1;
     key_stranger(&clusters[0], print, stranger);
     assert_int_equal(call(world, none, 1), -EKEYREJECTED);
+    renewals_are_checked(world, mount);
     impostors_are_left(world);
     linux_reactor_stop(world->reactor);
 }
@@ -161,7 +193,7 @@ static void test_keys(void **state)
     assert_int_equal(linux_reactor_new(&world.reactor), 0);
     reactor_spawn(world.reactor, "main", main_fiber, &world);
     assert_int_equal(linux_reactor_run(world.reactor), 0);
-    assert_int_equal(world.messages, 3);
+    assert_int_equal(world.messages, 4);
     linux_reactor_free(world.reactor);
 }
 

@@ -7,6 +7,7 @@
 #include <sys/uio.h>
 
 #include "env/env.h"
+#include "env/key.h"
 
 /* Make a reactor for the calling thread. Only this thread may run it (a fork does not inherit it).
  * It uses epoll if io_uring cannot be had, or if the environment has CLAUDEFS_ENGINE=epoll. Disks
@@ -77,5 +78,9 @@ struct linux_command *linux_command_new(int fd, void (*done)(void *context, int 
  * copied. One send at a time. */
 void linux_command_send(struct linux_command *command, uint32_t op, const struct iovec *parts,
                         uint32_t part_count, struct slice bytes);
+
+/* text is a key of net_use_keys. If its certificate has been renewed since, put the new one into
+ * text, and return true. */
+bool linux_key_update(char text[KEY_TEXT_MAX]);
 
 #endif

@@ -78,6 +78,9 @@ struct env_backend {
                     uint8_t ret_print[KEY_PRINT_BYTES]);
     void (*key_stranger)(const struct format_uuid *cluster, const uint8_t print[KEY_PRINT_BYTES],
                          char text[KEY_TEXT_MAX]);
+    int (*key_certify)(const char *authority, const struct key_owner *owner,
+                       char certificate[KEY_TEXT_MAX]);
+    int (*net_renew_key)(struct reactor *reactor, const char *certificate);
     /* named NULL: they are the reactor's from now on. */
     int (*net_use_keys)(struct reactor *reactor, const char *const *texts, uint32_t count,
                         struct net_key *named);

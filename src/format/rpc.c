@@ -59,7 +59,8 @@
 #define IS_IN_SESSION(number)                                                                      \
     (((number) >= 40 && (number) <= 74) || ((number) >= RPC_TRASH && (number) <= RPC_CLONE) ||     \
      ((number) >= 100 && (number) <= RPC_FEED_SUM) ||                                              \
-     ((number) >= RPC_DELEGATE && (number) != RPC_WALK_STEP && (number) != RPC_ANCESTOR))
+     ((number) >= RPC_DELEGATE && (number) != RPC_WALK_STEP && (number) != RPC_ANCESTOR &&         \
+      (number) != RPC_ANNOUNCE))
 FORMAT_OFFSET(struct wire_meta_req, session, RPC_SESSION_AT);
 FORMAT_OFFSET(struct wire_obj_req, session, RPC_SESSION_AT);
 

@@ -64,6 +64,9 @@ X(JOB_ORDER, job_order, 8, FIBER)
 /* the end of an upgrade: administrator to map leader */
 X(FINALIZE, finalize, 7, FIBER)
 
+/* a line for the audit log: a command to any node */
+X(ANNOUNCE, announce, 131, INLINE)
+
 /* metadata: client to primary */
 #define META_VERB(NAME, name, number, does, flags) X(NAME, name, number, FIBER)
 #include "format/verb_table.h"

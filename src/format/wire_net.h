@@ -21,7 +21,8 @@ struct wire_hello_req {
 };
 FORMAT_SIZE(struct wire_hello_req, 72);
 
-/* It comes with a refusal, too. */
+/* It comes with a refusal, too. Tail: nothing, or a new certificate for the caller's key, as a
+ * text with its zero. */
 struct wire_hello_rep {
     struct wire_body body;
     struct format_uuid cluster;
@@ -55,5 +56,15 @@ struct wire_ping_rep {
     struct wire_body body;
 };
 FORMAT_SIZE(struct wire_ping_rep, 8);
+
+/* A command says what it does, for the audit log. Tail: a text without its zero. */
+struct wire_announce_req {
+    struct wire_body body;
+};
+FORMAT_SIZE(struct wire_announce_req, 8);
+struct wire_announce_rep {
+    struct wire_body body;
+};
+FORMAT_SIZE(struct wire_announce_rep, 8);
 
 #endif

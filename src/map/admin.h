@@ -15,6 +15,9 @@ may_yield must_check int map_client_invite(struct map_client *client, uint64_t d
  * that counts has this name; -ENOSPC, -EINVAL. */
 may_yield must_check int map_client_add_key(struct map_client *client, const struct map_key *key,
                                             uint64_t deadline_ns, char text[KEY_TEXT_MAX]);
+/* Have the leader write text to its audit log, in our name. Any key may. A long text is cut. */
+may_yield must_check int map_client_announce(struct map_client *client, const char *text,
+                                             uint64_t deadline_ns);
 /* The number of our own key, once there is a map. It asks nobody. */
 uint64_t map_client_own_key(const struct map_client *client);
 /* The key with this number is not to count any more. Servers refuse it as soon as they see the new

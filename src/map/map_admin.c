@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: MIT */
+#include "format/wire_net.h"
 #include "map/client_internal.h"
 
 #include <string.h>
@@ -10,6 +11,7 @@
 
 /* An operator's requests to the leader. */
 
+enum { ANNOUNCE_BYTES_MAX = 1024 };
 #define ADMIN_TIMEOUT_NS (3 * NS_PER_S)
 #define ADMIN_PAUSE_NS   (50 * NS_PER_MS)
 
@@ -60,6 +62,18 @@ int map_client_add_key(struct map_client *client, const struct map_key *key, uin
         result = -ERR_CORRUPT_WIRE;
     if (result == 0)
         memcpy(text, call.reply->payload->data, bytes);
+    rpc_call_fini(&call);
+    return result;
+}
+
+int map_client_announce(struct map_client *client, const char *text, uint64_t deadline_ns)
+{
+    const struct wire_announce_req body = {0};
+    struct rpc_call call = {
+        .type = RPC_ANNOUNCE,
+        .body = &body,
+        .tail = {slice_of(text, MIN(strlen(text), (size_t)ANNOUNCE_BYTES_MAX))}};
+    int result = ask_leader(client, &call, deadline_ns);
     rpc_call_fini(&call);
     return result;
 }

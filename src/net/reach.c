@@ -58,7 +58,7 @@ struct attempt {
 
 struct reach {
     struct attempt attempts[NET_ADDRS_MAX];
-    struct net_dial dial;
+    const struct rpc *rpc;
     struct waitq wait;
     uint64_t deadline_ns;
     struct conn *conn; /* the first that was made */
@@ -68,11 +68,22 @@ struct reach {
     bool over; /* nobody waits any more */
 };
 
-static struct net_dial dial_of_two(const struct rpc *rpc)
+/* A server whose key is revoked is as good as none. It gets no message, for HELLO has a secret. */
+static may_yield int dial(const struct rpc *rpc, const struct net_addr *addr, bool two_links,
+                          uint64_t deadline_ns, struct conn **ret_conn)
 {
-    struct net_dial dial = rpc->identity.dial;
-    dial.two_links = true;
-    return dial;
+    struct net_dial how = rpc->identity.dial;
+    struct conn *conn;
+    how.two_links |= two_links;
+    const int result = net_connect_by(how, addr, deadline_ns, &conn_ops_ignore, NULL, &conn);
+    if (result < 0)
+        return result;
+    if (rpc_gate_rejects(rpc, conn) && !PLANT(NET_REVOKED_SERVES)) {
+        conn_close(conn);
+        return -ERR_CONN_REFUSED;
+    }
+    *ret_conn = conn;
+    return 0;
 }
 
 static void reach_put(struct reach *reach)
@@ -111,8 +122,9 @@ static may_yield void attempt_fiber(void *arg)
     struct attempt *attempt = arg;
     struct reach *reach = attempt->reach;
     struct conn *conn;
-    int result =
-        net_connect_by(reach->dial, &attempt->addr, reach->deadline_ns, &early_ops, reach, &conn);
+    int result = dial(reach->rpc, &attempt->addr, true, reach->deadline_ns, &conn);
+    if (result == 0)
+        conn_set_ops(conn, &early_ops, reach);
     if (result < 0)
         note_error(reach, result);
     else if (reach->over || reach->conn)
@@ -135,12 +147,15 @@ static void attempt_begin(struct reach *reach, const struct net_addr *addr)
 int rpc_reach(const struct rpc *rpc, const struct net_addrs *addrs, uint64_t deadline_ns,
               const struct conn_ops *ops, void *context, struct conn **ret_conn)
 {
-    if (addrs->count == 1)
-        return net_connect_by(rpc->identity.dial, &addrs->at[0], deadline_ns, ops, context,
-                              ret_conn);
+    if (addrs->count == 1) {
+        const int result = dial(rpc, &addrs->at[0], false, deadline_ns, ret_conn);
+        if (result == 0)
+            conn_set_ops(*ret_conn, ops, context);
+        return result;
+    }
     struct reach *reach = mem_zalloc(sizeof *reach);
     reach->deadline_ns = deadline_ns;
-    reach->dial = dial_of_two(rpc);
+    reach->rpc = rpc;
     reach->users = 1;
     waitq_init(&reach->wait);
     uint32_t begun = 0;
@@ -225,8 +240,7 @@ static may_yield void back_fiber(void *arg)
     int result = -ERR_TIMED_OUT;
     fiber_sleep(peer->way.back_ns);
     while (result < 0 && is_away(peer)) {
-        result = net_connect_by(dial_of_two(peer->rpc), &peer->way.first, env_now_ns() + TRY_NS,
-                                &conn_ops_ignore, NULL, &conn);
+        result = dial(peer->rpc, &peer->way.first, true, env_now_ns() + TRY_NS, &conn);
         if (result < 0)
             fiber_sleep(peer->way.back_ns);
     }

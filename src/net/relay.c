@@ -188,7 +188,8 @@ void rpc_relay_review(struct rpc *rpc)
 {
     struct relay *relay, *after;
     list_for_each_safe (relay, after, &rpc->relays, link) {
-        if (relay->near.conn && rpc_relay_admit(rpc, relay->near.conn) < 0)
+        if ((relay->near.conn && rpc_relay_admit(rpc, relay->near.conn) < 0) ||
+            (relay->far.conn && rpc_gate_rejects(rpc, relay->far.conn)))
             relay_end(relay);
     }
 }

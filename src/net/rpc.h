@@ -193,7 +193,7 @@ void rpc_set_limits(struct rpc *rpc, const struct rpc_limits *limits);
 must_check int rpc_listen(struct rpc *rpc, const struct net_addr *addr);
 
 /* Ask admit, before each request, whether the caller's key allows that type. 0, or the error to
- * answer with. RPC_HELLO: may he be connected at all? */
+ * answer with. RPC_HELLO: may he be connected at all? Servers that we call are judged so. */
 struct rpc_gate {
     int (*admit)(void *context, const struct rpc_caller *caller, uint32_t type);
     void *context;
@@ -201,10 +201,18 @@ struct rpc_gate {
 void rpc_set_gate(struct rpc *rpc, const struct rpc_gate *gate);
 /* admit may say otherwise now: connections that it refuses are closed. */
 void rpc_review_keys(struct rpc *rpc);
+/* Ask renew for a new certificate for each caller who is admitted. It returns a text that is valid
+ * until its next call, or NULL. */
+struct key_owner;
+struct rpc_renewer {
+    const char *(*renew)(void *context, const struct key_owner *owner);
+    void *context;
+};
+void rpc_set_renewer(struct rpc *rpc, const struct rpc_renewer *renewer);
 
 /* What somebody has done to the cluster, or was refused. */
 struct rpc_act {
-    uint32_t type; /* RPC_HELLO: to connect */
+    uint32_t type; /* RPC_HELLO: to connect, or, if it was done, to renew a certificate */
     int status;    /* as answered; if negative, it was not done */
     bool is_step;  /* one command may send any number of these */
     uint32_t group;

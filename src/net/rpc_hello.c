@@ -18,6 +18,7 @@
  * A *lane* is a connection from another reactor of a client. It reads file data in the name of the
  * session, and may do nothing else in that name. It is not among the session's connections: it ends
  * none, gets no recall, and does not keep the session alive. */
+#include "base/log.h"
 #include "net/lane.h"
 #include "net/rpc_internal.h"
 
@@ -169,6 +170,12 @@ struct rpc_caller rpc_caller_of(const struct conn *conn)
     return (struct rpc_caller){.role = owner->role, .key = owner->number};
 }
 
+bool rpc_gate_rejects(const struct rpc *rpc, const struct conn *conn)
+{
+    const struct rpc_caller owner = rpc_caller_of(conn);
+    return rpc_gate_admit(rpc, &owner, RPC_HELLO) < 0;
+}
+
 /* Who speaks, and the server that passes it on, if one does. */
 static int admit_conn(const struct rpc_conn *rconn)
 {
@@ -183,7 +190,7 @@ void rpc_review_keys(struct rpc *rpc)
     struct list gone; /* the callback for one closed connection may close others */
     list_init(&gone);
     list_for_each_safe (rconn, after, &rpc->conns, link) {
-        if (!rconn->greeted || admit_conn(rconn) == 0)
+        if (!(rconn->greeted || rconn->peer) || admit_conn(rconn) == 0)
             continue;
         list_remove(&rconn->link);
         list_push_back(&gone, &rconn->link);
@@ -191,6 +198,32 @@ void rpc_review_keys(struct rpc *rpc)
     while (!list_empty(&gone))
         rpc_conn_drop(list_first(&gone, struct rpc_conn, link), -ERR_CONN_LOST);
     rpc_relay_review(rpc);
+}
+
+void rpc_set_renewer(struct rpc *rpc, const struct rpc_renewer *renewer)
+{
+    rpc->renewer = *renewer;
+}
+
+/* The tail of the answer to HELLO. A relayed connection does not show the caller's certificate. */
+static struct slice renewal_give(const struct rpc_conn *rconn)
+{
+    const struct rpc_renewer *renewer = &rconn->rpc->renewer;
+    if (!renewer->renew || rconn->relayed)
+        return (struct slice){0};
+    const char *certificate = renewer->renew(renewer->context, conn_owner(rconn->conn));
+    if (!certificate)
+        return (struct slice){0};
+    rpc_tell_renewal(rconn);
+    return slice_of(certificate, strlen(certificate) + 1);
+}
+
+/* Several servers may send one at once, so one that is of no use is no error. */
+static void renewal_take(struct slice tail)
+{
+    const char *certificate = (const char *)tail.data;
+    if (tail.bytes > 0 && certificate[tail.bytes - 1] == '\0' && net_renew_key(certificate) == 0)
+        log_info("key", "effect=\"a server has renewed the certificate\"");
 }
 
 /* ---- HELLO ---------------------------------------------------------------------------------- */
@@ -234,6 +267,7 @@ static int take_answer(struct rpc_conn *rconn, const struct msg *msg)
     rconn->peer_node = rconn->peer->peer_node = hello.node;
     rconn->peer_level = hello.level;
     rconn->peer_incarnation = hello.incarnation;
+    renewal_take(tail);
     return 0;
 }
 
@@ -281,8 +315,8 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
         .cluster_level = (uint16_t)rpc->levels.cluster,
         .incarnation = rpc->identity.incarnation,
     };
-    rpc_answer(rconn, msg->header, rconn->refusal, &reply, (struct slice){0},
-               (struct buf_slice){0});
+    const struct slice renewal = has_key ? renewal_give(rconn) : (struct slice){0};
+    rpc_answer(rconn, msg->header, rconn->refusal, &reply, renewal, (struct buf_slice){0});
     drop_older(rconn); /* after the answer, since callbacks may send over this connection at once */
     return 0;
 }

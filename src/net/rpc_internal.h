@@ -161,6 +161,7 @@ struct rpc {
     void *session_closed_context;
     struct rpc_guide guide;
     struct rpc_gate gate;
+    struct rpc_renewer renewer;
     struct rpc_witness witness;
     struct list relays; /* connections that we pass on */
     uint32_t relay_count;
@@ -203,6 +204,9 @@ struct rpc_session *rpc_session_find(const struct rpc *rpc, uint64_t id);
 /* The connection is over. If it was the last one of its session, the session ends and
  * rpc_on_session_closed's function is called. */
 void rpc_session_leave(struct rpc_conn *rconn);
+/* Does the key at the other end count no more? */
+bool rpc_gate_rejects(const struct rpc *rpc, const struct conn *conn);
+void rpc_tell_renewal(const struct rpc_conn *rconn);
 /* What the gate says of him who has made the connection. */
 must_check int rpc_gate_admit(const struct rpc *rpc, const struct rpc_caller *caller,
                               uint32_t type);

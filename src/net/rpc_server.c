@@ -82,11 +82,16 @@ void rpc_tell(const struct rpc_conn *rconn, uint32_t type, int status, const voi
     tell(rconn, (struct rpc_act){.type = type, .status = status, .body = body});
 }
 
-/* A command sends one of these for each inode, object or few packs. */
+void rpc_tell_renewal(const struct rpc_conn *rconn)
+{
+    tell(rconn, (struct rpc_act){.type = RPC_HELLO, .is_step = true});
+}
+
+/* A command sends one of these for each inode, object or few packs, or any key may send it. */
 static bool is_step(uint32_t type)
 {
     return type == RPC_PROJECT || type == RPC_RESTORE || type == RPC_TIER_CHECK ||
-           type == RPC_TIER_WARM;
+           type == RPC_TIER_WARM || type == RPC_ANNOUNCE;
 }
 
 static void tell_request(const struct rpc_request *request, int status)

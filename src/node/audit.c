@@ -10,9 +10,13 @@
  * another key. Steps, of which a command sends one for each file, have a budget for each key and
  * type. Other acts that were done are never left out.
  *
+ * Some commands ask for no more than ordinary changes of files, such as import. They ANNOUNCE
+ * themselves. That line has the word of the caller, and a budget as steps have.
+ *
  * COUNT_NS after a line was left out, a line "untold" says how many were, and whose.
  *
  * Limits. While all budgets are in use, further keys share one. */
+#include "format/wire_net.h"
 #include "node/node_internal.h"
 
 #include "base/errors.h"
@@ -29,9 +33,11 @@ static const char *role_name(uint32_t role)
     return role < ARRAY_COUNT(names) ? names[role] : "unknown";
 }
 
-static const char *type_name(uint32_t type)
+static const char *type_name(uint32_t type, bool done)
 {
-    const char *name = type == RPC_HELLO ? "connect" : rpc_row(type)->name;
+    if (type == RPC_HELLO)
+        return done ? "renew" : "connect";
+    const char *name = rpc_row(type)->name;
     return name ? name : "unknown";
 }
 
@@ -59,7 +65,7 @@ void node_audit_flush(struct node *node)
             continue;
         const struct node_act told = {
             .act = "untold",
-            .about = budget->step ? type_name(budget->step) : "refusals",
+            .about = budget->step ? type_name(budget->step, true) : "refusals",
             .role = i == BUDGET_SHARED ? "several" : role_name(budget->whose.role),
             .key = budget->whose.key,
             .from = "",
@@ -125,7 +131,7 @@ static void saw(void *context, const struct rpc_act *act)
     net_addr_print(&act->addr, from);
     node_audit_about(act, view_of(node), about);
     const struct node_act told = {
-        .act = type_name(act->type),
+        .act = type_name(act->type, act->status >= 0),
         .about = about,
         .role = role_name(act->role),
         .key = act->key,
@@ -135,8 +141,15 @@ static void saw(void *context, const struct rpc_act *act)
     tell(node, told);
 }
 
+/* The answer makes the line. */
+static void serve_announce(void *service, struct rpc_request *request)
+{
+    rpc_reply(request, 0, &(struct wire_announce_rep){0}, (struct slice){0}, (struct buf_slice){0});
+}
+
 void node_audit_start(struct node *node)
 {
+    rpc_register_inline(node->rpc, RPC_ANNOUNCE, serve_announce, node);
     timer_init(&node->audit.timer, timer_fired);
     if (node->options.acted)
         rpc_set_witness(node->rpc, &(struct rpc_witness){saw, node});

@@ -207,9 +207,15 @@ static void say_volume_set(char *text, const struct wire_volume_set_req *set)
                                            "limits",     "pack_after", "compress",    "dedup",
                                            "tier",       "upload",     "evict_space", "evict_after",
                                            "send",       "locks",      "seeded"};
+    static const char *const squeezes[] = {"inherit", "off", "lz4", "zstd", "auto"};
+    static const char *const dedups[] = {"inherit", "off", "on"};
     say(text, "volume %u: %s=", set->volume, WORD(settings, set->setting));
     if (set->setting == MAP_VOLUME_REDUNDANCY)
         say(text, "%u+%u", map_redundancy_k(set->value), map_redundancy_m(set->value));
+    else if (set->setting == MAP_VOLUME_SQUEEZE)
+        say(text, "%s", WORD(squeezes, set->value));
+    else if (set->setting == MAP_VOLUME_DEDUP)
+        say(text, "%s", WORD(dedups, set->value));
     else
         say(text, "%" PRIu64, set->value);
 }
@@ -298,6 +304,8 @@ void node_audit_about(const struct rpc_act *act, const struct map_view *view,
     assert(act->type <= RPC_TYPE_MAX);
     if (is_verb[act->type])
         say_verb(ret_text, act, view);
+    else if (act->type == RPC_ANNOUNCE && act->tail.bytes > 0)
+        say(ret_text, "%.*s", (int)act->tail.bytes, (const char *)act->tail.data);
     else if (act->type >= RPC_OBJ_READ && act->type <= RPC_OBJ_WHERE && act->type != RPC_CELL_READ)
         say_object(ret_text, &BODY(obj)->file, BODY(obj)->index);
     else

@@ -516,6 +516,8 @@ static may_yield int start_steps(struct node *node)
         return -EINVAL;
     }
     result = use_keys(node);
+    if (result == 0)
+        result = node_renewal_start(node);
     if (result < 0)
         return result;
     rpc_hear_level(node->rpc, store_level(node->store));

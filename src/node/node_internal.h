@@ -32,6 +32,13 @@ struct node_audit {
     bool owes; /* a count is to be written, and the timer is armed */
 };
 
+struct node_renewal {
+    struct key_owner own;
+    struct timer timer;
+    uint64_t next_ns; /* no caller gets a certificate before */
+    char text[KEY_TEXT_MAX];
+};
+
 struct node {
     struct node_options options;
     struct disk_node_config config;
@@ -57,6 +64,7 @@ struct node {
     struct map_lease *lease;
     struct timer gate_timer;
     uint64_t keys_digest; /* of those in the newest map, and which of them are refused */
+    struct node_renewal renewal;
     struct node_audit audit;
     uint32_t kept_seed_count;
     struct disk_node_seed kept_seeds[DISK_NODE_SEEDS_MAX]; /* as stored */
@@ -80,6 +88,8 @@ void node_seeds_save(struct node *node, const struct map_view *view);
 void node_gate_start(struct node *node);
 /* There is a new map: close connections whose keys do not count any more. */
 void node_gate_review(struct node *node);
+/* Renew the node's certificate, and those of callers, when they are due. -EINVAL: it has no key. */
+must_check int node_renewal_start(struct node *node);
 
 /* Tell options.acted of what is done to the cluster. Call it before the node listens. */
 void node_audit_start(struct node *node);

@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +16,9 @@
 #include "base/mem.h"
 #include "env/env.h"
 #include "env/key.h"
+#include "env/linux.h"
 #include "session/text.h"
+#include "session/text_file.h"
 
 enum { KEYS_MAX = 64 };
 
@@ -57,11 +60,14 @@ const char *keys_nfs_folder(void)
 
 static _Thread_local const char *unused; /* why not; NULL: nothing was left aside */
 static _Thread_local const char *chosen;
+static _Thread_local bool any_due; /* of the keys in use */
 
 struct found {
     char texts[KEYS_MAX][KEY_TEXT_MAX];
     const char *rows[KEYS_MAX];
+    const char *paths[KEYS_MAX];
     uint32_t count;
+    bool any_due;
     int shortage; /* -EMFILE, -ENFILE: there may be more */
 };
 
@@ -86,8 +92,11 @@ static void take(struct found *found, const char *path)
     note_shortage(found, result);
     if (result == 0)
         result = key_read(text, &owner);
-    if (result == 0)
+    if (result == 0) {
+        found->any_due |= key_is_due(&owner);
+        found->paths[found->count] = path;
         found->rows[found->count++] = text;
+    }
     if (result == -EACCES)
         unused =
             faccessat(AT_FDCWD, path, R_OK, AT_EACCESS) == 0
@@ -143,6 +152,9 @@ uint64_t keys_secret(uint64_t purpose)
     for (uint32_t i = 0; i < found->count; i++) { /* in any order */
         char text[KEY_TEXT_MAX + 32];
         uint64_t hash[KEY_PRINT_BYTES / sizeof sum];
+        char *end = strstr(found->texts[i], "-----END PRIVATE KEY");
+        if (end)
+            *end = '\0'; /* the certificate behind it changes */
         const int bytes =
             snprintf(text, sizeof text, "%llu %s", (unsigned long long)purpose, found->rows[i]);
         key_hash(text, (size_t)bytes, (uint8_t *)hash);
@@ -158,8 +170,42 @@ int keys_use(void)
     int result = found->shortage    ? found->shortage
                  : found->count > 0 ? net_use_keys(found->rows, found->count)
                                     : -ENOKEY;
+    any_due = found->any_due;
     mem_free(found);
     return result;
+}
+
+/* A link stays a link. A file that is protected, or has two names, stays as it is. */
+static void replace(const char *path, const char *text)
+{
+    char real[PATH_MAX];
+    struct stat old;
+    if (!realpath(path, real) || stat(real, &old) < 0 || !S_ISREG(old.st_mode) ||
+        old.st_uid != geteuid() || !(old.st_mode & S_IWUSR) || old.st_nlink != 1)
+        return;
+    /* Many processes may do this at once, so each has a draft of its own. */
+    const char *draft = text_format("%s.%llx", real, (unsigned long long)env_entropy_u64());
+    int result = text_file_write(draft, text, 0600);
+    if (result == 0 && rename(draft, real) < 0)
+        result = -errno;
+    if (result == 0)
+        return;
+    (void)unlink(draft); /* there may be none */
+    log_info("key", "file=%s why=\"%s\" effect=\"each process renews its certificate anew\"", real,
+             error_text(result));
+}
+
+void keys_keep_renewed(void)
+{
+    if (!any_due)
+        return;
+    any_due = false;
+    struct found *found = find_keys();
+    for (uint32_t i = 0; i < found->count; i++) {
+        if (linux_key_update(found->texts[i]))
+            replace(found->paths[i], found->texts[i]);
+    }
+    mem_free(found);
 }
 
 const char *keys_advice(void)

@@ -32,6 +32,9 @@ must_check int keys_read(const char *path, char *text, size_t bytes);
 void keys_choose(const char *path);
 /* Have the running reactor use this user's keys. -ENOKEY: there is none. */
 must_check int keys_use(void);
+/* Write the certificates that servers have renewed since into the keys' files, where that is
+ * possible. It blocks the reactor. */
+void keys_keep_renewed(void);
 /* A secret that follows from this user's keys, so each of his processes gets the same for one
  * purpose. It tells nothing of the keys. Never 0. Call it on a reactor. */
 uint64_t keys_secret(uint64_t purpose);

@@ -102,6 +102,7 @@ int session_client(const struct session_seeds *seeds, const char *name, uint64_t
     struct map_client *map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
     map_client_set_name(map, name);
     result = timeout_ns ? map_client_wait_newer(map, 0, env_now_ns() + timeout_ns) : 0;
+    keys_keep_renewed();
     if (result == 0 && kept && timeout_ns) {
         const struct format_uuid *cluster = &map_client_view(map)->header->cluster;
         if (kept->life > 1 && memcmp(&kept->cluster, cluster, sizeof *cluster) != 0)

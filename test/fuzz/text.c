@@ -169,6 +169,10 @@ void fuzz_key(struct slice input)
     uint8_t print[KEY_PRINT_BYTES];
     if (linux_key_look(text, &owner, print) == 0)
         assert(owner.role <= KEY_NODE);
+    X509 *renewed = linux_cert_read(text);
+    if (renewed && linux_key_owner(renewed, &owner))
+        assert(owner.ends_s > 0);
+    X509_free(renewed);
     free(text);
 }
 

@@ -9,7 +9,10 @@
  * He takes back one more of these, and all servers start again. Its owner keeps asking them.
  *
  * Second goal: an invitation gives keys to one stranger only, for ten minutes. Method: two
- * strangers know it, and send the same requests. */
+ * strangers know it, and send the same requests.
+ *
+ * Third goal: a server's key that was taken back plays no server. Method: a thief listens with one,
+ * and a client calls him before and after. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -18,12 +21,21 @@
 #include "cluster.h"
 #include "env/key.h"
 #include "format/wire_map.h"
+#include "format/wire_net.h"
 #include "map/admin.h"
 #include "map/rights.h"
 #include "map/server_internal.h"
 #include "node/node_internal.h"
 
-enum { OWNERS = 3, RELAYED = 2, NODES = 3, UNLISTED = 4711, TURNS = 20, RESTARTS = 3 };
+enum {
+    OWNERS = 3,
+    RELAYED = 2,
+    NODES = 3,
+    UNLISTED = 4711,
+    STOLEN = 4712,
+    TURNS = 20,
+    RESTARTS = 3
+};
 #define PATIENCE_NS (10 * NS_PER_S)
 #define REVOKED_NS  NS_PER_S
 
@@ -40,6 +52,7 @@ struct run {
     struct cluster cluster;
     struct owner owners[OWNERS];
     uint64_t revoked_ns[OWNERS];
+    struct rpc *thief;
     char last_admin[KEY_TEXT_MAX];
     uint32_t asking;            /* fibers that do so with this key */
     uint32_t granted, rejected; /* of their requests */
@@ -361,6 +374,60 @@ static bool invitations_hold(void)
     return run.done && run.failed == 0;
 }
 
+/* ---- a revoked server ------------------------------------------------------------------------ */
+
+#define THIEF "10.0.0.120"
+
+static void thief_fiber(void *arg)
+{
+    struct run *run = arg;
+    char text[KEY_TEXT_MAX];
+    struct net_addr addr;
+    run->thief = rpc_new(&(struct rpc_identity){.node = 1, .incarnation = 1});
+    run->failed += key_new_numbered(SIM_AUTHORITY, KEY_NODE, STOLEN, text) < 0 ||
+                   net_use_keys(&(const char *){text}, 1) < 0 ||
+                   net_addr_parse(THIEF ":7000", &addr) < 0 || rpc_listen(run->thief, &addr) < 0;
+}
+
+static int ping_thief(struct rpc *rpc)
+{
+    struct net_addr addr;
+    const struct wire_ping_req body = {0};
+    struct rpc_call call = {
+        .type = RPC_PING, .body = &body, .deadline_ns = env_now_ns() + NS_PER_S};
+    int result = net_addr_parse(THIEF ":7000", &addr);
+    if (result == 0)
+        result = rpc_call(rpc, &addr, &call);
+    rpc_call_fini(&call);
+    return result;
+}
+
+static void victim_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct rpc *rpc = rpc_new(&(struct rpc_identity){.secret = 5});
+    struct net_addr seed;
+    map_node_addr(&run->cluster.map_nodes[0], &seed);
+    struct map_client *map = map_client_start(rpc, &seed, 1, NULL, NULL);
+    run->failed += map_client_wait_newer(map, 0, env_now_ns() + PATIENCE_NS) < 0;
+    run->failed += ping_thief(rpc) != -ERR_UNKNOWN_RPC; /* his answer */
+    run->failed += map_client_revoke_key(map, STOLEN, env_now_ns() + PATIENCE_NS) < 0;
+    fiber_sleep(REVOKED_NS);
+    run->failed += rpc_has_session(run->thief, rpc_identity(rpc)->session);
+    const int result = ping_thief(rpc);
+    printf("a revoked server is called: %s\n", error_name(result));
+    run->failed += result != -ERR_CONN_REFUSED;
+    run->done = true;
+}
+
+static bool thief_is_left(struct run *run, struct sim_node *victim)
+{
+    reactor_spawn(sim_node_reactor(sim_node_new(run->cluster.sim, THIEF)), "thief", thief_fiber,
+                  run);
+    run->done = false;
+    return cluster_run_fiber(&run->cluster, victim, victim_fiber, run, &run->done);
+}
+
 int main(void)
 {
     struct run *run = calloc(1, sizeof *run);
@@ -379,6 +446,7 @@ int main(void)
     }
     run->done = false;
     done = done && cluster_run_fiber(&run->cluster, admin, revoke_fiber, run, &run->done);
+    done = done && thief_is_left(run, admin);
     run->done = false;
     done = done && cluster_run_fiber(&run->cluster, admin, fill_fiber, run, &run->done);
     run->done = false;

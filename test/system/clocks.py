@@ -1,13 +1,21 @@
 # SPDX-License-Identifier: MIT
-"""A cluster that was switched off for a year starts as if nothing had happened. If the clock of one
+"""A cluster that was switched off for a year starts as if nothing had happened, and renews its
+certificates. If the clock of one
 server is wrong, `claudefs status` says which one, by how much, and what to do.
 
 The servers get another wall clock from a library that is loaded before the one of C."""
+import calendar
+import json
 import os
 import re
+import shutil
+import ssl
+import subprocess
+import time
 
 import cluster
 from cluster import Cluster, check, note, run, wait_for
+from wire import connect
 
 YEAR_S, OFF_S = 366 * 86400, 630
 SOURCE = """
@@ -51,6 +59,59 @@ def clock_reasons(demo):
     return [reason for reason in demo.status()["reasons"] if "clock" in reason]
 
 
+def days_left(certificate):
+    """In a year from now. certificate: DER, whose second UTCTime or GeneralizedTime is its end."""
+    end = re.findall(rb"(?:\x17\x0d|\x18\x0f20)(\d{12})Z", certificate)[1].decode()
+    return round((calendar.timegm(time.strptime(end, "%y%m%d%H%M%S")) - time.time() - YEAR_S) / 86400)
+
+
+def days_of_file(path):
+    with open(path) as file:
+        text = re.search(f"{ssl.PEM_HEADER}.*?{ssl.PEM_FOOTER}", file.read(), re.DOTALL)[0]
+    return days_left(ssl.PEM_cert_to_DER_cert(text))
+
+
+def make_keys(demo):
+    """One key in three files, and a revoked one."""
+    keys = {name: os.path.join(demo.scratch, "keys", name) for name in ("lab", "link", "fixed", "gone")}
+    os.mkdir(os.path.join(demo.scratch, "keys"))
+    for name in ("lab", "gone"):
+        demo.claudefs("key", "add", name, keys[name])
+    demo.claudefs("key", "revoke", "gone")
+    os.symlink("lab", keys["link"])
+    os.chmod(shutil.copy(keys["lab"], keys["fixed"]), 0o400)
+    return keys
+
+
+def certificates_are_renewed(demo, keys):
+    addresses = [node["addr"] for node in demo.status()["nodes"]]
+
+    def use(name, count=1):
+        programs = [subprocess.Popen([cluster.CLAUDEFS, "ls", "--cluster", addresses[0], "cfs:/"],
+                                     env={**os.environ, "CLAUDEFS_KEY": keys[name]},
+                                     stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for _ in range(count)]
+        return {program.wait() for program in programs} == {0}
+
+    def renewals():
+        with open(os.path.join(demo.dir, "audit")) as file:
+            return [act["name"] for act in map(json.loads, file) if act["act"] == "renew" and act["name"]]
+
+    for address in addresses:
+        with connect(address, "") as conn:
+            check(days_left(conn.getpeercert(binary_form=True)) == 90, f"the certificate of {address}")
+    check(days_of_file(keys["lab"]) == 90 - 366, "a certificate that has ended")
+    check(use("link", 8), "eight commands at once, with a certificate that has ended")
+    wait_for(lambda: use("link") and days_of_file(keys["lab"]) == 90, 10, "a new certificate in the file")
+    check(os.path.islink(keys["link"]) and os.stat(keys["lab"]).st_mode & 0o777 == 0o600, "link and mode stay")
+    check(sorted(os.listdir(os.path.dirname(keys["lab"]))) == sorted(keys), "no draft is left")
+    before = renewals()
+    check(use("lab") and renewals() == before, "a new certificate is not renewed")
+    check(use("fixed") and days_of_file(keys["fixed"]) < 0, "a copy that is read-only works, and stays")
+    check(not use("gone") and set(renewals()) == {"lab"}, f"a revoked key gets nothing: {renewals()}")
+    demo.claudefs("key", "revoke", "lab")
+    wait_for(lambda: not use("lab") and not use("fixed"), 30, "one revocation to end both certificates")
+
+
 def test():
     demo = Cluster(size="1G")
     library = os.path.join(demo.scratch, "clock.so")
@@ -59,6 +120,7 @@ def test():
     with open(first, "w") as file:
         file.write("before")
     made_s = os.stat(first).st_mtime
+    keys = make_keys(demo)
     demo.down()
 
     set_clock(library, YEAR_S)
@@ -77,6 +139,7 @@ def test():
         check(sorted(os.listdir(other)) == ["first", "second"], "a new mount gets in, too")
     demo.claudefs("key", "add", "late", os.path.join(demo.scratch, "late.key"))
     demo.wait_ok(30)
+    certificates_are_renewed(demo, keys)
 
     demo.kill(2)
     set_clock(library, YEAR_S + OFF_S)

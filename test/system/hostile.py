@@ -30,7 +30,7 @@ GROUPS, EPOCHS = range(1, 400), range(1, 12)
 CHANGES = ("OBJ_WRITE", "OBJ_PUNCH", "OBJ_ALLOCATE", "OBJ_COPY")
 # What a key for mounting may send. Every other type of the tables must be refused, a new one too.
 OF_STRANGERS = {"HELLO", "NODE_ADD", "SITE_JOIN"}
-OF_CLUSTER = set("PING RELAY FABRIC FABRIC_NOTE MAP_GET NODE_SUSPECT STATUS SITE_STATE OBJ_SYNC".split())
+OF_CLUSTER = set("PING RELAY FABRIC FABRIC_NOTE MAP_GET NODE_SUSPECT STATUS SITE_STATE OBJ_SYNC ANNOUNCE".split())
 OF_INODE = """LOOKUP GETATTR SETATTR PROTECT RESTORE LIMITS PROJECT HOLDERS CREATE TMPFILE MKNOD MKDIR SYMLINK
     READLINK LINK UNLINK RMDIR RENAME OPEN READDIR GETXATTR SETXATTR LISTXATTR REMOVEXATTR INLINE_READ
     INLINE_WRITE GROW SYNC TRUNCATE LOCK GETLOCK LOCK_CHASE DELEGATE CHANGED USAGE""".split()
@@ -164,6 +164,27 @@ def strangers(address, key):
             status = caller.ask(TYPES[name], BLANK)
             check(status == -errno.EPERM, f"{name} with {who or 'no key'}: {status}")
         check(caller.ask(60000, BLANK) < 0, "a type that is in no table")
+
+
+def of_the_cluster(demo, addresses, key):
+    """What any key may ask of the cluster does no harm, whatever its fields say: such as that a node is dead."""
+    def state():
+        status = demo.status()
+        return demo.pids(), status["health"], status["map_version"], demo.claudefs("key", "ls")
+
+    before = state()
+    for address, name, word in itertools.product(addresses, sorted(OF_CLUSTER | OF_STRANGERS),
+                                                 (0, 1, 2, 3, 1 << 31, (1 << 32) - 1)):
+        if name == "MAP_GET" and word > 3:
+            continue  # it rightly waits for a newer map
+        status = Caller(address, key, secret=84).ask(TYPES[name], BLANK[:8] + struct.pack("<I", word) * 126)
+        if name in (*OF_STRANGERS, "RELAY", "FABRIC", "FABRIC_NOTE", "OBJ_SYNC"):
+            check(status is None or status < 0, f"{name} full of {word}: {status}")
+    forged = '"}\n{"act":"key_add'
+    check(Caller(addresses[0], key, secret=84).ask(TYPES["ANNOUNCE"], BLANK + forged.encode() * 999) == 0, "ANNOUNCE")
+    last = [line for line in audit(demo) if line["act"] == "announce"][-1]
+    check(last["name"] == "hostile" and last["about"].startswith(forged), f"it forges no line: {last}")
+    check(state() == before, f"the cluster was {before}, and is {state()}")
 
 
 def nobody_hides(demo, address, key):
@@ -357,10 +378,14 @@ def refused_bytes(caller, at, ino, caps):
 
 def acts_are_told(demo):
     """Each command leaves a line that says what was done, and to which thing."""
-    name = 'a"b\\c'
+    name, empty = 'a"b\\c', os.path.join(demo.scratch, "empty")
+    os.mkdir(empty)
     for command, act, about in (
             ("volume create /v", "volume", r"volume 3, inode \d+: create"),
             (f"snapshot create /v {name}", "snapshot", "volume 3, .*: create " + re.escape(name)),
+            (f"snapshot restore /v {name}", "announce", "snapshot restore /v " + re.escape(name)),
+            (f"import {empty} /v", "announce", "import .* /v"),
+            ("volume set /v compress=zstd", "volume_set", "volume 3: compress=zstd"),
             (f"snapshot rm /v {name}", "snapshot", "volume 3, .*: remove " + re.escape(name)),
             ("snapshot schedule /v off", "schedule", "volume 3, .*: set hourly=0 daily=0 .*"),
             ("quota set /v --user 7 bytes=1M", "limit", "volume 3, .*: user 7 bytes=1048576 files=none"),
@@ -440,6 +465,7 @@ def test():
     nobody_hides(demo, addresses[0], key)
     count = refusals_counted(demo) - at_first
     check_audit(demo, count)
+    of_the_cluster(demo, addresses, key)
     acts_are_told(demo)
     note(f"{count} requests refused")
 

@@ -83,6 +83,8 @@ def test():
         try:
             begin = time.monotonic()
             said = on(0, "init", "--dir", folders[0], "--size", "2G")
+            with open(f"{folders[0]}/audit") as audit:
+                check('"act":"announce","about":"init"' in audit.readline(), "the audit log begins with init")
             address = next(line.split()[1] for line in said.splitlines() if "address" in line)
             check(address.startswith("10.77.0.1:"), said)
             on(0, "status", "--dir", folders[0], ok=(0, 1))  # all groups serve, so it could be stopped now

@@ -109,6 +109,14 @@ struct linux_key {
 };
 int linux_key_new(const char *authority, const struct format_uuid *cluster, enum key_role role,
                   uint64_t number, char text[KEY_TEXT_MAX]);
+int linux_key_certify(const char *authority, const struct key_owner *owner,
+                      char certificate[KEY_TEXT_MAX]);
+/* NULL: it is none. The caller frees it. */
+X509 *linux_cert_read(const char *text);
+/* Give key the certificate, if it renews key's own (net_renew_key). It takes a reference. */
+bool linux_key_renew(struct linux_key *key, X509 *cert);
+/* The parts that key has, as PEM. -EINVAL. */
+must_check int linux_key_write(const struct linux_key *key, char text[KEY_TEXT_MAX]);
 int linux_key_look(const char *text, struct key_owner *ret_owner,
                    uint8_t ret_print[KEY_PRINT_BYTES]);
 void linux_key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY_PRINT_BYTES],
@@ -154,6 +162,7 @@ struct linux_tls {
 };
 int linux_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count,
                        struct net_key *named);
+int linux_net_renew_key(struct reactor *reactor, const char *certificate);
 void linux_keys_free(struct linux_reactor *linux_reactor);
 /* -ENOKEY: ring is NULL, or has no key to serve with. */
 must_check int linux_tls_init(struct linux_tls *tls, struct linux_ring *ring, bool connects);

@@ -18,11 +18,13 @@
  *     client without a certificate is a stranger.
  * T3. File data travels readable only if the server has chosen that in the handshake (ALPN). What
  *     is said in it is signed by both ends, so nobody between them can choose.
+ * T4. The reactor changes nothing of a ring but certificates. The thread reads these under a lock.
  *
  * Not here. Tickets and early data: a connection lives for long, and a second way in would need the
  * same checks. */
 #include <fcntl.h>
 #include <openssl/err.h>
+#include <pthread.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/uio.h>
@@ -48,6 +50,7 @@ struct linux_ring {
 /* What the rings of a reactor share. */
 struct linux_shaker {
     struct linux_ring *rings; /* all that were made, the newest first: connections may use each */
+    pthread_mutex_t renewal;  /* T4 */
     BIO_METHOD *method;
     struct linux_thread *thread;
     int to_thread[2];
@@ -128,7 +131,7 @@ static int verify(X509_STORE_CTX *context, void *arg)
             const struct linux_key *key = &ring->keys[i];
             if (memcmp(&key->owner.cluster, &owner.cluster, sizeof owner.cluster) != 0)
                 continue;
-            good = key->cert
+            good = key->pair
                        ? is_signed(cert, key->authority)
                        : is_signed_by(cert, X509_STORE_CTX_get0_untrusted(context), key->print);
         }
@@ -144,14 +147,16 @@ static int choose(SSL *ssl, X509 **ret_cert, EVP_PKEY **ret_pair)
     const STACK_OF(X509_NAME) *names = SSL_get0_peer_CA_list(ssl);
     for (uint32_t i = 0; i < ring->count; i++) {
         const struct linux_key *key = &ring->keys[i];
-        for (int n = 0; key->cert && names && n < sk_X509_NAME_num(names); n++) {
+        for (int n = 0; key->pair && names && n < sk_X509_NAME_num(names); n++) {
             if (X509_NAME_cmp(sk_X509_NAME_value(names, n),
-                              X509_get_subject_name(key->authority)) == 0 &&
-                X509_up_ref(key->cert) && EVP_PKEY_up_ref(key->pair)) {
-                *ret_cert = key->cert;
-                *ret_pair = key->pair;
-                return 1;
-            }
+                              X509_get_subject_name(key->authority)) != 0)
+                continue;
+            pthread_mutex_lock(&ring->shaker->renewal);
+            const bool held = X509_up_ref(key->cert) && EVP_PKEY_up_ref(key->pair);
+            *ret_cert = key->cert;
+            *ret_pair = key->pair;
+            pthread_mutex_unlock(&ring->shaker->renewal);
+            return held;
         }
     }
     return 0;
@@ -368,6 +373,7 @@ static int thread_start(struct linux_shaker *shaker)
 static int shaker_start(struct linux_reactor *linux_reactor)
 {
     struct linux_shaker *shaker = mem_zalloc(sizeof *shaker);
+    shaker->renewal = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
     shaker->op.complete = step_ended;
     int result = thread_start(shaker);
     if (result < 0) {
@@ -415,6 +421,43 @@ int linux_net_use_keys(struct reactor *reactor, const char *const *texts, uint32
     else
         linux_reactor->keys = ring;
     return 0;
+}
+
+static bool ring_renew(struct linux_ring *ring, X509 *cert)
+{
+    bool taken = false;
+    pthread_mutex_lock(&ring->shaker->renewal);
+    for (uint32_t i = 0; i < ring->count; i++)
+        taken |= linux_key_renew(&ring->keys[i], cert);
+    pthread_mutex_unlock(&ring->shaker->renewal);
+    /* Handshakes that have begun have their own reference to the old one. */
+    return taken && (!ring->server || SSL_CTX_use_certificate(ring->server, cert));
+}
+
+int linux_net_renew_key(struct reactor *reactor, const char *certificate)
+{
+    const struct linux_shaker *shaker = linux_of(reactor)->shaker;
+    X509 *cert = shaker ? linux_cert_read(certificate) : NULL;
+    bool taken = false;
+    for (struct linux_ring *ring = cert ? shaker->rings : NULL; ring; ring = ring->before)
+        taken |= ring_renew(ring, cert);
+    X509_free(cert);
+    ERR_clear_error();
+    return taken ? 0 : -EINVAL;
+}
+
+bool linux_key_update(char text[KEY_TEXT_MAX])
+{
+    const struct linux_ring *ring = linux_of(reactor_self())->keys;
+    struct linux_key key;
+    bool newer = false;
+    if (!ring || linux_key_read(text, &key) < 0)
+        return false;
+    for (uint32_t i = 0; i < ring->count; i++)
+        newer |= ring->keys[i].cert && linux_key_renew(&key, ring->keys[i].cert);
+    newer = newer && linux_key_write(&key, text) == 0;
+    linux_key_free(&key);
+    return newer;
 }
 
 /* ---- a connection ---------------------------------------------------------------------------- */

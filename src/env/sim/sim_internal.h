@@ -183,11 +183,14 @@ may_yield int sim_http_perform(struct http *http, const struct http_request *req
 /* sim_key.c */
 int sim_key_new(const char *authority, const struct format_uuid *cluster, enum key_role role,
                 uint64_t number, char text[KEY_TEXT_MAX]);
+int sim_key_certify(const char *authority, const struct key_owner *owner,
+                    char certificate[KEY_TEXT_MAX]);
 int sim_key_look(const char *text, struct key_owner *ret_owner, uint8_t ret_print[KEY_PRINT_BYTES]);
 void sim_key_stranger(const struct format_uuid *cluster, const uint8_t print[KEY_PRINT_BYTES],
                       char text[KEY_TEXT_MAX]);
 int sim_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t count,
                      struct net_key *named);
+int sim_net_renew_key(struct reactor *reactor, const char *certificate);
 /* No machine loses a disk key. */
 void sim_keyring_init(struct sim *sim);
 /* The key of a node that was given none. */

@@ -2,9 +2,10 @@
 /* Keys of the simulated world (env/key.h): words that say what a certificate would.
  *
  *     authority   "authority <cluster> <secret>"
- *     key         "key <cluster> <fingerprint> <role> <number>"
+ *     key         "key <cluster> <fingerprint> <role> <number> <end>"
  *     stranger    "stranger <cluster> <fingerprint>"
  *
+ * A certificate is the same as its key.
  * The fingerprint is a hash of the secret, or 0 if that is 0. Nobody forges keys here: who is to
  * be somebody else gets his words. A node that was given no key has one of the authority with
  * the secret 0, as a node of any cluster. So tests that are about other things need none. */
@@ -33,17 +34,19 @@ static int sim_key_read(const char *text, struct sim_key *ret_key)
 {
     struct sim_key key = {.stranger = strncmp(text, "stranger ", 9) == 0};
     char kind[16], cluster[33];
-    unsigned long long authority, number = 0;
+    unsigned long long authority, number = 0, ends_s = 0;
     unsigned role = KEY_STRANGER;
-    int words = sscanf(text, "%15s %32s %llx %u %llx", kind, cluster, &authority, &role, &number);
+    int words = sscanf(text, "%15s %32s %llx %u %llx %llu", kind, cluster, &authority, &role,
+                       &number, &ends_s);
     bool signs = words == 3 && strcmp(kind, "authority") == 0;
-    bool whole = signs || (words == 3 && key.stranger) || (words == 5 && strcmp(kind, "key") == 0);
+    bool whole = signs || (words == 3 && key.stranger) || (words == 6 && strcmp(kind, "key") == 0);
     if (!whole || role > KEY_NODE || !uuid_read(cluster, &key.owner.cluster))
         return -EINVAL;
     key.authority = signs && authority ? hash_u64(authority) : authority;
     key.signs = signs;
     key.owner.role = (enum key_role)role;
     key.owner.number = number;
+    key.owner.ends_s = ends_s;
     *ret_key = key;
     return 0;
 }
@@ -63,9 +66,17 @@ int sim_key_new(const char *authority, const struct format_uuid *cluster, enum k
         !signer.signs)
         return -EINVAL;
     uuid_text(&signer.owner.cluster, id);
-    snprintf(text, KEY_TEXT_MAX, "key %s %llx %u %llx", id, (unsigned long long)signer.authority,
-             role, (unsigned long long)(number ? number : env_entropy_u64()));
+    snprintf(text, KEY_TEXT_MAX, "key %s %llx %u %llx %llu", id,
+             (unsigned long long)signer.authority, role,
+             (unsigned long long)(number ? number : env_entropy_u64()),
+             (unsigned long long)key_next_end_s());
     return 0;
+}
+
+int sim_key_certify(const char *authority, const struct key_owner *owner,
+                    char certificate[KEY_TEXT_MAX])
+{
+    return sim_key_new(authority, NULL, owner->role, owner->number, certificate);
 }
 
 int sim_key_look(const char *text, struct key_owner *ret_owner, uint8_t ret_print[KEY_PRINT_BYTES])
@@ -109,6 +120,28 @@ int sim_net_use_keys(struct reactor *reactor, const char *const *texts, uint32_t
     memcpy(node->keys, keys, count * sizeof keys[0]);
     node->key_count = count;
     return 0;
+}
+
+static bool renew(struct sim_key *key, const struct sim_key *new)
+{
+    if (new->authority != key->authority || !key_succeeds(&new->owner, &key->owner))
+        return false;
+    *key = *new;
+    return true;
+}
+
+int sim_net_renew_key(struct reactor *reactor, const char *certificate)
+{
+    struct sim_node *node = sim_node_of(reactor);
+    struct sim_key new;
+    bool taken = false;
+    if (sim_key_read(certificate, &new) < 0)
+        return -EINVAL;
+    for (uint32_t i = 0; i < node->key_count; i++)
+        taken |= renew(&node->keys[i], &new);
+    for (struct net_key *named = reactor->named_keys; named; named = named->next)
+        taken |= renew(named->ring, &new);
+    return taken ? 0 : -EINVAL;
 }
 
 void sim_keys_init(struct sim_node *node)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-#include "cmd/text_file.h"
+#include "session/text_file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -8,13 +8,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cmd/report.h"
+#include "session/text.h"
 
 /* The name of a new file is durable when its directory is. */
 static int sync_folder(const char *path)
 {
     const char *name = strrchr(path, '/');
-    const char *parent = name ? report_text("%.*s/", (int)(name - path), path) : ".";
+    const char *parent = name ? text_format("%.*s/", (int)(name - path), path) : ".";
     int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     int result = fd < 0 || fsync(fd) < 0 ? -errno : 0;
     if (fd >= 0)
@@ -24,7 +24,7 @@ static int sync_folder(const char *path)
 
 int text_file_write_like(const char *path, const char *text, const struct stat *like)
 {
-    const char *part = report_text("%s.part", path);
+    const char *part = text_format("%s.part", path);
     (void)unlink(part);
     int fd = open(part, O_CREAT | O_EXCL | O_WRONLY | O_CLOEXEC, 0600);
     if (fd < 0)

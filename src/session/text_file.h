@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-#ifndef CFS_CMD_TEXT_FILE_H
-#define CFS_CMD_TEXT_FILE_H
+#ifndef CFS_SESSION_TEXT_FILE_H
+#define CFS_SESSION_TEXT_FILE_H
 
 #include "base/defs.h"
 
