@@ -30,7 +30,8 @@ struct stream_listener;
 must_check int stream_listen(struct net_addr *addr, struct stream_listener **ret_listener);
 /* Waits until there is a connection, and a descriptor for it. */
 may_yield struct stream *stream_accept(struct stream_listener *listener);
-/* from: NULL, or the address of this machine that the peer is to see; its port does not count.
+/* from: the address of this machine that the peer is to see; its port does not count. NULL: any,
+ * with a port below 1024 if `to` has one. Services trust those, so no stranger may choose `to`.
  * -ERR_TIMED_OUT, or an error of connect(2). */
 may_yield must_check int stream_connect(const struct net_addr *to, const struct net_addr *from,
                                         uint64_t deadline_ns, struct stream **ret_stream);

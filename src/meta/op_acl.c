@@ -195,14 +195,17 @@ static int set_access(struct meta_op *op, struct meta_txn *txn, struct txn_inode
     return store(txn, inode, ACCESS, acl && !acl_is_plain(acl) ? acl : NULL);
 }
 
-/* Who is named, by the numbers of the cluster. -EINVAL: one has none. */
+/* Who is named, by the numbers of the cluster. -EINVAL: one has none. Nobody is squashed here: an
+ * entry for root would become one for every nobody. */
 static int take_ids(const struct meta_op *op, struct acl *acl)
 {
+    struct map_rights ranges = op->rights;
+    ranges.squash = MAP_SQUASH_NONE;
     for (uint32_t i = 0; i < acl->count; i++) {
         struct acl_entry *entry = &acl->entries[i];
         enum map_id_kind kind = acl_names(entry);
         if (kind)
-            entry->id = map_rights_id_in(&op->rights, kind, entry->id);
+            entry->id = map_rights_id_in(&ranges, kind, entry->id);
         if (kind && entry->id == MAP_ID_NONE)
             return -EINVAL;
     }

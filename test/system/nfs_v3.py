@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """NFS 3 through a gateway: libnfs' tools, and each procedure with its errors, compared with what a FUSE mount shows."""
 import os
+import socket
 import stat
 import struct
 import subprocess
@@ -102,6 +103,7 @@ def mounting(lab):
     expect(client.try_mount("/absent"), "NOENT", "ACCES")
     call = client.connection.call
     same([export.path for export in call(MOUNT, "EXPORT").exported], ["/data"], "EXPORT")
+    same(raises(Refused, lab.gateways[1].connect(udp=True).call, MOUNT, "EXPORT").why, "PROC_UNAVAIL", "EXPORT by UDP")
     call(MOUNT, "DUMP")
     call(MOUNT, "UMNT", "/data")
     call(MOUNT, "UMNTALL")
@@ -363,13 +365,25 @@ def starting(lab):
         check(done.returncode > 0 and text in done.stderr, f"{words[1:]}: exit code {done.returncode}, {done.stderr}")
 
 
+def registering(lab):
+    """If the machine has an rpcbind, the gateway calls it from a port that only root has."""
+    with socket.create_server(("127.0.0.13", 111)), socket.create_server(("127.0.0.1", 111)) as rpcbind:
+        rpcbind.settimeout(PATIENCE_S)
+        with subprocess.Popen([*lab.gateways[2].argv[:-1], "127.0.0.13:2049"], stderr=subprocess.DEVNULL) as gateway:
+            try:
+                _, (_, port) = rpcbind.accept()
+            finally:
+                gateway.kill()
+    check(port < 1024, f"it comes from port {port}")
+
+
 def test():
     lab = Lab()
     lab.export("data", "--squash", "none")
     lab.gateway(1, "--metrics", "127.0.0.11:9100")
     lab.gateway(2)
     lab.run(programs, mounting, creating, naming, setting, data, listing, retransmitting, (tools, 3), (tools, 4),
-            (writing_once, 3), (writing_once, 4), metrics, starting)
+            (writing_once, 3), (writing_once, 4), metrics, starting, registering)
 
 
 cluster.main(test)

@@ -518,6 +518,43 @@ def acls(lab, minor):
         same(client.attrs(plain.fh, "mode"), {"mode": 0o600}, "the umask counts where no ACL is inherited")
 
 
+def acl_corners(lab):
+    """What a list of POSIX cannot say is refused or withheld."""
+    client, top, path = begin(lab, "acl_corners", 1)
+    for_files, for_dirs, for_both, delete_child, everything = 1, 2, 3, 0x40, 7 | EXECUTE
+    plain = client.attrs(top, "acl")["acl"]
+
+    def set_acl(aces, status="OK"):
+        expect(client.at(top, op.SETATTR(ANONYMOUS, {"acl": aces + plain})), status)
+
+    def mode_of_new(name):
+        client.open(top, name, how=create({"mode": 0o666}))
+        return os.stat(f"{path}/{name}").st_mode & 0o777
+    for flags in (for_files, for_dirs, 8):
+        set_acl([(ALLOW, flags, READ_DATA, str(BERT))], "ATTRNOTSUPP")
+    set_acl([(ALLOW, for_both, READ_DATA, str(BERT))])
+    same(mode_of_new("own"), 0o640, "one inherited entry leaves the owner his file")
+    set_acl([(DENY, for_both | GROUP, READ_DATA, str(TEAM)), (ALLOW, for_both, READ_DATA | EXECUTE, "EVERYONE@")])
+    check(mode_of_new("masked") & 0o070, "the inherited mask is empty, so Linux skips the ACL")
+    set_acl([(DENY, 0, delete_child, str(BERT)), (ALLOW, 0, everything, str(BERT))])
+    expect(client.at(top, op.REMOVE("own"), auth=user(BERT)), "ACCES")
+
+    before, crowd = posix_acl(path), [str(2000 + index) for index in range(600)]
+    set_acl([(ALLOW, for_both, READ_DATA, who) for who in crowd[:400]], "NOSPC")
+    same(posix_acl(path), before, "a list that is refused")
+    expect(client.at(top, op.CREATE((DIR,), "refused", {"mode": 0o777, "acl": [(DENY, 0, 7, who) for who in crowd]})), "NOSPC")
+    same(os.stat(path + "/refused").st_mode & 0o077, 0, "a new directory without its list")
+    set_acl([(DENY, for_both, WRITE_DATA, who) for who in crowd[:270]] + [(ALLOW, for_both, everything, "EVERYONE@")])
+    expect(client.at(top, op.SETATTR(ANONYMOUS, client.attrs(top, "acl"))))
+
+    lab.export("squashed")
+    put_file(lab.path("squashed", "file"), b"text", 0o600, ANNA)
+    wait_for(lambda: client.run(op.PUTROOTFH(), op.LOOKUP("squashed")).status == "OK", PATIENCE_S, "the export")
+    file = child(client, client.find("squashed"), "file")
+    expect(client.at(file, op.SETATTR(ANONYMOUS, {"acl": [(ALLOW, 0, 7, "0")]}), auth=user(ANNA)))
+    expect(client.at(file, op.READ(ANONYMOUS, 0, 1), auth=user(65534)), "ACCES")
+
+
 def xattrs(lab):
     client, top, path = begin(lab, "xattrs", 2)
     path += "/file"
@@ -639,7 +676,7 @@ def test():
             *((part, minor) for part in (attributes, names, listing, opening, shares, data, locking, rebooting, lurking,
                                         acls)
               for minor in (0, 2)),
-            owners, sessions, slots, xattrs, labels, copying, holes)
+            owners, sessions, slots, xattrs, labels, copying, holes, acl_corners)
 
 
 cluster.main(test)

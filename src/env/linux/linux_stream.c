@@ -221,12 +221,26 @@ struct stream *stream_accept(struct stream_listener *listener)
     }
 }
 
+enum { LOW_PORT_FIRST = 665, LOW_TRIES = 16 }; /* the range of Linux's own RPC client */
+
+/* To a port below 1024, if the peer has one, too, and this process may. */
+static int bound_low(const struct net_addr *to)
+{
+    struct net_addr any = stream_addr_is_ipv4(to) ? any_ipv4 : any_ipv6;
+    int fd = -EADDRINUSE;
+    for (uint32_t i = 0; to->port < IPPORT_RESERVED && i < LOW_TRIES && fd == -EADDRINUSE; i++) {
+        any.port =
+            (uint16_t)(LOW_PORT_FIRST + env_entropy_u64() % (IPPORT_RESERVED - LOW_PORT_FIRST));
+        fd = bound(&any, SOCK_STREAM);
+    }
+    return fd >= 0 ? fd : bound_to_ip(&any, SOCK_STREAM);
+}
+
 int stream_connect(const struct net_addr *to, const struct net_addr *from, uint64_t deadline_ns,
                    struct stream **ret_stream)
 {
     const union name name = name_for(to, to);
-    const struct net_addr *any = stream_addr_is_ipv4(to) ? &any_ipv4 : &any_ipv6;
-    const int fd = bound_to_ip(from ? from : any, SOCK_STREAM);
+    const int fd = from ? bound_to_ip(from, SOCK_STREAM) : bound_low(to);
     int error = 0;
     socklen_t bytes = sizeof error;
     if (fd < 0)

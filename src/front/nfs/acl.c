@@ -9,10 +9,12 @@
  * that denies something to a group counts against all users and groups.
  *
  * Invariants.
- * A1. Nobody gets a right that the given list withholds.
+ * A1. Nobody gets a right that the given list withholds. But if no inherited entry names OWNER@,
+ *     the owner of a new file keeps what he asks for. He could change its list anyway.
  * A2. A list that went out comes in as one that gives the same rights.
  *
- * Limits. Only reading, writing and executing are kept. Entries that audit are refused. */
+ * Limits. Only reading, writing and executing are kept. Entries that audit are refused. So are
+ * those that give something to new files or new directories alone (RFC 8881, 6.2.1.4.1). */
 #include <linux/posix_acl.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -21,7 +23,7 @@
 #include "format/posix_acl.h"
 #include "front/nfs/v4.h"
 
-enum { ACE_ALLOW = 0, ACE_DENY = 1, ACES_MAX = 1024 };
+enum { ACE_ALLOW = 0, ACE_DENY = 1, ACES_MAX = 4 * ACL_ENTRIES_MAX /* A2 */ };
 enum { FOR_FILES = 1, FOR_DIRS = 2, ONLY_INHERITED = 8, OF_GROUP = 0x40, INHERITED = 0x80 };
 enum {
     MAY_READ = 1,
@@ -134,6 +136,7 @@ int acl_put(struct nfs_call *call, const struct nfs_node *node, const struct wir
 struct rule {
     struct acl_entry entry;
     bool denies, is_own, is_inherited;
+    bool guards_names; /* it denies removals, and POSIX has those with the right to write */
 };
 
 static int take_rule(XDR *xdr, struct rule *ret_rule)
@@ -143,12 +146,15 @@ static int take_rule(XDR *xdr, struct rule *ret_rule)
         return V4_BADXDR;
     const uint32_t known = FOR_FILES | FOR_DIRS | ONLY_INHERITED | OF_GROUP | INHERITED;
     const uint32_t writes = ace.mask & MAY_WRITE;
-    if (ace.type > ACE_DENY || (ace.flags & ~known))
+    const uint32_t heirs = ace.flags & (FOR_FILES | FOR_DIRS);
+    if (ace.type > ACE_DENY || (ace.flags & ~known) || (!heirs && (ace.flags & ONLY_INHERITED)) ||
+        (ace.type == ACE_ALLOW && (heirs == FOR_FILES || heirs == FOR_DIRS)))
         return V4_ATTRNOTSUPP;
     struct rule rule = {{ace.flags & OF_GROUP ? ACL_GROUP : ACL_USER, 0, UINT32_MAX},
                         ace.type == ACE_DENY,
                         !(ace.flags & ONLY_INHERITED),
-                        ace.flags & (FOR_FILES | FOR_DIRS)};
+                        heirs != 0,
+                        ace.type == ACE_DENY && (ace.mask & MAY_DELETE_CHILD)};
     rule.entry.want =
         (uint16_t)((ace.mask & MAY_READ ? ACL_READ : 0) |
                    (ace.mask & MAY_EXECUTE ? ACL_EXECUTE : 0) |
@@ -226,11 +232,12 @@ static int translate(struct rules *rules)
 {
     struct acl *acl = &rules->acl;
     uint16_t mask = 0;
-    bool any = !rules->inherited;
+    bool any = !rules->inherited, has_owner = !rules->inherited;
     acl_of_mode(0, acl);
     for (const struct rule *rule = rules->all; rule < rules->all + rules->count; rule++) {
         bool is_there = special_name(rule->entry.tag) || !counts(rules, rule);
         any |= counts(rules, rule);
+        has_owner |= counts(rules, rule) && rule->entry.tag == ACL_USER_OBJ;
         for (uint32_t i = 0; !is_there && i < acl->count; i++)
             is_there = compare(&acl->entries[i], &rule->entry) == 0;
         if (!is_there && acl->count == ACL_ENTRIES_MAX - 1)
@@ -240,11 +247,12 @@ static int translate(struct rules *rules)
     }
     for (struct acl_entry *entry = acl->entries; entry < acl->entries + acl->count; entry++) {
         entry->id = special_name(entry->tag) ? UINT32_MAX : entry->id;
-        entry->want = evaluate(rules, entry);
+        entry->want = entry->tag == ACL_USER_OBJ && !has_owner ? 7 : evaluate(rules, entry);
         mask |= entry->tag == ACL_USER || is_group(entry->tag) ? entry->want : 0;
     }
-    if (mask == 0) /* then Linux would not read the list, and treat all as others */
-        mask = evaluate(rules, &(struct acl_entry){ACL_OTHER, 0, UINT32_MAX});
+    /* With an empty mask Linux treats all as others. The mode of a new file may empty it. */
+    if (mask == 0 || rules->inherited)
+        mask |= evaluate(rules, &(struct acl_entry){ACL_OTHER, 0, UINT32_MAX});
     if (acl->count > 3)
         acl->entries[acl->count++] = (struct acl_entry){ACL_MASK, mask, UINT32_MAX};
     qsort(acl->entries, acl->count, sizeof *acl->entries, compare);
@@ -274,10 +282,16 @@ int acl_set(struct nfs_call *call, const struct nfs_node *node, const struct wir
     XDR xdr;
     xdr_read(&xdr, acl);
     int result = take_rules(&xdr, rules->all, &rules->count);
+    for (uint32_t i = 0; result == 0 && S_ISDIR(attr->mode) && i < rules->count; i++)
+        rules->all[i].entry.want |= rules->all[i].guards_names ? ACL_WRITE : 0;
+    /* A list that is too long changes nothing. Servers allow less for the inherited one. */
     if (result == 0)
-        result = write_list(call, node, rules);
+        result = translate(rules);
     rules->inherited = true;
     if (result == 0 && S_ISDIR(attr->mode))
+        result = write_list(call, node, rules);
+    rules->inherited = false;
+    if (result == 0)
         result = write_list(call, node, rules);
     mem_free(rules);
     return result;

@@ -421,6 +421,8 @@ int v4_make(struct nfs_call *call, const struct v4_setting *setting, struct nfs_
     }
     call->cred.umask = setting->umask;
     making->set = setting->set;
+    if (setting->acl.bytes > 0)
+        making->set.mode &= ~077u; /* closed until it has its list */
     int result = nfs_node_make(call, dir, making);
     call->cred.label = (struct slice){0};
     call->cred.umask = 0;

@@ -99,7 +99,9 @@ int mountd_serve(struct nfs_call *call)
     case MOUNT_DUMP:
         call_put_u32(call, false);
         return ONC_SUCCESS;
-    case MOUNT_EXPORT:
+    case MOUNT_EXPORT: /* by UDP it would amplify a flood */
+        if (!call->link)
+            return ONC_NO_PROCEDURE;
         list_exports(call);
         return ONC_SUCCESS;
     case MOUNT_UMNT:

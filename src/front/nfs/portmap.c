@@ -153,7 +153,8 @@ static may_yield bool set_row(struct nfs_link *link, struct portmap_row row)
     return ask(link, PORTMAP_SET, row) || ask(link, PORTMAP_GET, row) == row.port;
 }
 
-/* False: the portmapper has not taken them all. */
+/* False: the portmapper has not taken them all. The call comes from a low port. Else rpcbind would
+ * let every local user replace the rows. */
 static may_yield bool tell(struct nfs_gateway *gateway, bool serves)
 {
     struct net_addr addr = {.ip = {[10] = 0xff, 0xff, 127, 0, 0, 1}, .port = gateway->portmap_port};
