@@ -75,6 +75,7 @@ static may_yield void load_export(struct program *program, const char *name)
                  why_not(result));
         return;
     }
+    keys_cut_to_secret(text);
     nfs_add_export(program->gateway, owner.number, text, client);
     log_info("nfs-export", "file=%s", path);
 }
@@ -111,6 +112,7 @@ static may_yield int join(struct program *program)
                                &program->options.roster);
     if (result < 0)
         return session_refused(&program->seeds, result);
+    keys_cut_to_secret(text);
     program->options.secret = seal_derive(slice_of(text, strlen(text)), slice_of("nfs", 3));
     return EX_OK;
 }

@@ -259,6 +259,8 @@ int demo_begin(const struct command_line *line, struct backup_restore *restore)
     exit_code = status_wait_usable(demo_addresses(&demo), USABLE_TIMEOUT_MS);
     if (exit_code != EX_OK)
         return exit_code;
+    if (restore)
+        session_announce_at(demo_addresses(&demo), line);
     exit_code = own_root(&demo);
     if (exit_code != EX_OK)
         return exit_code;

@@ -374,12 +374,6 @@ static int format(const struct command_line *line, const struct server *server,
     return cluster_format_disk(plan, 1, &disk);
 }
 
-static may_yield int announce(void *context, struct map_client *map)
-{
-    session_announce(map, *(const struct command_line **)context);
-    return EX_OK;
-}
-
 int command_init(const struct command_line *line)
 {
     return serve_begin(line, NULL);
@@ -408,15 +402,12 @@ int serve_begin(const struct command_line *line, struct backup_restore *restore)
     if (exit_code != EX_OK)
         return exit_code;
     note_server(&server);
+    keys_choose(keys_path(&plan->cluster)); /* CLAUDEFS_KEY would be that of another cluster */
     /* A group that has been elected, and has never been on a disk, waits for ever after a stop. */
     exit_code = status_wait_led(server.addrs, READY_TIMEOUT_MS);
-    struct session_seeds seeds;
-    if (exit_code == EX_OK)
-        exit_code = session_seeds_at(server.addrs, &seeds);
-    if (exit_code == EX_OK)
-        exit_code = session_map(&seeds, announce, &line);
     if (exit_code != EX_OK)
         return exit_code;
+    session_announce_at(server.addrs, line);
     char id[37];
     uuid_print(&plan->cluster, id);
     printf("a new cluster, %s, with one server\n", id);

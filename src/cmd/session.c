@@ -107,20 +107,22 @@ struct order {
     void *context;
 };
 
+static may_yield int map_start(const struct session_seeds *seeds, struct map_client **ret_map)
+{
+    struct rpc *rpc;
+    const int result = session_rpc(0, &rpc);
+    if (result < 0)
+        return result;
+    *ret_map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
+    return map_client_wait_newer(*ret_map, 0, env_now_ns() + CONNECT_TIMEOUT_NS);
+}
+
 static may_yield int order_fiber(void *context)
 {
     const struct order *order = context;
-    const struct session_seeds *seeds = order->seeds;
-    struct rpc *rpc;
     struct map_client *map = NULL;
-    int result = session_rpc(0, &rpc);
-    if (result == 0) {
-        map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
-        result = map_client_wait_newer(map, 0, env_now_ns() + CONNECT_TIMEOUT_NS);
-    }
-    if (result == 0)
-        return order->act(order->context, map);
-    return session_refused(seeds, result);
+    const int result = map_start(order->seeds, &map);
+    return result == 0 ? order->act(order->context, map) : session_refused(order->seeds, result);
 }
 
 int session_map(const struct session_seeds *seeds,
@@ -129,6 +131,13 @@ int session_map(const struct session_seeds *seeds,
     struct order order = {seeds, act, context};
     int exit_code = session_run("order", order_fiber, &order);
     return exit_code >= 0 ? exit_code : session_refused(seeds, exit_code);
+}
+
+static void warn_unannounced(int result)
+{
+    if (result < 0)
+        log_warn("audit", "why=\"%s\" effect=\"the audit log lacks this command\"",
+                 session_why(result));
 }
 
 void session_announce(struct map_client *map, const struct command_line *line)
@@ -143,8 +152,28 @@ void session_announce(struct map_client *map, const struct command_line *line)
         text = report_text("%s %s", text, line->arguments[i]);
     if (line->count > ANNOUNCED_MAX)
         text = report_text("%s and %d more", text, line->count - ANNOUNCED_MAX);
-    const int result = map_client_announce(map, text, env_now_ns() + CONNECT_TIMEOUT_NS);
-    if (result < 0)
-        log_warn("audit", "why=\"%s\" effect=\"the audit log lacks this command\"",
-                 session_why(result));
+    warn_unannounced(map_client_announce(map, text, env_now_ns() + CONNECT_TIMEOUT_NS));
+}
+
+struct announcement {
+    struct session_seeds seeds;
+    const struct command_line *line;
+};
+
+static may_yield int announce_fiber(void *context)
+{
+    const struct announcement *announcement = context;
+    struct map_client *map = NULL;
+    const int result = map_start(&announcement->seeds, &map);
+    if (result == 0)
+        session_announce(map, announcement->line);
+    return result;
+}
+
+void session_announce_at(const char *addresses, const struct command_line *line)
+{
+    struct announcement announcement = {.line = line};
+    const char *why;
+    const int result = session_parse_seeds(addresses, &announcement.seeds, &why);
+    warn_unannounced(result < 0 ? result : session_run("announce", announce_fiber, &announcement));
 }

@@ -41,5 +41,7 @@ must_check int session_map(const struct session_seeds *seeds,
 /* Put the command, its flags and its arguments into the audit log. It is for commands that servers
  * cannot tell from other work. It warns if that fails. */
 may_yield void session_announce(struct map_client *map, const struct command_line *line);
+/* The same, outside a reactor. */
+void session_announce_at(const char *addresses, const struct command_line *line);
 
 #endif

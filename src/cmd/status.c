@@ -30,6 +30,7 @@
 #include "map/admin.h"
 #include "map/loss.h"
 #include "map/map.h"
+#include "map/rights.h"
 #include "net/rpc.h"
 
 #define ASK_TIMEOUT_NS (800 * NS_PER_MS)
@@ -232,6 +233,7 @@ static may_yield const char *ask_targets(struct rpc *rpc, struct status_answers 
         if (map->nodes[i].state == MAP_NODE_UP)
             answers->targets[i].call.deadline_ns = env_now_ns() + wait_ns;
     }
+    map_view_tell_revoked(map, rpc);
     map_view_guide(map, rpc);
     status_ask_all(rpc, answers->targets, count);
     rpc_set_guide(rpc, &(struct rpc_guide){0});

@@ -115,18 +115,6 @@ static void cut_dead(struct map_client *client, const struct map_view *before,
     }
 }
 
-/* The gate of a client, whose peers are all servers. A node has its own (node/gate.c). */
-static int admit_server(void *context, const struct rpc_caller *caller, uint32_t type)
-{
-    const struct map_client *client = context;
-    return map_view_admit(client->view, caller, type, 0); /* their keys have no date */
-}
-
-static bool is_of_node(const struct map_client *client)
-{
-    return rpc_identity(client->rpc)->node != 0;
-}
-
 static void view_take(struct map_client *client, struct map_view *view)
 {
     if (client->view && view->header->version <= client->view->header->version) {
@@ -139,8 +127,8 @@ static void view_take(struct map_client *client, struct map_view *view)
     rpc_hear_level(client->rpc, view->header->level);
     waitq_wake_all(&client->newer);
     cut_dead(client, before, view);
-    if (!is_of_node(client))
-        rpc_review_keys(client->rpc);
+    if (rpc_identity(client->rpc)->node == 0) /* a node has its gate */
+        map_view_tell_revoked(view, client->rpc);
     if (!before)
         rpc_review_addrs(client->rpc); /* a node never gets other ones */
     map_view_put(before);
@@ -350,8 +338,6 @@ struct map_client *map_client_start(struct rpc *rpc, const struct net_addr *seed
     waitq_init(&client->newer);
     waitq_init(&client->leader_news);
     map_client_guide(client);
-    if (!is_of_node(client))
-        rpc_set_gate(rpc, &(struct rpc_gate){admit_server, client});
     fiber_spawn("map-poll", poll_fiber, client);
     fiber_spawn("map-notify", notify_fiber, client);
     return client;

@@ -48,6 +48,8 @@ static inline bool map_rights_see(const struct map_rights *rights, const struct 
 bool map_view_is_gateway(const struct map_view *view, uint64_t number);
 /* Is he somebody else here than on his own machine? Then what was checked there does not count. */
 bool map_rights_renumber(const struct map_rights *rights);
+/* Keep rpc away from the servers whose keys are revoked (net/revoked.h). */
+void map_view_tell_revoked(const struct map_view *view, struct rpc *rpc);
 /* Whom a capability names: the session, with the users that it may be (B2 in data/cap.c). */
 uint64_t map_rights_holder(const struct map_rights *rights, uint64_t session);
 enum { MAP_ID_NONE = UINT32_MAX, MAP_ID_OVERFLOW = 65534 };

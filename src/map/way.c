@@ -2,6 +2,8 @@
 /* Finds relays for clients that cannot reach a server directly (net/way.c), the addresses of nodes
  * for the servers that pass messages on, and all addresses of a node (net/reach.c). */
 #include "map/client_internal.h"
+#include "map/rights.h"
+#include "net/revoked.h"
 
 static const struct map_node *node_at(const struct map_client *client, const struct net_addr *addr)
 {
@@ -73,4 +75,12 @@ void map_client_guide(struct map_client *client)
     const struct rpc_guide guide = {
         .relay = find_relay, .addr = find_addr, .addrs = find_addrs, .context = client};
     rpc_set_guide(client->rpc, &guide);
+}
+
+void map_view_tell_revoked(const struct map_view *view, struct rpc *rpc)
+{
+    for (uint32_t i = 0; i < view->header->key_count; i++) {
+        if (view->keys[i].revoked && view->keys[i].role != KEY_MOUNT)
+            rpc_hear_revoked(rpc, view->keys[i].number);
+    }
 }

@@ -51,6 +51,7 @@ struct rpc *rpc_new(const struct rpc_identity *identity)
     htable_init(&rpc->peers);
     htable_init(&rpc->calls);
     htable_init(&rpc->sessions);
+    htable_init(&rpc->revoked);
     list_init(&rpc->conns);
     list_init(&rpc->free_requests);
     list_init(&rpc->lost_listeners);

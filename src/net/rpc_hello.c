@@ -20,6 +20,7 @@
  * none, gets no recall, and does not keep the session alive. */
 #include "base/log.h"
 #include "net/lane.h"
+#include "net/revoked.h"
 #include "net/rpc_internal.h"
 
 #include "base/assert.h"
@@ -173,7 +174,7 @@ struct rpc_caller rpc_caller_of(const struct conn *conn)
 bool rpc_gate_rejects(const struct rpc *rpc, const struct conn *conn)
 {
     const struct rpc_caller owner = rpc_caller_of(conn);
-    return rpc_gate_admit(rpc, &owner, RPC_HELLO) < 0;
+    return htable_first(&rpc->revoked, owner.key) || rpc_gate_admit(rpc, &owner, RPC_HELLO) < 0;
 }
 
 /* Who speaks, and the server that passes it on, if one does. */
@@ -190,7 +191,8 @@ void rpc_review_keys(struct rpc *rpc)
     struct list gone; /* the callback for one closed connection may close others */
     list_init(&gone);
     list_for_each_safe (rconn, after, &rpc->conns, link) {
-        if (!(rconn->greeted || rconn->peer) || admit_conn(rconn) == 0)
+        if (rconn->peer ? !rpc_gate_rejects(rpc, rconn->conn)
+                        : !rconn->greeted || admit_conn(rconn) == 0)
             continue;
         list_remove(&rconn->link);
         list_push_back(&gone, &rconn->link);
@@ -198,6 +200,14 @@ void rpc_review_keys(struct rpc *rpc)
     while (!list_empty(&gone))
         rpc_conn_drop(list_first(&gone, struct rpc_conn, link), -ERR_CONN_LOST);
     rpc_relay_review(rpc);
+}
+
+void rpc_hear_revoked(struct rpc *rpc, uint64_t key)
+{
+    if (htable_first(&rpc->revoked, key))
+        return;
+    htable_insert(&rpc->revoked, mem_alloc(sizeof(struct htable_node)), key);
+    rpc_review_keys(rpc);
 }
 
 void rpc_set_renewer(struct rpc *rpc, const struct rpc_renewer *renewer)

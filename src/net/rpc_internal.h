@@ -161,6 +161,7 @@ struct rpc {
     void *session_closed_context;
     struct rpc_guide guide;
     struct rpc_gate gate;
+    struct htable revoked; /* numbers of keys, as hashes */
     struct rpc_renewer renewer;
     struct rpc_witness witness;
     struct list relays; /* connections that we pass on */

@@ -136,7 +136,9 @@ static void saw(void *context, const struct rpc_act *act)
         .role = role_name(act->role),
         .key = act->key,
         .from = from,
-        .result = act->status < 0 ? error_name(act->status) : "done",
+        .result = act->status < 0             ? error_name(act->status)
+                  : act->type == RPC_ANNOUNCE ? "said"
+                                              : "done",
     };
     tell(node, told);
 }

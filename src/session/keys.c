@@ -84,6 +84,14 @@ static const char *how_to_get(void)
                        keys_folder());
 }
 
+/* Not a pipe, nor a file that somebody has protected, or has given two names. */
+static bool is_replaceable(const char *path)
+{
+    struct stat file;
+    return stat(path, &file) == 0 && S_ISREG(file.st_mode) && file.st_uid == geteuid() &&
+           (file.st_mode & S_IWUSR) && file.st_nlink == 1;
+}
+
 static void take(struct found *found, const char *path)
 {
     struct key_owner owner;
@@ -93,7 +101,7 @@ static void take(struct found *found, const char *path)
     if (result == 0)
         result = key_read(text, &owner);
     if (result == 0) {
-        found->any_due |= key_is_due(&owner);
+        found->any_due |= key_is_due(&owner) && is_replaceable(path);
         found->paths[found->count] = path;
         found->rows[found->count++] = text;
     }
@@ -145,6 +153,13 @@ static struct found *find_keys(void)
     return found;
 }
 
+void keys_cut_to_secret(char *text)
+{
+    char *end = strstr(text, "-----END PRIVATE KEY");
+    if (end)
+        *end = '\0';
+}
+
 uint64_t keys_secret(uint64_t purpose)
 {
     struct found *found = find_keys();
@@ -152,9 +167,7 @@ uint64_t keys_secret(uint64_t purpose)
     for (uint32_t i = 0; i < found->count; i++) { /* in any order */
         char text[KEY_TEXT_MAX + 32];
         uint64_t hash[KEY_PRINT_BYTES / sizeof sum];
-        char *end = strstr(found->texts[i], "-----END PRIVATE KEY");
-        if (end)
-            *end = '\0'; /* the certificate behind it changes */
+        keys_cut_to_secret(found->texts[i]);
         const int bytes =
             snprintf(text, sizeof text, "%llu %s", (unsigned long long)purpose, found->rows[i]);
         key_hash(text, (size_t)bytes, (uint8_t *)hash);
@@ -175,13 +188,11 @@ int keys_use(void)
     return result;
 }
 
-/* A link stays a link. A file that is protected, or has two names, stays as it is. */
+/* A link stays a link. */
 static void replace(const char *path, const char *text)
 {
     char real[PATH_MAX];
-    struct stat old;
-    if (!realpath(path, real) || stat(real, &old) < 0 || !S_ISREG(old.st_mode) ||
-        old.st_uid != geteuid() || !(old.st_mode & S_IWUSR) || old.st_nlink != 1)
+    if (!realpath(path, real) || !is_replaceable(real))
         return;
     /* Many processes may do this at once, so each has a draft of its own. */
     const char *draft = text_format("%s.%llx", real, (unsigned long long)env_entropy_u64());

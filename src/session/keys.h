@@ -35,6 +35,8 @@ must_check int keys_use(void);
 /* Write the certificates that servers have renewed since into the keys' files, where that is
  * possible. It blocks the reactor. */
 void keys_keep_renewed(void);
+/* Cut the text of a key behind its secret. What is left stays when the certificate is renewed. */
+void keys_cut_to_secret(char *text);
 /* A secret that follows from this user's keys, so each of his processes gets the same for one
  * purpose. It tells nothing of the keys. Never 0. Call it on a reactor. */
 uint64_t keys_secret(uint64_t purpose);

@@ -90,7 +90,7 @@ def certificates_are_renewed(demo, keys):
         programs = [subprocess.Popen([cluster.CLAUDEFS, "ls", "--cluster", addresses[0], "cfs:/"],
                                      env={**os.environ, "CLAUDEFS_KEY": keys[name]},
                                      stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for _ in range(count)]
-        return {program.wait() for program in programs} == {0}
+        return {program.wait(60) for program in programs} == {0}
 
     def renewals():
         with open(os.path.join(demo.dir, "audit")) as file:
@@ -107,6 +107,10 @@ def certificates_are_renewed(demo, keys):
     before = renewals()
     check(use("lab") and renewals() == before, "a new certificate is not renewed")
     check(use("fixed") and days_of_file(keys["fixed"]) < 0, "a copy that is read-only works, and stays")
+    keys["pipe"] = os.path.join(demo.scratch, "pipe")
+    os.mkfifo(keys["pipe"], 0o600)
+    with subprocess.Popen(["cp", keys["fixed"], keys["pipe"]]):
+        check(use("pipe"), "a key from a pipe is read once")
     check(not use("gone") and set(renewals()) == {"lab"}, f"a revoked key gets nothing: {renewals()}")
     demo.claudefs("key", "revoke", "lab")
     wait_for(lambda: not use("lab") and not use("fixed"), 30, "one revocation to end both certificates")

@@ -140,10 +140,20 @@ def demo(world):
 
     readme.to("./dev down")
     laptop("test ! -e ~/.claudefs/demo")
-    first, second = world.boot("server1", 1), world.boot("server2", 2)
+    first, second, _ = (world.boot(f"server{host}", host) for host in (1, 2, 3))
+    begin = time.monotonic()
     readme.rest()
     first("mountpoint /mnt/cfs")
-    status_has(second, "2 of 2 up")
+    status_has(second, "3 of 3 up")
+    seconds = time.monotonic() - begin
+    check(seconds < 120, f"the quick start takes {seconds:.0f} s")
+    cluster.note(f"init, join, join, mount of README.md: {seconds:.1f} s")
+    refused(laptop, "claudefs ls --cluster 10.0.0.1:7400 cfs:/", "no key")
+    # A machine has its own /dev, so no real disk can be found.
+    laptop("echo data | dd of=/dev/nvme1n1 conv=notrunc")
+    laptop("mount -t tmpfs none /sys/block; for disk in /sys/block/nvme{1,2}n1; do "
+           "mkdir -p $disk/device; echo 0 | tee $disk/ro $disk/removable; done")
+    shows(laptop("claudefs init"), "disk     /dev/nvme2n1")
 
 
 # ---- a cluster in its life
@@ -261,6 +271,7 @@ def operation(world, introduce):
     introduce(new)
     new.write("/root/cold.key", key + "\n")
     shows(page.to("claudefs restore"), "/data/run7")  # it was not a week old
+    shows(new("cat /var/lib/claudefs/audit"), '"act":"announce","about":"restore')
     page.rest()
     shows(new("claudefs cat cfs:/home/anna/thesis/one"), "draft")
 
@@ -303,6 +314,8 @@ def sites(world):
     eventually(here, "grep thesis /tmp/told")
     world.printed["ID"] = re.search(r"\b[0-9a-f]{12}\b", page.to("conflict ls"))[0]
     page.to("conflict restore")
+    check(any('"about":"conflict restore' in machine("cat /var/lib/claudefs/audit || true")
+              for machine in world.on_host.values()), "an audit log has the restore")
     eventually(there, "grep earlier /mnt/cfs/thesis")
     page.to("conflict drop")
 

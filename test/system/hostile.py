@@ -398,8 +398,8 @@ def acts_are_told(demo):
         before = len(audit(demo))
         demo.claudefs(*command.split())
         lines = audit(demo)[before:]
-        check(any((line["act"], line["result"]) == (act, "done") and re.fullmatch(about, line["about"])
-                  for line in lines), f"{command}: {lines}")
+        check(any((line["act"], line["result"]) == (act, "said" if act == "announce" else "done")
+                  and re.fullmatch(about, line["about"]) for line in lines), f"{command}: {lines}")
 
 
 def check_audit(demo, count):

@@ -4,11 +4,13 @@ import contextlib
 import errno
 import json
 import os
+import re
 import subprocess
 import time
 
 import cluster
 from cluster import CLAUDEFS, Cluster, as_user, check, note, read_text, run
+from wire import connect
 
 REVOKED_S = 5
 USER, TEAM = 61001, 61003
@@ -189,6 +191,17 @@ def numbers(demo, admin, address):
     cluster.wait_for(lambda: "was revoked" in demo.claudefs("status", ok=None), 3 * REVOKED_S, "the end of that key")
 
 
+def server_revoked(demo):
+    """It runs on, but nobody speaks to it."""
+    with connect(demo.status()["nodes"][2]["addr"], "") as conn:
+        number = re.search(rb"node ([0-9a-f]{16})", conn.getpeercert(binary_form=True))[1].decode()
+    demo.claudefs("key", "revoke", number, ok=None)  # it may be the leader, and not get to answer
+    cluster.wait_for(lambda: [node["state"] for node in demo.status()["nodes"]] == ["up", "up", "down"], 60,
+                     "a revoked server to be down")
+    os.mkdir(os.path.join(demo.mnt, "without it"))
+    demo.kill(3)  # it hears of no further revocation
+
+
 def test():
     demo = Cluster(size="1G")
     address = demo.status()["nodes"][0]["addr"]
@@ -238,6 +251,7 @@ def test():
     check_audit(demo)
     check_limits(demo)
     tokens_end(demo)
+    server_revoked(demo)
     numbers(demo, admin, address)
 
 

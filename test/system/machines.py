@@ -82,7 +82,7 @@ def test():
             return json.loads(on(0, "status", "--json", "--dir", folders[0], ok=(0, 1)))
         try:
             begin = time.monotonic()
-            said = on(0, "init", "--dir", folders[0], "--size", "2G")
+            said = on(0, "init", "--dir", folders[0], "--size", "2G", env={**os.environ, "CLAUDEFS_KEY": "other.key"})
             with open(f"{folders[0]}/audit") as audit:
                 check('"act":"announce","about":"init"' in audit.readline(), "the audit log begins with init")
             address = next(line.split()[1] for line in said.splitlines() if "address" in line)
