@@ -36,13 +36,12 @@ static inline struct slice decoder_rest(const struct reader *input)
     return slice_of(input->cursor, reader_left(input));
 }
 
-/* The linker puts __wrap_name in the place of `name` (meson.build). */
-#define INSTEAD_OF(name) __typeof__(name) __real_##name, __wrap_##name
-
 /* Rows of spoken that have files of their own. */
 bool spoken_fabric(struct reader *input);
 void spoken_fabric_make_server(struct writer *input);
 void spoken_fabric_make_client(struct writer *input);
+bool spoken_fabric_terms(struct reader *input);
+void spoken_fabric_make_terms(struct writer *input);
 bool spoken_kerberos(struct reader *input);
 void spoken_kerberos_make(struct writer *input);
 

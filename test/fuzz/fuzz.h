@@ -19,7 +19,7 @@ struct fuzz_target {
 #define FUZZ_TARGETS(X)                                                                            \
     X(frame)   /* a connection's bytes, cut into messages */                                       \
     X(request) /* messages of every type to a server */                                            \
-    X(reply)   /* answers of every type to a client */                                             \
+    X(reply)   /* lies to a client, a command or a node */                                         \
     X(fuse)    /* requests of a kernel to the daemon of a mount */                                 \
     X(ring)    /* what a program writes into memory that it shares with that daemon */             \
     X(nfs)     /* calls of all programs to a gateway for NFS */                                    \
@@ -49,6 +49,9 @@ FUZZ_TARGETS(X)
 
 extern const struct fuzz_target fuzz_targets[];
 const struct fuzz_target *fuzz_find(const char *name); /* or NULL */
+
+/* The linker puts __wrap_name in the place of `name` (meson.build). */
+#define INSTEAD_OF(name) __typeof__(name) __real_##name, __wrap_##name
 
 /* Once per process, before anything else. */
 void fuzz_init(void);

@@ -1,22 +1,25 @@
 /* SPDX-License-Identifier: MIT */
-/* Target reply: a client works, and hears something else than the server has answered.
+/* Target reply: true programs talk, and one hears something else than the other has said.
  *
- * The input is a list of answers (struct lie, body), each of which replaces the next true one of
- * its type. */
+ * The input is a list of lies (struct lie, bytes). Each replaces the body or the payload of one
+ * true message of its type. The first part may choose a scene (reply_scenes.c). */
+#include "reply.h"
+
 #include <sys/stat.h>
 
+#include "base/log.h"
 #include "base/mem.h"
 #include "client/client_lock.h"
-#include "stage.h"
+#include "format/wire_net.h"
 
-enum { LIES_MAX = 32, PART_MAX = 8 << 10 };
-#define LIED_TO_NS                                                                                 \
-    (100 * NS_PER_MS) /* it asks again and again while answers contradict each other */
+enum { LIES_MAX = 64, PART_MAX = 16 << 10, LIE_SCENE = 255 };
+enum { LIE_REQUEST = 1, LIE_PAYLOAD = 2, LIE_KINDS = 4 };
 
 struct lie {
     uint8_t type;
-    uint8_t zero;
-    int16_t status;
+    /* Its kind, plus LIE_KINDS for each such message that passes first. LIE_SCENE: the row. */
+    uint8_t how;
+    int16_t status; /* LIE_PAYLOAD: how often the last byte is repeated */
 };
 
 /* ---- work ----------------------------------------------------------------------------------- */
@@ -98,78 +101,197 @@ void stage_work(struct client *client)
 
 /* ---- lies ----------------------------------------------------------------------------------- */
 
-static uint32_t told; /* parts of the input, a bit for each */
+static const struct scene *scene;
+static struct {
+    uint64_t told; /* parts of the input, a bit for each */
+    uint32_t passed[RPC_TYPE_MAX + 1][LIE_REQUEST + 1];
+    bool served[RPC_TYPE_MAX + 1]; /* an answer has had no error */
+    bool renewed;                  /* an answer to HELLO has had a certificate */
+} talk;
 
-static bool find_lie(uint32_t type, struct lie *ret_lie, struct slice *ret_body)
+static uint32_t kind_of(const struct wire_header *header)
+{
+    return header->flags & WIRE_REPLY ? 0 : LIE_REQUEST;
+}
+
+static bool is_subject(uint32_t type)
+{
+    return type != 0 && memchr(scene->subjects, (int)type, sizeof scene->subjects);
+}
+
+/* Count a message. False: it stays true. */
+static bool overhear(const struct conn *conn, const struct wire_header *header)
+{
+    if (!stage->speaks || header->type > RPC_TYPE_MAX)
+        return false;
+    talk.served[header->type] |= kind_of(header) == 0 && header->status >= 0;
+    talk.renewed |= header->type == RPC_HELLO && kind_of(header) == 0 &&
+                    header->body_bytes > sizeof(struct wire_hello_rep);
+    if (scene->cast != CAST_SPEAKER ? !is_subject(header->type) : !stage_hears(conn))
+        return false;
+    talk.passed[header->type][kind_of(header)]++;
+    return true;
+}
+
+static bool find_lie(uint32_t type, uint32_t kind, int32_t *ret_status, struct slice *ret_bytes)
 {
     struct reader reader;
     struct slice part;
     reader_init(&reader, stage->input.data, stage->input.bytes);
     for (uint32_t i = 0; i < LIES_MAX && fuzz_next(&reader, &part); i++) {
         struct reader at;
+        struct lie lie;
         reader_init(&at, part.data, part.bytes);
-        reader_copy(&at, ret_lie, sizeof *ret_lie);
-        if (!reader_ok(&at) || ret_lie->type != type || told & 1u << i)
+        reader_copy(&at, &lie, sizeof lie);
+        if (!reader_ok(&at) || lie.type != type || lie.how % LIE_KINDS != kind ||
+            lie.how / LIE_KINDS >= talk.passed[type][kind & LIE_REQUEST] || talk.told >> i & 1)
             continue;
-        told |= 1u << i;
-        *ret_body = slice_of(at.cursor, reader_left(&at));
+        talk.told |= 1ull << i;
+        *ret_status = lie.status;
+        *ret_bytes = slice_of(at.cursor, reader_left(&at));
         return true;
     }
     return false;
 }
 
+static struct buf_slice payload_of(struct slice bytes, uint16_t repeats)
+{
+    if (bytes.bytes == 0)
+        return (struct buf_slice){0};
+    struct buf *buf = buf_new(bytes.bytes + repeats);
+    memcpy(buf->data, bytes.data, bytes.bytes);
+    memset(buf->data + bytes.bytes, buf->data[bytes.bytes - 1], repeats);
+    return (struct buf_slice){buf, 0, bytes.bytes + repeats};
+}
+
 static bool lie_instead(struct conn *conn, const struct wire_header *header,
                         struct buf_slice payload)
 {
-    struct lie lie;
-    struct slice body;
-    if (!stage_hears(conn) || !find_lie(header->type, &lie, &body))
-        return false;
     struct wire_header other = *header;
-    other.status = lie.status;
+    struct slice body = slice_of(header + 1, header->body_bytes), bytes;
+    int32_t repeats;
+    if (!overhear(conn, header))
+        return false;
+    const bool in_body = find_lie(header->type, kind_of(header), &other.status, &body);
+    const bool in_payload = find_lie(header->type, kind_of(header) | LIE_PAYLOAD, &repeats, &bytes);
+    if (!in_body && !in_payload)
+        return false;
+    if (in_payload)
+        payload = payload_of(bytes, (uint16_t)repeats);
     other.body_bytes = body.bytes;
+    other.payload_bytes = payload.bytes;
     stage_send(conn, &other, body.data, payload);
+    if (in_payload)
+        buf_put(payload.buf);
     return true;
 }
 
-static void speak(void)
+static void play(struct stage *new)
 {
-    stage_work(stage_client(STAGE_SESSION, LIED_TO_NS));
+    memset(&talk, 0, sizeof talk);
+    new->speak = scene->speak;
+    new->direct = scene->direct;
+    new->trusted = scene->cast != CAST_SPEAKER;
+    new->grows = scene->cast == CAST_ONE_NODE;
+    new->two_nodes = scene->cast == CAST_TWO_NODES;
+    stage_play(new);
 }
 
 void fuzz_reply(struct slice input)
 {
-    struct stage new = {.input = input, .speak = speak, .sends = lie_instead};
-    told = 0;
-    stage_play(&new);
+    struct reader reader;
+    struct lie first;
+    reader_init(&reader, input.data, input.bytes);
+    (void)reader_u16(&reader); /* its length */
+    reader_copy(&reader, &first, sizeof first);
+    const bool chooses = reader_ok(&reader) && first.type == LIE_SCENE;
+    scene = &reply_scenes[chooses ? first.how % reply_scene_count : 0];
+    play(&(struct stage){.input = input, .sends = lie_instead});
 }
 
-/* ---- true answers --------------------------------------------------------------------------- */
+/* ---- true messages -------------------------------------------------------------------------- */
 
-static struct writer answers;
-static bool seen[RPC_TYPE_MAX + 1]; /* one of each type is enough */
+/* The longest of each type and kind, among messages without a payload and among those with one. */
+static struct truth {
+    uint32_t bytes;
+    uint8_t part[PART_MAX];
+} (*truths)[LIE_KINDS][2];
+
+static void note(const struct wire_header *header, uint32_t kind, int32_t status,
+                 struct slice bytes)
+{
+    struct truth *truth = &truths[header->type][kind][header->payload_bytes > 0];
+    const uint32_t how = kind + LIE_KINDS * (talk.passed[header->type][kind_of(header)] - 1);
+    const struct lie lie = {(uint8_t)header->type, (uint8_t)how, (int16_t)status};
+    const uint32_t total = (uint32_t)sizeof lie + bytes.bytes;
+    if (how > UINT8_MAX || total > PART_MAX || total <= truth->bytes)
+        return;
+    truth->bytes = total;
+    memcpy(mempcpy(truth->part, &lie, sizeof lie), bytes.data, bytes.bytes);
+}
 
 static bool record(struct conn *conn, const struct wire_header *header, struct buf_slice payload)
 {
-    uint8_t part[PART_MAX];
-    const struct lie lie = {.type = (uint8_t)header->type, .status = (int16_t)header->status};
-    size_t bytes = sizeof lie + header->body_bytes;
-    if (!stage_hears(conn) || seen[header->type] || header->status < 0 || bytes > sizeof part ||
-        header->type == RPC_HELLO)
+    if (!overhear(conn, header) || header->status < 0 ||
+        (scene != reply_scenes && !is_subject(header->type)))
         return false;
-    seen[header->type] = true;
-    memcpy(part, &lie, sizeof lie);
-    memcpy(part + sizeof lie, header + 1, header->body_bytes);
-    fuzz_put(&answers, part, bytes);
+    note(header, kind_of(header), header->status, slice_of(header + 1, header->body_bytes));
+    if (payload.bytes == 0)
+        return false;
+    const uint8_t *data = buf_slice_data(&payload);
+    uint32_t bytes = payload.bytes;
+    while (bytes > 1 && data[bytes - 1] == data[bytes - 2] && payload.bytes - bytes < INT16_MAX)
+        bytes--;
+    note(header, kind_of(header) | LIE_PAYLOAD, (int32_t)(payload.bytes - bytes),
+         slice_of(data, bytes));
     return false;
+}
+
+/* Returns the number of parts. */
+static int put_truths(struct writer *input, uint32_t type)
+{
+    int count = 0;
+    for (uint32_t i = 0; i < 2 * LIE_KINDS; i++) {
+        const struct truth *truth = &truths[type][i / 2][i % 2];
+        if (truth->bytes == 0)
+            continue;
+        log_debug("fuzz-seed", "scene=%s type=%s kind=%u bytes=%u", scene->name,
+                  rpc_row(type)->name, i / 2, truth->bytes);
+        fuzz_put(input, truth->part, truth->bytes);
+        count++;
+    }
+    if (count == 0 && is_subject(type))
+        log_error("fuzz-seed", "scene=%s lacks=%s", scene->name, rpc_row(type)->name);
+    assert(count > 0 || !is_subject(type));
+    return count;
+}
+
+/* Played again, each part of the seed must find its message, and each subject must be served. */
+static void make_scene(uint8_t row)
+{
+    static uint8_t room[STAGE_INPUT];
+    const struct lie choice = {.type = LIE_SCENE, .how = row};
+    struct writer input;
+    int count = 0;
+    scene = &reply_scenes[row];
+    truths = mem_zalloc((RPC_TYPE_MAX + 1) * sizeof *truths);
+    play(&(struct stage){.sends = record});
+    writer_init(&input, room, sizeof room);
+    fuzz_put(&input, &choice, sizeof choice);
+    for (uint32_t type = 0; type <= RPC_TYPE_MAX; type++)
+        count += put_truths(&input, type);
+    mem_free(truths);
+    assert(writer_ok(&input));
+    fuzz_keep(scene->name, room, writer_bytes(&input));
+    fuzz_reply(slice_of(room, writer_bytes(&input)));
+    assert(__builtin_popcountll(talk.told) == count);
+    assert(talk.renewed || !is_subject(RPC_HELLO));
+    for (uint32_t type = 0; type <= RPC_TYPE_MAX; type++)
+        assert(talk.served[type] || !is_subject(type));
 }
 
 void fuzz_reply_make(void)
 {
-    static uint8_t input[STAGE_INPUT];
-    struct stage new = {.speak = speak, .sends = record};
-    writer_init(&answers, input, sizeof input);
-    stage_play(&new);
-    assert(writer_ok(&answers));
-    fuzz_keep("work", input, writer_bytes(&answers));
+    for (uint8_t row = 0; row < reply_scene_count; row++)
+        make_scene(row);
 }

@@ -3,6 +3,7 @@
  *
  * The input is a list of messages (struct shot, body, payload). The table of RPCs says which
  * key may send them; the map says to which groups they can go. */
+#include <stdio.h>
 #include <sys/stat.h>
 
 #include "base/log.h"
@@ -11,33 +12,27 @@
 #include "format/wire_feed.h"
 #include "format/wire_net.h"
 #include "format/wire_quota.h"
+#include "format/wire_site.h"
 #include "format/wire_snapshot.h"
-#include "stage.h"
+#include "map/admin.h"
+#include "request.h"
 
 enum { SHOTS_MAX = 64, PART_MAX = 16 << 10 };
 #define LISTEN_NS  (20 * NS_PER_MS)
+#define WAIT_NS    (300 * NS_PER_MS)
 #define CONNECT_NS (5 * NS_PER_S)
 #define PAUSE_NS   (2 * META_LEASE_NS) /* a new group delegates nothing before that */
 
-/* Types of shots that are no messages. */
-enum {
-    SHOT_PAUSE = 254, /* once in an input */
-    SHOT_PLAIN_KEY,   /* as the first one: the mount's key translates no users */
-};
-_Static_assert((int)SHOT_PAUSE > (int)RPC_TYPE_MAX, "no RPC has these numbers");
-
-struct shot {
-    uint8_t type;
-    uint8_t group; /* its place in the map */
-    uint16_t payload_bytes;
-};
-
-static struct conn *lines[KEY_NODE + 1]; /* by role */
+enum { LINE_SITE = KEY_NODE + 1, LINES };
+static struct conn *lines[LINES]; /* by role, and that of the other site */
 static struct {
     bool paused;
     bool relayed;                /* the last message was RELAY */
     bool decoded[UINT8_MAX + 1]; /* by type: an answer has not said that it is malformed, */
     bool served[UINT8_MAX + 1];  /* or has had no error at all */
+    uint32_t unserved;           /* messages without an answer, or with an error */
+    uint32_t audited;            /* as in the stage */
+    char site_key[KEY_TEXT_MAX]; /* that SITE_JOIN has given */
 } talk;
 
 /* ---- shots  ------------------------------------------------------------------------ */
@@ -50,6 +45,14 @@ static void answered(struct conn *conn, void *context, struct msg *msg)
               status < 0 ? error_name(status) : "ok");
     talk.decoded[type] |= status != -ERR_CORRUPT_WIRE;
     talk.served[type] |= status >= 0;
+    talk.unserved -= status >= 0 && type != RPC_HELLO && msg->header->flags & WIRE_REPLY;
+    stage->trusted |= type == RPC_NODE_ADD && status == 0; /* he has the authority now */
+    if (type == RPC_SITE_JOIN && status == 0) {
+        const size_t fixed = sizeof(struct wire_site_join_rep);
+        (void)snprintf(talk.site_key, sizeof talk.site_key, "%.*s",
+                       (int)(msg->header->body_bytes - fixed),
+                       (const char *)(msg->header + 1) + fixed);
+    }
     msg_free(msg);
 }
 
@@ -59,7 +62,7 @@ static void closed(struct conn *conn, void *context, int error)
     *line = NULL;
 }
 
-static void hang_up(enum key_role role)
+static void hang_up(uint32_t role)
 {
     if (lines[role])
         conn_close(lines[role]);
@@ -67,11 +70,10 @@ static void hang_up(enum key_role role)
 }
 
 /* A connection by a key of that role. */
-static may_yield struct conn *connect_as(enum key_role role)
+static may_yield struct conn *connect_as(uint32_t role)
 {
     static const struct conn_ops ops = {.message = answered, .closed = closed};
     char text[KEY_TEXT_MAX];
-    const char *texts[] = {text};
     const uint8_t print[KEY_PRINT_BYTES] = {0};
     struct net_addr addr;
     int result = 0;
@@ -79,11 +81,12 @@ static may_yield struct conn *connect_as(enum key_role role)
         key_stranger(&stage->cluster.header.cluster, print, text);
     else if (role == KEY_MOUNT)
         memcpy(text, stage->mount_key, sizeof text);
+    else if (role == LINE_SITE)
+        memcpy(text, talk.site_key, sizeof text);
     else
-        result = key_new(SIM_AUTHORITY, role, text);
+        result = key_new(SIM_AUTHORITY, (enum key_role)role, text);
     assert(result == 0);
-    result = net_use_keys(texts, 1);
-    assert(result == 0);
+    stage_use_key(text);
     map_node_addr(&stage->cluster.map_nodes[0], &addr);
     result = net_connect(&addr, env_now_ns() + CONNECT_NS, &ops, &lines[role], &lines[role]);
     return result < 0 ? NULL : lines[role];
@@ -93,11 +96,14 @@ static may_yield struct conn *connect_as(enum key_role role)
 static may_yield struct conn *line_for(uint32_t type)
 {
     const struct wire_hello_req hello = {.body.fixed_bytes = sizeof hello,
+                                         .level = map_client_view(stage->map)->header->level,
                                          .session = rpc_session_of(STAGE_SESSION),
                                          .secret = STAGE_SESSION};
     struct wire_header header = {.type = RPC_HELLO, .body_bytes = sizeof hello};
     bool begins = type == RPC_HELLO || type == RPC_RELAY;
-    enum key_role role = begins ? KEY_MOUNT : rpc_row(type)->role;
+    uint32_t role = begins ? KEY_MOUNT : rpc_row(type)->role;
+    if (type >= RPC_SITE_TURN && type <= RPC_SITE_LAG && talk.site_key[0])
+        role = LINE_SITE;
     if (begins && !talk.relayed)
         hang_up(role);
     talk.relayed = type == RPC_RELAY;
@@ -109,6 +115,16 @@ static may_yield struct conn *line_for(uint32_t type)
     return line;
 }
 
+/* As site_invite, with a secret that a seed can know. */
+static may_yield void invite_fiber(void *arg)
+{
+    const uint64_t secret[2] = {INVITED_SECRET};
+    struct map_site_settings settings = map_client_view(stage->map)->site->settings;
+    key_hash(secret, sizeof secret, settings.invitation);
+    settings.invited_ns = env_wall_ns() + 60 * NS_PER_S;
+    (void)!map_client_set_site(stage->map, &settings, NULL, env_now_ns() + CONNECT_NS);
+}
+
 static may_yield void shoot(struct slice part)
 {
     struct reader at;
@@ -118,7 +134,11 @@ static may_yield void shoot(struct slice part)
     if (shot.type == SHOT_PAUSE && !talk.paused)
         fiber_sleep(PAUSE_NS);
     talk.paused |= shot.type == SHOT_PAUSE;
-    struct conn *line = reader_ok(&at) && shot.type < SHOT_PAUSE ? line_for(shot.type) : NULL;
+    if (shot.type == SHOT_INVITE)
+        reactor_spawn(sim_node_reactor(stage->observer), "invite", invite_fiber, NULL);
+    if (shot.type == SHOT_INVITE || shot.type == SHOT_WAIT)
+        fiber_sleep(WAIT_NS);
+    struct conn *line = reader_ok(&at) && shot.type < SHOT_INVITE ? line_for(shot.type) : NULL;
     if (!line)
         return;
     const struct map_view *view = map_client_view(stage->map); /* lent until the next wait */
@@ -138,6 +158,7 @@ static may_yield void shoot(struct slice part)
     }
     stage_send(line, &header, at.cursor, payload);
     buf_put(payload.buf);
+    talk.unserved++;
     stage->trusted |= rpc_row(shot.type)->role > KEY_MOUNT;
 }
 
@@ -151,7 +172,7 @@ static void speak(void)
         fiber_sleep(NS_PER_MS);
     }
     fiber_sleep(LISTEN_NS);
-    for (enum key_role role = KEY_STRANGER; role <= KEY_NODE; role++)
+    for (uint32_t role = 0; role < LINES; role++)
         hang_up(role);
 }
 
@@ -162,6 +183,7 @@ void fuzz_request(struct slice input)
     new.plain_key = input.bytes > sizeof(uint16_t) && bytes[sizeof(uint16_t)] == SHOT_PLAIN_KEY;
     memset(&talk, 0, sizeof talk);
     stage_play(&new);
+    talk.audited = new.audited;
 }
 
 /* ---- true messages -------------------------------------------------------------------------- */
@@ -177,12 +199,7 @@ static const struct verb {
 #undef META_VERB
 };
 
-/* They are the same in each world. */
-static struct {
-    uint64_t file;                                           /* "before" */
-    uint8_t file_group, root_group, shard_group, data_group; /* as in a shot */
-    uint32_t node;
-} places;
+static struct places places;
 
 static void find_places(void)
 {
@@ -199,6 +216,13 @@ static void find_places(void)
     places.shard_group =
         (uint8_t)(map_view_of_ino(view, shard_ino(CFS_ROOT_INO, 1)) - view->groups);
     places.node = view->nodes[0].id;
+    places.root_group_id = view->groups[places.root_group].id;
+    places.data_group_id = view->groups[places.data_group].id;
+    places.wall_ns = env_wall_ns();
+    struct key_owner owner;
+    const int read = key_read(stage->mount_key, &owner);
+    assert(read == 0);
+    places.mount_key = owner.number;
 }
 
 static void put_shot(uint8_t type, uint8_t group, const void *body, size_t bytes)
@@ -216,6 +240,33 @@ static void finish(const char *name)
     fuzz_keep(name, messages.start, writer_bytes(&messages));
     fuzz_request(slice_of(messages.start, writer_bytes(&messages)));
     writer_init(&messages, messages.start, STAGE_INPUT);
+}
+
+void request_put(struct shot shot, const void *fixed, struct slice rest)
+{
+    const struct wire_body head = {.fixed_bytes = fixed ? rpc_row(shot.type)->request_bytes : 0};
+    writer_u16(&messages, (uint16_t)(sizeof shot + head.fixed_bytes + rest.bytes));
+    writer_put(&messages, &shot, sizeof shot);
+    if (!fixed)
+        return;
+    writer_put(&messages, &head, sizeof head);
+    writer_put(&messages, (const uint8_t *)fixed + sizeof head, head.fixed_bytes - sizeof head);
+    writer_put(&messages, rest.data, rest.bytes);
+}
+
+void request_finish_served(const char *name)
+{
+    finish(name);
+    assert(talk.unserved == 0);
+}
+
+static void finish_work(const char *name)
+{
+    static const uint8_t types[] = {RPC_MKDIR,    RPC_OBJ_READ, RPC_OBJ_WRITE,
+                                    RPC_OBJ_COPY, RPC_OBJ_MAP,  RPC_OBJ_ALLOCATE};
+    finish(name);
+    for (size_t i = 0; i < ARRAY_COUNT(types); i++)
+        assert(talk.served[types[i]]);
 }
 
 static void work_delegated(void)
@@ -237,8 +288,10 @@ static void work_delegated(void)
     stage_work(client);
 }
 
+/* Capabilities are good only under the key that they were given to. */
 static void work(void)
 {
+    stage_use_key(stage->mount_key);
     stage_work(stage_client(rpc_session_of(STAGE_SESSION), CONNECT_NS));
 }
 
@@ -398,8 +451,7 @@ static void make_relay(void)
     put_shot(RPC_RELAY, 0, &relay, sizeof relay);
     put_shot(RPC_HELLO, 0, &hello, sizeof hello);
     stage_play(&(struct stage){.speak = work, .sends = record});
-    finish("relay");
-    assert(talk.served[RPC_MKDIR]);
+    finish_work("relay");
 }
 
 void fuzz_request_make(void)
@@ -408,7 +460,7 @@ void fuzz_request_make(void)
     writer_init(&messages, input, sizeof input);
     stage_play(&(struct stage){.speak = find_places});
     stage_play(&(struct stage){.speak = work, .sends = record});
-    finish("work");
+    finish_work("work");
     stage_play(&(struct stage){.speak = work_delegated, .sends = record});
     finish("delegated");
     assert(talk.served[RPC_DELEGATE] && talk.served[RPC_BATCH]);
@@ -419,5 +471,7 @@ void fuzz_request_make(void)
     make_types(KEY_STRANGER, "stranger");
     make_types(KEY_MOUNT, "mount");
     make_types(KEY_ADMIN, "admin");
+    assert(talk.audited > 10);
     make_types(KEY_NODE, "node");
+    request_make_scenes(&places);
 }

@@ -14,6 +14,7 @@
 #include "front/http/request.h"
 #include "map/map_fixture.h"
 #include "pack/bundle.h"
+#include "site/admin.h"
 #include "site/heard.h"
 
 enum { PARTS_MAX = 64 };
@@ -283,6 +284,27 @@ static void make_window(struct writer *input)
     frame_put(squeezer(), input, slice_of(mem_zalloc(DATA_BLOCK_BYTES), DATA_BLOCK_BYTES), 0);
 }
 
+/* A list of answers to SITE_LAG. */
+static bool run_lag(struct reader *input)
+{
+    struct site_lag lag = {0};
+    struct slice part;
+    for (uint32_t i = 0; i < PARTS_MAX && fuzz_next(input, &part); i++) {
+        if (site_lag_add(&lag, slice_of(decoder_copy(part)->data, part.bytes)) < 0)
+            return false;
+    }
+    for (uint32_t i = 1; i < lag.count; i++)
+        assert(lag.sums[i - 1].root < lag.sums[i].root);
+    return lag.count > 0;
+}
+
+static void make_lag(struct writer *input)
+{
+    const struct wire_feed_sum sums[] = {{.root = 1}, {.root = 16}};
+    fuzz_put(input, &sums[1], sizeof sums[1]);
+    fuzz_put(input, sums, sizeof sums);
+}
+
 /* ---- leads of a direct read ----------------------------------------------------------------- */
 
 /* The host of a cell. The lead's mac says how many bytes its answer lacks. */
@@ -385,6 +407,8 @@ static const struct decoder decoders[] = {
     {"fabric-server", spoken_fabric, spoken_fabric_make_server},
     {"fabric-client", spoken_fabric, spoken_fabric_make_client},
     {"kerberos", spoken_kerberos, spoken_kerberos_make},
+    {"lag", run_lag, make_lag},
+    {"fabric-terms", spoken_fabric_terms, spoken_fabric_make_terms},
 };
 
 void fuzz_spoken(struct slice input)

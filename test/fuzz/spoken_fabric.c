@@ -296,3 +296,59 @@ void spoken_fabric_make_client(struct writer *input)
     put_event(input, OWNER_RESUMES, "", 0);
     put_event(input, BY_TLS, mem_zalloc(large.payload_bytes), large.payload_bytes);
 }
+
+/* ---- before there is a link: the request FABRIC and its answer ------------------------------ */
+
+static bool bargains;
+
+/* The helper would open the port by libfabric. */
+INSTEAD_OF(linux_thread_start);
+int __wrap_linux_thread_start(const char *name, void (*fn)(void *arg), void *arg,
+                              struct linux_thread **ret_thread)
+{
+    if (!bargains)
+        return __real_linux_thread_start(name, fn, arg, ret_thread);
+    struct fabric_port *port = arg;
+    assert(port->terms.provider < FABRIC_PROVIDERS);
+    port->task_result = 0;
+    return 0;
+}
+
+INSTEAD_OF(linux_thread_join);
+void __wrap_linux_thread_join(struct linux_thread *thread)
+{
+    if (!bargains)
+        __real_linux_thread_join(thread);
+}
+
+/* A byte with our providers, a client's wish, and a server's terms. */
+bool spoken_fabric_terms(struct reader *input)
+{
+    static struct linux_reactor spare;
+    struct fabric fabric = {
+        .reactor = &spare, .host = 1, .providers = decoder_byte(input) % (1u << FABRIC_PROVIDERS)};
+    struct wire_fabric_req wish;
+    struct wire_fabric_terms theirs, ours;
+    struct fabric_port *port;
+    reader_copy(input, &wish, sizeof wish);
+    reader_copy(input, &theirs, sizeof theirs);
+    list_init(&fabric.ports);
+    reactor_self()->fabric = &fabric;
+    bargains = true;
+    const bool listens = fabric_listen(&wish, &ours, &port) == 0;
+    assert(!listens || (fabric.providers & wish.providers) >> ours.provider & 1);
+    const bool dials = fabric_dial(&theirs, &port) == 0;
+    bargains = false;
+    reactor_self()->fabric = NULL;
+    return listens && dials;
+}
+
+void spoken_fabric_make_terms(struct writer *input)
+{
+    const uint8_t providers = 1 << FABRIC_SHM | 1 << FABRIC_TCP;
+    const struct wire_fabric_req wish = {.providers = providers, .host = 1};
+    const struct wire_fabric_terms terms = {.provider = FABRIC_TCP};
+    writer_put(input, &providers, sizeof providers);
+    writer_put(input, &wish, sizeof wish);
+    writer_put(input, &terms, sizeof terms);
+}

@@ -3,8 +3,10 @@
 
 #include <sys/stat.h>
 
+#include "base/log.h"
 #include "base/mem.h"
 #include "map/admin.h"
+#include "node/node_internal.h"
 
 enum { SPEAKER = 101 };
 #define PATIENCE_NS (5 * NS_PER_S)
@@ -49,8 +51,11 @@ bool stage_hears(const struct conn *conn)
 static struct client *client_start(uint64_t session, uint64_t io_timeout_ns,
                                    struct map_client **ret_map)
 {
-    const struct rpc_identity identity = {
-        .cluster = stage->cluster.header.cluster, .incarnation = 1, .session = session};
+    const bool proves = session > UINT32_MAX;
+    const struct rpc_identity identity = {.cluster = stage->cluster.header.cluster,
+                                          .incarnation = 1,
+                                          .session = session,
+                                          .secret = proves ? STAGE_SESSION : 0};
     const struct client_options options = {.io_timeout_ns = io_timeout_ns,
                                            .delegates = stage->delegates};
     struct net_addr seed;
@@ -64,6 +69,12 @@ struct client *stage_client(uint64_t session, uint64_t io_timeout_ns)
 {
     struct map_client *map;
     return client_start(session, io_timeout_ns, &map);
+}
+
+void stage_use_key(const char *text)
+{
+    const int result = net_use_keys(&text, 1);
+    assert(result == 0);
 }
 
 struct client_place stage_place(uint64_t dir, const char *name)
@@ -93,6 +104,22 @@ int stage_write(struct client *client, uint64_t dir, const char *name, uint32_t 
 
 /* ---- the world ------------------------------------------------------------------------------ */
 
+static void acted(void *context, const struct node_act *act)
+{
+    log_debug("fuzz-audit", "act=%s about=%s result=%s", act->act, act->about, act->result);
+    assert(strlen(act->about) < AUDIT_ABOUT_MAX);
+    stage->audited++;
+}
+
+/* Only a node with an audit log puts requests into words. */
+INSTEAD_OF(node_start);
+int __wrap_node_start(const struct node_options *options, struct node **ret_node)
+{
+    struct node_options audited = *options;
+    audited.acted = stage ? acted : options->acted;
+    return __real_node_start(&audited, ret_node);
+}
+
 static void observe_fiber(void *arg)
 {
     stage->client = client_start(STAGE_SESSION + 1, PATIENCE_NS, &stage->map);
@@ -112,6 +139,7 @@ static void observe_fiber(void *arg)
 
 static void speak_fiber(void *arg)
 {
+    stage->speaks = true;
     stage->speak();
     stage->done = true;
 }
@@ -128,14 +156,22 @@ static void run(struct sim_node *host, fiber_fn fn)
     assert(ended);
 }
 
+void stage_run(void (*speak)(void))
+{
+    stage->speak = speak;
+    run(stage->speaker, speak_fiber);
+}
+
 void stage_play(struct stage *new)
 {
     stage = new;
-    cluster_start(&stage->cluster, 1, 1, 1);
+    cluster_start(&stage->cluster, 1, stage->two_nodes ? 2 : 1, stage->grows ? 2 : 1);
     stage->observer = sim_node_new(stage->cluster.sim, "10.0.0.100");
     stage->speaker = sim_node_new(stage->cluster.sim, "10.0.0.101");
     run(stage->observer, observe_fiber);
     run(stage->speaker, speak_fiber);
+    if (stage->direct)
+        stage->direct();
     if (!stage->trusted) {
         run(stage->observer, look_fiber);
         assert(stage->serves);

@@ -17,19 +17,24 @@ enum {
 
 struct stage {
     struct slice input;
-    void (*speak)(void); /* in a fiber of the speaker; may yield */
+    void (*speak)(void);  /* in a fiber of the speaker; may yield */
+    void (*direct)(void); /* NULL, or what follows that, outside of fibers */
     /* NULL, or: a message goes over a connection, as conn_send. False: send it. True: it has been
      * sent, or is not to be. */
     bool (*sends)(struct conn *conn, const struct wire_header *header, struct buf_slice payload);
-    struct cluster cluster; /* of one node */
+    struct cluster cluster;
     struct sim_node *observer;
     struct sim_node *speaker;
     struct client *client; /* the observer's */
     struct map_client *map;
     char mount_key[KEY_TEXT_MAX]; /* by which users are translated, each to himself */
     bool plain_key;               /* or are not translated */
-    bool trusted;   /* more than a mount has spoken: the server need not serve afterwards */
-    bool delegates; /* the speaker's clients take directories */
+    bool trusted;     /* more than a mount has spoken: the server need not serve afterwards */
+    bool delegates;   /* the speaker's clients take directories */
+    bool grows;       /* the cluster wants a second copy */
+    uint32_t audited; /* lines of the audit log */
+    bool two_nodes;   /* from the start, with one copy */
+    bool speaks;      /* the world is built */
     bool done;
     bool serves;
 };
@@ -39,7 +44,13 @@ extern const struct client_cred stage_root;
 /* Build the world, call speak, and see that the server still serves. */
 void stage_play(struct stage *new);
 
-/* For speak: a client; where a file is; write, flush and read one. */
+/* For direct: run a fiber of the speaker to its end. */
+void stage_run(void (*speak)(void));
+
+/* For speak: the only key of the speaker from now on. At first he has that of a node. */
+void stage_use_key(const char *text);
+/* For speak: a client; where a file is; write, flush and read one. session: a small number, or
+ * rpc_session_of(STAGE_SESSION), which the client can prove without the key of a node. */
 struct client *stage_client(uint64_t session, uint64_t io_timeout_ns);
 struct client_place stage_place(uint64_t dir, const char *name);
 may_yield int stage_write(struct client *client, uint64_t dir, const char *name, uint32_t bytes);

@@ -12,6 +12,7 @@
 #include "env/seal.h"
 #include "env/sim.h"
 #include "format/disk_group.h"
+#include "format/sparse.h"
 #include "map/map_fixture.h"
 #include "meta/key.h"
 #include "pack/squeeze.h"
@@ -362,6 +363,33 @@ static void make_encrypted(struct writer *input)
         fuzz_put(input, &header, offsetof(struct disk_cipher_header, zero));
 }
 
+/* ---- records without their zeroes, in the log and in PREPARE -------------------------------- */
+
+/* The words of room, then the form. */
+static bool run_sparse(struct reader *input)
+{
+    const uint32_t room = reader_u16(input) * 8u;
+    uint8_t *plain = mem_alloc(room), *again = mem_alloc(room);
+    const int bytes = sparse_decode(decoder_rest(input), plain, room);
+    if (bytes <= 0)
+        return false;
+    uint8_t *form = mem_alloc((size_t)bytes);
+    const uint32_t form_bytes = sparse_encode(slice_of(plain, (size_t)bytes), form);
+    if (form_bytes == 0)
+        return false;
+    const int again_bytes = sparse_decode(slice_of(form, form_bytes), again, room);
+    assert(again_bytes == bytes && memcmp(again, plain, (size_t)bytes) == 0);
+    return true;
+}
+
+static void make_sparse(struct writer *input)
+{
+    const uint8_t plain[101] = {1, [40] = 2, [100] = 3};
+    uint8_t form[sizeof plain];
+    writer_u16(input, (uint16_t)div_up(sizeof plain, 8));
+    writer_put(input, form, sparse_encode(slice_of(plain, sizeof plain), form));
+}
+
 /* ---- the table ------------------------------------------------------------------------------ */
 
 static const struct decoder decoders[] = {
@@ -372,6 +400,7 @@ static const struct decoder decoders[] = {
     {"cache", run_cache, make_cache},
     {"device-plain", run_device, make_plain},
     {"device-encrypted", run_device, make_encrypted},
+    {"sparse", run_sparse, make_sparse},
 };
 
 void fuzz_stored(struct slice input)
