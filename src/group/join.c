@@ -114,6 +114,8 @@ static may_yield int ask(struct group *group, const struct net_addr *primary,
     int result = rpc_call(group->host->rpc, primary, &call);
     if (result == 0 && !rpc_reply_body(&call, ret_reply, sizeof *ret_reply, NULL))
         result = -ERR_CORRUPT_WIRE;
+    if (result == 0 && ret_reply->start_seq > INT64_MAX) /* the log's numbers must not wrap */
+        result = -ERR_CORRUPT_WIRE;
     rpc_call_fini(&call);
     return result;
 }
