@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "base/errors.h"
 
+#include <limits.h>
 #include <string.h>
 
 struct error_row {
@@ -17,9 +18,15 @@ static const struct error_row rows[] = {
 #undef X
 };
 
+/* An error from the wire may be any number. */
+static int number_of(int error)
+{
+    return error == INT_MIN ? INT_MAX : error < 0 ? -error : error;
+}
+
 static const struct error_row *row_find(int error)
 {
-    int number = error < 0 ? -error : error;
+    int number = number_of(error);
     for (size_t i = 0; i < ARRAY_COUNT(rows); i++) {
         if (rows[i].number == number)
             return &rows[i];
@@ -33,7 +40,7 @@ int error_to_errno(int error)
     if (row)
         return row->posix;
     /* A later version may have more of ours. The kernel takes no such number for an errno. */
-    const int number = error < 0 ? -error : error;
+    const int number = number_of(error);
     return number >= ERR_CORRUPT_WIRE ? EIO : number;
 }
 
@@ -44,7 +51,7 @@ const char *error_name(int error)
         return row->name;
     if (error >= 0)
         return "OK";
-    const char *name = strerrorname_np(-error);
+    const char *name = strerrorname_np(number_of(error));
     return name ? name : "E?";
 }
 
@@ -53,7 +60,7 @@ const char *error_text(int error)
     const struct error_row *row = row_find(error);
     if (row)
         return row->text;
-    const char *text = strerrordesc_np(error < 0 ? -error : error);
+    const char *text = strerrordesc_np(number_of(error));
     return text ? text : "unknown error";
 }
 
