@@ -549,12 +549,12 @@ static void judge_nodes(struct status_view *view)
         }
         if (reply->clock_ahead_ms) {
             bool ahead = reply->clock_ahead_ms > 0;
-            int64_t off_ms = ahead ? reply->clock_ahead_ms : -reply->clock_ahead_ms;
+            uint64_t off_ms = (uint64_t)reply->clock_ahead_ms;
             status_add_reason(
                 view, STATUS_WARN, "clock-off",
                 report_text("%s: its clock is %s %s those of the other servers: set it "
                             "(timedatectl set-ntp true)",
-                            node->name, report_duration((uint64_t)off_ms),
+                            node->name, report_duration(ahead ? off_ms : -off_ms),
                             ahead ? "ahead of" : "behind"));
         }
         if (reply->data_errors > reply->data_repairs + reply->data_losses ||

@@ -132,10 +132,10 @@ void status_packs_json_jobs(const struct status_view *view, json_t *list)
             const json_int_t left = (json_int_t)jobs[k].left, rate = (json_int_t)jobs[k].rate;
             if (left == 0)
                 continue;
-            json_array_append_new(list, json_pack("{s:s, s:i, s:I, s:I, s:o}", "kind", jobs[k].kind,
-                                                  "target", (int)view->targets[i].id, "left_bytes",
-                                                  left, "rate_bytes_per_s", rate, "eta_s",
-                                                  rate ? json_integer(left / rate) : json_null()));
+            json_array_append_new(
+                list, json_pack("{s:s, s:i, s:I, s:I, s:o}", "kind", jobs[k].kind, "target",
+                                (int)view->targets[i].id, "left_bytes", left, "rate_bytes_per_s",
+                                rate, "eta_s", rate > 0 ? json_integer(left / rate) : json_null()));
         }
     }
 }
