@@ -4,6 +4,7 @@
  * Checksums are no obstacle for whoever makes bytes on purpose, but they would keep a fuzzer from
  * everything behind them. So in these programs every checksum is 0 (the linker puts
  * __wrap_crc32c in the place of crc32c). */
+#include "base/random.h"
 #include "fuzz.h"
 
 #include <netdb.h>
@@ -93,6 +94,42 @@ int LLVMFuzzerInitialize(int *argc, char ***argv)
     memmove(*argv + 1, *argv + 2, (size_t)(*argc - 1) * sizeof **argv); /* with the NULL behind */
     --*argc;
     return 0;
+}
+
+/* Set one aligned field of one part to a number at the edge of its range. */
+static void set_edge(struct random *random, uint8_t *data, size_t bytes)
+{
+    enum { HEAD = 4 }; /* of struct shot and struct lie */
+    const uint32_t width = 2u << random_below(random, 3);
+    const uint64_t top = 1ull << (8 * width - 1);
+    const uint64_t edges[] = {
+        0, 1, top - 1, top, UINT64_MAX - 1, UINT64_MAX, top >> random_below(random, 8 * width)};
+    struct slice part, taken = {0};
+    struct reader reader;
+    reader_init(&reader, data, bytes);
+    for (uint32_t count = 0; fuzz_next(&reader, &part);) {
+        if (part.bytes >= HEAD + width && random_below(random, ++count) == 0)
+            taken = part;
+    }
+    if (taken.bytes == 0)
+        return;
+    const size_t at = (size_t)((const uint8_t *)taken.data - data) + HEAD +
+                      width * random_below(random, (taken.bytes - HEAD) / width);
+    memcpy(data + at, &edges[random_below(random, ARRAY_COUNT(edges))], width);
+}
+
+/* A world takes long, and most of libFuzzer's own mutations shift all parts behind them. */
+__attribute__((weak)) size_t LLVMFuzzerMutate(uint8_t *data, size_t bytes, size_t room);
+size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t bytes, size_t room, unsigned seed);
+size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t bytes, size_t room, unsigned seed)
+{
+    struct random random;
+    random_init(&random, seed);
+    if ((chosen->run != fuzz_request && chosen->run != fuzz_reply) || random_chance(&random, 1, 5))
+        return LLVMFuzzerMutate(data, bytes, room);
+    for (uint64_t left = 1 + random_below(&random, 3); left > 0; left--)
+        set_edge(&random, data, bytes);
+    return bytes;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t bytes);

@@ -1,6 +1,6 @@
 # Bytes that others choose, against the code that reads them; see README.md.
 fuzz_files = files('disk.c', 'fuse.c', 'fuzz.c', 'map.c', 'nfs.c', 'packed.c', 'reply.c', 'request.c', 'ring.c', 'row.c', 'stage.c', 'table.c',
-  'reply_scenes.c', 'request_scenes.c',
+  'reply_chores.c', 'reply_scenes.c', 'request_scenes.c',
   'object.c', 'offer.c', 'text.c', 'wire.c', 'decoder.c', 'spoken.c', 'spoken_fabric.c', 'spoken_kerberos.c', 'stored.c',
   '../crash/machine.c', '../crash/owner.c', '../crash/workload.c', '../sim/cluster.c') + xdr_headers
 fuzz_link_args = ['-Wl,--wrap=conn_send', '-Wl,--wrap=crc32c', '-Wl,--wrap=getaddrinfo',
@@ -10,6 +10,7 @@ foreach name : ['listen', 'port_open', 'accept', 'addrs', 'read', 'write', 'end'
 endforeach
 foreach name : ['buf_new', # decoder.c
     'node_start', # stage.c
+    'env_load_percent', # reply_chores.c
     'keys_use', 'session_run', # reply_scenes.c
     'connect', 'rpc_call', # spoken.c
     'fabric_port_close', 'port_key_drop', 'port_move', 'port_name', 'port_poll', 'port_receive', 'port_register', 'port_send',

@@ -5,6 +5,7 @@
  * true message of its type. The first part may choose a scene (reply_scenes.c). */
 #include "reply.h"
 
+#include <stdio.h>
 #include <sys/stat.h>
 
 #include "base/log.h"
@@ -192,8 +193,8 @@ static void play(struct stage *new)
     new->speak = scene->speak;
     new->direct = scene->direct;
     new->trusted = scene->cast != CAST_SPEAKER;
-    new->grows = scene->cast == CAST_ONE_NODE;
-    new->two_nodes = scene->cast == CAST_TWO_NODES;
+    new->nodes = scene->cast;
+    new->copies = scene->cast == CAST_ONE_NODE || scene->cast == CAST_THREE_NODES ? 2 : 1;
     stage_play(new);
 }
 
@@ -216,6 +217,8 @@ static struct truth {
     uint32_t bytes;
     uint8_t part[PART_MAX];
 } (*truths)[LIE_KINDS][2];
+
+static bool seeded[RPC_TYPE_MAX + 1]; /* by any scene */
 
 static void note(const struct wire_header *header, uint32_t kind, int32_t status,
                  struct slice bytes)
@@ -261,7 +264,8 @@ static int put_truths(struct writer *input, uint32_t type)
         count++;
     }
     if (count == 0 && is_subject(type))
-        log_error("fuzz-seed", "scene=%s lacks=%s", scene->name, rpc_row(type)->name);
+        fprintf(stderr, "reply: the scene %s lacks %s\n", scene->name, rpc_row(type)->name);
+    seeded[type] |= count > 0;
     assert(count > 0 || !is_subject(type));
     return count;
 }
@@ -294,4 +298,12 @@ void fuzz_reply_make(void)
 {
     for (uint8_t row = 0; row < reply_scene_count; row++)
         make_scene(row);
+    uint32_t lacking = 0;
+    for (uint32_t type = 0; type <= RPC_TYPE_MAX; type++) {
+        if (!rpc_row(type)->name || seeded[type] || reply_needs_no_scene(type))
+            continue;
+        fprintf(stderr, "reply: no scene has %s\n", rpc_row(type)->name);
+        lacking++;
+    }
+    assert(lacking == 0);
 }

@@ -108,22 +108,15 @@ int __wrap_keys_use(void)
     return stage ? 0 : __real_keys_use();
 }
 
-/* arguments: up to three words. What it prints is seen only with CFS_LOG. */
-static void command(int (*run)(const struct command_line *line), const char *arguments, bool json)
+void scene_command(int (*run)(const struct command_line *line), const char *arguments, bool json)
 {
-    static const struct command_option options[] = {{.name = "cluster"},
-                                                    {.name = "json"},
-                                                    {.name = "for"},
-                                                    {.name = "every"},
-                                                    {.name = "rounds"},
-                                                    {.name = "dir"},
-                                                    {.name = "node"},
-                                                    {.name = "offset"},
-                                                    {.name = "bytes"},
-                                                    {.name = "user"},
-                                                    {.name = "group"},
-                                                    {.name = "project"},
-                                                    {0}};
+    static const struct command_option options[] = {
+        {.name = "cluster"},   {.name = "json"},      {.name = "for"},
+        {.name = "every"},     {.name = "rounds"},    {.name = "dir"},
+        {.name = "node"},      {.name = "offset"},    {.name = "bytes"},
+        {.name = "user"},      {.name = "group"},     {.name = "project"},
+        {.name = "from-file"}, {.name = "wait"},      {.name = "send"},
+        {.name = "locks"},     {.name = "recursive"}, {0}};
     static const struct command row = {.name = "fuzz", .arguments = "PATH", .options = options};
     static FILE *nowhere;
     FILE *out = stdout;
@@ -153,17 +146,17 @@ static void write_large(void)
 
 static void status(void)
 {
-    command(command_status, "", false);
+    scene_command(command_status, "", false);
 }
 
 static void status_json(void)
 {
-    command(command_status, "", true);
+    scene_command(command_status, "", true);
 }
 
 static void stats(void)
 {
-    command(command_stats, "", false);
+    scene_command(command_stats, "", false);
 }
 
 static void work_fiber(void *arg)
@@ -179,17 +172,17 @@ static void work_soon(void)
 
 static void top(void)
 {
-    command(command_top, "", false);
+    scene_command(command_top, "", false);
 }
 
 static void trace(void)
 {
-    command(command_trace, "cfs:/", false);
+    scene_command(command_trace, "cfs:/", false);
 }
 
 static void trace_json(void)
 {
-    command(command_trace, "cfs:/", true);
+    scene_command(command_trace, "cfs:/", true);
 }
 
 static void fill_trash(void)
@@ -205,20 +198,20 @@ static void fill_trash(void)
 
 static void lists(void)
 {
-    command(command_trash_list, "cfs:/", false);
-    command(command_quota_set, "cfs:/ files=1000", false);
-    command(command_quota_list, "cfs:/", false);
-    command(command_volume_list, "cfs:/", false);
-    command(command_info, "cfs:/large", false);
+    scene_command(command_trash_list, "cfs:/", false);
+    scene_command(command_quota_set, "cfs:/ files=1000", false);
+    scene_command(command_quota_list, "cfs:/", false);
+    scene_command(command_volume_list, "cfs:/", false);
+    scene_command(command_info, "cfs:/large", false);
 }
 
 static void snapshots(void)
 {
-    command(command_snapshot_create, "cfs:/ one", false);
+    scene_command(command_snapshot_create, "cfs:/ one", false);
     stage_run(work);
-    command(command_snapshot_create, "cfs:/ two", false);
-    command(command_snapshot_list, "cfs:/", false);
-    command(command_snapshot_diff, "cfs:/ one two", false);
+    scene_command(command_snapshot_create, "cfs:/ two", false);
+    scene_command(command_snapshot_list, "cfs:/", false);
+    scene_command(command_snapshot_diff, "cfs:/ one two", false);
 }
 
 /* ---- nodes ---------------------------------------------------------------------------------- */
@@ -270,9 +263,9 @@ static void move_around(void)
 
 static void cooperate(void)
 {
-    command(command_quota_set, "cfs:/ files=1000", false);
+    scene_command(command_quota_set, "cfs:/ files=1000", false);
     stage_run(move_around);
-    command(command_snapshot_create, "cfs:/ one", false);
+    scene_command(command_snapshot_create, "cfs:/ one", false);
 }
 
 /* ---- sites ---------------------------------------------------------------------------------- */
@@ -337,12 +330,14 @@ const struct scene reply_scenes[] = {
     {"member",
      write_large,
      grow,
-     {RPC_NODE_ADD, RPC_CATCH_UP, RPC_INSTALL, RPC_PREPARE, RPC_RECONCILE, RPC_GROUP_FLUSH},
+     {RPC_NODE_ADD, RPC_CATCH_UP, RPC_INSTALL, RPC_PREPARE, RPC_RECONCILE, RPC_GROUP_FLUSH,
+      RPC_GROUP_CHANGE},
      CAST_ONE_NODE},
     {"site",
      invite,
      pair,
-     {RPC_SITE_JOIN, RPC_SITE_TURN, RPC_SITE_READ, RPC_SITE_LAG, RPC_SITE_STATE},
+     {RPC_SITE_JOIN, RPC_SITE_TURN, RPC_SITE_READ, RPC_SITE_LAG, RPC_SITE_STATE, RPC_SITE_WAIT,
+      RPC_FEED_CLAIM, RPC_FEED_LIST, RPC_FEED_GET, RPC_FEED_STEP, RPC_FEED_WAIT, RPC_FEED_SUM},
      CAST_ONE_NODE},
     {"snapshots", write_large, snapshots, {RPC_SNAPSHOT, RPC_CHANGED}, CAST_SPEAKER},
     {"peers",
@@ -351,5 +346,58 @@ const struct scene reply_scenes[] = {
      {RPC_TXN_LOCK, RPC_TXN_PREPARE, RPC_TXN_FINISH, RPC_QUOTA_ASK, RPC_QUOTA_TELL,
       RPC_SNAPSHOT_META, RPC_SNAPSHOT_DATA, RPC_NODE_BEAT},
      CAST_TWO_NODES},
+    {"orders",
+     scene_orders,
+     NULL,
+     {RPC_NODE_INVITE, RPC_KEY_ADD, RPC_KEY_REVOKE, RPC_VOLUME_ADD, RPC_VOLUME_SET,
+      RPC_VOLUME_REMOVE, RPC_JOB_ORDER, RPC_COPIES_RAISE, RPC_FINALIZE, RPC_NODE_CHANGE,
+      RPC_SITE_SET, RPC_ANNOUNCE},
+     CAST_TWO_NODES},
+    {"rare-calls",
+     scene_rare_calls,
+     NULL,
+     {RPC_TMPFILE, RPC_LINK, RPC_MKNOD, RPC_WALK, RPC_WALK_STEP, RPC_DELEGATE, RPC_BATCH,
+      RPC_LOCK_CHASE, RPC_GETATTRS},
+     CAST_TWO_NODES},
+    {"packs",
+     write_large,
+     scene_packs,
+     {RPC_FILES, RPC_CELL_PUT, RPC_CELL_GET, RPC_CELL_DROP, RPC_CELLS, RPC_CELL_READ,
+      RPC_OBJ_PUNCH},
+     CAST_THREE_NODES},
+    {"dedup",
+     write_large,
+     scene_dedup,
+     {RPC_PRINTS, RPC_HOLD_PUT, RPC_HOLD_GET, RPC_HOLD_DROP, RPC_CELLS},
+     CAST_TWO_NODES},
+    {"tier",
+     write_large,
+     scene_tier,
+     {RPC_BUCKET_ADD, RPC_BUCKET_KEY, RPC_TIER_CHECK, RPC_TIER_WARM, RPC_BACKUP_NOW,
+      RPC_BACKUP_PART},
+     CAST_TWO_NODES},
+    {"repair",
+     write_large,
+     scene_repair,
+     {RPC_OBJ_FETCH, RPC_CELL_LOOK, RPC_TXN_STATUS, RPC_MOUNT_FENCE, RPC_JOB},
+     CAST_THREE_NODES},
+    {"trees",
+     write_large,
+     scene_trees,
+     {RPC_VOLUME, RPC_CLONE, RPC_SHARD_JOIN, RPC_GETATTR, RPC_SCHEDULE, RPC_LIMIT},
+     CAST_TWO_NODES},
 };
 const uint8_t reply_scene_count = ARRAY_COUNT(reply_scenes);
+
+bool reply_needs_no_scene(uint32_t type)
+{
+    static const uint8_t types[] = {
+        /* Nobody answers these, or only the status of the answer is read. */
+        RPC_PING, RPC_RELAY, RPC_RELOCATE, RPC_NODE_SUSPECT, RPC_GROUP_SKIP, RPC_VOLUMES_MOVED,
+        RPC_OBJ_TRUNCATE,
+        /* The targets raft and spoken have these. */
+        RPC_RAFT, RPC_FABRIC, RPC_FABRIC_NOTE,
+        /* meta_call, delegation_learn and shard_ask read these like the answers to other verbs. */
+        RPC_SETATTR, RPC_RMDIR, RPC_RESTORE, RPC_PROJECT, RPC_DELEGATIONS, RPC_ANCESTOR};
+    return memchr(types, (int)type, sizeof types) != NULL;
+}

@@ -165,7 +165,7 @@ void stage_run(void (*speak)(void))
 void stage_play(struct stage *new)
 {
     stage = new;
-    cluster_start(&stage->cluster, 1, stage->two_nodes ? 2 : 1, stage->grows ? 2 : 1);
+    cluster_start(&stage->cluster, 1, MAX(stage->nodes, 1u), MAX(stage->copies, 1u));
     stage->observer = sim_node_new(stage->cluster.sim, "10.0.0.100");
     stage->speaker = sim_node_new(stage->cluster.sim, "10.0.0.101");
     run(stage->observer, observe_fiber);

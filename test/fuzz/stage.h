@@ -31,9 +31,10 @@ struct stage {
     bool plain_key;               /* or are not translated */
     bool trusted;     /* more than a mount has spoken: the server need not serve afterwards */
     bool delegates;   /* the speaker's clients take directories */
-    bool grows;       /* the cluster wants a second copy */
+    uint32_t copies;  /* that the cluster wants; 0: one */
     uint32_t audited; /* lines of the audit log */
-    bool two_nodes;   /* from the start, with one copy */
+    uint32_t nodes;   /* at the start; 0: one */
+    bool busy;        /* the first node has no idle time */
     bool speaks;      /* the world is built */
     bool done;
     bool serves;
