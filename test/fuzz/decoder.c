@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "decoder.h"
 
+#include "stage.h"
+
 enum { DISK_BYTES = 8 << 20, INPUT_BYTES = 60000 };
 
 struct machine *decoder_machine;
@@ -11,10 +13,23 @@ static void drop(struct buf *buf)
     mem_free(buf);
 }
 
+/* The clients of a world never end, so their buffers have to go with it. */
+static struct buf *buf_of_stage(uint32_t size)
+{
+    struct mem_heap *heap = mem_heap_set(stage->buffers);
+    struct buf *buf = mem_alloc(sizeof *buf);
+    *buf = (struct buf){.size = size, .bytes = size, .refs = 1, .drop = drop};
+    buf->data = mem_alloc_aligned(size, BUF_ALIGN);
+    mem_heap_set(heap);
+    return buf;
+}
+
 /* A buffer of the pool has room to spare, and outlives the machine. */
 INSTEAD_OF(buf_new);
 struct buf *__wrap_buf_new(uint32_t size)
 {
+    if (stage && size == DATA_IO_MAX)
+        return buf_of_stage(size);
     if (!decoder_machine)
         return __real_buf_new(size);
     assert(size <= BUF_SIZE_MAX);

@@ -165,6 +165,7 @@ void stage_run(void (*speak)(void))
 void stage_play(struct stage *new)
 {
     stage = new;
+    stage->buffers = mem_heap_new(true);
     cluster_start(&stage->cluster, 1, MAX(stage->nodes, 1u), MAX(stage->copies, 1u));
     stage->observer = sim_node_new(stage->cluster.sim, "10.0.0.100");
     stage->speaker = sim_node_new(stage->cluster.sim, "10.0.0.101");
@@ -177,5 +178,6 @@ void stage_play(struct stage *new)
         assert(stage->serves);
     }
     cluster_free(&stage->cluster);
+    mem_heap_destroy(stage->buffers);
     stage = NULL;
 }

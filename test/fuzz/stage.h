@@ -22,6 +22,7 @@ struct stage {
     /* NULL, or: a message goes over a connection, as conn_send. False: send it. True: it has been
      * sent, or is not to be. */
     bool (*sends)(struct conn *conn, const struct wire_header *header, struct buf_slice payload);
+    struct mem_heap *buffers; /* large ones (decoder.c) */
     struct cluster cluster;
     struct sim_node *observer;
     struct sim_node *speaker;
