@@ -132,11 +132,8 @@ int strangers_find(struct meta_group *mg)
     int result;
     key_table_only(&end, mg->id, META_TABLE_REQUEST + 1);
     key_request(&from, mg->id, 0, 0);
-    for (;;) {
-        group_iter_seek(iter, key_slice(&from));
-        result = group_iter_next(iter, key_slice(&end), &key, &value, &seen_seq);
-        if (result <= 0)
-            break;
+    group_iter_seek(iter, key_slice(&from));
+    while ((result = group_iter_next(iter, key_slice(&end), &key, &value, &seen_seq)) > 0) {
         if (key.bytes != META_KEY_PREFIX + 12) {
             result = -ERR_CORRUPT_DISK;
             break;
@@ -152,6 +149,8 @@ int strangers_find(struct meta_group *mg)
             delegation_inherit(mg, session);
         const uint32_t next = slot < META_DELEGATE_SLOT ? slot + 1 : UINT32_MAX;
         key_request(&from, mg->id, session, MAX(next, (uint32_t)META_LEASE_SLOT));
+        if (next > slot) /* else a damaged row would be found again and again */
+            group_iter_seek(iter, key_slice(&from));
     }
     group_iter_free(iter);
     return result;
