@@ -15,7 +15,7 @@ foreach name : ['buf_new', # decoder.c
     'connect', 'rpc_call', # spoken.c
     'fabric_port_close', 'port_key_drop', 'port_move', 'port_name', 'port_poll', 'port_receive', 'port_register', 'port_send',
     'linux_thread_join', 'linux_thread_start', 'port_stop', # spoken_fabric.c
-    'blocking_new', 'exports_know', 'gss_accept_sec_context', 'gss_acquire_cred_from', 'gss_get_mic', 'gss_unwrap',
+    'blocking_new', 'exports_know', 'exports_refuse_proof', 'gss_accept_sec_context', 'gss_acquire_cred_from', 'gss_get_mic', 'gss_unwrap',
     'gss_verify_mic', 'gss_wrap', # spoken_kerberos.c
     'object_counters', 'object_get', 'object_open', 'object_probe'] # stored.c
   fuzz_link_args += '-Wl,--wrap=' + name

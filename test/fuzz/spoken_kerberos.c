@@ -85,6 +85,11 @@ int __wrap_blocking_new(uint32_t thread_count, uint32_t thread_max, struct block
     return decoder_machine ? 0 : __real_blocking_new(thread_count, thread_max, ret_pool);
 }
 
+INSTEAD_OF(exports_refuse_proof);
+void __wrap_exports_refuse_proof(struct nfs_call *call)
+{
+}
+
 INSTEAD_OF(exports_know);
 bool __wrap_exports_know(struct nfs_call *call)
 {

@@ -5,7 +5,6 @@ server is wrong, `claudefs status` says which one, by how much, and what to do.
 
 The servers get another wall clock from a library that is loaded before the one of C."""
 import calendar
-import json
 import os
 import re
 import shutil
@@ -93,8 +92,7 @@ def certificates_are_renewed(demo, keys):
         return {program.wait(60) for program in programs} == {0}
 
     def renewals():
-        with open(os.path.join(demo.dir, "audit")) as file:
-            return [act["name"] for act in map(json.loads, file) if act["act"] == "renew" and act["name"]]
+        return [act["name"] for act in demo.audit() if act["act"] == "renew" and act["name"]]
 
     for address in addresses:
         with connect(address, "") as conn:

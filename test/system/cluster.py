@@ -282,6 +282,11 @@ class Cluster:
     def nodes(self):
         return range(1, self.count + 1)
 
+    def audit(self):
+        """The lines of the audit log."""
+        with open(os.path.join(self.dir, "audit")) as file:
+            return [json.loads(line) for line in file if line.endswith("\n")]
+
     def status(self):
         text = self.claudefs("status", "--json", ok=(0, 1, 2), timeout=20)
         return json.loads(text)

@@ -7,7 +7,6 @@ import contextlib
 import errno
 import hashlib
 import itertools
-import json
 import os
 import re
 import signal
@@ -123,13 +122,8 @@ def place_of(callers, ask):
     raise cluster.Failure("no server answers a request that is right")
 
 
-def audit(demo):
-    with open(os.path.join(demo.dir, "audit")) as file:
-        return [json.loads(line) for line in file if line.endswith("\n")]
-
-
 def refusals_logged(demo):
-    return sum(act.get("untold", 1) for act in audit(demo) if act["result"] != "done")
+    return sum(act.get("untold", 1) for act in demo.audit() if act["result"] != "done")
 
 
 def refusals_counted(demo):
@@ -182,7 +176,7 @@ def of_the_cluster(demo, addresses, key):
             check(status is None or status < 0, f"{name} full of {word}: {status}")
     forged = '"}\n{"act":"key_add'
     check(Caller(addresses[0], key, secret=84).ask(TYPES["ANNOUNCE"], BLANK + forged.encode() * 999) == 0, "ANNOUNCE")
-    last = [line for line in audit(demo) if line["act"] == "announce"][-1]
+    last = [line for line in demo.audit() if line["act"] == "announce"][-1]
     check(last["name"] == "hostile" and last["about"].startswith(forged), f"it forges no line: {last}")
     check(state() == before, f"the cluster was {before}, and is {state()}")
 
@@ -199,7 +193,7 @@ def nobody_hides(demo, address, key):
                 caller.ask(TYPES["RAFT"], b"\x08" + bytes(7))
         for _ in range(5):
             check(Caller(address, revoked, first=relay()).reply is None, "RELAY by a revoked key")
-    lines = [act["result"] for act in audit(demo) if (act["name"], act["act"]) == ("revoked", "relay")]
+    lines = [act["result"] for act in demo.audit() if (act["name"], act["act"]) == ("revoked", "relay")]
     check(lines == ["EKEYREJECTED"] * 5, f"refusals beside floods: {lines}")
 
 
@@ -257,7 +251,7 @@ def foreign_verbs(demo, outside, at, ino):
         status = outside.meta(kind, at, ino, mode=0, volume=2)
         check(status is not None and struct.pack("<Q", ino) not in outside.body, f"{kind} in another volume")
     check(os.listdir(path) == ["b"] and os.stat(path).st_ctime_ns == before, "the other volume is as it was")
-    check(("outside", "open", f"inode {ino} b") in {(act["name"], act["act"], act["about"]) for act in audit(demo)},
+    check(("outside", "open", f"inode {ino} b") in {(act["name"], act["act"], act["about"]) for act in demo.audit()},
           "the audit log says who wanted to open what")
 
 
@@ -318,7 +312,7 @@ def honest_mistakes(demo):
         cluster.raises(OSError, os.mkdir, kept + "x" * 300)
         cluster.raises(OSError, os.rename, kept, kept + "x" * 300)
         cluster.raises(OSError, os.getxattr, kept, "user.none")
-    check(refusals_logged(demo) == 0, f"refusals of honest clients: {audit(demo)}")
+    check(refusals_logged(demo) == 0, f"refusals of honest clients: {demo.audit()}")
 
 
 def storm(address, key, at):
@@ -395,9 +389,9 @@ def acts_are_told(demo):
             ("key revoke reader", "key_revoke", r"key \w+, reader: mount, read-only")):
         if act == "project" and os.geteuid() != 0:
             continue
-        before = len(audit(demo))
+        before = len(demo.audit())
         demo.claudefs(*command.split())
-        lines = audit(demo)[before:]
+        lines = demo.audit()[before:]
         check(any((line["act"], line["result"]) == (act, "said" if act == "announce" else "done")
                   and re.fullmatch(about, line["about"]) for line in lines), f"{command}: {lines}")
 
@@ -405,7 +399,7 @@ def acts_are_told(demo):
 def check_audit(demo, count):
     """Each refusal has a line or is in a count, and no later line is needed to bring that out."""
     cluster.wait_for(lambda: refusals_logged(demo) == count, 10, f"{count} refusals in the audit log")
-    seen = {(act["role"], act["name"], act["result"]) for act in audit(demo)}
+    seen = {(act["role"], act["name"], act["result"]) for act in demo.audit()}
     check({("mount", "hostile", "EPERM"), ("mount", "outside", "EACCES"), ("stranger", "", "EPERM")} <= seen,
           f"the audit log: {seen}")
 

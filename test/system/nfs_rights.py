@@ -5,6 +5,7 @@ import fcntl
 import itertools
 import os
 import pwd
+import re
 import socket
 import ssl
 import struct
@@ -225,13 +226,24 @@ def kept_replies(lab):
 
 
 def logging(lab):
-    """The gateway's log tells of forged handles and bad credentials. It has one line a second, so ask on."""
-    gateway = lab.gateways[1]
-    client = gateway.v3()
-    top = client.mount("/data")
-    for fh, auth, why in ((top[:-1] + bytes([top[-1] ^ 1]), user(0), "the file handle is forged"),
-                          (top, Auth(AUTH_SYS, b""), "its credentials are not valid")):
-        wait_for(lambda: outcome(client.by(auth).GETATTR, fh) != "OK" and why in gateway.log(), PATIENCE_S, why)
+    """Both logs tell of each refusal. A flood of one machine hides no other one, and that of many is counted."""
+    def audited(pattern):
+        return sum(int(act["about"].rpartition("count=")[2]) for act in lab.demo.audit()
+                   if re.match("nfs-refused client=" + pattern, act.get("about", "")))
+
+    gateway = lab.gateways[2]
+    top = gateway.v3().mount("/data")
+    forged = top[:-1] + bytes([top[-1] ^ 1])
+    cases = (("127.0.1.1", 500, forged, user(0), "the file handle is forged"),
+             ("127.0.1.2", 1, top, Auth(AUTH_SYS, b""), "its credentials are not valid"))
+    for source, count, fh, auth, why in cases:
+        client = gateway.v3(source=source).by(auth)
+        check(all(outcome(client.GETATTR, fh) != "OK" for _ in range(count)), why)
+    for source, count, _, _, why in cases:
+        wait_for(lambda: audited(f"{source} .*{why}") == count and why in gateway.log(), PATIENCE_S, why)
+    for machine in range(1, 101):
+        expect(gateway.v3(source=f"127.0.2.{machine}").GETATTR(forged), "STALE")
+    wait_for(lambda: audited(r"(127\.0\.2\.|several)") == 100, 3 * PATIENCE_S, "the refusals of many machines")
 
 
 def forging(lab):

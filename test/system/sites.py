@@ -308,8 +308,7 @@ def check_without_majority(site):
 
 
 def feed_readers(site):
-    with open(os.path.join(site.dir, "audit")) as file:
-        return {act["role"] for act in map(json.loads, file) if act["act"] in ("feed_list", "feed_get")}
+    return {act["role"] for act in site.audit() if act["act"] in ("feed_list", "feed_get")}
 
 
 def test_failover(a, b, c):

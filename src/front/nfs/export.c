@@ -15,13 +15,11 @@
  *     user of a client machine could claim to be another one. */
 #include "front/nfs/export.h"
 
-#include "base/log.h"
 #include "client/past.h"
 #include "front/nfs/link.h"
 #include "map/rights.h"
 
 #define SEEK_PAUSE_NS (100 * NS_PER_MS)
-#define LOG_PAUSE_NS  NS_PER_S
 #define PROOFS        (MAP_EXPORT_SYS | MAP_EXPORT_KRB5 | MAP_EXPORT_KRB5I | MAP_EXPORT_KRB5P)
 
 static bool counts(const struct map_key *key)
@@ -88,21 +86,13 @@ bool export_is_for(const struct nfs_call *call, const struct nfs_export *export)
 
 static int refuse(struct nfs_call *call, const char *name, const char *why, int result)
 {
-    struct nfs_gateway *gateway = call->gateway;
-    char peer[NET_ADDR_TEXT_MAX];
-    gateway->refusals++;
-    if (env_now_ns() < gateway->refusal_logged_ns + LOG_PAUSE_NS)
-        return result;
-    gateway->refusal_logged_ns = env_now_ns();
-    net_addr_print(&call->caller.way.peer, peer);
-    log_warn("nfs-refused", "client=%s export=%s why=\"%s\" fix=\"see claudefs export ls\"", peer,
-             name, why);
+    refusal_note(call, name, why);
     return result;
 }
 
 void exports_refuse_proof(struct nfs_call *call)
 {
-    (void)refuse(call, "-", "its credentials are not valid", 0);
+    refusal_note(call, "-", "its credentials are not valid");
 }
 
 bool exports_know(struct nfs_call *call)
@@ -128,7 +118,7 @@ struct nfs_export *export_named(struct nfs_call *call, struct slice name)
             continue;
         if (export_is_for(call, export))
             return export;
-        (void)refuse(call, key->name, "the export is not for this address", 0); /* for the log */
+        refusal_note(call, key->name, "the export is not for this address");
     }
     return NULL;
 }

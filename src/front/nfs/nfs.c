@@ -43,6 +43,7 @@ struct nfs_gateway *nfs_new(const struct nfs_options *options)
     gateway->links = links_new();
     gateway->files = files_new();
     gateway->replays = replays_new();
+    gateway->refusals = refusals_new();
     gateway->roster = roster_new();
     gateway->trunks = trunks_new(&options->secret);
     gateway->nlm = nlm_new();
@@ -113,7 +114,7 @@ void nfs_metrics(const struct nfs_gateway *gateway, struct writer *samples)
     links_metrics(gateway->links, samples);
     metric_put(samples, METRIC_NFS_READ, read_bytes);
     metric_put(samples, METRIC_NFS_WRITTEN, write_bytes);
-    metric_put(samples, METRIC_NFS_REFUSALS, gateway->refusals);
+    metric_put(samples, METRIC_NFS_REFUSALS, gateway->refused);
     metric_put(samples, METRIC_NFS_CLIENTS, clients_count(gateway->clients));
     metric_put(samples, METRIC_NFS_AWAITED, roster_awaited(gateway));
     metric_put_labeled(samples, METRIC_NFS_STATES, "open", states_count(gateway->states, V4_OPEN));

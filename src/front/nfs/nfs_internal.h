@@ -40,6 +40,7 @@ struct nfs_gateway {
     struct nfs_links *links;
     struct nfs_files *files;
     struct nfs_replays *replays;
+    struct nfs_refusals *refusals;
     struct nfs_roster *roster;
     struct nfs_trunks *trunks;
     struct nfs_kerberos *kerberos; /* NULL: it is not accepted */
@@ -49,8 +50,7 @@ struct nfs_gateway {
     struct v4_layouts *layouts;
     uint64_t cached_bytes; /* in the slots of sessions */
     struct nfs_served served[NFS_SERVED_MAX];
-    uint64_t refusals;
-    uint64_t refusal_logged_ns;
+    uint64_t refused; /* calls */
 };
 
 /* Who asks. It has no pointers: gateways send it to each other. */
@@ -146,6 +146,12 @@ may_yield int nlm_serve(struct nfs_call *call);
 may_yield int nsm_serve(struct nfs_call *call);
 int portmap_serve(struct nfs_call *call);
 may_yield int trunk_serve(struct nfs_call *call);
+
+/* ---- refusal.c ----------------------------------------------------------------------------- */
+
+struct nfs_refusals *refusals_new(void);
+/* Count a refusal, and have both logs tell of it soon. export: its name, or "-". */
+void refusal_note(const struct nfs_call *call, const char *export, const char *why);
 
 /* ---- replay.c: repeated calls of NFS 3 and 4.0 --------------------------------------------- */
 
