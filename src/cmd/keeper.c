@@ -18,8 +18,8 @@
  * U1. The next daemon starts when the last one has ended, threads included. So one process at a
  *     time writes the memory.
  * U2. The keeper knows nothing of what is in the memory, so it can run daemons of later versions.
- *     It starts the program that lies under its own path now. If that program cannot go on with the
- *     memory of the last one, the keeper runs its own version again.
+ *     It starts the program that lies under its own path now. If that program ends with an error,
+ *     or crashes at once and again, the keeper runs its own version: a bad upgrade ends no mount.
  * U3. Signals that come while no daemon listens wait for the next one: they stay blocked in it
  *     until it takes them.
  *
@@ -41,6 +41,7 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <sysexits.h>
 #include <unistd.h>
@@ -181,11 +182,29 @@ static int give_up(const struct keeper *keeper, const char *why)
     return EX_SOFTWARE;
 }
 
+static bool runs_another_version(const struct keeper *keeper)
+{
+    struct stat own, installed;
+    return !keeper->own_version && stat("/proc/self/exe", &own) == 0 &&
+           (stat(keeper->program, &installed) < 0 || own.st_ino != installed.st_ino ||
+            own.st_dev != installed.st_dev);
+}
+
+/* U2 */
+static bool goes_back(const struct keeper *keeper, int status, uint64_t life_ms)
+{
+    const bool fails =
+        WIFEXITED(status)
+            ? WEXITSTATUS(status) != EX_OK && WEXITSTATUS(status) != EX_TEMPFAIL
+            : WTERMSIG(status) != SIGKILL && life_ms < SHORT_LIFE_MS && keeper->short_lives > 0;
+    return fails && keeper->ready && runs_another_version(keeper);
+}
+
 /* The daemon has ended. Returns an exit code, or -1: start the next one. */
 static int judge(struct keeper *keeper, int status, uint64_t life_ms)
 {
     int code = WIFEXITED(status) ? WEXITSTATUS(status) : -1;
-    if (code == EX_CONFIG && !keeper->own_version && keeper->ready) {
+    if (goes_back(keeper, status, life_ms)) {
         log_warn("keeper-version", "program=%s effect=\"the mount stays with its old version\"",
                  keeper->program);
         keeper->own_version = true;

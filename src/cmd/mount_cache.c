@@ -135,7 +135,7 @@ struct disk *mount_cache_disk(uint64_t bytes)
 
 static struct disk_cache_kept head_now(void)
 {
-    struct disk_cache_kept head = {.layout = KEEP_LAYOUT};
+    struct disk_cache_kept head = {.layout = keep_layout()};
     const int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
     if (fd >= 0 && read(fd, head.boot, sizeof head.boot) < 0)
         head.boot[0] = 0;
@@ -152,7 +152,7 @@ static int head_write(const struct disk_cache_kept *head)
 static uint64_t kept_sum(const struct client_kept *kept)
 {
     const size_t lockers = MIN(kept->lockers_top, (uint32_t)KEPT_LOCKERS) * sizeof kept->lockers[0];
-    const uint64_t before = hash_bytes(kept, LOCKERS_AT + lockers, KEEP_LAYOUT);
+    const uint64_t before = hash_bytes(kept, LOCKERS_AT + lockers, keep_layout());
     return hash_bytes((const uint8_t *)kept + LOCKERS_END, sizeof *kept - LOCKERS_END, before) | 1;
 }
 
@@ -235,6 +235,16 @@ static int find_left(void)
     return result;
 }
 
+/* A daemon that has failed may have left a checksum, which will not stay true. */
+static int resume(void)
+{
+    const struct disk_cache_kept now = head_now();
+    struct disk_cache_kept head = {0};
+    const bool summed = pread(cache.file, &head, sizeof head, 0) > 0 && head.sum;
+    const int result = summed ? head_write(&now) : 0;
+    return result < 0 ? result : map();
+}
+
 /* D4 */
 static int begin_anew(void)
 {
@@ -262,11 +272,12 @@ static const char *kept_open(bool resumes)
     if (why)
         return why;
     if (result == 0)
-        result = resumes ? map() : find_left();
+        result = resumes ? resume() : find_left();
     if (result < 0 && (resumes || cache.file >= 0))
         return report_text(
             "%s/kept may hold writes that were not sent: %s; removing it loses them", cache.path,
-            result == -ERR_WRONG_VERSION ? "another version has left it" : error_text(result));
+            result == -ERR_WRONG_VERSION ? "another version has left it, so mount once with that"
+                                         : error_text(result));
     if (result == 0 && !cache.mapped)
         result = begin_anew();
     if (result < 0)
@@ -299,13 +310,14 @@ const char *mount_cache_open(const char *path, bool resumes, struct client_kept 
     return NULL;
 }
 
-void mount_cache_close(void)
+void mount_cache_close(bool may_go_on)
 {
     if (!cache.mapped)
         return;
     signal(SIGBUS, SIG_DFL);
     if (!kept_has_unsent(cache.mapped)) {
-        (void)!ftruncate(cache.file, 0); /* else the next mount finds nothing to send */
+        if (!may_go_on)
+            (void)!ftruncate(cache.file, 0); /* else the next mount finds nothing to send */
         return;
     }
     struct disk_cache_kept head = head_now();

@@ -19,7 +19,8 @@ const char *mount_cache_open(const char *path, bool resumes, struct client_kept 
 /* The disk for file data, of that size, for the calling reactor. NULL: the log says why there is
  * none. */
 struct disk *mount_cache_disk(uint64_t bytes);
-/* The mount has ended, and no fiber runs any more. Does nothing without mount_cache_open. */
-void mount_cache_close(void);
+/* No fiber runs any more. may_go_on: this daemon has failed, and the keeper may start another one;
+ * else the mount has ended. Does nothing without mount_cache_open. */
+void mount_cache_close(bool may_go_on);
 
 #endif

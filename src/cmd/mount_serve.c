@@ -259,7 +259,7 @@ int mount_serve(const struct mount_serve *serve)
     if (result >= 0)
         result = session_run("mount", serve_fiber, &serving);
     if (result <= 0)
-        mount_cache_close();
+        mount_cache_close(result < 0 && serving.keep && fuse_keep_serves(serving.keep));
     if (result >= 0)
         return result == 0 ? EX_OK : EX_TEMPFAIL;
     if (!why)

@@ -299,7 +299,8 @@ def upgrade(demo):
     addresses = ",".join(node["addr"] for node in demo.status()["nodes"])
     os.mkdir(mnt)
     install(CLAUDEFS, target)
-    run(target, "mount", addresses, mnt, "--pid-file", pid_file)
+    os.mkdir(cache := os.path.join(demo.scratch, "upgrade-cache"), 0o700)
+    run(target, "mount", addresses, mnt, "--pid-file", pid_file, "-o", "cache_dir=" + cache)
     with open(pid_file) as file:
         keeper = int(file.read().split()[0])
     with open(os.path.join(mnt, "open"), "w+") as file:
@@ -310,13 +311,17 @@ def upgrade(demo):
         file.flush()
         check(program_of(cluster.child(keeper)) == target, "the new program runs")
         check(cluster.child(keeper) != keeper, "below the same keeper")
-        with open(target + ".new", "w") as script:  # a version that cannot read the memory
-            script.write("#!/bin/sh\nexit 78\n")
-        os.chmod(target + ".new", 0o755)
-        os.rename(target + ".new", target)
-        replaced(keeper)
-        file.seek(0)
-        check(file.read() == "still open", "the version of the keeper goes on")
+        # It cannot read the memory, lacks a library, crashes, or fails when it has opened the cache.
+        for failure in ("exit 78", "exit 127", "ulimit -c 0; kill -SEGV $$", f'CLAUDEFS_KEY=/none exec {CLAUDEFS} "$@"'):
+            with open(target + ".new", "w") as script:
+                script.write(f"#!/bin/sh\n{failure}\n")
+            os.chmod(target + ".new", 0o755)
+            os.rename(target + ".new", target)
+            replaced(keeper)
+            os.fsync(file.fileno())
+            file.seek(0)
+            check(file.read() == "still open" and program_of(cluster.child(keeper)) == program_of(keeper),
+                  f"the version of the keeper goes on after: {failure}")
     os.kill(keeper, signal.SIGTERM)
     wait_for(lambda: start_ticks(keeper) is None, 5, "the keeper to end after SIGTERM")
     check(not os.path.ismount(mnt), "SIGTERM unmounts")

@@ -57,6 +57,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/hash.h"
 #include "base/mem.h"
 
 enum { PRESENT_FREE_MAX = 32 }; /* free large buffers that keep their memory */
@@ -267,13 +268,35 @@ static void buffers_init(struct fuse_keep *keep)
         large_trim(keep);
 }
 
+/* The size alone would not do: the padding before pages hides a new field. */
+uint64_t keep_layout(void)
+{
+    static const uint64_t marks[] = {
+        offsetof(struct keep_memory, stand_ins),
+        offsetof(struct keep_memory, threads),
+        offsetof(struct keep_memory, features),
+        offsetof(struct keep_memory, client),
+        offsetof(struct keep_memory, client.mtimes),
+        offsetof(struct keep_memory, client.steps),
+        offsetof(struct keep_memory, client.behind),
+        offsetof(struct keep_memory, pasts),
+        offsetof(struct keep_memory, closed),
+        offsetof(struct keep_memory, files),
+        offsetof(struct keep_memory, inodes),
+        offsetof(struct keep_memory, works),
+        sizeof(struct fuse_features),
+        sizeof(struct keep_memory),
+    };
+    return hash_bytes(marks, sizeof marks, KEEP_VERSION) | 1;
+}
+
 /* Look at the file before it gets our size: another version may still need all of it. */
 static int file_prepare(int fd)
 {
     uint64_t layout = 0;
     if (pread(fd, &layout, sizeof layout, 0) < 0)
         return -errno;
-    if (layout != 0 && layout != KEEP_LAYOUT)
+    if (layout != 0 && layout != keep_layout())
         return -ERR_WRONG_VERSION;
     return ftruncate(fd, sizeof(struct keep_memory)) < 0 ? -errno : 0;
 }
@@ -288,7 +311,7 @@ int fuse_keep_open(const struct fuse_keep_fds *fds, struct fuse_keep **ret_keep)
         mmap(NULL, sizeof *memory, PROT_READ | PROT_WRITE, flags | MAP_NORESERVE, fds->memory, 0);
     if (memory == MAP_FAILED)
         return -errno;
-    memory->layout = KEEP_LAYOUT;
+    memory->layout = keep_layout();
     memory->client.life++;
     struct fuse_keep *keep = mem_zalloc(sizeof *keep);
     keep->memory = memory;

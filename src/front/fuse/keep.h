@@ -19,7 +19,7 @@ enum {
     KEEP_CLOSED = 1024,   /* more than a client ever has to tell (CLIENT_CLOSED_MAX) */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
-    KEEP_VERSION = 5,     /* of these structs: +1 if a field means something else */
+    KEEP_VERSION = 6,     /* of these structs: +1 with each change of a field */
 };
 
 enum keep_state {
@@ -80,8 +80,8 @@ struct keep_memory {
     uint8_t small[KEEP_SMALL_COUNT][KEEP_SMALL_BYTES];
 };
 
-/* A daemon goes on only with what one of the same layout has left. */
-#define KEEP_LAYOUT ((uint64_t)KEEP_VERSION << 48 | sizeof(struct keep_memory))
+/* A daemon goes on only with what one of the same layout has left. Never 0. */
+uint64_t keep_layout(void);
 
 /* Buffers of a size that are free. */
 struct keep_pool {

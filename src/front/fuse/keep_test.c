@@ -658,7 +658,7 @@ static void each_instruction(void **state)
 /* A daemon of another version leaves the memory as it is. */
 static void other_version(void **state)
 {
-    const uint64_t layout = KEEP_LAYOUT + 8;
+    const uint64_t layout = keep_layout() + 8;
     const struct fuse_keep_fds fds = {.memory = memfd_create("keep-test", 0), .keeper = -1};
     struct fuse_keep *none = NULL;
     struct stat status;
