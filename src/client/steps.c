@@ -251,6 +251,7 @@ void steps_add(struct delegated_group *group, struct wire_step *step, struct sli
 {
     struct delegated *all = group->client->delegated;
     const uint64_t number = all->kept->count + 1;
+    step->req.body.fixed_bytes = sizeof step->req;
     step->bytes = names.bytes + meta->value.bytes;
     struct step_batch *batch = open_batch(group, step->bytes, dir);
     if (!batch)

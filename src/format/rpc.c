@@ -109,3 +109,18 @@ bool rpc_changes(uint32_t type)
 {
     return type <= RPC_TYPE_MAX && changes[type];
 }
+
+bool wire_body_take(struct reader *reader, void *ret_body, uint32_t known_bytes)
+{
+    struct reader ahead = *reader;
+    struct wire_body body;
+    reader_copy(&ahead, &body, sizeof body);
+    reader->failed |= body.fixed_bytes < sizeof body;
+    const void *sent = reader_take(reader, body.fixed_bytes);
+    if (!sent)
+        return false;
+    const uint32_t common = MIN((uint32_t)body.fixed_bytes, known_bytes);
+    memcpy(ret_body, sent, common);
+    memset((uint8_t *)ret_body + common, 0, known_bytes - common);
+    return true;
+}

@@ -2,6 +2,7 @@
 #ifndef CFS_FORMAT_RPC_H
 #define CFS_FORMAT_RPC_H
 
+#include "base/bytes.h"
 #include "format/wire_header.h"
 
 /* The enum, the names and the size checks that are made from rpc_table.h. */
@@ -57,5 +58,10 @@ struct wire_body {
 FORMAT_SIZE(struct wire_body, 8);
 
 enum { WIRE_FIXED_MAX = 512, RPC_SESSION_AT = sizeof(struct wire_body) };
+
+/* Take a body that begins with struct wire_body, and leave its tail. ret_body gets known_bytes:
+ * what an older sender lacks is zero, and what a newer one adds is skipped. False, and the reader
+ * has failed: it is malformed. */
+bool wire_body_take(struct reader *reader, void *ret_body, uint32_t known_bytes);
 
 #endif

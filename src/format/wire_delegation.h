@@ -58,10 +58,10 @@ struct wire_step {
     uint64_t made;        /* the number of the inode that it makes, */
     uint64_t proof;       /* and that of the number's range */
     /* What the mount has found. If that is not so, the step is refused. */
-    uint64_t named;  /* the inode of name; 0: none */
-    uint64_t named2; /* the inode of name2 of a RENAME; 0: none */
-    uint64_t change; /* of the file that loses a name, or is changed; 0: any */
-    struct wire_meta_req req;
+    uint64_t named;           /* the inode of name; 0: none */
+    uint64_t named2;          /* the inode of name2 of a RENAME; 0: none */
+    uint64_t change;          /* of the file that loses a name, or is changed; 0: any */
+    struct wire_meta_req req; /* with its fixed_bytes: another version has another size */
 };
 FORMAT_SIZE(struct wire_step, 224);
 
@@ -80,7 +80,9 @@ static inline bool wire_step_next(struct reader *reader, struct wire_step *ret_s
 {
     if (reader_left(reader) == 0)
         return false;
-    reader_copy(reader, ret_step, sizeof *ret_step);
+    reader_copy(reader, ret_step, offsetof(struct wire_step, req));
+    if (!wire_body_take(reader, &ret_step->req, sizeof ret_step->req))
+        return false;
     const uint64_t room = round_up((uint64_t)ret_step->bytes, 8ull);
     *ret_tail = slice_of(reader_take(reader, room), ret_step->bytes);
     return reader_ok(reader);

@@ -183,15 +183,10 @@ uint32_t rpc_encode(struct rpc *rpc, struct wire_header *header, const void *fix
 
 int rpc_split_body(const struct msg *msg, void *out, uint32_t known, struct slice *ret_tail)
 {
-    struct wire_body body;
-    if (msg->body_bytes < sizeof body)
+    struct reader reader;
+    reader_init(&reader, msg->body, msg->body_bytes);
+    if (!wire_body_take(&reader, out, known))
         return -ERR_CORRUPT_WIRE;
-    memcpy(&body, msg->body, sizeof body);
-    if (body.fixed_bytes < sizeof body || body.fixed_bytes > msg->body_bytes)
-        return -ERR_CORRUPT_WIRE;
-    uint32_t common = MIN((uint32_t)body.fixed_bytes, known);
-    memcpy(out, msg->body, common);
-    memset((uint8_t *)out + common, 0, known - common);
-    *ret_tail = slice_of(msg->body + body.fixed_bytes, msg->body_bytes - body.fixed_bytes);
+    *ret_tail = slice_of(reader.cursor, reader_left(&reader));
     return 0;
 }

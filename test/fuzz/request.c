@@ -326,8 +326,11 @@ static struct wish wish_of(uint8_t type)
 {
     static const uint8_t zeroes[1024];
     static const struct wire_chase chase = {.steps = 4};
-    static const struct wire_step step = {
-        .type = RPC_SETATTR, .req = {.ino = CFS_ROOT_INO, .valid = META_SET_MODE, .mode = 0777}};
+    static const struct wire_step step = {.type = RPC_SETATTR,
+                                          .req = {.body.fixed_bytes = sizeof step.req,
+                                                  .ino = CFS_ROOT_INO,
+                                                  .valid = META_SET_MODE,
+                                                  .mode = 0777}};
     static struct wire_release release = {.open_id = 1};
     release.ino = places.file;
     const struct wire_meta_req root = {.ino = CFS_ROOT_INO},

@@ -364,15 +364,18 @@ static void scene_of_a_crowd(struct run *run, struct mount *holder)
 
 static may_yield int send_step(struct mount *mount, struct wire_step step, uint32_t cut)
 {
-    uint8_t bytes[sizeof step + 8] = {0};
+    uint8_t bytes[2 * sizeof step] = {0};
+    if (step.req.body.fixed_bytes == 0)
+        step.req.body.fixed_bytes = sizeof step.req;
+    const size_t name_at = offsetof(struct wire_step, req) + step.req.body.fixed_bytes;
     step.now = client_now(mount->client);
     step.req.ino = mount->root;
     step.req.name_bytes = 1;
     step.bytes = MAX(step.bytes, 1u);
     memcpy(bytes, &step, sizeof step);
-    bytes[sizeof step] = 'z';
+    bytes[name_at] = 'z';
     struct meta_call meta = {
-        .type = RPC_BATCH, .req.ino = mount->root, .value = slice_of(bytes, sizeof bytes - cut)};
+        .type = RPC_BATCH, .req.ino = mount->root, .value = slice_of(bytes, name_at + 8 - cut)};
     return meta_call_plain(mount->client, NULL, &meta);
 }
 
@@ -392,6 +395,8 @@ static void hostile_fiber(void *arg)
         {{.type = RPC_VOLUME}, 0, -ERR_CORRUPT_WIRE},
         {{.type = UINT32_MAX}, 0, -ERR_CORRUPT_WIRE},
         {{.type = RPC_RENAME}, 0, -ENOENT},
+        {{.type = RPC_UNLINK, .req.body = {sizeof(struct wire_meta_req) + 16}}, 0, -ENOENT},
+        {{.type = RPC_UNLINK, .req.body = {4}}, 0, -ERR_CORRUPT_WIRE},
         {{.type = RPC_SETATTR}, 0, -ERR_CORRUPT_WIRE},
         {{.type = RPC_UNLINK, .bytes = UINT32_MAX}, 0, -ERR_CORRUPT_WIRE},
         {{.type = RPC_UNLINK}, 9, -ERR_CORRUPT_WIRE},
@@ -424,13 +429,15 @@ static void loop_fiber(void *arg)
     }
     CHECK(act_now(mount, SYNCS, 0));
     for (uint32_t i = 0; i < 2; i++)
-        moves[i].step = (struct wire_step){
-            .type = RPC_RENAME,
-            .bytes = 2,
-            .now = client_now(client),
-            .named = dirs[i].ino,
-            .req = {
-                .ino = CFS_ROOT_INO, .ino2 = dirs[1 - i].ino, .name_bytes = 1, .name2_bytes = 1}};
+        moves[i].step = (struct wire_step){.type = RPC_RENAME,
+                                           .bytes = 2,
+                                           .now = client_now(client),
+                                           .named = dirs[i].ino,
+                                           .req = {.body.fixed_bytes = sizeof moves[i].step.req,
+                                                   .ino = CFS_ROOT_INO,
+                                                   .ino2 = dirs[1 - i].ino,
+                                                   .name_bytes = 1,
+                                                   .name2_bytes = 1}};
     struct meta_call meta = {
         .type = RPC_BATCH, .req.ino = CFS_ROOT_INO, .value = slice_of(moves, sizeof moves)};
     const int result = meta_call_plain(client, NULL, &meta);

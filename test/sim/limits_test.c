@@ -347,8 +347,9 @@ static void write_to_immutable(struct user *user)
     expect(run, "say so by name", forger_say_with(&forger, RPC_CREATE, create, slice_of("fix", 3)),
            0);
     expect(run, "rights by CREATE", forger.rep.cap.rights, CAP_READS);
-    const struct wire_step step = {.type = RPC_GROW,
-                                   .req = {.ino = attr.ino, .flags = META_WRITER}};
+    const struct wire_step step = {
+        .type = RPC_GROW,
+        .req = {.body.fixed_bytes = sizeof step.req, .ino = attr.ino, .flags = META_WRITER}};
     const struct wire_meta_req batch = {.ino = attr.ino, .value_bytes = sizeof step};
     expect(run, "a step", forger_say_with(&forger, RPC_BATCH, batch, slice_of(&step, sizeof step)),
            0);

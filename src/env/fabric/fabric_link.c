@@ -247,17 +247,16 @@ void link_deliver(struct fabric_link *link, struct msg *msg)
     link->ops->message(link->conn, link->context, msg);
 }
 
-/* A later release may have a longer note. A large one may have begun before the link: F8. */
+/* A large note may have begun before the link: F8. */
 static bool note_read(const struct msg *msg, struct wire_fabric_note_req *ret_note,
                       struct slice *ret_tail)
 {
-    if (msg->body_bytes < sizeof *ret_note || msg->payload_bytes > 0 || !msg_is_small(msg->header))
+    struct reader reader;
+    reader_init(&reader, msg->body, msg->body_bytes);
+    if (msg->payload_bytes > 0 || !msg_is_small(msg->header) ||
+        !wire_body_take(&reader, ret_note, sizeof *ret_note))
         return false;
-    memcpy(ret_note, msg->body, sizeof *ret_note);
-    const uint32_t fixed_bytes = ret_note->body.fixed_bytes;
-    if (fixed_bytes < sizeof *ret_note || fixed_bytes > msg->body_bytes)
-        return false;
-    *ret_tail = slice_of(msg->body + fixed_bytes, msg->body_bytes - fixed_bytes);
+    *ret_tail = slice_of(reader.cursor, reader_left(&reader));
     return true;
 }
 
