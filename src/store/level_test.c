@@ -10,7 +10,7 @@ enum { DISK_SEGMENTS = 40, CHECKPOINTS = 2 };
 
 struct trial {
     struct world world;
-    bool raises, checkpoints;
+    bool too_old, raises, checkpoints;
     uint32_t compat, ro_compat, incompat;
     bool read_only;
 };
@@ -22,6 +22,8 @@ static void fill(void *arg)
     struct world *world = &trial->world;
     world_format(world);
     world_open(world);
+    if (trial->too_old)
+        world->store->level = FORMAT_LEVEL_OLDEST - 1;
     for (uint32_t i = 0; i < CHECKPOINTS; i++)
         CHECK(world, checkpoint_now(world->store) == 0);
     if (trial->raises)
@@ -70,6 +72,8 @@ static void run(struct trial trial, int by_previous, int by_this)
 static void test_levels(void **state)
 {
     run((struct trial){.checkpoints = true}, 0, 0);
+    run((struct trial){.too_old = true}, -ERR_WRONG_VERSION, -ERR_WRONG_VERSION);
+    run((struct trial){.too_old = true, .raises = true}, -ERR_WRONG_VERSION, 0);
     run((struct trial){.raises = true}, -ERR_WRONG_VERSION, 0);
     run((struct trial){.raises = true, .checkpoints = true}, -ERR_WRONG_VERSION, 0);
 }

@@ -330,6 +330,8 @@ int recover(struct store *store)
         result = find_end(store, &outcome);
     if (result == 0)
         result = replay_all(store, &outcome);
+    if (result == 0 && store->level < FORMAT_LEVEL_OLDEST)
+        result = -ERR_WRONG_VERSION;
     store->health.journal_damaged = outcome.damaged;
     if (store->options.read_only)
         return result; /* R6 */

@@ -82,10 +82,10 @@ static bool is_whole(const struct disk_superblock *super)
     return checked == 0 || (checked == -ERR_WRONG_VERSION && !PLANT(LEVEL_SUPER_SKIPPED));
 }
 
+/* A level that is too old may have been raised in the journal, so recover judges that. */
 static int check_known(const struct disk_superblock *super)
 {
-    const bool known = super->level >= FORMAT_LEVEL_OLDEST && super->level <= env_level();
-    return known ? disk_superblock_check(super) : -ERR_WRONG_VERSION;
+    return super->level <= env_level() ? disk_superblock_check(super) : -ERR_WRONG_VERSION;
 }
 
 /* The valid slot with the lowest sequence; DISK_SUPER_SLOTS: there is none. */
