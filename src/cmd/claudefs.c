@@ -190,30 +190,12 @@ static const struct command_option mkdir_options[] = {
 static const struct command_option session_options[] = {SESSION_OPTIONS, OPTIONS_END};
 static const struct command_option quota_options[] = {QUOTA_OPTIONS, SESSION_OPTIONS, OPTIONS_END};
 
-#define CLASS_OPTION                                                                               \
-    {                                                                                              \
-        "class", 0, "CLASS",                                                                       \
-            "fast (default), or dense: the device is large and slow. Metadata and what programs "  \
-            "change stay on fast ones, packed files go to dense ones"                              \
-    }
-#define SERVE_OPTIONS                                                                              \
-    {"dir", 0, "DIR", "what the server keeps (default /var/lib/claudefs, or ~/.claudefs/server)"}, \
-        {"size", 0, "SIZE",                                                                        \
-         "without DEVICE: of the file to make (default: half of what is free)"},                   \
-        {"listen", 0, "ADDR,...",                                                                  \
-         "where to serve: HOST:PORT, or HOST:PORT,HOST:PORT for a machine with two links "         \
-         "(default: this machine's address, from port 7400)"},                                     \
-    {                                                                                              \
-        "force", 0, NULL, "overwrite what is on the device"                                        \
-    }
-static const struct command_option init_options[] = {SERVE_OPTIONS, CLASS_OPTION, ENCRYPT,
-                                                     READABLE_DATA, OPTIONS_END};
-static const struct command_option join_options[] = {
-    SERVE_OPTIONS,
-    CLASS_OPTION,
-    {"encrypt", 0, NULL, "encrypt all that the disk holds, also if the others do not"},
-    OPTIONS_END,
-};
+static const struct command_option init_options[] = {SERVE_OPTIONS, CLASS_OPTION,  RACK_OPTION,
+                                                     ENCRYPT,       READABLE_DATA, OPTIONS_END};
+static const struct command_option join_options[] = {SERVE_OPTIONS, CLASS_OPTION, RACK_OPTION,
+                                                     ENCRYPT_OWN, OPTIONS_END};
+static const struct command_option device_add_options[] = {SERVE_OPTIONS, CLASS_OPTION, ENCRYPT_OWN,
+                                                           OPTIONS_END};
 
 static const struct command_option device_replace_options[] = {
     {"dir", 0, "DIR", "what the server keeps (default /var/lib/claudefs, or ~/.claudefs/server)"},
@@ -222,7 +204,7 @@ static const struct command_option device_replace_options[] = {
     {"force", 0, NULL, "overwrite what is on NEW"},
     {"accept-loss", 0, NULL, "files of mirror:1 volumes with data on OLD give EIO from now on"},
     {"class", 0, "CLASS", "fast or dense (default: as the old device)"},
-    {"encrypt", 0, NULL, "encrypt all that the disk holds, also if the others do not"},
+    ENCRYPT_OWN,
     OPTIONS_END,
 };
 
@@ -252,6 +234,7 @@ static const struct command_option bucket_restore_options[] = {
     {"copies", 0, "N", "of a demo: copies of everything (default: as before)"},
     SERVE_OPTIONS,
     CLASS_OPTION,
+    RACK_OPTION,
     ENCRYPT,
     READABLE_DATA,
     {"nodes", 0, "N", "of a demo: how many servers (default 3)"},
@@ -658,13 +641,13 @@ static const struct command commands[] = {
     {"device format", "DEVICE", "Prepare a device as a node's disk of a new cluster",
      "Refuses a device that is in use, and without --force one on which there is anything.",
      "claudefs device format /dev/ng0n1 --authority cluster.authority --node 1 --nodes "
-     "10.0.0.1:7000,10.0.0.2:7000",
+     "10.0.0.1:7400,10.0.0.2:7400",
      device_format_options, 1, 1, command_device_format},
     {"device add", "[DEVICE]", "Give a server of this machine one more device",
      "It gets a process of its own, which runs in the background. DEVICE is chosen as by init.\n"
      "With --class dense, packed files move there (claudefs volume set PATH pack_after=TIME).\n"
      "claudefs node drain HOST:PORT, and then node remove HOST:PORT, take it out again.",
-     "claudefs device add /dev/sdb --class dense", join_options, 0, 1, command_device_add},
+     "claudefs device add /dev/sdb --class dense", device_add_options, 0, 1, command_device_add},
     {"device replace", "OLD NEW", "Put a new device in the place of a dead one",
      "Run it on the server's machine. OLD is the path of the dead device, or its HOST:PORT as\n"
      "claudefs status shows it. NEW is formatted and serves at the same address; the node keeps\n"
@@ -739,7 +722,7 @@ static const struct command commands[] = {
      "and\n"
      "this line in /etc/fstab:\n"
      "\n"
-     "10.0.0.1:7000,10.0.0.2:7000 /mnt/cfs claudefs _netdev,nofail 0 0\n"
+     "10.0.0.1:7400,10.0.0.2:7400 /mnt/cfs claudefs _netdev,nofail 0 0\n"
      "\n"
      "If the process that serves the mount dies, another one goes on at once, and programs notice\n"
      "only a pause. After an upgrade of claudefs, the same happens on SIGUSR2, which goes to the\n"

@@ -307,19 +307,16 @@ static int join(const struct command_line *line, struct server *server)
                              .encrypt = command_flag(line, "encrypt"),
                              .addrs = command_value(line, "listen"),
                              .name = "",
-                             .rack = "",
                              .host = server->options.host,
                              .reactors = server->reactors};
     uint32_t node;
     if (join_token_take(command_value(line, "join"), &token) != EX_OK)
         return EX_USAGE;
     if (!command_size(line, "size", 512 * MIB, 1024 * TIB, &disk.size_bytes) ||
-        !join_class(line, &disk.dense))
+        !join_class(line, &disk.dense) || !join_rack(line, &disk.rack))
         return EX_USAGE;
     if (command_value(line, "name"))
         disk.name = command_value(line, "name");
-    if (command_value(line, "rack"))
-        disk.rack = command_value(line, "rack");
     server->cluster = token.cluster;
     server->has_cluster = true;
     if (!disk.force && join_is_done(&token, disk.path))

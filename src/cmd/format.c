@@ -90,6 +90,7 @@ int cluster_plan_add(struct cluster_plan *plan, const char *addrs, uint64_t size
             .size_bytes = size_bytes / plan->reactors,
             .dense = plan->dense,
         };
+        snprintf(node->rack, sizeof node->rack, "%s", plan->rack ? plan->rack : "");
         map_node_set_addrs(node, &at);
         node->port = (uint16_t)(node->port + i);
         snprintf(node->name, sizeof node->name, "node%u", plan->host_count);

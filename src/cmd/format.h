@@ -21,6 +21,7 @@ struct cluster_plan {
     bool readable_data;             /* on the network */
     bool encrypted_disks;           /* also of nodes that join later */
     bool dense;                     /* what is added next has dense devices */
+    const char *rack;               /* and stands there; NULL or "": not said */
     uint32_t grow_to;               /* hosts that the cluster is to have one day; 0: not said */
     struct backup_restore *restore; /* NULL, or the cut that it begins with */
     struct map_node nodes[DISK_NODE_CONFIG_NODES_MAX];

@@ -155,6 +155,25 @@ bool join_class(const struct command_line *line, bool *ret_dense)
     return false;
 }
 
+bool join_rack(const struct command_line *line, const char **ret_rack)
+{
+    const char *text = command_value(line, "rack");
+    size_t bytes = 0;
+    *ret_rack = text = text ? text : "";
+    while (text[bytes] > ' ' && text[bytes] <= '~')
+        bytes++;
+    if (text[bytes] == '\0' && bytes < MAP_NAME_BYTES)
+        return true;
+    (void)report_error(
+        EX_USAGE,
+        &(struct report){.what = "this is no name for a rack",
+                         .where = text,
+                         .effect = "nothing was changed",
+                         .fix = report_text("use up to %d ASCII characters, without spaces",
+                                            MAP_NAME_BYTES - 1)});
+    return false;
+}
+
 /* ---- joining --------------------------------------------------------------------------------- */
 
 struct joining {

@@ -43,6 +43,8 @@ struct join_disk {
 };
 /* The value of --class. False after having told the user what is wrong with it. */
 must_check bool join_class(const struct command_line *line, bool *ret_dense);
+/* The same for --rack; "" if it is not given. */
+must_check bool join_rack(const struct command_line *line, const char **ret_rack);
 /* Register with the cluster and format the disk; runs a reactor of its own. EX_OK and the node's
  * id, or an exit code after a report. */
 must_check int join_cluster(const struct join_token *token, const struct join_disk *disk,

@@ -384,6 +384,8 @@ int serve_begin(const struct command_line *line, struct backup_restore *restore)
     struct server server;
     struct cluster_plan *plan = calloc(1, sizeof *plan); /* lives as long as the program */
     const struct place place = wanted_place(line);
+    if (plan && !join_rack(line, &plan->rack))
+        return EX_USAGE;
     int exit_code =
         server_plan(line, line->count ? line->arguments[0] : NULL, &place, NULL, &server);
     if (exit_code != EX_OK || !plan)
@@ -432,18 +434,19 @@ int serve_begin(const struct command_line *line, struct backup_restore *restore)
 static int server_join(const struct command_line *line, const struct server *server,
                        const struct join_token *token, uint32_t host, uint32_t *ret_node)
 {
-    const struct join_disk disk = {.path = server->disk,
-                                   .size_bytes = server->size_bytes,
-                                   .force = server->force,
-                                   .encrypt = command_flag(line, "encrypt"),
-                                   .addrs = server->addrs,
-                                   .name = "",
-                                   .rack = "",
-                                   .host = host,
-                                   .dense = server->dense,
-                                   .replace = server->replaces,
-                                   .accept_loss =
-                                       server->replaces && command_flag(line, "accept-loss")};
+    struct join_disk disk = {.path = server->disk,
+                             .size_bytes = server->size_bytes,
+                             .force = server->force,
+                             .encrypt = command_flag(line, "encrypt"),
+                             .addrs = server->addrs,
+                             .name = "",
+                             .rack = "",
+                             .host = host,
+                             .dense = server->dense,
+                             .replace = server->replaces,
+                             .accept_loss = server->replaces && command_flag(line, "accept-loss")};
+    if (host == 0 && !join_rack(line, &disk.rack)) /* a further disk has its server's */
+        return EX_USAGE;
     int exit_code = join_cluster(token, &disk, ret_node);
     if (exit_code == EX_OK)
         exit_code = server_start(server);

@@ -17,6 +17,31 @@
 #include "cmd/command.h"
 #include "session/serve_dir.h"
 
+#define CLASS_OPTION                                                                               \
+    {                                                                                              \
+        "class", 0, "CLASS",                                                                       \
+            "fast (default), or dense: the device is large and slow. Metadata and what programs "  \
+            "change stay on fast ones, packed files go to dense ones"                              \
+    }
+#define SERVE_OPTIONS                                                                              \
+    {"dir", 0, "DIR", "what the server keeps (default /var/lib/claudefs, or ~/.claudefs/server)"}, \
+        {"size", 0, "SIZE",                                                                        \
+         "without DEVICE: of the file to make (default: half of what is free)"},                   \
+        {"listen", 0, "ADDR,...",                                                                  \
+         "where to serve: HOST:PORT, or HOST:PORT,HOST:PORT for a machine with two links "         \
+         "(default: this machine's address, from port 7400)"},                                     \
+    {                                                                                              \
+        "force", 0, NULL, "overwrite what is on the device"                                        \
+    }
+#define RACK_OPTION                                                                                \
+    {                                                                                              \
+        "rack", 0, "NAME", "servers of one rack may fail together: copies go to different ones"    \
+    }
+#define ENCRYPT_OWN                                                                                \
+    {                                                                                              \
+        "encrypt", 0, NULL, "encrypt all that the disk holds, also if the others do not"           \
+    }
+
 /* EX_OK if a server can run here; else as serve_without_uring. Call it before changing a disk. */
 int serve_check_kernel(void);
 /* Report an error of linux_reactor_new_uring. */

@@ -375,6 +375,7 @@ static void merge_targets(const struct map_view *map, struct status_view *view)
         if (node->name[0] == 0 || map->nodes[i].target == 0) {
             node->reply.pid = target->reply.pid;
             memcpy(node->name, map->nodes[i].name, sizeof node->name - 1);
+            memcpy(node->rack, map->nodes[i].rack, sizeof node->rack - 1);
             memcpy(node->addr, target->addr, sizeof node->addr);
             struct net_addrs addrs;
             map_node_addrs(&map->nodes[i], &addrs);

@@ -37,6 +37,7 @@ struct status_target {
 struct status_node {
     uint32_t id; /* host */
     char name[MAP_NAME_BYTES];
+    char rack[MAP_NAME_BYTES]; /* "": not said */
     char addr[NET_ADDR_TEXT_MAX];
     char other_addr[NET_ADDR_TEXT_MAX]; /* "": it has none */
     /* That of the worst: up, joining, new, drains, drained, silent, down, removed. */

@@ -340,7 +340,7 @@ static json_t *json_nodes(const struct status_view *view)
             list,
             json_pack(
                 "{s:s, s:i, s:s, s:i, s:s, s:s*, s:o, s:o, s:o, s:o, s:o, s:I, s:b, s:b, s:b, s:o, "
-                "s:s*, s:s*}",
+                "s:s*, s:s*, s:s*}",
                 "name", node->name, "id", (int)node->id, "state", node->state, "pid",
                 (int)reply->pid, "addr", node->addr, "other_addr",
                 node->other_addr[0] ? node->other_addr : NULL, "used_bytes",
@@ -349,7 +349,8 @@ static json_t *json_nodes(const struct status_view *view)
                 json_u64(reply->memory_bytes), "uptime_ms", json_u64(reply->uptime_ms),
                 "clock_ahead_ms", (json_int_t)reply->clock_ahead_ms, "voter", (int)node->voter,
                 "leader", view->leader == node->id, "encrypted", (int)reply->encrypted, "targets",
-                json_targets(view, node->id), "note", node->note, "fix", node->fix));
+                json_targets(view, node->id), "note", node->note, "fix", node->fix, "rack",
+                node->rack[0] ? node->rack : NULL));
     }
     return list;
 }

@@ -82,7 +82,8 @@ def test():
             return json.loads(on(0, "status", "--json", "--dir", folders[0], ok=(0, 1)))
         try:
             begin = time.monotonic()
-            said = on(0, "init", "--dir", folders[0], "--size", "2G", env={**os.environ, "CLAUDEFS_KEY": "other.key"})
+            said = on(0, "init", "--dir", folders[0], "--size", "2G", "--rack", "left",
+                      env={**os.environ, "CLAUDEFS_KEY": "other.key"})
             with open(f"{folders[0]}/audit") as audit:
                 check('"act":"announce","about":"init"' in audit.readline(), "the audit log begins with init")
             address = next(line.split()[1] for line in said.splitlines() if "address" in line)
@@ -97,7 +98,8 @@ def test():
             with open(os.path.join(mnt, "first"), "w") as file:
                 file.write("of one server")
             token = token_in(on(0, "node", "add", "--dir", folders[0]))
-            joined = on(1, "join", token, "--dir", folders[1], "--size", "2G")
+            on(1, "join", token, "--dir", folders[1], "--size", "2G", "--rack", "r" * 99, ok=(64,))
+            joined = on(1, "join", token, "--dir", folders[1], "--size", "2G", "--rack", "right")
             second = next(line.split()[1] for line in joined.splitlines() if "address" in line)
             with name_server(names[2], second):  # which is not in the map group
                 check(address in on(2, "node", "list", "--cluster", "cfs.lab"), "found by its name")
@@ -124,6 +126,7 @@ def test():
             wait_for(whole, 60, "three copies of everything")
             note(f"three copies of everything after {time.monotonic() - begin:.1f} s")
             check(status()["warnings"] == [], "the warning has ended")
+            check([node.get("rack") for node in status()["nodes"]] == ["left", "right", None], "the racks")
             os.kill(server_pid(folders[1]), signal.SIGKILL)
             with open(os.path.join(mnt, "second"), "w") as file:
                 file.write("of two")
