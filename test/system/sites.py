@@ -6,7 +6,6 @@ The simulator tests the rules of merging. This tests the commands, the real line
 import concurrent.futures
 import errno
 import fcntl
-import json
 import os
 import re
 import subprocess
