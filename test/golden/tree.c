@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: MIT */
-/* The files on the golden disks: a little of each kind of row. */
+/* The files on the golden disks and in the bucket: a little of each kind of row. */
+#include <stdlib.h>
 #include <sys/stat.h>
 
+#include "../sim/pair.h"
 #include "../sim/plain_file.h"
 #include "client/client_quota.h"
 #include "client/client_volume.h"
@@ -9,12 +11,9 @@
 #include "map/admin.h"
 
 enum {
-    PACKED = 1, /* numbers of plain files, */
-    INLINE,
-    MIRRORED,
-    PACKED_BYTES = 300000, /* and their sizes */
+    INLINE = 2, /* the number of a plain file */
     INLINE_BYTES = 700,
-    MIRRORED_BYTES = 70000,
+    LETTERS_BYTES = 100000,
     OWNER = 1234,
     QUOTA_INODES = 4711,
     TRASH_S = 30 * 86400,
@@ -28,9 +27,13 @@ enum {
 static const struct client_cred root = {.checked = true};
 static const struct quota_id limited = {.volume = 1, .kind = QUOTA_USER, .id = OWNER};
 
-static struct slice text(const char *string)
+/* The packer compresses these. It takes the bytes of a plain file for random. */
+static struct slice letters(void)
 {
-    return slice_of(string, strlen(string));
+    static char bytes[LETTERS_BYTES];
+    for (uint32_t i = 0; i < LETTERS_BYTES; i++)
+        bytes[i] = (char)('a' + (i + i / 1000) % 26);
+    return slice_of(bytes, sizeof bytes);
 }
 
 static struct client_place at(uint64_t dir, const char *name)
@@ -73,7 +76,7 @@ void tree_make_early(struct run *run)
     set(run, 0, MAP_VOLUME_REDUNDANCY, map_redundancy(2, 1));
     set(run, 0, MAP_VOLUME_SQUEEZE, 1 + MAP_SQUEEZE_ZSTD);
     set(run, 0, MAP_VOLUME_PACK_AFTER, 1);
-    CHECK(plain_file_make(run->client, PACKED, PACKED_BYTES));
+    tree_write(run, run->client, "letters", letters());
     fiber_sleep(PACK_NS);
     set(run, 0, MAP_VOLUME_PACK_AFTER, MAP_PACK_NEVER);
     const uint64_t volume = make_dir(run, CFS_ROOT_INO, "volume");
@@ -94,7 +97,6 @@ void tree_make_late(struct run *run)
 {
     struct wire_attr attr = {0}, volume = {0};
     CHECK(plain_file_make(run->client, INLINE, INLINE_BYTES));
-    CHECK(plain_file_make(run->client, MIRRORED, MIRRORED_BYTES));
     const uint64_t one = make_dir(run, CFS_ROOT_INO, "one"), two = make_dir(run, one, "two");
     const struct client_place symlink = at(one, "symlink"), moved = at(two, "moved");
     CHECK(client_symlink(run->client, &root, &symlink, text("../file2"), &attr));
@@ -147,10 +149,33 @@ void tree_check(struct run *run, struct client *client)
     EXPECT(attr.mtime.ns == MTIME_NS);
     CHECK(client_getxattr(client, &root, attr.ino, text("user.golden"), &value));
     EXPECT(value.bytes == 5 && memcmp(bytes, "value", 5) == 0);
-    CHECK(plain_file_check(client, PACKED, PACKED_BYTES));
+    EXPECT(tree_has(client, "/letters", letters()));
     CHECK(plain_file_check(client, INLINE, INLINE_BYTES));
-    CHECK(plain_file_check(client, MIRRORED, MIRRORED_BYTES));
     check_snapshot(run, client);
     CHECK(client_quota_get(client, &root, &limited, env_now_ns() + ADMIN_NS, &quota));
     EXPECT(quota.most.inodes == QUOTA_INODES);
+}
+
+void tree_write(struct run *run, struct client *client, const char *name, struct slice bytes)
+{
+    struct client_file *file;
+    const struct client_place place = at(CFS_ROOT_INO, name);
+    CHECK(client_create(client, &root, &place, S_IFREG | 0644, false, &file));
+    if (run->failed)
+        return;
+    CHECK(pair_write(file, 0, bytes, false));
+    CHECK(client_fsync(file));
+    CHECK(client_release(file));
+}
+
+bool tree_has(struct client *client, const char *path, struct slice bytes)
+{
+    struct wire_attr attr;
+    uint64_t count;
+    if (client_walk(client, &root, path, false, &attr) < 0)
+        return false;
+    char *found = pair_read(client, attr.ino, &count);
+    const bool same = found && slice_equal(slice_of(found, count), bytes);
+    free(found);
+    return same;
 }
