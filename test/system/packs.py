@@ -8,7 +8,7 @@ import os
 import shutil
 import time
 
-from cluster import Cluster, check, main, note, wait_for
+from cluster import Cluster, check, main, note, put, wait_for
 
 MIB = 1 << 20
 
@@ -63,18 +63,27 @@ def used(demo):
     return sum(node["used_bytes"] for node in demo.status()["nodes"])
 
 
+def overhead(demo, seconds):
+    """4+2 takes at most 1.6 times the data: by the room that the disks lose, and with data that cannot be compressed."""
+    size, before = 24 * MIB + 12345, used(demo)
+    put(f"{demo.mnt}/rest/noise", os.urandom(size))
+    wait_for(lambda: packed(demo)["packed_bytes"] >= 24 * MIB, seconds, "the noise to be packed", 0.2)
+    wait_for(lambda: 1.5 * size <= used(demo) - before <= 1.6 * size, seconds, "it to take 1.5 to 1.6 times its size", 0.2)
+    note(f"4+2 takes {(used(demo) - before) / size:.3f} times the data")
+    os.unlink(f"{demo.mnt}/rest/noise")
+    wait_for(demo.has_no_packs, seconds, "its packs to go", 0.2)
+
+
 def pack(demo, ours, seconds):
     """Copy the tree, and wait until nearly all of it is packed."""
     shutil.copytree(ours, f"{demo.mnt}/rest/tree", symlinks=True)
     sizes = [os.lstat(os.path.join(ours, name)).st_size for name in names_of(ours)]
     least = 0.95 * sum(size for size in sizes if size > 4096)  # smaller ones are with the metadata
     wait_for(lambda: packed(demo)["packed_bytes"] >= least, seconds, "the files to be packed", 0.2)
-    found = packed(demo)
-    reduced = found["disk_bytes"] * 4 / 6
+    reduced = packed(demo)["disk_bytes"] * 4 / 6
     wait_for(lambda: demo.status()["protect"]["full_bytes"] < 0.1 * sum(sizes), seconds, "the copies to go", 0.2)
     note(f"{sum(sizes) / MIB:.0f} MiB in {len(sizes)} files, {reduced / MIB:.0f} MiB compressed: "
          f"{used(demo) / MIB:.0f} MiB on disks")
-    check(found["disk_bytes"] <= 1.6 * found["packed_bytes"], f"4+2 takes half as much again: {found}")
     return reduced
 
 
@@ -176,6 +185,7 @@ def test():
     seconds = 1800 if tree else 90
     demo.claudefs("volume", "create", "/rest")
     demo.claudefs("volume", "set", "/rest", "redundancy=4+2", "pack_after=1s", "compress=zstd")
+    overhead(demo, seconds)
     ours = tree or os.path.join(demo.scratch, "tree")
     if not tree:
         make_tree(ours)
