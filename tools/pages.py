@@ -4,7 +4,7 @@
 Each fenced block is an example, unless its language is `text`: output, or a picture. test/system/examples.py runs it,
 unless the line above it says one of these:
 
-    <!-- run by: PATH -->       that test takes it from the page, by commands_of()
+    <!-- run by: PATH -->       that test takes it from the page, by commands_of() or file_of()
     <!-- not run: REASON -->
 
 A line of an `sh` block is one command. It may begin with a prompt that names its machine: `server2# `, `anna$ `.
@@ -46,9 +46,24 @@ def commands(block):
     return [(machine, re.sub(r" +# .*", "", command)) for machine, command in lines if command]
 
 
+def is_file(block):
+    """The reader saves it, and does not type it."""
+    return block.language != "sh" or block.text.startswith("#!")
+
+
+def left_to(page, test):
+    return [block for block in blocks(page) if (block.mark, block.detail) == ("run by", test)]
+
+
 def commands_of(page, test):
     """Of the blocks that the page leaves to that test."""
-    found = [command for block in blocks(page) if (block.mark, block.detail) == ("run by", test)
-             for _, command in commands(block)]
+    found = [command for block in left_to(page, test) if not is_file(block) for _, command in commands(block)]
     assert found, f"{page} leaves no example to {test}"
     return found
+
+
+def file_of(page, test):
+    """The text of the one file that the page leaves to that test."""
+    found = [block.text for block in left_to(page, test) if is_file(block)]
+    assert len(found) == 1, f"{page} leaves {len(found)} files to {test}"
+    return found[0]

@@ -12,8 +12,24 @@ import subprocess
 from cluster import BUILD, ROOT, check, run
 from parallel import MPI_ENV, mpi, yielding
 from sources import LONG, TOP, Lacking, installed, source
+import pages  # cluster has put its folder on the path
 
 LIB, MIB = BUILD + "/src/lib", 1 << 20
+
+
+def fio_example(demo):
+    """In a folder that has what the reader has. source() stands for apt-get, since the machine may list no sources."""
+    fetch, *commands = pages.commands_of("contrib/fio/README.md", "test/hpc/benchmarks.py")
+    check(fetch == "apt-get source fio", f"the example begins with {fetch}")
+    os.symlink(source("fio"), demo.scratch + "/fio-3.33")
+    os.symlink(ROOT + "/contrib", demo.scratch + "/contrib")
+    env = {**os.environ, "PKG_CONFIG_PATH": BUILD + "/meson-uninstalled", "CPATH": ROOT + "/include",
+           "LIBRARY_PATH": LIB, "LD_LIBRARY_PATH": LIB}
+    script = "\n".join(commands).replace("10.0.0.1:7400", demo.status()["nodes"][0]["addr"])
+    said = run("sh", "-ec", script, cwd=demo.scratch, env=env, timeout=LONG)
+    check(re.search(r"READ: .* io=1024MiB", said), said)
+    check(os.path.getsize(demo.mnt + "/test.0.0") == 1024 * MIB, "the mount has fio's file")
+    os.unlink(demo.mnt + "/test.0.0")
 
 
 def fio(site):
@@ -76,6 +92,7 @@ def fio(site):
                                                   "--cfs_stale_ms=500 --create_serialize=0") and None
     yield "reads", reads
     yield "refusals", refusals
+    yield "example", lambda: fio_example(demo)
 
 
 def found(name):

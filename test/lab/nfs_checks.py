@@ -15,6 +15,7 @@ import sqlite3
 import subprocess
 
 from cluster import CLAUDEFS, ROOT, STATE, Failure, check, note, raises, run, wait_for
+import pages  # cluster has put its folder on the path
 
 MIB = 1 << 20
 OBJECT = 4 * MIB
@@ -567,6 +568,22 @@ def kerberos(lab, kind):
         lab.start_gateway(1, "--keytab", keytab)
         user("os.write(fd, b'again'), os.fsync(fd)")
         check(read(f"{lab.here}/krb5p")[:5] == b"again" and is_locked(f"{lab.here}/krb5p", 1) == locks, "after the restart")
+
+
+# ---- the documentation
+
+@lab_check("4.2")
+def example(lab, kind):
+    """The mount of docs/nfs.md has no options, and gets the newest version. Only the export's name is another."""
+    command, = pages.commands_of("docs/nfs.md", "test/lab/nfs_checks.py")
+    guest = lab.process()
+    guest.shell(f"echo {lab.address(1)} server1 >>/etc/hosts; {command.replace(':/data', ':/all')}")
+    try:
+        mounted = guest.shell(f"echo written >/mnt/{lab.name}/file; grep ' /mnt ' /proc/mounts")
+    finally:
+        guest.shell("umount /mnt")
+    check(KINDS[kind] in mounted, f"the mount is {mounted}")
+    check(read(f"{lab.here}/file") == b"written\n", "the cluster has the file")
 
 
 # ---- the kernel's server

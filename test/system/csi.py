@@ -10,6 +10,7 @@ their effect, and the calls are repeated.
 csi.py --systemd: the node is this machine, and mounts are units of its systemd.
 """
 import atexit
+import base64
 import concurrent.futures
 import contextlib
 import errno
@@ -17,6 +18,7 @@ import glob
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -65,8 +67,8 @@ def manifests():
     return found
 
 
-def containers():
-    specs = (item.get("spec", {}) for item in manifests())
+def containers(items):
+    specs = (item.get("spec", {}) for item in items)
     return [one for spec in specs for one in spec.get("template", {}).get("spec", spec).get("containers", [])]
 
 
@@ -79,7 +81,7 @@ class Plugin:
     def __init__(self, world, role, more=(), path="", wrapper=()):
         self.endpoint = f"unix://{world.base}/{role}.sock"
         self.log = os.path.join(os.environ.get("CLAUDEFS_TEST_LOGS", world.base), f"{role}.log")
-        words = next(one["args"] for one in containers() if one.get("args", [""])[0] == role)
+        words = next(one["args"] for one in containers(manifests()) if one.get("args", [""])[0] == role)
         for old, new in (("unix:///csi/csi.sock", self.endpoint), ("$(CLUSTER)", world.addresses),
                          ("/secret/key", f"{world.base}/{role}.key"), ("$(NODE)", "worker1")):
             words = [word.replace(old, new) for word in words]
@@ -225,7 +227,7 @@ def identity(w):
     for item in manifests():
         named = item["metadata"]["name"] if item["kind"] == "CSIDriver" else item.get("provisioner", item.get("driver"))
         check(named in (None, info.name), f"a {item['kind']} names the driver {named}")
-    check(not [one for one in containers() if re.search("[/.:]", one["image"])], "images are placeholders")
+    check(not [one for one in containers(manifests()) if re.search("[/.:]", one["image"])], "images are placeholders")
     check(w.node("Probe").ready.value and w.node("NodeGetInfo").node_id == "worker1", "the node is ready")
     w.node("CreateVolume", "UNIMPLEMENTED")
     check(os.stat(f"{w.base}/controller.sock").st_mode & 0o077 == 0, "only root opens the socket")
@@ -496,10 +498,31 @@ def deleting(w):
     check(not re.search(r"^csi-.* ok ", w.claudefs("key", "ls"), re.M), "all keys of volumes are revoked")
 
 
+def overlay(w):
+    """kubectl renders the kustomization.yaml of the page. Nothing is here to which it could be applied."""
+    if not shutil.which("kubectl"):
+        cluster.note("there is no kubectl: the manifests were not rendered")
+        return
+    text = pages.file_of("docs/kubernetes.md", "test/system/csi.py")
+    if re.search(r'"v1\.20\.', run("kubectl", "version", "--client", "--output=json")):
+        text = text.replace("resources:", "bases:")  # the older word, for the kubectl of Debian 12
+    write(f"{w.base}/kustomization.yaml", text.replace("PATH/TO", os.path.relpath(ROOT, os.path.realpath(w.base))))
+    items = list(yaml.safe_load_all(run("kubectl", "kustomize", w.base)))
+    images = [one["image"] for one in containers(items)]
+    check(all(re.fullmatch(r"(REGISTRY|SIDECARS)/.+:.+", image) for image in images), f"an image has no registry: {images}")
+    named = {(item["kind"], item["metadata"]["name"]): item for item in items if item["metadata"].get("namespace") == "claudefs"}
+    for kind, role in (("Deployment", "controller"), ("DaemonSet", "node")):
+        pod = named[kind, f"claudefs-{role}"]["spec"]["template"]["spec"]
+        secret, = (named["Secret", one["secret"]["secretName"]] for one in pod["volumes"] if "secret" in one)
+        check(base64.b64decode(secret["data"]["key"]) == cluster.read(f"{w.base}/{role}.key"), f"the {role} gets its key")
+        source, = (one["valueFrom"]["configMapKeyRef"] for one in pod["containers"][0]["env"] if one["name"] == "CLUSTER")
+        check("10.0.0.1:7400" in named["ConfigMap", source["name"]]["data"][source["key"]], f"the {role} gets the addresses")
+
+
 def test():
     world = World()
     for step in (identity, bad_requests, provisioning, pods, keys, quota, plugin_dies, mount_dies, snapshots,
-                 lasting_faults, deleting, static_volume):
+                 lasting_faults, deleting, static_volume, overlay):
         say(step.__name__)
         step(world)
 

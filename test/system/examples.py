@@ -7,6 +7,7 @@ A story follows some pages as a reader would, on machines that have the names an
 has to succeed; one that says "try again" is repeated. Between the commands, the story does what the prose asks for,
 and checks what the prose promises. Only TOKEN, ADDR and ID are replaced, by what an earlier command has printed.
 """
+import json
 import os
 import re
 import shlex
@@ -235,6 +236,53 @@ def volumes(world):
     first("grep draft /mnt/cfs/projects/one && grep imported /mnt/cfs/archive/old")
 
 
+def tunnel(first, client):
+    """The shell that ssh opens waits for input, while the client asks for the page."""
+    command, = pages.commands_of("docs/monitoring.md", "test/system/examples.py")
+    client("mkdir -m 700 ~/.ssh; ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519; echo 10.0.0.1 server1 >>/etc/hosts")
+    client.write("/root/.ssh/config", "StrictHostKeyChecking accept-new\n")
+    first.write("/root/.ssh/authorized_keys", client("cat ~/.ssh/id_ed25519.pub") + "\n")
+    first("dropbearkey -t ed25519 -f /run/host.key && dropbear -s -r /run/host.key")
+    client("curl -s http://server1:17400/", ok=(7,))  # refused
+    client(f"sleep infinity | {command} >/tmp/ssh.log 2>&1 &")
+    shows(eventually(client, "cat /tmp/ssh.log; curl -fsS http://localhost:17400/"), "<title>", "ClaudeFS")
+
+
+def serve_metrics(world):
+    """Each server starts again as docs/operation.md says, with one more option."""
+    start = re.search(r"`(claudefsd --disk /var/lib/claudefs/device [^`]*)`", pages.read("docs/operation.md"))[1]
+    for host in (1, 2, 3):
+        server = world.on_host[host]
+        pid = server("cat /var/lib/claudefs/pid").split()[0]
+        server(f"kill {pid}")
+        eventually(server, f"test ! -e /proc/{pid}")
+        server(f"{start} --metrics 10.0.0.{host}:17600 2>>/var/lib/claudefs/log &")
+        eventually(server, f"curl -fsS -o /dev/null http://10.0.0.{host}:17600/metrics")
+        healthy(server, 3)
+
+
+def start_prometheus(machine):
+    """It looks more often than once a minute. Its first look takes five seconds all the same."""
+    machine.write("/root/prometheus.yml", pages.file_of("docs/monitoring.md", "test/system/examples.py") +
+                  "global: {scrape_interval: 3s, evaluation_interval: 3s}\n")
+    machine(f"cp {ROOT}/contrib/prometheus-rules.yml . && promtool check config prometheus.yml")
+    machine("prometheus --config.file=prometheus.yml --storage.tsdb.path=samples >prometheus.log 2>&1 &")
+
+
+def prometheus_has(machine, query):
+    eventually(machine, f"promtool query instant http://127.0.0.1:9090 {shlex.quote(query)} | grep '=>'")
+
+
+def prometheus(machine):
+    prometheus_has(machine, "sum(up) == count(up) == 4")
+    prometheus_has(machine, "count(count by (node) (claudefs_reactor_up)) == 3")
+    prometheus_has(machine, "claudefs_cluster_health")
+    prometheus_has(machine, 'claudefs_mount_open_files{mount="/mnt/cfs"}')
+    said = eventually(machine, """curl -fsS http://127.0.0.1:9090/api/v1/rules | grep -v '"health":"unknown"'""")
+    states = [rule["health"] for group in json.loads(said)["data"]["groups"] for rule in group["rules"]]
+    check(states == ["ok"] * pages.read("contrib/prometheus-rules.yml").count("- alert:"), f"not all rules work: {said}")
+
+
 def looking(world):
     first = world.machines["server1"]
     healthy(first, 3)
@@ -247,6 +295,8 @@ def looking(world):
     first(f"export LD_LIBRARY_PATH={cluster.BUILD}/src/lib PYTHONPATH={ROOT}/python")
     world.read("python/README.md").rest()
     check(first("stat -c %s /mnt/cfs/images") == str(4 << 20), "the mount has the array")
+    tunnel(first, world.machines["client"])
+    prometheus(world.machines["client"])
 
 
 def operation(world, introduce):
@@ -278,7 +328,9 @@ def operation(world, introduce):
 
 def life(world):
     setup(world)
+    serve_metrics(world)
     mount(world)
+    start_prometheus(world.machines["client"])
     introduce = start_store(world)
     for host in (1, 2, 3):
         introduce(world.on_host[host])
@@ -304,7 +356,9 @@ def sites(world):
     page.to("site status")
     eventually(there, "grep first /mnt/cfs/thesis")
 
-    here("echo -e '#!/bin/sh\\ncat >/tmp/told' | install /dev/fd/0 /usr/local/bin/tell-us")
+    here.write("/root/tell-us", pages.file_of("docs/sites.md", "test/system/examples.py"))
+    here.write("/root/mail", '#!/bin/sh\n{ printf "[%s]" "$@"; cat; } >/tmp/told\n')  # it stands for the real one
+    here("install tell-us /usr/local/bin && install mail /usr/bin")
     page.to("--on-conflict")
     here("claudefs site pause")
     eventually(there, "(claudefs site status || true) | grep -i paused")
@@ -313,6 +367,7 @@ def sites(world):
     here("claudefs site resume")
     eventually(here, "grep thesis /tmp/told")
     world.printed["ID"] = re.search(r"\b[0-9a-f]{12}\b", page.to("conflict ls"))[0]
+    shows(here("cat /tmp/told"), f"[-s][ClaudeFS: conflict {world.printed['ID']}][admin@example.org]")
     page.to("conflict restore")
     check(any('"about":"conflict restore' in machine("cat /var/lib/claudefs/audit || true")
               for machine in world.on_host.values()), "an audit log has the restore")
