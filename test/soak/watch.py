@@ -115,10 +115,10 @@ class Watch:
         return sum(self.cpu_ns.values()) / 1e9
 
     def settled_heap(self, site, life):
-        """The last floor of the site's oldest server; 0 if life is its own."""
+        """The highest floor of the site's oldest server; 0 if life is its own."""
         oldest = max((other for key, other in self.lives.items() if key[0] == site and key[1].startswith("node")),
                      key=lambda other: other.end - other.begin)
-        return 0 if oldest is life or len(oldest.figures["heap"]) < SAMPLES_MIN else floors(oldest.figures["heap"])[-1]
+        return 0 if oldest is life or len(oldest.figures["heap"]) < SAMPLES_MIN else max(floors(oldest.figures["heap"]))
 
     def judge(self):
         """Prints the floors of all long lives, and returns their (site, name)."""
