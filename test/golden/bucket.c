@@ -109,7 +109,7 @@ bool bucket_make(struct run *run)
 static void note_incomplete(void *context, const char *path)
 {
     struct run *run = context;
-    EXPECT(!"every file has its data in the bucket");
+    CHECK(-ENODATA); /* every file has its data in the bucket */
 }
 
 /* cluster_start_restored would only assert. */
