@@ -12,6 +12,7 @@
 
 #include "base/assert.h"
 #include "cmd/report.h"
+#include "env/program.h"
 
 enum { SECRET_BYTES_MAX = 4096 };
 
@@ -149,6 +150,7 @@ int command_run(const char *program, const struct command *command, int argc, ch
     struct command_line line = {.command = command};
     struct option longs[COMMAND_OPTIONS_MAX + 2];
     char shorts[2 * COMMAND_OPTIONS_MAX + 3];
+    env_program_begin();
     make_tables(command, longs, shorts);
     optind = 0;
     opterr = 0;

@@ -6,6 +6,7 @@ import ctypes
 import glob
 import os
 import socket
+import ssl
 import subprocess
 
 import cluster
@@ -36,6 +37,8 @@ def threads(pid):
 
 @contextlib.contextmanager
 def started(manager, argv, env):
+    while heard(manager, 0.001):
+        pass
     server = subprocess.Popen(argv, env=env)
     try:
         check(heard(manager, 60) == "READY=1", "it says that it is ready")
@@ -60,8 +63,23 @@ def hang(manager, thread):
             os.waitpid(thread, WAIT_ALL)
 
 
+def end_beside_strangers(server, address):
+    """Many handshakes wait for their thread when the process exits."""
+    hello = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), hello, server_hostname="x").do_handshake()
+    hello, (host, port) = hello.read(), address.rsplit(":", 1)
+    with contextlib.ExitStack() as stack:
+        for conn in [stack.enter_context(socket.create_connection((host, port))) for _ in range(400)]:
+            with contextlib.suppress(OSError):  # it may refuse so many
+                conn.sendall(hello)
+        server.terminate()
+        check(server.wait(60) == 0, f"it ends with {server.returncode}")
+
+
 def test():
     demo = Cluster(nodes=1, copies=1, size="2G", mount=False, reactors=2)
+    address = demo.status()["nodes"][0]["addr"]
     demo.down()
     name = f"claudefs-test-{os.getpid()}"
     manager = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -81,8 +99,9 @@ def test():
         while (said := heard(manager, 60)) == "WATCHDOG=1":
             pass
         check(said == "STOPPING=1" and server.wait(60) == 0, f"at its end it says {said}")
-    while heard(manager, 0.001):
-        pass
+    for _ in range(5):
+        with started(manager, argv, env) as server:
+            end_beside_strangers(server, address)
     with started(manager, argv, env) as server:
         hang(manager, next(thread for name, thread, _ in threads(server.pid) if name == "reactor 1"))
 

@@ -32,6 +32,7 @@
 
 #include "base/log.h"
 #include "env/linux/linux_internal.h"
+#include "env/program.h"
 
 enum {
     KEYS_MAX = 64,
@@ -344,6 +345,11 @@ void linux_keys_free(struct linux_reactor *linux_reactor)
     mem_free(shaker);
     linux_reactor->shaker = NULL;
     linux_reactor->keys = NULL;
+}
+
+void env_program_begin(void)
+{
+    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL); /* if it fails, so does each use */
 }
 
 static int thread_start(struct linux_shaker *shaker)
