@@ -19,7 +19,7 @@
  *     time writes the memory.
  * U2. The keeper knows nothing of what is in the memory, so it can run daemons of later versions.
  *     It starts the program that lies under its own path now. If that program ends with an error,
- *     or crashes at once and again, the keeper runs its own version: a bad upgrade ends no mount.
+ *     or crashes twice at its start, the keeper runs its own version again.
  * U3. Signals that come while no daemon listens wait for the next one: they stay blocked in it
  *     until it takes them.
  *
