@@ -262,6 +262,7 @@ X(CLIENT_STEP_LOSS_UNTOLD, "delegation", 8, "fsync does not tell of a step that 
 X(CLIENT_STEPS_TWICE, "delegation", 8, "the next process sends steps again that have happened")
 X(CLIENT_OPEN_UNTOLD, "delegation", 8, "a directory is given back before its open files are told")
 X(CLIENT_HEIR_UNTOLD, "delegation", 2, "the next process removes a file that the image has opened")
+X(CLIENT_OPEN_OVERTAKEN, "delegation", 1, "an open forgets what was written while it waited")
 X(CLIENT_PLACE_ASKED, "delegation", 2, "who shares a write lease waits for its own recall")
 X(CLIENT_SHED_UNAWAITED, "pages", 1, "an open for writing hides a reader's pages from a recall")
 X(CLIENT_RECALL_OVERTAKES, "client-behind", 1, "one of two recalls of pages is answered first")

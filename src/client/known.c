@@ -17,7 +17,9 @@
  *
  * Invariants.
  * K1. Attributes never go back: an answer with an older change number is dropped, unless the
- *     inode's group has lost its memory since, and the change with it.
+ *     inode's group has lost its memory since, and the change with it. The inode's entry has that
+ *     number, so OPEN and GETATTR hold the entry while they wait. In a delegated directory, a file
+ *     may be written and closed meanwhile, and then nothing else would keep the entry.
  * K2. Size and bytes of an open file are used while the lease lasts, and not over a loss of memory.
  *     For a read that begins now, the write lease will do if it is ours alone.
  * K3. GETATTR is answered from memory for a tenth of a lease, so that an adapter can keep the

@@ -100,7 +100,7 @@ bool known_is_old(struct client *client, const struct wire_attr *attr, uint64_t 
 bool known_again(struct client *client, struct wire_attr *attr, uint64_t asked_ns);
 /* Learn a directory's attributes from a page of its names. */
 void known_learn_listed(struct client *client, const struct wire_attr *attr, uint64_t asked_ns);
-/* A server has got a modification time of the inode that was kept back. */
+/* A server has got a modification time of the inode, or a size, that was kept back. */
 void known_time_told(struct client *client, uint64_t ino);
 /* May the answer to a question sent at asked_ns lack such a time, or steps (delegated.c)? */
 bool known_lacks_time(struct client *client, uint64_t ino, uint64_t asked_ns);

@@ -15,7 +15,10 @@ int client_getattr_plain(struct client *client, const struct client_cred *cred, 
                          struct wire_attr *ret_attr)
 {
     struct meta_call meta = {.type = RPC_GETATTR, .req.ino = ino};
-    return meta_call_attr(client, cred, &meta, ret_attr);
+    struct client_inode *inode = client_inode_take(client, ino); /* K1 in known.c */
+    const int result = meta_call_attr(client, cred, &meta, ret_attr);
+    client_inode_put(inode);
+    return result;
 }
 
 /* ---- what df asks for ------------------------------------------------------------------------
@@ -173,7 +176,8 @@ static may_yield int lookup_once(struct client *client, const struct client_cred
     if (!meta.rep.attr_valid)
         return 0;
     client_show(client, ret_attr);
-    known_learn(client, &meta, asked_ns);
+    if (!known_lacks_time(client, ret_attr->ino, asked_ns)) /* else a new entry would believe it */
+        known_learn(client, &meta, asked_ns);
     return 1;
 }
 

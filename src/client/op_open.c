@@ -12,6 +12,7 @@
  * told by fibers of its own (*tellers*), up to GROUP_TELLERS_MAX: a group that does not answer
  * delays no other group. Others wait only if TELLERS_MAX / GROUP_TELLERS_MAX groups are silent at
  * once. */
+#include "base/plant.h"
 #include "client/client_internal.h"
 
 #include "base/assert.h"
@@ -143,8 +144,8 @@ void client_file_attr(const struct client_file *file, struct wire_attr *ret_attr
         ret_attr->flags |= ATTR_NAME_LEASED;
 }
 
-int client_open(struct client *client, const struct client_cred *cred, uint64_t ino,
-                struct client_file **ret_file)
+static may_yield int open_file(struct client *client, const struct client_cred *cred, uint64_t ino,
+                               struct client_file **ret_file)
 {
     struct meta_call meta = {
         .type = RPC_OPEN,
@@ -182,6 +183,17 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
     meta_call_fini(&meta);
     *ret_file = client_file_new(inode, &meta);
     return 0;
+}
+
+int client_open(struct client *client, const struct client_cred *cred, uint64_t ino,
+                struct client_file **ret_file)
+{
+    if (PLANT(CLIENT_OPEN_OVERTAKEN))
+        return open_file(client, cred, ino, ret_file);
+    struct client_inode *inode = client_inode_take(client, ino); /* K1 in known.c */
+    const int result = open_file(client, cred, ino, ret_file);
+    client_inode_put(inode);
+    return result;
 }
 
 /* A kernel tells of a close only after the program has gone on. So the answer waits for it. */

@@ -311,6 +311,73 @@ static void scene_of_a_sharer(struct run *run, struct mount *holder, struct moun
     perform(other, sharer_closes_fiber);
 }
 
+enum { FEW_BYTES = 3 };
+
+static void last_write_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    const struct buf_slice data = {buf_new(FEW_BYTES), 0, FEW_BYTES};
+    memset(data.buf->data, 1, FEW_BYTES);
+    fiber_sleep(NS_PER_US); /* the question, or the steps before it, have left */
+    CHECK(client_write(mount->files[0], 0, data));
+    buf_put(data.buf);
+    CHECK(client_release(mount->files[0]));
+    mount->files[0] = NULL;
+}
+
+/* The image answers neither readers nor callers without a kernel. So both wait for the server. */
+static void overtaken_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    const struct client_cred reader = {.checked = mount->act != STATS, .access = META_READS};
+    const uint64_t ino = client_file_ino(mount->files[0]);
+    struct client_file *file = NULL;
+    CHECK(client_fsync(mount->files[0]));
+    fiber_spawn("writer", last_write_fiber, mount);
+    if (mount->act == STATS) {
+        CHECK(client_getattr_plain(mount->client, &reader, ino, &mount->attr));
+    } else {
+        CHECK(client_open(mount->client, &reader, ino, &file));
+        CHECK(client_getattr(mount->client, &root, ino, &mount->attr));
+    }
+    CHECK(!mount->files[0] && mount->attr.size == FEW_BYTES ? 0 : -EBADMSG);
+    CHECK(file ? client_release(file) : 0);
+    mount->done = true;
+}
+
+/* The answer comes after that to the step which has made the file. */
+static void overtaken_lookup_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    const struct client_cred unchecked = {0};
+    const struct client_place place = {mount->root, name_of(1)};
+    fiber_sleep(NS_PER_US); /* an answer of the same time as an unlink is not kept */
+    CHECK(client_create(mount->client, &root, &place, S_IFREG | 0644, true, &mount->files[0]));
+    if (!run->failed)
+        fiber_spawn("writer", last_write_fiber, mount);
+    CHECK(client_lookup(mount->client, &unchecked, place.dir, place.name, &mount->attr));
+    CHECK(client_getattr(mount->client, &root, mount->attr.ino, &mount->attr));
+    CHECK(!mount->files[0] && mount->attr.size == FEW_BYTES ? 0 : -EBADMSG);
+    mount->done = true;
+}
+
+/* A file is written and closed in the image, while an older answer about it is on its way. */
+static void scenes_of_old_answers(struct run *run, struct mount *holder)
+{
+    for (uint32_t i = 0; i < 2; i++) {
+        next_stage(run);
+        perform(holder, sharer_opens_fiber);
+        holder->act = i ? STATS : LOOKS_UP;
+        if (!run->failed)
+            perform(holder, overtaken_fiber);
+    }
+    next_stage(run);
+    perform(holder, overtaken_lookup_fiber);
+}
+
 /* Late steps happen where nobody has been in their way, and destroy nothing. */
 static void scene_of_a_fence(struct run *run, struct mount *late, struct mount *other)
 {
@@ -471,6 +538,7 @@ static bool run_seed(uint64_t seed, bool asked)
     scenes_of_leases(run, &run->mounts[0], &run->mounts[1]);
     scene_of_an_heir(run, &run->mounts[0]);
     scene_of_a_sharer(run, &run->mounts[0], &run->mounts[1]);
+    scenes_of_old_answers(run, &run->mounts[0]);
     scene_of_a_late_return(run, &run->mounts[0], &run->mounts[1]);
     scenes_of_deaths(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_fence(run, &run->mounts[0], &run->mounts[1]);
