@@ -9,10 +9,13 @@ import atexit
 import contextlib
 import ctypes
 import errno
+import fcntl
 import json
 import os
 import shutil
 import signal
+import socket
+import struct
 import subprocess
 import sys
 import tempfile
@@ -177,6 +180,16 @@ def own_mount_table():
     for _, place, kind, *_ in reversed(rows):
         if (kind in (b"fuse.claudefs", b"nsfs") or b"/claudefs-" in place) and not place.startswith(inside):
             libc.umount2(place.decode("unicode_escape").encode("latin-1"), mnt_detach)
+
+
+def own_network():
+    """From now on, no other test takes a port here or adds a link. Only root gets that; others get False."""
+    clone_newnet, set_flags, up = 0x40000000, 0x8914, 1
+    if ctypes.CDLL(None).unshare(clone_newnet) != 0:
+        return False
+    with socket.socket() as any_socket:
+        fcntl.ioctl(any_socket, set_flags, struct.pack("16sH22x", b"lo", up))
+    return True
 
 
 @contextlib.contextmanager

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: MIT
 """Somebody listens on the network. He learns nothing, or file data alone if the cluster was made so."""
 import contextlib
-import ctypes
 import os
 import signal
 import socket
@@ -15,7 +14,6 @@ from cluster import CLAUDEFS, SKIPPED, check, run, start_ticks, wait_for
 
 ALL = socket.htons(3)  # ETH_P_ALL
 SO_RCVBUFFORCE, SOL_PACKET, PACKET_STATISTICS = 33, 263, 6
-CLONE_NEWNET = 0x40000000
 ROOM = 256 << 20  # for packets that wait
 
 
@@ -68,10 +66,9 @@ def heard_of(base, *options):
 
 
 def test():
-    if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:  # other tests would drown ours
+    if not cluster.own_network():  # other tests would drown ours
         print("only root can listen, in a network namespace of his own: skipped")
         sys.exit(SKIPPED)
-    run("ip", "link", "set", "lo", "up")
     base = tempfile.mkdtemp(prefix="claudefs-test-")
     try:
         check(heard_of(base) == set(), "something was readable")

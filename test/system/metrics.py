@@ -13,7 +13,7 @@ import urllib.parse
 
 import cluster
 from cluster import CLAUDEFS, CLAUDEFSD, Cluster, check, run, wait_for
-from web import Metrics, eventually, get, mount_url, own_network, pages
+from web import Metrics, eventually, get, mount_url, pages
 
 MIB = 1 << 20
 DIRS = 25
@@ -251,7 +251,7 @@ def init_names_the_page(folder):
 
 
 def test():
-    own_network()
+    cluster.own_network()
     demo = Cluster(copies=3, reactors=2)
     check(re.search(r"^  page +(\S+)$", demo.up(), re.M)[1] in pages(demo).values(), "demo up names a page")
     init_names_the_page(demo.scratch)

@@ -18,11 +18,10 @@ import sys
 import time
 import traceback
 
-from cluster import BUILD, SKIPPED, Cluster, Failure, check, say, wait_for
+from cluster import BUILD, SKIPPED, Cluster, Failure, check, own_network, say, wait_for
 from nfs_rpc import PATIENCE_S, ROOT, Connection, in_background
 from nfs_wire3 import Client3
 from nfs_wire4 import Client4
-from web import own_network
 
 GATEWAY = os.path.join(BUILD, "src", "cmd", "claudefs-nfs")
 MIB = 1 << 20

@@ -13,7 +13,7 @@ import threading
 import browser
 import cluster
 from cluster import Cluster, check, wait_for
-from web import own_network, pages
+from web import pages
 
 PHONE, DESK = 360, 1100
 PATIENCE = 60
@@ -108,7 +108,7 @@ def with_a_job(demo, tab):
 
 def test():
     browser.program()
-    own_network()
+    cluster.own_network()  # a browser drops its requests when a link is added
     demo = Cluster(copies=3)
     demo.claudefs("volume", "create", "cfs:/home")
     demo.claudefs("volume", "set", "cfs:/home", "trash=24h")

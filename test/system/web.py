@@ -1,11 +1,7 @@
 # SPDX-License-Identifier: MIT
 """For tests of what servers and mounts serve by HTTP: requests, and a strict reader of /metrics."""
-import ctypes
-import fcntl
 import http.client
 import re
-import socket
-import struct
 import time
 import urllib.parse
 
@@ -13,14 +9,6 @@ from cluster import CLAUDEFS, Failure, check, run
 
 LABEL = r'(\w+)="((?:[^"\\\n]|\\["\\n])*)"'
 SUFFIXES = {"gauge": [""], "counter": ["_total"], "histogram": ["_bucket", "_count", "_sum"]}
-
-
-def own_network():
-    """For root: no other test takes a port here, or adds a link, at which a browser drops its requests."""
-    clone_newnet, set_flags, up = 0x40000000, 0x8914, 1
-    if ctypes.CDLL(None).unshare(clone_newnet) == 0:
-        with socket.socket() as any_socket:
-            fcntl.ioctl(any_socket, set_flags, struct.pack("16sH22x", b"lo", up))
 
 
 def eventually(look, seconds=30, step=0.1):
