@@ -2,22 +2,21 @@
 """The pages of the documentation, and the examples in them.
 
 Each fenced block is an example, unless its language is `text`: output, or a picture. test/system/examples.py runs it,
-unless the line above it says one of these:
+unless the line above it says this:
 
     <!-- run by: PATH -->       that test takes it from the page, by commands_of() or file_of()
-    <!-- not run: REASON -->
 
-A line of an `sh` block is one command. It may begin with a prompt that names its machine: `server2# `, `anna$ `.
+A line of an `sh` block is one command, unless it ends in a backslash. It may begin with a prompt that names its machine: `server2# `, `anna$ `.
 """
 import collections
 import os
 import re
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-FENCE = re.compile(r"^(?:<!-- (run by|not run): (.+) -->\n)? *```(\w*)\n((?:.*\n)*?) *```$", re.M)
+FENCE = re.compile(r"^(?:<!-- run by: (.+) -->\n)? *```(\w*)\n((?:.*\n)*?) *```$", re.M)
 PROMPT = re.compile(r"(?:(\w+)[#$] +)?(.*)")
 
-Block = collections.namedtuple("Block", "page line mark detail language text")
+Block = collections.namedtuple("Block", "page line test language text")
 
 
 def read(path):
@@ -33,16 +32,16 @@ def pages():
 
 def blocks(page):
     text = read(page)
-    return [Block(page, text.count("\n", 0, found.start(4)), *found.groups()) for found in FENCE.finditer(text)]
+    return [Block(page, text.count("\n", 0, found.start(3)), *found.groups()) for found in FENCE.finditer(text)]
 
 
 def unmarked(page):
-    return [block for block in blocks(page) if not block.mark and block.language != "text"]
+    return [block for block in blocks(page) if not block.test and block.language != "text"]
 
 
 def commands(block):
     """[(machine or None, command)], without comments."""
-    lines = (PROMPT.fullmatch(line.strip()).groups() for line in block.text.splitlines())
+    lines = (PROMPT.fullmatch(line.strip()).groups() for line in re.sub(r"\\\n *", "", block.text).splitlines())
     return [(machine, re.sub(r" +# .*", "", command)) for machine, command in lines if command]
 
 
@@ -52,7 +51,7 @@ def is_file(block):
 
 
 def left_to(page, test):
-    return [block for block in blocks(page) if (block.mark, block.detail) == ("run by", test)]
+    return [block for block in blocks(page) if block.test == test]
 
 
 def commands_of(page, test):

@@ -6,15 +6,24 @@ The library writes, and a mount verifies, and the other way round. So an engine 
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 
 from cluster import BUILD, ROOT, check, run
-from parallel import MPI_ENV, mpi, yielding
+from parallel import MPI_ENV, launcher, mpi
 from sources import LONG, TOP, Lacking, installed, source
 import pages  # cluster has put its folder on the path
 
 LIB, MIB = BUILD + "/src/lib", 1 << 20
+IO500_SECONDS = int(os.environ.get("CLAUDEFS_IO500_SECONDS", 1))
+
+
+def typed(demo, script, changes, **options):
+    """What an example prints. changes: what this machine has for a word of the page, beside the cluster's address."""
+    changes = {"10.0.0.1:7400": demo.status()["nodes"][0]["addr"], **changes}
+    script = re.sub("|".join(map(re.escape, changes)), lambda word: changes[word[0]], script)
+    return run("sh", "-ec", script, timeout=LONG, **options)
 
 
 def fio_example(demo):
@@ -25,8 +34,7 @@ def fio_example(demo):
     os.symlink(ROOT + "/contrib", demo.scratch + "/contrib")
     env = {**os.environ, "PKG_CONFIG_PATH": BUILD + "/meson-uninstalled", "CPATH": ROOT + "/include",
            "LIBRARY_PATH": LIB, "LD_LIBRARY_PATH": LIB}
-    script = "\n".join(commands).replace("10.0.0.1:7400", demo.status()["nodes"][0]["addr"])
-    said = run("sh", "-ec", script, cwd=demo.scratch, env=env, timeout=LONG)
+    said = typed(demo, "\n".join(commands), {}, cwd=demo.scratch, env=env)
     check(re.search(r"READ: .* io=1024MiB", said), said)
     check(os.path.getsize(demo.mnt + "/test.0.0") == 1024 * MIB, "the mount has fio's file")
     os.unlink(demo.mnt + "/test.0.0")
@@ -126,28 +134,39 @@ def ior(site):
         check("WARNING" not in said and not any(files for _, _, files in os.walk(top)), said)
         return re.search(r"File stat +([\d]+)", said)[1] + " stats/s"
 
+    def example():
+        command, = pages.commands_of("contrib/ior/README.md", "test/hpc/benchmarks.py")
+        os.mkdir(demo.mnt + "/scratch")
+        said = typed(demo, command, {"mpiexec": shlex.join(launcher())}, cwd=demo.scratch, env=MPI_ENV)
+        rates = dict(re.findall(r"^(write|read) +([\d.]+)", said, re.M))
+        check(len(rates) == 2 and re.search(r"aggregate filesize *: 8 GiB", said) and "WARNING" not in said, said)
+        return f"MiB/s: {rates}"
+
     yield "easy", lambda: crosswise("easy", "-F -t 1m -b 16m")
     yield "hard", lambda: crosswise("hard", "-t 47008 -b 47008 -s 100")
     yield "mdtest", names
     yield "mdtest-relaxed", lambda: names("--claudefs.stale-ms=1000", "--claudefs.no-times")
+    yield "example", example
 
 
 def io500(site):
-    """Two ranks, each on a mount of its own, as on two machines. So nobody reads from the cache that he has filled."""
-    demo, program = site.demo, found("io500")
-    seconds = os.environ.get("CLAUDEFS_IO500_SECONDS", 1)
+    """The examples of its page, with two ranks and short phases.
+
+    Each rank has a mount of its own, as on two machines. So nobody reads from the cache that he has filled."""
+    demo = site.demo
+    found("io500")
+    by_mount, by_library = pages.commands_of("contrib/io500/README.md", "test/hpc/benchmarks.py")
     own_mount = ["unshare", "--mount", "sh", "-ec",
                  f'[ $PMI_RANK = 0 ] || mount --bind {site.mounts[1]} {demo.mnt}; exec "$0" "$@"']
+    changes = {"contrib/io500/run": f"{ROOT}/contrib/io500/run --seconds {IO500_SECONDS}", "/mnt/cfs": demo.mnt,
+               "mpiexec -n 64": shlex.join([*launcher(), "-n", "2", *own_mount])}
 
-    def recipe(*options):
-        results = f"{demo.scratch}/io500{len(options)}"
-        said = run(ROOT + "/contrib/io500/run", "--seconds", seconds, "--results", results, *options, demo.mnt,
-                   "mpiexec.mpich", "-launcher", "fork", "-hosts", "127.0.0.1", "-iface", "lo", "-genv", "LD_PRELOAD",
-                   yielding(), "-n", 2, *own_mount, program, env=MPI_ENV, timeout=LONG)
+    def recipe(command):
+        said = typed(demo, command, changes, cwd=demo.scratch, env=MPI_ENV)
         phases = dict(re.findall(r"^\[RESULT\] +(\S+) +([\d.]+)", said, re.M))
         check(len(phases) >= 12 and all(map(float, phases.values())) and "[SCORE ]" in said, said)
         check(not re.search(r"^ERROR(?! INVALID)", said, re.M), said)  # the run is too short to be valid
         return "\n".join([f"load {os.getloadavg()[0]:.1f}", *re.findall(r"^\[.*", said, re.M)])
 
-    yield "mount", recipe
-    yield "library", lambda: recipe("--library", demo.dir)
+    yield "mount", lambda: recipe(by_mount)
+    yield "library", lambda: recipe(by_library)

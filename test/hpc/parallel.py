@@ -23,13 +23,17 @@ def yielding():
     return compiled("yield.so", "-D_GNU_SOURCE", "-shared", "-fPIC", os.path.join(ROOT, "test", "hpc", "yield.c"), cwd=TOP)
 
 
+def launcher():
+    """mpiexec, for this machine alone."""
+    return ["mpiexec.mpich", "-launcher", "fork", "-hosts", "127.0.0.1", "-iface", "lo", "-genv", "LD_PRELOAD", yielding()]
+
+
 def mpi(mounts, ranks, *argv, folder=None, fails=False):
     """What the ranks print. They have exited with 0, unless fails. They work in that folder of the mounts, or in a new one."""
     name = folder or os.path.basename(tempfile.mkdtemp(dir=mounts[0]))
     words = [word for rank in range(ranks)
              for word in (":", "-n", "1", "-wdir", f"{mounts[rank % len(mounts)]}/{name}", *map(str, argv))]
-    with subprocess.Popen(["nice", "mpiexec.mpich", "-launcher", "fork", "-hosts", "127.0.0.1", "-iface", "lo",
-                           "-genv", "LD_PRELOAD", yielding(), *words[1:]],
+    with subprocess.Popen(["nice", *launcher(), *words[1:]],
                           stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                           errors="replace", env=MPI_ENV) as job:
         try:

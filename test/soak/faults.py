@@ -5,6 +5,7 @@ One server and one mount of each site are never ended, so that their memory has 
 """
 import collections
 import contextlib
+import ctypes
 import os
 import random
 import re
@@ -26,6 +27,18 @@ def patiently(work):
     except Failure as failure:
         say(f"still waiting: {failure}")
     return web.eventually(work, PATIENCE_S, step=5)
+
+
+def adopt_servers():
+    """Daemons that start from now on become children of this process. So it learns how they end."""
+    pr_set_child_subreaper = 36
+    check(ctypes.CDLL(None).prctl(pr_set_child_subreaper, 1, 0, 0, 0) == 0, "this process cannot adopt others")
+
+
+def check_ended_well(pid, who):
+    """It is not reaped, since its CPU time would then count twice."""
+    end = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+    check(end.si_status == 0, f"{who} has ended with {'exit code' if end.si_code == os.CLD_EXITED else 'signal'} {end.si_status}")
 
 
 class LastingSite(Site):
@@ -99,8 +112,10 @@ class LastingSite(Site):
 
     @contextlib.contextmanager
     def without(self, node, name, level):
-        self.leave(f"node{node}")
+        pid = self.leave(f"node{node}")
         self.stop(node, name, PATIENCE_S)
+        if name == "TERM":
+            check_ended_well(pid, f"node{node} of site {self.name}")
         yield
         with version(level):
             patiently(lambda: self.start(node))

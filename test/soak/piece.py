@@ -16,7 +16,7 @@ import cluster
 import load
 import watch
 from cluster import check, run, say
-from faults import Faults, LastingSite, patiently
+from faults import Faults, LastingSite, adopt_servers, patiently
 from load import PATIENCE_S, UNRECORDED, UNSENT, VOLUMES
 from relay import Relay
 from two_sites import compare, settle
@@ -229,6 +229,7 @@ class Piece:
 
     def run(self):
         cluster.own_mount_table()
+        adopt_servers()
         (self.top / "unfinished").touch()
         say(f"piece {self.state['piece']} in {self.top}")
         self.start_sites()
