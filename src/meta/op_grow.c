@@ -73,6 +73,8 @@ static may_yield int before_growth(struct meta_op *op, struct meta_txn *txn,
     const bool gap =
         (flags & META_GAP) || (unwritten && op_needs_objects(&inode->row, op->req->size));
     const bool grows = gap || longer || (flags & (META_MOVE_OUT | META_ROOM));
+    if (grows && (flags & META_STRAYS))
+        return -EINVAL; /* it would begin a cut and end it, in turns, and hold up fences */
     return grows ? strays_before_growth(op, txn, inode, gap) : 0;
 }
 

@@ -554,6 +554,22 @@ static void lose_nothing(struct run *run)
 
 /* ---- the run --------------------------------------------------------------------------------- */
 
+/* A hostile mount asks for a cut and for growth in one request. */
+static void hostile_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_file *open;
+    run->scene = "a cut with growth";
+    CHECK(client_open(run->now->client, &root, run->files[0].ino, &open));
+    if (!run->failed) {
+        const int longer = client_inode_grow(open->inode, META_FILE_SIZE_MAX, NULL, META_STRAYS);
+        const int gap = client_inode_grow(open->inode, 0, NULL, META_STRAYS | META_GAP);
+        CHECK(longer == -EINVAL && gap == -EINVAL ? 0 : -EBADMSG);
+        CHECK(client_release(open));
+    }
+    run->done = true;
+}
+
 static void play(struct run *run)
 {
     struct fsck_counts counts;
@@ -566,6 +582,7 @@ static void play(struct run *run)
     step(run, BEHIND, ways_fiber);
     step(run, BEHIND, delegated_fiber);
     step(run, PLAIN, clone_fiber);
+    step(run, PLAIN, hostile_fiber);
     break_cut(run, DOOMED);
     break_cut(run, FAILS);
     if (!run->failed && !run->lucky)
