@@ -11,7 +11,8 @@ static const struct map_node *node_at(const struct map_client *client, const str
     return view ? map_node_at(view->nodes, view->header->node_count, addr) : NULL;
 }
 
-/* Any live server on another host: clients begin with different ones. */
+/* Any live server on another host: clients begin with different ones. Each turn goes on to the
+ * next host, since a cut takes all nodes of a host. */
 static bool find_relay(void *context, const struct net_addr *to, uint32_t turn,
                        struct net_addr *ret_via, uint32_t *ret_node)
 {
@@ -28,8 +29,13 @@ static bool find_relay(void *context, const struct net_addr *to, uint32_t turn,
     }
     if (count == 0)
         return false;
-    uint64_t first = rpc_identity(client->rpc)->session;
-    map_node_addr(&view->nodes[others[(first + turn) % count]], ret_via);
+    uint32_t at = (uint32_t)(rpc_identity(client->rpc)->session % count);
+    for (uint32_t left = turn % count; left > 0; left--) {
+        const uint32_t host = view->nodes[others[at]].host;
+        for (uint32_t i = 0; i <= count && view->nodes[others[at]].host == host; i++)
+            at = (at + 1) % count;
+    }
+    map_node_addr(&view->nodes[others[at]], ret_via);
     *ret_node = target->id;
     return true;
 }

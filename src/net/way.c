@@ -19,6 +19,7 @@
  * V2. A server that works costs nothing but a timer: it is tried only while calls wait and none has
  *     been answered for WATCH_NS. Trying is to connect: requests that take long, and slow networks,
  *     are no reason to change the way.
+ * V3. Each new connection takes the next relay. The last one may be cut off from the server, too.
  *
  * Not here. Which servers live: the guide's word (map/way.c). Servers reach each other directly or
  * not at all: who is cut off from the others is to be left out of groups, not helped. */
@@ -93,6 +94,7 @@ static may_yield int connect_by_relay(struct rpc_peer *peer, struct conn **ret)
         struct wire_relay_req req = {0};
         if (!rpc->guide.relay(rpc->guide.context, &peer->addr, peer->way.turn, &via, &req.node))
             break;
+        peer->way.turn++; /* V3 */
         rpc_addrs(rpc, &via, &addrs);
         if (rpc_reach(rpc, &addrs, env_now_ns() + TRY_NS, &rpc_conn_ops, NULL, ret) == 0) {
             struct wire_header header = {.type = RPC_RELAY};
@@ -103,7 +105,6 @@ static may_yield int connect_by_relay(struct rpc_peer *peer, struct conn **ret)
             peer->way.relayed = true;
             return 0;
         }
-        peer->way.turn++;
     }
     return -ERR_TIMED_OUT;
 }

@@ -8,7 +8,8 @@
  *
  * A client is cut off from one server that all others reach, for longer than a session lasts. It
  * goes on within seconds, through another server, and then as quickly as ever; files that it has
- * open and that have no name stay. Virtual time; arguments: seeds. */
+ * open and that have no name stay. That also holds if one of the other servers is cut off from the
+ * same one. Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -175,6 +176,25 @@ static void touch_all(struct run *run, uint64_t *ret_longest_ns)
     }
 }
 
+/* The server that the client asks first may be unable to pass its messages on. The first server
+ * leads the map, and would declare dead whom it does not hear. */
+static void cut_relays(struct run *run)
+{
+    uint64_t longest_ns = 0;
+    for (uint32_t cut = 0; cut < 4 && !run->failed; cut++) {
+        struct sim_node *server = run->cluster.members[1 + cut % 2].sim_node;
+        struct sim_node *relay = run->cluster.members[2 - cut % 2].sim_node;
+        sim_partition(relay, server, true);
+        touch_all(run, &longest_ns); /* groups leave one of the two out */
+        sim_partition(run->host, server, true);
+        touch_all(run, &longest_ns);
+        sim_partition(run->host, server, false);
+        sim_partition(relay, server, false);
+        fiber_sleep(HEALED_NS);
+    }
+    CHECK(longest_ns < GOES_ON_NS ? 0 : -ETIME);
+}
+
 static void client_fiber(void *arg)
 {
     struct run *run = arg;
@@ -204,6 +224,7 @@ static void client_fiber(void *arg)
         fiber_sleep(HEALED_NS);
         touch_all(run, &run->later_ns);
     }
+    cut_relays(run);
     run->done = true;
 }
 
