@@ -176,7 +176,7 @@ static may_yield int lookup_once(struct client *client, const struct client_cred
     if (!meta.rep.attr_valid)
         return 0;
     client_show(client, ret_attr);
-    if (!known_lacks_time(client, ret_attr->ino, asked_ns)) /* else a new entry would believe it */
+    if (!known_lacks_time(client, ret_attr->ino, asked_ns)) /* else it may lack our last write */
         known_learn(client, &meta, asked_ns);
     return 1;
 }

@@ -12,12 +12,12 @@
  * told by fibers of its own (*tellers*), up to GROUP_TELLERS_MAX: a group that does not answer
  * delays no other group. Others wait only if TELLERS_MAX / GROUP_TELLERS_MAX groups are silent at
  * once. */
-#include "base/plant.h"
 #include "client/client_internal.h"
 
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/plant.h"
 
 enum { TELLERS_MAX = 256, GROUP_TELLERS_MAX = 4 };
 /* client_is_in_use counts its sleeps. A deadline could pass while the process gets no CPU. */

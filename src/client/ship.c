@@ -257,7 +257,7 @@ static void batch_end(struct batch *batch)
         behind->left = false;
         behind->fenced = false;
     }
-    known_time_told(batch->inode->client, batch->inode->ino); /* the time went with the first run */
+    known_time_told(batch->inode->client, batch->inode->ino); /* older answers may lack the size */
     behind->settled = behind->left ? behind->settled + 1 : batch->taken;
     waitq_wake_all(&behind->done);
 }

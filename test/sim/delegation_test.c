@@ -347,7 +347,7 @@ static void overtaken_fiber(void *arg)
     mount->done = true;
 }
 
-/* The answer comes after that to the step which has made the file. */
+/* The create reaches the server first, which leaves an empty entry. LOOKUP is answered next. */
 static void overtaken_lookup_fiber(void *arg)
 {
     struct mount *mount = arg;
