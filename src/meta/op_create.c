@@ -48,9 +48,9 @@ static may_yield int open_existing(struct meta_op *op, struct meta_txn *txn,
     result = meta_group_of_ino(op->service, dentry->row.ino, &group);
     if (result < 0)
         return result;
-    /* Let the caller look the name up if the inode is of another group, if it is a symbolic link,
+    /* Let the caller look the name up if the inode is of another group, if it is no regular file,
      * or if other clients have to be asked, which takes an OPEN without locks. */
-    if (group != op->mg->id || S_ISLNK(dentry->row.mode))
+    if (group != op->mg->id || !S_ISREG(dentry->row.mode))
         return -ESTALE;
     result = txn_inode(txn, dentry->row.ino, &inode);
     if (result == 0 && inode->shallow)

@@ -352,6 +352,20 @@ static int try_open(struct run *run, struct client_cred cred, const struct clien
     return result < 0 ? result : client_release(file);
 }
 
+/* Another mount has just made the name. A kernel says EIO if CREATE opens no regular file. */
+static void test_create_finds_no_file(struct run *run)
+{
+    static const uint32_t types[] = {S_IFIFO, S_IFSOCK, S_IFCHR, S_IFBLK};
+    const struct client_cred kernel = {.checked = true};
+    const struct client_place place = at(CFS_ROOT_INO, "special");
+    for (uint32_t i = 0; i < ARRAY_COUNT(types); i++) {
+        IS(0, make(run, &root, place.dir, "special", types[i] | 0666, NULL));
+        IS(-ESTALE, try_open(run, kernel, &place, 0, META_WRITES));
+        IS(-ESTALE, try_open(run, alice, &place, 0, META_WRITES));
+        IS(0, client_unlink(run->client, &root, place.dir, place.name));
+    }
+}
+
 /* Who may open a file, by whichever verb: two users, without a kernel before them. */
 static void test_opening(struct run *run)
 {
@@ -718,6 +732,7 @@ static void workload(void *arg)
     test_nameless(run);
     test_links(run);
     test_rights(run);
+    test_create_finds_no_file(run);
     test_opening(run);
     test_judged(run);
     test_inheritance(run);
