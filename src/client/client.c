@@ -38,7 +38,8 @@
  * I5. A file's bytes are in the metadata or in objects, never in both. So the client moves bytes in
  *     the metadata out before the first write to objects. An empty file has none. If it has got
  *     some meanwhile, from us or from who shares the write lease, the server refuses the new size,
- *     and the write begins anew.
+ *     and the write begins anew. A cold start of the inode's group may undo the move. So any answer
+ *     may say that the file is inline again, and a verb looks once more after it has asked.
  * I6. The size of a file grows after its bytes are written: the client sends GROW when they are in
  *     objects, and acknowledges the write after that. So no client finds a file longer than what is
  *     in it, and no acknowledged byte lies behind its end. A write below the believed size needs no

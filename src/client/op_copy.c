@@ -181,7 +181,8 @@ static may_yield int copy_range(struct copy *copy)
     if (result < 0)
         return result;
     uint64_t end = copy->from_offset + (copy->stop - copy->offset);
-    return client_below_end(copy->from, copy->from_offset, end, copy_below, copy);
+    result = client_below_end(copy->from, copy->from_offset, end, copy_below, copy);
+    return result == 0 && client_inode_inline(copy->from) ? copy_by_hand(copy) : result; /* I5 */
 }
 
 int client_copy(struct client_file *from, uint64_t from_offset, struct client_file *to,

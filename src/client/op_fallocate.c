@@ -15,6 +15,7 @@
 #include "client/client_posix.h"
 
 enum { ALLOCATE_WIDTH = 8 }; /* objects at a time */
+enum { PUNCH_TRIES = 4 };    /* each further one follows another cold start */
 
 /* ---- holes and zeroes ------------------------------------------------------------------------ */
 
@@ -42,11 +43,14 @@ static struct split_piece first_piece(uint64_t offset, uint64_t end)
     };
 }
 
+/* 1: nothing was done, because the file is inline again (I5 in client.c). */
 static may_yield int punch_objects(struct client_inode *inode, uint64_t offset, uint64_t end,
                                    bool keeps_room)
 {
     /* Nothing is cut behind the end of the file, so the size must be the present one. */
     int result = PLANT(CLIENT_PUNCH_OLD) ? 0 : client_inode_refresh(inode);
+    if (result == 0 && client_inode_inline(inode))
+        return 1;
     end = MIN(end, inode->attr.size);
     while (result == 0 && offset < end) {
         const struct split_piece piece = first_piece(offset, end);
@@ -62,8 +66,8 @@ static may_yield int punch_objects(struct client_inode *inode, uint64_t offset, 
     return result;
 }
 
-static may_yield int punch(struct client_inode *inode, uint64_t offset, uint64_t end,
-                           bool keeps_room)
+static may_yield int punch_once(struct client_inode *inode, uint64_t offset, uint64_t end,
+                                bool keeps_room)
 {
     int result = PLANT(CLIENT_PUNCH_OLD) ? 0 : client_inode_refresh(inode);
     if (result == 0 &&
@@ -85,6 +89,17 @@ static may_yield int punch(struct client_inode *inode, uint64_t offset, uint64_t
     inode->held.latched = inode->held.latched || (latches && result == 0);
     held_give(inode);
     return result;
+}
+
+static may_yield int punch(struct client_inode *inode, uint64_t offset, uint64_t end,
+                           bool keeps_room)
+{
+    for (uint32_t i = 0; i < PUNCH_TRIES; i++) {
+        int result = punch_once(inode, offset, end, keeps_room);
+        if (result <= 0)
+            return result;
+    }
+    return -ERR_CORRUPT_WIRE; /* the server contradicts itself */
 }
 
 /* ---- room ------------------------------------------------------------------------------------ */

@@ -9,6 +9,8 @@
 
 #define CUT_PATIENCE_NS (4 * NS_PER_S) /* the last pause; all together twice that */
 
+enum { READ_TRIES = 4 }; /* each further one follows another cold start */
+
 static void data_add(struct client_data *data, struct buf_slice part)
 {
     if (part.bytes == 0)
@@ -171,7 +173,7 @@ int client_below_end(struct client_inode *inode, uint64_t offset, uint64_t end, 
     for (;;) {
         uint64_t change = pause_ns < CUT_PATIENCE_NS ? inode->attr.change : 0;
         uint64_t stop = MIN(end, inode->attr.size);
-        if (stop <= offset)
+        if (stop <= offset || client_inode_inline(inode)) /* I5: no bytes are in objects */
             return 0;
         int result = fn(context, stop, change);
         if (result != -ERR_TRUNCATED)
@@ -193,8 +195,9 @@ static may_yield int read_own_piece(void *inode, const struct split_piece *piece
     return cache_read_piece(inode, piece, change, place, ret_payload);
 }
 
-static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uint32_t bytes,
-                                uint64_t stale_ns, void *place, struct client_data *data)
+/* 1: nothing was read, because the file is inline again (I5). */
+static may_yield int read_once(struct client_inode *inode, uint64_t offset, uint32_t bytes,
+                               uint64_t stale_ns, void *place, struct client_data *data)
 {
     uint64_t end = offset + bytes;
     int settled = behind_hides(inode, offset, end) ? behind_settle(inode) : 0;
@@ -213,7 +216,7 @@ static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uin
         if (result < 0)
             return result;
         if (client_inode_inline(inode))
-            return -ERR_CORRUPT_WIRE; /* the server contradicts itself */
+            return 1;
     }
     /* I4: the file may have become shorter, too */
     if (!known_size_now(inode) && !relaxed_is_recent(inode, inode->attr_at_ns, stale_ns)) {
@@ -223,7 +226,19 @@ static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uin
     }
     struct client_objects read = {read_own_piece, inode, inode->client->zeroes,
                                   offset,         data,  place};
-    return client_below_end(inode, offset, end, client_read_objects, &read);
+    int result = client_below_end(inode, offset, end, client_read_objects, &read);
+    return result == 0 && data->bytes == 0 && client_inode_inline(inode) ? 1 : result;
+}
+
+static may_yield int read_inode(struct client_inode *inode, uint64_t offset, uint32_t bytes,
+                                uint64_t stale_ns, void *place, struct client_data *data)
+{
+    for (uint32_t i = 0; i < READ_TRIES; i++) {
+        int result = read_once(inode, offset, bytes, stale_ns, place, data);
+        if (result <= 0)
+            return result;
+    }
+    return -ERR_CORRUPT_WIRE; /* the server contradicts itself */
 }
 
 int client_read(struct client_file *file, uint64_t offset, uint32_t bytes,

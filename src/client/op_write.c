@@ -10,7 +10,7 @@
 #include "base/log.h"
 #include "base/plant.h"
 
-enum { GAP_TRIES = 4 }; /* each further one follows another cold start */
+enum { GAP_TRIES = 4, SMALL_TRIES = 4 }; /* each further one follows another cold start */
 
 int client_write_inline(struct client_inode *inode, uint64_t offset, struct slice data,
                         const struct client_end *end, uint32_t flags)
@@ -164,6 +164,8 @@ int client_put_objects(struct client_inode *inode, const struct client_put *put,
                        const struct client_end *end)
 {
     const uint64_t size = inode->attr.size;
+    if (!end && client_inode_inline(inode) && size > 0)
+        return -ERR_TRUNCATED; /* I5: we have learnt that while we waited for the lease */
     const bool gap = put->offset > size || (put->sparse && put->stop > size);
     int result = gap ? client_clear_gap(inode) : 0;
     if (result < 0)
@@ -209,20 +211,22 @@ static may_yield int write_with_lease(struct client_inode *inode, uint64_t offse
 static may_yield int write_small(struct client_inode *inode, uint64_t offset, struct buf_slice data,
                                  const struct client_end *end)
 {
-    if (!client_inode_inline(inode) && !kept_was(RPC_INLINE_WRITE, inode->ino, 0))
-        return 1;
-    if (offset + data.bytes > META_INLINE_MAX) {
-        int moved = inode->attr.size > 0 ? client_inode_grow(inode, 0, NULL, META_MOVE_OUT) : 0;
-        return moved < 0 ? moved : 1;
+    for (uint32_t i = 0; i < SMALL_TRIES; i++) {
+        if (!client_inode_inline(inode) && !kept_was(RPC_INLINE_WRITE, inode->ino, 0))
+            return 1;
+        if (offset + data.bytes > META_INLINE_MAX) {
+            int moved = inode->attr.size > 0 ? client_inode_grow(inode, 0, NULL, META_MOVE_OUT) : 0;
+            return moved < 0 ? moved : 1;
+        }
+        struct slice bytes = slice_of(buf_slice_data(&data), data.bytes);
+        int result = client_write_inline(inode, offset, bytes, end, 0);
+        if (result != -ERR_NOT_INLINE)
+            return result;
+        result = client_inode_refresh(inode);
+        if (result < 0)
+            return result;
     }
-    struct slice bytes = slice_of(buf_slice_data(&data), data.bytes);
-    int result = client_write_inline(inode, offset, bytes, end, 0);
-    if (result != -ERR_NOT_INLINE)
-        return result;
-    result = client_inode_refresh(inode);
-    if (result == 0 && client_inode_inline(inode))
-        result = -ERR_CORRUPT_WIRE; /* the server contradicts itself */
-    return result < 0 ? result : 1;
+    return -ERR_CORRUPT_WIRE; /* the server contradicts itself */
 }
 
 int client_write_inode(struct client_inode *inode, uint64_t offset, struct buf_slice data,
