@@ -16,6 +16,7 @@
 #include "base/random.h"
 #include "cell.h"
 #include "files.h"
+#include "format/wire_meta.h"
 #include "linear.h"
 #include "names.h"
 #include "readers.h"
@@ -124,6 +125,35 @@ static uint32_t name_op(struct names_history *history, enum names_verb verb, int
         names_saw(history, number, 77);
     names_end(history, number, result, 0);
     return number;
+}
+
+/* Client 1 moves name 1 to name `to`. Client 0 gets EEXIST for a move of name 1 to name 2. */
+static enum linear_result judge_late_rename(bool has_kernels, bool overlaps, uint8_t to)
+{
+    const struct names_op won = {.verb = NAMES_RENAME, .client = 1, .name = 1, .name2 = to};
+    const struct names_op lost = {
+        .verb = NAMES_RENAME, .name = 1, .name2 = 2, .flags = META_RENAME_NOREPLACE};
+    struct names_history history;
+    names_init(&history, 1);
+    history.has_kernels = has_kernels;
+    name_op(&history, NAMES_CREATE, 0);
+    const uint32_t first = names_begin(&history, &won, 0);
+    if (!overlaps)
+        names_end(&history, first, 0, 0);
+    names_end(&history, names_begin(&history, &lost, 0), -EEXIST, 0);
+    if (overlaps)
+        names_end(&history, first, 0, 0);
+    const enum linear_result result = names_check(&history);
+    names_fini(&history);
+    return result;
+}
+
+static void test_late_rename(void **state)
+{
+    assert_int_equal(judge_late_rename(true, true, 2), LINEAR_YES);
+    assert_int_equal(judge_late_rename(false, true, 2), LINEAR_NO); /* a server sees both at once */
+    assert_int_equal(judge_late_rename(true, false, 2), LINEAR_NO); /* the old name was stale */
+    assert_int_equal(judge_late_rename(true, true, 3), LINEAR_NO);  /* the new name is free */
 }
 
 static void test_names(void **state)
@@ -272,7 +302,7 @@ int main(void)
         cmocka_unit_test(test_by_hand), cmocka_unit_test(test_random),
         cmocka_unit_test(test_names),   cmocka_unit_test(test_files),
         cmocka_unit_test(test_cells),   cmocka_unit_test(test_readers),
-        cmocka_unit_test(test_rights),
+        cmocka_unit_test(test_rights),  cmocka_unit_test(test_late_rename),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

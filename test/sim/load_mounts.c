@@ -200,6 +200,7 @@ static void setup(struct world *world)
     struct names_history *history = world->own[LOAD_MOUNTS] = calloc(1, sizeof *history);
     names_init(history, world_new_volume(world, "mounts"));
     history->may_be_full = world->scenario.small;
+    history->has_kernels = true;
 }
 
 /* Without a kernel. */

@@ -450,6 +450,33 @@ static bool needs_space(enum names_verb verb)
            verb == NAMES_SETXATTR || verb == NAMES_SETATTR;
 }
 
+/* May another client have taken the op's first name away while the op ran? */
+static bool is_overtaken(const struct names_history *history, const struct names_op *op)
+{
+    for (uint32_t i = 0; i < history->count; i++) {
+        const struct names_op *other = &history->ops[i];
+        const bool takes = other->verb == NAMES_UNLINK || other->verb == NAMES_RMDIR ||
+                           (other->verb == NAMES_RENAME && !(other->flags & META_RENAME_EXCHANGE));
+        if (takes && other->result == 0 && other->client != op->client && other->dir == op->dir &&
+            other->name == op->name && other->begin < op->end && op->begin < other->end)
+            return true;
+    }
+    return false;
+}
+
+/* A kernel looks up the old name, then the new one, and refuses RENAME_NOREPLACE by itself. If the
+ * old name goes in between, both ENOENT and EEXIST hold. POSIX allows either (XSH 2.3). */
+static bool is_refused_by_kernel(const struct names_state *state,
+                                 const struct names_history *history, const struct names_op *op)
+{
+    if (!history->has_kernels || op->verb != NAMES_RENAME || op->result != -EEXIST ||
+        !(op->flags & META_RENAME_NOREPLACE))
+        return false;
+    const struct names_node *dir2 = &state->nodes[op->dir2];
+    return dir2->kind == NAMES_DIR && dir2->entries[op->name2] != NAMES_NONE &&
+           is_overtaken(history, op);
+}
+
 static bool step(const void *context, void *state_, const void *op_)
 {
     const struct names_history *history = context;
@@ -467,6 +494,8 @@ static bool step(const void *context, void *state_, const void *op_)
         return op->answered && do_readlink(state, op);
     if (is_of_xattr(op->verb))
         return (op->answered || op->verb != NAMES_GETXATTR) && do_xattr(state, op);
+    if (is_refused_by_kernel(state, history, op))
+        return true;
     int result = do_change(state, op);
     return op->answered ? result == op->result : result == 0;
 }
