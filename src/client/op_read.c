@@ -195,6 +195,27 @@ static may_yield int read_own_piece(void *inode, const struct split_piece *piece
     return cache_read_piece(inode, piece, change, place, ret_payload);
 }
 
+/* For client_below_end. Servers keep truncations only in memory (data/cut.c). If a map has come
+ * since we learnt the size, the primary that answered may have missed one. Then the bytes count
+ * only if the file is unchanged. A lease shows that, or else a new answer. */
+static may_yield int read_below(void *objects, uint64_t end, uint64_t change)
+{
+    const struct client_objects *read = objects;
+    struct client_inode *inode = read->context;
+    const struct client *client = inode->client;
+    const uint64_t learnt_ns = inode->attr_at_ns;
+    int result = client_read_objects(objects, end, change);
+    if (result < 0 || change == 0 || client->map_ns < learnt_ns || client_is_past(inode->ino))
+        return result;
+    if (client->options.believe_ns || !known_size_now(inode))
+        result = client_inode_refresh(inode);
+    if (result == 0 && inode->attr.change != change)
+        result = -ERR_TRUNCATED;
+    if (result < 0)
+        client_data_fini(read->data);
+    return result;
+}
+
 /* 1: nothing was read, because the file is inline again (I5). */
 static may_yield int read_once(struct client_inode *inode, uint64_t offset, uint32_t bytes,
                                uint64_t stale_ns, void *place, struct client_data *data)
@@ -226,7 +247,7 @@ static may_yield int read_once(struct client_inode *inode, uint64_t offset, uint
     }
     struct client_objects read = {read_own_piece, inode, inode->client->zeroes,
                                   offset,         data,  place};
-    int result = client_below_end(inode, offset, end, client_read_objects, &read);
+    int result = client_below_end(inode, offset, end, read_below, &read);
     return result == 0 && data->bytes == 0 && client_inode_inline(inode) ? 1 : result;
 }
 

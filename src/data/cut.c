@@ -24,7 +24,7 @@
  * and its group is asked before the others (route.c).
  *
  * Limits. All this is in memory: a member that has restarted or was copied since knows only the
- * truncations after that. */
+ * truncations after that. So a reader checks the inode again after a new map (client/op_read.c). */
 #include "data/packed.h"
 
 #include "base/crc32c.h"
