@@ -98,6 +98,14 @@ def in_turns(top, calls):
     return outcomes
 
 
+def late_refusals(calls, outcomes):
+    """docs/limits.md: if both move a directory to the same name, a loser with NOREPLACE may hear that this name exists."""
+    if calls[0][1:] != calls[1][1:] or "dir" not in calls[0][1]:
+        return []
+    return [([result.replace("ENOENT", "EEXIST") for result in results], after) for results, after in outcomes
+            if sorted(results) == ["ENOENT", "ok"] and calls[results.index("ENOENT")][0] == "noreplace"]
+
+
 def at_once(pool, tops, calls):
     """Returns the results, and the seconds that they took."""
     def run(top, call, pause_s):
@@ -131,7 +139,7 @@ def test():
             results, seconds = at_once(pool, tops, calls)
             trees = [tree(top) for top in tops]
             counts.update(races=1, slow=seconds > SLOW_S)
-            if trees[0] != trees[1] or (results, trees[0]) not in outcomes:
+            if trees[0] != trees[1] or (results, trees[0]) not in outcomes + late_refusals(calls, outcomes):
                 wrong.append(f"{calls}: {results}, locally {[local[0] for local in outcomes]}; "
                              f"tree as in order {[order for order in (0, 1) if outcomes[order][1] == trees[0]]}, "
                              f"on one mount only: {set(trees[0]) ^ set(trees[1])}")
