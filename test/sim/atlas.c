@@ -33,20 +33,23 @@
  * The map group has three voters, so two victims may stop it; it goes on when one is back. */
 #include "base/assert.h"
 #include "changes.h"
+#include "client/behind.h"
 #include "weather.h"
 #include "world.h"
 
 enum { VICTIMS_MAX = 2, DAMAGE_MAX = 3 };
-#define HOLD_MAX_NS    (3 * NS_PER_S)
-#define LONG_MIN_NS    (5 * NS_PER_S)
-#define LONG_MAX_NS    (50 * NS_PER_S)
-#define GAP_MAX_NS     (800 * NS_PER_MS)
-#define AWAY_MAX_NS    (25 * NS_PER_S)
-#define TURN_MAX_NS    (2 * NS_PER_MS)
-#define CHANGE_WAIT_NS (200 * NS_PER_MS)
-#define CHANGE_POLL_NS (50 * NS_PER_US)
-#define CHANGE_NS      (500 * NS_PER_US)
-#define STAGGER_MAX_NS (300 * NS_PER_MS)
+#define HOLD_MAX_NS      (3 * NS_PER_S)
+#define LONG_MIN_NS      (5 * NS_PER_S)
+#define LONG_MAX_NS      (50 * NS_PER_S)
+#define GAP_MAX_NS       (800 * NS_PER_MS)
+#define AWAY_MAX_NS      (25 * NS_PER_S)
+#define TURN_MAX_NS      (2 * NS_PER_MS)
+#define CHANGE_WAIT_NS   (200 * NS_PER_MS)
+#define CHANGE_POLL_NS   (50 * NS_PER_US)
+#define CHANGE_NS        (500 * NS_PER_US)
+#define STAGGER_MAX_NS   (300 * NS_PER_MS)
+#define WAITED_NS        (3 * NS_PER_S) /* a client may have waited for a server so long, */
+#define WAITED_SILENT_NS (5 * NS_PER_S) /* or for a silent one: an election, its lease, a new way */
 
 struct damage {
     enum fault_kind kind;
@@ -242,13 +245,24 @@ static bool is_doubtful(enum fault_kind kind)
     return kind == FAULT_CLIENT || kind == FAULT_CUT_CLIENT || kind == FAULT_FREEZE;
 }
 
+/* Since when may clients hold writes that they have acknowledged and could not send? */
+static uint64_t unsent_since_ns(const struct world *world)
+{
+    const uint64_t bucket_ns = world_bucket_wait_ns(world);
+    const uint64_t since_ns = bucket_ns - MIN(bucket_ns, WAITED_NS);
+    if (world->silenced_ns == 0 || world_now_ns(world) > world->silenced_ns + WAITED_SILENT_NS)
+        return since_ns;
+    return MIN(since_ns, world->silenced_ns - BEHIND_SHIP_NS);
+}
+
 static void doubt_begin(struct world *world, enum fault_kind kind)
 {
+    if (kind == FAULT_CUT || kind == FAULT_PAUSE || kind == FAULT_POWER)
+        world->silenced_ns = world_now_ns(world);
     if (!is_doubtful(kind))
         return;
     assert(world->doubt_count < DOUBTS_MAX);
-    /* What a client has acknowledged may still wait for the bucket. */
-    world->doubts[world->doubt_count++].begin_ns = world_bucket_wait_ns(world);
+    world->doubts[world->doubt_count++].begin_ns = unsent_since_ns(world);
 }
 
 static void harm_client(struct world *world, const struct damage *damage)

@@ -110,15 +110,14 @@ static void log_line(void *context, enum log_level level, const char *line)
     world_tell(world, "%s", line);
 }
 
-#define DOUBT_BEFORE_NS (3 * NS_PER_S) /* a client may have waited for a server so long */
-#define DOUBT_AFTER_NS  (2 * NS_PER_S)
+#define DOUBT_AFTER_NS (2 * NS_PER_S)
 
 bool world_is_sure(const struct world *world, uint64_t acknowledged_ns)
 {
     for (uint32_t i = 0; i < world->doubt_count; i++) {
         const struct doubt *doubt = &world->doubts[i];
         bool over = doubt->end_ns != 0 && acknowledged_ns > doubt->end_ns + DOUBT_AFTER_NS;
-        if (acknowledged_ns + DOUBT_BEFORE_NS > doubt->begin_ns && !over)
+        if (acknowledged_ns > doubt->begin_ns && !over)
             return false;
     }
     return true;

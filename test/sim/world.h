@@ -94,9 +94,10 @@ struct world {
     struct doubt {
         uint64_t begin_ns;
         uint64_t end_ns;
-    } doubts[DOUBTS_MAX]; /* when a client was dead, or cut off */
+    } doubts[DOUBTS_MAX]; /* from what a client may not have sent, until it was back */
     uint32_t doubt_count;
-    struct doubt bucket; /* the last time in which requests may have waited for it all along */
+    uint64_t silenced_ns;     /* when a server last fell silent; 0: none has */
+    struct doubt bucket;      /* the last time in which requests may have waited for it all along */
     uint64_t fill_free_bytes; /* before all */
     struct stalls stalls;
     struct upgrade upgrade;
