@@ -8,6 +8,7 @@
 #include "base/plant.h"
 #include "map/clock.h"
 #include "map/handover.h"
+#include "map/touch.h"
 
 /* The lease: a node's right to serve.
  *
@@ -31,6 +32,7 @@
 #define REFUSED_RETRY_NS (5 * NS_PER_S)
 #define GIVE_UP_NS       NS_PER_S
 #define ROOM_NS          (3 * NS_PER_S) /* between two questions for the room of all */
+#define GAP_NS           (2 * MAP_BEAT_INTERVAL_NS)
 
 struct map_lease {
     struct rpc *rpc;
@@ -105,6 +107,12 @@ uint64_t map_lease_regained_ns(const struct map_lease *lease)
     return lease->regained_ns;
 }
 
+uint64_t map_client_in_touch_ns(const struct map_client *client)
+{
+    const bool gap = client->beat_ns != 0 && env_now_ns() > client->beat_ns + GAP_NS;
+    return gap ? UINT64_MAX : client->in_touch_ns;
+}
+
 uint32_t map_lease_room(const struct map_lease *lease)
 {
     return lease->room;
@@ -142,6 +150,8 @@ static void take_reply(struct map_lease *lease, uint64_t sent_ns,
         lease->held = true;
     }
     lease->valid_until_ns = until_ns;
+    lease->client->in_touch_ns = MIN(map_client_in_touch_ns(lease->client), now_ns);
+    lease->client->beat_ns = now_ns;
     lease->want_reports = reply->want_reports;
     lease->room = reply->room;
     const struct map_view *view = map_client_view(lease->client);

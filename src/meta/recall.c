@@ -14,7 +14,11 @@
  * every half second meanwhile, and is asked again. One that has just lost its connection is asked
  * again when it is back: to fence a mount may cost its programs what they wrote last. A new primary
  * lets what he sends wait for the leases of the last one (stranger.c). So he has time until after
- * that. */
+ * that.
+ *
+ * A server that is cut off hears no client, and its request for a fence would arrive when it is
+ * back. So silence counts only after the server has been in touch with the map's leader for a whole
+ * term. */
 #include "meta/recall.h"
 
 #include <string.h>
@@ -24,6 +28,7 @@
 #include "base/plant.h"
 #include "env/gather.h"
 #include "format/wire_snapshot.h"
+#include "map/touch.h"
 #include "meta/open.h"
 #include "meta/stranger.h"
 
@@ -354,6 +359,22 @@ void recall_unfence(struct meta_service *service, uint64_t session)
         fenced->session = 0;
 }
 
+/* Could a missing answer be our own fault? missed_ns: since when answers are missing. Gaps between
+ * heartbeats that leave us our lease excuse one term only. Else a server on a poor network would
+ * never fence a dead mount. */
+static bool was_cut_off(const struct meta_group *mg, uint64_t missed_ns)
+{
+    const uint64_t now_ns = env_now_ns(), term_began_ns = now_ns - MIN(now_ns, TERM_NS);
+    if (mg->dead || group_regained_ns(mg->group) > term_began_ns)
+        return true;
+    return missed_ns > term_began_ns && map_client_in_touch_ns(mg->service->map) > term_began_ns;
+}
+
+static bool is_unanswered(const struct recall *recall)
+{
+    return recall->status == -ERR_TIMED_OUT || recall->status == -ERR_CONN_LOST;
+}
+
 int recall_writers(struct meta_group *mg, const struct lease_item *item, struct recall_asked *asked,
                    uint64_t deadline_ns)
 {
@@ -367,7 +388,7 @@ int recall_writers(struct meta_group *mg, const struct lease_item *item, struct 
     struct recalls recalls = {0};
     struct silent silent = {mg, deadline_ns, 0,
                             mem_alloc((asked->count + 1) * sizeof asked->sessions[0])};
-    uint64_t until_ns = 0;
+    uint64_t until_ns = 0, missed_ns = UINT64_MAX;
     bool spared = false;
     for (uint32_t i = 0; i < asked->count; i++)
         recalls_add(&recalls, asked->sessions[i], 0);
@@ -380,6 +401,7 @@ int recall_writers(struct meta_group *mg, const struct lease_item *item, struct 
             const struct recall recall = recalls.all[i];
             bool comes = recall.status == -ERR_CONN_LOST && env_now_ns() < recall.until_ns &&
                          !PLANT(META_AWAY_IS_SILENT);
+            comes |= is_unanswered(&recall) && was_cut_off(mg, missed_ns);
             away |= comes;
             if (comes || recall.status == -ERR_BUSY) {
                 asked->sessions[recalls.count] = recall.session;
@@ -393,6 +415,7 @@ int recall_writers(struct meta_group *mg, const struct lease_item *item, struct 
             }
         }
         asked->count = recalls.count;
+        missed_ns = away ? MIN(missed_ns, env_now_ns()) : UINT64_MAX;
         if (away)
             fiber_sleep(AWAY_NS);
     }

@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: a server that was cut off itself does not fence a mount for its silence (meta/recall.c).
+ * Method: one mount has the write lease of a file, and another one appends. The file's primary is
+ * cut off from everybody before the first mount answers the recall. It comes back within its own
+ * lease, just after that, or when it has been replaced. Files lie on all servers in turn, so the
+ * map's leader is among them. Arguments: seeds. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "cluster.h"
+
+enum { NODES = 3, RECORD_BYTES = 20000, TRIES_MAX = 200 };
+#define RECALL_NS (100 * NS_PER_MS)
+#define CALM_NS   (20 * NS_PER_S)
+
+struct run {
+    struct cluster cluster;
+    struct sim_node *holder_host, *rival_host;
+    struct map_client *map; /* the holder's */
+    struct client *holder, *rival;
+    struct client_file *file; /* the holder's */
+    uint32_t node;            /* the index of its primary */
+    uint32_t names;
+    const char *failed;
+    int error;
+    bool done;
+};
+
+static const struct client_cred root = {.checked = true};
+
+static may_yield void append(struct run *run, struct client_file *file)
+{
+    struct buf *buf = buf_new(RECORD_BYTES);
+    memset(buf->data, 1, RECORD_BYTES);
+    CHECK(client_append(file, (struct buf_slice){buf, 0, RECORD_BYTES}, false));
+    CHECK(client_fsync(file));
+    buf_put(buf);
+}
+
+/* A new directory whose primary is run->node. */
+static may_yield uint64_t make_dir(struct run *run)
+{
+    for (uint32_t i = 0; i < TRIES_MAX && !run->failed; i++) {
+        char name[16];
+        struct wire_attr attr = {0};
+        const int bytes = snprintf(name, sizeof name, "dir%u", run->names++);
+        const struct client_place place = {CFS_ROOT_INO, slice_of(name, (uint64_t)bytes)};
+        CHECK(client_mknod(run->holder, &root, &place, S_IFDIR | 0755, 0, &attr));
+        const struct map_group *group = map_view_of_ino(map_client_view(run->map), attr.ino);
+        if (group->primary == run->cluster.members[run->node].id)
+            return attr.ino;
+    }
+    CHECK(-ENOENT);
+    return 0;
+}
+
+static void hold_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->holder = cluster_client(&run->cluster, &run->map);
+    const struct client_place place = {make_dir(run), slice_of("file", 4)};
+    CHECK(client_create(run->holder, &root, &place, S_IFREG | 0644, true, &run->file));
+    if (!run->failed)
+        append(run, run->file);
+    run->done = true;
+}
+
+static void rival_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    struct client_file *file;
+    run->rival = cluster_client(&run->cluster, &map);
+    CHECK(client_open(run->rival, &root, client_file_ino(run->file), &file));
+    if (!run->failed)
+        append(run, file);
+    run->done = true;
+}
+
+static void play(struct run *run, uint64_t cut_ns)
+{
+    struct sim *sim = run->cluster.sim;
+    struct sim_node *primary = run->cluster.members[run->node].sim_node;
+    RUN_ON(run->holder_host, hold_fiber);
+    if (run->failed)
+        return;
+    run->done = false;
+    sim_pause(run->holder_host, true);
+    reactor_spawn(sim_node_reactor(run->rival_host), "rival", rival_fiber, run);
+    sim_run_for(sim, RECALL_NS);
+    EXPECT(!run->done);
+    sim_isolate(primary, true);
+    sim_pause(run->holder_host, false);
+    sim_run_for(sim, cut_ns);
+    sim_isolate(primary, false);
+    sim_run_for(sim, CALM_NS);
+    EXPECT(run->done);
+    EXPECT(map_client_view(run->map)->header->fence_count == 0);
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    static const uint64_t cuts_ms[] = {1100, 1600, 2200, 3000, 5000, 12000};
+    (void)asked;
+    struct run *run = calloc(1, sizeof *run);
+    cluster_start(&run->cluster, seed, NODES, 2);
+    run->holder_host = sim_node_new(run->cluster.sim, "10.0.0.100");
+    run->rival_host = sim_node_new(run->cluster.sim, "10.0.0.101");
+    run->node = (uint32_t)(seed % NODES);
+    sim_run_for(run->cluster.sim, CALM_NS);
+    play(run, cuts_ms[seed / NODES % ARRAY_COUNT(cuts_ms)] * NS_PER_MS);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    free(run);
+    return passed;
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, 18, run_seed);
+}
