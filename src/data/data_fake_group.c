@@ -381,6 +381,10 @@ uint64_t group_job_wait_ns(const struct group_host *host, enum map_job_kind kind
 void group_job_charge(struct group_host *host, enum map_job_kind kind, uint64_t bytes)
 {
 }
+bool group_job_skips(struct group_host *host, uint32_t id)
+{
+    return false;
+}
 bool group_host_refuses(const struct group_host *host)
 {
     WRONG("there are no buckets");

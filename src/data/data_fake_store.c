@@ -315,6 +315,11 @@ int store_scrub(struct store *store, uint64_t rate_bytes_per_s, store_scrub_fn f
     return 0;
 }
 
+void store_health(const struct store *store, struct store_health *ret_health)
+{
+    *ret_health = (struct store_health){0};
+}
+
 bool store_scrub_interrupted(struct store *store)
 {
     return false;

@@ -4,7 +4,10 @@
  * repair.
  *
  * When the operator pauses it or changes its rate, it ends, and later goes on from the place that
- * the store has kept (SC4 in store/scrub.c). So a pause holds nothing (J1 in group/job.c). */
+ * the store has kept (SC4 in store/scrub.c). So a pause holds nothing (J1 in group/job.c).
+ *
+ * After damage to the journal it begins at once (SC5). Groups get all their rows anew then, but
+ * cells have no log and no copy: only the scrub finds those whose blocks were used again. */
 #include "data/data_internal.h"
 
 #include "base/log.h"
@@ -30,6 +33,8 @@ static may_yield int scrub_extent(void *context, struct slice owner_key, struct 
     group_job_charge(service->host, MAP_JOB_SCRUB, (uint64_t)extent.blocks * DATA_BLOCK_BYTES);
     if (data_row_bad_blocks(&found.row, data) == 0)
         return 0;
+    if (group_job_skips(service->host, data_key_group(owner_key)))
+        return 0; /* the row may be outdated: a repair would find no copy, and report a loss */
     service->counters.scrub_found++;
     while (service->queue_count == DATA_REPAIR_QUEUE_MAX)
         fiber_sleep(QUEUE_PAUSE_NS);
@@ -57,6 +62,8 @@ void data_service_set_scrub(struct data_service *service, uint64_t rate_bytes_pe
 /* Until all is read, or the operator cancels the round. Results of data_service_scrub. */
 static may_yield int scrub_round(struct data_service *service)
 {
+    while (!map_client_view(service->asker.map)) /* it has the count of earlier cancels */
+        fiber_sleep(PAUSED_LOOK_NS);
     const uint16_t cancels = group_job_wanted(service->host, MAP_JOB_SCRUB).cancels;
     int result = -ERR_CANCELED;
     while (result == -ERR_CANCELED) {
@@ -73,10 +80,19 @@ static may_yield int scrub_round(struct data_service *service)
     return result;
 }
 
+static may_yield uint64_t first_pause_ns(struct store *store)
+{
+    struct store_health health;
+    store_health(store, &health);
+    if (health.journal_damaged)
+        return 0;
+    return store_scrub_interrupted(store) ? RESUME_PAUSE_NS : FIRST_PAUSE_NS;
+}
+
 void data_scrub_fiber(void *arg)
 {
     struct data_service *service = arg;
-    uint64_t first_ns = store_scrub_interrupted(service->store) ? RESUME_PAUSE_NS : FIRST_PAUSE_NS;
+    uint64_t first_ns = first_pause_ns(service->store);
     uint64_t pause_ns = MIN(service->scrub_every_ns, first_ns);
     while (service->scrub_rate > 0) {
         fiber_sleep(pause_ns);

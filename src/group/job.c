@@ -69,3 +69,9 @@ uint64_t group_job_done_bytes(const struct group_host *host, enum map_job_kind k
 {
     return host->jobs[kind].done_bytes;
 }
+
+bool group_job_skips(struct group_host *host, uint32_t id)
+{
+    const struct group *group = group_find(host, id);
+    return group && !group->valid;
+}

@@ -22,6 +22,8 @@ uint64_t group_job_wait_ns(const struct group_host *host, enum map_job_kind kind
 /* A step has been done. */
 void group_job_charge(struct group_host *host, enum map_job_kind kind, uint64_t bytes);
 uint64_t group_job_done_bytes(const struct group_host *host, enum map_job_kind kind);
+/* Is the replica of the group here invalid? A scan will replace its rows, or they will go. */
+bool group_job_skips(struct group_host *host, uint32_t id);
 
 /* May the next step begin? */
 static inline bool group_job_may(const struct group_host *host, enum map_job_kind kind)

@@ -15,6 +15,9 @@
  * SC4  Now and then the scrub stores its place in a row, without waiting for the write. After a
  *      restart it goes on near that place, and reads at most a 64th of everything, or 1 GiB, again.
  *      The row is deleted when the scrub is complete.
+ * SC5  A journal that was cut short by damage brings back rows whose extents were freed or moved
+ *      since. Their blocks may hold other bytes by now. So recovery sets the place to the start,
+ *      in the checkpoint that ends the damage (R5). A whole scrub is then due, across restarts.
  *
  * Not read, and not in the total: data of prepared records, which no row refers to yet (a member of
  * a group applies them within moments of their commitment, or drops them); older superblocks, and
@@ -80,6 +83,26 @@ static may_yield void place_load(struct scrub *scrub)
     scrub->block = place.block;
 }
 
+static void place_put(struct store *store, uint64_t done_bytes, uint64_t block, struct slice upper)
+{
+    uint8_t value[sizeof(struct disk_scrub_place) + NODE_KEY_MAX];
+    const struct disk_scrub_place place = {
+        .done_bytes = done_bytes, .block = block, .key_bytes = upper.bytes};
+    assert(done_bytes > 0); /* place_drop takes 0 for "no row" */
+    memcpy(value, &place, sizeof place);
+    memcpy(value + sizeof place, upper.data, upper.bytes);
+    struct store_batch batch;
+    store_batch_init(&batch);
+    store_batch_put(&batch, place_key(), slice_of(value, sizeof place + upper.bytes));
+    (void)store_commit(store, &batch);
+    store_batch_fini(&batch);
+}
+
+void scrub_make_due(struct store *store)
+{
+    place_put(store, 1, 0, slice_of("", 0));
+}
+
 static void place_keep(struct scrub *scrub)
 {
     struct store *store = scrub->store;
@@ -88,16 +111,7 @@ static void place_keep(struct scrub *scrub)
     if (done < scrub->kept_bytes + every || store->options.read_only || store->fenced ||
         space_memory_full(store, false))
         return;
-    uint8_t value[sizeof(struct disk_scrub_place) + NODE_KEY_MAX];
-    const struct disk_scrub_place place = {
-        .done_bytes = done, .block = scrub->block, .key_bytes = scrub->upper_bytes};
-    memcpy(value, &place, sizeof place);
-    memcpy(value + sizeof place, scrub->upper, scrub->upper_bytes);
-    struct store_batch batch;
-    store_batch_init(&batch);
-    store_batch_put(&batch, place_key(), slice_of(value, sizeof place + scrub->upper_bytes));
-    (void)store_commit(store, &batch);
-    store_batch_fini(&batch);
+    place_put(store, done, scrub->block, slice_of(scrub->upper, scrub->upper_bytes));
     scrub->kept_bytes = done;
 }
 

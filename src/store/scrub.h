@@ -21,6 +21,8 @@ struct scrub {
     uint8_t upper[NODE_KEY_MAX];
 };
 
+/* Store the place of a scrub that was interrupted at its start (SC5). */
+void scrub_make_due(struct store *store);
 /* Count bytes read, and wait as long as the rate demands. */
 may_yield void scrub_pace(struct scrub *scrub, uint64_t bytes);
 /* Check superblocks and journal. Damage is logged and counted, and a checkpoint replaces the bad

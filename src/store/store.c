@@ -32,6 +32,7 @@
 #include "base/plant.h"
 #include "env/level.h"
 #include "store/level.h"
+#include "store/scrub.h"
 
 void store_fence(struct store *store, const char *what, int error)
 {
@@ -158,6 +159,8 @@ int store_open(struct disk *disk, const struct store_options *options, struct st
     }
     if (options->read_only)
         return 0;
+    if (store->health.journal_damaged)
+        scrub_make_due(store);
     start_fibers(store);
     if (store->recover_checkpoint) {
         /* R5. The segment this entry goes to is not in any chain until then. */

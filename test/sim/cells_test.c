@@ -5,6 +5,7 @@
  * deleted behind its back. In every second seed that happens when all have been asked for their
  * cells, and the node's process starts anew. The node must have its cells again. In the end another
  * node dies, and everything is read.
+ * A node loses the end of its journal, and a row of a cell comes back whose block has other bytes.
  * Two races follow: a pack goes under its reader, and all power is lost when a cell is sent.
  * Virtual time; arguments: seeds. */
 #include <stdio.h>
@@ -16,6 +17,7 @@
 #include "map/admin.h"
 #include "node/node_internal.h"
 #include "plain_file.h"
+#include "store/store_internal.h"
 
 enum { NODES = 4, COPIES = 2, FILES = 12, FILE_BYTES = 1500000, LIST_MAX = 512 };
 #define PATIENCE_NS (20 * NS_PER_S)
@@ -27,9 +29,11 @@ struct run {
     struct sim_node *host;
     struct client *client;
     struct map_client *map;
-    uint32_t victim; /* index */
-    uint32_t cells;  /* that it has */
-    uint32_t group;  /* that it leads */
+    uint32_t victim;        /* index */
+    uint32_t cells;         /* that it has */
+    uint32_t group;         /* that it leads */
+    uint64_t cell_block;    /* on its disk: of a cell that was deleted, */
+    uint64_t journal_block; /* and of the entry that says so */
     bool deletes;
     bool cell_sent;
     const char *failed;
@@ -94,6 +98,50 @@ static uint32_t cells(struct run *run, bool deletes)
     run->deletes = deletes;
     step(run, run->cluster.members[run->victim].sim_node, cells_fiber);
     return run->cells;
+}
+
+/* ---- a damaged journal ----------------------------------------------------------------------- */
+
+/* On the victim: delete one cell. */
+static void delete_one_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct data_service *data = run->cluster.members[run->victim].node->data;
+    struct store *store = data->store;
+    struct data_key from = data_key_make(DATA_GROUP_CELLS, (struct file_id){0}, 0);
+    struct data_io *io = data_io_take(data);
+    struct buf *block = buf_new(DATA_BLOCK_BYTES);
+    *io = (struct data_io){.group = DATA_GROUP_CELLS, .blocks = 1, .data = block->data};
+    CHECK(data_look_files(data, &from, &io->file, 1) - 1);
+    CHECK(data_read_applied(data, io));
+    run->cell_block = io->runs[0].extent.block;
+    run->journal_block = segment_block(store, store->journal.segment) + store->journal.block;
+    CHECK(cell_delete(data, io->file));
+    CHECK(store_wait_durable(store, store->journal.next_lsn - 1));
+    data_io_give(data, io);
+    buf_put(block);
+    run->done = true;
+}
+
+/* again: the process ends once more before it has told anybody of the cell. */
+static void lose_a_deletion(struct run *run, bool again)
+{
+    struct cluster *cluster = &run->cluster;
+    const struct cluster_member *victim = &cluster->members[run->victim];
+    struct fsck_counts counts;
+    step(run, victim->sim_node, delete_one_fiber);
+    cluster_crash(cluster, run->victim);
+    sim_disk_poke(cluster->sim, victim->disk, run->cell_block * STORE_BLOCK_BYTES, "reused", 6);
+    sim_disk_break(cluster->sim, victim->disk, run->journal_block * STORE_BLOCK_BYTES,
+                   STORE_BLOCK_BYTES);
+    cluster_restart(cluster, run->victim);
+    if (again) {
+        sim_run_for(cluster->sim, NS_PER_S / 2);
+        cluster_crash(cluster, run->victim);
+        cluster_restart(cluster, run->victim);
+    }
+    sim_run_for(cluster->sim, again ? ASKED_NS : PATIENCE_NS);
+    CHECK(cluster_fsck(cluster, true, &counts) == 0 ? 0 : -ERR_CORRUPT_DATA);
 }
 
 /* ---- races ----------------------------------------------------------------------------------- */
@@ -190,6 +238,7 @@ static bool run_seed(uint64_t seed, bool asked)
     const uint32_t after = cells(run, false);
     if (!run->failed && (before == 0 || after < before))
         run->failed = "cells are missing";
+    lose_a_deletion(run, restarts);
     cluster_crash(&run->cluster, (run->victim + 1) % NODES);
     step(run, run->host, read_fiber);
     cluster_restart(&run->cluster, (run->victim + 1) % NODES);

@@ -33,6 +33,8 @@ static void start_fiber(void *arg)
         .disk_path = member->disk,
         .memory_bytes = member->cluster->memory_bytes,
         .incarnation = member->incarnation,
+        .scrub_rate = 32 * MIB, /* as claudefsd */
+        .scrub_every_ns = 86400 * NS_PER_S,
         .fenced = node_fenced,
         .context = member,
     };
