@@ -248,11 +248,19 @@ int group_host_load(struct group_host *host)
     return MIN(result, 0);
 }
 
+/* The load marks all replicas invalid. The one after store_open would be too late: a crash before
+ * its rows are durable would leave valid replicas with a shortened log, and no sign of damage. */
+static may_yield int note_damage(void *context)
+{
+    return group_host_load(context);
+}
+
 const struct store_log_ops group_host_log_ops = {
     .replay_record = replay_record,
     .replay_truncate = replay_truncate,
     .replay_apply = group_replay_apply,
     .relog = relog,
+    .note_damage = note_damage,
 };
 
 /* ---- running --------------------------------------------------------------------------------- */

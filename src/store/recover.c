@@ -18,7 +18,8 @@
  *     says so is durable. After a cut, that entry overwrites the first entry dropped (where the
  *     device cannot overwrite: as R5).
  * R5  After damage the journal goes on in a fresh segment that no chain leads to, and a checkpoint
- *     completes before the store is handed out.
+ *     completes before the store is handed out. The next start sees no damage. So that checkpoint
+ *     also holds what the log's owner commits in note_damage. If that call fails, so does the open.
  * R6  A store that is opened read-only stays in the state "recovering" after the replay: changes
  *     reach memory alone, nothing is freed, no fiber runs.
  */

@@ -138,6 +138,16 @@ static may_yield int first_entry(struct store *store)
     return store_wait_durable(store, lsn);
 }
 
+/* R5. Runs before the fibers start, so that no checkpoint can hold only a part of these rows. */
+static may_yield int note_damage(struct store *store)
+{
+    const struct store_log_ops *ops = store->options.log_ops;
+    int result = ops->note_damage ? ops->note_damage(store->options.context) : 0;
+    if (result == 0)
+        scrub_make_due(store);
+    return result;
+}
+
 int store_open(struct disk *disk, const struct store_options *options, struct store **ret_store)
 {
     struct disk_superblock super;
@@ -160,9 +170,10 @@ int store_open(struct disk *disk, const struct store_options *options, struct st
     if (options->read_only)
         return 0;
     if (store->health.journal_damaged)
-        scrub_make_due(store);
-    start_fibers(store);
-    if (store->recover_checkpoint) {
+        result = note_damage(store);
+    if (result == 0)
+        start_fibers(store);
+    if (result == 0 && store->recover_checkpoint) {
         /* R5. The segment this entry goes to is not in any chain until then. */
         result = checkpoint_now(store);
     }

@@ -88,8 +88,8 @@ struct store_log_ops {
      * store_log_append, since the journal before this point is about to be dropped. Must not yield.
      */
     void (*relog)(void *context);
-    /* An extent is damaged, or a scrub asks whether it is; see store_scrub. May be NULL. */
-    void (*damaged)(void *context, struct slice owner_key, struct store_extent extent);
+    /* After a damaged journal: commit what must outlast the evidence (R5). May be NULL. */
+    may_yield int (*note_damage)(void *context);
 };
 
 struct store_options {

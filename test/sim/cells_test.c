@@ -6,6 +6,7 @@
  * cells, and the node's process starts anew. The node must have its cells again. In the end another
  * node dies, and everything is read.
  * A node loses the end of its journal, and a row of a cell comes back whose block has other bytes.
+ * Its replicas must be invalid, even if it loses power as soon as it has started.
  * Two races follow: a pack goes under its reader, and all power is lost when a cell is sent.
  * Virtual time; arguments: seeds. */
 #include <stdio.h>
@@ -14,6 +15,7 @@
 #include "base/errors.h"
 #include "cluster_fsck.h"
 #include "data/packed.h"
+#include "group/group_internal.h"
 #include "map/admin.h"
 #include "node/node_internal.h"
 #include "plain_file.h"
@@ -123,7 +125,24 @@ static void delete_one_fiber(void *arg)
     run->done = true;
 }
 
-/* again: the process ends once more before it has told anybody of the cell. */
+static bool has_started(void *context)
+{
+    return ((const struct cluster_member *)context)->done;
+}
+
+static void restart_without_valid_replicas(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    struct cluster_member *victim = &run->cluster.members[run->victim];
+    cluster_restart(&run->cluster, run->victim);
+    const bool started = sim_run_until(sim, has_started, victim, sim_now_ns(sim) + PATIENCE_NS);
+    assert(started && victim->result == 0);
+    struct htable *groups = &victim->node->host->groups;
+    for (struct htable_node *at = htable_walk(groups, NULL); at; at = htable_walk(groups, at))
+        CHECK(container_of(at, struct group, node)->valid ? -ERR_CORRUPT_DISK : 0);
+}
+
+/* again: power fails before the node has told anybody of the cell. */
 static void lose_a_deletion(struct run *run, bool again)
 {
     struct cluster *cluster = &run->cluster;
@@ -134,11 +153,10 @@ static void lose_a_deletion(struct run *run, bool again)
     sim_disk_poke(cluster->sim, victim->disk, run->cell_block * STORE_BLOCK_BYTES, "reused", 6);
     sim_disk_break(cluster->sim, victim->disk, run->journal_block * STORE_BLOCK_BYTES,
                    STORE_BLOCK_BYTES);
-    cluster_restart(cluster, run->victim);
+    restart_without_valid_replicas(run);
     if (again) {
-        sim_run_for(cluster->sim, NS_PER_S / 2);
-        cluster_crash(cluster, run->victim);
-        cluster_restart(cluster, run->victim);
+        cluster_power_off(cluster, run->victim);
+        restart_without_valid_replicas(run);
     }
     sim_run_for(cluster->sim, again ? ASKED_NS : PATIENCE_NS);
     CHECK(cluster_fsck(cluster, true, &counts) == 0 ? 0 : -ERR_CORRUPT_DATA);
