@@ -537,7 +537,9 @@ EVENT("store-device-zones", "The device has other zones than when it was formatt
       "copied to a device with other zones.")
 EVENT("store-journal-damaged",
       "A part of the journal that had been durable is gone. The device may ignore flushes.",
-      "The store is not opened. Other servers have copies of its data.", FIX_REPLACE)
+      "The store opens without the changes behind the damage. Its copies count as invalid until "
+      "other servers have filled them anew. A scrub begins.",
+      FIX_REPLACE)
 EVENT("store-replay-failed", "An entry of the journal cannot be applied at start.",
       "This server does not run.",
       "Explain the error= value. Keep the device as it is, and report the case with a claudefs "
