@@ -15,6 +15,7 @@
 #include "base/errors.h"
 #include "cluster_fsck.h"
 #include "data/packed.h"
+#include "env/reactor_internal.h"
 #include "group/group_internal.h"
 #include "map/admin.h"
 #include "node/node_internal.h"
@@ -116,8 +117,10 @@ static void delete_one_fiber(void *arg)
     *io = (struct data_io){.group = DATA_GROUP_CELLS, .blocks = 1, .data = block->data};
     CHECK(data_look_files(data, &from, &io->file, 1) - 1);
     CHECK(data_read_applied(data, io));
-    run->cell_block = io->runs[0].extent.block;
-    run->journal_block = segment_block(store, store->journal.segment) + store->journal.block;
+    const uint64_t first = store->disk->part_offset / STORE_BLOCK_BYTES; /* not 0 if encrypted */
+    run->cell_block = first + io->runs[0].extent.block;
+    run->journal_block =
+        first + segment_block(store, store->journal.segment) + store->journal.block;
     CHECK(cell_delete(data, io->file));
     CHECK(store_wait_durable(store, store->journal.next_lsn - 1));
     data_io_give(data, io);
@@ -128,6 +131,11 @@ static void delete_one_fiber(void *arg)
 static bool has_started(void *context)
 {
     return ((const struct cluster_member *)context)->done;
+}
+
+static bool has_scrubbed(void *context)
+{
+    return !cluster_owes_scrub(context);
 }
 
 static void restart_without_valid_replicas(struct run *run)
@@ -158,7 +166,9 @@ static void lose_a_deletion(struct run *run, bool again)
         cluster_power_off(cluster, run->victim);
         restart_without_valid_replicas(run);
     }
-    sim_run_for(cluster->sim, again ? ASKED_NS : PATIENCE_NS);
+    const uint64_t end_ns = sim_now_ns(cluster->sim) + (again ? ASKED_NS : PATIENCE_NS);
+    CHECK(sim_run_until(cluster->sim, has_scrubbed, cluster, end_ns) ? 0 : -ETIMEDOUT);
+    sim_run_for(cluster->sim, 2 * NS_PER_S); /* the last changes reach the disks */
     CHECK(cluster_fsck(cluster, true, &counts) == 0 ? 0 : -ERR_CORRUPT_DATA);
 }
 

@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "client/kept.h"
 #include "base/mem.h"
+#include "data/cell.h"
 #include "data/data.h"
 #include "env/level.h"
 #include "format/wire_map.h"
@@ -41,6 +42,7 @@ static void start_fiber(void *arg)
     member->result = node_start(&options, &member->node);
     if (member->result == 0 && member->cluster->split_rules)
         member->node->meta->split_rules = *member->cluster->split_rules;
+    member->scrub_due = member->result == 0 && store_scrub_interrupted(member->node->store);
     member->done = true;
 }
 
@@ -534,6 +536,21 @@ bool cluster_is_whole(const struct cluster *cluster, struct map_client *map)
     }
     return view && (cluster->moves_may_wait || !any_moves(view)) &&
            cluster_all_in_sync(cluster, map) && packs_are_kept(cluster, view);
+}
+
+bool cluster_owes_scrub(const struct cluster *cluster)
+{
+    for (uint32_t i = 0; i < cluster->node_count; i++) {
+        const struct cluster_member *member = &cluster->members[i];
+        if (member->removed || !member->scrub_due)
+            continue;
+        if (!member->node || !sim_node_up(member->sim_node))
+            return true;
+        const struct data_service *data = member->node->data;
+        if (data->counters.scrubs == 0 || data->cells->damaged_count > 0)
+            return true;
+    }
+    return false;
 }
 
 /* Replicas of a kind on a node. */

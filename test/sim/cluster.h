@@ -31,6 +31,7 @@ struct cluster_member {
     uint32_t beside;      /* the host whose further device it is; 0: one of its own */
     bool dense;           /* its device */
     bool previous;        /* its next process plays the version before (env/level.h) */
+    bool scrub_due;       /* when its process started, as after damage to the journal */
 };
 
 struct cluster {
@@ -127,6 +128,8 @@ bool cluster_lacks_hosts(const struct cluster *cluster);
 /* The newest map knows every node that was not removed in its present life, and all copies are in
  * sync: the next death is not a second one. */
 bool cluster_is_whole(const struct cluster *cluster, struct map_client *map);
+/* Has a node yet to end a scrub that was due at its start, or to get rid of the bad cells found? */
+bool cluster_owes_scrub(const struct cluster *cluster);
 /* Every group of the newest map has a primary and copies members in sync. */
 bool cluster_all_in_sync(const struct cluster *cluster, struct map_client *map);
 /* All of that, no member too many, no node with more than its share of replicas (give or take one

@@ -38,6 +38,7 @@ enum { PROGRAMS = 2 };             /* of LOAD_MOUNTS, on each host */
 #define WORK_MAX_NS    (600 * NS_PER_S)
 #define LOST_NS        (75 * NS_PER_S) /* data of lost files, too (data/lost.c) */
 #define SETTLE_NS      (15 * NS_PER_S) /* sessions of dead clients end, orphans are deleted */
+#define SCRUB_MAX_NS   (180 * NS_PER_S)
 #define QUIET_NS       (500 * NS_PER_MS)
 #define TICK_NS        (20 * NS_PER_MS)
 #define RESTART_MAX_NS (200 * NS_PER_MS)
@@ -409,6 +410,15 @@ static bool wait_quiet(struct world *world)
     return !world->failed;
 }
 
+/* Only a scrub finds the bad cells that a damaged journal brings back. After a further restart it
+ * begins a minute late. If time runs out, the check of the disks tells what is left. */
+static void wait_scrubs(struct world *world)
+{
+    uint64_t end_ns = env_now_ns() + SCRUB_MAX_NS;
+    while (!world->failed && cluster_owes_scrub(&world->cluster) && env_now_ns() < end_ns)
+        world_hold(world, QUIET_NS);
+}
+
 static void director_fiber(void *arg)
 {
     struct world *world = arg;
@@ -431,6 +441,7 @@ static void director_fiber(void *arg)
     if (!world->failed) {
         client_flush_all(world->client);
         world_hold(world, world->scenario.blackouts ? LOST_NS : SETTLE_NS);
+        wait_scrubs(world);
         world->cluster.moves_may_wait = world->scenario.small;
         everything_await(world, EVERYTHING_HAS_RESTED);
         (void)(world_wait_whole(world) && wait_quiet(world)); /* a failure has been told */
