@@ -394,14 +394,15 @@ int recall_writers(struct meta_group *mg, const struct lease_item *item, struct 
         recalls_add(&recalls, asked->sessions[i], 0);
     while (recalls.count > 0 && env_now_ns() < deadline_ns && !mg->dead) {
         uint32_t count = recalls.count;
-        bool away = false;
+        bool away = false, excused = false;
         tell_all(mg, &recalls, &what, (struct slice){0});
         recalls.count = 0;
         for (uint32_t i = 0; i < count; i++) {
             const struct recall recall = recalls.all[i];
             bool comes = recall.status == -ERR_CONN_LOST && env_now_ns() < recall.until_ns &&
                          !PLANT(META_AWAY_IS_SILENT);
-            comes |= is_unanswered(&recall) && was_cut_off(mg, missed_ns);
+            if (!comes && is_unanswered(&recall) && was_cut_off(mg, missed_ns))
+                comes = excused = true;
             away |= comes;
             if (comes || recall.status == -ERR_BUSY) {
                 asked->sessions[recalls.count] = recall.session;
@@ -415,7 +416,7 @@ int recall_writers(struct meta_group *mg, const struct lease_item *item, struct 
             }
         }
         asked->count = recalls.count;
-        missed_ns = away ? MIN(missed_ns, env_now_ns()) : UINT64_MAX;
+        missed_ns = excused ? MIN(missed_ns, env_now_ns()) : UINT64_MAX;
         if (away)
             fiber_sleep(AWAY_NS);
     }

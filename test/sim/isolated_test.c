@@ -3,7 +3,7 @@
  * Method: one mount has the write lease of a file, and another one appends. The file's primary is
  * cut off from everybody before the first mount answers the recall. It comes back within its own
  * lease, just after that, or when it has been replaced. Files lie on all servers in turn, so the
- * map's leader is among them. Arguments: seeds. */
+ * map's leader is among them. With even seeds the connection breaks, too. Arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -79,7 +79,7 @@ static void rival_fiber(void *arg)
     run->done = true;
 }
 
-static void play(struct run *run, uint64_t cut_ns)
+static void play(struct run *run, uint64_t cut_ns, bool resets)
 {
     struct sim *sim = run->cluster.sim;
     struct sim_node *primary = run->cluster.members[run->node].sim_node;
@@ -91,6 +91,10 @@ static void play(struct run *run, uint64_t cut_ns)
     reactor_spawn(sim_node_reactor(run->rival_host), "rival", rival_fiber, run);
     sim_run_for(sim, RECALL_NS);
     EXPECT(!run->done);
+    if (resets) {
+        sim_reset_conns(primary, run->holder_host);
+        sim_run_for(sim, NS_PER_MS); /* the primary hears of it */
+    }
     sim_isolate(primary, true);
     sim_pause(run->holder_host, false);
     sim_run_for(sim, cut_ns);
@@ -110,7 +114,7 @@ static bool run_seed(uint64_t seed, bool asked)
     run->rival_host = sim_node_new(run->cluster.sim, "10.0.0.101");
     run->node = (uint32_t)(seed % NODES);
     sim_run_for(run->cluster.sim, CALM_NS);
-    play(run, cuts_ms[seed / NODES % ARRAY_COUNT(cuts_ms)] * NS_PER_MS);
+    play(run, cuts_ms[seed / NODES % ARRAY_COUNT(cuts_ms)] * NS_PER_MS, seed % 2 == 0);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
