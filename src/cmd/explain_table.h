@@ -538,7 +538,7 @@ EVENT("store-device-zones", "The device has other zones than when it was formatt
 EVENT("store-journal-damaged",
       "A part of the journal that had been durable is gone. The device may ignore flushes.",
       "The store opens without the changes behind the damage. Its copies count as invalid until "
-      "other servers have filled them anew. A scrub begins.",
+      "other servers have filled them anew. A scrub begins, unless its rate is 0.",
       FIX_REPLACE)
 EVENT("store-replay-failed", "An entry of the journal cannot be applied at start.",
       "This server does not run.",

@@ -89,17 +89,27 @@ struct cell_damage *cell_damage_find(struct cells *cells, struct file_id file)
     return NULL;
 }
 
+static struct cell_damage *damage_told(struct cells *cells)
+{
+    for (uint32_t i = 0; i < cells->damaged_count; i++) {
+        if (cells->damaged[i].told)
+            return &cells->damaged[i];
+    }
+    return NULL;
+}
+
+bool cell_damage_is_full(const struct data_service *service)
+{
+    return service->cells->damaged_count == CELLS_DAMAGED_MAX && !damage_told(service->cells);
+}
+
 /* Room for one more, if need be that of one which the primary knows. NULL: there is none, and the
  * cell will be found again. */
 static struct cell_damage *damage_new(struct cells *cells)
 {
     if (cells->damaged_count < CELLS_DAMAGED_MAX)
         return &cells->damaged[cells->damaged_count++];
-    for (uint32_t i = 0; i < CELLS_DAMAGED_MAX; i++) {
-        if (cells->damaged[i].told)
-            return &cells->damaged[i];
-    }
-    return NULL;
+    return damage_told(cells);
 }
 
 void cell_damaged(struct data_service *service, struct slice key)

@@ -16,6 +16,8 @@ struct file_id cell_file(const struct cell_id *id);
 struct cell_id cell_of_file(struct file_id file);
 /* A block of a cell was found damaged here. Never yields. */
 void cell_damaged(struct data_service *service, struct slice key);
+/* Would cell_damaged drop one more cell? It does while no primary knows of any that it keeps. */
+bool cell_damage_is_full(const struct data_service *service);
 
 /* ---- cells of any target, this one included. Errors as in wire_cell.h, -ESRCH (the map has no
  * such target), and those of rpc_call. They give up after some seconds. --------------------------

@@ -11,12 +11,24 @@
 #include "data/data_internal.h"
 
 #include "base/log.h"
+#include "data/cell.h"
 #include "group/job.h"
 
 #define FIRST_PAUSE_NS  (3600 * NS_PER_S)
 #define RESUME_PAUSE_NS (60 * NS_PER_S) /* to go on with one that a restart has stopped */
 #define PAUSED_LOOK_NS  NS_PER_S
 #define QUEUE_PAUSE_NS  (10 * NS_PER_MS)
+#define TELL_WAIT_NS    (15 * NS_PER_S) /* for primaries to hear of damaged cells */
+
+/* Wait until the service can remember one more damaged row. */
+static may_yield void await_room(const struct data_service *service, struct slice key)
+{
+    const bool is_cell = data_key_group(key) == DATA_GROUP_CELLS;
+    const uint64_t deadline_ns = env_now_ns() + TELL_WAIT_NS;
+    while (is_cell ? cell_damage_is_full(service) && env_now_ns() < deadline_ns
+                   : service->queue_count == DATA_REPAIR_QUEUE_MAX)
+        fiber_sleep(QUEUE_PAUSE_NS);
+}
 
 static may_yield int scrub_extent(void *context, struct slice owner_key, struct store_extent extent,
                                   const void *data)
@@ -36,8 +48,7 @@ static may_yield int scrub_extent(void *context, struct slice owner_key, struct 
     if (group_job_skips(service->host, data_key_group(owner_key)))
         return 0; /* the row may be outdated: a repair would find no copy, and report a loss */
     service->counters.scrub_found++;
-    while (service->queue_count == DATA_REPAIR_QUEUE_MAX)
-        fiber_sleep(QUEUE_PAUSE_NS);
+    await_room(service, owner_key);
     data_repair_queue(service, owner_key);
     return 0;
 }
