@@ -249,16 +249,20 @@ static bool is_doubtful(enum fault_kind kind)
 static uint64_t unsent_since_ns(const struct world *world)
 {
     const uint64_t bucket_ns = world_bucket_wait_ns(world);
-    const uint64_t since_ns = bucket_ns - MIN(bucket_ns, WAITED_NS);
-    if (world->silenced_ns == 0 || world_now_ns(world) > world->silenced_ns + WAITED_SILENT_NS)
-        return since_ns;
-    return MIN(since_ns, world->silenced_ns - BEHIND_SHIP_NS);
+    uint64_t since_ns = bucket_ns - MIN(bucket_ns, WAITED_NS);
+    for (uint32_t i = 0; i < ARRAY_COUNT(world->silenced_ns); i++) {
+        const uint64_t silenced_ns = world->silenced_ns[i];
+        if (silenced_ns != 0 && world_now_ns(world) <= silenced_ns + WAITED_SILENT_NS)
+            since_ns = MIN(since_ns, silenced_ns - BEHIND_SHIP_NS);
+    }
+    return since_ns;
 }
 
 static void doubt_begin(struct world *world, enum fault_kind kind)
 {
     if (kind == FAULT_CUT || kind == FAULT_PAUSE || kind == FAULT_POWER)
-        world->silenced_ns = world_now_ns(world);
+        world->silenced_ns[world->silence_count++ % ARRAY_COUNT(world->silenced_ns)] =
+            world_now_ns(world);
     if (!is_doubtful(kind))
         return;
     assert(world->doubt_count < DOUBTS_MAX);

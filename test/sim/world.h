@@ -96,7 +96,8 @@ struct world {
         uint64_t end_ns;
     } doubts[DOUBTS_MAX]; /* from what a client may not have sent, until it was back */
     uint32_t doubt_count;
-    uint64_t silenced_ns;     /* when a server last fell silent; 0: none has */
+    uint64_t silenced_ns[8]; /* when servers last fell silent, as a ring; 0: free */
+    uint32_t silence_count;
     struct doubt bucket;      /* the last time in which requests may have waited for it all along */
     uint64_t fill_free_bytes; /* before all */
     struct stalls stalls;
