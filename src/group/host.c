@@ -237,6 +237,8 @@ int group_host_load(struct group_host *host)
         group_check(group);
     }
     mem_free(nodes);
+    if (result < 0)
+        return result;
     struct store_health health;
     store_health(store, &health);
     for (struct htable_node *node = htable_walk(&host->groups, NULL);
@@ -245,7 +247,7 @@ int group_host_load(struct group_host *host)
         if (group->valid)
             group_state_set_valid(group, false); /* an unknown part of the log is gone */
     }
-    return MIN(result, 0);
+    return 0;
 }
 
 /* The load marks all replicas invalid. The one after store_open would be too late: a crash before
