@@ -69,7 +69,7 @@ X(META_FENCE_FORGOTTEN, "behind", 8, "a silent mount loses its lease without a f
 X(META_CROSSING_UNSEEN, "lease", 2, "a notification waits for the request that waits for it")
 X(META_GRANT_UNCOUNTED, "behind", 4, "a fenced mount does not learn that another one has written")
 X(META_BUSY_UNASKED, "running", 4, "a file that was just closed on another mount cannot be run")
-X(META_AWAY_IS_SILENT, "asleep", 100, "a mount whose connection broke is fenced at once")
+X(META_AWAY_IS_SILENT, "isolated", 2, "a mount whose connection broke is fenced at once")
 X(META_RECALL_ONCE, "links", 4, "a recall is lost with a connection that a newer one has replaced")
 X(META_LEASES_IGNORED, "lease", 4, "a change does not wait for those who still use what it changes")
 X(META_MOVED_WHILE_WRITTEN, "relocate", 4, "a file gets more copies while it is written")

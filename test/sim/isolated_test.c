@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: a server that was cut off itself does not fence a mount for its silence (meta/recall.c).
  * Method: one mount has the write lease of a file, and another one appends. The file's primary is
- * cut off from everybody before the first mount answers the recall. It comes back within its own
- * lease, just after that, or when it has been replaced. Files lie on all servers in turn, so the
- * map's leader is among them. With even seeds the connection breaks, too. Arguments: seeds. */
+ * cut off from everybody before the first mount answers the recall. It comes back at once, within
+ * its own lease, just after that, or when it has been replaced. Files lie on all servers in turn,
+ * so the map's leader is among them. With even seeds the connection breaks, too. Arguments: seeds.
+ * */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -106,7 +107,7 @@ static void play(struct run *run, uint64_t cut_ns, bool resets)
 
 static bool run_seed(uint64_t seed, bool asked)
 {
-    static const uint64_t cuts_ms[] = {1100, 1600, 2200, 3000, 5000, 12000};
+    static const uint64_t cuts_ms[] = {0, 1100, 1600, 2200, 3000, 5000, 12000};
     (void)asked;
     struct run *run = calloc(1, sizeof *run);
     cluster_start(&run->cluster, seed, NODES, 2);
@@ -122,5 +123,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 18, run_seed);
+    return cluster_test_main(argc, argv, 21, run_seed);
 }
