@@ -103,7 +103,7 @@ def late_refusals(calls, outcomes):
     if calls[0][1:] != calls[1][1:] or "dir" not in calls[0][1]:
         return []
     return [([result.replace("ENOENT", "EEXIST") for result in results], after) for results, after in outcomes
-            if sorted(results) == ["ENOENT", "ok"] and calls[results.index("ENOENT")][0] == "noreplace"]
+            if set(results) == {"ENOENT", "ok"} and calls[results.index("ENOENT")][0] == "noreplace"]
 
 
 def at_once(pool, tops, calls):
