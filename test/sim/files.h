@@ -23,6 +23,7 @@ struct files_op {
     uint8_t file;
     bool answered;
     int result;
+    uint32_t life;  /* of the client's machine */
     uint32_t stamp; /* WRITE */
     uint32_t cell;  /* WRITE, READ, PUNCH: the first */
     uint32_t count;

@@ -34,7 +34,7 @@ static bool covers(const struct files_op *op, uint32_t cell)
 }
 
 /* A failed fsync has told that what was written before it may be lost; the next says nothing
- * of it. */
+ * of it. Nor does an fsync after a crash of the machine: a new mount knows of no earlier loss. */
 static void find_synced(struct lossy *lossy)
 {
     const struct files_history *history = lossy->history;
@@ -44,7 +44,8 @@ static void find_synced(struct lossy *lossy)
         lossy->synced[i] = LINEAR_NEVER;
         for (uint32_t j = i + 1; changes && j < history->count; j++) {
             const struct files_op *sync = &history->ops[j];
-            if (sync->verb != FILES_FSYNC || sync->file != op->file || sync->client != op->client)
+            if (sync->verb != FILES_FSYNC || sync->file != op->file || sync->client != op->client ||
+                sync->life != op->life)
                 continue;
             if (sync->answered && is_before(op, sync))
                 lossy->synced[i] = sync->end;

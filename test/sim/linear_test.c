@@ -207,6 +207,18 @@ static void test_files(void **state)
     files_fini(&history);
 }
 
+static void test_fsync_after_crash(void **state)
+{
+    struct files_history history = {0};
+    (void)file_op(&history, FILES_WRITE, 3, 0);
+    (void)file_op(&history, FILES_FSYNC, 0, 0);
+    (void)file_op(&history, FILES_SIZE, 0, 0);
+    assert_false(files_check_lossy(&history));
+    history.ops[1].life++;
+    assert_true(files_check_lossy(&history));
+    files_fini(&history);
+}
+
 static void test_cells(void **state)
 {
     uint8_t cell[CELL_BYTES] = {0};
@@ -299,10 +311,15 @@ static void test_rights(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_by_hand), cmocka_unit_test(test_random),
-        cmocka_unit_test(test_names),   cmocka_unit_test(test_files),
-        cmocka_unit_test(test_cells),   cmocka_unit_test(test_readers),
-        cmocka_unit_test(test_rights),  cmocka_unit_test(test_late_rename),
+        cmocka_unit_test(test_by_hand),
+        cmocka_unit_test(test_random),
+        cmocka_unit_test(test_names),
+        cmocka_unit_test(test_files),
+        cmocka_unit_test(test_cells),
+        cmocka_unit_test(test_readers),
+        cmocka_unit_test(test_rights),
+        cmocka_unit_test(test_late_rename),
+        cmocka_unit_test(test_fsync_after_crash),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -186,7 +186,7 @@ static void report(struct world *world, uint32_t number, int result)
 static void step(struct world_client *client)
 {
     struct world *world = client->world;
-    struct files_op op = {.client = (uint8_t)client->index};
+    struct files_op op = {.client = (uint8_t)client->index, .life = client->lives};
     choose(world, &op);
     int result = file_open(client, op.file);
     if (result < 0) {
