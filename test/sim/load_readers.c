@@ -122,7 +122,7 @@ static void session_begin(struct world_client *client, struct session *session)
     uint64_t now_ns = world_now_ns(world);
     int result = client_open(client->mount, &world_root, file->ino, &open);
     if (result < 0) {
-        world_fail(world, "open of /readers%u: %s", file->number, error_name(result));
+        world_open_failed(world, "/readers", file->number, result);
         return;
     }
     client_file_attr(open, &attr);

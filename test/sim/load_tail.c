@@ -232,7 +232,7 @@ static bool tail_open(struct world *world, struct client *client, struct tail *t
     tail->opened_ns = world_now_ns(world);
     int result = client_open(client, &world_root, tail->log->ino, &tail->open);
     if (result < 0) {
-        world_fail(world, "open of /log%u: %s", tail->log->number, error_name(result));
+        world_open_failed(world, "/log", tail->log->number, result);
         tail->open = NULL;
     }
     return result == 0;
@@ -311,7 +311,7 @@ static void step_append(struct world_client *client, struct log *log)
     struct client_file *open;
     int result = client_open(client->mount, &world_root, log->ino, &open);
     if (result < 0) {
-        world_fail(world, "open of /log%u: %s", log->number, error_name(result));
+        world_open_failed(world, "/log", log->number, result);
         return;
     }
     uint32_t left = some_bytes(world), after = NO_RECORD;
@@ -354,6 +354,8 @@ static void finish(struct world *world)
             while (tail_read(world, tail, READ_BYTES_MAX))
                 continue;
             (void)client_release(tail->open); /* the end */
+        } else if (tail->log) {
+            world_fail(world, "/log%u had no last look", tail->log->number);
         }
         free(tail);
     }
