@@ -231,7 +231,7 @@ static may_yield int open_finish(const struct opening *open, struct client_file 
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    int result = check_kind(open, &attr); /* a creation may have found something else */
+    int result = check_kind(open, &attr); /* an older server's CREATE opens pipes, too */
     if (result < 0)
         return result;
     if ((open->flags & O_NOATIME) && open->cred.uid != 0 && open->cred.uid != attr.uid)

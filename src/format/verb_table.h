@@ -137,8 +137,8 @@ META_VERB(LISTXATTR, listxattr, 57, READ, 0)
 META_VERB(REMOVEXATTR, removexattr, 58, CHANGE, META_VERB_XATTR | META_VERB_FREEING)
 /* any ino, to any group -> struct wire_statfs in the tail */
 META_VERB(STATFS, statfs, 59, READ, META_VERB_ANY_INO)
-/* ino -> attr, tail: data. -ERR_NOT_INLINE once the file has moved to objects. A file moves there,
- * for good, when its size is to exceed META_INLINE_MAX. */
+/* ino -> attr, tail: data. -ERR_NOT_INLINE once the file has moved to objects. A file moves there
+ * when its size is to exceed META_INLINE_MAX. Only a cold start can undo that. */
 META_VERB(INLINE_READ, inline_read, 60, READ, 0)
 /* ino, offset, value = bytes -> attr. The end is at most META_INLINE_MAX. -ERR_NOT_INLINE once the
  * file has moved to objects. */

@@ -37,7 +37,7 @@ static inline uint32_t ino_slot(uint64_t ino)
 }
 
 enum wire_attr_flags {
-    ATTR_INLINE = 1, /* the data is in the metadata; never set again once cleared */
+    ATTR_INLINE = 1, /* the data is in the metadata; only a cold start sets it again */
     /* Of answers only: the asker has a lease. He may use the attributes, or the name by which he
      * asked for them, for META_LEASE_NS from when he asked, unless a RECALL comes first. */
     ATTR_LEASED = 2,

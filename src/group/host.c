@@ -250,8 +250,8 @@ int group_host_load(struct group_host *host)
     return 0;
 }
 
-/* The load marks all replicas invalid. The one after store_open would be too late: a crash before
- * its rows are durable would leave valid replicas with a shortened log, and no sign of damage. */
+/* Marks all replicas invalid, in the checkpoint that ends the damage. If that waited until after
+ * store_open, a crash could leave valid replicas with a shortened log, and no sign of damage. */
 static may_yield int note_damage(void *context)
 {
     return group_host_load(context);

@@ -17,8 +17,8 @@
  * that.
  *
  * A server that is cut off hears no client, and its request for a fence would arrive when it is
- * back. So silence counts only after the server has been in touch with the map's leader for a whole
- * term. */
+ * back. So silence counts only after the server has had its lease for a whole term. A shorter gap
+ * between its heartbeats puts the fence off by one more term. */
 #include "meta/recall.h"
 
 #include <string.h>
