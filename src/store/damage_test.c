@@ -237,6 +237,103 @@ static void test_journal_data_unreadable(void **state)
     world_fini(&world);
 }
 
+/* ---- R7: the recovery from damage is cut off ---- */
+
+static uint64_t proven_block;
+
+static int note_damage(void *context)
+{
+    test_row_put(context, ROWS, 4);
+    return 0;
+}
+
+static void opened_with_note(void *arg)
+{
+    struct world *world = arg;
+    world_open(world);
+    CHECK(world, world->open_result == 0 && test_row_look(world, ROWS, 4) == 0);
+}
+
+/* The last entry is alone in its segment. Only it proves that the one before was durable. */
+static void proof_written(void *arg)
+{
+    struct world *world = arg;
+    world_format(world);
+    world_open(world);
+    struct store *store = world->store;
+    proven_block = segment_block(store, store->journal.segment) + store->journal.block;
+    CHECK(world, store_wait_durable(store, test_row_put(world, 0, 1)) == 0);
+    journal_leave_segment(store);
+    CHECK(world, store_wait_durable(store, test_row_put(world, 1, 1)) == 0);
+}
+
+static void crash_with_one_proof(struct world *world, uint64_t seed)
+{
+    static const struct store_log_ops ops = {.note_damage = note_damage};
+    world_init(world, seed, 64);
+    world->log_ops = &ops;
+    world->context = world;
+    world_run(world, proof_written, world);
+    world_crash(world, false);
+    sim_disk_flip_bit(world->sim, "disk", proven_block * STORE_BLOCK_BYTES + 77, 2);
+}
+
+struct cut {
+    struct world world;
+    uint64_t writes; /* of the disk, when the node dies */
+};
+
+static bool is_cut(void *arg)
+{
+    const struct cut *cut = arg;
+    return cut->world.done || sim_disk_writes(cut->world.sim, "disk") >= cut->writes;
+}
+
+/* The node dies at each write of the recovery, with and without a loss of power. */
+static void test_recovery_cut(void **state)
+{
+    struct cut cut;
+    struct world *world = &cut.world;
+    bool whole = false;
+    for (uint32_t i = 0; !whole; i++) {
+        crash_with_one_proof(world, 1 + i);
+        cut.writes = sim_disk_writes(world->sim, "disk") + i / 2;
+        world_run_for(world, opened_as_damaged, world, 0);
+        assert_true(
+            sim_run_until(world->sim, is_cut, &cut, sim_now_ns(world->sim) + 60 * NS_PER_S));
+        whole = world->done;
+        world_crash(world, i % 2);
+        world_run(world, opened_with_note, world);
+        assert_false(whole && world->store->health.journal_damaged);
+        world_fini(world);
+    }
+}
+
+static void opened_without_writes(void *arg)
+{
+    struct world *world = arg;
+    struct sim_disk_config config = *sim_disk_config(world->sim, "disk");
+    config.write_error_ppm = 1000000;
+    sim_disk_configure(world->sim, "disk", &config);
+    world_open(world);
+    CHECK(world, world->open_result == -EIO);
+    fiber_sleep(NS_PER_S); /* no hook or timer of the freed store may run */
+    config.write_error_ppm = 0;
+    sim_disk_configure(world->sim, "disk", &config);
+}
+
+static void test_mark_fails(void **state)
+{
+    struct world world;
+    crash_with_one_proof(&world, 1);
+    world_run(&world, opened_without_writes, &world);
+    world_crash(&world, false);
+    world_run(&world, opened_with_note, &world);
+    world_fini(&world);
+}
+
+/* ---- reads that fail now and then ---- */
+
 static void set_read_errors(struct world *world, uint32_t ppm)
 {
     struct sim_disk_config config = *sim_disk_config(world->sim, "disk");
@@ -411,6 +508,8 @@ int main(void)
                                        cmocka_unit_test(test_many_changes),
                                        cmocka_unit_test(test_superblock),
                                        cmocka_unit_test(test_journal_damage),
+                                       cmocka_unit_test(test_recovery_cut),
+                                       cmocka_unit_test(test_mark_fails),
                                        cmocka_unit_test(test_fenced),
                                        cmocka_unit_test(test_refused),
                                        cmocka_unit_test(test_format_cut),

@@ -94,6 +94,7 @@ void journal_fini(struct store *store)
 {
     struct journal *journal = &store->journal;
     assert(!journal->writing && !journal->flushing);
+    assert(list_empty(&journal->hook.link));
     timer_cancel(&journal->lazy_timer);
     timer_cancel(&journal->flush_timer);
     timer_cancel(&journal->settle_timer);

@@ -22,6 +22,10 @@
  *     also holds what the log's owner commits in note_damage. If that call fails, so does the open.
  * R6  A store that is opened read-only stays in the state "recovering" after the replay: changes
  *     reach memory alone, nothing is freed, no fiber runs.
+ * R7  The only sign of damage may lie in a segment that looks free, or be a read error that does
+ *     not come again. So before any segment is reused or emptied, the superblock gets a flushed_lsn
+ *     that no journal reaches. Each start then finds damage, until the checkpoint of R5 is durable.
+ *     Such a start has no untrusted tail. After damage, any extent may have other bytes (SC5).
  */
 #include "base/crc32c.h"
 #include "base/log.h"
@@ -322,6 +326,14 @@ static int resume(struct store *store, const struct outcome *outcome)
     return 0;
 }
 
+/* R7 */
+static may_yield int mark_damaged(struct store *store)
+{
+    struct disk_superblock super = store->super;
+    super.flushed_lsn = UINT64_MAX;
+    return superblock_write(store, &super);
+}
+
 int recover(struct store *store)
 {
     struct outcome outcome = {0};
@@ -342,6 +354,8 @@ int recover(struct store *store)
         segment_free_dead(store, MIN(outcome.flushed_lsn, outcome.end.lsn - 1));
         result = resume(store, &outcome);
     }
+    if (result == 0 && outcome.damaged)
+        result = mark_damaged(store);
     if (result == 0)
         result = zone_settle(store);
     if (result < 0)

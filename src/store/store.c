@@ -43,7 +43,8 @@ void store_fence(struct store *store, const char *what, int error)
     waitq_wake_all(&store->space);
     waitq_wake_all(&store->checkpoint.done);
     waitq_wake_all(&store->checkpoint.wake);
-    journal_kick(store); /* tells the waiters */
+    if (!store->recovering)  /* else nobody waits, and the store may be freed in this turn */
+        journal_kick(store); /* tells the waiters */
 }
 
 /* ---- open and close ---- */

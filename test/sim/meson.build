@@ -62,3 +62,6 @@ test('sim-scale-dir', executable('scale_dir', files('scale_dir.c'), include_dire
 test('sim-scale-packs', executable('scale_packs', files('scale_packs.c'),
   include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
   timeout: 300)
+test('sim-group_load', executable('group_load_test', files('group_load_test.c'), include_directories: inc,
+  link_whole: group_fixture, link_with: [group_lib, map_lib, store_lib, net_lib, env_lib, format_lib, base_lib],
+  dependencies: [cmocka, isal]), suite: 'unit')
