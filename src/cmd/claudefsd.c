@@ -367,6 +367,7 @@ static int run(const struct command_line *line)
     server.options.disk_path = device_real_name(command_value(line, "disk"));
     server.options.context = &server;
     server.options.opened = supervisor_return_rights;
+    server.options.accept_map_loss = command_flag(line, "accept-map-loss");
     server.audit_path = command_value(line, "audit");
     server.pid_path = command_value(line, "pid-file");
     if (!server.options.disk_path)
@@ -424,6 +425,9 @@ static const struct command_option options[] = {
      "serve the page and /metrics at this port of 127.0.0.1, or off (default: a free one from "
      "17400 on; claudefs status names it)"},
     {"metrics", 0, "ADDR", "serve /metrics at HOST:PORT, too, to everybody who reaches it"},
+    {"accept-map-loss", 0, NULL,
+     "vote on the map although the journal was damaged; for one start, if another voter is lost "
+     "for good (claudefs explain map-blocked)"},
     {"pid-file", 0, "FILE", "write the id of the process there once the node serves"},
     {"ready-fd", 0, "FD", "write \"ok\" to this pipe once the node serves, or what is wrong"},
     {"format", 0, NULL, "prepare the disk for a new cluster instead of serving"},

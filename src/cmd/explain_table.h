@@ -436,6 +436,22 @@ EVENT("map-persist", "The server cannot write the map to its device.",
       "It does not vote any more, so the map survives one failure less.", FIX_REPLACE)
 EVENT("map-load", "The map on this server's device cannot be read.", "This server does not start.",
       FIX_REPLACE)
+EVENT("map-unsure",
+      "This server's journal was damaged, so it may have forgotten changes of the map.",
+      "Its vote counts only if all voters take part. That ends when it has caught up and all "
+      "voters have answered. It then logs map-sure.",
+      "Start the servers that are down. Stop no other voter before map-sure.")
+EVENT("map-blocked",
+      "The map has no leader, and this server's vote counts only if all voters take part. One line "
+      "names each other voter, also those that run.",
+      "The cluster serves nobody. A missing voter may be the only one that has the newest map.",
+      "Start the voters that are down. If one is lost for good, start this server once with "
+      "claudefsd --accept-map-loss, and remove the lost one. The last changes of the map may then "
+      "be lost.")
+EVENT("map-loss-accepted", "This server was started with --accept-map-loss.",
+      "Its vote counts, even if it has forgotten changes of the map.",
+      "Remove the lost servers, and never start them with their old disks. Take the option away "
+      "again.")
 EVENT("map-server", "The server cannot start its part in keeping the map.",
       "It does not vote, so the map survives one failure less.",
       "Explain the error= value, and restart the server.")

@@ -30,6 +30,7 @@ FORMAT_SIZE(struct wire_raft_config, 120);
 enum wire_raft_flags {
     WIRE_RAFT_REJECT = 1, /* replies: no */
     WIRE_RAFT_FORCE = 2,  /* vote request of a leadership transfer: disregard the live leader */
+    WIRE_RAFT_ASSURE = 4, /* append reply, sent back by the leader: the member is sure again */
 };
 
 struct wire_raft_message {
@@ -41,8 +42,8 @@ struct wire_raft_message {
     uint64_t index;    /* vote: last log index; append: entry before the first; snapshot: last
                           entry it stands for; replies: match, or a hint where to go on */
     uint64_t log_term; /* term of the entry at index */
-    uint64_t commit;
-    uint64_t round; /* append: number of the heartbeat round; repeated in the reply */
+    uint64_t commit;   /* append: commit index; others: 0, or the nonce of an unsure member */
+    uint64_t round;    /* append: number of the heartbeat round; repeated in the reply */
     uint32_t entry_count;
     uint32_t entry_bytes;           /* of all that follows this struct */
     struct wire_raft_config config; /* snapshot: as of index */
@@ -55,6 +56,10 @@ struct wire_raft_entry {
     uint32_t bytes;
 };
 FORMAT_SIZE(struct wire_raft_entry, 16);
+
+/* As a stored vote: term, vote and log may have rolled back (raft/unsure.c). An older version takes
+ * it for a vote for another node. */
+#define RAFT_VOTE_UNSURE UINT32_MAX
 
 /* Stored: the term and vote. */
 struct disk_raft_state {

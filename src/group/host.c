@@ -63,6 +63,7 @@
 #include "base/plant.h"
 #include "format/wire_status.h"
 #include "group/group_internal.h"
+#include "map/unsure.h"
 
 struct group *group_find(struct group_host *host, uint32_t id)
 {
@@ -251,10 +252,12 @@ int group_host_load(struct group_host *host)
 }
 
 /* Marks all replicas invalid, in the checkpoint that ends the damage. If that waited until after
- * store_open, a crash could leave valid replicas with a shortened log, and no sign of damage. */
+ * store_open, a crash could leave valid replicas with a shortened log, and no sign of damage.
+ * The same holds for the map group, whose state lies in this store, too. */
 static may_yield int note_damage(void *context)
 {
-    return group_host_load(context);
+    int result = map_unsure_mark(host_store(context));
+    return result < 0 ? result : group_host_load(context);
 }
 
 const struct store_log_ops group_host_log_ops = {

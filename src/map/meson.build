@@ -4,7 +4,7 @@ map_lib = static_library('map', files(
   'machine_node.c', 'machine_place.c', 'map_admin.c', 'map_client.c', 'map_delta.c', 'map_lease.c', 'map_relay.c',
   'machine_volume.c', 'map_view.c', 'placement.c', 'plan.c', 'plan_balance.c', 'plan_source.c',
   'plan_step.c', 'restored.c', 'retain.c', 'rights.c', 'server.c', 'server_admin.c', 'server_bucket.c', 'server_fence.c', 'server_raft.c',
-  'server_level.c', 'server_rpc.c', 'server_site.c', 'site.c', 'server_store.c', 'server_volume.c', 'stored.c', 'way.c',
+  'server_level.c', 'server_rpc.c', 'server_site.c', 'site.c', 'server_store.c', 'server_volume.c', 'stored.c', 'unsure.c', 'way.c',
 ), include_directories: inc)
 
 foreach name : ['map_view', 'machine', 'machine_node', 'plan', 'rights']

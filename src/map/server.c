@@ -41,6 +41,9 @@
  * Other callers get -ERR_BUSY and try again. All beats between two rounds of heartbeats share one
  * confirmation, so the number of nodes does not matter. */
 
+#define UNSURE_FIRST_NS (5 * NS_PER_S)  /* until the log says that the map waits, */
+#define UNSURE_AGAIN_NS (30 * NS_PER_S) /* and until it says so again */
+
 struct proposal {
     struct list link;
     uint64_t index;
@@ -233,6 +236,43 @@ static void role_changed(struct map_server *server)
     controller_poke(server);
 }
 
+static void tell_blocked(struct map_server *server, const uint32_t *voters, uint32_t count)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        struct net_addr addr;
+        char text[NET_ADDR_TEXT_MAX] = "unknown";
+        if (voters[i] == server->options.node)
+            continue;
+        if (server_addr(server, voters[i], &addr))
+            net_addr_print(&addr, text);
+        log_error("map-blocked",
+                  "node=%u needs=%u at=%s why=\"no leader, and our journal was damaged\" "
+                  "fix=\"see that this voter runs; if it is lost: claudefs explain map-blocked\"",
+                  server->options.node, voters[i], text);
+    }
+}
+
+static void tell_unsure(struct map_server *server)
+{
+    const struct wire_raft_config *config = raft_config(server->raft);
+    if (!raft_is_unsure(server->raft)) {
+        if (server->unsure_due_ns != 0)
+            log_info("map-sure", "node=%u effect=\"its vote counts again\"", server->options.node);
+        server->unsure_due_ns = 0;
+    } else if (server->unsure_due_ns == 0 || raft_leader(server->raft) != 0) {
+        if (server->unsure_due_ns == 0)
+            log_warn("map-unsure",
+                     "node=%u why=\"its journal was damaged\" effect=\"until it has caught up, its "
+                     "vote counts only if all voters take part\"",
+                     server->options.node);
+        server->unsure_due_ns = env_now_ns() + UNSURE_FIRST_NS;
+    } else if (env_now_ns() >= server->unsure_due_ns) {
+        tell_blocked(server, config->voters, config->voter_count);
+        tell_blocked(server, config->voters_old, config->old_count);
+        server->unsure_due_ns = env_now_ns() + UNSURE_AGAIN_NS;
+    }
+}
+
 static void step_once(struct map_server *server, struct raft_event *event)
 {
     assert(!server->stepping);
@@ -260,6 +300,7 @@ static void step_once(struct map_server *server, struct raft_event *event)
         role_changed(server);
     if (!was_ready && raft_leader_ready(server->raft))
         controller_poke(server);
+    tell_unsure(server);
     server->stepping = false;
 }
 

@@ -85,7 +85,8 @@ struct map_server {
     struct raft_update *update;
     struct timer timer;
     bool stepping;
-    bool failed; /* our store is fenced: we take no part any more */
+    bool failed;            /* our store is fenced: we take no part any more */
+    uint64_t unsure_due_ns; /* when to log next that we are unsure; 0: we are sure */
     uint8_t *scratch;
     struct waitq persist_wake;
     uint64_t persist_lsn;
@@ -171,6 +172,10 @@ may_yield must_check int server_load(struct map_server *server);
 void server_persist(struct map_server *server);
 may_yield void server_persist_fiber(void *arg);
 void server_snapshot_set(struct map_server *server, const void *bytes, uint32_t count);
+
+/* unsure.c: the row of term and vote. A missing row reads as zeroes. 0, -ERR_CORRUPT_DISK, -EIO. */
+struct slice server_state_key(void);
+may_yield must_check int server_state_get(struct store *store, struct disk_raft_state *ret_state);
 
 /* server_raft.c: messages between members */
 void server_send_messages(struct map_server *server);

@@ -19,8 +19,7 @@
  * the old snapshot intact. */
 
 enum {
-    ROW_STATE = 1,
-    ROW_SNAPSHOT = 2,
+    ROW_SNAPSHOT = 2, /* 1: server_state_key */
     ROW_CHUNK = 3,
     ROW_ENTRY = 4,
     CHUNK_BYTES = 4096,
@@ -63,10 +62,9 @@ void server_snapshot_set(struct map_server *server, const void *bytes, uint32_t 
 
 static void put_state(const struct map_server *server, struct store_batch *batch)
 {
-    struct row_key key;
     struct disk_raft_state state = {.term = raft_term(server->raft),
                                     .vote = raft_vote(server->raft)};
-    store_batch_put(batch, row_key(&key, ROW_STATE, 0, 0), slice_of(&state, sizeof state));
+    store_batch_put(batch, server_state_key(), slice_of(&state, sizeof state));
 }
 
 static struct slice chunk_key(struct row_key *key, uint32_t area, uint32_t chunk)
@@ -181,7 +179,7 @@ void map_restored_keep(struct store *store, uint32_t node, const struct map_view
         .area = server->snapshot_area,
         .config = server_first_voters(view->nodes, view->header->node_count)};
     store_batch_init(&batch);
-    store_batch_put(&batch, row_key(&key, ROW_STATE, 0, 0), slice_of(&state, sizeof state));
+    store_batch_put(&batch, server_state_key(), slice_of(&state, sizeof state));
     store_batch_put(&batch, row_key(&key, ROW_SNAPSHOT, 0, 0), slice_of(&head, sizeof head));
     (void)store_commit(store, &batch);
     store_batch_fini(&batch);
@@ -217,17 +215,11 @@ void server_persist_fiber(void *arg)
 
 static may_yield int load_state(struct map_server *server)
 {
-    struct row_key key;
     struct disk_raft_state state;
-    int bytes = store_get(server->store, row_key(&key, ROW_STATE, 0, 0), &state, sizeof state);
-    if (bytes == -ENOENT)
-        return 0;
-    if (bytes < 0)
-        return bytes;
-    if (bytes != sizeof state)
-        return -ERR_CORRUPT_DISK;
-    raft_restore_state(server->raft, state.term, state.vote);
-    return 0;
+    int result = server_state_get(server->store, &state);
+    if (result == 0)
+        raft_restore_state(server->raft, state.term, state.vote);
+    return result;
 }
 
 static may_yield int load_chunks(struct map_server *server, const struct disk_raft_snapshot *head)
@@ -331,7 +323,6 @@ int server_load(struct map_server *server)
 
 bool map_server_is_stored(struct store *store)
 {
-    struct row_key key;
     struct disk_raft_state state;
-    return store_get(store, row_key(&key, ROW_STATE, 0, 0), &state, sizeof state) >= 0;
+    return server_state_get(store, &state) == 0 && state.term > 0; /* not just map_unsure_mark */
 }

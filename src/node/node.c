@@ -32,6 +32,7 @@
 #include "env/level.h"
 #include "format/wire_map.h"
 #include "map/handover.h"
+#include "map/unsure.h"
 #include "net/level.h"
 #include "store/level.h"
 
@@ -518,6 +519,8 @@ static may_yield int start_steps(struct node *node)
     result = use_keys(node);
     if (result == 0)
         result = node_renewal_start(node);
+    if (result == 0 && node->options.accept_map_loss)
+        result = map_unsure_accept(node->store);
     if (result < 0)
         return result;
     rpc_hear_level(node->rpc, store_level(node->store));

@@ -114,6 +114,7 @@ struct node_options {
     uint64_t incarnation;    /* of the process, the same for all its nodes; 0: a new one */
     uint64_t scrub_rate;     /* bytes per second; 0: no scrubs by themselves */
     uint64_t scrub_every_ns; /* from the end of one to the start of the next */
+    bool accept_map_loss;    /* its vote counts even after damage to its journal (map/unsure.h) */
     /* The disk is open. No thread has been started, and nobody can connect yet. An error ends the
      * start. May be NULL. */
     int (*opened)(void);

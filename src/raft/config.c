@@ -143,22 +143,31 @@ static uint64_t majority_value(const struct raft *raft, const uint32_t *nodes, u
                                raft_peer_value_fn value, uint64_t own)
 {
     uint64_t values[RAFT_VOTERS_MAX];
+    uint64_t by_all = UINT64_MAX;
     assert(count > 0 && count <= RAFT_VOTERS_MAX);
     for (uint32_t i = 0; i < count; i++) {
         uint64_t v = 0;
-        if (nodes[i] == raft->options.node)
+        bool unsure = false;
+        if (nodes[i] == raft->options.node) {
             v = own;
-        for (uint32_t p = 0; p < raft->peer_count; p++) {
-            if (raft->peers[p].node == nodes[i])
-                v = value(raft, &raft->peers[p]);
+            unsure = raft->unsure != 0;
         }
+        for (uint32_t p = 0; p < raft->peer_count; p++) {
+            if (raft->peers[p].node == nodes[i]) {
+                v = value(raft, &raft->peers[p]);
+                unsure = raft->peers[p].unsure != 0;
+            }
+        }
+        by_all = MIN(by_all, v);
+        if (unsure)
+            v = 0; /* U2 */
         uint32_t place = i;
         for (; place > 0 && values[place - 1] < v; place--)
             values[place] = values[place - 1];
         values[place] = v;
     }
     /* Descending: of 3 the second, of 4 the third, of 5 the third has a majority at or above. */
-    return values[count / 2];
+    return MAX(values[count / 2], by_all);
 }
 
 /* Raft §6: during joint consensus, "agreement (for elections and entry commitment) requires

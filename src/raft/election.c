@@ -52,6 +52,10 @@ void raft_election_first(struct raft *raft)
     bool alone = raft->config.voter_count == 1 && raft->config.old_count == 0;
     if (alone)
         raft->election_ns = raft->now_ns;
+    /* Our configuration may be an old one, in which we were alone. Let a leader reach us first.
+     * Answers to a forgotten election of ours expire meanwhile. */
+    if (raft_is_unsure(raft))
+        raft->election_ns += raft->options.election_max_ns;
 }
 
 bool raft_election_leader_alive(const struct raft *raft)

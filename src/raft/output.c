@@ -39,8 +39,11 @@ struct raft_message raft_message_to(const struct raft *raft, enum raft_message_t
                                     uint32_t to)
 {
     assert(to != 0 && to != raft->options.node);
-    return (struct raft_message){
-        .type = type, .from = raft->options.node, .to = to, .term = raft->term};
+    return (struct raft_message){.type = type,
+                                 .from = raft->options.node,
+                                 .to = to,
+                                 .term = raft->term,
+                                 .unsure = raft->unsure};
 }
 
 void raft_send_now(struct raft *raft, const struct raft_message *message)

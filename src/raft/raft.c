@@ -41,6 +41,7 @@
  * Crash. The owner's writes become durable in the order of the steps, and a crash loses a suffix of
  * them. With it go only messages that were never sent, and appends of a leader that did not yet
  * count its own copy. So to the others any crash looks like lost messages.
+ * A member that may have lost durable writes is another matter: unsure.c.
  *
  * A dead leader. The operating system refuses connections to a dead process's port at once, which
  * is stronger proof than silence. PEER_GONE lets a follower forget the leader and ask for pre-votes
@@ -75,6 +76,8 @@ void raft_restore_state(struct raft *raft, uint64_t term, uint32_t vote)
     assert(raft->term == 0 && raft->log.last_index == 0);
     raft->term = term;
     raft->vote = vote;
+    if (vote == RAFT_VOTE_UNSURE)
+        raft->unsure = random_u64(&raft->random) | 1;
 }
 
 void raft_restore_snapshot(struct raft *raft, uint64_t index, uint64_t term,
@@ -236,7 +239,10 @@ static void event_message(struct raft *raft, const struct raft_message *message)
         raft_recv_append(raft, message);
         break;
     case RAFT_APPEND_REPLY:
-        raft_recv_append_reply(raft, message);
+        if (message->assure)
+            raft_recv_assure(raft, message);
+        else
+            raft_recv_append_reply(raft, message);
         break;
     case RAFT_SNAPSHOT:
         raft_recv_snapshot(raft, message);
@@ -341,7 +347,12 @@ uint64_t raft_term(const struct raft *raft)
 
 uint32_t raft_vote(const struct raft *raft)
 {
-    return raft->vote;
+    return raft_is_unsure(raft) ? RAFT_VOTE_UNSURE : raft->vote; /* U5 */
+}
+
+bool raft_is_unsure(const struct raft *raft)
+{
+    return raft->unsure != 0;
 }
 
 uint32_t raft_leader(const struct raft *raft)

@@ -69,10 +69,12 @@ struct raft_message {
     uint32_t to;
     bool reject;
     bool force;
+    bool assure;
     uint64_t term;
     uint64_t index;
     uint64_t log_term;
     uint64_t commit;
+    uint64_t unsure; /* nonce (unsure.c); travels in the place of commit, except in an append */
     uint64_t round;
     uint32_t entry_count;           /* append: sent, log entries index + 1 .. index + count */
     struct slice entries;           /* append: received, as encoded; checked by raft_decode */
@@ -174,7 +176,9 @@ void raft_check(const struct raft *raft);
 
 enum raft_role raft_role(const struct raft *raft);
 uint64_t raft_term(const struct raft *raft);
-uint32_t raft_vote(const struct raft *raft);
+uint32_t raft_vote(const struct raft *raft); /* to be stored; may be RAFT_VOTE_UNSURE */
+/* True from a restored vote of RAFT_VOTE_UNSURE until the member has caught up (unsure.c). */
+bool raft_is_unsure(const struct raft *raft);
 uint32_t raft_leader(const struct raft *raft); /* 0: not known */
 uint64_t raft_commit_index(const struct raft *raft);
 uint64_t raft_last_index(const struct raft *raft);

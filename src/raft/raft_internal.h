@@ -42,10 +42,13 @@ struct raft_peer {
     uint64_t match; /* its log equals ours up to here */
     uint64_t next;  /* first entry to send */
     uint64_t sent_from;
-    uint64_t commit_sent; /* commit index in the last message */
-    uint64_t round;       /* newest heartbeat round it has answered */
-    uint64_t ack_ns;      /* when it last answered */
-    uint64_t snapshot_ns; /* when a snapshot was last sent */
+    uint64_t commit_sent;  /* commit index in the last message */
+    uint64_t round;        /* newest heartbeat round it has answered */
+    uint64_t ack_ns;       /* when it last answered */
+    uint64_t snapshot_ns;  /* when a snapshot was last sent */
+    uint64_t unsure;       /* the nonce in its replies; 0: it is sure */
+    uint64_t unsure_round; /* leader: the first round after that nonce came, */
+    uint64_t unsure_index; /* and our last entry then */
 };
 
 struct raft_held {
@@ -60,6 +63,7 @@ struct raft {
 
     uint64_t term;
     uint32_t vote;
+    uint64_t unsure; /* our nonce (U1); 0: we are sure */
     enum raft_role role;
     uint32_t leader;
     bool leader_gone;       /* proven dead: elections hurry */
@@ -119,7 +123,7 @@ bool raft_config_same_voters(const struct wire_raft_config *a, const struct wire
 void raft_config_rebuild(struct raft *raft); /* find the newest in the log; then peers */
 void raft_config_sync_peers(struct raft *raft);
 void raft_config_at(const struct raft *raft, uint64_t index, struct wire_raft_config *ret_config);
-/* The largest value that a majority (of both halves, if joint) has reached. */
+/* The largest value that a quorum (U2; of both halves, if joint) has reached. */
 typedef uint64_t (*raft_peer_value_fn)(const struct raft *raft, const struct raft_peer *peer);
 uint64_t raft_config_quorum(const struct raft *raft, raft_peer_value_fn value, uint64_t own);
 struct raft_peer *raft_peer_find(struct raft *raft, uint32_t node);
@@ -173,6 +177,12 @@ void raft_recv_append_reply(struct raft *raft, const struct raft_message *messag
 void raft_recv_snapshot(struct raft *raft, const struct raft_message *message);
 void raft_recv_snapshot_reply(struct raft *raft, const struct raft_message *message);
 void raft_recv_timeout_now(struct raft *raft, const struct raft_message *message);
+
+/* unsure.c */
+/* Leader: take note of a reply's nonce. False: the reply may be older than the damage. */
+bool raft_unsure_hear(struct raft *raft, struct raft_peer *peer, const struct raft_message *reply);
+void raft_unsure_review(struct raft *raft); /* leader: assure those who have caught up */
+void raft_recv_assure(struct raft *raft, const struct raft_message *message);
 
 /* wire.c */
 bool raft_entry_next(struct reader *reader, struct wire_raft_entry *ret_head,

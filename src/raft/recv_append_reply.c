@@ -9,6 +9,11 @@ void raft_recv_append_reply(struct raft *raft, const struct raft_message *messag
     struct raft_peer *peer = raft_peer_find(raft, message->from);
     if (raft->role != RAFT_LEADER || !peer || message->index > raft->log.last_index)
         return;
+    if (!raft_unsure_hear(raft, peer, message))
+        return;
+    /* The member lacks what it has acknowledged. A late reply only costs a needless message. */
+    if (message->reject && message->round > peer->round && message->index < peer->match)
+        peer->match = 0;
     peer->ack_ns = raft->now_ns;
     peer->round = MIN(MAX(peer->round, message->round), raft->round);
     if (message->reject) {

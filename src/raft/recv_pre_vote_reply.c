@@ -10,5 +10,6 @@ void raft_recv_pre_vote_reply(struct raft *raft, const struct raft_message *mess
         message->term != raft->term + 1)
         return;
     peer->granted = true;
+    peer->unsure = message->unsure;
     raft_election_count(raft);
 }

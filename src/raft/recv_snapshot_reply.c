@@ -8,6 +8,8 @@ void raft_recv_snapshot_reply(struct raft *raft, const struct raft_message *mess
     if (raft->role != RAFT_LEADER || !peer || message->reject ||
         message->index > raft->log.last_index)
         return;
+    if (!raft_unsure_hear(raft, peer, message))
+        return;
     peer->ack_ns = raft->now_ns;
     peer->round = MIN(MAX(peer->round, message->round), raft->round);
     peer->snapshot_ns = 0;

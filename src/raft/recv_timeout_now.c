@@ -10,6 +10,8 @@ void raft_recv_timeout_now(struct raft *raft, const struct raft_message *message
     if (raft->role == RAFT_LEADER || raft->leader != message->from ||
         !raft_config_is_voter(&raft->config, raft->options.node))
         return;
+    if (raft_is_unsure(raft))
+        return; /* U6 */
     raft->forced = true;
     raft_election_start(raft);
 }

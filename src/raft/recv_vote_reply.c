@@ -8,5 +8,6 @@ void raft_recv_vote_reply(struct raft *raft, const struct raft_message *message)
     if (raft->role != RAFT_CANDIDATE || !peer || message->reject)
         return;
     peer->granted = true;
+    peer->unsure = message->unsure;
     raft_election_count(raft);
 }

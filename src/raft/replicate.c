@@ -139,6 +139,7 @@ void raft_commit_to(struct raft *raft, uint64_t index)
 void raft_commit_advance(struct raft *raft)
 {
     assert(raft->role == RAFT_LEADER);
+    raft_unsure_review(raft);
     uint64_t index = raft_config_quorum(raft, peer_match, own_match(raft));
     if (index <= raft->commit_index ||
         (raft_log_term(&raft->log, index) != raft->term && !PLANT(RAFT_COMMITS_OLD_TERM)))

@@ -29,6 +29,9 @@
  *  A8. A client gives up after 60 seconds. So long damage does not follow long damage: with only a
  *      moment between them, an operation could be held up by both.
  *  A9. In an upgrade, a server that gets another version is a victim like others (upgrade.c).
+ * A10. Disk errors may damage a voter's journal. If another voter is lost for good in the same
+ *      episode, the map waits for an operator (raft/unsure.c). There, nodes start with
+ *      --accept-map-loss.
  *
  * The map group has three voters, so two victims may stop it; it goes on when one is back. */
 #include "base/assert.h"
@@ -506,6 +509,8 @@ static uint64_t episode(struct world *world, uint64_t last_ns, uint32_t upgraded
     if (count > 1 || !stalls_is_loss(damage[0].kind))
         stalls_rough(&world->stalls, true);
     world->stalls.begun++;
+    world->cluster.accepts_map_loss = /* A10; a node that leaves is the first victim */
+        damage[0].kind == FAULT_LOST && world_is_voter(world, damage[0].node);
     for (uint32_t i = 0; i < count; i++) {
         doubt_begin(world, damage[i].kind);
         world->stalls.deaths += damage[i].kind == FAULT_CRASH || damage[i].kind == FAULT_POWER;
@@ -526,6 +531,7 @@ static uint64_t episode(struct world *world, uint64_t last_ns, uint32_t upgraded
             world_hold(world, world_between(world, 0, STAGGER_MAX_NS));
         }
     }
+    world->cluster.accepts_map_loss = false;
     return hold_ns;
 }
 

@@ -14,6 +14,7 @@
 #include "env/level.h"
 #include "format/wire_map.h"
 #include "map/admin.h"
+#include "map/server_internal.h"
 #include "meta/meta_internal.h"
 #include "node/node_internal.h"
 #include "object/object_sim.h"
@@ -36,6 +37,7 @@ static void start_fiber(void *arg)
         .incarnation = member->incarnation,
         .scrub_rate = 32 * MIB, /* as claudefsd */
         .scrub_every_ns = 86400 * NS_PER_S,
+        .accept_map_loss = member->cluster->accepts_map_loss,
         .fenced = node_fenced,
         .context = member,
     };
@@ -532,6 +534,9 @@ bool cluster_is_whole(const struct cluster *cluster, struct map_client *map)
             continue;
         if (!node || !member->done || member->result < 0 || node->state != MAP_NODE_UP ||
             node->incarnation != member->node->identity.incarnation)
+            return false;
+        const struct map_server *server = member->node->map_server;
+        if (node->voter != MAP_VOTER_NONE && server && raft_is_unsure(server->raft))
             return false;
     }
     return view && (cluster->moves_may_wait || !any_moves(view)) &&

@@ -46,7 +46,8 @@ struct cluster {
     struct cluster_member members[CLUSTER_NODES_MAX];
     struct map_node map_nodes[CLUSTER_NODES_MAX];
     struct map_header header;
-    bool moves_may_wait; /* it is whole though files have yet to get other copies */
+    bool accepts_map_loss; /* nodes start with --accept-map-loss */
+    bool moves_may_wait;   /* it is whole though files have yet to get other copies */
     const struct backup_restore *restore;  /* NULL, or where the first nodes get their rows */
     const struct split_rules *split_rules; /* NULL: those of the product */
     uint32_t meta_groups;                  /* 0: a few */

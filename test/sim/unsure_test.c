@@ -1,0 +1,66 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: a voter with a damaged journal makes no majority, also after a further restart. The map
+ * goes on when the third voter is back, or when the operator accepts the loss. Method: the last
+ * block of a journal becomes unreadable while a voter is dead. Virtual time; arguments: seeds. */
+#include <stdlib.h>
+
+#include "cluster.h"
+#include "map/server_internal.h"
+#include "node/node_internal.h"
+#include "store/store_internal.h"
+
+enum { DAMAGED = 1, DEAD = 2 };
+
+struct run {
+    struct cluster cluster;
+    const char *failed;
+    int error;
+};
+
+static bool finds_leader(struct cluster *cluster, uint64_t seconds)
+{
+    sim_run_for(cluster->sim, seconds * NS_PER_S);
+    for (uint32_t i = 0; i < cluster->node_count; i++) {
+        const struct cluster_member *member = &cluster->members[i];
+        if (sim_node_up(member->sim_node) && map_server_is_leader(member->node->map_server))
+            return true;
+    }
+    return false;
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    struct run *run = calloc(1, sizeof *run);
+    struct cluster *cluster = &run->cluster;
+    const struct cluster_member *member = &cluster->members[DAMAGED];
+    cluster_start(cluster, seed, 3, 3);
+    EXPECT(finds_leader(cluster, 3));
+    const struct store *store = member->node->store;
+    const uint64_t tail = segment_block(store, store->journal.segment) + store->journal.block;
+    cluster_crash(cluster, DEAD);
+    cluster_crash(cluster, DAMAGED);
+    sim_disk_break(cluster->sim, member->disk, (tail - 1) * STORE_BLOCK_BYTES, STORE_BLOCK_BYTES);
+    cluster_restart(cluster, DAMAGED);
+    EXPECT(!finds_leader(cluster, 10));
+    EXPECT(member->node->store->health.journal_damaged);
+
+    cluster_power_off(cluster, DAMAGED);
+    cluster_restart(cluster, DAMAGED);
+    EXPECT(!finds_leader(cluster, 4));
+    EXPECT(!member->node->store->health.journal_damaged);
+
+    cluster->accepts_map_loss = seed % 2;
+    if (cluster->accepts_map_loss)
+        cluster_crash(cluster, DAMAGED);
+    cluster_restart(cluster, cluster->accepts_map_loss ? DAMAGED : DEAD);
+    EXPECT(finds_leader(cluster, 4));
+    EXPECT(!raft_is_unsure(member->node->map_server->raft));
+    const bool passed = cluster_test_end(cluster, seed, run->failed, run->error);
+    free(run);
+    return passed;
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, 2, run_seed);
+}
