@@ -3,8 +3,9 @@
  * Method: one mount has the write lease of a file, and another one appends. The file's primary is
  * cut off from everybody before the first mount answers the recall. It comes back at once, within
  * its own lease, just after that, or when it has been replaced. Files lie on all servers in turn,
- * so the map's leader is among them. With even seeds the connection breaks, too. Arguments: seeds.
- * */
+ * so the map's leader is among them. With even seeds the connection breaks, too. 
+ * In the last scene the first mount is dead, and the primary loses heartbeats again and again, but
+ * keeps its lease. It has to fence the mount all the same. Arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,11 +16,15 @@
 enum { NODES = 3, RECORD_BYTES = 20000, TRIES_MAX = 200 };
 #define RECALL_NS (100 * NS_PER_MS)
 #define CALM_NS   (20 * NS_PER_S)
+#define LOSS_NS   (700 * NS_PER_MS) /* more than two heartbeats, less than a server's lease */
+#define HEARD_NS  (100 * NS_PER_MS)
+#define FENCE_NS  (5 * NS_PER_S)
 
 struct run {
     struct cluster cluster;
     struct sim_node *holder_host, *rival_host;
     struct map_client *map; /* the holder's */
+    struct map_client *rival_map;
     struct client *holder, *rival;
     struct client_file *file; /* the holder's */
     uint32_t node;            /* the index of its primary */
@@ -71,9 +76,8 @@ static void hold_fiber(void *arg)
 static void rival_fiber(void *arg)
 {
     struct run *run = arg;
-    struct map_client *map;
     struct client_file *file;
-    run->rival = cluster_client(&run->cluster, &map);
+    run->rival = cluster_client(&run->cluster, &run->rival_map);
     CHECK(client_open(run->rival, &root, client_file_ino(run->file), &file));
     if (!run->failed)
         append(run, file);
@@ -105,6 +109,33 @@ static void play(struct run *run, uint64_t cut_ns, bool resets)
     EXPECT(map_client_view(run->map)->header->fence_count == 0);
 }
 
+static void cut_from_servers(struct run *run, bool on)
+{
+    const struct cluster_member *members = run->cluster.members;
+    for (uint32_t i = 1; i < NODES; i++)
+        sim_partition(members[run->node].sim_node, members[(run->node + i) % NODES].sim_node, on);
+}
+
+static void play_poor_network(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    RUN_ON(run->holder_host, hold_fiber);
+    if (run->failed)
+        return;
+    const uint64_t ino = client_file_ino(run->file);
+    sim_pause(run->holder_host, true);
+    reactor_spawn(sim_node_reactor(run->rival_host), "rival", rival_fiber, run);
+    for (uint64_t ns = 0; ns < FENCE_NS; ns += LOSS_NS + HEARD_NS) {
+        sim_run_for(sim, HEARD_NS);
+        cut_from_servers(run, true);
+        sim_run_for(sim, LOSS_NS);
+        cut_from_servers(run, false);
+    }
+    const struct map_view *view = map_client_view(run->rival_map);
+    EXPECT(map_view_of_ino(view, ino)->primary == run->cluster.members[run->node].id);
+    EXPECT(view->header->fence_count == 1);
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     static const uint64_t cuts_ms[] = {0, 1100, 1600, 2200, 3000, 5000, 12000};
@@ -115,7 +146,11 @@ static bool run_seed(uint64_t seed, bool asked)
     run->rival_host = sim_node_new(run->cluster.sim, "10.0.0.101");
     run->node = (uint32_t)(seed % NODES);
     sim_run_for(run->cluster.sim, CALM_NS);
-    play(run, cuts_ms[seed / NODES % ARRAY_COUNT(cuts_ms)] * NS_PER_MS, seed % 2 == 0);
+    const uint64_t scene = seed / NODES % (ARRAY_COUNT(cuts_ms) + 1);
+    if (scene == ARRAY_COUNT(cuts_ms))
+        play_poor_network(run);
+    else
+        play(run, cuts_ms[scene] * NS_PER_MS, seed % 2 == 0);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
@@ -123,5 +158,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 21, run_seed);
+    return cluster_test_main(argc, argv, 24, run_seed);
 }
