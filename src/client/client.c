@@ -90,6 +90,7 @@ static may_yield void map_fiber(void *arg)
             continue;
         }
         version = view->header->version;
+        client->map_version = version;
         client->map_ns = env_now_ns();
         client_passes_void(client, 0);
         delegated_map_changed(client);

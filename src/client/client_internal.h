@@ -118,6 +118,7 @@ struct client {
     bool silent;           /* the root, or a program, has had no answer, and nobody has since */
     uint64_t replies;      /* calls that were answered */
     uint64_t map_ns;       /* when the newest map came */
+    uint64_t map_version;  /* of that map */
     uint64_t tier_ns;      /* when a server last said that a call has to wait for the tier */
     struct client_stats stats;
     client_void_fn pass_void; /* NULL: nobody makes passes */

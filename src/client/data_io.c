@@ -7,7 +7,8 @@
 #include "base/log.h"
 #include "pack/bundle.h"
 
-#define WISH_NS NS_PER_S /* after that, servers may have time again */
+#define WISH_NS   NS_PER_S       /* after that, servers may have time again */
+#define SOURCE_NS (8 * NS_PER_S) /* longer than a failover */
 
 int client_read_take(const struct client_reader *reader, uint64_t ino,
                      const struct split_piece *piece, const struct rpc_call *rpc,
@@ -92,6 +93,36 @@ static void note_change(struct client_inode *inode, const struct map_ask *call)
     client_dirty_note(inode, call, &rep.end);
 }
 
+/* A server has refused a copy, perhaps only for its newer map (data/cut.c). If the source still has
+ * the bytes, the same request goes on, so that nothing is written twice. 0, or -ERR_TRUNCATED.
+ * We use the target's write lease, and the source's writer may wait for it. So we give up soon. */
+static may_yield int renew_source(struct client *client, const struct map_ask *call,
+                                  struct wire_obj_req *req)
+{
+    const struct client_inode *from =
+        client_inode_find(client, req->from.ino); /* the copy holds it */
+    const uint64_t version = call->rpc.reply ? call->rpc.reply->header->map_version : 0;
+    if (!from || req->from_map == 0 || version <= req->from_map)
+        return -ERR_TRUNCATED;
+    struct wire_attr attr;
+    struct meta_call meta = {
+        .type = RPC_GETATTR,
+        .req = {.ino = from->ino, .flags = from->held.users > 0 ? META_WRITER : 0},
+        .deadline_ns = env_now_ns() + SOURCE_NS,
+    };
+    if (meta_call_attr(client, NULL, &meta, &attr) < 0)
+        return -ERR_TRUNCATED;
+    const struct file_id now = client_inode_object(from, 0);
+    if ((from->attr.flags & (ATTR_INLINE | ATTR_CUTTING)) ||
+        from->attr.size < req->from_offset + req->bytes ||
+        from->attr.place.copies != from->attr.place.before || now.copies != req->from.copies ||
+        now.spread != req->from.spread)
+        return -ERR_TRUNCATED;
+    req->from_change = from->attr.change;
+    req->from_map = version;
+    return 0;
+}
+
 /* Send a request that changes an object, which has its slot. It tries again if the payload arrived
  * damaged. If servers have taken the write lease from us meanwhile, they refuse the request from
  * then on; whether they had done it before, a repetition with a new lease finds out, unless it
@@ -107,8 +138,11 @@ static may_yield int send_change(struct client_inode *inode, struct map_ask *cal
             note_change(inode, call);
             return 0;
         }
+        const bool same_lease = appends || result == -ERR_TRUNCATED;
         if (result == -ERR_REVOKED && !appends)
             result = held_again(inode, false);
+        else if (result == -ERR_TRUNCATED && call->type == RPC_OBJ_COPY)
+            result = renew_source(client, call, req);
         else if (result == -ERR_CORRUPT_DATA && ++damaged < CLIENT_CHECKSUM_TRIES)
             result = 0;
         if (result < 0)
@@ -118,7 +152,7 @@ static may_yield int send_change(struct client_inode *inode, struct map_ask *cal
             return -EIO; /* the object has moved, and nobody there knows what was done before */
         map_ask_fini(call);
         req->flags |= OBJ_RETRY;
-        if (!appends)
+        if (!same_lease)
             call->leans_on = map_client_acting_version(client->map);
     }
 }
@@ -242,6 +276,7 @@ int client_copy_piece(struct client_inode *inode, const struct split_piece *piec
         .from_cap = from->cap,
         .from_offset = from->offset,
         .from_change = from->change,
+        .from_map = from->map,
     };
     return change_piece(inode, RPC_OBJ_COPY, &req, (struct slice){0}, (struct buf_slice){0}, 0);
 }

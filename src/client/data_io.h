@@ -113,10 +113,12 @@ struct client_origin {
     struct wire_cap cap;
     uint64_t offset;
     uint64_t change; /* as for client_read_piece */
+    uint64_t map;    /* wire_obj_req.from_map */
     bool sparse;     /* the file may have holes */
 };
-/* OBJ_COPY to a range inside one object, of any length. -ERR_TRUNCATED: the other file was, since
- * its change. -ERR_CONN_LOST: the servers do not reach each other; a part may be copied. */
+/* OBJ_COPY to a range inside one object, of any length. -ERR_TRUNCATED: the other file may have
+ * been truncated since its change. -ERR_CONN_LOST: the servers do not reach each other. After
+ * both, a part may be copied. */
 may_yield must_check int client_copy_piece(struct client_inode *inode,
                                            const struct split_piece *piece,
                                            const struct client_origin *from,

@@ -243,7 +243,7 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
     if (life != inode->attr_life || attr->change != inode->attr.change)
         client_passes_void(inode->client, inode->ino);
     inode->attr = *attr;
-    inode->attr.flags &= ATTR_LASTING | ATTR_LEASED;
+    inode->attr.flags &= ATTR_LASTING | ATTR_LEASED | ATTR_CUTTING;
     inode->unwritten = !(attr->flags & (ATTR_WRITER | ATTR_WRITERS));
     /* A server's grant says the place. A writer that asked for it would wait for its own recall. */
     if (meta->type == RPC_GROW && meta->call.answered_by_epoch != 0 && !PLANT(CLIENT_PLACE_ASKED))
@@ -284,6 +284,13 @@ bool known_size_now(const struct client_inode *inode)
     const bool leased = (inode->attr.flags & ATTR_LEASED) || held_alone(inode); /* K2 */
     return !known_outlived(inode) &&
            env_now_ns() < until_ns(inode->client, inode->ino, leased, inode->attr_at_ns, WHOLE);
+}
+
+bool known_size_in_map(const struct client_inode *inode)
+{
+    const struct client *client = inode->client;
+    return client->map_ns < inode->attr_at_ns ||
+           (!client->options.believe_ns && known_size_now(inode));
 }
 
 uint64_t known_size_until_ns(const struct client_inode *inode)

@@ -37,6 +37,9 @@ bool known_alone(const struct client_inode *inode, struct wire_attr *ret_attr);
 bool known_size(const struct client_inode *inode);
 /* The same, for a use that ends before the write lease can. */
 bool known_size_now(const struct client_inode *inode);
+/* Was the size true at some time after the newest map came? Then the primaries of that map know of
+ * all later truncations (data/cut.c). */
+bool known_size_in_map(const struct client_inode *inode);
 /* Until when that is so, unless something is recalled. */
 uint64_t known_size_until_ns(const struct client_inode *inode);
 /* Was the adapter told the present state of the inode, its size above all? */

@@ -13,7 +13,7 @@
  * from cp, is first told to have its objects where those of the source are.
  *
  * Small files have their bytes in the metadata. They, and what fits there, go through the client.
- * So do a few MiB if the servers do not reach each other.
+ * So do a few MiB if the servers do not reach each other, or while the source is being truncated.
  *
  * Limits. One call copies up to the end of COPY_OBJECTS objects, so that signals are heard, and so
  * that the next process finds all that was done (kept.c). */
@@ -35,7 +35,8 @@ struct copy {
     uint64_t stop; /* in the target */
     /* of one attempt: */
     uint64_t change; /* the source's, to which its size belongs */
-    bool cut;        /* it was truncated since */
+    uint64_t map;    /* its primaries know of all truncations since; 0: not to be compared */
+    bool cut;        /* the source may have been truncated since */
     struct client_end begun;
     void *work; /* of the fiber that copies */
     struct split_piece pieces[COPY_OBJECTS];
@@ -50,6 +51,7 @@ static may_yield int copy_piece(void *context, uint32_t index)
         .cap = copy->from->reads,
         .offset = copy->from_offset + (piece->file_offset - copy->offset),
         .change = copy->change,
+        .map = copy->map,
         .sparse = copy->from->attr.flags & ATTR_SPARSE,
     };
     fiber_set_work(copy->work);
@@ -128,6 +130,12 @@ static may_yield int copy_below(void *context, uint64_t end, uint64_t change)
     struct copy *copy = context;
     copy->stop = copy->offset + (end - copy->from_offset);
     copy->change = change;
+    copy->map =
+        change == 0 || client_is_past(copy->from->ino) ? 0 : copy->from->client->map_version;
+    if (copy->map != 0 && !known_size_in_map(copy->from))
+        return -ERR_TRUNCATED;
+    if (copy->from->attr.flags & ATTR_CUTTING)
+        return copy_by_hand(copy);
     for (;;) {
         copy->cut = false;
         int result = copy_objects(copy);

@@ -27,7 +27,8 @@
  *
  * Failures. This primary dies: the client asks the next one. The other one does not answer us:
  * -ERR_CONN_LOST, and the client, which may still reach it, copies by itself. The other file is
- * truncated meanwhile: -ERR_TRUNCATED, and the client looks how long it is now.
+ * truncated meanwhile: -ERR_TRUNCATED, and the client looks how long it is now. It gets the same
+ * answer if a new primary may have missed a truncation (cut.c).
  *
  * Limits. While somebody else writes to the old bytes, each block is copied as it was at some
  * moment of the call. */
@@ -90,6 +91,9 @@ static may_yield int fetch_piece(struct data_change *change, const struct wire_o
     if (result >= 0)
         result = take_piece(put, at, piece, &ask.rpc);
     map_ask_fini(&ask);
+    const bool may_be_cut = buf_slice_data(&put->data)[at + piece->bytes - 1] == 0;
+    if (result == 0 && may_be_cut)
+        return data_copy_check_map(change->service, body);
     return result == -ERR_TIMED_OUT ? -ERR_CONN_LOST : result;
 }
 

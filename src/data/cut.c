@@ -23,8 +23,17 @@
  * The block at the new end may lie in a bucket that is away. So it is read before anything is cut,
  * and its group is asked before the others (route.c).
  *
- * Limits. All this is in memory: a member that has restarted or was copied since knows only the
- * truncations after that. So a reader checks the inode again after a new map (client/op_read.c). */
+ * All this is in memory: a member that has restarted or was copied since knows only the truncations
+ * after that. It becomes primary only by a new map. So:
+ * - A reader checks the inode again after a new map (client/op_read.c).
+ * - A copy cannot be taken back. It names the map under which its size was true. A server with a
+ *   newer map shares nothing for it, and writes no piece that ends with a zero (copy.c). The
+ *   client checks the source again, and repeats the request (client/data_io.c).
+ * - Until a truncation has ended, the inode's primary answers with ATTR_CUTTING. A reader then
+ *   takes no piece that ends with a zero, and a copy goes through the client.
+ *
+ * Limits. The inode's primary has that in memory, too. The next one knows of the truncation only
+ * when the mount has asked again. */
 #include "data/packed.h"
 
 #include "base/crc32c.h"

@@ -318,6 +318,10 @@ struct map_view *map_client_view(struct map_client *client)
     static struct map_view view = {.header = &header};
     return &view;
 }
+uint64_t map_client_acting_version(const struct map_client *client)
+{
+    return 0;
+}
 const struct map_node *map_view_node(const struct map_view *view, uint32_t node)
 {
     static const struct map_node nodes[2] = {{.id = 1, .state = MAP_NODE_UP},

@@ -393,6 +393,14 @@ static uint64_t add_runs(struct share_record *record, const struct data_seen *se
     return at;
 }
 
+int data_copy_check_map(const struct data_service *service, const struct wire_obj_req *body)
+{
+    struct map_client *map = service->asker.map;
+    if (body->from_map == 0 || map_client_view(map)->header->version <= body->from_map)
+        return 0;
+    return map_client_acting_version(map) > body->from_map ? -ERR_TRUNCATED : -ERR_BUSY;
+}
+
 static may_yield int look_source(struct data_change *change, const struct wire_obj_req *body,
                                  struct share_record *record)
 {
@@ -411,7 +419,7 @@ static may_yield int look_source(struct data_change *change, const struct wire_o
     mem_free(sight.seen);
     if (result == 0 && sight.snapshot == 0 && data_is_cut(change->service, sight.group, &read))
         result = -ERR_TRUNCATED;
-    return result;
+    return result == 0 ? data_copy_check_map(change->service, body) : result;
 }
 
 int data_share_some(struct data_change *change, const struct data_share *share, uint64_t first,

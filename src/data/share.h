@@ -67,6 +67,11 @@ struct data_share {
     bool locked;
     struct data_lock lock;
 };
+/* May the source's primary have missed a truncation that the sender of this OBJ_COPY does not know
+ * of (cut.c)? Ask after the source was read. 0: no. -ERR_TRUNCATED: yes. -ERR_BUSY: yes, but our
+ * replies do not name the newer map yet. */
+must_check int data_copy_check_map(const struct data_service *service,
+                                   const struct wire_obj_req *body);
 /* With the target's lock held: take the source's, too, or nothing is shared. */
 may_yield void data_share_lock(struct data_share *share, struct data_group *dg);
 void data_share_end(struct data_share *share, struct data_group *dg);

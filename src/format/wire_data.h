@@ -53,6 +53,8 @@ enum {
  * for the copy carries it, and -ERR_TRUNCATED is passed on. -ERR_CONN_LOST: who has those bytes
  * did not answer. With OBJ_SPARSE, blocks of zeroes become holes. With OBJ_OLD, which only
  * nodes say, there was nothing before, and snapshots of the file's volume see the bytes, too.
+ * The primaries of the map from_map know of all truncations after from_change. A server with a
+ * newer map answers -ERR_TRUNCATED instead of copying what may have been cut (data/cut.c).
  *
  * OBJ_MAP: of which blocks of the file does this group have data, from (index, offset) on, below
  * block `room` (0: to the end)? Tail: struct wire_obj_run[], ascending, with gaps between them;
@@ -101,8 +103,9 @@ struct wire_obj_req {
     uint32_t bytes;
     uint32_t flags; /* enum wire_obj_flags */
     union {
-        uint64_t order;  /* OBJ_TRUNCATE; 0: none */
-        uint64_t age_ns; /* OBJ_READ for an OBJ_COPY: how long ago that one came */
+        uint64_t order;    /* OBJ_TRUNCATE; 0: none */
+        uint64_t age_ns;   /* OBJ_READ for an OBJ_COPY: how long ago that one came */
+        uint64_t from_map; /* OBJ_COPY: a version of the map; 0: not to be compared */
     };
     uint64_t change;      /* OBJ_READ (0: not to be compared), OBJ_WRITE, OBJ_COPY, OBJ_TRUNCATE */
     struct file_id from;  /* OBJ_COPY: the other file, */

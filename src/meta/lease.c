@@ -52,13 +52,15 @@
  * waits until they have all ended before anybody else changes what they may cover (stranger.c).
  *
  * Limits. A lease costs 64 bytes for a second, so does what was told. A rest does for two,
- * and a session that has left for one. */
+ * a session that has left for one, and a truncation for CUT_NS. */
 #include "meta/lease.h"
 
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "meta/meta_internal.h"
+
+#define CUT_NS (2 * META_DATA_PATIENCE_NS)
 
 struct lease {
     struct htable_node node; /* in leases->rows */
@@ -152,6 +154,7 @@ void leases_init(struct leases *leases)
     htable_init(&leases->told);
     list_init(&leases->told_by_age);
     marks_init(&leases->rests);
+    marks_init(&leases->cuts);
     marks_init(&leases->left);
 }
 
@@ -176,6 +179,7 @@ void leases_fini(struct leases *leases)
     while (!list_empty(&leases->told_by_age))
         told_free(leases, list_first(&leases->told_by_age, struct lease_told, link));
     marks_fini(&leases->rests);
+    marks_fini(&leases->cuts);
     marks_fini(&leases->left);
     htable_fini(&leases->rows);
     htable_fini(&leases->told);
@@ -224,6 +228,7 @@ static void drop_ended(struct leases *leases, uint64_t now_ns)
     }
     for (uint32_t i = 0; i < 2; i++) {
         (void)marks_drop(&leases->rests, now_ns);
+        (void)marks_drop(&leases->cuts, now_ns);
         (void)marks_drop(&leases->left, now_ns);
     }
 }
@@ -367,6 +372,22 @@ void lease_rest(struct leases *leases, uint64_t ino, uint64_t now_ns)
 {
     drop_ended(leases, now_ns);
     marks_set(&leases->rests, ino, now_ns + LEASE_REST_NS);
+}
+
+static uint64_t cut_key(uint64_t ino, uint64_t change)
+{
+    return hash_u64(ino) + change;
+}
+
+void lease_cut_begins(struct leases *leases, uint64_t ino, uint64_t change, uint64_t now_ns)
+{
+    drop_ended(leases, now_ns);
+    marks_set(&leases->cuts, cut_key(ino, change), now_ns + CUT_NS);
+}
+
+bool lease_is_cutting(const struct leases *leases, uint64_t ino, uint64_t change, uint64_t now_ns)
+{
+    return now_ns < marks_until_ns(&leases->cuts, cut_key(ino, change));
 }
 
 void lease_leave(struct leases *leases, uint64_t session, uint64_t now_ns)
