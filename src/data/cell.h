@@ -18,6 +18,8 @@ struct cell_id cell_of_file(struct file_id file);
 void cell_damaged(struct data_service *service, struct slice key);
 /* Would cell_damaged drop one more cell? It does while no primary knows of any that it keeps. */
 bool cell_damage_is_full(const struct data_service *service);
+/* Does it keep a damaged cell that the primary does not know of? */
+bool cell_damage_is_untold(const struct data_service *service);
 
 /* ---- cells of any target, this one included. Errors as in wire_cell.h, -ESRCH (the map has no
  * such target), and those of rpc_call. They give up after some seconds. --------------------------

@@ -236,6 +236,12 @@ static const struct cell_damage *next_untold(const struct cells *cells, uint32_t
     return NULL;
 }
 
+bool cell_damage_is_untold(const struct data_service *service)
+{
+    uint32_t index = 0;
+    return next_untold(service->cells, &index) != NULL;
+}
+
 static may_yield void ask_about_damaged(struct data_service *service)
 {
     const struct cell_damage *damage;
@@ -260,8 +266,7 @@ void cell_ask_fiber(void *arg)
     struct cells *cells = service->cells;
     uint64_t next_ns = env_now_ns() + FIRST_NS;
     for (;;) {
-        uint32_t index = 0;
-        if (!next_untold(cells, &index) && env_now_ns() < next_ns)
+        if (!cell_damage_is_untold(service) && env_now_ns() < next_ns)
             (void)waitq_wait(&cells->found, MIN(next_ns, env_now_ns() + MINUTE_NS));
         fiber_sleep(GATHER_NS);
         ask_about_damaged(service);

@@ -32,6 +32,8 @@ struct group_host {
     bool primary;
     uint32_t epoch;      /* as this host, and whoever sends it a request, knows it */
     bool fenced;         /* clients are refused */
+    bool invalid;        /* its replica, as the scrub sees it */
+    uint16_t cancels;    /* of each job, says the map */
     uint32_t fails_in;   /* the append after so many fails; 0: none */
     uint64_t room_ns;    /* group_wait_room takes up to so long */
     struct list records; /* appended, not applied */
@@ -43,6 +45,11 @@ struct rpc {
     rpc_handler_fn handlers[RPC_TYPE_MAX + 1];
     void *contexts[RPC_TYPE_MAX + 1];
     struct group_host *peer; /* where calls go */
+};
+
+/* A service has none, unless a test gives it one. */
+struct map_client {
+    bool lacks_map;
 };
 
 /* Two members, the first the primary. */

@@ -316,7 +316,7 @@ struct map_view *map_client_view(struct map_client *client)
 {
     static const struct map_header header; /* servers ask, and have no limits */
     static struct map_view view = {.header = &header};
-    return &view;
+    return client && client->lacks_map ? NULL : &view;
 }
 uint64_t map_client_acting_version(const struct map_client *client)
 {
@@ -376,7 +376,7 @@ bool map_bucket_open(const struct map_bucket *bucket, const char *authority,
 }
 struct map_job group_job_wanted(const struct group_host *host, enum map_job_kind kind)
 {
-    return (struct map_job){0};
+    return (struct map_job){.cancels = host->cancels};
 }
 uint64_t group_job_wait_ns(const struct group_host *host, enum map_job_kind kind)
 {
@@ -387,7 +387,7 @@ void group_job_charge(struct group_host *host, enum map_job_kind kind, uint64_t 
 }
 bool group_job_skips(struct group_host *host, uint32_t id)
 {
-    return false;
+    return id == FAKE_GROUP && host->invalid;
 }
 bool group_host_refuses(const struct group_host *host)
 {

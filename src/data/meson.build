@@ -24,6 +24,10 @@ test('data-store', executable('data_store_test', files('data_store_test.c', 'dat
   'data_fake_group.c'), include_directories: inc,
   link_with: [data_lib, store_lib, env_lib, format_lib, base_lib], dependencies: [cmocka]),
   suite: 'unit', timeout: 120)
+test('data-scrub', executable('data_scrub_test', files('scrub_test.c', 'data_model.c', 'data_stores.c',
+  'data_fake_group.c'), include_directories: inc,
+  link_with: [data_lib, store_lib, env_lib, format_lib, base_lib], dependencies: [cmocka]),
+  suite: 'unit')
 test('data-cluster', executable('data_cluster_test', files('data_cluster_test.c'),
   include_directories: inc,
   link_with: [data_lib, group_lib, map_lib, raft_lib, store_lib, net_lib, env_lib, format_lib, base_lib],

@@ -7,7 +7,10 @@
  * the store has kept (SC4 in store/scrub.c). So a pause holds nothing (J1 in group/job.c).
  *
  * After damage to the journal it begins at once (SC5). Groups get all their rows anew then, but
- * cells have no log and no copy: only the scrub finds those whose blocks were used again. */
+ * cells have no log and no copy: only the scrub finds those whose blocks were used again.
+ *
+ * Only this node's memory knows of a damaged cell until its primary is told. So the stored place
+ * stays before the cell for that long (SC6). */
 #include "data/data_internal.h"
 
 #include "base/log.h"
@@ -20,6 +23,12 @@
 #define QUEUE_PAUSE_NS  (10 * NS_PER_MS)
 #define TELL_WAIT_NS    (15 * NS_PER_S) /* for primaries to hear of damaged cells */
 
+/* One call of store_scrub. */
+struct pass {
+    struct data_service *service;
+    bool dropped; /* there was no room for a damaged cell */
+};
+
 /* Wait until the service can remember one more damaged row. */
 static may_yield void await_room(const struct data_service *service, struct slice key)
 {
@@ -30,10 +39,10 @@ static may_yield void await_room(const struct data_service *service, struct slic
         fiber_sleep(QUEUE_PAUSE_NS);
 }
 
-static may_yield int scrub_extent(void *context, struct slice owner_key, struct store_extent extent,
-                                  const void *data)
+static may_yield int check_extent(struct pass *pass, struct slice owner_key,
+                                  struct store_extent extent, const void *data)
 {
-    struct data_service *service = context;
+    struct data_service *service = pass->service;
     struct data_found found;
     const struct map_job wanted = group_job_wanted(service->host, MAP_JOB_SCRUB);
     if (memcmp(&wanted, &service->scrub_wanted, sizeof wanted) != 0)
@@ -50,13 +59,26 @@ static may_yield int scrub_extent(void *context, struct slice owner_key, struct 
     service->counters.scrub_found++;
     await_room(service, owner_key);
     data_repair_queue(service, owner_key);
+    if (data_key_group(owner_key) == DATA_GROUP_CELLS)
+        pass->dropped |= !cell_damage_find(service->cells, data_key_file(owner_key));
     return 0;
+}
+
+static may_yield int scrub_extent(void *context, struct slice owner_key, struct store_extent extent,
+                                  const void *data)
+{
+    struct pass *pass = context;
+    int result = check_extent(pass, owner_key, extent, data);
+    if (result < 0)
+        return result;
+    return pass->dropped || cell_damage_is_untold(pass->service) ? STORE_SCRUB_HOLD : 0;
 }
 
 int data_service_scrub(struct data_service *service, uint64_t rate_bytes_per_s)
 {
+    struct pass pass = {.service = service};
     assert(service->store);
-    int result = store_scrub(service->store, rate_bytes_per_s, scrub_extent, service);
+    int result = store_scrub(service->store, rate_bytes_per_s, scrub_extent, &pass);
     if (result == 0)
         service->counters.scrubs++;
     return result;

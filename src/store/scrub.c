@@ -18,6 +18,9 @@
  * SC5  A journal that was cut short by damage brings back rows whose extents were freed or moved
  *      since. Their blocks may hold other bytes by now. So recovery sets the place to the start,
  *      in the checkpoint that ends the damage (R5). A whole scrub is then due, across restarts.
+ * SC6  While the owner answers STORE_SCRUB_HOLD, the scrub reads on, but the stored place stays.
+ *      So a restart finds the damage again. A scrub that ends so sets the place to the start:
+ *      the next one must not skip what lies before the damage.
  *
  * Not read, and not in the total: data of prepared records, which no row refers to yet (a member of
  * a group applies them within moments of their commitment, or drops them); older superblocks, and
@@ -108,11 +111,21 @@ static void place_keep(struct scrub *scrub)
     struct store *store = scrub->store;
     uint64_t done = store->scrubbing.done_bytes;
     uint64_t every = MAX(MIN(total_bytes(store) / 64, (uint64_t)GIB), (uint64_t)MIB);
-    if (done < scrub->kept_bytes + every || store->options.read_only || store->fenced ||
-        space_memory_full(store, false))
+    if (scrub->held || done < scrub->kept_bytes + every || store->options.read_only ||
+        store->fenced || space_memory_full(store, false))
         return;
     place_put(store, done, scrub->block, slice_of(scrub->upper, scrub->upper_bytes));
     scrub->kept_bytes = done;
+}
+
+/* SC6. Without a row, a restart would not know that a scrub is due. */
+static void place_hold(struct scrub *scrub, bool held)
+{
+    scrub->held = held && !scrub->store->options.read_only;
+    if (scrub->held && scrub->kept_bytes == 0 && !scrub->store->fenced) {
+        scrub_make_due(scrub->store);
+        scrub->kept_bytes = 1;
+    }
 }
 
 static void place_drop(struct scrub *scrub)
@@ -250,6 +263,7 @@ static may_yield int scrub_data(struct scrub *scrub)
             result =
                 scrub->fn(scrub->context, extent_owner(window, i), extent,
                           scrub->buf->data + (extent.block - window->block) * STORE_BLOCK_BYTES);
+            place_hold(scrub, result == STORE_SCRUB_HOLD);
         }
         scrub_pace(scrub, live * STORE_BLOCK_BYTES);
         if (result < 0 || store->stopping)
@@ -279,7 +293,10 @@ int store_scrub(struct store *store, uint64_t rate_bytes_per_s, store_scrub_fn f
     if (scrub->block == 0)
         scrub_tree(scrub);
     int result = store->stopping || store->fenced ? 0 : scrub_data(scrub);
-    if (result == 0 && !store->stopping && !store->fenced)
+    const bool complete = result == 0 && !store->stopping && !store->fenced;
+    if (complete && scrub->held)
+        scrub_make_due(store); /* SC6 */
+    else if (complete)
         place_drop(scrub);
     buf_put(scrub->buf);
     mem_free(scrub->node);

@@ -17,6 +17,7 @@ struct scrub {
     struct extent_window window;
     uint64_t kept_bytes;  /* read when the place was stored last */
     uint64_t block;       /* data: from here on; 0: the tree is not done yet */
+    bool held;            /* by the last answer of fn (SC6) */
     uint32_t upper_bytes; /* of upper: where the next branch begins; 0: there is none */
     uint8_t upper[NODE_KEY_MAX];
 };

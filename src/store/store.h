@@ -268,11 +268,11 @@ void store_health(const struct store *store, struct store_health *ret_health);
 
 /* Read all live data on the device, paced by rate_bytes_per_s (0: no limit). Bad copies of
  * superblocks, journal and tree nodes are repaired (store_health counts them). fn gets every extent
- * in physical order: owner key, extent, its bytes (zeroes if unreadable). It makes sure that the
- * owner still refers to the extent, and compares the bytes with its checksums. It returns 0 to go
- * on or an error to stop. After an error, store_close or a crash, the next scrub goes on shortly
- * before the place where the last one stopped; of a read-only store everything is read. 0, also if
- * the store is being closed; -ERR_BUSY: one is running; errors of store_get and fn. */
+ * in physical order (zeroes if unreadable). It checks that the owner still refers to it, and the
+ * checksums. It returns 0 or STORE_SCRUB_HOLD to go on, or an error to stop. After an error, a
+ * close or a crash, the next scrub goes on shortly before that place, unless the store is
+ * read-only. 0, also during store_close; -ERR_BUSY: one is running; errors of store_get and fn. */
+enum { STORE_SCRUB_HOLD = 1 }; /* a crash would lose damage found so far (SC6 in scrub.c) */
 typedef may_yield int (*store_scrub_fn)(void *context, struct slice owner_key,
                                         struct store_extent extent, const void *data);
 may_yield must_check int store_scrub(struct store *store, uint64_t rate_bytes_per_s,
