@@ -51,6 +51,13 @@ enum {
     IDLE_SHARE = 20,
 };
 
+struct lists {
+    struct disk_data_frame frames[FRAMES_MAX];
+    uint32_t volumes[FRAMES_MAX];    /* of each frame */
+    struct print prints[FRAMES_MAX]; /* of what is in the pack, if others may find it */
+    uint32_t crcs[BLOCKS_MAX];       /* of the data, if nothing is compressed: those of the files */
+};
+
 /* A pack in the making. */
 struct packing {
     struct data_service *service;
@@ -73,11 +80,8 @@ struct packing {
     uint64_t left_blocks;   /* of all backlogs */
     uint64_t looked_number; /* the pack of the last row, and what it is */
     struct disk_data_pack looked;
-    struct disk_data_frame frames[FRAMES_MAX];
-    uint32_t volumes[FRAMES_MAX];    /* of each frame */
-    struct print prints[FRAMES_MAX]; /* of what is in it, if others may find it */
+    struct lists *lists; /* only during make_one: most passes make no pack */
     uint32_t print_count;
-    uint32_t crcs[BLOCKS_MAX]; /* of the data, if nothing is compressed: those of the files */
     struct disk_data_pack pack;
 };
 
@@ -119,8 +123,8 @@ static void take_room(struct packing *packing)
 static void add_frame(struct packing *packing, const struct data_row *row, uint32_t at,
                       uint32_t blocks, uint32_t bytes, enum pack_method method)
 {
-    packing->volumes[packing->frame_count] = row->volume;
-    packing->frames[packing->frame_count++] = (struct disk_data_frame){
+    packing->lists->volumes[packing->frame_count] = row->volume;
+    packing->lists->frames[packing->frame_count++] = (struct disk_data_frame){
         .shared = row->file.ino,
         .first = row->first + at,
         .packed = {.offset = packing->used,
@@ -143,7 +147,8 @@ static may_yield void add_blocks(struct packing *packing, const struct data_row 
         const uint32_t gap = (uint32_t)round_up(packing->used, DATA_BLOCK_BYTES) - packing->used;
         memset(packing->bytes + packing->used, 0, gap); /* the last pack had other volumes' bytes */
         packing->used += gap;
-        memcpy(&packing->crcs[packing->used / DATA_BLOCK_BYTES], crcs, blocks * sizeof crcs[0]);
+        memcpy(&packing->lists->crcs[packing->used / DATA_BLOCK_BYTES], crcs,
+               blocks * sizeof crcs[0]);
     }
     if (buf_slice_data(&bundle.data) != packing->bytes + packing->used)
         memmove(packing->bytes + packing->used, buf_slice_data(&bundle.data), bundle.data.bytes);
@@ -157,8 +162,8 @@ static may_yield void add_blocks(struct packing *packing, const struct data_row 
 
 static may_yield void share_dictionaries(struct packing *packing)
 {
-    struct alike_pack pack = {packing->bytes, packing->used, packing->frame_count, packing->frames,
-                              packing->volumes};
+    struct alike_pack pack = {packing->bytes, packing->used, packing->frame_count,
+                              packing->lists->frames, packing->lists->volumes};
     struct alike *alike = alike_new(&pack);
     while (alike_step(alike, data_squeezer(packing->service)))
         fiber_yield();
@@ -421,7 +426,7 @@ static may_yield int find_equals(struct batch *batch)
         batch->out[which[i]] = piece->far != 0 || piece->comes;
         packing->found |= piece->far != 0;
         if (!batch->out[which[i]])
-            packing->prints[packing->print_count++] = (struct print){
+            packing->lists->prints[packing->print_count++] = (struct print){
                 piece->print, piece->shared, piece->first, packing->dg->id, piece->blocks};
     }
     return result;
@@ -618,15 +623,15 @@ int data_fill_append(struct data_change *change, uint64_t number,
 static may_yield int write_pack(struct packing *packing)
 {
     struct data_stripe stripe = {
-        .row = packing->pack, .room = packing->room, .crcs = packing->crcs};
+        .row = packing->pack, .room = packing->room, .crcs = packing->lists->crcs};
     int result = data_stripe_place(packing->service, &stripe.row);
     if (result == 0)
         result = data_stripe_write(&packing->change, &stripe);
     if (result == 0)
-        result = data_fill_append(&packing->change, stripe.number, packing->frames,
+        result = data_fill_append(&packing->change, stripe.number, packing->lists->frames,
                                   packing->frame_count);
     if (result == 0 && packing->print_count > 0)
-        data_prints_tell(packing->service, packing->prints, packing->print_count);
+        data_prints_tell(packing->service, packing->lists->prints, packing->print_count);
     return result;
 }
 
@@ -705,7 +710,10 @@ static may_yield int serve(struct packing *packing, struct data_backlog *backlog
     int result = is_time(packing);
     if (result <= 0)
         return result;
+    packing->lists = mem_zalloc(sizeof *packing->lists);
     result = make_one(packing);
+    mem_free(packing->lists);
+    packing->lists = NULL;
     if (result >= 0) {
         backlog->since_ns = env_now_ns();
         backlog->failures = 0;

@@ -210,8 +210,10 @@ static void ask_for(struct turn *turn, uint64_t ino, enum why why)
 {
     const uint32_t count = turn->inos.count;
     ino_set_add(&turn->inos, ino);
-    if (turn->inos.count > count)
-        turn->whys[count] = (uint8_t)why;
+    if (turn->inos.count == count)
+        return;
+    turn->whys[count] = (uint8_t)why;
+    turn->offers[count] = (struct offer){0};
 }
 
 /* A file that waits for its recall keeps its place. Else two of them would push each other out, and
@@ -428,8 +430,9 @@ int collector_collect(struct site *site, const struct ino_set *wants,
     struct collector *collector = site->collector;
     struct offers *sent = &collector->sent;
     const uint32_t wanted = MIN(wants->count, collector->wants_max);
-    struct turn *turn = mem_zalloc(sizeof *turn);
+    struct turn *turn = mem_alloc(sizeof *turn); /* ask_for clears what is used of it */
     turn->site = site;
+    turn->inos.count = turn->first = turn->bytes = 0;
     offers_fini(sent);
     sent->all = mem_alloc(SITE_OFFERS_MAX * sizeof *sent->all);
     for (uint32_t i = 0; i < wanted; i++)

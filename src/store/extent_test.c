@@ -55,9 +55,11 @@ static struct slice applied_key(void)
 
 static void fill(uint8_t *data, uint32_t blocks, uint64_t stamp)
 {
-    for (uint32_t at = 0; at < blocks * STORE_BLOCK_BYTES; at += 8) {
+    enum { STEP = 256 }; /* each sector differs from all others */
+    for (uint32_t at = 0; at < blocks * STORE_BLOCK_BYTES; at += STEP) {
         uint64_t word = hash_u64(stamp * 1000003 + at);
-        memcpy(data + at, &word, 8);
+        memset(data + at, (uint8_t)word, STEP - sizeof word);
+        memcpy(data + at + STEP - sizeof word, &word, sizeof word);
     }
 }
 

@@ -30,6 +30,7 @@ struct store_iter {
     bool after; /* place has been handed out */
     uint32_t place_bytes;
     uint32_t upper_bytes;
+    /* The buffers are not cleared: that would cost more than a short scan. */
     uint8_t place[STORE_KEY_MAX];
     uint8_t upper[NODE_KEY_MAX]; /* of leaf, exclusive; the next leaf begins there */
     uint8_t leaf_key[NODE_KEY_MAX];
@@ -39,7 +40,8 @@ _Static_assert((int)STORE_KEY_MAX == (int)NODE_KEY_MAX, "keys of the tree are ke
 
 struct store_iter *store_iter_new(struct store *store)
 {
-    struct store_iter *iter = mem_zalloc(sizeof *iter);
+    struct store_iter *iter = mem_alloc(sizeof *iter);
+    memset(iter, 0, offsetof(struct store_iter, place));
     iter->store = store;
     return iter;
 }

@@ -15,7 +15,10 @@
 #include "base/log.h"
 #include "base/plant.h"
 
-enum { WINDOW_BYTES = 4 << 20 };
+enum {
+    WINDOW_BYTES = 2 << 20,  /* holds the largest entry, and what is read ahead */
+    AHEAD_BYTES = 512 << 10, /* fits into a core's cache */
+};
 
 int scan_init(struct scan *scan, struct store *store)
 {
@@ -63,8 +66,9 @@ static may_yield const uint8_t *look(struct scan *scan, uint64_t block, uint32_t
     if (scan->window_blocks == 0 || block < scan->window_block || block + blocks > end) {
         uint64_t segment_end =
             (block / scan->store->segment_blocks + 1) * scan->store->segment_blocks;
-        uint64_t room = MIN((uint64_t)WINDOW_BYTES / STORE_BLOCK_BYTES, segment_end - block);
-        assert(blocks <= room);
+        uint64_t room =
+            MIN((uint64_t)blocks + AHEAD_BYTES / STORE_BLOCK_BYTES, segment_end - block);
+        assert(blocks <= room && room * STORE_BLOCK_BYTES <= WINDOW_BYTES);
         if (segment_end != scan->bad_segment_end && !load(scan, block, (uint32_t)room))
             scan->bad_segment_end = segment_end;
         if (segment_end == scan->bad_segment_end && !load(scan, block, blocks)) {

@@ -91,8 +91,8 @@ static void check_file(struct run *run, struct client_file *file, uint8_t with)
         CHECK(-EBADMSG);
     if (!run->failed)
         client_data_copy(&data, bytes);
-    for (uint32_t i = 0; i < BYTES && !run->failed; i++)
-        CHECK(bytes[i] == with ? 0 : -EBADMSG);
+    if (!run->failed)
+        CHECK(bytes[0] == with && memcmp(bytes, bytes + 1, BYTES - 1) == 0 ? 0 : -EBADMSG);
     client_data_fini(&data);
 }
 

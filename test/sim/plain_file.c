@@ -16,8 +16,11 @@ static struct client_place place_of(uint32_t file, char name[32])
 
 static void fill(uint8_t *bytes, uint32_t count, uint32_t file)
 {
-    for (uint32_t i = 0; i < count; i++)
+    const uint32_t period = 1 << 16;
+    for (uint32_t i = 0; i < MIN(count, period); i++)
         bytes[i] = (uint8_t)(file * 37 + i * 11 + (i >> 8));
+    for (uint32_t at = period; at < count; at += period)
+        memcpy(bytes + at, bytes, MIN(count - at, period));
 }
 
 int plain_file_make(struct client *client, uint32_t file, uint32_t bytes)

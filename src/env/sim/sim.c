@@ -131,7 +131,9 @@ struct sim_node *sim_node_of(struct reactor *reactor)
 static uint64_t node_now_ns(struct reactor *reactor)
 {
     const struct sim_node *node = sim_node_of(reactor);
-    __int128 drift = (__int128)node->sim->now_ns * node->clock_drift_ppm / 1000000;
+    const int64_t ms = (int64_t)(node->sim->now_ns / NS_PER_MS); /* two parts: no overflow */
+    const int64_t ns = (int64_t)(node->sim->now_ns % NS_PER_MS);
+    const int64_t drift = ms * node->clock_drift_ppm + ns * node->clock_drift_ppm / 1000000;
     return node->sim->now_ns + (uint64_t)node->clock_offset_ns + (uint64_t)drift;
 }
 

@@ -98,9 +98,17 @@ static void apply_page(struct sim_disk *disk, uint64_t page, const uint8_t *data
 
 static void read_pages(const struct sim_disk *disk, const struct disk_io *io)
 {
-    for (uint32_t at = 0; at < io->bytes; at += DISK_BLOCK_BYTES)
-        sim_page_read(sim_disk_page(disk, (io->offset + at) / DISK_BLOCK_BYTES),
-                      (uint8_t *)io->data + at);
+    uint8_t *data = io->data;
+    uint32_t filled = 0; /* one memset serves a run of empty pages */
+    for (uint32_t at = 0; at < io->bytes; at += DISK_BLOCK_BYTES) {
+        const struct sim_page *content = sim_disk_page(disk, (io->offset + at) / DISK_BLOCK_BYTES);
+        if (!content)
+            continue;
+        memset(data + filled, 0, at - filled);
+        sim_page_read(content, data + at);
+        filled = at + DISK_BLOCK_BYTES;
+    }
+    memset(data + filled, 0, io->bytes - filled);
 }
 
 /* ---- requests ----------------------------------------------------------------------------- */
