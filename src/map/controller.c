@@ -176,7 +176,8 @@ static uint32_t transfer(struct map_server *server)
     for (uint32_t i = 0; i < server->view->header->node_count; i++) {
         const struct map_node *node = &server->view->nodes[i];
         if (node->voter != MAP_VOTER_FULL || node->id == server->options.node ||
-            node->state != MAP_NODE_UP || !heard_lately(server, node))
+            node->state != MAP_NODE_UP || !heard_lately(server, node) ||
+            raft_member_is_unsure(server->raft, node->id))
             continue;
         struct raft_event event = {.type = RAFT_EVENT_TRANSFER, .node = node->id};
         server_step(server, &event);

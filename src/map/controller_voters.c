@@ -21,7 +21,9 @@
  *  V1 A member that is away but may return is replaced, never just dropped, so the map keeps its
  *     number of copies. So is a member whose device has a successor that has not started yet.
  *  V2 A newcomer votes only once it has caught up, so a change never costs the quorum.
- *  V3 A leader that is to go hands over first, to a member that stays. */
+ *  V3 A leader that is to go hands over first, to a member that stays.
+ *  V4 Unsure members make no majority (raft/unsure.c). A change waits while the new voters would
+ *     lack a quorum for that reason. */
 
 enum { VOTERS_MANY = 5, LAG_ENTRIES_MAX = 16, MANY_NODES = 7 };
 _Static_assert(2 * MAP_COPIES_MAX - 1 <= RAFT_VOTERS_MAX, "the map survives what groups do");
@@ -188,14 +190,14 @@ static void switch_over(struct map_server *server, const struct voters *wanted)
     for (uint32_t i = 0; i < wanted->count; i++) { /* V3 */
         const struct map_node *node = map_view_node(server->view, wanted->ids[i]);
         if (!has(config->voters, config->voter_count, wanted->ids[i]) ||
-            !contact_is_sure(server, node))
+            !contact_is_sure(server, node) || raft_member_is_unsure(server->raft, node->id))
             continue;
         struct raft_event event = {.type = RAFT_EVENT_TRANSFER, .node = wanted->ids[i]};
         server_step(server, &event);
         log_info("map-transfer", "to=%u result=%d", wanted->ids[i], server->update->result);
         return;
     }
-    config_go(server, wanted, &nobody); /* nobody who stays is a member yet */
+    config_go(server, wanted, &nobody); /* nobody who stays can take over yet */
 }
 
 static bool caught_up(const struct map_server *server, const struct voters *newcomers)
@@ -207,6 +209,20 @@ static bool caught_up(const struct map_server *server, const struct voters *newc
             return false; /* V2 */
     }
     return true;
+}
+
+/* V4 */
+static bool leans_on_unsure(const struct map_server *server, const struct voters *wanted)
+{
+    uint32_t running = 0, unsure = 0;
+    for (uint32_t i = 0; i < wanted->count; i++) {
+        if (!contact_is_sure(server, map_view_node(server->view, wanted->ids[i])))
+            continue;
+        running++;
+        unsure += raft_member_is_unsure(server->raft, wanted->ids[i]);
+    }
+    return !PLANT(MAP_UNSURE_PROMOTED) && unsure > 0 && running < wanted->count &&
+           2 * (running - unsure) <= wanted->count;
 }
 
 bool controller_voters(struct map_server *server, uint64_t *ret_deadline_ns)
@@ -233,7 +249,7 @@ bool controller_voters(struct map_server *server, uint64_t *ret_deadline_ns)
         config_go(server, &now, &newcomers);
     else if (same_ids(now.ids, now.count, wanted.ids, wanted.count))
         return false;
-    else if (caught_up(server, &newcomers))
+    else if (caught_up(server, &newcomers) && !leans_on_unsure(server, &wanted))
         switch_over(server, &wanted);
     *ret_deadline_ns = MIN(*ret_deadline_ns, env_now_ns() + MAP_RAFT_BEAT_NS);
     return false;

@@ -139,7 +139,8 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
         if (result < 0)
             return result;
         inode->row.promised = 0;
-        lease_cut_begins(&service->leases, inode->ino, inode->row.change, env_now_ns());
+        if (size < inode->row.size)
+            lease_cut_begins(&service->leases, inode->ino, inode->row.change, env_now_ns());
         result = relocate_truncate(service, inode, &truncation);
     }
     if (result == 0)

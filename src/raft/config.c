@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 #include "raft/raft_internal.h"
 
+#include "base/plant.h"
+
 /* The members of the group, and what a majority is.
  *
  * Raft §6: "a server always uses the latest configuration in its log, regardless of whether the
@@ -159,7 +161,7 @@ static uint64_t majority_value(const struct raft *raft, const uint32_t *nodes, u
             }
         }
         by_all = MIN(by_all, v);
-        if (unsure)
+        if (unsure && !PLANT(RAFT_UNSURE_COUNTS))
             v = 0; /* U2 */
         uint32_t place = i;
         for (; place > 0 && values[place - 1] < v; place--)

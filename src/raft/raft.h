@@ -190,6 +190,8 @@ const struct wire_raft_config *raft_config(const struct raft *raft);
 bool raft_config_settled(const struct raft *raft);
 /* Leader: how far the member's log is known to equal ours; 0: unknown, or no member. */
 uint64_t raft_match(const struct raft *raft, uint32_t node);
+/* Leader: has the member said that it is unsure? Such a member takes no leadership over. */
+bool raft_member_is_unsure(const struct raft *raft, uint32_t node);
 /* Number of the newest heartbeat round: reads asked for between two rounds share an answer. */
 uint64_t raft_round(const struct raft *raft);
 /* True for a leader that has committed an entry of its own term. Such a leader knows everything

@@ -35,6 +35,15 @@ static void become_sure(struct raft *raft, uint32_t leader)
     raft_persist_note(raft, RAFT_PERSIST_STATE);
 }
 
+bool raft_member_is_unsure(const struct raft *raft, uint32_t node)
+{
+    for (uint32_t i = 0; i < raft->peer_count; i++) {
+        if (raft->peers[i].node == node)
+            return raft->peers[i].unsure != 0;
+    }
+    return node == raft->options.node && raft->unsure != 0;
+}
+
 bool raft_unsure_hear(struct raft *raft, struct raft_peer *peer, const struct raft_message *reply)
 {
     assert(raft->role == RAFT_LEADER);

@@ -9,12 +9,13 @@
 #include "node/node_internal.h"
 #include "store/store_internal.h"
 
-enum { DAMAGED = 1, DEAD = 2 };
+enum { DAMAGED = 1, DEAD = 2, DRAINED = 1, SPARE = 3 };
 
 struct run {
     struct cluster cluster;
     const char *failed;
     int error;
+    bool done;
 };
 
 static bool finds_leader(struct cluster *cluster, uint64_t seconds)
@@ -22,25 +23,59 @@ static bool finds_leader(struct cluster *cluster, uint64_t seconds)
     sim_run_for(cluster->sim, seconds * NS_PER_S);
     for (uint32_t i = 0; i < cluster->node_count; i++) {
         const struct cluster_member *member = &cluster->members[i];
-        if (sim_node_up(member->sim_node) && map_server_is_leader(member->node->map_server))
+        if (sim_node_up(member->sim_node) && member->node->map_server &&
+            map_server_is_leader(member->node->map_server))
             return true;
     }
     return false;
 }
 
-static bool run_seed(uint64_t seed, bool asked)
+static void restart_damaged(struct cluster *cluster, uint32_t index)
 {
-    struct run *run = calloc(1, sizeof *run);
+    const struct cluster_member *member = &cluster->members[index];
+    const struct store *store = member->node->store;
+    const uint64_t tail = segment_block(store, store->journal.segment) + store->journal.block;
+    cluster_crash(cluster, index);
+    sim_disk_break(cluster->sim, member->disk, (tail - 1) * STORE_BLOCK_BYTES, STORE_BLOCK_BYTES);
+    cluster_restart(cluster, index);
+}
+
+static may_yield void drain(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    (void)cluster_client(&run->cluster, &map);
+    CHECK(cluster_drain(&run->cluster, map, DRAINED));
+    run->done = true;
+}
+
+/* V4 in map/controller_voters.c */
+static void promotion_waits(struct run *run, uint64_t seed)
+{
+    struct cluster *cluster = &run->cluster;
+    cluster_start(cluster, seed, 4, 3);
+    EXPECT(finds_leader(cluster, 3));
+    restart_damaged(cluster, SPARE);
+    EXPECT(finds_leader(cluster, 5));
+    cluster_crash(cluster, DEAD);
+    EXPECT(finds_leader(cluster, 5));
+    RUN_ON(cluster_host(cluster, 1), drain);
+    EXPECT(finds_leader(cluster, 10));
+    const struct raft *raft = cluster->members[SPARE].node->map_server->raft;
+    EXPECT(raft_is_unsure(raft) && raft_config(raft)->learner_count == 1);
+    cluster_restart(cluster, DEAD);
+    EXPECT(finds_leader(cluster, 10));
+    EXPECT(!raft_is_unsure(raft) && raft_config(raft)->learner_count == 0);
+}
+
+static void vote_waits(struct run *run, uint64_t seed)
+{
     struct cluster *cluster = &run->cluster;
     const struct cluster_member *member = &cluster->members[DAMAGED];
     cluster_start(cluster, seed, 3, 3);
     EXPECT(finds_leader(cluster, 3));
-    const struct store *store = member->node->store;
-    const uint64_t tail = segment_block(store, store->journal.segment) + store->journal.block;
     cluster_crash(cluster, DEAD);
-    cluster_crash(cluster, DAMAGED);
-    sim_disk_break(cluster->sim, member->disk, (tail - 1) * STORE_BLOCK_BYTES, STORE_BLOCK_BYTES);
-    cluster_restart(cluster, DAMAGED);
+    restart_damaged(cluster, DAMAGED);
     EXPECT(!finds_leader(cluster, 10));
     EXPECT(member->node->store->health.journal_damaged);
 
@@ -55,12 +90,21 @@ static bool run_seed(uint64_t seed, bool asked)
     cluster_restart(cluster, cluster->accepts_map_loss ? DAMAGED : DEAD);
     EXPECT(finds_leader(cluster, 4));
     EXPECT(!raft_is_unsure(member->node->map_server->raft));
-    const bool passed = cluster_test_end(cluster, seed, run->failed, run->error);
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    struct run *run = calloc(1, sizeof *run);
+    if (seed % 3 == 0)
+        promotion_waits(run, seed);
+    else
+        vote_waits(run, seed);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
 }
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 2, run_seed);
+    return cluster_test_main(argc, argv, 3, run_seed);
 }
