@@ -25,8 +25,8 @@ static uint32_t replicas(void *context, struct map_replica_report *reports, uint
         if (map_group_never_active(group)) /* its empty copy is on the disk at once */
             reports[count++] = (struct map_replica_report){.group = group->id, .valid = 1};
     }
-    /* As many as there can be, of groups that are not there, in no order that helps. */
-    for (uint32_t group = max; group > GROUPS_MAX && count < max; group--)
+    /* One node reports as many as there can be, of groups that are not there, and unsorted. */
+    for (uint32_t group = max; member->id == 2 && group > GROUPS_MAX && count < max; group--)
         reports[count++] = (struct map_replica_report){.group = group};
     return count;
 }

@@ -137,15 +137,6 @@ static int compare_reports(const void *a, const void *b)
     return (first > second) - (first < second);
 }
 
-static void reports_sort(struct map_replica_report *reports, uint32_t count)
-{
-    uint32_t sorted = 1;
-    while (sorted < count && reports[sorted - 1].group <= reports[sorted].group)
-        sorted++;
-    if (sorted < count)
-        qsort(reports, count, sizeof *reports, compare_reports);
-}
-
 /* Who leads a group knows how much it has. */
 static void sizes_take(struct map_server *server, const struct contact *contact)
 {
@@ -170,7 +161,7 @@ static void reports_take(struct contact *contact, const struct rpc_request *requ
         mem_free(reports);
         return;
     }
-    reports_sort(reports, body->report_count);
+    qsort(reports, body->report_count, sizeof *reports, compare_reports);
     mem_free(contact->reports);
     contact->reports = reports;
     contact->report_count = body->report_count;

@@ -314,14 +314,14 @@ class Cluster:
 
     def wait_ok(self, seconds):
         """Wait until health is ok; returns how long it took."""
-        begin = time.monotonic()
+        begin = asked = time.monotonic()
         while True:
             status = self.status()
             if status["health"] == "ok":
                 return time.monotonic() - begin
             check(time.monotonic() - begin < seconds,
                   f"health is {status['health']} after {seconds} s: {status['reasons']}")
-            time.sleep(0.1)
+            asked = pause(0.1, begin, asked)
 
     def leader(self):
         name = self.status()["leader"]
@@ -403,11 +403,19 @@ class Cluster:
             pass
 
 
+def pause(step, begin, asked):
+    """Sleep between two looks, and return the time. A command takes a tenth of a second of CPU,
+    so a long wait asks less often: the pause grows to an eighth of the wait, and to 1.5 s at most."""
+    now = time.monotonic()
+    time.sleep(max(step, min((now - begin) / 8, 10 * (now - asked), 1.5)))
+    return time.monotonic()
+
+
 def wait_for(condition, seconds, what, step=0.02):
-    deadline = time.monotonic() + seconds
+    begin = asked = time.monotonic()
     while not condition():
-        check(time.monotonic() < deadline, f"waited {seconds} s for {what}")
-        time.sleep(step)
+        check(time.monotonic() < begin + seconds, f"waited {seconds} s for {what}")
+        asked = pause(step, begin, asked)
 
 
 def server_pid(folder):

@@ -50,7 +50,7 @@ def try_git(demo):
     identity = ["-c", "user.name=Test", "-c", "user.email=test@example.org"]
     run("git", "-C", clone, "add", "new-file")
     run("git", "-C", clone, *identity, "commit", "-q", "-m", "test")
-    run("git", "-C", clone, "gc", "-q", "--aggressive", "--prune=now")
+    run("git", "-C", clone, "-c", "gc.aggressiveWindow=4", "gc", "-q", "--aggressive", "--prune=now")
     run("git", "-C", clone, "fsck", "--no-progress")
 
 
