@@ -258,7 +258,9 @@ static bool run_seed(uint64_t seed, bool asked)
     for (; passed && run->round < 2 * BLOWS; run->round++)
         passed = play(run, run->round % BLOWS) && passed;
     struct fsck_counts found = {0};
-    passed = passed && wait_whole(run) && cluster_fsck(&run->cluster, true, &found) == 0;
+    passed = passed && wait_whole(run);
+    sim_run_for(sim, SILENCE_NS); /* the check needs quiet nodes */
+    passed = passed && cluster_fsck(&run->cluster, true, &found) == 0;
     printf("%s seed %llu rounds %u error %d, virtual %.1f s\n", passed ? "ok" : "FAILED",
            (unsigned long long)seed, run->round, run->error, (double)sim_now_ns(sim) / 1e9);
     cluster_free(&run->cluster);

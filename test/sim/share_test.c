@@ -53,7 +53,8 @@ struct run {
     bool taken[SNAPSHOTS];
     uint32_t copies;
     bool packs;
-    bool repeats; /* and equal bytes are kept once */
+    bool repeats;  /* and equal bytes are kept once */
+    uint32_t fill; /* of all writes; 0: by chance */
     uint64_t packed_bytes;
     uint64_t far_bytes;
     const char *failed;
@@ -101,7 +102,7 @@ static may_yield void write_some(struct run *run, struct client_file *open, stru
                                  uint32_t at, uint32_t bytes)
 {
     struct buf *buf = buf_new(bytes);
-    uint32_t fill = below(run, run->repeats ? 2 : 256);
+    uint32_t fill = run->fill ? run->fill : below(run, run->repeats ? 2 : 256);
     for (uint32_t i = 0; i < bytes; i++)
         buf->data[i] = (uint8_t)(fill + (i >> 8) * 7);
     memcpy(content->bytes + at, buf->data, bytes);
@@ -181,6 +182,15 @@ static may_yield void write_somewhere(struct run *run, uint32_t file, uint32_t b
         CHECK(client_release(open));
 }
 
+static may_yield void write_anew(struct run *run, uint32_t file)
+{
+    struct client_file *open = make_file(run, file);
+    for (uint32_t at = 0; open && at < BYTES_MAX - (1 << 20) && !run->failed; at += 1 << 20)
+        write_some(run, open, now(run, file), at, 1 << 20);
+    if (open)
+        CHECK(client_release(open));
+}
+
 static may_yield void change(struct run *run)
 {
     const uint32_t file = below(run, FILES), what = below(run, 10);
@@ -189,11 +199,7 @@ static may_yield void change(struct run *run)
     if (what < 4) {
         copy_file(run, file);
     } else if (!content->there) {
-        struct client_file *open = make_file(run, file);
-        for (uint32_t at = 0; open && at < BYTES_MAX - (1 << 20) && !run->failed; at += 1 << 20)
-            write_some(run, open, content, at, 1 << 20);
-        if (open)
-            CHECK(client_release(open));
+        write_anew(run, file);
     } else if (what < 8) {
         write_somewhere(run, file, WRITE_MAX);
     } else if (what == 8) {
@@ -329,6 +335,17 @@ static void whole_fiber(void *arg)
     run->done = true;
 }
 
+/* Random changes may leave only copies of one file, which share their blocks without a search.
+ * So two files get equal bytes. These are new: a print of removed bytes may mislead (prints.c). */
+static void equals_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->fill = 2;
+    for (uint32_t file = 0; file < 2 && !run->failed; file++)
+        write_anew(run, file);
+    run->done = true;
+}
+
 static void end_fiber(void *arg)
 {
     struct run *run = arg;
@@ -403,12 +420,14 @@ static bool run_seed(uint64_t seed, bool asked)
         if (i % 4 == 1)
             lose_power(run);
     }
+    if (run->repeats)
+        step(run, equals_fiber);
     check_offline(run, false);
     step(run, end_fiber);
     check_offline(run, true);
     if (!run->failed && run->packs && run->packed_bytes == 0)
         run->failed = "nothing was packed";
-    if (!run->failed && run->repeats && run->far_bytes == 0)
+    if (!run->failed && run->repeats && run->far_bytes < 4 * MIB)
         run->failed = "equal bytes were not found";
     struct client_stats stats;
     client_stats(run->client, &stats);
