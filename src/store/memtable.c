@@ -24,6 +24,7 @@
 #include "base/mem.h"
 
 enum { CHUNK_BYTES = 256 << 10, ARENA_ALIGN = 8, LATE_BYTES = 64 << 10, TOGETHER = 16 };
+enum { CACHED_ROWS = 8192 }; /* so many fit into a core's cache: to warm them doubles the work */
 
 /* In the buffer: this, key, value, rounded up. */
 struct late {
@@ -264,7 +265,7 @@ void memtable_settle(struct memtable *table)
         uint32_t count = 0;
         while (count < TOGETHER && at < table->late_used)
             late_next(table, &at, &changes[count++]);
-        if (count > 1)
+        if (count > 1 && table->count > CACHED_ROWS)
             warm(table, changes, count);
         for (uint32_t i = 0; i < count; i++)
             sort_in(table, changes[i].key, changes[i].value);
