@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: a voter with a damaged journal makes no majority, also after a further restart. The map
- * goes on when the third voter is back, or when the operator accepts the loss. Method: the last
- * block of a journal becomes unreadable while a voter is dead. Virtual time; arguments: seeds. */
+ * goes on when the third voter is back, or when the operator accepts the loss. It does not
+ * become a voter, or the leader's heir, while that would do harm. Method: the last block of a
+ * journal becomes unreadable while a voter is dead. Virtual time; arguments: seeds. */
 #include <stdlib.h>
 
 #include "cluster.h"
+#include "env/reactor_internal.h"
+#include "map/handover.h"
 #include "map/server_internal.h"
 #include "node/node_internal.h"
 #include "store/store_internal.h"
@@ -35,8 +38,10 @@ static void restart_damaged(struct cluster *cluster, uint32_t index)
     const struct cluster_member *member = &cluster->members[index];
     const struct store *store = member->node->store;
     const uint64_t tail = segment_block(store, store->journal.segment) + store->journal.block;
+    /* An encrypted store begins behind the header with its key. */
+    const uint64_t offset = store->disk->part_offset + (tail - 1) * STORE_BLOCK_BYTES;
     cluster_crash(cluster, index);
-    sim_disk_break(cluster->sim, member->disk, (tail - 1) * STORE_BLOCK_BYTES, STORE_BLOCK_BYTES);
+    sim_disk_break(cluster->sim, member->disk, offset, STORE_BLOCK_BYTES);
     cluster_restart(cluster, index);
 }
 
@@ -68,6 +73,30 @@ static void promotion_waits(struct run *run, uint64_t seed)
     EXPECT(!raft_is_unsure(raft) && raft_config(raft)->learner_count == 0);
 }
 
+static may_yield void hand_over(void *arg)
+{
+    struct run *run = arg;
+    map_server_hand_over(run->cluster.members[0].node->map_server);
+    run->done = true;
+}
+
+/* Three sure voters of five go on. The unsure one would be the leader's first choice. */
+static void heir_is_sure(struct run *run, uint64_t seed)
+{
+    struct cluster *cluster = &run->cluster;
+    cluster_start(cluster, seed, 5, 4);
+    EXPECT(finds_leader(cluster, 5));
+    const struct map_server *leader = cluster->members[0].node->map_server;
+    EXPECT(map_server_is_leader(leader) && raft_config(leader->raft)->voter_count == 5);
+    cluster_crash(cluster, DEAD);
+    restart_damaged(cluster, DAMAGED);
+    EXPECT(finds_leader(cluster, 5));
+    EXPECT(map_server_is_leader(leader));
+    EXPECT(raft_is_unsure(cluster->members[DAMAGED].node->map_server->raft));
+    RUN_ON(cluster->members[0].sim_node, hand_over);
+    EXPECT(finds_leader(cluster, 0) && !map_server_is_leader(leader));
+}
+
 static void vote_waits(struct run *run, uint64_t seed)
 {
     struct cluster *cluster = &run->cluster;
@@ -95,7 +124,9 @@ static void vote_waits(struct run *run, uint64_t seed)
 static bool run_seed(uint64_t seed, bool asked)
 {
     struct run *run = calloc(1, sizeof *run);
-    if (seed % 3 == 0)
+    if (seed % 4 == 0)
+        heir_is_sure(run, seed);
+    else if (seed % 4 == 3)
         promotion_waits(run, seed);
     else
         vote_waits(run, seed);
@@ -106,5 +137,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 3, run_seed);
+    return cluster_test_main(argc, argv, 4, run_seed);
 }
