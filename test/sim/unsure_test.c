@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: a voter with a damaged journal makes no majority, also after a further restart. The map
- * goes on when the third voter is back, or when the operator accepts the loss. It does not
- * become a voter, or the leader's heir, while that would do harm. Method: the last block of a
+ * goes on when the third voter is back, or when the operator accepts the loss. A damaged learner
+ * waits for its vote, and a leader hands over to a sound voter. Method: the last block of a
  * journal becomes unreadable while a voter is dead. Virtual time; arguments: seeds. */
 #include <stdlib.h>
 
@@ -124,9 +124,9 @@ static void vote_waits(struct run *run, uint64_t seed)
 static bool run_seed(uint64_t seed, bool asked)
 {
     struct run *run = calloc(1, sizeof *run);
-    if (seed % 4 == 0)
+    if (seed % 5 == 4) /* 5: each scene gets encrypted disks, too */
         heir_is_sure(run, seed);
-    else if (seed % 4 == 3)
+    else if (seed % 5 == 3)
         promotion_waits(run, seed);
     else
         vote_waits(run, seed);
