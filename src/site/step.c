@@ -61,12 +61,15 @@ struct look {
 
 struct bytes {
     uint8_t *data;
-    size_t used;
+    size_t used, room;
 };
 
 static uint8_t *bytes_add(struct bytes *bytes, const void *more, size_t count)
 {
-    bytes->data = mem_realloc(bytes->data, bytes->used + count + 1);
+    if (bytes->used + count >= bytes->room) { /* a file may have thousands of attributes */
+        bytes->room = 2 * bytes->used + count + 1;
+        bytes->data = mem_realloc(bytes->data, bytes->room);
+    }
     bytes->used += count;
     return count ? memcpy(bytes->data + bytes->used - count, more, count) : bytes->data;
 }
