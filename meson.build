@@ -40,6 +40,11 @@ xxhash = dependency('libxxhash')
 lz4 = dependency('liblz4')
 zstd = dependency('libzstd')
 
+# Code compiles three times as fast without the optimizer (ADR-0069). scenes: tests that spend their time in what they call.
+# unrun: code that the unit tests hardly run. The build with sanitizers has it only for clang's warnings.
+scenes = declare_dependency(compile_args: ['-O0', '-U_FORTIFY_SOURCE'])
+unrun = get_option('b_sanitize') != 'none' and not get_option('fuzz') ? scenes : declare_dependency()
+
 inc = include_directories('src', 'include')
 
 # One static library per layer, in the order of src/layers.txt: each may use only those above it here.

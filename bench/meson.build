@@ -1,7 +1,7 @@
 executable('fsbench', files('fsbench.c'), dependencies: dependency('threads'))
 executable('store_bench', files('store_bench.c', 'store_bench_data.c', 'store_bench_flush.c',
   'store_bench_full.c', 'store_bench_growth.c', 'store_bench_pause.c', 'store_bench_small.c'),
-  include_directories: inc, link_with: [store_lib, env_lib, format_lib, base_lib])
+  include_directories: inc, link_with: [store_lib, env_lib, format_lib, base_lib], dependencies: unrun)
 executable('wire_bench', files('wire_bench.c'), include_directories: inc,
   link_with: [env_lib, format_lib, base_lib])
 executable('pack_bench', files('pack_bench.c'), include_directories: inc, link_with: [pack_lib, base_lib])

@@ -5,4 +5,4 @@ endif
 base_lib = static_library('base', base_files, include_directories: inc, implicit_include_directories: false,
   dependencies: [isal, xxhash])
 test('base', executable('base_test', files('base_test.c'), include_directories: inc,
-  link_with: base_lib, dependencies: [cmocka]), suite: 'unit')
+  link_with: base_lib, dependencies: [scenes, cmocka]), suite: 'unit')

@@ -15,7 +15,7 @@ cmd_lib = static_library('cmd', files(
   'program_log.c', 'report.c', 'restore_compare.c', 'restore_inode.c', 'serve.c', 'session.c', 'snapshot_admin.c', 'snapshot_clone.c',
   'snapshot_diff.c', 'snapshot_restore.c', 'status.c', 'status_device.c', 'status_fabric.c', 'status_packs.c', 'status_print.c',
   'status_tier.c', 'targets.c', 'tier_admin.c', 'trash_admin.c', 'upgrade.c', 'volume_admin.c', 'volume_setting.c',
-), include_directories: inc, implicit_include_directories: false, dependencies: [jansson, blkid])
+), include_directories: inc, implicit_include_directories: false, dependencies: [unrun, jansson, blkid])
 
 cmd_libs = [cmd_lib, session_lib, node_lib, site_lib, front_fuse_lib, front_http_lib, client_lib, meta_lib, data_lib, group_lib, map_lib,
             raft_lib, store_lib, net_lib, object_lib, env_lib, format_lib, base_lib]
@@ -32,10 +32,10 @@ executable('claudefs-nfs', files('claudefs_nfs.c'), include_directories: inc, li
   dependencies: cmd_deps, install: true, install_dir: get_option('sbindir'))
 
 test('cmd', executable('cmd_test', files('cmd_test.c'), include_directories: inc,
-  link_with: cmd_libs, dependencies: cmd_deps + [cmocka]),
+  link_with: cmd_libs, dependencies: cmd_deps + [scenes, cmocka]),
   suite: 'unit')
 test('cmd-trace-paths', executable('trace_paths_test', files('trace_paths.c', 'trace_paths_test.c'),
-  include_directories: inc, link_with: base_lib, dependencies: [cmocka, xxhash]), suite: 'unit')
+  include_directories: inc, link_with: base_lib, dependencies: [scenes, cmocka, xxhash]), suite: 'unit')
 test('hook', executable('hook_test', files('hook_test.c'), include_directories: inc,
-  link_with: cmd_libs, dependencies: cmd_deps + [cmocka]),
+  link_with: cmd_libs, dependencies: cmd_deps + [scenes, cmocka]),
   suite: 'unit')

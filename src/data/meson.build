@@ -4,30 +4,26 @@ data_lib = static_library('data', files(
   'replay.c', 'rest.c', 'restore.c', 'route.c', 'scrub.c', 'seek.c', 'service.c', 'share.c', 'snapshots.c', 'stream.c', 'stripe.c', 'take.c', 'where.c', 'write.c',
   'blob.c', 'fetch.c', 'tier.c', 'tier_admin.c', 'tier_job.c', 'tier_policy.c', 'tier_queue.c',
 ), include_directories: inc, link_with: [pack_lib, object_lib, base_lib])
-test('data-fake', executable('data_fake_test', files('data_test.c', 'data_model.c', 'data_fake_group.c',
-  'data_fake_store.c'),
-  include_directories: inc, link_with: [data_lib, env_lib, format_lib, base_lib],
-  dependencies: [cmocka]), suite: 'unit')
+
+# The model of a file's bytes runs on a fake group, whose store is a fake or a real one.
+data_fixture = static_library('data_fixture_test', files('data_model.c', 'data_fake_group.c'), include_directories: inc,
+  dependencies: [cmocka])
+data_fake_store = static_library('data_fake_store_test', files('data_fake_store.c'), include_directories: inc, dependencies: [cmocka])
+data_stores = static_library('data_stores_test', files('data_stores.c'), include_directories: inc, dependencies: [cmocka])
+foreach name, file : {'fake': 'data_test.c', 'replay': 'replay_test.c'}
+  test('data-' + name, executable('data_@0@_test'.format(name), files(file), include_directories: inc,
+    link_whole: [data_fixture, data_fake_store], link_with: [data_lib, env_lib, format_lib, base_lib],
+    dependencies: [scenes, cmocka]), suite: 'unit')
+endforeach
+foreach name, file : {'hold': 'hold_test.c', 'scrub': 'scrub_test.c', 'store': 'data_store_test.c'}
+  test('data-' + name, executable('data_@0@_test'.format(name), files(file), include_directories: inc,
+    link_whole: [data_fixture, data_stores], link_with: [data_lib, store_lib, env_lib, format_lib, base_lib],
+    dependencies: [scenes, cmocka]), suite: 'unit', timeout: 120)
+endforeach
 test('data-snapshots', executable('data_snapshots_test', files('snapshots_test.c'), include_directories: inc,
-  link_with: [data_lib, env_lib, format_lib, base_lib], dependencies: [cmocka]), suite: 'unit')
+  link_with: [data_lib, env_lib, format_lib, base_lib], dependencies: [scenes, cmocka]), suite: 'unit')
 test('data-tier_queue', executable('data_tier_queue_test', files('tier_queue_test.c', 'tier_queue.c'),
-  include_directories: inc, dependencies: [cmocka]), suite: 'unit')
-test('data-replay', executable('data_replay_test', files('replay_test.c', 'data_model.c',
-  'data_fake_group.c', 'data_fake_store.c'), include_directories: inc,
-  link_with: [data_lib, env_lib, format_lib, base_lib], dependencies: [cmocka]), suite: 'unit')
-test('data-hold', executable('data_hold_test', files('hold_test.c', 'data_model.c', 'data_stores.c',
-  'data_fake_group.c'),
-  include_directories: inc,
-  link_with: [data_lib, store_lib, env_lib, format_lib, base_lib], dependencies: [cmocka]),
-  suite: 'unit')
-test('data-store', executable('data_store_test', files('data_store_test.c', 'data_model.c', 'data_stores.c',
-  'data_fake_group.c'), include_directories: inc,
-  link_with: [data_lib, store_lib, env_lib, format_lib, base_lib], dependencies: [cmocka]),
-  suite: 'unit', timeout: 120)
-test('data-scrub', executable('data_scrub_test', files('scrub_test.c', 'data_model.c', 'data_stores.c',
-  'data_fake_group.c'), include_directories: inc,
-  link_with: [data_lib, store_lib, env_lib, format_lib, base_lib], dependencies: [cmocka]),
-  suite: 'unit')
+  include_directories: inc, dependencies: [scenes, cmocka]), suite: 'unit')
 test('data-cluster', executable('data_cluster_test', files('data_cluster_test.c'),
   include_directories: inc,
   link_with: [data_lib, group_lib, map_lib, raft_lib, store_lib, net_lib, env_lib, format_lib, base_lib],

@@ -21,7 +21,7 @@ static void derives_by_hmac(void **state)
 static void seals_by_gcm(void **state)
 {
     const struct seal_key key = {0}, other = {{1}};
-    uint8_t plain[16] = {0}, opened[16], sealed[16 + SEAL_TAG_BYTES];
+    uint8_t plain[16] = {0}, opened[16], sealed[16 + SEAL_TAG_BYTES] = {0};
     const struct slice all = slice_of(sealed, sizeof sealed);
     seal(&key, 0, slice_of(plain, sizeof plain), sealed);
     assert_memory_equal(sealed, "\xce\xa7\x40\x3d\x4d\x60\x6b\x6e", 8);

@@ -5,7 +5,7 @@ libclaudefs = shared_library('claudefs', files(
 ), version: meson.project_version(), soversion: '0', install: true,
   include_directories: inc, implicit_include_directories: false,
   link_with: [session_lib, client_lib, map_lib, net_lib, env_lib, format_lib, base_lib],
-  dependencies: dependency('threads'), link_depends: files('claudefs.map'),
+  dependencies: [unrun, dependency('threads')], link_depends: files('claudefs.map'),
   link_args: ['-Wl,--version-script=' + meson.current_source_dir() / 'claudefs.map', '-Wl,-z,nodelete'])
 alias_target('libclaudefs', libclaudefs) # for packages
 install_headers('../../include/claudefs.h')

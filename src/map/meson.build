@@ -10,12 +10,12 @@ map_lib = static_library('map', files(
 foreach name : ['map_view', 'machine', 'machine_node', 'plan', 'rights']
   test('map-' + name, executable('map_' + name + '_test', files(name + '_test.c'),
     include_directories: inc, link_with: [map_lib, raft_lib, format_lib, base_lib],
-    dependencies: [cmocka, isal, xxhash]), suite: 'unit')
+    dependencies: [scenes, cmocka, isal, xxhash]), suite: 'unit')
 endforeach
 
 foreach name, more : {'map_sim': files('map_sim_world.c'), 'server_store': []}
   test(name.replace('_', '-'), executable(name + '_test', files(name + '_test.c') + more,
     include_directories: inc,
     link_with: [map_lib, raft_lib, store_lib, net_lib, env_lib, format_lib, base_lib],
-    dependencies: [cmocka, isal, xxhash]), suite: 'unit', timeout: 60)
+    dependencies: [scenes, cmocka, isal, xxhash]), suite: 'unit', timeout: 60)
 endforeach

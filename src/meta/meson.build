@@ -7,14 +7,14 @@ meta_lib = static_library('meta', files(
 ), include_directories: inc)
 test('meta-replay', executable('meta_replay_test', files('key.c', 'replay.c', 'replay_test.c'),
   include_directories: inc, link_with: [store_lib, env_lib, format_lib, base_lib],
-  dependencies: [cmocka, isal]), suite: 'unit')
+  dependencies: [scenes, cmocka, isal]), suite: 'unit')
 test('meta-orphan', executable('meta_orphan_test', files('orphan_test.c'), include_directories: inc,
   link_with: [meta_lib, data_lib, group_lib, map_lib, store_lib, net_lib, env_lib, format_lib, base_lib],
-  dependencies: [cmocka, isal]), suite: 'unit')
+  dependencies: [scenes, cmocka, isal]), suite: 'unit')
 test('meta-schedule', executable('meta_schedule_test', files('schedule_test.c'), include_directories: inc,
   link_with: [meta_lib, data_lib, group_lib, map_lib, store_lib, net_lib, env_lib, format_lib, base_lib],
-  dependencies: [cmocka, isal]), suite: 'unit')
+  dependencies: [scenes, cmocka, isal]), suite: 'unit')
 test('meta-lease', executable('meta_lease_test', files('lease.c', 'lease_test.c'), include_directories: inc,
-  link_with: [base_lib], dependencies: [cmocka]), suite: 'unit')
+  link_with: [base_lib], dependencies: [scenes, cmocka]), suite: 'unit')
 test('meta-range', executable('meta_range_test', files('range_test.c', 'range_wait.c'),
-  include_directories: inc, link_with: [format_lib, base_lib], dependencies: [cmocka]), suite: 'unit')
+  include_directories: inc, link_with: [format_lib, base_lib], dependencies: [scenes, cmocka]), suite: 'unit')

@@ -2,9 +2,9 @@ net_lib = static_library('net', files('jam.c', 'reach.c', 'relay.c', 'rpc.c', 'r
   'rpc_fabric.c', 'rpc_hello.c', 'rpc_metrics.c', 'rpc_server.c', 'rpc_top.c', 'rpc_trace.c', 'stamp.c', 'way.c'), include_directories: inc, link_with: [base_lib, format_lib])
 
 test('net-stamp', executable('net_stamp_test', files('stamp.c', 'stamp_test.c'), include_directories: inc, link_with: [env_lib, format_lib, base_lib],
-  dependencies: [cmocka]), suite: 'unit')
+  dependencies: [scenes, cmocka]), suite: 'unit')
 foreach name : ['rpc', 'door']
   test('net-' + name, executable('net_@0@_test'.format(name), files(name + '_test.c'),
     include_directories: inc, link_with: [net_lib, env_lib, format_lib, base_lib],
-    dependencies: [cmocka, isal, xxhash, uring, openssl]), suite: 'unit')
+    dependencies: [scenes, cmocka, isal, xxhash, uring, openssl]), suite: 'unit')
 endforeach

@@ -20,7 +20,7 @@ foreach name : ['buf_new', # decoder.c
     'object_counters', 'object_get', 'object_open', 'object_probe'] # stored.c
   fuzz_link_args += '-Wl,--wrap=' + name
 endforeach
-fuzz_deps = cmd_deps + [tirpc, gssapi, openssl]
+fuzz_deps = cmd_deps + [unrun, tirpc, gssapi, openssl]
 executable('replay', fuzz_files + files('replay.c'), include_directories: inc, link_with: [front_nfs_lib] + cmd_libs + [pack_lib],
   dependencies: fuzz_deps, link_args: fuzz_link_args)
 if get_option('fuzz')

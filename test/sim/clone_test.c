@@ -171,7 +171,9 @@ static may_yield void take_unseen(struct run *run, uint32_t volume, const char *
     const struct client_place place = {run->volumes[volume], name_of("s", number, name)};
     CHECK(client_snapshot(run->now->client, &root, &place, true, &silent));
     shot = &run->shots[number];
-    *shot = (struct shot){.volume = volume, .there = true};
+    shot->volume = volume;
+    shot->there = true;
+    shot->cloned = false;
     memcpy(shot->text, text, sizeof shot->text);
     for (uint32_t i = 3; i < 7; i++) { /* files of tree.c */
         int result = client_unlink(run->now->client, &root, place.dir, name_of("f", i, name));

@@ -59,7 +59,8 @@ static void test_describe(void *context, const struct fuse_load *load, char *tex
 static void front_start(void)
 {
     const struct client_options options = {.believe_ns = 1500 * NS_PER_MS};
-    device = (struct test_device){.device = {.writev = test_writev, .notify = test_writev}};
+    memset(&device, 0, sizeof device); /* a literal would not fit on the fiber's stack */
+    device.device.writev = device.device.notify = test_writev;
     const struct fuse_keep_fds fds = {.memory = -1, .keeper = -1};
     struct fuse_options fuse_options = {.mountpoint = "/mnt", .describe = test_describe};
     CHECK(fuse_keep_open(&fds, &fuse_options.keep) == 0);

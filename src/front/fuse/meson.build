@@ -10,5 +10,5 @@ foreach name, file : {'front-fuse': 'fuse_test.c', 'front-fuse-caller': 'caller_
     'front-fuse-open': 'open_test.c', 'front-fuse-notify': 'notify_test.c', 'front-fuse-share': 'share_test.c'}
   test(name, executable(name.underscorify() + '_test', files(file), include_directories: inc,
     link_with: [fake_server, front_fuse_lib, client_lib, net_lib, map_lib, env_lib, format_lib, base_lib],
-    dependencies: [cmocka]), suite: 'unit')
+    dependencies: [scenes, cmocka]), suite: 'unit')
 endforeach
