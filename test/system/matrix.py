@@ -222,12 +222,10 @@ def answers(base):
     found = {}
     top = os.path.join(base, "case")
     for target, (_, name) in TARGETS.items():
-        before = None
+        make(top, target)
+        before = tree(top)
         for what, call in calls.CALLS.items():
             for who in USERS:
-                if before is None:
-                    make(top, target)
-                    before = tree(top)
                 os.chdir(top)
                 result = outcome(call, "./" + name if name else "", who)
                 os.chdir("/")
@@ -237,9 +235,8 @@ def answers(base):
                 found[what, target, who] = (result, changes)
                 if changes:
                     remove(top, target)
-                    before = None
-        if before is not None:
-            remove(top, target)
+                    make(top, target)
+        remove(top, target)
     return found
 
 
