@@ -12,10 +12,11 @@
 #include "node/node_internal.h"
 #include "store/store_internal.h"
 
-enum { DAMAGED = 1, DEAD = 2, DRAINED = 1, SPARE = 3 };
+enum { LEADER = 0, DAMAGED = 1, DEAD = 2, SPARE = 3 };
 
 struct run {
     struct cluster cluster;
+    uint32_t drained;
     const char *failed;
     int error;
     bool done;
@@ -50,7 +51,7 @@ static may_yield void drain(void *arg)
     struct run *run = arg;
     struct map_client *map;
     (void)cluster_client(&run->cluster, &map);
-    CHECK(cluster_drain(&run->cluster, map, DRAINED));
+    CHECK(cluster_drain(&run->cluster, map, run->drained));
     run->done = true;
 }
 
@@ -64,6 +65,7 @@ static void promotion_waits(struct run *run, uint64_t seed)
     EXPECT(finds_leader(cluster, 5));
     cluster_crash(cluster, DEAD);
     EXPECT(finds_leader(cluster, 5));
+    run->drained = 1;
     RUN_ON(cluster_host(cluster, 1), drain);
     EXPECT(finds_leader(cluster, 10));
     const struct raft *raft = cluster->members[SPARE].node->map_server->raft;
@@ -76,25 +78,30 @@ static void promotion_waits(struct run *run, uint64_t seed)
 static may_yield void hand_over(void *arg)
 {
     struct run *run = arg;
-    map_server_hand_over(run->cluster.members[0].node->map_server);
+    map_server_hand_over(run->cluster.members[LEADER].node->map_server);
     run->done = true;
 }
 
-/* Three sure voters of five go on. The unsure one would be the leader's first choice. */
-static void heir_is_sure(struct run *run, uint64_t seed)
+/* Three sure voters of five go on. The unsure one would be the leader's first choice. A drained
+ * leader needs a sixth node, which takes its place. */
+static void heir_is_sure(struct run *run, uint64_t seed, bool is_drained)
 {
     struct cluster *cluster = &run->cluster;
-    cluster_start(cluster, seed, 5, 4);
+    cluster_start(cluster, seed, is_drained ? 6 : 5, 4);
     EXPECT(finds_leader(cluster, 5));
-    const struct map_server *leader = cluster->members[0].node->map_server;
+    const struct map_server *leader = cluster->members[LEADER].node->map_server;
     EXPECT(map_server_is_leader(leader) && raft_config(leader->raft)->voter_count == 5);
     cluster_crash(cluster, DEAD);
     restart_damaged(cluster, DAMAGED);
     EXPECT(finds_leader(cluster, 5));
     EXPECT(map_server_is_leader(leader));
     EXPECT(raft_is_unsure(cluster->members[DAMAGED].node->map_server->raft));
-    RUN_ON(cluster->members[0].sim_node, hand_over);
-    EXPECT(finds_leader(cluster, 0) && !map_server_is_leader(leader));
+    run->drained = LEADER;
+    if (is_drained)
+        RUN_ON(cluster_host(cluster, 1), drain);
+    else
+        RUN_ON(cluster->members[LEADER].sim_node, hand_over);
+    EXPECT(finds_leader(cluster, is_drained ? 10 : 0) && !map_server_is_leader(leader));
 }
 
 static void vote_waits(struct run *run, uint64_t seed)
@@ -124,8 +131,8 @@ static void vote_waits(struct run *run, uint64_t seed)
 static bool run_seed(uint64_t seed, bool asked)
 {
     struct run *run = calloc(1, sizeof *run);
-    if (seed % 5 == 4) /* 5: each scene gets encrypted disks, too */
-        heir_is_sure(run, seed);
+    if (seed % 5 == 4 || seed % 5 == 0) /* 5: each scene gets encrypted disks, too */
+        heir_is_sure(run, seed, seed % 5 == 0);
     else if (seed % 5 == 3)
         promotion_waits(run, seed);
     else
@@ -137,5 +144,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 4, run_seed);
+    return cluster_test_main(argc, argv, 5, run_seed);
 }
