@@ -17,6 +17,8 @@ if get_option('b_sanitize') != 'none' # its null checks make gcc see null format
 endif
 if get_option('fuzz')
   add_project_arguments('-fsanitize=fuzzer-no-link', language: 'c')
+elif get_option('b_sanitize').contains('address') and cc.get_id() == 'clang' # ./dev asan never turns this check on
+  add_project_arguments('-fsanitize-address-use-after-return=never', language: 'c')
 endif
 if get_option('plants')
   add_project_arguments('-DCFS_PLANTS', language: 'c')
