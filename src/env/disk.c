@@ -58,6 +58,13 @@ const struct disk_info *disk_info(const struct disk *disk)
     return &disk->info;
 }
 
+void disk_play_miss(struct disk *disk)
+{
+    const uint64_t wait_ns = disk->miss_ns ? disk->miss_ns(disk) : 0;
+    if (wait_ns > 0)
+        fiber_sleep(wait_ns);
+}
+
 bool disk_is_full(struct disk *disk)
 {
     uint64_t now_ns = env_now_ns();

@@ -156,7 +156,8 @@ struct disk {
     uint64_t device_bytes; /* the size of that */
     bool full;             /* as the backend said at full_asked_ns */
     uint64_t full_asked_ns;
-    uint64_t full_written; /* bytes since then */
+    uint64_t full_written;                  /* bytes since then */
+    uint64_t (*miss_ns)(struct disk *disk); /* see disk_play_miss; NULL: a real disk */
 };
 
 /* Submit what has an offset on the device, and was encrypted if need be. */

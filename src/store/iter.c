@@ -186,6 +186,7 @@ int store_iter_next(struct store_iter *iter, struct slice end, struct slice *ret
                     struct slice *ret_value)
 {
     struct store *store = iter->store;
+    disk_play_miss(store->disk);
     for (;;) {
         if (iter->version != store->version) {
             forget(iter);

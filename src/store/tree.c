@@ -147,7 +147,7 @@ static int leaf_get(const void *leaf, struct slice key, void *value, uint32_t ca
     return (int)found.bytes;
 }
 
-int store_get(struct store *store, struct slice key, void *value, uint32_t capacity)
+static may_yield int get(struct store *store, struct slice key, void *value, uint32_t capacity)
 {
     assert(key.bytes <= STORE_KEY_MAX);
     int result;
@@ -164,5 +164,12 @@ int store_get(struct store *store, struct slice key, void *value, uint32_t capac
         cache_put(store, leaf);
     }
     tree_release(store, tree);
+    return result;
+}
+
+int store_get(struct store *store, struct slice key, void *value, uint32_t capacity)
+{
+    const int result = get(store, key, value, capacity);
+    disk_play_miss(store->disk); /* afterwards: a real miss gives the row as it was at the call */
     return result;
 }

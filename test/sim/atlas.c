@@ -130,9 +130,7 @@ static void client_dies(struct world *world)
 {
     struct world_client *client = &world->clients[world_below(world, world->scenario.clients)];
     await_change(world, client);
-    sim_node_crash(client->host);
-    if (client->programs)
-        sim_node_crash(client->programs);
+    world_client_crash(client);
     fiber_sleep(world_between(world, NS_PER_MS, NS_PER_S));
     sim_node_restart(client->host);
     if (client->programs)

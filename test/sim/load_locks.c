@@ -209,7 +209,7 @@ static void finish(struct world *world)
     for (uint32_t i = 0; i < SCENARIO_CLIENTS_MAX; i++) {
         struct world_client *client = &world->clients[i];
         if (i < world->scenario.clients && sim_node_up(client->host))
-            sim_node_crash(client->host); /* with all that it has locked */
+            world_client_crash(client); /* with all that it has locked */
     }
     for (uint32_t i = 0; i < 2 * LOCK_FILES && !world->failed; i++) {
         struct held all = {.file = i / 2, .flock = i % 2};

@@ -63,7 +63,7 @@ static const char usage[] =
     "                what was at work; a batch fails if something never was\n"
     "  --shrink      look for a smaller scenario of a failing seed that fails, too\n"
     "  --with LIST   of the later loads (readers, tail, users, stranger, mounts, locks, copies,\n"
-    "                snapshots, trash, packs, streams, split)\n"
+    "                snapshots, trash, packs, streams, split, misses)\n"
     "                these, or none, whatever a seed stands for\n"
     "  --faults LIST, --loads LIST, --episodes N, --clients N, --ops N\n"
     "                no more than that of what a seed stands for\n";

@@ -19,16 +19,17 @@ static const uint32_t fault_chances[] = {
 #undef X
 };
 
-static const char *const load_names[] = {"names",    "files",   "append",  "scratch", "durable",
-                                         "fill",     "entries", "readers", "tail",    "users",
-                                         "stranger", "mounts",  "locks",   "copies",  "snapshots",
-                                         "trash",    "packs",   "streams", "split",   "tier"};
+static const char *const load_names[] = {
+    "names",     "files", "append", "scratch",  "durable", "fill",   "entries",
+    "readers",   "tail",  "users",  "stranger", "mounts",  "locks",  "copies",
+    "snapshots", "trash", "packs",  "streams",  "split",   "misses", "tier"};
 
 /* The later loads that seeds stand for: 1u << LOAD_... | ... */
-static const uint32_t later_loads = 1u << LOAD_READERS | 1u << LOAD_TAIL | 1u << LOAD_USERS |
-                                    1u << LOAD_STRANGER | 1u << LOAD_MOUNTS | 1u << LOAD_LOCKS |
-                                    1u << LOAD_COPIES | 1u << LOAD_SNAPSHOTS | 1u << LOAD_TRASH |
-                                    1u << LOAD_PACKS | 1u << LOAD_STREAMS | 1u << LOAD_SPLIT;
+static const uint32_t later_loads =
+    1u << LOAD_READERS | 1u << LOAD_TAIL | 1u << LOAD_USERS | 1u << LOAD_STRANGER |
+    1u << LOAD_MOUNTS | 1u << LOAD_LOCKS | 1u << LOAD_COPIES | 1u << LOAD_SNAPSHOTS |
+    1u << LOAD_TRASH | 1u << LOAD_PACKS | 1u << LOAD_STREAMS | 1u << LOAD_SPLIT | 1u << LOAD_MISSES;
+static const uint32_t blackout_loads = 1u << LOAD_SPLIT | 1u << LOAD_MISSES; /* of these */
 
 /* A mount that is fenced loses its last steps, and the histories of names do not allow that.
  * delegation_test.c has such mounts. */
@@ -101,7 +102,7 @@ void scenario_make(uint64_t seed, struct scenario *ret_scenario)
     if (scenario.loads == 0)
         scenario.loads = 1u << LOAD_NAMES;
     for (uint32_t i = LOAD_READERS; i < LOAD_TIER; i++) {
-        if ((!scenario.blackouts || i == LOAD_SPLIT) && draw(seed, LOAD_FIRST + i, 2))
+        if ((!scenario.blackouts || blackout_loads & 1u << i) && draw(seed, LOAD_FIRST + i, 2))
             scenario.loads |= 1u << i;
     }
     if (!(scenario.loads & 1u << LOAD_PACKS))
@@ -118,7 +119,7 @@ void scenario_make(uint64_t seed, struct scenario *ret_scenario)
 void scenario_choose(struct scenario *scenario, uint32_t loads)
 {
     scenario->loads &= ~later_loads;
-    scenario->loads |= loads & (scenario->blackouts ? 1u << LOAD_SPLIT : later_loads);
+    scenario->loads |= loads & (scenario->blackouts ? blackout_loads : later_loads);
     match_freeze(scenario);
 }
 
@@ -167,7 +168,8 @@ void scenario_make_second(const struct scenario *first, struct scenario *ret_sec
 {
     /* These make no name that the first site has, and look at none. */
     const uint32_t own = 1u << LOAD_SCRATCH | 1u << LOAD_COPIES | 1u << LOAD_TRASH |
-                         1u << LOAD_PACKS | 1u << LOAD_STREAMS | 1u << LOAD_TIER;
+                         1u << LOAD_PACKS | 1u << LOAD_STREAMS | 1u << LOAD_MISSES |
+                         1u << LOAD_TIER;
     struct scenario second;
     scenario_make(hash_u64(first->seed) + SECOND_SITE, &second);
     scenario_make_everything(&second);

@@ -64,8 +64,9 @@ enum load_kind {
     LOAD_TRASH,
     LOAD_PACKS,
     LOAD_STREAMS,
-    LOAD_SPLIT, /* blackouts may have it, too */
-    LOAD_TIER,  /* only with --everything */
+    LOAD_SPLIT,  /* blackouts may have it, too */
+    LOAD_MISSES, /* the same */
+    LOAD_TIER,   /* only with --everything */
     LOAD_KINDS
 };
 

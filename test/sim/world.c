@@ -53,7 +53,8 @@ static const struct load *const loads[LOAD_KINDS] = {
     [LOAD_LOCKS] = &load_locks,         [LOAD_COPIES] = &load_copies,
     [LOAD_SNAPSHOTS] = &load_snapshots, [LOAD_TRASH] = &load_trash,
     [LOAD_PACKS] = &load_packs,         [LOAD_STREAMS] = &load_streams,
-    [LOAD_SPLIT] = &load_split,         [LOAD_TIER] = &load_tier,
+    [LOAD_SPLIT] = &load_split,         [LOAD_MISSES] = &load_misses,
+    [LOAD_TIER] = &load_tier,
 };
 
 const struct client_cred world_root = {.checked = true};
@@ -320,6 +321,13 @@ static void client_fiber(void *arg)
     }
     while (client->running > 0)
         fiber_sleep(TICK_NS);
+}
+
+void world_client_crash(struct world_client *client)
+{
+    sim_node_crash(client->host);
+    if (client->programs)
+        sim_node_crash(client->programs);
 }
 
 void world_client_start(struct world_client *client)

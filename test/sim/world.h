@@ -158,6 +158,8 @@ uint64_t world_between(struct world *world, uint64_t min, uint64_t max);
 
 extern const struct client_cred world_root;
 
+/* Its machine dies, with the programs on it. */
+void world_client_crash(struct world_client *client);
 /* Start a client's fibers on its (living) host. */
 void world_client_start(struct world_client *client);
 
@@ -192,7 +194,8 @@ struct load { /* setup, finish and check may be NULL */
 };
 extern const struct load load_names, load_files, load_append, load_scratch, load_durable, load_fill,
     load_entries, load_readers, load_tail, load_users, load_stranger, load_mounts, load_locks,
-    load_copies, load_snapshots, load_trash, load_packs, load_streams, load_split, load_tier;
+    load_copies, load_snapshots, load_trash, load_packs, load_streams, load_split, load_misses,
+    load_tier;
 /* Those of LOAD_SPLIT. */
 extern const struct split_rules world_split_rules;
 /* As an administrator does. It may stay undone while the map has no leader. */

@@ -399,6 +399,16 @@ static void open_zones(struct disk *base, const struct sim_disk *disk)
                         disk->zones[i].finished ? disk->zone_bytes : disk->zones[i].written);
 }
 
+/* Most waits are short. Some are so long that a message or a new map comes meanwhile. */
+static uint64_t miss_ns(struct disk *base)
+{
+    struct sim *sim = sim_node_of(base->reactor)->sim;
+    const uint32_t ppm = container_of(base, struct sim_handle, base)->disk->config.miss_ppm;
+    if (ppm == 0 || sim_between(sim, 0, 999999) >= ppm)
+        return 0;
+    return 50 * NS_PER_US << sim_between(sim, 0, 8);
+}
+
 int sim_disk_open(struct reactor *reactor, const char *path, uint64_t size_bytes, uint32_t flags,
                   struct disk **ret_disk)
 {
@@ -421,6 +431,7 @@ int sim_disk_open(struct reactor *reactor, const char *path, uint64_t size_bytes
         disk->owner = node;
     struct sim_handle *handle = mem_zalloc(sizeof *handle);
     handle->base.reactor = reactor;
+    handle->base.miss_ns = miss_ns;
     handle->base.info.size_bytes = disk->size_bytes;
     handle->base.info.read_only = read_only;
     memcpy(handle->base.info.kind, "sim", 4);
