@@ -58,6 +58,7 @@ X(GROUP_SCAN_UNTRIMMED, "group-install", 1, "a row behind what a scan brought re
 X(GROUP_SCAN_KEEPS_ROWS, "data-cluster", 4, "a scan leaves old rows in place")
 X(GROUP_WIPE_STARTS_OVER, "group-install", 1, "each batch of deletions searches from the beginning")
 X(GROUP_JOIN_UNCOUNTED, "group-storm", 48, "commits do not wait for a member being taken in")
+X(GROUP_STARTS_OVERLAP, "meta-txn-cold", 1, "two epochs start a group's content at the same time")
 X(GROUP_MEMBER_MISTAKEN, "group-member", 1, "work on a member hits who has its place later")
 X(GROUP_ORDER_ASSUMED, "order", 20, "records of groups with unlike members count as ordered")
 X(GROUP_KIND_IGNORED, "door", 1, "a metadata group takes requests for data")
@@ -66,6 +67,7 @@ X(GROUP_HALT_DISCARDS, "group-halt", 1, "a replica that cannot apply a record ca
 X(GROUP_LEASE_IGNORED, "answer", 1, "a primary serves without a lease")
 X(GROUP_FENCE_AT_DOOR, "fence", 4, "a client's fence is looked at only when a request arrives")
 /* meta */
+X(META_RESUMED_DROPPED, "meta-txn-cold", 1, "a new map ends a prepared share that is being read")
 X(META_WRITER_UNASKED, "recall", 2, "a write lease is taken away without asking its holder")
 X(META_FENCE_FORGOTTEN, "behind", 8, "a silent mount loses its lease without a fence")
 X(META_CROSSING_UNSEEN, "lease", 2, "a notification waits for the request that waits for it")

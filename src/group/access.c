@@ -302,7 +302,7 @@ int group_append(struct group *group, const struct group_append *append, uint64_
     assert(append->extent_count <= GROUP_EXTENTS_MAX);
     assert(append->payload.bytes <= GROUP_PAYLOAD_MAX);
     bool noop = append->kind == GROUP_RECORD_NOOP;
-    bool early = group->role == ROLE_RECOVERING && (noop || group->in_serving);
+    bool early = group->role == ROLE_RECOVERING && (noop || group->serving_epoch == group->epoch);
     if (group->role != ROLE_PRIMARY && !early)
         return -ERR_NOT_PRIMARY;
     if (!map_lease_valid(host->lease)) /* I3 */

@@ -49,7 +49,8 @@ struct group_content_ops {
                            const struct store_log_record *record, struct store_batch *batch);
     /* This replica became the serving primary / ceased to be. serving runs in a fiber before the
      * first request is let in (in-memory state such as locks of prepared transactions is rebuilt
-     * here); ceased must not yield. */
+     * here). It is called again after an error, and never while it runs. ceased also follows a
+     * serving whose epoch has ended meanwhile, whatever that returned. It must not yield. */
     may_yield int (*serving)(void *context, struct group *group);
     void (*ceased)(void *context, struct group *group);
     /* The extent that a value refers to, which may be promised blocks (store.h); false if it holds

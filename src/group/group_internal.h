@@ -91,7 +91,7 @@ struct group {
     bool applying;             /* the apply fiber runs */
     bool joining_runs;         /* the join fiber runs */
     bool halt_runs;            /* the halt fiber runs */
-    bool in_serving;           /* the content's serving hook runs: it may append */
+    uint32_t serving_epoch;    /* for which the content's serving hook runs, and may append; or 0 */
     uint64_t halted_seq;       /* the record that could not be applied (halt.c); 0: none */
     int halted_error;          /* why */
     uint64_t skip_seq;         /* to be left out when the next epoch begins */

@@ -11,6 +11,7 @@
  * The fiber ends when the epoch changes: a later one has its own. */
 #include "base/assert.h"
 #include "base/log.h"
+#include "base/plant.h"
 #include "group/group_internal.h"
 
 static bool still(const struct group *group, uint32_t epoch)
@@ -190,6 +191,31 @@ static may_yield int load_suffix(struct group *group, uint32_t epoch)
     return 0;
 }
 
+/* Step 4. False if the epoch has changed. An earlier epoch's fiber may still wait for a row in the
+ * hook. It goes first: its `ceased` would take away what this one has built. */
+static may_yield bool start_content(struct group *group, uint32_t epoch)
+{
+    while (group->serving_epoch != 0 && still(group, epoch) && !PLANT(GROUP_STARTS_OVERLAP))
+        (void)waitq_wait(&group->state_waitq, 0);
+    if (!still(group, epoch))
+        return false;
+    group->serving_epoch = epoch;
+    while (still(group, epoch)) {
+        const int result = group_ops(group)->serving(group_context(group), group);
+        if (result == 0 || !still(group, epoch))
+            break;
+        log_warn("group-serving", "group=%u epoch=%u error=%s effect=\"not serving yet\"",
+                 group->id, epoch, error_name(result));
+        fiber_sleep(GROUP_RETRY_NS);
+    }
+    group->serving_epoch = 0;
+    if (still(group, epoch))
+        return true;
+    group_ops(group)->ceased(group_context(group), group);
+    waitq_wake_all(&group->state_waitq);
+    return false;
+}
+
 void recover_fiber(void *arg)
 {
     struct group *group = arg;
@@ -216,21 +242,8 @@ void recover_fiber(void *arg)
     if (!still(group, epoch))
         return;
     assert(group->overlay.count == 0 && group->applied_seq == group_last(group));
-    group->in_serving = true;
-    while ((result = group_ops(group)->serving(group_context(group), group)) < 0) {
-        if (!still(group, epoch)) {
-            group->in_serving = false;
-            return;
-        }
-        log_warn("group-serving", "group=%u epoch=%u error=%s effect=\"not serving yet\"",
-                 group->id, epoch, error_name(result));
-        fiber_sleep(GROUP_RETRY_NS);
-    }
-    group->in_serving = false;
-    if (!still(group, epoch)) {
-        group_ops(group)->ceased(group_context(group), group);
+    if (!start_content(group, epoch))
         return;
-    }
     group->role = ROLE_PRIMARY;
     log_info("group-primary", "group=%u epoch=%u in_sync=%u last=%llu", group->id, epoch,
              group->in_sync_count, (unsigned long long)group_last(group));

@@ -20,7 +20,7 @@
 
 enum part_state {
     PART_LOCKED,
-    PART_PREPARING, /* waits for room in the log */
+    PART_PREPARING, /* waits for room in the log, or a new primary is reading it */
     PART_PREPARED,
     PART_FINISHED,
 };
@@ -335,11 +335,11 @@ static may_yield int append_prepared(struct meta_part *part, const struct lease_
 }
 
 /* What the changes add counts from now on, so that the decision never exceeds a limit. */
-static may_yield int promise(struct meta_part *part, struct slice changes, bool limited)
+static may_yield int promise(struct meta_part *part, struct slice changes)
 {
     struct usage_change usage;
     int result = usage_measure_here(part->mg, changes, &usage);
-    if (result == 0 && limited)
+    if (result == 0)
         result = quota_admit(part->mg, &usage);
     if (result == 0 && (!part->listed || part->state != PART_LOCKED))
         result = -ERR_TXN_ABORTED; /* T3, meanwhile */
@@ -362,7 +362,7 @@ static may_yield int prepare(struct meta_part *part, const struct peer_prepare *
     if (result == 0 && what->keeps && !stranger_is_known(part->mg, what->session))
         result = -ERR_TXN_ABORTED; /* it soon is */
     if (result == 0)
-        result = promise(part, changes, true);
+        result = promise(part, changes);
     if (result < 0)
         return result;
     part->keeper = what->keeps ? what->session : 0;
@@ -494,27 +494,34 @@ int participant_finish(struct meta_group *mg, const struct wire_txn_id *txn,
 int participant_resume(struct meta_group *mg, const struct wire_txn_id *txn, struct slice changes)
 {
     struct meta_part *part = part_new(mg, txn);
+    struct usage_change usage;
     uint32_t cursor = 0;
     struct slice key, value;
     int more, result = 0;
+    /* A map may come while rows are read. It ends a share that is only locked. */
+    part->state = PLANT(META_RESUMED_DROPPED) ? PART_LOCKED : PART_PREPARING;
+    part_use(part);
     while (result == 0 && (more = store_batch_next(changes, &cursor, &key, &value)) != 0) {
         result = more < 0 ? more : check_key(mg, key);
         if (result == 0)
             result = meta_lock_take(&part->locks, key, env_now_ns());
     }
     if (result == 0)
-        result = promise(part, changes, false);
+        result = usage_measure_here(mg, changes, &usage);
     if (result < 0) {
         part_unlist(part);
-        part_free(part);
+        part_unuse(part);
         return -ERR_CORRUPT_DISK;
     }
+    part->promised = usage; /* whatever the limits are now */
+    quota_promise(mg, &part->promised, true);
     part->state = PART_PREPARED;
     part->changes = mem_alloc(MAX(changes.bytes, 1u));
     part->changes_bytes = changes.bytes;
     memcpy(part->changes, changes.data, changes.bytes);
     meta_locks_prepared(&part->locks);
     timer_arm(&part->timer, env_now_ns() + META_PART_DOUBT_NS / 10);
+    part_unuse(part);
     return 0;
 }
 

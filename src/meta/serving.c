@@ -265,14 +265,9 @@ uint64_t meta_grace_end_ns(const struct meta_group *mg)
 int meta_serving(void *context, struct group *group)
 {
     struct meta_service *service = context;
-    struct meta_group *mg = group_user(group);
-    uint64_t strangers_ns = env_now_ns() + META_LEASE_NS + LEASE_MARGIN_NS;
-    if (mg) { /* a new epoch, and no other primary in between: still, begin anew */
-        strangers_ns = mg->strangers_ns;
-        die(mg);
-    }
-    mg = group_new(service, group);
-    mg->strangers_ns = strangers_ns;
+    assert(!group_user(group));
+    struct meta_group *mg = group_new(service, group);
+    mg->strangers_ns = env_now_ns() + META_LEASE_NS + LEASE_MARGIN_NS;
     mg->grace_until_ns = env_now_ns() + META_REOPEN_GRACE_NS;
     group_set_user(group, mg);
     meta_group_get(mg);

@@ -4,13 +4,14 @@
  * groups, one at a time; for each, one node is killed or stopped after so many microseconds, swept
  * over the whole length of the transaction; the verb has to succeed before its client would notice
  * more than a stall, the names have to be what it makes of them, and in the end all rows are
- * compared. */
+ * compared. In one sweep the next primary waits for each row, while maps go on coming. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
 #include "base/assert.h"
 #include "cluster_fsck.h"
+#include "map/admin.h"
 
 enum { DIRS = 4, SWEEP_US = 2600 };
 /* A dead process is known by its connections, a silent one by its lease (1.5 s, and an election if
@@ -29,6 +30,9 @@ enum verb {
 };
 static const char *const verb_names[] = {"rename", "rename a directory", "link", "unlink", "mkdir",
                                          "rmdir"};
+
+enum death { DEATH_SUDDEN, DEATH_SILENT, DEATH_COLD };
+static const char *const death_names[] = {"dead", "silent", "cold"};
 
 struct run {
     struct cluster cluster;
@@ -169,9 +173,30 @@ static bool finish(struct run *run, fiber_fn fn, uint64_t limit_ns)
     return sim_run_until(sim, is_done, run, sim_now_ns(sim) + limit_ns);
 }
 
-/* One verb, one death, sudden or of one that had been silent. */
-static bool step(struct run *run, uint32_t victim, uint64_t after_ns, bool silent)
+static void set_misses(struct cluster *cluster, uint32_t ppm)
 {
+    for (uint32_t i = 0; i < cluster->node_count; i++) {
+        struct sim_disk_config config = *sim_disk_config(cluster->sim, cluster->members[i].disk);
+        config.miss_ppm = ppm;
+        sim_disk_configure(cluster->sim, cluster->members[i].disk, &config);
+    }
+}
+
+/* One map follows the other until the verb has ended. A leader's death may refuse some. */
+static void maps_fiber(void *arg)
+{
+    struct run *run = arg;
+    for (uint64_t i = 0; !run->done; i++) {
+        const uint64_t end_ns = env_now_ns() + 100 * NS_PER_MS;
+        if (map_client_set_volume(run->map, 0, MAP_VOLUME_DEDUP, i % 2, end_ns) < 0)
+            fiber_sleep(NS_PER_MS);
+    }
+}
+
+/* One verb, one death. The victim of a cold one is back at once. */
+static bool step(struct run *run, uint32_t victim, uint64_t after_ns, enum death death)
+{
+    const bool silent = death == DEATH_SILENT;
     struct sim *sim = run->cluster.sim;
     /* All get a lease from the present leader. Else this death would be the second of two. */
     sim_run_for(sim, 400 * NS_PER_MS);
@@ -182,23 +207,31 @@ static bool step(struct run *run, uint32_t victim, uint64_t after_ns, bool silen
         sim_pause(run->cluster.members[victim].sim_node, true);
     else
         cluster_crash(&run->cluster, victim);
+    if (death == DEATH_COLD) {
+        set_misses(&run->cluster, 1000000);
+        reactor_spawn(sim_node_reactor(run->host), "maps", maps_fiber, run);
+        cluster_restart(&run->cluster, victim);
+    }
     uint64_t begin_ns = sim_now_ns(sim);
     bool done = finish(run, NULL, 60 * NS_PER_S);
     uint64_t stall_ns = sim_now_ns(sim) - begin_ns;
     run->longest_ns = MAX(run->longest_ns, stall_ns);
     if (stall_ns > (silent ? SILENT_STALL_MAX_NS : DEAD_STALL_MAX_NS)) {
         printf("%s: %s node%u after %llu us: stalled for %.2f s\n", verb_names[run->verb],
-               silent ? "silent" : "dead", victim + 1, (unsigned long long)(after_ns / NS_PER_US),
+               death_names[death], victim + 1, (unsigned long long)(after_ns / NS_PER_US),
                (double)stall_ns / 1e9);
         run->wrong++;
     }
     if (silent)
         cluster_crash(&run->cluster, victim);
-    cluster_restart(&run->cluster, victim);
+    if (death == DEATH_COLD)
+        set_misses(&run->cluster, 0);
+    else
+        cluster_restart(&run->cluster, victim);
     return done && finish(run, sync_fiber, 60 * NS_PER_S) && run->wrong == 0;
 }
 
-static bool sweep(uint64_t seed, uint64_t step_ns, bool silent)
+static bool sweep(uint64_t seed, uint64_t step_ns, enum death death)
 {
     struct run *run = calloc(1, sizeof *run);
     struct fsck_counts found = {0};
@@ -208,7 +241,7 @@ static bool sweep(uint64_t seed, uint64_t step_ns, bool silent)
     uint32_t steps = 0;
     for (uint64_t after_ns = 0; passed && after_ns < SWEEP_US * NS_PER_US; after_ns += step_ns) {
         for (run->verb = 0; passed && run->verb < VERBS; run->verb++, steps++)
-            passed = step(run, steps % run->cluster.node_count, after_ns, silent);
+            passed = step(run, steps % run->cluster.node_count, after_ns, death);
         steps++; /* the next round has other victims */
     }
     sim_run_for(run->cluster.sim, 45 * NS_PER_S);
@@ -216,7 +249,7 @@ static bool sweep(uint64_t seed, uint64_t step_ns, bool silent)
     passed = passed && complaints == 0 && found.orphans == 0;
     printf("%s seed %llu %s steps %u longest stall %.2f s inodes %llu orphans %llu, "
            "virtual %.1f s\n",
-           passed ? "ok" : "FAILED", (unsigned long long)seed, silent ? "silent" : "dead", steps,
+           passed ? "ok" : "FAILED", (unsigned long long)seed, death_names[death], steps,
            (double)run->longest_ns / 1e9, (unsigned long long)found.inodes,
            (unsigned long long)found.orphans, (double)sim_now_ns(run->cluster.sim) / 1e9);
     cluster_free(&run->cluster);
@@ -226,13 +259,11 @@ static bool sweep(uint64_t seed, uint64_t step_ns, bool silent)
 
 static bool one_seed(uint64_t seed, bool asked)
 {
-    if (!asked)
-        return seed == 1 ? sweep(1, 97 * NS_PER_US, false) : sweep(seed, 103 * NS_PER_US, true);
-    bool dead = sweep(seed, 37 * NS_PER_US, false);
-    return sweep(seed, 37 * NS_PER_US, true) && dead;
+    const enum death death = (enum death)((seed + 2) % ARRAY_COUNT(death_names));
+    return sweep(seed, (asked ? 37 : 91 + 6 * seed) * NS_PER_US, death);
 }
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 2, one_seed);
+    return cluster_test_main(argc, argv, ARRAY_COUNT(death_names), one_seed);
 }
