@@ -551,7 +551,7 @@ static void churn(struct world *world)
 static void test_churn(void **state)
 {
     uint64_t first = getenv("CFS_SEED") ? strtoull(getenv("CFS_SEED"), NULL, 10) : 1;
-    uint64_t count = getenv("CFS_SEEDS") ? strtoull(getenv("CFS_SEEDS"), NULL, 10) : sim_seeds(5);
+    uint64_t count = getenv("CFS_SEEDS") ? strtoull(getenv("CFS_SEEDS"), NULL, 10) : sim_rounds(5);
     for (uint64_t seed = first; seed < first + count; seed++) {
         struct world world;
         world_init(&world, seed, churn_fiber);

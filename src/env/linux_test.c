@@ -21,6 +21,7 @@
 #include "env/env_test_util.h"
 #include "env/linux.h"
 #include "env/linux/linux_internal.h"
+#include "env/sim.h"
 #include "env/tls_test_util.h"
 
 struct run {
@@ -299,8 +300,7 @@ static void fuzz(void *arg)
     struct random random;
     random_init(&random, 42);
     listen_here(run);
-    enum { ROUNDS = 400 };
-    for (uint32_t i = 0; i < ROUNDS; i++) {
+    for (uint32_t i = 0; i < sim_rounds(400); i++) {
         struct test_peer peer = {0};
         bool stranger = i % 4 == 0; /* noise from the first byte on */
         if (stranger)
@@ -336,7 +336,7 @@ static void test_fuzz(void **state)
         struct run run;
         run_start(&run, fuzz, mode);
         assert_int_equal(run.conns_closed, run.conns_accepted - 1);
-        assert_true(run.conns_closed > 100);
+        assert_true(run.conns_closed > sim_rounds(100));
         assert_int_equal(run.results[0], 0);
         assert_int_equal(run.got, 1);
         assert_int_equal(run.bad, 0);
@@ -456,14 +456,14 @@ static void test_full_window(void **state)
 /* Either side closes in the middle of large transfers. */
 static void close_anywhere(void *arg)
 {
-    enum { ROUNDS = 200 };
+    const uint64_t rounds = sim_rounds(200);
     struct run *run = arg;
     int error = net_addr_parse("127.0.0.1:0", &run->addr);
     assert(error == 0);
     error = net_listen(&run->addr, closing_accepted, run, &run->listener);
     assert(error == 0);
     listener_addr(run->listener, &run->addr);
-    for (uint32_t i = 0; i < ROUNDS; i++) {
+    for (uint32_t i = 0; i < rounds; i++) {
         run->results[0] |= connect_here(run);
         run->got = 0;
         for (uint32_t id = 0; run->conn && id < 6; id++) {
@@ -482,7 +482,7 @@ static void close_anywhere(void *arg)
             continue;
         run->results[1] += run->conn != NULL;
     }
-    while (run->numbers[2] < ROUNDS)
+    while (run->numbers[2] < rounds)
         fiber_yield();
     fiber_sleep(20 * NS_PER_MS); /* some were reset before they were accepted: not all count */
     wait_for(run, &run->conns_closed, run->conns_accepted);
@@ -497,7 +497,7 @@ static void test_close_anywhere(void **state)
         assert_int_equal(run.results[1], 0);
         assert_int_equal(run.bad, 0);
         assert_int_equal(run.conns_closed, run.conns_accepted);
-        assert_true(run.conns_closed > 50);
+        assert_true(run.conns_closed > sim_rounds(50));
     }
 }
 

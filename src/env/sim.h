@@ -156,9 +156,9 @@ uint64_t sim_disk_blocks_dirty(struct sim *sim, const char *path);
 /* Writes that the disk has completed, ever. */
 uint64_t sim_disk_writes(struct sim *sim, const char *path);
 
-/* How many seeds of one random schedule a test runs. Sanitizers take three times as long, so their
- * build runs a third. Not for seeds that each stand for a scene. */
-static inline uint64_t sim_seeds(uint64_t usual)
+/* How many seeds or rounds of one random schedule a test runs. Sanitizers take three times as long,
+ * so their build runs a third. Not for seeds that each stand for a scene. */
+static inline uint64_t sim_rounds(uint64_t usual)
 {
     return WITH_ASAN ? (usual + 2) / 3 : usual;
 }

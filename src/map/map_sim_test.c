@@ -604,7 +604,7 @@ static void test_chaos(void **state)
     const char *one = getenv("CFS_SEED");
     uint64_t fences = 0;
     uint64_t first = one ? strtoull(one, NULL, 10) : 1;
-    for (uint64_t seed = first; seed <= (one ? first : sim_seeds(SEEDS)); seed++) {
+    for (uint64_t seed = first; seed <= (one ? first : sim_rounds(SEEDS)); seed++) {
         struct world *world = world_formed(seed, seed % 2 ? 3 : 5, 2 + (uint32_t)(seed % 3 / 2));
         /* Everybody has all data on disk: a report is always valid and equal. */
         for (uint32_t i = 1; i <= world->node_count; i++) {

@@ -112,7 +112,7 @@ static inline uint64_t test_seeds(uint64_t usual)
     const char *text = getenv("STORE_TEST_SEEDS");
     if (getenv("STORE_TEST_SEED"))
         return 1;
-    return text ? strtoull(text, NULL, 10) : sim_seeds(usual);
+    return text ? strtoull(text, NULL, 10) : sim_rounds(usual);
 }
 static inline uint64_t test_first_seed(uint64_t usual)
 {

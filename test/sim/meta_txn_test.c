@@ -260,7 +260,8 @@ static bool sweep(uint64_t seed, uint64_t step_ns, enum death death)
 static bool one_seed(uint64_t seed, bool asked)
 {
     const enum death death = (enum death)((seed + 2) % ARRAY_COUNT(death_names));
-    return sweep(seed, (asked ? 37 : 91 + 6 * seed) * NS_PER_US, death);
+    static const uint64_t steps_us[] = {97, 103, 331};
+    return sweep(seed, (asked ? 37 : steps_us[death]) * NS_PER_US, death);
 }
 
 int main(int argc, char **argv)

@@ -287,7 +287,7 @@ int main(int argc, char **argv)
 {
     static const uint32_t small[] = {5, 11};
     bool given = argc > 1;
-    int count = given ? argc - 1 : (int)ARRAY_COUNT(small);
+    int count = given ? argc - 1 : (int)sim_rounds(ARRAY_COUNT(small));
     bool passed = true;
     struct figures *figures = calloc((size_t)count, sizeof *figures);
     log_set_level(getenv("CFS_LOG") ? LOG_INFO : LOG_ERROR);

@@ -200,7 +200,7 @@ static bool measure(uint32_t nodes, struct figures *ret_figures)
 int main(int argc, char **argv)
 {
     static const uint32_t small[] = {4, 8};
-    const int count = argc > 1 ? argc - 1 : (int)ARRAY_COUNT(small);
+    const int count = argc > 1 ? argc - 1 : (int)sim_rounds(ARRAY_COUNT(small));
     double first = 0; /* rate of a node in the first row */
     bool passed = true;
     log_set_level(getenv("CFS_LOG") ? LOG_DEBUG : LOG_ERROR);
