@@ -2,6 +2,7 @@
 /* Disks: argument checks, and the calls that suspend a fiber, on top of the backend's disk_submit.
  */
 #include "base/log.h"
+#include "env/disk_miss.h"
 #include "env/reactor_internal.h"
 
 /* disk_is_full repeats its last answer for this long, and for this many bytes written. */

@@ -144,9 +144,6 @@ must_check int disk_open_part(const char *path, uint64_t offset, uint64_t bytes,
                               struct disk **ret_disk);
 void disk_close(struct disk *disk);
 const struct disk_info *disk_info(const struct disk *disk);
-/* For a read that a cache may have served. A simulated disk sometimes waits here, as after a miss
- * (miss_ppm in sim.h). A real one returns at once. */
-may_yield void disk_play_miss(struct disk *disk);
 /* True if the disk is a file that may soon be unable to grow, because the host's file system is
  * nearly full. Then write only what frees space. A write for which there is no room at all waits;
  * it does not fail. */

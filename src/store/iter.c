@@ -10,6 +10,7 @@
  * IT3  A read that may yield (of a leaf) is done before the three heads are compared. If the
  *      version changed meanwhile, the iterator starts over.
  */
+#include "env/disk_miss.h"
 #include "store/store_internal.h"
 
 struct iter_cursor {

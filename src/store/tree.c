@@ -11,6 +11,7 @@
  *     after the successor's superblock is durable (the successor enters store.trees only then).
  * T3  A lookup touches root_level + 1 nodes, each checked by the CRC in the pointer to it.
  */
+#include "env/disk_miss.h"
 #include "store/store_internal.h"
 
 struct tree *tree_new(const struct disk_pointer *root, uint32_t root_level)
