@@ -5,6 +5,8 @@
  * fiber, and code that forgets that it may would pass. Each step gives a server another share of
  * reads that wait. The last one stays.
  *
+ * No seed has this load by itself: name it in --with. Some seeds fail with it (docs/roadmap.md).
+ *
  * Judge. All other loads, and the servers' assertions. */
 #include "world.h"
 
@@ -12,10 +14,14 @@ static void step(struct world_client *client)
 {
     static const uint32_t ppms[] = {250000, 50000, 50000, 10000};
     struct world *world = client->world;
-    const char *path = world->cluster.members[world_below(world, world->cluster.node_count)].disk;
-    struct sim_disk_config config = *sim_disk_config(world->cluster.sim, path);
-    config.miss_ppm = ppms[world_below(world, ARRAY_COUNT(ppms))];
-    sim_disk_configure(world->cluster.sim, path, &config);
+    const struct cluster_member *member =
+        &world->cluster.members[world_below(world, world->cluster.node_count)];
+    const uint32_t ppm = ppms[world_below(world, ARRAY_COUNT(ppms))];
+    if (member->joins && !member->done)
+        return; /* its disk may not be there yet */
+    struct sim_disk_config config = *sim_disk_config(world->cluster.sim, member->disk);
+    config.miss_ppm = ppm;
+    sim_disk_configure(world->cluster.sim, member->disk, &config);
 }
 
 const struct load load_misses = {"misses", NULL, step, NULL, NULL};

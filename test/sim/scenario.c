@@ -101,7 +101,7 @@ void scenario_make(uint64_t seed, struct scenario *ret_scenario)
     }
     if (scenario.loads == 0)
         scenario.loads = 1u << LOAD_NAMES;
-    for (uint32_t i = LOAD_READERS; i < LOAD_TIER; i++) {
+    for (uint32_t i = LOAD_READERS; i < LOAD_MISSES; i++) {
         if ((!scenario.blackouts || blackout_loads & 1u << i) && draw(seed, LOAD_FIRST + i, 2))
             scenario.loads |= 1u << i;
     }
@@ -168,8 +168,7 @@ void scenario_make_second(const struct scenario *first, struct scenario *ret_sec
 {
     /* These make no name that the first site has, and look at none. */
     const uint32_t own = 1u << LOAD_SCRATCH | 1u << LOAD_COPIES | 1u << LOAD_TRASH |
-                         1u << LOAD_PACKS | 1u << LOAD_STREAMS | 1u << LOAD_MISSES |
-                         1u << LOAD_TIER;
+                         1u << LOAD_PACKS | 1u << LOAD_STREAMS | 1u << LOAD_TIER;
     struct scenario second;
     scenario_make(hash_u64(first->seed) + SECOND_SITE, &second);
     scenario_make_everything(&second);
@@ -177,7 +176,7 @@ void scenario_make_second(const struct scenario *first, struct scenario *ret_sec
     second.ops = first->ops;
     second.episodes = MIN(second.episodes, first->episodes);
     second.upgrade = draw(first->seed, SECOND_SITE, 3) == 0;
-    second.loads &= own;
+    second.loads = (second.loads & own) | (first->loads & 1u << LOAD_MISSES);
     second.faults &= ~(1u << FAULT_SLOW_NET | 1u << FAULT_FREEZE); /* one network; no kernel */
     *ret_second = second;
 }
