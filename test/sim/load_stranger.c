@@ -254,6 +254,8 @@ static void spoil(struct world *world, struct shot *shot)
         break;
     case 1:
         header->type = (uint16_t)world_below(world, 200);
+        if (header->type == RPC_JOB_ORDER) /* random bytes may pause a job for good */
+            header->type = RPC_PING;
         break;
     case 2:
         header->level = (uint16_t)world_below(world, 4);
