@@ -50,7 +50,7 @@ struct group_content_ops {
     /* This replica became the serving primary / ceased to be. serving runs in a fiber before the
      * first request is let in (in-memory state such as locks of prepared transactions is rebuilt
      * here). It is called again after an error, and never while it runs. ceased also follows a
-     * serving whose epoch has ended meanwhile, whatever that returned. It must not yield. */
+     * serving whose epoch has ended meanwhile, whatever that returned. ceased must not yield. */
     may_yield int (*serving)(void *context, struct group *group);
     void (*ceased)(void *context, struct group *group);
     /* The extent that a value refers to, which may be promised blocks (store.h); false if it holds

@@ -65,7 +65,7 @@ enum load_kind {
     LOAD_PACKS,
     LOAD_STREAMS,
     LOAD_SPLIT,  /* blackouts may have it, too */
-    LOAD_MISSES, /* the same */
+    LOAD_MISSES, /* only by --with; also beside blackouts */
     LOAD_TIER,   /* only with --everything */
     LOAD_KINDS
 };
