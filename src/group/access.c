@@ -119,12 +119,16 @@ int group_get(struct group *group, struct slice key, void *value, uint32_t capac
 
 /* Merges the store's walk with the overlay. The pair fetched from the store stays until it is given
  * out, unless a record was applied meanwhile: the store's walk could miss a row that has moved from
- * the overlay to the store meanwhile, so it starts again at the position. */
+ * the overlay to the store meanwhile, so it starts again at the position.
+ *
+ * A call waits for the store before it takes a row, and never after. So the row is the present one
+ * when the caller gets it. */
 struct group_iter {
     struct group *group;
     struct store_iter *store_iter;
     uint64_t applied_seq; /* when the pair was fetched */
     bool fetched;
+    bool used;        /* the pair lies before the position: the walk goes on behind it */
     int fetch_result; /* 1: key and value hold a pair; 0: the store has no more */
     struct slice store_key;
     struct slice store_value;
@@ -165,14 +169,18 @@ static struct slice position(const struct group_iter *iter)
 
 static may_yield int fetch(struct group_iter *iter, struct slice end)
 {
-    while (!iter->fetched || iter->applied_seq != iter->group->applied_seq) {
-        iter->applied_seq = iter->group->applied_seq;
-        store_iter_seek(iter->store_iter, position(iter));
+    for (;;) {
+        if (!iter->fetched || iter->applied_seq != iter->group->applied_seq) {
+            iter->applied_seq = iter->group->applied_seq;
+            store_iter_seek(iter->store_iter, position(iter));
+        } else if (!iter->used) {
+            return iter->fetch_result;
+        }
         iter->fetch_result =
             store_iter_next(iter->store_iter, end, &iter->store_key, &iter->store_value);
         iter->fetched = true;
+        iter->used = false;
     }
-    return iter->fetch_result;
 }
 
 /* Give out a pair: copied, because the overlay's may go and the store's is the walk's. */
@@ -193,13 +201,6 @@ static void advance(struct group_iter *iter, struct slice key)
     iter->position_bytes = key.bytes + 1;
 }
 
-/* The store walk goes on behind the pair that was just given out. */
-static may_yield void fetch_next(struct group_iter *iter, struct slice end)
-{
-    iter->fetch_result =
-        store_iter_next(iter->store_iter, end, &iter->store_key, &iter->store_value);
-}
-
 int group_iter_next(struct group_iter *iter, struct slice end, struct slice *ret_key,
                     struct slice *ret_value, uint64_t *seen_seq)
 {
@@ -214,10 +215,10 @@ int group_iter_next(struct group_iter *iter, struct slice end, struct slice *ret
         if (!node && result == 0)
             return 0;
         int order = !node ? 1 : result == 0 ? -1 : slice_compare(node->key, iter->store_key);
+        iter->used = order >= 0;
         if (order > 0) {
             give(iter, iter->store_key, iter->store_value, ret_key, ret_value);
             advance(iter, *ret_key);
-            fetch_next(iter, end);
             return 1;
         }
         *seen_seq = MAX(*seen_seq, node->seq);
@@ -225,8 +226,6 @@ int group_iter_next(struct group_iter *iter, struct slice end, struct slice *ret
         if (!deleted)
             give(iter, node->key, node->value, ret_key, ret_value);
         advance(iter, node->key);
-        if (order == 0)
-            fetch_next(iter, end);
         if (!deleted)
             return 1;
     }

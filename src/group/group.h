@@ -159,6 +159,7 @@ struct group_iter;
 struct group_iter *group_iter_new(struct group *group);
 void group_iter_free(struct group_iter *iter);
 void group_iter_seek(struct group_iter *iter, struct slice from);
+/* As store_iter_next. The row is the present one at the moment of the return. */
 may_yield int group_iter_next(struct group_iter *iter, struct slice end, struct slice *ret_key,
                               struct slice *ret_value, uint64_t *seen_seq);
 

@@ -214,20 +214,14 @@ static bool is_same(struct snapshot_id a, struct snapshot_id b)
 /* Snapshots of a volume that were removed, or could not be taken. 0, or an error: some are left. */
 static may_yield int tidy_volume(struct meta_group *mg, uint32_t volume)
 {
-    struct snapshot_id from = {volume, 1}, doubted = {0};
+    struct snapshot_id from = {volume, 1};
     struct snapshot_row found;
     uint64_t seen_seq = 0;
     int first = 0, result;
     while (!mg->dead && (result = snapshot_row_next(mg, from, &found, &seen_seq)) == 1) {
         from.number = found.id.number + 1;
         if (found.row.state == SNAPSHOT_READY || is_same(found.id, mg->taken))
-            continue;
-        /* It may have been begun and finished while its row was read. Nobody takes it from now on
-         * (W4), so a second read is final. */
-        if (!is_same(found.id, doubted)) {
-            from = doubted = found.id;
-            continue;
-        }
+            continue; /* no yield since the row was read, so both are of one moment */
         if (found.row.state == SNAPSHOT_GOING &&
             clone_needs(map_client_view(mg->service->map), found.id)) { /* somebody was faster */
             found.row.state = SNAPSHOT_READY;
