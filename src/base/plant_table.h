@@ -78,6 +78,7 @@ X(META_RECALL_ONCE, "links", 4, "a recall is lost with a connection that a newer
 X(META_LEASES_IGNORED, "lease", 4, "a change does not wait for those who still use what it changes")
 X(META_MOVED_WHILE_WRITTEN, "relocate", 4, "a file gets more copies while it is written")
 X(META_MOVED_ONTO_OLD, "relocate", 6, "holes of a file that moves show what an earlier try left")
+X(META_MOVED_UNLOADED, "relocate", 2, "a file moves before a new primary knows its snapshots")
 X(META_MOVED_UNFLUSHED, "relocate", 2, "a file's old objects go before its new place is on media")
 X(META_FORMER_OUTRANKS, "relocate", 2, "a former primary's requests outrank those of the next one")
 X(META_MOVED_LEFT, "relocate", 4, "the objects that a file has left are not deleted")

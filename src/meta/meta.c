@@ -95,8 +95,9 @@ void meta_map_changed(struct meta_service *service, const struct map_view *view)
         struct group *group =
             row->kind == MAP_GROUP_META ? group_find(service->host, row->id) : NULL;
         struct meta_group *mg = group ? group_user(group) : NULL;
-        if (mg) {
+        if (mg)
             participant_map_changed(mg, view);
+        if (mg && (mg->loaded || PLANT(META_MOVED_UNLOADED))) { /* else meta_serving starts them */
             meta_mover_kick(mg);
             clone_tidy(mg);
         }

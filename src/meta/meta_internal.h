@@ -85,6 +85,7 @@ struct meta_group {
     uint32_t id;
     uint32_t refs;
     bool dead;
+    bool loaded; /* snapshots, usage and prepared locks are in memory: transactions may begin */
     bool root_missing;
 
     struct htable locks; /* struct meta_lock */

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 /* The hooks for when this node begins and ceases to serve a group: they rebuild what lives in
- * memory only. */
+ * memory only.
+ *
+ * Each row that is read here may take a while. No request is let in meanwhile, but maps come. No
+ * transaction begins before the group is `loaded`: it would keep no version for snapshots, and
+ * would pass the locks of prepared ones. */
 #include <sys/stat.h>
 
 #include "base/hash.h"
@@ -286,6 +290,7 @@ int meta_serving(void *context, struct group *group)
         result = each_row(mg, META_TABLE_KNOWN, past_known);
     if (result >= 0)
         result = each_row(mg, META_TABLE_PREPARED, resume_prepared);
+    mg->loaded = result >= 0;
     if (result >= 0)
         result = each_row(mg, META_TABLE_DECIDED, resume_decided);
     if (result >= 0)
@@ -298,10 +303,9 @@ int meta_serving(void *context, struct group *group)
             log_info("meta-root", "group=%u error=%s effect=\"made with the first request\"",
                      mg->id, error_name(made));
     }
-    if (result >= 0)
-        meta_mover_kick(mg);
-    clone_tidy(mg);
     if (result >= 0) {
+        meta_mover_kick(mg);
+        clone_tidy(mg);
         past_sweep(mg);
         snapshot_tidy(mg);
         schedule_kick(mg);

@@ -65,6 +65,7 @@
 
 void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, uint64_t deadline_ns)
 {
+    assert(mg->loaded || PLANT(META_MOVED_UNLOADED));
     txn->mg = mg;
     list_init(&txn->link);
     txn->id = (struct wire_txn_id){0};

@@ -338,6 +338,15 @@ void cluster_crash(struct cluster *cluster, uint32_t index)
     }
 }
 
+void cluster_set_misses(struct cluster *cluster, uint32_t ppm)
+{
+    for (uint32_t i = 0; i < cluster->node_count; i++) {
+        struct sim_disk_config config = *sim_disk_config(cluster->sim, cluster->members[i].disk);
+        config.miss_ppm = ppm;
+        sim_disk_configure(cluster->sim, cluster->members[i].disk, &config);
+    }
+}
+
 void cluster_power_off(struct cluster *cluster, uint32_t index)
 {
     uint32_t first = first_of_host(cluster, index);

@@ -93,6 +93,8 @@ void cluster_free(struct cluster *cluster);
 void cluster_crash(struct cluster *cluster, uint32_t index);
 void cluster_power_off(struct cluster *cluster, uint32_t index);
 void cluster_restart(struct cluster *cluster, uint32_t index);
+/* Of a million reads of a row, so many wait on each node, as with a cold cache. */
+void cluster_set_misses(struct cluster *cluster, uint32_t ppm);
 
 /* Nodes that come and go for good. Start a further node, which registers itself: its index, from
  * outside fibers. members[index].done and .result == 0: it runs, and .id is its id. */

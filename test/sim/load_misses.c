@@ -5,8 +5,6 @@
  * fiber, and code that forgets that it may would pass. Each step gives a server another share of
  * reads that wait. The last one stays.
  *
- * No seed has this load by itself: name it in --with. Some seeds fail with it (docs/roadmap.md).
- *
  * Judge. All other loads, and the servers' assertions. */
 #include "world.h"
 

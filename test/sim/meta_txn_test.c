@@ -173,15 +173,6 @@ static bool finish(struct run *run, fiber_fn fn, uint64_t limit_ns)
     return sim_run_until(sim, is_done, run, sim_now_ns(sim) + limit_ns);
 }
 
-static void set_misses(struct cluster *cluster, uint32_t ppm)
-{
-    for (uint32_t i = 0; i < cluster->node_count; i++) {
-        struct sim_disk_config config = *sim_disk_config(cluster->sim, cluster->members[i].disk);
-        config.miss_ppm = ppm;
-        sim_disk_configure(cluster->sim, cluster->members[i].disk, &config);
-    }
-}
-
 /* One map follows the other until the verb has ended. A leader's death may refuse some. */
 static void maps_fiber(void *arg)
 {
@@ -208,7 +199,7 @@ static bool step(struct run *run, uint32_t victim, uint64_t after_ns, enum death
     else
         cluster_crash(&run->cluster, victim);
     if (death == DEATH_COLD) {
-        set_misses(&run->cluster, 1000000);
+        cluster_set_misses(&run->cluster, 1000000);
         reactor_spawn(sim_node_reactor(run->host), "maps", maps_fiber, run);
         cluster_restart(&run->cluster, victim);
     }
@@ -225,7 +216,7 @@ static bool step(struct run *run, uint32_t victim, uint64_t after_ns, enum death
     if (silent)
         cluster_crash(&run->cluster, victim);
     if (death == DEATH_COLD)
-        set_misses(&run->cluster, 0);
+        cluster_set_misses(&run->cluster, 0);
     else
         cluster_restart(&run->cluster, victim);
     return done && finish(run, sync_fiber, 60 * NS_PER_S) && run->wrong == 0;

@@ -8,7 +8,8 @@
  * holes are holes, and the offline check finds nothing. Then small files move, and all nodes lose
  * power just when the old objects have gone. Then a file moves though two before it find no room.
  * At last the inode's primary is drained, and its numbers stay below those of the next one (Q4).
- * In a cluster of its own, files are deleted while groups with one copy are away. Virtual time;
+ * In a cluster of its own, files are deleted while groups with one copy are away. In another one,
+ * a file of a snapshot is to move while a new primary still loads its group. Virtual time;
  * arguments: seeds. */
 #include <fcntl.h>
 #include <stdio.h>
@@ -19,6 +20,7 @@
 #include "base/errors.h"
 #include "client/client_internal.h"
 #include "client/client_quota.h"
+#include "client/client_volume.h"
 #include "cluster_fsck.h"
 #include "format/disk_data.h"
 #include "group/group_internal.h"
@@ -30,7 +32,7 @@
 #include "plain_file.h"
 
 enum { NODES = 4, MOUNTS = 2, OBJECTS = 9, BLOCKS = 40, CHANGES = 6, BLOCK = DATA_BLOCK_BYTES };
-enum { BLACKOUTS = 6, DELETED = 40 };
+enum { BLACKOUTS = 6, DELETED = 40, COLD_STARTS = 4 };
 enum { WHOLE = 6 }; /* objects behind these, with one block or none */
 #define MOVE_NS     (50 * NS_PER_MS)
 #define PATIENCE_NS (20 * NS_PER_S)
@@ -73,6 +75,7 @@ struct run {
 };
 
 static const struct client_cred root = {.checked = true};
+static const struct client_cred reader = {.checked = true, .access = META_READS};
 
 /* The blocks are far apart: some objects have none. */
 static uint64_t place_of(uint32_t block)
@@ -263,6 +266,12 @@ static void use_and_change(struct run *run)
 
 /* ---- a blackout after the move --------------------------------------------------------------- */
 
+static may_yield void await_rest(struct run *run)
+{
+    while (moves(map_client_view(run->now->map)) || !cluster_is_whole(&run->cluster, run->now->map))
+        fiber_sleep(50 * NS_PER_MS);
+}
+
 static may_yield void set_copies(struct run *run, uint32_t copies)
 {
     CHECK(map_client_set_volume(run->now->map, 0, MAP_VOLUME_REDUNDANCY,
@@ -279,8 +288,7 @@ static void move_small_fiber(void *arg)
     CHECK(client_release(mount->file));
     CHECK(client_unlink(mount->client, &root, place.dir, place.name));
     set_copies(run, 1);
-    while (moves(map_client_view(mount->map)) || !cluster_is_whole(&run->cluster, mount->map))
-        fiber_sleep(50 * NS_PER_MS);
+    await_rest(run);
     CHECK(client_create(mount->client, &root, &place, S_IFREG | 0644, true, &mount->file));
     if (!run->failed)
         CHECK(write_block(mount, 1, 's'));
@@ -347,8 +355,7 @@ static void no_room_fiber(void *arg)
     struct mount *mount = run->now;
     const struct client_setattr huge = {.valid = META_SET_SIZE, .size = 100 * GIB};
     struct wire_attr attr;
-    while (moves(map_client_view(mount->map)) || !cluster_is_whole(&run->cluster, mount->map))
-        fiber_sleep(50 * NS_PER_MS);
+    await_rest(run);
     for (uint32_t i = 0; i < 4; i++)
         CHECK(plain_file_make(mount->client, i, 100 * BLOCK));
     run->refused = attr_of(run, "file0").ino;
@@ -491,8 +498,7 @@ static void make_many_fiber(void *arg)
     run->volumes[1] = attr.ino;
     CHECK(map_client_set_volume(mount->map, 1, MAP_VOLUME_REDUNDANCY, map_redundancy(1, 0),
                                 env_now_ns() + PATIENCE_NS));
-    while (moves(map_client_view(mount->map)) || !cluster_is_whole(&run->cluster, mount->map))
-        fiber_sleep(50 * NS_PER_MS);
+    await_rest(run);
     for (uint32_t i = 0; i < 2 * DELETED && !run->failed; i++) {
         const struct client_place file = nth_place(run, i % 2, i / 2, name);
         CHECK(client_create(mount->client, &root, &file, S_IFREG | 0644, true, &mount->file));
@@ -556,9 +562,79 @@ static bool delete_while_away(uint64_t seed)
     return passed;
 }
 
+/* ---- a new primary that waits for its rows --------------------------------------------------- */
+
+static void snapshot_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_place place = {CFS_ROOT_INO, slice_of("shot", 4)};
+    uint32_t silent;
+    await_rest(run);
+    CHECK(write_block(run->now, 1, 'c'));
+    CHECK(client_fsync(run->now->file));
+    run->copies = attr_of(run, "file").place.before;
+    CHECK(client_snapshot(run->now->client, &root, &place, true, &silent));
+    run->done = true;
+}
+
+/* One map follows the other for a while. The death of a leader may refuse some. */
+static void move_cold_fiber(void *arg)
+{
+    struct run *run = arg;
+    const uint64_t end_ns = env_now_ns() + NS_PER_S / 4;
+    set_copies(run, run->copies == 3 ? 2 : 3);
+    for (uint64_t i = 0; env_now_ns() < end_ns; i++) {
+        if (map_client_set_volume(run->now->map, 0, MAP_VOLUME_DEDUP, i % 2, end_ns) < 0)
+            fiber_sleep(NS_PER_MS);
+    }
+    run->done = true;
+}
+
+static void read_snapshot_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_place place = {CFS_ROOT_INO, slice_of("shot", 4)};
+    struct mount past = *run->now;
+    struct wire_attr attr = {0};
+    uint32_t silent;
+    await_rest(run);
+    CHECK(client_walk(past.client, &root, "/.snapshots/shot/file", true, &attr));
+    CHECK(client_open(past.client, &reader, attr.ino, &past.file));
+    if (run->failed)
+        return;
+    CHECK(check_block(&past, place_of(1), 'c'));
+    EXPECT(attr.place.copies == run->copies && attr.place.before == run->copies);
+    CHECK(client_release(past.file));
+    CHECK(client_snapshot(past.client, &root, &place, false, &silent));
+    run->done = true;
+}
+
+static bool move_while_loading(uint64_t seed)
+{
+    struct run *run = calloc(1, sizeof *run);
+    cluster_start(&run->cluster, seed, NODES, 2);
+    run->mounts[0].host = sim_node_new(run->cluster.sim, "10.0.0.100");
+    step(run, 0, open_fiber);
+    for (uint32_t i = 0; i < COLD_STARTS && !run->failed; i++) {
+        step(run, 0, snapshot_fiber);
+        const uint32_t victim = client_inode_home(run->now->file->inode)->primary - 1;
+        cluster_set_misses(&run->cluster, 1000000);
+        cluster_crash(&run->cluster, victim);
+        step(run, 0, move_cold_fiber);
+        cluster_set_misses(&run->cluster, 0);
+        cluster_restart(&run->cluster, victim);
+        step(run, 0, read_snapshot_fiber);
+    }
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    free(run);
+    return passed;
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
+    if (!move_while_loading(seed))
+        return false;
     struct run *run = calloc(1, sizeof *run);
     struct fsck_counts counts;
     uint64_t blocks = BLOCKS;

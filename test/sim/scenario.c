@@ -101,7 +101,7 @@ void scenario_make(uint64_t seed, struct scenario *ret_scenario)
     }
     if (scenario.loads == 0)
         scenario.loads = 1u << LOAD_NAMES;
-    for (uint32_t i = LOAD_READERS; i < LOAD_MISSES; i++) {
+    for (uint32_t i = LOAD_READERS; i < LOAD_TIER; i++) {
         if ((!scenario.blackouts || blackout_loads & 1u << i) && draw(seed, LOAD_FIRST + i, 2))
             scenario.loads |= 1u << i;
     }
