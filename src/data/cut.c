@@ -269,6 +269,9 @@ static may_yield int truncate_object(struct data_service *service,
         result = write_edge(&change, &rest, block);
     buf_put(block);
     data_io_give(service, io);
+    if (result == 0) /* a replica that has lost the group may have found no rows to cut */
+        result = group_find_serving(service->host, MAP_GROUP_DATA, request->header->group,
+                                    change.epoch, false, &change.group);
     if (result == 0)
         cut_done(service, request->header->group, body);
     data_change_end(&change);

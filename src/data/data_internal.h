@@ -18,6 +18,7 @@ struct data_group {
     uint32_t id;
     uint32_t holds;             /* apply or a scan is between its look at rows and its batch (D3) */
     uint64_t changes;           /* batches that changed rows, ever (D4) */
+    uint64_t moves;             /* local commits that gave a row another place (D3) */
     struct waitq idle;          /* holds went to 0 */
     struct htable locks;        /* struct data_lock_queue by inode */
     struct htable callers;      /* while primary: sessions that have rows (replay.c) */
@@ -25,8 +26,7 @@ struct data_group {
     struct snapshot_hold hold;  /* changes wait */
     uint64_t losses_seen;       /* of metadata, when lost files were last looked for (lost.c) */
     struct data_keeping keeping; /* while primary: its packs */
-    bool sweeping;               /* a fiber removes what no snapshot sees, */
-    bool sweeps_again;           /* and there is more */
+    bool sweeping, sweeps_again; /* a fiber removes what no snapshot sees; and there is more */
 };
 
 enum { DATA_REPAIR_QUEUE_MAX = 256, DATA_LOST_MEMORY = 64, DATA_CUTS_MAX = 16384 };

@@ -224,9 +224,9 @@ int data_look_stable(struct data_service *service, struct slice key, struct data
     do {
         while (dg->holds > 0)
             (void)waitq_wait(&dg->idle, 0); /* those who hold only read: they end */
-        changes = dg->changes;
+        changes = dg->changes + dg->moves;
         bytes = store_get(service->store, key, value, sizeof value);
-    } while (dg->holds > 0 || changes != dg->changes); /* D3 */
+    } while (dg->holds > 0 || changes != dg->changes + dg->moves); /* D3 */
     if (bytes == -ENOENT)
         return 0;
     if (bytes < 0)

@@ -24,6 +24,7 @@ int data_move(void *context, struct slice owner_key, struct store_extent from,
         data_repair_queue(service, owner_key);
         return -ERR_CORRUPT_DATA;
     }
+    data_group_of(service, data_key_group(owner_key))->moves++;
     found.row.extent = to;
     store_batch_extent_del(batch, from);
     data_row_put(batch, data_key_group(owner_key), &found.row);

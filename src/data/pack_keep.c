@@ -275,6 +275,8 @@ static may_yield int find_work(struct keep *keep)
         keep->work[keep->count++] = work;
     }
     data_iter_give(keep->service, iter);
+    if (group_epoch(keep->group) != keep->epoch)
+        return -ERR_WRONG_EPOCH; /* a pack that another primary is making looks unused */
     keep->dg->keeping.next = keep->next;
     keep->dg->keeping.packs = packs;
     keep->dg->keeping.removed = removed;
@@ -472,8 +474,6 @@ static may_yield int look_after(struct keep *keep)
     for (uint32_t i = 0; i < keeping->damaged_count; i++)
         keeping->damaged[i].seen = true;
     int result = find_work(keep);
-    if (result == 0 && group_epoch(keep->group) != keep->epoch)
-        result = -ERR_WRONG_EPOCH; /* a pack that another primary is making looks unused */
     for (uint32_t i = 0; i < keep->count; i++)
         unused |= keep->work[i].pack.row.live == 0;
     if (result == 0 && unused)

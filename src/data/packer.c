@@ -557,6 +557,8 @@ static may_yield int count_left(struct packing *packing)
     list_for_each (backlog, &keeping->backlogs, link)
         first = MIN(first, backlog->from);
     const int result = survey(packing, first, count_row);
+    if (group_epoch(packing->change.group) != packing->change.epoch)
+        return -ERR_WRONG_EPOCH; /* another primary counts now */
     keeping->packs.pack_left_bytes = packing->left_blocks * DATA_BLOCK_BYTES;
     keeping->count_ns = env_now_ns() + (env_now_ns() - began_ns) * IDLE_SHARE;
     return result;

@@ -260,7 +260,8 @@ static may_yield int sweep_once(const struct sweep *sweep, bool was_refused,
         group_find_serving(sweep->service->host, MAP_GROUP_DATA, id, 0, was_refused, &group);
     if (result < 0)
         return result;
-    const uint32_t epoch = group_epoch(group); /* N4 */
+    const uint32_t epoch = group_epoch(group);        /* N4 */
+    result = group_wait(group, group_end(group).seq); /* these records may still end rows */
     while (result == 0 && (result = find_unseen(sweep->service, sweep->dg, &from, rows)) > 0) {
         const uint32_t count = (uint32_t)result;
         result = data_append_rows(sweep->service, id, epoch, DISK_DATA_PURGE,

@@ -160,6 +160,7 @@ static may_yield int swap_row(struct data_service *service, struct repair *repai
     struct store_batch batch;
     store_batch_init(&batch);
     store_batch_extent_del(&batch, now.row.extent);
+    data_group_of(service, repair->group)->moves++;
     now.row.extent = extent;
     data_row_put(&batch, repair->group, &now.row);
     (void)store_commit(service->store, &batch); /* not awaited: the old row is as good as it was */

@@ -60,13 +60,21 @@
 #define DATA_REPLAY_TTL_NS (3600 * NS_PER_S)
 enum { SILENT_MAX = 64 };
 
-/* A session that has rows in a group. */
+/* A session that has rows in a group, and has changed none of them for a while. */
 struct data_caller {
     struct htable_node node; /* in data_group.callers */
     uint64_t session;
-    uint64_t sum; /* of its rows' seq: grows with every request */
     uint64_t since_ns;
 };
+
+static void caller_drop(struct data_group *dg, uint64_t session)
+{
+    struct htable_node *node = htable_first(&dg->callers, hash_u64(session));
+    if (!node)
+        return;
+    htable_remove(&dg->callers, node);
+    mem_free(container_of(node, struct data_caller, node));
+}
 
 int data_replay_look(struct data_change *change, bool retry)
 {
@@ -107,6 +115,7 @@ void data_replay_put(struct data_service *service, uint32_t group,
         return;
     if (PLANT(DATA_REQUEST_UNSHARED) && !is_serving(service, group))
         return;
+    caller_drop(data_group_of(service, group), request->session);
     struct data_key key = data_request_key(group, request->session, request->slot);
     store_batch_put(batch, data_key_slice(&key), slice_of(request, sizeof *request));
 }
@@ -131,33 +140,19 @@ int data_replay_forget(struct store *store, uint32_t group, const struct data_re
 
 /* ---- silent sessions, on the primary --------------------------------------------------------- */
 
-/* The walk saw all rows of a session. Has it been silent for long? */
-static bool is_silent(struct data_group *dg, uint64_t session, uint64_t sum)
+/* A walk has met a row of the session. Has it been silent for long? */
+static bool is_silent(struct data_group *dg, uint64_t session)
 {
     uint64_t now_ns = env_now_ns(), hash = hash_u64(session);
-    struct data_caller *caller = NULL;
     struct htable_node *node = htable_first(&dg->callers, hash); /* hash_u64 is a bijection */
     if (node)
-        caller = container_of(node, struct data_caller, node);
-    if (caller && caller->sum == sum)
-        return caller->since_ns + DATA_REPLAY_TTL_NS <= now_ns;
-    if (!caller) {
-        caller = mem_zalloc(sizeof *caller);
-        caller->session = session;
-        htable_insert(&dg->callers, &caller->node, hash);
-    }
-    caller->sum = sum;
+        return container_of(node, struct data_caller, node)->since_ns + DATA_REPLAY_TTL_NS <=
+               now_ns;
+    struct data_caller *caller = mem_zalloc(sizeof *caller);
+    caller->session = session;
     caller->since_ns = now_ns;
+    htable_insert(&dg->callers, &caller->node, hash);
     return false;
-}
-
-static void caller_drop(struct data_group *dg, uint64_t session)
-{
-    struct htable_node *node = htable_first(&dg->callers, hash_u64(session));
-    if (!node)
-        return;
-    htable_remove(&dg->callers, node);
-    mem_free(container_of(node, struct data_caller, node));
 }
 
 void data_replay_ceased(struct data_group *dg)
@@ -178,22 +173,16 @@ static may_yield int find_silent(struct data_service *service, struct data_group
     struct store_iter *iter = data_iter_take(service, service->store);
     struct disk_data_request row;
     struct slice key, value;
-    uint64_t session = 0, sum = 0;
+    uint64_t session = 0;
     int count = 0, result;
     store_iter_seek(iter, data_key_slice(&from));
     while ((result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
         if (data_request_parse(key, value, &row) < 0)
             continue; /* fsck tells */
-        if (row.session != session) {
-            if (session != 0 && is_silent(dg, session, sum) && count < SILENT_MAX)
-                silent[count++] = session;
-            session = row.session;
-            sum = 0;
-        }
-        sum += row.seq;
+        if (row.session != session && is_silent(dg, row.session) && count < SILENT_MAX)
+            silent[count++] = row.session;
+        session = row.session;
     }
-    if (result == 0 && session != 0 && is_silent(dg, session, sum) && count < SILENT_MAX)
-        silent[count++] = session;
     data_iter_give(service, iter);
     return result < 0 ? result : count;
 }
@@ -217,18 +206,21 @@ static may_yield int find_rows(struct data_service *service, uint32_t group, uin
     return result < 0 ? result : count;
 }
 
-static may_yield int forget_session(struct data_service *service, uint32_t group, uint64_t session)
+/* The session may have come back since it was found silent. Then the rows that are read here may be
+ * new ones, and its entry is gone (data_replay_put). */
+static may_yield int forget_session(struct data_service *service, struct data_group *dg,
+                                    uint64_t session)
 {
     struct disk_data_request *rows = mem_alloc(DATA_FORGET_MAX * sizeof *rows);
     uint64_t slot = 0;
     int count;
     do {
-        count = find_rows(service, group, session, slot, rows);
-        if (count <= 0)
+        count = find_rows(service, dg->id, session, slot, rows);
+        if (count <= 0 || !htable_first(&dg->callers, hash_u64(session)))
             break;
         slot = rows[count - 1].slot + 1;
         int result =
-            data_append_rows(service, group, 0, DISK_DATA_FORGET,
+            data_append_rows(service, dg->id, 0, DISK_DATA_FORGET,
                              slice_of(rows, (size_t)count * sizeof *rows), (uint32_t)count);
         count = result < 0 ? result : count;
     } while (count == DATA_FORGET_MAX);
@@ -247,7 +239,7 @@ static may_yield void purge(struct data_service *service, struct data_group *dg)
             return;
         count = find_silent(service, dg, silent);
         for (int i = 0; i < count; i++) {
-            if (forget_session(service, dg->id, silent[i]) < 0)
+            if (forget_session(service, dg, silent[i]) < 0)
                 return;
             caller_drop(dg, silent[i]);
         }

@@ -128,6 +128,8 @@ static may_yield int read_object(struct data_service *service, const struct rpc_
     if (result == 0 && io->snapshot == 0 && data_is_cut(service, header->group, body) &&
         !PLANT(DATA_CUT_READ))
         result = -ERR_TRUNCATED;
+    if (result == 0 && io->snapshot && !knows_snapshot(service, io) && !PLANT(DATA_GONE_READ))
+        result = -ESTALE; /* its rows may have gone while they were read */
     /* The answer counts only if we were still primary after the rows were read. */
     return result < 0 ? result
                       : group_find_serving(service->host, MAP_GROUP_DATA, header->group,

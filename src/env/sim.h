@@ -116,9 +116,9 @@ struct sim_disk_config {
     uint32_t write_error_ppm; /* a write fails with -EIO, perhaps partly done */
     uint32_t lost_ppm;        /* a write is reported done, and nothing is written */
     uint32_t misdirected_ppm; /* the same, and it is written up to 1 MiB away */
-    uint32_t miss_ppm;        /* a read from a cache waits, for up to 13 ms (disk_play_miss) */
-    bool torn_writes;         /* power loss may tear a block at 512 bytes */
-    bool ignore_flush;        /* a lying device: flush makes nothing durable */
+    uint32_t miss_ppm; /* a read from a cache waits, 13 ms at most, rarely 300 (disk_miss.h) */
+    bool torn_writes;  /* power loss may tear a block at 512 bytes */
+    bool ignore_flush; /* a lying device: flush makes nothing durable */
 };
 /* Make a disk before a node opens it (else DISK_CREATE does). The contents are zeroes. */
 void sim_disk_new(struct sim *sim, const char *path, uint64_t size_bytes);

@@ -102,12 +102,23 @@ uint32_t group_peers(const struct group *group, struct net_addr *peers, uint32_t
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
+/* The store gives a row as it was before a wait. That is still the row if no record was applied
+ * meanwhile, and none that is prepared has it. A second read finds the cache warm. */
 int group_get(struct group *group, struct slice key, void *value, uint32_t capacity,
               uint64_t *seen_seq)
 {
-    const struct overlay_node *node = overlay_find(&group->overlay, key);
-    if (!node)
-        return store_get(host_store(group->host), key, value, capacity);
+    const void *user = group->user;
+    const struct overlay_node *node;
+    while (!(node = overlay_find(&group->overlay, key))) {
+        const uint64_t applied_seq = group->applied_seq, last = group_last(group);
+        const int result = store_get(host_store(group->host), key, value, capacity);
+        if (group->user != user)
+            return -ERR_NOT_PRIMARY;
+        const bool is_present = group->applied_seq == applied_seq &&
+                                (group_last(group) == last || !overlay_find(&group->overlay, key));
+        if (is_present || PLANT(GROUP_ROW_OLD))
+            return result;
+    }
     *seen_seq = MAX(*seen_seq, node->seq);
     if (!node->value.data)
         return -ENOENT;
@@ -204,8 +215,11 @@ static void advance(struct group_iter *iter, struct slice key)
 int group_iter_next(struct group_iter *iter, struct slice end, struct slice *ret_key,
                     struct slice *ret_value, uint64_t *seen_seq)
 {
+    const void *user = iter->group->user;
     for (;;) {
         int result = fetch(iter, end);
+        if (iter->group->user != user)
+            return -ERR_NOT_PRIMARY;
         if (result < 0)
             return result;
         /* No yield from here to the end of this round. */

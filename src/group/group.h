@@ -152,14 +152,15 @@ void group_set_user(struct group *group, void *user);
 
 /* Read applied + prepared state. *seen_seq grows to the newest record that the answer depends on:
  * before replying, group_wait for it. Keys carry the group prefix. Returns and errors as
- * store_get. */
+ * store_get. The call may wait for the disk, but the row is the present one when it returns.
+ * -ERR_NOT_PRIMARY: the content's state (group_user) has gone during that wait. */
 may_yield int group_get(struct group *group, struct slice key, void *value, uint32_t capacity,
                         uint64_t *seen_seq);
 struct group_iter;
 struct group_iter *group_iter_new(struct group *group);
 void group_iter_free(struct group_iter *iter);
 void group_iter_seek(struct group_iter *iter, struct slice from);
-/* As store_iter_next. The row is the present one at the moment of the return. */
+/* As store_iter_next, with the promise and the error of group_get. */
 may_yield int group_iter_next(struct group_iter *iter, struct slice end, struct slice *ret_key,
                               struct slice *ret_value, uint64_t *seen_seq);
 

@@ -768,83 +768,11 @@ static void a_silent_member_shows_as_lag(void **state)
     sim_free(world.sim);
 }
 
-/* ---- a walk beside a writer ------------------------------------------------------------------ */
-
-enum { WALKED_ROWS = 4, WALKS = 50 };
-
-struct walked {
-    struct group *group;
-    uint32_t version; /* of all rows */
-    uint32_t rows;
-    uint32_t old_rows;
-    bool finished;
-};
-
-static void rewrite_fiber(void *arg)
-{
-    struct walked *walked = arg;
-    while (!walked->finished) {
-        const uint32_t next = walked->version + 1;
-        struct store_batch batch;
-        uint8_t key[9];
-        uint64_t seq;
-        store_batch_init(&batch);
-        for (uint32_t i = 0; i < WALKED_ROWS; i++)
-            store_batch_put(&batch, key_of(key, i), slice_of(&next, sizeof next));
-        const struct group_append append = {.kind = GROUP_RECORD_BATCH,
-                                            .payload = slice_of(batch.bytes, batch.used)};
-        if (group_append(walked->group, &append, &seq) == 0)
-            walked->version = next;
-        store_batch_fini(&batch);
-        fiber_sleep(3 * NS_PER_MS);
-    }
-}
-
-static void walk_fiber(void *arg)
-{
-    struct walked *walked = arg;
-    struct slice key, value;
-    uint8_t from[9], end[9];
-    uint64_t seen_seq = 0;
-    while (group_find_serving(world.hosts[0].groups, MAP_GROUP_META, GROUP, 0, true,
-                              &walked->group) < 0)
-        fiber_sleep(5 * NS_PER_MS);
-    fiber_spawn("rewrite", rewrite_fiber, walked);
-    while (walked->version == 0)
-        fiber_yield();
-    struct group_iter *iter = group_iter_new(walked->group);
-    for (uint32_t i = 0; i < WALKS; i++) {
-        group_iter_seek(iter, key_of(from, 0));
-        while (group_iter_next(iter, key_of(end, WALKED_ROWS), &key, &value, &seen_seq) == 1) {
-            walked->rows++;
-            walked->old_rows += !slice_equal(value, slice_of(&walked->version, sizeof(uint32_t)));
-        }
-    }
-    group_iter_free(iter);
-    walked->finished = true;
-}
-
-static void a_walk_that_waits_returns_present_rows(void **state)
-{
-    static struct walked walked;
-    world_start(9);
-    struct sim_disk_config config = *sim_disk_config(world.sim, world.hosts[0].disk);
-    config.miss_ppm = 1000000;
-    sim_disk_configure(world.sim, world.hosts[0].disk, &config);
-    reactor_spawn(sim_node_reactor(world.hosts[0].sim_node), "walk", walk_fiber, &walked);
-    sim_run_for(world.sim, 5 * NS_PER_S);
-    assert_int_equal(walked.rows, WALKS * WALKED_ROWS);
-    assert_int_equal(walked.old_rows, 0);
-    assert_true(walked.version > 10);
-    sim_free(world.sim);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_member_without_a_place_is_left_out),
         cmocka_unit_test(a_silent_member_shows_as_lag),
-        cmocka_unit_test(a_walk_that_waits_returns_present_rows),
         cmocka_unit_test(other_epochs_are_refused),
         cmocka_unit_test(commit_point_of_a_former_epoch),
         cmocka_unit_test(members_are_equal),

@@ -12,6 +12,12 @@
 
 enum { CHANGED_PAGE = 512 };
 
+static bool are_there(const struct meta_op *op, struct snapshot_id older, struct snapshot_id newer)
+{
+    return snapshots_have(&op->mg->snapshots, older) &&
+           (newer.number == 0 || snapshots_have(&op->mg->snapshots, newer));
+}
+
 /* The inode as of a snapshot; 0: now. 1, or 0: it had no name there. */
 static may_yield int row_as_of(struct meta_op *op, uint64_t ino, uint32_t snapshot,
                                struct disk_inode *ret_row)
@@ -86,8 +92,7 @@ may_yield int op_changed(struct meta_op *op)
         return -EACCES;
     if (older.number == 0 || req->size > UINT32_MAX - 1 || req->offset > UINT32_MAX - 1)
         return -EINVAL;
-    if (!snapshots_have(&op->mg->snapshots, older) ||
-        (newer.number != 0 && !snapshots_have(&op->mg->snapshots, newer)))
+    if (!are_there(op, older, newer))
         return -ESTALE;
     last = (struct snapshot_id){req->volume, MAX(older.number, (uint32_t)req->offset)};
     key_changed(&from, op->mg->id, last, req->offset ? req->ino2 + 1 : 0);
@@ -105,5 +110,5 @@ may_yield int op_changed(struct meta_op *op)
     }
     op->rep.eof = result == 0;
     group_iter_free(iter);
-    return MIN(result, 0);
+    return are_there(op, older, newer) ? MIN(result, 0) : -ESTALE; /* else rows may have gone */
 }

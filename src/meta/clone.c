@@ -735,6 +735,8 @@ static may_yield void tidy_fiber(void *arg)
         mg->clones_gone = count_gone(view); /* else the next map has it tried again */
     map_view_put(view);
     mg->tidying_clones = false;
+    if (result == 0)
+        clone_tidy(mg); /* another one may have gone meanwhile */
     meta_group_put(mg);
 }
 

@@ -34,6 +34,8 @@
  *     directory that it locks, except the one that it names first.
  * G7. A request may come twice, the second time late. So grants and returns carry the mount's
  *     clock, and a return ends only what was asked for before it.
+ * G8. Two requests of a mount may ask for one directory, and one of them may fail after the other
+ *     one has told the mount. So a request takes back only a grant that is its own alone.
  *
  * Crash cases. The primary dies: G4. The mount is silent: it is fenced, and others go on without
  * its last steps. If it comes back, each of these is served like an ordinary request, provided that
@@ -79,6 +81,7 @@ struct delegation {
     struct delegate *delegate;
     uint64_t dir;
     uint64_t asked;
+    const void *only_of; /* the request that has made it, if no other one has asked since (G8) */
     bool recalled;
 };
 
@@ -141,7 +144,8 @@ static void drop(struct meta_group *mg, struct delegation *delegation)
     mem_free(delegation);
 }
 
-void delegation_end(struct meta_group *mg, uint64_t session, uint64_t dir)
+/* The session no longer has dir; 0: none at all. */
+static void delegation_end(struct meta_group *mg, uint64_t session, uint64_t dir)
 {
     struct delegate *delegate = delegate_find(mg, session);
     struct delegation *delegation = find(mg, dir);
@@ -254,8 +258,9 @@ static bool can_grant(struct meta_group *mg, uint64_t session, uint64_t dir)
     return !delegation || (delegation->delegate->session == session && !delegation->recalled);
 }
 
-int delegation_begin(struct meta_group *mg, uint64_t session, uint64_t dir, uint64_t asked)
+int delegation_begin(struct meta_group *mg, const struct wire_meta_req *req, uint64_t dir)
 {
+    const uint64_t session = req->session;
     if (!can_grant(mg, session, dir))
         return -EAGAIN;
     struct delegate *delegate = delegate_take(mg, session);
@@ -268,11 +273,21 @@ int delegation_begin(struct meta_group *mg, uint64_t session, uint64_t dir, uint
         return -EAGAIN;
     recall_unfence(mg->service, session);
     delegate->fit_ns = env_now_ns();
-    delegate->asked = MAX(delegate->asked, asked);
-    struct delegation *had = find(mg, dir);
-    if (had)
-        had->asked = delegate->asked;
-    return had || add(mg, delegate, dir) == 0 ? 0 : -EAGAIN;
+    delegate->asked = MAX(delegate->asked, req->change);
+    const bool had = delegation_exists(mg, dir);
+    if (!had && add(mg, delegate, dir) < 0)
+        return -EAGAIN;
+    struct delegation *delegation = find(mg, dir);
+    delegation->asked = delegate->asked;
+    delegation->only_of = had ? NULL : req;
+    return 0;
+}
+
+void delegation_undo(struct meta_group *mg, const struct wire_meta_req *req, uint64_t dir)
+{
+    const struct delegation *delegation = find(mg, dir);
+    if (delegation && (delegation->only_of == req || PLANT(META_GRANT_UNDONE)))
+        delegation_end(mg, req->session, dir);
 }
 
 int delegation_extend(struct meta_group *mg, uint64_t session, uint64_t dir)

@@ -40,16 +40,17 @@ bool delegation_exists(const struct meta_group *mg, uint64_t dir);
 bool delegation_is_held(const struct meta_group *mg, uint64_t session, uint64_t dir);
 enum wire_delegation_state delegation_state(const struct meta_group *mg, uint64_t session);
 
-/* Delegate dir to the session. The caller then looks for those who use it (G2), and ends the
- * delegation if there are some. asked: by the session's clock. 0, -EAGAIN: not now; errors of
- * meta_append. */
-may_yield must_check int delegation_begin(struct meta_group *mg, uint64_t session, uint64_t dir,
-                                          uint64_t asked);
+/* Delegate dir to the session of the request. The caller then looks for those who use it (G2), and
+ * undoes this if there are some. 0, -EAGAIN: not now; errors of meta_append. */
+may_yield must_check int delegation_begin(struct meta_group *mg, const struct wire_meta_req *req,
+                                          uint64_t dir);
+/* After delegation_begin has returned 0. The delegation stays if another request has it, too (G8).
+ * Call delegation_settle after the last one. */
+void delegation_undo(struct meta_group *mg, const struct wire_meta_req *req, uint64_t dir);
 /* The session has made dir in a directory that it holds. -EDQUOT: it has too many. */
 must_check int delegation_extend(struct meta_group *mg, uint64_t session, uint64_t dir);
-/* The session no longer has dir; 0: none at all. Call delegation_settle after the last one. */
-void delegation_end(struct meta_group *mg, uint64_t session, uint64_t dir);
-/* The same at its own word, unless it has asked for it since (G7). */
+/* The session gives dir back (0: all), unless it has asked for it since (G7). Call
+ * delegation_settle after the last one. */
 void delegation_return(struct meta_group *mg, uint64_t session, uint64_t dir, uint64_t asked);
 may_yield void delegation_settle(struct meta_group *mg, uint64_t session);
 

@@ -254,11 +254,10 @@ int op_peek_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
 {
     struct meta_key key;
     key_of_ino(&key, op->mg->id, META_TABLE_INODE, ino);
-    int result = sizeof *ret_row;
-    if (!op->req->snapshot)
-        result = op_get(op, key_slice(&key), ret_row, sizeof *ret_row);
-    else if (past_inode(op, ino, ret_row) < 0)
-        result = -ESTALE;
+    int result = op->req->snapshot ? past_inode(op, ino, ret_row)
+                                   : op_get(op, key_slice(&key), ret_row, sizeof *ret_row);
+    if (op->req->snapshot && result == 0)
+        result = sizeof *ret_row;
     if (result == -ENOENT || result == -ESTALE)
         return ino == op->req->ino && op->req->shard > 0 ? -ERR_ELSEWHERE : -ESTALE;
     if (result == -ERANGE || (result >= 0 && (result != sizeof *ret_row || ret_row->mode == 0)))
@@ -670,6 +669,8 @@ static may_yield int read_verb(struct meta_op *op, const struct meta_verb *verb)
         op->rep.snapshot = op->req->snapshot;
     if (result == 0 && op->req->snapshot)
         result = snapshot_date(op);
+    if ((result == 0 || result == -ENOENT || result == -ENODATA) && past_has_gone(op))
+        result = -ESTALE;
     int waited = meta_wait(op->mg, op->seen_seq); /* M4; it is an answer only if we still serve */
     return waited < 0 ? waited : result;
 }

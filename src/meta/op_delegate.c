@@ -74,7 +74,7 @@ static may_yield int grant(struct meta_op *op, struct disk_inode *dir)
         return -EAGAIN;
     meta_session_add(op->service, session); /* W5 of snapshot.c */
     key_of_ino(&key, op->mg->id, META_TABLE_INODE, ino);
-    int result = delegation_begin(op->mg, session, ino, op->req->change);
+    int result = delegation_begin(op->mg, op->req, ino);
     const bool granted = result == 0;
     if (result == 0)
         result = meta_lock_wait(op->mg, key_slice(&key), true, op->deadline_ns);
@@ -83,7 +83,7 @@ static may_yield int grant(struct meta_op *op, struct disk_inode *dir)
     if (result == 0 && (!is_simple(op, dir) || is_leased_elsewhere(op, ino, none)))
         result = -EAGAIN;
     if (result < 0 && granted)
-        delegation_end(op->mg, session, ino);
+        delegation_undo(op->mg, op->req, ino);
     if (result < 0)
         delegation_settle(op->mg, session);
     return result;
@@ -122,8 +122,7 @@ static may_yield bool adds_empty_dir(struct meta_op *op, const struct disk_inode
     uint32_t group;
     if (!(op->req->mode & DELEGATION_EMPTY_DIRS) ||
         meta_group_of_ino(op->service, ino, &group) < 0 || group != op->mg->id ||
-        delegation_exists(op->mg, ino) ||
-        delegation_begin(op->mg, op->req->session, ino, op->req->change) < 0)
+        delegation_exists(op->mg, ino) || delegation_begin(op->mg, op->req, ino) < 0)
         return false;
     key_of_ino(&key, group, META_TABLE_INODE, ino);
     const bool fits = meta_lock_wait(op->mg, key_slice(&key), true, env_now_ns()) == 0 &&
@@ -132,7 +131,7 @@ static may_yield bool adds_empty_dir(struct meta_op *op, const struct disk_inode
                       ret_row->volume == dir->volume && ret_row->project == dir->project &&
                       !is_leased_elsewhere(op, ino, (struct slice){0});
     if (!fits)
-        delegation_end(op->mg, op->req->session, ino);
+        delegation_undo(op->mg, op->req, ino);
     return fits;
 }
 

@@ -23,6 +23,8 @@ uint64_t op_register_open(struct meta_op *op, uint64_t ino)
         .access = op->req->flags & (META_READS | META_WRITES | META_EXECS | META_BY_PROGRAM |
                                     META_PAGES | META_UNWRITTEN),
     };
+    if (op->mg->dead)
+        return 0; /* the request fails (M4) */
     uint64_t id = meta_open_add(op->mg, &opening);
     if (!rpc_session_connected(op->request)) /* its end came before there was anything to end */
         meta_session_closed(op->service, session);

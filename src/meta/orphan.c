@@ -160,7 +160,7 @@ void orphan_adopt_made(const struct meta_txn *txn)
     }
 }
 
-int orphan_adopt_row(struct meta_group *mg, struct slice key, struct slice value)
+static int adopt_row(struct meta_group *mg, struct slice key, struct slice value)
 {
     struct disk_orphan row;
     if (key.bytes != META_KEY_PREFIX + 8 || value.bytes != sizeof row)
@@ -168,6 +168,13 @@ int orphan_adopt_row(struct meta_group *mg, struct slice key, struct slice value
     memcpy(&row, value.data, sizeof row);
     adopt(mg, key_ino(key), &row);
     return 0;
+}
+
+/* A share that has ended while the group was loaded may have brought it already. */
+int orphan_adopt_row(struct meta_group *mg, struct slice key, struct slice value)
+{
+    const bool is_known = key.bytes == META_KEY_PREFIX + 8 && !mg->dead && find(mg, key_ino(key));
+    return is_known ? 0 : adopt_row(mg, key, value);
 }
 
 void orphan_adopt_changes(struct meta_group *mg, struct slice changes)
@@ -181,7 +188,7 @@ void orphan_adopt_changes(struct meta_group *mg, struct slice changes)
             continue;
         if (!value.data && key.bytes == META_KEY_PREFIX + 8)
             let_go(mg, key_ino(key));
-        int result = value.data ? orphan_adopt_row(mg, key, value) : 0;
+        int result = value.data ? adopt_row(mg, key, value) : 0;
         if (result < 0)
             log_error("meta-orphan", "group=%u error=%s effect=\"not deleted\"", mg->id,
                       error_name(result));

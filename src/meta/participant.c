@@ -120,7 +120,9 @@ static void part_overdue(struct timer *timer)
         part_unuse(part);
         return;
     }
-    if (part->asking)
+    if (!part->mg->loaded) /* its end may start transactions */
+        timer_arm(&part->timer, env_now_ns() + META_PART_DOUBT_NS / 10);
+    if (part->asking || !part->mg->loaded)
         return;
     part->asking = true;
     part_use(part);

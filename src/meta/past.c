@@ -22,6 +22,9 @@
  *     found though it moves meanwhile.
  * V4. Numbers count in a volume. A directory in which another volume begins is of that one, and has
  *     versions from before. So keys in PAST begin with the volume.
+ * V5. A row is not born before the end of the version that it replaces. Else the next change would
+ *     keep it under the same key. A void snapshot may begin while the old row is read, so `born` is
+ *     chosen after that.
  *
  * Not here. Which snapshots there are, and how one is taken: snapshot.c. */
 #include "meta/past.h"
@@ -219,17 +222,17 @@ static may_yield int keep_change(struct keep *keep, struct store_batch *batch, s
     struct snapshot_id last;
     int result;
     if (key_table(key) == META_TABLE_INODE) {
-        struct disk_inode row;
-        bool is_new = false;
-        if (value.data) {
+        struct disk_inode row = {0};
+        if (value.data)
             memcpy(&row, value.data, sizeof row);
-            if (row.flags & DISK_INODE_QUIET)
-                return 0; /* no snapshot shows it (Z3 of below.c) */
-            is_new = row.flags & DISK_INODE_NEW;
-            row.born = snapshots_newest(&mg->snapshots, row.volume);
+        if (row.flags & DISK_INODE_QUIET)
+            return 0; /* no snapshot shows it (Z3 of below.c) */
+        const uint32_t early = PLANT(META_BORN_EARLY) ? snapshots_newest(&mg->snapshots, 0) : 0;
+        result = row.flags & DISK_INODE_NEW ? 0 : keep_inode(keep, key);
+        row.born = early ? early : snapshots_newest(&mg->snapshots, row.volume); /* V5 */
+        if (value.data)
             memcpy(bytes_in(batch, value), &row, sizeof row);
-        }
-        return is_new ? 0 : keep_inode(keep, key);
+        return result;
     }
     if (key_table(key) != META_TABLE_DENTRY)
         return 0;
@@ -253,12 +256,15 @@ int past_keep(struct meta_group *mg, struct store_batch *batch)
     int result = 0;
     if (mg->snapshots.count == 0)
         return 0;
+    const uint32_t gone = mg->snapshots.gone_next;
     store_batch_init(&keep.batch);
     while (result == 0 &&
            store_batch_next(slice_of(batch->bytes, batch->used), &cursor, &key, &value) > 0)
         result = keep_change(&keep, batch, key, value);
     if (result == 0)
         result = append_kept(&keep);
+    if (gone != mg->snapshots.gone_next && !mg->dead)
+        past_sweep(mg); /* the sweep for that snapshot may have passed these rows */
     store_batch_fini(&keep.batch);
     return result;
 }
@@ -277,6 +283,13 @@ int past_known(struct meta_group *mg, struct slice key, struct slice value)
 static struct snapshot_id asked(const struct meta_op *op)
 {
     return (struct snapshot_id){op->req->volume, op->req->snapshot};
+}
+
+bool past_has_gone(const struct meta_op *op)
+{
+    const struct snapshot_id id = asked(op);
+    return id.number != 0 && id.number != META_SNAPSHOTS && op->past.ino != 0 &&
+           !snapshots_have(&op->mg->snapshots, id);
 }
 
 static may_yield int live_get(struct meta_op *op, struct slice key, void *value, uint32_t capacity)

@@ -16,6 +16,9 @@ void past_sweep(struct meta_group *mg);
 
 /* ---- for verbs that name a snapshot ------------------------------------------------------- */
 
+/* Was the snapshot removed after the verb had found an inode in it? Then rows may have gone while
+ * it read them. */
+bool past_has_gone(const struct meta_op *op);
 /* Read an inode. Not those of volumes inside: they are empty directories there. -ESTALE: it was not
  * there then, or the snapshot is not there any more. */
 may_yield must_check int past_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row);

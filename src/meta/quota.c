@@ -329,7 +329,7 @@ int quota_ask(struct meta_group *mg, const struct quota_lack *lack)
     if (result < 0)
         return result == -EDQUOT ? result : -ERR_BUSY;
     account = account_find(mg, &lack->whose); /* it stays, since it has limits */
-    if (answer.number > account->number) {    /* Q2 */
+    if (answer.number > account->number && account->since == body.since) { /* Q2 */
         account->most.bytes = raise(account->most.bytes, answer.more.bytes);
         account->most.inodes = raise(account->most.inodes, answer.more.inodes);
         account->bytes_end &= lack->forced || answer.more.bytes == 0;

@@ -103,7 +103,7 @@ void range_waits_hold(struct range_waits *waits, uint64_t round, uint64_t ino,
         if (wait->ino == ino && wait->owner.flock == holder->flock &&
             !range_owner_is(&wait->owner, holder) && !range_owner_is_kin(&wait->owner, holder) &&
             range_locks_against(locks->list, locks->count, &wait->range))
-            wait->blocked = round;
+            wait->blocked = MAX(wait->blocked, round); /* rounds overlap if they wait for rows */
     }
 }
 
@@ -126,7 +126,7 @@ uint32_t range_waits_end(const struct range_waits *waits, uint64_t round, uint64
     list_for_each (wait, &waits->list, link) {
         if (count == room)
             break;
-        if (wait->ino == ino && wait->blocked != round && !excluded(calls, count, wait))
+        if (wait->ino == ino && wait->blocked < round && !excluded(calls, count, wait))
             calls[count++] = (struct range_call){wait->owner, wait->range};
     }
     return count;

@@ -217,6 +217,8 @@ int meta_replay_begin(struct meta_group *mg, const struct wire_meta_req *req, ui
                       struct meta_replay **ret_replay)
 {
     uint64_t now_ns = env_now_ns();
+    if (mg->dead)
+        return -ERR_NOT_PRIMARY;               /* nobody would cancel the timer */
     (void)meta_replay_touch(mg, req->session); /* its rows are looked up below */
     if (!mg->purge_timer.heap_index && !mg->purging)
         timer_arm(&mg->purge_timer, now_ns + META_REPLAY_TTL_NS / 2);

@@ -107,15 +107,17 @@ static may_yield int take_due(struct meta_group *mg, uint32_t volume, enum disk_
     return result;
 }
 
-/* U1 */
-static may_yield int remove_old(struct meta_group *mg, uint32_t volume, enum disk_period period,
-                                uint32_t keep)
+/* U1. Under the mutex, nobody removes a snapshot that was counted, or changes how many stay. */
+static may_yield int remove_old(struct meta_group *mg, uint32_t volume, enum disk_period period)
 {
     struct snapshot_row found;
+    struct disk_series series = {0};
     uint64_t seen_seq = 0;
     uint32_t count = 0;
-    int result = 0;
-    for (uint32_t pass = 0; pass < 2 && result >= 0; pass++) {
+    fiber_mutex_lock(&mg->service->snapshot_mutex);
+    int result = mg->dead ? -ERR_NOT_PRIMARY : snapshot_series_get(mg, volume, &series, &seen_seq);
+    const uint32_t keep = series.keep[period - 1];
+    for (uint32_t pass = 0; pass < 2 && result >= 0 && keep > 0; pass++) {
         struct snapshot_id from = {volume, 1};
         while ((pass == 0 || count > keep) &&
                (result = snapshot_row_next(mg, from, &found, &seen_seq)) == 1) {
@@ -134,6 +136,7 @@ static may_yield int remove_old(struct meta_group *mg, uint32_t volume, enum dis
             count--;
         }
     }
+    fiber_mutex_unlock(&mg->service->snapshot_mutex);
     return MIN(result, 0);
 }
 
@@ -147,14 +150,13 @@ static may_yield int look_after(struct meta_group *mg, uint32_t volume)
         return 1; /* nothing changes there, and none may be removed */
     for (uint32_t period = 1; period <= PERIODS && result == 0; period++) {
         uint64_t begin_s = schedule_period_begin(period, now_s);
-        uint32_t keep = series.keep[period - 1];
-        if (keep == 0)
+        if (series.keep[period - 1] == 0)
             continue;
         has = 1;
         if (series.taken[period - 1] < begin_s) /* U2 */
             result = take_due(mg, volume, period, begin_s);
         if (result == 0)
-            result = remove_old(mg, volume, period, keep);
+            result = remove_old(mg, volume, period);
     }
     return result < 0 ? result : has;
 }

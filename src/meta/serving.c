@@ -88,6 +88,7 @@ void meta_group_put(struct meta_group *mg)
     if (--mg->refs > 0)
         return;
     assert(mg->dead && list_empty(&mg->running));
+    assert(!mg->purge_timer.heap_index && !mg->absent_timer.heap_index);
     participant_free(mg);
     txn_forget_settled(mg);
     meta_replay_forget(mg);

@@ -414,11 +414,24 @@ static may_yield int flush_mounts(struct meta_op *op)
     return result;
 }
 
+static may_yield int remove_named(struct meta_op *op, uint32_t volume)
+{
+    struct snapshot_row found;
+    fiber_mutex_lock(&op->service->snapshot_mutex); /* the schedule counts them (schedule.c) */
+    int result = op->mg->dead ? -ERR_NOT_PRIMARY
+                              : snapshot_row_find(op->mg, volume, op->name, &found, &op->seen_seq);
+    if (result > 0)
+        result = snapshot_remove(op->mg, &found);
+    else if (result == 0 && !(op->req->flags & META_RETRY))
+        result = -ENOENT;
+    fiber_mutex_unlock(&op->service->snapshot_mutex);
+    return result;
+}
+
 may_yield int op_snapshot(struct meta_op *op)
 {
     const struct map_volume *volume =
         map_view_volume_at(map_client_view(op->service->map), op->req->ino);
-    struct snapshot_row found;
     if (!volume)
         return -EINVAL;
     if (op->req->mode == 1) {
@@ -434,10 +447,7 @@ may_yield int op_snapshot(struct meta_op *op)
     }
     if (op->req->mode == 2)
         return flush_mounts(op);
-    int result = snapshot_row_find(op->mg, volume->id, op->name, &found, &op->seen_seq);
-    if (result == 0)
-        return op->req->flags & META_RETRY ? 0 : -ENOENT;
-    return result < 0 ? result : snapshot_remove(op->mg, &found);
+    return remove_named(op, volume->id);
 }
 
 /* ---- as a directory -------------------------------------------------------------------------- */

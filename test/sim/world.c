@@ -407,6 +407,7 @@ static bool wait_quiet(struct world *world)
 {
     uint64_t end_ns = env_now_ns() + WHOLE_MAX_NS;
     uint64_t before, now = writes_of_all(world);
+    cluster_set_misses(&world->cluster, 0); /* else fsck takes so long that nodes write again */
     do {
         before = now;
         world_hold(world, QUIET_NS);

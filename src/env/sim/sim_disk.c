@@ -406,6 +406,8 @@ static uint64_t miss_ns(struct disk *base)
     const uint32_t ppm = container_of(base, struct sim_handle, base)->disk->config.miss_ppm;
     if (ppm == 0 || sim_between(sim, 0, 999999) >= ppm)
         return 0;
+    if (sim_between(sim, 0, 999) == 0)
+        return 300 * NS_PER_MS; /* long enough for a new map */
     return 50 * NS_PER_US << sim_between(sim, 0, 8);
 }
 

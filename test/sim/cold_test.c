@@ -1,0 +1,332 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: what happens while a server waits for a row does no harm.
+ * Method: every read of a row waits, as with a cold cache. Scenes:
+ * - Rows change while they are read. The reader gets the present ones (group_get).
+ * - A snapshot is removed while its files are read. A read has the bytes, or says ESTALE.
+ * - A void snapshot begins while a file changes. The good one keeps the file (V5 in meta/past.c).
+ * - Of two requests for one directory, one fails. The mount keeps it (G8 in meta/delegation.c).
+ * - A primary loses its group while programs create files. All of them succeed.
+ * Virtual time; arguments: seeds. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "base/errors.h"
+#include "client/client_volume.h"
+#include "cluster.h"
+#include "group/group_internal.h"
+#include "meta/delegation.h"
+#include "meta/key.h"
+#include "node/node_internal.h"
+
+enum { NODES = 3, COPIES = 2, BLOCK = 4096, BLOCKS = 64, REMOVALS = 6, FILES = 60, CREATORS = 8 };
+enum { ALWAYS = 1000000, ROWS = 4, WALKS = 50 };
+#define CHANGE_NS (20 * NS_PER_MS) /* about as long as a change takes here */
+
+struct run {
+    struct cluster cluster;
+    struct sim_node *host;
+    struct client *client;
+    struct map_client *map;
+    uint64_t inos[FILES];
+    struct snapshot_id void_id;
+    uint32_t version; /* of all rows */
+    uint32_t stale;   /* reads */
+    uint32_t created;
+    uint32_t fibers;
+    const char *failed;
+    int error;
+    bool stops;
+    bool done;
+};
+
+static const struct client_cred root = {.checked = true};
+static const struct client_cred reader = {.checked = true, .access = META_READS};
+
+static struct client_place nth_place(uint32_t number, char name[16])
+{
+    const int bytes = snprintf(name, 16, "f%u", number);
+    return (struct client_place){CFS_ROOT_INO, slice_of(name, (size_t)bytes)};
+}
+
+static may_yield void snapshot(struct run *run, bool take)
+{
+    const struct client_place place = {CFS_ROOT_INO, slice_of("s", 1)};
+    uint32_t silent;
+    CHECK(client_snapshot(run->client, &root, &place, take, &silent));
+}
+
+static may_yield void await_whole(struct run *run)
+{
+    while (!cluster_is_whole(&run->cluster, run->map))
+        fiber_sleep(50 * NS_PER_MS);
+}
+
+static may_yield void await_fibers(const struct run *run)
+{
+    while (run->fibers > 0)
+        fiber_sleep(NS_PER_MS);
+}
+
+/* The primary of the root's group. */
+static struct cluster_member *server_of(struct run *run)
+{
+    const struct map_group *home = map_view_of_ino(map_client_view(run->map), CFS_ROOT_INO);
+    return &run->cluster.members[home->primary - 1];
+}
+
+static struct meta_group *served(struct run *run)
+{
+    const struct map_group *home = map_view_of_ino(map_client_view(run->map), CFS_ROOT_INO);
+    return group_user(group_find(server_of(run)->node->host, home->id));
+}
+
+static void prepare_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr = {0};
+    char name[16];
+    run->client = cluster_client(&run->cluster, &run->map);
+    await_whole(run);
+    for (uint32_t i = 0; i < FILES; i++) {
+        const struct client_place place = nth_place(i, name);
+        CHECK(client_mknod(run->client, &root, &place, S_IFREG | 0644, 0, &attr));
+        run->inos[i] = attr.ino;
+    }
+    run->done = true;
+}
+
+/* ---- rows change while they are read --------------------------------------------------------- */
+
+/* The rows belong to no inode. */
+static struct slice row_key(struct run *run, uint32_t row, struct meta_key *key)
+{
+    key_of_ino(key, served(run)->id, META_TABLE_INLINE, 1 + CFS_ROOT_INO + row);
+    return key_slice(key);
+}
+
+static void rewrite_fiber(void *arg)
+{
+    struct run *run = arg;
+    while (!run->stops) {
+        const uint32_t next = run->version + 1;
+        struct store_batch batch;
+        struct meta_key key;
+        uint64_t seq;
+        store_batch_init(&batch);
+        for (uint32_t i = 0; i < ROWS; i++)
+            store_batch_put(&batch, row_key(run, i, &key), slice_of(&next, sizeof next));
+        CHECK(meta_append(served(run), &batch, &seq));
+        run->version = next;
+        store_batch_fini(&batch);
+        fiber_sleep(3 * NS_PER_MS);
+    }
+    run->fibers--;
+}
+
+static void walk_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct group *group = served(run)->group;
+    struct group_iter *iter = group_iter_new(group);
+    struct meta_key from, end;
+    struct slice key, value;
+    uint64_t seen_seq = 0;
+    uint32_t rows = 0, version = 0;
+    cluster_set_misses(&run->cluster, ALWAYS);
+    run->fibers++;
+    fiber_spawn("rewrite", rewrite_fiber, run);
+    while (run->version == 0)
+        fiber_yield();
+    for (uint32_t i = 0; i < WALKS; i++) {
+        group_iter_seek(iter, row_key(run, 0, &from));
+        for (; group_iter_next(iter, row_key(run, ROWS, &end), &key, &value, &seen_seq) == 1;
+             rows++)
+            EXPECT(slice_equal(value, slice_of(&run->version, sizeof run->version)));
+        CHECK(group_get(group, key_slice(&from), &version, sizeof version, &seen_seq));
+        EXPECT(version == run->version);
+    }
+    EXPECT(rows == WALKS * ROWS);
+    group_iter_free(iter);
+    run->stops = true;
+    await_fibers(run);
+    cluster_set_misses(&run->cluster, 0);
+    run->done = true;
+}
+
+/* ---- a snapshot is removed ------------------------------------------------------------------- */
+
+/* Each block is a row of its own, so a read of all takes long. */
+static may_yield void write_blocks(struct run *run, struct client_file *file)
+{
+    struct buf *buf = buf_new(BLOCK);
+    memset(buf->data, 'x', BLOCK);
+    for (uint64_t i = 0; i < BLOCKS; i++) {
+        CHECK(client_write(file, i * BLOCK, (struct buf_slice){buf, 0, BLOCK}));
+        CHECK(client_fsync(file));
+    }
+    buf_put(buf);
+}
+
+static void read_past_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_file *file = NULL;
+    struct wire_attr attr = {0};
+    struct client_data data;
+    uint8_t *bytes = malloc(BLOCKS * BLOCK);
+    int result = client_walk(run->client, &root, "/.snapshots/s/f0", true, &attr);
+    if (result == 0)
+        result = client_open(run->client, &reader, attr.ino, &file);
+    while (result >= 0 && !run->failed &&
+           (result = client_read(file, 0, BLOCKS * BLOCK, &data)) >= 0) {
+        client_data_copy(&data, bytes);
+        EXPECT(data.bytes == BLOCKS * BLOCK && !memchr(bytes, 0, data.bytes));
+        client_data_fini(&data);
+    }
+    run->stale += result == -ESTALE;
+    if (file)
+        (void)client_release(file);
+    free(bytes);
+    run->fibers--;
+}
+
+static void remove_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_file *file;
+    const struct client_setattr empty = {.valid = META_SET_SIZE};
+    struct wire_attr attr;
+    CHECK(client_open(run->client, &root, run->inos[0], &file));
+    for (uint32_t i = 0; i < REMOVALS && !run->failed; i++) {
+        write_blocks(run, file);
+        snapshot(run, true);
+        CHECK(client_setattr(run->client, &root, run->inos[0], &empty, &attr));
+        cluster_set_misses(&run->cluster, ALWAYS);
+        run->fibers++;
+        fiber_spawn("read", read_past_fiber, run);
+        fiber_sleep(NS_PER_S / 2 + sim_random_u64(run->cluster.sim) % (NS_PER_S / 4));
+        cluster_set_misses(&run->cluster, 0); /* the sweep overtakes the read that waits */
+        snapshot(run, false);
+        await_fibers(run);
+    }
+    EXPECT(run->stale == REMOVALS);
+    if (!run->failed)
+        CHECK(client_release(file));
+    run->done = true;
+}
+
+/* ---- a void snapshot ------------------------------------------------------------------------- */
+
+/* On the primary: what a MARK does that comes after its hold has run out, and then a FORGET. */
+static void void_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct snapshot_id id = run->void_id;
+    fiber_sleep(sim_random_u64(run->cluster.sim) % CHANGE_NS);
+    snapshots_add(&served(run)->snapshots, id);
+    while (!run->stops)
+        fiber_sleep(NS_PER_MS);
+    snapshots_remove(&served(run)->snapshots, id);
+    run->fibers--;
+}
+
+static void change_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr = {0};
+    char path[32];
+    snapshot(run, true);
+    cluster_set_misses(&run->cluster, ALWAYS);
+    for (uint32_t i = 0; i < FILES && !run->failed; i++) {
+        run->void_id.number = 1000 + i;
+        run->stops = false;
+        run->fibers++;
+        reactor_spawn(sim_node_reactor(server_of(run)->sim_node), "void", void_fiber, run);
+        for (uint32_t mode = 0600; mode <= 0601; mode++) {
+            const struct client_setattr set = {.valid = META_SET_MODE, .mode = mode};
+            CHECK(client_setattr(run->client, &root, run->inos[i], &set, &attr));
+        }
+        run->stops = true;
+        await_fibers(run);
+        (void)snprintf(path, sizeof path, "/.snapshots/s/f%u", i);
+        CHECK(client_walk(run->client, &root, path, true, &attr));
+        EXPECT(attr.mode == (S_IFREG | 0644));
+    }
+    run->done = true;
+}
+
+/* ---- two requests for a directory ------------------------------------------------------------ */
+
+static void delegate_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct meta_group *mg = served(run);
+    const uint64_t dir = META_INO_DIR | 77;
+    const struct wire_meta_req first = {.session = 7, .change = 1};
+    const struct wire_meta_req second = {.session = 7, .change = 2};
+    CHECK(delegation_begin(mg, &first, dir));
+    delegation_undo(mg, &first, dir);
+    EXPECT(!delegation_exists(mg, dir));
+    CHECK(delegation_begin(mg, &first, dir));
+    CHECK(delegation_begin(mg, &second, dir));
+    delegation_undo(mg, &first, dir);
+    EXPECT(delegation_exists(mg, dir));
+    delegation_return(mg, second.session, dir, second.change);
+    delegation_settle(mg, second.session);
+    run->done = true;
+}
+
+/* ---- a primary loses its group --------------------------------------------------------------- */
+
+static void create_fiber(void *arg)
+{
+    struct run *run = arg;
+    char name[16];
+    while (!run->stops && !run->failed) {
+        const struct client_place place = nth_place(FILES + run->created++, name);
+        struct client_file *file = NULL;
+        CHECK(client_create(run->client, &root, &place, S_IFREG | 0644, true, &file));
+        if (file)
+            CHECK(client_release(file));
+    }
+    run->fibers--;
+}
+
+/* A drained node hands its groups over while it serves. */
+static void hand_over_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->stops = false;
+    for (; run->fibers < CREATORS; run->fibers++)
+        fiber_spawn("create", create_fiber, run);
+    const struct cluster_member *first = server_of(run);
+    CHECK(cluster_drain(&run->cluster, run->map, first->id - 1));
+    while (!run->failed && !cluster_is_drained(&run->cluster, run->map, first->id - 1))
+        fiber_sleep(50 * NS_PER_MS);
+    run->stops = true;
+    await_fibers(run);
+    run->done = true;
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    (void)asked;
+    struct run *run = calloc(1, sizeof *run);
+    cluster_start(&run->cluster, seed, NODES, COPIES);
+    run->host = sim_node_new(run->cluster.sim, "10.0.0.100");
+    RUN_ON(run->host, prepare_fiber);
+    RUN_ON(server_of(run)->sim_node, delegate_fiber);
+    RUN_ON(server_of(run)->sim_node, walk_fiber);
+    RUN_ON(run->host, remove_fiber);
+    RUN_ON(run->host, change_fiber);
+    RUN_ON(run->host, hand_over_fiber);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    free(run);
+    return passed;
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, 6, run_seed);
+}
