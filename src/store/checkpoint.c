@@ -57,6 +57,8 @@ int checkpoint_now(struct store *store)
     /* One that runs now may have frozen before the caller's changes: wait for the one after. */
     uint64_t target = checkpoint->sequence + (checkpoint->running ? 2 : 1);
     while (checkpoint->sequence < target && !store->fenced) {
+        if (store->stopping)
+            return -ERR_CANCELED; /* nobody is left to make it */
         checkpoint->wanted = true;
         waitq_wake_all(&checkpoint->wake);
         (void)!waitq_wait(&checkpoint->done, 0);

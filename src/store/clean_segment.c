@@ -199,10 +199,12 @@ int segment_empty(struct store *store, uint32_t index)
     store_batch_init(&emptying->batch);
     extent_walk_init(&emptying->walk, store, segment_block(store, index),
                      segment_block(store, index + 1));
+    const uint32_t live = segment->live;
     segment->users++;
     int result = move_all(emptying);
     segment->users--;
-    if (result == 0 && segment->live > 0 && !store->stopping)
+    /* If blocks have gone, a write may have split a row behind the walk. The next pass finds it. */
+    if (result == 0 && segment->live > 0 && segment->live == live && !store->stopping)
         segment->stuck = true;
     segment_consider(store, index);
     segment_reclaim(store);

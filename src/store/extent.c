@@ -363,7 +363,8 @@ int store_extent_read(struct store *store, struct store_extent extent, uint32_t 
     struct segment *segment = &store->segments[index];
     uint8_t *place = data;
     int result = 0;
-    segment->users++;
+    const bool holds = segment->state == SEGMENT_DATA; /* else the address is old (E4) */
+    segment->users += holds;
     /* The run may span several writes (adjacent extents), and each part is read from where it is
      * now: parts in flight are copied from memory at once, all others are on the device. */
     while (count > 0 && result == 0) {
@@ -381,7 +382,7 @@ int store_extent_read(struct store *store, struct store_extent extent, uint32_t 
         count -= part;
         place += (size_t)part * STORE_BLOCK_BYTES;
     }
-    segment->users--;
+    segment->users -= holds;
     segment_consider(store, (uint32_t)index);
     segment_reclaim(store);
     return result;

@@ -196,12 +196,18 @@ const struct store_identity *store_identity(const struct store *store)
     return &store->identity;
 }
 
-int store_close(struct store *store)
+int store_stop(struct store *store)
 {
     int result = store->options.read_only ? 0 : checkpoint_now(store);
     if (result == -ERR_NO_SPACE) /* the journal has everything */
         result = store_wait_durable(store, store->journal.next_lsn - 1);
     stop_fibers(store);
+    return result;
+}
+
+int store_close(struct store *store)
+{
+    const int result = store_stop(store);
     store_free(store);
     return result;
 }

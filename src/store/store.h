@@ -114,7 +114,8 @@ may_yield must_check int store_open(struct disk *disk, const struct store_option
 /* Read the identity without opening. Errors as store_open. */
 may_yield must_check int store_identify(struct disk *disk, struct store_identity *ret_identity);
 const struct store_identity *store_identity(const struct store *store);
-/* Flush, checkpoint, and free (orderly stop). read_only: just free. */
+/* Flush and checkpoint (orderly stop), unless read_only. Closing frees, too: no reader is left. */
+may_yield must_check int store_stop(struct store *store);
 may_yield must_check int store_close(struct store *store);
 
 /* ---- reading ----------------------------------------------------------------------------- */
@@ -198,8 +199,7 @@ uint64_t store_apply(struct store *store, uint32_t group, uint64_t seq,
  * the store is read-only from then on, and the node must leave its groups. */
 may_yield must_check int store_wait_written(struct store *store, uint64_t lsn);
 may_yield must_check int store_wait_durable(struct store *store, uint64_t lsn);
-/* A callback instead of a waiting fiber: fn runs on the reactor, outside fibers, once lsn is
- * written. */
+/* Instead of a waiting fiber: fn runs on the reactor, outside fibers, once lsn is written. */
 struct store_waiter {
     struct list link;
     uint64_t lsn;
