@@ -20,6 +20,7 @@ X(STORE_LIVE_UNCOUNTED, "store-extent", 2, "blocks that are let go stay counted 
 X(STORE_NODE_MISTAKEN, "store-checkpoint", 1, "recovery counts data in segments of nodes")
 X(STORE_CARRIED_AT_ONCE, "store-damage", 1, "changes of a lost range are journaled in one piece")
 X(STORE_COLD_MIXED, "store-cleaner", 1, "cold data lie beside hot data, and are moved with them")
+X(STORE_LOSS_BORNE, "cold", 1, "a server that cannot read its rows keeps its groups")
 /* pack */
 X(PACK_PARITY_ALIKE, "pack-code", 1, "parity cells are alike, so only one lost cell comes back")
 X(PACK_LENGTH_UNCHECKED, "pack-squeeze", 1, "a damaged frame that ends early counts as whole")
@@ -126,6 +127,8 @@ X(META_INO_UNFLUSHED, "numbers", 1, "inode numbers are given that are not reserv
 X(META_DECISIONS_LEFT, "order", 1, "decisions are forgotten although their rows are still there")
 X(META_DECISION_UNFLUSHED, "meta-stress", 120, "a decision is acted on before it is durable")
 X(META_BORN_ELSEWHERE, "snapshot", 1, "a new volume's directory keeps a number of the old volume")
+X(META_SHARE_REBORN, "cold", 1, "a transaction goes on though it has lost locks")
+X(META_GUARD_EARLY, "cold", 6, "the lock for moves of directories may go before readers wait")
 X(META_BORN_EARLY, "cold", 2, "a void snapshot makes a good one lose a file")
 X(META_PAST_LOST, "snapshot", 8, "a row changes and what a snapshot sees of it is not kept")
 X(META_LATER_UNTOLD, "snapshot", 60, "who comes while a snapshot is taken keeps writes back")

@@ -75,8 +75,8 @@ static void fenced(void *context, int why)
     const struct server *server = context;
     if (why == -ERR_FENCED)
         _exit(EX_IOERR);
-    if (why == -ERR_WRONG_VERSION)
-        _exit(EX_CONFIG); /* a supervisor need not try the same program again */
+    if (why == -ERR_WRONG_VERSION || why == -ERR_CORRUPT_DISK)
+        _exit(EX_CONFIG); /* a supervisor need not try the same program and device again */
     if (why == -ENOENT)
         _exit(EX_OK); /* as wanted; a supervisor need not start it again */
     log_info("server-restart", "why=\"fenced\"");

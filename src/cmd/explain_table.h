@@ -567,7 +567,9 @@ EVENT("store-node-repaired", "One of the two copies of a tree node was damaged."
       "It was rewritten from the other one. Nothing is lost.",
       "If it recurs, the device is failing: claudefs node drain.")
 EVENT("store-node-lost", "Both copies of a tree node on this device are unreadable.",
-      "This server cannot read a part of its metadata. Other servers have copies.", FIX_REPLACE)
+      "This server cannot read a part of its metadata, and calls that need it fail. If that lasts, "
+      "it stops, so that other servers answer. It stays while they cannot do without it.",
+      FIX_REPLACE)
 EVENT("store-scrub-repaired", "The scrub has found damage in what the server needs for a restart.",
       "A checkpoint has replaced it. Nothing is lost.",
       "If it recurs, the device is failing: claudefs node drain.")

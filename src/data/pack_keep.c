@@ -277,11 +277,13 @@ static may_yield int find_work(struct keep *keep)
     data_iter_give(keep->service, iter);
     if (group_epoch(keep->group) != keep->epoch)
         return -ERR_WRONG_EPOCH; /* a pack that another primary is making looks unused */
+    keep->dg->keeping.uncounted = result < 0;
+    if (result < 0)
+        return result;
     keep->dg->keeping.next = keep->next;
     keep->dg->keeping.packs = packs;
     keep->dg->keeping.removed = removed;
-    keep->dg->keeping.uncounted = false;
-    return result;
+    return 0;
 }
 
 static int by_need(const void *a, const void *b)

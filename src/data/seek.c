@@ -186,7 +186,7 @@ static may_yield void look(struct seek *seek)
 {
     struct map_view *view = map_view_get(map_client_view(seek->service->asker.map));
     seek->sought = mem_alloc(SOUGHT_MAX * sizeof seek->sought[0]);
-    seek->missing = 0;
+    seek->count = seek->missing = 0; /* a round that has failed leaves some */
     int result = look_at_groups(seek);
     for (uint32_t i = 0; i < view->header->node_count && result >= 0; i++) {
         const struct map_node *node = &view->nodes[i];

@@ -24,7 +24,7 @@
  * D3. Apply may yield after it reads a row and before it commits the batch made from it, so nothing
  *     else may change that row's place meanwhile: local commits wait while the group is applying
  *     (or its table is being replaced by a scan), and do not yield between their last look at a row
- *     and the commit.
+ *     and the commit. Repair and cleaner see each other's commits by `moves`.
  * D4. A walk over rows may yield, and records may be applied between its steps. Each row that it
  *     sees was true at some moment of the walk, and a read promises no more for a block. But a hole
  *     may be false: the row was split during the walk. So a walk that saw a hole counts only if

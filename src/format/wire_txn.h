@@ -23,8 +23,9 @@ struct wire_txn_lock_req {
     uint32_t key_count;
     uint32_t wait_ms;
     uint64_t session; /* whose change it is: delegations are recalled; 0: none is */
+    uint64_t goes_on; /* 1: it has locks here. -ERR_TXN_ABORTED: they were lost */
 };
-FORMAT_SIZE(struct wire_txn_lock_req, 40);
+FORMAT_SIZE(struct wire_txn_lock_req, 48);
 struct wire_txn_lock_rep {
     struct wire_body body;
 };

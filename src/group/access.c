@@ -102,6 +102,12 @@ uint32_t group_peers(const struct group *group, struct net_addr *peers, uint32_t
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
+/* Another try would wait for the device again, and a busy group would never let the reader go. */
+static bool is_unreadable(int result)
+{
+    return result == -ERR_CORRUPT_DISK || result == -EIO;
+}
+
 /* The store gives a row as it was before a wait. That is still the row if no record was applied
  * meanwhile, and none that is prepared has it. A second read finds the cache warm. */
 int group_get(struct group *group, struct slice key, void *value, uint32_t capacity,
@@ -116,7 +122,7 @@ int group_get(struct group *group, struct slice key, void *value, uint32_t capac
             return -ERR_NOT_PRIMARY;
         const bool is_present = group->applied_seq == applied_seq &&
                                 (group_last(group) == last || !overlay_find(&group->overlay, key));
-        if (is_present || PLANT(GROUP_ROW_OLD))
+        if (is_present || is_unreadable(result) || PLANT(GROUP_ROW_OLD))
             return result;
     }
     *seen_seq = MAX(*seen_seq, node->seq);
@@ -191,6 +197,8 @@ static may_yield int fetch(struct group_iter *iter, struct slice end)
             store_iter_next(iter->store_iter, end, &iter->store_key, &iter->store_value);
         iter->fetched = true;
         iter->used = false;
+        if (is_unreadable(iter->fetch_result))
+            return iter->fetch_result;
     }
 }
 

@@ -153,6 +153,7 @@ void group_set_user(struct group *group, void *user);
 /* Read applied + prepared state. *seen_seq grows to the newest record that the answer depends on:
  * before replying, group_wait for it. Keys carry the group prefix. Returns and errors as
  * store_get. The call may wait for the disk, but the row is the present one when it returns.
+ * Bytes of value that the result does not count may have changed, also after an error.
  * -ERR_NOT_PRIMARY: the content's state (group_user) has gone during that wait. */
 may_yield int group_get(struct group *group, struct slice key, void *value, uint32_t capacity,
                         uint64_t *seen_seq);

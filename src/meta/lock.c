@@ -88,10 +88,23 @@ void meta_locks_prepared(struct meta_locks *locks)
     locks->mg->prepared_count++;
 }
 
+void meta_locks_unprepared(struct meta_locks *locks)
+{
+    const struct meta_lock *lock;
+    if (!locks->prepared)
+        return;
+    assert(locks->mg->prepared_count > 0);
+    locks->mg->prepared_count--;
+    locks->prepared = false;
+    list_for_each (lock, &locks->held, link)
+        waitq_wake_all(queue_of(locks->mg, lock->node.hash));
+}
+
 void meta_locks_release(struct meta_locks *locks)
 {
     struct meta_group *mg = locks->mg;
     struct list *link;
+    meta_locks_unprepared(locks);
     while ((link = list_pop_front(&locks->held))) {
         struct meta_lock *lock = list_entry(link, struct meta_lock, link);
         struct waitq *queue = queue_of(mg, lock->node.hash);
@@ -99,11 +112,6 @@ void meta_locks_release(struct meta_locks *locks)
         htable_remove(&mg->locks, &lock->node);
         mem_free(lock);
         waitq_wake_all(queue);
-    }
-    if (locks->prepared) {
-        assert(mg->prepared_count > 0);
-        mg->prepared_count--;
-        locks->prepared = false;
     }
 }
 

@@ -21,6 +21,8 @@ may_yield must_check int meta_lock_take(struct meta_locks *locks, struct slice k
 bool meta_lock_held(const struct meta_locks *locks, struct slice key);
 /* From now on readers wait, too. */
 void meta_locks_prepared(struct meta_locks *locks);
+/* They no longer do. The locks stay. */
+void meta_locks_unprepared(struct meta_locks *locks);
 void meta_locks_release(struct meta_locks *locks);
 /* Wait until no prepared transaction holds key; with any: until no owner holds it. 0, -ERR_BUSY,
  * -ERR_NOT_PRIMARY. */

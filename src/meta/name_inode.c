@@ -53,13 +53,12 @@ static may_yield bool find_name(struct meta_service *service, uint64_t dir, uint
 static may_yield bool read_inode(struct meta_service *service, uint64_t ino,
                                  struct disk_inode *ret_row)
 {
-    const struct wire_txn_id nobody = {0};
     struct meta_key key;
     uint32_t group;
     if (meta_group_of_ino(service, ino, &group) < 0)
         return false;
     key_of_ino(&key, group, META_TABLE_INODE, ino);
-    return peer_lock_get(service, &nobody, 0, key_slice(&key), ret_row, sizeof *ret_row) ==
+    return peer_lock_get(service, NULL, key_slice(&key), ret_row, sizeof *ret_row) ==
            sizeof *ret_row;
 }
 

@@ -63,7 +63,6 @@ static may_yield int load_past(struct meta_op *op, uint64_t ino, enum which whic
 
 static may_yield int load(struct meta_op *op, uint64_t ino, enum which which, struct acl *ret_acl)
 {
-    const struct wire_txn_id nobody = {0};
     uint8_t value[META_ACL_MAX];
     struct meta_key key;
     uint32_t group;
@@ -75,7 +74,7 @@ static may_yield int load(struct meta_op *op, uint64_t ino, enum which which, st
     key_xattr(&key, group, ino, name_of(which), 0);
     result = group == op->mg->id
                  ? op_get(op, key_slice(&key), value, sizeof value)
-                 : peer_lock_get(op->service, &nobody, 0, key_slice(&key), value, sizeof value);
+                 : peer_lock_get(op->service, NULL, key_slice(&key), value, sizeof value);
     if (result == -ERR_BUSY || (result == -ENOENT && !op->locks))
         return -ERR_TXN_ABORTED; /* the row was read before the list was removed */
     if (result < 0)

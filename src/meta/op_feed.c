@@ -346,9 +346,10 @@ static may_yield int sum_inode(struct meta_op *op, const struct summing *summing
                      : 0;
     if (result < 0 && result != -ENOENT)
         return result;
+    const bool has_bytes = result == sizeof row && S_ISREG(row.mode) && row.nlink > 0;
     struct wire_feed_sum *sum = sum_of(op, summing->volume);
     sum->inodes++;
-    sum->bytes += FEED_INODE_BYTES + (S_ISREG(row.mode) && row.nlink > 0 ? row.size : 0);
+    sum->bytes += FEED_INODE_BYTES + (has_bytes ? row.size : 0);
     if (summing->oldest != 0 && (sum->oldest == 0 || summing->oldest < sum->oldest))
         sum->oldest = summing->oldest;
     return 0;

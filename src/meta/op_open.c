@@ -222,7 +222,8 @@ static may_yield int meet_programs(struct meta_op *op, struct disk_inode *row)
 static void unregister(const struct meta_op *op, uint64_t open_id, int error)
 {
     const struct wire_meta_req *req = op->req;
-    if (error_retry_class(error) == RETRY_NEVER)
+    const bool is_unread = error == -ERR_CORRUPT_DISK || error == -EIO;
+    if (error_retry_class(error) == RETRY_NEVER && !(is_unread && (req->flags & META_IS_OPEN)))
         meta_open_remove(op->mg, req->session, req->ino, open_id);
     else if (!(req->flags & META_IS_OPEN))
         meta_open_withdraw(op->mg, req->session, req->ino, open_id);

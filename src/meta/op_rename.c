@@ -6,7 +6,8 @@
  * A directory that gets another parent must not end up below itself. All such moves in the cluster
  * are serialized by one lock (a key in the root's group that is never written), so the chain of
  * parents above the target directory does not change during the walk. The walk needs no locks: only
- * moves change parents, and readers wait for moves that are decided but not finished. */
+ * moves change parents, and readers wait for moves that are decided but not finished. The lock is
+ * in memory only; T3 and T9 in txn.c say why a new primary of that group does no harm. */
 #include <sys/stat.h>
 
 #include "meta/ancestor.h"
@@ -93,7 +94,6 @@ static may_yield int lock_inodes(struct rename *rename)
 static may_yield int read_parent(struct meta_txn *txn, uint64_t ino, uint64_t *ret_parent)
 {
     struct meta_group *mg = txn->mg;
-    const struct wire_txn_id nobody = {0};
     struct disk_inode row;
     struct meta_key key;
     uint32_t group;
@@ -106,7 +106,7 @@ static may_yield int read_parent(struct meta_txn *txn, uint64_t ino, uint64_t *r
         if (result == 0)
             result = txn_get(txn, key_slice(&key), &row, sizeof row);
     } else {
-        result = peer_lock_get(mg->service, &nobody, 0, key_slice(&key), &row, sizeof row);
+        result = peer_lock_get(mg->service, NULL, key_slice(&key), &row, sizeof row);
     }
     if (result == -ERR_BUSY)
         return -ERR_TXN_ABORTED;
@@ -136,6 +136,7 @@ int op_check_move(struct meta_txn *txn, uint64_t ino, uint64_t dir)
     result = txn_lock_get(txn, key_slice(&key), &nothing, sizeof nothing);
     if (result != -ENOENT)
         return result < 0 ? result : -ERR_CORRUPT_DISK;
+    txn->guard_group = PLANT(META_GUARD_EARLY) ? 0 : group;
     for (uint32_t depth = 0; depth < META_DEPTH_MAX; depth++) {
         if (dir == ino && !PLANT(META_RENAME_UNCHECKED))
             return -EINVAL;

@@ -225,6 +225,8 @@ int participant_lock(struct meta_group *mg, const struct wire_txn_id *txn, struc
     struct meta_part *part = part_find(mg, txn);
     if (part && part->state != PART_LOCKED)
         return -ERR_TXN_ABORTED; /* a message from the past */
+    if (!part && req->goes_on && !PLANT(META_SHARE_REBORN))
+        return -ERR_TXN_ABORTED; /* T3 */
     if (!part) {
         part = part_new(mg, txn);
         part->coordinator = from;

@@ -118,9 +118,10 @@ static may_yield int local_lock(struct meta_group *mg, struct peer_call *call)
     return participant_lock(mg, &req->txn, call->tail, req, from, &call->bytes);
 }
 
-int peer_lock_get(struct meta_service *service, const struct wire_txn_id *txn, uint64_t session,
-                  struct slice key, void *value, uint32_t capacity)
+int peer_lock_get(struct meta_service *service, const struct peer_locker *locker, struct slice key,
+                  void *value, uint32_t capacity)
 {
+    const struct peer_locker who = locker ? *locker : (struct peer_locker){0};
     uint8_t tail[sizeof(uint16_t) + META_KEY_MAX];
     struct writer writer;
     writer_init(&writer, tail, sizeof tail);
@@ -128,10 +129,11 @@ int peer_lock_get(struct meta_service *service, const struct wire_txn_id *txn, u
     writer_put(&writer, key.data, key.bytes);
     assert(writer_ok(&writer));
     struct wire_txn_lock_req req = {
-        .txn = *txn,
+        .txn = who.txn,
         .key_count = 1,
         .wait_ms = META_PEER_LOCK_WAIT_MS,
-        .session = session,
+        .session = who.session,
+        .goes_on = who.goes_on,
     };
     struct peer_call call = {
         .group = key_group(key),
@@ -166,7 +168,7 @@ int peer_lock_get(struct meta_service *service, const struct wire_txn_id *txn, u
 int peer_lock_all(struct meta_service *service, const struct wire_txn_id *txn, uint32_t group,
                   struct slice changes)
 {
-    struct wire_txn_lock_req req = {.txn = *txn, .wait_ms = 1};
+    struct wire_txn_lock_req req = {.txn = *txn, .wait_ms = 1, .goes_on = 1};
     struct peer_bytes keys = {0};
     struct slice key, value;
     uint32_t cursor = 0;

@@ -17,11 +17,16 @@ struct peer_bytes {
 void peer_bytes_fini(struct peer_bytes *bytes);
 void *peer_bytes_add(struct peer_bytes *bytes, uint32_t count);
 
-/* Lock one key and read it; txn->number 0: only read. session: as in wire_txn.h. Length or -ENOENT.
- * -ERR_TXN_ABORTED. */
-may_yield must_check int peer_lock_get(struct meta_service *service, const struct wire_txn_id *txn,
-                                       uint64_t session, struct slice key, void *value,
-                                       uint32_t capacity);
+/* As in wire_txn.h. */
+struct peer_locker {
+    struct wire_txn_id txn;
+    uint64_t session;
+    bool goes_on;
+};
+/* Lock one key and read it; locker NULL: only read. Length or -ENOENT. -ERR_TXN_ABORTED. */
+may_yield must_check int peer_lock_get(struct meta_service *service,
+                                       const struct peer_locker *locker, struct slice key,
+                                       void *value, uint32_t capacity);
 /* Lock the keys of changes (as in struct store_batch) in a group that takes part in txn, if all are
  * free now. 0, -ERR_TXN_ABORTED. */
 may_yield must_check int peer_lock_all(struct meta_service *service, const struct wire_txn_id *txn,

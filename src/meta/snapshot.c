@@ -217,7 +217,7 @@ static may_yield int tidy_volume(struct meta_group *mg, uint32_t volume)
     struct snapshot_id from = {volume, 1};
     struct snapshot_row found;
     uint64_t seen_seq = 0;
-    int first = 0, result;
+    int first = 0, result = 0;
     while (!mg->dead && (result = snapshot_row_next(mg, from, &found, &seen_seq)) == 1) {
         from.number = found.id.number + 1;
         if (found.row.state == SNAPSHOT_READY || is_same(found.id, mg->taken))
@@ -232,7 +232,7 @@ static may_yield int tidy_volume(struct meta_group *mg, uint32_t volume)
         result = forget(mg, found.id);
         first = first ? first : result;
     }
-    return first;
+    return first ? first : MIN(result, 0);
 }
 
 static may_yield int tidy(struct meta_group *mg)

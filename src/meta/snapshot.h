@@ -20,7 +20,7 @@ struct snapshot_taken {
 /* -EEXIST, -EAGAIN: servers did not answer in time, -ENOSPC: the volume has had too many. */
 may_yield must_check int snapshot_take(struct meta_group *mg, const struct snapshot_wish *wish,
                                        struct snapshot_taken *ret_taken);
-/* Nobody finds it any more; the groups forget it in the background. */
+/* Nobody finds it any more; the groups forget it in the background. Under snapshot_mutex. */
 may_yield must_check int snapshot_remove(struct meta_group *mg, const struct snapshot_row *found);
 
 /* The verb, if the request means the list of a volume's snapshots (META_SNAPSHOTS): a directory

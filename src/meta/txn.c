@@ -26,7 +26,8 @@
  * T1. Rows are written only under a lock on them, on the inode they belong to, or when new.
  * T2. All locks are held when the first PREPARE is sent (growing phase over). So a share that has
  *     only read may be forgotten after that, and a new primary re-locks only keys to be written.
- * T3. PREPARE is refused unless the share still holds all its locks.
+ * T3. PREPARE is refused unless the share still holds all its locks. A share that was lost does not
+ *     begin anew with a later LOCK.
  * T4. The decision is one record of the coordinator's log. Every primary of that group knows the
  *     outcome: no DECIDED row and not running in memory means aborted, for ever (presumed abort).
  * T5. The order of a transaction's records survives a power loss of the whole cluster. A decision
@@ -42,6 +43,9 @@
  *     it in the log, and replies wait for their records.
  * T8. A change that depends on rows read before this node ceased to be primary is never appended
  *     after that (meta_group.dead).
+ * T9. One lock guards rows that others read without a lock: the parents of directories
+ *     (op_rename.c). It may be forgotten after its PREPARE. So its group is asked last, when
+ *     readers wait at all other keys, those of the coordinator included.
  *
  * So an fsync makes durable all changes of its group, and all changes of other groups that these
  * depend on, for example the directories above a new file.
@@ -83,6 +87,7 @@ void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, ui
     txn->decided = false;
     txn->reaping = false;
     txn->keeps_names = false;
+    txn->guard_group = 0;
     txn->trashes = false;
     txn->begun = false;
     txn->unlimited = false;
@@ -148,7 +153,8 @@ static may_yield int remote_lock_get(struct meta_txn *txn, struct slice key, voi
                                      uint32_t capacity)
 {
     uint32_t group = key_group(key);
-    if (!find_part(txn, group)) {
+    const bool goes_on = find_part(txn, group) != NULL;
+    if (!goes_on) {
         assert(txn->part_count < META_PARTS_MAX);
         if (txn->part_count == 0)
             name_txn(txn);
@@ -156,7 +162,8 @@ static may_yield int remote_lock_get(struct meta_txn *txn, struct slice key, voi
         part->group = group;
         store_batch_init(&part->batch);
     }
-    return peer_lock_get(txn->mg->service, &txn->id, txn->asker.session, key, value, capacity);
+    const struct peer_locker locker = {txn->id, txn->asker.session, goes_on};
+    return peer_lock_get(txn->mg->service, &locker, key, value, capacity);
 }
 
 int txn_lock_get(struct meta_txn *txn, struct slice key, void *value, uint32_t capacity)

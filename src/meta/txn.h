@@ -83,15 +83,16 @@ struct meta_txn {
     uint32_t dentry_count;
     uint32_t orphan_count;
     bool decided;
-    bool reaping;     /* sees inodes whose deletion has begun */
-    bool keeps_names; /* whoever moves them has leases on them */
-    bool trashes;     /* something in the coordinator's group */
-    bool begun;       /* snapshots wait for its end (take.h) */
-    bool unlimited;   /* whatever limits say (quota.c) */
-    bool foreign;     /* it has met an inode that its rights do not see */
-    bool flushes;     /* it has to be on media before the answer */
-    bool delegated;   /* all that it has locked is delegated to who asks */
-    uint32_t steps;   /* verbs that run in it, if it is a batch; else 0 */
+    bool reaping;         /* sees inodes whose deletion has begun */
+    uint32_t guard_group; /* has the lock of T9; 0: that is not taken */
+    bool keeps_names;     /* whoever moves them has leases on them */
+    bool trashes;         /* something in the coordinator's group */
+    bool begun;           /* snapshots wait for its end (take.h) */
+    bool unlimited;       /* whatever limits say (quota.c) */
+    bool foreign;         /* it has met an inode that its rights do not see */
+    bool flushes;         /* it has to be on media before the answer */
+    bool delegated;       /* all that it has locked is delegated to who asks */
+    uint32_t steps;       /* verbs that run in it, if it is a batch; else 0 */
     struct delegation_asker asker;
     struct feed_terms terms;
     struct lease_change change; /* in the coordinator's group */

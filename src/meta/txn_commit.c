@@ -65,8 +65,10 @@ static may_yield int prepare_parts(struct meta_txn *txn, bool flush, bool all)
 {
     struct meta_group *mg = txn->mg;
     int first = 0;
-    for (uint32_t i = 0; i < txn->part_count; i++) {
-        struct txn_part *part = &txn->parts[i];
+    for (uint32_t i = 0; i < 2 * txn->part_count; i++) {
+        struct txn_part *part = &txn->parts[i % txn->part_count];
+        if ((part->group == txn->guard_group) != (i >= txn->part_count))
+            continue; /* T9: that one in a second round */
         struct slice changes = slice_of(part->batch.bytes, part->batch.used);
         bool unlike = !group_order_likely(mg->group, part->group);
         const struct peer_prepare what = {changes, txn->change.session, flush || unlike,
@@ -318,9 +320,24 @@ static may_yield int append_decision(struct meta_txn *txn, uint64_t *ret_seq)
     return meta_append_after(txn->mg, &record, ret_seq);
 }
 
+static may_yield int prepare_and_decide(struct meta_txn *txn, bool has_shards, uint64_t *ret_seq)
+{
+    int result = prepare_parts(txn, false, has_shards);
+    if (result < 0)
+        return result;
+    if (has_shards && !PLANT(META_SHARD_ECHO_LATE)) /* S5 of shard.c; clocks differ in speed */
+        fiber_sleep(SHARD_ECHO_NS + SHARD_ECHO_NS / 8);
+    put_decided(txn);
+    result = append_decision(txn, ret_seq);
+    if (result != -ERR_UNORDERED)
+        return result;
+    result = prepare_parts(txn, true, false);
+    return result < 0 ? result : append_decision(txn, ret_seq);
+}
+
 int txn_commit(struct meta_txn *txn)
 {
-    uint64_t seq;
+    uint64_t seq = 0;
     assert(!txn->decided);
     int result = take_begin(txn);
     if (result == 0)
@@ -334,18 +351,10 @@ int txn_commit(struct meta_txn *txn)
         txn_drop_overwritten(txn);
     if (txn->part_count > 0 && recall_due(txn->mg, &txn->change))
         return -ERR_LEASED; /* before others have work with it */
-    result = prepare_parts(txn, false, has_shards);
-    if (result < 0)
-        return result;
-    if (has_shards && !PLANT(META_SHARD_ECHO_LATE)) /* S5 of shard.c; clocks differ in speed */
-        fiber_sleep(SHARD_ECHO_NS + SHARD_ECHO_NS / 8);
-    put_decided(txn);
-    result = append_decision(txn, &seq);
-    if (result == -ERR_UNORDERED) {
-        result = prepare_parts(txn, true, false);
-        if (result == 0)
-            result = append_decision(txn, &seq);
-    }
+    if (txn->guard_group != 0 && txn->guard_group != txn->mg->id && !list_empty(&txn->locks.held))
+        meta_locks_prepared(&txn->locks); /* T9 */
+    result = prepare_and_decide(txn, has_shards, &seq);
+    meta_locks_unprepared(&txn->locks); /* the verb may read its rows */
     if (result < 0)
         return result;
     assert(seq > txn->seen_seq);

@@ -28,6 +28,7 @@
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/plant.h"
 #include "data/cap.h"
 #include "env/level.h"
 #include "format/wire_map.h"
@@ -36,8 +37,10 @@
 #include "net/level.h"
 #include "store/level.h"
 
-#define PROBE_TIMEOUT_NS (500 * NS_PER_MS)
-#define FENCE_CHECK_NS   (400 * NS_PER_MS) /* unless a heartbeat wakes the core before */
+#define PROBE_TIMEOUT_NS  (500 * NS_PER_MS)
+#define LOSS_LASTS_NS     (3 * NS_PER_S)
+#define LOSS_FORGOTTEN_NS (3600 * NS_PER_S)
+#define FENCE_CHECK_NS    (400 * NS_PER_MS) /* unless a heartbeat wakes the core before */
 /* The kernel closes the files of a killed process a moment after its death. */
 #define PREDECESSOR_WAIT_NS (5 * NS_PER_S)
 #define PREDECESSOR_POLL_NS (20 * NS_PER_MS)
@@ -92,10 +95,35 @@ static void peer_lost(void *context, const struct net_addr *addr, uint32_t peer,
     fiber_spawn("node-probe", probe_fiber, probe);
 }
 
+/* Reads that have met a tree node with no good copy. */
+struct losses {
+    uint64_t count;
+    uint64_t first_ns; /* of those that have come one after the other */
+    uint64_t last_ns;
+};
+
+/* Such rows fail here for ever, and other servers have them (ADR-0009). So this one stops, but not
+ * for a short fault of the device, and not if that would take more away than these rows. */
+static bool gives_up(const struct node *node, uint64_t count, struct losses *losses)
+{
+    const uint64_t now_ns = env_now_ns();
+    if (count == losses->count || PLANT(STORE_LOSS_BORNE))
+        return false;
+    if (losses->count == 0 || now_ns > losses->last_ns + LOSS_FORGOTTEN_NS)
+        losses->first_ns = now_ns;
+    losses->count = count;
+    losses->last_ns = now_ns;
+    const struct map_view *view = map_client_view(node->map);
+    const struct map_node *self = view ? map_view_node(view, node->config.node) : NULL;
+    return now_ns >= losses->first_ns + LOSS_LASTS_NS && self &&
+           map_view_spares_host(view, self->host);
+}
+
 static may_yield void fence_fiber(void *arg)
 {
     struct node *node = arg;
     struct store_health health;
+    struct losses losses = {0};
     int why = 0;
     while (why == 0) {
         if (node->leaves)
@@ -103,6 +131,8 @@ static may_yield void fence_fiber(void *arg)
         store_health(node->store, &health);
         if (health.fenced)
             why = -ERR_FENCED;
+        else if (gives_up(node, health.node_losses, &losses))
+            why = -ERR_CORRUPT_DISK;
         else if (node->unknown_level)
             why = -ERR_WRONG_VERSION;
         else if (map_lease_removed(node->lease))
@@ -116,6 +146,12 @@ static may_yield void fence_fiber(void *arg)
         log_error("node-fenced",
                   "node=%u disk=%s why=\"its device failed\" effect=\"the node stops; its groups "
                   "go on with their other members\" fix=\"claudefs device replace %s NEW\"",
+                  node->config.node, node->options.disk_path, node->options.disk_path);
+    else if (why == -ERR_CORRUPT_DISK)
+        log_error("node-fenced",
+                  "node=%u disk=%s why=\"a part of its metadata cannot be read\" effect=\"the node "
+                  "stops; its groups go on with their other members\" "
+                  "fix=\"claudefs device replace %s NEW\"",
                   node->config.node, node->options.disk_path, node->options.disk_path);
     else if (why == -ERR_WRONG_VERSION)
         log_error(
@@ -582,5 +618,7 @@ void node_hand_over(struct node *node)
 int node_stop(struct node *node)
 {
     node_audit_flush(node);
+    if (node->rpc) /* requests and scans may still read the store, until the reactor ends */
+        return store_stop(node->store);
     return store_close(node->store);
 }

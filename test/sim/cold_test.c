@@ -5,7 +5,11 @@
  * - A snapshot is removed while its files are read. A read has the bytes, or says ESTALE.
  * - A void snapshot begins while a file changes. The good one keeps the file (V5 in meta/past.c).
  * - Of two requests for one directory, one fails. The mount keeps it (G8 in meta/delegation.c).
+ * - Two directories are moved into each other, while the root's group forgets locks as in a
+ *   failover. One move succeeds (T3 and T9 in meta/txn.c).
  * - A primary loses its group while programs create files. All of them succeed.
+ * In a cluster of its own, a read fails: both copies of a tree node are bad. The server stops, but
+ * only when the others can do without it (ADR-0009).
  * Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,10 +21,13 @@
 #include "group/group_internal.h"
 #include "meta/delegation.h"
 #include "meta/key.h"
+#include "meta/participant.h"
+#include "meta/txn.h"
 #include "node/node_internal.h"
+#include "store/store_internal.h"
 
 enum { NODES = 3, COPIES = 2, BLOCK = 4096, BLOCKS = 64, REMOVALS = 6, FILES = 60, CREATORS = 8 };
-enum { ALWAYS = 1000000, ROWS = 4, WALKS = 50 };
+enum { ALWAYS = 1000000, ROWS = 4, WALKS = 50, CROSSINGS = 80 };
 #define CHANGE_NS (20 * NS_PER_MS) /* about as long as a change takes here */
 
 struct run {
@@ -30,8 +37,11 @@ struct run {
     struct map_client *map;
     uint64_t inos[FILES];
     struct snapshot_id void_id;
-    uint32_t version; /* of all rows */
-    uint32_t stale;   /* reads */
+    uint32_t version;            /* of all rows */
+    uint32_t stale;              /* reads */
+    int looked;                  /* the result of the last lookup */
+    uint64_t above[2], moved[2]; /* directories */
+    uint32_t movers, moves;      /* that have begun, and succeeded */
     uint32_t created;
     uint32_t fibers;
     const char *failed;
@@ -277,6 +287,82 @@ static void delegate_fiber(void *arg)
     run->done = true;
 }
 
+/* ---- two directories are moved into each other ----------------------------------------------- */
+
+/* On the primary. A map without groups ends all shares that are only locked. */
+static void forget_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct map_header header = {0};
+    const struct map_view empty = {.header = &header};
+    fiber_sleep(sim_random_u64(run->cluster.sim) % (4 * CHANGE_NS));
+    participant_map_changed(served(run), &empty);
+    run->fibers--;
+}
+
+/* On the primary. The other group forgets the first lock, so it must refuse the second. */
+static void lose_share_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct meta_group *mg = served(run);
+    const uint32_t other = mg->id == 1 ? 2 : 1;
+    const struct peer_finish forget = {.commit = false};
+    struct meta_txn *txn = malloc(sizeof *txn);
+    struct disk_inode row;
+    struct meta_key key;
+    uint32_t order_epoch;
+    txn_begin(txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
+    key_of_ino(&key, other, META_TABLE_INODE, META_INO_DIR | 77);
+    EXPECT(txn_lock_get(txn, key_slice(&key), &row, sizeof row) == -ENOENT);
+    CHECK(peer_finish(mg->service, other, &txn->id, &forget, &order_epoch));
+    key_of_ino(&key, other, META_TABLE_INODE, META_INO_DIR | 78);
+    EXPECT(txn_lock_get(txn, key_slice(&key), &row, sizeof row) == -ERR_TXN_ABORTED);
+    txn_end(txn);
+    free(txn);
+    run->done = true;
+}
+
+static void cross_fiber(void *arg)
+{
+    struct run *run = arg;
+    const uint32_t own = run->movers++ % 2;
+    const struct client_place from = {run->above[own], slice_of("d", 1)};
+    const struct client_place to = {run->moved[1 - own], slice_of("d", 1)};
+    const int result = client_rename(run->client, &root, &from, &to, 0);
+    EXPECT(result == 0 || result == -EINVAL);
+    run->moves += result == 0;
+    run->fibers--;
+}
+
+static may_yield uint64_t make_dir(struct run *run, struct client_place place)
+{
+    struct wire_attr attr = {0};
+    CHECK(client_mknod(run->client, &root, &place, S_IFDIR | 0755, 0, &attr));
+    return attr.ino;
+}
+
+static void crossings_fiber(void *arg)
+{
+    struct run *run = arg;
+    char name[16];
+    for (uint32_t i = 0; i < CROSSINGS && !run->failed; i++) {
+        cluster_set_misses(&run->cluster, 0);
+        for (uint32_t k = 0; k < 2; k++) {
+            run->above[k] = make_dir(run, nth_place(FILES + run->created++, name));
+            run->moved[k] = make_dir(run, (struct client_place){run->above[k], slice_of("d", 1)});
+        }
+        cluster_set_misses(&run->cluster, ALWAYS);
+        run->fibers = 3;
+        run->moves = 0;
+        fiber_spawn("cross", cross_fiber, run);
+        fiber_spawn("cross", cross_fiber, run);
+        reactor_spawn(sim_node_reactor(server_of(run)->sim_node), "forget", forget_fiber, run);
+        await_fibers(run);
+        EXPECT(run->moves == 1);
+    }
+    run->done = true;
+}
+
 /* ---- a primary loses its group --------------------------------------------------------------- */
 
 static void create_fiber(void *arg)
@@ -309,6 +395,64 @@ static void hand_over_fiber(void *arg)
     run->done = true;
 }
 
+/* ---- a tree node is lost --------------------------------------------------------------------- */
+
+/* With another checksum, neither the cache nor a copy on the device has the root. */
+static void lose_root_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct store *store = server_of(run)->node->store;
+    CHECK(checkpoint_now(store));
+    store_tree(store)->root.crc ^= 1;
+    run->done = true;
+}
+
+/* For ten seconds, or until a lookup succeeds. */
+static void look_up_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr;
+    for (uint32_t i = 0; i < 40; i++) {
+        run->looked = client_lookup(run->client, &root, CFS_ROOT_INO, slice_of("f1", 2), &attr);
+        if (run->looked == 0)
+            break;
+        fiber_sleep(NS_PER_S / 4);
+    }
+    run->done = true;
+}
+
+static bool has_stopped(void *context)
+{
+    return ((const struct cluster_member *)context)->fenced != 0;
+}
+
+static bool lose_node(uint64_t seed)
+{
+    struct run *run = calloc(1, sizeof *run);
+    cluster_start(&run->cluster, seed, NODES, NODES);
+    struct sim *sim = run->cluster.sim;
+    run->host = sim_node_new(sim, "10.0.0.100");
+    RUN_ON(run->host, prepare_fiber);
+    struct cluster_member *server = server_of(run);
+    const uint32_t other = server->id % NODES;
+    cluster_crash(&run->cluster, other);
+    sim_run_for(sim, 5 * NS_PER_S);
+    RUN_ON(server->sim_node, lose_root_fiber);
+    RUN_ON(run->host, look_up_fiber);
+    EXPECT(run->looked == -ERR_CORRUPT_DISK && !has_stopped(server));
+    cluster_restart(&run->cluster, other);
+    run->done = false;
+    reactor_spawn(sim_node_reactor(run->host), "look", look_up_fiber, run);
+    EXPECT(sim_run_until(sim, has_stopped, server, sim_now_ns(sim) + 8 * NS_PER_S));
+    EXPECT(server->fenced == -ERR_CORRUPT_DISK);
+    cluster_crash(&run->cluster, server->id - 1);
+    sim_run_for(sim, 10 * NS_PER_S);
+    EXPECT(run->done && run->looked == 0);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    free(run);
+    return passed;
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
@@ -320,10 +464,12 @@ static bool run_seed(uint64_t seed, bool asked)
     RUN_ON(server_of(run)->sim_node, walk_fiber);
     RUN_ON(run->host, remove_fiber);
     RUN_ON(run->host, change_fiber);
+    RUN_ON(server_of(run)->sim_node, lose_share_fiber);
+    RUN_ON(run->host, crossings_fiber);
     RUN_ON(run->host, hand_over_fiber);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
-    return passed;
+    return passed && lose_node(seed);
 }
 
 int main(int argc, char **argv)
