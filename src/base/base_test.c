@@ -88,6 +88,9 @@ static void htable_against_array(void **state)
         item->present = false; /* each once */
     }
     mem_free(nodes);
+    for (struct htable_node *n; (n = htable_any(&table)); present--)
+        htable_remove(&table, n);
+    assert_int_equal(present, 0);
     htable_fini(&table);
 }
 

@@ -99,6 +99,15 @@ struct htable_node *htable_walk(const struct htable *table, const struct htable_
     return NULL;
 }
 
+struct htable_node *htable_any(struct htable *table)
+{
+    if (table->count == 0)
+        return NULL;
+    while (!table->buckets[table->cursor])
+        table->cursor = (table->cursor + 1) & (table->bucket_count - 1);
+    return table->buckets[table->cursor];
+}
+
 struct htable_node **htable_nodes(const struct htable *table, uint64_t *ret_count)
 {
     struct htable_node **nodes = mem_alloc(MAX(table->count, 1ull) * sizeof *nodes);

@@ -20,6 +20,7 @@ struct htable {
     struct htable_node **buckets;
     uint64_t bucket_count; /* power of two, or 0 before the first insert */
     uint64_t count;
+    uint64_t cursor; /* where htable_any has found one last */
 };
 
 void htable_init(struct htable *table);
@@ -31,6 +32,8 @@ struct htable_node *htable_next(const struct htable_node *node);
 /* Walk all nodes: start with NULL; the table must not change meanwhile, except that the node
  * returned last may be removed once the next one has been fetched. */
 struct htable_node *htable_walk(const struct htable *table, const struct htable_node *after);
+/* Some node; NULL: there is none. To take all nodes out this way costs one pass over the table. */
+struct htable_node *htable_any(struct htable *table);
 /* The nodes the table holds now, in an array for mem_free: for a walk that yields. The table may
  * change during that walk; the nodes must stay allocated. */
 struct htable_node **htable_nodes(const struct htable *table, uint64_t *ret_count);

@@ -172,7 +172,7 @@ static void search_init(struct search *search, struct file_job *job)
 static void search_fini(struct search *search)
 {
     struct htable_node *node;
-    while ((node = htable_walk(&search->dirs, NULL))) {
+    while ((node = htable_any(&search->dirs))) {
         htable_remove(&search->dirs, node);
         mem_free(container_of(node, struct dir, node));
     }

@@ -31,6 +31,7 @@
  *
  * Limits. On a full store, blocks that a snapshot sees cannot be overwritten. */
 #include "data/past.h"
+#include "data/packer.h"
 #include "data/share.h"
 
 #include "base/log.h"
@@ -227,11 +228,11 @@ static may_yield int find_unseen(struct data_service *service, const struct data
     struct data_key end = data_past_end(dg->id);
     struct slice key, value;
     struct data_row row;
-    uint32_t weight = 0;
+    uint32_t weight = 0, passed = 0;
     int count = 0, result = 0;
     store_iter_seek(iter, data_key_slice(from));
     while (weight < DATA_FORGET_MAX &&
-           (result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
+           (result = data_iter_next(iter, &end, &passed, &key, &value)) == 1) {
         memcpy(from->bytes, key.data, sizeof from->bytes);
         if (data_row_parse(key, value, &row) < 0)
             continue; /* fsck tells */

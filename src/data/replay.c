@@ -158,7 +158,7 @@ static bool is_silent(struct data_group *dg, uint64_t session)
 void data_replay_ceased(struct data_group *dg)
 {
     struct htable_node *node;
-    while ((node = htable_walk(&dg->callers, NULL))) {
+    while ((node = htable_any(&dg->callers))) {
         htable_remove(&dg->callers, node);
         mem_free(container_of(node, struct data_caller, node));
     }

@@ -159,9 +159,10 @@ static may_yield int next_past(const struct rest_walk *walk, uint32_t newest,
     struct store_iter *iter = data_iter_take(walk->service, walk->service->store);
     struct slice key, value;
     bool found = false;
+    uint32_t rows = 0;
     int result = 0;
     store_iter_seek(iter, data_key_slice(from));
-    while (!found && (result = store_iter_next(iter, data_key_slice(end), &key, &value)) == 1) {
+    while (!found && (result = data_iter_next(iter, end, &rows, &key, &value)) == 1) {
         if (data_row_parse(key, value, ret_row) < 0)
             continue; /* fsck tells */
         found = ret_row->crcs && ret_row->ended < newest;

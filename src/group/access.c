@@ -134,6 +134,8 @@ int group_get(struct group *group, struct slice key, void *value, uint32_t capac
     return (int)node->value.bytes;
 }
 
+enum { ITER_STEPS_AT_ONCE = 1024 };
+
 /* Merges the store's walk with the overlay. The pair fetched from the store stays until it is given
  * out, unless a record was applied meanwhile: the store's walk could miss a row that has moved from
  * the overlay to the store meanwhile, so it starts again at the position.
@@ -144,6 +146,7 @@ struct group_iter {
     struct group *group;
     struct store_iter *store_iter;
     uint64_t applied_seq; /* when the pair was fetched */
+    uint32_t steps;
     bool fetched;
     bool used;        /* the pair lies before the position: the walk goes on behind it */
     int fetch_result; /* 1: key and value hold a pair; 0: the store has no more */
@@ -160,6 +163,7 @@ struct group_iter *group_iter_new(struct group *group)
     struct group_iter *iter = mem_alloc(sizeof *iter);
     iter->group = group;
     iter->store_iter = store_iter_new(host_store(group->host));
+    iter->steps = 0;
     iter->fetched = false;
     iter->position_bytes = 0;
     return iter;
@@ -225,6 +229,8 @@ int group_iter_next(struct group_iter *iter, struct slice end, struct slice *ret
 {
     const void *user = iter->group->user;
     for (;;) {
+        if (++iter->steps % ITER_STEPS_AT_ONCE == 0)
+            fiber_yield(); /* a long walk over cached rows would cost the lease */
         int result = fetch(iter, end);
         if (iter->group->user != user)
             return -ERR_NOT_PRIMARY;

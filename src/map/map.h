@@ -51,9 +51,6 @@ const struct map_class *map_view_class(const struct map_view *view, uint32_t cop
 const struct map_volume *map_view_volume(const struct map_view *view, uint32_t id); /* or NULL */
 /* The volume whose directory that is; NULL: it has none. */
 const struct map_volume *map_view_volume_at(const struct map_view *view, uint64_t root);
-/* Is the cluster so well that it can do without all targets of this server? Then all servers are up,
- * and the others have a majority of the map group and a copy in sync of each group. */
-bool map_view_spares_host(const struct map_view *view, uint32_t host);
 /* How many copies the data of its files are to have; 0: as many as the cluster's. */
 uint32_t map_view_volume_copies(const struct map_view *view, uint32_t volume);
 /* What becomes of its files when they have not changed for after_s. */

@@ -406,34 +406,6 @@ const struct map_volume *map_view_redundancy_from(const struct map_view *view, u
     return found;
 }
 
-static bool has_copy_elsewhere(const struct map_view *view, const struct map_group *group,
-                               uint32_t host)
-{
-    for (uint32_t i = 0; i < group->member_count; i++) {
-        const struct map_node *node = map_view_node(view, group->members[i].node);
-        if (node && node->host != host && group->members[i].state == MAP_MEMBER_IN_SYNC)
-            return true;
-    }
-    return false;
-}
-
-bool map_view_spares_host(const struct map_view *view, uint32_t host)
-{
-    uint32_t voters = 0, others = 0;
-    for (uint32_t i = 0; i < view->header->node_count; i++) {
-        const struct map_node *node = &view->nodes[i];
-        if (node->state != MAP_NODE_UP && node->intent != MAP_NODE_REMOVE)
-            return false;
-        voters += node->voter == MAP_VOTER_FULL;
-        others += node->voter == MAP_VOTER_FULL && node->state == MAP_NODE_UP && node->host != host;
-    }
-    for (uint32_t i = 0; i < view->header->group_count; i++) {
-        if (!has_copy_elsewhere(view, &view->groups[i], host))
-            return false;
-    }
-    return 2 * others > voters;
-}
-
 uint32_t map_view_volume_copies(const struct map_view *view, uint32_t volume)
 {
     const struct map_volume *found = map_view_redundancy_from(view, volume);

@@ -686,22 +686,25 @@ int clone_begin(struct meta_txn *txn, struct txn_inode *dir, const struct map_vo
     return 0;
 }
 
-/* One record's worth of rows. 1: there may be more. */
-static may_yield int forget_some(struct meta_group *mg, uint32_t volume)
+/* One record's worth of rows from *from on. 1: there may be more, and *from is the next one. */
+static may_yield int forget_some(struct meta_group *mg, uint32_t volume, struct meta_key *from)
 {
     struct group_iter *iter = group_iter_new(mg->group);
-    struct meta_key from, end;
+    struct meta_key end;
     struct store_batch batch;
     struct slice key, value;
     uint64_t seen_seq = 0, seq;
     int result;
-    key_cloned(&from, mg->id, volume, 0);
     key_cloned(&end, mg->id, volume + 1, 0);
     store_batch_init(&batch);
-    group_iter_seek(iter, key_slice(&from));
+    group_iter_seek(iter, key_slice(from));
     while ((result = group_iter_next(iter, key_slice(&end), &key, &value, &seen_seq)) > 0 &&
            batch.used < RECORD_BYTES)
         store_batch_del(&batch, key);
+    if (result > 0) {
+        from->bytes = key.bytes;
+        memcpy(from->data, key.data, key.bytes);
+    }
     group_iter_free(iter);
     int appended = result >= 0 && batch.count > 0 ? meta_append(mg, &batch, &seq) : 0;
     store_batch_fini(&batch);
@@ -727,9 +730,12 @@ static may_yield void tidy_fiber(void *arg)
     struct map_view *view = map_view_get(map_client_view(mg->service->map));
     int result = 0;
     for (uint32_t i = 0; i < view->header->volume_count && result == 0; i++) {
+        const uint32_t id = view->volumes[i].id;
+        struct meta_key from;
+        key_cloned(&from, mg->id, id, 0);
         while (is_gone(&view->volumes[i]) &&
-               (result = mg->dead ? -ERR_NOT_PRIMARY : forget_some(mg, view->volumes[i].id)) > 0)
-            ;
+               (result = mg->dead ? -ERR_NOT_PRIMARY : forget_some(mg, id, &from)) > 0)
+            fiber_yield();
     }
     if (result == 0)
         mg->clones_gone = count_gone(view); /* else the next map has it tried again */

@@ -182,7 +182,7 @@ void delegations_init(struct meta_group *mg)
 void delegations_fini(struct meta_group *mg)
 {
     struct htable_node *node;
-    while ((node = htable_walk(&mg->delegations.delegates, NULL))) {
+    while ((node = htable_any(&mg->delegations.delegates))) {
         struct delegate *delegate = container_of(node, struct delegate, node);
         delegation_end(mg, delegate->session, 0);
         htable_remove(&mg->delegations.delegates, node);

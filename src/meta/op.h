@@ -178,9 +178,9 @@ must_check int op_check_border(const struct txn_inode *dir, const struct txn_ino
 /* May the inode get a name in this directory? Not if that is of a project, and the inode is not:
  * it would escape the project's limit (quota.c). 0, -EXDEV. */
 must_check int op_check_project(const struct txn_inode *dir, const struct txn_inode *inode);
-/* May the directory ino get the parent dir (op_rename.c)? No other one does until the transaction
- * ends. -EINVAL: it would be below itself; -ENOENT, -ESTALE: dir was removed; -ENAMETOOLONG: it
- * lies too deep. */
+/* May the directory ino get the parent dir, which is locked (op_rename.c)? No other one does until
+ * the transaction ends. -EINVAL: it would be below itself; -ENOENT, -ESTALE: dir was removed;
+ * -ENAMETOOLONG: it lies too deep. */
 may_yield must_check int op_check_move(struct meta_txn *txn, uint64_t ino, uint64_t dir);
 /* Does a volume begin at this inode of the directory? -EBUSY; else 0. */
 must_check int op_check_begins(const struct txn_inode *dir, const struct txn_inode *inode);

@@ -7,7 +7,10 @@
  * are serialized by one lock (a key in the root's group that is never written), so the chain of
  * parents above the target directory does not change during the walk. The walk needs no locks: only
  * moves change parents, and readers wait for moves that are decided but not finished. The lock is
- * in memory only; T3 and T9 in txn.c say why a new primary of that group does no harm. */
+ * in memory only; T3 and T9 in txn.c say why a new primary of that group does no harm.
+ *
+ * The target directory is locked before the walk. Else it could be removed meanwhile, and come back
+ * below the moved one, from the trash or from the other site. Those above it are not empty. */
 #include <sys/stat.h>
 
 #include "meta/ancestor.h"
@@ -78,10 +81,15 @@ static may_yield int lock_inodes(struct rename *rename)
         else if (all[i].ino != 0)
             result = txn_inode(rename->txn, all[i].ino, &inode);
     }
+    return result;
+}
+
+/* All are locked. */
+static may_yield int take_inodes(struct rename *rename)
+{
+    int result = op_lock_dir(rename->op, rename->txn, rename->from, &rename->from_dir);
     if (result == 0)
-        result = op_lock_dir(rename->op, rename->txn, from, &rename->from_dir);
-    if (result == 0)
-        result = op_lock_dir(rename->op, rename->txn, to, &rename->to_dir);
+        result = op_lock_dir(rename->op, rename->txn, rename->to, &rename->to_dir);
     if (result == 0)
         result = txn_inode(rename->txn, rename->from->row.ino, &rename->moved);
     if (result == 0 && rename->to->row.ino)
@@ -298,11 +306,14 @@ may_yield int op_rename(struct meta_op *op, struct meta_txn *txn)
     const bool lacks = rename.from->row.ino == 0 || (rename.exchange && rename.to->row.ino == 0);
     if (lacks || ((flags & META_RENAME_NOREPLACE) && rename.to->row.ino != 0))
         return tell_of_names(&rename, rename.exchange || !lacks, lacks ? -ENOENT : -EEXIST);
+    result = lock_inodes(&rename);
+    if (result < 0)
+        return result;
     result = check_tree(&rename);
     if (result == -EINVAL && !PLANT(META_REMOVED_BELOW)) /* this finds a removed one, too */
         return tell_of_names(&rename, true, result);
     if (result == 0)
-        result = lock_inodes(&rename);
+        result = take_inodes(&rename);
     if (result == 0)
         result = check_rights(&rename);
     if (result < 0)

@@ -269,7 +269,7 @@ void meta_open_forget(struct meta_group *mg)
 {
     struct htable_node *node;
     assert(mg->dead);
-    while ((node = htable_walk(&mg->opens, NULL))) {
+    while ((node = htable_any(&mg->opens))) {
         struct meta_open *open = container_of(node, struct meta_open, node);
         struct meta_session *session = open->session;
         open_free(open);

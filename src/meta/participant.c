@@ -576,7 +576,7 @@ void participant_stop(struct meta_group *mg)
 void participant_free(struct meta_group *mg)
 {
     struct htable_node *node;
-    while ((node = htable_walk(&mg->parts, NULL))) {
+    while ((node = htable_any(&mg->parts))) {
         struct meta_part *part = container_of(node, struct meta_part, node);
         part_unlist(part);
         part_free(part);

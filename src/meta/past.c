@@ -38,6 +38,7 @@
 #include "format/disk_store.h"
 
 enum { KEEP_BYTES = 24 << 10, SWEEP_ROWS = 256, SWEEP_BYTES = 4 << 10 };
+enum { LIST_ROWS = 4 * PAST_NAMES }; /* present names that one page looks at */
 /* The last inode of a record may bring the names of all its extended attributes. */
 _Static_assert(SWEEP_BYTES + 1024 +
                        META_XATTR_ROWS_MAX * (sizeof(struct disk_change) + META_KEY_MAX) <=
@@ -489,14 +490,21 @@ static may_yield int list_present(struct meta_op *op, uint64_t dir, uint64_t fro
     struct meta_key first, behind;
     struct slice key, value;
     struct disk_dentry row;
+    struct slice name;
+    uint64_t hash;
+    uint32_t rows = 0;
     int result = 0;
     key_dentry_from(&first, op->mg->id, dir, from);
     key_dentry_from(&behind, op->mg->id, dir, UINT64_MAX);
     group_iter_seek(iter, key_slice(&first));
     while (names->count < PAST_NAMES &&
            (result = group_iter_next(iter, key_slice(&behind), &key, &value, &op->seen_seq)) > 0) {
-        if (value.bytes != sizeof row) {
+        if (value.bytes != sizeof row || !key_dentry_parts(key, &hash, &name)) {
             result = -ERR_CORRUPT_DISK;
+            break;
+        }
+        if (++rows > LIST_ROWS && hash > from) { /* else each page would read all newer names */
+            *end = hash;
             break;
         }
         memcpy(&row, value.data, sizeof row);
@@ -564,7 +572,9 @@ static may_yield int list_ended(struct meta_op *op, uint64_t dir, uint64_t from,
     return MIN(result, 0);
 }
 
-int past_list_names(struct meta_op *op, uint64_t dir, uint64_t from, struct past_names *ret_names)
+/* As past_list_names, but there may be no name before `next`. */
+static may_yield int list_some(struct meta_op *op, uint64_t dir, uint64_t from,
+                               struct past_names *ret_names)
 {
     uint64_t end = UINT64_MAX;
     int result = look_at(op, dir);
@@ -587,6 +597,17 @@ int past_list_names(struct meta_op *op, uint64_t dir, uint64_t from, struct past
     ret_names->count = kept;
     ret_names->next = end;
     return 0;
+}
+
+int past_list_names(struct meta_op *op, uint64_t dir, uint64_t from, struct past_names *ret_names)
+{
+    int result;
+    while ((result = list_some(op, dir, from, ret_names)) == 0 && ret_names->count == 0 &&
+           ret_names->next != UINT64_MAX && ret_names->next > from) {
+        from = ret_names->next;
+        fiber_yield();
+    }
+    return result;
 }
 
 /* ---- what no snapshot sees ------------------------------------------------------------------- */

@@ -198,7 +198,7 @@ void quota_init(struct meta_group *mg)
 void quota_fini(struct meta_group *mg)
 {
     struct htable_node *node;
-    while ((node = htable_walk(&mg->accounts, NULL))) {
+    while ((node = htable_any(&mg->accounts))) {
         htable_remove(&mg->accounts, node);
         mem_free(container_of(node, struct account, node));
     }

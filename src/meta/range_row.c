@@ -237,7 +237,7 @@ void range_absent_forget(struct meta_group *mg)
     struct htable_node *node;
     assert(mg->dead);
     timer_cancel(&mg->absent_timer);
-    while ((node = htable_walk(&mg->absent, NULL)))
+    while ((node = htable_any(&mg->absent)))
         absent_free(mg, container_of(node, struct absent, node));
 }
 

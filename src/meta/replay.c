@@ -259,13 +259,13 @@ void meta_replay_wake_all(struct meta_group *mg)
 void meta_replay_forget(struct meta_group *mg)
 {
     struct htable_node *node;
-    while ((node = htable_walk(&mg->replays, NULL))) {
+    while ((node = htable_any(&mg->replays))) {
         struct meta_replay *replay = container_of(node, struct meta_replay, node);
         assert(!replay->running && waitq_empty(&replay->wait));
         htable_remove(&mg->replays, node);
         mem_free(replay);
     }
-    while ((node = htable_walk(&mg->callers, NULL))) {
+    while ((node = htable_any(&mg->callers))) {
         htable_remove(&mg->callers, node);
         mem_free(container_of(node, struct meta_caller, node));
     }

@@ -56,7 +56,7 @@ struct pot {
 void steward_fini(struct meta_group *mg)
 {
     struct htable_node *node;
-    while ((node = htable_walk(&mg->pots, NULL))) {
+    while ((node = htable_any(&mg->pots))) {
         htable_remove(&mg->pots, node);
         struct pot *pot = container_of(node, struct pot, node);
         mem_free(pot->offers.all);

@@ -177,7 +177,7 @@ uint32_t strangers_list(const struct meta_group *mg, uint64_t *ret_sessions, uin
 void strangers_forget(struct meta_group *mg)
 {
     struct htable_node *node;
-    while ((node = htable_walk(&mg->lessees, NULL))) {
+    while ((node = htable_any(&mg->lessees))) {
         htable_remove(&mg->lessees, node);
         mem_free(container_of(node, struct meta_lessee, node));
     }

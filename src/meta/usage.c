@@ -132,7 +132,7 @@ void usages_init(struct usages *usages)
 void usages_fini(struct usages *usages)
 {
     struct htable_node *node;
-    while ((node = htable_walk(&usages->owners, NULL))) {
+    while ((node = htable_any(&usages->owners))) {
         htable_remove(&usages->owners, node);
         mem_free(container_of(node, struct usage_total, node));
     }

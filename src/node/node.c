@@ -39,7 +39,7 @@
 
 #define PROBE_TIMEOUT_NS  (500 * NS_PER_MS)
 #define LOSS_LASTS_NS     (3 * NS_PER_S)
-#define LOSS_FORGOTTEN_NS (3600 * NS_PER_S)
+#define LOSS_FORGOTTEN_NS (10 * NS_PER_S)
 #define FENCE_CHECK_NS    (400 * NS_PER_MS) /* unless a heartbeat wakes the core before */
 /* The kernel closes the files of a killed process a moment after its death. */
 #define PREDECESSOR_WAIT_NS (5 * NS_PER_S)
@@ -95,6 +95,36 @@ static void peer_lost(void *context, const struct net_addr *addr, uint32_t peer,
     fiber_spawn("node-probe", probe_fiber, probe);
 }
 
+static bool has_copy_elsewhere(const struct map_view *view, const struct map_group *group,
+                               uint32_t host)
+{
+    for (uint32_t i = 0; i < group->member_count; i++) {
+        const struct map_node *node = map_view_node(view, group->members[i].node);
+        if (node && node->host != host && group->members[i].state == MAP_MEMBER_IN_SYNC)
+            return true;
+    }
+    return false;
+}
+
+/* Can the cluster do without all targets of this server? Then all servers are up, and the others
+ * have a majority of the map group and a copy in sync of each group. */
+static bool spares_host(const struct map_view *view, uint32_t host)
+{
+    uint32_t voters = 0, others = 0;
+    for (uint32_t i = 0; i < view->header->node_count; i++) {
+        const struct map_node *node = &view->nodes[i];
+        if (node->state != MAP_NODE_UP && node->intent != MAP_NODE_REMOVE)
+            return false;
+        voters += node->voter == MAP_VOTER_FULL;
+        others += node->voter == MAP_VOTER_FULL && node->state == MAP_NODE_UP && node->host != host;
+    }
+    for (uint32_t i = 0; i < view->header->group_count; i++) {
+        if (!has_copy_elsewhere(view, &view->groups[i], host))
+            return false;
+    }
+    return 2 * others > voters;
+}
+
 /* Reads that have met a tree node with no good copy. */
 struct losses {
     uint64_t count;
@@ -115,8 +145,7 @@ static bool gives_up(const struct node *node, uint64_t count, struct losses *los
     losses->last_ns = now_ns;
     const struct map_view *view = map_client_view(node->map);
     const struct map_node *self = view ? map_view_node(view, node->config.node) : NULL;
-    return now_ns >= losses->first_ns + LOSS_LASTS_NS && self &&
-           map_view_spares_host(view, self->host);
+    return now_ns >= losses->first_ns + LOSS_LASTS_NS && self && spares_host(view, self->host);
 }
 
 static may_yield void fence_fiber(void *arg)

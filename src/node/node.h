@@ -120,9 +120,10 @@ struct node_options {
     int (*opened)(void);
     /* This incarnation must not go on. why: -ERR_NO_LEASE: it was silent too long and has been
      * declared dead; it has to be started anew. -ERR_FENCED: its device failed; the process has to
-     * end, so that its groups move to others. -ERR_CORRUPT_DISK: rows cannot be read from its device; the same, and a new start would not help. -ENOENT: the cluster has removed this node: the
-     * process has to end. -ERR_WRONG_VERSION: the cluster is at a format level that this program
-     * does not know: the same. Called once, from a fiber; has been logged. */
+     * end, so that its groups move to others. -ERR_CORRUPT_DISK: rows cannot be read from its
+     * device; the same, and a new start would not help. -ENOENT: the cluster has removed this node:
+     * the process has to end. -ERR_WRONG_VERSION: the cluster is at a format level that this
+     * program does not know: the same. Called once, from a fiber; has been logged. */
     void (*fenced)(void *context, int why);
     /* From the reactor; not from a fiber. Texts are good until it returns. NULL: nobody asks. */
     void (*acted)(void *context, const struct node_act *act);

@@ -8,6 +8,7 @@
  * - Two directories are moved into each other, while the root's group forgets locks as in a
  *   failover. One move succeeds (T3 and T9 in meta/txn.c).
  * - A primary loses its group while programs create files. All of them succeed.
+ * Without misses, a snapshot lists a directory in which most names are newer (LIST_ROWS).
  * In a cluster of its own, a read fails: both copies of a tree node are bad. The server stops, but
  * only when the others can do without it (ADR-0009).
  * Virtual time; arguments: seeds. */
@@ -27,6 +28,7 @@
 #include "store/store_internal.h"
 
 enum { NODES = 3, COPIES = 2, BLOCK = 4096, BLOCKS = 64, REMOVALS = 6, FILES = 60, CREATORS = 8 };
+enum { OLD_NAMES = 600, NEW_NAMES = 3300 };
 enum { ALWAYS = 1000000, ROWS = 4, WALKS = 50, CROSSINGS = 80 };
 #define CHANGE_NS (20 * NS_PER_MS) /* about as long as a change takes here */
 
@@ -42,6 +44,7 @@ struct run {
     int looked;                  /* the result of the last lookup */
     uint64_t above[2], moved[2]; /* directories */
     uint32_t movers, moves;      /* that have begun, and succeeded */
+    uint32_t old_names;
     uint32_t created;
     uint32_t fibers;
     const char *failed;
@@ -395,6 +398,51 @@ static void hand_over_fiber(void *arg)
     run->done = true;
 }
 
+/* ---- a long listing in a snapshot ------------------------------------------------------------ */
+
+/* Each old name comes once, and only the last page may be empty. */
+static may_yield void list_old(struct run *run, uint64_t dir)
+{
+    struct client_readdir what = {.dir = dir, .bytes = 64 << 10};
+    struct client_dir_page page = {0};
+    struct client_dirent entry;
+    uint64_t count = 0, sum = 0;
+    for (bool eof = false; !eof && !run->failed;) {
+        const uint64_t before = count;
+        CHECK(client_readdir(run->client, &root, &what, &page));
+        for (; !run->failed && client_dir_next(&page, &entry) == 1; count++) {
+            char name[16] = {0};
+            memcpy(name, entry.name.data, MIN(entry.name.bytes, 15u));
+            sum += 1 + strtoull(name + 1, NULL, 10);
+        }
+        what.cookie = page.cookie;
+        eof = page.eof;
+        EXPECT(eof || count > before);
+        client_dir_page_fini(&page);
+    }
+    EXPECT(count == run->old_names && sum == count * (count + 1) / 2);
+}
+
+static void list_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr = {0};
+    char name[16];
+    const uint64_t dir = make_dir(run, (struct client_place){CFS_ROOT_INO, slice_of("long", 4)});
+    for (uint32_t i = 0; i < run->old_names + NEW_NAMES; i++) {
+        const struct client_place place = {dir, nth_place(i, name).name};
+        if (i == run->old_names)
+            snapshot(run, true);
+        CHECK(client_mknod(run->client, &root, &place, S_IFREG | 0644, 0, &attr));
+    }
+    for (uint32_t i = 1; i < run->old_names; i += 2)
+        CHECK(client_unlink(run->client, &root, dir, nth_place(i, name).name));
+    CHECK(client_walk(run->client, &root, "/.snapshots/s/long", true, &attr));
+    list_old(run, attr.ino);
+    snapshot(run, false);
+    run->done = true;
+}
+
 /* ---- a tree node is lost --------------------------------------------------------------------- */
 
 /* With another checksum, neither the cache nor a copy on the device has the root. */
@@ -460,6 +508,9 @@ static bool run_seed(uint64_t seed, bool asked)
     cluster_start(&run->cluster, seed, NODES, COPIES);
     run->host = sim_node_new(run->cluster.sim, "10.0.0.100");
     RUN_ON(run->host, prepare_fiber);
+    run->old_names = seed == 1 ? OLD_NAMES : 1;
+    if (seed <= 2)
+        RUN_ON(run->host, list_fiber);
     RUN_ON(server_of(run)->sim_node, delegate_fiber);
     RUN_ON(server_of(run)->sim_node, walk_fiber);
     RUN_ON(run->host, remove_fiber);
