@@ -195,6 +195,8 @@ X(DATA_HOLD_UNPACKED, "data-hold", 1, "what is in no pack is held: packs may lea
 X(DATA_HOLD_UNCOMPARED, "data-hold", 1, "a hint where equal bytes are is taken for the truth")
 X(DATA_HOLD_BLIND, "data-hold", 1, "a hold is logged though its blocks have just gone")
 X(DATA_SHARED_RECOUNTED, "share", 30, "a record that is applied again counts its changes again")
+X(DATA_FORMER_GOES_ON, "relocate", 1, "a former primary of an inode still changes its data")
+X(DATA_ORDERS_APART, "relocate", 1, "a late truncation undoes the copy of the next primary")
 X(DATA_GONE_READ, "cold", 2, "a snapshot that is removed during a read gives zeroes")
 X(DATA_PAST_FREED, "snapshot", 8, "blocks that a snapshot sees are freed when they are overwritten")
 /* client */

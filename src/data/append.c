@@ -35,6 +35,8 @@ int data_change_begin(struct data_service *service, const struct rpc_request *re
     /* Before anything else that may yield: changes that overlap happen in the order of arrival. */
     data_lock_take(change->dg, &change->lock, body->file.ino, first, end);
     int done = data_replay_look(change, body->flags & OBJ_RETRY);
+    if (done == 0 && body->slot == DATA_SERVER_SLOT(body->file.volume) && data_cut_is_later(change))
+        done = -ERR_CANCELED;
     result = MIN(done, 0);
     if (done == 0 && change->use == STORE_FREES)
         result = store_reserve(service->store, 2 * DATA_BLOCK_BYTES, STORE_FREES);

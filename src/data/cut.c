@@ -11,7 +11,12 @@
  * from a former primary of the inode, and meanwhile the file was truncated and written again. So
  * this group's primary remembers the last truncation of the DATA_CUTS_MAX inodes that were
  * truncated last, and ignores a request for that one or an older one. Memory is enough: another
- * primary serves in another epoch, which refuses the late request.
+ * primary serves in another epoch, which refuses the late request. The sender learns that epoch
+ * from a map which has also ended its own reign, and then sends nothing more (struct data_order).
+ *
+ * The inode's primary also writes, punches and copies, with numbers of the same series (replay.c).
+ * Each kind is refused after a later one of the other kind. Else a former primary that moves a file
+ * would clear the new place after the next one has filled it (Q4 in meta/relocate.c).
  *
  * A truncation cuts the data first, and only then the inode has its new size. Clients read without
  * asking the inode's primary, and nobody waits for reads that are under way. So a read that knows
@@ -166,6 +171,21 @@ static bool cut_is_done(const struct data_service *service, uint32_t group,
     return cut && cut->order >= body->order;
 }
 
+bool data_cut_is_later(const struct data_change *change)
+{
+    const struct data_cut *cut = cut_find(change->service, change->dg->id, change->file);
+    return cut && cut->order > change->request.seq && !PLANT(DATA_ORDERS_APART);
+}
+
+/* -ERR_CANCELED: the inode's primary has written here with a later order. */
+static may_yield int check_unwritten(const struct data_change *change, uint64_t order)
+{
+    struct data_change asked = *change;
+    asked.request = (struct disk_data_request){
+        .session = change->file.ino, .slot = DATA_SERVER_SLOT(change->file.volume), .seq = order};
+    return order == 0 || PLANT(DATA_ORDERS_APART) ? 0 : MIN(data_replay_look(&asked, true), 0);
+}
+
 bool data_is_cut(const struct data_service *service, uint32_t group,
                  const struct wire_obj_req *body)
 {
@@ -246,9 +266,11 @@ static may_yield int truncate_object(struct data_service *service,
     int result = data_change_begin(service, request, first, DATA_POSITION_END, &change);
     if (result != 0)
         return MIN(result, 0);
-    if (cut_is_done(service, request->header->group, body)) {
+    const bool is_done = cut_is_done(service, request->header->group, body);
+    result = is_done ? 0 : check_unwritten(&change, body->order);
+    if (is_done || result < 0) {
         data_change_end(&change);
-        return 0;
+        return result;
     }
     struct data_io *io = data_io_take(service);
     struct buf *block = buf_new(DATA_BLOCK_BYTES);

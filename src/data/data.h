@@ -95,6 +95,13 @@ may_yield must_check int data_service_scrub(struct data_service *service,
 
 /* ---- for callers on a node that is not a client (meta: truncate, spill, delete) ------------- */
 
+/* Who changes a file's data, as the primary of its inode. Servers of data refuse a request whose
+ * number is below one that they know for the file (cut.c). */
+struct data_order {
+    uint64_t number;   /* as in wire_data.h; 0: none */
+    const bool *ended; /* NULL, or: once it is true, nothing more is sent */
+};
+
 struct data_request {
     enum rpc_type type; /* OBJ_WRITE, OBJ_PUNCH, OBJ_ALLOCATE, OBJ_COPY, OBJ_SYNC, OBJ_TRUNCATE */
     uint32_t index;
@@ -105,8 +112,8 @@ struct data_request {
     uint64_t from_change;   /* and its change number; 0: copy also what a truncation is cutting */
     uint32_t from_snapshot; /* as it sees them; 0: as they are */
     bool old;               /* OBJ_COPY: with OBJ_OLD */
-    uint64_t order;         /* OBJ_WRITE: of the inode's truncations, too; 0: none */
-    bool durable;           /* when the call returns 0 */
+    struct data_order order;
+    bool durable; /* when the call returns 0 */
 };
 /* One OBJ_ call to the group of the object, with routing by the map, retried until deadline_ns.
  * payload may be empty; for OBJ_WRITE it has request.bytes, and the CRCs are computed here.
@@ -139,7 +146,7 @@ struct data_truncation {
     struct file_id file;
     uint64_t from_offset;
     uint64_t size;
-    uint64_t order;
+    struct data_order order;
     uint64_t change; /* of the inode, after it */
     uint64_t room;   /* what lies before this offset becomes zeroes, and keeps its room */
     bool durable;    /* when the call returns 0 */

@@ -120,8 +120,7 @@ void data_io_give(struct data_service *service, struct data_io *io);
 /* Blocks up to the end of the last run: what is behind them was never written. */
 uint32_t data_io_used(const struct data_io *io);
 
-/* Take an iterator of store. store is the service's own, which the service does not know yet while
- * the store recovers. */
+/* Take an iterator of the service's store, which the service does not know while it recovers. */
 struct store_iter *data_iter_take(struct data_service *service, struct store *store);
 void data_iter_give(struct data_service *service, struct store_iter *iter);
 
@@ -262,6 +261,7 @@ void data_cut_note(struct data_service *service, uint32_t group, struct file_id 
 /* Has a truncation of the inode begun here since its change was as in body, of a read? */
 bool data_is_cut(const struct data_service *service, uint32_t group,
                  const struct wire_obj_req *body);
+bool data_cut_is_later(const struct data_change *change); /* than this change by a server */
 
 /* ---- replay.c: at most once ------------------------------------------------------------------ */
 

@@ -50,7 +50,8 @@
  * late write of a former primary of the inode is refused, in any epoch of the data group, once the
  * next primary has written. door.c refuses the slots of such writes to clients.
  *
- * Not here. Truncations come from the inode's primary and have their own order (cut.c). */
+ * Not here. Truncations come from the inode's primary and have no row. How the two kinds keep
+ * their order: cut.c. */
 #include "data/data_internal.h"
 
 #include "base/hash.h"

@@ -26,6 +26,7 @@ struct routed {
     struct slice tail;
     struct buf_slice payload;
     uint64_t deadline_ns;
+    const bool *ended; /* of struct data_order */
     bool durable;
 };
 
@@ -40,11 +41,12 @@ static may_yield int call_until_done(const struct routed *routed, uint32_t *ret_
         .tail = {routed->tail},
         .payload = routed->payload,
         .deadline_ns = routed->deadline_ns,
+        .dropped = PLANT(DATA_FORMER_GOES_ON) ? NULL : routed->ended,
     };
     int result = map_ask(routed->asker, &ask);
     *ret_life = ask.cold_starts;
     map_ask_fini(&ask);
-    return MIN(result, 0);
+    return result == -ERR_CANCELED ? -ERR_BUSY : MIN(result, 0);
 }
 
 static may_yield int call_durably(const struct routed *routed)
@@ -97,6 +99,7 @@ int data_call(struct map_asker *asker, const struct data_request *request, struc
                  .from = request->from},
         .payload = payload,
         .deadline_ns = deadline_ns,
+        .ended = request->order.ended,
         .durable = request->durable,
     };
     if (request->type == RPC_OBJ_COPY) {
@@ -105,10 +108,10 @@ int data_call(struct map_asker *asker, const struct data_request *request, struc
         routed.body.from_cap.snapshot = request->from_snapshot;
         routed.body.flags = OBJ_SPARSE | (request->old ? OBJ_OLD : 0);
     }
-    if (request->order) { /* replay.c: the inode as a session with one slot */
+    if (request->order.number) { /* replay.c: the inode as a session with one slot */
         routed.body.session = request->file.ino;
         routed.body.slot = DATA_SERVER_SLOT(request->file.volume);
-        routed.body.slot_seq = request->order;
+        routed.body.slot_seq = request->order.number;
         routed.body.flags |= OBJ_RETRY;
     }
     uint32_t crcs[SPLIT_CRCS_MAX];
@@ -120,9 +123,7 @@ int data_call(struct map_asker *asker, const struct data_request *request, struc
     }
     int result =
         map_wait_object(asker->map, request->file, request->index, deadline_ns, &routed.group);
-    if (result == 0)
-        result = call_patiently(&routed);
-    return result == -ERR_CANCELED ? -ERR_BUSY : result;
+    return result < 0 ? result : call_patiently(&routed);
 }
 
 /* ---- removing a file's data ------------------------------------------------------------------ */
@@ -196,10 +197,11 @@ int data_truncate_file(struct map_asker *asker, const struct data_truncation *tr
                             .body = {.file = truncation->file,
                                      .index = first,
                                      .offset = (uint32_t)(from_offset % OBJECT_BYTES),
-                                     .order = truncation->order,
+                                     .order = truncation->order.number,
                                      .change = truncation->change,
                                      .room = div_up(truncation->room, DATA_BLOCK_BYTES)},
                             .deadline_ns = deadline_ns,
+                            .ended = truncation->order.ended,
                             .durable = truncation->durable,
                         }};
     int result =
@@ -212,7 +214,7 @@ int data_truncate_file(struct map_asker *asker, const struct data_truncation *tr
         return result;
     uint32_t count;
     uint32_t *groups = groups_of(map_client_view(asker->map), truncation->file, first, last,
-                                 truncation->order == 0, &count);
+                                 truncation->order.number == 0, &count);
     cuts.groups = groups;
     const struct gather_width width = {"data-cut", CUT_FIBERS_MAX};
     if (truncation->hurries && !are_served(map_client_view(asker->map), groups, count))

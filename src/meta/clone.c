@@ -504,7 +504,7 @@ static may_yield int copy_lane(void *context, uint32_t lane)
             .bytes = (uint32_t)MIN(round_up(left, DATA_BLOCK_BYTES), (uint64_t)OBJECT_BYTES),
             .from = file_object(origin->ino, origin->volume, &origin->place, i),
             .from_snapshot = origin->snapshot,
-            .order = meta_next_order(copying->mg),
+            .order = meta_data_order(copying->mg),
             .old = true,
             .durable = true,
         };

@@ -288,6 +288,11 @@ uint64_t meta_next_order(struct meta_group *mg)
     return epoch << 32 | ++mg->orders;
 }
 
+struct data_order meta_data_order(struct meta_group *mg)
+{
+    return (struct data_order){meta_next_order(mg), &mg->dead};
+}
+
 int meta_order_of(struct meta_group *mg, bool flush, uint32_t *ret_epoch)
 {
     *ret_epoch = flush ? 0 : group_order_epoch(mg->group);

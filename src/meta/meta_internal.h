@@ -8,6 +8,7 @@
 #include "base/list.h"
 #include "base/random.h"
 #include "base/siphash.h"
+#include "data/data.h"
 #include "data/snapshots.h"
 #include "meta/key.h"
 #include "meta/lease.h"
@@ -179,6 +180,8 @@ void meta_group_put(struct meta_group *mg);
 /* Numbers truncations and the steward's messages in the order in which they begin. A later primary
  * has a greater epoch. What a former primary still begins has the lowest orders. */
 uint64_t meta_next_order(struct meta_group *mg);
+/* The same for a change of data. The caller keeps its reference to mg until that has ended. */
+struct data_order meta_data_order(struct meta_group *mg);
 
 /* The group that serves an inode. -ERR_STALE_MAP: no map yet. */
 must_check int meta_group_of_ino(const struct meta_service *service, uint64_t ino,

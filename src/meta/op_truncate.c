@@ -33,7 +33,7 @@ int op_clean_objects(struct meta_op *op, struct txn_inode *inode)
 {
     const struct data_truncation truncation = {
         .size = META_INLINE_MAX,
-        .order = meta_next_order(op->mg),
+        .order = meta_data_order(op->mg),
         .change = inode->row.change,
         .durable = true,
     };
@@ -55,7 +55,7 @@ int op_spill(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode)
             .type = RPC_OBJ_WRITE,
             .file = txn_object(inode, 0),
             .bytes = META_INLINE_MAX,
-            .order = meta_next_order(op->mg),
+            .order = meta_data_order(op->mg),
             .durable = true,
         };
         int result = op_inline_load(txn, inode, buf->data);
@@ -128,7 +128,7 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
         const struct data_truncation truncation = {
             .from_offset = size,
             .size = end,
-            .order = meta_next_order(op->mg),
+            .order = meta_data_order(op->mg),
             .change = inode->row.change + 1, /* op_touch follows */
             .durable = true,
         };

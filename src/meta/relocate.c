@@ -22,7 +22,7 @@
  * Q3. Who reads by old attributes finds the old objects. When these are cut, servers of data refuse
  *     such reads (data/cut.c), and he looks where the file is now.
  * Q4. Whatever a former primary of the inode still sends comes too late: requests are numbered as
- *     truncations are, and servers of data refuse the older one (data/replay.c).
+ *     truncations are, and servers of data refuse the older one (data/cut.c).
  * Q5. Objects are made only where the row says that some may be. So the row changes first, in a
  *     transaction of its own.
  * Q6. A truncation cuts the data before the inode has its new size, and may have been given up in
@@ -138,7 +138,7 @@ static may_yield int keep_room(struct meta_op *op, const struct data_request *co
                 .index = copy->index,
                 .offset = (uint32_t)(runs[i].first % OBJECT_BLOCKS) * DATA_BLOCK_BYTES,
                 .bytes = (uint32_t)runs[i].blocks * DATA_BLOCK_BYTES,
-                .order = meta_next_order(op->mg),
+                .order = meta_data_order(op->mg),
             };
             result = data_call(&op->service->asker, &room, (struct buf_slice){0}, deadline_ns);
             at = runs[i].first + runs[i].blocks;
@@ -158,7 +158,7 @@ static may_yield int copy_object(struct meta_op *op, const struct txn_inode *ino
         .index = index,
         .file = new_place(inode),
         .bytes = OBJECT_BYTES,
-        .order = meta_next_order(op->mg), /* Q4 */
+        .order = meta_data_order(op->mg), /* Q4 */
     };
     request.from = old_place(inode);
     request.from_change = known_change(op, inode);
@@ -166,7 +166,7 @@ static may_yield int copy_object(struct meta_op *op, const struct txn_inode *ino
     if (result == 0 && inode->row.promised > (uint64_t)index * OBJECT_BYTES)
         result = keep_room(op, &request);
     request.type = RPC_OBJ_COPY;
-    request.order = meta_next_order(op->mg);
+    request.order = meta_data_order(op->mg);
     request.durable = true;
     return result < 0 ? result : data_call(&op->service->asker, &request, nothing, deadline_ns);
 }
@@ -179,7 +179,7 @@ static may_yield int clear_ahead(struct meta_op *op, const struct txn_inode *ino
         .file = new_place(inode),
         .from_offset = (uint64_t)index * OBJECT_BYTES,
         .size = end * OBJECT_BYTES,
-        .order = meta_next_order(op->mg),
+        .order = meta_data_order(op->mg),
         .change = inode->row.change,
         .durable = true,
     };
@@ -224,7 +224,7 @@ static may_yield int clean(struct meta_op *op, struct txn_inode *inode)
     const struct data_truncation truncation = {
         .file = old_place(inode),
         .size = MAX(end, (uint64_t)META_INLINE_MAX),
-        .order = meta_next_order(op->mg),
+        .order = meta_data_order(op->mg),
         .change = inode->row.change + 1, /* Q3 */
         .durable = true,
     };

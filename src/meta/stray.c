@@ -44,7 +44,7 @@ static may_yield int cut(struct meta_op *op, struct txn_inode *inode)
     const struct data_truncation truncation = {
         .from_offset = row->flags & ATTR_INLINE ? 0 : row->size,
         .size = META_FILE_SIZE_MAX,
-        .order = meta_next_order(op->mg),
+        .order = meta_data_order(op->mg),
         .change = row->change + 1,
         .room = row->promised,
         .durable = true,

@@ -32,7 +32,7 @@
 #include "plain_file.h"
 
 enum { NODES = 4, MOUNTS = 2, OBJECTS = 9, BLOCKS = 40, CHANGES = 6, BLOCK = DATA_BLOCK_BYTES };
-enum { BLACKOUTS = 6, DELETED = 40, COLD_STARTS = 4 };
+enum { BLACKOUTS = 6, DELETED = 40, COLD_STARTS = 4, UNUSED_INO = 1 << 30 };
 enum { WHOLE = 6 }; /* objects behind these, with one block or none */
 #define MOVE_NS     (50 * NS_PER_MS)
 #define PATIENCE_NS (20 * NS_PER_S)
@@ -443,6 +443,33 @@ static void drain_fiber(void *arg)
     run->done = true;
 }
 
+static may_yield int cut_with(const struct run *run, struct data_order order)
+{
+    const struct data_truncation all = {.file.ino = UNUSED_INO, .size = BLOCK, .order = order};
+    return data_truncate_file(&run->former->service->asker, &all, env_now_ns() + PATIENCE_NS);
+}
+
+static may_yield int punch_with(const struct run *run, struct data_order order)
+{
+    const struct data_request punch = {
+        .type = RPC_OBJ_PUNCH, .file.ino = UNUSED_INO, .bytes = BLOCK, .order = order};
+    return data_call(&run->former->service->asker, &punch, (struct buf_slice){0},
+                     env_now_ns() + PATIENCE_NS);
+}
+
+/* Nothing is sent once the group has ceased. What was sent before is refused after a later order,
+ * whichever kind that was. */
+static may_yield void come_late(struct run *run)
+{
+    EXPECT(cut_with(run, meta_data_order(run->former)) == -ERR_BUSY);
+    const uint64_t first = meta_next_order(run->former);
+    CHECK(punch_with(run, (struct data_order){.number = first + 2}));
+    EXPECT(cut_with(run, (struct data_order){.number = first + 1}) == -ERR_BUSY);
+    CHECK(cut_with(run, (struct data_order){.number = first + 4}));
+    EXPECT(punch_with(run, (struct data_order){.number = first + 3}) == -ERR_BUSY);
+    CHECK(punch_with(run, (struct data_order){.number = first + 5}));
+}
+
 /* As a step would that has waited all the time. The former primary has given more numbers. */
 static void go_on_fiber(void *arg)
 {
@@ -452,6 +479,7 @@ static void go_on_fiber(void *arg)
     EXPECT(run->former->dead);
     run->former->orders += next->orders + 1;
     EXPECT(meta_next_order(run->former) < meta_next_order(next));
+    come_late(run);
     meta_group_put(run->former);
     run->done = true;
 }
