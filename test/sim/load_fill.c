@@ -12,7 +12,7 @@
 #include "world.h"
 
 enum { PIECE_BYTES = 1 << 20, CELLS_OF_PIECE = PIECE_BYTES / CELL_BYTES };
-#define FREE_MAX_NS (60 * NS_PER_S)
+#define FREE_MAX_NS (90 * NS_PER_S) /* a node that was away frees cells 65 s after its start */
 
 struct fill_step {
     struct world *world;
