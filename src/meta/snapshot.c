@@ -101,6 +101,7 @@ static may_yield int ask_group(void *context, uint32_t index)
         .group = group->id,
         .body = &step,
         .deadline_ns = taking->deadline_ns,
+        .dropped = &taking->mg->dead, /* the next primary may have decided otherwise */
     };
     int result = map_ask(&taking->mg->service->asker, &ask);
     if (result >= 0 && rpc_reply_body(&ask.rpc, &done, sizeof done, NULL))
@@ -201,12 +202,15 @@ static may_yield int take_once(struct taking *taking, uint32_t hold_ms)
 static may_yield int forget(struct meta_group *mg, struct snapshot_id id)
 {
     struct taking taking;
+    int result = group_flush(mg->group); /* the row must not come back as ready */
+    if (result < 0)
+        return result;
     taking_begin(&taking, mg, id);
     taking.groups[0] = (uint32_t)(map_view_group(taking.view, mg->id) - taking.view->groups);
     taking.step.what = SNAPSHOT_FORGET;
     taking.deadline_ns = env_now_ns() + FORGET_NS;
     (void)ask_group(&taking, 0);
-    int result = taking.error < 0 ? taking.error : take_step(&taking, SNAPSHOT_FORGET, FORGET_NS);
+    result = taking.error < 0 ? taking.error : take_step(&taking, SNAPSHOT_FORGET, FORGET_NS);
     taking_end(&taking);
     return result < 0 ? result : snapshot_row_remove(mg, id);
 }

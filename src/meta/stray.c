@@ -59,6 +59,16 @@ static may_yield int cut(struct meta_op *op, struct txn_inode *inode)
     return result;
 }
 
+bool strays_announce(struct txn_inode *inode)
+{
+    if (!S_ISREG(inode->row.mode) || (inode->row.flags & DISK_INODE_CUTTING))
+        return false;
+    inode->row.flags |= DISK_INODE_CUTTING;
+    inode->row.life = DISK_INODE_NO_LIFE;
+    inode->dirty = true;
+    return true;
+}
+
 int strays_cut(struct meta_op *op, struct txn_inode *inode)
 {
     const int result = S_ISREG(inode->row.mode) ? cut(op, inode) : 0;
@@ -68,15 +78,12 @@ int strays_cut(struct meta_op *op, struct txn_inode *inode)
 /* Commit the next step of a cut: its beginning (Y3), or its end. */
 static may_yield int commit_step(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode)
 {
-    const bool begun = inode->row.flags & DISK_INODE_CUTTING;
     if (txn->steps > 0)
         return -ERR_CHANGED;
     if (inode->shallow)
         return clone_lacks(txn, inode);
     int result = op_bind(op, txn);
-    inode->row.flags |= DISK_INODE_CUTTING;
-    inode->row.life = DISK_INODE_NO_LIFE;
-    inode->dirty = true;
+    const bool begun = !strays_announce(inode);
     if (result == 0 && (begun || PLANT(META_STRAYS_UNANNOUNCED)))
         result = cut(op, inode);
     if (result == 0)

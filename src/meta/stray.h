@@ -15,6 +15,9 @@ static inline bool strays_possible(const struct meta_service *service, uint64_t 
 {
     return S_ISREG(row->mode) && row->life != meta_life(service, ino) && !PLANT(META_STRAYS_KEPT);
 }
+/* Have the row say that a cut begins (Y3). True: commit that, and wait for it, before the cut.
+ * False: it says so already, or this is no regular file. */
+bool strays_announce(struct txn_inode *inode);
 /* A client has stopped writing without a word, and nobody else writes: cut what it left behind the
  * end of the locked inode. 0, errors of the groups of data. */
 may_yield must_check int strays_cut(struct meta_op *op, struct txn_inode *inode);

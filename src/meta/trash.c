@@ -331,8 +331,12 @@ static may_yield int give_oldest(struct meta_group *mg, uint32_t volume, uint32_
     struct trash_id ids[BATCH];
     const int found = find_some(mg, (struct trash_id){.volume = volume}, UINT64_MAX, ids);
     int result = MIN(found, 0);
-    for (int i = 0; i < MIN(found, (int)count) && result == 0; i++)
+    for (int i = 0; i < found && count > 0 && result == 0; i++) {
         result = mg->dead ? -ERR_NOT_PRIMARY : give_up(mg, &ids[i]);
+        count -= result == 0;
+        if (result == -ERR_TXN_ABORTED)
+            result = 0; /* who has locked it may wait for this very room */
+    }
     if (result == 0)
         await_reaper(mg, before);
     return result;

@@ -110,7 +110,8 @@ struct handover {
     bool silent; /* somebody has stopped without a word */
 };
 
-/* The row says so, if it still names the one who had it. */
+/* The row says so, if it still names the one who had it. 1: so far it only says that a cut begins
+ * (Y3 in stray.c); call again. */
 static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct handover *over)
 {
     struct meta_group *mg = op->mg;
@@ -118,7 +119,11 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
     struct txn_inode *inode;
     txn_begin(&txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
     int result = txn_inode(&txn, ino, &inode);
-    if (result == 0 && inode->row.writer == over->from) {
+    const bool has = result == 0 && inode->row.writer == over->from;
+    const bool announces = has && over->silent && strays_announce(inode);
+    if (announces) {
+        result = txn_commit(&txn);
+    } else if (has) {
         inode->row.writer = over->to;
         inode->row.change += over->to != 0; /* as writer_grant does */
         inode->row.grants += over->to != 0;
@@ -135,7 +140,7 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
     if (result == 0)
         result = meta_wait(mg, txn.seen_seq);
     txn_end(&txn);
-    return result == -ESTALE ? 0 : result;
+    return result == -ESTALE ? 0 : result < 0 ? result : announces;
 }
 
 /* How many take turns with the holder? None, if the caller is not one of them (U3 in
@@ -201,7 +206,12 @@ static may_yield int take_back(struct meta_op *op, struct writer_recall *recall)
     recall->asked = (struct recall_asked){0};
     mem_free(sessions);
     over.silent = result > 0;
-    return result < 0 || over.from == 0 ? result : hand_over(op, recall->ino, &over);
+    if (result < 0 || over.from == 0)
+        return result;
+    do
+        result = hand_over(op, recall->ino, &over);
+    while (result == 1);
+    return result;
 }
 
 int writer_recall(struct meta_op *op, uint64_t ino)

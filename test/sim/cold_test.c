@@ -42,7 +42,7 @@ struct run {
     uint32_t version;            /* of all rows */
     uint32_t stale;              /* reads */
     int looked;                  /* the result of the last lookup */
-    uint64_t above[2], moved[2]; /* directories */
+    uint64_t above[2], below[2]; /* directories */
     uint32_t movers, moves;      /* that have begun, and succeeded */
     uint32_t old_names;
     uint32_t created;
@@ -330,7 +330,7 @@ static void cross_fiber(void *arg)
     struct run *run = arg;
     const uint32_t own = run->movers++ % 2;
     const struct client_place from = {run->above[own], slice_of("d", 1)};
-    const struct client_place to = {run->moved[1 - own], slice_of("d", 1)};
+    const struct client_place to = {run->below[1 - own], slice_of("e", 1)};
     const int result = client_rename(run->client, &root, &from, &to, 0);
     EXPECT(result == 0 || result == -EINVAL);
     run->moves += result == 0;
@@ -352,7 +352,10 @@ static void crossings_fiber(void *arg)
         cluster_set_misses(&run->cluster, 0);
         for (uint32_t k = 0; k < 2; k++) {
             run->above[k] = make_dir(run, nth_place(FILES + run->created++, name));
-            run->moved[k] = make_dir(run, (struct client_place){run->above[k], slice_of("d", 1)});
+            run->below[k] = run->above[k];
+            for (uint32_t depth = 0; depth < 2; depth++) /* so the moves have no lock in common */
+                run->below[k] =
+                    make_dir(run, (struct client_place){run->below[k], slice_of("d", 1)});
         }
         cluster_set_misses(&run->cluster, ALWAYS);
         run->fibers = 3;
