@@ -202,15 +202,12 @@ static may_yield int take_once(struct taking *taking, uint32_t hold_ms)
 static may_yield int forget(struct meta_group *mg, struct snapshot_id id)
 {
     struct taking taking;
-    int result = group_flush(mg->group); /* the row must not come back as ready */
-    if (result < 0)
-        return result;
     taking_begin(&taking, mg, id);
     taking.groups[0] = (uint32_t)(map_view_group(taking.view, mg->id) - taking.view->groups);
     taking.step.what = SNAPSHOT_FORGET;
     taking.deadline_ns = env_now_ns() + FORGET_NS;
     (void)ask_group(&taking, 0);
-    result = taking.error < 0 ? taking.error : take_step(&taking, SNAPSHOT_FORGET, FORGET_NS);
+    int result = taking.error < 0 ? taking.error : take_step(&taking, SNAPSHOT_FORGET, FORGET_NS);
     taking_end(&taking);
     return result < 0 ? result : snapshot_row_remove(mg, id);
 }
@@ -231,6 +228,9 @@ static may_yield int tidy_volume(struct meta_group *mg, uint32_t volume)
         from.number = found.id.number + 1;
         if (found.row.state == SNAPSHOT_READY || is_same(found.id, mg->taken))
             continue; /* no yield since the row was read, so both are of one moment */
+        result = group_flush(mg->group); /* the row must not come back as ready */
+        if (result < 0)
+            break;
         if (found.row.state == SNAPSHOT_GOING && snapshots_have(&mg->snapshots, found.id) &&
             clone_needs(map_client_view(mg->service->map), found.id)) { /* somebody was faster */
             found.row.state = SNAPSHOT_READY;

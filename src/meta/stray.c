@@ -29,7 +29,8 @@
  * again. A clone's inode has the life of its origin's row, and is in the same group.
  *
  * Limits. Strays take room until the first gap, or until the file is deleted (data/lost.c). The
- * first gap needs all groups of data, and room for the file's last block. */
+ * first gap needs all groups of data, and room for the file's last block. So does any growth after
+ * a writer was silent, until the cut that began then has ended. */
 #include "meta/stray.h"
 
 #include "base/plant.h"

@@ -297,7 +297,8 @@ static void forget_fiber(void *arg)
 {
     struct run *run = arg;
     const struct map_header header = {0};
-    const struct map_view empty = {.header = &header};
+    const struct map_group none = {0};
+    const struct map_view empty = {.header = &header, .groups = &none};
     fiber_sleep(sim_random_u64(run->cluster.sim) % (4 * CHANGE_NS));
     participant_map_changed(served(run), &empty);
     run->fibers--;
