@@ -11,8 +11,9 @@
  * from a former primary of the inode, and meanwhile the file was truncated and written again. So
  * this group's primary remembers the last truncation of the DATA_CUTS_MAX inodes that were
  * truncated last, and ignores a request for that one or an older one. Memory is enough: another
- * primary serves in another epoch, which refuses the late request. The sender learns that epoch
- * from a map which has also ended its own reign, and then sends nothing more (struct data_order).
+ * primary serves in another epoch, which refuses the late request. A former primary of the inode
+ * learns that epoch from a map which also takes its own group away. It stops when that group has
+ * ceased (struct data_order). One request may still leave between the map's arrival and that.
  *
  * The inode's primary also writes, punches and copies, with numbers of the same series (replay.c).
  * Each kind is refused after a later one of the other kind. Else a former primary that moves a file

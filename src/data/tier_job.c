@@ -175,8 +175,9 @@ static may_yield int make_cells(struct job *job)
     if (result == 0) {
         const struct data_stripe stripe = {.row = pack->row, .room = room, .number = pack->number};
         result = data_stripe_put(&job->change, &stripe);
-        if (result < 0 && group_epoch(job->change.group) == job->change.epoch &&
-            group_wait(job->change.group, 0) == 0) /* else these may be the next primary's cells */
+        struct group *group; /* if it has another primary, these cells may be that one's */
+        if (result < 0 && group_find_serving(job->service->host, MAP_GROUP_DATA, job->change.dg->id,
+                                             job->change.epoch, false, &group) == 0)
             data_stripe_drop(job->service, pack);
     }
     buf_put(room);

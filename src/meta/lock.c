@@ -104,7 +104,6 @@ void meta_locks_release(struct meta_locks *locks)
 {
     struct meta_group *mg = locks->mg;
     struct list *link;
-    meta_locks_unprepared(locks);
     while ((link = list_pop_front(&locks->held))) {
         struct meta_lock *lock = list_entry(link, struct meta_lock, link);
         struct waitq *queue = queue_of(mg, lock->node.hash);
@@ -113,6 +112,7 @@ void meta_locks_release(struct meta_locks *locks)
         mem_free(lock);
         waitq_wake_all(queue);
     }
+    meta_locks_unprepared(locks);
 }
 
 int meta_lock_wait(struct meta_group *mg, struct slice key, bool any, uint64_t deadline_ns)
