@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -15,16 +16,39 @@
 enum {
     SECONDS_MAX = 120, /* of CPU, for one run */
     SHIFT_BYTES = 40961,
-    SHRINK_RUNS_MAX = 60
+    SHRINK_RUNS_MAX = 60,
+    HEAP_BYTES = 512 << 20,
+    HEAP_AFTER_RUNS = 3, /* fewer runs do not pay for it */
+    HUGE_PAGE_BYTES = 2 << 20,
+    ADVICE_COLLAPSE = 25, /* MADV_COLLAPSE, which older headers lack */
 };
+
+/* A run spends a tenth of its time while the kernel clears fresh memory. So the runs of a batch
+ * use the same pages, one after the other. These lie in a block of malloc, which each child frees.
+ * Returns that block, or NULL. */
+static void *lasting_heap(void)
+{
+    static uint32_t runs;
+    static void *block;
+    if (WITH_ASAN || runs++ != HEAP_AFTER_RUNS)
+        return block;
+    block = malloc(HEAP_BYTES + 3 * HUGE_PAGE_BYTES); /* its ends stay private: malloc's notes */
+    assert(block);
+    uint8_t *const start = (uint8_t *)block + HUGE_PAGE_BYTES + -(uintptr_t)block % HUGE_PAGE_BYTES;
+    const void *mapped = mmap(start, HEAP_BYTES, PROT_READ | PROT_WRITE,
+                              MAP_SHARED | MAP_ANONYMOUS | MAP_FIXED, -1, 0);
+    assert(mapped == start);
+    for (size_t at = 0; at < HEAP_BYTES; at += HUGE_PAGE_BYTES)
+        start[at] = 0;                                 /* the kernel collapses no empty range */
+    (void)madvise(start, HEAP_BYTES, ADVICE_COLLAPSE); /* small pages do, too */
+    return block;
+}
 
 static _Noreturn void child(const struct scenario *scenario, uint32_t flags, int pipe_fd)
 {
     struct world_result result;
     const struct rlimit limit = {SECONDS_MAX, SECONDS_MAX};
     (void)setrlimit(RLIMIT_CPU, &limit);
-    (void)mallopt(M_MMAP_MAX, 0); /* what is freed is used again: the kernel need not clear it */
-    (void)mallopt(M_TRIM_THRESHOLD, INT_MAX);
     if ((flags & RUN_SILENT) &&
         (!freopen("/dev/null", "w", stdout) || !freopen("/dev/null", "w", stderr)))
         _exit(2);
@@ -49,12 +73,17 @@ double run_scenario(const struct scenario *scenario, uint32_t flags,
     struct rusage used;
     int fds[2], status = 0;
     fflush(stdout);
+    (void)mallopt(M_MMAP_MAX, 0); /* what is freed is used again: the kernel need not clear it */
+    (void)mallopt(M_TRIM_THRESHOLD, INT_MAX);
+    void *heap = lasting_heap();
     int error = pipe(fds);
     assert(error == 0);
     pid_t pid = fork();
     assert(pid >= 0);
-    if (pid == 0)
+    if (pid == 0) {
+        free(heap);
         child(scenario, flags, fds[1]);
+    }
     close(fds[1]);
     ssize_t got = read(fds[0], &result, sizeof result);
     close(fds[0]);
