@@ -23,7 +23,9 @@
  *  V2 A newcomer votes only once it has caught up, so a change never costs the quorum.
  *  V3 A leader that is to go hands over first, to a member that stays.
  *  V4 Unsure members make no majority (raft/unsure.c). A change waits while the new voters would
- *     lack a quorum for that reason. */
+ *     lack a quorum for that reason.
+ *  V5 A member that is drained counts until its copies have left. Until then it is only replaced.
+ *     So a drain that cannot end leaves the map as safe as the groups are. */
 
 enum { VOTERS_MANY = 5, LAG_ENTRIES_MAX = 16, MANY_NODES = 7 };
 _Static_assert(2 * MAP_COPIES_MAX - 1 <= RAFT_VOTERS_MAX, "the map survives what groups do");
@@ -42,6 +44,13 @@ static bool has(const uint32_t *ids, uint32_t count, uint32_t id)
     return false;
 }
 
+/* V5 */
+static bool is_draining_voter(const struct map_view *view, const struct map_node *node)
+{
+    return node->intent == MAP_NODE_DRAIN && node->voter == MAP_VOTER_FULL &&
+           machine_is_named(view, node->id) && !PLANT(MAP_DRAIN_TAKES_VOTE);
+}
+
 static uint32_t wanted_count(const struct map_view *view)
 {
     uint32_t nodes = 0;
@@ -50,6 +59,7 @@ static uint32_t wanted_count(const struct map_view *view)
         const bool replaces = node->invitation != 0 && node->host != node->id;
         nodes += node->intent == MAP_NODE_KEEP && node->target == 0 &&
                  (node->state != MAP_NODE_NEW || node->voter == MAP_VOTER_FULL || replaces);
+        nodes += is_draining_voter(view, node);
     }
     if (view->header->copies > MAP_COPIES_USUAL && nodes > 0 && !PLANT(MAP_VOTERS_FEW))
         return map_voters_for(MIN(view->header->copies - 1, (nodes - 1) / 2));
@@ -105,9 +115,12 @@ static void choose_all(const struct map_server *server, struct voters *ret_voter
     *ret_voters = (struct voters){0};
     for (uint32_t i = 0; i < config->voter_count; i++) {
         const struct map_node *node = map_view_node(server->view, config->voters[i]);
-        if (!node || (node->intent != MAP_NODE_KEEP && !map_node_is_replaced(node)))
+        if (!node)
             continue;
-        const bool is_away = is_overdue(server, node) || map_node_is_replaced(node); /* V1 */
+        const bool lingers = map_node_is_replaced(node) || is_draining_voter(server->view, node);
+        if (node->intent != MAP_NODE_KEEP && !lingers)
+            continue;
+        const bool is_away = is_overdue(server, node) || lingers; /* V1, V5 */
         struct voters *list = is_away ? &away : ret_voters;
         list->ids[list->count++] = node->id;
     }

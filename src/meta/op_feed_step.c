@@ -5,6 +5,9 @@
  * still as the applier saw it, and keeps the namespace sound. No permission counts: the other site
  * has judged. A date of retention does (map/retain.c).
  *
+ * A row may name the applier as its writer for ever: a loss of all power can undo the lease's end,
+ * and the applier's looks recall only the leases of others. So its own lease refuses no step.
+ *
  * Names change without the time of their directory. That time travels by itself. */
 #include <sys/stat.h>
 
@@ -214,7 +217,8 @@ static may_yield int check_names(struct step *step)
     if (result < 0)
         return result;
     const struct disk_inode *row = &step->occupant->row;
-    if (row->change != step->asked.its_change || (row->writer != 0 && row->nlink == 1))
+    const uint64_t own = PLANT(SITE_OWN_LEASE_BLOCKS) ? 0 : step->op->req->session;
+    if (row->change != step->asked.its_change || (writer_is_other(row, own) && row->nlink == 1))
         return -ERR_CHANGED;
     return check_end(step->to_dir, step->occupant);
 }
@@ -264,8 +268,11 @@ static may_yield int make(struct step *step)
 static int set_bytes(struct step *step)
 {
     struct txn_inode *inode = step->inode;
-    if (!(inode->row.flags & ATTR_INLINE) || inode->row.writer != 0)
+    if (!(inode->row.flags & ATTR_INLINE))
         return -ERR_CHANGED;
+    const int result = writer_stop(step->txn, inode); /* lock_inode has refused other writers */
+    if (result < 0)
+        return result;
     if (step->data.bytes > 0 || inode->row.size > 0)
         op_inline_store(step->txn, inode, step->data.data, step->data.bytes);
     inode->row.flags |= step->data.bytes > 0 ? DISK_INODE_FILLED : 0;

@@ -210,6 +210,30 @@ static void replacer(void *arg)
     run->done = true;
 }
 
+/* Three nodes have three copies, so a drain cannot end. Any node may still die. */
+static void early_drainer(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    struct client *client = cluster_client(&run->cluster, &map);
+    const uint32_t drained = (uint32_t)(run->seed % 3);
+    rest(run, map, "formed");
+    run->phase = "draining";
+    CHECK(cluster_drain(&run->cluster, map, drained));
+    for (uint32_t i = 0; i < 3 && !run->failed; i++) {
+        fiber_sleep(10 * NS_PER_S); /* the voters have changed, and all copies are in sync */
+        crash(run, i);
+        CHECK(plain_file_make(client, run->made++, file_bytes(i)));
+        run->restart_next = 1 + i;
+        wait_main(run);
+    }
+    if (run->failed)
+        return;
+    (void)add(run, map);
+    take_out(run, map, drained);
+    run->done = true;
+}
+
 static bool wants_something(void *context)
 {
     struct run *run = context;
@@ -245,24 +269,23 @@ static void do_what_is_wanted(struct run *run)
     run->add_next = false;
 }
 
-static bool run_seed(uint64_t seed, bool replace)
+static bool run_seed(uint64_t seed, const char *name, fiber_fn scene, uint32_t copies)
 {
     struct run *run = calloc(1, sizeof *run);
     run->seed = seed;
-    cluster_start(&run->cluster, seed, 3, 2);
+    cluster_start(&run->cluster, seed, 3, copies);
     run->host = sim_node_new(run->cluster.sim, "10.0.0.100");
-    if (!replace)
+    if (scene == operator)
         reactor_spawn(sim_node_reactor(run->host), "worker", worker, run);
-    reactor_spawn(sim_node_reactor(run->host), "operator", replace ? replacer : operator, run);
+    reactor_spawn(sim_node_reactor(run->host), "operator", scene, run);
     uint64_t end_ns = sim_now_ns(run->cluster.sim) + 3600 * NS_PER_S;
     while (!run->done && !run->failed &&
            sim_run_until(run->cluster.sim, wants_something, run, end_ns))
         do_what_is_wanted(run);
     bool passed = run->done && !run->failed;
-    printf("%s %s seed %llu virtual time %.1f s%s%s%s%s%s%s\n", passed ? "ok" : "FAILED",
-           replace ? "replace" : "grow", (unsigned long long)seed,
-           (double)sim_now_ns(run->cluster.sim) / 1e9, passed ? "" : ": ", passed ? "" : run->phase,
-           run->failed ? ": " : "", run->failed ? run->failed : "",
+    printf("%s %s seed %llu virtual time %.1f s%s%s%s%s%s%s\n", passed ? "ok" : "FAILED", name,
+           (unsigned long long)seed, (double)sim_now_ns(run->cluster.sim) / 1e9, passed ? "" : ": ",
+           passed ? "" : run->phase, run->failed ? ": " : "", run->failed ? run->failed : "",
            run->failed ? " = "
            : run->done ? ""
                        : ": not finished",
@@ -275,7 +298,8 @@ static bool run_seed(uint64_t seed, bool replace)
 static bool one_seed(uint64_t seed, bool asked)
 {
     (void)asked;
-    return run_seed(seed, false) && run_seed(seed, true);
+    return run_seed(seed, "early drain", early_drainer, 3) && run_seed(seed, "grow", operator, 2) &&
+           run_seed(seed, "replace", replacer, 2);
 }
 
 int main(int argc, char **argv)

@@ -105,6 +105,51 @@ static may_yield void no_capability_for_unsent_bytes(struct pair *pair)
     pair_cut_both(pair, false);
 }
 
+/* The file's row names the applier as its writer, though that has nothing open. */
+static may_yield void leave_lease(struct pair *pair, struct client *applier, struct wire_attr *attr)
+{
+    struct client_feed_call grow = {.type = RPC_GROW,
+                                    .req = {.ino = attr->ino, .flags = META_WRITER | META_ALONE}};
+    PAIR_CHECK(pair, client_feed_call(applier, &grow));
+    PAIR_EXPECT(pair, grow.rep.attr.flags & ATTR_WRITER);
+    *attr = grow.rep.attr;
+    mem_free(grow.tail);
+}
+
+/* A loss of all power can undo the end of the applier's write lease. The file can still get bytes,
+ * and be replaced. */
+static may_yield void its_own_lease_refuses_nothing(struct pair *pair)
+{
+    const struct client_place place = {CFS_ROOT_INO, slice_of("leased", 6)};
+    struct wire_attr attr;
+    if (!PAIR_CHECK(pair, client_mknod(pair->sites[0]->mounts[0], &pair_root, &place,
+                                       S_IFREG | 0644, 0, &attr)))
+        return;
+    pair_hold(pair, NS_PER_S); /* the mount has sent its steps */
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    struct client *applier = usurp(pair, 3000);
+    struct wire_feed_step step = {.sets = FEED_BIT(FEED_DATA)};
+    struct client_feed_call call = {
+        .type = RPC_FEED_STEP, .req.ino = attr.ino, .value = slice_of(&step, sizeof step)};
+    leave_lease(pair, applier, &attr);
+    PAIR_EXPECT(pair, attr.flags & ATTR_INLINE);
+    PAIR_CHECK(pair, client_feed_call(applier, &call));
+    leave_lease(pair, applier, &attr);
+    step = (struct wire_feed_step){.does = FEED_MAKES | FEED_ADDS,
+                                   .inode.mode = S_IFREG | 0644,
+                                   .to_dir = place.dir,
+                                   .occupant = attr.ino,
+                                   .its_change = attr.change,
+                                   .its_mark = FEED_NOW};
+    call.req = (struct wire_meta_req){.ino = site_own_ino(2, false)};
+    call.name2 = place.name;
+    PAIR_CHECK(pair, client_feed_call(applier, &call));
+    PAIR_CHECK(pair, client_walk(pair->sites[1]->mounts[0], &pair_root, "/leased", false, &attr));
+    PAIR_EXPECT(pair, attr.ino == site_own_ino(2, false));
+    pair_cut_both(pair, false);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     struct pair *pair = arg;
@@ -114,6 +159,7 @@ static may_yield void run_fiber(void *arg)
     nobody_else_speaks(pair);
     a_former_applier_leaves_nothing(pair);
     no_capability_for_unsent_bytes(pair);
+    its_own_lease_refuses_nothing(pair);
     pair_settle(pair);
     pair_hold(pair, 15 * NS_PER_S); /* orphans go */
     pair->done = true;
