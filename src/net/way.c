@@ -79,8 +79,8 @@ static void relay_begins(struct rpc_peer *peer)
     char text[NET_ADDR_TEXT_MAX];
     net_addr_print(&peer->addr, text);
     log_warn("rpc-way",
-             "to=%s why=\"it cannot be reached from here, but others reach it\" "
-             "effect=\"other servers pass messages on; slower\"",
+             "to=%s why=\"it cannot be reached from here\" "
+             "effect=\"other servers pass messages on if they reach it; slower\"",
              text);
     fiber_spawn("rpc-return", return_fiber, peer);
 }

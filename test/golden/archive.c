@@ -53,7 +53,7 @@ bool archive_load(const char *path, struct archive *ret_archive)
 {
     FILE *file = fopen(path, "rb");
     if (!file) {
-        printf("%s is missing: ./dev golden makes it\n", path);
+        printf("%s is missing: git has it; ./dev golden makes that of a new level\n", path);
         return false;
     }
     void *packed = malloc(FILE_BYTES_MAX);
