@@ -44,6 +44,7 @@ X(MAP_RETAIN_EARLIER, "map-view", 1, "the date of a volume can become an earlier
 X(MAP_UNSURE_PROMOTED, "unsure", 3, "an unsure learner becomes a voter while another one is dead")
 X(MAP_VOTERS_FEW, "sim-wide", 1, "a cluster with five copies has five voters")
 X(MAP_DRAIN_TAKES_VOTE, "sim-grow", 1, "a drain that cannot end leaves the map with one voter")
+X(MAP_NEW_VOTER_PASSIVE, "sim-grow", 1, "a voter that came after the snapshot does not stand for election")
 X(MAP_HOSTS_UNCOUNTED, "map-view", 1, "a volume gets packs with more cells than there are hosts")
 X(MAP_BYTES_IGNORED, "map-plan", 1, "all groups weigh the same, whatever they have")
 X(MAP_DENSE_ALIKE, "map-plan", 1, "dense devices get groups like fast ones")

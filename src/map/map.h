@@ -274,9 +274,9 @@ may_yield must_check int map_server_start(struct rpc *rpc, struct store *store,
 uint64_t map_invitation(const char *authority, uint64_t number, uint32_t revoked, uint64_t wall_ns);
 /* Has a member of the map group ever used this store? */
 may_yield must_check bool map_server_is_stored(struct store *store);
-/* Say whether the newest map names this node as a member (any state but MAP_VOTER_NONE). A member
- * takes part and looks after lost peers; others only answer. */
-void map_server_set_member(struct map_server *server, bool member);
+/* Tell it the newest map of its node, which has that node. Returns whether it is a member (S5 in
+ * server.c). A member takes part and looks after lost peers; others only answer. */
+bool map_server_hear_map(struct map_server *server, const struct map_view *view);
 /* Set another source of maps, for a server that is no member. client must outlive the server. */
 void map_server_follow(struct map_server *server, struct map_client *client);
 bool map_server_is_leader(const struct map_server *server);

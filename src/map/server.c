@@ -4,6 +4,7 @@
 #include "base/errors.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/plant.h"
 #include "map/client_internal.h"
 #include "net/level.h"
 
@@ -33,6 +34,9 @@
  *     sent after the beat arrived (server_confirm). So any later leader was elected after that beat
  *     was sent. If it waits for lease + margin from its election on, all leases given before have
  *     run out.
+ *  S5 A node is a member if its map says so, or a later one in its log. After a restart of all,
+ *     maps are those of the snapshots until there is a leader. A voter that came after the
+ *     snapshot may be the only one that can win the election.
  *
  * If our device fails, the store fences itself and we stop stepping, because a member that cannot
  * persist must not vote. Then the node leaves.
@@ -313,12 +317,23 @@ static void tick_later(struct map_server *server)
         timer_cancel(&server->timer);
 }
 
-void map_server_set_member(struct map_server *server, bool member)
+/* S5 */
+static bool is_member(struct map_server *server, const struct map_view *view)
 {
-    server->member = member;
-    if (server->failed)
-        return;
-    tick_later(server);
+    if (map_view_node(view, server->options.node)->voter != MAP_VOTER_NONE)
+        return true;
+    const struct map_node *self = node_by_log(server, server->options.node);
+    return self && self->voter != MAP_VOTER_NONE && !PLANT(MAP_NEW_VOTER_PASSIVE) &&
+           server->outlook->header->version > view->header->version;
+}
+
+bool map_server_hear_map(struct map_server *server, const struct map_view *view)
+{
+    const bool was_member = server->member;
+    server->member = is_member(server, view);
+    if (server->member != was_member && !server->failed)
+        tick_later(server);
+    return server->member;
 }
 
 void map_server_follow(struct map_server *server, struct map_client *client)
@@ -464,7 +479,8 @@ int map_server_start(struct rpc *rpc, struct store *store, const struct map_serv
     if (server->view)
         rpc_hear_level(rpc, server->view->header->level);
     raft_start(server->raft, env_now_ns());
-    map_server_set_member(server, true);
+    server->member = true;
+    tick_later(server);
     rpc_on_peer_lost(rpc, contact_peer_lost, server);
     server_register(server);
     fiber_spawn("map-persist", server_persist_fiber, server);

@@ -220,10 +220,12 @@ static may_yield int start_map_server(struct node *node)
 }
 
 /* The map group takes us in, or lets us go. */
-static may_yield void map_group_changed(struct node *node, const struct map_node *self)
+static may_yield void map_group_changed(struct node *node, const struct map_view *view)
 {
-    bool member = self->voter != MAP_VOTER_NONE;
-    if (member && !node->map_server) {
+    const struct map_node *self = map_view_node(view, node->config.node);
+    if (!self)
+        return;
+    if (self->voter != MAP_VOTER_NONE && !node->map_server) {
         int result = start_map_server(node);
         if (result < 0) {
             log_error("map-server", "node=%u error=%s effect=\"takes no part in the map group\"",
@@ -231,10 +233,8 @@ static may_yield void map_group_changed(struct node *node, const struct map_node
             return;
         }
         map_server_follow(node->map_server, node->map);
-    } else if (node->map_server && member != node->is_member) {
-        map_server_set_member(node->map_server, member);
     }
-    node->is_member = member;
+    node->is_member = node->map_server && map_server_hear_map(node->map_server, view);
 }
 
 static may_yield void map_changed(void *context, struct map_view *view)
@@ -245,9 +245,7 @@ static may_yield void map_changed(void *context, struct map_view *view)
     meta_map_changed(node->meta, view);
     if (node->site)
         site_map_changed(node->site);
-    const struct map_node *self = map_view_node(view, node->config.node);
-    if (self)
-        map_group_changed(node, self);
+    map_group_changed(node, view);
     node_seeds_save(node, view);
 }
 

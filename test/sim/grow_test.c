@@ -10,6 +10,9 @@
 #include "base/assert.h"
 #include "base/random.h"
 #include "cluster.h"
+#include "map/admin.h"
+#include "map/server_internal.h"
+#include "node/node_internal.h"
 #include "plain_file.h"
 
 enum { FILES = 80, BIG_BYTES = 200000, SMALL_BYTES = 1000, REST_S = 60 };
@@ -186,6 +189,18 @@ static void operator(void *arg)
     run->done = true;
 }
 
+/* The two new nodes become voters, and all start again. */
+static void replace_two(struct run *run, struct map_client *map)
+{
+    for (uint32_t i = 0; i < 2; i++) {
+        uint32_t index = (uint32_t)((run->seed + i) % 3);
+        crash(run, index);
+        take_out(run, map, index);
+    }
+    run->crash_all_next = true;
+    wait_main(run);
+}
+
 /* Two of the first three are replaced, and at once all die: the map has seen so few changes that no
  * member has a snapshot, and where the new ones are is only in the log. */
 static void replacer(void *arg)
@@ -197,16 +212,36 @@ static void replacer(void *arg)
     CHECK(plain_file_make(client, run->made++, file_bytes(0)));
     (void)add(run, map);
     (void)add(run, map);
-    for (uint32_t i = 0; i < 2; i++) {
-        uint32_t index = (uint32_t)((run->seed + i) % 3);
-        crash(run, index);
-        take_out(run, map, index);
-    }
-    run->crash_all_next = true;
-    wait_main(run);
+    replace_two(run, map);
     rest(run, map, "cold");
     if (!run->failed)
         CHECK(plain_file_check(client, 0, file_bytes(0)));
+    run->done = true;
+}
+
+static int change_map(struct map_client *map, uint32_t number)
+{
+    return map_client_set_volume(map, 0, MAP_VOLUME_PACK_AFTER, 1000 + number,
+                                 env_now_ns() + REST_S * NS_PER_S);
+}
+
+/* The same, but the snapshots say that the new nodes are no voters. The old voter stays away. */
+static void late_replacer(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    const uint32_t old = (uint32_t)((run->seed + 2) % 3);
+    (void)cluster_client(&run->cluster, &map);
+    rest(run, map, "formed");
+    (void)add(run, map);
+    (void)add(run, map);
+    const struct raft *raft = run->cluster.members[old].node->map_server->raft;
+    for (uint32_t i = 1; raft_snapshot_index(raft) == 0 && !run->failed; i++)
+        CHECK(change_map(map, i));
+    replace_two(run, map);
+    crash(run, old);
+    run->phase = "without the old voter";
+    CHECK(change_map(map, 0));
     run->done = true;
 }
 
@@ -299,7 +334,8 @@ static bool one_seed(uint64_t seed, bool asked)
 {
     (void)asked;
     return run_seed(seed, "early drain", early_drainer, 3) && run_seed(seed, "grow", operator, 2) &&
-           run_seed(seed, "replace", replacer, 2);
+           run_seed(seed, "replace", replacer, 2) &&
+           run_seed(seed, "replace late", late_replacer, 2);
 }
 
 int main(int argc, char **argv)

@@ -23,7 +23,8 @@ struct arguments {
     double minutes;   /* 0: no limit */
     const char *kept; /* file of seeds */
     bool with_given;
-    uint32_t with; /* later loads that each seed has */
+    uint32_t with;   /* later loads that each seed has */
+    uint32_t having; /* bits of faults: seeds without them are skipped */
     bool seed_given;
     bool twice;
     bool trace;
@@ -65,6 +66,7 @@ static const char usage[] =
     "  --with LIST   of the later loads (readers, tail, users, stranger, mounts, locks, copies,\n"
     "                snapshots, trash, packs, streams, split, misses)\n"
     "                these, or none, whatever a seed stands for\n"
+    "  --having LIST skip the seeds that lack one of these kinds of damage: BLACKOUT,JOIN\n"
     "  --faults LIST, --loads LIST, --episodes N, --clients N, --ops N\n"
     "                no more than that of what a seed stands for\n";
 
@@ -123,6 +125,8 @@ static void run_seed(const struct arguments *arguments, uint64_t seed, struct to
         scenario_make_everything(&scenario);
     if (arguments->with_given)
         scenario_choose(&scenario, arguments->with);
+    if (arguments->having & ~scenario.faults)
+        return;
     narrow(&scenario, &arguments->limits);
     if (arguments->trace)
         scenario_print(&scenario);
@@ -211,6 +215,9 @@ static void parse(int argc, char **argv, struct arguments *arguments)
             arguments->with_given = true;
             if (++i >= argc || !scenario_parse_list(argv[i], false, &arguments->with))
                 refuse("no such load");
+        } else if (strcmp(argv[i], "--having") == 0) {
+            if (++i >= argc || !scenario_parse_list(argv[i], true, &arguments->having))
+                refuse("no such kind of damage");
         } else if (strcmp(argv[i], "--twice") == 0) {
             arguments->twice = true;
         } else if (strcmp(argv[i], "--trace") == 0) {
@@ -289,7 +296,7 @@ int main(int argc, char **argv)
         run_kept(&arguments, &totals);
     else
         run_range(&arguments, &totals);
-    const bool has_reached = !arguments.everything || totals.seeds == 1 ||
+    const bool has_reached = !arguments.everything || totals.seeds == 1 || arguments.having ||
                              reach_judge(&totals.reach, arguments.seed_given);
     if (!arguments.kept && !arguments.seed_given)
         printf("the first seed was %llu\n", (unsigned long long)arguments.seed);
