@@ -44,7 +44,7 @@ X(MAP_RETAIN_EARLIER, "map-view", 1, "the date of a volume can become an earlier
 X(MAP_UNSURE_PROMOTED, "unsure", 3, "an unsure learner becomes a voter while another one is dead")
 X(MAP_VOTERS_FEW, "sim-wide", 1, "a cluster with five copies has five voters")
 X(MAP_DRAIN_TAKES_VOTE, "sim-grow", 1, "a drain that cannot end leaves the map with one voter")
-X(MAP_NEW_VOTER_PASSIVE, "sim-grow", 1, "a voter that came after the snapshot does not stand for election")
+X(MAP_NEW_VOTER_PASSIVE, "sim-grow", 1, "a voter that is newer than the snapshot stays passive")
 X(MAP_HOSTS_UNCOUNTED, "map-view", 1, "a volume gets packs with more cells than there are hosts")
 X(MAP_BYTES_IGNORED, "map-plan", 1, "all groups weigh the same, whatever they have")
 X(MAP_DENSE_ALIKE, "map-plan", 1, "dense devices get groups like fast ones")
@@ -297,7 +297,7 @@ X(SITE_STAMP_BACK, "sites", 4, "a second change of a file keeps the stamp of the
 X(SITE_LOSER_DROPPED, "sites", 4, "the version that loses is overwritten without a copy")
 X(SITE_NAME_FIRST, "sites", 4, "a name is applied before the data that it had")
 X(SITE_DELEGATION_IGNORED, "site-line", 1, "the applier changes a directory that a mount has")
-X(SITE_OWN_LEASE_BLOCKS, "site-applier", 1, "a file that names the applier as its writer is never replaced")
+X(SITE_OWN_LEASE_BLOCKS, "site-applier", 1, "the applier's own write lease keeps a rename out")
 X(SITE_DEPOSED_UNCUT, "site-applier", 1, "bytes of a former applier stay behind the end of a file")
 X(SITE_SENT_UNSAFE, "site-line", 1, "a change is sent before it is on media")
 /* upgrades */
