@@ -24,10 +24,10 @@ static const char *what_is_on(const struct device_probe *probe)
     if (probe->ours)
         return report_text("store of node %u%s", probe->identity.node,
                            probe->encrypted ? ", encrypted" : "");
-    if (probe->encrypted)
-        return "encrypted store, whose key is not here";
     if (probe->signature[0])
         return probe->signature;
+    if (probe->encrypted)
+        return "encrypted store, whose key is not here";
     return probe->empty ? "empty" : "no known signature, but not zeroes";
 }
 

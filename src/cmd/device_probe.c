@@ -175,8 +175,12 @@ void device_probe(const char *path, struct device_probe *ret_probe)
     ret_probe->result = is_file ? look_through_file(path, disk, &ret_probe->empty)
                                 : look_for_data(disk, &ret_probe->empty);
     ret_probe->encrypted = disk_cipher_look(disk, &ret_probe->identity.cluster) > 0;
-    ret_probe->ours =
-        disk_cipher_open(disk) == 0 && store_identify(disk, &ret_probe->identity) == 0;
+    int identified = disk_cipher_open(disk);
+    if (identified == 0)
+        identified = store_identify(disk, &ret_probe->identity);
+    ret_probe->ours = identified == 0;
+    if (identified == -ERR_WRONG_VERSION)
+        snprintf(ret_probe->signature, PROBE_TEXT_MAX, "store of another version of ClaudeFS");
     disk_close(disk);
 }
 

@@ -10,6 +10,7 @@
 #include "cmd/complete.h"
 #include "cmd/mount.h"
 #include "cmd/report.h"
+#include "cmd/upgrade.h"
 
 struct table {
     const struct command *commands;
@@ -18,7 +19,7 @@ struct table {
 
 static void print_overview(const struct table *table, FILE *out)
 {
-    fprintf(out, "usage: claudefs COMMAND [OPTIONS] [ARGUMENTS]\n\n");
+    fprintf(out, "usage: claudefs COMMAND [OPTIONS] [ARGUMENTS], or claudefs --version\n\n");
     for (size_t i = 0; i < table->count; i++)
         fprintf(out, "  %-17s  %s\n", table->commands[i].name, table->commands[i].summary);
     fprintf(out, "\n\"claudefs COMMAND --help\" says more. First time here: claudefs demo up\n");
@@ -77,6 +78,10 @@ int dispatch(const struct command *commands, size_t count, int argc, char **argv
     }
     if (asks_help(argv[1]))
         return help(table, argc - 2, argv + 2);
+    if (strcmp(argv[1], "--version") == 0) {
+        printf("claudefs %s\n", upgrade_release());
+        return EX_OK;
+    }
     if (strcmp(argv[1], "--complete") == 0)
         return complete(table->commands, table->count, argc - 2, argv + 2);
     const struct command *command =

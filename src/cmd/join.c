@@ -225,6 +225,7 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
     } else if (result == -ERR_WRONG_VERSION) {
         report.why = "the cluster, or what is on the disk, is of another version of ClaudeFS";
         report.fix = "install the version that its servers run: claudefs upgrade status";
+        return report_error(EX_CONFIG, &report);
     } else if (result == -EALREADY) {
         report.why = "the token has been used, by an earlier try or by somebody else";
         report.fix = "make a new token: claudefs node add. The audit log says who has used it";

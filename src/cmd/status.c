@@ -305,6 +305,7 @@ static void take_targets(const struct map_view *map, const struct status_questio
         } else if (target->host != 0) {
             target->reply = (struct wire_status_rep){.size_bytes = entry->size_bytes};
         }
+        target->holds_back |= !target->answered && entry->intent != MAP_NODE_REMOVE;
         target->state = state_of(map, entry, target);
     }
 }

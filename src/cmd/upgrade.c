@@ -119,7 +119,10 @@ static void print_text(const struct upgrade *upgrade)
                server->release ? server->release : "?",
                server->level ? report_text("%u", server->level) : "?");
     }
-    if (upgrade->stage == STAGE_NONE)
+    if (upgrade->stage != STAGE_NONE && !view->leader)
+        printf("\nThere is no map leader, so a finalize that has timed out may still take effect.\n"
+               "Next: claudefs status\n");
+    else if (upgrade->stage == STAGE_NONE)
         printf("\nThere is nothing to finalize.\n");
     else if (upgrade->stage == STAGE_MIXED)
         printf("\nAn upgrade is under way. You can still go back.\n"
@@ -166,8 +169,14 @@ static int not_finalized(const struct upgrade *upgrade, int result)
 {
     struct report report = {.what = "cannot finalize the upgrade",
                             .why = error_text(result),
-                            .effect = result == -ERR_TIMED_OUT ? NULL : "nothing was changed",
+                            .effect = "nothing was changed",
                             .fix = "see: claudefs upgrade status"};
+    if (result == -EPERM) {
+        report.why = "your key is not an admin's";
+        report.fix = "run it as root on a server";
+    } else if (result == -ERR_TIMED_OUT) {
+        report.effect = "it may still take effect, so do not go back to the old version yet";
+    }
     if (result != -ERR_WRONG_VERSION)
         return report_error(report_exit_code(result), &report);
     report.why =
@@ -187,6 +196,8 @@ static may_yield int act_finalize(void *context, struct map_client *map)
         printf("The cluster is at format level %u. There is nothing to finalize.\n", level - 1);
         return EX_OK;
     }
+    if (upgrade->stage == STAGE_MIXED) /* the map may not know yet, and take the request later */
+        return not_finalized(upgrade, -ERR_WRONG_VERSION);
     int result = map_client_finalize(map, level, env_now_ns() + FINALIZE_TIMEOUT_NS);
     if (result < 0)
         return not_finalized(upgrade, result);

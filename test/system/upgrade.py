@@ -74,6 +74,21 @@ def refused(disk, event):
           f"exit code {done.returncode}:\n{done.stderr[-2000:]}")
 
 
+def not_finalized(demo, names):
+    done = subprocess.run([CLAUDEFS, "upgrade", "finalize", "--dir", demo.dir], capture_output=True, text=True, check=False)
+    check(done.returncode == EX_TEMPFAIL and f"new version: {names}\n" in done.stderr, f"finalize: {done.stderr}")
+
+
+def without_majority(demo):
+    """The map cannot mark the dead as down. A finalize must not wait in a log until they are back."""
+    for node in (2, 3):
+        demo.stop(node, "KILL")
+    not_finalized(demo, "node2, node3")
+    check("no map leader" in demo.claudefs("upgrade", "status"), "status does not say that it cannot know")
+    demo.start(2)
+    start(demo, 3, NEW)
+
+
 def upgrade(demo, clients):
     def change(node, level, signal):
         demo.stop(node, signal)
@@ -81,13 +96,13 @@ def upgrade(demo, clients):
         clients.work()
 
     expect(demo, OLD, "none", [OLD] * 3)
+    same(run(CLAUDEFS, "--version").split(), ["claudefs", demo.upgrade_status()["nodes"][0]["version"]], "the version")
     check("nothing to finalize" in demo.claudefs("upgrade", "finalize"), "finalize without an upgrade")
     clients.work()
     change(1, NEW, "TERM")
     change(2, NEW, "KILL")
     expect(demo, OLD, "mixed", [NEW, NEW, OLD])
-    done = subprocess.run([CLAUDEFS, "upgrade", "finalize", "--dir", demo.dir], capture_output=True, text=True, check=False)
-    check(done.returncode == EX_TEMPFAIL and "new version: node3\n" in done.stderr, f"finalize: {done.stderr}")
+    not_finalized(demo, "node3")
     change(3, NEW, "TERM")
     change(1, OLD, "KILL")  # it replays the new version's journal
     expect(demo, OLD, "mixed", [OLD, NEW, NEW])
@@ -95,6 +110,7 @@ def upgrade(demo, clients):
     before = os.path.join(demo.scratch, "before")
     run("cp", "--sparse=always", demo.disk(1), before)
     start(demo, 1, NEW)
+    without_majority(demo)
     expect(demo, OLD, "ready", [NEW] * 3)
     check("Next: claudefs upgrade finalize" in demo.claudefs("upgrade", "status"), "status names the next step")
     text = demo.claudefs("upgrade", "finalize")
@@ -103,6 +119,8 @@ def upgrade(demo, clients):
     clients.work()
     demo.stop(1, "TERM")
     refused(demo.disk(1), "server-version")
+    with version(OLD):
+        check("another version of ClaudeFS" in run(CLAUDEFS, "device", "info", demo.disk(1)), "the old version misjudges the disk")
     refused(before, "node-outdated")  # as one whose disk has missed the finalize
     os.unlink(before)
     start(demo, 1, NEW)
