@@ -6,6 +6,8 @@ unless the line above it says this:
 
     <!-- run by: PATH -->       that test takes it from the page, by commands_of() or file_of()
 
+It also runs the lines `example: ...` of docs/reference/commands.md.
+
 A line of an `sh` block is one command, unless it ends in a backslash. It may begin with a prompt that names its machine: `server2# `, `anna$ `.
 """
 import collections

@@ -653,8 +653,8 @@ static const struct command commands[] = {
      "claudefs status shows it. NEW is formatted and serves at the same address; the node keeps\n"
      "its name. What OLD held is made anew from the other nodes, and OLD cannot come back. It is\n"
      "refused while OLD is up, or has the last copy of something (but see --accept-loss).",
-     "claudefs device replace /dev/nvme1n1 /dev/nvme2n1", device_replace_options, 2, 2,
-     command_device_replace},
+     "claudefs device replace /dev/nvme1n1 /dev/nvme2n1 --cluster 10.0.0.1:7400",
+     device_replace_options, 2, 2, command_device_replace},
     {"device check", "DEVICE...", "Verify the store on a device on which no node runs",
      "Tree, accounts, and the checksums of all data, in bounded memory. Nothing is written. What\n"
      "only all disks of a cluster can show is the business of claudefs fsck. The exit code is 0\n"
@@ -727,8 +727,7 @@ static const struct command commands[] = {
      "If the process that serves the mount dies, another one goes on at once, and programs notice\n"
      "only a pause. After an upgrade of claudefs, the same happens on SIGUSR2, which goes to the\n"
      "process of --pid-file, or to all mounts: pkill -USR2 -f 'claudefs mount --[f]oreground'",
-     "claudefs mount 127.0.0.1:20001 /mnt/cfs -o io_timeout=30s", mount_options, 0, 2,
-     command_mount},
+     "claudefs mount 10.0.0.1:7400 /mnt/cfs -o io_timeout=30s", mount_options, 0, 2, command_mount},
     {"umount", "PATH", "Unmount", NULL, "claudefs umount /mnt/cfs", umount_options, 1, 1,
      command_umount},
     {"run", "PROGRAM [ARGUMENT...]", "Run a program with faster small reads, writes and stats",

@@ -6,6 +6,7 @@ usage: examples.py [STORY...]
 A story follows some pages as a reader would, on machines that have the names and addresses of the pages. Each command
 has to succeed; one that says "try again" is repeated. Between the commands, the story does what the prose asks for,
 and checks what the prose promises. Only TOKEN, ADDR and ID are replaced, by what an earlier command has printed.
+The stories `reference_*` run the example of each command's --help, as docs/reference/commands.md has it.
 """
 import json
 import os
@@ -25,6 +26,7 @@ HOSTS = (1, 2, 3, 4, 9, 20, 100)  # the last numbers of the addresses
 # These may warn. They wait less than a second for servers, so on a busy machine they are asked again.
 LOOKS = re.compile(r"claudefs (status|site status|doctor)$")
 PATIENCE = 120
+REFERENCE = "docs/reference/commands.md"
 
 
 class Reader:
@@ -68,6 +70,19 @@ class World:
     def __init__(self, networks):
         self.networks, self.machines, self.printed, self.on_host = dict(zip(HOSTS, networks)), {}, {}, {}
         self.left = {page: [step for block in pages.unmarked(page) for step in self.steps(block)] for page in pages.pages()}
+        self.reference = re.findall(r"^example: (.*)", pages.read(REFERENCE), re.M)
+
+    def example(self, words):
+        """The first example of the reference that begins so, and has not been taken."""
+        found = next((line for line in self.reference if re.match(rf"(claudefs )?{words}( |$)", line)), None)
+        check(found, f"{REFERENCE} has no further example of '{words}'")
+        self.reference.remove(found)
+        say(f"{REFERENCE}: {found}")
+        return found
+
+    def tries(self, machine, *examples):
+        """Runs these examples of the reference. Returns what the last one prints."""
+        return [eventually(machine, self.example(words), [os.EX_TEMPFAIL]) for words in examples][-1]
 
     @staticmethod
     def steps(block):
@@ -106,6 +121,13 @@ def status_has(machine, words):
 
 def healthy(machine, nodes):
     eventually(machine, f"claudefs status >/tmp/status; grep '3 copies' /tmp/status; grep '{nodes} of {nodes} up' /tmp/status")
+
+
+def stop(machine, pid=None):
+    """That process, or the server."""
+    pid = pid or machine("cat /var/lib/claudefs/pid").split()[0]
+    machine(f"kill {pid}")
+    eventually(machine, f"test ! -e /proc/{pid}")
 
 
 def shows(said, *words):
@@ -253,9 +275,7 @@ def serve_metrics(world):
     start = re.search(r"`(claudefsd --disk /var/lib/claudefs/device [^`]*)`", pages.read("docs/operation.md"))[1]
     for host in (1, 2, 3):
         server = world.on_host[host]
-        pid = server("cat /var/lib/claudefs/pid").split()[0]
-        server(f"kill {pid}")
-        eventually(server, f"test ! -e /proc/{pid}")
+        stop(server)
         server(f"{start} --metrics 10.0.0.{host}:17600 2>>/var/lib/claudefs/log &")
         eventually(server, f"curl -fsS -o /dev/null http://10.0.0.{host}:17600/metrics")
         healthy(server, 3)
@@ -380,7 +400,148 @@ def sites(world):
     there("grep unsent /root/rescued/news")
 
 
-STORIES = {story.__name__: story for story in (demo, life, sites)}
+# ---- the reference
+
+
+def reference_demo(world):
+    laptop = world.boot("laptop", 1)
+    world.tries(laptop, "demo up", "demo kill")
+    status_has(laptop, "2 of 3 up")
+    laptop("claudefs demo kill 2")
+    world.tries(laptop, "demo start")
+    status_has(laptop, "3 of 3 up")
+    world.tries(laptop, "node drain", "node remove", "demo add")
+    laptop("for node in 5 6 7; do claudefs demo add; done; claudefs volume create /home")
+    status_has(laptop, "6 of 6 up")
+    world.tries(laptop, "volume set", "copies raise")
+    shows(laptop("claudefs volume ls"), "4+2")
+    status_has(laptop, "5 copies")
+    world.tries(laptop, "demo down", "uninstall", "device list", "key authority")
+    laptop("install -m 600 /dev/null /dev/ng0n1 && truncate -s 4G /dev/ng0n1")
+    shows(world.tries(laptop, "device format", "device info"), "store of node 1")
+
+
+def reference_files(world, server):
+    server("echo text >/mnt/cfs/file; mount -t tmpfs none /usr/include; echo '/**/' >/usr/include/few.h")
+    shows(world.tries(server, "stat", "cat"), "text")
+    shows(world.tries(server, "cp", "ls"), "include")
+    world.tries(server, "rm", "mkdir", "mv")
+    server("test -d /mnt/cfs/b/b/c -a ! -e /mnt/cfs/include")
+    server("mkdir -p /mnt/lustre/projects; echo imported >/mnt/lustre/projects/one")
+    server.write("/root/train.py", "print(open('/mnt/cfs/projects/one').read())")
+    world.tries(server, "import")
+    shows(server(f"PATH={cluster.BUILD}/src/cmd:$PATH {world.example('run')}"), "imported")
+
+
+def reference_volume(world, server):
+    home = "/mnt/cfs/home"
+    shows(world.tries(server, "volume create", "volume ls"), "/home")
+    server(f"claudefs volume set /home trash=1d; mkdir {home}/anna {home}/shared; echo draft | tee {home}/anna/thesis{{,.pdf}}")
+    shows(world.tries(server, "quota set", "quota project", "quota /home", "quota ls"), "10.0 GiB")
+    world.tries(server, "info", "snapshot create")
+    server(f"{world.example('trace')} >/tmp/trace 2>&1 &")
+    eventually(server, f"touch {home}/anna/thesis.pdf; grep thesis.pdf /tmp/trace")
+    server(f"rm {home}/anna/thesis")
+    shows(world.tries(server, "snapshot diff"), "anna/thesis")
+    shows(world.tries(server, "trash ls"), "thesis")
+    world.tries(server, "trash restore")
+    server(f"grep draft {home}/anna/thesis; echo spoilt >{home}/anna/thesis")
+    shows(world.tries(server, "snapshot restore", "snapshot clone", "snapshot ls"), "monday")
+    server(f"grep draft {home}/anna/thesis; grep draft {home}-test/anna/thesis; claudefs volume rm -r /home-test")
+    shows(world.tries(server, "snapshot rm", "snapshot schedule", "export add", "export ls"), "10.0.0.0/24")
+    pid = server("claudefs-nfs 2>/tmp/nfs.log & echo $!")
+    for words in ("doctor nfs", "doctor"):
+        eventually(server, f"{world.example(words)} || test $? = 1")
+    stop(server, pid)
+    server(f"{world.example('claudefs-nfs')} 2>/tmp/nfs.log &")
+    eventually(server, "nfs-ls nfs://10.0.0.1/home | grep anna")
+    world.tries(server, "export remove")
+
+
+def reference_operator(world, server):
+    check(json.loads(eventually(server, f"{world.example('status')} || test $? = 1"))["nodes"], "status has no nodes")
+    shows(world.tries(server, "job pause", "job ls"), "paused")
+    shows(world.tries(server, "job resume", "job cancel", "job rate", "key add", "key ls"), "lab")
+    world.tries(server, "key revoke", "explain", "support bundle", "upgrade status", "upgrade finalize")
+    refused(server, world.example("group skip"), "has not halted")  # src/group/halt_test.c has one that has
+
+
+def reference_sites(world, server):
+    there = world.boot("there", 20)
+    there("claudefs init /dev/nvme1n1 && claudefs mount 10.0.0.20:7400 /mnt/cfs --fstab")
+    token = re.search(r"cfsite1\.\S+", world.tries(server, "site invite"))[0]
+    there(re.sub(r"cfsite1\.\S+", token, world.example("site join")))
+    thesis = "/mnt/cfs/home/anna/thesis"
+    eventually(there, f"grep draft {thesis}")
+    world.tries(server, "site pause")
+    eventually(there, f"({world.example('site status')} || true) | grep -i paused")
+    server(f"echo earlier >{thesis} && sync {thesis}")
+    there(f"echo later >{thesis} && sync {thesis}")
+    world.tries(server, "site resume")
+    eventually(server, f"grep later {thesis}")
+    number = re.compile(r"\b[0-9a-f]{12}\b")
+    conflict = number.search(world.tries(server, "conflict ls"))[0]
+    for words in ("conflict show", "conflict restore"):
+        server(number.sub(conflict, world.example(words)))
+    server(f"grep earlier {thesis}.other")
+    world.tries(server, "conflict drop", "site set")
+    world.power_off(20)
+    world.tries(server, "site failover", "site forget")
+
+
+def reference_bucket(world, server):
+    introduce = start_store(world)
+    introduce(server)
+    shows(world.tries(server, "bucket add", "bucket ls"), "cold")
+    server("claudefs volume create /data; claudefs volume set /data tier=cold; echo small >/mnt/cfs/data/run7")
+    server(f"umask 077; {world.example('bucket key')} >cold.key")
+    world.tries(server, "warmup", "tier backup", "tier check", "umount")
+    key = server("cat cold.key")
+    new = world.boot("new", 1)
+    introduce(new)
+    new.write("/root/cold.key", key + "\n")
+    new("mount -t tmpfs -o size=8G,mode=755 none /var/lib/claudefs; mount -t tmpfs none /sys/block")
+    world.tries(new, "restore", "bucket claim")
+    shows(new("claudefs cat cfs:/data/run7"), "small")
+
+
+def reference_server(world):
+    server = world.boot("server1", 1)
+    server("mkdir /mnt/cfs")
+    world.tries(server, "init", "mount")
+    server("claudefs volume create /home")
+    world.tries(server, "volume rm")
+    for words in ("stats", "top"):
+        server(f"{world.example(words)} >/tmp/{words} 2>&1 && touch /tmp/{words}.ok &")
+    for part in (reference_files, reference_volume, reference_operator, reference_sites):
+        part(world, server)
+    eventually(server, "cat /tmp/stats /tmp/top /tmp/stats.ok /tmp/top.ok")
+    reference_bucket(world, server)
+
+
+def reference_disks(world):
+    first, second = world.boot("server1", 1), world.boot("server2", 2)
+    first("claudefs init /dev/nvme1n1")
+    token = re.search(r"cfs1\.\S+", world.tries(first, "node add"))[0]
+    second(world.example("join").replace("cfs1.TOKEN", token))
+    shows(world.tries(first, "node list"), "10.0.0.2:7400")
+    whole = "claudefs status >/tmp/status; grep '2 copies' /tmp/status"
+    eventually(first, whole)
+    stop(second)
+    second("rm /dev/nvme1n1")
+    status_has(first, "device replace")
+    world.tries(second, "device replace")
+    eventually(first, whole)
+    for machine in (second, first):
+        stop(machine)
+    cluster.run("cp", "--sparse=always", second.path("/dev/nvme2n1"), first.path("/dev/nvme0n1"))
+    world.tries(first, "device check", "device dump", "fsck")
+    first(f"{world.example('claudefsd')} 2>/tmp/log &")
+    status_has(first, "1 of 2 up")
+    shows(world.tries(first, "device add"), "/dev/sdb")
+
+
+STORIES = {story.__name__: story for story in (demo, life, sites, reference_demo, reference_server, reference_disks)}
 
 
 def test():
@@ -389,7 +550,7 @@ def test():
         sys.exit(cluster.SKIPPED)
     with network.network(len(HOSTS), 2, lambda machine, link=0: f"10.{link}.0.{HOSTS[machine]}") as networks:
         world = World(networks)
-        count = sum(map(len, world.left.values()))
+        count = sum(map(len, world.left.values())) + len(world.reference)
         for name in sys.argv[1:] or STORIES:
             begin = time.monotonic()
             try:
@@ -399,6 +560,7 @@ def test():
             say(f"{name}: {time.monotonic() - begin:.1f} s")
     if not sys.argv[1:]:
         left = [f"{page}: {steps[0][1]}" for page, steps in world.left.items() if steps]
+        left += [f"{REFERENCE}: {line}" for line in world.reference]
         check(not left, "no story runs these examples, and they have no mark (tools/pages.py):\n" + "\n".join(left))
         note(f"{count} commands")
 
