@@ -9,21 +9,31 @@
  *      between, or the client died, which leaves changes before that to nobody.
  *  E2. As long as nothing was lost (no blackout since), exactly what the last change made it.
  *  E3. sync says 0, or, once after a blackout, -EIO.
+ *  E4. A change whose client has died may wait at a server, and come after those of the next life.
+ *      So that life changes no name for LATE_NS. It still looks and syncs.
  *
  * So a name has a list of what it may stand for, which every change makes longer, before it is
  * asked for, and a sync that succeeds makes it one again. */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 
 #include "world.h"
 
 #define SOME_FILE UINT64_MAX /* made by a request that was not answered */
+#define LATE_NS   (10 * NS_PER_S)
 
 struct entry_step {
     struct world *world;
     struct client *client;
     uint32_t owner;
+};
+
+/* E4, for one client. */
+struct late {
+    bool is_asked; /* a change has no answer yet */
+    uint64_t until_ns;
 };
 
 static struct entry *entry_of(const struct entry_step *step, uint32_t number)
@@ -213,7 +223,13 @@ static void step(struct world_client *client)
     for (uint32_t i = 0; i < ENTRIES && world->entry_lives[client->index] != client->lives; i++)
         entry_of(&step, i)->sure = false; /* E1 */
     world->entry_lives[client->index] = client->lives;
+    struct late *late = (struct late *)world->own[LOAD_ENTRIES] + client->index;
+    if (late->is_asked)
+        late->until_ns = world_now_ns(world) + LATE_NS;
     uint32_t what = world_below(world, 8);
+    if (what < 5 && world_now_ns(world) < late->until_ns)
+        what = 7;
+    late->is_asked = what < 5;
     if (what < 2)
         make(&step, number);
     else if (what < 3)
@@ -224,11 +240,13 @@ static void step(struct world_client *client)
         sync_dir(&step, number / ENTRY_NAMES);
     else
         look(&step, number);
+    late->is_asked = false;
 }
 
 static void setup(struct world *world)
 {
     uint32_t dirs = world->scenario.clients * ENTRY_DIRS;
+    world->own[LOAD_ENTRIES] = calloc(SCENARIO_CLIENTS_MAX, sizeof(struct late));
     world_durable_dirs(world, "entries", dirs, &world->entry_dirs[0][0]);
     for (uint32_t i = 0; i < SCENARIO_CLIENTS_MAX * ENTRIES; i++)
         world->entries[i / ENTRIES][i % ENTRIES] = (struct entry){.count = 1, .sure = true};
