@@ -294,8 +294,9 @@ static may_yield int new_number(struct meta_group *mg, uint32_t volume, uint32_t
     return series.last >= 1u << 24 ? -ENOSPC : snapshot_series_put(mg, volume, &series);
 }
 
-/* Is the volume's directory still of that volume? Somebody may have begun to remove the volume.
- * Once groups know a snapshot, op_volume.c refuses that. */
+/* Is the volume's directory of that volume? That has to hold before and after the snapshot's
+ * moment: somebody may still be making the volume, or have begun to remove it. Once groups know a
+ * snapshot, op_volume.c refuses the removal. */
 static may_yield int check_begins(struct meta_group *mg, uint32_t volume)
 {
     const struct map_volume *known = map_view_volume(map_client_view(mg->service->map), volume);
@@ -372,6 +373,8 @@ static may_yield int take(struct meta_group *mg, const struct snapshot_wish *wis
         *ret_taken = (struct snapshot_taken){found.id.number, 0};
         return found.row.token == wish->token ? 0 : -EEXIST;
     }
+    if (result >= 0)
+        result = check_begins(mg, wish->volume);
     if (result >= 0)
         result = await_groups(mg, wish->deadline_ns);
     for (uint32_t i = 0; i < ATTEMPTS && result >= 0; i++) {
