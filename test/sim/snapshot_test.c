@@ -9,7 +9,8 @@
  * one, or one behind. In some seeds the first one closes its file now and then, and a third mount
  * is silent while snapshots are taken.
  * Third part: a directory that was made after a snapshot becomes a volume when that snapshot is
- * gone. The first snapshot of the new volume sees it. Virtual time; arguments: seeds. */
+ * gone. The first snapshot of the new volume sees it. A snapshot that begins while a volume is
+ * being made is refused, or can be read. Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
@@ -23,6 +24,7 @@
 #include "base/errors.h"
 #include "base/random.h"
 #include "cluster_fsck.h"
+#include "env/gather.h"
 #include "map/admin.h"
 #include "tree.h"
 #include "new_volume.h"
@@ -327,8 +329,6 @@ static void count_take_fiber(void *arg)
     run->done = true;
 }
 
-/* ---- the run --------------------------------------------------------------------------------- */
-
 /* ---- third part ------------------------------------------------------------------------------ */
 
 static void border_fiber(void *arg)
@@ -349,6 +349,50 @@ static void border_fiber(void *arg)
     CHECK(client_snapshot(client, &root, &shot, true, &silent));
     (void)dir_of(run, "/v/w/.snapshots/s");
     CHECK(client_snapshot(client, &root, &shot, false, &silent));
+    run->done = true;
+}
+
+struct early {
+    struct run *run;
+    struct client_place shot;
+    uint64_t delay_ns;
+    int result; /* of the snapshot */
+};
+
+static may_yield int early_step(void *context, uint32_t index)
+{
+    struct early *early = context;
+    struct client *client = early->run->now->client;
+    uint32_t silent;
+    if (index == 0) {
+        early->result = client_snapshot(client, &root, &early->shot, true, &silent);
+        return 0;
+    }
+    fiber_sleep(early->delay_ns);
+    return client_set_volume(client, &root, early->shot.dir, true);
+}
+
+static void early_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client *client = run->now->client;
+    char path[] = "/v/?/.snapshots/s";
+    for (uint32_t i = 0; i < 8 && !run->failed; i++) {
+        struct wire_attr attr = {0};
+        uint32_t silent;
+        path[3] = (char)('A' + i);
+        const struct client_place dir = {run->volume, slice_of(path + 3, 1)};
+        CHECK(client_mknod(client, &root, &dir, S_IFDIR | 0755, 0, &attr));
+        const struct map_volume volume = {.root = attr.ino, .parent = attr.volume};
+        struct early early = {run, {attr.ino, slice_of("s", 1)}, i * NS_PER_MS, 0};
+        CHECK(map_client_add_volume(run->now->map, &volume, env_now_ns() + PATIENCE_NS));
+        CHECK(gather_each(2, (struct gather_width){"early", 2}, early_step, &early));
+        if (early.result == -EINVAL)
+            early.result = client_snapshot(client, &root, &early.shot, true, &silent);
+        CHECK(early.result);
+        (void)dir_of(run, path);
+        CHECK(client_snapshot(client, &root, &early.shot, false, &silent));
+    }
     run->done = true;
 }
 
@@ -407,6 +451,7 @@ static bool run_seed(uint64_t seed, bool asked)
     step(run, 0, end_fiber);
     step(run, 0, border_fiber);
     count_in_turns(run);
+    step(run, 0, early_fiber);
     sim_run_for(run->cluster.sim, 15 * NS_PER_S); /* what nobody sees any more goes */
     if (!run->failed && cluster_fsck(&run->cluster, true, &counts) > 0)
         run->failed = "the offline check finds something";
