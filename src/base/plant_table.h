@@ -249,6 +249,7 @@ X(TLS_RECORDS_ALIKE, "env-record", 1, "a record that was sent before is taken ag
 X(NET_ASKED_FOR_EVER, "net-rpc", 1, "a call to a client whose connection broke never ends")
 X(NET_BEAT_WAITS, "net-door", 1, "heartbeats wait behind reads")
 X(NET_UNFAIR, "net-door", 1, "all requests of a client begin before those of the next one")
+X(NET_OWN_CLIENT_COUNTS, "net-door", 1, "a server waits for memory that its own client has")
 X(NET_HALF_KEPT, "net-door", 1, "half a message is kept for ever")
 X(NET_WORD_IS_PROOF, "net-rpc", 1, "who says that he is a node is believed")
 X(NET_ANY_KEY_SERVES, "net-rpc", 1, "who has a key for mounting can play a server")

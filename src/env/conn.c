@@ -7,6 +7,7 @@
  * I3. At the other end of a connection that we have made is a node's key. The handshake takes any
  *     key of the cluster, but a caller believes maps, and hands over data and secrets. */
 #include "base/plant.h"
+#include "env/backlog.h"
 #include "env/reactor_internal.h"
 
 struct backlog_wait {
@@ -31,20 +32,26 @@ static void backlog_release(struct conn *conn)
     }
 }
 
+static void backlog_set(struct conn *conn, uint64_t bytes)
+{
+    conn->reactor->backlog_bytes += bytes - conn->backlog_bytes;
+    if (conn->is_client)
+        conn->reactor->client_backlog_bytes += bytes - conn->backlog_bytes;
+    conn->backlog_bytes = bytes;
+}
+
 void conn_resized(struct conn *conn, uint64_t old_bytes, uint64_t new_bytes)
 {
     assert(old_bytes <= conn->backlog_bytes);
-    conn->backlog_bytes += new_bytes - old_bytes;
-    conn->reactor->backlog_bytes += new_bytes - old_bytes;
+    backlog_set(conn, conn->backlog_bytes - old_bytes + new_bytes);
 }
 
 void conn_sent(struct conn *conn, uint64_t bytes)
 {
     struct backlog_wait *wait;
     assert(bytes <= conn->backlog_bytes);
-    conn->backlog_bytes -= bytes;
+    backlog_set(conn, conn->backlog_bytes - bytes);
     conn->sent_bytes += bytes;
-    conn->reactor->backlog_bytes -= bytes;
     list_for_each (wait, &conn->backlog_waiters, link)
         waitq_wake_all(&wait->queue);
     if (conn->ops && conn->ops->sent)
@@ -55,8 +62,7 @@ void conn_sent(struct conn *conn, uint64_t bytes)
 static void end(struct conn *conn)
 {
     conn->over = true;
-    conn->reactor->backlog_bytes -= conn->backlog_bytes;
-    conn->backlog_bytes = 0;
+    backlog_set(conn, 0);
     backlog_release(conn);
 }
 
@@ -167,8 +173,7 @@ const struct key_owner *conn_owner(const struct conn *conn)
 void conn_send_plain(struct conn *conn, const void *head, uint32_t head_bytes,
                      struct buf_slice payload)
 {
-    conn->backlog_bytes += head_bytes + payload.bytes;
-    conn->reactor->backlog_bytes += head_bytes + payload.bytes;
+    backlog_set(conn, conn->backlog_bytes + head_bytes + payload.bytes);
     conn->reactor->backend->conn_send(conn, head, head_bytes, &payload);
 }
 
@@ -229,6 +234,19 @@ void conn_close(struct conn *conn)
 uint64_t net_backlog(void)
 {
     return reactor_self()->backlog_bytes;
+}
+
+void conn_set_client(struct conn *conn)
+{
+    assert(!conn->is_client);
+    conn->is_client = true;
+    conn->reactor->client_backlog_bytes += conn->backlog_bytes;
+}
+
+uint64_t net_server_backlog(void)
+{
+    const struct reactor *reactor = reactor_self();
+    return reactor->backlog_bytes - reactor->client_backlog_bytes;
 }
 
 void conn_pause(struct conn *conn)

@@ -85,7 +85,7 @@ void reactor_drop(struct reactor *reactor)
     reactor->timer_count = 0;
     reactor->timer_room = 0;
     reactor->no_yield_depth = 0;
-    reactor->backlog_bytes = 0;
+    reactor->backlog_bytes = reactor->client_backlog_bytes = 0;
     assert(reactor->fiber_count == 0);
 }
 

@@ -45,10 +45,10 @@ struct reactor {
     uint64_t load_ns;     /* when load_percent was measured, */
     uint64_t load_cpu_ns; /* and cpu_ns then */
     uint32_t load_percent;
-    uint64_t switches;      /* fibers resumed, ever */
-    uint64_t backlog_bytes; /* of all connections */
-    bool readable_data;     /* net_encrypt_data */
-    bool plays_previous;    /* env_level */
+    uint64_t switches;                            /* fibers resumed, ever */
+    uint64_t backlog_bytes, client_backlog_bytes; /* of all connections; of those with is_client */
+    bool readable_data;                           /* net_encrypt_data */
+    bool plays_previous;                          /* env_level */
     struct env_counts counts;
     const struct disk_keyring *keyring;
     struct list ciphers;   /* of open disks */
@@ -214,6 +214,7 @@ struct conn {
     struct conn_detour *detour; /* NULL: none */
     struct net_addr peer;
     struct key_owner owner; /* who has the other end; known before the first message */
+    bool is_client;         /* conn_set_client */
     uint64_t backlog_bytes;
     uint64_t sent_bytes;
     struct list backlog_waiters; /* struct backlog_wait */

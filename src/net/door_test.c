@@ -19,6 +19,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/random.h"
+#include "env/gather.h"
 #include "env/linux.h"
 #include "env/tls_test_util.h"
 #include "format/wire_data.h"
@@ -702,6 +703,29 @@ static void test_nonsense(void **state)
     assert_true(world.served > 1000);
 }
 
+static may_yield int write_beside(void *context, uint32_t index)
+{
+    struct world own = *(struct world *)context;
+    own.client = rpc_new(&(struct rpc_identity){.session = 10 + index});
+    return write_much(&own);
+}
+
+/* D11. Together they have queued more than the server gives to all clients. */
+static void own_clients(void *arg)
+{
+    const uint32_t count = 2 * MEMORY / WIRE_PAYLOAD_MAX;
+    struct world *world = arg;
+    rpc_set_limits(world->server, &(struct rpc_limits){.memory_bytes = MEMORY});
+    assert_int_equal(gather_each(count, (struct gather_width){"own", count}, write_beside, arg), 0);
+    assert_int_equal(world->served, count);
+}
+
+static void test_own_clients(void **state)
+{
+    struct world world;
+    world_run(&world, own_clients);
+}
+
 int main(void)
 {
     log_set_level(LOG_ERROR);
@@ -715,6 +739,7 @@ int main(void)
         cmocka_unit_test(test_relayed_floods), cmocka_unit_test(test_revoked_meanwhile),
         cmocka_unit_test(test_idlers),         cmocka_unit_test(test_stranger_is_brief),
         cmocka_unit_test(test_squatters),      cmocka_unit_test(test_mounts_crowd),
+        cmocka_unit_test(test_own_clients),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

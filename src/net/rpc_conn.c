@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "env/backlog.h"
 #include "base/plant.h"
 #include "format/wire_net.h"
 
@@ -185,6 +186,8 @@ struct rpc_conn *rpc_conn_new(struct rpc *rpc, struct conn *conn, struct rpc_pee
     rpc_jam_init(rconn);
     list_push_back(&rpc->conns, &rconn->link);
     rpc->stats.conns++;
+    if (peer && rpc->identity.node == 0)
+        conn_set_client(conn); /* D11 in rpc_door.c */
     conn_set_ops(conn, &rpc_conn_ops, rconn);
     return rconn;
 }

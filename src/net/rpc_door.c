@@ -40,6 +40,8 @@
  *     after stall_ns, but not while a request of it is served. A stranger sends no large message.
  *     Together they have 1 / UNPROVED_SHARE of the descriptors.
  * D10. Keys for mounting leave 1 / ADMIN_SHARE of the places, so that they can be revoked.
+ * D11. used() does not count what a client of the same reactor has queued, such as the applier of
+ *     a site. These bytes may wait at this very door. That client has bounds of its own.
  *
  * Not here. How a connection is paused: env/. The limit of descriptors: env/linux/. */
 #include "net/rpc_internal.h"
@@ -48,6 +50,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "env/backlog.h"
 #include "format/wire_data.h"
 
 enum {
@@ -146,7 +149,7 @@ static bool is_client(const struct rpc_conn *rconn)
 
 static uint64_t used(const struct rpc *rpc)
 {
-    return rpc->held_bytes + net_backlog();
+    return rpc->held_bytes + (PLANT(NET_OWN_CLIENT_COUNTS) ? net_backlog() : net_server_backlog());
 }
 
 /* D1, D2. */
