@@ -494,15 +494,17 @@ uint32_t recall_flush(struct meta_group *mg, bool everybody)
                 continue;
             }
             away |= recall.status == -ERR_CONN_LOST;
-            recalls.all[count++] = (struct recall){.session = recall.session};
+            recalls.all[count++] =
+                (struct recall){.session = recall.session, .status = recall.status};
         }
         recalls.count = count;
         if (away)
             fiber_sleep(AWAY_NS);
     }
     for (uint32_t i = 0; i < recalls.count; i++) {
+        const bool is_connected = recalls.all[i].status != -ERR_CONN_LOST;
         (void)is_gone(mg, recalls.all[i].session, &never);
-        silent += !never || meta_session_here(mg->service, recalls.all[i].session);
+        silent += is_connected || !never || meta_session_here(mg->service, recalls.all[i].session);
     }
     mem_free(recalls.all);
     return silent;

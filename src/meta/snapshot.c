@@ -107,6 +107,8 @@ static may_yield int ask_group(void *context, uint32_t index)
     if (result >= 0 && rpc_reply_body(&ask.rpc, &done, sizeof done, NULL))
         taking->silent += done.silent;
     map_ask_fini(&ask);
+    if (result >= 0 && step.what == SNAPSHOT_FLUSH && ask.answered_by_node != group->primary)
+        result = -ERR_BUSY; /* nobody has waited for the mounts of the former primary's server */
     if (result < 0 && taking->error == 0)
         taking->error = result;
     return 0; /* the others are asked in any case */
