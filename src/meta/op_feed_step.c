@@ -188,6 +188,38 @@ static may_yield int lock_inode(struct step *step)
     return op_check_fixed(row, 0);
 }
 
+/* The mark or the receipt of a name. 1, or 0: there is none. */
+static may_yield int get_link(struct step *step, const struct feed_link_id *id,
+                              struct meta_key *ret_key, struct disk_mark *ret_row)
+{
+    key_feed_link(ret_key, step->op->mg->id, id);
+    const int result = txn_get(step->txn, key_slice(ret_key), ret_row, sizeof *ret_row);
+    if (result == -ENOENT || result >= 0)
+        return result >= 0;
+    return result == -ERANGE ? -ERR_CORRUPT_DISK : result;
+}
+
+/* F3 of feed.c. A program may have moved the inode away and back since the applier's look. Only the
+ * name's mark tells that. It must not outlive the name: the other site would wait for ever. */
+static may_yield int check_from_mark(struct step *step)
+{
+    if (!step->from || (step->asked.does & FEED_OWN) || PLANT(SITE_MARK_OUTLIVES))
+        return 0;
+    const struct feed_link_id id = {step->op->req->ino, step->from->dir, step->from->name, false};
+    struct disk_mark row = {0};
+    struct meta_key key;
+    const int result = get_link(step, &id, &key, &row);
+    if (result <= 0 || !(row.flags & FEED_PRESENT))
+        return MIN(result, 0);
+    for (uint32_t i = 0; i < step->asked.note_count; i++) {
+        const struct note *note = &step->notes[i];
+        if (note->head.act == FEED_DROP && note->head.stamp == row.stamp &&
+            note->head.dir == id.dir && slice_equal(note->name, id.name))
+            return 0;
+    }
+    return -ERR_CHANGED;
+}
+
 /* May the inode lose its last name? */
 static int check_end(const struct txn_inode *dir, const struct txn_inode *inode)
 {
@@ -437,13 +469,12 @@ static may_yield int take_note(struct step *step, const struct note *note)
         feed_put_link(step->txn, &id, &(struct disk_mark){.stamp = note->head.stamp});
         return 0;
     }
-    key_feed_link(&key, step->op->mg->id, &id);
-    int result = txn_get(step->txn, key_slice(&key), &row, sizeof row);
-    if (result < 0 && result != -ENOENT)
-        return result == -ERANGE ? -ERR_CORRUPT_DISK : result;
+    const int result = get_link(step, &id, &key, &row);
+    if (result < 0)
+        return result;
     if (act == FEED_CLAIM || act == FEED_SEED)
-        return claim_name(step, note, result >= 0);
-    if (result >= 0 && row.stamp == note->head.stamp)
+        return claim_name(step, note, result == 1);
+    if (result == 1 && row.stamp == note->head.stamp)
         txn_del(step->txn, key_slice(&key));
     return 0;
 }
@@ -484,6 +515,8 @@ may_yield int op_feed_step(struct meta_op *op, struct meta_txn *txn)
         result = lock_names(&step);
     if (result == 0)
         result = lock_inode(&step);
+    if (result == 0)
+        result = check_from_mark(&step);
     /* Notes come first: a mark that the change makes takes the place of one that they drop. */
     for (uint32_t i = 0; i < step.asked.note_count && result == 0; i++)
         result = take_note(&step, &step.notes[i]);

@@ -77,6 +77,19 @@ static may_yield void a_former_applier_leaves_nothing(struct pair *pair)
     pair_cut_both(pair, false);
 }
 
+/* Both sites get an empty file. Then the line is cut. */
+static may_yield bool share_and_cut(struct pair *pair, const struct client_place *place,
+                                    struct wire_attr *ret_attr)
+{
+    if (!PAIR_CHECK(pair, client_mknod(pair->sites[0]->mounts[0], &pair_root, place, S_IFREG | 0777,
+                                       0, ret_attr)))
+        return false;
+    pair_hold(pair, NS_PER_S); /* the mount has sent its steps */
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    return true;
+}
+
 /* F3 of meta/feed.c. A program writes between the applier's look and its next request. At first it
  * still has the file open. */
 static may_yield void no_capability_for_unsent_bytes(struct pair *pair)
@@ -87,12 +100,8 @@ static may_yield void no_capability_for_unsent_bytes(struct pair *pair)
     const struct slice value = slice_of(net_raw, sizeof net_raw);
     struct client_file *file;
     struct wire_attr attr;
-    if (!PAIR_CHECK(pair, client_mknod(pair->sites[0]->mounts[0], &pair_root, &place,
-                                       S_IFREG | 0777, 0, &attr)))
+    if (!share_and_cut(pair, &place, &attr))
         return;
-    pair_hold(pair, NS_PER_S); /* the mount has sent its steps */
-    pair_settle(pair);
-    pair_cut_both(pair, true);
     struct client *applier = usurp(pair, 2000);
     if (!PAIR_CHECK(pair, client_open(pair->sites[1]->mounts[0], &pair_root, attr.ino, &file)))
         return;
@@ -122,12 +131,8 @@ static may_yield void its_own_lease_refuses_nothing(struct pair *pair)
 {
     const struct client_place place = {CFS_ROOT_INO, slice_of("leased", 6)};
     struct wire_attr attr;
-    if (!PAIR_CHECK(pair, client_mknod(pair->sites[0]->mounts[0], &pair_root, &place,
-                                       S_IFREG | 0644, 0, &attr)))
+    if (!share_and_cut(pair, &place, &attr))
         return;
-    pair_hold(pair, NS_PER_S); /* the mount has sent its steps */
-    pair_settle(pair);
-    pair_cut_both(pair, true);
     struct client *applier = usurp(pair, 3000);
     struct wire_feed_step step = {.sets = FEED_BIT(FEED_DATA)};
     struct client_feed_call call = {
@@ -150,6 +155,28 @@ static may_yield void its_own_lease_refuses_nothing(struct pair *pair)
     pair_cut_both(pair, false);
 }
 
+/* A program moves a file away and back between the applier's look and its step. */
+static may_yield void a_name_with_a_new_mark_stays(struct pair *pair)
+{
+    const struct client_place places[] = {{CFS_ROOT_INO, slice_of("here", 4)},
+                                          {CFS_ROOT_INO, slice_of("away", 4)}};
+    const struct wire_feed_step step = {.does = FEED_REMOVES, .from_dir = CFS_ROOT_INO, .nlink = 1};
+    struct client *mount = pair->sites[1]->mounts[0];
+    struct wire_attr attr;
+    if (!share_and_cut(pair, &places[0], &attr))
+        return;
+    for (uint32_t i = 0; i < 2; i++) {
+        PAIR_CHECK(pair, client_rename(mount, &pair_root, &places[i], &places[1 - i], 0));
+        PAIR_CHECK(pair, client_sync_inode(mount, CFS_ROOT_INO));
+    }
+    struct client_feed_call call = {.type = RPC_FEED_STEP,
+                                    .req.ino = attr.ino,
+                                    .name = places[0].name,
+                                    .value = slice_of(&step, sizeof step)};
+    PAIR_EXPECT(pair, client_feed_call(usurp(pair, 4000), &call) == -ERR_CHANGED);
+    pair_cut_both(pair, false);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     struct pair *pair = arg;
@@ -160,6 +187,7 @@ static may_yield void run_fiber(void *arg)
     a_former_applier_leaves_nothing(pair);
     no_capability_for_unsent_bytes(pair);
     its_own_lease_refuses_nothing(pair);
+    a_name_with_a_new_mark_stays(pair);
     pair_settle(pair);
     pair_hold(pair, 15 * NS_PER_S); /* orphans go */
     pair->done = true;
