@@ -8,7 +8,8 @@
  * The model has names and what each stands for. What was made by a request without an answer has an
  * inode number that nobody knows (UNKNOWN) until somebody sees it under its name. What has no name
  * any more may be there or not, so nothing is said of it. Answers ESTALE and ENOENT to calls by
- * inode are right only then. */
+ * inode are right only then. A change of rights by a number that the model lacks may have met an
+ * UNKNOWN file. The rights of such a file are not judged any more. */
 #include "rights.h"
 
 #include <errno.h>
@@ -32,7 +33,7 @@ struct node {
     uint32_t uid;
     uint32_t gid;
     uint32_t mode;
-    uint32_t zero; /* states are compared by their bytes */
+    uint32_t is_unsure; /* of these three. No bool: states are compared by their bytes */
 };
 
 struct state {
@@ -115,11 +116,17 @@ static bool create(const struct rights_op *op, struct node *node)
     }
     if (unanswered)
         return true;
-    if (!rights_may_open(op->user, node->uid, node->gid, node->mode))
+    if (node->is_unsure ? op->result == -EACCES
+                        : !rights_may_open(op->user, node->uid, node->gid, node->mode))
         return op->result == -EACCES;
     if (op->result == 0 && node->ino == UNKNOWN)
         node->ino = op->ino;
     return op->result == 0 && node->ino == op->ino;
+}
+
+static bool may_take(const struct rights_op *op, const struct node *node)
+{
+    return node->is_unsure ? op->result != -EPERM : owns(op->user, node);
 }
 
 static bool take_away(const struct rights_op *op, struct state *state)
@@ -128,8 +135,7 @@ static bool take_away(const struct rights_op *op, struct state *state)
     bool renames = op->verb == RIGHTS_RENAME;
     if (node->ino == 0)
         return answers(op, -ENOENT);
-    if (!owns(op->user, node) ||
-        (renames && to->ino && to->ino != node->ino && !owns(op->user, to)))
+    if (!may_take(op, node) || (renames && to->ino && to != node && !may_take(op, to)))
         return answers(op, -EPERM);
     const struct node moved = *node;
     *node = (struct node){0};
@@ -167,6 +173,14 @@ static bool change(const struct rights_op *op, struct node *node)
     return answers(op, 0);
 }
 
+static void doubt_unknown(const struct rights_op *op, struct state *state)
+{
+    const bool changes =
+        op->verb == RIGHTS_CHMOD || op->verb == RIGHTS_CHGRP || op->verb == RIGHTS_CHOWN;
+    for (uint32_t i = 0; i < RIGHTS_NAMES && changes && answers(op, 0); i++)
+        state->names[i].is_unsure |= state->names[i].ino == UNKNOWN;
+}
+
 static bool step(const void *context, void *state_, const void *op_)
 {
     const struct rights_op *op = op_;
@@ -177,10 +191,14 @@ static bool step(const void *context, void *state_, const void *op_)
     if (op->verb == RIGHTS_UNLINK || op->verb == RIGHTS_RENAME)
         return take_away(op, state);
     struct node *node = find(op, state);
-    if (!node)
-        return true; /* it has no name, or one that we do not know it by */
+    if (!node) { /* it has no name, or one that we do not know it by */
+        doubt_unknown(op, state);
+        return true;
+    }
     if (op->result == -ESTALE || op->result == -ENOENT)
         return false;
+    if (node->is_unsure)
+        return true;
     switch ((enum rights_verb)op->verb) {
     case RIGHTS_OPEN:
         return answers(op,
