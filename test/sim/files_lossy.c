@@ -6,9 +6,8 @@
  *
  *  L1. Each cell holds what somebody wrote there, or zeroes.
  *  L2. After a client's write was answered and then fsynced by it, with no fsync or write of it
- *      that failed in between, no read that begins later finds
- *      what was written, all of it, before that write; and zeroes only if somebody may have cut or
- *      punched them since.
+ *      that failed in between, no read that begins later finds what was written, all of it, before
+ *      that write; and zeroes only if somebody may have cut or punched them since.
  *  L3. Nor is the file shorter than that write made it, unless somebody may have cut it since.
  *  L4. After a client's truncation was answered and then fsynced, as in L2, nothing is found behind
  *      its size that was written, all of it, before it; though the file may have grown since. */
