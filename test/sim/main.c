@@ -296,6 +296,8 @@ int main(int argc, char **argv)
         run_kept(&arguments, &totals);
     else
         run_range(&arguments, &totals);
+    if (arguments.having && totals.seeds == 0)
+        refuse("no seed had that damage: give more --seeds, or --minutes");
     const bool has_reached = !arguments.everything || totals.seeds == 1 || arguments.having ||
                              reach_judge(&totals.reach, arguments.seed_given);
     if (!arguments.kept && !arguments.seed_given)
