@@ -20,10 +20,12 @@ may_yield must_check int client_clone(struct client *client, const struct client
                                       const struct wire_attr *dir, uint64_t origin,
                                       uint64_t deadline_ns);
 
+#define CLIENT_SILENT_UNKNOWN UINT32_MAX /* the first answer was lost */
+
 /* Take a snapshot of the volume that begins at the directory, or remove the one of that name. Its
  * files are in dir/.snapshots/name. *ret_silent: how many mounts did not say in time that they have
- * sent what they kept back. -EEXIST, -ENOENT, -EINVAL: no volume begins there; -EAGAIN: servers did
- * not answer in time; -EPERM: the key is no administrator's. */
+ * sent what they kept back, or CLIENT_SILENT_UNKNOWN. -EEXIST, -ENOENT, -EINVAL: no volume begins
+ * there; -EAGAIN: servers did not answer in time; -EPERM: the key is no administrator's. */
 may_yield must_check int client_snapshot(struct client *client, const struct client_cred *cred,
                                          const struct client_place *place, bool take,
                                          uint32_t *ret_silent);

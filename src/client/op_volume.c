@@ -17,7 +17,9 @@ static may_yield int ask_snapshot(struct client *client, const struct client_cre
         .name = place->name,
     };
     int result = meta_call(client, cred, &meta);
-    *ret_silent = result == 0 ? (uint32_t)meta.rep.open_id : 0;
+    *ret_silent = result != 0    ? 0
+                  : meta.rep.eof ? CLIENT_SILENT_UNKNOWN
+                                 : (uint32_t)meta.rep.open_id;
     meta_call_fini(&meta);
     return result;
 }

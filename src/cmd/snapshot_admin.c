@@ -94,7 +94,10 @@ static may_yield int act_create(struct file_job *job)
     if (result < 0)
         return snapshot_failed(job, "cannot take a snapshot", path, result);
     printf("%s: in %s/%s\n", name, file_join(file_shown(job, path), META_SNAPSHOTS_NAME), name);
-    if (silent > 0)
+    if (silent == CLIENT_SILENT_UNKNOWN)
+        printf("A server's answer was lost, so it is not known whether all mounts have sent their "
+               "last writes. Take another snapshot to be sure.\n");
+    else if (silent > 0)
         printf("%u mounts did not answer: what their programs wrote last may be missing\n", silent);
     return EX_OK;
 }

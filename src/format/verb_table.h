@@ -47,7 +47,8 @@ META_VERB(PROTECT, protect, 74, CHANGE, META_VERB_FREEING)
 META_VERB(VOLUME, volume, 65, CHANGE, META_VERB_FREEING)
 /* ino of a volume's directory, name, mode 1: take a snapshot of that name, change = a random
  * number; 0: remove it; 2: only have all mounts send what they keep back, and keep nothing back for
- * SNAPSHOT_FLUSHED_NS -> snapshot = its number, open_id = how many mounts did not answer. -EEXIST,
+ * SNAPSHOT_FLUSHED_NS -> snapshot = its number, open_id = how many mounts did not answer, eof: that
+ * is not known, because the request is a repetition. -EEXIST,
  * -EINVAL: no volume begins there, -EAGAIN: servers did not answer in time */
 META_VERB(SNAPSHOT, snapshot, 67, READ, META_VERB_NAME)
 /* ino of a volume's directory, value = struct wire_schedule: the one that holds from now on, or

@@ -38,7 +38,7 @@
  *
  * Limits. What a program has stored into mapped pages, and the kernel has not written yet, is not
  * in the snapshot: msync. Nor is what a mount keeps back that does not answer in time; the command
- * says how many there are.
+ * says how many there are. No row has that number, so a repeated request hears that it is unknown.
  *
  * Not here. What is kept, and how it is read: past.c and data/past.c.
  *
@@ -330,7 +330,7 @@ static may_yield int try_to_take(struct meta_group *mg, const struct snapshot_wi
         return result;
     taking_begin(&taking, mg, id);
     int taken = take_once(&taking, hold_ms);
-    *ret_taken = (struct snapshot_taken){id.number, taking.silent};
+    *ret_taken = (struct snapshot_taken){.number = id.number, .silent = taking.silent};
     taking_end(&taking);
     if (taken < 0) {
         log_info("snapshot-again", "volume=%u snapshot=%u error=%s", id.volume, id.number,
@@ -372,7 +372,7 @@ static may_yield int take(struct meta_group *mg, const struct snapshot_wish *wis
     uint64_t seen_seq = 0;
     int result = snapshot_row_find(mg, wish->volume, wish->name, &found, &seen_seq);
     if (result == 1) {
-        *ret_taken = (struct snapshot_taken){found.id.number, 0};
+        *ret_taken = (struct snapshot_taken){.number = found.id.number, .was_there = true};
         return found.row.token == wish->token ? 0 : -EEXIST;
     }
     if (result >= 0)
@@ -457,6 +457,7 @@ may_yield int op_snapshot(struct meta_op *op)
         int result = snapshot_take(op->mg, &wish, &taken);
         op->rep.snapshot = taken.number;
         op->rep.open_id = taken.silent;
+        op->rep.eof = taken.was_there;
         return result;
     }
     if (op->req->mode == 2)

@@ -16,6 +16,7 @@ struct snapshot_wish {
 struct snapshot_taken {
     uint32_t number;
     uint32_t silent; /* mounts that did not answer */
+    bool was_there;  /* the request is a repetition, and silent is not known */
 };
 /* -EEXIST, -EAGAIN: servers did not answer in time, -ENOSPC: the volume has had too many. */
 may_yield must_check int snapshot_take(struct meta_group *mg, const struct snapshot_wish *wish,

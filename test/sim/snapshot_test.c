@@ -7,7 +7,7 @@
  * Second part: two mounts count in turns, each in a file of its own, and one tells the other past
  * the file system. Meanwhile snapshots are taken. In each, the second file is as far as the first
  * one, or one behind. In some seeds the first one closes its file now and then, and a third mount
- * is silent while snapshots are taken.
+ * is silent while snapshots are taken. A repeated request does not say that none was.
  * Third part: a directory that was made after a snapshot becomes a volume when that snapshot is
  * gone. The first snapshot of the new volume sees it. A snapshot that begins while a volume is
  * being made is refused, or can be read. Virtual time; arguments: seeds. */
@@ -23,6 +23,7 @@
 #include "base/assert.h"
 #include "base/errors.h"
 #include "base/random.h"
+#include "client/meta_call.h"
 #include "cluster_fsck.h"
 #include "env/gather.h"
 #include "map/admin.h"
@@ -305,6 +306,29 @@ static may_yield uint64_t count_in(struct run *run, const char *dir, uint32_t in
     return count;
 }
 
+/* As if the first answer had been lost. The third request is somebody else's. */
+static void repeat_fiber(void *arg)
+{
+    struct run *run = arg;
+    char name[16];
+    for (uint32_t i = 0; i < 3 && !run->failed; i++) {
+        struct meta_call call = {
+            .type = RPC_SNAPSHOT,
+            .req = {.ino = run->volume, .mode = 1, .change = i < 2 ? UINT64_MAX : 1},
+            .name = snapshot_name(0, name),
+        };
+        sim_isolate(run->mounts[MOUNTS + 1].host, i == 0);
+        const int result = meta_call(run->now->client, &root, &call);
+        if (i < 2)
+            CHECK(result == 0 && call.rep.open_id == !i && call.rep.eof == i ? 0 : -EBADMSG);
+        else
+            CHECK(result == -EEXIST ? 0 : -EBADMSG);
+        meta_call_fini(&call);
+    }
+    take_away(run, 0);
+    run->done = true;
+}
+
 static void count_take_fiber(void *arg)
 {
     struct run *run = arg;
@@ -451,6 +475,7 @@ static bool run_seed(uint64_t seed, bool asked)
     step(run, 0, end_fiber);
     step(run, 0, border_fiber);
     count_in_turns(run);
+    step(run, MOUNTS, repeat_fiber);
     step(run, 0, early_fiber);
     sim_run_for(run->cluster.sim, 15 * NS_PER_S); /* what nobody sees any more goes */
     if (!run->failed && cluster_fsck(&run->cluster, true, &counts) > 0)
