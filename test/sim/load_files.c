@@ -168,6 +168,23 @@ static void choose(struct world *world, struct files_op *op)
     op->size = world_below(world, 3) == 0 ? 0 : op->cell;
 }
 
+/* A client that is cut off loses what it has not sent, if another one writes meanwhile. Its next
+ * fsync has to say so, and no later one. */
+static bool may_tell_loss(const struct world *world, uint32_t number)
+{
+    const struct files_op *sync = &world->files.ops[number];
+    while (number-- > 0) {
+        const struct files_op *op = &world->files.ops[number];
+        if (op->client != sync->client || op->life != sync->life || op->file != sync->file)
+            continue;
+        if (op->verb == FILES_FSYNC)
+            return false;
+        if (op->verb == FILES_WRITE && op->answered && !world_is_sure(world, op->end_ns))
+            return true;
+    }
+    return false;
+}
+
 static void report(struct world *world, uint32_t number, int result)
 {
     files_end(&world->files, number, result, world_now_ns(world));
@@ -176,7 +193,8 @@ static void report(struct world *world, uint32_t number, int result)
     const struct files_op *op = &world->files.ops[number];
     bool writes = op->verb == FILES_WRITE || op->verb == FILES_PUNCH ||
                   (op->verb == FILES_TRUNCATE && op->size > 0); /* edges are written */
-    bool unknown = result == -EIO && (op->verb != FILES_FSYNC || world->blackouts > 0);
+    bool unknown = result == -EIO && (op->verb != FILES_FSYNC || world->blackouts > 0 ||
+                                      may_tell_loss(world, number));
     if (result < 0 && !unknown && !(writes && world_is_full(world, result))) {
         files_print(op);
         world_fail(world, "the last operation failed: %s", error_name(result));
