@@ -232,6 +232,7 @@ X(CLIENT_BEHIND_UNREAD, "client-behind", 1, "a read does not wait for bytes that
 X(CLIENT_WRITER_KEPT, "mapped", 4, "a write lease is used after its recall was answered")
 X(CLIENT_DROP_AWAITED, "client-behind", 1, "a recall waits for a page that waits for the recall")
 X(CLIENT_BEHIND_BLIND, "trim", 4, "after a fence, old bytes are written over those of others")
+X(CLIENT_CHANGE_REUSED, "strays", 4, "after a cold start, old bytes undo a truncation")
 X(CLIENT_LEASE_DROPPED, "client-behind", 1,
   "a close gives back the write lease that another program uses")
 X(CLIENT_QUOTA_UNASKED, "quota", 1, "a mount takes bytes for which there may be no room")

@@ -394,6 +394,7 @@ void behind_learn(struct client_inode *inode, uint32_t grants)
     if (behind->fenced)
         return;
     behind->change = inode->attr.change;
+    behind->mtime = inode->attr.mtime;
     behind->grants = grants;
     behind->life = inode->attr_life;
 }

@@ -52,6 +52,7 @@ struct client_behind {
     uint64_t settled;            /* and those of them that are sent, or lost */
     uint32_t stops;              /* nothing is taken meanwhile */
     uint64_t change;             /* the inode's when we had the write lease alone last */
+    struct file_time mtime;      /* its modification time then */
     uint32_t grants;             /* the count of the lease's grants then; 0: not known, */
     uint32_t life;               /* and the life of the inode's group */
     uint32_t grants_now;         /* the same count in the newest answer that gave us the lease */
@@ -97,7 +98,7 @@ void behind_show(const struct client_inode *inode, struct wire_attr *attr);
 void client_show(struct client *client, struct wire_attr *attr);
 /* inode->attr has come with the write lease for us alone. grants: as in struct wire_meta_rep. */
 void behind_learn(struct client_inode *inode, uint32_t grants);
-/* We were fenced: others may have changed the file. */
+/* We were fenced, or the group had a cold start: others may have changed the file. */
 void behind_void(struct client_inode *inode);
 
 /* ---- sending (ship.c) ------------------------------------------------------------------------ */

@@ -248,6 +248,8 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
     /* A server's grant says the place. A writer that asked for it would wait for its own recall. */
     if (meta->type == RPC_GROW && meta->call.answered_by_epoch != 0 && !PLANT(CLIENT_PLACE_ASKED))
         inode->unplaced = false;
+    if (life != inode->attr_life && !inode->behind.left)
+        behind_void(inode); /* the cold start may have lost our lease */
     inode->attr_life = life;
     inode->attr_at_ns = asked_ns;
     held_learn(inode, meta, asked_ns);

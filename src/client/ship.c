@@ -25,6 +25,15 @@ struct batch {
     uint64_t taken; /* client_behind.taken when it began */
 };
 
+/* Has the inode's group had a cold start since we took the bytes? It may have lost our lease. Then
+ * others have gone on without a recall or a fence. */
+static bool is_outlived(const struct client_inode *inode)
+{
+    const struct client_behind *behind = &inode->behind;
+    return !behind->left && !PLANT(CLIENT_CHANGE_REUSED) &&
+           (known_outlived(inode) || (behind->fenced && behind->life != inode->attr_life));
+}
+
 /* Bytes that are sent from now on rely on what we know now. */
 static void batch_look(struct batch *batch)
 {
@@ -67,6 +76,8 @@ static may_yield int send_slowly(struct batch *batch)
     int result = 0;
     while (result == 0 && batch->sent < batch->count) {
         struct behind_run *run = batch->runs[batch->sent];
+        if (is_outlived(inode))
+            return -ERR_REVOKED;
         batch_look(batch);
         result = client_write_inode(inode, run->kept->offset, bytes_of(run), &batch->held);
         if (result == 0) {
@@ -117,7 +128,7 @@ static may_yield int send_batch(struct batch *batch)
     int result = inode->attr.ino ? 0 : client_inode_refresh(inode); /* 0: of an earlier process */
     if (result < 0)
         return result;
-    if (was_fenced_before(batch))
+    if (was_fenced_before(batch) || is_outlived(inode))
         return -ERR_REVOKED;
     bool is_small = client_inode_inline(inode) && batch->end <= META_INLINE_MAX;
     if (is_small || known_outlived(inode))
@@ -125,6 +136,8 @@ static may_yield int send_batch(struct batch *batch)
     result = move_out(inode);
     if (result == 0 && holes_in(batch))
         result = client_clear_gap(inode);
+    if (result == 0 && is_outlived(inode))
+        return -ERR_REVOKED;
     batch_look(batch);
     if (result == 0)
         result = gather_each(batch->count - batch->sent, width, send_run, batch);
@@ -186,7 +199,14 @@ static bool is_as_left(const struct client_inode *inode)
     /* An answer that we missed may have brought our own size. */
     const bool told = behind->told_mtime.ns != 0 && inode->attr.mtime.ns == behind->told_mtime.ns &&
                       inode->attr.size == behind->told_end;
-    return told || inode->attr.change <= behind->change + 1 ||
+    if (told)
+        return true;
+    /* A cold start may take changes back, and later ones get their numbers. Only the time tells. */
+    if (is_outlived(inode) && inode->attr.mtime.ns == behind->mtime.ns)
+        return true;
+    if (is_outlived(inode) && inode->attr.mtime.ns > MAX(behind->mtime.ns, behind->told_mtime.ns))
+        return false;
+    return inode->attr.change <= behind->change + 1 ||
            (counted && behind->grants_now - behind->grants <= 1);
 }
 
@@ -196,7 +216,9 @@ static may_yield int take_again(struct batch *batch)
     struct client_inode *inode = batch->inode;
     uint64_t way = 0;
     behind_void(inode);
-    int result = held_again(inode, true);
+    int result = known_outlived(inode) ? client_inode_refresh(inode) : 0; /* is it still ours? */
+    if (result == 0)
+        result = held_again(inode, true);
     if (result < 0)
         return result;
     if (!is_as_left(inode) && !PLANT(CLIENT_BEHIND_BLIND) && !find_way(inode, &way)) {

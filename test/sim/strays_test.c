@@ -552,6 +552,44 @@ static void lose_nothing(struct run *run)
     step(run, PLAIN, rest_fiber);
 }
 
+static void shrink_fiber(void *arg)
+{
+    struct run *run = arg;
+    CHECK(resize(run->now->client, run->now->file, FEW));
+    CHECK(client_fsync(run->now->file));
+    run->done = true;
+}
+
+static void too_late_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr = {0};
+    const int synced = client_fsync(run->now->file);
+    CHECK(client_getattr(run->now->client, &root, run->file->ino, &attr));
+    CHECK(attr.size == FEW && synced == -EIO ? 0 : -EBADMSG);
+    CHECK(client_release(run->now->file));
+    run->done = true;
+}
+
+/* A cold start takes a grant back, and a truncation gets its change number. The write that the
+ * holder has kept back must not come after that (is_as_left in client/ship.c). */
+static void lose_grant(struct run *run)
+{
+    run->scene = "write-behind and a truncation across a cold start";
+    step(run, PLAIN, take_fiber);
+    step(run, BEHIND, open_fiber);
+    begin_write(run, BEHIND, GROWN);
+    await_write(run, BEHIND);
+    sim_pause(run->mounts[BEHIND].host, true);
+    power_cut(run);
+    step(run, OTHER, open_fiber);
+    step(run, OTHER, shrink_fiber);
+    sim_pause(run->mounts[BEHIND].host, false);
+    step(run, BEHIND, too_late_fiber);
+    sim_run_for(run->cluster.sim, META_REOPEN_GRACE_NS); /* the offline check needs idle groups */
+    step(run, PLAIN, rest_fiber);
+}
+
 /* ---- the run --------------------------------------------------------------------------------- */
 
 /* A hostile mount asks for a cut and for growth in one request. */
@@ -587,6 +625,8 @@ static void play(struct run *run)
     break_cut(run, FAILS);
     if (!run->failed && !run->lucky)
         lose_nothing(run);
+    if (!run->failed && !run->lucky)
+        lose_grant(run);
     if (!run->failed && !run->lucky)
         CHECK(cluster_fsck(&run->cluster, true, &counts) == 0 ? 0 : -EUCLEAN);
 }
