@@ -301,6 +301,7 @@ X(SITE_NAME_FIRST, "sites", 4, "a name is applied before the data that it had")
 X(SITE_DELEGATION_IGNORED, "site-line", 1, "the applier changes a directory that a mount has")
 X(SITE_OWN_LEASE_BLOCKS, "site-applier", 1, "the applier's own write lease keeps a rename out")
 X(SITE_MARK_OUTLIVES, "site-applier", 1, "the applier takes a name and leaves its new mark")
+X(SITE_REMADE_OLDER, "site-applier", 1, "a file that comes back has a lower change number")
 X(SITE_DEPOSED_UNCUT, "site-applier", 1, "bytes of a former applier stay behind the end of a file")
 X(SITE_SENT_UNSAFE, "site-line", 1, "a change is sent before it is on media")
 /* upgrades */

@@ -234,6 +234,7 @@ int meta_append_after(struct meta_group *mg, const struct meta_record *record, u
     if (result < 0)
         return result;
     below_settle(&usage.below);
+    mg->gone_change = MAX(mg->gone_change, usage.gone_change);
     const uint32_t fed =
         record->is_old
             ? 0

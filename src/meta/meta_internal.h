@@ -88,6 +88,7 @@ struct meta_group {
     bool dead;
     bool loaded; /* snapshots, usage and prepared locks are in memory: transactions may begin */
     bool root_missing;
+    uint64_t gone_change; /* the highest change number of an inode that this primary has deleted */
 
     struct htable locks; /* struct meta_lock */
     uint32_t prepared_count;

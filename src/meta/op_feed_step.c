@@ -257,6 +257,14 @@ static may_yield int check_names(struct step *step)
 
 /* ---- the inode ------------------------------------------------------------------------------- */
 
+/* More than an earlier inode of the same number had: clients and groups of data may remember that
+ * one, and take lower numbers for old news. The time is more, unless clocks were set back. */
+static uint64_t first_change(const struct meta_op *op)
+{
+    enum { OF_DELETION = 1000 }; /* more than the deletion itself has counted */
+    return MAX(op->now.ns, PLANT(SITE_REMADE_OLDER) ? 0 : op->mg->gone_change + OF_DELETION);
+}
+
 static may_yield int make(struct step *step)
 {
     const struct wire_feed_inode *wanted = &step->asked.inode;
@@ -268,7 +276,7 @@ static may_yield int make(struct step *step)
         return result;
     struct disk_inode *row = &step->inode->row;
     *row = (struct disk_inode){
-        .change = op->now.ns, /* more than an earlier inode of this number had */
+        .change = first_change(op),
         .rights = op->now,
         .atime = op->now,
         .mtime = op->now,

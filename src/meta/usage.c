@@ -81,6 +81,7 @@ int usage_measure(struct slice changes, const struct usage_reader *reader,
     uint32_t cursor = 0, kept = 0;
     int result = 0;
     ret_change->count = ret_change->below.count = 0;
+    ret_change->gone_change = 0;
     while (result == 0 && store_batch_next(changes, &cursor, &key, &value) > 0) {
         struct disk_inode old, row = {0};
         if (key.bytes != META_KEY_PREFIX + 8 || key_table(key) != META_TABLE_INODE)
@@ -92,6 +93,8 @@ int usage_measure(struct slice changes, const struct usage_reader *reader,
                         : reader->get(reader->context, key, &old, sizeof old);
         if (found != -ENOENT && found != sizeof old)
             return found < 0 ? found : -ERR_CORRUPT_DISK;
+        if (found == sizeof old && !value.data)
+            ret_change->gone_change = MAX(ret_change->gone_change, old.change);
         if (found == sizeof old)
             result = count(ret_change, key_ino(key), &old, false);
         if (result == 0 && value.data)

@@ -25,6 +25,7 @@ struct usage_change {
         struct disk_usage more;
     } rows[16]; /* two owners for each inode of a transaction */
     struct below_change below;
+    uint64_t gone_change; /* the highest change number of the inodes that it deletes, or 0 */
 };
 /* How to read a row as it is before the change; as store_get. */
 struct usage_reader {

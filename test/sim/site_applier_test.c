@@ -177,6 +177,35 @@ static may_yield void a_name_with_a_new_mark_stays(struct pair *pair)
     pair_cut_both(pair, false);
 }
 
+static void set_clocks(struct pair *pair, int64_t jump_ns)
+{
+    for (uint32_t i = 0; i < PAIR_NODES; i++)
+        sim_node_jump_wall(pair->sites[1]->cluster->members[i].sim_node, jump_ns);
+}
+
+/* A file is made, deleted, and made again after all clocks were set back. */
+static may_yield void change_numbers_never_go_back(struct pair *pair)
+{
+    const int64_t hour_ns = 3600 * (int64_t)NS_PER_S;
+    const struct wire_feed_step step = {.does = FEED_MAKES, .inode.mode = S_IFREG | 0644};
+    const struct client_feed_call make = {.type = RPC_FEED_STEP,
+                                          .req.ino = site_own_ino(3, false),
+                                          .value = slice_of(&step, sizeof step)};
+    struct wire_attr attrs[2] = {0};
+    struct client_file *file;
+    pair_cut_both(pair, true);
+    for (uint32_t i = 0; i < 2; i++) {
+        set_clocks(pair, i == 0 ? hour_ns : -hour_ns);
+        pair_hold(pair, 15 * NS_PER_S); /* servers agree on the time, and the orphan goes */
+        if (!PAIR_CHECK(pair, client_feed_make(usurp(pair, 5000 + 100 * i), &make, &file)))
+            return;
+        client_file_attr(file, &attrs[i]);
+        PAIR_CHECK(pair, client_release(file));
+    }
+    PAIR_EXPECT(pair, attrs[1].ctime.ns < attrs[0].ctime.ns && attrs[1].change > attrs[0].change);
+    pair_cut_both(pair, false);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     struct pair *pair = arg;
@@ -188,6 +217,7 @@ static may_yield void run_fiber(void *arg)
     no_capability_for_unsent_bytes(pair);
     its_own_lease_refuses_nothing(pair);
     a_name_with_a_new_mark_stays(pair);
+    change_numbers_never_go_back(pair);
     pair_settle(pair);
     pair_hold(pair, 15 * NS_PER_S); /* orphans go */
     pair->done = true;
