@@ -42,6 +42,13 @@ struct meta_leaver {
     uint64_t at_ns;
 };
 
+/* A session that this process has granted no write lease and no directory since a time. */
+struct meta_fenced {
+    uint64_t session;
+    uint64_t since_ns;
+    bool settled; /* a fence is, that was asked for after that time */
+};
+
 struct meta_service {
     struct rpc *rpc;
     struct group_host *host;
@@ -53,7 +60,7 @@ struct meta_service {
     struct walk_guess *guesses; /* op_walk.c; or NULL */
     struct open_dir *open_dirs; /* ancestor.c; or NULL */
     struct meta_leaver leavers[META_LEAVERS];
-    struct meta_leaver fenced[META_LEAVERS];    /* and not granted a write lease since */
+    struct meta_fenced fenced[META_LEAVERS];
     uint64_t recalled_dirs[META_RECALLED_DIRS]; /* by hash: not delegated before that time */
     struct list bound;     /* struct meta_op that change other groups' data, the oldest first */
     uint64_t bound_number; /* of the newest */

@@ -341,20 +341,24 @@ static may_yield int fence_one(void *context, uint32_t index)
     const struct silent *silent = context;
     const struct meta_group *mg = silent->mg;
     uint64_t session = silent->sessions[index];
-    struct meta_leaver *fenced = &mg->service->fenced[hash_u64(session) % META_LEAVERS];
-    if (fenced->session == session && fenced->at_ns > mg->since_ns)
+    struct meta_fenced *fenced = &mg->service->fenced[hash_u64(session) % META_LEAVERS];
+    if (fenced->session != session || fenced->since_ns <= mg->since_ns)
+        *fenced = (struct meta_fenced){session, env_now_ns(), false};
+    if (fenced->settled)
         return 0; /* once is enough for all files of a dead mount */
+    const uint64_t since_ns = fenced->since_ns;
     int result = PLANT(META_FENCE_FORGOTTEN)
                      ? 0
                      : map_client_fence(mg->service->map, session, silent->deadline_ns);
-    if (result == 0)
-        *fenced = (struct meta_leaver){session, env_now_ns()};
+    /* The mount may have heard of the fence, and got another lease, before the fence settled. */
+    if (result == 0 && fenced->session == session && fenced->since_ns == since_ns)
+        fenced->settled = true;
     return result;
 }
 
 void recall_unfence(struct meta_service *service, uint64_t session)
 {
-    struct meta_leaver *fenced = &service->fenced[hash_u64(session) % META_LEAVERS];
+    struct meta_fenced *fenced = &service->fenced[hash_u64(session) % META_LEAVERS];
     if (fenced->session == session)
         fenced->session = 0;
 }

@@ -4,20 +4,26 @@
  * cut off from everybody before the first mount answers the recall. It comes back at once, within
  * its own lease, just after that, or when it has been replaced. Files lie on all servers in turn,
  * so the map's leader is among them. With even seeds the connection breaks, too. 
- * In the last scene the first mount is dead, and the primary loses heartbeats again and again, but
- * keeps its lease. It has to fence the mount all the same. Arguments: seeds. */
+ * In another scene the first mount is dead, and the primary loses heartbeats again and again, but
+ * keeps its lease. It has to fence the mount all the same.
+ * Or the mount gets another write lease while its fence waits for a server. When it is silent
+ * again, it has to be fenced again.
+ * Arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "client/client_internal.h"
 #include "cluster.h"
+#include "node/node_internal.h"
 
 enum { NODES = 3, RECORD_BYTES = 20000, TRIES_MAX = 200 };
 #define RECALL_NS (100 * NS_PER_MS)
 #define CALM_NS   (20 * NS_PER_S)
 #define LOSS_NS   (700 * NS_PER_MS) /* more than two heartbeats, less than a server's lease */
 #define HEARD_NS  (100 * NS_PER_MS)
+#define SILENT_NS (1000 * NS_PER_MS) /* a little less than a mount may be */
 #define FENCE_NS  (5 * NS_PER_S)
 
 struct run {
@@ -29,6 +35,9 @@ struct run {
     struct client_file *file; /* the holder's */
     uint32_t node;            /* the index of its primary */
     uint32_t names;
+    uint32_t stays_out; /* 0, or the id of a node that has no copy of it */
+    struct client_file *second;
+    uint32_t looks; /* that have ended */
     const char *failed;
     int error;
     bool done;
@@ -55,7 +64,10 @@ static may_yield uint64_t make_dir(struct run *run)
         const struct client_place place = {CFS_ROOT_INO, slice_of(name, (uint64_t)bytes)};
         CHECK(client_mknod(run->holder, &root, &place, S_IFDIR | 0755, 0, &attr));
         const struct map_group *group = map_view_of_ino(map_client_view(run->map), attr.ino);
-        if (group->primary == run->cluster.members[run->node].id)
+        bool fits = group->primary == run->cluster.members[run->node].id;
+        for (uint32_t k = 0; k < group->member_count; k++)
+            fits = fits && group->members[k].node != run->stays_out;
+        if (fits)
             return attr.ino;
     }
     CHECK(-ENOENT);
@@ -136,9 +148,105 @@ static void play_poor_network(struct run *run)
     EXPECT(view->header->fence_count == 1);
 }
 
+/* ---- a lease while the fence settles --------------------------------------------------------- */
+
+static bool leads(const struct run *run, uint32_t id)
+{
+    struct net_addr leader, addr;
+    map_node_addr(map_view_node(map_client_view(run->map), id), &addr);
+    return map_client_leader(run->map, &leader) && memcmp(&addr, &leader, sizeof addr) == 0;
+}
+
+/* Two files of a group that goes on without a certain node. So does the map. */
+static void hold_two_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->holder = cluster_client(&run->cluster, &run->map);
+    CHECK(map_client_wait_newer(run->map, 0, env_now_ns() + CALM_NS));
+    const struct map_view *view = map_client_view(run->map);
+    for (uint32_t i = 0; i < view->header->group_count && !run->failed; i++) {
+        const struct map_group *group = &view->groups[i];
+        const uint32_t third = 1 + 2 + 3 - group->members[0].node - group->members[1].node;
+        if (group->kind == MAP_GROUP_META && !leads(run, third)) {
+            run->node = cluster_index_of(&run->cluster, group->primary);
+            run->stays_out = third;
+        }
+    }
+    struct client_place place = {make_dir(run), slice_of("file", 4)};
+    CHECK(client_create(run->holder, &root, &place, S_IFREG | 0644, true, &run->file));
+    place.name = slice_of("second", 6);
+    CHECK(client_create(run->holder, &root, &place, S_IFREG | 0644, true, &run->second));
+    if (!run->failed)
+        append(run, run->file);
+    run->done = true;
+}
+
+static void look_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr;
+    if (!run->rival)
+        run->rival = cluster_client(&run->cluster, &run->rival_map);
+    const uint64_t ino = client_file_ino(run->looks == 0 ? run->file : run->second);
+    CHECK(client_getattr(run->rival, &root, ino, &attr));
+    run->looks++;
+}
+
+static void take_second_fiber(void *arg)
+{
+    struct run *run = arg;
+    while (run->holder->fenced_ns == 0)
+        fiber_sleep(NS_PER_MS);
+    fiber_sleep(NS_PER_MS); /* it acts by the new map */
+    CHECK(client_inode_ask_writer(run->second->inode, true, 0));
+    EXPECT(held_alone(run->second->inode));
+    run->done = true;
+}
+
+static uint64_t fence_of_holder(const struct run *run)
+{
+    const struct map_view *view = map_client_view(run->cluster.members[run->node].node->map);
+    return view->header->fence_count > 0 ? view->fences[0].version : 0;
+}
+
+static bool is_fenced(void *context)
+{
+    return fence_of_holder(context) != 0;
+}
+
+static void play_second_lease(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    RUN_ON(run->holder_host, hold_two_fiber);
+    if (run->failed)
+        return;
+    struct sim_node *slow =
+        run->cluster.members[cluster_index_of(&run->cluster, run->stays_out)].sim_node;
+    sim_pause(run->holder_host, true);
+    reactor_spawn(sim_node_reactor(run->rival_host), "rival", look_fiber, run);
+    sim_run_for(sim, SILENT_NS);
+    sim_pause(slow, true);
+    EXPECT(sim_run_until(sim, is_fenced, run, sim_now_ns(sim) + FENCE_NS));
+    const uint64_t first = fence_of_holder(run);
+    sim_pause(run->holder_host, false);
+    RUN_ON(run->holder_host, take_second_fiber);
+    EXPECT(run->looks == 0); /* else the scene tells nothing */
+    sim_pause(run->holder_host, true);
+    sim_pause(slow, false);
+    sim_run_for(sim, FENCE_NS);
+    reactor_spawn(sim_node_reactor(run->rival_host), "rival", look_fiber, run);
+    sim_run_for(sim, FENCE_NS);
+    EXPECT(run->looks == 2);
+    EXPECT(fence_of_holder(run) > first);
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     static const uint64_t cuts_ms[] = {0, 1100, 1600, 2200, 3000, 5000, 12000};
+    static void (*const others[])(struct run * run) = {
+        play_poor_network,
+        play_second_lease,
+    };
     (void)asked;
     struct run *run = calloc(1, sizeof *run);
     cluster_start(&run->cluster, seed, NODES, 2);
@@ -146,9 +254,9 @@ static bool run_seed(uint64_t seed, bool asked)
     run->rival_host = sim_node_new(run->cluster.sim, "10.0.0.101");
     run->node = (uint32_t)(seed % NODES);
     sim_run_for(run->cluster.sim, CALM_NS);
-    const uint64_t scene = seed / NODES % (ARRAY_COUNT(cuts_ms) + 1);
-    if (scene == ARRAY_COUNT(cuts_ms))
-        play_poor_network(run);
+    const uint64_t scene = seed / NODES % (ARRAY_COUNT(cuts_ms) + ARRAY_COUNT(others));
+    if (scene >= ARRAY_COUNT(cuts_ms))
+        others[scene - ARRAY_COUNT(cuts_ms)](run);
     else
         play(run, cuts_ms[scene] * NS_PER_MS, seed % 2 == 0);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
@@ -158,5 +266,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 24, run_seed);
+    return cluster_test_main(argc, argv, 27, run_seed);
 }
