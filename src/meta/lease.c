@@ -52,7 +52,7 @@
  * waits until they have all ended before anybody else changes what they may cover (stranger.c).
  *
  * Limits. A lease costs 64 bytes for a second, so does what was told. A rest does for two,
- * a session that has left for one, and a truncation for CUT_NS. */
+ * a session that has left or lost its connection for one, and a truncation for CUT_NS. */
 #include "meta/lease.h"
 
 #include "base/assert.h"
@@ -156,6 +156,7 @@ void leases_init(struct leases *leases)
     marks_init(&leases->rests);
     marks_init(&leases->cuts);
     marks_init(&leases->left);
+    marks_init(&leases->away);
 }
 
 static void told_free(struct leases *leases, struct lease_told *told)
@@ -181,6 +182,7 @@ void leases_fini(struct leases *leases)
     marks_fini(&leases->rests);
     marks_fini(&leases->cuts);
     marks_fini(&leases->left);
+    marks_fini(&leases->away);
     htable_fini(&leases->rows);
     htable_fini(&leases->told);
 }
@@ -230,6 +232,7 @@ static void drop_ended(struct leases *leases, uint64_t now_ns)
         (void)marks_drop(&leases->rests, now_ns);
         (void)marks_drop(&leases->cuts, now_ns);
         (void)marks_drop(&leases->left, now_ns);
+        (void)marks_drop(&leases->away, now_ns);
     }
 }
 
@@ -394,6 +397,17 @@ void lease_leave(struct leases *leases, uint64_t session, uint64_t now_ns)
 {
     drop_ended(leases, now_ns);
     marks_set(&leases->left, session, now_ns + TERM_NS);
+}
+
+void lease_away(struct leases *leases, uint64_t session, uint64_t now_ns)
+{
+    drop_ended(leases, now_ns);
+    marks_set(&leases->away, session, now_ns + TERM_NS);
+}
+
+uint64_t lease_away_end_ns(const struct leases *leases, uint64_t session)
+{
+    return marks_until_ns(&leases->away, session);
 }
 
 void lease_told(struct leases *leases, const struct lease_item *item, uint64_t but,

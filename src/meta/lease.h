@@ -50,6 +50,7 @@ struct leases {
     struct lease_marks rests; /* by inode */
     struct lease_marks cuts;  /* by inode and change number */
     struct lease_marks left;  /* by session: its leases that end by that time do not count */
+    struct lease_marks away; /* by session: it has lost its connection, and no grant lasts longer */
 };
 
 void leases_init(struct leases *leases);
@@ -63,6 +64,10 @@ bool lease_grant(struct leases *leases, uint64_t ino, uint64_t session, uint64_t
 void lease_drop(struct leases *leases, uint64_t ino, uint64_t session);
 /* The session uses nothing any more of what it was granted until now. */
 void lease_leave(struct leases *leases, uint64_t session, uint64_t now_ns);
+/* The session has lost its last connection. */
+void lease_away(struct leases *leases, uint64_t session, uint64_t now_ns);
+/* When all ends that it was granted before that. 0: it has ended, or the session was never here. */
+uint64_t lease_away_end_ns(const struct leases *leases, uint64_t session);
 /* May the session still use what it knows of the item? */
 bool lease_held(const struct leases *leases, const struct lease_item *item, uint64_t session,
                 uint64_t now_ns);

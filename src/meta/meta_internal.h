@@ -36,7 +36,7 @@ enum {
 #define LEASE_MARGIN_NS        (150 * NS_PER_MS) /* a lease ends earlier on its holder's clock */
 #define LEASE_REST_NS          (2 * NS_PER_S)
 
-/* A session that lost its last connection to this process. */
+/* A session that lost its last connection to this process. Another one may displace it. */
 struct meta_leaver {
     uint64_t session;
     uint64_t at_ns;

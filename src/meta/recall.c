@@ -87,12 +87,10 @@ static void answered(struct rpc_async *async)
     gather_done(recall->gather, 0);
 }
 
-/* Since when can the client have been granted nothing? It has had no connection to this process,
- * and the group no other primary. */
-static uint64_t left_at_ns(const struct meta_group *mg, uint64_t session)
+/* When has all ended that a client without a connection was granted, here or by another primary? */
+static uint64_t away_end_ns(const struct meta_group *mg, uint64_t session)
 {
-    const struct meta_leaver *leaver = &mg->service->leavers[hash_u64(session) % META_LEAVERS];
-    return MAX(leaver->session == session ? leaver->at_ns : 0, mg->since_ns);
+    return MAX(lease_away_end_ns(&mg->service->leases, session), mg->since_ns + TERM_NS);
 }
 
 /* Send one message to each, and wait for the answers. Where none came, until_ns says when it can do
@@ -125,7 +123,7 @@ static may_yield void tell_all(struct meta_group *mg, const struct recalls *reca
         if (recall->status >= 0)
             recall->until_ns = 0;
         else if (recall->until_ns == 0 && recall->status == -ERR_CONN_LOST)
-            recall->until_ns = left_at_ns(mg, recall->session) + TERM_NS;
+            recall->until_ns = away_end_ns(mg, recall->session);
         else if (recall->until_ns == 0)
             recall->until_ns = begun_ns + TERM_NS;
     }

@@ -8,7 +8,7 @@
  * keeps its lease. It has to fence the mount all the same.
  * Or the mount gets another write lease while its fence waits for a server. When it is silent
  * again, it has to be fenced again.
- * Arguments: seeds. */
+ * Or it loses its connection for a moment, and so do many other clients. Arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,9 +16,10 @@
 
 #include "client/client_internal.h"
 #include "cluster.h"
+#include "meta/meta.h"
 #include "node/node_internal.h"
 
-enum { NODES = 3, RECORD_BYTES = 20000, TRIES_MAX = 200 };
+enum { NODES = 3, RECORD_BYTES = 20000, TRIES_MAX = 200, CROWD = 10000 };
 #define RECALL_NS (100 * NS_PER_MS)
 #define CALM_NS   (20 * NS_PER_S)
 #define LOSS_NS   (700 * NS_PER_MS) /* more than two heartbeats, less than a server's lease */
@@ -240,12 +241,44 @@ static void play_second_lease(struct run *run)
     EXPECT(fence_of_holder(run) > first);
 }
 
+/* ---- many connections break ------------------------------------------------------------------ */
+
+/* On the primary. */
+static void crowd_fiber(void *arg)
+{
+    struct run *run = arg;
+    for (uint64_t session = 1; session <= CROWD; session++)
+        meta_session_closed(run->cluster.members[run->node].node->meta, session);
+    run->done = true;
+}
+
+static void play_crowd(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    struct sim_node *primary = run->cluster.members[run->node].sim_node;
+    RUN_ON(run->holder_host, hold_fiber);
+    if (run->failed)
+        return;
+    sim_pause(run->holder_host, true);
+    sim_reset_conns(primary, run->holder_host);
+    sim_run_for(sim, NS_PER_MS); /* the primary hears of it */
+    RUN_ON(primary, crowd_fiber);
+    run->done = false;
+    reactor_spawn(sim_node_reactor(run->rival_host), "rival", rival_fiber, run);
+    sim_run_for(sim, RECALL_NS);
+    sim_pause(run->holder_host, false);
+    sim_run_for(sim, FENCE_NS);
+    EXPECT(run->done);
+    EXPECT(map_client_view(run->map)->header->fence_count == 0);
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     static const uint64_t cuts_ms[] = {0, 1100, 1600, 2200, 3000, 5000, 12000};
     static void (*const others[])(struct run * run) = {
         play_poor_network,
         play_second_lease,
+        play_crowd,
     };
     (void)asked;
     struct run *run = calloc(1, sizeof *run);
@@ -266,5 +299,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 27, run_seed);
+    return cluster_test_main(argc, argv, 30, run_seed);
 }
