@@ -264,6 +264,12 @@ static bool is_offered(struct site *site, const struct offer *offer, enum why wh
     return false;
 }
 
+static uint32_t xattrs_flag(const struct wire_feed_inode *head)
+{
+    const bool has_marks = head->marks[FEED_RIGHTS] || head->marks[FEED_XATTRS];
+    return has_marks && (head->state & FEED_HAS_XATTRS) ? LOOK_XATTRS : 0;
+}
+
 /* 1: the offer is to be made. */
 static may_yield int read_offer(struct site *site, uint64_t ino, enum why why, struct offer *offer)
 {
@@ -275,9 +281,9 @@ static may_yield int read_offer(struct site *site, uint64_t ino, enum why why, s
     if ((head->state & FEED_BUSY) && why == WHY_LISTED && !may_recall(site, offer))
         return 0;
     flags |= head->state & FEED_BUSY ? LOOK_RECALLS : 0;
-    if ((head->state & FEED_HAS_XATTRS) && (head->marks[FEED_RIGHTS] || head->marks[FEED_XATTRS]))
-        flags |= LOOK_XATTRS;
-    if (flags != LOOK_DURABLE) {
+    /* Each look may find new marks. One without its attributes would say that there are none. */
+    for (uint32_t had = LOOK_DURABLE; result == 0 && (flags |= xattrs_flag(head)) != had;
+         had = flags) {
         offer_fini(offer);
         result = site_look(site, ino, flags, offer);
     }

@@ -389,6 +389,60 @@ static may_yield void the_name_comes_after_the_look(struct pair *pair)
     pair_compare(pair);
 }
 
+/* ---- what happens between two calls ---------------------------------------------------------- */
+
+static may_yield void give_attributes(struct pair *pair, uint32_t site, uint64_t ino,
+                                      uint32_t count)
+{
+    char name[16];
+    for (uint32_t i = 0; i < count; i++) {
+        snprintf(name, sizeof name, "user.%02u", i);
+        PAIR_CHECK(pair, client_setxattr(mount_of(pair, site), &pair_root, ino, text_of(name),
+                                         text_of("x"), 0));
+    }
+}
+
+static void set_flush_time(struct pair *pair, uint64_t min_ns, uint64_t max_ns)
+{
+    for (uint32_t i = 0; i < PAIR_NODES; i++) {
+        const char *disk = pair->sites[0]->cluster->members[i].disk;
+        struct sim_disk_config config = *sim_disk_config(pair->sim, disk);
+        config.flush_min_ns = min_ns;
+        config.flush_max_ns = max_ns;
+        sim_disk_configure(pair->sim, disk, &config);
+    }
+}
+
+/* The applier looks at files that are being written, and looks again with a recall. Their writer
+ * gives one after the other an attribute, as cp -a does. Slow flushes part the two looks. */
+static may_yield void an_attribute_comes_between_two_looks(struct pair *pair)
+{
+    enum { FILES = 30 };
+    const struct sim_disk_config usual =
+        *sim_disk_config(pair->sim, pair->sites[0]->cluster->members[0].disk);
+    struct client_file *files[FILES];
+    char name[16];
+    for (uint32_t i = 0; i < FILES; i++) {
+        snprintf(name, sizeof name, "busy%u", i);
+        const uint64_t ino = put(pair, 0, name, 0, 1);
+        if (!PAIR_CHECK(pair, client_open(mount_of(pair, 0), &pair_root, ino, &files[i])))
+            return;
+    }
+    pair_settle(pair);
+    for (uint32_t i = 0; i < 2 * FILES; i++) /* the second write takes the lease */
+        PAIR_CHECK(pair, pair_write(files[i / 2], 0, text_of("x"), false));
+    set_flush_time(pair, 50 * NS_PER_MS, 50 * NS_PER_MS);
+    for (uint32_t i = 0; i < FILES; i++) {
+        fiber_sleep(20 * NS_PER_MS);
+        give_attributes(pair, 0, client_file_ino(files[i]), 1);
+    }
+    set_flush_time(pair, usual.flush_min_ns, usual.flush_max_ns);
+    for (uint32_t i = 0; i < FILES; i++)
+        PAIR_CHECK(pair, client_release(files[i]));
+    pair_settle(pair);
+    pair_compare(pair);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {
@@ -401,6 +455,7 @@ static may_yield void run_fiber(void *arg)
         a_list_takes_the_last_row,
         a_file_is_named_after_its_number,
         the_name_comes_after_the_look,
+        an_attribute_comes_between_two_looks,
         a_vast_loser_is_kept_soon, /* last: pair_compare would read all of it */
     };
     struct pair *pair = arg;
