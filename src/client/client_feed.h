@@ -19,7 +19,8 @@ struct client_feed_call {
     uint64_t deadline_ns; /* with a group; 0: as the client's options say */
     /* out */
     struct wire_meta_rep rep;
-    uint8_t *tail; /* rep.tail_bytes, aligned; the caller frees it with mem_free. NULL: none */
+    uint8_t *tail;  /* rep.tail_bytes, aligned; the caller frees it with mem_free. NULL: none */
+    uint32_t lives; /* 1 + the cold starts of the group that has answered */
 };
 may_yield must_check int client_feed_call(struct client *client, struct client_feed_call *call);
 /* The same for a FEED_STEP that makes a file without a name. The answer opens it. */

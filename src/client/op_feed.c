@@ -33,6 +33,7 @@ int client_feed_call(struct client *client, struct client_feed_call *call)
                              : meta_call(client, NULL, &meta);
     const uint32_t bytes = result == 0 ? meta.rep.tail_bytes : 0;
     call->rep = meta.rep;
+    call->lives = meta.call.cold_starts + 1;
     call->tail = bytes > 0 ? memcpy(mem_alloc(bytes), meta.tail.data, bytes) : NULL;
     meta_call_fini(&meta);
     return result;

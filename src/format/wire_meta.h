@@ -212,7 +212,7 @@ struct wire_meta_req {
     uint32_t mode;
     union {
         uint32_t rdev;
-        uint32_t lives; /* GROW: 1 + cold starts of the group when the write began; 0: not said */
+        uint32_t lives; /* GROW, FEED_STEP: 1 + cold starts before the write, or look; or 0 */
     };
     uint32_t uid; /* of the caller */
     uint32_t gid;

@@ -157,6 +157,9 @@ static may_yield int lock_inode(struct step *step)
 {
     const struct wire_feed_step *asked = &step->asked;
     const uint64_t ino = step->op->req->ino;
+    const uint32_t lives = step->op->req->lives;
+    if (lives != 0 && lives <= meta_life(step->op->service, ino))
+        return -ERR_CHANGED; /* S9 of site/site.c */
     step->txn->reaping = true;
     int result = txn_inode(step->txn, ino, &step->inode);
     if (result == 0 || result == -ESTALE)

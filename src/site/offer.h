@@ -29,6 +29,7 @@ struct offer {
     struct slice xattrs;
     uint8_t *bytes;
     uint8_t *more_bytes; /* of xattrs, if these have come later */
+    uint32_t lives;      /* of a look: 1 + the cold starts of the inode's group; else 0 */
 };
 
 /* Read one offer from bytes that may be anything. 0, -ERR_CORRUPT_WIRE. */

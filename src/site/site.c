@@ -40,6 +40,8 @@
  *     follow from the loser's stamp, so a step that is repeated makes nothing twice.
  * S7. An inode gets a name only with bytes that are at least as new as the name.
  * S8. A repair is a change of the site that makes it, and has marks.
+ * S9. A step is refused if the inode's group has had a cold start since the look. What the look has
+ *     seen may be lost, and so may what the applier has set since. A receipt would hide that.
  *
  * Limits. One core of each site does all this. Changes of different inodes may arrive in another
  * order than they were made. docs/sites.md has more.

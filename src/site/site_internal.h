@@ -119,6 +119,7 @@ must_check int site_volume_at(const struct site *site, uint64_t root, uint32_t *
 /* A FEED_STEP that is being put together. Names and bytes are borrowed. */
 struct step {
     uint64_t ino;
+    uint32_t lives; /* of the look on which it rests (S9) */
     struct wire_feed_step head;
     struct slice from;
     struct slice to;

@@ -94,6 +94,8 @@ static may_yield int get_page(struct site *site, const struct look *look,
     reader_init(&reader, call.tail, call.rep.tail_bytes);
     if (result == 0)
         result = offer_take(&reader, ret_page);
+    if (result == 0)
+        ret_page->lives = call.lives;
     mem_free(call.tail);
     return result;
 }
@@ -137,6 +139,7 @@ static may_yield int get_other_pages(struct site *site, const struct look *look,
                                      struct offer *offer)
 {
     struct wire_feed_inode head = offer->head;
+    const uint32_t lives = offer->lives;
     struct bytes all = {0};
     struct reader reader;
     uint32_t tombstones = 0;
@@ -151,7 +154,7 @@ static may_yield int get_other_pages(struct site *site, const struct look *look,
         offer_fini(offer);
         *offer = page;
         head.link_count += add_links(&all, look, offer, &tombstones);
-        result = page.head.change == head.change ? 0 : -ERR_CHANGED;
+        result = page.head.change == head.change && page.lives == lives ? 0 : -ERR_CHANGED;
     }
     head.state &= ~(uint32_t)FEED_MORE_LINKS;
     bytes_add(&all, offer->data.data, round_up(offer->data.bytes, 8));
@@ -160,6 +163,7 @@ static may_yield int get_other_pages(struct site *site, const struct look *look,
     reader_init(&reader, all.data, all.used);
     if (result == 0)
         result = offer_take(&reader, offer);
+    offer->lives = lives;
     mem_free(all.data);
     return result;
 }
@@ -195,7 +199,8 @@ static may_yield int get_xattrs(struct site *site, uint64_t ino, struct bytes *l
     return result == -ENODATA || result == -ESTALE ? -ERR_CHANGED : result;
 }
 
-/* The attributes belong to the marks if these are the same before and after. */
+/* The attributes belong to the marks if these are the same before and after. A cold start can bring
+ * old marks back. */
 static may_yield int look_once(struct site *site, const struct look *look, struct offer *ret_offer)
 {
     struct bytes list = {0};
@@ -204,14 +209,16 @@ static may_yield int look_once(struct site *site, const struct look *look, struc
     if (result == 0 && (look->flags & LOOK_XATTRS) && (offer.head.state & FEED_HAS_XATTRS) &&
         !(offer.head.state & FEED_GOING)) {
         const struct wire_feed_inode before = offer.head;
+        const uint32_t lives = offer.lives;
         offer_fini(&offer);
         result = get_xattrs(site, look->ino, &list);
         if (result == 0)
             result = get(site, look, &offer);
         offer.more_bytes = list.data;
         offer.xattrs = slice_of(list.data, list.used);
-        if (result == 0 && (offer.head.marks[FEED_XATTRS] != before.marks[FEED_XATTRS] ||
-                            offer.head.marks[FEED_RIGHTS] != before.marks[FEED_RIGHTS]))
+        if (result == 0 &&
+            (offer.head.marks[FEED_XATTRS] != before.marks[FEED_XATTRS] ||
+             offer.head.marks[FEED_RIGHTS] != before.marks[FEED_RIGHTS] || offer.lives != lives))
             result = -ERR_CHANGED;
         if (result < 0)
             offer_fini(&offer);
@@ -331,6 +338,7 @@ int site_set_xattrs(struct site *site, uint64_t ino, const struct site_xattrs *c
 void step_init(struct step *step, const struct offer *ours)
 {
     step->ino = ours->head.ino;
+    step->lives = ours->lives;
     step->head = (struct wire_feed_step){.nlink = offer_names(ours), .inode = ours->head};
     step->from = step->to = step->data = (struct slice){0};
 }
@@ -391,7 +399,7 @@ static struct client_feed_call encode(const struct step *step)
     }
     bytes_add(&value, step->data.data, head.inode.data_bytes);
     return (struct client_feed_call){.type = RPC_FEED_STEP,
-                                     .req = {.ino = step->ino},
+                                     .req = {.ino = step->ino, .lives = step->lives},
                                      .name = step->from,
                                      .name2 = step->to,
                                      .value = slice_of(value.data, value.used),

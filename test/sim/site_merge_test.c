@@ -443,6 +443,55 @@ static may_yield void an_attribute_comes_between_two_looks(struct pair *pair)
     pair_compare(pair);
 }
 
+/* The index of the node of site 1 that has the line. */
+static uint32_t applier_there(const struct pair *pair)
+{
+    return map_client_view(client_map(mount_of(pair, 1)))->groups[0].primary - 1;
+}
+
+static bool has_copy_at_applier(const struct pair *pair, uint64_t ino)
+{
+    const struct map_view *view = map_client_view(client_map(mount_of(pair, 1)));
+    return map_group_member_state(map_view_of_ino(view, ino), applier_there(pair) + 1) != 0;
+}
+
+static void power_others_off(struct pair *pair)
+{
+    const uint32_t applier = applier_there(pair);
+    for (uint32_t i = 1; i < PAIR_NODES; i++)
+        cluster_power_off(pair->sites[1]->cluster, (applier + i) % PAIR_NODES);
+}
+
+/* The applier sets attributes, and then notes their receipts. In between, both other nodes lose
+ * their power. */
+static may_yield void a_cold_start_comes_before_the_receipt(struct pair *pair)
+{
+    enum { FILES = 24 };
+    uint64_t inos[FILES], watched = 0;
+    char name[16];
+    for (uint32_t i = 0; i < FILES; i++) {
+        const struct client_place place = {CFS_ROOT_INO,
+                                           slice_of(name, snprintf(name, sizeof name, "d%u", i))};
+        struct wire_attr attr = {0};
+        PAIR_CHECK(pair, client_mknod(mount_of(pair, 0), &pair_root, &place, S_IFDIR, 0, &attr));
+        inos[i] = attr.ino;
+        if (!watched && !has_copy_at_applier(pair, attr.ino))
+            watched = attr.ino;
+    }
+    pair_hold(pair, NS_PER_S); /* the mount has sent its steps */
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    for (uint32_t i = 0; i < FILES; i++)
+        give_attributes(pair, 0, inos[i], 8);
+    pair_cut_both(pair, false);
+    PAIR_EXPECT(pair, watched != 0);
+    while (!pair->failed && !(look_there(pair, watched).state & FEED_HAS_XATTRS))
+        continue;
+    power_others_off(pair);
+    pair_settle(pair);
+    pair_compare(pair);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {
@@ -456,6 +505,7 @@ static may_yield void run_fiber(void *arg)
         a_file_is_named_after_its_number,
         the_name_comes_after_the_look,
         an_attribute_comes_between_two_looks,
+        a_cold_start_comes_before_the_receipt,
         a_vast_loser_is_kept_soon, /* last: pair_compare would read all of it */
     };
     struct pair *pair = arg;
