@@ -263,7 +263,7 @@ static may_yield int copy_bytes(struct site *site, const struct offer *ours,
     (void)client_release(file); /* nothing was written by it */
     if (result == 0 && end < set.size)
         result = client_setattr(site->client, &site_root, client_file_ino(copy), &set, &attr);
-    return result < 0 ? result : client_fsync(copy);
+    return result;
 }
 
 /* A directory's default list fits no file. */
@@ -299,6 +299,8 @@ static may_yield int keep_copy(struct site *site, const struct conflict *conflic
         result = copy_bytes(site, ours, file);
     if (result == 0 && (ours->head.state & FEED_HAS_XATTRS))
         result = copy_xattrs(site, ours->head.ino, copy.head.ino);
+    if (result == 0)
+        result = client_fsync(file); /* it fails if a cold start has taken any of that */
     step.head.does = FEED_OWN | FEED_DURABLE;
     step.head.sets = FEED_BIT(FEED_TIMES) | FEED_BIT(FEED_RIGHTS);
     step.head.fills = FEED_WHOLE;

@@ -8,6 +8,7 @@
 
 #include "map/admin.h"
 #include "map/site.h"
+#include "node/node_internal.h"
 #include "pair.h"
 #include "site/merge.h"
 
@@ -492,6 +493,50 @@ static may_yield void a_cold_start_comes_before_the_receipt(struct pair *pair)
     pair_compare(pair);
 }
 
+enum { LOSERS = 16, LOSER_XATTRS = 40 };
+
+static may_yield void count_kept(void *context, struct client *client, const char *path,
+                                 const struct wire_attr *attr)
+{
+    struct client_bytes names = {0};
+    if (strstr(path, SITE_CONFLICTS_NAME) && strstr(path, "/loser") &&
+        client_listxattr(client, &pair_root, attr->ino, &names) == 0)
+        *(uint32_t *)context += names.bytes / sizeof "user.00";
+}
+
+/* The same while the applier copies the attributes that lose a conflict. */
+static may_yield void a_cold_start_comes_while_a_loser_is_copied(struct pair *pair)
+{
+    struct client *applier =
+        pair->sites[1]->cluster->members[applier_there(pair)].node->site->client;
+    struct client_stats stats;
+    uint64_t inos[LOSERS];
+    uint32_t kept = 0;
+    char name[16];
+    for (uint32_t i = 0; i < LOSERS; i++) {
+        snprintf(name, sizeof name, "loser%u", i);
+        inos[i] = put(pair, 0, name, 0, 1);
+    }
+    pair_hold(pair, NS_PER_S); /* the mount has sent its steps */
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    for (uint32_t i = 0; i < LOSERS; i++)
+        give_attributes(pair, 1, inos[i], LOSER_XATTRS);
+    pair_hold(pair, 2 * NS_PER_S);
+    for (uint32_t i = 0; i < LOSERS; i++)
+        give_attributes(pair, 0, inos[i], 1);
+    pair_cut_both(pair, false);
+    do {
+        fiber_sleep(NS_PER_MS);
+        client_stats(applier, &stats);
+    } while (stats.open_files == 0);
+    fiber_sleep(10 * NS_PER_MS); /* the first attributes are copied */
+    power_others_off(pair);
+    pair_settle(pair);
+    pair_walk(pair, mount_of(pair, 1), count_kept, &kept);
+    PAIR_EXPECT(pair, kept == LOSERS * LOSER_XATTRS);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {
@@ -506,6 +551,7 @@ static may_yield void run_fiber(void *arg)
         the_name_comes_after_the_look,
         an_attribute_comes_between_two_looks,
         a_cold_start_comes_before_the_receipt,
+        a_cold_start_comes_while_a_loser_is_copied,
         a_vast_loser_is_kept_soon, /* last: pair_compare would read all of it */
     };
     struct pair *pair = arg;
