@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "client/client_volume.h"
 #include "map/admin.h"
 #include "map/site.h"
 #include "node/node_internal.h"
@@ -537,6 +538,30 @@ static may_yield void a_cold_start_comes_while_a_loser_is_copied(struct pair *pa
     PAIR_EXPECT(pair, kept == LOSERS * LOSER_XATTRS);
 }
 
+/* The same between the two steps that end a volume. The merge makes them as the test does here. The
+ * directory can still be removed. */
+static may_yield void a_cold_start_comes_while_a_volume_ends(struct pair *pair)
+{
+    struct client *client = mount_of(pair, 1);
+    struct map_client *map = client_map(client);
+    struct map_volume volume = {0};
+    char name[16];
+    for (uint32_t i = 0; i < 100 && (i == 0 || has_copy_at_applier(pair, volume.root)); i++) {
+        snprintf(name, sizeof name, "volume%u", i);
+        volume.root = make_dir(pair, 1, name);
+    }
+    PAIR_CHECK(pair, map_client_add_volume(map, &volume, env_now_ns() + ADMIN_NS));
+    if (!PAIR_CHECK(pair, client_set_volume(client, &pair_root, volume.root, true)))
+        return;
+    pair_settle(pair);
+    const uint32_t id = map_view_volume_at(map_client_view(map), volume.root)->id;
+    PAIR_CHECK(pair, client_set_volume(client, &pair_root, volume.root, false));
+    power_others_off(pair);
+    pair_hold(pair, 10 * NS_PER_S);
+    PAIR_CHECK(pair, map_client_remove_volume(map, id, env_now_ns() + ADMIN_NS));
+    PAIR_CHECK(pair, client_rmdir(client, &pair_root, CFS_ROOT_INO, text_of(name)));
+}
+
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {
@@ -552,6 +577,7 @@ static may_yield void run_fiber(void *arg)
         an_attribute_comes_between_two_looks,
         a_cold_start_comes_before_the_receipt,
         a_cold_start_comes_while_a_loser_is_copied,
+        a_cold_start_comes_while_a_volume_ends,
         a_vast_loser_is_kept_soon, /* last: pair_compare would read all of it */
     };
     struct pair *pair = arg;
