@@ -11,6 +11,7 @@
 
 #include "base/crc32c.h"
 #include "client/client_adapter.h"
+#include "client/client_internal.h"
 #include "client/client_test_util.h"
 #include "format/split.h"
 
@@ -199,6 +200,37 @@ static void overtaken_body(void)
     CHECK(read_is(file, OBJECT_BYTES + 8192, 4096, model, 4096));
     CHECK(client_release(file) == 0);
     mem_free(model);
+}
+
+/* A write below the end came before the truncation of another client, who may have seen it. It does
+ * not come again. That holds also if this client has truncated the file before it opened it. */
+static void cut_before_open_body(void)
+{
+    static const uint8_t bytes[8192] = {7};
+    const struct client_setattr set = {.valid = META_SET_SIZE, .size = sizeof bytes};
+    struct client *client = fake_client(&options);
+    struct client_file *file = create(client, "cut");
+    const uint64_t ino = client_file_ino(file);
+    struct wire_attr attr;
+    CHECK(write_at(file, 0, bytes, sizeof bytes) == 0 && client_fsync(file) == 0);
+    CHECK(client_release(file) == 0);
+    fiber_sleep(5 * NS_PER_S); /* the client forgets the inode */
+    CHECK(client_setattr(client, &fake_cred, ino, &set, &attr) == 0);
+    CHECK(client_open(client, &fake_cred, ino, &file) == 0);
+    CHECK(write_at(file, 0, bytes, sizeof bytes) == 0);
+    const uint64_t writes = fake.calls[RPC_OBJ_WRITE];
+    client_flush_ahead(client, NS_PER_S); /* each write tells its time */
+    fake.faults[RPC_GROW] = (struct fake_fault){0, 1, -ERR_TRUNCATED, false};
+    CHECK(write_at(file, 0, bytes, sizeof bytes) == 0);
+    CHECK(fake.faults[RPC_GROW].count == 0 && fake.calls[RPC_OBJ_WRITE] == writes + 1);
+    CHECK(client_release(file) == 0);
+}
+
+static void cut_before_open(void **state)
+{
+    fake_start(1);
+    fake_run(cut_before_open_body);
+    fake_free();
 }
 
 static void overtaken(void **state)
@@ -695,6 +727,7 @@ int main(void)
         cmocka_unit_test(spill),
         cmocka_unit_test(append),
         cmocka_unit_test(overtaken),
+        cmocka_unit_test(cut_before_open),
         cmocka_unit_test(bytes_before_size),
         cmocka_unit_test(punch),
         cmocka_unit_test(copy),

@@ -14,14 +14,6 @@ enum {
                 META_SET_ATIME_NOW | META_SET_MTIME_NOW,
 };
 
-/* A truncation of ours begins or ends. */
-static void note_cut(struct client *client, uint64_t ino)
-{
-    struct client_inode *inode = client_inode_find(client, ino);
-    if (inode)
-        inode->cuts++;
-}
-
 static may_yield int set_size(struct client *client, const struct client_cred *cred, uint64_t ino,
                               uint64_t size, struct wire_attr *ret_attr)
 {
@@ -30,9 +22,12 @@ static may_yield int set_size(struct client *client, const struct client_cred *c
         meta.req.flags = META_WRITES | (cred->access & (META_BY_OWNER | META_BY_PROGRAM));
         meta.req.age_ns = cred->judged_age_ns;
     }
-    note_cut(client, ino);
+    /* One entry counts both the beginning and the end, also if nobody has the file open yet. */
+    struct client_inode *inode = client_inode_take(client, ino);
+    inode->cuts++;
     int result = meta_call_attr(client, cred, &meta, ret_attr);
-    note_cut(client, ino);
+    inode->cuts++;
+    client_inode_put(inode);
     return result;
 }
 
