@@ -158,12 +158,13 @@ static uint16_t count_rivals(const struct meta_op *op, uint64_t ino, uint64_t ho
 }
 
 /* The caller wants a shared lease alone. May he go on, while the others stop? Not if one of them
- * has pages, or a lease on the attributes. */
+ * has pages, or a lease on the attributes. His verb has not judged his rights yet. */
 static bool takes_over(const struct meta_op *op, uint64_t ino, const struct disk_inode *row)
 {
     const struct lease_change grant = {
         .session = op->req->session, .count = 1, .items = {{.ino = ino, .data = true}}};
-    if (row->writer != META_WRITERS || !op->grows || !(op->req->flags & META_ALONE))
+    if (row->writer != META_WRITERS || !op->grows || !(op->req->flags & META_ALONE) ||
+        op_check_use(op, ino, row, CAP_WRITES) < 0)
         return false;
     return !recall_due(op->mg, &grant) || PLANT(META_SHARER_PAGES_LEFT); /* L7 */
 }

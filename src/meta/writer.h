@@ -17,9 +17,9 @@ static inline bool writer_shares(const struct meta_op *op, const struct disk_ino
     return row->writer == META_WRITERS && !(op->req->flags & META_ALONE) &&
            (op->grows || (op->req->flags & META_WRITER));
 }
-/* Have the write lease given back, with all that was kept back under it. If the
- * request is one for the lease alone, by a session that shares it, that session gets it. The caller
- * holds no locks, and reads the inode again. 0; -ERR_BUSY: its holder still sends at the deadline;
+/* Have the write lease given back, with all that was kept back under it. If the request is one for
+ * a shared lease alone, by a session that may write, that session gets it. The caller holds no
+ * locks, and reads the inode again. 0; -ERR_BUSY: its holder still sends at the deadline;
  * -ERR_NOT_PRIMARY, errors of the group. */
 may_yield must_check int writer_recall(struct meta_op *op, uint64_t ino);
 /* Lock a regular file whose bytes, size or times the request changes. -ERR_LEASED: end the

@@ -4,7 +4,9 @@
  * connections while it may still have a write under way, and the primary of the inode dies. A third
  * mount cuts the file. When it has been told that this is done, the silent mount must have been
  * fenced, or its write could come later. A mount that shared the lease, and has closed the file and
- * gone before, is asked by nobody. Virtual time; arguments: seeds. */
+ * gone before, is asked by nobody.
+ * In another scene a client that may not write asks for the shared lease alone.
+ * Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -13,9 +15,14 @@
 #include "base/errors.h"
 #include "client/client_internal.h"
 #include "cluster.h"
+#include "env/key.h"
+#include "forger.h"
+#include "map/admin.h"
+#include "map/rights.h"
 
 enum { NODES = 4, COPIES = 2, SHARERS = 3, TURNS = 30, BLOCK = 4096 };
-#define REST_NS (5 * NS_PER_MS)
+#define REST_NS     (5 * NS_PER_MS)
+#define PATIENCE_NS (10 * NS_PER_S)
 
 struct mount {
     struct sim_node *host;
@@ -30,6 +37,7 @@ struct run {
     struct mount *now;            /* who acts */
     uint32_t turns;
     uint32_t primary; /* of the inode; from 0 */
+    char key[KEY_TEXT_MAX];
     const char *failed;
     int error;
     bool done;
@@ -106,9 +114,56 @@ static void share(struct run *run)
         CHECK(run->mounts[i].file->inode->held.writer == CLIENT_SHARES_WRITES ? 0 : -EBADMSG);
 }
 
-static bool run_seed(uint64_t seed, bool asked)
+static void play_new_primary(struct run *run)
 {
-    (void)asked;
+    run->primary = client_inode_home(run->mounts[0].file->inode)->primary - 1;
+    sim_isolate(run->mounts[1].host, true);
+    sim_isolate(run->mounts[2].host, true);
+    cluster_crash(&run->cluster, run->primary);
+    step(run, 0, cut_fiber);
+    CHECK(run->failed || is_fenced(run, 1) ? 0 : -EPERM);
+    CHECK(run->failed || !is_fenced(run, 2) ? 0 : -EPERM);
+}
+
+/* ---- a client that may not write ------------------------------------------------------------- */
+
+static void key_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_key key = {.role = KEY_MOUNT,
+                          .rights = {.squash = MAP_SQUASH_ALL, .squash_uid = 7, .squash_gid = 7},
+                          .name = "guest"};
+    CHECK(map_client_add_key(run->now->map, &key, env_now_ns() + PATIENCE_NS, run->key));
+    fiber_sleep(NS_PER_S); /* all servers know it */
+    run->done = true;
+}
+
+static void guest_fiber(void *arg)
+{
+    struct run *run = arg;
+    const char *key = run->key;
+    struct map_client *map;
+    CHECK(net_use_keys(&key, 1));
+    (void)cluster_client(&run->cluster, &map);
+    CHECK(map_client_wait_newer(map, 0, env_now_ns() + PATIENCE_NS));
+    struct forger forger = forger_new(map);
+    struct wire_meta_req req = {.flags = META_WRITER | META_ALONE,
+                                .ino = client_file_ino(run->mounts[0].file)};
+    EXPECT(forger_say(&forger, RPC_GROW, req) == -EACCES);
+    req.flags = 0;
+    CHECK(forger_say(&forger, RPC_GETATTR, req));
+    EXPECT(!(forger.rep.attr.flags & ATTR_WRITER));
+    run->done = true;
+}
+
+static void play_guest(struct run *run)
+{
+    step(run, 0, key_fiber);
+    RUN_ON(sim_node_new(run->cluster.sim, "10.0.0.103"), guest_fiber);
+}
+
+static bool play(uint64_t seed, void (*scene)(struct run *run))
+{
     struct run *run = calloc(1, sizeof *run);
     cluster_start(&run->cluster, seed, NODES, COPIES);
     struct sim *sim = run->cluster.sim;
@@ -117,18 +172,18 @@ static bool run_seed(uint64_t seed, bool asked)
         run->mounts[i].host = sim_node_new(sim, hosts[i]);
     share(run);
     step(run, 2, close_fiber);
-    if (!run->failed) {
-        run->primary = client_inode_home(run->mounts[0].file->inode)->primary - 1;
-        sim_isolate(run->mounts[1].host, true);
-        sim_isolate(run->mounts[2].host, true);
-        cluster_crash(&run->cluster, run->primary);
-    }
-    step(run, 0, cut_fiber);
-    CHECK(run->failed || is_fenced(run, 1) ? 0 : -EPERM);
-    CHECK(run->failed || !is_fenced(run, 2) ? 0 : -EPERM);
+    if (!run->failed)
+        scene(run);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    (void)asked;
+    bool passed = play(seed, play_new_primary);
+    return play(seed, play_guest) && passed;
 }
 
 int main(int argc, char **argv)
