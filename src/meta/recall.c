@@ -44,6 +44,7 @@ struct recall {
     struct wire_recall_req req;
     struct gather *gather;
     uint64_t session;
+    uint64_t *asked;   /* NULL, or its place in recall_asked.sessions */
     uint64_t until_ns; /* then nothing that it was granted goes on */
     int status;
     bool again;
@@ -83,6 +84,8 @@ static void answered(struct rpc_async *async)
         return;
     }
     recall->status = async->call.status;
+    if (recall->asked && recall->status >= 0)
+        *recall->asked = 0; /* L3 of writer.c: others may take much longer */
     rpc_call_fini(&async->call);
     gather_done(recall->gather, 0);
 }
@@ -397,6 +400,8 @@ int recall_writers(struct meta_group *mg, const struct lease_item *item, struct 
     while (recalls.count > 0 && env_now_ns() < deadline_ns && !mg->dead) {
         uint32_t count = recalls.count;
         bool away = false, excused = false;
+        for (uint32_t i = 0; i < count; i++)
+            recalls.all[i].asked = &asked->sessions[i];
         tell_all(mg, &recalls, &what, (struct slice){0});
         recalls.count = 0;
         for (uint32_t i = 0; i < count; i++) {

@@ -6,7 +6,8 @@
  * fenced, or its write could come later. A mount that shared the lease, and has closed the file and
  * gone before, is asked by nobody.
  * In another scene a client that may not write asks for the shared lease alone.
- * Virtual time; arguments: seeds. */
+ * In a third one a sharer has answered a recall, and asks whether he still has the lease, while the
+ * recall waits for another one. Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -23,6 +24,7 @@
 enum { NODES = 4, COPIES = 2, SHARERS = 3, TURNS = 30, BLOCK = 4096 };
 #define REST_NS     (5 * NS_PER_MS)
 #define PATIENCE_NS (10 * NS_PER_S)
+#define ANSWER_NS   (100 * NS_PER_MS)
 
 struct mount {
     struct sim_node *host;
@@ -38,6 +40,7 @@ struct run {
     uint32_t turns;
     uint32_t primary; /* of the inode; from 0 */
     char key[KEY_TEXT_MAX];
+    bool looked;
     const char *failed;
     int error;
     bool done;
@@ -162,6 +165,51 @@ static void play_guest(struct run *run)
     RUN_ON(sim_node_new(run->cluster.sim, "10.0.0.103"), guest_fiber);
 }
 
+/* ---- a sharer that has answered -------------------------------------------------------------- */
+
+static void look_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr;
+    const uint64_t ino = client_file_ino(run->mounts[0].file);
+    CHECK(client_getattr(run->mounts[2].client, &root, ino, &attr));
+    run->looked = true;
+}
+
+/* As a process asks that has taken the place of another one (H12 in client/held.c). Whatever it is
+ * granted, the row must say so when the recall is over. */
+static void ask_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_inode *inode = run->now->file->inode;
+    EXPECT(inode->held.writer == CLIENT_READS_ONLY && !run->looked);
+    inode->restored = true;
+    CHECK(client_inode_ask_writer(inode, false, 0));
+    while (!run->looked)
+        fiber_sleep(REST_NS);
+    const bool believes = inode->held.writer != CLIENT_READS_ONLY;
+    struct meta_call meta = {.type = RPC_GROW, .req.ino = inode->ino};
+    CHECK(meta_call_plain(run->now->client, NULL, &meta));
+    EXPECT(!believes || (meta.rep.attr.flags & (ATTR_WRITER | ATTR_WRITERS)));
+    run->done = true;
+}
+
+static void wake_fiber(void *arg)
+{
+    struct run *run = arg;
+    fiber_sleep(2 * ANSWER_NS);
+    sim_pause(run->mounts[1].host, false);
+}
+
+static void play_answered(struct run *run)
+{
+    sim_pause(run->mounts[1].host, true);
+    reactor_spawn(sim_node_reactor(run->mounts[2].host), "look", look_fiber, run);
+    reactor_spawn(sim_node_reactor(run->mounts[2].host), "wake", wake_fiber, run);
+    sim_run_for(run->cluster.sim, ANSWER_NS);
+    step(run, 0, ask_fiber);
+}
+
 static bool play(uint64_t seed, void (*scene)(struct run *run))
 {
     struct run *run = calloc(1, sizeof *run);
@@ -183,7 +231,8 @@ static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
     bool passed = play(seed, play_new_primary);
-    return play(seed, play_guest) && passed;
+    passed = play(seed, play_guest) && passed;
+    return play(seed, play_answered) && passed;
 }
 
 int main(int argc, char **argv)
