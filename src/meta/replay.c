@@ -202,14 +202,12 @@ static may_yield int look_up(struct meta_group *mg, const struct wire_meta_req *
     return 1;
 }
 
-bool meta_replay_touch(struct meta_group *mg, uint64_t session)
+void meta_replay_touch(struct meta_group *mg, uint64_t session)
 {
     uint64_t now_ns = env_now_ns();
     struct meta_caller *caller = caller_take(mg, session, now_ns);
-    bool silent = is_silent(caller, now_ns);
-    mg->returns += silent;
+    mg->returns += is_silent(caller, now_ns);
     caller->last_ns = now_ns;
-    return !silent;
 }
 
 int meta_replay_begin(struct meta_group *mg, const struct wire_meta_req *req, uint64_t deadline_ns,
@@ -218,8 +216,8 @@ int meta_replay_begin(struct meta_group *mg, const struct wire_meta_req *req, ui
 {
     uint64_t now_ns = env_now_ns();
     if (mg->dead)
-        return -ERR_NOT_PRIMARY;               /* nobody would cancel the timer */
-    (void)meta_replay_touch(mg, req->session); /* its rows are looked up below */
+        return -ERR_NOT_PRIMARY;         /* nobody would cancel the timer */
+    meta_replay_touch(mg, req->session); /* its rows are looked up below */
     if (!mg->purge_timer.heap_index && !mg->purging)
         timer_arm(&mg->purge_timer, now_ns + META_REPLAY_TTL_NS / 2);
     struct meta_replay *replay = replay_take(mg, req->session, req->slot);

@@ -16,8 +16,8 @@ may_yield must_check int meta_replay_begin(struct meta_group *mg, const struct w
                                            struct disk_request *ret_done,
                                            struct meta_replay **ret_replay);
 void meta_replay_end(struct meta_replay *replay);
-/* The session is there. False: it was silent for so long that its rows may have been removed. */
-bool meta_replay_touch(struct meta_group *mg, uint64_t session);
+/* The session is there. The rows that it has now, or gets, stay for META_REPLAY_TTL_NS. */
+void meta_replay_touch(struct meta_group *mg, uint64_t session);
 /* mg->purge_timer: remove what silent sessions have left. */
 void meta_replay_purge(struct timer *timer);
 /* The group has ceased. */

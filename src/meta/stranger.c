@@ -10,7 +10,10 @@
  * waits only if the table names another session than the one that wants to change something. A
  * mount that ends says so, and its rows go. Commands take no leases.
  *
- * Invariant. S1. Whoever has a lease is named by a row that has committed. */
+ * Invariants.
+ * S1. Whoever has a lease is named by a row that has committed.
+ * S2. Each question for a lease counts as a sign of life (replay.c). So the row is there for
+ *     META_REPLAY_TTL_NS after the last one. After that it is written anew. */
 #include "meta/stranger.h"
 
 #include "base/hash.h"
@@ -23,8 +26,9 @@
 struct meta_lessee {
     struct htable_node node; /* in mg->lessees, by session */
     uint64_t session;
-    bool named;  /* S1 */
-    bool asking; /* its row is on its way */
+    uint64_t asked_ns; /* S2 */
+    bool named;        /* S1 */
+    bool asking;       /* its row is on its way */
 };
 
 static struct meta_lessee *lessee_find(const struct meta_group *mg, uint64_t session)
@@ -45,6 +49,7 @@ static struct meta_lessee *lessee_take(struct meta_group *mg, uint64_t session)
         return lessee;
     lessee = mem_zalloc(sizeof *lessee);
     lessee->session = session;
+    lessee->asked_ns = env_now_ns();
     htable_insert(&mg->lessees, &lessee->node, hash_u64(session));
     return lessee;
 }
@@ -92,8 +97,10 @@ static may_yield void name_fiber(void *arg)
 bool stranger_is_known(struct meta_group *mg, uint64_t session)
 {
     struct meta_lessee *lessee = lessee_take(mg, session);
-    if (!meta_replay_touch(mg, session))
+    if (env_now_ns() >= lessee->asked_ns + META_REPLAY_TTL_NS) /* S2 */
         lessee->named = false;
+    lessee->asked_ns = env_now_ns();
+    meta_replay_touch(mg, session);
     if (lessee->named || lessee->asking)
         return lessee->named;
     struct naming *naming = mem_alloc(sizeof *naming);
