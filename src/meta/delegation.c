@@ -26,7 +26,8 @@
  *     confirmed his delegations. None confirms them while a recall is under way.
  * G4. The table is in memory. A row names each session that has something in it, and has committed
  *     before the first grant. A new primary recalls all that these sessions have before it serves
- *     anybody else.
+ *     anybody else. Rows of sessions that change nothing go after a while. So an old row confirms
+ *     nothing, and is written anew when the holder asks.
  * G5. What the holder's kernel still keeps becomes ordinary leases (lease.c) when he gives the
  *     directory back. So a recall has the kernel forget nothing.
  * G6. A holder sends his steps before a request that concerns them. But he does not know which
@@ -54,6 +55,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "meta/recall.h"
+#include "meta/replay.h"
 #include "meta/stranger.h"
 
 enum { DELEGATIONS_MAX = 1 << 16 };
@@ -70,7 +72,7 @@ struct delegate {
     uint64_t fit_ns;   /* when there was room for it last */
     uint64_t asked;    /* its latest request for a directory (G7) */
     uint32_t count;    /* of dirs */
-    uint32_t askers;   /* who wait for a grant */
+    uint32_t askers;   /* who wait for its row */
     uint32_t recalls;  /* under way, */
     bool recalls_all;  /* and one of them for all that it has */
 };
@@ -217,13 +219,24 @@ static bool has_row(const struct delegate *delegate)
 static may_yield int name(struct meta_group *mg, struct delegate *delegate)
 {
     int result = 0;
+    if (has_row(delegate))
+        return 0;
+    delegate->askers++;
     fiber_mutex_lock(&mg->delegations.naming);
     if (!has_row(delegate)) {
+        meta_replay_touch(mg, delegate->session);
         result = stranger_write_row(mg, delegate->session, META_DELEGATE_SLOT, true);
         delegate->named_ns = result == 0 ? env_now_ns() : 0;
     }
     fiber_mutex_unlock(&mg->delegations.naming);
+    delegate->askers--;
     return result;
+}
+
+int delegation_keep(struct meta_group *mg, uint64_t session)
+{
+    struct delegate *delegate = delegate_find(mg, session);
+    return delegate && delegate->count > 0 ? name(mg, delegate) : 0;
 }
 
 void delegation_settle(struct meta_group *mg, uint64_t session)
@@ -264,9 +277,7 @@ int delegation_begin(struct meta_group *mg, const struct wire_meta_req *req, uin
     if (!can_grant(mg, session, dir))
         return -EAGAIN;
     struct delegate *delegate = delegate_take(mg, session);
-    delegate->askers++;
-    int result = has_row(delegate) ? 0 : name(mg, delegate);
-    delegate->askers--;
+    const int result = name(mg, delegate);
     if (result < 0)
         return result;
     if (!can_grant(mg, session, dir) || delegate->recalls > 0)
@@ -317,7 +328,8 @@ enum wire_delegation_state delegation_state(const struct meta_group *mg, uint64_
     const struct delegate *delegate = delegate_find(mg, session);
     if (!delegate || delegate->count == 0 || is_inherited(delegate))
         return DELEGATIONS_NONE;
-    return delegate->recalls > 0 ? DELEGATIONS_RECALLED : DELEGATIONS_CONFIRMED; /* G3 */
+    const bool stands = delegate->recalls == 0 && has_row(delegate); /* G3, G4 */
+    return stands ? DELEGATIONS_CONFIRMED : DELEGATIONS_RECALLED;
 }
 
 bool delegation_excuses(struct meta_group *mg, uint64_t session, bool fits)

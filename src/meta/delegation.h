@@ -52,6 +52,9 @@ must_check int delegation_extend(struct meta_group *mg, uint64_t session, uint64
 /* The session gives dir back (0: all), unless it has asked for it since (G7). Call
  * delegation_settle after the last one. */
 void delegation_return(struct meta_group *mg, uint64_t session, uint64_t dir, uint64_t asked);
+/* The session goes on with what it has (G4). Errors of meta_append. Call delegation_settle after
+ * it. */
+may_yield must_check int delegation_keep(struct meta_group *mg, uint64_t session);
 may_yield void delegation_settle(struct meta_group *mg, uint64_t session);
 
 /* fits: the store and the quotas have room for whatever the session makes now. Returns whether that

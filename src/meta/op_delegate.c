@@ -240,6 +240,7 @@ may_yield int op_delegations(struct meta_op *op)
     }
     if (op->req->mode & DELEGATION_ENDS_ALL)
         delegation_return(op->mg, session, 0, op->req->change);
+    const int result = delegation_keep(op->mg, session);
     delegation_settle(op->mg, session);
-    return op_reply_delegations(op);
+    return result < 0 ? result : op_reply_delegations(op);
 }

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: MIT */
-/* Goal: a new primary knows of a mount's leases, also if the mount had changed
+/* Goal: a new primary knows of a mount's leases and delegations, also if the mount had changed
  * nothing for so long that its rows were due to go (meta/replay.c).
- * Method: a mount is idle for that long, and then looks at a file. It is cut off, and the primary
- * dies. Another mount must wait for the lease.
+ * Method: with odd seeds a mount is idle for that long, and then looks at a file. With even ones it
+ * waits that long for a name in a delegated directory, and then makes a file. It is cut off for a
+ * moment, and the primary dies. Another mount must wait for the lease, or find the new file.
  * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdlib.h>
@@ -15,6 +16,8 @@
 
 enum { NODES = 3, TRIES_MAX = 100 };
 #define PURGED_NS (META_REPLAY_TTL_NS * 3 / 2 + 60 * NS_PER_S)
+#define LOOK_NS   (40 * NS_PER_MS) /* so often that the mount answers all by itself */
+#define CUT_NS    (300 * NS_PER_MS)
 
 struct run {
     struct cluster cluster;
@@ -23,6 +26,7 @@ struct run {
     struct map_client *map; /* the holder's */
     uint64_t file;
     uint64_t asked_ns; /* for the last lease */
+    bool delegates;
     const char *failed;
     int error;
     bool done;
@@ -41,7 +45,7 @@ static may_yield uint64_t make(struct run *run, const char *name)
 static void begin_fiber(void *arg)
 {
     struct run *run = arg;
-    const struct client_options options = {0};
+    const struct client_options options = {.delegates = run->delegates};
     run->holder = cluster_client_as(&run->cluster, &options, &run->map);
     run->file = make(run, "file");
     run->done = true;
@@ -96,6 +100,64 @@ static void play_lease(struct run *run)
     RUN_ON(run->other_host, change_fiber);
 }
 
+/* ---- a delegation ---------------------------------------------------------------------------- */
+
+static void delegate_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr;
+    for (uint32_t i = 0; i < TRIES_MAX && !delegated_is_ours(run->holder, CFS_ROOT_INO); i++) {
+        fiber_sleep(LOOK_NS);
+        (void)make(run, "x");
+        CHECK(client_unlink(run->holder, &root, CFS_ROOT_INO, slice_of("x", 1)));
+    }
+    const uint64_t end_ns = env_now_ns() + PURGED_NS;
+    while (env_now_ns() < end_ns && !run->failed) {
+        fiber_sleep(LOOK_NS);
+        EXPECT(client_lookup(run->holder, &root, CFS_ROOT_INO, slice_of("x", 1), &attr) == -ENOENT);
+    }
+    (void)make(run, "first"); /* the mount asks how much room there is */
+    fiber_sleep(LOOK_NS);
+    EXPECT(delegated_is_ours(run->holder, CFS_ROOT_INO));
+    run->done = true;
+}
+
+static void make_fiber(void *arg)
+{
+    struct run *run = arg;
+    (void)make(run, "new");
+    run->done = true;
+}
+
+static void find_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr;
+    CHECK(client_lookup(run->other, &root, CFS_ROOT_INO, slice_of("new", 3), &attr));
+    run->done = true;
+}
+
+static bool is_done(void *context)
+{
+    return ((struct run *)context)->done;
+}
+
+static void play_delegation(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    run->done = false;
+    reactor_spawn(sim_node_reactor(run->holder_host), "holder", delegate_fiber, run);
+    EXPECT(sim_run_until(sim, is_done, run, sim_now_ns(sim) + 2 * PURGED_NS));
+    sim_isolate(run->holder_host, true);
+    RUN_ON(run->holder_host, make_fiber);
+    lose_primary(run);
+    run->done = false;
+    reactor_spawn(sim_node_reactor(run->other_host), "other", find_fiber, run);
+    sim_run_for(sim, CUT_NS);
+    sim_isolate(run->holder_host, false);
+    EXPECT(sim_run_until(sim, is_done, run, sim_now_ns(sim) + META_OP_PATIENCE_NS));
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
@@ -103,10 +165,11 @@ static bool run_seed(uint64_t seed, bool asked)
     cluster_start(&run->cluster, seed, NODES, 2);
     run->holder_host = sim_node_new(run->cluster.sim, "10.0.0.100");
     run->other_host = sim_node_new(run->cluster.sim, "10.0.0.101");
+    run->delegates = seed % 2 == 0;
     RUN_ON(run->holder_host, begin_fiber);
     RUN_ON(run->other_host, other_begins_fiber);
     if (!run->failed)
-        play_lease(run);
+        (run->delegates ? play_delegation : play_lease)(run);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
@@ -114,5 +177,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 1, run_seed);
+    return cluster_test_main(argc, argv, 2, run_seed);
 }
