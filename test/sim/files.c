@@ -158,6 +158,12 @@ static bool judge(const struct linear_model *model, const struct linear_op *ops,
     return false;
 }
 
+static struct linear_op linear_op_of(const struct files_op *op)
+{
+    return (struct linear_op){op->begin, op->end, op,
+                              .looks = op->verb == FILES_READ || op->verb == FILES_SIZE};
+}
+
 static bool check_cell(const struct files_history *history, uint32_t file, uint32_t cell,
                        struct linear_op *ops, uint32_t *undecided)
 {
@@ -169,7 +175,7 @@ static bool check_cell(const struct files_history *history, uint32_t file, uint3
         if (op->file != file || !touches(op, cell))
             continue;
         is_read |= op->verb == FILES_READ;
-        ops[count++] = (struct linear_op){op->begin, op->end, op};
+        ops[count++] = linear_op_of(op);
     }
     return !is_read || judge(&model, ops, count, undecided);
 }
@@ -184,7 +190,7 @@ static bool check_size(const struct files_history *history, uint32_t file, struc
         bool says_nothing = op->verb == FILES_FSYNC ||
                             (!op->answered && (op->verb == FILES_READ || op->verb == FILES_SIZE));
         if (op->file == file && !says_nothing)
-            ops[count++] = (struct linear_op){op->begin, op->end, op};
+            ops[count++] = linear_op_of(op);
     }
     return judge(&model, ops, count, undecided);
 }

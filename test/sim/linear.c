@@ -12,8 +12,19 @@
  *  I3. An operation without an end never holds up the others; the search is over when no end is
  *      left.
  *
- * Limits. The worst case is exponential in the number of operations at one time and of those
- * without an end; steps_max bounds it. States are compared by 64-bit hashes. */
+ * Faults leave many operations without an end, and each may have happened at any later time. Three
+ * rules keep the search from trying all their subsets. None of them loses an order.
+ *
+ *  I4. An operation that only looks is placed as soon as it fits, and nothing else is tried there.
+ *      In any order it can move up to that place, since it changes nothing for the others.
+ *  I5. Operations without an end are tried last. Those that follow each other are a *chain*. It is
+ *      given up if one of them could be left out, or come after the next operation with an end,
+ *      with the same result. The shorter chain is tried anyway.
+ *  I6. The first search allows chains of one, and each further search one more. "No" counts only if
+ *      a search has never met that bound.
+ *
+ * Limits. The worst case is still exponential; steps_max bounds it. The memory has 64-bit hashes of
+ * the states. */
 #include "linear.h"
 
 #include <stdlib.h>
@@ -22,12 +33,16 @@
 #include "base/assert.h"
 #include "base/hash.h"
 
+/* In the order in which they are tried. */
+enum kind { LOOKS, CHANGES, UNANSWERED, KINDS };
+
 struct mark {
     struct mark *next;
     struct mark *before;
     struct mark *end; /* of a begin: its end, or NULL; of an end: NULL */
     uint64_t at;
     uint32_t op;
+    enum kind kind;
     bool is_end;
 };
 
@@ -54,9 +69,13 @@ struct search {
     struct memory memory;
     uint8_t *state;
     uint8_t *try;
-    uint8_t *best; /* state at the greatest depth */
-    uint32_t best_depth;
+    uint8_t *other; /* room for I5 */
+    uint8_t *best;  /* state with the fewest ends left */
+    uint32_t best_ends;
     uint32_t stuck;
+    uint64_t steps;
+    uint32_t chain_max; /* I6 */
+    bool was_bounded;
 };
 
 static bool memory_add(struct memory *memory, uint64_t hash);
@@ -103,7 +122,8 @@ static void marks_make(struct search *search, uint32_t count)
     for (uint32_t i = 0; i < count; i++) {
         const struct linear_op *op = &search->ops[i];
         assert(op->begin < op->end);
-        search->marks[marks++] = (struct mark){.at = op->begin, .op = i};
+        const enum kind kind = op->end == LINEAR_NEVER ? UNANSWERED : op->looks ? LOOKS : CHANGES;
+        search->marks[marks++] = (struct mark){.at = op->begin, .op = i, .kind = kind};
         if (op->end != LINEAR_NEVER)
             search->marks[marks++] = (struct mark){.at = op->end, .op = i, .is_end = true};
     }
@@ -138,11 +158,54 @@ static void relink_mark(struct mark *mark)
         mark->next->before = mark;
 }
 
+static bool step(struct search *search, uint8_t *state, const struct mark *mark)
+{
+    search->steps++;
+    return search->model->step(search->model->context, state, search->ops[mark->op].op);
+}
+
+/* Is it the state after the operation that is being tried? */
+static bool is_as_tried(const struct search *search, const uint8_t *state)
+{
+    return memcmp(state, search->try, search->model->state_bytes) == 0;
+}
+
+/* I5. Does the operation at that depth of the chain make no difference to `mark`? */
+static bool can_wait(struct search *search, uint32_t depth, const struct mark *mark)
+{
+    uint8_t *other = memcpy(search->other, search->stack[depth].state, search->model->state_bytes);
+    for (uint32_t i = depth + 1; i <= search->depth; i++) {
+        if (!step(search, other, i < search->depth ? search->stack[i].mark : mark))
+            return false;
+    }
+    return is_as_tried(search, other) ||
+           (mark->end && step(search, other, search->stack[depth].mark) &&
+            is_as_tried(search, other));
+}
+
+/* The model has accepted the operation. */
+static bool is_worth_placing(struct search *search, const struct mark *mark)
+{
+    uint32_t first = search->depth; /* of the chain */
+    assert(mark->kind != LOOKS || is_as_tried(search, search->state));
+    if (mark->kind == LOOKS)
+        return true;
+    if (mark->kind == UNANSWERED && is_as_tried(search, search->state))
+        return false;
+    while (first > 0 && search->stack[first - 1].mark->kind == UNANSWERED) {
+        if (can_wait(search, --first, mark))
+            return false;
+    }
+    const bool is_long = mark->kind == UNANSWERED && search->depth - first >= search->chain_max;
+    search->was_bounded |= is_long;
+    return !is_long;
+}
+
 static bool place(struct search *search, struct mark *mark)
 {
     size_t bytes = search->model->state_bytes;
     memcpy(search->try, search->state, bytes);
-    if (!search->model->step(search->model->context, search->try, search->ops[mark->op].op))
+    if (!step(search, search->try, mark) || !is_worth_placing(search, mark))
         return false;
     uint64_t set_hash = search->set_hash ^ hash_u64(mark->op + 1);
     if (!memory_add(&search->memory, hash_bytes(search->try, bytes, set_hash))) /* I2 */
@@ -178,27 +241,56 @@ static struct mark *take_back(struct search *search)
     return mark;
 }
 
+static void note_stuck(struct search *search, const struct mark *end)
+{
+    if (search->ends >= search->best_ends)
+        return;
+    search->best_ends = search->ends;
+    search->stuck = end->op;
+    memcpy(search->best, search->state, search->model->state_bytes);
+}
+
+/* One search. After LINEAR_NO all operations are back in the list. */
 static enum linear_result run(struct search *search, uint64_t steps_max)
 {
     struct mark *mark = search->head.next;
-    for (uint64_t steps = 0; search->ends > 0; steps++) { /* I3 */
+    enum kind kind = LOOKS;
+    while (search->ends > 0) { /* I3 */
         assert(mark);
-        if (steps >= steps_max)
+        if (search->steps >= steps_max)
             return LINEAR_UNDECIDED;
-        if (!mark->is_end) {
-            mark = place(search, mark) ? search->head.next : mark->next;
-            continue;
-        }
-        if (search->depth >= search->best_depth) {
-            search->best_depth = search->depth;
-            search->stuck = mark->op;
-            memcpy(search->best, search->state, search->model->state_bytes);
-        }
-        if (search->depth == 0)
+        if (kind < KINDS && mark->is_end) {
+            note_stuck(search, mark);
+            mark = search->head.next;
+            kind++;
+        } else if (kind < KINDS && mark->kind == kind && place(search, mark)) {
+            mark = search->head.next;
+            kind = LOOKS;
+        } else if (kind < KINDS) {
+            mark = mark->next;
+        } else if (search->depth > 0) {
+            mark = take_back(search);
+            kind = mark->kind == LOOKS ? KINDS : mark->kind; /* I4 */
+            mark = mark->next;
+        } else {
             return LINEAR_NO;
-        mark = take_back(search)->next;
+        }
     }
     return LINEAR_YES;
+}
+
+/* I6 */
+static enum linear_result run_all(struct search *search, uint64_t steps_max)
+{
+    enum linear_result result;
+    do {
+        free(search->memory.hashes);
+        search->memory = (struct memory){0};
+        search->chain_max++;
+        search->was_bounded = false;
+        result = run(search, steps_max);
+    } while (result == LINEAR_NO && search->was_bounded);
+    return result;
 }
 
 enum linear_result linear_check(const struct linear_model *model, const struct linear_op *ops,
@@ -206,22 +298,24 @@ enum linear_result linear_check(const struct linear_model *model, const struct l
                                 uint32_t *ret_stuck)
 {
     size_t bytes = model->state_bytes;
-    struct search search = {.model = model, .ops = ops};
+    struct search search = {.model = model, .ops = ops, .best_ends = UINT32_MAX};
     search.marks = calloc(2 * (size_t)count + 1, sizeof *search.marks);
     search.stack = calloc((size_t)count + 1, sizeof *search.stack);
     search.state = malloc(bytes);
     search.try = malloc(bytes);
+    search.other = malloc(bytes);
     search.best = malloc(bytes);
     memcpy(search.state, state, bytes);
     memcpy(search.best, state, bytes);
     marks_make(&search, count);
-    enum linear_result result = run(&search, steps_max);
+    enum linear_result result = run_all(&search, steps_max);
     memcpy(state, result == LINEAR_YES ? search.state : search.best, bytes);
     *ret_stuck = search.stuck;
     for (uint32_t i = 0; i <= count; i++)
         free(search.stack[i].state);
     free(search.state);
     free(search.try);
+    free(search.other);
     free(search.best);
     free(search.marks);
     free(search.stack);

@@ -15,6 +15,7 @@ struct linear_op {
     uint64_t begin; /* moments: any numbers that grow, no two equal */
     uint64_t end;   /* or LINEAR_NEVER: it may have happened at any time since, or never */
     const void *op; /* for the model */
+    bool looks;     /* with its answer it changes no state that it fits; false is always right */
 };
 
 struct linear_model {

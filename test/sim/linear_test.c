@@ -2,7 +2,7 @@
 /* Goal: the judges of the simulator accept what is possible and refuse what is not.
  * Method: small histories by hand; and random ones of a register, made by really carrying the
  * operations out, which must pass, and must fail once one answer is changed to one that nobody
- * wrote. */
+ * wrote. Short random histories are also judged by trying every order. */
 #include <errno.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -49,15 +49,21 @@ static void test_by_hand(void **state)
 {
     const struct reg_op write1 = {true, 1}, write2 = {true, 2}, read0 = {false, 0},
                         read1 = {false, 1}, read2 = {false, 2};
-    const struct linear_op overlap[] = {{1, 4, &write1}, {2, 3, &read0}, {5, 6, &read1}};
-    const struct linear_op stale[] = {{1, 2, &write1}, {3, 4, &read0}};
+    const struct linear_op overlap[] = {
+        {1, 4, &write1, false}, {2, 3, &read0, true}, {5, 6, &read1, true}};
+    const struct linear_op stale[] = {{1, 2, &write1, false}, {3, 4, &read0, true}};
     const struct linear_op back[] = {
-        {1, 8, &write1}, {2, 3, &write2}, {4, 5, &read1}, {6, 7, &read2}};
-    const struct linear_op unknown[] = {{1, LINEAR_NEVER, &write1}, {2, 3, &read0}, {4, 5, &read1}};
+        {1, 8, &write1, false}, {2, 3, &write2, false}, {4, 5, &read1, true}, {6, 7, &read2, true}};
+    const struct linear_op unknown[] = {
+        {1, LINEAR_NEVER, &write1, false}, {2, 3, &read0, true}, {4, 5, &read1, true}};
     /* seen, overwritten, and carried out once more */
-    const struct linear_op again[] = {
-        {1, 8, &write1}, {2, 3, &read1}, {4, 5, &write2}, {6, 7, &read2}, {9, 10, &read1}};
-    const struct linear_op undone[] = {{1, LINEAR_NEVER, &write1}, {2, 3, &read1}, {4, 5, &read0}};
+    const struct linear_op again[] = {{1, 8, &write1, false},
+                                      {2, 3, &read1, true},
+                                      {4, 5, &write2, false},
+                                      {6, 7, &read2, true},
+                                      {9, 10, &read1, true}};
+    const struct linear_op undone[] = {
+        {1, LINEAR_NEVER, &write1, false}, {2, 3, &read1, true}, {4, 5, &read0, true}};
     assert_int_equal(judge(again, ARRAY_COUNT(again)), LINEAR_NO);
     assert_int_equal(judge(overlap, ARRAY_COUNT(overlap)), LINEAR_YES);
     assert_int_equal(judge(stale, ARRAY_COUNT(stale)), LINEAR_NO);
@@ -80,7 +86,7 @@ static void make_history(struct random *random, struct linear_op *ops, struct re
         if (!open[who] && made < OPS) {
             row_of[who] = &rows[made];
             rows[made] = (struct reg_op){random_below(random, 2), made + 1};
-            ops[made] = (struct linear_op){now, LINEAR_NEVER, &rows[made]};
+            ops[made] = (struct linear_op){now, LINEAR_NEVER, &rows[made], !rows[made].is_write};
             open[who] = &ops[made++];
             is_done[who] = false;
         } else if (open[who] && !is_done[who]) {
@@ -113,6 +119,82 @@ static void test_random(void **state)
         if (!rows[victim].is_write)
             assert_int_equal(judge(ops, OPS), LINEAR_NO);
     }
+}
+
+/* A register is to have `from`, and then gets `to`. ANY: it may have anything, or stays. */
+struct swap {
+    uint8_t place;
+    uint8_t from;
+    uint8_t to;
+};
+enum { PLACES = 2, VALUES = 4, ANY = VALUES, SWAPS = 8 };
+
+static bool step_swap(const void *context, void *state, const void *op)
+{
+    const struct swap *swap = op;
+    uint8_t *value = (uint8_t *)state + swap->place;
+    const bool fits = swap->from == ANY || swap->from == *value;
+    *value = swap->to == ANY ? *value : swap->to;
+    return fits;
+}
+
+/* left: a bit for each operation that is not placed. SWAPS bounds the recursion. */
+static bool has_order(const struct linear_op *ops, uint32_t left, const uint8_t state[PLACES])
+{
+    uint64_t first_end = LINEAR_NEVER;
+    for (uint32_t i = 0; i < SWAPS; i++)
+        first_end = left >> i & 1 ? MIN(first_end, ops[i].end) : first_end;
+    for (uint32_t i = 0; i < SWAPS && first_end != LINEAR_NEVER; i++) {
+        uint8_t next[PLACES] = {state[0], state[1]};
+        if ((left >> i & 1) && ops[i].begin < first_end && step_swap(NULL, next, ops[i].op) &&
+            has_order(ops, left & ~(1u << i), next))
+            return true;
+    }
+    return first_end == LINEAR_NEVER;
+}
+
+/* The rules that shorten the search (I4 to I6 in linear.c) change no verdict. */
+static void test_against_all_orders(void **state)
+{
+    enum { ROUNDS = 30000, SPAN = 2 * SWAPS };
+    const struct linear_model model = {PLACES, step_swap, NULL};
+    struct random random;
+    uint32_t possible = 0, stuck;
+    random_init(&random, 2);
+    for (uint32_t round = 0; round < ROUNDS; round++) {
+        struct linear_op ops[SWAPS];
+        struct swap swaps[SWAPS];
+        uint8_t values[PLACES] = {0};
+        for (uint32_t i = 0; i < SWAPS; i++) {
+            const uint64_t end = (i + random_below(&random, 4)) * SPAN + i + 1;
+            swaps[i].place = (uint8_t)random_below(&random, PLACES);
+            swaps[i].from = (uint8_t)random_below(&random, ANY + 1);
+            swaps[i].to = (uint8_t)random_below(&random, ANY + 1);
+            ops[i] = (struct linear_op){i * SPAN, random_below(&random, 3) ? LINEAR_NEVER : end,
+                                        &swaps[i], swaps[i].to == ANY};
+        }
+        const bool has_one = has_order(ops, (1u << SWAPS) - 1, values);
+        assert_int_equal(linear_check(&model, ops, SWAPS, values, UINT64_MAX, &stuck),
+                         has_one ? LINEAR_YES : LINEAR_NO);
+        possible += has_one;
+    }
+    assert_in_range(possible, ROUNDS / 10, ROUNDS - ROUNDS / 10);
+}
+
+/* Writes that nobody has seen must not hide a stale read that comes after them. */
+static void test_many_unanswered(void **state)
+{
+    enum { LOST = 40, FIRST = LOST + 1, SECOND };
+    struct reg_op rows[LOST + 3] = {[LOST] = {true, FIRST}, {true, SECOND}, {false, FIRST}};
+    struct linear_op ops[LOST + 3];
+    for (uint32_t i = 0; i < ARRAY_COUNT(ops); i++) {
+        rows[i] = i < LOST ? (struct reg_op){true, i + 1} : rows[i];
+        ops[i] = (struct linear_op){2 * i, i < LOST ? LINEAR_NEVER : 2 * i + 1, &rows[i],
+                                    !rows[i].is_write};
+    }
+    assert_int_equal(judge(ops, ARRAY_COUNT(ops)), LINEAR_NO);
+    rows[LOST + 2].value = LOST / 2;
+    assert_int_equal(judge(ops, ARRAY_COUNT(ops)), LINEAR_YES);
 }
 
 static uint32_t name_op(struct names_history *history, enum names_verb verb, int result)
@@ -313,6 +395,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_by_hand),
         cmocka_unit_test(test_random),
+        cmocka_unit_test(test_against_all_orders),
+        cmocka_unit_test(test_many_unanswered),
         cmocka_unit_test(test_names),
         cmocka_unit_test(test_files),
         cmocka_unit_test(test_cells),

@@ -566,6 +566,13 @@ static void print_stuck(const struct names_history *history, const struct names_
     }
 }
 
+/* A LOOKUP that sees an unknown inode gives it to a node. */
+static bool only_looks(const struct names_op *op)
+{
+    return op->result < 0 || (looks(op->verb) && !op->alien) || op->verb == NAMES_READLINK ||
+           op->verb == NAMES_GETXATTR;
+}
+
 enum linear_result names_check(struct names_history *history)
 {
     enum { STEPS_MAX = 2000000 };
@@ -580,8 +587,10 @@ enum linear_result names_check(struct names_history *history)
     state->nodes[NAMES_BASE] = (struct names_node){.kind = NAMES_DIR, .nlink = 2};
     for (int i = 0; i < NAMES; i++)
         state->nodes[NAMES_BASE].entries[i] = NAMES_NONE;
-    for (uint32_t i = 0; i < history->count; i++)
-        ops[i] = (struct linear_op){history->ops[i].begin, history->ops[i].end, &history->ops[i]};
+    for (uint32_t i = 0; i < history->count; i++) {
+        const struct names_op *op = &history->ops[i];
+        ops[i] = (struct linear_op){op->begin, op->end, op, only_looks(op)};
+    }
     uint32_t stuck = 0;
     enum linear_result result = linear_check(&model, ops, history->count, state, STEPS_MAX, &stuck);
     if (result == LINEAR_NO)

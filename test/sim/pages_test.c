@@ -453,7 +453,7 @@ static void judge(struct run *run, const struct cell *cell)
     uint32_t count = 0, stamp = CELL_ZERO, stuck = 0;
     for (const struct event *event = cell->events; event < cell->events + cell->count; event++) {
         if (event->judged)
-            ops[count++] = (struct linear_op){event->begin, event->end, event};
+            ops[count++] = (struct linear_op){event->begin, event->end, event, !event->changes};
     }
     const enum linear_result result = linear_check(&model, ops, count, &stamp, EFFORT, &stuck);
     if (result == LINEAR_NO)

@@ -242,6 +242,12 @@ static void print(const struct rights_op *op)
     printf(" inode %llx: %s\n", (unsigned long long)op->ino, error_name(op->result));
 }
 
+static bool only_looks(const struct rights_op *op)
+{
+    return op->verb == RIGHTS_OPEN || op->verb == RIGHTS_STAT || op->verb == RIGHTS_TRUNCATE ||
+           op->verb == RIGHTS_SETXATTR;
+}
+
 enum linear_result rights_check(const struct rights_history *history)
 {
     const struct linear_model model = {sizeof(struct state), step, NULL};
@@ -251,7 +257,7 @@ enum linear_result rights_check(const struct rights_history *history)
     for (uint32_t i = 0; i < history->count; i++) {
         const struct rights_op *op = &history->ops[i];
         if (op->begin != LINEAR_NEVER)
-            ops[count++] = (struct linear_op){op->begin, op->end, op};
+            ops[count++] = (struct linear_op){op->begin, op->end, op, only_looks(op)};
     }
     enum linear_result result = linear_check(&model, ops, count, &state, STEPS_MAX, &stuck);
     if (result == LINEAR_NO) {

@@ -186,7 +186,8 @@ static void judge_register(const struct twin *twin, const struct event *events, 
     static const struct linear_model model = {.state_bytes = sizeof value, .step = step};
     struct linear_op *ops = calloc(count, sizeof *ops);
     for (uint32_t i = 0; i < count; i++)
-        ops[i] = (struct linear_op){events[i].begin, events[i].end, &events[i]};
+        ops[i] = (struct linear_op){events[i].begin, events[i].end, &events[i],
+                                    .looks = events[i].action == ACTION_READ};
     uint32_t stuck = 0;
     enum linear_result result = linear_check(&model, ops, count, &value, STEPS_MAX, &stuck);
     if (result == LINEAR_UNDECIDED)
