@@ -156,6 +156,25 @@ static void setup(struct world *world)
         world->fill_free_bytes = statfs.free_bytes;
 }
 
+/* What a dead client has written behind the end of a file stays until somebody looks at that file
+ * (docs/limits.md). The load "streams" leaves some MiB that way, in the root. */
+static void look_at_root(struct world *world)
+{
+    struct client_readdir what = {.dir = CFS_ROOT_INO, .bytes = 64 << 10};
+    struct client_dir_page page = {0};
+    struct client_dirent entry;
+    struct wire_attr attr;
+    while (!page.eof && client_readdir(world->client, &world_root, &what, &page) == 0) {
+        while (client_dir_next(&page, &entry) > 0) {
+            const int result = client_getattr(world->client, &world_root, entry.ino, &attr);
+            if (result < 0 && result != -ESTALE)
+                world_fail(world, "a file in the root has no attributes: %s", error_name(result));
+        }
+        what.cookie = page.cookie;
+        client_dir_page_fini(&page);
+    }
+}
+
 /* Nine tenths of what was free must be free again; other loads have left a little. */
 static void wait_free(struct world *world)
 {
@@ -215,6 +234,7 @@ static void finish(struct world *world)
         map_client_set_volume(world->map, 0, MAP_VOLUME_TRASH, 0, env_now_ns() + FREE_MAX_NS);
     if (result < 0)
         world_fail(world, "the trash is not emptied: %s", error_name(result));
+    look_at_root(world);
     wait_free(world);
     write_again(world);
 }
