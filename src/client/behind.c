@@ -395,6 +395,8 @@ void behind_learn(struct client_inode *inode, uint32_t grants)
         return;
     behind->change = inode->attr.change;
     behind->mtime = inode->attr.mtime;
+    behind->ctime = inode->attr.ctime;
+    behind->size = inode->attr.size;
     behind->grants = grants;
     behind->life = inode->attr_life;
 }

@@ -41,18 +41,20 @@ struct behind_room {
 
 /* Of an inode. */
 struct client_behind {
-    struct list runs;            /* to be sent; no two of them overlap */
-    struct list batch;           /* being sent */
-    uint32_t count;              /* of runs, */
-    uint32_t bytes;              /* and in them */
-    uint64_t end;                /* of the last byte in both lists; 0: they are empty */
-    uint64_t since_ns;           /* when the first of runs came */
-    uint64_t wished_ns;          /* until when servers would like pieces compressed */
-    uint64_t taken;              /* writes, ever, */
-    uint64_t settled;            /* and those of them that are sent, or lost */
-    uint32_t stops;              /* nothing is taken meanwhile */
-    uint64_t change;             /* the inode's when we had the write lease alone last */
-    struct file_time mtime;      /* its modification time then */
+    struct list runs;       /* to be sent; no two of them overlap */
+    struct list batch;      /* being sent */
+    uint32_t count;         /* of runs, */
+    uint32_t bytes;         /* and in them */
+    uint64_t end;           /* of the last byte in both lists; 0: they are empty */
+    uint64_t since_ns;      /* when the first of runs came */
+    uint64_t wished_ns;     /* until when servers would like pieces compressed */
+    uint64_t taken;         /* writes, ever, */
+    uint64_t settled;       /* and those of them that are sent, or lost */
+    uint32_t stops;         /* nothing is taken meanwhile */
+    uint64_t change;        /* the inode's when we had the write lease alone last */
+    struct file_time mtime; /* its times then, */
+    struct file_time ctime;
+    uint64_t size;               /* and its size */
     uint32_t grants;             /* the count of the lease's grants then; 0: not known, */
     uint32_t life;               /* and the life of the inode's group */
     uint32_t grants_now;         /* the same count in the newest answer that gave us the lease */

@@ -201,10 +201,12 @@ static bool is_as_left(const struct client_inode *inode)
                       inode->attr.size == behind->told_end;
     if (told)
         return true;
-    /* A cold start may take changes back, and later ones get their numbers. Only the time tells. */
-    if (is_outlived(inode) && inode->attr.mtime.ns == behind->mtime.ns)
+    /* A cold start may take changes back, and later ones get their numbers. So times have to tell.
+     * Programs can set the time of modification, but not that of the change. */
+    if (is_outlived(inode) && inode->attr.mtime.ns == behind->mtime.ns &&
+        inode->attr.size == behind->size)
         return true;
-    if (is_outlived(inode) && inode->attr.mtime.ns > MAX(behind->mtime.ns, behind->told_mtime.ns))
+    if (is_outlived(inode) && inode->attr.ctime.ns > behind->ctime.ns)
         return false;
     return inode->attr.change <= behind->change + 1 ||
            (counted && behind->grants_now - behind->grants <= 1);

@@ -43,12 +43,13 @@ struct run {
     struct mount mounts[MOUNTS];
     struct mount *now;
     struct file files[FILES];
-    struct file *file; /* of the scene */
-    uint64_t volume;   /* its directory */
-    uint64_t offset;   /* of the next write */
-    uint32_t primary;  /* of the inodes; from 0 */
-    uint64_t cuts;     /* that the file's primary of data knew of before the scene */
-    bool lucky;        /* too few sizes were lost */
+    struct file *file;  /* of the scene */
+    uint64_t volume;    /* its directory */
+    uint64_t offset;    /* of the next write */
+    uint32_t primary;   /* of the inodes; from 0 */
+    uint64_t cuts;      /* that the file's primary of data knew of before the scene */
+    bool restores_time; /* of modification, after the truncation */
+    bool lucky;         /* too few sizes were lost */
     const char *scene;
     const char *failed;
     int error;
@@ -555,7 +556,13 @@ static void lose_nothing(struct run *run)
 static void shrink_fiber(void *arg)
 {
     struct run *run = arg;
+    struct client_setattr set = {.valid = META_SET_MTIME};
+    struct wire_attr attr;
+    client_file_attr(run->now->file, &attr);
+    set.mtime = attr.mtime;
     CHECK(resize(run->now->client, run->now->file, FEW));
+    if (run->restores_time)
+        CHECK(client_setattr(run->now->client, &root, attr.ino, &set, &attr));
     CHECK(client_fsync(run->now->file));
     run->done = true;
 }
@@ -573,8 +580,9 @@ static void too_late_fiber(void *arg)
 
 /* A cold start takes a grant back, and a truncation gets its change number. The write that the
  * holder has kept back must not come after that (is_as_left in client/ship.c). */
-static void lose_grant(struct run *run)
+static void lose_grant(struct run *run, bool restores_time)
 {
+    run->restores_time = restores_time;
     run->scene = "write-behind and a truncation across a cold start";
     step(run, PLAIN, take_fiber);
     step(run, BEHIND, open_fiber);
@@ -626,7 +634,9 @@ static void play(struct run *run)
     if (!run->failed && !run->lucky)
         lose_nothing(run);
     if (!run->failed && !run->lucky)
-        lose_grant(run);
+        lose_grant(run, false);
+    if (!run->failed && !run->lucky)
+        lose_grant(run, true);
     if (!run->failed && !run->lucky)
         CHECK(cluster_fsck(&run->cluster, true, &counts) == 0 ? 0 : -EUCLEAN);
 }
