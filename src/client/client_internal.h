@@ -164,6 +164,8 @@ struct client_inode {
     uint32_t mixed_files;    /* and those that an adapter has open for reading and writing */
     uint32_t no_times_files; /* of those for writing: client_file_no_times */
     uint32_t running_files;  /* open with META_EXECS */
+    uint32_t opens_to_write; /* OPENs under way with META_WRITES, */
+    uint32_t opens_to_run;   /* and with META_EXECS */
     struct client_held held;
     struct client_behind behind;
     uint32_t small_writes;         /* since it was opened */
@@ -274,7 +276,7 @@ struct client_file {
 /* answer: of the request that opened it. */
 struct client_file *client_file_new(struct client_inode *inode, const struct meta_call *answer);
 /* With runs: does a program of this client run the file? Else: has one opened it for writing?
- * It waits 0.2 s for a close before it returns true. */
+ * It waits for opens that are under way, and 0.2 s for a close before it returns true. */
 may_yield bool client_is_in_use(struct client *client, uint64_t ino, bool runs);
 /* Register the files that the image has opened and no longer answers for: those of an inode, or
  * with ino 0 of the group. False: the caller's patience has ended. */

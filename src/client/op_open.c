@@ -191,21 +191,34 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
     if (PLANT(CLIENT_OPEN_OVERTAKEN))
         return open_file(client, cred, ino, ret_file);
     struct client_inode *inode = client_inode_take(client, ino); /* K1 in known.c */
+    const uint32_t access = client_access(cred);
+    const uint32_t writes = (access & META_WRITES) != 0, runs = (access & META_EXECS) != 0;
+    inode->opens_to_write += writes;
+    inode->opens_to_run += runs;
     const int result = open_file(client, cred, ino, ret_file);
+    inode->opens_to_write -= writes;
+    inode->opens_to_run -= runs;
     client_inode_put(inode);
     return result;
 }
 
-/* A kernel tells of a close only after the program has gone on. So the answer waits for it. */
+/* A kernel tells of a close only after the program has gone on. So the answer waits for it.
+ *
+ * It also waits for an open that is under way, which may be granted or refused. That open may
+ * itself wait for the answer of the one who asks. Then the shorter wait ends first, and the file
+ * runs. */
 bool client_is_in_use(struct client *client, uint64_t ino, bool runs)
 {
-    for (uint32_t i = 0; i < CLOSE_TURNS; i++) {
-        const struct client_inode *inode = client_inode_find(client, ino);
-        if (!inode || (runs ? inode->running_files : inode->writing_files) == 0)
-            return false;
+    uint32_t close_turns = CLOSE_TURNS, open_turns = runs ? 2 * CLOSE_TURNS : CLOSE_TURNS;
+    const struct client_inode *inode;
+    while ((inode = client_inode_find(client, ino)) != NULL) {
+        const bool is_open = runs ? inode->running_files : inode->writing_files;
+        const bool opens = runs ? inode->opens_to_run : inode->opens_to_write;
+        if (is_open ? close_turns-- == 0 : !opens || open_turns-- == 0)
+            return is_open;
         fiber_sleep(CLOSE_TURN_NS);
     }
-    return true;
+    return false;
 }
 
 /* While its primary cannot be reached, one teller would take the file from the last, for ever. */

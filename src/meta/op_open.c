@@ -210,7 +210,8 @@ int op_check_busy(struct meta_op *op)
 }
 
 /* An open counts once its client has the answer. Else one that is about to be refused would keep
- * others from running the file. So two that come at the same moment may both succeed. */
+ * others from running the file. Of two that come at the same moment, at least one finds the other
+ * registered. The client of that one waits for its answer (client_is_in_use). */
 static may_yield int meet_programs(struct meta_op *op, struct disk_inode *row)
 {
     const int result = op_check_busy(op);

@@ -2,13 +2,15 @@
 /* Goal: a file that runs on one client is not written to on another, and one that is open for
  * writing there is not run: ETXTBSY. A close counts at once (meta/op_open.c).
  * Method: two clients without a kernel open one file in each order. Gateways and commands, which do
- * not say META_BY_PROGRAM, neither hinder nor are hindered. Virtual time; arguments: seeds. */
+ * not say META_BY_PROGRAM, neither hinder nor are hindered. Then they open it at nearly the same
+ * moment. Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
 #include "cluster.h"
+#include "env/gather.h"
 
 enum { RUNS = META_EXECS | META_BY_PROGRAM, WRITES = META_WRITES | META_BY_PROGRAM };
 
@@ -58,6 +60,53 @@ static may_yield void meet(struct run *run, uint32_t first, enum call call, uint
     CHECK(try(run, call, second));
 }
 
+struct opener {
+    struct client *client;
+    uint64_t ino;
+    uint32_t access;
+    uint64_t after_ns;
+    struct client_file *file;
+    int result;
+};
+
+static may_yield int open_later(void *context, uint32_t index)
+{
+    struct opener *opener = (struct opener *)context + index;
+    const struct client_cred cred = {.access = opener->access};
+    fiber_sleep(opener->after_ns);
+    opener->result = client_open(opener->client, &cred, opener->ino, &opener->file);
+    return 0;
+}
+
+/* Returns a bit for each opener who has got the file. It is closed after all have an answer. */
+static may_yield uint32_t race(struct run *run, struct opener *openers, uint32_t count)
+{
+    uint32_t winners = 0;
+    CHECK(gather_each(count, (struct gather_width){"opener", count}, open_later, openers));
+    for (uint32_t i = 0; i < count; i++) {
+        winners |= (uint32_t)(openers[i].result == 0) << i;
+        if (openers[i].result != -ETXTBSY)
+            CHECK(openers[i].result < 0 ? openers[i].result : client_release(openers[i].file));
+    }
+    return winners;
+}
+
+static may_yield void races(struct run *run)
+{
+    const uint64_t span_ns = 200 * NS_PER_US;
+    for (uint64_t ns = 0; ns <= 2 * span_ns; ns += 5 * NS_PER_US) {
+        struct opener two[] = {{run->one, run->ino, RUNS, span_ns, NULL, 0},
+                               {run->two, run->ino, WRITES, ns, NULL, 0}};
+        const uint32_t winners = race(run, two, ARRAY_COUNT(two));
+        CHECK(winners == 1 || winners == 2 ? 0 : -EBADMSG);
+    }
+    /* A writer who is about to be refused keeps nobody from running the file. */
+    struct opener three[] = {{run->one, run->ino, RUNS, 0, NULL, 0},
+                             {run->two, run->ino, WRITES, NS_PER_S, NULL, 0},
+                             {run->gateway, run->ino, RUNS, NS_PER_S + NS_PER_MS, NULL, 0}};
+    CHECK(race(run, three, ARRAY_COUNT(three)) == 5 ? 0 : -EBADMSG);
+}
+
 static void workload(void *arg)
 {
     struct run *run = arg;
@@ -78,6 +127,7 @@ static void workload(void *arg)
     meet(run, META_WRITES, OPEN, RUNS, 0);
     meet(run, RUNS, OPEN, RUNS, 0);
     meet(run, RUNS, OPEN, META_READS, 0);
+    races(run);
     run->done = true;
 }
 
