@@ -432,9 +432,11 @@ int delegated_sync(struct client *client, uint64_t ino)
     if (!send_steps_of(client, ino, client_deadline_ns(client, env_now_ns())))
         return -EIO;
     struct kept_steps *kept = client->delegated->kept;
-    int result = 0;
+    int result = kept_error(ino);
     for (uint64_t i = 0; i < MIN(kept->refusals, (uint64_t)KEPT_REFUSED); i++) {
         if (kept->refused[i] == ino && !PLANT(CLIENT_STEP_LOSS_UNTOLD)) {
+            if (result == 0)
+                kept_note_error(ino, -EIO); /* P7 in kept.c */
             kept->refused[i] = 0;
             result = -EIO;
         }

@@ -35,6 +35,7 @@
  * P5. A write that an earlier process sent may still arrive. So the write lease of that file is not
  *     given back before its request was served again: by then each copy has arrived, or never will.
  *     Nor does anybody append before, because the end of the file may still move.
+ * P7. A loss that a request is to tell of is in its record before it is forgotten elsewhere.
  *
  * Death at any instruction. Each record has one word that makes it valid, and this is written last
  * (the count of calls, the state of a call). Rows of dirty groups only grow while they are valid,
@@ -447,6 +448,27 @@ void kept_answer(struct kept_call *call, int status, const struct map_ask *ask,
     if (rep)
         call->rep = *rep;
     publish(&call->state, KEPT_ANSWERED);
+}
+
+/* It stands among the calls as a SYNC that has failed. A real one is never noted. */
+void kept_note_error(uint64_t ino, int error)
+{
+    struct kept_call *call = call_new();
+    if (!call)
+        return;
+    call->type = RPC_SYNC;
+    call->status = error;
+    call->req.meta = (struct wire_meta_req){.ino = ino};
+    publish(&call->state, KEPT_ANSWERED);
+}
+
+int kept_error(uint64_t ino)
+{
+    const struct client_work *work = work_now();
+    if (!work || work->kept->count == 0)
+        return 0;
+    const struct kept_call *call = find(RPC_SYNC, &(struct wire_meta_req){.ino = ino}, NULL);
+    return call ? call->status : 0;
 }
 
 uint64_t kept_open_id(struct client *client)

@@ -295,6 +295,43 @@ static void loss_body(void)
     CHECK(fsync_in_next(&opened) == 0);
 }
 
+/* Processes die when their fsync has its result, and has not answered. Then one does answer. */
+static void check_told(const struct client_opened *opened, int error)
+{
+    const struct client_options continues = {.delegates = true, .kept = session};
+    static struct kept_work kept;
+    kept_work_clear(&kept);
+    for (uint32_t i = 0; i < 4; i++) {
+        struct client_work work;
+        session->life++;
+        struct client_file *file = client_file_restore(fake_client(&continues), opened);
+        client_files_restored(file->client);
+        if (i == 3)
+            kept_work_clear(&kept); /* the next request */
+        client_work_reserve(file->client, &kept);
+        client_work_begin(&work, file->client, &kept);
+        CHECK(client_file_ready(file) == 0 && client_fsync(file) == (i == 3 ? 0 : error));
+        client_work_end(&work);
+    }
+}
+
+static void told_write_body(void)
+{
+    struct client_opened opened;
+    struct client_file *file = create(next_client(), "file");
+    client_file_opened(file, &opened);
+    loss_note(file->inode, -ENOSPC);
+    check_told(&opened, -ENOSPC);
+}
+
+static void told_step_body(void)
+{
+    struct client_opened opened;
+    client_file_opened(create(next_client(), "file"), &opened);
+    session->steps.refused[session->steps.refusals++] = opened.ino;
+    check_told(&opened, -EIO);
+}
+
 /* A write that needs no new size leaves a modification time to be sent. */
 static void mtime_body(void)
 {
@@ -413,6 +450,16 @@ static void loss(void **state)
     run(loss_body);
 }
 
+static void told_write(void **state)
+{
+    run(told_write_body);
+}
+
+static void told_step(void **state)
+{
+    run(told_step_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -427,6 +474,8 @@ int main(void)
         cmocka_unit_test(other_try),
         cmocka_unit_test(latch),
         cmocka_unit_test(loss),
+        cmocka_unit_test(told_write),
+        cmocka_unit_test(told_step),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -6,6 +6,7 @@
  *
  * Way. The inode counts its losses, and each open file those that it has told of. A row of the kept
  * memory names the inode until its writers have told. The next process counts one loss for it.
+ * Until the request that tells has its answer, the error is in that request's record.
  *
  * Limits. KEPT_LOSSES rows; further losses end with the process. The next process tells all files
  * of the inode, also those that had told already, or were opened after the loss. */
@@ -65,9 +66,11 @@ static bool has_untold(const struct client_inode *inode)
 int client_file_error(struct client_file *file)
 {
     const struct client_inode *inode = file->inode;
+    const int before = kept_error(inode->ino);
     if (file->errors_heard == inode->behind.errors)
-        return 0;
+        return before;
     file->errors_heard = inode->behind.errors;
+    kept_note_error(inode->ino, inode->behind.error); /* P7 in kept.c */
     struct kept_loss *row = row_of(file->client, inode->ino);
     if (row && !has_untold(inode))
         row->ino = 0;
