@@ -275,7 +275,8 @@ bool behind_await_room(struct client_inode *inode)
     return false;
 }
 
-bool behind_take(struct client_inode *inode, uint64_t offset, struct buf_slice data)
+static may_yield bool take(struct client_inode *inode, uint64_t offset, struct buf_slice data,
+                           bool once)
 {
     struct client_behind *behind = &inode->behind;
     bool appends = offset == BEHIND_AT_END;
@@ -283,8 +284,9 @@ bool behind_take(struct client_inode *inode, uint64_t offset, struct buf_slice d
     if (data.bytes > KEPT_LARGE_BYTES || !behind_is_plenty(inode->client) ||
         !behind_await_room(inode))
         return false;
+    const uint64_t end = MAX(inode->attr.size, behind->end);
     if (appends)
-        offset = MAX(inode->attr.size, behind->end);
+        offset = end;
     if (data.bytes > META_FILE_SIZE_MAX - offset || !held_has_room(inode, offset + data.bytes) ||
         !find_run(behind, offset, offset + data.bytes, &run))
         return false;
@@ -292,10 +294,11 @@ bool behind_take(struct client_inode *inode, uint64_t offset, struct buf_slice d
         behind->since_ns = env_now_ns();
         behind->bytes = 0;
     }
-    if (appends)
+    const bool noted = once && offset == end;
+    if (noted)
         kept_append_begins(inode->ino, offset, data.bytes);
     put_all(inode, run, offset, &data, appends);
-    if (appends)
+    if (noted)
         kept_append_ends();
     if (!behind->ships) {
         behind->ships = true;
@@ -307,6 +310,16 @@ bool behind_take(struct client_inode *inode, uint64_t offset, struct buf_slice d
         behind_hurry(inode);
     }
     return true;
+}
+
+bool behind_take(struct client_inode *inode, uint64_t offset, struct buf_slice data)
+{
+    return take(inode, offset, data, offset == BEHIND_AT_END);
+}
+
+bool behind_take_once(struct client_inode *inode, uint64_t offset, struct buf_slice data)
+{
+    return take(inode, offset, data, true);
 }
 
 /* ---- what depends on it (B2) ------------------------------------------------------------- */

@@ -81,6 +81,10 @@ may_yield must_check bool behind_await_room(struct client_inode *inode);
 #define BEHIND_AT_END UINT64_MAX /* an offset: where the file ends when there is room */
 may_yield must_check bool behind_take(struct client_inode *inode, uint64_t offset,
                                       struct buf_slice data);
+/* The same for the bytes of the fiber's request, which may be an append that has come as a write at
+ * the end. The next process knows that they were taken there (kept_appended). */
+may_yield must_check bool behind_take_once(struct client_inode *inode, uint64_t offset,
+                                           struct buf_slice data);
 /* Until all that was taken before is on the servers, or lost. -EIO: not before the caller's
  * patience has ended. */
 may_yield must_check int behind_settle(struct client_inode *inode);

@@ -32,6 +32,7 @@
  *     (I6 in net/rpc.c).
  * P6. Bytes that were taken over (behind.c) lie in runs here until they are on the servers. An
  *     append is noted before and after it is taken over, so it is in the runs once or not at all.
+ *     So is a write at the end of which nobody has asked whether it appends (client_write_alone).
  * P5. A write that an earlier process sent may still arrive. So the write lease of that file is not
  *     given back before its request was served again: by then each copy has arrived, or never will.
  *     Nor does anybody append before, because the end of the file may still move.

@@ -325,7 +325,7 @@ static may_yield int write_alone(struct client_inode *inode, uint64_t offset, st
     const int result = asks ? held_take_writer(inode, true) : 0;
     if (result < 0)
         return result;
-    const bool taken = known_told(inode) && behind_take(inode, offset, data);
+    const bool taken = known_told(inode) && behind_take_once(inode, offset, data);
     if (asks)
         held_give(inode);
     return taken ? 0 : 1;

@@ -55,10 +55,128 @@ static void error_of_close(void **state)
     world_end();
 }
 
+/* ---- appends --------------------------------------------------------------------------------- */
+
+/* A process of which /proc says that it is at a write with RWF_APPEND. Its pipe is full. */
+static pid_t start_appender(void)
+{
+    static char page[4096];
+    char path[64];
+    int ends[2];
+    long number = -1;
+    assert_int_equal(pipe(ends), 0);
+    for (int room = fcntl(ends[1], F_GETPIPE_SZ); room > 0; room -= (int)sizeof page)
+        assert_int_equal(write(ends[1], page, sizeof page), sizeof page);
+    const pid_t child = fork();
+    if (child == 0) {
+        prctl(PR_SET_PDEATHSIG, SIGKILL);
+        _exit(pwritev2(ends[1], &(struct iovec){page, sizeof page}, 1, -1, RWF_APPEND) < 0);
+    }
+    close(ends[0]);
+    close(ends[1]);
+    snprintf(path, sizeof path, "/proc/%d/syscall", child);
+    while (number != SYS_pwritev2) {
+        char text[32] = "";
+        const int fd = open(path, O_RDONLY);
+        if (fd < 0 || read(fd, text, sizeof text - 1) < 0 || waitpid(child, NULL, WNOHANG) != 0)
+            skip(); /* it is not shown here */
+        close(fd);
+        number = strtol(text, NULL, 10);
+    }
+    return child;
+}
+
+/* The end that the kernel knows is the true one, so the bytes are taken without a look at /proc.
+ * Then the write waits for its fsync. */
+static void append_by_flag(void **state)
+{
+    static const uint8_t line[100];
+    const pid_t child = start_appender();
+    const struct fuse_release_in release = {.fh = start_with_file(1)};
+    const struct fuse_open_in open = {.flags = O_WRONLY | O_DSYNC};
+    const struct fuse_getattr_in look = {0};
+    assert_int_equal(result_of(FUSE_RELEASE, PART(release), NONE), 0);
+    assert_int_equal(result_of(FUSE_OPEN, PART(open), NONE), 0);
+    struct fuse_write_in in = {.fh = kernel.opened.fh, .size = sizeof line, .flags = open.flags};
+    assert_int_equal(result_of(FUSE_WRITE, PART(in), PART(line)), 0); /* for the lease */
+    assert_int_equal(result_of(FUSE_GETATTR, PART(look), NONE), 0);
+    in.offset = LONG_BYTES;
+    kernel.thread = (uint32_t)child;
+    sim_pause(fake.server[0], true);
+    assert_false(call(FUSE_WRITE, PART(in), PART(line), SOON_NS));
+    kill_daemon();
+    sim_pause(fake.server[0], false);
+    assert_int_equal(await(), 0);
+    kill(child, SIGKILL);
+    assert_int_equal(waitpid(child, NULL, 0), child);
+    assert_int_equal(fake.inodes[program->ino].size, LONG_BYTES + sizeof line);
+    world_end();
+}
+
+/* Set the memory back to the moment at which the first of a write's two runs has its bytes. */
+static void tear_write(void)
+{
+    struct keep_memory *memory = keep->memory;
+    uint32_t torn = 0;
+    for (uint32_t i = 0; i < KEPT_RUNS; i++) {
+        struct kept_run *run = &memory->client.behind.runs[i];
+        if (run->ino != 0 && run->offset == KEPT_LARGE_BYTES) {
+            run->ino = 0;
+            torn++;
+        }
+    }
+    assert_int_equal(torn, 1);
+    for (uint32_t i = 0; i < KEEP_REQUESTS; i++) {
+        if (memory->requests[i].state != KEEP_REQUEST)
+            continue;
+        memory->requests[i].answer = 0;
+        if (memory->works[i].append_state == KEPT_ANSWERED)
+            memory->works[i].append_state = KEPT_SENT;
+    }
+}
+
+static void tear_at_end(uint32_t flags, bool has_run)
+{
+    enum { AT = KEPT_LARGE_BYTES - 5000 };
+    static uint8_t first[1000], second[LONG_BYTES];
+    memset(first, 1, sizeof first);
+    memset(second, 2, sizeof second);
+    struct fuse_write_in in = {.fh = start_with_file(1), .offset = AT, .size = sizeof first};
+    const struct fuse_fsync_in sync = {.fh = in.fh};
+    const struct fuse_getattr_in look = {0};
+    sim_run_for(fake.sim, SOON_NS);
+    assert_int_equal(result_of(FUSE_WRITE, PART(in), PART(first)), 0);
+    if (!has_run)
+        assert_int_equal(result_of(FUSE_FSYNC, PART(sync), NONE), 0);
+    assert_int_equal(result_of(FUSE_GETATTR, PART(look), NONE), 0);
+    in = (struct fuse_write_in){
+        .fh = in.fh, .offset = AT + sizeof first, .size = sizeof second, .flags = flags};
+    sim_run_for(fake.sim, 50 * NS_PER_US);
+    kernel.deaf = true;
+    assert_false(call(FUSE_WRITE, PART(in), PART(second), 100 * NS_PER_US));
+    tear_write();
+    kill_daemon();
+    kernel.deaf = false;
+    assert_int_equal(await(), 0);
+    assert_int_equal(result_of(FUSE_FSYNC, PART(sync), NONE), 0);
+    assert_int_equal(fake.inodes[program->ino].size, in.offset + in.size);
+    assert_memory_equal(fake.data[program->ino] + AT, first, sizeof first);
+    assert_memory_equal(fake.data[program->ino] + in.offset, second, sizeof second);
+    world_end();
+}
+
+static void torn_append(void **state)
+{
+    for (uint32_t i = 0; i < 4; i++)
+        tear_at_end(i & 1 ? O_APPEND : 0, i & 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(error_of_close),
+        cmocka_unit_test(append_by_flag),
+        cmocka_unit_test(torn_append),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

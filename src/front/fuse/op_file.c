@@ -464,7 +464,9 @@ static may_yield int write_part(struct fuse_request *request, struct client_file
 {
     if (in->write_flags & FUSE_WRITE_CACHE)
         return client_write(file, in->offset, data);
-    int result = in->flags & O_APPEND ? 1 : client_write_alone(file, in->offset, data);
+    /* After an earlier daemon's append, the kernel's offset is not the end any more. */
+    const bool asks = (in->flags & O_APPEND) || request->again;
+    int result = asks ? 1 : client_write_alone(file, in->offset, data);
     if (result != 1)
         return result;
     bool appends = fuse_caller_appends(request, file, in); /* others may have moved the end */
