@@ -38,7 +38,7 @@
  *     table before the next read. So an INTERRUPT whose request is unknown came too late, and is
  *     dropped. Requests of queues are seen when a turn ends, so there an INTERRUPT waits for that.
  * I9. A program may close its file while a request about it is still served: the request was
- *     interrupted, or an earlier daemon has answered it. The file is freed after such requests.
+ *     interrupted. The file is freed after such requests.
  *
  * Limits. FUSE_SERVING_MAX requests are served at once, others wait in the order of their coming.
  * Reading pauses when keep.c has no buffer left: that takes 512 programs that write 1 MiB each, or
@@ -243,10 +243,7 @@ static may_yield void request_fiber(void *arg)
     struct fuse_request *request = arg;
     struct fuse_front *front = request->front;
     for (;;) {
-        const struct fuse_row *row = fuse_row(request->head.opcode);
         struct client_work work;
-        if (request->again && row && row->kind == FUSE_ASKS) /* for changes: M8 in keep.c */
-            note_outrun(request);
         client_work_begin(&work, front->client, fuse_keep_work(request->buf));
         if (fuse_keep_row(request->buf)->crashes >= KEEP_CRASHES_MAX)
             (void)fuse_reply_error(request, -EIO);
@@ -350,9 +347,17 @@ static may_yield void request_start(struct fuse_channel *channel, struct buf **b
         request_begin(front, fuse_keep_take(front->options.keep, buf, count), false);
 }
 
+/* Has the kernel got the answer to this request? An answer to its interrupt that has no error does
+ * nothing, but it is refused if the request is over (fuse_dev_do_write). */
+static may_yield bool is_over(struct fuse_device *device, uint64_t unique)
+{
+    struct fuse_out_header head = {.len = sizeof head, .unique = unique | FUSE_INTERRUPT_BIT};
+    return device->writev(device, &(struct iovec){&head, sizeof head}, 1) == -ENOENT;
+}
+
 void fuse_request_again(struct fuse_front *front, struct buf *buf)
 {
-    const struct keep_request *row = fuse_keep_row(buf);
+    struct keep_request *row = fuse_keep_row(buf);
     struct fuse_channel channel = {.front = front, .device = front->devices[row->channel]};
     struct fuse_in_header head;
     memcpy(&head, buf->data, sizeof head);
@@ -370,6 +375,8 @@ void fuse_request_again(struct fuse_front *front, struct buf *buf)
             fuse_keep_answered(large);
             buf_put(large);
         }
+    } else if (row->answer == 0 && is_over(channel.device, head.unique)) {
+        row->answer = 1; /* M10 in keep.c */
     }
     request_begin(front, buf, true);
 }

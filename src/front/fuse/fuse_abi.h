@@ -25,6 +25,8 @@ struct fuse_in_header {
 };
 FORMAT_SIZE(struct fuse_in_header, 40);
 
+enum { FUSE_INTERRUPT_BIT = 1 }; /* in the number of a request: its interrupt is meant */
+
 struct fuse_out_header {
     uint32_t len;
     int32_t error; /* 0 or -errno */

@@ -168,7 +168,7 @@ struct fuse_request {
     uint32_t *answer; /* keep_request.answer; NULL: the next daemon will not see the request */
     struct client_patience patience;
     struct share_touches *touches; /* while its handler runs */
-    bool again;                    /* an earlier daemon may have answered it, */
+    bool again;                    /* an earlier daemon has read it, */
     struct client_inode *written;  /* and has written to this file; or NULL */
 };
 

@@ -24,7 +24,7 @@
  * M3. A row is written before the word that makes it valid, and so is what the row speaks of. So
  *     death at any instruction leaves the state before a store or after it.
  * M4. A handle is in the memory before the kernel is told of it. If a request that opens has its
- *     handle there, the kernel may have the answer or not: the next daemon sends it again.
+ *     handle there, the next daemon answers with that handle.
  * M5. A closed file is in the ring of closed ones before its handle is free. The next daemon tells
  *     the servers of all files in the ring; most were told already, which does no harm.
  * M6. All pages of a buffer are mapped before the device is read into it. Otherwise, a daemon that
@@ -36,9 +36,12 @@
  *     So is the answer to a write or a copy, which could land behind the next one.
  * M9. The kernel tries a call a second time after ESTALE, and no third time. So the next daemon
  *     knows which threads are in a second try, and where the kernel has each directory.
+ * M10. No request is served again whose answer the kernel has. Its thread has gone on, and what is
+ *     known of that thread would be set back. The next daemon asks the kernel, and notes an empty
+ *     answer. The first noted answer stays.
  *
- * An answer that was written to the device just before the death is written again. The kernel says
- * ENOENT then, because nobody waits for it.
+ * A noted answer that was written to the device just before the death is written again. The kernel
+ * says ENOENT then, because nobody waits for it.
  *
  * A request may be what makes daemons crash. If it was under way in KEEP_CRASHES_MAX crashes, it is
  * answered with EIO, and the mount lives on.

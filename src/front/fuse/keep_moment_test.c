@@ -171,12 +171,51 @@ static void torn_append(void **state)
         tear_at_end(i & 1 ? O_APPEND : 0, i & 2);
 }
 
+/* ---- renames --------------------------------------------------------------------------------- */
+
+static int ask_name(const char *name, uint64_t within_ns)
+{
+    const uint64_t ino = program->ino;
+    program->ino = CFS_ROOT_INO;
+    const bool answered = call(FUSE_LOOKUP, NONE, (struct part){name, 4}, within_ns);
+    program->ino = ino;
+    return answered ? kernel.error : 1;
+}
+
+static void others_move_file(void)
+{
+    assert_int_equal(fake.names[0].ino, program->ino);
+    memcpy(fake.names[0].text, "two", 3);
+}
+
+/* The kernel has found the file by its old name, and another mount moves it. If the kernel now gets
+ * the same file by the new name, its rename succeeds. */
+static void start_rename(void)
+{
+    (void)start_with_file(2);
+    kernel.thread = 7;
+    kernel.locked = true;
+    assert_int_equal(ask_name("one", NS_PER_S), 0);
+    others_move_file();
+}
+
+/* The first daemon has answered, and has not freed the request's buffer. */
+static void rename_after_answer(void **state)
+{
+    start_rename();
+    kill_daemon();
+    sim_run_for(fake.sim, SOON_NS);
+    assert_int_equal(ask_name("two", NS_PER_S), -ESTALE);
+    world_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(error_of_close),
         cmocka_unit_test(append_by_flag),
         cmocka_unit_test(torn_append),
+        cmocka_unit_test(rename_after_answer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

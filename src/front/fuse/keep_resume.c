@@ -128,7 +128,7 @@ void fuse_keep_resume(struct fuse_front *front)
              requests);
 }
 
-/* ---- requests that may have been answered (M4, M8) ------------------------------------------ */
+/* ---- requests that may have been answered (M4, M8, M10) -------------------------------------- */
 
 static const struct keep_file *opened_by(const struct keep_memory *memory, uint64_t unique,
                                          uint64_t *ret_fh)
@@ -160,10 +160,6 @@ static may_yield bool opened_before(struct fuse_request *request)
     out.open.open_flags = kept->open_flags;
     struct client_file *file = fuse_handle_find(&front->handles, out.open.fh);
     int result = client_file_ready(file);
-    if (fuse_handle_find(&front->handles, out.open.fh) != file) {
-        (void)fuse_reply_error(request, -EIO); /* the kernel had the answer, and closed the file */
-        return true;
-    }
     if (result < 0) {
         if (fuse_reply_error(request, result) == 0 && /* else the kernel has the file */
             fuse_handle_remove(&front->handles, out.open.fh))

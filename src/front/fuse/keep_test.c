@@ -270,7 +270,7 @@ static void answered_write(void **state)
     }
 }
 
-/* The next daemon reads again, and that is slow. It needs the file until it has ended. */
+/* The next daemon does not read again. That would be slow, and need the file after its close. */
 static void close_after_answered_read(void **state)
 {
     const struct fuse_read_in read = {.fh = start_with_file(2), .size = 10};
@@ -281,9 +281,6 @@ static void close_after_answered_read(void **state)
     assert_true(
         call(FUSE_RELEASE, (struct part){&release, sizeof release}, (struct part){0}, NS_PER_S));
     sim_run_for(fake.sim, NS_PER_S);
-    assert_int_equal(fake.opens, 1);
-    fake.faults[RPC_OBJ_READ].count = 0;
-    sim_run_for(fake.sim, 2 * NS_PER_S);
     assert_true(all_over(NULL) && fake.opens == 0);
     world_end();
 }

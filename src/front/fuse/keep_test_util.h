@@ -118,8 +118,11 @@ static may_yield int64_t kernel_writev(struct fuse_device *self, const struct io
         return head.error == FUSE_NOTIFY_RETRIEVE ? -ENOENT : (int64_t)head.len;
     for (uint32_t i = 0; i < PROGRAMS; i++) {
         struct program *program = &kernel.programs[i];
-        if (program->over || !program->sent || program->unique != head.unique)
+        if (program->over || !program->sent ||
+            program->unique != (head.unique & ~(uint64_t)FUSE_INTERRUPT_BIT))
             continue;
+        if (head.unique & FUSE_INTERRUPT_BIT)
+            return head.len;
         kernel.error = head.error;
         CHECK(head.error == 0 || program->may_fail);
         program->next(program, answer + sizeof head, head.len - (uint32_t)sizeof head);

@@ -216,7 +216,7 @@ static may_yield int send_reply(struct fuse_request *request, struct iovec *part
     for (int i = 0; i < count; i++)
         bytes += parts[i].iov_len;
     head.len = (uint32_t)bytes;
-    if (count == 1 && request->answer)
+    if (count == 1 && request->answer && *request->answer == 0)
         *request->answer = (uint32_t)(1 - error); /* M8 in keep.c */
     request->replied = true;
     int64_t sent = request->device->writev(request->device, parts, count);
