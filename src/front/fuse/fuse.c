@@ -479,7 +479,6 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->probes);
     list_init(&front->visits);
     fuse_inodes_init(front);
-    fuse_tries_init(front);
     list_init(&front->latch_waiters);
     waitq_init(&front->dropped);
     fuse_through_init(&front->through);

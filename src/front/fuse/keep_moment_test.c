@@ -209,13 +209,31 @@ static void rename_after_answer(void **state)
     world_end();
 }
 
+/* The daemon dies while it asks for the new name, or the old one, or waits for the kernel, or has
+ * answered. The kernel repeats its LOOKUP if it had the name before. */
+static void rename_at_second_name(void **state)
+{
+    for (uint64_t ns = 20 * NS_PER_US; ns < 2 * SOON_NS; ns += ns / 2) {
+        start_rename();
+        sim_run_for(fake.sim, 2 * NS_PER_S);
+        (void)ask_name("two", ns);
+        kill_daemon();
+        assert_int_equal(await(), -ESTALE);
+        (void)ask_name("two", NS_PER_MS);
+        kill_daemon();
+        assert_int_equal(await(), -ESTALE);
+        kernel.locked = false; /* it was no rename, and this is the second try of a stat */
+        assert_int_equal(ask_name("two", NS_PER_S), 0);
+        world_end();
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(error_of_close),
-        cmocka_unit_test(append_by_flag),
-        cmocka_unit_test(torn_append),
-        cmocka_unit_test(rename_after_answer),
+        cmocka_unit_test(error_of_close),        cmocka_unit_test(append_by_flag),
+        cmocka_unit_test(torn_append),           cmocka_unit_test(rename_after_answer),
+        cmocka_unit_test(rename_at_second_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -45,7 +45,8 @@
  *
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. Threads
  * whose numbers share a place may displace each other's row. A mkdir may get ESTALE in place of
- * EEXIST: if /proc does not show it, or if the first rename for a while begins just then. */
+ * EEXIST: if /proc does not show it, or if the first rename for a while begins just then. If the
+ * daemon dies in a second try that has begun at the new name, that may get ESTALE, too. */
 #include <string.h>
 #include <sys/stat.h>
 
@@ -72,10 +73,19 @@ static struct fuse_try *try_place(const struct fuse_request *request)
     return &request->front->threads->tries[request->head.pid % FUSE_TRIES];
 }
 
-void fuse_tries_init(struct fuse_front *front)
+/* A notice was in the heap of the earlier daemon. One for the name that the thread has looked up
+ * last waits for the same rename. */
+void fuse_tries_resume(struct fuse_front *front)
 {
-    for (uint32_t i = 0; i < FUSE_TRIES; i++)
-        front->threads->tries[i].notice = NULL; /* it was in the heap of that daemon */
+    for (uint32_t i = 0; i < FUSE_TRIES; i++) {
+        struct fuse_try *try = &front->threads->tries[i];
+        const struct fuse_looked *row = &front->threads->looked[(try->thread - 1) % FUSE_LOOKED];
+        const bool waits = try->notice && try->thread == row->pid + 1 && row->ino != 0 &&
+                           env_now_ns() < try->since_ns + LOCKED_NS;
+        try->notice = waits ? fuse_forget_name(front, row->dir, slice_of(row->name, row->bytes),
+                                               front->expires ? FUSE_EXPIRE_ONLY : 0)
+                            : NULL;
+    }
 }
 
 static bool is_trying(const struct fuse_request *request, uint64_t within_ns)
@@ -185,13 +195,13 @@ static may_yield bool still_leads(struct fuse_request *request, const struct cli
 /* The thread's try may be at an end, and another one of this place begin, while we wait. */
 static may_yield bool is_forgotten(struct fuse_try *try, uint64_t wait_ns)
 {
-    struct fuse_notice *notice = try->notice;
-    try->notice = NULL;
+    struct fuse_notice *notice = fuse_notice_get(try->notice);
     bool forgotten = fuse_notice_await(notice, env_now_ns() + wait_ns);
-    if (forgotten || try->notice || !try->thread)
+    if (forgotten && try->notice == notice) {
+        try->notice = NULL;
         fuse_notice_put(notice);
-    else
-        try->notice = notice;
+    }
+    fuse_notice_put(notice);
     return forgotten;
 }
 
@@ -233,18 +243,30 @@ static may_yield int check_rename(struct fuse_request *request, const struct fus
     return is_forgotten(try, FORGET_NS) ? 0 : -ERR_CROSSED;
 }
 
+/* Has an earlier daemon come so far with this request that it has waited for a notice? */
+static bool was_checked(const struct fuse_request *request)
+{
+    const struct fuse_try *try = try_place(request);
+    return request->again && try->thread == request->head.pid + 1 && try->notice &&
+           try->since_ns >= request->begun_ns;
+}
+
 int fuse_check_moved(struct fuse_request *request, const struct client_place *place,
                      const struct wire_attr *attr)
 {
     struct fuse_looked *row = own_looked(request);
     const struct fuse_looked before = *row;
-    row->pid = request->head.pid;
-    fuse_looked_set(row, place, attr->ino);
-    bool same = before.pid == row->pid && before.ino == attr->ino && !PLANT(FUSE_MOVED_TWICE);
+    const bool same =
+        before.pid == request->head.pid && before.ino == attr->ino && !PLANT(FUSE_MOVED_TWICE);
+    int result = 0;
     fuse_note_name(request, place, attr);
-    if (same && fuse_looked_is(&before, place))
-        return check_again(request, place);
-    return same ? check_rename(request, &before, place, attr->ino) : 0;
+    if (same && (fuse_looked_is(&before, place) || was_checked(request)))
+        result = check_again(request, place);
+    else if (same)
+        result = check_rename(request, &before, place, attr->ino);
+    row->pid = request->head.pid; /* not before: the next daemon may need the old name */
+    fuse_looked_set(row, place, attr->ino);
+    return result;
 }
 
 /* ---- directories that the kernel takes for removed ------------------------------------------- */

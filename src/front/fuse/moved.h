@@ -44,8 +44,8 @@ struct fuse_changers {
     uint64_t other_ns; /* when another one did before */
 };
 
-/* Take over the tries that an earlier daemon has left, if any. */
-void fuse_tries_init(struct fuse_front *front);
+/* Take over the tries that an earlier daemon has left. */
+void fuse_tries_resume(struct fuse_front *front);
 /* Around a change of names that were there. to: NULL if there is only one. Returns result. */
 void fuse_change_begins(struct fuse_request *request, const struct client_place *from,
                         const struct client_place *to);

@@ -100,6 +100,12 @@ struct fuse_notice {
     struct iovec parts[3];
 };
 
+struct fuse_notice *fuse_notice_get(struct fuse_notice *notice)
+{
+    notice->refs++;
+    return notice;
+}
+
 void fuse_notice_put(struct fuse_notice *notice)
 {
     if (--notice->refs == 0)

@@ -48,6 +48,7 @@ may_yield bool fuse_has_name(struct fuse_front *front, const struct client_place
                              uint64_t deadline_ns);
 /* Has it forgotten the name, by the deadline? */
 may_yield bool fuse_notice_await(struct fuse_notice *notice, uint64_t deadline_ns);
+struct fuse_notice *fuse_notice_get(struct fuse_notice *notice);
 void fuse_notice_put(struct fuse_notice *notice);
 /* While the kernel drops pages of an inode. */
 struct fuse_drop {
