@@ -37,6 +37,7 @@
  *     given back before its request was served again: by then each copy has arrived, or never will.
  *     Nor does anybody append before, because the end of the file may still move.
  * P7. A loss that a request is to tell of is in its record before it is forgotten elsewhere.
+ * P8. So is an OPEN before it is sent. Its file can be closed even if the request goes another way.
  *
  * Death at any instruction. Each record has one word that makes it valid, and this is written last
  * (the count of calls, the state of a call). Rows of dirty groups only grow while they are valid,
@@ -451,16 +452,29 @@ void kept_answer(struct kept_call *call, int status, const struct map_ask *ask,
     publish(&call->state, KEPT_ANSWERED);
 }
 
-/* It stands among the calls as a SYNC that has failed. A real one is never noted. */
-void kept_note_error(uint64_t ino, int error)
+/* Note something as a call of a type that changes nothing. No such call is repeated from here. */
+static void note_fact(enum rpc_type type, const struct wire_meta_req *req, int status)
 {
     struct kept_call *call = call_new();
     if (!call)
         return;
-    call->type = RPC_SYNC;
-    call->status = error;
-    call->req.meta = (struct wire_meta_req){.ino = ino};
+    call->type = type;
+    call->status = status;
+    call->req.meta = *req;
     publish(&call->state, KEPT_ANSWERED);
+}
+
+void kept_note_open(uint64_t ino, uint64_t open_id)
+{
+    const struct wire_meta_req req = {.ino = ino, .open_id = open_id};
+    const struct kept_call *before = find(RPC_OPEN, &req, NULL);
+    if (!before || before->req.meta.open_id != open_id)
+        note_fact(RPC_OPEN, &req, 0);
+}
+
+void kept_note_error(uint64_t ino, int error)
+{
+    note_fact(RPC_SYNC, &(struct wire_meta_req){.ino = ino}, error);
 }
 
 int kept_error(uint64_t ino)
@@ -668,6 +682,37 @@ int client_file_ready(struct client_file *file)
         result = client_inode_refresh(inode);
     client_inode_put(inode);
     return result;
+}
+
+static bool is_open(struct client *client, const struct client_opened *opened)
+{
+    const struct client_inode *inode = client_inode_find(client, opened->ino);
+    const struct client_file *file;
+    if (!inode || inode->files == 0)
+        return false;
+    list_for_each (file, &client->files, link) {
+        if (file->inode == inode && file->open_id == opened->open_id && !file->closing)
+            return true;
+    }
+    return false;
+}
+
+uint32_t client_work_strays(struct client *client, const struct kept_work *kept,
+                            struct client_opened ret_opened[KEPT_CALLS])
+{
+    uint32_t count = 0;
+    for (const struct kept_call *call = kept->calls; call < kept->calls + kept->count; call++) {
+        const bool makes = call->type == RPC_CREATE || call->type == RPC_TMPFILE;
+        if (call->state != KEPT_ANSWERED || call->status < 0 || (!makes && call->type != RPC_OPEN))
+            continue;
+        const struct client_opened opened = {
+            .ino = makes ? call->rep.attr.ino : call->req.meta.ino,
+            .open_id = call->req.meta.open_id,
+        };
+        if (opened.open_id != 0 && !is_open(client, &opened))
+            ret_opened[count++] = opened;
+    }
+    return count;
 }
 
 void client_file_forget(struct client *client, const struct client_opened *opened)

@@ -212,6 +212,10 @@ void client_all_pages_dropped(struct client *client);
 /* Make sure that the attributes of the file are known. Only a restored one needs it. Errors as
  * client_getattr. */
 may_yield must_check int client_file_ready(struct client_file *file);
+/* The files that servers may have registered for a request, and that are not open here. Returns
+ * their count. Only ino and open_id are set. */
+uint32_t client_work_strays(struct client *client, const struct kept_work *kept,
+                            struct client_opened ret_opened[KEPT_CALLS]);
 /* An earlier process has closed this file, and may not have told the server. */
 may_yield void client_file_forget(struct client *client, const struct client_opened *opened);
 

@@ -47,6 +47,8 @@ void kept_answer(struct kept_call *call, int status, const struct map_ask *ask,
 may_yield void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_ns);
 /* A number for a file that is being opened. */
 uint64_t kept_open_id(struct client *client);
+/* An OPEN with this number is about to be sent. */
+void kept_note_open(uint64_t ino, uint64_t open_id);
 /* The request that the fiber works on is to tell of a loss. Then that may be forgotten. */
 void kept_note_error(uint64_t ino, int error);
 /* What an earlier process has noted so, once. 0: nothing. */

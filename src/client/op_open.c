@@ -161,6 +161,8 @@ static may_yield int open_file(struct client *client, const struct client_cred *
     if (result < 0)
         return result;
     uint64_t asked_ns = env_now_ns();
+    meta.req.open_id = kept_open_id(client);
+    kept_note_open(ino, meta.req.open_id); /* P8 in kept.c */
     result = meta_call(client, cred, &meta);
     const struct wire_attr *attr = &meta.rep.attr;
     if (result == 0 &&

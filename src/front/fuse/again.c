@@ -28,7 +28,7 @@
 #include <sys/stat.h>
 
 #include "base/mem.h"
-#include "front/fuse/fuse_internal.h"
+#include "front/fuse/keep.h"
 
 enum { HOLDS_MAX = 256, LOOK_TRIES = 16 };
 #define AGAIN_NS NS_PER_S /* a second try follows at once */
@@ -130,6 +130,15 @@ static struct fuse_held *held_of(const struct fuse_hold *hold)
     return &hold->front->threads->held[hold->pid % FUSE_AGAIN_COUNT];
 }
 
+/* The next daemon is to close the row's file, and not to hold it (M5 in keep.c). */
+static void held_end(struct fuse_front *front, struct fuse_held *held)
+{
+    if (held->thread != 0)
+        fuse_keep_closed(front->options.keep, &held->opened);
+    __atomic_store_n(&held->thread, 0, __ATOMIC_RELEASE);
+    __atomic_thread_fence(__ATOMIC_RELEASE);
+}
+
 static may_yield void hold_fiber(void *arg)
 {
     struct fuse_hold *hold = arg;
@@ -138,8 +147,9 @@ static may_yield void hold_fiber(void *arg)
         continue;
     list_remove(&hold->link);
     hold->front->hold_count--;
-    if (held_of(hold)->opened.open_id == hold->open_id)
-        held_of(hold)->thread = 0;
+    struct fuse_held *held = held_of(hold);
+    if (held->opened.open_id == hold->open_id && held->opened.ino == client_file_ino(hold->file))
+        held_end(hold->front, held);
     (void)client_release(hold->file); /* only held */
     mem_free(hold);
 }
@@ -147,18 +157,17 @@ static may_yield void hold_fiber(void *arg)
 static void hold_keep(struct fuse_hold *hold)
 {
     struct fuse_held *held = held_of(hold);
-    __atomic_store_n(&held->thread, 0, __ATOMIC_RELEASE);
-    __atomic_thread_fence(__ATOMIC_RELEASE);
+    held_end(hold->front, held);
     held->asked_ns = hold->asked_ns;
     client_file_opened(hold->file, &held->opened);
     __atomic_store_n(&held->thread, hold->pid + 1, __ATOMIC_RELEASE);
-    hold->open_id = held->opened.open_id;
 }
 
-static void hold_begin(struct fuse_front *front, uint32_t pid, uint64_t asked_ns,
-                       struct client_file *file)
+static struct fuse_hold *hold_begin(struct fuse_front *front, uint32_t pid, uint64_t asked_ns,
+                                    struct client_file *file)
 {
     struct fuse_hold *hold;
+    struct client_opened opened;
     list_for_each (hold, &front->holds, link) {
         if (hold->pid == pid) /* the thread has gone on */
             hold_end(hold);
@@ -168,11 +177,13 @@ static void hold_begin(struct fuse_front *front, uint32_t pid, uint64_t asked_ns
     hold->file = file;
     hold->asked_ns = asked_ns;
     hold->pid = pid;
-    hold_keep(hold);
+    client_file_opened(file, &opened);
+    hold->open_id = opened.open_id;
     waitq_init(&hold->wait);
     list_push_back(&front->holds, &hold->link);
     front->hold_count++;
     fiber_spawn("fuse-hold", hold_fiber, hold);
+    return hold;
 }
 
 void fuse_holds_resume(struct fuse_front *front)
@@ -180,8 +191,8 @@ void fuse_holds_resume(struct fuse_front *front)
     for (uint32_t i = 0; i < FUSE_AGAIN_COUNT; i++) {
         const struct fuse_held *held = &front->threads->held[i];
         if (held->thread != 0)
-            hold_begin(front, held->thread - 1, held->asked_ns,
-                       client_file_restore(front->client, &held->opened));
+            (void)hold_begin(front, held->thread - 1, held->asked_ns,
+                             client_file_restore(front->client, &held->opened));
     }
 }
 
@@ -200,7 +211,7 @@ static may_yield int look_and_hold(struct fuse_request *request, const struct cl
     for (uint32_t i = 0; i < LOOK_TRIES && S_ISREG(attr->mode); i++) {
         if (client_open(client, &cred, attr->ino, &file) == 0) {
             client_file_attr(file, attr);
-            hold_begin(request->front, request->head.pid, request->begun_ns, file);
+            hold_keep(hold_begin(request->front, request->head.pid, request->begun_ns, file));
             return 0;
         }
         int result = client_lookup(client, &cred, place->dir, place->name, attr);

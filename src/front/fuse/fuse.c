@@ -250,6 +250,7 @@ static may_yield void request_fiber(void *arg)
         else if (!request->again || !fuse_keep_done(request))
             fuse_request_serve(request);
         client_work_end(&work);
+        fuse_keep_end(request);
         request_free(request);
         if (list_empty(&front->waiting) || front->serving > FUSE_SERVING_MAX)
             break;

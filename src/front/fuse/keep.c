@@ -39,6 +39,9 @@
  * M10. No request is served again whose answer the kernel has. Its thread has gone on, and what is
  *     known of that thread would be set back. The next daemon asks the kernel, and notes an empty
  *     answer. The first noted answer stays.
+ * M11. A file that was opened for a request has a handle or a hold (again.c), or is in the ring,
+ *     before the request's buffer is free. It comes into the ring only after the answer: until
+ *     then, the next daemon may open it again under the same number.
  *
  * A noted answer that was written to the device just before the death is written again. The kernel
  * says ENOENT then, because nobody waits for it.
@@ -198,13 +201,19 @@ void fuse_keep_file(const struct fuse_request *request, const struct fuse_open_o
     publish(&row->is_open, 1);
 }
 
+void fuse_keep_closed(struct fuse_keep *keep, const struct client_opened *opened)
+{
+    struct keep_memory *memory = keep->memory;
+    memory->closed[memory->closed_count % KEEP_CLOSED] = *opened;
+    publish(&memory->closed_count, memory->closed_count + 1);
+}
+
 void fuse_keep_close(struct fuse_keep *keep, uint32_t number)
 {
     struct keep_memory *memory = keep->memory;
     if (number >= KEEP_FILES || !memory->files[number].is_open)
         return;
-    memory->closed[memory->closed_count % KEEP_CLOSED] = memory->files[number].opened;
-    publish(&memory->closed_count, memory->closed_count + 1); /* M5 */
+    fuse_keep_closed(keep, &memory->files[number].opened); /* M5 */
     publish(&memory->files[number].is_open, 0);
 }
 

@@ -124,6 +124,8 @@ struct kept_work *fuse_keep_work(const struct buf *buf);
 
 /* The request is about to be answered with this open file. */
 void fuse_keep_file(const struct fuse_request *request, const struct fuse_open_out *open);
+/* The next daemon is to tell the servers that this file is closed (M5). */
+void fuse_keep_closed(struct fuse_keep *keep, const struct client_opened *opened);
 /* The handle of that number is free now. */
 void fuse_keep_close(struct fuse_keep *keep, uint32_t number);
 
@@ -140,5 +142,7 @@ bool fuse_keep_is_kept(const struct fuse_keep *keep);
 may_yield void fuse_keep_resume(struct fuse_front *front);
 /* Was the earlier daemon done with the request? Then it is answered here. */
 may_yield bool fuse_keep_done(struct fuse_request *request);
+/* The request has had its answer. Close what was opened for it in vain (M11). */
+may_yield void fuse_keep_end(struct fuse_request *request);
 
 #endif

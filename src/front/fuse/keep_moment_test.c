@@ -228,12 +228,143 @@ static void rename_at_second_name(void **state)
     }
 }
 
+/* ---- files that no program has --------------------------------------------------------------- */
+
+static bool is_opened_twice(void *context)
+{
+    return fake.opens == 2;
+}
+
+/* Only the first handle is left. */
+static void end_with_one_open(void)
+{
+    memset(fake.faults, 0, sizeof fake.faults);
+    sim_run_for(fake.sim, 3 * NS_PER_S);
+    assert_int_equal(fake.opens, 1);
+    world_end();
+}
+
+/* The thread's next LOOKUP holds its file open (again.c). */
+static void start_second_try(void)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY};
+    (void)start_with_file(2);
+    fake.faults[RPC_OPEN] = (struct fake_fault){.count = 1, .error = -ESTALE};
+    assert_int_equal(result_of(FUSE_OPEN, PART(open), NONE), -ESTALE);
+}
+
+static void hold_has_ended(void **state)
+{
+    start_second_try();
+    assert_int_equal(ask_name("one", NS_PER_S), 0);
+    sim_run_for(fake.sim, NS_PER_S + SOON_NS);
+    assert_int_equal(fake.opens, 2);
+    kill_daemon();
+    end_with_one_open();
+}
+
+static void hold_is_displaced(void **state)
+{
+    start_second_try();
+    assert_int_equal(ask_name("one", NS_PER_S), 0);
+    assert_int_equal(ask_name("one", NS_PER_S), 0);
+    assert_int_equal(fake.opens, 3);
+    kill_daemon();
+    end_with_one_open();
+}
+
+/* The next daemon finds no file to hold. */
+static void hold_is_begun(void **state)
+{
+    start_second_try();
+    (void)ask_name("one", 0);
+    assert_true(sim_run_until(fake.sim, is_opened_twice, NULL, sim_now_ns(fake.sim) + NS_PER_S));
+    kill_daemon();
+    others_move_file();
+    assert_int_equal(await(), -ENOENT);
+    end_with_one_open();
+}
+
+static void open_has_failed(void **state)
+{
+    const struct fuse_open_in open = {.flags = O_RDWR | O_TRUNC};
+    for (uint64_t ns = 0; ns <= NS_PER_MS; ns += NS_PER_MS) {
+        (void)start_with_file(2);
+        fake.faults[RPC_TRUNCATE] = (struct fake_fault){.count = 1, .error = -ENOSPC};
+        assert_int_equal(result_of(FUSE_OPEN, PART(open), NONE), -ENOSPC);
+        sim_run_for(fake.sim, ns);
+        kill_daemon();
+        end_with_one_open();
+    }
+}
+
+/* Returns at the moment of the answer. */
+static void interrupt_program(void)
+{
+    struct program *signal = &kernel.programs[1];
+    const struct fuse_interrupt_in in = {.unique = program->unique};
+    ask(signal, FUSE_INTERRUPT, 0, PART(in), NONE);
+    signal->over = false;
+    sim_run_for(fake.sim, SOON_NS);
+    signal->over = true;
+    assert_int_equal(await(), -EINTR);
+}
+
+/* The server has the file open, and its answers get lost. */
+static void open_is_interrupted(void **state)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY};
+    (void)start_with_file(2);
+    fake.faults[RPC_OPEN] =
+        (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY, .after = true};
+    assert_false(call(FUSE_OPEN, PART(open), NONE, SOON_NS));
+    interrupt_program();
+    kill_daemon();
+    end_with_one_open();
+}
+
+/* The file has its handle, and the next daemon waits for the attributes. It may die, too. */
+static void handle_is_not_wanted(void **state)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY};
+    for (uint32_t dies = 0; dies < 2; dies++) {
+        (void)start_with_file(2);
+        sim_run_for(fake.sim, NS_PER_S);
+        kernel.deaf = true;
+        assert_false(call(FUSE_OPEN, PART(open), NONE, SOON_NS));
+        fake.faults[RPC_GETATTR] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
+        kill_daemon();
+        kernel.deaf = false;
+        interrupt_program();
+        if (dies)
+            kill_daemon();
+        end_with_one_open();
+    }
+}
+
+/* The next daemon opens the file under the number that the first one has used. */
+static void open_stays(void **state)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY};
+    const struct fuse_release_in release = {.fh = start_with_file(2)};
+    (void)call(FUSE_OPEN, PART(open), NONE, 0);
+    assert_true(sim_run_until(fake.sim, is_opened_twice, NULL, sim_now_ns(fake.sim) + NS_PER_S));
+    kill_daemon();
+    assert_int_equal(await(), 0);
+    kill_daemon();
+    assert_int_equal(result_of(FUSE_RELEASE, PART(release), NONE), 0);
+    end_with_one_open();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(error_of_close),        cmocka_unit_test(append_by_flag),
         cmocka_unit_test(torn_append),           cmocka_unit_test(rename_after_answer),
-        cmocka_unit_test(rename_at_second_name),
+        cmocka_unit_test(rename_at_second_name), cmocka_unit_test(hold_has_ended),
+        cmocka_unit_test(hold_is_displaced),     cmocka_unit_test(hold_is_begun),
+        cmocka_unit_test(open_has_failed),       cmocka_unit_test(open_is_interrupted),
+        cmocka_unit_test(handle_is_not_wanted),  cmocka_unit_test(open_stays),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

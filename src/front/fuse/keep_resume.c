@@ -131,12 +131,20 @@ void fuse_keep_resume(struct fuse_front *front)
 
 /* ---- requests that may have been answered (M4, M8, M10) -------------------------------------- */
 
-static const struct keep_file *opened_by(const struct keep_memory *memory, uint64_t unique,
-                                         uint64_t *ret_fh)
+static bool makes_file(const struct fuse_request *request)
 {
+    return request->head.opcode == FUSE_CREATE || request->head.opcode == FUSE_TMPFILE;
+}
+
+static const struct keep_file *opened_by(const struct fuse_request *request, uint64_t *ret_fh)
+{
+    const struct keep_memory *memory = request->front->options.keep->memory;
+    const uint32_t opcode = request->head.opcode;
+    if (!makes_file(request) && opcode != FUSE_OPEN && opcode != FUSE_OPENDIR)
+        return NULL;
     for (uint32_t number = 0; number < memory->files_top; number++) {
         const struct keep_file *file = &memory->files[number];
-        if (file->is_open && file->unique == unique) {
+        if (file->is_open && file->unique == request->head.unique) {
             *ret_fh = (uint64_t)file->generation << 32 | number;
             return file;
         }
@@ -152,19 +160,15 @@ static may_yield bool opened_before(struct fuse_request *request)
         struct fuse_open_out open;
     } out = {0};
     struct wire_attr attr;
-    bool creates = request->head.opcode == FUSE_CREATE || request->head.opcode == FUSE_TMPFILE;
-    const struct keep_file *kept = NULL;
-    if (creates || request->head.opcode == FUSE_OPEN || request->head.opcode == FUSE_OPENDIR)
-        kept = opened_by(front->options.keep->memory, request->head.unique, &out.open.fh);
+    const bool creates = makes_file(request);
+    const struct keep_file *kept = opened_by(request, &out.open.fh);
     if (!kept)
         return false;
     out.open.open_flags = kept->open_flags;
     struct client_file *file = fuse_handle_find(&front->handles, out.open.fh);
     int result = client_file_ready(file);
     if (result < 0) {
-        if (fuse_reply_error(request, result) == 0 && /* else the kernel has the file */
-            fuse_handle_remove(&front->handles, out.open.fh))
-            (void)client_release(file);
+        (void)fuse_reply_error(request, result); /* fuse_keep_end closes the file */
         return true;
     }
     client_file_attr(file, &attr);
@@ -173,7 +177,7 @@ static may_yield bool opened_before(struct fuse_request *request)
     result = creates ? fuse_reply(request, &out, sizeof out)
                      : fuse_reply(request, &out.open, sizeof out.open);
     log_debug("fuse-reopen", "ino=%llx answer=%s", (unsigned long long)attr.ino,
-              result < 0 ? "known" : "sent");
+              result < 0 ? "not wanted" : "sent");
     return true;
 }
 
@@ -189,4 +193,23 @@ bool fuse_keep_done(struct fuse_request *request)
     else
         (void)fuse_reply(request, NULL, 0);
     return true;
+}
+
+void fuse_keep_end(struct fuse_request *request)
+{
+    struct fuse_front *front = request->front;
+    const uint32_t answer = fuse_keep_row(request->buf)->answer;
+    const bool failed = answer > 1 && answer < KEEP_WRITTEN;
+    struct client_opened strays[KEPT_CALLS];
+    uint64_t fh;
+    if (!failed && !request->again)
+        return;
+    if (failed && request->again && opened_by(request, &fh))
+        (void)client_release(fuse_handle_remove(&front->handles, fh));
+    const uint32_t count = client_work_strays(front->client, fuse_keep_work(request->buf), strays);
+    for (uint32_t i = 0; i < count; i++) {
+        fuse_keep_closed(front->options.keep, &strays[i]);
+        if (request->again) /* else this daemon has released it */
+            client_file_forget(front->client, &strays[i]);
+    }
 }
