@@ -315,6 +315,18 @@ static void visit(void *context, struct slice name, struct slice attribute)
     lock_give(&inode->lock);
 }
 
+/* open_by_handle_at(2), of a node that is not known. */
+static void visit_node(void *context, uint64_t node)
+{
+    struct kernel *kernel = context;
+    struct fuse_entry_out entry;
+    const uint64_t asked = kernel->version;
+    if (ask_name(kernel, &(struct client_place){node, slice_of(".", 1)}, &entry) < 0)
+        return;
+    fiber_sleep(kernel->call_stall_ns);
+    learn_entry_attr(kernel, &entry, asked);
+}
+
 /* ---- attributes ---------------------------------------------------------------------------- */
 
 int inode_refresh(struct kernel *kernel, uint64_t ino, const struct fuse_getattr_in *in,
@@ -341,6 +353,15 @@ int inode_refresh(struct kernel *kernel, uint64_t ino, const struct fuse_getattr
 int kernel_getattr(struct kernel *kernel, uint64_t ino, struct fuse_attr *ret_attr)
 {
     return inode_refresh(kernel, ino, &(struct fuse_getattr_in){0}, ret_attr);
+}
+
+int kernel_checked_mode(struct kernel *kernel, uint64_t ino, uint32_t *ret_mode)
+{
+    struct fuse_attr answer;
+    const int result = kernel_getattr(kernel, ino, &answer);
+    if (result == 0)
+        *ret_mode = inode_take(kernel, ino)->attr.mode;
+    return result;
 }
 
 int kernel_setattr(struct kernel *kernel, uint64_t ino, uint32_t mode, uint64_t mtime_s)
@@ -643,6 +664,7 @@ void kernel_mount(struct kernel *kernel, struct client *client)
     kernel->device.forget_attr = forget_attr;
     kernel->device.forget_name = forget_name;
     kernel->device.visit = visit;
+    kernel->device.visit_node = visit_node;
     pages_serve(&kernel->device);
     kernel->device.context = kernel;
     struct fuse_front *front = mem_zalloc(sizeof *front); /* lives as long as the daemon */

@@ -26,6 +26,8 @@ uint64_t kernel_forgets(const struct kernel *kernel);
 may_yield int kernel_lookup(struct kernel *kernel, const struct client_place *place,
                             uint64_t *ret_ino);
 may_yield int kernel_getattr(struct kernel *kernel, uint64_t ino, struct fuse_attr *ret_attr);
+/* The mode by which a check of rights goes. It is not that of the answer if that is dropped. */
+may_yield int kernel_checked_mode(struct kernel *kernel, uint64_t ino, uint32_t *ret_mode);
 /* Set the mode and the time of the last change of the data. */
 may_yield int kernel_setattr(struct kernel *kernel, uint64_t ino, uint32_t mode, uint64_t mtime_s);
 /* Make a file or, by mode, a directory. -EEXIST. */

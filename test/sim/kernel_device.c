@@ -256,6 +256,26 @@ static void device_visit(struct fuse_device *base, const char *name, const char 
     message_free(message);
 }
 
+static void visit_node_fiber(void *arg)
+{
+    struct message *message = arg;
+    uint64_t node;
+    memcpy(&node, message->data, sizeof node);
+    kernel_dawdle();
+    message->device->visit_node(message->device->context, node);
+    reactor_spawn(sim_node_reactor(message->device->daemon), "fuse-visited", end_fiber, message);
+}
+
+static void device_visit_node(struct fuse_device *base, uint64_t node)
+{
+    struct kernel_device *device = container_of(base, struct kernel_device, base);
+    struct message *message = message_new(device);
+    add(message, &node, sizeof node);
+    reactor_spawn(sim_node_reactor(device->programs), "fuse-visitor", visit_node_fiber, message);
+    await_end(message);
+    message_free(message);
+}
+
 /* No call here asks for attributes while it has the lock. */
 static enum fuse_lock_state device_has_lock(const struct fuse_request *request, bool by_file)
 {
@@ -284,6 +304,7 @@ void kernel_device_init(struct kernel_device *device, struct sim_node *programs,
                                               .changes_name = device_renames,
                                               .has_lock = device_has_lock,
                                               .visit = device_visit,
+                                              .visit_node = device_visit_node,
                                               .fd = -1},
                                      .programs = programs,
                                      .daemon = daemon};

@@ -27,6 +27,7 @@ struct kernel_device {
     bool (*has_page)(void *context, uint64_t ino, uint64_t offset);
     /* As struct fuse_device.visit. Both end with a 0, or the attribute is empty. */
     may_yield void (*visit)(void *context, struct slice name, struct slice attribute);
+    may_yield void (*visit_node)(void *context, uint64_t node);
     void *context;
 };
 

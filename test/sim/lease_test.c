@@ -77,6 +77,11 @@ static int get_mode(struct kernel *kernel, struct call *call)
     return result;
 }
 
+static int check_mode(struct kernel *kernel, struct call *call)
+{
+    return kernel_checked_mode(kernel, call->ino, &call->mode);
+}
+
 static void call_fiber(void *arg)
 {
     struct call *call = arg;
@@ -244,6 +249,41 @@ static void overtaken(struct run *run)
     }
 }
 
+/* A program begins, and will stand still for so long before the kernel takes its answer. */
+static void begin_stalled(struct run *run, struct claim *claim, uint64_t stall_ns)
+{
+    kernel_stall_calls(run->kernels[0], stall_ns);
+    reactor_spawn(sim_node_reactor(run->programs[0]), "claim", claim_fiber, claim);
+    wait_ns(run, META_LEASE_NS / 8);
+    kernel_stall_calls(run->kernels[0], 0);
+}
+
+/* The other mount changes the mode of a directory. The kernel drops the answer to the next check
+ * of rights: for a late answer from before, or for the notification of a new name. */
+static void closed(struct run *run, uint64_t ino)
+{
+    const struct call dir = {.kernel = run->kernels[0], .act = check_mode, .ino = ino};
+    for (uint32_t by_name = 0; by_name < 2; by_name++) {
+        struct claim late = {.call = dir}, check = {.call = dir};
+        const uint32_t mode = S_IFDIR | (0700 + by_name);
+        (void)on(run, 0, get_mode, dir);
+        (void)on(run, 1, set_mode, (struct call){.ino = ino, .mode = 0755}); /* then no lease */
+        (void)on(run, 0, get_mode, dir);
+        if (!by_name)
+            begin_stalled(run, &late, META_LEASE_NS / 2);
+        (void)on(run, 1, set_mode, (struct call){.ino = ino, .mode = mode});
+        if (by_name)
+            wait_ns(run, REST_NS); /* only an answer with a lease is worth a notification */
+        begin_stalled(run, &check, META_LEASE_NS / 2);
+        if (by_name)
+            (void)on(run, 0, make, (struct call){.place = in(ino, "new"), .mode = S_IFREG | 0644});
+        wait_ns(run, REST_NS);
+        expect(run, check.done && check.call.mode == mode,
+               by_name ? "a new name brings old rights back"
+                       : "a late answer brings old rights back");
+    }
+}
+
 /* The primary that gave the lease has died when the file is changed. */
 static void taken_over(struct run *run)
 {
@@ -315,6 +355,8 @@ static bool in_turns(uint64_t seed)
     claimed(run, S_IFDIR, run->dirs[1]);
     crossed(run);
     overtaken(run);
+    closed(run, run->dirs[0]);
+    closed(run, CFS_ROOT_INO);
     stopped(run);
     taken_over(run);
     bool passed = !run->failed;

@@ -105,22 +105,23 @@ def busy_inodes(a, b):
     check(may_read(f"{a}/grown"), "a file that has grown elsewhere has its new mode here")
     put(f"{a}/written", "")
     os.mkdir(f"{a}/filled")
-    for name, work in (("written", "fd = os.open(p, os.O_WRONLY)\nwhile True: os.pwrite(fd, b'x', 0)"),
-                       ("filled", "while True: os.mknod(p + '/x'); os.unlink(p + '/x')")):
-        busy = subprocess.Popen([sys.executable, "-c", f"import os, sys\np = sys.argv[1]\nprint(flush=True)\n{work}", f"{a}/{name}"],
-                                stdout=subprocess.PIPE)
+    fills = ["while True: os.mknod(p + '/x'); os.unlink(p + '/x')", "while True: os.stat(p)"]
+    for name, works in (("written", ["fd = os.open(p, os.O_WRONLY)\nwhile True: os.pwrite(fd, b'x', 0)"]), ("filled", fills), (".", fills)):
+        programs = [subprocess.Popen([sys.executable, "-c", f"import os, sys\np = sys.argv[1]\nprint(flush=True)\n{work}", f"{a}/{name}"],
+                                     stdout=subprocess.PIPE) for work in works]
         try:
-            busy.stdout.readline()
+            for busy in programs:
+                busy.stdout.readline()
             wrong = 0
-            for mode in (0o700, 0o777) * ROUNDS:
+            for mode in (0o711, 0o755) * ROUNDS:
                 os.chmod(f"{b}/{name}", mode)
-                wrong += may_read(f"{a}/{name}") != (mode == 0o777)
-            check(busy.poll() is None, "the other program is still at work")
+                wrong += may_read(f"{a}/{name}") != (mode == 0o755)
+            check(all(busy.poll() is None for busy in programs), "the other programs are still at work")
         finally:
-            busy.kill()
-            busy.communicate()
-        allowed = name == "filled"  # one check in 5000 goes wrong in a directory (docs/limits.md)
-        check(wrong <= allowed, f"{name}: {wrong} of {2 * ROUNDS} checks went by the old mode")
+            for busy in programs:
+                busy.kill()
+                busy.communicate()
+        check(wrong == 0, f"{name}: {wrong} of {2 * ROUNDS} checks went by the old mode")
 
 
 def team(a, b):

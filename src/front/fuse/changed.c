@@ -13,15 +13,8 @@
  * Invariants.
  * C1. An answer from before the answer to a change has been taken, or is dropped, or is valid
  *     for no time.
- * C2. A later answer to a request from before the change is valid for no time.
- * C3. An answer that has brought a directory new rights gets time to be taken. If it were dropped,
- *     the kernel would let its program in, or refuse it, by the old ones.
- *
- * Limits. A notification may leave between the kernel's question and the first answer with new
- * rights. Then one check goes by the old ones. */
+ * C2. A later answer to a request from before the change is valid for no time. */
 #include "front/fuse/changed.h"
-
-#include <sys/stat.h>
 
 #include "base/hash.h"
 #include "base/plant.h"
@@ -41,13 +34,6 @@ void fuse_answers_dropped(struct fuse_front *front, uint64_t ino)
     *row = (struct fuse_changed){.ino = ino, .ns = row->ns, .dropped = true};
 }
 
-void fuse_await_rights(const struct fuse_front *front, uint64_t ino)
-{
-    const struct fuse_inode *dir = fuse_inode_find(front, ino);
-    if (dir && dir->rights_ns != 0 && env_now_ns() < dir->rights_ns + ANSWER_LATE_NS)
-        fiber_sleep(dir->rights_ns + ANSWER_LATE_NS - env_now_ns());
-}
-
 void fuse_changed(struct fuse_request *request, uint64_t ino)
 {
     struct fuse_changed *row = row_of(request, ino);
@@ -55,8 +41,8 @@ void fuse_changed(struct fuse_request *request, uint64_t ino)
     *row = (struct fuse_changed){.ino = ino, .ns = env_now_ns()};
     if (taken || PLANT(FUSE_CHANGE_UNTOLD))
         return;
-    fuse_await_rights(request->front, ino);
-    /* A recall may have dropped the answers meanwhile. Later ones may have newer rights (C3). */
+    fuse_rights_await(request->front, ino);
+    /* A recall may have dropped the answers meanwhile. Later ones may have newer rights. */
     if (row->ino != ino || !row->dropped)
         fuse_forget_attr(request, ino); /* C1 */
 }
@@ -73,23 +59,12 @@ void fuse_name_changed(struct fuse_request *request, uint64_t node,
     fuse_notice_put(notice);
 }
 
-/* C3. The kernel takes the answer to SETATTR in any case. */
-static void note_rights(const struct fuse_request *request, const struct wire_attr *attr)
-{
-    struct fuse_inode *dir =
-        S_ISDIR(attr->mode) ? fuse_inode_find(request->front, attr->ino) : NULL;
-    if (dir && request->head.opcode != FUSE_SETATTR &&
-        (dir->attr.mode != attr->mode || dir->attr.uid != attr->uid || dir->attr.gid != attr->gid))
-        dir->rights_ns = env_now_ns();
-}
-
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr)
 {
     struct fuse_changed *row = row_of(request, attr->ino);
     const uint32_t thread = request->head.pid; /* 0 in another namespace of processes */
     if (request->node != request->head.nodeid && attr->ino == request->head.nodeid)
         return 0; /* D1 in inodes.c */
-    note_rights(request, attr);
     if (row->ns >= request->begun_ns && row->ino != 0)
         return 0; /* C2 */
     const uint64_t keep_ns = client_keep_attr_ns(request->front->client, attr, request->begun_ns);

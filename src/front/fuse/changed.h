@@ -18,8 +18,6 @@ struct fuse_changed {
     bool dropped;    /* the kernel was told to drop answers about it since */
 };
 
-/* Before the kernel is told to forget the inode: wait until it has taken new rights (C3). */
-may_yield void fuse_await_rights(const struct fuse_front *front, uint64_t ino);
 /* The kernel is about to drop all answers about the inode that are under way. */
 void fuse_answers_dropped(struct fuse_front *front, uint64_t ino);
 /* Before the answer to a rename of this inode, or to a change of its extended attributes. */
@@ -27,8 +25,7 @@ may_yield void fuse_changed(struct fuse_request *request, uint64_t ino);
 /* Before the answer to a change of this name. node: by which the kernel has named the directory. */
 may_yield void fuse_name_changed(struct fuse_request *request, uint64_t node,
                                  const struct client_place *place);
-/* The request is answered with these attributes. Returns how long the kernel may keep them. Call it
- * before fuse_inode_told. */
+/* The request is answered with these attributes. Returns how long the kernel may keep them. */
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr);
 
 #endif

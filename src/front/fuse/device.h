@@ -27,6 +27,8 @@ may_yield int64_t fuse_notifier_write(struct fuse_notifier *notifier, const stru
 /* struct fuse_device.visit. */
 may_yield void fuse_notifier_visit(struct fuse_notifier *notifier, const char *name,
                                    const char *attribute);
+/* struct fuse_device.visit_node. */
+may_yield void fuse_notifier_visit_node(struct fuse_notifier *notifier, uint64_t node);
 
 struct fuse_aside;
 struct fuse_request;
@@ -54,6 +56,11 @@ struct fuse_device {
     /* Look up a name in the root of the mount, and remove that attribute unless it is NULL, as a
      * program does. Returns when that has ended in any way. May be NULL: nobody can. */
     may_yield void (*visit)(struct fuse_device *device, const char *name, const char *attribute);
+    /* The same; open the file handle of this node. */
+    may_yield void (*visit_node)(struct fuse_device *device, uint64_t node);
+    /* Is the calling thread one that makes visits? True also if nobody knows. May be NULL: visits
+     * ask for no attributes. */
+    bool (*may_be_visitor)(const struct fuse_request *request);
     int fd;
     uint32_t channel; /* its number */
     struct fuse_notifier *notifier;

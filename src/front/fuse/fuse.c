@@ -535,6 +535,11 @@ static may_yield void device_visit(struct fuse_device *device, const char *name,
     fuse_notifier_visit(device->notifier, name, attribute);
 }
 
+static may_yield void device_visit_node(struct fuse_device *device, uint64_t node)
+{
+    fuse_notifier_visit_node(device->notifier, node);
+}
+
 static may_yield bool device_gone(struct fuse_device *device)
 {
     return linux_fd_poll(device->fd, POLLERR, env_now_ns() + NS_PER_MS) > 0;
@@ -555,6 +560,8 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
         .changes_name = fuse_thread_changes_name,
         .adds_name = fuse_thread_adds_name,
         .visit = device_visit,
+        .visit_node = device_visit_node,
+        .may_be_visitor = fuse_thread_may_be_visitor,
         .fd = fd,
         .channel = channel,
         .notifier = &front->notifier,

@@ -178,6 +178,7 @@ void fuse_inode_told(struct fuse_front *front, uint64_t node, const struct wire_
 {
     if (S_ISREG(attr->mode))
         return;
+    fuse_rights_note(front, node, attr);
     struct fuse_inode *row = fuse_inode_find(front, node);
     if (!row && lookups > 0 && !S_ISDIR(attr->mode)) /* a directory comes with its place */
         row = row_new(front, node, attr);

@@ -6,6 +6,7 @@
 
 #include "base/htable.h"
 #include "client/client.h"
+#include "front/fuse/rights.h"
 
 struct fuse_front;
 struct fuse_request;
@@ -23,13 +24,13 @@ struct fuse_inode {
     /* The rest is for directories. */
     struct client_place place; /* with this name: */
     char name[META_NAME_MAX];
-    uint64_t rights_ns; /* when an answer first had its present mode and owners; 0: all had */
-    uint32_t moves;     /* how often the kernel was to move it */
-    uint32_t checker;   /* the thread + 1 whose last move may only have checked another name */
-    bool placed;        /* nothing else has come to that place since */
-    bool unsure;        /* the kernel may have it in another directory */
-    bool expired;       /* the kernel asks before it uses the name */
-    bool dead;          /* the kernel may take it for removed, for as long as it has it */
+    struct fuse_rights rights;
+    uint32_t moves;   /* how often the kernel was to move it */
+    uint32_t checker; /* the thread + 1 whose last move may only have checked another name */
+    bool placed;      /* nothing else has come to that place since */
+    bool unsure;      /* the kernel may have it in another directory */
+    bool expired;     /* the kernel asks before it uses the name */
+    bool dead;        /* the kernel may take it for removed, for as long as it has it */
 };
 
 struct fuse_inodes {

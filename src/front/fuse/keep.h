@@ -19,7 +19,7 @@ enum {
     KEEP_CLOSED = 1024,   /* more than a client ever has to tell (CLIENT_CLOSED_MAX) */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
-    KEEP_VERSION = 6,     /* of these structs: +1 with each change of a field */
+    KEEP_VERSION = 7,     /* of these structs: +1 with each change of a field */
 };
 
 enum keep_state {
@@ -66,7 +66,8 @@ struct keep_memory {
     uint32_t device_number;  /* of fuse_device_number */
     uint32_t stand_in_count; /* numbers that were tried */
     struct keep_stand_in stand_ins[KEEP_STAND_INS];
-    uint32_t inodes_top; /* no row beyond was ever used */
+    struct fuse_rights root_rights; /* the root has no row among the inodes */
+    uint32_t inodes_top;            /* no row beyond was ever used */
     struct fuse_threads threads;
     struct fuse_features features;
     struct client_kept client;

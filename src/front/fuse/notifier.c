@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -31,13 +32,19 @@ enum {
     VISITORS_MAX = 256,                    /* threads */
 };
 
+enum deed {
+    WRITES,      /* data, to the device */
+    VISITS_NAME, /* data has a name and an attribute, each ended by a zero */
+    VISITS_NODE, /* data has a node */
+};
+
 struct message {
     uint64_t id;
     int64_t result; /* in the answer */
     uint32_t bytes;
     uint32_t missing; /* bytes after them that cannot be read */
     uint32_t device_number;
-    bool visits; /* data has a name and an attribute, each ended by a zero */
+    enum deed deed;
     uint8_t data[MESSAGE_BYTES];
 };
 
@@ -52,7 +59,7 @@ struct job {
 };
 
 /* True: the mount is there. We refuse the attribute with EOPNOTSUPP. */
-static bool visit_at(void *context, const char *place)
+static bool visit_name_at(void *context, const char *place)
 {
     const struct job *job = context;
     const char *name = (const char *)job->message.data, *attribute = name + strlen(name) + 1;
@@ -64,9 +71,38 @@ static bool visit_at(void *context, const char *place)
     return fd >= 0 && close(fd) == 0;
 }
 
+/* The same. Another file system must not get the handle: it might take the node for an address. */
+static bool visit_node_at(void *context, const char *place)
+{
+    enum { FILEID_INO64_GEN = 0x81 }; /* fuse_encode_fh of Linux */
+    const struct job *job = context;
+    _Alignas(struct file_handle) uint8_t room[sizeof(struct file_handle) + 3 * sizeof(uint32_t)];
+    struct statx root;
+    uint64_t node;
+    memcpy(&node, job->message.data, sizeof node);
+    const uint32_t words[3] = {(uint32_t)(node >> 32), (uint32_t)node, 0};
+    const struct file_handle head = {.handle_bytes = sizeof words, .handle_type = FILEID_INO64_GEN};
+    memcpy(room, &head, sizeof head);
+    memcpy(room + sizeof head, words, sizeof words);
+    const int fd = open(place, O_RDONLY | O_DIRECTORY | O_CLOEXEC); /* O_PATH would not do */
+    if (fd < 0)
+        return false;
+    const bool is_ours = statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &root) == 0 &&
+                         root.stx_dev_major == 0 &&
+                         root.stx_dev_minor == job->message.device_number;
+    const int opened =
+        is_ours ? open_by_handle_at(fd, (void *)room, O_PATH | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (opened >= 0)
+        close(opened);
+    close(fd);
+    return is_ours;
+}
+
 static int64_t do_visit(void *arg)
 {
     struct job *job = arg;
+    bool (*visit_at)(void *, const char *) =
+        job->message.deed == VISITS_NODE ? visit_node_at : visit_name_at;
     if (!visit_at(job, job->mountpoint)) /* it was moved or covered */
         fuse_each_place(job->message.device_number, visit_at, job);
     return 0;
@@ -77,7 +113,7 @@ static may_yield void job_fiber(void *arg)
     struct job *job = arg;
     const struct iovec data[2] = {{job->message.data, job->message.bytes},
                                   {NULL, job->message.missing}};
-    if (!job->message.visits)
+    if (job->message.deed == WRITES)
         job->message.result =
             linux_fd_writev_apart(job->device, data, job->message.missing ? 2 : 1);
     else if (job->visitors)
@@ -95,7 +131,7 @@ static may_yield void notifier_fiber(void *arg)
         *job = *origin;
         if (linux_fd_read(job->socket, &job->message, sizeof job->message) <= 0)
             _exit(0); /* the daemon has ended */
-        if (job->message.visits && !origin->visitors &&
+        if (job->message.deed != WRITES && !origin->visitors &&
             blocking_new(1, VISITORS_MAX, &origin->visitors) == 0)
             job->visitors = origin->visitors;
         fiber_spawn("fuse-notify", job_fiber, job);
@@ -176,11 +212,11 @@ void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int device)
     fiber_spawn("fuse-notices", answers_fiber, notifier);
 }
 
-static may_yield int64_t ask(struct fuse_notifier *notifier, bool visits, const struct iovec *parts,
-                             int count)
+static may_yield int64_t ask(struct fuse_notifier *notifier, enum deed deed,
+                             const struct iovec *parts, int count)
 {
     struct message message = {
-        .id = ++notifier->ids, .device_number = notifier->device_number, .visits = visits};
+        .id = ++notifier->ids, .device_number = notifier->device_number, .deed = deed};
     struct notice notice = {.id = message.id};
     struct writer writer;
     writer_init(&writer, message.data, sizeof message.data);
@@ -207,7 +243,7 @@ static may_yield int64_t ask(struct fuse_notifier *notifier, bool visits, const 
 
 int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *parts, int count)
 {
-    return ask(notifier, false, parts, count);
+    return ask(notifier, WRITES, parts, count);
 }
 
 void fuse_notifier_visit(struct fuse_notifier *notifier, const char *name, const char *attribute)
@@ -216,5 +252,10 @@ void fuse_notifier_visit(struct fuse_notifier *notifier, const char *name, const
         {(void *)(uintptr_t)name, strlen(name) + 1},
         {(void *)(uintptr_t)attribute, attribute ? strlen(attribute) + 1 : 0},
     };
-    (void)ask(notifier, true, parts, 2); /* its requests tell how far it has come */
+    (void)ask(notifier, VISITS_NAME, parts, 2); /* its requests tell how far it has come */
+}
+
+void fuse_notifier_visit_node(struct fuse_notifier *notifier, uint64_t node)
+{
+    (void)ask(notifier, VISITS_NODE, &(struct iovec){&node, sizeof node}, 1);
 }

@@ -31,7 +31,7 @@
  *
  * A kernel that drops an answer checks rights by what it had before, however old that is. So a
  * visit brings new rights whenever the answer may be dropped. If programs write the file, another
- * visit keeps them out meanwhile. Directories can have no visits (C3 in changed.c).
+ * visit keeps them out meanwhile. Directories are in rights.c.
  *
  * Others come too early. The kernel learns of an inode only when the program runs on that has asked
  * for its name. Before that it says that it does not know the inode, and would believe our old
@@ -65,7 +65,6 @@
 
 #define STORE_NS     (5 * NS_PER_MS)
 #define GROWTH_NS    NS_PER_S  /* a store has begun by then, and only waits for its page */
-#define VISIT_NS     NS_PER_S  /* a visit may wait for the asker, by the lock of the root */
 #define ASKED_NS     NS_PER_MS /* a request was sent so long before we read it, at most */
 #define EPOCH_NS     (20 * NS_PER_MS)
 #define AGAIN_MIN_NS (50 * NS_PER_US)
@@ -666,7 +665,7 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
     uint64_t pause_ns = AGAIN_MIN_NS;
     share_recall(front->share, ino);
     pages = pages && !PLANT(FUSE_PAGES_LEFT);
-    fuse_await_rights(front, ino);
+    fuse_rights_await(front, ino);
     fuse_drop_begins(front, &drop, pages ? ino : 0);
     while (forget_inode(front, front->devices[0], ino, pages ? 0 : -1, 0) == -ENOENT &&
            env_now_ns() < *fuse_named_ns(front, ino) + ANSWER_LATE_NS) {

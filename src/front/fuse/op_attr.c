@@ -35,7 +35,9 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
                                 const struct wire_attr *attr)
 {
     fuse_await_drops(request->front, attr->ino);
-    if (fuse_tell_size(request, attr) && !by_file)
+    if (S_ISDIR(attr->mode))
+        fuse_rights_bring(request, attr);
+    else if (fuse_tell_size(request, attr) && !by_file)
         fuse_tell_rights(request, attr);
 }
 
@@ -259,6 +261,7 @@ int fuse_op_setattr(struct fuse_request *request)
     if (!(in.valid & FATTR_SIZE))
         fuse_tail_secure(request, &attr, 0);
     fuse_use_once(&attr);
+    fuse_rights_set(request, set.valid, &attr);
     fuse_note_size(request->front, &attr);
     fuse_attr_out_encode(request, &attr, &out);
     return drops ? reply_and_drop(request, &out) : fuse_reply(request, &out, sizeof out);

@@ -263,7 +263,7 @@ int fuse_reply_entry(struct fuse_request *request, const struct wire_attr *attr)
 
 int fuse_reply_node(struct fuse_request *request, const struct wire_attr *attr, uint64_t node)
 {
-    struct fuse_entry_out entry = {.nodeid = node};
+    struct fuse_entry_out entry = {.nodeid = fuse_node_of(request->front, node)};
     if (node == attr->ino) {
         client_past_hold(request->front->client, attr->ino);
         *fuse_named_ns(request->front, attr->ino) = env_now_ns();

@@ -11,6 +11,10 @@
  *     a request -> notifier: removexattr(MOUNT/NAME) -> LOOKUP -> lock -> REMOVEXATTR
  *         `-- waits ----------------------------------------------------------'-> works -> answer
  *
+ * The kernel would move a directory to that name. So the notifier opens a file handle instead, of a
+ * node that does not exist. Linux looks up "." there, and we answer with the directory. It takes
+ * the attributes before it sees that this is another node (fuse_get_dentry), and gives up.
+ *
  * Invariants.
  * V1. A secret name means something only while a visit of its inode is under way. No listing has
  *     it, and the kernel may not keep it.
@@ -22,9 +26,10 @@
  * Crash. The next daemon has another secret, so it refuses both requests, and the lock is free.
  *
  * Limits. The notifier goes by a path. It does not get to the file if all mounts of the root are
- * covered or detached, or if its user may not search the root. */
+ * covered or detached, or if its user may not search the root. It gets to a directory only with
+ * CAP_DAC_READ_SEARCH. */
 #include "front/fuse/visit.h"
-#include "front/fuse/fuse_internal.h"
+#include "front/fuse/root.h"
 #include "front/fuse/tail.h"
 
 #include <stdio.h>
@@ -42,6 +47,8 @@ struct fuse_visit {
     struct list link; /* in front->visits, until the call has ended */
     struct fuse_front *front;
     uint64_t ino;
+    uint64_t dir;    /* the node of a directory; 0: it is a file */
+    uint64_t handle; /* then the node that does not exist */
     uint32_t refs;
     uint32_t users; /* requests that want the lock, or use it */
     bool locks;     /* else it only looks the file up */
@@ -70,7 +77,9 @@ static may_yield void call_fiber(void *arg)
 {
     struct fuse_visit *visit = arg;
     struct fuse_device *device = visit->front->devices[0];
-    if (device->visit)
+    if (visit->dir && device->visit_node)
+        device->visit_node(device, visit->handle);
+    else if (!visit->dir && device->visit)
         device->visit(device, name_of(visit), visit->locks ? visit->attribute : NULL);
     list_remove(&visit->link);
     visit->ended = true;
@@ -143,10 +152,9 @@ void fuse_visit_unlock(struct fuse_visit *visit)
     put(visit);
 }
 
-int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut, uint64_t deadline_ns)
+/* Puts the visit. */
+static may_yield int await_look(struct fuse_visit *visit, uint64_t deadline_ns)
 {
-    struct fuse_visit *visit = visit_new(front, ino, false);
-    visit->may_cut = may_cut;
     visit->users++;
     await(visit, &visit->ended, deadline_ns);
     const int result = !visit->ended     ? -ERR_TIMED_OUT
@@ -156,6 +164,21 @@ int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut, uint64
     visit->users--;
     put(visit);
     return result;
+}
+
+int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut, uint64_t deadline_ns)
+{
+    struct fuse_visit *visit = visit_new(front, ino, false);
+    visit->may_cut = may_cut;
+    return await_look(visit, deadline_ns);
+}
+
+int fuse_visit_dir(struct fuse_front *front, uint64_t node, uint64_t deadline_ns)
+{
+    struct fuse_visit *visit = visit_new(front, fuse_ino_of(front, node), false);
+    visit->dir = node;
+    visit->handle = env_entropy_u64() | 1ull << 63; /* among the hashes of snapshots */
+    return await_look(visit, deadline_ns);
 }
 
 void fuse_visit_await(struct fuse_front *front, uint64_t ino)
@@ -178,8 +201,10 @@ struct fuse_visit *fuse_visit_of(const struct fuse_request *request, struct slic
     const bool looks = request->head.opcode == FUSE_LOOKUP;
     struct fuse_visit *visit;
     list_for_each (visit, &request->front->visits, link) {
-        const char *own = looks ? name_of(visit) : visit->attribute;
-        const uint64_t node = looks ? client_root(request->front->client) : visit->ino;
+        const char *own = !looks ? visit->attribute : visit->dir ? "." : name_of(visit);
+        const uint64_t node = !looks       ? visit->ino
+                              : visit->dir ? visit->handle
+                                           : client_root(request->front->client);
         if (!visit->arrived && node == request->head.nodeid &&
             slice_equal(name, slice_of(own, strlen(own))))
             return visit;
@@ -187,8 +212,23 @@ struct fuse_visit *fuse_visit_of(const struct fuse_request *request, struct slic
     return NULL;
 }
 
+static may_yield int look_up_dir(struct fuse_request *request, struct fuse_visit *visit)
+{
+    struct wire_attr attr;
+    const uint64_t node = visit->dir;
+    visit->refs++;
+    int result = client_getattr(request->front->client, &request->cred, visit->ino, &attr);
+    if (visit->users == 0) /* the kernel may have forgotten the node */
+        result = -ERR_CANCELED;
+    visit->arrived = result == 0;
+    put(visit);
+    return result < 0 ? result : fuse_reply_node(request, &attr, node);
+}
+
 int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
 {
+    if (visit->dir)
+        return look_up_dir(request, visit);
     struct wire_attr attr;
     struct fuse_entry_out entry;
     visit->refs++;

@@ -6,6 +6,8 @@
 
 #include "client/client.h"
 
+#define VISIT_NS NS_PER_S /* a visit may wait for the asker, by the lock of the root */
+
 struct fuse_front;
 struct fuse_request;
 struct fuse_visit;
@@ -21,6 +23,9 @@ may_yield void fuse_visit_unlock(struct fuse_visit *visit);
  * (tail.c); else errors as above. */
 may_yield must_check int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut,
                                          uint64_t deadline_ns);
+/* The same for the directory that the kernel knows by this node. */
+may_yield must_check int fuse_visit_dir(struct fuse_front *front, uint64_t node,
+                                        uint64_t deadline_ns);
 /* Wait for the end of a visit of the inode, if one is under way; for a second at most. */
 may_yield void fuse_visit_await(struct fuse_front *front, uint64_t ino);
 
