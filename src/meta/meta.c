@@ -282,11 +282,35 @@ uint32_t meta_life(const struct meta_service *service, uint64_t ino)
     return map_view_of_ino(map_client_view(service->map), ino)->cold_starts;
 }
 
+/* This node stays the primary. After a failure, a later order asks again. */
+static may_yield void epoch_fiber(void *arg)
+{
+    struct meta_group *mg = arg;
+    if (!mg->dead) { /* else it would take the lead from the next primary */
+        const uint32_t epoch = group_epoch(mg->group), self = rpc_identity(mg->service->rpc)->node;
+        const uint64_t end_ns = env_now_ns() + META_PEER_PATIENCE_NS;
+        const int result = map_client_change_group(mg->service->map, mg->id, epoch,
+                                                   GROUP_CHANGE_LEAD, self, end_ns);
+        log_info("meta-epoch", "group=%u epoch=%u result=%s why=\"half of its orders are used\"",
+                 mg->id, epoch, error_name(result));
+        fiber_sleep_until(end_ns);
+    }
+    mg->asks_epoch = false;
+    meta_group_put(mg);
+}
+
 uint64_t meta_next_order(struct meta_group *mg)
 {
     /* The group of a former primary goes on as a backup, in the epoch of the next one. */
-    const uint64_t epoch = mg->dead && !PLANT(META_FORMER_OUTRANKS) ? 0 : group_epoch(mg->group);
-    return epoch << 32 | ++mg->orders;
+    if (mg->dead && !PLANT(META_FORMER_OUTRANKS))
+        return (uint32_t)++mg->order;
+    const uint64_t first = (uint64_t)group_epoch(mg->group) << 32;
+    mg->order = MAX(mg->order, first) + 1;
+    if (mg->order - first > UINT32_MAX / 2 && !mg->asks_epoch) {
+        mg->asks_epoch = true;
+        fiber_spawn("meta-epoch", epoch_fiber, meta_group_get(mg));
+    }
+    return mg->order;
 }
 
 struct data_order meta_data_order(struct meta_group *mg)

@@ -102,7 +102,8 @@ struct meta_group {
     struct waitq lock_queues[META_LOCK_QUEUES];
 
     uint64_t txn_number;
-    uint32_t orders;     /* given here: the low half of meta_next_order */
+    uint64_t order;      /* the last one of meta_next_order */
+    bool asks_epoch;     /* a fiber does, since the orders of this one run out */
     struct list running; /* struct meta_txn that have participants and are not decided */
     struct htable parts; /* struct meta_part: our share in others' transactions */
     struct list settled; /* struct meta_decided whose row is to be removed */
@@ -186,7 +187,8 @@ struct meta_group *meta_group_get(struct meta_group *mg);
 void meta_group_put(struct meta_group *mg);
 
 /* Numbers truncations and the steward's messages in the order in which they begin. A later primary
- * has a greater epoch. What a former primary still begins has the lowest orders. */
+ * has a greater epoch. What a former primary still begins has the lowest orders. An epoch has 2^32
+ * of them. When half are used, the group gets a new epoch. */
 uint64_t meta_next_order(struct meta_group *mg);
 /* The same for a change of data. The caller keeps its reference to mg until that has ended. */
 struct data_order meta_data_order(struct meta_group *mg);

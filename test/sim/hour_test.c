@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: MIT */
-/* Goal: a new primary knows of a mount's leases and delegations, also if the mount had changed
- * nothing for so long that its rows were due to go (meta/replay.c).
- * Method: with odd seeds a mount is idle for that long, and then looks at a file. With even ones it
- * waits that long for a name in a delegated directory, and then makes a file. It is cut off for a
- * moment, and the primary dies. Another mount must wait for the lease, or find the new file.
+/* Goal: what goes wrong only after hours, or billions of events, does not.
+ * Method: the seeds take these scenes in turn.
+ * 1. A mount is idle until its rows are due to go (meta/replay.c), and then looks at a file. It is
+ *    cut off, and the primary dies. Another mount must wait for the lease.
+ * 2. It waits that long for a name in a delegated directory, and then makes a file. It is cut off
+ *    for a moment, and the primary dies. Another mount must find the new file.
+ * 3. The orders of an epoch are nearly used up (meta_next_order). Truncations must go on to cut
+ *    data, also those of the next primary.
  * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdlib.h>
@@ -13,8 +16,9 @@
 #include "client/delegated_internal.h"
 #include "cluster.h"
 #include "meta/meta_internal.h"
+#include "node/node_internal.h"
 
-enum { NODES = 3, TRIES_MAX = 100 };
+enum { NODES = 3, TRIES_MAX = 100, OBJECTS = 8 };
 #define PURGED_NS (META_REPLAY_TTL_NS * 3 / 2 + 60 * NS_PER_S)
 #define LOOK_NS   (40 * NS_PER_MS) /* so often that the mount answers all by itself */
 #define CUT_NS    (300 * NS_PER_MS)
@@ -158,6 +162,63 @@ static void play_delegation(struct run *run)
     EXPECT(sim_run_until(sim, is_done, run, sim_now_ns(sim) + META_OP_PATIENCE_NS));
 }
 
+/* ---- the orders of an epoch ------------------------------------------------------------------ */
+
+static struct meta_group *served(const struct run *run)
+{
+    const struct map_group *home = map_view_of_ino(map_client_view(run->map), CFS_ROOT_INO);
+    const uint32_t index = cluster_index_of(&run->cluster, home->primary);
+    return group_user(group_find(run->cluster.members[index].node->host, home->id));
+}
+
+static may_yield int resize(struct run *run, uint64_t size)
+{
+    const struct client_setattr set = {.valid = META_SET_SIZE, .size = size};
+    struct wire_attr attr;
+    return client_setattr(run->holder, &root, run->file, &set, &attr);
+}
+
+/* A byte in each of some objects is cut, and must not come back when the file grows. */
+static void cut_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_file *file = NULL;
+    struct buf *byte = buf_new(1);
+    byte->data[0] = 1;
+    CHECK(client_open(run->holder, &root, run->file, &file));
+    for (uint64_t i = 1; i < OBJECTS && !run->failed; i++)
+        CHECK(client_write(file, i * OBJECT_BYTES, (struct buf_slice){byte, 0, 1}));
+    CHECK(resize(run, 0));
+    CHECK(resize(run, OBJECTS * (uint64_t)OBJECT_BYTES));
+    for (uint64_t i = 1; i < OBJECTS && !run->failed; i++) {
+        struct client_data data = {0};
+        CHECK(client_read(file, i * OBJECT_BYTES, 1, &data));
+        client_data_copy(&data, byte->data);
+        EXPECT(data.bytes == 1 && byte->data[0] == 0);
+        client_data_fini(&data);
+    }
+    if (file)
+        CHECK(client_release(file));
+    buf_put(byte);
+    run->done = true;
+}
+
+static void play_orders(struct run *run)
+{
+    RUN_ON(run->holder_host, cut_fiber);
+    struct meta_group *mg = served(run);
+    mg->order = (mg->order | UINT32_MAX) - 3;
+    for (uint32_t i = 0; i < 5; i++) {
+        RUN_ON(run->holder_host, cut_fiber);
+        sim_run_for(run->cluster.sim, NS_PER_S); /* in truth, it has days for its new epoch */
+    }
+    EXPECT(served(run) == mg);
+    lose_primary(run);
+    RUN_ON(run->holder_host, cut_fiber);
+}
+
+static void (*const scenes[])(struct run *run) = {play_lease, play_delegation, play_orders};
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
@@ -165,11 +226,12 @@ static bool run_seed(uint64_t seed, bool asked)
     cluster_start(&run->cluster, seed, NODES, 2);
     run->holder_host = sim_node_new(run->cluster.sim, "10.0.0.100");
     run->other_host = sim_node_new(run->cluster.sim, "10.0.0.101");
-    run->delegates = seed % 2 == 0;
+    void (*play)(struct run * run) = scenes[(seed - 1) % ARRAY_COUNT(scenes)];
+    run->delegates = play == play_delegation;
     RUN_ON(run->holder_host, begin_fiber);
     RUN_ON(run->other_host, other_begins_fiber);
     if (!run->failed)
-        (run->delegates ? play_delegation : play_lease)(run);
+        play(run);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
@@ -177,5 +239,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 2, run_seed);
+    return cluster_test_main(argc, argv, ARRAY_COUNT(scenes), run_seed);
 }

@@ -477,7 +477,7 @@ static void go_on_fiber(void *arg)
     struct sim_node *node;
     struct meta_group *next = served(run, &node);
     EXPECT(run->former->dead);
-    run->former->orders += next->orders + 1;
+    run->former->order = next->order + 1;
     EXPECT(meta_next_order(run->former) < meta_next_order(next));
     come_late(run);
     meta_group_put(run->former);
