@@ -168,7 +168,6 @@ struct meta_group {
     struct htable callers;        /* struct meta_caller */
     uint64_t returns; /* counts sessions that asked again after they had counted as silent */
     struct timer purge_timer;
-    bool purging;
     struct range_waits waits; /* for file locks (range_row.c) */
     struct htable absent;     /* sessions that have ended, and whose locks last */
     struct timer absent_timer;

@@ -11,14 +11,15 @@
  * failed changed nothing and leaves no row: its repetition is simply executed.
  *
  * Rows of a session that has not asked for anything for META_REPLAY_TTL_NS go: it is gone, or has
- * no request left to repeat. A fiber looks for them twice in that time, beginning with the first
- * request, and takes the time when it first saw rows of a session for its last request. A session
+ * no request left to repeat. A fiber looks for them twice in that time, also in a group that is
+ * only read. It takes the time when it first saw rows of a session for its last request. A session
  * may come back while the fiber reads or waits: then what it found is void, and it looks again. */
 #include "meta/replay.h"
 
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "meta/stranger.h"
 
 struct meta_replay {
     struct htable_node node; /* in mg->replays */
@@ -105,6 +106,7 @@ static void forget_silent(struct meta_group *mg)
         struct meta_caller *caller = container_of(node, struct meta_caller, node);
         next = htable_walk(&mg->callers, node);
         if (is_silent(caller, now_ns)) {
+            stranger_forget(mg, caller->session);
             htable_remove(&mg->callers, node);
             mem_free(caller);
         }
@@ -146,7 +148,6 @@ static may_yield void purge_fiber(void *arg)
         result = purge_some(mg, &from, &batch);
     while (result > 0);
     store_batch_fini(&batch);
-    mg->purging = false;
     if (!mg->dead) {
         if (result == 0)
             forget_silent(mg);
@@ -155,12 +156,19 @@ static may_yield void purge_fiber(void *arg)
     meta_group_put(mg);
 }
 
-void meta_replay_purge(struct timer *timer)
+static void purge_due(struct timer *timer)
 {
     struct meta_group *mg = container_of(timer, struct meta_group, purge_timer);
-    mg->purging = true;
     meta_group_get(mg);
     fiber_spawn("meta-purge", purge_fiber, mg);
+}
+
+void meta_replay_init(struct meta_group *mg)
+{
+    htable_init(&mg->replays);
+    htable_init(&mg->callers);
+    timer_init(&mg->purge_timer, purge_due);
+    timer_arm(&mg->purge_timer, env_now_ns() + META_REPLAY_TTL_NS / 2);
 }
 
 static struct meta_replay *replay_take(struct meta_group *mg, uint64_t session, uint32_t slot)
@@ -214,12 +222,9 @@ int meta_replay_begin(struct meta_group *mg, const struct wire_meta_req *req, ui
                       uint64_t *seen_seq, struct disk_request *ret_done,
                       struct meta_replay **ret_replay)
 {
-    uint64_t now_ns = env_now_ns();
     if (mg->dead)
-        return -ERR_NOT_PRIMARY;         /* nobody would cancel the timer */
+        return -ERR_NOT_PRIMARY;
     meta_replay_touch(mg, req->session); /* its rows are looked up below */
-    if (!mg->purge_timer.heap_index && !mg->purging)
-        timer_arm(&mg->purge_timer, now_ns + META_REPLAY_TTL_NS / 2);
     struct meta_replay *replay = replay_take(mg, req->session, req->slot);
     while (replay->running) {
         int result = waitq_wait(&replay->wait, deadline_ns);

@@ -12,6 +12,7 @@
 #include "base/assert.h"
 #include "env/sim.h"
 #include "meta/replay.h"
+#include "meta/stranger.h"
 
 enum { GROUP = 1, SLEEPER = 10, GONE = 20, ROWS = 2 };
 
@@ -138,15 +139,18 @@ void meta_group_put(struct meta_group *mg)
 {
     (void)mg;
 }
+void stranger_forget(struct meta_group *mg, uint64_t session)
+{
+    (void)mg;
+    (void)session;
+}
 
 /* ---------------------------------------------------------------------------------------------- */
 
 static void sleep_fiber(void *arg)
 {
     (void)arg;
-    htable_init(&world.mg.replays);
-    htable_init(&world.mg.callers);
-    timer_init(&world.mg.purge_timer, meta_replay_purge);
+    meta_replay_init(&world.mg);
     world.mg.id = GROUP;
     assert_int_equal(ask(SLEEPER, 1, 0), 0);
     assert_int_equal(ask(GONE, 1, 0), 0);

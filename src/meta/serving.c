@@ -61,14 +61,12 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     snapshot_hold_init(&mg->hold);
     waitq_init(&mg->changed);
     waitq_init(&mg->schedule_wait);
-    htable_init(&mg->replays);
-    htable_init(&mg->callers);
+    meta_replay_init(mg);
     htable_init(&mg->lessees);
     usages_init(&mg->usages);
     dues_init(&mg->dues);
     quota_init(mg);
     delegations_init(mg);
-    timer_init(&mg->purge_timer, meta_replay_purge);
     orphan_init(mg);
     feed_init(mg);
     splitter_init(&mg->splitter);

@@ -110,6 +110,15 @@ bool stranger_is_known(struct meta_group *mg, uint64_t session)
     return false;
 }
 
+void stranger_forget(struct meta_group *mg, uint64_t session)
+{
+    struct meta_lessee *lessee = lessee_find(mg, session);
+    if (!lessee)
+        return;
+    htable_remove(&mg->lessees, &lessee->node);
+    mem_free(lessee);
+}
+
 int stranger_leaves(struct meta_group *mg, uint64_t session)
 {
     if (!PLANT(META_LEAVER_AWAITED))
@@ -121,11 +130,8 @@ int stranger_leaves(struct meta_group *mg, uint64_t session)
     lessee->asking = true; /* so it is given nothing meanwhile (S1) */
     int result =
         PLANT(META_LEAVER_NAMED) ? 0 : stranger_write_row(mg, session, META_LEASE_SLOT, false);
-    lessee = mg->dead ? NULL : lessee_find(mg, session);
-    if (lessee) {
-        htable_remove(&mg->lessees, &lessee->node);
-        mem_free(lessee);
-    }
+    if (!mg->dead)
+        stranger_forget(mg, session);
     return result;
 }
 

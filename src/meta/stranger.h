@@ -11,6 +11,8 @@
 must_check bool stranger_is_known(struct meta_group *mg, uint64_t session);
 /* The session has ended, and the table need not name it any more. Errors of the group. */
 may_yield must_check int stranger_leaves(struct meta_group *mg, uint64_t session);
+/* The session has no lease any more, and its row is gone or about to go (replay.c). */
+void stranger_forget(struct meta_group *mg, uint64_t session);
 /* A new primary: find those that the table names. 0, -ERR_CORRUPT_DISK, errors of the group. */
 may_yield must_check int strangers_find(struct meta_group *mg);
 /* May another session still have a lease from the last primary? */

@@ -7,6 +7,7 @@
  *    for a moment, and the primary dies. Another mount must find the new file.
  * 3. The orders of an epoch are nearly used up (meta_next_order). Truncations must go on to cut
  *    data, also those of the next primary.
+ * 4. A mount takes a lease, and is killed. A primary that gets no change must forget it.
  * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdlib.h>
@@ -28,6 +29,7 @@ struct run {
     struct sim_node *holder_host, *other_host;
     struct client *holder, *other;
     struct map_client *map; /* the holder's */
+    struct map_client *other_map;
     uint64_t file;
     uint64_t asked_ns; /* for the last lease */
     bool delegates;
@@ -58,8 +60,7 @@ static void begin_fiber(void *arg)
 static void other_begins_fiber(void *arg)
 {
     struct run *run = arg;
-    struct map_client *map;
-    run->other = cluster_client(&run->cluster, &map);
+    run->other = cluster_client(&run->cluster, &run->other_map);
     run->done = true;
 }
 
@@ -217,7 +218,23 @@ static void play_orders(struct run *run)
     RUN_ON(run->holder_host, cut_fiber);
 }
 
-static void (*const scenes[])(struct run *run) = {play_lease, play_delegation, play_orders};
+/* ---- a mount that was killed ----------------------------------------------------------------- */
+
+static void play_killed(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    RUN_ON(run->holder_host, lease_fiber);
+    sim_node_crash(run->holder_host);
+    run->map = run->other_map;
+    lose_primary(run);
+    sim_run_for(sim, META_OP_PATIENCE_NS);
+    EXPECT(served(run)->lessees.count == 1);
+    sim_run_for(sim, META_REPLAY_TTL_NS / 2 + PURGED_NS); /* the first look only finds the row */
+    EXPECT(served(run)->lessees.count == 0 && served(run)->callers.count == 0);
+}
+
+static void (*const scenes[])(struct run *run) = {play_lease, play_delegation, play_orders,
+                                                  play_killed};
 
 static bool run_seed(uint64_t seed, bool asked)
 {
