@@ -65,7 +65,8 @@
 #include "base/plant.h"
 #include "format/wire_snapshot.h"
 
-enum { LIFE_SHIFT = 32 };
+/* P3. A process may make 100 000 changes a second for five years, and a million may follow it. */
+enum { LIFE_SHIFT = 44 };
 
 /* Writes before this are in memory when those after it are: another process sees them in order. */
 static inline void publish(uint32_t *word, uint32_t value)

@@ -8,6 +8,7 @@
  * 3. The orders of an epoch are nearly used up (meta_next_order). Truncations must go on to cut
  *    data, also those of the next primary.
  * 4. A mount takes a lease, and is killed. A primary that gets no change must forget it.
+ * 5. A process of a mount makes billions of changes. Its next one must not be refused.
  * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdlib.h>
@@ -15,6 +16,7 @@
 
 #include "client/client_internal.h"
 #include "client/delegated_internal.h"
+#include "client/kept.h"
 #include "cluster.h"
 #include "meta/meta_internal.h"
 #include "node/node_internal.h"
@@ -30,6 +32,7 @@ struct run {
     struct client *holder, *other;
     struct map_client *map; /* the holder's */
     struct map_client *other_map;
+    struct client_kept *kept;
     uint64_t file;
     uint64_t asked_ns; /* for the last lease */
     bool delegates;
@@ -233,8 +236,35 @@ static void play_killed(struct run *run)
     EXPECT(served(run)->lessees.count == 0 && served(run)->callers.count == 0);
 }
 
+/* ---- a process that has made billions of changes --------------------------------------------- */
+
+static void next_process_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_options options = {.kept = run->kept};
+    run->kept->life++;
+    run->holder = cluster_client_as(&run->cluster, &options, &run->map);
+    client_files_restored(run->holder);
+    if (run->kept->life == 1)
+        run->holder->meta_slots.all[0].seq += UINT32_MAX + 1000ull;
+    (void)make(run, run->kept->life == 1 ? "first" : "second");
+    run->done = true;
+}
+
+static void play_life(struct run *run)
+{
+    run->kept = cluster_kept_new(1);
+    for (uint32_t i = 0; i < 2; i++) {
+        sim_node_crash(run->holder_host);
+        sim_node_restart(run->holder_host);
+        RUN_ON(run->holder_host, next_process_fiber);
+    }
+    sim_node_crash(run->holder_host);
+    cluster_kept_free(run->kept);
+}
+
 static void (*const scenes[])(struct run *run) = {play_lease, play_delegation, play_orders,
-                                                  play_killed};
+                                                  play_killed, play_life};
 
 static bool run_seed(uint64_t seed, bool asked)
 {
