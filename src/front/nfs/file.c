@@ -373,17 +373,16 @@ int nfs_file_commit(struct nfs_call *call, const struct nfs_node *node)
 {
     const uint64_t covers = call->gateway->files->changes;
     struct nfs_file *file;
-    bool any = false;
     int result = client_sync_inode(node->export->client, node->ino);
     for_each_file(file, call->gateway, node->ino)
     {
         const int error = file->open ? client_file_error(file->open) : 0;
         result = result < 0 ? result : error;
-        any |= file->written != 0;
         if (file->node.export == node->export && file->written <= covers)
             file->written = 0; /* O3: not before it is durable, or its loss is heard */
     }
-    return any ? note_loss(call->gateway, result) : result;
+    /* O2. A copy may be under way, so any file for writing counts, even if it is not marked. */
+    return files_write(call->gateway, node->ino) ? note_loss(call->gateway, result) : result;
 }
 
 int nfs_file_settle(struct nfs_call *call, const struct nfs_file *file, uint64_t verifier)
