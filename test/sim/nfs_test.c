@@ -343,8 +343,38 @@ static void clone_is_lost(struct run *run)
     RUN_ON(run->host, check_clone);
 }
 
+static may_yield void truncate_source(void *arg)
+{
+    struct run *run = arg;
+    struct message message;
+    begin_3(run, &message, V3_SETATTR, 0, run->from);
+    PUT(&message, set3, .size = &(uint64_t){0});
+    PUT(&message, uint32_t, false);
+    EXPECT(ask(run, &message) == 0);
+    run->done = true;
+}
+
+static may_yield void check_empty(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr = {0};
+    CHECK(client_getattr(run->mount, &root, run->from, &attr));
+    EXPECT(attr.size == 0);
+    run->done = true;
+}
+
+/* A truncation that was answered outlives a cold start. No client would repeat it. */
+static void truncation_lasts(struct run *run)
+{
+    RUN_ON(run->host, make_source);
+    RUN_ON(run->host, truncate_source);
+    cut_power(run, NS_PER_S);
+    RUN_ON(run->host, check_empty);
+}
+
 static void (*const scenes[])(struct run *run) = {
     clone_is_lost,
+    truncation_lasts,
 };
 
 static bool run_seed(uint64_t seed, bool asked)

@@ -20,8 +20,8 @@
  * Crash cases. The gateway dies: writes that were not committed may be gone, and the next gateway
  * has another verifier, so clients send them again. Opens and locks are reclaimed (roster.c).
  *
- * Limits. One reactor serves all. A change of names is acknowledged when all members of its group
- * have it in memory, as on a mount. */
+ * Limits. One reactor serves all. A change of names or attributes, but for the size, is
+ * acknowledged when all members of its group have it in memory, as on a mount. */
 #include "base/mem.h"
 #include "client/client_adapter.h"
 #include "format/metric.h"

@@ -88,15 +88,19 @@ int nfs_node_access(struct nfs_call *call, const struct nfs_node *node,
     return result;
 }
 
+/* Durable when it returns. After a loss a client sends its writes again, but no truncation. */
 static may_yield int set_size(struct nfs_call *call, const struct nfs_node *node,
                               struct nfs_file *file, uint64_t size)
 {
+    const uint64_t verifier = call->gateway->verifier;
     int result = file ? 0 : nfs_file_borrow(call, node, NFS_WRITES, &file);
     if (result < 0)
         return result;
     result = nfs_file_disarm(call, file);
     if (result == 0)
         result = client_truncate(file->open, &call->cred, size);
+    if (result == 0 && nfs_file_settle(call, file, verifier) < 0)
+        result = -EAGAIN; /* the error may be that of an earlier write, such as ENOSPC */
     nfs_file_put(file);
     return result;
 }

@@ -33,7 +33,7 @@ enum nfs_access {
 /* Which of these the caller has. */
 may_yield must_check int nfs_node_access(struct nfs_call *call, const struct nfs_node *node,
                                          const struct wire_attr *attr, uint32_t *ret_access);
-/* file: NULL, or open for writing. */
+/* file: NULL, or open for writing. A new size is durable; -EAGAIN: it may be lost. */
 may_yield must_check int nfs_node_setattr(struct nfs_call *call, const struct nfs_node *node,
                                           struct nfs_file *file, const struct client_setattr *set,
                                           struct wire_attr *ret_attr);
