@@ -372,9 +372,30 @@ static void truncation_lasts(struct run *run)
     RUN_ON(run->host, check_empty);
 }
 
+static may_yield void cut_source(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr;
+    await_objects(run, 1);
+    CHECK(client_setattr(run->mount, &root, run->from,
+                         &(struct client_setattr){.valid = META_SET_SIZE}, &attr));
+    run->done = true;
+}
+
+/* The source is truncated during a CLONE. */
+static void clone_is_short(struct run *run)
+{
+    RUN_ON(run->host, make_source);
+    in_background(run, clone_all);
+    RUN_ON(run->host, cut_source);
+    RUN_ON(run->host, await_answer);
+    RUN_ON(run->host, check_clone);
+}
+
 static void (*const scenes[])(struct run *run) = {
     clone_is_lost,
     truncation_lasts,
+    clone_is_short,
 };
 
 static bool run_seed(uint64_t seed, bool asked)

@@ -198,6 +198,8 @@ static may_yield int copy(struct nfs_call *call, const struct clone4 *what, bool
             break;
         done += (uint32_t)copied;
     }
+    if (result == 0 && is_clone && done < bytes)
+        result = -EINVAL; /* as if the source had been truncated before */
     if (result == 0)
         result = nfs_file_settle(call, to, verifier);
     nfs_file_put(from);
