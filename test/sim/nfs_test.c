@@ -392,10 +392,56 @@ static void clone_is_short(struct run *run)
     RUN_ON(run->host, check_clone);
 }
 
+/* ---- the roster ------------------------------------------------------------------------------ */
+
+/* ---- the root of an export ------------------------------------------------------------------- */
+
+static may_yield void ask_access(void *arg)
+{
+    struct run *run = arg;
+    struct message message;
+    struct attr3 attr;
+    struct access3_res res = {.attr = &attr};
+    begin_3(run, &message, V3_ACCESS, ANNA, CFS_ROOT_INO);
+    PUT(&message, uint32_t, ACCESS_READ);
+    const int status = ask(run, &message);
+    GET(&message, access3_res, &res);
+    EXPECT(status == 0 && res.access == ACCESS_READ);
+    run->status = status;
+}
+
+static may_yield void admit_anna(void *arg)
+{
+    struct run *run = arg;
+    const struct acl acl = {5,
+                            {{ACL_USER_OBJ, 7, UINT32_MAX},
+                             {ACL_USER, 5, ANNA},
+                             {ACL_GROUP_OBJ, 0, UINT32_MAX},
+                             {ACL_MASK, 5, UINT32_MAX},
+                             {ACL_OTHER, 0, UINT32_MAX}}};
+    char room[META_ACL_MAX];
+    CHECK(client_setxattr(run->mount, &root, CFS_ROOT_INO, slice_of_text(META_ACL_ACCESS),
+                          slice_of(room, acl_encode(&acl, room)), 0));
+    CHECK(client_sync_inode(run->mount, CFS_ROOT_INO));
+    ask_access(run);
+    fiber_sleep(2 * META_LEASE_NS);
+    run->done = true;
+}
+
+/* W3 in nfs.c. The root's ACL counts for a call that comes while no server answers. */
+static void root_waits(struct run *run)
+{
+    RUN_ON(run->host, admit_anna);
+    in_background(run, ask_access);
+    cut_power(run, 3 * NS_PER_S);
+    RUN_ON(run->host, await_answer);
+}
+
 static void (*const scenes[])(struct run *run) = {
     clone_is_lost,
     truncation_lasts,
     clone_is_short,
+    root_waits,
 };
 
 static bool run_seed(uint64_t seed, bool asked)
