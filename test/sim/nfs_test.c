@@ -437,11 +437,35 @@ static void root_waits(struct run *run)
     RUN_ON(run->host, await_answer);
 }
 
+static may_yield void ask_space(void *arg)
+{
+    struct run *run = arg;
+    struct message message;
+    begin_3(run, &message, V3_FSSTAT, 0, CFS_ROOT_INO);
+    run->status = ask(run, &message);
+}
+
+static may_yield void look_at_root(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr;
+    fiber_sleep(2 * META_LEASE_NS); /* now it rests, and is leased */
+    CHECK(client_getattr(run->export->client, &root, CFS_ROOT_INO, &attr));
+    run->done = true;
+}
+
+/* The first df comes while no server answers. */
+static void space_waits(struct run *run)
+{
+    RUN_ON(run->host, look_at_root);
+    in_background(run, ask_space);
+    cut_power(run, 3 * NS_PER_S);
+    RUN_ON(run->host, await_answer);
+    EXPECT(run->status == 0 || run->status == V4_DELAY);
+}
+
 static void (*const scenes[])(struct run *run) = {
-    clone_is_lost,
-    truncation_lasts,
-    clone_is_short,
-    root_waits,
+    clone_is_lost, truncation_lasts, clone_is_short, root_waits, space_waits,
 };
 
 static bool run_seed(uint64_t seed, bool asked)

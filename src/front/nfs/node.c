@@ -133,7 +133,7 @@ int nfs_node_space(struct nfs_call *call, const struct nfs_node *node, struct nf
     struct wire_statfs statfs;
     const int result = client_statfs(client, &statfs);
     if (result < 0)
-        return result;
+        return result == -EIO ? -EAGAIN : result; /* it has waited only for a second */
     uint64_t inodes = client_count_inodes(client);
     client_statfs_limit(client, &call->cred, node->ino, &statfs, &inodes);
     const uint64_t files = MAX(statfs.inodes_max, inodes);

@@ -103,6 +103,7 @@ may_yield must_check int nfs_node_list(struct nfs_call *call, const struct nfs_n
 struct nfs_space {
     uint64_t bytes, free_bytes, files, free_files;
 };
+/* -EAGAIN: no server has told the figures yet. */
 may_yield must_check int nfs_node_space(struct nfs_call *call, const struct nfs_node *node,
                                         struct nfs_space *ret_space);
 
