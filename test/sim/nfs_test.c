@@ -177,6 +177,20 @@ static may_yield int complete_reclaims(struct run *run)
     return ask(run, &message);
 }
 
+/* Each slot has an owner of its own. how: NULL, or how it is made. */
+static may_yield int open_name(struct run *run, uint32_t slot, const char *name, uint32_t deny,
+                               struct create_how4 *how)
+{
+    struct message message;
+    begin_in_slot(run, &message, slot, 2);
+    put_place(run, &message, CFS_ROOT_INO);
+    PUT(&message, uint32_t, OP_OPEN);
+    PUT(&message, open4, .access = NFS_READS | NO_DELEGATION, .deny = deny,
+        .owner.name = slice_of(&slot, sizeof slot), .create = how,
+        .claim = {CLAIM4_NAME, {.name = slice_of_text(name)}});
+    return ask(run, &message);
+}
+
 /* ---- the stage ------------------------------------------------------------------------------- */
 
 static may_yield struct client *hard_client(struct run *run)
@@ -394,6 +408,60 @@ static void clone_is_short(struct run *run)
 
 /* ---- the roster ------------------------------------------------------------------------------ */
 
+static may_yield struct roster_entry entry_of(struct run *run)
+{
+    struct roster_entry entry = {0};
+    CHECK(roster_read(run->gateway, (struct roster_key){ROSTER_V4, run->session.name}, &entry));
+    return entry;
+}
+
+static may_yield void freeze_entry(struct run *run, bool frozen)
+{
+    char name[32];
+    struct wire_attr attr = {0};
+    snprintf(name, sizeof name, "%c-%016llx", ROSTER_V4, (unsigned long long)run->session.name);
+    CHECK(client_lookup(run->mount, &root, run->roster, slice_of_text(name), &attr));
+    CHECK(client_protect(run->mount, &root, attr.ino, frozen ? ATTR_IMMUTABLE : 0));
+}
+
+static may_yield void deny_twice(void *arg)
+{
+    struct run *run = arg;
+    struct create_how4 guarded = {.mode = CREATE4_GUARDED};
+    freeze_entry(run, true);
+    EXPECT(open_name(run, 0, "new", NFS_WRITES, &guarded) == V4_DELAY);
+    freeze_entry(run, false);
+    EXPECT(open_name(run, 0, "new", NFS_WRITES, &guarded) == V4_OK);
+    EXPECT(entry_of(run).flags & ROSTER_DENIES);
+    run->done = true;
+}
+
+/* R1 in roster.c. The entry cannot be written at first. The repeated OPEN writes it, and finds no
+ * file of its first try. */
+static void denier_is_entered(struct run *run)
+{
+    RUN_ON(run->host, deny_twice);
+}
+
+static may_yield void complete_twice(void *arg)
+{
+    struct run *run = arg;
+    start_gateway(run);
+    EXPECT(entry_of(run).former != 0);
+    freeze_entry(run, true);
+    EXPECT(complete_reclaims(run) == V4_DELAY);
+    freeze_entry(run, false);
+    EXPECT(complete_reclaims(run) == V4_OK);
+    EXPECT(entry_of(run).former == 0);
+    run->done = true;
+}
+
+/* The same for RECLAIM_COMPLETE. Else the grace period would await the client to its end. */
+static void return_is_entered(struct run *run)
+{
+    RUN_ON(run->host, complete_twice);
+}
+
 /* ---- the root of an export ------------------------------------------------------------------- */
 
 static may_yield void ask_access(void *arg)
@@ -465,7 +533,8 @@ static void space_waits(struct run *run)
 }
 
 static void (*const scenes[])(struct run *run) = {
-    clone_is_lost, truncation_lasts, clone_is_short, root_waits, space_waits,
+    clone_is_lost, truncation_lasts,  clone_is_short,    root_waits,
+    space_waits,   denier_is_entered, return_is_entered,
 };
 
 static bool run_seed(uint64_t seed, bool asked)

@@ -314,14 +314,18 @@ static may_yield int enter(struct v4_client *client)
                                        .principal = client->principal,
                                        .way = client->way};
     client->is_entered = true;
-    return roster_write(client->gateway, (struct roster_key){ROSTER_V4, client->name}, entry) < 0
-               ? V4_DELAY
-               : 0;
+    if (roster_write(client->gateway, (struct roster_key){ROSTER_V4, client->name}, entry) < 0)
+        return V4_DELAY;
+    client->entered_former = entry.former;
+    client->entered_denies = entry.flags & ROSTER_DENIES;
+    return 0;
 }
 
 int v4_client_enter(struct v4_client *client)
 {
     struct roster_entry entry;
+    if (client->former == client->entered_former && client->denies == client->entered_denies)
+        return 0;
     fiber_mutex_lock(&client->confirming); /* K8 */
     const int found =
         roster_read(client->gateway, (struct roster_key){ROSTER_V4, client->name}, &entry);
@@ -560,9 +564,8 @@ int v4_op_reclaim_complete(struct nfs_call *call, const void *in)
         return call->compound->current.is_set ? 0 : V4_NOFILEHANDLE;
     if (client->reclaimed)
         return V4_COMPLETE_ALREADY;
-    const bool was_awaited = client->former != 0;
     client->former = 0;
-    const int result = was_awaited ? v4_client_enter(client) : 0;
+    const int result = v4_client_enter(client);
     client->reclaimed = result == 0;
     return result;
 }

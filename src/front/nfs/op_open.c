@@ -147,10 +147,6 @@ static may_yield int open_file(struct nfs_call *call, struct opening *open)
     int result = is_denied(call, open) ? denied : 0;
     if (result == 0 && open->truncates && !(open->access & NFS_WRITES))
         result = -EINVAL;
-    if (result == 0 && open->args->deny && !open->client->denies) {
-        open->client->denies = true;
-        result = v4_client_enter(open->client);
-    }
     if (result == 0 && (open->args->deny & NFS_READS))
         result = delegations_break(call->gateway, node->ino);
     if (result == 0 && !open->file)
@@ -216,6 +212,10 @@ int v4_op_open(struct nfs_call *call, const void *in)
         result = -EINVAL;
     if (result == 0)
         result = check_grace(call, &open);
+    if (result == 0 && args->deny) { /* before a file is made: the client repeats after V4_DELAY */
+        open.client->denies = true;
+        result = v4_client_enter(open.client);
+    }
     if (result == 0)
         result = find(call, &open);
     if (result == 0)

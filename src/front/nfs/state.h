@@ -27,10 +27,10 @@ struct v4_client {
     bool confirmed, ended;
     bool is_entered; /* the roster may have its name as this gateway's */
     struct fiber_mutex confirming;
-    uint32_t former; /* as in the roster */
+    uint32_t former, entered_former; /* for the roster, and what it has for sure */
     uint64_t reclaims_until_ns;
-    bool reclaimed; /* it has said RECLAIM_COMPLETE */
-    bool denies;    /* the roster says so */
+    bool reclaimed;              /* it has said RECLAIM_COMPLETE */
+    bool denies, entered_denies; /* as former */
     struct list states, owners, sessions;
     uint32_t state_count, owner_count, session_count, revoked_count, delegation_count;
     /* 4.0: */
@@ -54,7 +54,8 @@ struct v4_client *v4_client_find(struct nfs_gateway *gateway, uint64_t id);
 /* The confirmed one with this name. Borrowed, or NULL. */
 struct v4_client *v4_client_named(struct nfs_gateway *gateway, uint64_t name);
 void v4_client_renew(struct v4_client *client);
-/* R1 in roster.c. Call it when former or denies have changed. Another principal's entry stays. */
+/* R1 in roster.c. The roster gets former and denies, unless it has them. Another principal's entry
+ * stays. */
 may_yield must_check int v4_client_enter(struct v4_client *client);
 /* The client takes the place of an earlier one with its name. The caller holds confirming.
  * V4_CLID_INUSE: the name belongs to another principal. */
