@@ -532,9 +532,46 @@ static void space_waits(struct run *run)
     EXPECT(run->status == 0 || run->status == V4_DELAY);
 }
 
+/* ---- names that get other files -------------------------------------------------------------- */
+
+static may_yield void replace_often(void *arg)
+{
+    struct run *run = arg;
+    const struct client_place from = place_of("next"), to = place_of("file");
+    while (!run->stops) {
+        make_file(run, "next");
+        CHECK(client_rename(run->mount, &root, &from, &to, 0));
+        fiber_sleep(env_entropy_u64() % (2 * NS_PER_MS));
+    }
+    run->status = 0;
+}
+
+static may_yield void open_often(void *arg)
+{
+    struct run *run = arg;
+    make_file(run, "file");
+    run->status = UNANSWERED;
+    fiber_spawn("replace", replace_often, run);
+    for (uint32_t i = 0; i < OPENS; i++) {
+        int status = V4_DELAY;
+        while (status == V4_DELAY)
+            status = open_name(run, 0, "file", 0, NULL);
+        EXPECT(status == V4_OK);
+    }
+    run->stops = true;
+    run->done = true;
+}
+
+/* A mount replaces a file by rename, again and again. Its name always opens. */
+static void name_stays(struct run *run)
+{
+    RUN_ON(run->host, open_often);
+    RUN_ON(run->host, await_answer);
+}
+
 static void (*const scenes[])(struct run *run) = {
     clone_is_lost, truncation_lasts,  clone_is_short,    root_waits,
-    space_waits,   denier_is_entered, return_is_entered,
+    space_waits,   denier_is_entered, return_is_entered, name_stays,
 };
 
 static bool run_seed(uint64_t seed, bool asked)

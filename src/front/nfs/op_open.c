@@ -156,6 +156,8 @@ static may_yield int open_file(struct nfs_call *call, struct opening *open)
                                   &(struct client_setattr){.valid = META_SET_SIZE}, &attr);
         bits_add(&open->res.set, A4_SIZE);
     }
+    if (result == -ESTALE && is_claim(open, CLAIM4_NAME))
+        return V4_DELAY; /* the file has gone since the lookup, and its name may have another one */
     return result == 0 && is_denied(call, open) ? denied : result;
 }
 
