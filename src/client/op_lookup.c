@@ -41,7 +41,7 @@ static may_yield int getattr_root(struct client *client, const struct client_cre
     int result = meta_call_attr(client, cred, &meta, ret_attr);
     if (result == 0) {
         client->root = *ret_attr;
-        client->root.flags = 0; /* for this use only */
+        client->root.flags &= ATTR_LASTING; /* no lease; client_may needs ATTR_ACL */
     } else if (result == -EIO && client->root.ino) {
         client->silent = true;
         *ret_attr = client->root;

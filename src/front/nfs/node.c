@@ -53,8 +53,8 @@ uint32_t nfs_type_mode(uint32_t type)
 int nfs_node_getattr(struct nfs_call *call, const struct nfs_node *node, struct wire_attr *ret_attr)
 {
     struct client *client = node->export->client;
-    /* W3 in nfs.c. After a second, the client would give the root's last attributes, without the
-     * flags that tell of its ACLs. This makes it forget them. */
+    /* W3 in nfs.c. After a second, the client would give the root's last attributes. This makes
+     * it forget them. */
     if (node->ino == client_root(client))
         client_set_root(client, node->ino);
     const int result = client_getattr(client, &call->cred, node->ino, ret_attr);
