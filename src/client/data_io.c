@@ -192,7 +192,7 @@ static may_yield int change_piece(struct client_inode *inode, enum rpc_type type
         .retry_flag = OBJ_RETRY,
         .deadline_ns = client_deadline_ns(client, env_now_ns()),
         .final = type == RPC_OBJ_COPY ? -ERR_CONN_LOST : 0,
-        .leans_on = end_version ? end_version : map_client_acting_version(client->map),
+        .leans_on = end_version ? end_version : inode->held.version, /* H22 in held.c */
     };
     struct kept_call *kept = kept_find_obj(type, req);
     if (kept && kept->state == KEPT_ANSWERED)

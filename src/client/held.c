@@ -77,6 +77,9 @@
  *     wait for the recall of such a lease, and the latch for them. So STUCK_NS holds here, too.
  * H21. A recall waits for a write that the last process had begun (P5 in kept.c). That write needs
  *     the lease. So until it has ended, writes ask as in H11, and do not wait for the recall.
+ * H22. A fence may come while a call uses the lease and waits for something else. No request of it
+ *     is refused then. So a change of an object leans on the map by which we had the lease, and not
+ *     on the newest one (F5 in map/fence.c).
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -116,6 +119,7 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
         return; /* H6 */
     if (held->postponed == 0 || held->writer == CLIENT_READS_ONLY)
         held->writer_ns = asked_ns; /* H15 */
+    held->version = map_client_acting_version(inode->client->map);
     if (held->writer != CLIENT_WRITES_ALONE)
         turn_begin(&held->turn, asked_ns, env_now_ns());
     if (held->writer == CLIENT_READS_ONLY)

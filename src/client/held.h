@@ -17,6 +17,7 @@ enum client_writer { CLIENT_READS_ONLY, CLIENT_SHARES_WRITES, CLIENT_WRITES_ALON
 struct client_held {
     enum client_writer writer;
     uint64_t writer_ns;    /* when the server said so last: it is good for META_LEASE_NS */
+    uint64_t version;      /* of the map by which we acted then (H22) */
     uint64_t ahead;        /* where there are quotas: we may write so far without asking */
     uint64_t grown_to;     /* a size that an adapter may lack; 0: none (K7 in known.c) */
     uint64_t timed_ns;     /* the last write under this lease that has set the times; 0: none */

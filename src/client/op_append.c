@@ -24,10 +24,11 @@ static may_yield int append_inode(struct client_inode *inode, struct buf_slice d
         return 0;
     }
     result = behind_settle(inode);
-    const struct client_end end = {.change = inode->attr.change,
-                                   .life = inode->attr_life,
-                                   .version = map_client_acting_version(inode->client->map)};
-    if (data.bytes > META_FILE_SIZE_MAX - inode->attr.size)
+    const struct client_end end = {
+        .change = inode->attr.change, .life = inode->attr_life, .version = inode->held.version};
+    if (result == 0 && inode->held.writer != CLIENT_WRITES_ALONE)
+        result = -ERR_REVOKED; /* it has ended while we waited, so the size may be old */
+    else if (data.bytes > META_FILE_SIZE_MAX - inode->attr.size)
         result = -EFBIG;
     else if (result == 0)
         result = client_write_inode(inode, inode->attr.size, data, &end);
