@@ -94,6 +94,7 @@ static may_yield void map_fiber(void *arg)
         client->map_ns = env_now_ns();
         client_passes_void(client, 0);
         delegated_map_changed(client);
+        held_map_changed(client);
         waitq_wake_all(&client->lost_wait);
     }
 }

@@ -80,6 +80,9 @@
  * H22. A fence may come while a call uses the lease and waits for something else. No request of it
  *     is refused then. So a change of an object leans on the map by which we had the lease, and not
  *     on the newest one (F5 in map/fence.c).
+ * H23. A fence or a cold start may end the write lease without a recall that we hear. A program
+ *     that only uses a mapping asks nothing. So the pages of H7 are dropped when we learn of
+ *     either. Nobody waits for that drop.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -134,6 +137,32 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
         held->writer = CLIENT_READS_ONLY;
 }
 
+static bool has_pages(const struct client_inode *inode, bool writer);
+
+static may_yield void unheld_fiber(void *arg)
+{
+    struct client_inode *inode = arg;
+    inode->client->forget(inode->client->forget_context, inode->ino, (struct slice){0}, true);
+    client_inode_put(inode);
+}
+
+/* H23 */
+static void drop_unheld(struct client_inode *inode)
+{
+    if (inode->client->forget && inode->held.writer == CLIENT_WRITES_ALONE &&
+        has_pages(inode, true))
+        fiber_spawn("client-unheld", unheld_fiber, client_inode_get(inode));
+}
+
+void held_map_changed(struct client *client)
+{
+    struct client_file *file;
+    list_for_each (file, &client->files, link) {
+        if (known_outlived(file->inode))
+            drop_unheld(file->inode);
+    }
+}
+
 void held_void(void *context)
 {
     struct client *client = context;
@@ -143,6 +172,7 @@ void held_void(void *context)
     for (node = htable_walk(&client->inodes, NULL); node;
          node = htable_walk(&client->inodes, node)) {
         struct client_inode *inode = container_of(node, struct client_inode, node);
+        drop_unheld(inode);
         inode->held.writer = CLIENT_READS_ONLY;
         behind_void(inode);
     }

@@ -56,6 +56,8 @@ void held_write_ends(struct client_inode *inode, struct held_write *write);
 void held_init(struct client_held *held);
 /* The client was fenced: it has no write lease any more. context: the client. */
 void held_void(void *context);
+/* A new map has come. A cold start may have lost write leases. */
+void held_map_changed(struct client *client);
 /* An answer to a question sent at asked_ns says what we hold. */
 void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64_t asked_ns);
 /* Before writes: get the write lease, alone if need be, and use it until held_give. 0, or errors of

@@ -178,11 +178,13 @@ static uint32_t life_of(const struct client_inode *inode, const struct map_ask *
 
 /* Is the only difference to the last known state what this client itself has done? Then an adapter,
  * which did it, still knows the truth (K5). A write lease that is granted or ends is one change at
- * most. */
+ * most. A cold start may have lost the lease, and others have written without a recall then. */
 static bool is_ours(const struct client_inode *inode, const struct meta_call *meta)
 {
     const struct wire_attr *attr = &meta->rep.attr;
     bool alone = attr->flags & ATTR_WRITER, ended = meta->req.flags & META_WRITER_ENDS;
+    if (life_of(inode, &meta->call) != inode->attr_life)
+        return false;
     if (alone && inode->held.writer == CLIENT_WRITES_ALONE && !inode->behind.fenced)
         return true;
     return (alone || ended) && attr->change <= inode->attr.change + 1;

@@ -24,6 +24,7 @@ struct side {
     struct client *client;
     struct client_file *file;
     uint64_t fenced_ns; /* before the scene */
+    bool has_pages;     /* its kernel */
     bool done;
 };
 
@@ -89,10 +90,17 @@ static void come_back(struct side *side)
     sim_partition_one_way(cluster->members[last].sim_node, side->host, false);
 }
 
+static void forget(void *context, uint64_t ino, struct slice name, bool pages)
+{
+    struct side *side = context;
+    side->has_pages &= !pages;
+}
+
 static void connect_fiber(void *arg)
 {
     struct side *side = arg;
     side->client = cluster_client(&side->run->cluster, &side->map);
+    client_on_forget(side->client, forget, side);
     side->done = true;
 }
 
@@ -208,6 +216,7 @@ static void take_pages_fiber(void *arg)
     CHECK(client_pages_take(side->file, 0, RECORD, &pages));
     EXPECT(client_pages_last(pages));
     client_pages_give(pages);
+    side->has_pages = true;
     side->done = true;
 }
 
@@ -232,6 +241,85 @@ static void scene_of_a_hole(struct run *run)
     EXPECT(run->failed || !held_pages_last(run->other.file->inode));
 }
 
+/* ---- a cold start loses the lease ------------------------------------------------------------ */
+
+static void set_flushes(struct run *run, uint64_t flush_ns)
+{
+    struct sim *sim = run->cluster.sim;
+    for (uint32_t i = 0; i < NODES; i++) {
+        struct sim_disk_config config = *sim_disk_config(sim, run->cluster.members[i].disk);
+        config.flush_min_ns = config.flush_max_ns = flush_ns;
+        sim_disk_configure(sim, run->cluster.members[i].disk, &config);
+    }
+}
+
+/* A kernel reads pages of a file that is open for reading and writing. */
+static void map_fiber(void *arg)
+{
+    struct side *side = arg;
+    struct run *run = side->run;
+    struct wire_attr attr;
+    client_file_use(side->file, CLIENT_USE_WRITE);
+    take_pages_fiber(side);
+    side->done = false;
+    CHECK(client_getattr(side->client, &root, client_file_ino(side->file), &attr));
+    (void)client_told(side->client, &attr, env_now_ns());
+    side->done = true;
+}
+
+/* It reads other pages. Then it asks for the time, by which it judges those that it has. */
+static void judge_pages_fiber(void *arg)
+{
+    struct side *side = arg;
+    struct run *run = side->run;
+    struct wire_attr attr = {0};
+    take_pages_fiber(side);
+    side->done = false;
+    CHECK(client_getattr(side->client, &root, client_file_ino(side->file), &attr));
+    const struct file_time mtime = attr.mtime;
+    client_hide_own_writes(side->client, &attr);
+    EXPECT(attr.mtime.ns == mtime.ns);
+    side->done = true;
+}
+
+/* Nobody recalls the lost lease, and nobody fences its holder. */
+static void scene_of_a_cold_start(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    next_file(run);
+    perform(&run->other, record_fiber);
+    perform(&run->other, open_fiber);
+    sim_run_for(sim, 3 * NS_PER_S);
+    set_flushes(run, NS_PER_S);
+    perform(&run->writer, map_fiber);
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_power_off(&run->cluster, i);
+    set_flushes(run, NS_PER_MS);
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_restart(&run->cluster, i);
+    sim_run_for(sim, 15 * NS_PER_S);
+    perform(&run->other, record_fiber);
+    EXPECT(!run->writer.has_pages);
+    perform(&run->writer, judge_pages_fiber);
+}
+
+/* The recall is lost with the connection. A program that only uses its mapping asks nothing. */
+static void scene_of_a_mapping(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    next_file(run);
+    perform(&run->other, record_fiber);
+    perform(&run->writer, map_fiber);
+    sim_isolate(run->writer.host, true);
+    for (uint32_t i = 0; i < NODES; i++)
+        sim_reset_conns(run->cluster.members[i].sim_node, run->writer.host);
+    perform(&run->other, record_fiber);
+    sim_isolate(run->writer.host, false);
+    await(&run->writer, knows_of_fence);
+    sim_run_for(sim, 10 * NS_PER_S);
+    EXPECT(!run->writer.has_pages);
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
@@ -244,6 +332,8 @@ static bool run_seed(uint64_t seed, bool asked)
     perform(&run->other, connect_fiber);
     scene_of_an_append(run);
     scene_of_a_hole(run);
+    scene_of_a_mapping(run);
+    scene_of_a_cold_start(run);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
