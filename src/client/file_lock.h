@@ -23,7 +23,8 @@ struct client_locker {
     struct fiber_mutex asking; /* one request at a time, so that row says what the server has */
     const struct client_patience *asker; /* of the LOCK that is under way; or NULL */
     uint64_t round;                      /* of the last check */
-    bool orphan; /* an earlier process has closed the file by which he asked */
+    bool orphan;  /* an earlier process has closed the file by which he asked */
+    bool revived; /* a cold start may have brought back what he had given back */
 };
 
 struct client_lock_wait {
@@ -43,7 +44,9 @@ struct client_locks {
     struct list waits; /* by number */
     uint64_t wait_numbers;
     uint64_t rounds;
-    struct waitq ended; /* a locker has given everything back */
+    struct waitq ended;          /* a locker has given everything back */
+    struct lock_return *returns; /* a ring (O4 in locker.c); or NULL */
+    uint64_t return_count;       /* ever */
 };
 
 /* ---- lockers (locker.c) --------------------------------------------------------------------- */
@@ -59,6 +62,12 @@ void locker_put(struct client_locker *locker);
 may_yield void locker_begin(struct client_locker *locker);
 /* All his locks are given back. */
 void locker_empty(struct client_locker *locker);
+/* This LOCK has left him with nothing. */
+struct meta_call;
+void locker_note_return(const struct client_locker *locker, const struct meta_call *meta);
+/* Take a reference to the next locker whose return a cold start has lost; NULL: there is no more.
+ * *index: 0 at first. */
+struct client_locker *locker_next_revived(struct client *client, uint32_t *index);
 static inline const struct range_locks *locker_held(const struct client_locker *locker)
 {
     return &locker->row->held[locker->row->now];
@@ -75,7 +84,8 @@ void kept_locker_learn(struct kept_locker *row);
 /* ---- locks (op_lock.c) ---------------------------------------------------------------------- */
 
 void client_locks_init(struct client *client);
-/* Ask for all that is waited for again: nobody may have it in his queue any more. */
+/* Ask for all that is waited for again: nobody may have it in his queue any more. Give back
+ * again what a cold start has brought back. */
 void client_locks_ask_again(struct client *client);
 /* The inode's files have been registered again: look whether its locks are still there. */
 may_yield void client_locks_check(struct client *client, uint64_t ino);

@@ -19,17 +19,33 @@
  * O2. Ranges are written beside the true ones, and become true by one store.
  * O3. Locks whose return has begun are given back (ending). So are those that were made by a file
  *     which is no longer open: its RELEASE was under way.
+ * O4. A cold start may lose an unlock, and the lock is back then. Its owner has no locker any more,
+ *     and servers leave the lock alone while the file is open here. So the last RETURNS unlocks
+ *     that have left an owner with nothing are noted, and those that were lost are repeated.
  *
  * Requests of programs that had no answer are served again by the adapter. A lock that its owner
  * has already is given once more, and who waited waits on: the server kept his place in the queue.
  *
- * Limits. KEPT_LOCKERS owners of locks on a mount, or who ask for some: ENOLCK. */
+ * Limits. KEPT_LOCKERS owners of locks on a mount, or who ask for some: ENOLCK. The notes of O4
+ * end with the process. */
 #include "client/client_internal.h"
 
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
 #include "base/plant.h"
+
+enum { RETURNS = 4096 };
+
+struct lock_return {
+    uint64_t ino; /* 0: free */
+    uint64_t owner;
+    struct log_position end; /* as in struct client_dirty */
+    uint32_t group;
+    uint32_t life;
+    bool flock;
+    bool lasts;
+};
 
 /* Another process sees what was written before this, and nothing that is written after it without
  * this. */
@@ -79,6 +95,7 @@ void kept_locker_begin(struct kept_locker *row, uint64_t ino, const struct clien
 {
     row->owner = lock->owner;
     row->flock = lock->flock;
+    row->open_id = 0;
     row->lost = row->ending = row->now = 0;
     row->held[0].count = 0;
     row->call.state = KEPT_NONE;
@@ -179,6 +196,46 @@ void locker_empty(struct client_locker *locker)
     publish(&row->call.state, KEPT_NONE);
     publish(&row->lost, 0);
     publish(&row->ending, 0);
+}
+
+/* ---- unlocks that may not be durable (O4) -------------------------------------------------- */
+
+void locker_note_return(const struct client_locker *locker, const struct meta_call *meta)
+{
+    struct client_locks *locks = &locker->client->locks;
+    if (!locks->returns)
+        locks->returns = mem_zalloc(RETURNS * sizeof locks->returns[0]);
+    locks->returns[locks->return_count++ % RETURNS] = (struct lock_return){
+        .ino = locker->ino,
+        .owner = locker->owner,
+        .end = meta->rep.end,
+        .group = meta->call.answered_by_group,
+        .life = meta->call.cold_starts,
+        .flock = locker->flock,
+        .lasts = locker->lasts,
+    };
+}
+
+struct client_locker *locker_next_revived(struct client *client, uint32_t *index)
+{
+    while (client->locks.returns && *index < RETURNS) {
+        struct lock_return *row = &client->locks.returns[(*index)++];
+        if (row->ino == 0)
+            continue;
+        row->life = client_dirty_life(client, row->group, row->life, &row->end);
+        if (row->life >= client_cold_starts(client, row->group))
+            continue;
+        const struct client_lock lock = {
+            .owner = row->owner, .flock = row->flock, .lasts = row->lasts};
+        struct client_locker *locker = locker_find(client, row->ino, row->owner, row->flock);
+        locker = locker ? locker : locker_new(client, row->ino, &lock);
+        if (!locker)
+            continue;
+        row->ino = 0;
+        locker->refs++;
+        return locker;
+    }
+    return NULL;
 }
 
 /* ---- the next process --------------------------------------------------------------------- */

@@ -61,9 +61,28 @@ void client_locks_init(struct client *client)
     waitq_init(&client->locks.ended);
 }
 
+static void end(struct client_locker *locker);
+
+/* locker_put. If a revived owner has locks again, his digest tells whether he has more (F2). */
+static void put(struct client_locker *locker)
+{
+    const struct kept_locker *row = locker->row;
+    if (locker->revived && locker->refs == 1) {
+        locker->revived = false;
+        if (locker_held(locker)->count == 0 && !row->lost && !row->ending)
+            end(locker);
+    }
+    locker_put(locker);
+}
+
 void client_locks_ask_again(struct client *client)
 {
     struct client_lock_wait *wait;
+    struct client_locker *locker;
+    for (uint32_t index = 0; (locker = locker_next_revived(client, &index));) {
+        locker->revived = true;
+        put(locker);
+    }
     list_for_each (wait, &client->locks.waits, link) {
         wait->told = true;
         waitq_wake_all(&wait->patience->wait);
@@ -122,6 +141,8 @@ static may_yield int send(struct client_locker *locker, struct meta_call *meta)
     int result = meta_call_plain(locker->client, NULL, meta);
     locker->asker = NULL;
     kept_locker_learn(locker->row);
+    if (result >= 0 && locker_held(locker)->count == 0)
+        locker_note_return(locker, meta);
     return MIN(result, 0);
 }
 
@@ -245,7 +266,7 @@ int client_lock(struct client_file *file, const struct client_lock *lock,
     } else {
         result = try_once(locker, &lock->range, lock->lasts ? META_LOCK_TAKES : 0);
     }
-    locker_put(locker);
+    put(locker);
     return result;
 }
 
@@ -441,7 +462,7 @@ void client_locks_check(struct client *client, uint64_t ino)
         locker->round = round;
         locker->refs++;
         check(locker);
-        locker_put(locker);
+        put(locker);
     }
 }
 

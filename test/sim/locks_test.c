@@ -151,6 +151,36 @@ static bool all_die(struct run *run)
     return run->stolen ? lost : lost || run->answer == 0;
 }
 
+static void set_flushes(struct run *run, uint64_t flush_ns)
+{
+    struct sim *sim = run->cluster.sim;
+    for (uint32_t i = 0; i < NODES; i++) {
+        struct sim_disk_config config = *sim_disk_config(sim, run->cluster.members[i].disk);
+        config.flush_min_ns = config.flush_max_ns = flush_ns;
+        sim_disk_configure(sim, run->cluster.members[i].disk, &config);
+    }
+}
+
+/* All servers die when a lock is on disk, and its end is not. The file stays open. */
+static bool unlock_is_lost(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    if (!on(run, 1, close_fiber) || !on(run, 0, close_fiber) || !on(run, 0, lock_fiber) ||
+        run->answer != 0)
+        return false;
+    sim_run_for(sim, NS_PER_S);
+    set_flushes(run, NS_PER_S);
+    if (!on(run, 0, close_fiber))
+        return false;
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_power_off(&run->cluster, i);
+    set_flushes(run, NS_PER_MS);
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_restart(&run->cluster, i);
+    sim_run_for(sim, 30 * NS_PER_S);
+    return on(run, 1, lock_fiber) && run->answer == 0;
+}
+
 /* The owner is cut off for longer than a session lives. */
 static bool owner_is_away(struct run *run)
 {
@@ -190,12 +220,7 @@ static void turns_fiber(void *arg)
 /* A flush takes a second now: nobody waits for one. */
 static bool no_flush(struct run *run)
 {
-    struct sim *sim = run->cluster.sim;
-    for (uint32_t i = 0; i < NODES; i++) {
-        struct sim_disk_config config = *sim_disk_config(sim, run->cluster.members[i].disk);
-        config.flush_min_ns = config.flush_max_ns = NS_PER_S;
-        sim_disk_configure(sim, run->cluster.members[i].disk, &config);
-    }
+    set_flushes(run, NS_PER_S);
     return on(run, 0, turns_fiber) && run->turns_ns < NS_PER_S;
 }
 
@@ -289,11 +314,9 @@ static bool run_seed(uint64_t seed, bool asked)
     static const struct {
         bool (*fn)(struct run *run);
         const char *name;
-    } parts[] = {{servers_die, "servers die"},
-                 {circles, "circles"},
-                 {all_die, "all servers die"},
-                 {owner_is_away, "the owner is away"},
-                 {no_flush, "no flush"}};
+    } parts[] = {{servers_die, "servers die"},         {circles, "circles"},
+                 {all_die, "all servers die"},         {unlock_is_lost, "an unlock is lost"},
+                 {owner_is_away, "the owner is away"}, {no_flush, "no flush"}};
     (void)asked;
     struct run *run = calloc(1, sizeof *run);
     struct fsck_counts found;
