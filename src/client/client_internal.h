@@ -272,6 +272,7 @@ struct client_file {
     enum client_use use;
     bool lost;             /* the connection broke: register again */
     uint32_t errors_heard; /* of client_behind.errors */
+    uint64_t locker;       /* the number of the last one that has asked by this file; 0: none */
 };
 /* answer: of the request that opened it. */
 struct client_file *client_file_new(struct client_inode *inode, const struct meta_call *answer);

@@ -16,6 +16,7 @@ struct client_locker {
     struct client *client;
     uint64_t ino;
     uint64_t owner;
+    uint64_t number; /* no other locker of this client has it */
     bool flock;
     bool lasts;
     struct kept_locker *row;   /* what he has */
@@ -43,6 +44,7 @@ struct client_locks {
     uint32_t free;     /* a row in client_kept.lockers: index + 1, or 0 */
     struct list waits; /* by number */
     uint64_t wait_numbers;
+    uint64_t locker_numbers;
     uint64_t rounds;
     struct waitq ended;          /* a locker has given everything back */
     struct lock_return *returns; /* a ring (O4 in locker.c); or NULL */

@@ -144,6 +144,7 @@ static struct client_locker *locker_add(struct client *client, struct kept_locke
     locker->row = row;
     locker->ino = row->ino;
     locker->owner = row->owner;
+    locker->number = ++client->locks.locker_numbers;
     locker->flock = row->flock;
     fiber_mutex_init(&locker->asking);
     htable_insert(&client->locks.lockers, &locker->node, hash_u64(locker->ino));

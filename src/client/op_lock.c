@@ -17,8 +17,8 @@
  *     none.
  * F2. A locker has one request at a time, and remembers exactly what the server has for it. Its
  *     digest goes with each request, so a loss is noticed (L4 in meta/range_row.c).
- * F3. Who has lost locks gets EIO from each lock call, and for all reads and writes of the file
- *     that he locked by, until he closes it.
+ * F3. Who has lost locks gets EIO from each lock call, and for all reads and writes of the files
+ *     that he locked by, until he closes one.
  * F4. Who gets a lock reads what others wrote before they gave it back. So a late modification time
  *     is sent before the unlock: by it, other mounts know that their pages are old.
  * F5. A lasting owner who takes a range to another session has lost it here, as in F3. When he
@@ -108,6 +108,7 @@ static may_yield struct client_locker *locker_take(struct client_file *file,
     locker->refs++;
     locker->row->open_id = file->open_id;
     locker->row->pid = lock->pid;
+    file->locker = locker->number;
     return locker;
 }
 
@@ -474,7 +475,9 @@ bool client_lock_lost(const struct client_file *file)
         return false;
     for (node = htable_first(lockers, hash_u64(file->inode->ino)); node; node = htable_next(node)) {
         const struct client_locker *locker = container_of(node, struct client_locker, node);
-        if (locker->row->open_id == file->open_id && locker->row->lost)
+        const bool by_file =
+            locker->row->open_id == file->open_id || locker->number == file->locker;
+        if (by_file && locker->row->lost)
             return true;
     }
     return false;

@@ -21,6 +21,7 @@ struct run {
     struct sim_node *hosts[2];
     struct client *mounts[2];
     struct client_file *files[2];
+    struct client_file *second; /* of mount 0 */
     uint64_t ino;
     bool trying;
     uint32_t tries;
@@ -181,12 +182,22 @@ static bool unlock_is_lost(struct run *run)
     return on(run, 1, lock_fiber) && run->answer == 0;
 }
 
+/* The owner uses a second descriptor, which he leaves open. */
+static void second_file_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_lock lock = lock_of(1, RANGE_EXCLUSIVE);
+    CHECK(client_open(run->mounts[0], &root, run->ino, &run->second));
+    CHECK(run->failed ? 0 : client_lock(run->second, &lock, NULL));
+    run->done = true;
+}
+
 /* The owner is cut off for longer than a session lives. */
 static bool owner_is_away(struct run *run)
 {
     struct sim *sim = run->cluster.sim;
     if (!on(run, 1, close_fiber) || !on(run, 0, close_fiber) || !on(run, 0, lock_fiber) ||
-        run->answer != 0)
+        run->answer != 0 || !on(run, 0, second_file_fiber))
         return false;
     begin_trying(run);
     sim_isolate(run->hosts[0], true);
@@ -196,7 +207,8 @@ static bool owner_is_away(struct run *run)
     bool late = run->stolen == 0;
     sim_isolate(run->hosts[0], false);
     sim_run_for(sim, 10 * NS_PER_S);
-    if (!end_trying(run) || early || late || !client_lock_lost(run->files[0]))
+    if (!end_trying(run) || early || late || !client_lock_lost(run->files[0]) ||
+        !client_lock_lost(run->second))
         return false;
     return on(run, 0, lock_fiber) && run->answer == -EIO && on(run, 0, close_fiber) &&
            on(run, 0, lock_fiber) && run->answer == -EAGAIN && on(run, 1, close_fiber);
