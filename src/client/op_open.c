@@ -323,6 +323,7 @@ static may_yield void register_again(struct client_file *file)
 {
     const bool pages = file->inode->held.pages && file->client->forget;
     const uint64_t change = file->inode->attr.change;
+    const uint32_t life = file->inode->attr_life; /* in another one, the number may come again */
     file->lost = false;
     struct meta_call meta = {
         .type = RPC_OPEN,
@@ -335,7 +336,7 @@ static may_yield void register_again(struct client_file *file)
     };
     int result = meta_call(file->client, NULL, &meta);
     meta_call_fini(&meta);
-    if (result == 0 && pages && meta.rep.attr.change != change)
+    if (result == 0 && pages && (meta.rep.attr.change != change || meta.call.cold_starts != life))
         fiber_spawn("client-outdated", outdated_fiber, client_inode_get(file->inode));
     if (result == 0)
         file_place(file, &meta);
