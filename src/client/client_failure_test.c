@@ -444,6 +444,35 @@ static void close_in_silence(void **state)
     fake_free();
 }
 
+/* More files are closed than the client collects (R2 in release.c), and their group is silent. */
+static void many_closes_body(void)
+{
+    enum { FILES = 700 };
+    static struct client_file *files[FILES];
+    struct client *client = fake_client(&options);
+    files[0] = create(client, "f");
+    for (uint32_t i = 1; i < FILES; i++)
+        CHECK(client_open(client, &(struct client_cred){.checked = true, .access = META_READS},
+                          client_file_ino(files[0]), &files[i]) == 0);
+    fake.faults[RPC_RELEASE] = (struct fake_fault){0, UINT32_MAX, -ERR_RECOVERING, false};
+    const uint64_t start_ns = env_now_ns();
+    for (uint32_t i = 0; i < FILES; i++)
+        CHECK(client_release(files[i]) == 0);
+    CHECK(env_now_ns() - start_ns < NS_PER_S);
+    fiber_sleep(5 * NS_PER_S);
+    CHECK(fake.opens == FILES);
+    fake.faults[RPC_RELEASE].count = 0;
+    fiber_sleep(NS_PER_S);
+    CHECK(fake.opens == 0);
+}
+
+static void many_closes(void **state)
+{
+    fake_start(9);
+    fake_run(many_closes_body);
+    fake_free();
+}
+
 /* ---- everything at once --------------------------------------------------------------------- */
 
 enum { STORM_WORKERS = 4, STORM_OPS = 150 };
@@ -684,6 +713,7 @@ int main(void)
         cmocka_unit_test(named_again),
         cmocka_unit_test(silence),
         cmocka_unit_test(close_in_silence),
+        cmocka_unit_test(many_closes),
         cmocka_unit_test(end_waits_for_closed_files),
         cmocka_unit_test(directory_sync_tells_of_loss),
         cmocka_unit_test(storm),

@@ -50,9 +50,10 @@ enum {
 struct client_closed {
     struct wire_release rows[CLIENT_CLOSED_MAX];
     uint32_t count;
-    uint32_t flying; /* rows on their way, not in rows[] */
+    uint32_t flying;    /* rows on their way, not in rows[] */
+    struct list failed; /* flights that are to be sent again */
     struct timer timer;
-    struct waitq room;
+    struct waitq landed;
 };
 
 struct client {

@@ -61,7 +61,7 @@ struct fake {
     uint32_t wrong_crcs;                /* of OBJ_WRITE */
     uint32_t flip_reads;                /* so many OBJ_READ replies get a flipped bit */
     uint32_t suspects;                  /* reported by the client */
-    uint64_t open_ids[256];             /* registered now; 0: free */
+    uint64_t open_ids[1024];            /* registered now; 0: free */
     bool locked;                        /* another client has locked all files */
     struct range_locks locks[FAKE_OWNERS];
     uint64_t xattr_ino;

@@ -217,6 +217,6 @@ may_yield must_check int client_file_ready(struct client_file *file);
 uint32_t client_work_strays(struct client *client, const struct kept_work *kept,
                             struct client_opened ret_opened[KEPT_CALLS]);
 /* An earlier process has closed this file, and may not have told the server. */
-may_yield void client_file_forget(struct client *client, const struct client_opened *opened);
+void client_file_forget(struct client *client, const struct client_opened *opened);
 
 #endif

@@ -13,9 +13,10 @@
  *
  * Invariants.
  * R1. A registration of a closed file is in closed[], in a flight, or released. A flight that fails
- *     puts it back: a RELEASE may come twice, which is harmless.
- * R2. closed[] is bounded: client_release waits for room.
- * R3. While closed[] is not empty the timer is armed.
+ *     is sent again: a RELEASE may come twice, which is harmless.
+ * R2. No close waits. If closed[] is full, its rows become flights. A silent group opens no files,
+ *     so its flights have no more rows than it had open files. Times of access wait for room.
+ * R3. While closed[] has rows, or a flight has failed, the timer is armed.
  *
  * Failures. The primary is gone: the client sends again every CLIENT_RELEASE_NS, to the primary
  * that the map then names. The client dies, or gives up: the registrations end with its session. */
@@ -26,12 +27,16 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
-enum { RELEASE_ROWS_MAX = CLIENT_CLOSED_MAX / 4 }; /* in one request */
+enum {
+    RELEASE_ROWS_MAX = CLIENT_CLOSED_MAX / 4, /* in one request */
+    AGAIN_MAX = 16,                           /* failed flights that are sent at once */
+};
 #define CLIENT_RELEASE_NS  (20 * NS_PER_MS)
 #define RELEASE_TIMEOUT_NS (10 * NS_PER_S)
 
 struct flight {
     struct rpc_async async;
+    struct list link; /* in closed->failed, while it is not in the air */
     struct client *client;
     uint32_t count;
     struct wire_release rows[RELEASE_ROWS_MAX];
@@ -39,8 +44,14 @@ struct flight {
 
 static void arm(struct client_closed *closed)
 {
-    if (closed->count > 0 && closed->timer.heap_index == 0)
+    if ((closed->count > 0 || !list_empty(&closed->failed)) && closed->timer.heap_index == 0)
         timer_arm(&closed->timer, env_now_ns() + CLIENT_RELEASE_NS);
+}
+
+static void flight_failed(struct flight *flight)
+{
+    list_push_back(&flight->client->closed.failed, &flight->link);
+    arm(&flight->client->closed); /* R3 */
 }
 
 static void flight_landed(struct rpc_async *async)
@@ -48,43 +59,26 @@ static void flight_landed(struct rpc_async *async)
     struct flight *flight = container_of(async, struct flight, async);
     struct client_closed *closed = &flight->client->closed;
     bool again = async->call.status < 0 && error_retry_class(async->call.status) != RETRY_NEVER;
-    for (uint32_t i = 0; again && i < flight->count; i++)
-        closed->rows[closed->count++] = flight->rows[i];
-    closed->flying -= flight->count;
-    assert(closed->count + closed->flying <= CLIENT_CLOSED_MAX);
     rpc_call_fini(&async->call);
-    mem_free(flight);
-    arm(closed); /* R3 */
-    waitq_wake_all(&closed->room);
-}
-
-/* Move the rows of one group from closed[] into flight. */
-static void gather_rows(struct client_closed *closed, const struct map_view *view,
-                        const struct map_group *group, struct flight *flight)
-{
-    uint32_t kept = 0;
-    for (uint32_t i = 0; i < closed->count; i++) {
-        if (flight->count < RELEASE_ROWS_MAX && map_view_of_ino(view, closed->rows[i].ino) == group)
-            flight->rows[flight->count++] = closed->rows[i];
-        else
-            closed->rows[kept++] = closed->rows[i];
+    if (again) {
+        flight_failed(flight);
+        return;
     }
-    closed->count = kept;
-    closed->flying += flight->count;
+    closed->flying -= flight->count;
+    mem_free(flight);
+    waitq_wake_all(&closed->landed);
 }
 
-/* False: nobody leads the group now. */
-static bool send_group(struct client *client, const struct map_view *view,
-                       const struct map_group *group)
+static void flight_send(struct flight *flight)
 {
-    const struct map_node *node = map_view_node(view, group->primary);
-    if (!node)
-        return false;
-    struct flight *flight = mem_alloc(sizeof *flight);
-    flight->client = client;
-    flight->count = 0;
-    gather_rows(&client->closed, view, group, flight);
-    assert(flight->count > 0);
+    struct client *client = flight->client;
+    const struct map_view *view = map_client_view(client->map);
+    const struct map_group *group = view ? map_view_of_ino(view, flight->rows[0].ino) : NULL;
+    const struct map_node *node = group ? map_view_node(view, group->primary) : NULL;
+    if (!node) {
+        flight_failed(flight);
+        return;
+    }
     struct wire_meta_req req = {
         .session = client->session,
         .flags = META_CRED_CHECKED,
@@ -104,38 +98,75 @@ static bool send_group(struct client *client, const struct map_view *view,
     map_node_addr(node, &addr);
     client->stats.calls++;
     rpc_send(client->rpc, &addr, &flight->async);
-    return true;
 }
 
-static void send_all(struct client *client)
+/* NULL: there is no map yet. */
+static const struct map_group *group_of(const struct client *client, uint64_t ino)
 {
     const struct map_view *view = map_client_view(client->map);
+    return view ? map_view_of_ino(view, ino) : NULL;
+}
+
+/* Rows of the inode's group leave closed[] in one flight. Without a map, only its own rows do. */
+void client_closed_send(struct client *client, uint64_t ino)
+{
     struct client_closed *closed = &client->closed;
-    uint32_t i = view ? closed->count : 0;
-    while (i > 0) {
-        if (send_group(client, view, map_view_of_ino(view, closed->rows[i - 1].ino)))
-            i = closed->count; /* what is left has moved up */
-        else
-            i--;
+    const struct map_group *group = group_of(client, ino);
+    struct flight *flight = NULL;
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < closed->count; i++) {
+        const uint64_t other = closed->rows[i].ino;
+        const bool fits = group ? group_of(client, other) == group : other == ino;
+        if (!fits || (flight && flight->count == RELEASE_ROWS_MAX)) {
+            closed->rows[kept++] = closed->rows[i];
+            continue;
+        }
+        if (!flight) {
+            flight = mem_alloc(sizeof *flight);
+            flight->client = client;
+            flight->count = 0;
+        }
+        flight->rows[flight->count++] = closed->rows[i];
     }
-    arm(closed);
+    closed->flying += closed->count - kept;
+    closed->count = kept;
+    if (flight)
+        flight_send(flight);
+}
+
+static void send_rows(struct client *client)
+{
+    struct client_closed *closed = &client->closed;
+    while (closed->count > 0)
+        client_closed_send(client, closed->rows[closed->count - 1].ino);
 }
 
 static void timer_due(struct timer *timer)
 {
-    send_all(container_of(timer, struct client, closed.timer));
+    struct client *client = container_of(timer, struct client, closed.timer);
+    struct client_closed *closed = &client->closed;
+    const struct list *last = closed->failed.prev;
+    struct list *link = NULL;
+    for (uint32_t i = 0; i < AGAIN_MAX && link != last && !list_empty(&closed->failed); i++) {
+        link = list_pop_front(&closed->failed);
+        flight_send(list_entry(link, struct flight, link));
+    }
+    if (map_client_view(client->map)) /* else nobody knows which rows go together */
+        send_rows(client);
+    arm(closed);
 }
 
 void client_closed_init(struct client *client)
 {
+    list_init(&client->closed.failed);
     timer_init(&client->closed.timer, timer_due);
-    waitq_init(&client->closed.room);
+    waitq_init(&client->closed.landed);
 }
 
 bool client_closed_put(struct client *client, const struct wire_release *row)
 {
     struct client_closed *closed = &client->closed;
-    if (closed->count + closed->flying >= CLIENT_CLOSED_MAX) /* R2 */
+    if (closed->count + closed->flying >= CLIENT_CLOSED_MAX)
         return false;
     closed->rows[closed->count++] = *row;
     arm(closed);
@@ -144,32 +175,20 @@ bool client_closed_put(struct client *client, const struct wire_release *row)
 
 void client_closed_add(struct client *client, uint64_t ino, uint64_t open_id)
 {
-    const struct wire_release row = {.ino = ino, .open_id = open_id};
-    if (client_is_past(ino))
-        return; /* no server knows of it */
-    while (!client_closed_put(client, &row)) {
-        send_all(client);
-        (void)waitq_wait(&client->closed.room, 0); /* every flight lands, and R3 sends the rest */
-    }
-}
-
-void client_closed_send(struct client *client, uint64_t ino)
-{
-    const struct map_view *view = map_client_view(client->map);
-    const struct map_group *group = view ? map_view_of_ino(view, ino) : NULL;
     struct client_closed *closed = &client->closed;
-    for (uint32_t i = 0; group && i < closed->count; i++) {
-        if (map_view_of_ino(view, closed->rows[i].ino) == group) {
-            (void)send_group(client, view, group); /* nobody leads it: the timer asks again */
-            return;
-        }
-    }
+    if (client_is_past(ino))
+        return;                             /* no server knows of it */
+    if (closed->count == CLIENT_CLOSED_MAX) /* R2 */
+        send_rows(client);
+    closed->rows[closed->count++] = (struct wire_release){.ino = ino, .open_id = open_id};
+    arm(closed);
 }
 
 void client_closed_drain(struct client *client, uint64_t deadline_ns)
 {
     struct client_closed *closed = &client->closed;
-    send_all(client);
+    if (map_client_view(client->map))
+        send_rows(client);
     while (closed->count + closed->flying > 0 && env_now_ns() < deadline_ns) /* R3 sends again */
-        (void)waitq_wait(&closed->room, deadline_ns);
+        (void)waitq_wait(&closed->landed, deadline_ns);
 }

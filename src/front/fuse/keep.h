@@ -16,7 +16,7 @@ enum {
     KEEP_REQUESTS = KEEP_LARGE_COUNT + KEEP_SMALL_COUNT,
     KEEP_FILES = 1 << 20,
     KEEP_INODES = 1 << 16,
-    KEEP_CLOSED = 1024,   /* more than a client ever has to tell (CLIENT_CLOSED_MAX) */
+    KEEP_CLOSED = 1024,   /* more than a client has to tell, unless a group is silent */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
     KEEP_VERSION = 7,     /* of these structs: +1 with each change of a field */

@@ -61,29 +61,12 @@ static may_yield void pages_fiber(void *arg)
     client_all_pages_dropped(front->client); /* the others have none, or were closed */
 }
 
-struct closed {
-    struct client *client;
-    uint32_t count;
-    struct client_opened files[KEEP_CLOSED];
-};
-
-static may_yield void closed_fiber(void *arg)
-{
-    struct closed *closed = arg;
-    for (uint32_t i = 0; i < closed->count; i++)
-        client_file_forget(closed->client, &closed->files[i]);
-    mem_free(closed);
-}
-
 /* The servers may not know yet of the last closed files (M5). */
 static void closed_tell(struct fuse_front *front)
 {
     const struct keep_memory *memory = front->options.keep->memory;
-    struct closed *closed = mem_alloc(sizeof *closed);
-    closed->client = front->client;
-    closed->count = MIN(memory->closed_count, (uint32_t)KEEP_CLOSED);
-    memcpy(closed->files, memory->closed, sizeof closed->files);
-    fiber_spawn("fuse-closed", closed_fiber, closed);
+    for (uint32_t i = 0; i < MIN(memory->closed_count, (uint32_t)KEEP_CLOSED); i++)
+        client_file_forget(front->client, &memory->closed[i]);
 }
 
 /* ---- requests ---------------------------------------------------------------------------- */
