@@ -9,6 +9,9 @@
  * moves change parents, and readers wait for moves that are decided but not finished. The lock is
  * in memory only; T3 and T9 in txn.c say why a new primary of that group does no harm.
  *
+ * Each such move is on media before the next one walks (T10). Else a loss of all power could take a
+ * move out of a directory, and leave the later move of that directory into the moved one.
+ *
  * The target directory is locked before the walk. Else it could be removed meanwhile, and come back
  * below the moved one, from the trash or from the other site. Those above it are not empty. */
 #include <sys/stat.h>

@@ -46,6 +46,8 @@
  * T9. One lock guards rows that others read without a lock: the parents of directories
  *     (op_rename.c). It may be forgotten after its PREPARE. So its group is asked last, when
  *     readers wait at all other keys, those of the coordinator included.
+ * T10. The decision of a transaction with that lock is durable before any lock is released. The
+ *     next one relies on parents in groups in which it writes nothing, so T5 gives it no order.
  *
  * So an fsync makes durable all changes of its group, and all changes of other groups that these
  * depend on, for example the directories above a new file.

@@ -354,12 +354,14 @@ int txn_commit(struct meta_txn *txn)
     if (txn->guard_group != 0 && txn->guard_group != txn->mg->id && !list_empty(&txn->locks.held))
         meta_locks_prepared(&txn->locks); /* T9 */
     result = prepare_and_decide(txn, has_shards, &seq);
-    meta_locks_unprepared(&txn->locks); /* the verb may read its rows */
+    txn->decided = result == 0;
+    if (txn->decided && txn->guard_group != 0 && !PLANT(META_MOVE_VOLATILE))
+        (void)!group_flush(txn->mg->group); /* T10; if we are deposed, the caller's wait fails */
+    meta_locks_unprepared(&txn->locks);     /* the verb may read its rows */
     if (result < 0)
         return result;
     assert(seq > txn->seen_seq);
     txn->seen_seq = seq;
-    txn->decided = true;
     spread(txn, seq);
     return 0;
 }

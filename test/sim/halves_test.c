@@ -1,0 +1,192 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: what was done because of a record of another group still makes sense after all nodes have
+ * lost their power.
+ * Method: the two halves of a cluster have groups of their own. In each scene one half flushes, or
+ * the map is changed. The power goes before the other half flushes by itself. Disks may keep what
+ * was not flushed, so a scene has several rounds. The offline check ends each scene.
+ * Virtual time; arguments: seeds. */
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "client/dirty.h"
+#include "cluster_fsck.h"
+#include "new_volume.h"
+
+enum { NODES = 6, COPIES = 2, META_GROUPS = 16, ROUNDS = 4, FILE_BYTES = 64 << 10, TRIES = 2000 };
+#define FLUSHED_NS  NS_PER_S /* all that was written is on media then */
+#define PATIENCE_NS (20 * NS_PER_S)
+
+struct run {
+    struct cluster cluster;
+    struct client *client;
+    struct map_client *map;
+    may_yield void (*scene)(struct run *run);
+    uint32_t names;
+    struct wire_attr clone; /* its directory, */
+    uint64_t origin;        /* and that of its snapshot */
+    bool cloning;
+    const char *failed;
+    int error;
+    bool done;
+};
+
+struct new_dir {
+    uint64_t ino;
+    uint64_t dir;
+    char text[16];
+};
+
+static const struct client_cred root = {.checked = true};
+
+static struct client_place place_in(uint64_t dir, const char *text)
+{
+    return (struct client_place){dir, slice_of(text, strlen(text))};
+}
+
+static const struct map_group *group_of(const struct run *run, uint64_t ino)
+{
+    return map_view_of_ino(map_client_view(run->map), ino);
+}
+
+static uint32_t common_nodes(const struct map_group *a, const struct map_group *b)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < a->member_count; i++)
+        count += map_group_member_state(b, a->members[i].node) != 0;
+    return count;
+}
+
+enum where {
+    WITH_ROOT,  /* on the nodes that have the root */
+    APART,      /* on none of them */
+    BESIDE_MAP, /* on no node that keeps the map: its changes flush the disks there */
+};
+
+static bool lies(const struct run *run, uint64_t ino, enum where where)
+{
+    const struct map_group *group = group_of(run, ino);
+    uint32_t voters = 0;
+    if (where != BESIDE_MAP)
+        return common_nodes(group, group_of(run, CFS_ROOT_INO)) == (where == APART ? 0 : COPIES);
+    for (uint32_t i = 0; i < group->member_count; i++)
+        voters += map_view_node(map_client_view(run->map), group->members[i].node)->voter != 0;
+    return voters == 0;
+}
+
+static may_yield struct new_dir make_dir(struct run *run, uint64_t dir, enum where where)
+{
+    struct new_dir made = {.dir = dir};
+    struct wire_attr attr = {0};
+    for (uint32_t i = 0; i < TRIES && !run->failed; i++) {
+        (void)snprintf(made.text, sizeof made.text, "d%u", run->names++);
+        const struct client_place place = place_in(dir, made.text);
+        CHECK(client_mknod(run->client, &root, &place, S_IFDIR | 0755, 0, &attr));
+        made.ino = attr.ino;
+        if (lies(run, attr.ino, where))
+            return made;
+    }
+    CHECK(-ENOENT);
+    return made;
+}
+
+static may_yield void await_whole(struct run *run)
+{
+    const uint64_t end_ns = env_now_ns() + 3 * PATIENCE_NS;
+    while (!cluster_is_whole(&run->cluster, run->map) && env_now_ns() < end_ns)
+        fiber_sleep(50 * NS_PER_MS);
+    EXPECT(cluster_is_whole(&run->cluster, run->map));
+}
+
+static may_yield void black_out(struct run *run)
+{
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_power_off(&run->cluster, i);
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_restart(&run->cluster, i);
+    await_whole(run);
+}
+
+static may_yield void flush_group(struct run *run, uint32_t group)
+{
+    uint32_t cold_starts;
+    CHECK(client_sync_group(run->client, group, &cold_starts));
+}
+
+/* ---- moves of directories -------------------------------------------------------------------- */
+
+static may_yield void move(struct run *run, const struct new_dir *what, uint64_t dir)
+{
+    const struct client_place from = place_in(what->dir, what->text);
+    const struct client_place to = place_in(dir, what->text);
+    CHECK(client_rename(run->client, &root, &from, &to, 0));
+}
+
+/* outer/upper/from/lower/inner. One half moves lower out of upper, and then the other half moves
+ * upper into inner. With the second move alone, upper is below itself. */
+static may_yield void two_moves_make_no_cycle(struct run *run)
+{
+    const struct new_dir to = make_dir(run, CFS_ROOT_INO, WITH_ROOT);
+    const struct new_dir outer = make_dir(run, CFS_ROOT_INO, APART);
+    for (uint32_t i = 0; i < ROUNDS && !run->failed; i++) {
+        const struct new_dir upper = make_dir(run, outer.ino, APART);
+        const struct new_dir from = make_dir(run, upper.ino, WITH_ROOT);
+        const struct new_dir lower = make_dir(run, from.ino, WITH_ROOT);
+        const struct new_dir inner = make_dir(run, lower.ino, APART);
+        struct wire_attr attr;
+        fiber_sleep(FLUSHED_NS);
+        move(run, &lower, to.ino);
+        move(run, &upper, inner.ino);
+        flush_group(run, group_of(run, outer.ino)->id);
+        black_out(run);
+        CHECK(client_lookup(run->client, &root, to.ino, place_in(0, lower.text).name, &attr));
+    }
+}
+
+/* ---- the run --------------------------------------------------------------------------------- */
+
+static const struct scene {
+    const char *name;
+    may_yield void (*fn)(struct run *run);
+} scenes[] = {
+    {"two moves", two_moves_make_no_cycle},
+};
+
+static may_yield void run_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_options options = {.brief = true};
+    run->client = cluster_client_as(&run->cluster, &options, &run->map);
+    await_whole(run);
+    run->scene(run);
+    run->done = true;
+}
+
+static bool play(uint64_t seed, const struct scene *scene)
+{
+    struct run *run = calloc(1, sizeof *run);
+    struct fsck_counts counts = {0};
+    run->scene = scene->fn;
+    cluster_start_wide(&run->cluster, seed, NODES, COPIES, META_GROUPS);
+    RUN_ON(sim_node_new(run->cluster.sim, "10.0.0.100"), run_fiber);
+    sim_run_for(run->cluster.sim, 15 * NS_PER_S);
+    const uint32_t wrong = cluster_fsck(&run->cluster, true, &counts);
+    EXPECT(wrong == 0);
+    printf("%s: ", scene->name);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    free(run);
+    return passed;
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    bool passed = true;
+    (void)asked;
+    for (uint32_t i = 0; i < ARRAY_COUNT(scenes); i++)
+        passed &= play(seed, &scenes[i]);
+    return passed;
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, 2, run_seed);
+}
