@@ -113,7 +113,7 @@ static may_yield int take_step(struct data_service *service, const struct rpc_re
         result = note(service, request, DISK_DATA_FORGOTTEN);
         if (result == 0)
             data_past_sweep(service, dg);
-        return result;
+        return result < 0 ? result : group_flush(group); /* W7 of meta/snapshot.c */
     default:
         return -EINVAL;
     }

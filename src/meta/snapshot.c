@@ -31,6 +31,8 @@
  * W5. When a mount has answered FLUSH, it keeps nothing back for SNAPSHOT_FLUSHED_NS. Nor does one
  *     that comes later: the answers to its requests say so. MARK is over before that.
  * W6. A group that has lost its hold, or its primary, cannot be held again by the same attempt.
+ * W7. A group has forgotten a snapshot on media before the list does. Nobody would tell it again
+ *     after a cold start, and it would keep what the snapshot sees for ever.
  *
  * Crash cases. Who takes it dies: its row says BEGUN, and the next primary has all groups forget
  * the snapshot (tidy). A group changes its primary: the new one holds nothing, so the attempt

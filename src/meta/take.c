@@ -100,7 +100,7 @@ static may_yield int take_step(struct meta_group *mg, const struct wire_snapshot
         result = note(mg, id, false);
         if (result == 0)
             past_sweep(mg);
-        return result;
+        return result < 0 ? result : group_flush(mg->group); /* W7 of snapshot.c */
     default:
         return -EINVAL;
     }

@@ -112,6 +112,47 @@ static may_yield void flush_group(struct run *run, uint32_t group)
     CHECK(client_sync_group(run->client, group, &cold_starts));
 }
 
+static may_yield void write_file(struct run *run, struct client_file *file, uint32_t bytes,
+                                 char with)
+{
+    struct buf *buf = buf_new(bytes);
+    memset(buf->data, with, bytes);
+    CHECK(client_write(file, 0, (struct buf_slice){buf, 0, bytes}));
+    buf_put(buf);
+}
+
+/* Make the file, or overwrite its first bytes. */
+static may_yield uint64_t put(struct run *run, uint64_t dir, uint32_t number, uint32_t bytes,
+                              char with)
+{
+    struct client_file *file;
+    char text[16];
+    (void)snprintf(text, sizeof text, "f%u", number);
+    const struct client_place place = place_in(dir, text);
+    CHECK(client_create(run->client, &root, &place, S_IFREG | 0644, false, &file));
+    if (run->failed)
+        return 0;
+    const uint64_t ino = client_file_ino(file);
+    write_file(run, file, bytes, with);
+    CHECK(client_release(file));
+    return ino;
+}
+
+static may_yield uint64_t make_volume(struct run *run, const char *text)
+{
+    const struct client_place place = place_in(CFS_ROOT_INO, text);
+    struct wire_attr attr = {0};
+    CHECK(new_volume(run->client, &place, 0755, &attr));
+    return attr.ino;
+}
+
+static may_yield int snapshot(struct run *run, uint64_t dir, bool take)
+{
+    const struct client_place place = place_in(dir, "s");
+    uint32_t silent;
+    return client_snapshot(run->client, &root, &place, take, &silent);
+}
+
 /* ---- moves of directories -------------------------------------------------------------------- */
 
 static may_yield void move(struct run *run, const struct new_dir *what, uint64_t dir)
@@ -142,6 +183,25 @@ static may_yield void two_moves_make_no_cycle(struct run *run)
     }
 }
 
+/* ---- snapshots ------------------------------------------------------------------------------- */
+
+/* The offline check counts what is kept. */
+static may_yield void a_removed_snapshot_keeps_nothing(struct run *run)
+{
+    const uint64_t dir = make_volume(run, "v");
+    for (uint32_t i = 0; i < ROUNDS && !run->failed; i++) {
+        for (uint32_t file = 0; file < 16; file++)
+            (void)put(run, dir, file, FILE_BYTES, 'a');
+        CHECK(snapshot(run, dir, true));
+        for (uint32_t file = 0; file < 16; file++)
+            (void)put(run, dir, file, FILE_BYTES, 'b');
+        fiber_sleep(FLUSHED_NS);
+        CHECK(snapshot(run, dir, false));
+        fiber_sleep(30 * NS_PER_MS); /* the list has no row any more */
+        black_out(run);
+    }
+}
+
 /* ---- the run --------------------------------------------------------------------------------- */
 
 static const struct scene {
@@ -149,6 +209,7 @@ static const struct scene {
     may_yield void (*fn)(struct run *run);
 } scenes[] = {
     {"two moves", two_moves_make_no_cycle},
+    {"a removed snapshot", a_removed_snapshot_keeps_nothing},
 };
 
 static may_yield void run_fiber(void *arg)
@@ -171,6 +232,7 @@ static bool play(uint64_t seed, const struct scene *scene)
     sim_run_for(run->cluster.sim, 15 * NS_PER_S);
     const uint32_t wrong = cluster_fsck(&run->cluster, true, &counts);
     EXPECT(wrong == 0);
+    EXPECT(counts.past_rows == 0 && counts.past_bytes == 0);
     printf("%s: ", scene->name);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
