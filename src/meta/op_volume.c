@@ -17,7 +17,8 @@
  * Y2. The directory of a volume moves only within the volume of its parent, and is not removed. So
  *     the parents of volumes in the map stay true.
  * Y3. The end of a volume is on media before the map forgets its directory. Else a cold start would
- *     leave a directory that begins no volume, and cannot be removed.
+ *     leave a directory that begins no volume, and cannot be removed. Its beginning is on media
+ *     before the answer. Else new files would be of the parent, whatever the map says.
  *
  * Crash cases. Between the two steps, the map names a volume for a directory that has none. Both
  * commands can be repeated, and each leads on from there.
@@ -111,7 +112,7 @@ may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
         dir->marks |= FEED_BIT(FEED_BORDER);
         op_touch(op, dir);
     }
-    op->flushes = op->req->mode == 0; /* Y3 */
+    op->flushes = true; /* Y3 */
     op_reply_attr(op, dir->ino, &dir->row);
     return 0;
 }

@@ -153,6 +153,13 @@ static may_yield int snapshot(struct run *run, uint64_t dir, bool take)
     return client_snapshot(run->client, &root, &place, take, &silent);
 }
 
+static may_yield struct wire_attr attr_of(struct run *run, uint64_t ino)
+{
+    struct wire_attr attr = {0};
+    CHECK(client_getattr(run->client, &root, ino, &attr));
+    return attr;
+}
+
 /* ---- moves of directories -------------------------------------------------------------------- */
 
 static may_yield void move(struct run *run, const struct new_dir *what, uint64_t dir)
@@ -202,6 +209,21 @@ static may_yield void a_removed_snapshot_keeps_nothing(struct run *run)
     }
 }
 
+/* ---- volumes --------------------------------------------------------------------------------- */
+
+static may_yield void a_new_volume_stays(struct run *run)
+{
+    for (uint32_t i = 0; i < ROUNDS && !run->failed; i++) {
+        char text[16];
+        (void)snprintf(text, sizeof text, "v%u", i);
+        const uint64_t dir = make_volume(run, text);
+        black_out(run);
+        const struct map_volume *volume = map_view_volume_at(map_client_view(run->map), dir);
+        const uint32_t id = volume ? volume->id : 0;
+        EXPECT(id != 0 && attr_of(run, dir).volume == id);
+    }
+}
+
 /* ---- the run --------------------------------------------------------------------------------- */
 
 static const struct scene {
@@ -210,6 +232,7 @@ static const struct scene {
 } scenes[] = {
     {"two moves", two_moves_make_no_cycle},
     {"a removed snapshot", a_removed_snapshot_keeps_nothing},
+    {"a new volume", a_new_volume_stays},
 };
 
 static may_yield void run_fiber(void *arg)
