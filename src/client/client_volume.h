@@ -7,6 +7,10 @@
 #include "client/client.h"
 #include "format/wire_snapshot.h"
 
+/* Have the map name a volume for a directory, once that is on media. -ESTALE: it is gone; errors of
+ * client_sync_inode and map_client_add_volume. */
+may_yield must_check int client_add_volume(struct client *client, const struct client_cred *cred,
+                                           const struct map_volume *volume, uint64_t deadline_ns);
 /* An empty directory begins the volume that the map names for it, or is of its parent's again.
  * -ENOTEMPTY, -ENOTDIR, -EPERM: the key is no administrator's. */
 may_yield must_check int client_set_volume(struct client *client, const struct client_cred *cred,

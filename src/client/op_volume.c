@@ -37,6 +37,17 @@ int client_flush_mounts(struct client *client, const struct client_cred *cred, u
     return ask_snapshot(client, cred, &place, 2, ret_silent);
 }
 
+/* Y4 of meta/op_volume.c. A flush succeeds also if a cold start has taken the directory before. */
+int client_add_volume(struct client *client, const struct client_cred *cred,
+                      const struct map_volume *volume, uint64_t deadline_ns)
+{
+    struct wire_attr attr;
+    int result = client_sync_inode(client, volume->root);
+    if (result == 0)
+        result = client_getattr_plain(client, cred, volume->root, &attr);
+    return result < 0 ? result : map_client_add_volume(client->map, volume, deadline_ns);
+}
+
 int client_set_volume(struct client *client, const struct client_cred *cred, uint64_t ino,
                       bool begins)
 {
@@ -62,7 +73,7 @@ int client_clone(struct client *client, const struct client_cred *cred, const st
                                       .parent = dir->volume,
                                       .origin = id.volume,
                                       .origin_snapshot = id.snapshot};
-    int result = map_client_add_volume(client->map, &volume, deadline_ns);
+    int result = client_add_volume(client, cred, &volume, deadline_ns);
     return result < 0 ? result : client_set_volume(client, cred, dir->ino, true);
 }
 

@@ -107,7 +107,8 @@ static may_yield int make_gateways_volume(struct client *client, uint32_t *ret_i
     if (attr.uid != 0 || (attr.mode & 077))
         return -EACCES; /* another user could tell gateways whose locks to give away */
     if (attr.volume == 0) {
-        result = map_client_add_volume(map, &(struct map_volume){.root = attr.ino}, deadline_ns);
+        result =
+            client_add_volume(client, &root, &(struct map_volume){.root = attr.ino}, deadline_ns);
         if (result == 0)
             result = client_set_volume(client, &root, attr.ino, true);
     }

@@ -361,7 +361,6 @@ int volume_failed(struct file_job *job, const char *what, const char *path, uint
 
 static may_yield int act_create(struct file_job *job)
 {
-    struct map_client *map = client_map(job->client);
     const char *path = file_first_path(job);
     uint64_t deadline_ns = env_now_ns() + ORDER_TIMEOUT_NS;
     struct wishes wishes;
@@ -378,8 +377,9 @@ static may_yield int act_create(struct file_job *job)
                                                            .why = "it is one already",
                                                            .effect = "it is as it was"});
     if (result == 0)
-        result = map_client_add_volume(
-            map, &(struct map_volume){.root = attr.ino, .parent = attr.volume}, deadline_ns);
+        result = client_add_volume(job->client, &job->cred,
+                                   &(struct map_volume){.root = attr.ino, .parent = attr.volume},
+                                   deadline_ns);
     if (result == 0)
         result = client_set_volume(job->client, &job->cred, attr.ino, true);
     known = result < 0 ? NULL : volume_at(job, attr.ino);

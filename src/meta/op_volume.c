@@ -19,6 +19,8 @@
  * Y3. The end of a volume is on media before the map forgets its directory. Else a cold start would
  *     leave a directory that begins no volume, and cannot be removed. Its beginning is on media
  *     before the answer. Else new files would be of the parent, whatever the map says.
+ * Y4. The directory is on media before the map names it (client_add_volume). A volume without one
+ *     cannot be removed, and a clone would keep its snapshot for ever.
  *
  * Crash cases. Between the two steps, the map names a volume for a directory that has none. Both
  * commands can be repeated, and each leads on from there.

@@ -34,7 +34,7 @@ static may_yield int begin_volume(struct merge *merge)
     struct map_volume volume = {.root = merge->ours.head.ino};
     int result = site_volume_at(merge->site, merge->ours.head.root, &volume.parent);
     if (result == 0)
-        result = map_client_add_volume(client_map(client), &volume, env_now_ns() + SITE_ADMIN_NS);
+        result = client_add_volume(client, &site_root, &volume, env_now_ns() + SITE_ADMIN_NS);
     if (result == 0)
         result = set_volume(merge);
     return result < 0 ? result : client_set_volume(client, &site_root, volume.root, true);

@@ -224,6 +224,52 @@ static may_yield void a_new_volume_stays(struct run *run)
     }
 }
 
+static may_yield void make_origin(struct run *run, uint32_t files)
+{
+    const uint64_t dir = make_volume(run, "v");
+    struct wire_attr attr = {0};
+    for (uint32_t file = 0; file < files; file++)
+        (void)put(run, dir, file, FILE_BYTES, 'a');
+    CHECK(snapshot(run, dir, true));
+    CHECK(client_walk(run->client, &root, "/v/.snapshots/s", true, &attr));
+    run->origin = attr.ino;
+}
+
+static may_yield int clone_origin(struct run *run)
+{
+    return client_clone(run->client, &root, &run->clone, run->origin, env_now_ns() + PATIENCE_NS);
+}
+
+static may_yield void clone_fiber(void *arg)
+{
+    struct run *run = arg;
+    (void)clone_origin(run);
+    run->cloning = false;
+}
+
+/* A volume is removed by its directory. Without one, a clone would keep its snapshot for ever. The
+ * power goes when the map has the volume, and in later rounds before the map is asked. */
+static may_yield void a_volume_of_the_map_has_its_directory(struct run *run)
+{
+    make_origin(run, 1);
+    const uint64_t dir = make_dir(run, CFS_ROOT_INO, BESIDE_MAP).ino;
+    for (uint32_t i = 0; i < 2 * ROUNDS && !run->failed; i++) {
+        run->clone = attr_of(run, make_dir(run, dir, BESIDE_MAP).ino);
+        if (i >= ROUNDS)
+            black_out(run);
+        run->cloning = true;
+        fiber_spawn("clone", clone_fiber, run);
+        while (run->cloning && !map_view_volume_at(map_client_view(run->map), run->clone.ino))
+            fiber_sleep(50 * NS_PER_US);
+        if (i < ROUNDS)
+            black_out(run);
+        while (run->cloning)
+            fiber_sleep(NS_PER_MS);
+        if (map_view_volume_at(map_client_view(run->map), run->clone.ino))
+            (void)attr_of(run, run->clone.ino);
+    }
+}
+
 /* ---- the run --------------------------------------------------------------------------------- */
 
 static const struct scene {
@@ -233,6 +279,7 @@ static const struct scene {
     {"two moves", two_moves_make_no_cycle},
     {"a removed snapshot", a_removed_snapshot_keeps_nothing},
     {"a new volume", a_new_volume_stays},
+    {"the directory of a volume", a_volume_of_the_map_has_its_directory},
 };
 
 static may_yield void run_fiber(void *arg)

@@ -15,9 +15,8 @@ static inline may_yield int new_volume(struct client *client, const struct clien
     const struct client_cred cred = {.checked = true};
     int result = client_mknod(client, &cred, place, S_IFDIR | mode, 0, ret_attr);
     if (result >= 0)
-        result =
-            map_client_add_volume(client_map(client), &(struct map_volume){.root = ret_attr->ino},
-                                  env_now_ns() + 20 * NS_PER_S);
+        result = client_add_volume(client, &cred, &(struct map_volume){.root = ret_attr->ino},
+                                   env_now_ns() + 20 * NS_PER_S);
     return result < 0 ? result : client_set_volume(client, &cred, ret_attr->ino, true);
 }
 
