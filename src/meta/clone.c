@@ -32,6 +32,8 @@
  * K5. The snapshot stays for as long as the clone has a directory.
  * K6. Nobody waits for the lock of an inode while he has clone_mutex. The inode may be of a clone
  *     itself: its fill has the lock, and needs the mutex.
+ * K7. A file's row says on media that it is filled, before its objects change. Else a cold start
+ *     would bring a second fill. That one would undo writes, and give snapshots some blocks twice.
  *
  * Crash cases. A fill that was cut short leaves the inode shallow, and is done again: it finds the
  * inodes that it made (K1), and writes the same names and bytes. Its requests to data are numbered
@@ -557,7 +559,9 @@ static may_yield int fill_locked(struct meta_group *mg, uint64_t ino)
     store_batch_del(&batch, key_slice(&shallow));
     result = append_old(mg, &batch, &seen_seq);
     store_batch_fini(&batch);
-    return result == 0 ? meta_wait(mg, seen_seq) : result;
+    if (result == 0)
+        result = meta_wait(mg, seen_seq);
+    return result < 0 || S_ISDIR(row.mode) ? result : group_flush(mg->group); /* K7 */
 }
 
 static void filling_unuse(struct clone_filling *filling)

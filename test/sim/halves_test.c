@@ -37,6 +37,7 @@ struct new_dir {
 };
 
 static const struct client_cred root = {.checked = true};
+static const struct client_cred reader = {.checked = true, .access = META_READS};
 
 static struct client_place place_in(uint64_t dir, const char *text)
 {
@@ -270,6 +271,70 @@ static may_yield void a_volume_of_the_map_has_its_directory(struct run *run)
     }
 }
 
+/* ---- clones ---------------------------------------------------------------------------------- */
+
+static may_yield char first_byte(struct run *run, uint64_t ino)
+{
+    struct client_file *file;
+    struct client_data data;
+    char byte = 0;
+    CHECK(client_open(run->client, &reader, ino, &file));
+    if (run->failed)
+        return 0;
+    CHECK(client_read(file, 0, 1, &data));
+    if (!run->failed) {
+        client_data_copy(&data, &byte);
+        client_data_fini(&data);
+    }
+    CHECK(client_release(file));
+    return byte;
+}
+
+/* The files of the clone whose data are in the other half than their inodes. Returns how many. */
+static may_yield uint32_t find_apart(struct run *run, struct wire_attr found[ROUNDS],
+                                     uint32_t groups[ROUNDS])
+{
+    uint32_t count = 0;
+    for (uint32_t file = 0; file < 48 && count < ROUNDS && !run->failed; file++) {
+        struct wire_attr *attr = &found[count];
+        char text[16];
+        (void)snprintf(text, sizeof text, "f%u", file);
+        CHECK(client_lookup(run->client, &root, run->clone.ino, place_in(0, text).name, attr));
+        const struct map_group *data = map_view_of_object(
+            map_client_view(run->map), file_object(attr->ino, attr->volume, &attr->place, 0), 0);
+        groups[count] = data->id;
+        count += common_nodes(data, group_of(run, attr->ino)) == 0;
+    }
+    return count;
+}
+
+/* A write goes to a file that was filled a moment ago, and a snapshot of the clone sees what it
+ * replaces. A second fill would give that snapshot the same blocks twice. */
+static may_yield void a_file_is_filled_once(struct run *run)
+{
+    struct wire_attr files[ROUNDS];
+    uint32_t groups[ROUNDS];
+    make_origin(run, 48);
+    run->clone = attr_of(run, make_dir(run, CFS_ROOT_INO, WITH_ROOT).ino);
+    CHECK(clone_origin(run));
+    const uint32_t count = find_apart(run, files, groups);
+    CHECK(snapshot(run, run->clone.ino, true));
+    for (uint32_t i = 0; i < 2 * count && !run->failed; i++) {
+        struct client_file *file;
+        fiber_sleep(FLUSHED_NS);
+        CHECK(client_open(run->client, &root, files[i / 2].ino, &file));
+        if (run->failed)
+            return;
+        write_file(run, file, DATA_BLOCK_BYTES, 'b');
+        (void)client_release(file); /* it may tell of the cold start */
+        flush_group(run, groups[i / 2]);
+        if (i % 2 == 0)
+            black_out(run);
+    }
+    EXPECT(count > 0 && first_byte(run, files[0].ino) == 'b');
+    CHECK(snapshot(run, run->clone.ino, false));
+}
+
 /* ---- the run --------------------------------------------------------------------------------- */
 
 static const struct scene {
@@ -280,6 +345,7 @@ static const struct scene {
     {"a removed snapshot", a_removed_snapshot_keeps_nothing},
     {"a new volume", a_new_volume_stays},
     {"the directory of a volume", a_volume_of_the_map_has_its_directory},
+    {"a filled file", a_file_is_filled_once},
 };
 
 static may_yield void run_fiber(void *arg)
