@@ -7,7 +7,7 @@
  *
  * A request that began by an older map may still make a file in the old place. So what is told is a
  * walk that found nothing, and that began LATE_NS after the map had come (W4 in
- * map/machine_volume.c).
+ * map/machine_volume.c). The rows that it saw are on media by then, since nobody looks again.
  *
  * One file moves at a time in each process, so that programs notice little. A mount that is silent
  * for a moment loses nothing for it: if it has the file open for writing, the file moves later, for
@@ -201,7 +201,7 @@ static may_yield void mover_fiber(void *arg)
         if (moved < 0)
             log_info("meta-move", "group=%u error=%s effect=\"tried again later\"", mg->id,
                      error_name((int)moved));
-        if (moved == 0 && begun_ns >= seen_ns + LATE_NS)
+        if (moved == 0 && begun_ns >= seen_ns + LATE_NS && !mg->dead && group_flush(mg->group) == 0)
             version = MAX(version, by);
         if (version >= wanted && !mg->dead)
             map_client_tell_moved(mg->service->map, mg->id, version);

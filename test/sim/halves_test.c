@@ -335,6 +335,32 @@ static may_yield void a_file_is_filled_once(struct run *run)
     CHECK(snapshot(run, run->clone.ino, false));
 }
 
+/* ---- other numbers of copies ----------------------------------------------------------------- */
+
+static may_yield void order_copies(struct run *run, enum map_job_order order)
+{
+    CHECK(map_client_order_job(run->map, MAP_JOB_COPIES, order, 0, env_now_ns() + PATIENCE_NS));
+}
+
+/* Nobody looks at the files again when the map says that all have moved. */
+static may_yield void moved_files_stay_moved(struct run *run)
+{
+    const uint64_t ino = put(run, make_dir(run, CFS_ROOT_INO, BESIDE_MAP).ino, 0, 100, 'a');
+    for (uint32_t i = 0; i < ROUNDS && !run->failed; i++) {
+        const uint32_t copies = 1 + i % 2;
+        order_copies(run, MAP_JOB_PAUSE);
+        CHECK(map_client_set_volume(run->map, 0, MAP_VOLUME_REDUNDANCY,
+                                    map_redundancy(1, copies - 1), env_now_ns() + PATIENCE_NS));
+        fiber_sleep(PATIENCE_NS); /* the other groups have told the map */
+        order_copies(run, MAP_JOB_RESUME);
+        while (!run->failed && map_view_volume(map_client_view(run->map), 0)->since != 0)
+            fiber_sleep(NS_PER_MS);
+        black_out(run);
+        const struct file_place place = attr_of(run, ino).place;
+        EXPECT(place.copies == copies && place.before == copies);
+    }
+}
+
 /* ---- the run --------------------------------------------------------------------------------- */
 
 static const struct scene {
@@ -346,6 +372,7 @@ static const struct scene {
     {"a new volume", a_new_volume_stays},
     {"the directory of a volume", a_volume_of_the_map_has_its_directory},
     {"a filled file", a_file_is_filled_once},
+    {"moved files", moved_files_stay_moved},
 };
 
 static may_yield void run_fiber(void *arg)
