@@ -39,6 +39,11 @@ may_yield must_check int client_snapshot(struct client *client, const struct cli
 may_yield must_check int client_flush_mounts(struct client *client, const struct client_cred *cred,
                                              uint64_t ino, uint32_t *ret_silent);
 
+/* Give a date to the volume that begins at ino (map/retain.c). *ret_silent: as client_snapshot.
+ * Errors of that and of map_client_set_volume. -ERR_TIMED_OUT: it may have the date; call again. */
+may_yield must_check int client_retain(struct client *client, const struct client_cred *cred,
+                                       uint64_t ino, uint64_t until_s, uint32_t *ret_silent);
+
 /* How many snapshots the volume that begins at ino keeps of each period. set: those that it is to
  * keep from now on; NULL: leave that. -EINVAL: no volume begins there; -EPERM. */
 may_yield must_check int client_schedule(struct client *client, const struct client_cred *cred,

@@ -5,7 +5,11 @@
 
 #include "base/mem.h"
 #include "client/client_internal.h"
+#include "env/gather.h"
 #include "map/admin.h"
+
+#define RETAIN_TRY_NS (4 * NS_PER_S) /* below SNAPSHOT_FLUSHED_NS: mounts keep nothing back */
+enum { FLUSH_FIBERS = 64 };
 
 static may_yield int ask_snapshot(struct client *client, const struct client_cred *cred,
                                   const struct client_place *place, uint32_t mode,
@@ -35,6 +39,40 @@ int client_flush_mounts(struct client *client, const struct client_cred *cred, u
 {
     const struct client_place place = {ino, slice_of("-", 1)}; /* of no snapshot */
     return ask_snapshot(client, cred, &place, 2, ret_silent);
+}
+
+/* A group without a primary is passed over: it may never have one again. */
+static may_yield int flush_group(void *context, uint32_t index)
+{
+    struct client *client = context;
+    const struct map_group *group = &map_client_view(client->map)->groups[index];
+    uint32_t cold_starts;
+    return group->primary == 0 ? 0 : MIN(client_sync_group(client, group->id, &cold_starts), 0);
+}
+
+static may_yield int flush_groups(struct client *client)
+{
+    return gather_each(map_client_view(client->map)->header->group_count,
+                       (struct gather_width){"client-flush", FLUSH_FIBERS}, flush_group, client);
+}
+
+/* N4 of map/retain.c */
+int client_retain(struct client *client, const struct client_cred *cred, uint64_t ino,
+                  uint64_t until_s, uint32_t *ret_silent)
+{
+    const struct map_volume *volume = map_view_volume_at(map_client_view(client->map), ino);
+    if (!volume)
+        return -EINVAL;
+    const uint32_t id = volume->id;
+    int result = client_flush_mounts(client, cred, ino, ret_silent);
+    const uint64_t deadline_ns = env_now_ns() + RETAIN_TRY_NS;
+    if (result == 0)
+        result = flush_groups(client);
+    if (result == 0)
+        result = map_client_set_volume(client->map, id, MAP_VOLUME_RETAIN, until_s, deadline_ns);
+    if (result < 0)
+        return result;
+    return flush_groups(client) < 0 ? -ERR_TIMED_OUT : 0;
 }
 
 /* Y4 of meta/op_volume.c. A flush succeeds also if a cold start has taken the directory before. */

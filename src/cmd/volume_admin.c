@@ -22,7 +22,6 @@
 #include "site/admin.h"
 
 #define ORDER_TIMEOUT_NS (15 * NS_PER_S)
-#define RETAIN_TRY_NS    (4 * NS_PER_S) /* below SNAPSHOT_FLUSHED_NS: mounts keep nothing back */
 enum { PATH_ROOM = 4096, SETTINGS_MAX = 13 };
 
 static may_yield const char *why_not(struct file_job *job, const char *path, int result)
@@ -73,15 +72,10 @@ static may_yield int retain(struct file_job *job, const struct map_volume *volum
     const char *path = file_first_path(job);
     const uint64_t deadline_ns = env_now_ns() + ORDER_TIMEOUT_NS, old_s = volume->retain_s;
     const uint64_t root = volume->root;
-    const uint32_t id = volume->id;
     uint32_t silent = 0;
     int result = -ERR_TIMED_OUT;
-    while (result == -ERR_TIMED_OUT && env_now_ns() < deadline_ns) {
-        result = client_flush_mounts(job->client, &job->cred, root, &silent);
-        if (result == 0)
-            result = map_client_set_volume(client_map(job->client), id, MAP_VOLUME_RETAIN, until_s,
-                                           env_now_ns() + RETAIN_TRY_NS);
-    }
+    while (result == -ERR_TIMED_OUT && env_now_ns() < deadline_ns)
+        result = client_retain(job->client, &job->cred, root, until_s, &silent);
     if (result == -ERR_TIMED_OUT)
         return report_error(
             EX_TEMPFAIL, &(struct report){.what = "cannot say whether the volume is protected",

@@ -26,6 +26,8 @@
  * N3. Once VOLUME_SET is answered, nothing changes any more. Servers look at their newest map in
  *     the turn in which they append a client's change (map_client_admit), and the answer waits
  *     until all have the map, and have ended what they had begun (F3 of fence.c).
+ * N4. A cold start changes nothing either, because nobody could write again what it takes. So who
+ *     sets a date has all groups flush before that, and again for what came in between.
  *
  * Limits. With one host, its clock decides; with two, both have to agree. Who is root on more than
  * half of the servers can set their clocks, or erase the disks. An administrator's key can add

@@ -361,6 +361,27 @@ static may_yield void moved_files_stay_moved(struct run *run)
     }
 }
 
+/* ---- retention ------------------------------------------------------------------------------- */
+
+/* Nobody could write the files again before the date. */
+static may_yield void a_retained_volume_keeps_its_files(struct run *run)
+{
+    const uint64_t until_s = env_wall_ns() / NS_PER_S + 86400;
+    uint64_t inos[16];
+    for (uint32_t i = 0; i < ROUNDS && !run->failed; i++) {
+        char text[16];
+        uint32_t silent;
+        (void)snprintf(text, sizeof text, "v%u", i);
+        const uint64_t dir = make_volume(run, text);
+        for (uint32_t file = 0; file < ARRAY_COUNT(inos); file++)
+            inos[file] = put(run, dir, file, FILE_BYTES, 'a');
+        CHECK(client_retain(run->client, &root, dir, until_s, &silent));
+        black_out(run);
+        for (uint32_t file = 0; file < ARRAY_COUNT(inos); file++)
+            EXPECT(first_byte(run, inos[file]) == 'a');
+    }
+}
+
 /* ---- the run --------------------------------------------------------------------------------- */
 
 static const struct scene {
@@ -373,6 +394,7 @@ static const struct scene {
     {"the directory of a volume", a_volume_of_the_map_has_its_directory},
     {"a filled file", a_file_is_filled_once},
     {"moved files", moved_files_stay_moved},
+    {"a retained volume", a_retained_volume_keeps_its_files},
 };
 
 static may_yield void run_fiber(void *arg)
