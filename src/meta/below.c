@@ -27,6 +27,8 @@
  * Z4. The other site can bring a removed directory back, and its sum begins at 0. So in a volume
  *     that is sent, a file that may have left its directory counts in that of the volume. And a
  *     removed directory stays an orphan until it has heard all, so no old news reach the new one.
+ * Z5. News for a directory that is gone are dropped when its end is on media. Else a cold start
+ *     could bring it back with a wrong sum. One flush of its group serves a whole round.
  *
  * What counts. All that has a name, and is not in the trash. A file counts in the directory where
  * it got its last name by a create or a move; more names of it do not count.
@@ -44,6 +46,7 @@
 #include "base/plant.h"
 #include "env/gather.h"
 #include "map/site.h"
+#include "meta/shard.h"
 #include "meta/txn.h"
 #include "meta/usage.h"
 
@@ -202,6 +205,9 @@ int below_load(struct meta_group *mg, struct slice key, struct slice value)
 struct round {
     struct meta_group *mg;
     uint64_t *dirs;
+    uint32_t gone; /* so many at the start of dirs were found gone, */
+    bool drops;    /* and their groups have flushed since */
+    bool *asked;   /* to flush; by the group's place in the map */
 };
 
 /* Each group has told what its inodes counted at some moment, which is never less than nothing. So
@@ -216,7 +222,7 @@ bool below_awaits_news(const struct meta_group *mg, const struct disk_inode *row
 /* A directory that is gone has nobody to hear it (-ESTALE). */
 static may_yield int tell(void *context, uint32_t index)
 {
-    const struct round *round = context;
+    struct round *round = context;
     struct meta_group *mg = round->mg;
     const uint64_t dir = round->dirs[index];
     struct txn_inode *inode;
@@ -231,6 +237,8 @@ static may_yield int tell(void *context, uint32_t index)
     if (result == 0 && S_ISDIR(inode->row.mode)) {
         add(&inode->row.below, &txn.told.more, true);
         inode->dirty = inode->quiet = true;
+    } else if (result == -ESTALE && !round->drops) {
+        round->dirs[round->gone++] = dir; /* that place has had its turn */
     } else if (result == 0 || result == -ESTALE) {
         key_of_ino(&key, mg->id, META_TABLE_DUE, dir);
         txn_del(&txn, key_slice(&key));
@@ -239,10 +247,39 @@ static may_yield int tell(void *context, uint32_t index)
     if (result == 0 && !is_nothing(&txn.told.more))
         result = txn_commit(&txn);
     txn_end(&txn);
-    if (result < 0 && result != -ERR_TXN_ABORTED)
+    if (result < 0 && result != -ERR_TXN_ABORTED && result != -ESTALE)
         log_debug("meta-below", "group=%u dir=%llx error=%s effect=\"told later\"", mg->id,
                   (unsigned long long)dir, error_name(result));
     return 0; /* the others are told in any case */
+}
+
+/* Z5 */
+static may_yield int flush_end(void *context, uint32_t index)
+{
+    const struct round *round = context;
+    struct meta_service *service = round->mg->service;
+    const struct map_view *view = map_client_view(service->map);
+    const struct wire_meta_req req = {.ino = round->dirs[index]};
+    const struct map_group *group = map_view_of_ino(view, req.ino);
+    struct map_ask call = {.type = RPC_SYNC, .deadline_ns = env_now_ns() + META_OP_PATIENCE_NS};
+    struct wire_meta_rep rep;
+    struct slice tail;
+    if (group->id == round->mg->id || round->asked[group - view->groups])
+        return 0;
+    round->asked[group - view->groups] = true;
+    const int result = shard_ask(service, &req, &call, &rep, &tail);
+    map_ask_fini(&call);
+    return result;
+}
+
+static may_yield void drop_news(struct round *round, struct gather_width width)
+{
+    const uint32_t groups = map_client_view(round->mg->service->map)->header->group_count;
+    round->asked = mem_zalloc(groups * sizeof round->asked[0]); /* later ones are of data */
+    round->drops = true;
+    if (gather_each(round->gone, width, flush_end, round) == 0)
+        (void)gather_each(round->gone, width, tell, round);
+    mem_free(round->asked);
 }
 
 static may_yield void tell_all(struct meta_group *mg)
@@ -255,6 +292,8 @@ static may_yield void tell_all(struct meta_group *mg)
     list_for_each (due, &mg->dues.list, link)
         round.dirs[count++] = due->news.dir;
     (void)gather_each(count, width, tell, &round); /* only if the group has ceased */
+    if (round.gone > 0)
+        drop_news(&round, width);
     mem_free(round.dirs);
 }
 

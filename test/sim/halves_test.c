@@ -191,6 +191,40 @@ static may_yield void two_moves_make_no_cycle(struct run *run)
     }
 }
 
+static may_yield void remove_dir(struct run *run, const struct new_dir *what)
+{
+    CHECK(client_rmdir(run->client, &root, what->dir, place_in(0, what->text).name));
+}
+
+/* The other half has news for a directory, finds it gone, and drops them. It tells news a second
+ * after its first change. The offline check compares the sums. */
+static may_yield void a_directory_that_comes_back_hears_its_news(struct run *run)
+{
+    for (uint32_t i = 0; i < ROUNDS && !run->failed; i++) {
+        const struct new_dir upper = make_dir(run, CFS_ROOT_INO, WITH_ROOT);
+        const uint32_t first = run->names;
+        const struct new_dir lower = make_dir(run, upper.ino, APART);
+        for (uint32_t name = first; name + 1 < run->names; name++) {
+            struct new_dir other = {.dir = upper.ino};
+            (void)snprintf(other.text, sizeof other.text, "d%u", name);
+            remove_dir(run, &other);
+        }
+        fiber_sleep(10 * NS_PER_S);              /* all news are told */
+        (void)put(run, CFS_ROOT_INO, i, 1, 'a'); /* the client flushes a second later */
+        fiber_sleep(NS_PER_S / 4);
+        const uint64_t tells_ns = env_now_ns() + NS_PER_S;
+        (void)put(run, lower.ino, 0, 1, 'a');
+        fiber_sleep(NS_PER_S / 2);
+        CHECK(client_unlink(run->client, &root, lower.ino, slice_of("f0", 2)));
+        remove_dir(run, &lower);
+        fiber_sleep(tells_ns - 5 * NS_PER_MS - env_now_ns());
+        remove_dir(run, &upper);
+        fiber_sleep(15 * NS_PER_MS);
+        flush_group(run, group_of(run, lower.ino)->id);
+        black_out(run);
+    }
+}
+
 /* ---- snapshots ------------------------------------------------------------------------------- */
 
 /* The offline check counts what is kept. */
@@ -389,6 +423,7 @@ static const struct scene {
     may_yield void (*fn)(struct run *run);
 } scenes[] = {
     {"two moves", two_moves_make_no_cycle},
+    {"news for a directory", a_directory_that_comes_back_hears_its_news},
     {"a removed snapshot", a_removed_snapshot_keeps_nothing},
     {"a new volume", a_new_volume_stays},
     {"the directory of a volume", a_volume_of_the_map_has_its_directory},
