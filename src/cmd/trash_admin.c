@@ -30,6 +30,7 @@ struct dir {
     struct htable_node node; /* by its number */
     uint64_t ino;
     const char *path;
+    bool is_there; /* it is not in the trash */
 };
 
 struct removed {
@@ -38,6 +39,7 @@ struct removed {
     const char *name;
     bool is_dir;
     bool is_back;
+    bool dir_is_there;
 };
 
 struct search {
@@ -71,24 +73,26 @@ static bool is_at(const char *dir, struct slice name, const char *top)
            slice_equal(name, slice_of(top + bytes + 1, strlen(top + bytes + 1)));
 }
 
-static const char *known_path(const struct search *search, uint64_t ino)
+static const struct dir *known_dir(const struct search *search, uint64_t ino)
 {
     struct htable_node *node;
     for (node = htable_first(&search->dirs, hash_u64(ino)); node; node = htable_next(node)) {
         const struct dir *dir = container_of(node, struct dir, node);
         if (dir->ino == ino)
-            return dir->path;
+            return dir;
     }
     return NULL;
 }
 
-static const char *learn_path(struct search *search, uint64_t ino, const char *path)
+static const struct dir *learn_dir(struct search *search, uint64_t ino, const char *path,
+                                   bool is_there)
 {
     struct dir *dir = mem_zalloc(sizeof *dir);
     dir->ino = ino;
     dir->path = path;
+    dir->is_there = is_there;
     htable_insert(&search->dirs, &dir->node, hash_u64(ino));
-    return path;
+    return dir;
 }
 
 /* The name of a directory in the trash, and where it was. NULL: nobody may tell, or knows. */
@@ -108,7 +112,7 @@ static may_yield const char *look_up(struct search *search, uint64_t ino, uint64
 }
 
 /* The path by which a directory is reached, or was when it was removed. */
-static may_yield const char *path_of(struct search *search, uint64_t ino)
+static may_yield const struct dir *path_of(struct search *search, uint64_t ino)
 {
     struct {
         uint64_t ino;
@@ -116,16 +120,17 @@ static may_yield const char *path_of(struct search *search, uint64_t ino)
     } chain[DEPTH_MAX];
     char text[PATH_ROOM];
     uint32_t depth = 0;
-    const char *path, *name;
-    while (!(path = known_path(search, ino))) {
+    const struct dir *found;
+    const char *name;
+    while (!(found = known_dir(search, ino))) {
         uint64_t dir = 0;
         if (client_path(search->job->client, &search->job->cred, ino, text, sizeof text) == 0) {
-            path = learn_path(search, ino, report_text("%s", text));
+            found = learn_dir(search, ino, report_text("%s", text), true);
             break;
         }
         name = depth < DEPTH_MAX ? look_up(search, ino, &dir) : NULL;
         if (!name) {
-            path = learn_path(search, ino, "?");
+            found = learn_dir(search, ino, "?", false);
             break;
         }
         chain[depth].ino = ino;
@@ -133,14 +138,15 @@ static may_yield const char *path_of(struct search *search, uint64_t ino)
         ino = dir;
     }
     while (depth-- > 0)
-        path = learn_path(search, chain[depth].ino, file_join(path, chain[depth].name));
-    return path;
+        found =
+            learn_dir(search, chain[depth].ino, file_join(found->path, chain[depth].name), false);
+    return found;
 }
 
 /* ---- ls -------------------------------------------------------------------------------------- */
 
 typedef void (*removed_fn)(struct search *search, const struct client_trashed *entry,
-                           const char *dir);
+                           const struct dir *dir);
 
 /* Call fn for all that is in the trash and was at the path that was asked for, or below it. */
 static may_yield int each_removed(struct search *search, removed_fn fn)
@@ -152,8 +158,8 @@ static may_yield int each_removed(struct search *search, removed_fn fn)
     int result;
     while ((result = client_trash_list(job->client, &job->cred, &place, &page)) == 1) {
         while ((result = client_trash_next(&page, &entry)) == 1) {
-            const char *dir = path_of(search, entry.dir);
-            if (is_below(dir, search->top) || is_at(dir, entry.name, search->top))
+            const struct dir *dir = path_of(search, entry.dir);
+            if (is_below(dir->path, search->top) || is_at(dir->path, entry.name, search->top))
                 fn(search, &entry, dir);
         }
         client_trash_page_fini(&page);
@@ -181,7 +187,7 @@ static void search_fini(struct search *search)
     mem_free(search->wanted);
 }
 
-static void show(struct search *search, const struct client_trashed *entry, const char *dir)
+static void show(struct search *search, const struct client_trashed *entry, const struct dir *dir)
 {
     time_t since = file_time_split(entry->id.since).tv_sec;
     char text[32];
@@ -191,7 +197,7 @@ static void show(struct search *search, const struct client_trashed *entry, cons
     (void)strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S", localtime_r(&since, &parts));
     const char *name = report_text("%.*s", (int)entry->name.bytes, (const char *)entry->name.data);
     printf("%s  %5u  %12llu  %s%s\n", text, entry->by, (unsigned long long)entry->size,
-           report_safe(file_shown(search->job, file_join(dir, name))),
+           report_safe(file_shown(search->job, file_join(dir->path, name))),
            S_ISDIR(entry->mode) ? "/" : "");
 }
 
@@ -211,15 +217,16 @@ int command_trash_list(const struct command_line *line)
 
 /* ---- restore --------------------------------------------------------------------------------- */
 
-static void note(struct search *search, const struct client_trashed *entry, const char *dir)
+static void note(struct search *search, const struct client_trashed *entry, const struct dir *dir)
 {
     const struct removed removed = {
         .id = entry->id,
         .dir = entry->dir,
         .name = report_text("%.*s", (int)entry->name.bytes, (const char *)entry->name.data),
         .is_dir = S_ISDIR(entry->mode),
+        .dir_is_there = dir->is_there,
     };
-    if (is_at(dir, entry->name, search->top)) {
+    if (is_at(dir->path, entry->name, search->top)) {
         if (search->newest.id.ino == 0 || removed.id.since.ns > search->newest.id.since.ns)
             search->newest = removed;
         return;
@@ -283,16 +290,22 @@ static uint32_t choose(struct search *search, uint64_t dir)
     return count;
 }
 
-/* All that was below a directory which is there (again). A file comes by its last name, and gets
+/* All that was below a directory which is there (again). If it was there before, directories below
+ * it may be, too: a restore that was stopped has left them. A file comes by its last name, and gets
  * the others in a second turn. */
 static may_yield void restore_below(struct search *search, uint64_t top)
 {
-    uint64_t *dirs = mem_alloc((search->count + 1) * sizeof *dirs);
+    uint64_t *dirs = mem_alloc((2 * (size_t)search->count + 1) * sizeof *dirs);
     uint32_t dir_count = 1;
     const struct gather_width width = {"trash-restore", RESTORE_WIDTH};
     search->wanted = mem_alloc((search->count + 1) * sizeof search->wanted[0]);
     qsort(search->list, search->count, sizeof search->list[0], by_place);
     dirs[0] = top;
+    for (uint32_t i = 0; i < search->count && search->newest.id.ino == 0; i++) {
+        const struct removed *removed = &search->list[i];
+        if (removed->dir_is_there && removed->dir != top && removed->dir != dirs[dir_count - 1])
+            dirs[dir_count++] = removed->dir;
+    }
     for (uint32_t turn = 0; turn < 2; turn++) {
         search->links = turn == 1;
         for (uint32_t i = 0; i < dir_count; i++) {
@@ -374,13 +387,15 @@ static may_yield int restore(struct search *search)
     if (S_ISDIR(attr.mode))
         restore_below(search, attr.ino);
     if (search->error < 0)
-        return report_error(report_exit_code(search->error),
-                            &(struct report){.what = "cannot restore all",
-                                             .where = report_safe(file_shown(
-                                                 search->job, file_join(target, search->failed))),
-                                             .why = file_why(search->job, target, search->error),
-                                             .effect = "the rest is there",
-                                             .fix = "try again: it goes on with what is missing"});
+        return report_error(
+            report_exit_code(search->error),
+            &(struct report){
+                .what = "cannot restore all",
+                .where = report_safe(file_shown(search->job, file_join(target, search->failed))),
+                .why = file_why(search->job, target, search->error),
+                .effect = "the rest is there",
+                .fix = report_text("this goes on with what is missing: claudefs trash restore %s",
+                                   file_shown(search->job, target))});
     if (search->newest.id.ino == 0 && search->restored + search->taken == 0) {
         printf("%s: nothing of it is in the trash\n", file_shown(search->job, target));
         return EX_OK;

@@ -48,6 +48,9 @@ def tree(demo, home):
     run("sh", "-c", f"rm -r {home}/project/*")
     demo.claudefs("trash", "restore", "/home/project")
     check(sorted(os.listdir(f"{home}/project")) == ["large", "src"], "rm * is undone, too")
+    run("sh", "-c", f"rm -r {home}/project/src/*")  # as a restore leaves it that is killed after its first level
+    text = demo.claudefs("trash", "restore", "/home/project")
+    check(sorted(os.listdir(f"{home}/project/src")) == sorted(os.listdir(SOURCE)), f"below a directory that is there: {text}")
 
 
 def names(demo, home):
