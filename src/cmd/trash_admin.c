@@ -4,7 +4,10 @@
  * Servers know a removed file by its last name and the number of its directory. Paths are made
  * here, from the bottom: a directory that is there has one, and one that was removed is in the
  * trash itself. Each is looked up once. Memory grows with the directories that are named, and for
- * `restore` with the files below PATH. */
+ * `restore` with the files below PATH and those whose path is not known.
+ *
+ * Paths only choose what is noted. A restore follows the numbers of directories, so it also brings
+ * back what is too deep to have a path here. */
 #include "cmd/trash_admin.h"
 
 #include <errno.h>
@@ -23,6 +26,8 @@
 #include "cmd/files_internal.h"
 #include "cmd/report.h"
 #include "env/gather.h"
+
+#define NO_PATH "?" /* begins a path whose beginning nobody may tell, or knows */
 
 enum { PATH_ROOM = 4096, DEPTH_MAX = 256, RESTORE_WIDTH = 16 };
 
@@ -51,6 +56,7 @@ struct search {
     uint32_t room;
     struct removed newest;   /* what was top itself; id.ino 0: nothing */
     struct removed **wanted; /* to be restored next */
+    bool takes_unknown;      /* what has NO_PATH may be below top */
     bool links;              /* restored next: names of files that have others */
     uint32_t restored;
     uint32_t taken; /* names that something else has now */
@@ -130,7 +136,7 @@ static may_yield const struct dir *path_of(struct search *search, uint64_t ino)
         }
         name = depth < DEPTH_MAX ? look_up(search, ino, &dir) : NULL;
         if (!name) {
-            found = learn_dir(search, ino, "?", false);
+            found = learn_dir(search, ino, NO_PATH, false);
             break;
         }
         chain[depth].ino = ino;
@@ -159,7 +165,8 @@ static may_yield int each_removed(struct search *search, removed_fn fn)
     while ((result = client_trash_list(job->client, &job->cred, &place, &page)) == 1) {
         while ((result = client_trash_next(&page, &entry)) == 1) {
             const struct dir *dir = path_of(search, entry.dir);
-            if (is_below(dir->path, search->top) || is_at(dir->path, entry.name, search->top))
+            if (is_below(dir->path, search->top) || is_at(dir->path, entry.name, search->top) ||
+                (search->takes_unknown && is_below(dir->path, NO_PATH)))
                 fn(search, &entry, dir);
         }
         client_trash_page_fini(&page);
@@ -379,6 +386,7 @@ static may_yield int restore(struct search *search)
     const struct command_line *line = search->job->line;
     const char *target = line->count > 1 ? file_path(search->job, line->arguments[1]) : search->top;
     struct wire_attr attr;
+    search->takes_unknown = true;
     int result = each_removed(search, note);
     if (result == 0)
         result = restore_top(search, target, &attr);

@@ -53,6 +53,16 @@ def tree(demo, home):
     check(sorted(os.listdir(f"{home}/project/src")) == sorted(os.listdir(SOURCE)), f"below a directory that is there: {text}")
 
 
+def deep(demo, home):
+    """A tree is too deep for `trash ls` to name all of it."""
+    bottom = f"{home}/deep" + "/a" * 400
+    os.makedirs(bottom)
+    put(f"{bottom}/file", b"1")
+    run("rm", "-r", f"{home}/deep")
+    text = demo.claudefs("trash", "restore", "/home/deep")
+    check(os.path.exists(f"{bottom}/file"), f"all levels are back: {text}")
+
+
 def names(demo, home):
     """All names of a file come back: those that went with it, and one whose file lives on elsewhere."""
     top = f"{home}/names"
@@ -108,6 +118,7 @@ def test():
     demo.claudefs("volume", "set", "/home", "trash=24h")
     files(demo, home)
     tree(demo, home)
+    deep(demo, home)
     names(demo, home)
     escapes(demo, home)
     policy(demo, home)
