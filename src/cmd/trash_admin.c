@@ -176,9 +176,20 @@ static may_yield int each_removed(struct search *search, removed_fn fn)
     return result;
 }
 
-static void search_init(struct search *search, struct file_job *job)
+/* Paths are compared as texts, and path_of makes none that leads through a symbolic link. */
+static may_yield const char *without_links(struct file_job *job, const char *path)
 {
-    *search = (struct search){.job = job, .top = file_first_path(job)};
+    char dir[PATH_ROOM];
+    struct client_place place;
+    if (client_walk_parent(job->client, &job->cred, path, &place.dir, &place.name) < 0 ||
+        client_path(job->client, &job->cred, place.dir, dir, sizeof dir) < 0)
+        return path; /* its directory may be in the trash, too */
+    return file_join(dir, file_base(path));
+}
+
+static may_yield void search_init(struct search *search, struct file_job *job)
+{
+    *search = (struct search){.job = job, .top = without_links(job, file_first_path(job))};
     htable_init(&search->dirs);
 }
 

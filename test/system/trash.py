@@ -51,6 +51,10 @@ def tree(demo, home):
     run("sh", "-c", f"rm -r {home}/project/src/*")  # as a restore leaves it that is killed after its first level
     text = demo.claudefs("trash", "restore", "/home/project")
     check(sorted(os.listdir(f"{home}/project/src")) == sorted(os.listdir(SOURCE)), f"below a directory that is there: {text}")
+    os.symlink("project", f"{home}/latest")
+    os.unlink(f"{home}/project/src/list.h")
+    text = demo.claudefs("trash", "restore", "/home/latest/src")
+    check(os.path.exists(f"{home}/project/src/list.h"), f"by a path with a symbolic link: {text}")
 
 
 def deep(demo, home):
