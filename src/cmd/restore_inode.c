@@ -370,7 +370,7 @@ int restore_inode(struct file_job *job, uint64_t past, uint64_t ino)
         changed = result = restore_bytes(job, &was, &is);
     if (result >= 0)
         result = restore_attributes(job, &was, XATTRS_OF(job, past), ino);
-    changed |= result > 0 || fixed != (is.flags & ATTR_FIXED);
+    changed |= result > 0 || rights > 0 || fixed != (is.flags & ATTR_FIXED);
     if (result >= 0 && fixed)
         result = client_protect(job->client, &job->cred, ino, fixed);
     return result < 0 ? result : changed;

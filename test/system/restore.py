@@ -264,6 +264,15 @@ def planted(demo, mnt):
     check(seen["edited"] == seen["begun"] == b"secret", f"what an editor or a restore has made stays: {seen}")
 
 
+def private(demo, mnt):
+    """A file gets the mode 0600 while it is restored. That may be all that has to change."""
+    file = f"{mnt}/shared/file"
+    demo.claudefs("snapshot", "create", "/shared", "two")
+    os.chmod(file, 0o644)
+    text = demo.claudefs("snapshot", "restore", "/shared/file", "two")
+    check(stat.S_IMODE(os.stat(file).st_mode) == 0o600 and "1 changed" in text, f"the change is told: {text}")
+
+
 def refusals(demo, top):
     before = tree(top)
     demo.claudefs("snapshot", "restore", "/home", "none", ok=(66,))
@@ -312,6 +321,7 @@ def test():
     clone(demo, demo.mnt)
     limits(demo, demo.mnt)
     planted(demo, demo.mnt)
+    private(demo, demo.mnt)
     refusals(demo, top)
     demo.down()
     note(demo.claudefs("fsck", "--dir", demo.dir).strip().splitlines()[-2])
