@@ -51,6 +51,7 @@ struct restore {
     uint32_t count, room;
     struct entries extra, missing;
     struct entries instead; /* directories that have taken the place (dir) of others (ino) */
+    uint64_t holder;        /* of a part: the directory that has its name */
     uint64_t yard;
     struct wire_attr around; /* the volume's directory, before it got the yard */
     char yard_name[RESTORE_NAME];

@@ -326,6 +326,25 @@ static may_yield int remove_yard(struct restore *restore, int *ret_exit_code)
     return 0;
 }
 
+/* Steps 2 to 4. The directory that holds a part is not restored. So it gets back the flags of
+ * chattr that it has now, also after an error. */
+static may_yield int order_names(struct restore *restore, int *ret_exit_code)
+{
+    struct file_job *job = restore->job;
+    struct wire_attr holder = {0};
+    int result =
+        restore->whole ? 0 : client_getattr(job->client, &job->cred, restore->holder, &holder);
+    if (result < 0)
+        return result;
+    result = restore_names(restore);
+    if (result == 0)
+        result = remove_yard(restore, ret_exit_code);
+    const uint32_t fixed = holder.flags & ATTR_FIXED;
+    const bool loosened = fixed && restore->extra.count + restore->missing.count > 0;
+    const int closed = loosened ? client_protect(job->client, &job->cred, holder.ino, fixed) : 0;
+    return result < 0 ? result : closed;
+}
+
 static may_yield int run_restore(struct restore *restore, int *ret_exit_code)
 {
     const struct gather_width width = {"restore-inodes", RESTORE_WIDTH};
@@ -334,9 +353,7 @@ static may_yield int run_restore(struct restore *restore, int *ret_exit_code)
         result = -EINTR;
     restore->begun = result == 0;
     if (result == 0)
-        result = restore_names(restore);
-    if (result == 0)
-        result = remove_yard(restore, ret_exit_code);
+        result = order_names(restore, ret_exit_code);
     if (result == 0)
         result = restore_files(restore);
     return result < 0 ? result : gather_each(restore->count, width, restore_dir, restore);
@@ -360,9 +377,8 @@ static may_yield int find_past(const struct restore *restore, const char *below,
     return result;
 }
 
-/* Which volume, and where in it. ret_dir: of a part, the directory that has its name. */
-static may_yield int find_place(struct restore *restore, const struct wire_attr *now,
-                                uint64_t *ret_dir)
+/* Which volume, and where in it. */
+static may_yield int find_place(struct restore *restore, const struct wire_attr *now)
 {
     struct file_job *job = restore->job;
     char root[PATH_ROOM], path[PATH_ROOM] = "/";
@@ -387,12 +403,12 @@ static may_yield int find_place(struct restore *restore, const struct wire_attr 
     const char *name = report_text("%.*s", (int)place.name.bytes, (const char *)place.name.data);
     below += *below == '/';
     restore->below = *below ? file_join(below, name) : name;
-    *ret_dir = place.dir;
+    restore->holder = place.dir;
     return 0;
 }
 
 /* A part of a volume: what its name meant, and means now. */
-static may_yield int find_part(struct restore *restore, const struct wire_attr *now, uint64_t dir)
+static may_yield int find_part(struct restore *restore, const struct wire_attr *now)
 {
     struct file_job *job = restore->job;
     const bool is_dir = S_ISDIR(now->mode);
@@ -416,8 +432,8 @@ static may_yield int find_part(struct restore *restore, const struct wire_attr *
     if (result < 0 || now->ino == id.ino)
         return result;
     if (now->ino != 0)
-        return restore_match(restore, dir, &then, &other);
-    restore_add(&restore->missing, dir, &then);
+        return restore_match(restore, restore->holder, &then, &other);
+    restore_add(&restore->missing, restore->holder, &then);
     return 0;
 }
 
@@ -425,7 +441,6 @@ static may_yield int find_scope(struct restore *restore)
 {
     struct file_job *job = restore->job;
     struct wire_attr now = {0};
-    uint64_t dir = 0;
     int result = client_walk(job->client, &job->cred, restore->path, false, &now);
     if (result < 0 && result != -ENOENT)
         return result;
@@ -434,11 +449,11 @@ static may_yield int find_scope(struct restore *restore)
     const struct map_volume *volume =
         map_view_volume_at(map_client_view(client_map(job->client)), now.ino);
     restore->whole = volume && volume->id == now.volume; /* else it is being made, or removed */
-    result = find_place(restore, &now, &dir);
+    result = find_place(restore, &now);
     if (result == 0)
         result = find_past(restore, "", &restore->past);
     if (result < 0 || !restore->whole)
-        return result < 0 ? result : find_part(restore, &now, dir);
+        return result < 0 ? result : find_part(restore, &now);
     struct inode *top = restore_learn(restore, restore->volume, true);
     top->was = top->is = true;
     return 0;

@@ -177,6 +177,12 @@ def in_the_way(demo, top):
     run("chattr", "+a", f"{top}/d1")
     demo.claudefs("snapshot", "restore", "/home", "one")
     same(tree(top), wanted, "after chattr")
+    shutil.rmtree(f"{top}/d1/e1")
+    run("chattr", "+i", f"{top}/d1")
+    demo.claudefs("snapshot", "restore", "/home/d1/e1", "one")
+    flags = run("lsattr", "-d", f"{top}/d1").split()[0]
+    run("chattr", "-i", f"{top}/d1")
+    check("i" in flags and os.path.exists(f"{top}/d1/e1/f1"), f"the directory around a part stays fixed: {flags}")
     os.mkdir(f"{top}/projects")
     demo.claudefs("volume", "create", "/home/projects/film")
     put(f"{top}/projects/film/scene", b"x")
