@@ -50,7 +50,7 @@ def tree(demo, home):
     check(sorted(os.listdir(f"{home}/project")) == ["large", "src"], "rm * is undone, too")
     run("sh", "-c", f"rm -r {home}/project/src/*")  # as a restore leaves it that is killed after its first level
     text = demo.claudefs("trash", "restore", "/home/project")
-    check(sorted(os.listdir(f"{home}/project/src")) == sorted(os.listdir(SOURCE)), f"below a directory that is there: {text}")
+    check(sorted(os.listdir(f"{home}/project/src")) == sorted(os.listdir(SOURCE)), f"a level down: {text}")
     os.symlink("project", f"{home}/latest")
     os.unlink(f"{home}/project/src/list.h")
     text = demo.claudefs("trash", "restore", "/home/latest/src")
