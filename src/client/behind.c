@@ -24,7 +24,7 @@
  *     batch begins after the last one has ended.
  * B5. Where there are quotas, bytes are taken only as far as a server has said that there is room
  *     (held_take_room). So programs hear of EDQUOT from the write itself.
- * B4. A lost write is told once to each open file: by its next write, fsync or close.
+ * B4. A lost write is told to each open file: by its next write, and by its next fsync or close.
  *
  * Failures. The client is silent for so long that servers fence it: others may have written to the
  * file before it hears of that. Then ship.c gets the lease again and looks: if nobody has, the

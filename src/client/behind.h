@@ -116,8 +116,10 @@ void behind_run_free(struct behind_run *run);
 
 /* ---- loss.c ---------------------------------------------------------------------------------- */
 
-/* A write that was acknowledged is lost. Each open file of the inode says this error once. */
+/* A write that was acknowledged is lost. Each open file of the inode says this error. */
 void loss_note(struct client_inode *inode, int error);
+/* The error of a loss for a write, once; or 0. client_file_error still has it afterwards. */
+int loss_tell_write(struct client_file *file);
 /* All files of an earlier process are restored: give them the losses that it has not told of. */
 void losses_restore(struct client *client);
 

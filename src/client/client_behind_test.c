@@ -400,6 +400,8 @@ static void loss_body(void)
         CHECK(write_at(file, 0, old, SMALL) == errors[i]);
         CHECK(client_fsync(others[0]) == errors[i]);
         CHECK(client_file_error(others[1]) == errors[i]);
+        CHECK(write_at(file, 0, old, SMALL) == 0); /* the rest of a write that Linux made short */
+        CHECK(client_fsync(file) == errors[i]);
         CHECK(client_fsync(file) == 0 && write_at(others[0], 0, old, SMALL) == 0);
         CHECK(client_file_error(others[1]) == 0 && client_fsync(others[1]) == 0);
         CHECK(client_fsync(late) == 0); /* it was opened after the loss */

@@ -272,7 +272,8 @@ struct client_file {
     uint64_t stale_ns;
     enum client_use use;
     bool lost;             /* the connection broke: register again */
-    uint32_t errors_heard; /* of client_behind.errors */
+    uint32_t errors_heard; /* of client_behind.errors, */
+    uint32_t writes_heard; /* and those that need fail no more write */
     uint64_t locker;       /* the number of the last one that has asked by this file; 0: none */
 };
 /* answer: of the request that opened it. */

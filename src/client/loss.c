@@ -2,11 +2,14 @@
 /* Writes that were acknowledged, and then lost.
  *
  * Problem. A write that was taken over (behind.c) may fail later. Each program that has the file
- * open has to hear of that once, even if our process dies first.
+ * open has to hear of that, even if our process dies first.
  *
  * Way. The inode counts its losses, and each open file those that it has told of. A row of the kept
  * memory names the inode until its writers have told. The next process counts one loss for it.
  * Until the request that tells has its answer, the error is in that request's record.
+ *
+ * A write tells, but only fsync and close count as having told. The write may be a later part of a
+ * large one. Linux and the library then drop its error, and return a short count.
  *
  * Limits. KEPT_LOSSES rows; further losses end with the process. The next process tells all files
  * of the inode, also those that had told already, or were opened after the loss. */
@@ -63,16 +66,31 @@ static bool has_untold(const struct client_inode *inode)
     return false;
 }
 
+static int tell(const struct client_inode *inode, uint32_t *heard)
+{
+    const int before = kept_error(inode->ino);
+    if (*heard == inode->behind.errors)
+        return before;
+    *heard = inode->behind.errors;
+    kept_note_error(inode->ino, inode->behind.error); /* P7 in kept.c */
+    return inode->behind.error;
+}
+
+int loss_tell_write(struct client_file *file)
+{
+    return tell(file->inode, &file->writes_heard);
+}
+
 int client_file_error(struct client_file *file)
 {
     const struct client_inode *inode = file->inode;
-    const int before = kept_error(inode->ino);
-    if (file->errors_heard == inode->behind.errors)
-        return before;
-    file->errors_heard = inode->behind.errors;
-    kept_note_error(inode->ino, inode->behind.error); /* P7 in kept.c */
+    const bool is_news = file->errors_heard != inode->behind.errors;
+    const int error = tell(inode, &file->errors_heard);
+    if (!is_news)
+        return error;
+    file->writes_heard = file->errors_heard;
     struct kept_loss *row = row_of(file->client, inode->ino);
     if (row && !has_untold(inode))
         row->ino = 0;
-    return inode->behind.error;
+    return error;
 }

@@ -51,7 +51,7 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
     fiber_mutex_lock(&inode->append_lock);
     int result = client_change_begin(&change, inode->client, inode->ino, 0);
     if (result == 0)
-        result = kept_appended() ? 1 : client_file_error(file);
+        result = kept_appended() ? 1 : loss_tell_write(file);
     if (result == 0)
         result = kept_written(inode); /* by an earlier process, perhaps */
     if (result == 0) {

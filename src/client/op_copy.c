@@ -213,7 +213,7 @@ int client_copy(struct client_file *from, uint64_t from_offset, struct client_fi
     struct client_change change;
     int result = client_change_begin(&change, to->client, copy.to->ino, 0);
     if (result == 0)
-        result = client_must_append(to) ? -EPERM : client_file_error(to);
+        result = client_must_append(to) ? -EPERM : loss_tell_write(to);
     if (result == 0)
         result = behind_settle(copy.from);
     int stopped = behind_stop(copy.to);

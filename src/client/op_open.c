@@ -68,7 +68,7 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
     file_place(file, answer);
     list_push_back(&file->client->files, &file->link);
     file->client->stats.open_files++;
-    file->errors_heard = inode->behind.errors;
+    file->errors_heard = file->writes_heard = inode->behind.errors;
     inode->small_writes = inode->files ? inode->small_writes : 0;
     inode->files++;
     inode->writing_files += (file->access & META_WRITES) != 0;

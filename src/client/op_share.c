@@ -51,7 +51,7 @@ bool client_write_aside(struct client_file *file, uint64_t offset, struct buf_sl
 {
     struct client_inode *inode = file->inode;
     struct client_state *told = &file->client->told[hash_u64(inode->ino) % CLIENT_STATES];
-    if (file->errors_heard != inode->behind.errors || client_must_append(file) ||
+    if (file->writes_heard != inode->behind.errors || client_must_append(file) ||
         !behind_take(inode, offset, data))
         return false;
     if (told->ino == inode->ino)

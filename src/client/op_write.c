@@ -303,7 +303,7 @@ static may_yield int write_file(struct client_file *file, uint64_t offset, struc
     held_write_begins(inode, &write, offset, data.bytes);
     int result = client_write_begin(&change, inode);
     if (result == 0)
-        result = client_must_append(file) ? -EPERM : client_file_error(file);
+        result = client_must_append(file) ? -EPERM : loss_tell_write(file);
     if (result == 0)
         result = fn(inode, offset, data);
     client_change_end(&change);

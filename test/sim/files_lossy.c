@@ -32,7 +32,7 @@ static bool covers(const struct files_op *op, uint32_t cell)
     return cell >= op->cell && cell < op->cell + op->count;
 }
 
-/* A loss is told once, by a failed fsync or write (client/loss.c); the next fsync says nothing of
+/* A loss is told by one failed fsync (client/loss.c); the next fsync says nothing of
  * it. Nor does an fsync after a crash of the machine: a new mount knows of no earlier loss. */
 static void find_synced(struct lossy *lossy)
 {
