@@ -7,7 +7,10 @@
  * Invariants.
  * A1. A file is in a row only while the descriptor means what it did when the daemon was asked. The
  *     row's generation grows before and after each call that may change that.
- * A2. Memory is unmapped by the last user. Boards stay, since watches point to them. */
+ * A2. Memory is unmapped by the last user. Boards stay, since watches point to them.
+ * A3. A read or write makes several system calls, and all must reach one file. So close and
+ *     dup2 wait for those under way, and nothing is attached meanwhile. A signal handler cannot
+ *     wait for its own thread. That call finds its file replaced, and goes to the kernel. */
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -17,18 +20,23 @@
 #include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <sys/un.h>
+#include <time.h>
 
 #include "preload/preload.h"
 
 enum { FDS = 1 << 16, FILES = 256, BOARDS = 64, HOT_CALLS = 256, ASKED = HOT_CALLS + 1 };
+#define REPLACE_WAIT_NS (10 * NS_PER_S) /* a call that was left by longjmp never ends */
+#define REPLACE_NAP_NS  (50 * NS_PER_US)
 
 static struct row {
     struct file *_Atomic file;
     atomic_uint generation; /* of a row below `top` */
     atomic_uint calls;
+    atomic_uint replacers; /* A3 */
 } rows[FDS];
 static atomic_uint top;
 static struct file files[FILES];
+static atomic_uint file_count; /* the others were never used */
 static struct {
     atomic_ulong id; /* written last */
     const struct share_board *board;
@@ -174,6 +182,9 @@ static struct file *file_new(void)
             continue;
         const size_t keep = offsetof(struct file, board); /* others may look at refs */
         memset((char *)file + keep, 0, sizeof *file - keep);
+        file->fd = -1;
+        for (unsigned seen = file_count; files + seen <= file;)
+            atomic_compare_exchange_weak(&file_count, &seen, (unsigned)(file - files) + 1);
         file->refs = 1;
         return file;
     }
@@ -237,13 +248,57 @@ void files_forget(unsigned first, unsigned last)
     }
 }
 
+/* A3. The child of a vfork has descriptors of its own, but sees the files of its parent. */
+static bool is_in_use(const struct file *file, int fd)
+{
+    return file->refs > 0 && file->fd == fd && preload_may_attach();
+}
+
+void file_replace_begin(int fd)
+{
+    const struct timespec nap = {.tv_nsec = REPLACE_NAP_NS};
+    if (fd < 0 || fd >= FDS)
+        return;
+    rows[fd].replacers++;
+    files_forget((unsigned)fd, (unsigned)fd);
+    for (uint32_t i = 0; i < file_count && !preload_in_call; i++) {
+        const uint64_t until_ns = is_in_use(&files[i], fd) ? preload_now_ns() + REPLACE_WAIT_NS : 0;
+        while (is_in_use(&files[i], fd) && preload_now_ns() < until_ns)
+            (void)preload_call(SYS_nanosleep, (long)&nap);
+    }
+}
+
+void file_replace_end(int fd, bool is_done)
+{
+    if (fd < 0 || fd >= FDS)
+        return;
+    for (uint32_t i = 0; i < file_count && is_done; i++) {
+        int same = fd;
+        if (is_in_use(&files[i], fd))
+            atomic_compare_exchange_strong(&files[i].fd, &same, -1);
+    }
+    files_forget((unsigned)fd, (unsigned)fd);
+    rows[fd].replacers--;
+}
+
+void files_disown(void)
+{
+    for (struct file *file = files; file < files + file_count; file++) {
+        const int fd = file->fd;
+        if (fd < 0 || file->refs == (rows[fd].file == file ? 1 : 0))
+            continue;
+        file->fd = -1;
+        files_forget((unsigned)fd, (unsigned)fd);
+    }
+}
+
 static struct file *file_find(int fd)
 {
     struct file *file = fd >= 0 && fd < FDS ? rows[fd].file : NULL;
     unsigned refs = file ? atomic_load_explicit(&file->refs, memory_order_relaxed) : 0;
     while (refs > 0 && !atomic_compare_exchange_weak(&file->refs, &refs, refs + 1))
         continue;
-    if (refs == 0 || rows[fd].file == file)
+    if (refs == 0 || (rows[fd].file == file && file->generation == file_generation(fd)))
         return refs ? file : NULL;
     file_put(file);
     return NULL;
@@ -260,11 +315,13 @@ struct file *file_get(int fd)
         return NULL;
     const uint32_t generation = file_generation(fd);
     const bool is_hot = calls == HOT_CALLS || preload.is_eager;
-    if (is_hot && !preload_may_attach())
+    if (is_hot && (row->replacers > 0 || !preload_may_attach()))
         return NULL;
     if (!atomic_compare_exchange_strong(&row->calls, &calls, is_hot ? ASKED : calls + 1) ||
         !is_hot || !(file = attach(fd)))
         return NULL;
+    file->generation = generation;
+    file->fd = fd;
     if (!atomic_compare_exchange_strong(&row->file, &none, file))
         file_put(file);
     if (file_generation(fd) != generation) /* A1 */

@@ -138,18 +138,26 @@ EXPORT_64(__fxstat, own_fxstat);
 /* All their arguments are integers or pointers, so one type passes them on. */
 struct words {
     long a, b, c, d, e, f;
+    enum { BEFORE, SUCCEEDED, FAILED } phase;
 };
 typedef long (*any_fn)(long a, long b, long c, long d, long e, long f);
 typedef void (*effect_fn)(const struct words *words);
 
 static void closes_one(const struct words *words)
 {
-    files_forget((unsigned)words->a, (unsigned)words->a);
+    if (words->phase == BEFORE)
+        file_replace_begin((int)words->a);
+    else
+        file_replace_end((int)words->a, true); /* also a close that fails has closed */
 }
 
-static void closes_second(const struct words *words)
+static void replaces(const struct words *words)
 {
-    files_forget((unsigned)words->b, (unsigned)words->b);
+    if (words->phase == BEFORE)
+        file_replace_begin((int)words->b);
+    else
+        file_replace_end((int)words->b,
+                         words->phase == SUCCEEDED && (int)words->a != (int)words->b);
 }
 
 static void closes_from(const struct words *words)
@@ -196,7 +204,7 @@ static void may_confine(const struct words *words)
 
 /* clang-format off */
 #define EFFECTS(X)                                                                                 \
-    X(close, closes_one) X(dup2, closes_second) X(dup3, closes_second) X(close_range, closes_from) \
+    X(close, closes_one) X(dup2, replaces) X(dup3, replaces) X(close_range, closes_from)           \
     X(fcntl, may_set_flags) X(prctl, may_confine) X(unshare, ends) X(setns, ends)                  \
     X(chdir, moves) X(fchdir, moves) X(chroot, moves) X(mount, moves) X(umount2, moves)            \
     X(setuid, changes_all) X(setreuid, changes_all) X(setresuid, changes_all)                      \
@@ -211,7 +219,7 @@ static void may_confine(const struct words *words)
 /* clang-format on */
 
 /* Before and after: another thread may get the same number, or ask, in between (A1 of attach.c). */
-static long pass_on(any_fn next, effect_fn effect, const struct words *words)
+static long pass_on(any_fn next, effect_fn effect, struct words *words)
 {
     if (!next) { /* this C library is older */
         errno = ENOSYS;
@@ -219,6 +227,7 @@ static long pass_on(any_fn next, effect_fn effect, const struct words *words)
     }
     effect(words);
     const long result = next(words->a, words->b, words->c, words->d, words->e, words->f);
+    words->phase = (int)result < 0 ? FAILED : SUCCEEDED;
     effect(words);
     return result;
 }
@@ -228,7 +237,7 @@ static long pass_on(any_fn next, effect_fn effect, const struct words *words)
     static long own_##name(long a, long b, long c, long d, long e, long f)                         \
     {                                                                                              \
         return pass_on((any_fn)preload_next(&next_##name, #name), effect,                          \
-                       &(struct words){a, b, c, d, e, f});                                         \
+                       &(struct words){a, b, c, d, e, f, BEFORE});                                 \
     }                                                                                              \
     EXPORT(name, own_##name);
 EFFECTS(X)
@@ -248,7 +257,7 @@ static long own_syscall(long number, ...)
     for (uint32_t i = 0; i < ARRAY_COUNT(all); i++)
         all[i] = va_arg(list, long);
     va_end(list);
-    const struct words words = {all[0], all[1], all[2], all[3], all[4], all[5]};
+    struct words words = {all[0], all[1], all[2], all[3], all[4], all[5], BEFORE};
     effect_fn effect = number == SYS_seccomp ? ends : NULL;
 #define X(name, its_effect) effect = number == SYS_##name ? its_effect : effect;
     EFFECTS(X)
@@ -257,21 +266,22 @@ static long own_syscall(long number, ...)
         effect(&words);
     const syscall_fn next = (syscall_fn)preload_next(&preload.next_syscall, "syscall");
     const long result = next(number, words.a, words.b, words.c, words.d, words.e, words.f);
+    words.phase = result < 0 ? FAILED : SUCCEEDED;
     if (effect)
         effect(&words);
     return result;
 }
 EXPORT(syscall, own_syscall);
 
-/* The C library closes the descriptor of a stream by itself. */
+/* The C library closes or replaces the descriptor of a stream by itself. */
 static long close_stream(any_fn next, FILE *stream, const struct words *words)
 {
     const int before = errno;
-    const struct words fd = {.a = stream ? fileno_unlocked(stream) : -1};
+    const int fd = stream ? fileno_unlocked(stream) : -1;
     errno = before;
-    closes_one(&fd);
+    file_replace_begin(fd);
     const long result = next(words->a, words->b, words->c, 0, 0, 0);
-    closes_one(&fd);
+    file_replace_end(fd, true);
     return result;
 }
 
@@ -291,10 +301,10 @@ static void *_Atomic next_closedir;
 
 static int own_closedir(DIR *dir)
 {
-    const struct words fd = {.a = dir ? dirfd(dir) : -1};
-    closes_one(&fd);
+    const int fd = dir ? dirfd(dir) : -1;
+    file_replace_begin(fd);
     const int result = ((int (*)(DIR *))preload_next(&next_closedir, "closedir"))(dir);
-    closes_one(&fd);
+    file_replace_end(fd, true);
     return result;
 }
 EXPORT(closedir, own_closedir);

@@ -27,6 +27,7 @@ enum { PAUSE_MAX = 4096, PROBE_EVERY = 64, AHEAD_MIN = 4 * SHARE_PAGE_BYTES };
 #define SLOW_NS      (10 * NS_PER_US) /* a read has asked the daemon, */
 #define BYTES_PER_NS 2                /* if it took that, beside its copy */
 #define NOT_SERVED   ((ssize_t)-1)
+#define REPLACED     ((ssize_t)INT32_MIN) /* no errno */
 
 #define GUESS(field)       atomic_load_explicit(&(field), memory_order_relaxed)
 #define NOTE(field, value) atomic_store_explicit(&(field), value, memory_order_relaxed)
@@ -223,14 +224,17 @@ static bool take_range(const struct io *io, uint64_t *ret_offset)
 }
 
 /* What was not used of the range is given back. All who share the offset meanwhile find the end of
- * the file, and give theirs back, too. */
+ * the file, and give theirs back, too. The range means nothing to a file that has got the
+ * descriptor since (A3 of attach.c). */
 static ssize_t transfer(struct file *file, const struct io *io, uint64_t offset)
 {
-    ssize_t result = serve(file, io, offset);
+    ssize_t result = file->fd == io->fd ? serve(file, io, offset) : NOT_SERVED;
+    if (file->fd != io->fd)
+        return result < 0 ? REPLACED : result;
     if (result < 0)
         result = ask_kernel(file, io, offset);
     const long done = MAX(result, (ssize_t)0);
-    if (!io->at_offset && done < (long)io->bytes)
+    if (!io->at_offset && done < (long)io->bytes && file->fd == io->fd)
         (void)preload_call(SYS_lseek, io->fd, done - (long)io->bytes, SEEK_CUR);
     return result;
 }
@@ -244,21 +248,24 @@ static bool is_ours(const struct file *file, const struct io *io)
 ssize_t preload_io(const struct io *io)
 {
     const bool is_small = io->bytes > 0 && io->bytes <= SHARE_IO_MAX && io->data;
+    const bool was_in_call = preload_in_call;
     struct file *file = NULL;
     uint64_t offset;
     if (is_small && GUESS(preload.is_on)) {
         pthread_testcancel();
+        preload_in_call = true;
         file = file_get(io->fd);
     }
     if (file && !board_lives(file->board))
         files_forget((unsigned)io->fd, (unsigned)io->fd); /* the next daemon is asked soon */
-    if (!file || !is_ours(file, io) || !take_range(io, &offset)) {
-        file_put(file);
+    const bool is_taken = file && is_ours(file, io) && take_range(io, &offset);
+    const ssize_t result = is_taken ? transfer(file, io, offset) : 0;
+    file_put(file);
+    preload_in_call = was_in_call;
+    if (!is_taken || result == REPLACED) {
         preload_count(io->writes ? COUNT_WRITES_KERNEL : COUNT_READS_KERNEL);
         return io->kernel(io->fd, io->data, io->bytes, io->offset);
     }
-    const ssize_t result = transfer(file, io, offset);
-    file_put(file);
     if (result < 0)
         errno = (int)-result;
     return MAX(result, (ssize_t)-1);

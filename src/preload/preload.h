@@ -35,6 +35,8 @@ struct preload {
     atomic_ulong counted[COUNTS];
 };
 extern struct preload preload;
+/* This thread has a file. Whoever else sees that is its signal handler. */
+extern _Thread_local volatile bool preload_in_call __attribute__((tls_model("initial-exec")));
 
 static inline void preload_count(enum preload_count what)
 {
@@ -61,6 +63,8 @@ struct file {
     const struct share_window *window; /* NULL: it is not open for reading */
     struct share_ring *ring;
     uint64_t ring_id;
+    atomic_int fd;       /* -1: that number means another file now */
+    uint32_t generation; /* of the descriptor */
     uint32_t page_count;
     bool may_write;
     bool is_direct;
@@ -81,7 +85,13 @@ struct file *file_get(int fd);
 void file_put(struct file *file);
 /* These descriptors may mean something else from now on. */
 void files_forget(unsigned first, unsigned last);
-/* Grows with that. 0: nobody counts for this descriptor. */
+/* Around a call that closes or replaces the descriptor. The first waits for the reads and writes
+ * of other threads. is_done: the call has succeeded. */
+void file_replace_begin(int fd);
+void file_replace_end(int fd, bool is_done);
+/* In the child of a fork: the calls of other threads will never end. */
+void files_disown(void);
+/* Grows when a descriptor is forgotten. 0: nobody counts for this descriptor. */
 uint32_t file_generation(int fd);
 /* The board of that daemon. fd: on its mount. NULL: it cannot be had. */
 const struct share_board *board_get(uint64_t id, int fd);

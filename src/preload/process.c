@@ -14,6 +14,7 @@
 #include "preload/preload.h"
 
 struct preload preload;
+_Thread_local volatile bool preload_in_call;
 
 uint64_t preload_now_ns(void)
 {
@@ -51,6 +52,7 @@ bool preload_may_attach(void)
 static void in_child(void)
 {
     preload.pid = (pid_t)preload_call(SYS_getpid);
+    files_disown();
     for (uint32_t i = 0; i < COUNTS; i++)
         preload.counted[i] = 0;
 }

@@ -7,6 +7,7 @@
  *     preload_check follow FILE             for each line of input, print the file's first word
  *     preload_check loader                  no first call goes to the loader
  *     preload_check socket FILE             a socket gets the number of a file, unseen
+ *     preload_check rotate MOUNTED LOCAL    another file gets the number during a write
  *     preload_check confine PROGRAM...      run it under a filter that kills for socket(2)
  *     preload_check contain PROGRAM...      run it under a filter that allows everything */
 #include <dirent.h>
@@ -17,6 +18,7 @@
 #include <linux/seccomp.h>
 #include <mntent.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -280,6 +282,76 @@ static void become_socket(const char *path)
     TRUE(write(pair[1], "b", 1) == 1 && read(fd, &byte, 1) == 1 && byte == 'b');
 }
 
+/* A write copies its bytes when it has taken its range. A fault stops it there. */
+static struct {
+    char *page;
+    int fd, next;
+    bool by_thread, closes;
+    atomic_int thread; /* its number */
+    atomic_bool is_stopped, is_done;
+} rotation;
+
+static void *replace(void *unused)
+{
+    rotation.thread = gettid();
+    while (!rotation.is_stopped)
+        sched_yield();
+    TRUE(!rotation.closes || close(rotation.fd) == 0);
+    TRUE(rotation.closes ? fcntl(rotation.next, F_DUPFD, rotation.fd) == rotation.fd
+                         : dup2(rotation.next, rotation.fd) == rotation.fd);
+    rotation.is_done = true;
+    return NULL;
+}
+
+static bool is_napping(int thread)
+{
+    char text[64] = "";
+    snprintf(text, sizeof text, "/proc/self/task/%d/syscall", thread);
+    const int fd = open(text, O_RDONLY);
+    const bool naps = fd >= 0 && read(fd, text, 8) > 0 && atoi(text) == SYS_nanosleep;
+    (void)close(fd);
+    return naps;
+}
+
+static void on_fault(int number)
+{
+    TRUE(mprotect(rotation.page, 4096, PROT_READ) == 0);
+    rotation.is_stopped = true;
+    if (!rotation.by_thread)
+        replace(NULL);
+    while (!rotation.is_done && !is_napping(rotation.thread))
+        sched_yield();
+}
+
+static void rotate_once(int mounted, int next_dir, bool by_thread)
+{
+    pthread_t thread;
+    struct stat old, next;
+    const int fd = make(mounted, "old", O_WRONLY, 1), kept = dup(fd);
+    rotation.page = mmap(NULL, 4096, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    rotation.fd = fd;
+    rotation.next = openat(next_dir, "next", O_WRONLY | O_CREAT | O_TRUNC, 0644);
+    rotation.by_thread = by_thread;
+    rotation.is_stopped = rotation.is_done = false;
+    TRUE(lseek(fd, 0, SEEK_END) == FILE_BYTES && signal(SIGSEGV, on_fault) != SIG_ERR);
+    TRUE(!by_thread || pthread_create(&thread, NULL, replace, NULL) == 0);
+    TRUE(write(fd, rotation.page, 100) == 100);
+    TRUE(!by_thread || pthread_join(thread, NULL) == 0);
+    TRUE(fstat(kept, &old) == 0 && fstat(fd, &next) == 0);
+    TRUE(old.st_size + next.st_size == FILE_BYTES + 100 && lseek(fd, 0, SEEK_CUR) == next.st_size);
+    TRUE(!by_thread || lseek(kept, 0, SEEK_CUR) == old.st_size);
+    TRUE(close(fd) == 0 && close(kept) == 0 && close(rotation.next) == 0);
+}
+
+static void rotate(int mounted, int local)
+{
+    for (int i = 0; i < 8; i++) {
+        snprintf(doing, sizeof doing, "rotation %d", i);
+        rotation.closes = i & 4;
+        rotate_once(mounted, i & 1 ? local : mounted, i & 2);
+    }
+}
+
 static void run_filtered(unsigned for_socket, char **argv)
 {
     struct sock_filter code[] = {
@@ -307,6 +379,8 @@ int main(int argc, char **argv)
     TRUE(argc == 4);
     const int one = open(argv[2], O_RDONLY), other = open(argv[3], O_RDONLY);
     TRUE(one >= 0 && other >= 0);
+    if (strcmp(argv[1], "rotate") == 0)
+        return rotate(one, other), 0;
     (*argv[1] == 'm' ? matrix : *argv[1] == 'c' ? changes : race)(one, other);
     return 0;
 }

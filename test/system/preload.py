@@ -130,6 +130,10 @@ def reused(demo):
     check(counts["reads_shared"] + counts["reads_ring"], f"the descriptor was served: {counts}")
 
 
+def rotated(demo):
+    served(CHECK, "rotate", folder(demo, "rotated"), demo.scratch)
+
+
 def filters(demo):
     """A filter of seccomp outlasts an exec. One that was there before `claudefs run` is a container's."""
     path = folder(demo, "filters") + "/file"
@@ -304,7 +308,7 @@ def garbage(demo):
 
 def test():
     demo = cluster.Cluster()
-    for case in (command, loader, reused, filters, matrix, changes, programs, hostile, hidden, garbage, deaths):
+    for case in (command, loader, reused, rotated, filters, matrix, changes, programs, hostile, hidden, garbage, deaths):
         if case.__name__ in sys.argv[1:] or not sys.argv[1:]:
             begin = time.monotonic()
             case(demo)
