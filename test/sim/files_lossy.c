@@ -5,9 +5,10 @@
  * order of the operations explains the answers any more. What is left to judge:
  *
  *  L1. Each cell holds what somebody wrote there, or zeroes.
- *  L2. After a client's write was answered and then fsynced by it, with no fsync or write of it
- *      that failed in between, no read that begins later finds what was written, all of it, before
- *      that write; and zeroes only if somebody may have cut or punched them since.
+ *  L2. After a client's write was answered and then fsynced by it, with no fsync of it that failed
+ *      in between, no read that begins later finds
+ *      what was written, all of it, before that write; and zeroes only if somebody may have cut or
+ *      punched them since.
  *  L3. Nor is the file shorter than that write made it, unless somebody may have cut it since.
  *  L4. After a client's truncation was answered and then fsynced, as in L2, nothing is found behind
  *      its size that was written, all of it, before it; though the file may have grown since. */
@@ -32,8 +33,8 @@ static bool covers(const struct files_op *op, uint32_t cell)
     return cell >= op->cell && cell < op->cell + op->count;
 }
 
-/* A loss is told by one failed fsync (client/loss.c); the next fsync says nothing of
- * it. Nor does an fsync after a crash of the machine: a new mount knows of no earlier loss. */
+/* A failed fsync has told that what was written before it may be lost; the next says nothing
+ * of it. Nor does an fsync after a crash of the machine: a new mount knows of no earlier loss. */
 static void find_synced(struct lossy *lossy)
 {
     const struct files_history *history = lossy->history;
@@ -43,11 +44,8 @@ static void find_synced(struct lossy *lossy)
         lossy->synced[i] = LINEAR_NEVER;
         for (uint32_t j = i + 1; changes && j < history->count; j++) {
             const struct files_op *sync = &history->ops[j];
-            if (sync->file != op->file || sync->client != op->client || sync->life != op->life)
-                continue;
-            if (op->verb == FILES_WRITE && sync->verb == FILES_WRITE && !sync->answered)
-                break;
-            if (sync->verb != FILES_FSYNC)
+            if (sync->verb != FILES_FSYNC || sync->file != op->file || sync->client != op->client ||
+                sync->life != op->life)
                 continue;
             if (sync->answered && is_before(op, sync))
                 lossy->synced[i] = sync->end;
