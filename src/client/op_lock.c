@@ -91,25 +91,29 @@ void client_locks_ask_again(struct client *client)
 
 /* ---- lockers ------------------------------------------------------------------------------ */
 
-/* Take a reference; NULL: there are too many lockers. An owner whose locks are being given back may
- * be an earlier one with the same number: the new one comes after him. */
-static may_yield struct client_locker *locker_take(struct client_file *file,
-                                                   const struct client_lock *lock)
+/* Take a reference. -ENOLCK: there are too many lockers. An owner whose locks are being given back
+ * may be an earlier one with the same number: the new one comes after him, or gets -EIO. */
+static may_yield int locker_take(struct client_file *file, const struct client_lock *lock,
+                                 struct client_locker **ret_locker)
 {
     struct client *client = file->client;
+    const uint64_t deadline_ns = client_deadline_ns(client, env_now_ns());
     struct client_locker *locker;
     while ((locker = locker_find(client, file->inode->ino, lock->owner, lock->flock)) &&
-           locker->row->ending)
-        (void)waitq_wait(&client->locks.ended, 0); /* end_fiber wakes us */
+           locker->row->ending) {
+        if (!client_wait(&client->locks.ended, deadline_ns))
+            return -EIO;
+    }
     if (!locker)
         locker = locker_new(client, file->inode->ino, lock);
     if (!locker)
-        return NULL;
+        return -ENOLCK;
     locker->refs++;
     locker->row->open_id = file->open_id;
     locker->row->pid = lock->pid;
     file->locker = locker->number;
-    return locker;
+    *ret_locker = locker;
+    return 0;
 }
 
 /* It says nothing yet of what he has. */
@@ -246,10 +250,10 @@ int client_lock(struct client_file *file, const struct client_lock *lock,
     if (lock->range.mode != RANGE_EXCLUSIVE)
         publish(file->client, file->inode->ino);
     struct client_locks *locks = &file->client->locks;
-    struct client_locker *locker = locker_take(file, lock);
-    int result;
-    if (!locker)
-        return -ENOLCK;
+    struct client_locker *locker;
+    int result = locker_take(file, lock, &locker);
+    if (result < 0)
+        return result;
     if (locker->lasts != lock->lasts) {
         result = -EINVAL;
     } else if (lock->reclaims) {
@@ -305,18 +309,21 @@ int client_getlock(struct client_file *file, struct client_lock *lock)
 /* ---- giving back -------------------------------------------------------------------------- */
 
 /* Give back all that the owner has. That is repeated until it is known to have happened: others
- * wait for it, and our session may live on for long. */
+ * wait for it, and our session may live on for long. Who waits for the locker has his turn between
+ * two tries, and gets no lock then (F3). */
 static may_yield void end_fiber(void *arg)
 {
     struct client_locker *locker = arg;
     int result;
     publish(locker->client, locker->ino);
-    locker_begin(locker);
     for (;;) {
+        locker_begin(locker);
         struct meta_call meta = request_of(locker, RPC_LOCK, &everything);
         result = send(locker, &meta); /* whatever he has */
         if (result != -EIO)
             break;
+        locker->row->lost = 1; /* also if no request was sent */
+        fiber_mutex_unlock(&locker->asking);
         fiber_sleep(UNLOCK_AGAIN_NS);
     }
     if (result < 0)

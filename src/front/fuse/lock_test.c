@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: programs that wait for locks hold nobody up, and end at once when they are interrupted;
- * close(2) costs no request where nothing is locked.
+ * close(2) costs no request where nothing is locked. Calls end in time if servers are silent.
  * Method: a device that hands over what the test puts into a queue, with a client on fake servers
  * behind it, where another client may have locked everything. */
 #include <setjmp.h>
@@ -146,7 +146,8 @@ static void check_floods(uint64_t fh)
     fiber_sleep(6 * NS_PER_S);
 }
 
-static void body(void)
+/* Returns the handle of an open file. */
+static uint64_t start(void)
 {
     static struct fuse_device device = {
         .read = test_read, .writev = test_writev, .notify = test_writev, .gone = test_gone};
@@ -158,7 +159,19 @@ static void body(void)
     fuse_front_init(&test.front, client, &fuse_options);
     uint64_t fh = fuse_handle_add(&test.front.handles, create(client, "file"));
     fuse_channel_start(&test.front, &device);
+    return fh;
+}
 
+static void stop(void)
+{
+    test.over = true;
+    while (test.front.readers > 0)
+        (void)waitq_wait(&test.front.idle, 0);
+}
+
+static void body(void)
+{
+    const uint64_t fh = start();
     check_answer(ask_flush(fh, 1), 0);
     CHECK(fake.calls[RPC_LOCK] == 0);
     check_answer(ask_lock(FUSE_SETLK, fh, 1, F_WRLCK), 0);
@@ -184,9 +197,7 @@ static void body(void)
     for (uint32_t i = 0; i < WAITING; i++)
         CHECK(test.answers[first + i] == (i == 7 ? -EINTR : 0));
     check_floods(fh);
-    test.over = true;
-    while (test.front.readers > 0)
-        (void)waitq_wait(&test.front.idle, 0);
+    stop();
 }
 
 static void locks(void **state)
@@ -196,8 +207,72 @@ static void locks(void **state)
     fake_free();
 }
 
+/* ---- silent servers -------------------------------------------------------------------------- */
+
+#define TIMEOUT_NS (60 * NS_PER_S)
+
+static const struct fake_fault silence = {0, UINT32_MAX, -ERR_NO_QUORUM, false};
+
+/* A program closes one descriptor in vain, and locks by another one. */
+static void lock_again_body(void)
+{
+    const uint64_t fh = start();
+    check_answer(ask_lock(FUSE_SETLK, fh, 1, F_WRLCK), 0);
+    fake.faults[RPC_LOCK] = silence;
+    const uint32_t closes = ask_flush(fh, 1);
+    fiber_sleep(TIMEOUT_NS + NS_PER_S);
+    CHECK(test.answers[closes] == 0);
+    const uint32_t tries = ask_lock(FUSE_SETLK, fh, 1, F_WRLCK);
+    const uint32_t waits = ask_lock(FUSE_SETLKW, fh, 1, F_WRLCK);
+    fiber_sleep(TIMEOUT_NS + NS_PER_S);
+    CHECK(test.answers[tries] == -EIO && test.answers[waits] == -EIO);
+    fake.faults[RPC_LOCK].count = 0;
+    fiber_sleep(2 * NS_PER_S);
+    CHECK(fake.locks[1].count == 0);
+    check_answer(ask_lock(FUSE_SETLK, fh, 1, F_WRLCK), 0);
+    stop();
+}
+
+static void lock_after_vain_close(void **state)
+{
+    fake_start(20);
+    fake_run(lock_again_body);
+    fake_free();
+}
+
+/* One thread waits for a lock, and another one closes a descriptor. */
+static void closed_beside_body(void)
+{
+    const uint64_t fh = start();
+    check_answer(ask_lock(FUSE_SETLK, fh, 1, F_RDLCK), 0);
+    fake.locked = true;
+    const uint32_t waits = ask_lock(FUSE_SETLKW, fh, 1, F_WRLCK);
+    fiber_sleep(NS_PER_S);
+    CHECK(test.answers[waits] == 1);
+    fake.faults[RPC_LOCK] = silence;
+    (void)ask_flush(fh, 1);
+    fiber_sleep(TIMEOUT_NS + NS_PER_S);
+    CHECK(test.answers[waits] == -EIO);
+    fake.faults[RPC_LOCK].count = 0;
+    fake.locked = false;
+    fiber_sleep(2 * NS_PER_S);
+    CHECK(fake.locks[1].count == 0);
+    stop();
+}
+
+static void waiter_beside_vain_close(void **state)
+{
+    fake_start(20);
+    fake_run(closed_beside_body);
+    fake_free();
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(locks)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(locks),
+        cmocka_unit_test(lock_after_vain_close),
+        cmocka_unit_test(waiter_beside_vain_close),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
