@@ -41,9 +41,9 @@
  *     interrupted. The file is freed after such requests.
  *
  * Limits. FUSE_SERVING_MAX requests are served at once, others wait in the order of their coming.
- * Reading pauses when keep.c has no buffer left: that takes 512 programs that write 1 MiB each, or
- * 16384 that ask. Requests that wait for locks are not among those served, and have half of the
- * buffers at most (op_lock.c).
+ * Those of df do not wait. Reading pauses when keep.c has no buffer left: that takes 512 programs
+ * that write 1 MiB each, or 16384 that ask. Requests that wait for locks are not among those
+ * served, and have half of the buffers at most (op_lock.c).
  *
  * Not here. INIT (feature.c), FUSE over io_uring (queues.c). The kernel's writeback cache and
  * passthrough are not used (ADR-0017, ADR-0058). */
@@ -304,6 +304,15 @@ static may_yield bool done_at_once(struct fuse_channel *channel, struct buf *buf
     return true;
 }
 
+/* What df asks for ends soon without servers (client/op_lookup.c). So it does not wait behind
+ * requests that wait for them. */
+static bool is_of_df(const struct fuse_request *request)
+{
+    const uint32_t opcode = request->head.opcode;
+    return opcode == FUSE_STATFS || ((opcode == FUSE_GETATTR || opcode == FUSE_STATX) &&
+                                     request->head.nodeid == client_root(request->front->client));
+}
+
 /* own: holds the request, and is marked so. */
 static void request_begin(struct fuse_front *front, struct buf *own, bool again)
 {
@@ -329,7 +338,7 @@ static void request_begin(struct fuse_front *front, struct buf *own, bool again)
         fiber_spawn("fuse-waiting", waiting_fiber, request);
         return;
     }
-    if (front->serving >= FUSE_SERVING_MAX) {
+    if (front->serving >= FUSE_SERVING_MAX && !is_of_df(request)) {
         list_push_back(&front->waiting, &request->waiting);
         return;
     }

@@ -267,12 +267,45 @@ static void waiter_beside_vain_close(void **state)
     fake_free();
 }
 
+/* More programs wait for servers than are served at once. */
+static void df_body(void)
+{
+    const struct fuse_getattr_in get = {0};
+    (void)start();
+    fiber_sleep(2 * NS_PER_S); /* what the creation has told of the root is old */
+    check_answer(ask(FUSE_GETATTR, 1, slice_of(&get, sizeof get)), 0);
+    check_answer(ask(FUSE_STATFS, 1, text("")), 0);
+    fiber_sleep(2 * NS_PER_S);
+    sim_pause(fake.server[0], true);
+    const uint32_t first = test.asked;
+    for (uint32_t i = 0; i < WAITING; i++)
+        (void)ask(FUSE_LOOKUP, 1, slice_of("name", 5));
+    const uint32_t looks = ask(FUSE_GETATTR, 1, slice_of(&get, sizeof get));
+    const uint32_t counts = ask(FUSE_STATFS, 1, text(""));
+    fiber_sleep(2 * NS_PER_S);
+    CHECK(test.answers[looks] == 0 && test.answers[counts] == 0);
+    CHECK(test.front.serving == FUSE_SERVING_MAX);
+    sim_pause(fake.server[0], false);
+    fiber_sleep(NS_PER_S);
+    for (uint32_t i = 0; i < WAITING; i++)
+        CHECK(test.answers[first + i] == -ENOENT);
+    stop();
+}
+
+static void df_passes_a_crowd(void **state)
+{
+    fake_start(20);
+    fake_run(df_body);
+    fake_free();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(locks),
         cmocka_unit_test(lock_after_vain_close),
         cmocka_unit_test(waiter_beside_vain_close),
+        cmocka_unit_test(df_passes_a_crowd),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
