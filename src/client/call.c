@@ -114,6 +114,20 @@ void client_patience_excuse(const struct client *client, uint64_t since_ns, uint
         patience->until_ns = MAX(patience->until_ns, *deadline_ns);
 }
 
+int client_queue(const struct client *client, struct fiber_mutex *mutex)
+{
+    if (fiber_mutex_try(mutex))
+        return 0;
+    const uint64_t began_ns = env_now_ns();
+    uint64_t deadline_ns = client_deadline_ns(client, began_ns);
+    fiber_mutex_lock(mutex);
+    client_patience_excuse(client, began_ns, &deadline_ns);
+    if (deadline_ns == 0 || env_now_ns() < deadline_ns)
+        return 0;
+    client_patience_in_vain();
+    return -EIO;
+}
+
 /* map_ask, repeated while the answer is that the tier needs time. */
 static may_yield int ask_patiently(struct client *client, struct map_ask *ask)
 {

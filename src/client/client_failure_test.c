@@ -296,6 +296,62 @@ static void crowd_ends_in_time(void **state)
     fake_free();
 }
 
+/* Threads without an adapter's patience change one file, and wait for each other. */
+enum queue_verb { QUEUE_WRITES, QUEUE_APPENDS, QUEUE_SETS, QUEUE_VERBS };
+
+struct queue {
+    struct client *client;
+    struct client_file *file;
+    enum queue_verb verb;
+    uint32_t ended;
+};
+
+static void queue_fiber(void *arg)
+{
+    struct queue *queue = arg;
+    const struct client_setattr set = {.valid = META_SET_MODE, .mode = 0700};
+    const struct buf_slice data = {buf_new(1), 0, 1};
+    const uint64_t ino = client_file_ino(queue->file);
+    struct wire_attr attr;
+    data.buf->data[0] = 'x';
+    if (queue->verb == QUEUE_WRITES)
+        CHECK(client_write(queue->file, MIB, data) == -EIO);
+    else if (queue->verb == QUEUE_APPENDS)
+        CHECK(client_append(queue->file, data, false) == -EIO);
+    else
+        CHECK(client_setattr(queue->client, &fake_cred, ino, &set, &attr) == -EIO);
+    buf_put(data.buf);
+    queue->ended++;
+}
+
+static void queue_body(void)
+{
+    enum { THREADS = 10 };
+    const struct client_options short_options = {.io_timeout_ns = 3 * NS_PER_S};
+    struct queue queue = {.client = fake_client(&short_options)};
+    queue.file = create(queue.client, "f");
+    fiber_sleep(2 * NS_PER_S);
+    sim_pause(fake.server[0], true);
+    for (; queue.verb < QUEUE_VERBS; queue.verb++) {
+        const uint64_t start_ns = env_now_ns();
+        queue.ended = 0;
+        for (uint32_t i = 0; i < THREADS; i++) {
+            fiber_spawn("queue", queue_fiber, &queue);
+            fiber_sleep(10 * NS_PER_MS);
+        }
+        while (queue.ended < THREADS)
+            fiber_sleep(100 * NS_PER_MS);
+        CHECK(env_now_ns() - start_ns < (queue.verb == QUEUE_WRITES ? 4 : 7) * NS_PER_S);
+    }
+}
+
+static void timeouts_do_not_add_up(void **state)
+{
+    fake_start(7);
+    fake_run(queue_body);
+    fake_free();
+}
+
 static void damaged_reply_body(void)
 {
     struct client *client = fake_client(&options);
@@ -708,6 +764,7 @@ int main(void)
         cmocka_unit_test(killed),
         cmocka_unit_test(silent_root),
         cmocka_unit_test(crowd_ends_in_time),
+        cmocka_unit_test(timeouts_do_not_add_up),
         cmocka_unit_test(damaged_reply),
         cmocka_unit_test(failover),
         cmocka_unit_test(named_again),

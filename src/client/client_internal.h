@@ -135,6 +135,9 @@ bool client_patience_over(uint64_t deadline_ns);
 void client_patience_in_vain(void);
 /* Wait for the queue, or for a moment. False at once if the caller's patience is over. */
 may_yield bool client_wait(struct waitq *wait, uint64_t deadline_ns);
+/* Lock the mutex in any case. -EIO: that has taken all of the caller's time. Else each of those who
+ * wait for silent servers would begin a timeout of his own, one after the other. */
+may_yield must_check int client_queue(const struct client *client, struct fiber_mutex *mutex);
 /* As client_deadline_ns, for what keeps open files and locks alive: no program waits for it, and
  * giving up would lose them though the servers still have our session. */
 uint64_t client_duty_end_ns(const struct client *client);

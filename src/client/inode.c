@@ -149,6 +149,7 @@ int client_inode_ask_writer(struct client_inode *inode, bool alone, uint64_t end
         .req = {.ino = inode->ino,
                 .size = end,
                 .flags = META_WRITER | (alone ? META_ALONE : 0) | (end ? META_AHEAD : 0)},
+        .deadline_ns = client_deadline_ns(inode->client, env_now_ns()), /* the lock's wait counts */
     };
     fiber_mutex_lock(&inode->writer_lock);
     meta.req.grant = wire_grant(inode->behind.life, inode->behind.grants);

@@ -48,12 +48,14 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
     struct client_change change;
     held_write_begins(inode, &write, inode->attr.size, UINT32_MAX);
     kept_wait_turn(inode);
-    fiber_mutex_lock(&inode->append_lock);
+    const int queued = client_queue(inode->client, &inode->append_lock);
     int result = client_change_begin(&change, inode->client, inode->ino, 0);
     if (result == 0)
         result = kept_appended() ? 1 : loss_tell_write(file);
     if (result == 0)
         result = kept_written(inode); /* by an earlier process, perhaps */
+    if (result == 0)
+        result = queued;
     if (result == 0) {
         do /* again, if the lease was taken from us meanwhile: the end may be another one */
             result = append_inode(inode, data, more);

@@ -98,7 +98,9 @@ static may_yield int set_all(struct client *client, const struct client_cred *cr
     int result = behind_stop(inode);
     if (result == 0)
         result = client_inode_flush(inode); /* I7 */
-    fiber_mutex_lock(&inode->meta_lock);
+    const int queued = client_queue(client, &inode->meta_lock);
+    if (result == 0)
+        result = queued;
     if (result == 0 && (wanted.valid & (META_SET_MTIME | META_SET_MTIME_NOW)))
         inode->mtime_lazy.ns = 0; /* what the user says now counts */
     if (result == 0)
