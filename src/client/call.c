@@ -75,17 +75,25 @@ bool client_patience_over(uint64_t deadline_ns)
     return (deadline_ns && env_now_ns() >= deadline_ns) || (patience && patience->dropped);
 }
 
-void client_patience_in_vain(void)
+static void note_in_vain(void)
 {
     if (client_patience_now())
         client_patience_now()->in_vain = true;
+}
+
+void client_waited_in_vain(struct client *client, uint64_t replies, uint64_t began_ns)
+{
+    if (!client_patience_now())
+        return;
+    note_in_vain();
+    client->silent |= client->replies == replies && env_now_ns() >= began_ns + CLIENT_ROOT_NS;
 }
 
 bool client_wait(struct waitq *wait, uint64_t deadline_ns)
 {
     if (client_patience_over(deadline_ns)) {
         if (deadline_ns != 0 && env_now_ns() >= deadline_ns)
-            client_patience_in_vain();
+            note_in_vain();
         return false;
     }
     const uint64_t look_ns = env_now_ns() + WANTED_NS;
@@ -124,7 +132,7 @@ int client_queue(const struct client *client, struct fiber_mutex *mutex)
     client_patience_excuse(client, began_ns, &deadline_ns);
     if (deadline_ns == 0 || env_now_ns() < deadline_ns)
         return 0;
-    client_patience_in_vain();
+    note_in_vain();
     return -EIO;
 }
 
@@ -147,7 +155,7 @@ static may_yield int ask_patiently(struct client *client, struct map_ask *ask)
                      over ? "the call fails" : "programs wait");
         client->tier_ns = env_now_ns();
         if (over)
-            client_patience_in_vain();
+            note_in_vain();
         if (over)
             return result == -ERR_FLASH_FULL ? -ERR_NO_SPACE : -EIO;
         map_ask_fini(ask);
@@ -182,10 +190,8 @@ static may_yield int call(struct client *client, struct map_ask *ask, enum call_
     }
     if (result == -ERR_TIMED_OUT && kind == CALL_OPTIONAL)
         return -EIO;
-    if (result == -ERR_TIMED_OUT && patience) {
-        patience->in_vain = true;
-        client->silent |= client->replies == replies && env_now_ns() >= began_ns + CLIENT_ROOT_NS;
-    }
+    if (result == -ERR_TIMED_OUT)
+        client_waited_in_vain(client, replies, began_ns);
     return result == -ERR_TIMED_OUT ? give_up(client, ask) : result;
 }
 

@@ -318,6 +318,11 @@ const struct client_options *client_options_of(const struct client *client)
     return &client->options;
 }
 
+bool client_is_silent(const struct client *client)
+{
+    return client->silent;
+}
+
 uint64_t client_root(const struct client *client)
 {
     return client->root_ino;

@@ -479,6 +479,7 @@ static may_yield void pages_ask_fiber(void *arg)
 static may_yield int ask_for_pages(struct client_file *file)
 {
     struct client_inode *inode = file->inode;
+    const uint64_t replies = inode->client->replies, began_ns = env_now_ns();
     struct pages_ask *ask = mem_alloc(sizeof *ask);
     *ask = (struct pages_ask){.file = file,
                               .deadline_ns = client_deadline_ns(inode->client, env_now_ns())};
@@ -491,7 +492,7 @@ static may_yield int ask_for_pages(struct client_file *file)
         return client_patience_over(0) ? -EIO : 0;
     const int result = ask->result;
     if (result == -EIO && client_patience_over(ask->deadline_ns))
-        client_patience_in_vain();
+        client_waited_in_vain(inode->client, replies, began_ns);
     mem_free(ask);
     return result;
 }

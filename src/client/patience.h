@@ -25,6 +25,8 @@ void client_patience_excuse(const struct client *client, uint64_t since_ns, uint
 /* The calls that use it end soon, with -EIO or -ERR_CANCELED. One that has sent a change waits for
  * its outcome (dropped.c). */
 void client_patience_drop(struct client *client, struct client_patience *patience);
+/* Has a call waited in vain, and no server has answered anything since it began? */
+bool client_is_silent(const struct client *client);
 /* That of this fiber, or NULL. */
 struct client_patience *client_patience_now(void);
 /* Between these two, a fiber whose call was dropped waits as long as the options say. */

@@ -91,6 +91,7 @@ static struct fuse_request *request_find(struct fuse_front *front, uint64_t uniq
 static void request_free(struct fuse_request *request)
 {
     struct fuse_front *front = request->front;
+    front->background -= fuse_may_be_background(request);
     fuse_keep_answered(request->buf);
     client_work_let(request->written);
     list_remove(&request->link);
@@ -331,6 +332,7 @@ static void request_begin(struct fuse_front *front, struct buf *own, bool again)
     list_init(&request->interrupted);
     list_init(&request->outrun);
     list_push_back(place_of(front, request->head.unique), &request->link);
+    front->background += fuse_may_be_background(request);
     client_patience_init(&request->patience);
     if (row->interrupted)
         interrupt(request);

@@ -110,11 +110,13 @@ struct fuse_front {
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
     struct fuse_waited waited_threads[FUSE_WAITED];
     struct fuse_waited waited_inodes[FUSE_WAITED];
-    uint32_t lock_waits;                 /* requests that may wait for locks, */
-    uint32_t lock_waits_of[FUSE_WAITED]; /* and those of each user, by a hash */
-    struct fuse_inodes inodes;           /* that the kernel has, */
-    struct fuse_names files;             /* and all else */
-    struct list holds;                   /* files that LOOKUP holds open for an OPEN (again.c) */
+    struct fuse_waited waited_background; /* W6 in patience.c */
+    uint32_t background;                  /* requests that may be of that kind */
+    uint32_t lock_waits;                  /* requests that may wait for locks, */
+    uint32_t lock_waits_of[FUSE_WAITED];  /* and those of each user, by a hash */
+    struct fuse_inodes inodes;            /* that the kernel has, */
+    struct fuse_names files;              /* and all else */
+    struct list holds;                    /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
     struct list drops;    /* of pages (notify.c), */
     struct waitq dropped; /* and one has ended */

@@ -299,6 +299,47 @@ static void df_passes_a_crowd(void **state)
     fake_free();
 }
 
+static uint32_t ask_read(uint64_t fh)
+{
+    const struct fuse_read_in in = {.fh = fh, .size = 4096};
+    uint64_t ino = client_file_ino(fuse_handle_find(&test.front.handles, fh));
+    return ask(FUSE_READ, ino, slice_of(&in, sizeof in));
+}
+
+/* So many reads of one file end in vain. Does one of another file, just then, end with them? */
+static bool ends_with(uint32_t count, uint64_t fh, uint64_t other_fh)
+{
+    for (uint32_t i = 0; i < count; i++)
+        (void)ask_read(fh);
+    while (test.answered < test.asked)
+        fiber_sleep(10 * NS_PER_MS);
+    const uint32_t next = ask_read(other_fh);
+    fiber_sleep(NS_PER_S);
+    const bool ended = test.answers[next] != 1;
+    fiber_sleep(TIMEOUT_NS);
+    CHECK(test.answers[next] == -EIO);
+    return ended;
+}
+
+/* W6 in patience.c */
+static void held_back_body(void)
+{
+    const uint64_t fh = start();
+    const uint64_t other = fuse_handle_add(&test.front.handles, create(test.front.client, "other"));
+    fiber_sleep(2 * NS_PER_S);
+    sim_pause(fake.server[0], true);
+    CHECK(!ends_with(FUSE_BACKGROUND_MAX - 1, fh, other));
+    CHECK(ends_with(FUSE_BACKGROUND_MAX, fh, other));
+    stop();
+}
+
+static void reads_that_the_kernel_held_back(void **state)
+{
+    fake_start(20);
+    fake_run(held_back_body);
+    fake_free();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -306,6 +347,7 @@ int main(void)
         cmocka_unit_test(lock_after_vain_close),
         cmocka_unit_test(waiter_beside_vain_close),
         cmocka_unit_test(df_passes_a_crowd),
+        cmocka_unit_test(reads_that_the_kernel_held_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

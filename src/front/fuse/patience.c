@@ -23,6 +23,10 @@
  *     exec (aside.c). "status" takes no lock.
  * W5. Writes to one file learn in the order of their coming whether they append. The kernel sends
  *     all parts of an asynchronous write at once, and only some of them have to wait for /proc.
+ * W6. The kernel has only FUSE_BACKGROUND_MAX reads of pages, writebacks and RELEASEs under way.
+ *     Others wait there, and we do not know since when. If all these places were taken and no
+ *     server answers, the next reads and RELEASEs have waited with the vain ones. Writebacks wait
+ *     anew, because their bytes would be lost.
  *
  * Limits. Tables of fixed size: who is displaced waits anew. Signals of programs that the mount's
  * process cannot see (another world of process numbers) are looked at as harmless ones. */
@@ -45,6 +49,7 @@
 #define LEAST_NS  (50 * NS_PER_MS)
 #define ASLEEP_NS (10 * NS_PER_MS) /* on a busy machine; all pauses are twice that */
 
+enum { KERNEL = 1 };             /* who has waited, in fuse_front.waited_background */
 enum { EXIT_BY_SIGNAL = 0x400 }; /* PF_SIGNALED of the kernel, shown since Linux 2.6 */
 
 /* ---- time ------------------------------------------------------------------------------------ */
@@ -62,6 +67,13 @@ static uint64_t since_ns(const struct fuse_waited *row, uint64_t who, uint64_t n
                : now_ns;
 }
 
+bool fuse_may_be_background(const struct fuse_request *request)
+{
+    const uint32_t opcode = request->head.opcode;
+    return opcode == FUSE_READ || opcode == FUSE_WRITE || opcode == FUSE_RELEASE ||
+           opcode == FUSE_RELEASEDIR;
+}
+
 void fuse_patience_begin(struct fuse_request *request)
 {
     struct fuse_front *front = request->front;
@@ -71,6 +83,10 @@ void fuse_patience_begin(struct fuse_request *request)
     uint64_t from_ns = request->again ? env_now_ns() : request->begun_ns; /* a new daemon */
     request->since_ns = MIN(since_ns(row_of(front->waited_threads, thread), thread, from_ns),
                             since_ns(row_of(front->waited_inodes, inode), inode, from_ns));
+    if (fuse_may_be_background(request) && request->head.opcode != FUSE_WRITE &&
+        client_is_silent(front->client)) /* W6 */
+        request->since_ns =
+            MIN(request->since_ns, since_ns(&front->waited_background, KERNEL, from_ns));
     bool waits = row && row->kind == FUSE_WAITS; /* for a program, perhaps for hours */
     if (!waits && !options->hard)
         request->patience.until_ns =
@@ -107,6 +123,8 @@ void fuse_patience_end(struct fuse_request *request)
     *row_of(front->waited_threads, thread) =
         (struct fuse_waited){thread, request->since_ns, now_ns};
     *row_of(front->waited_inodes, inode) = (struct fuse_waited){inode, request->since_ns, now_ns};
+    if (fuse_may_be_background(request) && front->background >= FUSE_BACKGROUND_MAX)
+        front->waited_background = (struct fuse_waited){KERNEL, request->since_ns, now_ns};
 }
 
 void fuse_patience_ends(struct fuse_request *request)
