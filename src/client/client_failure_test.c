@@ -246,6 +246,14 @@ static void silent_root_body(void)
     fake.inodes[CFS_ROOT_INO].mode ^= 0111;
     fake.faults[RPC_GETATTR].count = 0;
     CHECK(client_getattr(client, &fake_cred, CFS_ROOT_INO, &attr) == 0 && attr.mode != old.mode);
+
+    /* The last answer may be that of a chmod. */
+    const struct client_setattr set = {.valid = META_SET_MODE, .mode = 0700};
+    CHECK(client_setattr(client, &fake_cred, CFS_ROOT_INO, &set, &attr) == 0);
+    fiber_sleep(2 * NS_PER_S);
+    fake.faults[RPC_GETATTR].count = 1u << 30;
+    CHECK(client_getattr(client, &fake_cred, CFS_ROOT_INO, &attr) == 0);
+    CHECK(attr.mode == (S_IFDIR | 0700) && !(attr.flags & ATTR_LEASED));
 }
 
 static void silent_root(void **state)
