@@ -1,4 +1,4 @@
-/* Two sites that keep the same tree (src/site/site.c, which has S1 to S8; src/meta/feed.c).
+/* Two sites that keep the same tree (src/site/site.c, which has S1 to S9; src/meta/feed.c).
  *
  * Modelled. Both sites begin with the directories A and B and the file F. Users write, remove,
  * create, rename, link and exchange, between any two steps. Marks and receipts, for parts and for

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* Visits: system calls of our own on a file of the mount.
+/* Visits: system calls of our own on a file or directory of the mount.
  *
  * Problem. No notification keeps writers out of a file (tail.c), and none tells the kernel a
  * smaller size (notify.c). A program can do both.
