@@ -168,6 +168,8 @@ static void prepare_done(struct rpc_async *async)
     if (answered && (status == 0 || status == -ERR_GAP) && reply.held_seq <= group_last(group)) {
         if (reply.held_seq > member->held_seq) {
             member->held_seq = reply.held_seq;
+            /* A failure may have set it back, and the log keeps only what is behind held_seq. */
+            member->sent_seq = MAX(member->sent_seq, member->held_seq);
             member->progress_ns = env_now_ns();
         }
     }
