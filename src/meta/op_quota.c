@@ -183,7 +183,7 @@ may_yield int op_limit(struct meta_op *op)
         store_batch_put(&batch, key_slice(&key), slice_of(&limit.most, sizeof limit.most));
     int result = meta_append(op->mg, &batch, &op->seen_seq);
     store_batch_fini(&batch);
-    return result;
+    return result < 0 ? result : group_flush(op->mg->group); /* Q7 */
 }
 
 /* ---- projects -------------------------------------------------------------------------------- */

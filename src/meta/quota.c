@@ -36,6 +36,7 @@
  *     there is, until the steward gives something again.
  * Q6. The trash gives way only if it has all that is missing, and only when what it gave before is
  *     deleted. It gives what is missing, and a little more to who keeps coming back.
+ * Q7. A limit is on media before its change is answered, and so before the map tells of it.
  *
  * Deleted files count until their data are gone. So while there are any, or a trash that can give
  * way, the steward has who lacks something ask again for two seconds before he is refused

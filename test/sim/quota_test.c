@@ -8,7 +8,7 @@
  * Second part: both mounts write for one user at the same moment until they are refused, while a
  * server dies. Together they have no more than his limit, and not much less.
  * In the end servers say what the model says, and the offline check compares all counts with the
- * inodes. Virtual time; arguments: seeds. */
+ * inodes. One more limit is set right before a blackout. Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -431,6 +431,30 @@ static void compare_fiber(void *arg)
     run->done = true;
 }
 
+/* ---- a blackout ------------------------------------------------------------------------------ */
+
+static const struct quota_id last_user = {VOLUME, QUOTA_USER, 99, 0};
+
+static void lose_all_power(struct run *run)
+{
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_power_off(&run->cluster, i);
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_restart(&run->cluster, i);
+}
+
+/* A limit that was answered is on media. */
+static void blackout_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_quota quota = {0};
+    CHECK(client_quota_set(run->now->client, &root, &last_user, &project_most));
+    lose_all_power(run);
+    CHECK(client_quota_get(run->now->client, &root, &last_user, 0, &quota));
+    EXPECT(quota.most.bytes == project_most.bytes);
+    run->done = true;
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
@@ -451,6 +475,7 @@ static bool run_seed(uint64_t seed, bool asked)
     fill(run);
     sim_run_for(run->cluster.sim, LATE_NS);
     step(run, 1, compare_fiber);
+    step(run, 0, blackout_fiber);
     sim_run_for(run->cluster.sim, 2 * NS_PER_S);
     if (!run->failed && cluster_fsck(&run->cluster, true, &counts) > 0)
         run->failed = "the offline check finds something";
