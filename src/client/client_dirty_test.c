@@ -9,6 +9,7 @@
 
 #include "client/client_internal.h"
 #include "client/client_test_util.h"
+#include "client/client_volume.h"
 
 enum { CROWD = 65536 };           /* as many as may linger */
 #define SETTLED_NS (5 * NS_PER_S) /* what was closed is flushed and forgotten by then */
@@ -348,6 +349,29 @@ static void failed_fsync_has_told(void **state)
     run(failed_body);
 }
 
+static void all_body(void)
+{
+    struct client *client = fake_client(&options);
+    uint32_t group;
+    uint64_t ino = make(client, "first", &group);
+    CHECK(client_sync_all(client) == 0 && fake.calls[RPC_OBJ_SYNC] == 2);
+    CHECK(client_sync_all(client) == 0 && fake.calls[RPC_OBJ_SYNC] == 2); /* nothing is dirty */
+    lose_memory(group);
+    lose_memory(FAKE_META_GROUP);
+    CHECK(sync_ino(client, ino) == 0);
+
+    (void)make(client, "second", &group);
+    lose_memory(group);
+    CHECK(client_sync_all(client) == -EIO);
+    fiber_sleep(SETTLED_NS);
+    CHECK(client_sync_all(client) == -EIO); /* also when the client has noticed it before */
+}
+
+static void sync_of_all_covers_each_inode(void **state)
+{
+    run(all_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -362,6 +386,7 @@ int main(void)
         cmocka_unit_test(each_directory_is_told_of_its_loss),
         cmocka_unit_test(fsyncs_beside_each_other_all_wait),
         cmocka_unit_test(failed_fsync_has_told),
+        cmocka_unit_test(sync_of_all_covers_each_inode),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

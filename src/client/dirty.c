@@ -47,13 +47,15 @@
  * client hears of the first time, with a change not flushed for that long. */
 #include "client/dirty.h"
 #include "client/client_internal.h"
+#include "client/client_volume.h"
 
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "env/gather.h"
 
-enum { CLIENT_LINGERING_MAX = 65536, CLIENT_LOST_MAX = 65536 };
+enum { CLIENT_LINGERING_MAX = 65536, CLIENT_LOST_MAX = 65536, FLUSH_FIBERS = 64 };
 #define CLIENT_LINGER_NS NS_PER_S
 #define CLIENT_ROOM_NS   (3 * NS_PER_S)
 #define REJECTED_NS      (60 * NS_PER_S)
@@ -234,22 +236,27 @@ struct flush {
     uint32_t group;
 };
 
+static may_yield int flush_group(struct client *client, uint32_t group)
+{
+    struct client_flushed *flushed = &client->flushed[group];
+    uint64_t covers = client->changes;
+    uint32_t cold_starts;
+    const int result = client_sync_group(client, group, &cold_starts);
+    if (result >= 0 && covers >= flushed->covers) { /* else a later one has overtaken it */
+        flushed->covers = covers;
+        flushed->cold_starts = cold_starts;
+        kept_dirty_flushed(client, group, covers, cold_starts);
+    }
+    return MIN(result, 0);
+}
+
 static may_yield void flush_fiber(void *arg)
 {
     struct flush *flush = arg;
     struct client *client = flush->client;
-    struct client_flushed *flushed = &client->flushed[flush->group];
-    uint64_t covers = client->changes;
-    uint32_t cold_starts;
-    const int result = client_sync_group(client, flush->group, &cold_starts);
-    if (result >= 0) {
-        flushed->covers = covers;
-        flushed->cold_starts = cold_starts;
-        kept_dirty_flushed(client, flush->group, covers, cold_starts);
-    }
-    if (result == -EKEYREJECTED)
+    if (flush_group(client, flush->group) == -EKEYREJECTED)
         fiber_sleep(REJECTED_NS); /* a gateway keeps such a client, and each try is a handshake */
-    flushed->asking = false;
+    client->flushed[flush->group].asking = false;
     mem_free(flush);
 }
 
@@ -282,12 +289,15 @@ static bool settle(struct client_inode *inode)
     return lost;
 }
 
-static void settle_all(struct client *client)
+/* True: an inode has lost a change, and no fsync has reported that. */
+static bool settle_all(struct client *client)
 {
     struct client_inode *inode, *after;
     uint32_t lost = 0;
+    bool any_lost = client->lost_count > 0;
     list_for_each_safe (inode, after, &client->changed, changed_link) {
         bool is_lost = settle(inode);
+        any_lost |= is_lost;
         if (inode->dirty_count == 0) {
             list_remove(&inode->changed_link);
             if (inode->lingers)
@@ -301,6 +311,34 @@ static void settle_all(struct client *client)
         report_lost(client, lost,
                     "all servers of a group restarted before they had flushed what was written");
     waitq_wake_all(&client->linger_room);
+    return any_lost;
+}
+
+struct flushing {
+    struct client *client;
+    bool wanted[MAP_GROUPS_MAX + 1]; /* by group */
+};
+
+static may_yield int flush_wanted(void *context, uint32_t group)
+{
+    const struct flushing *flushing = context;
+    return flushing->wanted[group] ? flush_group(flushing->client, group) : 0;
+}
+
+int client_sync_all(struct client *client)
+{
+    struct flushing *flushing = mem_zalloc(sizeof *flushing);
+    const struct client_inode *inode;
+    flushing->client = client;
+    list_for_each (inode, &client->changed, changed_link) {
+        for (uint32_t i = 0; i < inode->dirty_count; i++)
+            flushing->wanted[inode->dirty[i].group] = true;
+    }
+    const int result =
+        gather_each(ARRAY_COUNT(flushing->wanted),
+                    (struct gather_width){"client-flush", FLUSH_FIBERS}, flush_wanted, flushing);
+    mem_free(flushing);
+    return result < 0 ? result : settle_all(client) ? -EIO : 0;
 }
 
 void client_linger_fiber(void *arg)
@@ -310,6 +348,6 @@ void client_linger_fiber(void *arg)
         while (list_empty(&client->changed))
             (void)waitq_wait(&client->linger_wait, 0); /* until something is changed */
         fiber_sleep(CLIENT_LINGER_NS);
-        settle_all(client);
+        (void)settle_all(client); /* the next fsync tells */
     }
 }

@@ -262,6 +262,9 @@ static may_yield int restore(struct file_job *job, const struct conflict *confli
     if (result < 0)
         return conflict_failed(job, "cannot restore the loser", path, result,
                                fix_of(result, itself));
+    const int synced = file_job_sync(job, path);
+    if (synced != EX_OK)
+        return synced;
     tell(job, conflict, path, !itself || result == 1,
          itself && result == 1 ? changed_since(job, conflict, &kept) : NULL);
     return EX_OK;

@@ -11,6 +11,7 @@
 
 #include "base/errors.h"
 #include "base/mem.h"
+#include "client/client_volume.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
 
@@ -80,6 +81,19 @@ int file_job_each(struct file_job *job,
             exit_code = result;
     }
     return exit_code;
+}
+
+int file_job_sync(struct file_job *job, const char *path)
+{
+    const int result = client_sync_all(job->client);
+    if (result == 0)
+        return EX_OK;
+    return report_error(report_exit_code(result),
+                        &(struct report){.what = "cannot say that the change is on the disks",
+                                         .where = file_shown(job, path),
+                                         .why = "servers have restarted, or did not answer in time",
+                                         .effect = "it was made, but some of it may be lost",
+                                         .fix = "look at it, and repeat the command if need be"});
 }
 
 int file_open(struct file_job *job, const char *path, struct client_file **ret_file)

@@ -65,6 +65,9 @@ const char *file_base(const char *path);
 may_yield const char *file_why(struct file_job *job, const char *path, int result);
 /* Report a failed operation: "cannot VERB PATH", and return its exit code. */
 may_yield int file_failed(struct file_job *job, const char *verb, const char *path, int result);
+/* Make all that the command has changed durable, before it says "done". path: for reports. An exit
+ * code, after a report. */
+may_yield must_check int file_job_sync(struct file_job *job, const char *path);
 /* Is the inode the directory of a volume? */
 bool file_begins_volume(const struct file_job *job, uint64_t ino);
 

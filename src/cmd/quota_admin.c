@@ -366,6 +366,9 @@ static may_yield int act_project(struct file_job *job)
                              .effect = report_text("%llu files and directories have it",
                                                    (unsigned long long)marking.count),
                              .fix = "try again: it begins anew"});
+    const int exit_code = file_job_sync(job, path);
+    if (exit_code != EX_OK)
+        return exit_code;
     printf("%s: %llu files and directories are of project %u\n", file_shown(job, path),
            (unsigned long long)marking.count, marking.project);
     return EX_OK;

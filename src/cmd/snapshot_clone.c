@@ -110,6 +110,9 @@ static may_yield int act_clone(struct file_job *job)
         result = copy_attributes(job, to.ino, &from);
     if (result < 0)
         return volume_failed(job, "cannot make a clone", target, made, result);
+    const int exit_code = file_job_sync(job, target);
+    if (exit_code != EX_OK)
+        return exit_code;
     printf("%s is a clone of %s. The snapshot stays for as long as the clone does\n",
            file_shown(job, target), file_shown(job, origin));
     return EX_OK;

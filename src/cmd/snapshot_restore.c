@@ -600,6 +600,9 @@ static may_yield int act_restore(struct file_job *job)
         return snapshot_failed(job, "cannot remove the snapshot",
                                file_join(file_join(restore.root, META_SNAPSHOTS_NAME), undo),
                                result);
+    const int synced = file_job_sync(job, restore.path);
+    if (synced != EX_OK)
+        return synced;
     tell(&restore, changed ? undo : NULL);
     return exit_code;
 }

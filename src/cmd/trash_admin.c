@@ -419,6 +419,9 @@ static may_yield int restore(struct search *search)
         printf("%s: nothing of it is in the trash\n", file_shown(search->job, target));
         return EX_OK;
     }
+    const int exit_code = file_job_sync(search->job, target);
+    if (exit_code != EX_OK)
+        return exit_code;
     printf("%s: restored", file_shown(search->job, target));
     if (S_ISDIR(attr.mode))
         printf(", with %u files and directories", search->restored);

@@ -592,6 +592,9 @@ static may_yield int act_remove(struct file_job *job)
                       result == -ENOTEMPTY ? "remove its files first, or add --recursive"
                       : result == -EBUSY   ? "claudefs snapshot ls shows them; remove them first"
                                            : NULL);
+    const int exit_code = file_job_sync(job, path);
+    if (exit_code != EX_OK)
+        return exit_code;
     printf("%s: removed\n", file_shown(job, path));
     return EX_OK;
 }
