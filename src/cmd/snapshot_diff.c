@@ -13,6 +13,10 @@
  * they are others. Of the rest, whose attributes are the same, extended attributes and bytes are
  * compared.
  *
+ * An inode that is stale may be gone from the volume, or its snapshot may have been removed. The
+ * error does not say which. A snapshot leaves the list before any group forgets it. So nothing is
+ * printed unless both snapshots are still in the list at the end.
+ *
  * Limits. Of a file with several names that was changed, only the place is looked at where it was
  * made, or moved to last. */
 #include "cmd/snapshot_admin.h"
@@ -34,7 +38,7 @@
 #include "cmd/report.h"
 #include "cmd/restore_inode.h"
 
-enum { DEPTH_MAX = 4096 };
+enum { DEPTH_MAX = 4096, PLACE_TRIES = 3 };
 
 /* Where a directory has its name. Inode numbers here are those of the servers. */
 struct dir_place {
@@ -79,6 +83,12 @@ static char *text_of(const char *a, const char *b, const char *c)
 
 /* ---- one tree -------------------------------------------------------------------------------- */
 
+/* What goes away while we look has gone. */
+static int ignore_gone(int result)
+{
+    return result == -ESTALE || result == -ENOENT ? 0 : result;
+}
+
 /* Its number for this client. */
 static uint64_t number_of(const struct tree *tree, uint64_t ino)
 {
@@ -117,19 +127,23 @@ static may_yield int list_dir(struct tree *tree, uint64_t dir, struct names *ret
     return result;
 }
 
-/* Find out where a directory has its name. -ENOENT: nowhere any more. */
+/* Find out where a directory has its name. It may move meanwhile. -ENOENT, -ESTALE: nowhere any
+ * more. */
 static may_yield int look_for_place(struct tree *tree, uint64_t ino)
 {
     struct file_job *job = tree->job;
-    struct wire_attr parent;
-    struct names names;
-    int result =
-        client_lookup(job->client, &job->cred, number_of(tree, ino), slice_of("..", 2), &parent);
-    if (result == 0)
+    for (uint32_t i = 0; i < PLACE_TRIES && !find_place(tree, ino); i++) {
+        struct wire_attr parent;
+        struct names names;
+        int result = client_lookup(job->client, &job->cred, number_of(tree, ino), slice_of("..", 2),
+                                   &parent);
+        if (result < 0)
+            return result;
         result = list_dir(tree, client_past_ino(job->client, parent.ino), &names);
-    if (result < 0)
-        return result;
-    names_fini(&names);
+        names_fini(&names);
+        if (ignore_gone(result) < 0)
+            return result;
+    }
     return find_place(tree, ino) ? 0 : -ENOENT;
 }
 
@@ -171,12 +185,6 @@ static void tree_fini(struct tree *tree)
 
 /* ---- comparing ------------------------------------------------------------------------------- */
 
-/* What goes away while we look has gone. */
-static int ignore_gone(int result)
-{
-    return result == -ESTALE || result == -ENOENT ? 0 : result;
-}
-
 /* One directory far down must not hide all others. */
 static int ignore_deep(struct diff *diff, int result)
 {
@@ -190,12 +198,12 @@ static void add_at(struct names *names, const char *path, const struct name *nam
 }
 
 /* Is an inode now another one than it was, or than the one that had its place? Who may not look is
- * told that it is. 1; 0 */
+ * told that it is. One that goes away or is cut while we look is another one, too. 1; 0 */
 static may_yield int is_other(const struct diff *diff, uint64_t then, uint64_t now, bool bytes)
 {
     int same = restore_is_same(diff->older.job, number_of(&diff->older, then),
                                number_of(&diff->newer, now), bytes);
-    return same < 0 && same != -EACCES ? ignore_gone(same) : same != 1;
+    return same != -EACCES && ignore_gone(same) < 0 ? same : same != 1;
 }
 
 static may_yield int has_changed(const struct diff *diff, const struct wire_changed *inode)
@@ -447,6 +455,18 @@ static may_yield int find_tree(struct file_job *job, const char *path, const cha
     return 0;
 }
 
+/* -ESTALE: the snapshot of that name was removed. It may have a successor. */
+static may_yield int check_kept(const struct tree *tree, const char *path, const char *snapshot)
+{
+    struct tree again;
+    uint64_t number;
+    int result = find_tree(tree->job, path, snapshot, &again, &number);
+    if (result == -ENOENT || (result == 0 && memcmp(&again.root, &tree->root, sizeof again.root)))
+        result = -ESTALE;
+    tree_fini(&again);
+    return result;
+}
+
 /* A name may have any bytes, and must not pass for another line. */
 static void show_line(const char *text)
 {
@@ -489,6 +509,10 @@ int snapshot_show_changes(struct file_job *job, const char *path, const char *sn
                                                        .fix = "name the older one first"});
     if (result == 0)
         result = compare(&diff, &changes);
+    if (result == 0)
+        result = check_kept(&diff.older, path, snapshot);
+    if (result == 0)
+        result = check_kept(&diff.newer, path, later);
     for (uint32_t i = 0; i < diff.lines.count && result == 0; i++) {
         const char *line = diff.lines.all[i].text;
         if (i > 0 && line[0] == 'M' && diff.lines.all[i - 1].text[0] == '+' &&
@@ -508,6 +532,12 @@ int snapshot_show_changes(struct file_job *job, const char *path, const char *sn
     tree_fini(&diff.newer);
     if (result == 0)
         return EX_OK;
+    if (result == -ESTALE)
+        return report_error(report_exit_code(result),
+                            &(struct report){.what = "cannot compare",
+                                             .where = file_shown(job, path),
+                                             .why = "a snapshot was removed meanwhile",
+                                             .fix = "claudefs snapshot ls PATH shows all"});
     return snapshot_failed(job, "cannot compare", path, result);
 }
 

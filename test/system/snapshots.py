@@ -11,7 +11,7 @@ import threading
 from contextlib import closing
 from random import Random
 
-from cluster import Cluster, check, main, note, put, refused, run, wait_for
+from cluster import CLAUDEFS, Cluster, check, main, note, put, refused, run, wait_for
 
 SOURCE = os.path.join(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))), "src")
 
@@ -131,6 +131,32 @@ def differences(demo, mnt):
     demo.claudefs("snapshot", "diff", "/home", "d7", "d0", ok=(64,))
     for i in range(8):
         demo.claudefs("snapshot", "rm", "/home", f"d{i}")
+
+
+def cpu_ticks(pid):
+    with open(f"/proc/{pid}/stat") as file:
+        return sum(map(int, file.read().rsplit(")", 1)[1].split()[11:13]))
+
+
+def diff_overtaken(demo, mnt):
+    """A snapshot is removed while a diff compares a file that differs only in its last byte."""
+    file = f"{mnt}/home/huge"
+    for last in (b"1", b"2"):
+        with open(file, "wb") as out:
+            os.pwrite(out.fileno(), last, 1 << 36)
+        os.utime(file, (1, 1))
+        demo.claudefs("snapshot", "create", "/home", f"huge{last.decode()}")
+    with subprocess.Popen([CLAUDEFS, "snapshot", "diff", f"{mnt}/home", "huge1", "huge2"], text=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as diff:
+        try:
+            wait_for(lambda: cpu_ticks(diff.pid) >= 10, 30, "the diff to read the file")
+            demo.claudefs("snapshot", "rm", "/home", "huge1")
+            said = diff.communicate(timeout=60)[0]
+        finally:
+            diff.kill()
+    check(diff.returncode != 0 and "cannot compare" in said, f"the diff fails: {diff.returncode} {said}")
+    demo.claudefs("snapshot", "rm", "/home", "huge2")
+    os.unlink(file)
 
 
 def schedule(demo, mnt):
@@ -265,6 +291,7 @@ def test():
     refusals(demo, demo.mnt)
     give_back(demo, demo.mnt)
     differences(demo, demo.mnt)
+    diff_overtaken(demo, demo.mnt)
     schedule(demo, demo.mnt)
     new_process(demo, demo.mnt)
     removal(demo, demo.mnt)
