@@ -24,7 +24,9 @@
  * can open stays, too: a stopped restore leaves such inodes. The same holds for directories.
  *
  * For a directory or file that is no volume, the tree is walked instead, then and now: what has
- * moved out of it stays where it is, and comes back as a copy.
+ * moved out of it stays where it is, and comes back as a copy. A path that the snapshot lacks is
+ * refused, because the user has probably named the wrong one. But a snapshot of step 1 may lack a
+ * path that its restore has brought back. With such a snapshot, the path is a name that is to go.
  *
  * Failures. It ends at the first error, and can be repeated: the yard is then one more name that is
  * to go. Who stops it (SIGINT) waits until step 4 is done. So a yard is left only by an error
@@ -56,6 +58,7 @@
 #include "env/linux.h"
 
 enum { PATH_ROOM = 4096 };
+#define UNDO_PREFIX "before-restore-"
 
 static struct client_place place_at(uint64_t dir, const char *name)
 {
@@ -415,13 +418,19 @@ static may_yield int find_part(struct restore *restore, const struct wire_attr *
     char *name = mem_alloc(strlen(restore->below) + 1);
     struct past_id id;
     struct wire_attr was;
+    memcpy(name, file_base(restore->below), strlen(file_base(restore->below)) + 1);
+    const struct name other = {name, now->ino, is_dir};
     int result = find_past(restore, restore->below, &id);
+    if (result == -ENOENT && strncmp(restore->snapshot, UNDO_PREFIX, strlen(UNDO_PREFIX)) == 0) {
+        if (now->ino != 0)
+            restore_add(&restore->extra, restore->holder, &other);
+        return 0;
+    }
     if (result == 0)
         result = client_getattr(job->client, &job->cred, restore_past(restore, id.ino), &was);
     if (result < 0)
         return result;
-    memcpy(name, file_base(restore->below), strlen(file_base(restore->below)) + 1);
-    const struct name then = {name, id.ino, S_ISDIR(was.mode)}, other = {name, now->ino, is_dir};
+    const struct name then = {name, id.ino, S_ISDIR(was.mode)};
     restore_learn(restore, id.ino, then.is_dir)->was = true;
     if (now->ino != 0)
         restore_learn(restore, now->ino, is_dir)->is = true;
@@ -537,7 +546,7 @@ static void name_undo(char undo[RESTORE_NAME])
     const time_t now = (time_t)(now_ns / NS_PER_S);
     struct tm utc;
     size_t bytes =
-        strftime(undo, RESTORE_NAME, "before-restore-%Y-%m-%dT%H:%M:%S", gmtime_r(&now, &utc));
+        strftime(undo, RESTORE_NAME, UNDO_PREFIX "%Y-%m-%dT%H:%M:%S", gmtime_r(&now, &utc));
     (void)snprintf(undo + bytes, RESTORE_NAME - bytes, ".%03u",
                    (uint32_t)(now_ns % NS_PER_S / NS_PER_MS));
 }
