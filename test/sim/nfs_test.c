@@ -15,10 +15,10 @@
 #include "map/admin.h"
 
 enum { NODES = 3, COPIES = 2, BLOCK = 4096, OBJECTS = 120, SLOTS = 4, ANNA = 1001, OPENS = 500 };
-enum { V3_SETATTR = 2, V3_ACCESS = 4, V3_FSSTAT = 18, V3_COMMIT = 21 };
+enum { V3_SETATTR = 2, V3_ACCESS = 4, V3_CREATE = 8, V3_FSSTAT = 18, V3_COMMIT = 21 };
 enum { OP_OPEN = 18, OP_PUTFH = 22, OP_SAVEFH = 32, OP_EXCHANGE_ID = 42, OP_CREATE_SESSION = 43 };
 enum { OP_SEQUENCE = 53, OP_RECLAIM_COMPLETE = 58, OP_CLONE = 71, NO_DELEGATION = 0x400 };
-enum { UNANSWERED = -1 };
+enum { UNANSWERED = -1, CREATES = 100 };
 
 struct run {
     struct cluster cluster;
@@ -569,9 +569,35 @@ static void name_stays(struct run *run)
     RUN_ON(run->host, await_answer);
 }
 
+static may_yield void create_often(void *arg)
+{
+    struct run *run = arg;
+    make_file(run, "file");
+    run->status = UNANSWERED;
+    fiber_spawn("replace", replace_often, run);
+    for (uint32_t i = 0; i < CREATES; i++) {
+        struct message message;
+        begin_3(run, &message, V3_CREATE, 0, CFS_ROOT_INO);
+        put_item(&message, XDR_ITEM(slice, &(struct slice){"file", 4}));
+        PUT(&message, uint32_t, CREATE3_UNCHECKED);
+        PUT(&message, set3, .size = &(uint64_t){0});
+        const int status = ask(run, &message);
+        EXPECT(status == 0 || status == V4_DELAY);
+    }
+    run->stops = true;
+    run->done = true;
+}
+
+/* The same for a CREATE of NFS 3 that truncates. STALE would be said of the directory. */
+static void name_is_truncated(struct run *run)
+{
+    RUN_ON(run->host, create_often);
+    RUN_ON(run->host, await_answer);
+}
+
 static void (*const scenes[])(struct run *run) = {
-    clone_is_lost, truncation_lasts,  clone_is_short,    root_waits,
-    space_waits,   denier_is_entered, return_is_entered, name_stays,
+    clone_is_lost,     truncation_lasts,  clone_is_short, root_waits,        space_waits,
+    denier_is_entered, return_is_entered, name_stays,     name_is_truncated,
 };
 
 static bool run_seed(uint64_t seed, bool asked)

@@ -348,6 +348,8 @@ static may_yield int make(struct nfs_call *call, const struct place3 *place,
         result = is_denied(call, &node, NFS_WRITES)
                      ? -EACCES
                      : nfs_node_setattr(call, &node, NULL, &making->set, &making->attr);
+    if (result == -ESTALE)
+        return -EAGAIN; /* the file has gone since the lookup, and its name may have another one */
     struct slice handle = handle_make(&node, &room);
     struct attr3 attr = attr_out(&node, &making->attr);
     struct made3_res res = {&handle, &attr, changing_end(call, &changing)};
