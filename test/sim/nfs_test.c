@@ -462,6 +462,35 @@ static void return_is_entered(struct run *run)
     RUN_ON(run->host, complete_twice);
 }
 
+/* The client has a share reservation at a gateway that dies. Its heir cannot list the roster. */
+static may_yield void mourn_blindly(void *arg)
+{
+    struct run *run = arg;
+    make_file(run, "file");
+    EXPECT(open_name(run, 0, "file", NFS_WRITES, NULL) == V4_OK);
+    const struct roster_entry entry = entry_of(run);
+    struct client *client = hard_client(run);
+    struct nfs_gateway *heir =
+        nfs_new(&(struct nfs_options){.roster = client, .lease_ns = NFS_LEASE_NS});
+    client_set_root(client, make_file(run, "no directory"));
+    roster_mourn(heir, entry.gateway, &entry.way.local);
+    fiber_sleep(NS_PER_S);
+    EXPECT(roster_awaits_denier(heir));
+    client_set_root(client, run->roster);
+    fiber_sleep(NS_PER_S);
+    EXPECT(roster_awaited(heir) == 1 && roster_awaits_denier(heir));
+    roster_remove(run->gateway, (struct roster_key){ROSTER_V4, run->session.name});
+    fiber_sleep(NS_PER_S);
+    EXPECT(roster_awaited(heir) == 0 && !roster_awaits_denier(heir));
+    run->done = true;
+}
+
+/* R4 in roster.c. A grace period goes on while its looks fail, and ends when nobody is left. */
+static void grace_outlasts_errors(struct run *run)
+{
+    RUN_ON(run->host, mourn_blindly);
+}
+
 /* ---- the root of an export ------------------------------------------------------------------- */
 
 static may_yield void ask_access(void *arg)
@@ -597,7 +626,7 @@ static void name_is_truncated(struct run *run)
 
 static void (*const scenes[])(struct run *run) = {
     clone_is_lost,     truncation_lasts,  clone_is_short, root_waits,        space_waits,
-    denier_is_entered, return_is_entered, name_stays,     name_is_truncated,
+    denier_is_entered, return_is_entered, name_stays,     name_is_truncated, grace_outlasts_errors,
 };
 
 static bool run_seed(uint64_t seed, bool asked)

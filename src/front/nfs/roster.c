@@ -18,6 +18,8 @@
  *     made share reservations.
  * R3. No gateway has to be dead for sure. If one is taken for dead and lives, its state of that
  *     client expires, and the cluster has given the locks to the other one.
+ * R4. Only a look that has read all entries counts. Until one has, a grace period awaits a client
+ *     with share reservations.
  *
  * Limits. A grace period reads all entries of clients twice a second. */
 #include "front/nfs/roster.h"
@@ -57,6 +59,7 @@ struct grace {
     struct net_addr addr;
     uint32_t awaited, counted;
     bool denies, found_denier;
+    bool has_looked; /* R4 */
     bool tells, is_over;
 };
 
@@ -145,13 +148,14 @@ void roster_remove(struct nfs_gateway *gateway, struct roster_key key)
 typedef may_yield void (*visit_fn)(void *context, struct roster_key key,
                                    const struct roster_entry *entry);
 
-/* kinds: their letters. */
+/* kinds: their letters. An entry that cannot be read is an error, but the others are visited. */
 static may_yield int scan(struct nfs_gateway *gateway, const char *kinds, visit_fn visit,
                           void *context)
 {
     struct client *client = gateway->options.roster;
     struct client_dir_page page = {0};
     struct client_dirent dirent;
+    int unread = 0;
     while (!page.eof) {
         const struct client_readdir what = {client_root(client), page.cookie, PAGE_BYTES, false};
         const int result = client_readdir(client, &root, &what, &page);
@@ -162,12 +166,15 @@ static may_yield int scan(struct nfs_gateway *gateway, const char *kinds, visit_
             struct roster_entry entry;
             memcpy(name, dirent.name.data, MIN(dirent.name.bytes, (uint32_t)NAME_BYTES));
             const struct roster_key key = {(enum roster_kind)name[0], strtoull(name + 2, NULL, 16)};
-            if (strchr(kinds, name[0]) && roster_read(gateway, key, &entry) == 0)
+            const int found = strchr(kinds, name[0]) ? roster_read(gateway, key, &entry) : -ENOENT;
+            if (found == 0)
                 visit(context, key, &entry);
+            else if (found != -ENOENT)
+                unread = found;
         }
         client_dir_page_fini(&page);
     }
-    return 0;
+    return unread;
 }
 
 /* ---- grace ----------------------------------------------------------------------------------- */
@@ -216,10 +223,14 @@ static may_yield void look(struct grace *grace)
 {
     grace->counted = 0;
     grace->found_denier = false;
-    if (scan(grace->gateway, "cl", count_awaited, grace) < 0)
-        return;
-    grace->awaited = grace->counted;
-    grace->denies = grace->found_denier;
+    if (scan(grace->gateway, "cl", count_awaited, grace) == 0) {
+        grace->has_looked = true;
+        grace->awaited = grace->counted;
+        grace->denies = grace->found_denier;
+    } else if (!grace->has_looked) { /* R4 */
+        grace->awaited = MAX(grace->counted, 1u);
+        grace->denies = true;
+    }
 }
 
 static may_yield void grace_fiber(void *arg)
