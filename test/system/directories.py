@@ -69,12 +69,17 @@ def turned_over(demo, there):
 
 
 def next_daemon(demo, there):
-    """It knows the directories that the kernel has got from the last one."""
+    """It knows the directories and links that the kernel has got from the last one."""
     here = demo.mnt
     for name in ("a/before", "gone"):
         os.mkdir(f"{here}/{name}")
     held = [os.open(f"{here}/{name}", os.O_PATH) for name in ("a/before", "gone")]
+    os.symlink("far/" * 100, f"{here}/link")
+    link = os.open(f"{here}/link", os.O_PATH | os.O_NOFOLLOW)
     os.kill(demo.mount_pid(), signal.SIGKILL)
+    os.unlink(f"{there}/link")
+    check(os.readlink("", dir_fd=link) == "far/" * 100, "a removed link has its target")
+    os.close(link)
     os.rename(f"{there}/a/before", f"{there}/b/before")
     os.rmdir(f"{there}/gone")
     os.rename(f"{here}/b/before", f"{here}/c/before")

@@ -8,7 +8,8 @@
  *
  * Way. A table has a row for each such inode, from the first answer about it until the kernel has
  * forgotten it. The row has the last attributes, the place of a directory, and the target of a link
- * that was read.
+ * that was read. A target lies where a directory has its name. If it is longer, it goes on in rows
+ * that the kernel does not know, and place.dir is the node of the next one.
  *
  * A *stand-in* is a second node for a directory. The kernel takes it for a new one, and so has
  * nothing to move. Requests about it are served as if they named the directory.
@@ -19,11 +20,13 @@
  * D3. A row that is not unsure has the directory in which the kernel has it.
  * D4. A relaxed mount says ESTALE of a removed inode. Its kernel may have come by an old name.
  *
- * Crash. KEEP_INODES rows lie in the kept memory, without the targets of links. Of the others, the
- * next daemon knows the stand-ins. An answer that it repeats may count twice, and the row stays.
+ * Crash. All rows lie in the kept memory, which grows for them (keep.c). An answer that the next
+ * daemon repeats may count twice, and the row stays. So do the rows of half a target.
  *
- * Limits. A row takes some 500 bytes. The kernel itself has twice as much for an inode. The
- * kernel takes a stand-in for another directory also for flock and inotify. */
+ * Limits. A row takes some 500 bytes. The kernel itself has twice as much for an inode. Free rows
+ * are used again, but their memory stays until the mount ends. If the system does not let the kept
+ * memory grow, further rows end with the daemon. The kernel takes a stand-in for another directory
+ * also for flock and inotify. */
 #include "front/fuse/inodes.h"
 
 #include <string.h>
@@ -37,6 +40,7 @@
 #define STAND_INS 0xffffffff00000000ull /* among the hashes that snapshots have for numbers */
 
 enum { DEPTH_MAX = 4096 }; /* unsure rows may make a circle */
+enum { ANNEX_ROWS = KEEP_ANNEX_BYTES / sizeof(struct fuse_inode) };
 
 struct fuse_inode *fuse_inode_find(const struct fuse_front *front, uint64_t node)
 {
@@ -65,13 +69,6 @@ static void unplace(struct fuse_front *front, struct fuse_inode *dir)
     dir->placed = false;
 }
 
-static void slice_set(struct slice *own, struct slice to)
-{
-    void *copy = to.bytes ? memcpy(mem_alloc(to.bytes), to.data, to.bytes) : NULL;
-    mem_free((void *)(uintptr_t)own->data);
-    *own = slice_of(copy, to.bytes);
-}
-
 static void put_at(struct fuse_front *front, struct fuse_inode *dir,
                    const struct client_place *place)
 {
@@ -89,28 +86,46 @@ static void put_at(struct fuse_front *front, struct fuse_inode *dir,
     htable_insert(&front->inodes.by_place, &dir->by_place, fuse_hash_place(place));
 }
 
+static void row_give(struct fuse_front *front, struct fuse_inode *row)
+{
+    __atomic_store_n(&row->is_used, 0, __ATOMIC_RELEASE);
+    list_push_front(&front->inodes.free, &row->link);
+}
+
+static void row_resume(struct fuse_front *front, struct fuse_inode *row)
+{
+    row->place.name.data = row->name;
+    row->expired = false; /* the kernel may not have been told */
+    row->placed = row->placed && !fuse_dir_at(front, &row->place);
+    htable_insert(&front->inodes.by_node, &row->by_node, row->node);
+    if (row->placed)
+        htable_insert(&front->inodes.by_place, &row->by_place, fuse_hash_place(&row->place));
+}
+
+static void rows_adopt(struct fuse_front *front, struct fuse_inode *rows, uint32_t count)
+{
+    for (uint32_t i = count; i-- > 0;) {
+        if (rows[i].is_used)
+            row_resume(front, &rows[i]);
+        else
+            row_give(front, &rows[i]);
+    }
+}
+
+static void annex_adopt(struct fuse_front *front)
+{
+    struct fuse_inode *rows = fuse_keep_annex(front->options.keep, front->inodes.annexes++);
+    rows_adopt(front, rows ? rows : mem_zalloc(KEEP_ANNEX_BYTES), ANNEX_ROWS);
+}
+
 static struct fuse_inode *row_take(struct fuse_front *front)
 {
     struct keep_memory *memory = front->options.keep->memory;
-    if (front->inodes.free == 0)
-        return memory->inodes_top < KEEP_INODES ? &memory->inodes[memory->inodes_top++]
-                                                : mem_alloc(sizeof(struct fuse_inode));
-    struct fuse_inode *row = &memory->inodes[front->inodes.free - 1];
-    front->inodes.free = row->next_free;
-    return row;
-}
-
-static void row_give(struct fuse_front *front, struct fuse_inode *row)
-{
-    const uintptr_t index =
-        ((uintptr_t)row - (uintptr_t)front->options.keep->memory->inodes) / sizeof *row;
-    if (index >= KEEP_INODES) {
-        mem_free(row);
-        return;
-    }
-    __atomic_store_n(&row->is_used, 0, __ATOMIC_RELEASE);
-    row->next_free = front->inodes.free;
-    front->inodes.free = (uint32_t)index + 1;
+    if (list_empty(&front->inodes.free) && memory->inodes_top < KEEP_INODES)
+        return &memory->inodes[memory->inodes_top++];
+    if (list_empty(&front->inodes.free))
+        annex_adopt(front);
+    return list_entry(list_pop_front(&front->inodes.free), struct fuse_inode, link);
 }
 
 static struct fuse_inode *row_new(struct fuse_front *front, uint64_t node,
@@ -121,6 +136,23 @@ static struct fuse_inode *row_new(struct fuse_front *front, uint64_t node,
     __atomic_store_n(&dir->is_used, 1, __ATOMIC_RELEASE);
     htable_insert(&front->inodes.by_node, &dir->by_node, node);
     return dir;
+}
+
+static void row_free(struct fuse_front *front, struct fuse_inode *row)
+{
+    unplace(front, row);
+    htable_remove(&front->inodes.by_node, &row->by_node);
+    row_give(front, row);
+}
+
+/* A number that is no inode's. */
+static uint64_t node_new(struct fuse_front *front)
+{
+    uint64_t node;
+    do
+        node = STAND_INS | front->options.keep->memory->stand_in_count++;
+    while (fuse_inode_find(front, node));
+    return node;
 }
 
 void fuse_dir_note(struct fuse_front *front, const struct client_place *place,
@@ -165,13 +197,73 @@ bool fuse_dir_is_above(const struct fuse_front *front, uint64_t node, uint64_t b
     return below == node;
 }
 
-/* ---- lives ----------------------------------------------------------------------------------- */
+/* ---- targets of links ------------------------------------------------------------------------ */
 
+static bool has_piece(const struct fuse_inode *row)
+{
+    return row && S_ISLNK(row->attr.mode) && row->place.name.bytes > 0;
+}
+
+static struct fuse_inode *next_piece(const struct fuse_front *front, const struct fuse_inode *row)
+{
+    return has_piece(row) ? fuse_inode_find(front, row->place.dir) : NULL;
+}
+
+static void target_drop(struct fuse_front *front, struct fuse_inode *row)
+{
+    struct fuse_inode *piece = next_piece(front, row), *next;
+    if (has_piece(row))
+        __atomic_store_n(&row->place.name.bytes, 0, __ATOMIC_RELEASE);
+    for (; piece; piece = next) {
+        next = next_piece(front, piece);
+        row_free(front, piece);
+    }
+}
+
+static void piece_set(struct fuse_inode *row, const char *text, uint32_t bytes, uint64_t next)
+{
+    row->place.name.data = memcpy(row->name, text, bytes);
+    row->place.dir = next;
+    __atomic_store_n(&row->place.name.bytes, bytes, __ATOMIC_RELEASE);
+}
+
+uint32_t fuse_link_target(const struct fuse_front *front, uint64_t node,
+                          char target[META_SYMLINK_MAX])
+{
+    const struct fuse_inode *row = fuse_inode_find(front, node);
+    struct writer writer;
+    writer_init(&writer, target, META_SYMLINK_MAX);
+    for (; has_piece(row) && writer_ok(&writer); row = next_piece(front, row)) {
+        writer_put(&writer, row->name, row->place.name.bytes);
+        if (row->place.dir == 0 && writer_ok(&writer))
+            return (uint32_t)writer_bytes(&writer);
+    }
+    return 0;
+}
+
+/* The first piece is written last. So the next daemon finds all of the target, or nothing. */
 void fuse_link_note(struct fuse_front *front, const struct wire_attr *attr, struct slice target)
 {
+    char known[META_SYMLINK_MAX];
+    const char *text = target.data;
     struct fuse_inode *row = fuse_inode_find(front, attr->ino);
-    slice_set(&(row ? row : row_new(front, attr->ino, attr))->target, target);
+    row = row ? row : row_new(front, attr->ino, attr);
+    if (!S_ISLNK(row->attr.mode) ||
+        slice_equal(slice_of(known, fuse_link_target(front, attr->ino, known)), target))
+        return;
+    target_drop(front, row);
+    uint64_t next = 0;
+    uint32_t left = target.bytes;
+    for (; left > META_NAME_MAX; left -= META_NAME_MAX) {
+        const struct wire_attr piece = {.ino = node_new(front), .mode = S_IFLNK};
+        piece_set(row_new(front, piece.ino, &piece), text + left - META_NAME_MAX, META_NAME_MAX,
+                  next);
+        next = piece.ino;
+    }
+    piece_set(row, text, left, next);
 }
+
+/* ---- lives ----------------------------------------------------------------------------------- */
 
 void fuse_inode_told(struct fuse_front *front, uint64_t node, const struct wire_attr *attr,
                      uint64_t lookups)
@@ -188,11 +280,6 @@ void fuse_inode_told(struct fuse_front *front, uint64_t node, const struct wire_
     row->lookups += lookups;
 }
 
-static struct keep_stand_in *kept_stand_in(const struct fuse_front *front, uint64_t node)
-{
-    return &front->options.keep->memory->stand_ins[node % KEEP_STAND_INS];
-}
-
 void fuse_inode_forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
 {
     struct fuse_inode *row = fuse_inode_find(front, node);
@@ -201,42 +288,34 @@ void fuse_inode_forget(struct fuse_front *front, uint64_t node, uint64_t lookups
     row->lookups -= MIN(row->lookups, lookups);
     if (row->lookups > 0)
         return;
-    if (row->attr.ino != node)
-        kept_stand_in(front, node)->node = 0;
-    unplace(front, row);
-    htable_remove(&front->inodes.by_node, &row->by_node);
-    slice_set(&row->target, (struct slice){0});
-    row_give(front, row);
+    target_drop(front, row);
+    row_free(front, row);
 }
 
-static void row_resume(struct fuse_front *front, struct fuse_inode *row)
+/* An earlier program had no annexes. It has noted its stand-ins in a table of their own. */
+static void stand_ins_adopt(struct fuse_front *front)
 {
-    row->target = (struct slice){0};
-    row->place.name.data = row->name;
-    row->expired = false; /* the kernel may not have been told */
-    row->placed = row->placed && !fuse_dir_at(front, &row->place);
-    htable_insert(&front->inodes.by_node, &row->by_node, row->node);
-    if (row->placed)
-        htable_insert(&front->inodes.by_place, &row->by_place, fuse_hash_place(&row->place));
+    struct keep_memory *memory = front->options.keep->memory;
+    for (uint32_t i = 0; i < MIN(memory->stand_in_count, (uint32_t)KEEP_STAND_INS); i++) {
+        struct keep_stand_in *kept = &memory->stand_ins[i];
+        if (kept->node != 0 && !fuse_inode_find(front, kept->node))
+            (void)row_new(front, kept->node,
+                          &(struct wire_attr){.ino = kept->ino, .mode = S_IFDIR});
+        __atomic_store_n(&kept->node, 0, __ATOMIC_RELEASE);
+    }
 }
 
 void fuse_inodes_init(struct fuse_front *front)
 {
-    struct keep_memory *memory = front->options.keep->memory;
+    struct fuse_keep *keep = front->options.keep;
     htable_init(&front->inodes.by_node);
     htable_init(&front->inodes.by_place);
-    for (uint32_t i = memory->inodes_top; i-- > 0;) {
-        if (memory->inodes[i].is_used)
-            row_resume(front, &memory->inodes[i]);
-        else
-            row_give(front, &memory->inodes[i]);
-    }
-    for (uint32_t i = 0; i < MIN(memory->stand_in_count, (uint32_t)KEEP_STAND_INS); i++) {
-        const struct keep_stand_in *kept = kept_stand_in(front, i);
-        if (kept->node != 0 && !fuse_inode_find(front, kept->node))
-            (void)row_new(front, kept->node,
-                          &(struct wire_attr){.ino = kept->ino, .mode = S_IFDIR});
-    }
+    list_init(&front->inodes.free);
+    front->inodes.annexes = 0;
+    for (uint32_t count = fuse_keep_annexes(keep); count > 0; count--)
+        annex_adopt(front);
+    rows_adopt(front, keep->memory->inodes, keep->memory->inodes_top);
+    stand_ins_adopt(front);
 }
 
 /* ---- stand-ins ------------------------------------------------------------------------------- */
@@ -244,16 +323,9 @@ void fuse_inodes_init(struct fuse_front *front)
 uint64_t fuse_stand_in(struct fuse_front *front, const struct client_place *place,
                        const struct wire_attr *attr)
 {
-    for (uint32_t tries = 0; tries < KEEP_STAND_INS; tries++) {
-        const uint64_t node = STAND_INS | front->options.keep->memory->stand_in_count++;
-        struct keep_stand_in *kept = kept_stand_in(front, node);
-        if (kept->node != 0)
-            continue;
-        *kept = (struct keep_stand_in){.ino = attr->ino, .node = node};
-        put_at(front, row_new(front, node, attr), place);
-        return node;
-    }
-    return 0;
+    const uint64_t node = node_new(front);
+    put_at(front, row_new(front, node, attr), place);
+    return node;
 }
 
 uint64_t fuse_stand_in_at(const struct fuse_front *front, const struct client_place *place,

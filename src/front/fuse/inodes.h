@@ -5,6 +5,7 @@
 /* The inodes that the kernel has, but for regular files (theory in inodes.c). */
 
 #include "base/htable.h"
+#include "base/list.h"
 #include "client/client.h"
 #include "front/fuse/rights.h"
 
@@ -14,14 +15,13 @@ struct fuse_request;
 /* Rows outlive the daemon. The next one makes their pointers anew. */
 struct fuse_inode {
     uint32_t is_used; /* written last */
-    uint32_t next_free;
     uint64_t node;
     struct htable_node by_node;
     struct htable_node by_place; /* only if placed */
     uint64_t lookups;            /* answers that the kernel has not forgotten */
     struct wire_attr attr;       /* of the last one */
-    struct slice target;         /* of a symbolic link, the row's own; empty: not known */
-    /* The rest is for directories. */
+    struct list link;            /* in fuse_inodes.free, if it is not used */
+    /* The rest is for directories. A symbolic link has its target in place and name. */
     struct client_place place; /* with this name: */
     char name[META_NAME_MAX];
     struct fuse_rights rights;
@@ -36,7 +36,8 @@ struct fuse_inode {
 struct fuse_inodes {
     struct htable by_node;
     struct htable by_place;
-    uint32_t free; /* a row of the kept memory + 1; 0: none */
+    struct list free;
+    uint32_t annexes; /* of the kept memory, that were taken */
 };
 
 /* With the rows that an earlier daemon has left, if any. */
@@ -54,6 +55,9 @@ void fuse_dirs_moved(struct fuse_front *front, const struct client_place *from,
 void fuse_dir_gone(struct fuse_front *front, const struct client_place *place);
 /* The link has this target. An answer about its name is to come, or has come. */
 void fuse_link_note(struct fuse_front *front, const struct wire_attr *attr, struct slice target);
+/* Copy the target that was noted. Returns its length; 0: it is not known. */
+uint32_t fuse_link_target(const struct fuse_front *front, uint64_t node,
+                          char target[META_SYMLINK_MAX]);
 /* An answer gives it these attributes. lookups: 1 if the answer is about a name, else 0. */
 void fuse_inode_told(struct fuse_front *front, uint64_t node, const struct wire_attr *attr,
                      uint64_t lookups);
@@ -63,7 +67,7 @@ void fuse_inode_forget(struct fuse_front *front, uint64_t node, uint64_t lookups
 bool fuse_dir_is_elsewhere(const struct fuse_front *front, uint64_t node, uint64_t parent);
 bool fuse_dir_is_above(const struct fuse_front *front, uint64_t node, uint64_t below);
 
-/* A new stand-in for the directory, for one answer about a name. 0: there are too many. */
+/* A new stand-in for the directory, for one answer about a name. */
 uint64_t fuse_stand_in(struct fuse_front *front, const struct client_place *place,
                        const struct wire_attr *attr);
 /* The stand-in that the kernel has for the directory at the place. 0: none that is of use. */

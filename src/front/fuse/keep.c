@@ -43,6 +43,9 @@
  *     before the request's buffer is free. It comes into the ring only after the answer: until
  *     then, the next daemon may open it again under the same number.
  *
+ * The kernel decides how many inodes it has (inodes.c). So the memory file grows for their rows, by
+ * *annexes* behind struct keep_memory. Its size says how many there are.
+ *
  * A noted answer that was written to the device just before the death is written again. The kernel
  * says ENOENT then, because nobody waits for it.
  *
@@ -60,6 +63,8 @@
 #include <fcntl.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -217,6 +222,52 @@ void fuse_keep_close(struct fuse_keep *keep, uint32_t number)
     publish(&memory->files[number].is_open, 0);
 }
 
+/* ---- annexes ----------------------------------------------------------------------------- */
+
+static uint64_t annex_offset(uint32_t number)
+{
+    return round_up(sizeof(struct keep_memory), (size_t)KEEP_ANNEX_BYTES) +
+           (uint64_t)number * KEEP_ANNEX_BYTES;
+}
+
+static uint64_t file_bytes(int fd)
+{
+    struct stat status;
+    if (fd < 0)
+        return 0;
+    const int result = fstat(fd, &status);
+    assert(result == 0);
+    return (uint64_t)status.st_size;
+}
+
+static int file_grow(int fd, uint64_t bytes)
+{
+    struct rlimit limit;
+    if (file_bytes(fd) >= bytes)
+        return 0;
+    if (getrlimit(RLIMIT_FSIZE, &limit) == 0 && bytes > limit.rlim_cur)
+        return -EFBIG; /* SIGXFSZ would end each daemon */
+    return ftruncate(fd, (off_t)bytes) < 0 ? -errno : 0;
+}
+
+uint32_t fuse_keep_annexes(const struct fuse_keep *keep)
+{
+    const uint64_t bytes = file_bytes(keep->file);
+    return (uint32_t)((bytes - MIN(bytes, annex_offset(0))) / KEEP_ANNEX_BYTES);
+}
+
+void *fuse_keep_annex(struct fuse_keep *keep, uint32_t number)
+{
+    if (keep->file < 0 || file_grow(keep->file, annex_offset(number + 1)) < 0)
+        return NULL;
+    void *annex = mmap(NULL, KEEP_ANNEX_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, keep->file,
+                       (off_t)annex_offset(number));
+    if (annex != MAP_FAILED)
+        return annex;
+    (void)!ftruncate(keep->file, (off_t)annex_offset(number)); /* a later daemon would believe it */
+    return NULL;
+}
+
 /* ---- opening ----------------------------------------------------------------------------- */
 
 bool fuse_keep_holds(const struct keep_memory *memory, uint32_t number)
@@ -310,7 +361,7 @@ static int file_prepare(int fd)
         return -errno;
     if (layout != 0 && layout != keep_layout())
         return -ERR_WRONG_VERSION;
-    return ftruncate(fd, sizeof(struct keep_memory)) < 0 ? -errno : 0;
+    return file_grow(fd, sizeof(struct keep_memory));
 }
 
 int fuse_keep_open(const struct fuse_keep_fds *fds, struct fuse_keep **ret_keep)
@@ -327,6 +378,7 @@ int fuse_keep_open(const struct fuse_keep_fds *fds, struct fuse_keep **ret_keep)
     memory->client.life++;
     struct fuse_keep *keep = mem_zalloc(sizeof *keep);
     keep->memory = memory;
+    keep->file = fds->memory;
     keep->keeper = fds->keeper;
     keep->crashed = fds->crashed;
     keep->device_count = fds->device_count;

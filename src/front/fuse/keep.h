@@ -15,7 +15,8 @@ enum {
     KEEP_SMALL_BYTES = 8 << 10, /* and such that hold one of this size */
     KEEP_REQUESTS = KEEP_LARGE_COUNT + KEEP_SMALL_COUNT,
     KEEP_FILES = 1 << 20,
-    KEEP_INODES = 1 << 16,
+    KEEP_INODES = 1 << 16, /* further ones are in annexes */
+    KEEP_ANNEX_BYTES = 2 << 20,
     KEEP_CLOSED = 1024,   /* more than a client has to tell, unless a group is silent */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
@@ -50,7 +51,7 @@ struct keep_file {
 };
 
 enum { KEEP_STAND_INS = 4096 };
-struct keep_stand_in { /* inodes.c */
+struct keep_stand_in { /* only earlier programs write these (inodes.c) */
     uint64_t ino;
     uint64_t node; /* 0: free */
 };
@@ -97,6 +98,7 @@ struct fuse_keep {
     struct buf *bufs; /* by number: large ones first */
     bool *present;    /* of large ones: all their pages are mapped */
     uint32_t present_free;
+    int file;   /* of the memory; or -1 */
     int keeper; /* socket; -1: nobody listens */
     bool crashed;
     int devices[FUSE_DEVICES_MAX];
@@ -129,6 +131,14 @@ void fuse_keep_file(const struct fuse_request *request, const struct fuse_open_o
 void fuse_keep_closed(struct fuse_keep *keep, const struct client_opened *opened);
 /* The handle of that number is free now. */
 void fuse_keep_close(struct fuse_keep *keep, uint32_t number);
+
+/* ---- annexes --------------------------------------------------------------------------------- */
+
+/* How many earlier daemons have left. */
+uint32_t fuse_keep_annexes(const struct fuse_keep *keep);
+/* Map the KEEP_ANNEX_BYTES of that number, for as long as the process lives. New ones are zeroes.
+ * Numbers are asked for in rising order. NULL: the system refuses. Later ones are gone, too. */
+void *fuse_keep_annex(struct fuse_keep *keep, uint32_t number);
 
 /* ---- the keeper (keep_fd.c) ------------------------------------------------------------------ */
 

@@ -442,7 +442,6 @@ static may_yield bool has_no_other_try(const struct fuse_request *request)
            (others_change_names(request) && device->adds_name && device->adds_name(request));
 }
 
-/* 0: there are too many. */
 static uint64_t new_stand_in(struct fuse_front *front, const struct client_place *place,
                              const struct wire_attr *attr)
 {

@@ -6,6 +6,8 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 
 #include <cmocka.h>
@@ -26,7 +28,9 @@ static struct {
     union {
         struct fuse_entry_out entry;
         struct fuse_attr_out attr;
+        char target[META_SYMLINK_MAX];
     } reply;
+    size_t reply_bytes;
 } test;
 
 static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, int count)
@@ -35,6 +39,7 @@ static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, 
     memcpy(&head, parts[0].iov_base, sizeof head);
     if (head.unique != 0) {
         test.error = head.error;
+        test.reply_bytes = head.len - sizeof head;
         if (count == 2 && parts[1].iov_len > 0)
             memcpy(&test.reply, parts[1].iov_base, MIN(parts[1].iov_len, sizeof test.reply));
     } else if (head.error == FUSE_NOTIFY_INVAL_ENTRY) {
@@ -71,7 +76,7 @@ static int serve(uint32_t opcode, uint64_t node, struct slice fixed, const char 
 
 static void start(void)
 {
-    const struct fuse_keep_fds fds = {.memory = -1, .keeper = -1};
+    const struct fuse_keep_fds fds = {.memory = memfd_create("names-test", 0), .keeper = -1};
     struct fuse_options mount = {.mountpoint = "/mnt"};
     memset(&test, 0, sizeof test);
     test.device = (struct fuse_device){.writev = test_writev, .notify = test_writev};
@@ -282,7 +287,9 @@ static void forgotten_body(void)
 
 static void next_daemon(void)
 {
-    const struct fuse_options mount = test.front.options;
+    struct fuse_options mount = test.front.options;
+    const struct fuse_keep_fds fds = {.memory = mount.keep->file, .keeper = -1};
+    CHECK(fuse_keep_open(&fds, &mount.keep) == 0); /* at another address */
     fuse_front_init(&test.front, test.front.client, &mount);
     test.front.devices[0] = &test.device;
 }
@@ -316,23 +323,86 @@ static void kept_rename_body(void)
     CHECK(look_up(1, "new") == dir);
 }
 
-/* Rows beyond the kept ones work until the daemon ends. Free rows are used again. */
+/* The kept memory grows by two annexes. Free rows are used again. */
 static void kept_inodes_body(void)
 {
-    enum { FIRST = 1000, BEYOND = FIRST + KEEP_INODES };
+    enum {
+        FIRST = 1000,
+        LAST = FIRST + KEEP_INODES + KEEP_ANNEX_BYTES / sizeof(struct fuse_inode)
+    };
     start();
-    const struct client_place first = place_of(FIRST, "dir");
-    for (uint64_t ino = FIRST; ino <= BEYOND + 1; ino++)
+    const struct client_place first = place_of(FIRST, "dir"), last = place_of(LAST, "dir");
+    for (uint64_t ino = FIRST; ino <= LAST + 1; ino++)
         note(ino, "dir", ino, S_IFDIR);
-    CHECK(fuse_dir_is_elsewhere(&test.front, BEYOND, 1));
-    forget(BEYOND + 1, 1);
+    const struct fuse_inode *freed = fuse_inode_find(&test.front, LAST - 1);
+    forget(LAST - 1, 1);
+    note(1, "new", 10, S_IFDIR);
+    CHECK(fuse_inode_find(&test.front, 10) == freed);
+    forget(LAST + 1, 1);
     forget(FIRST + 1, 1);
     next_daemon();
-    CHECK(fuse_ino_at(&test.front, &first) == FIRST);
-    CHECK(!fuse_inode_find(&test.front, BEYOND) && !fuse_inode_find(&test.front, FIRST + 1));
-    note(1, "new", BEYOND, S_IFDIR);
+    CHECK(fuse_ino_at(&test.front, &first) == FIRST && fuse_ino_at(&test.front, &last) == LAST);
+    CHECK(!fuse_inode_find(&test.front, LAST + 1) && !fuse_inode_find(&test.front, FIRST + 1));
+    note(1, "newer", 11, S_IFDIR);
+    CHECK(test.front.inodes.by_node.count == LAST - FIRST + 1 && test.front.inodes.annexes == 2);
+}
+
+/* The kept memory must not grow. Rows beyond it work until the daemon ends. */
+static void unkept_inodes_body(void)
+{
+    struct rlimit usual;
+    start();
+    test.front.options.keep->memory->inodes_top = KEEP_INODES;
+    CHECK(getrlimit(RLIMIT_FSIZE, &usual) == 0);
+    CHECK(setrlimit(RLIMIT_FSIZE, &(struct rlimit){sizeof(struct keep_memory), usual.rlim_max}) ==
+          0);
+    note(1, "dir", 10, S_IFDIR);
+    CHECK(setrlimit(RLIMIT_FSIZE, &usual) == 0);
+    CHECK(fuse_inode_find(&test.front, 10) && fuse_keep_annexes(test.front.options.keep) == 0);
+}
+
+/* Each one is new, also when the numbers begin again. One is of an earlier program. */
+static void kept_stand_ins_body(void)
+{
+    const struct client_place place = place_of(1, "dir");
+    const struct wire_attr attr = {.ino = 10, .mode = S_IFDIR};
+    uint64_t node = 0;
+    start();
+    struct keep_memory *memory = test.front.options.keep->memory;
+    for (uint32_t i = 0; i <= KEEP_STAND_INS; i++) {
+        node = fuse_stand_in(&test.front, &place, &attr);
+        CHECK(node != 0);
+    }
+    memory->stand_in_count = 0;
+    CHECK(fuse_stand_in(&test.front, &place, &attr) == node + 1);
+    memory->stand_ins[2] = (struct keep_stand_in){.ino = 11, .node = node + 2};
     next_daemon();
-    CHECK(fuse_inode_find(&test.front, BEYOND) && test.front.inodes.by_node.count == KEEP_INODES);
+    CHECK(fuse_is_stand_in(&test.front, node) && fuse_is_stand_in(&test.front, node + 2));
+    forget(node + 2, 1);
+    next_daemon();
+    CHECK(!fuse_is_stand_in(&test.front, node + 2));
+}
+
+/* The link is removed after the daemon that knew its target has died. */
+static void kept_targets_body(void)
+{
+    static const uint32_t lengths[] = {1, META_NAME_MAX, META_NAME_MAX + 1, META_SYMLINK_MAX};
+    static char target[META_SYMLINK_MAX + 1];
+    start();
+    for (uint32_t i = 0; i < ARRAY_COUNT(lengths); i++) {
+        for (uint32_t at = 0; at < lengths[i]; at++)
+            target[at] = (char)('a' + at % 26);
+        CHECK(serve(FUSE_SYMLINK, 1, slice_of("link", 5), target) == 0);
+        const uint64_t link = test.reply.entry.nodeid;
+        CHECK(serve(FUSE_READLINK, link, slice_of("", 0), NULL) == 0);
+        next_daemon();
+        CHECK(client_unlink(test.front.client, &fake_cred, 1, slice_of("link", 4)) == 0);
+        memset(&test.reply, 0, sizeof test.reply);
+        CHECK(serve(FUSE_READLINK, link, slice_of("", 0), NULL) == 0);
+        CHECK(test.reply_bytes == lengths[i] && memcmp(test.reply.target, target, lengths[i]) == 0);
+        forget(link, 1);
+        CHECK(test.front.inodes.by_node.count == 0);
+    }
 }
 
 /* ---- snapshots ------------------------------------------------------------------------------- */
@@ -412,6 +482,9 @@ static void next_daemons(void **state)
     play(kept_tries_body);
     play(kept_rename_body);
     play(kept_inodes_body);
+    play(unkept_inodes_body);
+    play(kept_stand_ins_body);
+    play(kept_targets_body);
 }
 
 int main(void)

@@ -90,10 +90,9 @@ int fuse_op_readlink(struct fuse_request *request)
     const struct fuse_inode *row = fuse_inode_find(request->front, request->node);
     if (result == 0 && row)
         fuse_link_note(request->front, &row->attr, slice_of(target, bytes));
-    if (result == -ESTALE && fuse_inode_remains(request) && row->target.bytes > 0) {
-        bytes = (uint32_t)row->target.bytes;
-        memcpy(target, row->target.data, bytes);
-        result = 0;
+    if (result == -ESTALE && fuse_inode_remains(request)) {
+        bytes = fuse_link_target(request->front, request->node, target);
+        result = bytes > 0 ? 0 : -ESTALE;
     }
     return result < 0 ? result : fuse_reply(request, target, bytes);
 }
