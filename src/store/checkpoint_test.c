@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: segments change hands around a checkpoint that takes its time: what data was emptied of
  * meanwhile may hold its nodes (S5), and what a failed attempt gave back the next one can use.
+ * A checkpoint comes when the journal is long, whoever wrote it.
  * Method: a frozen table of several node segments, and the hand on the store's free segments. */
 #include "store/store_test_util.h"
 
@@ -159,9 +160,40 @@ static void test_fails_once(void **state)
     world_fini(&world);
 }
 
+/* Less than the journal's limit, and always the same row, so the memtable stays small. */
+static void short_life(void *arg)
+{
+    struct world *world = arg;
+    world_open(world);
+    CHECK(world, world->open_result == 0);
+    struct store *store = world->store;
+    for (uint64_t i = 0; i < journal_limit(store) / 2 / STORE_BLOCK_BYTES; i++)
+        put(world, 0, 8);
+    CHECK(world, store->segments_by_state[SEGMENT_JOURNAL] <=
+                     2 * journal_limit(store) / TEST_SEGMENT_BYTES + 3); /* SP3 */
+}
+
+static void format(void *arg)
+{
+    world_format(arg);
+}
+
+static void test_short_lives(void **state)
+{
+    struct world world;
+    world_init(&world, 3, SEGMENTS);
+    world_run(&world, format, &world);
+    for (uint32_t life = 0; life < 8; life++) {
+        world_run(&world, short_life, &world);
+        world_crash(&world, false);
+    }
+    world_fini(&world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_emptied_meanwhile),
-                                       cmocka_unit_test(test_fails_once)};
+                                       cmocka_unit_test(test_fails_once),
+                                       cmocka_unit_test(test_short_lives)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -52,6 +52,7 @@ struct journal {
     uint32_t chain_count;
     uint32_t chain_room;
     uint64_t bytes_since_checkpoint;
+    uint64_t replayed_bytes;     /* by recovery */
     struct list written_waiters; /* store_waiter by lsn */
     struct list durable_waiters;
     struct turn_hook hook;

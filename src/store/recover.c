@@ -26,6 +26,8 @@
  *     not come again. So before any segment is reused or emptied, the superblock gets a flushed_lsn
  *     that no journal reaches. Each start then finds damage, until the checkpoint of R5 is durable.
  *     Such a start has no untrusted tail. After damage, any extent may have other bytes (SC5).
+ * R8  What is replayed counts towards the journal's limit, once R4 holds. Else the journal would
+ *     grow with each crash, beyond the space that is kept for it (SP3).
  */
 #include "base/crc32c.h"
 #include "base/log.h"
@@ -290,6 +292,7 @@ static may_yield int replay_all(struct store *store, struct outcome *outcome)
                 break;
             }
         }
+        store->journal.replayed_bytes += round_up(entry->bytes, STORE_BLOCK_BYTES); /* R8 */
         result = replay_entry(store, entry);
     }
     outcome->end = scan.at;
