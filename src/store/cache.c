@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: MIT */
 /* Node cache: clean copies of tree nodes, least recently used first out.
  *
- * Nodes are immutable, so the cache has nothing to write back or to invalidate. An entry is named
- * by (block, crc): if a node is freed and another one is written in its place, the new one has
- * another crc.
+ * Nodes are immutable, so the cache has nothing to write back. An entry is named by (block, crc).
  *
  * C1  A pinned or loading node is never evicted; a pin ends in the same call that took it, or with
  *     the iterator that holds it, so pins are few.
  * C2  count <= count_max, except by pinned nodes.
  * C3  A merge reads every node that it replaces. The cache drops these nodes first. Otherwise each
  *     merge would push out the nodes that readers use.
+ * C4  The entry of a freed node may stay for as long as the store is open. One of 2^32 nodes that
+ *     are written in its place has the same crc. So a new node takes that entry's name away.
  *
  * Every node (and the segment table) is stored twice. copies_read returns the first good copy and
  * writes it over a bad one, so a flipped bit is repaired by the next read.
@@ -251,10 +251,16 @@ bool cache_has(struct store *store, const struct disk_pointer *pointer)
     return find(&store->cache, pointer) != NULL;
 }
 
+void cache_forget(struct store *store, const struct disk_pointer *pointer)
+{
+    struct cache_node *node = find(&store->cache, pointer);
+    if (node)
+        node->pointer.block[0] = 0; /* no node is there. An iterator may still pin the entry */
+}
+
 void cache_insert(struct store *store, const struct disk_pointer *pointer, const void *bytes)
 {
-    if (find(&store->cache, pointer))
-        return;
+    assert(!find(&store->cache, pointer));
     struct cache_node *node = add(&store->cache, pointer);
     memcpy(node->bytes, bytes, DISK_TREE_NODE_BYTES);
 }

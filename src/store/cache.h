@@ -38,7 +38,9 @@ void cache_put(struct store *store, struct cache_node *node);
 /* The same, for a node that is not part of the next tree. */
 void cache_retire(struct store *store, struct cache_node *node);
 bool cache_has(struct store *store, const struct disk_pointer *pointer);
-/* Remember a node just written. */
+/* Call it for each new node: an earlier one may have had the same pointer (C4). */
+void cache_forget(struct store *store, const struct disk_pointer *pointer);
+/* Remember a node just written, after cache_forget. */
 void cache_insert(struct store *store, const struct disk_pointer *pointer, const void *bytes);
 /* Read either copy of anything that a disk_pointer names. A bad copy is repaired from the good one.
  * bytes: pointer->bytes of room, block-aligned. Errors as cache_get. */

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: segments change hands around a checkpoint that takes its time: what data was emptied of
  * meanwhile may hold its nodes (S5), and what a failed attempt gave back the next one can use.
- * A checkpoint comes when the journal is long, whoever wrote it.
+ * A checkpoint comes when the journal is long, whoever wrote it. The cache gives no node of before.
  * Method: a frozen table of several node segments, and the hand on the store's free segments. */
+#include "base/crc32c.h"
 #include "store/store_test_util.h"
 
 enum { EXTENTS = 8, BLOCKS = 32, ROWS = 300, VALUE_BYTES = 5000, SEGMENTS = 100, LEFT = 4 };
@@ -190,10 +191,50 @@ static void test_short_lives(void **state)
     world_fini(&world);
 }
 
+/* The cache has a freed node with the block and the checksum that the next root will get. */
+static void same_checksum(void *arg)
+{
+    static _Alignas(8) uint8_t old[DISK_TREE_NODE_BYTES], next[DISK_TREE_NODE_BYTES];
+    struct world *world = arg;
+    struct cache_node *node;
+    world_format(world);
+    world_open(world);
+    struct store *store = world->store;
+    test_row_put(world, 0, 1);
+    CHECK(world, checkpoint_now(store) == 0);
+    struct disk_pointer pointer = store->super.root;
+    CHECK(world, cache_get(store, &pointer, 0, &node) == 0);
+    memcpy(old, node->bytes, sizeof old);
+    cache_put(store, node);
+
+    memcpy(next, old, sizeof next);
+    ((struct disk_tree_header *)(void *)next)->sequence = store->super.sequence;
+    memset(next + ((const uint8_t *)node_value(next, 0).data - next), 2, TEST_VALUE_BYTES);
+    pointer.block[0] =
+        segment_block(store, store->node_segment) + store->segments[store->node_segment].frontier;
+    pointer.crc = crc32c(0, next, sizeof next);
+    cache_insert(store, &pointer, old);
+
+    test_row_put(world, 0, 2);
+    CHECK(world, checkpoint_now(store) == 0);
+    CHECK(world, store->super.root.block[0] == pointer.block[0]);
+    CHECK(world, store->super.root.crc == pointer.crc);
+    CHECK(world, test_row_look(world, 0, 2) == 0);
+    world_close(world);
+}
+
+static void test_same_checksum(void **state)
+{
+    struct world world;
+    world_init(&world, 4, SEGMENTS);
+    world_run(&world, same_checksum, &world);
+    world_fini(&world);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_emptied_meanwhile),
-                                       cmocka_unit_test(test_fails_once),
-                                       cmocka_unit_test(test_short_lives)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_emptied_meanwhile), cmocka_unit_test(test_fails_once),
+        cmocka_unit_test(test_short_lives), cmocka_unit_test(test_same_checksum)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -226,6 +226,7 @@ static may_yield int emit(struct merge *merge, uint32_t level, bool final)
     node_builder_take(builder, count, level, store->store_id, store->super.sequence, node);
     pointer.crc = crc32c(0, node, DISK_TREE_NODE_BYTES);
     merge->staged++;
+    cache_forget(store, &pointer);
     if (level > 0 || merge->warm)
         cache_insert(store, &pointer, node);
     return builder_add(merge, level + 1, slice_of(key, first.bytes),
