@@ -25,6 +25,16 @@ static int give_up(struct client *client, const struct map_ask *ask)
     return -EIO;
 }
 
+int client_call_forgotten(const struct map_ask *ask)
+{
+    log_warn("client-timeout",
+             "request=%s ino=%llx why=\"no answer for so long that servers may have forgotten it\" "
+             "effect=\"it is not repeated, and may have happened\"",
+             rpc_row(ask->type)->name,
+             (unsigned long long)(ask->route == MAP_ROUTE_OBJECT ? ask->file.ino : ask->ino));
+    return -EIO;
+}
+
 struct client_patience *client_patience_now(void)
 {
     const struct client_work *work = fiber_work();

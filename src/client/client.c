@@ -57,6 +57,10 @@
  *     before the fence: then it came before the truncation.
  * I9. Bytes of objects change only under the file's write lease (held.c). An append has it alone,
  *     so no other client writes where it writes.
+ * I10. Servers may have forgotten a change that has had no answer for an hour (A5 in map/ask.c).
+ *     The client then only asks for it. If no server knows it, the verb fails with -EIO. A change
+ *     that a lease or a check of the server guards is still repeated, because programs may have
+ *     been told that it is done. If the guard then refuses it, it does not begin anew: -EIO.
  *
  * Failures. Primary dies: refused connection -> suspect reported -> new map -> requests that wait
  * for an answer are abandoned and repeated (map/ask.c). Reply lost: repeated with a flag. The

@@ -150,6 +150,7 @@ may_yield must_check int client_call(struct client *client, struct map_ask *ask)
  * sent with ask_flag among its retry_flags (dropped.c). -ERR_CANCELED: it has not happened. */
 may_yield must_check int client_call_change(struct client *client, struct map_ask *ask,
                                             uint32_t ask_flag);
+must_check int client_call_forgotten(const struct map_ask *ask); /* logs I10 of client.c: -EIO */
 /* As client_call, if the caller does without an answer. A timeout is not counted or logged. */
 may_yield must_check int client_call_optional(struct client *client, struct map_ask *ask);
 

@@ -718,6 +718,51 @@ static void attributes(void **state)
     fake_free();
 }
 
+/* ---- changes that servers have forgotten ---------------------------------------------------- */
+
+/* I10 in client.c. The machine sleeps twice for 40 minutes while a mkdir has no answer. */
+static bool server_forgets;
+
+static void suspend_fiber(void *arg)
+{
+    for (uint32_t i = 0; i < 2; i++) {
+        fiber_sleep(NS_PER_S);
+        sim_node_jump_wall(fake.client_node, 2400 * (int64_t)NS_PER_S);
+    }
+    for (uint32_t i = 0; server_forgets && i < ARRAY_COUNT(fake.slots); i++)
+        fake.slots[i].seq = 0;
+}
+
+static int mkdir_across_sleep(struct client *client, const char *name, bool forgets)
+{
+    const struct client_place place = {CFS_ROOT_INO, text(name)};
+    struct wire_attr attr;
+    server_forgets = forgets;
+    fake.faults[RPC_MKDIR] = (struct fake_fault){0, 100, -ERR_NO_LEASE, true};
+    fiber_spawn("suspend", suspend_fiber, NULL);
+    return client_mknod(client, &fake_cred, &place, S_IFDIR | 0755, 0, &attr);
+}
+
+static void forgotten_body(void)
+{
+    struct client *client = fake_client(&(struct client_options){.hard = true});
+    const struct client_place place = {CFS_ROOT_INO, text("refused")};
+    struct wire_attr attr;
+    CHECK(mkdir_across_sleep(client, "known", false) == 0);
+    CHECK(mkdir_across_sleep(client, "forgotten", true) == -EIO);
+    /* A primary that goes on refusing forgets nothing. */
+    fake.faults[RPC_MKDIR] = (struct fake_fault){0, 100, -ERR_NO_QUORUM, false};
+    fiber_spawn("suspend", suspend_fiber, NULL);
+    CHECK(client_mknod(client, &fake_cred, &place, S_IFDIR | 0755, 0, &attr) == 0);
+}
+
+static void forgotten(void **state)
+{
+    fake_start(5);
+    fake_run(forgotten_body);
+    fake_free();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -739,6 +784,7 @@ int main(void)
         cmocka_unit_test(names),
         cmocka_unit_test(readdir_pages),
         cmocka_unit_test(attributes),
+        cmocka_unit_test(forgotten),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -140,7 +140,7 @@ static may_yield int send_change(struct client_inode *inode, struct map_ask *cal
         }
         const bool same_lease = appends || result == -ERR_TRUNCATED;
         if (result == -ERR_REVOKED && !appends)
-            result = held_again(inode, false);
+            result = call->forgotten ? client_call_forgotten(call) : held_again(inode, false);
         else if (result == -ERR_TRUNCATED && call->type == RPC_OBJ_COPY)
             result = renew_source(client, call, req);
         else if (result == -ERR_CORRUPT_DATA && ++damaged < CLIENT_CHECKSUM_TRIES)

@@ -235,6 +235,19 @@ static may_yield int call_shards(struct client *client, struct meta_call *meta,
     }
 }
 
+/* I10 in client.c. Does the server refuse the change, or is nothing lost, if it comes twice? */
+static bool is_guarded(const struct meta_call *meta)
+{
+    return meta->type == RPC_BATCH || meta->type == RPC_LOCK || meta->type == RPC_GROW ||
+           (meta->req.flags & META_UNCHANGED);
+}
+
+/* Callers take these errors to mean that nothing has happened, and may begin anew. */
+static bool says_undone(int result)
+{
+    return result == -ERR_CANCELED || result == -ERR_REVOKED || result == -ERR_TRUNCATED;
+}
+
 /* kept: the same call of an earlier process, or NULL. */
 static may_yield int call_servers(struct client *client, struct meta_call *meta, struct slice names,
                                   struct kept_call *kept)
@@ -254,6 +267,7 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
         .tail = {names, meta->value},
         .retry_flags = &meta->req.flags,
         .retry_flag = META_RETRY,
+        .forgotten_flag = slot && !is_guarded(meta) ? META_ASK : 0,
         .deadline_ns = meta->deadline_ns,
         .leans_on = meta->leans_on,
     };
@@ -262,6 +276,8 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
         meta->call.happened_ns = asked_ns - meta->req.age_ns;
     }
     int result = call_shards(client, meta, kept);
+    if (slot && meta->call.forgotten && says_undone(result))
+        result = client_call_forgotten(&meta->call);
     bool acknowledged = result >= 0;
     if (acknowledged)
         result = unpack_reply(meta);

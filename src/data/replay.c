@@ -43,7 +43,7 @@
  * gone. A record then deletes the rows, and names their content: a row that changes before the
  * record is applied stays. A session repeats nothing for longer than its io_timeout, by default a
  * minute; a mount without one that cannot reach the primary for the whole TTL, though others do,
- * may find its last requests forgotten.
+ * may find its last requests forgotten (I10 in client/client.c).
  *
  * The primary of an inode writes once itself: the bytes of a small file that moves to objects. For
  * this write the inode counts as a session, and the order (data.h) is its sequence number. So a
@@ -59,6 +59,7 @@
 #include "base/plant.h"
 
 #define DATA_REPLAY_TTL_NS (3600 * NS_PER_S)
+_Static_assert(DATA_REPLAY_TTL_NS > MAP_ASK_MEMORY_NS + MAP_ASK_TRY_NS, "clients rely on it");
 enum { SILENT_MAX = 64 };
 
 /* A session that has rows in a group, and has changed none of them for a while. */

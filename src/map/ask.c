@@ -17,7 +17,11 @@
  * A2. Errors of the way there (no map, no primary, no connection, no reply) are never final, but
  *     for a peer that speaks another language, or does not want us.
  * A3. A request that leans on what a fence has taken away is not sent again (F5 in fence.c).
- * A4. Whoever is refused a connection reports it: the leader checks, and acts. */
+ * A4. Whoever is refused a connection reports it: the leader checks, and acts.
+ * A5. A request is in *doubt* from its first attempt that may have arrived. Servers forget what a
+ *     silent session has done. So the request counts as *forgotten* after MAP_ASK_MEMORY_NS of
+ *     doubt. That time begins anew with each answer of a primary that has its lease. The wall clock
+ *     counts, too, because the other one stands still while the machine is suspended. */
 #include "map/map_internal.h"
 
 #include "base/errors.h"
@@ -183,10 +187,34 @@ static int place_find(struct map_client *map, const struct map_ask *ask, struct 
     return 0;
 }
 
+/* A5. An attempt that was sent at these times has ended, and may have arrived. */
+static void note_doubt(struct map_ask *ask, uint64_t sent_ns, uint64_t sent_wall_ns)
+{
+    const int status = ask->rpc.status;
+    const bool is_heard = ask->rpc.reply && status < 0 && status != -ERR_NO_LEASE &&
+                          error_retry_class(status) != RETRY_REMAP;
+    if (ask->doubt_ns != 0 && !is_heard)
+        return;
+    ask->doubt_ns = sent_ns;
+    ask->doubt_wall_ns = sent_wall_ns;
+}
+
+/* A5 */
+static void judge_doubt(struct map_ask *ask)
+{
+    if (ask->doubt_ns == 0)
+        return;
+    ask->forgotten |= env_now_ns() >= ask->doubt_ns + MAP_ASK_MEMORY_NS ||
+                      env_wall_ns() >= ask->doubt_wall_ns + MAP_ASK_MEMORY_NS;
+    if (ask->forgotten && ask->retry_flags)
+        *ask->retry_flags |= ask->forgotten_flag;
+}
+
 /* One message. The status; ask->rpc has the reply if there was one. */
 static may_yield int send(struct map_asker *asker, struct map_ask *ask, const struct place *place)
 {
-    uint64_t try_ns = env_now_ns() + MAP_ASK_TRY_NS;
+    const uint64_t sent_ns = env_now_ns(), try_ns = sent_ns + MAP_ASK_TRY_NS;
+    const uint64_t sent_wall_ns = env_wall_ns();
     struct flight *flight = flight_new(asker, place);
     flight->async.done = flight_landed;
     flight->async.call = (struct rpc_call){
@@ -206,10 +234,13 @@ static may_yield int send(struct map_asker *asker, struct map_ask *ask, const st
             flight->abandoned = true;
             rpc_withdraw(&flight->async);
             list_remove(&flight->link);
+            note_doubt(ask, sent_ns, sent_wall_ns);
             return -ERR_STALE_MAP;
         }
     }
     ask->rpc = flight->async.call;
+    if (!rpc_was_unsent(&flight->async))
+        note_doubt(ask, sent_ns, sent_wall_ns);
     flight_free(flight);
     return ask->rpc.status;
 }
@@ -257,6 +288,7 @@ int map_ask(struct map_asker *asker, struct map_ask *ask)
     for (;;) {
         struct place place = {0};
         ask->rpc = (struct rpc_call){0};
+        judge_doubt(ask);
         if (is_dropped(ask))
             return -ERR_CANCELED;
         int status = place_find(asker->map, ask, &place);

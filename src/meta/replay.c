@@ -11,9 +11,10 @@
  * failed changed nothing and leaves no row: its repetition is simply executed.
  *
  * Rows of a session that has not asked for anything for META_REPLAY_TTL_NS go: it is gone, or has
- * no request left to repeat. A fiber looks for them twice in that time, also in a group that is
- * only read. It takes the time when it first saw rows of a session for its last request. A session
- * may come back while the fiber reads or waits: then what it found is void, and it looks again. */
+ * ceased to rely on them (I10 in client/client.c). A fiber looks for them twice in that time, also
+ * in a group that is only read. It takes the time when it first saw rows of a session for its last
+ * request. A session may come back while the fiber reads or waits: then what it found is void, and
+ * it looks again. */
 #include "meta/replay.h"
 
 #include "base/hash.h"
@@ -38,6 +39,7 @@ struct meta_caller {
 };
 
 enum { PURGE_ROWS_MAX = 256 }; /* in one record */
+_Static_assert(META_REPLAY_TTL_NS > MAP_ASK_MEMORY_NS + MAP_ASK_TRY_NS, "clients rely on it");
 
 static struct meta_caller *caller_take(struct meta_group *mg, uint64_t session, uint64_t now_ns)
 {

@@ -95,6 +95,11 @@ struct rpc_async {
 void rpc_send(struct rpc *rpc, const struct net_addr *to, struct rpc_async *async);
 /* The call is under way, and its room is the caller's again. That may end its connection. */
 void rpc_withdraw(struct rpc_async *async);
+/* The call has ended. True: it never had a connection, so it has not arrived. */
+static inline bool rpc_was_unsent(const struct rpc_async *async)
+{
+    return async->conn == NULL;
+}
 
 /* The same two for requests to a client that has called us. session names it
  * (rpc_request.peer_session). The request goes over the client's own connection. -ERR_CONN_LOST:

@@ -3,6 +3,8 @@
  * Method: the seeds take these scenes in turn.
  * 1. A mount is idle until its rows are due to go (meta/replay.c), and then looks at a file. It is
  *    cut off, and the primary dies. Another mount must wait for the lease.
+ *    In those hours a hard mount is cut off that has missed the answer to an unlink. The name is
+ *    made again. The unlink must fail, and leave the new file. A later change must happen.
  * 2. It waits that long for a name in a delegated directory, and then makes a file. It is cut off
  *    for a moment, and the primary dies. Another mount must find the new file.
  * 3. The orders of an epoch are nearly used up (meta_next_order). Truncations must go on to cut
@@ -28,12 +30,14 @@ enum { NODES = 3, TRIES_MAX = 100, OBJECTS = 8 };
 
 struct run {
     struct cluster cluster;
-    struct sim_node *holder_host, *other_host;
-    struct client *holder, *other;
+    struct sim_node *holder_host, *other_host, *hard_host;
+    struct client *holder, *other, *hard;
     struct map_client *map; /* the holder's */
     struct map_client *other_map;
     struct client_kept *kept;
     uint64_t file;
+    uint64_t log_seq;
+    int unlinked, made;
     uint64_t asked_ns; /* for the last lease */
     bool delegates;
     const char *failed;
@@ -43,12 +47,17 @@ struct run {
 
 static const struct client_cred root = {.checked = true};
 
-static may_yield uint64_t make(struct run *run, const char *name)
+static may_yield uint64_t make_by(struct run *run, struct client *client, const char *name)
 {
     const struct client_place place = {CFS_ROOT_INO, slice_of(name, strlen(name))};
     struct wire_attr attr = {0};
-    CHECK(client_mknod(run->holder, &root, &place, S_IFREG | 0644, 0, &attr));
+    CHECK(client_mknod(client, &root, &place, S_IFREG | 0644, 0, &attr));
     return attr.ino;
+}
+
+static may_yield uint64_t make(struct run *run, const char *name)
+{
+    return make_by(run, run->holder, name);
 }
 
 static void begin_fiber(void *arg)
@@ -71,6 +80,85 @@ static void lose_primary(struct run *run)
 {
     const uint32_t primary = map_view_of_ino(map_client_view(run->map), CFS_ROOT_INO)->primary;
     cluster_crash(&run->cluster, cluster_index_of(&run->cluster, primary));
+}
+
+static struct meta_group *served(const struct run *run)
+{
+    const struct map_group *home = map_view_of_ino(map_client_view(run->map), CFS_ROOT_INO);
+    const uint32_t index = cluster_index_of(&run->cluster, home->primary);
+    return group_user(group_find(run->cluster.members[index].node->host, home->id));
+}
+
+static void find_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr;
+    CHECK(client_lookup(run->other, &root, CFS_ROOT_INO, slice_of("new", 3), &attr));
+    run->done = true;
+}
+
+/* ---- a hard mount that is cut off for hours -------------------------------------------------- */
+
+static void hard_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    const struct client_options options = {.hard = true};
+    run->hard = cluster_client_as(&run->cluster, &options, &map);
+    (void)make_by(run, run->hard, "new");
+    run->done = true;
+}
+
+static void unlink_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->unlinked = client_unlink(run->hard, &root, CFS_ROOT_INO, slice_of("new", 3));
+}
+
+/* By then the mount has no connection, so nothing can have arrived. */
+static void later_fiber(void *arg)
+{
+    struct run *run = arg;
+    fiber_sleep(600 * NS_PER_S);
+    run->made = make_by(run, run->hard, "later") != 0;
+}
+
+static bool has_grown(void *context)
+{
+    struct run *run = context;
+    return group_end(served(run)->group).seq > run->log_seq;
+}
+
+static void again_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_place place = {CFS_ROOT_INO, slice_of("new", 3)};
+    struct wire_attr attr;
+    CHECK(client_mknod(run->other, &root, &place, S_IFREG | 0644, 0, &attr));
+    run->done = true;
+}
+
+static void cut_hard_off(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    run->hard_host = sim_node_new(sim, "10.0.0.102");
+    RUN_ON(run->hard_host, hard_fiber);
+    sim_run_for(sim, 30 * NS_PER_S);
+    run->log_seq = group_end(served(run)->group).seq;
+    reactor_spawn(sim_node_reactor(run->hard_host), "unlink", unlink_fiber, run);
+    reactor_spawn(sim_node_reactor(run->hard_host), "later", later_fiber, run);
+    EXPECT(sim_run_until(sim, has_grown, run, sim_now_ns(sim) + NS_PER_S));
+    sim_isolate(run->hard_host, true);
+    RUN_ON(run->other_host, again_fiber);
+}
+
+static void let_hard_return(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    sim_isolate(run->hard_host, false);
+    sim_run_for(sim, 60 * NS_PER_S);
+    RUN_ON(run->other_host, find_fiber);
+    EXPECT(run->unlinked == -EIO && run->made);
 }
 
 /* ---- a lease --------------------------------------------------------------------------------- */
@@ -100,8 +188,10 @@ static void change_fiber(void *arg)
 
 static void play_lease(struct run *run)
 {
+    cut_hard_off(run);
     RUN_ON(run->holder_host, lease_fiber);
     sim_run_for(run->cluster.sim, PURGED_NS);
+    let_hard_return(run);
     RUN_ON(run->holder_host, lease_fiber);
     sim_isolate(run->holder_host, true);
     lose_primary(run);
@@ -137,14 +227,6 @@ static void make_fiber(void *arg)
     run->done = true;
 }
 
-static void find_fiber(void *arg)
-{
-    struct run *run = arg;
-    struct wire_attr attr;
-    CHECK(client_lookup(run->other, &root, CFS_ROOT_INO, slice_of("new", 3), &attr));
-    run->done = true;
-}
-
 static bool is_done(void *context)
 {
     return ((struct run *)context)->done;
@@ -167,13 +249,6 @@ static void play_delegation(struct run *run)
 }
 
 /* ---- the orders of an epoch ------------------------------------------------------------------ */
-
-static struct meta_group *served(const struct run *run)
-{
-    const struct map_group *home = map_view_of_ino(map_client_view(run->map), CFS_ROOT_INO);
-    const uint32_t index = cluster_index_of(&run->cluster, home->primary);
-    return group_user(group_find(run->cluster.members[index].node->host, home->id));
-}
 
 static may_yield int resize(struct run *run, uint64_t size)
 {
