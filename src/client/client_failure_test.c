@@ -484,7 +484,7 @@ static void rejoin_fiber(void *arg)
 }
 
 /* The primary is cut off, and no other is named. Each new connection fails, too, so the client
- * registers the file again and again. Its close ends all the same. */
+ * registers the file again and again. Its close ends in time all the same. */
 static void close_in_silence_body(void)
 {
     struct client_options short_options = {.io_timeout_ns = 3 * NS_PER_S};
@@ -497,8 +497,9 @@ static void close_in_silence_body(void)
         CHECK(client_lookup(client, &fake_cred, CFS_ROOT_INO, text("g"), &attr) == -EIO);
     const uint64_t start_ns = env_now_ns();
     (void)client_release(file);
-    CHECK(env_now_ns() - start_ns < 70 * NS_PER_S);
+    CHECK(env_now_ns() - start_ns < 4 * NS_PER_S);
     fiber_sleep(300 * NS_PER_S);
+    CHECK(fake.opens == 0);
 }
 
 static void close_in_silence(void **state)

@@ -223,28 +223,31 @@ bool client_is_in_use(struct client *client, uint64_t ino, bool runs)
     return false;
 }
 
-/* While its primary cannot be reached, one teller would take the file from the last, for ever. */
-static may_yield void await_calls(struct client_file *file)
+static bool is_held(const struct client_file *file)
 {
-    if (!file->reasserting && file->waiters == 0)
-        return;
-    file->awaited = true;
-    while (file->reasserting || file->waiters > 0) /* they hold the file; every call ends */
-        fiber_sleep(CLIENT_BACKOFF_MIN_NS);
-    file->awaited = false;
-    waitq_wake_all(&file->client->lost_wait); /* it may need a teller until its writes have ended */
+    return file->reasserting || file->waiters > 0;
 }
 
-/* The file stays registered until its last writes are with the servers. A primary that has no
- * connection to us cannot recall the write lease. It has us fenced, and the writes are lost. */
-static may_yield int release_rest(struct client_file *file, bool was_mixed)
+/* Wait for the fibers that hold the file. False: the caller's patience has ended first.
+ * While its primary cannot be reached, one teller would take the file from the last, for ever. */
+static may_yield bool await_calls(struct client_file *file, uint64_t deadline_ns)
 {
+    if (!is_held(file))
+        return true;
+    file->awaited = true;
+    while (is_held(file) && client_wait(&file->inode->held.wait, deadline_ns))
+        continue;
+    file->awaited = false;
+    waitq_wake_all(&file->client->lost_wait); /* it may need a teller until its writes have ended */
+    return !is_held(file);
+}
+
+static may_yield void free_file(void *arg)
+{
+    struct client_file *file = arg;
     struct client *client = file->client;
     struct client_inode *inode = file->inode;
-    struct client_patience *dropped = client_tidying_begins();
-    int result = held_end(inode, was_mixed);
-    client_tidying_ends(dropped);
-    await_calls(file);
+    (void)await_calls(file, 0); /* nobody holds it, or this fiber has no patience that could end */
     list_remove(&file->link);
     client->stats.open_files--;
     inode->unregistered -= file->unregistered;
@@ -252,6 +255,19 @@ static may_yield int release_rest(struct client_file *file, bool was_mixed)
         client_closed_add(client, inode->ino, file->open_id);
     mem_free(file);
     client_inode_put(inode);
+}
+
+/* The file stays registered until its last writes are with the servers. A primary that has no
+ * connection to us cannot recall the write lease. It has us fenced, and the writes are lost. */
+static may_yield int release_rest(struct client_file *file, bool was_mixed, uint64_t deadline_ns)
+{
+    struct client_patience *dropped = client_tidying_begins();
+    const int result = held_end(file->inode, was_mixed);
+    client_tidying_ends(dropped);
+    if (await_calls(file, deadline_ns))
+        free_file(file);
+    else
+        fiber_spawn("client-release", free_file, file);
     return result;
 }
 
@@ -260,15 +276,13 @@ static may_yield void release_fiber(void *arg)
 {
     struct client_file *file = arg;
     delegated_await_lease(file->inode);
-    (void)release_rest(file, false); /* nobody is left to tell */
+    (void)release_rest(file, false, 0); /* nobody is left to tell */
 }
 
-int client_release(struct client_file *file)
+/* No fiber holds the file. */
+static may_yield int close_file(struct client_file *file, uint64_t deadline_ns)
 {
     struct client_inode *inode = file->inode;
-    client_linger_room(file->client);
-    client_locks_close(file);
-    await_calls(file);
     (void)client_file_error(file); /* nobody is left to tell */
     file->closing = true;
     inode->files--;
@@ -281,9 +295,29 @@ int client_release(struct client_file *file)
     if (inode->files == 0)
         inode->held.pages = false;
     if (!file->unregistered || inode->files > 0 || inode->behind.end <= META_INLINE_MAX)
-        return release_rest(file, was_mixed);
+        return release_rest(file, was_mixed, deadline_ns);
     fiber_spawn("client-release", release_fiber, file);
     return 0;
+}
+
+static may_yield void close_fiber(void *arg)
+{
+    (void)await_calls(arg, 0); /* it has no deadline */
+    (void)close_file(arg, 0);  /* nobody is left to tell */
+}
+
+int client_release(struct client_file *file)
+{
+    const uint64_t deadline_ns = client_deadline_ns(file->client, env_now_ns());
+    client_linger_room(file->client);
+    client_locks_close(file);
+    if (await_calls(file, deadline_ns))
+        return close_file(file, deadline_ns);
+    const struct client_behind *behind = &file->inode->behind;
+    const bool is_unsure = behind->ships || file->errors_heard != behind->errors;
+    const int result = is_unsure && (file->access & META_WRITES) ? -EIO : 0;
+    fiber_spawn("client-release", close_fiber, file);
+    return result;
 }
 
 static const struct map_group *file_group(const struct client_file *file)
@@ -378,6 +412,7 @@ int client_file_register(struct client_file *file)
         waited = await_registration(file, deadline_ns);
     while (waited && file->reasserting);
     file->waiters--;
+    waitq_wake_all(&file->inode->held.wait);
     return waited ? 0 : -EIO;
 }
 
