@@ -34,6 +34,7 @@ struct client_options {
     bool noatime;    /* reads change no time of access, */
     bool nodiratime; /* or not that of directories */
     bool no_times;   /* most overwrites change no times (relaxed.c) */
+    bool true_root;  /* client_getattr of the root waits for servers like that of any inode */
     /* What the next process needs to continue the session of this one (kept.h); NULL: there will be
      * none. Its session is that of the rpc's identity. */
     struct client_kept *kept;
@@ -156,7 +157,7 @@ may_yield must_check int client_path(struct client *client, const struct client_
 
 /* ---- attributes -------------------------------------------------------------------------- */
 
-/* Of the root: after a second without an answer, those that were known last. */
+/* Of the root: after a second without an answer, those that were known last, unless true_root. */
 may_yield must_check int client_getattr(struct client *client, const struct client_cred *cred,
                                         uint64_t ino, struct wire_attr *ret_attr);
 

@@ -254,6 +254,11 @@ static void silent_root_body(void)
     fake.faults[RPC_GETATTR].count = 1u << 30;
     CHECK(client_getattr(client, &fake_cred, CFS_ROOT_INO, &attr) == 0);
     CHECK(attr.mode == (S_IFDIR | 0700) && !(attr.flags & ATTR_LEASED));
+    fake.faults[RPC_GETATTR].count = 0; /* or of a new list, which the answer does not show */
+    fake.inodes[CFS_ROOT_INO].flags |= ATTR_ACL;
+    CHECK(client_setxattr(client, &fake_cred, attr.ino, text(META_ACL_ACCESS), text("x"), 0) == 0);
+    fake.faults[RPC_GETATTR].count = 1u << 30;
+    CHECK(client_getattr(client, &fake_cred, CFS_ROOT_INO, &attr) == 0 && (attr.flags & ATTR_ACL));
 }
 
 static void silent_root(void **state)

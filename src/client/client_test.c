@@ -756,10 +756,20 @@ static void forgotten_body(void)
     CHECK(client_mknod(client, &fake_cred, &place, S_IFDIR | 0755, 0, &attr) == 0);
 }
 
+static void true_root_body(void)
+{
+    struct client *client = fake_client(&(struct client_options){.true_root = true});
+    struct wire_attr attr;
+    CHECK(client_getattr(client, &fake_cred, CFS_ROOT_INO, &attr) == 0);
+    fake.faults[RPC_GETATTR] = (struct fake_fault){0, UINT32_MAX, -ERR_NO_QUORUM, false};
+    CHECK(client_getattr(client, &fake_cred, CFS_ROOT_INO, &attr) == -EIO);
+}
+
 static void forgotten(void **state)
 {
     fake_start(5);
     fake_run(forgotten_body);
+    fake_run(true_root_body);
     fake_free();
 }
 

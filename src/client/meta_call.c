@@ -398,6 +398,15 @@ void meta_call_fini(struct meta_call *meta)
     map_ask_fini(&meta->call);
 }
 
+/* getattr_root in op_lookup.c gives these in an outage. */
+static void keep_root(struct client *client, const struct wire_attr *attr)
+{
+    if (attr->ino != client->root_ino || client->options.true_root)
+        return;
+    client->root = *attr;
+    client->root.flags &= ATTR_LASTING; /* no lease; client_may needs ATTR_ACL */
+}
+
 int meta_call_attr(struct client *client, const struct client_cred *cred, struct meta_call *meta,
                    struct wire_attr *ret_attr)
 {
@@ -408,6 +417,7 @@ int meta_call_attr(struct client *client, const struct client_cred *cred, struct
         known_learn(client, meta, meta->asked_ns);
         *ret_attr = meta->rep.attr;
         client_show(client, ret_attr);
+        keep_root(client, ret_attr);
     }
     meta_call_fini(meta);
     return result;

@@ -39,10 +39,7 @@ static may_yield int getattr_root(struct client *client, const struct client_cre
     if (client->root.ino)
         meta.deadline_ns = moment_end_ns(client, CLIENT_ROOT_NS);
     int result = meta_call_attr(client, cred, &meta, ret_attr);
-    if (result == 0) {
-        client->root = *ret_attr;
-        client->root.flags &= ATTR_LASTING; /* no lease; client_may needs ATTR_ACL */
-    } else if (result == -EIO && client->root.ino) {
+    if (result == -EIO && client->root.ino) {
         client->silent = true;
         *ret_attr = client->root;
         result = 0;

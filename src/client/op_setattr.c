@@ -123,10 +123,6 @@ int client_setattr(struct client *client, const struct client_cred *cred, uint64
         client_access_forget(client, ino);
     if (result == 0)
         result = set_all(client, cred, ino, set, ret_attr);
-    if (result == 0 && ino == client->root.ino) { /* getattr_root may give this in an outage */
-        client->root = *ret_attr;
-        client->root.flags &= ATTR_LASTING;
-    }
     known_change_ends(client, ino);
     client_change_end(&change);
     return result;

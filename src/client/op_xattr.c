@@ -43,13 +43,18 @@ int client_listxattr(struct client *client, const struct client_cred *cred, uint
     return call_for_bytes(client, cred, &meta, names);
 }
 
-/* What the adapter knows of access control lists is old from now on. */
+/* What the adapter knows of access control lists is old from now on. So are the root's last
+ * attributes, and the answer brings no new ones. */
 static may_yield int change(struct client *client, const struct client_cred *cred,
                             struct meta_call *meta)
 {
+    const bool is_root = meta->req.ino == client->root.ino;
+    struct wire_attr attr;
     known_change_begins(client, meta->req.ino);
     int result = meta_call_plain(client, cred, meta);
     known_change_ends(client, meta->req.ino);
+    if (result == 0 && is_root && client_getattr(client, cred, client->root_ino, &attr) < 0)
+        client->root = (struct wire_attr){0};
     return result;
 }
 

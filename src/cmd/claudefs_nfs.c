@@ -38,7 +38,7 @@ struct program {
     struct waitq stop;
 };
 
-static const struct client_options waits_for_ever = {.hard = true};
+static const struct client_options waits_for_ever = {.hard = true, .true_root = true};
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 

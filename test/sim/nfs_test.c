@@ -196,8 +196,8 @@ static may_yield int open_name(struct run *run, uint32_t slot, const char *name,
 static may_yield struct client *hard_client(struct run *run)
 {
     struct map_client *map;
-    struct client *client =
-        cluster_client_as(&run->cluster, &(struct client_options){.hard = true}, &map);
+    struct client *client = cluster_client_as(
+        &run->cluster, &(struct client_options){.hard = true, .true_root = true}, &map);
     while (!map_client_view(map) || !map_view_key(map_client_view(map), run->key))
         fiber_sleep(NS_PER_MS);
     return client;

@@ -16,6 +16,7 @@
  *     the roster lies in the cluster.
  * W2. It has no more rights than the keys of its exports give. Servers judge each user.
  * W3. A call waits for the cluster for as long as that takes, as a client of NFS expects.
+ *     So the client of an export has the options hard and true_root.
  *
  * Crash cases. The gateway dies: writes that were not committed may be gone, and the next gateway
  * has another verifier, so clients send them again. Opens and locks are reclaimed (roster.c).

@@ -53,10 +53,6 @@ uint32_t nfs_type_mode(uint32_t type)
 int nfs_node_getattr(struct nfs_call *call, const struct nfs_node *node, struct wire_attr *ret_attr)
 {
     struct client *client = node->export->client;
-    /* W3 in nfs.c. After a second, the client would give the root's last attributes. This makes
-     * it forget them. */
-    if (node->ino == client_root(client))
-        client_set_root(client, node->ino);
     const int result = client_getattr(client, &call->cred, node->ino, ret_attr);
     return result < 0 ? result : client_count_blocks(client, ret_attr);
 }
