@@ -396,6 +396,30 @@ static void locks_body(void)
     CHECK(fake.calls[RPC_LOCK] == asked);
 }
 
+/* V9 in delegated.c. A file of the image is registered again while its owner of locks asks for
+ * more by another file. Each of the two must not wait for the other. */
+static void handed_over_body(void)
+{
+    const struct client_options continues = {.delegates = true, .kept = session};
+    struct client_opened first, second;
+    struct client_file *other, *file = create(next_client(), "file");
+    CHECK(client_open(file->client, &fake_cred, client_file_ino(file), &other) == 0);
+    CHECK(client_lock(file, &first_bytes, NULL) == 0);
+    client_file_opened(file, &first);
+    client_file_opened(other, &second);
+    first.cap.mac = 1;
+    second.cap.mac = 0;
+    session->steps.groups[FAKE_META_GROUP] = CFS_ROOT_INO;
+    session->life++;
+    struct client *client = fake_client(&continues);
+    file = client_file_restore(client, &first);
+    (void)client_file_restore(client, &second);
+    client_files_restored(client);
+    const uint64_t began_ns = env_now_ns();
+    CHECK(client_lock(file, &first_bytes, NULL) == 0);
+    CHECK(env_now_ns() - began_ns < NS_PER_S);
+}
+
 static void run(void (*body)(void))
 {
     session = shared_new(sizeof *session);
@@ -418,6 +442,11 @@ static void mtime(void **state)
 static void locks(void **state)
 {
     run(locks_body);
+}
+
+static void handed_over(void **state)
+{
+    run(handed_over_body);
 }
 
 static void numbers(void **state)
@@ -466,6 +495,7 @@ int main(void)
         cmocka_unit_test(each_instruction),
         cmocka_unit_test(locker),
         cmocka_unit_test(locks),
+        cmocka_unit_test(handed_over),
         cmocka_unit_test(fsync_covers),
         cmocka_unit_test(mtime),
         cmocka_unit_test(numbers),

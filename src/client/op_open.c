@@ -376,13 +376,16 @@ static may_yield void register_again(struct client_file *file)
         file_place(file, &meta);
     else
         file_place_by_map(file); /* not again before the next change */
+    /* The check may wait for a request for a lock, and that for this file (V9 in delegated.c). */
+    file->inode->unregistered -= file->unregistered;
+    file->unregistered = false;
+    waitq_wake_all(&file->inode->held.wait);
     client_locks_check(file->client, file->inode->ino);
     bool is_gone = result == -ESTALE && file->access == META_STAYS; /* a directory, perhaps */
     if (result < 0 && !is_gone)
         log_warn("client-reopen", "ino=%llx error=%s effect=\"open file is not registered\"",
                  (unsigned long long)file->inode->ino, error_name(result));
-    file->inode->unregistered -= file->unregistered;
-    file->reasserting = file->unregistered = file->inherited = false;
+    file->reasserting = file->inherited = false;
     waitq_wake_all(&file->inode->held.wait);
 }
 
