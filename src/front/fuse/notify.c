@@ -667,8 +667,10 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
     pages = pages && !PLANT(FUSE_PAGES_LEFT);
     fuse_rights_await(front, ino);
     fuse_drop_begins(front, &drop, pages ? ino : 0);
+    /* Later answers grant nothing old (K6 in client/known.c), and may be of other inodes. */
+    const uint64_t late_ns = *fuse_named_ns(front, ino) + ANSWER_LATE_NS;
     while (forget_inode(front, front->devices[0], ino, pages ? 0 : -1, 0) == -ENOENT &&
-           env_now_ns() < *fuse_named_ns(front, ino) + ANSWER_LATE_NS) {
+           env_now_ns() < late_ns) {
         fiber_sleep(pause_ns);
         pause_ns *= 2;
     }

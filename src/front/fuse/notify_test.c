@@ -31,6 +31,7 @@ static struct {
     bool locked;      /* the inode */
     bool page_valid;  /* the one that a write goes to; else that write has it locked */
     int others_error; /* in the last answer to such a request */
+    bool unknown;     /* the kernel does not know the inode, and learns of one with its place */
     uint32_t visits;
     uint32_t loose_stores; /* that made the file longer while nobody had the lock */
     struct waitq unlocked;
@@ -53,6 +54,10 @@ static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts
         retrieved = *(const struct fuse_notify_retrieve_out *)parts[1].iov_base;
         fiber_spawn("retrieve", retrieve_fiber, &retrieved);
         return head->len;
+    }
+    if (head->unique == 0 && test.unknown) {
+        *fuse_named_ns(&test.front, test.ino) = env_now_ns();
+        return -ENOENT;
     }
     if (head->unique > ASKER) {
         test.others_error = head->error;
@@ -236,6 +241,11 @@ static void body(void)
     fuse_entry_encode(&request, &listed, &entry);
     test.size = entry.attr.size;
     CHECK(kernel_ask(200, BEFORE_SENT) == 200);
+
+    const uint64_t began_ns = env_now_ns(); /* names of other inodes do not hold up a recall */
+    test.unknown = true;
+    recall();
+    CHECK(env_now_ns() - began_ns < 100 * NS_PER_MS);
 }
 
 static void sizes(void **state)
