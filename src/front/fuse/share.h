@@ -111,7 +111,7 @@ may_yield must_check int window_read(struct window *window, struct client_file *
 must_check int ring_attach(struct fuse_share *share, uint64_t fh, uint32_t uid,
                            struct share_attach *attach, int ret_fds[2]);
 /* SHARE_WAIT of format/share.h, with its errors. */
-may_yield must_check int ring_wait(const struct fuse_request *request, uint64_t fh,
+may_yield must_check int ring_wait(struct fuse_request *request, uint64_t fh,
                                    const struct share_wait *wait);
 
 #endif

@@ -327,7 +327,19 @@ static void poll_ring(struct ring *ring)
     share->polls = true;
 }
 
-int ring_wait(const struct fuse_request *request, uint64_t fh, const struct share_wait *wait)
+/* The program asks the kernel next. That request has waited with this one (patience.c). */
+static may_yield int await_write(struct fuse_request *request, struct ring *ring)
+{
+    const uint64_t began_ns = env_now_ns();
+    uint64_t *until_ns = &request->patience.until_ns;
+    if (waitq_wait(&ring->done, *until_ns) == 0)
+        return 0;
+    client_patience_excuse(request->front->client, began_ns, until_ns);
+    request->patience.in_vain = env_now_ns() >= *until_ns;
+    return request->patience.in_vain ? -ETIMEDOUT : 0;
+}
+
+int ring_wait(struct fuse_request *request, uint64_t fh, const struct share_wait *wait)
 {
     struct ring *ring = find(request->front->share, fh);
     int result = 0;
@@ -337,10 +349,11 @@ int ring_wait(const struct fuse_request *request, uint64_t fh, const struct shar
     ring->unpolled &= ~(1u << wait->slot);
     (void)begin_jobs(ring, 1u << wait->slot);
     job->waiter = request;
-    const uint64_t deadline_ns = job->slot.op == SHARE_READ ? env_now_ns() + READ_WAIT_NS : 0;
+    const uint64_t read_end_ns = env_now_ns() + READ_WAIT_NS;
     ring->users++;
     while (job->ring && result == 0)
-        result = waitq_wait(&ring->done, deadline_ns);
+        result = job->slot.op == SHARE_READ ? waitq_wait(&ring->done, read_end_ns)
+                                            : await_write(request, ring);
     if (job->waiter == request)
         job->waiter = NULL;
     if (--ring->users == 0 && ring->closes)

@@ -322,6 +322,20 @@ static void a_killed_waiter_writes_nothing(void)
     write_across(KILLED);
 }
 
+/* The program then asks the kernel, and that request must not wait anew (patience.c). */
+static void a_write_waits_no_longer_than_its_program(void)
+{
+    const struct program *program = attached(O_WRONLY);
+    struct fuse_request request = {.front = &test.front};
+    request.patience.until_ns = env_now_ns() + NS_PER_S;
+    fake.faults[RPC_GROW] = (struct fake_fault){.count = 100, .error = -ERR_BUSY};
+    (void)post(program, 0, SHARE_WRITE, 0);
+    CHECK(ring_wait(&request, program->fh, &(struct share_wait){program->id, 0}) == -ETIMEDOUT);
+    CHECK(request.patience.in_vain && env_now_ns() < request.patience.until_ns + NS_PER_S);
+    fiber_sleep(10 * NS_PER_S);
+    CHECK(!is_written(program, 0));
+}
+
 /* The program is killed while it spins, so no SHARE_WAIT comes. */
 static void a_killed_spinner_writes_nothing(void)
 {
@@ -370,6 +384,7 @@ static void whole(void)
     X(a_write_waits_for_room)                                                                      \
     X(a_write_is_checked_after_its_wait)                                                           \
     X(a_killed_waiter_writes_nothing)                                                              \
+    X(a_write_waits_no_longer_than_its_program)                                                    \
     X(a_killed_spinner_writes_nothing)                                                             \
     X(nobody_begins_the_slot_of_the_dead)
 
