@@ -213,6 +213,7 @@ def two_mounts(demo):
         check(longest < 8, "no recall waits until the server gives up")
         grown_meanwhile(demo.mnt, mnt, keepers[1])
         mapped_directly(demo.mnt, mnt, keepers[1])
+        without_notifier(demo.mnt, mnt, keepers[1])
     finally:
         run("umount", "-f", "-l", mnt)
 
@@ -241,6 +242,19 @@ def mapped_directly(one, two, keeper):
             os.listdir(two)  # the next one serves
             os.pwrite(writer.fileno(), b"new", 0)
             check(mapped[:3] == b"new", "a mapping that is older than the daemon shows another mount's write")
+
+
+def without_notifier(one, two, keeper):
+    """The process that has the kernel drop pages is killed. No old page stays."""
+    with open(f"{one}/notified", "wb", buffering=0) as writer:
+        writer.write(b"x" * 30000)
+        with open(f"{two}/notified", "rb") as file, mmap.mmap(file.fileno(), 4096, prot=mmap.PROT_READ) as mapped:
+            check(mapped[:3] == b"xxx", "the first bytes")
+            daemon = cluster.child(keeper)
+            os.kill(cluster.child(daemon), signal.SIGKILL)
+            os.pwrite(writer.fileno(), b"new", 0)
+            os.listdir(two)  # the next one serves
+            check(mapped[:3] == b"new", "a mapping shows another mount's write after the notifier's death")
 
 
 def without_keeper(demo):

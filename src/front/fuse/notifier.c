@@ -10,11 +10,15 @@
  * ends when the next daemon has answered what the kernel waits for. The notifier also makes the
  * system calls of visits (visit.c), which wait for the daemon in the same way.
  *
+ * Crash. The notifier dies: the daemon ends at once, as if it was killed, too. It could not have
+ * pages dropped any more. The next daemon has a new notifier, and drops them all.
+ *
  * Limits. If there is no next daemon, it may stay until the connection is aborted (umount -f). */
 #include "front/fuse/fuse_internal.h"
 
 #include <fcntl.h>
 #include <limits.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -23,6 +27,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/log.h"
 #include "base/mem.h"
 #include "env/blocking.h"
 #include "env/linux.h"
@@ -188,17 +193,28 @@ static void notice_end(struct notice *notice, int64_t result)
     waitq_wake_all(&notice->wait);
 }
 
+/* result: of a call on the socket. No recall may be answered after the notifier's death. */
+static void check_alive(int64_t result)
+{
+    if (result != 0 && result != -EPIPE && result != -ECONNRESET)
+        return;
+    log_error("fuse-end", "why=\"its notifier has died\" effect=\"left to the next daemon\"");
+    kill(getpid(), SIGKILL);
+}
+
 static may_yield void answers_fiber(void *arg)
 {
     struct fuse_notifier *notifier = arg;
     struct message answer;
     struct notice *notice, *after;
-    while (linux_fd_read(notifier->socket, &answer, sizeof answer) > 0) {
+    int64_t got;
+    while ((got = linux_fd_read(notifier->socket, &answer, sizeof answer)) > 0) {
         list_for_each_safe (notice, after, &notifier->notices, link) {
             if (notice->id == answer.id)
                 notice_end(notice, answer.result);
         }
     }
+    check_alive(got);
     notifier->over = true;
     list_for_each_safe (notice, after, &notifier->notices, link)
         notice_end(notice, -EIO);
@@ -234,6 +250,7 @@ static may_yield int64_t ask(struct fuse_notifier *notifier, enum deed deed,
     list_push_back(&notifier->notices, &notice.link);
     const struct iovec whole = {&message, offsetof(struct message, data) + message.bytes};
     int64_t sent = linux_fd_writev(notifier->socket, &whole, 1);
+    check_alive(sent);
     if (sent < 0 && !notice.done)
         notice_end(&notice, sent);
     while (!notice.done)
