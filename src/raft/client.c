@@ -3,11 +3,10 @@
 
 /* The owner's requests to a leader: proposals, configuration changes, reads, transfer. */
 
-static bool may_append(const struct raft *raft, uint32_t bytes)
+static bool may_append(const struct raft *raft)
 {
     return raft->transfer_target == 0 &&
-           raft->log.last_index - raft->commit_index < RAFT_UNCOMMITTED_MAX &&
-           raft_log_room(&raft->log, bytes, RAFT_LOG_RESERVE);
+           raft->log.last_index - raft->commit_index < RAFT_UNCOMMITTED_MAX;
 }
 
 int raft_client_propose(struct raft *raft, struct slice data)
@@ -15,7 +14,7 @@ int raft_client_propose(struct raft *raft, struct slice data)
     assert(data.bytes > 0 && data.bytes <= RAFT_ENTRY_BYTES_MAX);
     if (raft->role != RAFT_LEADER)
         return -ERR_NOT_LEADER;
-    if (!may_append(raft, data.bytes))
+    if (!may_append(raft))
         return -ERR_BUSY;
     raft_append_own(raft, RAFT_ENTRY_DATA, data);
     raft->update->index = raft->log.last_index;
@@ -33,7 +32,7 @@ int raft_client_config(struct raft *raft, const struct wire_raft_config *wanted)
     if (!raft_config_valid(wanted) || wanted->old_count != 0)
         return -EINVAL;
     bool changing = raft->config.old_count > 0 || raft->config_index > raft->commit_index;
-    if (changing || !raft_leader_ready(raft) || !may_append(raft, sizeof *wanted))
+    if (changing || !raft_leader_ready(raft) || !may_append(raft))
         return -ERR_BUSY;
     struct wire_raft_config config = *wanted;
     if (!raft_config_same_voters(wanted, &raft->config)) {

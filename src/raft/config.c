@@ -71,7 +71,7 @@ static void config_load(const struct raft *raft, uint64_t index,
 {
     const struct raft_slot *slot = raft_log_slot_peek(&raft->log, index);
     assert(slot->type == RAFT_ENTRY_CONFIG && slot->bytes == sizeof *ret_config);
-    memcpy(ret_config, raft->log.arena + slot->offset, sizeof *ret_config);
+    memcpy(ret_config, slot->data, sizeof *ret_config);
     assert(raft_config_valid(ret_config));
 }
 

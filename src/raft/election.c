@@ -111,10 +111,6 @@ void raft_become_follower(struct raft *raft, uint64_t term, uint32_t leader)
 static void become_leader(struct raft *raft)
 {
     assert(raft->role == RAFT_CANDIDATE && raft->vote == raft->options.node);
-    if (!raft_log_room(&raft->log, 0, 1)) {
-        raft_become_follower(raft, raft->term, 0);
-        return;
-    }
     raft->role = RAFT_LEADER;
     raft->leader = raft->options.node;
     raft->leader_gone = false;

@@ -37,6 +37,15 @@
  *  R5 snapshot_index <= commit_index <= last_index, and terms in the log never decrease.
  *  R6 Entries of earlier terms are committed only with one of the leader's own term (figure 8).
  *  R7 A read is confirmed only by answers to messages sent after it came in.
+ *  R8 No rule waits for room in the log. A leader always appends its no-op, and a follower takes
+ *     all that its leader sends. Only the owner's requests are refused (RAFT_UNCOMMITTED_MAX).
+ *
+ * Why the log has no fixed size. Only a commit lets entries leave it, and by R6 a commit needs one
+ * more entry. Voters that crash after each election would fill any fixed log, and then nobody could
+ * lead again. A leader cannot make room either. It does not know which of its entries are
+ * committed, so it may drop none, not even a no-op (R3): the no-op's term is what keeps an older
+ * log from winning an election. Nor may it commit without a no-op (figure 8). So the log grows.
+ * That changes no rule of the paper, whose log has no bound, and R1 to R3 hold by its proof.
  *
  * Crash. The owner's writes become durable in the order of the steps, and a crash loses a suffix of
  * them. With it go only messages that were never sent, and appends of a leader that did not yet
@@ -48,8 +57,9 @@
  * immediately, and voters whose connection broke grant them. Safety does not depend on the proof: a
  * wrong one costs a needless election.
  *
- * Limits. Up to RAFT_VOTERS_MAX voters; RAFT_LOG_ENTRIES_MAX entries since the snapshot, so the
- * owner takes a snapshot every hundred or so; the snapshot is one message.
+ * Limits. Up to RAFT_VOTERS_MAX voters; the snapshot is one message. The owner takes one every
+ * hundred entries or so. Then the log has a few hundred entries at most, and one more for each
+ * election since the last applied entry.
  *
  * Not here: clock, sockets and storage (map/map_server); what commands mean (map/map_machine). */
 
@@ -68,6 +78,8 @@ struct raft *raft_new(const struct raft_options *options)
 
 void raft_free(struct raft *raft)
 {
+    if (raft)
+        raft_log_reset(&raft->log, 0, 0);
     mem_free(raft);
 }
 
@@ -105,7 +117,8 @@ int raft_restore_entry(struct raft *raft, uint64_t index, uint64_t term, uint32_
         if (!raft_config_valid(&config))
             return -ERR_CORRUPT_DISK;
     }
-    return raft_log_append(&raft->log, term, type, data, 0) ? 0 : -ERR_CORRUPT_DISK;
+    raft_log_append(&raft->log, term, type, data, 0);
+    return 0;
 }
 
 void raft_start(struct raft *raft, uint64_t now_ns)
@@ -322,7 +335,7 @@ void raft_check(const struct raft *raft)
 {
     const struct raft_log *log = &raft->log;
     assert(log->snapshot_index <= raft->commit_index && raft->commit_index <= log->last_index);
-    assert(log->last_index - log->snapshot_index <= RAFT_LOG_ENTRIES_MAX);
+    assert(log->last_index - log->snapshot_index <= log->slot_count);
     assert(raft_log_last_term(log) <= raft->term);
     assert(raft->persist_done <= raft->persist_issued);
     assert(raft->role != RAFT_LEADER || raft->leader == raft->options.node);
@@ -423,6 +436,6 @@ void raft_entry(const struct raft *raft, uint64_t index, struct raft_entry *ret_
         .index = index,
         .term = slot->term,
         .type = slot->type,
-        .data = slice_of(raft->log.arena + slot->offset, slot->bytes),
+        .data = slice_of(slot->data ? slot->data : "", slot->bytes),
     };
 }

@@ -3,8 +3,8 @@
 #define CFS_RAFT_RAFT_H
 
 /* Raft as a pure state machine: raft_step takes one event and says what its owner must now persist,
- * send and apply. A step does no I/O, reads no clock and allocates nothing. Time and randomness
- * come from outside, so the same events give the same run. Theory and invariants: raft.c.
+ * send and apply. A step does no I/O and reads no clock. Time and randomness come from outside, so
+ * the same events give the same run. Theory and invariants: raft.c.
  *
  * Contract of the owner, after each step:
  *   1. persist, in this order and as one atomic change, what update->persist names; start that
@@ -18,8 +18,6 @@
 #include "format/wire_raft.h"
 
 enum {
-    RAFT_LOG_ENTRIES_MAX = 512,
-    RAFT_LOG_BYTES = 1 << 20,
     RAFT_UNCOMMITTED_MAX = 128, /* proposals beyond are refused with -ERR_BUSY */
     RAFT_MESSAGES_MAX = 48,     /* that one step can send */
     RAFT_READS_MAX = 64,
@@ -164,8 +162,8 @@ void raft_start(struct raft *raft, uint64_t now_ns);
 /* ---- step -------------------------------------------------------------------------------- */
 
 /* update is overwritten. Results of PROPOSE, CONFIG, READ, TRANSFER: 0, -ERR_NOT_LEADER, -ERR_BUSY
- * (log or read queue full, a transfer or configuration change under way, nothing committed yet in
- * this term), -EINVAL (config, target). */
+ * (too many uncommitted entries or reads, a transfer or configuration change under way, nothing
+ * committed yet in this term), -EINVAL (config, target). */
 void raft_step(struct raft *raft, const struct raft_event *event, struct raft_update *update);
 /* When the next TICK is due. */
 uint64_t raft_deadline_ns(const struct raft *raft);

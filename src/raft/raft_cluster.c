@@ -43,8 +43,9 @@ static void write_apply(struct cluster_disk *disk, struct cluster_write *write)
     }
     if (write->flags & RAFT_PERSIST_LOG) {
         for (uint64_t i = write->log_first; i <= write->log_last; i++)
-            disk->entries[i % RAFT_LOG_ENTRIES_MAX] = write->entries[i - write->log_first];
+            disk->entries[i % CLUSTER_DISK_ENTRIES] = write->entries[i - write->log_first];
         disk->last_index = write->log_last;
+        assert(disk->last_index - disk->snapshot_index <= CLUSTER_DISK_ENTRIES);
     }
     mem_free(write->entries);
     write->entries = NULL;
@@ -414,7 +415,7 @@ void cluster_restart(struct cluster *cluster, uint32_t id)
         raft_restore_snapshot(node->raft, disk->snapshot_index, disk->snapshot_term,
                               &disk->snapshot_config);
     for (uint64_t i = disk->snapshot_index + 1; i <= disk->last_index; i++) {
-        const struct cluster_entry *entry = &disk->entries[i % RAFT_LOG_ENTRIES_MAX];
+        const struct cluster_entry *entry = &disk->entries[i % CLUSTER_DISK_ENTRIES];
         int result = raft_restore_entry(node->raft, i, entry->term, entry->type,
                                         slice_of(entry->data, entry->bytes));
         assert(result == 0);
@@ -478,7 +479,7 @@ struct cluster *cluster_new(uint64_t seed, uint32_t voters, uint32_t nodes)
     for (uint32_t i = 1; i <= nodes; i++) {
         struct cluster_node *node = &cluster->nodes[i];
         node->id = i;
-        node->disk.entries = mem_zalloc(RAFT_LOG_ENTRIES_MAX * sizeof *node->disk.entries);
+        node->disk.entries = mem_zalloc(CLUSTER_DISK_ENTRIES * sizeof *node->disk.entries);
         cluster_restart(cluster, i);
     }
     return cluster;

@@ -14,6 +14,7 @@ enum {
     CLUSTER_NODES_MAX = 7,
     CLUSTER_MAIL_MAX = 4096,
     CLUSTER_WRITES_MAX = 1024,
+    CLUSTER_DISK_ENTRIES = 1024,
     CLUSTER_LOG_MAX = 1 << 16,
     CLUSTER_TERMS_MAX = 1 << 14,
     CLUSTER_DATA_MAX = 128,
@@ -34,7 +35,7 @@ struct cluster_disk {
     uint64_t snapshot_digest;
     struct wire_raft_config snapshot_config;
     uint64_t last_index;
-    struct cluster_entry *entries; /* index modulo RAFT_LOG_ENTRIES_MAX */
+    struct cluster_entry *entries; /* index modulo CLUSTER_DISK_ENTRIES */
 };
 
 struct cluster_write {

@@ -10,7 +10,6 @@
 enum {
     RAFT_PEERS_MAX = 2 * RAFT_VOTERS_MAX + RAFT_LEARNERS_MAX,
     RAFT_OUTBOX_MAX = 32,
-    RAFT_LOG_RESERVE = 16, /* slots kept for the no-ops and configurations of new leaders */
 };
 
 struct raft_slot {
@@ -18,19 +17,16 @@ struct raft_slot {
     uint64_t persist_seq; /* of the write that makes it durable */
     uint32_t type;
     uint32_t bytes;
-    uint32_t offset; /* of its data in the arena */
-    uint32_t zero;
+    void *data; /* its own; NULL: no bytes */
 };
 
-/* Entries after the snapshot: a ring of slots and a ring of bytes. */
+/* Entries after the snapshot. */
 struct raft_log {
     uint64_t snapshot_index;
     uint64_t snapshot_term;
     uint64_t last_index;
-    uint32_t arena_head; /* of the oldest entry */
-    uint32_t arena_tail; /* first free byte */
-    struct raft_slot slots[RAFT_LOG_ENTRIES_MAX];
-    uint8_t arena[RAFT_LOG_BYTES] __attribute__((aligned(8)));
+    uint64_t slot_count; /* allocated */
+    struct raft_slot *slots;
 };
 
 /* What a leader (or candidate) knows of another member. */
@@ -102,17 +98,15 @@ struct raft {
 };
 
 /* log.c */
-void raft_log_reset(struct raft_log *log, uint64_t index, uint64_t term);
+void raft_log_reset(struct raft_log *log, uint64_t index, uint64_t term); /* frees all */
 bool raft_log_has(const struct raft_log *log, uint64_t index);
 uint64_t raft_log_term(const struct raft_log *log,
                        uint64_t index); /* of snapshot_index .. last_index */
 uint64_t raft_log_last_term(const struct raft_log *log);
 struct raft_slot *raft_log_slot(struct raft_log *log, uint64_t index);
 const struct raft_slot *raft_log_slot_peek(const struct raft_log *log, uint64_t index);
-/* Room for one more entry, and reserve others after it? */
-bool raft_log_room(const struct raft_log *log, uint32_t bytes, uint32_t reserve);
-must_check bool raft_log_append(struct raft_log *log, uint64_t term, uint32_t type,
-                                struct slice data, uint64_t persist_seq);
+void raft_log_append(struct raft_log *log, uint64_t term, uint32_t type, struct slice data,
+                     uint64_t persist_seq);
 void raft_log_truncate(struct raft_log *log, uint64_t last_kept);
 void raft_log_trim(struct raft_log *log, uint64_t index); /* drop entries <= index */
 

@@ -224,6 +224,53 @@ static void test_cut_off(void **state)
     cluster_free(cluster);
 }
 
+/* Voters 1 and 2 start, elect 1, and crash before it commits. shared: 2 has stored the no-op. */
+static void elect_in_vain(struct cluster *cluster, bool shared)
+{
+    cluster_restart(cluster, 1);
+    cluster_restart(cluster, 2);
+    cluster->now_ns = raft_deadline_ns(cluster->nodes[1].raft);
+    cluster_step(cluster, 1, &(struct raft_event){.type = RAFT_EVENT_TICK});
+    for (uint32_t i = 0; i < 2; i++) { /* pre-vote, vote */
+        cluster_deliver(cluster, 1, 2);
+        cluster_persist_all(cluster, 2);
+        cluster_deliver(cluster, 2, 1);
+        cluster_persist_all(cluster, 1);
+    }
+    if (shared)
+        cluster_deliver(cluster, 1, 2);
+    cluster_persist_all(cluster, 2);
+    cluster_crash(cluster, 1, false);
+    cluster_crash(cluster, 2, false);
+    cluster_drop_all(cluster);
+}
+
+/* R8: after a crash loop a majority goes on, whether one of them has the no-ops or both. */
+static void test_crash_loop(void **state)
+{
+    (void)state;
+    enum { LOOPS = 700 };
+    for (uint32_t shared = 0; shared < 2; shared++) {
+        struct cluster *cluster = cluster_new(5, 3, 3);
+        cluster_run(cluster, NS_PER_S);
+        assert_int_equal(cluster_propose(cluster, 1, 1), 0);
+        cluster_run(cluster, NS_PER_S);
+        const uint64_t before = cluster->committed;
+        for (uint32_t id = 1; id <= 3; id++)
+            cluster_crash(cluster, id, false);
+        for (uint32_t i = 0; i < LOOPS; i++)
+            elect_in_vain(cluster, shared);
+        assert_int_equal(cluster->committed, before);
+        cluster_restart(cluster, 1);
+        cluster_restart(cluster, 2);
+        cluster_run(cluster, 3 * NS_PER_S);
+        assert_int_equal(cluster->committed, before + LOOPS + 1);
+        assert_true(raft_snapshot_index(cluster->nodes[1].raft) > LOOPS);
+        expect_live(cluster);
+        cluster_free(cluster);
+    }
+}
+
 /* ---- figure 8 ------------------------------------------------------------------------------ */
 
 struct script {
@@ -359,6 +406,35 @@ static void test_removed_still_needed(void **state)
     raft_free(script.raft);
 }
 
+/* R8: a follower's snapshot may be older than the leader's. It takes the leader's no-op even after
+ * many large entries, or none of them could ever be committed. */
+static void test_large_entries(void **state)
+{
+    (void)state;
+    enum { COUNT = 100 + RAFT_UNCOMMITTED_MAX };
+    static struct {
+        struct wire_raft_entry head;
+        uint8_t data[RAFT_ENTRY_BYTES_MAX];
+    } entry = {.head = {.term = 1, .type = RAFT_ENTRY_DATA, .bytes = RAFT_ENTRY_BYTES_MAX}};
+    struct script script =
+        script_new((struct wire_raft_config){.voter_count = 3, .voters = {1, 2, 3}});
+    raft_start(script.raft, script.now_ns);
+    for (uint64_t i = 0; i < COUNT; i++) {
+        const struct raft_message message = {.type = RAFT_APPEND,
+                                             .from = 2,
+                                             .to = 1,
+                                             .term = 1,
+                                             .index = i,
+                                             .log_term = i > 0,
+                                             .commit = MIN(i, 100ul),
+                                             .entry_count = 1,
+                                             .entries = slice_of(&entry, sizeof entry)};
+        script_event(&script, (struct raft_event){.type = RAFT_EVENT_MESSAGE, .message = &message});
+    }
+    assert_int_equal(raft_last_index(script.raft), COUNT);
+    raft_free(script.raft);
+}
+
 /* ---- parts --------------------------------------------------------------------------------- */
 
 static void test_single(void **state)
@@ -447,6 +523,8 @@ int main(void)
         cmocka_unit_test(test_single),
         cmocka_unit_test(test_leader_killed),
         cmocka_unit_test(test_cut_off),
+        cmocka_unit_test(test_crash_loop),
+        cmocka_unit_test(test_large_entries),
         cmocka_unit_test(test_figure_8),
         cmocka_unit_test(test_joint_left_behind),
         cmocka_unit_test(test_removed_still_needed),

@@ -70,11 +70,7 @@ static uint64_t take_entries(struct raft *raft, const struct raft_message *messa
             raft_log_truncate(&raft->log, at - 1);
             changed_from = at;
         }
-        if (!raft_log_room(&raft->log, data.bytes, RAFT_LOG_RESERVE))
-            break;
-        bool appended =
-            raft_log_append(&raft->log, head.term, head.type, data, raft_persist_seq(raft));
-        assert(appended);
+        raft_log_append(&raft->log, head.term, head.type, data, raft_persist_seq(raft));
         if (changed_from == 0)
             changed_from = at;
         config_news |= head.type == RAFT_ENTRY_CONFIG;

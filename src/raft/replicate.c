@@ -114,8 +114,7 @@ static void config_committed(struct raft *raft)
         struct wire_raft_config config = raft->config;
         config.old_count = 0;
         memset(config.voters_old, 0, sizeof config.voters_old);
-        if (raft_log_room(&raft->log, sizeof config, 0))
-            raft_append_own(raft, RAFT_ENTRY_CONFIG, slice_of(&config, sizeof config));
+        raft_append_own(raft, RAFT_ENTRY_CONFIG, slice_of(&config, sizeof config));
     } else if (!raft_config_is_voter(&raft->config, raft->options.node)) {
         raft_replicate_all(raft, true);
         raft_become_follower(raft, raft->term, 0);
@@ -152,8 +151,7 @@ void raft_commit_advance(struct raft *raft)
 void raft_append_own(struct raft *raft, enum raft_entry_type type, struct slice data)
 {
     assert(raft->role == RAFT_LEADER);
-    bool appended = raft_log_append(&raft->log, raft->term, type, data, raft_persist_seq(raft));
-    assert(appended); /* the callers have looked for room */
+    raft_log_append(&raft->log, raft->term, type, data, raft_persist_seq(raft));
     raft_persist_log_from(raft, raft->log.last_index);
     if (type == RAFT_ENTRY_CONFIG)
         raft_config_rebuild(raft);

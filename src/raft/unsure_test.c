@@ -15,7 +15,7 @@
 
 static struct {
     struct cluster_disk disk;
-    struct cluster_entry entries[RAFT_LOG_ENTRIES_MAX];
+    struct cluster_entry entries[CLUSTER_DISK_ENTRIES];
 } copies[CLUSTER_NODES_MAX + 1];
 
 static void copy_disk(const struct cluster *cluster, uint32_t id)
