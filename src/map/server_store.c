@@ -16,7 +16,12 @@
  * Each step's changes are one store_commit, so they are atomic and become durable in the order of
  * the steps. A snapshot can be larger than one commit may be. So its bytes are written first, in
  * commits of their own, to the area that the present head does not name. A crash in between leaves
- * the old snapshot intact. */
+ * the old snapshot intact.
+ *
+ * After a long crash loop (R8 in raft/raft.c), the entries to delete can be too many for one commit
+ * as well. Those that a snapshot covers go after its head, and the reader skips what a crash has
+ * left of them. Those that the leader's log contradicts go before the step's commit, the newest
+ * first. A crash leaves a shorter log then, and what it lacks could never be committed. */
 
 enum {
     ROW_SNAPSHOT = 2, /* 1: server_state_key */
@@ -24,6 +29,7 @@ enum {
     ROW_ENTRY = 4,
     CHUNK_BYTES = 4096,
     PART_CHUNKS = 64, /* in one commit */
+    PART_DELETES = 4096,
     AREA_SHIFT = 31,
     KEY_MAX = 14,
 };
@@ -99,6 +105,23 @@ static void commit_chunks(struct map_server *server)
     store_batch_fini(&batch);
 }
 
+/* Delete the oldest entries up to last, as many as one commit takes. */
+static void del_covered(struct map_server *server, struct store_batch *batch, uint64_t last)
+{
+    struct row_key key;
+    for (uint32_t i = 0; i < PART_DELETES && server->stored_first <= last; i++)
+        store_batch_del(batch, row_key(&key, ROW_ENTRY, 8, server->stored_first++));
+}
+
+/* The same for the newest entries, after last_kept. */
+static void del_contradicted(struct map_server *server, struct store_batch *batch,
+                             uint64_t last_kept)
+{
+    struct row_key key;
+    for (uint32_t i = 0; i < PART_DELETES && server->stored_last > last_kept; i++)
+        store_batch_del(batch, row_key(&key, ROW_ENTRY, 8, server->stored_last--));
+}
+
 static void put_snapshot(struct map_server *server, struct store_batch *batch)
 {
     struct row_key key;
@@ -111,10 +134,6 @@ static void put_snapshot(struct map_server *server, struct store_batch *batch)
         .config = *raft_snapshot_config(server->raft),
     };
     store_batch_put(batch, row_key(&key, ROW_SNAPSHOT, 0, 0), slice_of(&head, sizeof head));
-    for (; server->stored_first <= MIN(head.index, server->stored_last); server->stored_first++)
-        store_batch_del(batch, row_key(&key, ROW_ENTRY, 8, server->stored_first));
-    server->stored_first = MAX(server->stored_first, head.index + 1);
-    server->stored_last = MAX(server->stored_last, head.index);
 }
 
 static void put_log(struct map_server *server, struct store_batch *batch)
@@ -134,26 +153,36 @@ static void put_log(struct map_server *server, struct store_batch *batch)
         store_batch_put(batch, row_key(&key, ROW_ENTRY, 8, i),
                         slice_of(value, sizeof head + head.bytes));
     }
-    for (uint64_t i = update->log_last + 1; i <= server->stored_last; i++)
-        store_batch_del(batch, row_key(&key, ROW_ENTRY, 8, i));
-    server->stored_last = update->log_last;
+    del_contradicted(server, batch, update->log_last);
 }
 
 void server_persist(struct map_server *server)
 {
     const struct raft_update *update = server->update;
     assert(update->persist_seq > server->persist_seq);
+    const uint64_t covered = MIN(raft_snapshot_index(server->raft), server->stored_last);
     struct store_batch batch;
     if (update->persist & RAFT_PERSIST_SNAPSHOT)
         commit_chunks(server);
     store_batch_init(&batch);
+    while (server->stored_last > raft_last_index(server->raft) + PART_DELETES) {
+        del_contradicted(server, &batch, raft_last_index(server->raft));
+        (void)store_commit(server->store, &batch); /* the step's lsn is behind it */
+        store_batch_reset(&batch);
+    }
     if (update->persist & RAFT_PERSIST_STATE)
         put_state(server, &batch);
     if (update->persist & RAFT_PERSIST_SNAPSHOT)
         put_snapshot(server, &batch);
     if (update->persist & RAFT_PERSIST_LOG)
         put_log(server, &batch);
-    server->persist_lsn = store_commit(server->store, &batch);
+    do {
+        del_covered(server, &batch, covered);
+        server->persist_lsn = store_commit(server->store, &batch);
+        store_batch_reset(&batch);
+    } while (server->stored_first <= covered);
+    server->stored_first = raft_snapshot_index(server->raft) + 1;
+    server->stored_last = raft_last_index(server->raft);
     server->persist_seq = update->persist_seq;
     store_batch_fini(&batch);
     waitq_wake_all(&server->persist_wake);
@@ -275,6 +304,9 @@ static int load_entry(struct map_server *server, struct slice key, struct slice 
     if (key.bytes != 14)
         return -ERR_CORRUPT_DISK;
     uint64_t index = be64_load((const uint8_t *)key.data + 6);
+    server->stored_first = MIN(server->stored_first, index);
+    if (index <= raft_snapshot_index(server->raft))
+        return 0; /* the next write deletes it */
     reader_init(&reader, value.data, value.bytes);
     reader_copy(&reader, &head, sizeof head);
     if (!reader_ok(&reader) || reader_left(&reader) != head.bytes)
@@ -293,6 +325,7 @@ static may_yield int load_log(struct map_server *server)
     store_iter_seek(iter, row_key(&from, ROW_ENTRY, 8, 0));
     struct slice end_key = row_key(&end, ROW_ENTRY + 1, 0, 0);
     int result;
+    server->stored_first = raft_snapshot_index(server->raft) + 1;
     while ((result = store_iter_next(iter, end_key, &key, &value)) == 1) {
         result = load_entry(server, key, value);
         if (result < 0)
@@ -316,7 +349,6 @@ int server_load(struct map_server *server)
                   server->options.node, error_name(result));
         return result;
     }
-    server->stored_first = raft_snapshot_index(server->raft) + 1;
     server->stored_last = raft_last_index(server->raft);
     return 0;
 }
