@@ -6,5 +6,6 @@ test('net-stamp', executable('net_stamp_test', files('stamp.c', 'stamp_test.c'),
 foreach name : ['rpc', 'door']
   test('net-' + name, executable('net_@0@_test'.format(name), files(name + '_test.c'),
     include_directories: inc, link_with: [net_lib, env_lib, format_lib, base_lib],
+    link_args: name == 'rpc' ? ['-Wl,--wrap=fabric_ask_after', '-Wl,--wrap=fabric_wish'] : [],
     dependencies: [scenes, cmocka, isal, xxhash, uring, openssl]), suite: 'unit')
 endforeach

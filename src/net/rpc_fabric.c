@@ -12,8 +12,10 @@
  *     or QUIT: why it cannot -----------> closes the endpoint             OFFERED -> FAILED
  *
  * A connection asks once. If that fails it stays on TLS, and `claudefs status` says why. A fabric
- * that breaks ends its connection. The next one to that peer waits longer before it asks, so a bad
- * fabric costs little. */
+ * that breaks ends its connection. The next one to that peer waits twice as long before it asks, so
+ * a bad fabric costs little. Good connections end too, as when a server restarts. So the wait
+ * halves with each RPC_FABRIC_HALVING_NS since the last one asked. A fabric that stays bad then
+ * costs about one connection in that time. */
 #include "net/rpc_internal.h"
 
 #include "base/assert.h"
@@ -116,11 +118,14 @@ void rpc_fabric_count(struct rpc_conn *rconn, const struct rpc_call *call)
     const uint64_t after = fabric_ask_after();
     if (after == 0 || rconn->fabric.state != RPC_FABRIC_NONE || peer->way.relayed)
         return;
-    const uint64_t again = peer->fabric_asks ? (uint64_t)AGAIN_CALLS << peer->fabric_asks : 0;
+    const uint64_t halvings = (env_now_ns() - peer->fabric_asked_ns) / RPC_FABRIC_HALVING_NS;
+    const uint32_t asks = halvings < peer->fabric_asks ? peer->fabric_asks - (uint32_t)halvings : 0;
+    const uint64_t again = asks ? (uint64_t)AGAIN_CALLS << asks : 0;
     rconn->fabric.calls += 1 + (call->payload.bytes + call->room.bytes) / CALL_BYTES;
     if (rconn->fabric.calls < after + again)
         return;
-    peer->fabric_asks += peer->fabric_asks < DOUBLINGS_MAX;
+    peer->fabric_asks = asks + (asks < DOUBLINGS_MAX);
+    peer->fabric_asked_ns = env_now_ns();
     rconn->fabric.state = RPC_FABRIC_BUSY;
     rconn->refs++;
     fiber_spawn("rpc-fabric", ask_fiber, rconn);

@@ -4,6 +4,8 @@
 
 #include "net/rpc.h"
 
+#define RPC_FABRIC_HALVING_NS (300 * NS_PER_S) /* of the wait before a connection asks */
+
 /* Has a connection a fabric? (rpc_fabric.c) A client stays BUSY once it has asked. */
 enum rpc_fabric_state {
     RPC_FABRIC_NONE,

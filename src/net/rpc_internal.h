@@ -66,7 +66,8 @@ struct rpc_peer {
     uint32_t peer_node;    /* who answered there last; 0: nobody yet */
     struct list waiting;   /* calls to send once connected */
     struct rpc_way way;
-    uint32_t fabric_asks; /* its connections that have asked for a fabric */
+    uint32_t fabric_asks;     /* its connections that have asked for a fabric lately, */
+    uint64_t fabric_asked_ns; /* and when the last one did */
 };
 
 /* A connection, whoever made it. Lives while connected or while a request of it is served. */

@@ -107,7 +107,8 @@ static void world_run(struct world *world, fiber_fn body)
     sim_run_for(world->sim, NS_PER_S);
     assert_int_equal(world->listening, 0);
     reactor_spawn(sim_node_reactor(world->client), "client", body, world);
-    assert_true(sim_run_until(world->sim, is_done, world, sim_now_ns(world->sim) + 300 * NS_PER_S));
+    assert_true(
+        sim_run_until(world->sim, is_done, world, sim_now_ns(world->sim) + 3600 * NS_PER_S));
     sim_free(world->sim);
 }
 
@@ -186,6 +187,59 @@ static void test_cut(void **state)
     assert_int_equal(world.results[0], -ERR_CONN_LOST);
     assert_int_equal(world.results[1], 0);
     assert_int_equal(world.served, 2);
+}
+
+/* ---- the wait before a connection asks for a fabric ------------------------------------------ */
+
+/* The simulator has no fabric. So these stand in for env (meson.build), and the server says no. */
+static uint32_t ask_after, fabric_wishes;
+uint32_t __wrap_fabric_ask_after(void);
+void __wrap_fabric_wish(const struct net_addr *server, struct wire_fabric_req *ret_wish);
+
+uint32_t __wrap_fabric_ask_after(void)
+{
+    return ask_after;
+}
+
+void __wrap_fabric_wish(const struct net_addr *server, struct wire_fabric_req *ret_wish)
+{
+    *ret_wish = (struct wire_fabric_req){.step = FABRIC_ASK};
+    fabric_wishes++;
+}
+
+/* Over a new connection. The first call makes it, and does not count. */
+static uint32_t calls_until_asked(struct world *world, struct rpc *rpc)
+{
+    uint32_t calls = 0;
+    rpc_cut(rpc, &world->addr);
+    for (fabric_wishes = 0; fabric_wishes == 0; calls++) {
+        world->result_count = 0;
+        ping(world, rpc);
+    }
+    return calls - 1;
+}
+
+static void fabric_waits(void *arg)
+{
+    struct world *world = arg;
+    struct rpc *rpc = caller(5, 0);
+    assert_int_equal(calls_until_asked(world, rpc), 1);
+    for (uint32_t i = 1; i <= 3; i++)
+        assert_int_equal(calls_until_asked(world, rpc), 1 + (16 << i));
+    fiber_sleep(2 * RPC_FABRIC_HALVING_NS);
+    assert_int_equal(calls_until_asked(world, rpc), 1 + (16 << 2));
+    fiber_sleep(4 * RPC_FABRIC_HALVING_NS);
+    assert_int_equal(calls_until_asked(world, rpc), 1);
+    assert_int_equal(calls_until_asked(world, rpc), 1 + (16 << 1));
+    world->done = true;
+}
+
+static void test_fabric_wait(void **state)
+{
+    struct world world;
+    ask_after = 1;
+    world_run(&world, fabric_waits);
+    ask_after = 0;
 }
 
 /* ---- a caller that is stopped --------------------------------------------------------------- */
@@ -652,6 +706,7 @@ int main(void)
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_old_connection),
                                        cmocka_unit_test(test_no_session),
                                        cmocka_unit_test(test_cut),
+                                       cmocka_unit_test(test_fabric_wait),
                                        cmocka_unit_test(test_stopped),
                                        cmocka_unit_test(test_asked_back),
                                        cmocka_unit_test(test_lost_while_asked),
