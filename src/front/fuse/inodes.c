@@ -292,19 +292,6 @@ void fuse_inode_forget(struct fuse_front *front, uint64_t node, uint64_t lookups
     row_free(front, row);
 }
 
-/* An earlier program had no annexes. It has noted its stand-ins in a table of their own. */
-static void stand_ins_adopt(struct fuse_front *front)
-{
-    struct keep_memory *memory = front->options.keep->memory;
-    for (uint32_t i = 0; i < MIN(memory->stand_in_count, (uint32_t)KEEP_STAND_INS); i++) {
-        struct keep_stand_in *kept = &memory->stand_ins[i];
-        if (kept->node != 0 && !fuse_inode_find(front, kept->node))
-            (void)row_new(front, kept->node,
-                          &(struct wire_attr){.ino = kept->ino, .mode = S_IFDIR});
-        __atomic_store_n(&kept->node, 0, __ATOMIC_RELEASE);
-    }
-}
-
 void fuse_inodes_init(struct fuse_front *front)
 {
     struct fuse_keep *keep = front->options.keep;
@@ -315,7 +302,6 @@ void fuse_inodes_init(struct fuse_front *front)
     for (uint32_t count = fuse_keep_annexes(keep); count > 0; count--)
         annex_adopt(front);
     rows_adopt(front, keep->memory->inodes, keep->memory->inodes_top);
-    stand_ins_adopt(front);
 }
 
 /* ---- stand-ins ------------------------------------------------------------------------------- */

@@ -335,7 +335,7 @@ static void buffers_init(struct fuse_keep *keep)
 uint64_t keep_layout(void)
 {
     static const uint64_t marks[] = {
-        offsetof(struct keep_memory, stand_ins),
+        offsetof(struct keep_memory, stand_in_count),
         offsetof(struct keep_memory, threads),
         offsetof(struct keep_memory, features),
         offsetof(struct keep_memory, client),

@@ -20,7 +20,7 @@ enum {
     KEEP_CLOSED = 1024,   /* more than a client has to tell, unless a group is silent */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
-    KEEP_VERSION = 7,     /* of these structs: +1 with each change of a field */
+    KEEP_VERSION = 8,     /* of these structs: +1 with each change of a field */
 };
 
 enum keep_state {
@@ -50,12 +50,6 @@ struct keep_file {
     struct client_opened opened;
 };
 
-enum { KEEP_STAND_INS = 4096 };
-struct keep_stand_in { /* only earlier programs write these (inodes.c) */
-    uint64_t ino;
-    uint64_t node; /* 0: free */
-};
-
 struct keep_memory {
     uint64_t layout; /* 0: new */
     uint32_t started;
@@ -63,10 +57,9 @@ struct keep_memory {
     uint32_t expires;
     uint32_t files_top; /* no handle beyond was ever used */
     uint32_t closed_count;
-    uint32_t short_setxattr; /* the kernel lacks FUSE_SETXATTR_EXT */
-    uint32_t device_number;  /* of fuse_device_number */
-    uint32_t stand_in_count; /* numbers that were tried */
-    struct keep_stand_in stand_ins[KEEP_STAND_INS];
+    uint32_t short_setxattr;        /* the kernel lacks FUSE_SETXATTR_EXT */
+    uint32_t device_number;         /* of fuse_device_number */
+    uint32_t stand_in_count;        /* numbers that were tried */
     struct fuse_rights root_rights; /* the root has no row among the inodes */
     uint32_t inodes_top;            /* no row beyond was ever used */
     struct fuse_threads threads;

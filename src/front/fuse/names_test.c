@@ -361,7 +361,7 @@ static void unkept_inodes_body(void)
     CHECK(fuse_inode_find(&test.front, 10) && fuse_keep_annexes(test.front.options.keep) == 0);
 }
 
-/* Each one is new, also when the numbers begin again. One is of an earlier program. */
+/* Each one is new, also when the numbers begin again. */
 static void kept_stand_ins_body(void)
 {
     const struct client_place place = place_of(1, "dir");
@@ -369,18 +369,17 @@ static void kept_stand_ins_body(void)
     uint64_t node = 0;
     start();
     struct keep_memory *memory = test.front.options.keep->memory;
-    for (uint32_t i = 0; i <= KEEP_STAND_INS; i++) {
+    for (uint32_t i = 0; i < 5000; i++) {
         node = fuse_stand_in(&test.front, &place, &attr);
         CHECK(node != 0);
     }
     memory->stand_in_count = 0;
     CHECK(fuse_stand_in(&test.front, &place, &attr) == node + 1);
-    memory->stand_ins[2] = (struct keep_stand_in){.ino = 11, .node = node + 2};
     next_daemon();
-    CHECK(fuse_is_stand_in(&test.front, node) && fuse_is_stand_in(&test.front, node + 2));
-    forget(node + 2, 1);
+    CHECK(fuse_is_stand_in(&test.front, node) && fuse_is_stand_in(&test.front, node + 1));
+    forget(node + 1, 1);
     next_daemon();
-    CHECK(!fuse_is_stand_in(&test.front, node + 2));
+    CHECK(!fuse_is_stand_in(&test.front, node + 1));
 }
 
 /* The link is removed after the daemon that knew its target has died. */
