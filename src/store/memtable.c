@@ -17,6 +17,8 @@
  *     into the list, in the same order. Finding a row's place took half of a commit's time, all of
  *     it waiting for memory. So this is done while the device is at work (journal.c), for many rows
  *     together.
+ * M6  Most searches are for a key that was put a moment ago: a group's state, a directory. So a
+ *     small table, by the key's hash, has the rows that were put last. Rows never move (M1).
  */
 #include "store/memtable.h"
 
@@ -117,7 +119,7 @@ static void head_of(struct slice key, uint64_t head[2])
     head[1] = be64_load(first + 8);
 }
 
-static int compare(const struct memtable_row *row, const struct probe *probe)
+static inline int compare(const struct memtable_row *row, const struct probe *probe)
 {
     for (uint32_t i = 0; i < 2; i++)
         if (row->head[i] != probe->head[i])
@@ -169,28 +171,47 @@ static void set_value(struct memtable *table, struct memtable_row *row, struct s
     row->value_bytes = value.bytes;
 }
 
-static void sort_in(struct memtable *table, struct slice key, struct slice value)
+/* M6. NULL: the list has to be searched. */
+static struct memtable_row *recent_row(const struct memtable *table, struct slice key,
+                                       uint64_t hash)
+{
+    const struct memtable_recent *recent = &table->recent[hash % MEMTABLE_RECENT];
+    const bool is_there =
+        recent->row && recent->hash == hash && slice_equal(memtable_key(recent->row), key);
+    return is_there ? recent->row : NULL;
+}
+
+/* A new row has no value. */
+static struct memtable_row *row_make(struct memtable *table, struct slice key)
 {
     struct memtable_row **path[MEMTABLE_HEIGHT];
     struct probe probe = {.key = key};
     head_of(key, probe.head);
     struct memtable_row *row = descend(table, &probe, path);
-    if (row && slice_equal(memtable_key(row), key)) {
-        set_value(table, row, value);
-        return;
-    }
+    if (row && slice_equal(memtable_key(row), key))
+        return row;
     uint16_t height = random_height(table);
     row = arena_take(table, (uint32_t)(sizeof *row + height * sizeof(void *)) + key.bytes);
     *row = (struct memtable_row){
         .key_bytes = (uint16_t)key.bytes, .height = height, .head = {probe.head[0], probe.head[1]}};
     if (key.bytes)
         memcpy((uint8_t *)row + sizeof *row + height * sizeof(void *), key.data, key.bytes);
-    set_value(table, row, value);
     for (uint16_t level = 0; level < height; level++) {
         row->next[level] = *path[level];
         *path[level] = row;
     }
     table->count++;
+    return row;
+}
+
+static void sort_in(struct memtable *table, struct slice key, struct slice value)
+{
+    const uint64_t hash = hash_bytes(key.data, key.bytes, 0);
+    struct memtable_row *row = recent_row(table, key, hash);
+    if (!row)
+        row = row_make(table, key);
+    table->recent[hash % MEMTABLE_RECENT] = (struct memtable_recent){hash, row};
+    set_value(table, row, value);
 }
 
 /* A change in the buffer. */
@@ -317,6 +338,10 @@ const struct memtable_row *memtable_seek(struct memtable *table, struct slice fr
 
 const struct memtable_row *memtable_find(struct memtable *table, struct slice key)
 {
-    const struct memtable_row *row = memtable_seek(table, key, false);
+    memtable_settle(table);
+    const struct memtable_row *row = recent_row(table, key, hash_bytes(key.data, key.bytes, 0));
+    if (row)
+        return row;
+    row = memtable_seek(table, key, false);
     return row && slice_equal(memtable_key(row), key) ? row : NULL;
 }

@@ -8,7 +8,7 @@
 
 #include "base/bytes.h"
 
-enum { MEMTABLE_HEIGHT = 12 };
+enum { MEMTABLE_HEIGHT = 12, MEMTABLE_RECENT = 512 };
 
 struct memtable_row {
     uint8_t *value; /* in the arena; NULL: tombstone */
@@ -36,6 +36,11 @@ struct memtable_pool {
 };
 void memtable_pool_fini(struct memtable_pool *pool);
 
+struct memtable_recent {
+    uint64_t hash;
+    struct memtable_row *row;
+};
+
 struct memtable {
     struct memtable_pool *pool;
     struct memtable_row *head[MEMTABLE_HEIGHT];
@@ -46,7 +51,8 @@ struct memtable {
     uint64_t random;    /* for heights */
     uint8_t *late;      /* what was put and is not sorted in yet (M5) */
     uint32_t late_used;
-    uint32_t late_counted; /* of bytes */
+    uint32_t late_counted;                          /* of bytes */
+    struct memtable_recent recent[MEMTABLE_RECENT]; /* M6 */
 };
 
 /* Zeroed pool; it must outlive the table. */

@@ -95,13 +95,12 @@ void sim_event_cancel(struct sim *sim, struct sim_event *event)
 
 void sim_event_arm(struct sim *sim, struct sim_event *event, uint64_t at_ns)
 {
-    sim_event_cancel(sim, event);
+    list_remove(&event->held);
     if (sim->event_count + 1 >= sim->event_room)
         events_grow(sim);
     event->at_ns = MAX(at_ns, sim->now_ns);
     event->sequence = sim->sequence++;
-    sim->event_count++;
-    sift(sim, event, sim->event_count);
+    sift(sim, event, event->heap_index ? event->heap_index : ++sim->event_count);
 }
 
 void sim_trace(struct sim *sim, uint64_t what, uint64_t value)
@@ -131,6 +130,8 @@ struct sim_node *sim_node_of(struct reactor *reactor)
 static uint64_t node_now_ns(struct reactor *reactor)
 {
     const struct sim_node *node = sim_node_of(reactor);
+    if (node->clock_drift_ppm == 0)
+        return node->sim->now_ns + (uint64_t)node->clock_offset_ns;
     const int64_t ms = (int64_t)(node->sim->now_ns / NS_PER_MS); /* two parts: no overflow */
     const int64_t ns = (int64_t)(node->sim->now_ns % NS_PER_MS);
     const int64_t drift = ms * node->clock_drift_ppm + ns * node->clock_drift_ppm / 1000000;
@@ -140,8 +141,9 @@ static uint64_t node_now_ns(struct reactor *reactor)
 /* The first virtual time at which the node's clock shows at least local_ns. */
 static uint64_t virtual_of(const struct sim_node *node, uint64_t local_ns)
 {
-    __int128 numerator = ((__int128)local_ns - node->clock_offset_ns) * 1000000;
-    __int128 time = numerator / (1000000 + node->clock_drift_ppm);
+    __int128 time = (__int128)local_ns - node->clock_offset_ns;
+    if (node->clock_drift_ppm != 0)
+        time = time * 1000000 / (1000000 + node->clock_drift_ppm);
     if (time < 0)
         return 0;
     return (uint64_t)time + (node->clock_drift_ppm != 0);
