@@ -652,8 +652,9 @@ int cluster_test_main(int argc, char **argv, uint64_t usual,
     log_set_level(getenv("CFS_LOG") ? LOG_DEBUG : LOG_ERROR);
     for (int i = 1; i < argc; i++)
         passed &= run_seed(strtoull(argv[i], NULL, 10), true);
-    /* Sanitizers take five times as long, and the other build runs all seeds. */
-    for (uint64_t seed = WITH_ASAN ? usual / 2 + 1 : 1; argc == 1 && seed <= usual; seed++)
+    /* Sanitizers take five times as long, so they run only the second half. */
+    const uint64_t last = !WITH_ASAN && getenv("CFS_FIRST_HALF") ? MAX(usual / 2, 1u) : usual;
+    for (uint64_t seed = WITH_ASAN ? usual / 2 + 1 : 1; argc == 1 && seed <= last; seed++)
         passed &= run_seed(seed, false);
     return passed ? 0 : 1;
 }

@@ -167,7 +167,8 @@ bool cluster_run_fiber(struct cluster *cluster, struct sim_node *host, fiber_fn 
 bool cluster_test_end(struct cluster *cluster, uint64_t seed, const char *failed, int error);
 
 /* main() of a test: run the seeds named on the command line (asked), else 1 to usual. The exit
- * code. CFS_LOG in the environment: the nodes' logs, too. */
+ * code. CFS_LOG in the environment: the nodes' logs, too. CFS_FIRST_HALF: only the seeds that the
+ * build with sanitizers leaves out, and at least one. */
 int cluster_test_main(int argc, char **argv, uint64_t usual,
                       bool (*run_seed)(uint64_t seed, bool asked));
 
