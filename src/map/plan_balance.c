@@ -153,16 +153,31 @@ static bool fetch_one(struct balancing *balancing, uint32_t to)
     return false;
 }
 
+/* The least excess among the nodes that can take a replica now; most, if that is less. */
+static int64_t poorest_idle(const struct balancing *balancing, int64_t most)
+{
+    const struct planner *planner = balancing->planner;
+    for (uint32_t i = 0; i < planner->view->header->node_count; i++) {
+        const struct plan_place *place = &planner->places[i];
+        if (place->taker && !plan_is_busy(place, balancing->kind, &plan_terms_of_move))
+            most = MIN(most, plan_excess(planner, balancing->kind, i));
+    }
+    return most;
+}
+
 /* Take one replica from a node that has more than its share. */
 static bool send_one(struct balancing *balancing, uint32_t from)
 {
     struct planner *planner = balancing->planner;
     int64_t excess = plan_excess(planner, balancing->kind, from);
+    const int64_t apart = excess - poorest_idle(balancing, excess);
     uint32_t first = balancing->first[from];
     uint32_t count = balancing->first[from + 1] - first;
     for (uint32_t i = 0; i < count && has_time(balancing, planner->view->header->node_count); i++) {
         uint32_t at = first + (uint32_t)((planner->view->header->version + i) % count);
         const struct map_group *group = &planner->view->groups[balancing->groups[at]];
+        if (plan_weight(planner, group) >= apart)
+            continue; /* P3 holds with no taker: the usual case while a new node is busy */
         struct plan_company company = plan_company_of(planner, group, (int32_t)from);
         int32_t to = plan_choose_taker(planner, group, &company, &plan_terms_of_move);
         if (to < 0 || /* P3 */
