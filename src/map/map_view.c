@@ -235,9 +235,14 @@ static bool classes_valid(const struct map_view *view)
     return header->classes[0].count > 0 && groups == header->group_count - header->meta_groups;
 }
 
+/* The groups are valid: their ids ascend, and those of metadata come first. */
 static bool slots_valid(const struct map_view *view)
 {
+    const uint32_t count = view->header->meta_groups;
+    const uint32_t dense = view->groups[count - 1].id == count ? count : 0;
     for (uint32_t i = 0; i < MAP_META_SLOTS; i++) {
+        if (view->meta_slots[i] >= 1 && view->meta_slots[i] <= dense)
+            continue;
         const struct map_group *group = map_view_group(view, view->meta_slots[i]);
         if (!group || group->kind != MAP_GROUP_META)
             return false;
