@@ -104,8 +104,8 @@ static bool looks(enum names_verb verb)
 void names_look(struct names_history *history, uint32_t op)
 {
     struct names_op *mine = &history->ops[op];
-    for (uint32_t i = 0; i < op && looks(mine->verb); i++) {
-        const struct names_op *other = &history->ops[i];
+    for (uint32_t *at = &history->changing[mine->client]; *at < op && looks(mine->verb); ++*at) {
+        const struct names_op *other = &history->ops[*at];
         if (other->client == mine->client && !other->returned && !looks(other->verb)) {
             mine->begin = other->begin;
             return; /* the first is the oldest */

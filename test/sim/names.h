@@ -85,6 +85,7 @@ struct names_history {
     uint32_t nodes;
     uint64_t aliens[NAMES_NODES_MAX];
     uint32_t alien_count;
+    uint32_t changing[UINT8_MAX + 1]; /* by client: its changes before this op have returned */
 };
 
 extern const char *const names_text[NAMES];

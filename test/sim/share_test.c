@@ -39,7 +39,7 @@ enum {
 struct content {
     bool there;
     uint32_t size;
-    uint8_t bytes[BYTES_MAX];
+    uint8_t bytes[BYTES_MAX]; /* zeroes behind the size */
 };
 
 struct run {
@@ -80,6 +80,21 @@ static struct content *now(struct run *run, uint32_t file)
     return &run->files[SNAPSHOTS][file];
 }
 
+static void content_cut(struct content *content, uint32_t size)
+{
+    memset(content->bytes + size, 0, content->size - MIN(size, content->size));
+    content->size = size;
+}
+
+/* from NULL: there is no file. */
+static void content_set(struct content *content, const struct content *from)
+{
+    content_cut(content, from ? from->size : 0);
+    content->there = from && from->there;
+    if (content->there)
+        memcpy(content->bytes, from->bytes, from->size);
+}
+
 /* ---- changes --------------------------------------------------------------------------------- */
 
 static may_yield struct client_file *open_file(struct run *run, uint32_t time, uint32_t file)
@@ -103,8 +118,8 @@ static may_yield void write_some(struct run *run, struct client_file *open, stru
 {
     struct buf *buf = buf_new(bytes);
     uint32_t fill = run->fill ? run->fill : below(run, run->repeats ? 2 : 256);
-    for (uint32_t i = 0; i < bytes; i++)
-        buf->data[i] = (uint8_t)(fill + (i >> 8) * 7);
+    for (uint32_t i = 0; i < bytes; i += 256)
+        memset(buf->data + i, (uint8_t)(fill + (i >> 8) * 7), MIN(bytes - i, 256u));
     memcpy(content->bytes + at, buf->data, bytes);
     content->size = MAX(content->size, at + bytes);
     CHECK(client_write(open, at, (struct buf_slice){buf, 0, bytes}));
@@ -120,8 +135,7 @@ static may_yield void cut(struct run *run, uint32_t file, uint32_t size)
     if (!open)
         return;
     CHECK(client_setattr(run->client, &root, client_file_ino(open), &set, &attr));
-    memset(content->bytes + set.size, 0, BYTES_MAX - set.size);
-    content->size = (uint32_t)set.size;
+    content_cut(content, size);
     CHECK(client_release(open));
 }
 
@@ -137,7 +151,7 @@ static may_yield struct client_file *make_file(struct run *run, uint32_t file)
     }
     if (now(run, file)->there)
         CHECK(client_unlink(run->client, &root, place.dir, place.name));
-    memset(now(run, file), 0, sizeof(struct content));
+    content_set(now(run, file), NULL);
     if (!run->failed)
         CHECK(client_create(run->client, &root, &place, S_IFREG | 0644, true, &open));
     now(run, file)->there = open != NULL;
@@ -158,7 +172,7 @@ static may_yield void copy_file(struct run *run, uint32_t file)
         CHECK(copied == 0 ? -EBADMSG : copied);
         at += (uint32_t)MAX(copied, 0);
     }
-    *now(run, file) = *from;
+    content_set(now(run, file), from);
     run->copies++;
     if (open)
         CHECK(client_release(open));
@@ -218,10 +232,8 @@ static may_yield void change_snapshot(struct run *run, uint32_t number)
     const struct client_place place = {run->volume, name_of('s', number, name)};
     uint32_t silent;
     run->taken[number] = !run->taken[number];
-    if (run->taken[number])
-        memcpy(run->files[number], run->files[SNAPSHOTS], sizeof run->files[number]);
-    else
-        memset(run->files[number], 0, sizeof run->files[number]);
+    for (uint32_t i = 0; i < FILES; i++)
+        content_set(&run->files[number][i], run->taken[number] ? now(run, i) : NULL);
     CHECK(client_snapshot(run->client, &root, &place, run->taken[number], &silent));
 }
 
@@ -299,7 +311,7 @@ static void short_copy_fiber(void *arg)
         write_some(run, old, now(run, 0), 0, WRITE_MAX);
         cut(run, 0, META_INLINE_MAX);
         CHECK(client_copy(old, 0, open, 0, BYTES_MAX));
-        *now(run, 1) = *now(run, 0);
+        content_set(now(run, 1), now(run, 0));
         CHECK(client_release(open));
         CHECK(client_release(old));
     }
