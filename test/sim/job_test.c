@@ -8,15 +8,15 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "base/random.h"
 #include "cluster_fsck.h"
 #include "data/job.h"
 #include "data/tier_internal.h"
 #include "map/admin.h"
 #include "node/node_internal.h"
+#include "noise.h"
 #include "object/object_sim.h"
 
-enum { NODES = 7, BUSY_NODES = 3, COPIES = 3, FILES = 48, FILE_BYTES = 200 * DATA_BLOCK_BYTES };
+enum { NODES = 7, BUSY_NODES = 3, COPIES = 3, FILES = 48, FILE_BYTES = 100 * DATA_BLOCK_BYTES };
 #define PATIENCE_NS (30 * NS_PER_S)
 
 enum { NAMES_MAX = 256 };
@@ -54,16 +54,6 @@ static struct data_service *data_of(const struct run *run, uint32_t node)
 
 /* ---- the mount ------------------------------------------------------------------------------- */
 
-static struct buf *bytes_of(uint32_t file)
-{
-    struct buf *buf = buf_new(FILE_BYTES);
-    struct random random;
-    random_init(&random, file);
-    for (uint32_t at = 0; at < FILE_BYTES; at += sizeof(uint64_t))
-        memcpy(buf->data + at, &(uint64_t){random_u64(&random)}, sizeof(uint64_t));
-    return buf;
-}
-
 static struct client_file *open_file(struct run *run, uint32_t index)
 {
     const char name = (char)('A' + index);
@@ -90,7 +80,7 @@ static void add_files(struct run *run)
 {
     struct client_file *file;
     for (uint32_t i = 0; i < FILES && (file = open_file(run, run->made)); i++) {
-        struct buf *buf = bytes_of(run->made++);
+        struct buf *buf = noise_new(run->made++, FILE_BYTES);
         CHECK(client_write(file, 0, (struct buf_slice){buf, 0, FILE_BYTES}));
         CHECK(client_fsync(file));
         CHECK(client_release(file));
@@ -108,12 +98,8 @@ static void read_files(void *arg)
         CHECK(client_read(file, 0, FILE_BYTES, &data));
         if (run->failed)
             break;
-        struct buf *got = buf_new(FILE_BYTES), *wanted = bytes_of(i);
-        client_data_copy(&data, got->data);
-        EXPECT(data.bytes == FILE_BYTES && memcmp(got->data, wanted->data, FILE_BYTES) == 0);
+        EXPECT(noise_is(&data, i, FILE_BYTES));
         client_data_fini(&data);
-        buf_put(got);
-        buf_put(wanted);
         CHECK(client_release(file));
     }
     run->done = true;

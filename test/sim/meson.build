@@ -1,16 +1,11 @@
 # Whole clusters in one process; see cluster.h.
-cluster_lib = static_library('cluster', files('cluster.c', 'cluster_fsck.c', 'forger.c', 'meta_model.c', 'pair.c', 'pair_users.c',
+cluster_lib = static_library('cluster', files('cluster.c', 'cluster_fsck.c', 'forger.c', 'meta_model.c', 'noise.c', 'pair.c', 'pair_users.c',
   'plain_file.c', 'scale_grow.c', 'scale_world.c', 'tier_run.c', 'tree.c'), include_directories: inc)
 sim_libs = [cluster_lib, node_lib, client_lib, meta_lib, data_lib, group_lib, map_lib, raft_lib, store_lib,
             net_lib, env_lib, format_lib, base_lib]
-foreach name : ['backup', 'blackout', 'cells', 'copies', 'dense', 'grow', 'hosts', 'mend', 'shape', 'wide']
+foreach name : ['backup', 'blackout', 'cells', 'copies', 'dense', 'grow', 'hosts', 'mend', 'pause', 'refill', 'shape', 'wide']
   test('sim-' + name, executable(name + '_test', files(name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [scenes, isal, xxhash]), suite: 'unit',
-    timeout: 300)
-endforeach
-foreach name : ['pause', 'refill'] # these make and compare many bytes themselves
-  test('sim-' + name, executable(name + '_test', files(name + '_test.c'),
-    include_directories: inc, link_with: sim_libs, dependencies: [isal, xxhash]), suite: 'unit',
     timeout: 300)
 endforeach
 foreach name : ['meta_model', 'meta_posix', 'meta_stress', 'meta_txn']

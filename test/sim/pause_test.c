@@ -8,12 +8,12 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "base/random.h"
 #include "cluster_fsck.h"
 #include "data/data_internal.h"
 #include "group/job.h"
 #include "map/admin.h"
 #include "node/node_internal.h"
+#include "noise.h"
 #include "object/object_sim.h"
 
 enum { NODES = 5, COPIES = 3, FILES = 96, FILE_BYTES = 1 << 20, PAUSE_S = 90, WORK_S = 500 };
@@ -44,16 +44,6 @@ static const struct client_cred root = {.checked = true};
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-static struct buf *bytes_of(uint32_t file)
-{
-    struct buf *buf = buf_new(FILE_BYTES);
-    struct random random;
-    random_init(&random, file);
-    for (uint32_t at = 0; at < FILE_BYTES; at += sizeof(uint64_t))
-        memcpy(buf->data + at, &(uint64_t){random_u64(&random)}, sizeof(uint64_t));
-    return buf;
-}
-
 static struct client_file *open_file(struct run *run, uint32_t index)
 {
     char name[16];
@@ -75,7 +65,7 @@ static void write_files(void *arg)
     struct client_file *file;
     run->client = cluster_client(&run->cluster, &run->map);
     for (uint32_t i = 0; i < FILES && (file = open_file(run, i)); i++) {
-        struct buf *buf = bytes_of(i);
+        struct buf *buf = noise_new(i, FILE_BYTES);
         CHECK(client_write(file, 0, (struct buf_slice){buf, 0, FILE_BYTES}));
         CHECK(client_fsync(file));
         CHECK(client_release(file));
@@ -92,12 +82,8 @@ static void read_files(struct run *run)
         CHECK(client_read(file, 0, FILE_BYTES, &data));
         if (run->failed)
             break;
-        struct buf *got = buf_new(FILE_BYTES), *wanted = bytes_of(i);
-        client_data_copy(&data, got->data);
-        EXPECT(data.bytes == FILE_BYTES && memcmp(got->data, wanted->data, FILE_BYTES) == 0);
+        EXPECT(noise_is(&data, i, FILE_BYTES));
         client_data_fini(&data);
-        buf_put(got);
-        buf_put(wanted);
         CHECK(client_release(file));
     }
 }
