@@ -307,10 +307,8 @@ class Cluster:
     def upgrade_status(self):
         return json.loads(self.claudefs("upgrade", "status", "--json"))
 
-    def has_no_packs(self):
-        """A new primary reports no packs until it has counted them."""
-        status = self.status()
-        return status["health"] == "ok" and status["packed"]["packs"] == status["packed"]["uncounted_groups"] == 0
+    def wait_status(self, condition, seconds, what):
+        wait_status(self.status, condition, seconds, what)
 
     def wait_ok(self, seconds):
         """Wait until health is ok; returns how long it took."""
@@ -416,6 +414,41 @@ def wait_for(condition, seconds, what, step=0.02):
     while not condition():
         check(time.monotonic() < begin + seconds, f"waited {seconds} s for {what}")
         asked = pause(step, begin, asked)
+
+
+def shows_no_packs(status):
+    """A new primary reports no packs until it has counted them."""
+    return status["health"] == "ok" and status["packed"]["packs"] == status["packed"]["uncounted_groups"] == 0
+
+
+def page_denies(status, condition):
+    """Does the page of a node that is up in this status say that the condition does not hold yet?"""
+    import http.client  # here: it loads OpenSSL, and most tests never come here
+    pages = [node["targets"][0].get("page") for node in status["nodes"] if node["state"] == "up"]
+    if not pages or not pages[0]:
+        return False
+    try:
+        with contextlib.closing(http.client.HTTPConnection(pages[0].split("/")[2], timeout=2)) as connection:
+            connection.request("GET", "/status.json")
+            return not condition(json.load(connection.getresponse()))
+    except (OSError, ValueError, LookupError, http.client.HTTPException):
+        return False
+
+
+def wait_status(ask, condition, seconds, what):
+    """Until condition(ask()) holds; ask runs `claudefs status`. That shakes hands with every node, and a node's page
+    has its connections already. So the page says when to ask again. It only gives a hint: it names no paths."""
+    begin = asked = time.monotonic()
+    while not condition(status := ask()):
+        check(time.monotonic() < begin + seconds, f"waited {seconds} s for {what}: {status['reasons']}")
+        until = min(time.monotonic() + 5, begin + seconds)
+        if not page_denies(status, condition):
+            asked = pause(0.2, begin, asked)
+            continue
+        time.sleep(0.2)
+        while time.monotonic() < until and page_denies(status, condition):
+            time.sleep(0.3)
+        asked = time.monotonic()
 
 
 def server_pid(folder):

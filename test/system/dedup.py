@@ -8,7 +8,7 @@ import shutil
 import time
 
 import trees
-from cluster import Cluster, check, main, note, run, wait_for
+from cluster import Cluster, check, main, note, run, shows_no_packs
 
 MIB = 1 << 20
 TREE = os.environ.get("CLAUDEFS_DEDUP_TREE", "/usr/share/perl")
@@ -24,7 +24,7 @@ def pack(demo, names, least, seconds):
     begin = time.monotonic()
     for name in names:
         run("cp", "-a", TREE, f"{demo.mnt}/rest/{name}", timeout=seconds)
-    wait_for(lambda: packed(demo)["packed_bytes"] >= least, seconds, "the files to be packed", 0.2)
+    demo.wait_status(lambda status: status["packed"]["packed_bytes"] >= least, seconds, "the files to be packed")
     found = packed(demo)
     note(f"{found['packed_bytes'] / MIB:.1f} MiB of files take {found['disk_bytes'] / MIB:.1f} MiB, "
          f"{found['equal_bytes'] / MIB:.1f} MiB are equal to others, after {time.monotonic() - begin:.0f} s")
@@ -82,17 +82,17 @@ def test():
     demo.kill(2)
     compare(demo, "two")
     demo.start(2)
-    demo.wait_ok(seconds)
+    demo.wait_status(lambda status: status["health"] == "ok", seconds, "health to be ok")
     shutil.rmtree(f"{demo.mnt}/rest/one")  # groups go on holding what the second one needs
     nodes = [node["id"] for node in demo.status()["nodes"]]
     demo.kill_all(nodes)
     for node in nodes:
         demo.start(node)
-    demo.wait_ok(seconds)
+    demo.wait_status(lambda status: status["health"] == "ok", seconds, "health to be ok")
     compare(demo, "two")
     shutil.rmtree(f"{demo.mnt}/rest/two")
     streams(demo)
-    wait_for(demo.has_no_packs, seconds, "all packs to go", 0.2)
+    demo.wait_status(shows_no_packs, seconds, "all packs to go")
     demo.down()
     report = demo.claudefs("fsck").strip()
     note(report.split("\n")[-1])

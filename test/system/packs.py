@@ -8,7 +8,7 @@ import os
 import shutil
 import time
 
-from cluster import Cluster, check, main, note, put, wait_for
+from cluster import Cluster, check, main, note, put, shows_no_packs, wait_for
 
 MIB = 1 << 20
 
@@ -59,19 +59,32 @@ def packed(demo):
     return demo.status()["packed"]
 
 
+def wait_packed(demo, condition, seconds, what):
+    demo.wait_status(lambda status: condition(status["packed"]), seconds, what)
+
+
+def wait_ok(demo, seconds):
+    demo.wait_status(lambda status: status["health"] == "ok", seconds, "health to be ok")
+
+
+def used_in(status):
+    return sum(node["used_bytes"] for node in status["nodes"])
+
+
 def used(demo):
-    return sum(node["used_bytes"] for node in demo.status()["nodes"])
+    return used_in(demo.status())
 
 
 def overhead(demo, seconds):
     """4+2 takes at most 1.6 times the data: by the room that the disks lose, and with data that cannot be compressed."""
     size, before = 24 * MIB + 12345, used(demo)
     put(f"{demo.mnt}/rest/noise", os.urandom(size))
-    wait_for(lambda: packed(demo)["packed_bytes"] >= 24 * MIB, seconds, "the noise to be packed", 0.2)
-    wait_for(lambda: 1.5 * size <= used(demo) - before <= 1.6 * size, seconds, "it to take 1.5 to 1.6 times its size", 0.2)
+    wait_packed(demo, lambda found: found["packed_bytes"] >= 24 * MIB, seconds, "the noise to be packed")
+    demo.wait_status(lambda status: 1.5 * size <= used_in(status) - before <= 1.6 * size, seconds,
+                     "it to take 1.5 to 1.6 times its size")
     note(f"4+2 takes {(used(demo) - before) / size:.3f} times the data")
     os.unlink(f"{demo.mnt}/rest/noise")
-    wait_for(demo.has_no_packs, seconds, "its packs to go", 0.2)
+    demo.wait_status(shows_no_packs, seconds, "its packs to go")
 
 
 def pack(demo, ours, seconds):
@@ -79,9 +92,9 @@ def pack(demo, ours, seconds):
     shutil.copytree(ours, f"{demo.mnt}/rest/tree", symlinks=True)
     sizes = [os.lstat(os.path.join(ours, name)).st_size for name in names_of(ours)]
     least = 0.95 * sum(size for size in sizes if size > 4096)  # smaller ones are with the metadata
-    wait_for(lambda: packed(demo)["packed_bytes"] >= least, seconds, "the files to be packed", 0.2)
+    wait_packed(demo, lambda found: found["packed_bytes"] >= least, seconds, "the files to be packed")
     reduced = packed(demo)["disk_bytes"] * 4 / 6
-    wait_for(lambda: demo.status()["protect"]["full_bytes"] < 0.1 * sum(sizes), seconds, "the copies to go", 0.2)
+    demo.wait_status(lambda status: status["protect"]["full_bytes"] < 0.1 * sum(sizes), seconds, "the copies to go")
     note(f"{sum(sizes) / MIB:.0f} MiB in {len(sizes)} files, {reduced / MIB:.0f} MiB compressed: "
          f"{used(demo) / MIB:.0f} MiB on disks")
     return reduced
@@ -135,7 +148,7 @@ def too_many(demo, ours, node):
         error, seconds = first_error(os.path.join(fresh, "rest", "tree"), names_of(ours))
         check(error == errno.EIO and seconds < 20, f"a read ends with {error} after {seconds:.1f} s")
     demo.start(node)
-    wait_for(lambda: not packed(demo)["unreadable_packs"], 60, "the files to come back", 0.2)
+    wait_packed(demo, lambda found: not found["unreadable_packs"], 60, "the files to come back")
 
 
 def is_whole(found):
@@ -155,11 +168,11 @@ def losses(demo, ours, seconds):
     too_many(demo, ours, 6)  # soon: after 30 s, what can be made anew is, and a third loss does no harm
     compare(demo, ours, "without two nodes")
     told = "with no node to make them on: 6 are needed, 5 are up. Start or add 1"
-    wait_for(lambda: any(told in reason for reason in demo.status()["reasons"]), 60, "status to ask for a node")
+    demo.wait_status(lambda status: any(told in reason for reason in status["reasons"]), 60, "status to ask for a node")
     demo.start(4)
     wait_for(lambda: packed(demo)["missing_parts"], 20, "status to tell what node5 had", 0.2)
-    wait_for(lambda: is_whole(packed(demo)), seconds, "it to be made anew", 0.2)
-    wait_for(lambda: demo.status()["protect"]["degraded_groups"] == 0, seconds, "all copies", 0.2)
+    wait_packed(demo, is_whole, seconds, "it to be made anew")
+    demo.wait_status(lambda status: status["protect"]["degraded_groups"] == 0, seconds, "all copies")
     others = two_of(demo)
     demo.kill_all(others)
     compare(demo, ours, "without two more nodes")
@@ -169,7 +182,7 @@ def losses(demo, ours, seconds):
 
 def drain(demo, ours):
     """A node that is drained has nothing that anybody needs."""
-    demo.wait_ok(60)
+    wait_ok(demo, 60)
     demo.claudefs("node", "drain", 7, "--wait")
     others = two_of(demo)
     demo.kill_all([7, *others])
@@ -198,10 +211,11 @@ def test():
         change(ours)
     losses(demo, ours, seconds)
     drain(demo, ours)
-    demo.wait_ok(seconds)
+    wait_ok(demo, seconds)
     shutil.rmtree(f"{demo.mnt}/rest/tree")
-    wait_for(demo.has_no_packs, seconds, "all packs to go", 0.2)
-    wait_for(lambda: used(demo) < 32 * MIB, seconds, "the room to come back", 0.2)  # nodes ask a minute after their start
+    demo.wait_status(shows_no_packs, seconds, "all packs to go")
+    # Nodes ask a minute after their start.
+    demo.wait_status(lambda status: used_in(status) < 32 * MIB, seconds, "the room to come back")
     demo.down()
     note(demo.claudefs("fsck").strip().split("\n")[-1])
 

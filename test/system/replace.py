@@ -17,7 +17,7 @@ import sys
 import tempfile
 
 import cluster
-from cluster import CLAUDEFS, check, kill_servers, note, read, run, say, server_pid, start_ticks, wait_for
+from cluster import CLAUDEFS, check, kill_servers, note, read, run, say, server_pid, start_ticks, wait_for, wait_status
 from failover import Writer
 
 GIB = 1 << 30
@@ -73,11 +73,10 @@ class Servers:
         return json.loads(self.ask("status", "--json", *options, ok=None))
 
     def wait_whole(self, what):
-        def is_whole():
-            status = self.status()
+        def is_whole(status):
             return (status["health"] == "ok" and status["copies"] == 3 and status["packed"]["uncounted_groups"] == 0
                     and [node["voter"] for node in status["nodes"]] == [True] * 3)
-        wait_for(is_whole, SECONDS, what, 0.2)
+        wait_status(self.status, is_whole, SECONDS, what)
         say(what)
 
     def write(self):
@@ -88,7 +87,7 @@ class Servers:
             self.files[name] = os.urandom(300 << 10)
             with open(f"{self.mnt}/{name}", "wb") as file:
                 file.write(self.files[name])
-        wait_for(lambda: self.status()["packed"]["packed_bytes"] >= 8 * 300 << 10, SECONDS, "packs", 0.2)
+        wait_status(self.status, lambda status: status["packed"]["packed_bytes"] >= 8 * 300 << 10, SECONDS, "packs")
 
     def compare(self, what):
         """By a new mount, which has nothing in its caches."""
@@ -211,7 +210,7 @@ def one_copy(servers):
     done = subprocess.run([CLAUDEFS, "device", "replace", *argv], capture_output=True, text=True, check=False)
     check(done.returncode != 0 and "--accept-loss" in done.stderr, f"the loss must be accepted: {done.stderr}")
     replace(*argv, "--accept-loss")
-    wait_for(lambda: servers.status()["codes"] == ["volume-damaged"], SECONDS, "all else to be whole", 0.2)
+    wait_status(servers.status, lambda status: status["codes"] == ["volume-damaged"], SECONDS, "all else to be whole")
     check("has lost data" in servers.ask("volume", "ls"), "volume ls says which one")
     servers.compare("after the loss")
     lost = lost_files(top, files)

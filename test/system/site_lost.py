@@ -9,7 +9,7 @@ import shutil
 import subprocess
 
 import trees
-from cluster import CLAUDEFS, Cluster, check, main, note, run, wait_for
+from cluster import CLAUDEFS, Cluster, check, main, note, run, shows_no_packs
 from s3_server import Store
 
 TREE = os.environ.get("CLAUDEFS_LOST_TREE", "/usr/include/linux/netfilter")
@@ -37,10 +37,9 @@ def read(path):
         return error.errno
 
 
-def is_all_uploaded(demo):
+def is_all_uploaded(status):
     """Nothing is on flash but metadata."""
-    status = demo.status()
-    return status["tier"]["evicted_bytes"] > len(LARGE) and demo.has_no_packs() and not status["protect"]["full_bytes"]
+    return status["tier"]["evicted_bytes"] > len(LARGE) and shows_no_packs(status) and not status["protect"]["full_bytes"]
 
 
 def live(demo, options, key):
@@ -52,7 +51,7 @@ def live(demo, options, key):
     run("cp", "-a", TREE, f"{top}/tree")
     write(f"{top}/large", LARGE)
     demo.claudefs("volume", "set", "/cold", "tier=deep", "upload=after:1s", "evict=after:1s")
-    wait_for(lambda: is_all_uploaded(demo), SECONDS, "all data to be in the bucket", 0.2)
+    demo.wait_status(is_all_uploaded, SECONDS, "all data to be in the bucket")
     demo.claudefs("volume", "set", "/cold", "upload=after:1d")
     demo.claudefs("snapshot", "create", "/cold", "monday")
     write(f"{top}/large", b"changed" * 1000, "r+b")
@@ -102,13 +101,13 @@ def test():
     refused([*options, wrong], demo.dir, "no backup that this key opens")
     judge(demo, demo.claudefs("restore", *options, key, "--size", "1G"))
     check(any("bucket claim" in reason for reason in demo.status()["reasons"]), "status asks for the claim")
-    wait_for(lambda: demo.status()["tier"]["lost_bytes"] == 25 * 4096, SECONDS, "status to count what is lost", 0.2)
+    demo.wait_status(lambda status: status["tier"]["lost_bytes"] == 25 * 4096, SECONDS, "status to count what is lost")
     check(store.list() == objects, "a restore changes nothing in the bucket")
     demo.claudefs("bucket", "claim")
     demo.claudefs("bucket", "add", "deep", *options[:-1])
     check(demo.claudefs("bucket", "key", "deep").encode() == read(key), "the key stays")
     demo.claudefs("tier", "backup")
-    wait_for(lambda: demo.status()["protect"]["degraded_groups"] == 0, SECONDS, "all copies", 0.2)
+    demo.wait_status(lambda status: status["protect"]["degraded_groups"] == 0, SECONDS, "all copies")
     demo.down()
     note(demo.claudefs("fsck").strip().split("\n")[-1])
 

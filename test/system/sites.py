@@ -14,9 +14,10 @@ import tempfile
 import time
 
 import cluster
+import two_sites
 import web
 from cluster import CLAUDEFS, as_user, check, error_of, note, run, say, wait_for
-from two_sites import Site, at_once, compare, fill, settle
+from two_sites import Site, at_once, compare, fill
 
 FILES = 150  # each way
 LANES = 8
@@ -24,8 +25,18 @@ ODD = "odd\x1b[2J\n$(name)"
 UNEQUAL = ("own", "mapped")
 
 
+def settle(*sites):
+    two_sites.settle(*sites, step=0.25)  # a look costs a tenth of a second of CPU
+
+
 def codes(site):
     return [problem["code"] for problem in site.json("site", "status")["problems"]]
+
+
+def wait_down(site, what):
+    begin = time.monotonic()
+    site.wait_status(lambda status: "site-down" in status["codes"], 60, what)
+    wait_for(lambda: "site-down" in codes(site), begin + 60 - time.monotonic(), what, 0.1)
 
 
 def conflicts(site):
@@ -150,7 +161,7 @@ def make_conflicts(a, b):
         a.write(name, b"old")
     settle(a)
     a.claudefs("site", "pause")
-    wait_for(lambda: codes(b) == ["site-paused"], 30, "the other site to hear of the pause")
+    wait_for(lambda: codes(b) == ["site-paused"], 30, "the other site to hear of the pause", 0.2)
     b.refuses("resume there", "site", "resume")
     for site, mode in ((a, 0o600), (b, 0o664)):
         site.write("home/text", b"by " + site.name.encode())
@@ -236,7 +247,7 @@ def test_conflicts(a, b, user_key):
     check(len(a.json("conflict", "drop", "--all")["dropped"]) >= len(left) >= len(found) - 1, "all are dropped")
     settle(a)
     check(os.listdir(b.path(".conflicts")) == [], "they are gone on the other site, too")
-    wait_for(lambda: codes(b) == [], 30, "the warning to end")
+    wait_for(lambda: codes(b) == [], 30, "the warning to end", 0.2)
 
 
 def test_restore(a, b, found):
@@ -272,7 +283,7 @@ def test_cut(a, b, relay):
     at_once(lambda: fill(a.path("from-a"), FILES, 2, lambda: relay.cut(silently=False)),
             lambda: fill(b.path("from-b"), FILES, 3))
     for site in (a, b):
-        wait_for(lambda: "site-down" in codes(site), 60, f"{site.name} to miss the line", 0.1)
+        wait_down(site, f"{site.name} to miss the line")
         status = site.json("site", "status")
         check(status["lag_bytes"] != 0 and not status["in"]["known"], f"a cut line never has a lag of 0: {status}")
     relay.mend()
@@ -334,7 +345,7 @@ def test_failover(a, b, c):
 
 def test_new_site(b, c):
     b.refuses("still counts", "site", "forget")
-    wait_for(lambda: "site-down" in codes(b), 60, "b to miss the lost site", 0.1)
+    wait_down(b, "b to miss the lost site")
     b.claudefs("site", "failover")
     b.claudefs("site", "set", "--idmap", "none")
     b.write("one-way/file", b"after the failover")

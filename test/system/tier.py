@@ -51,7 +51,7 @@ def compare(demo, files):
 
 
 def await_tier(demo, condition, what):
-    wait_for(lambda: condition(demo.status()["tier"]), SECONDS, what, 0.2)
+    demo.wait_status(lambda status: condition(status["tier"]), SECONDS, what)
 
 
 def refused(demo, says, *argv, key=None):

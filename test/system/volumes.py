@@ -4,6 +4,7 @@ import json
 import os
 import re
 import subprocess
+import time
 
 from calls import handle_of, open_handle
 from cluster import CLAUDEFS, Cluster, check, complaint, main, note, put, read, refused, run, wait_for
@@ -42,7 +43,7 @@ def on_mounts(demo, mnt):
     ask("volume", "set", f"{mnt}/both", "trash=off")
     ask("snapshot", "rm", f"{mnt}/both", "one")
     demo.claudefs("snapshot", "create", f"cfs:{mnt}/both", "one", ok=(64,))  # no volume there
-    wait_for(lambda: "removed" in run(CLAUDEFS, "volume", "rm", f"{mnt}/both", ok=None), 20, "its end")
+    wait_for(lambda: "removed" in run(CLAUDEFS, "volume", "rm", f"{mnt}/both", ok=None), 20, "its end", 0.2)
 
 
 def volumes(demo):
@@ -75,16 +76,16 @@ def policy(demo):
     check("not compressed, because of pack_after=never" in text, text)
     text = demo.claudefs("volume", "set", "/home", "redundancy=2+1", "pack_after=10m", "compress=zstd", "dedup=on")
     check("no place to rebuild" in text and "not packed" not in text, text)
+    rows = listed(demo)
     for path in ("/home", "/home/alice"):
-        row = listed(demo)[path]
-        row = [row[name] for name in ("redundancy", "copies", "pack_after_s", "compress", "dedup")]
+        row = [rows[path][name] for name in ("redundancy", "copies", "pack_after_s", "compress", "dedup")]
         check(row == ["2+1", 2, 600, "zstd", True], f"{path}: {row}")
-    chosen = {path: row["redundancy_from"] for path, row in listed(demo).items()}
+    chosen = {path: row["redundancy_from"] for path, row in rows.items()}
     check(chosen == {"/": "default", "/home": "itself", "/home/alice": "volume 1"}, f"{chosen}")
-    check(listed(demo)["/"]["pack_after_s"] is None, "what is around it is not packed")
+    check(rows["/"]["pack_after_s"] is None, "what is around it is not packed")
     demo.kill(3)
     told = "volume 1: 2+1 needs 3 servers, 2 are there"
-    wait_for(lambda: any(told in reason for reason in demo.status()["reasons"]), 10, "status to tell")
+    demo.wait_status(lambda status: any(told in reason for reason in status["reasons"]), 10, "status to tell")
     demo.claudefs("volume", "set", "/home", "redundancy=mirror:3")  # it may come back
     demo.start(3)
     demo.wait_ok(30)
@@ -101,11 +102,13 @@ def more_copies(demo, mnt, data):
     demo.claudefs("volume", "set", "/home/file", "redundancy=mirror:3", ok=(64,))  # no volume begins there
     with demo.second_mount() as other, open(f"{mnt}/home/grows", "wb", buffering=0) as grows:
         demo.claudefs("volume", "set", "/home", "redundancy=mirror:3")
-        while any(row["moving"] for row in listed(demo).values()):
-            grows.write(data[:100000])
-            size = os.stat(f"{other}/home/grows").st_size
-            check(size == grows.tell(), f"the other mount sees {size} of {grows.tell()} bytes")
-            check(read(f"{other}/home/file") == data, "a file that moves has its bytes")
+        while any(row["moving"] for row in json.loads(demo.claudefs("volume", "ls", "--json"))["volumes"]):
+            for _ in range(5):  # the command costs much more than these
+                grows.write(data[:100000])
+                size = os.stat(f"{other}/home/grows").st_size
+                check(size == grows.tell(), f"the other mount sees {size} of {grows.tell()} bytes")
+                check(read(f"{other}/home/file") == data, "a file that moves has its bytes")
+                time.sleep(0.1)
         copies = [row["copies"] for row in listed(demo).values()]
         check(copies == [2, 3, 3], f"a volume has as many copies as the one around it: {copies}")
         check(read(f"{other}/home/file") == data, "a file that has moved has its bytes")
