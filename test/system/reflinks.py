@@ -1,20 +1,25 @@
 # SPDX-License-Identifier: MIT
 """Copies of files share their blocks: cp takes neither time nor room, and both sides are independent,
 also after a death, in snapshots, and on a node that got its data later."""
-import filecmp
 import json
 import os
 import subprocess
 import time
 
-from cluster import Cluster, check, main, note, run, wait_for
+from cluster import Cluster, check, main, note, run
+from trees import same_bytes as same
 
 MIB = 1 << 20
-SIZE = 512 * MIB
+SIZE = 128 * MIB
+NO_ROOM = 10 * MIB  # two real copies would take 256
+
+
+def used_in(status):
+    return sum(node["used_bytes"] for node in status["nodes"])
 
 
 def used(demo):
-    return sum(node["used_bytes"] for node in demo.status()["nodes"])
+    return used_in(demo.status())
 
 
 def put(path, data, offset=0):
@@ -22,10 +27,6 @@ def put(path, data, offset=0):
         file.seek(offset)
         file.write(data)
         os.fsync(file.fileno())
-
-
-def same(left, right):
-    return filecmp.cmp(left, right, shallow=False)
 
 
 def copy(demo, source, target):
@@ -53,20 +54,20 @@ def test():
 
     seconds, grown = copy(demo, large, twin)
     note(f"{SIZE // MIB} MiB: written in {written:.2f} s, copied in {seconds:.2f} s and {grown // 1024} KiB")
-    check(grown < SIZE // 50, f"a copy takes no room: {grown} bytes")
+    check(grown < NO_ROOM, f"a copy takes no room: {grown} bytes")
     check(same(large, twin), "a copy is what it was made from")
     check(os.stat(twin).st_blocks >= SIZE // 512, "du counts shared blocks as the file's")
 
     old = f"{home}/old"  # what must stay as it is, on the local disk
     run("cp", large, f"{demo.dir}/old")
     put(twin, b"x" * 100000, 5 * MIB + 77)
-    put(large, b"y" * 3000, 300 * MIB)
+    put(large, b"y" * 3000, 75 * MIB)
     with open(f"{demo.dir}/old", "rb") as was, open(large, "rb") as now, open(twin, "rb") as other:
-        for at in (5 * MIB, 300 * MIB, 301 * MIB, SIZE - MIB):
+        for at in (5 * MIB, 75 * MIB, 76 * MIB, SIZE - MIB):
             for file in (was, now, other):
                 file.seek(at)
             then = was.read(MIB)
-            check((now.read(MIB) == then) == (at != 300 * MIB), f"a write to the copy stays there, at {at}")
+            check((now.read(MIB) == then) == (at != 75 * MIB), f"a write to the copy stays there, at {at}")
             check((other.read(MIB) == then) == (at != 5 * MIB), f"and one to the original, at {at}")
 
     demo.claudefs("snapshot", "create", "/home", "monday")
@@ -74,9 +75,9 @@ def test():
     run("cp", large, f"{demo.dir}/monday")
     os.truncate(large, 0)
     seconds, grown = copy(demo, shot, third)
-    check(grown < SIZE // 50 and same(third, f"{demo.dir}/monday"), f"a snapshot's file is shared, too: {grown}")
+    check(grown < NO_ROOM and same(third, f"{demo.dir}/monday"), f"a snapshot's file is shared, too: {grown}")
     seconds, grown = copy(demo, shot, large)
-    check(grown < SIZE // 50 and same(large, third), f"also where it was: {grown}")
+    check(grown < NO_ROOM and same(large, third), f"also where it was: {grown}")
 
     demo.kill(2)
     put(third, b"z" * MIB, 9 * MIB)
@@ -85,7 +86,7 @@ def test():
     demo.claudefs("demo", "add", timeout=60)
     put(third, b"u" * MIB, 11 * MIB)
     os.unlink(twin)
-    wait_for(lambda: demo.status()["health"] == "ok" and not demo.status()["jobs"], 120, "replicas to move", 0.2)
+    demo.wait_status(lambda status: status["health"] == "ok" and not status["jobs"], 120, "replicas to move")
     demo.kill(1)
     check(same(large, f"{demo.dir}/monday"), "a node that was filled meanwhile has the shared blocks")
     demo.start(1)
@@ -99,7 +100,7 @@ def test():
         if os.path.exists(path):
             os.unlink(path)
     demo.claudefs("snapshot", "rm", "/home", "monday")
-    wait_for(lambda: used(demo) < full - SIZE, 60, f"the room to be given back: {full} were used", 0.5)
+    demo.wait_status(lambda status: used_in(status) < full - SIZE, 60, f"the room to be given back: {full} were used")
     demo.down()
     report = json.loads(demo.claudefs("fsck", "--json", "--data"))
     check(report["problems"] == 0, f"fsck: {report}")
