@@ -3,7 +3,9 @@
 
 A writer with a clock runs beside the copy: it overwrites records in files that are spread over all
 groups, creates and removes files, and remembers the longest time that one operation took.
+It has no pause until it has been through all its files several times without the node.
 """
+import math
 import os
 import subprocess
 import threading
@@ -13,10 +15,11 @@ import trees
 from cluster import Cluster, check, note, say, wait_for
 
 UNDER_WAY = 300  # entries of a copy: a tenth of the smallest
+LAPS, PAUSE = 4, 0.025  # of the writer, after the disturbance
 
 
 class Writer(threading.Thread):
-    """Small writes and creates without pause, each timed."""
+    """Small writes and creates, each timed. They have no pause until slow_down()."""
 
     def __init__(self, top, files=48):
         super().__init__(daemon=True)
@@ -25,6 +28,8 @@ class Writer(threading.Thread):
         self.stop = False
         self.error = None
         self.count = 0
+        self.rounds = 0
+        self.slow_from = math.inf
         self.longest = 0.0
         self.longest_what = "nothing"
         os.makedirs(top)
@@ -64,13 +69,17 @@ class Writer(threading.Thread):
         self.timed("unlink", lambda: os.unlink(fresh))
 
     def run(self):
-        round_number = 0
         try:
             while not self.stop:
-                self.step(round_number)
-                round_number += 1
+                self.step(self.rounds)
+                self.rounds += 1
+                if self.rounds > self.slow_from:
+                    time.sleep(PAUSE)
         except Exception as error:  # shown by finish()
             self.error = error
+
+    def slow_down(self):
+        self.slow_from = self.rounds + LAPS * self.files
 
     def finish(self):
         self.stop = True
@@ -97,6 +106,7 @@ def copy_through(demo, sources, target, writer, disturb):
         check(copy.poll() is None, "the copy ended before the disturbance")
         writer.longest = 0.0
         disturb()
+        writer.slow_down()
         output, _ = copy.communicate(timeout=120)
     finally:
         if copy.poll() is None:
