@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Machines with two links: one is cut while programs write and read. No call takes a second.
 Then MPTCP is set up, and a new mount keeps its connections when a link is cut."""
+import contextlib
 import ipaddress
 import os
 import tempfile
@@ -12,15 +13,20 @@ import network
 from cluster import CLAUDEFS, check, note, run, server_pid, wait_for
 
 SERVERS, MOUNT, PORT = 3, 3, 7400  # the machine behind the servers has the mount
-STALL_MAX, CUT, PAUSE = 1.0, 2.0, 4.0
+STALL_MAX, CUT = 1.0, 2.0
+BACK_MAX = 4.0  # until connections are on the first link again (net/reach.c)
+LINK_UP = 1.5  # the kernel may take a second to use an interface again
+WARM, PAUSE = 0.1, 0.05  # of the load
 
 
 class Load:
-    """Writes, flushes and reads files, each in a thread, and keeps the longest call."""
+    """Writes, flushes and reads files, each in a thread, and keeps the longest call.
+    A thread pauses after each file, except in hurry()."""
 
     def __init__(self, folder):
         self.folder, self.over, self.errors = folder, False, []
         self.longest, self.calls = 0.0, 0
+        self.hurried = threading.Event()
         self.threads = [threading.Thread(target=self.work, args=(number,)) for number in range(4)]
         for thread in self.threads:
             thread.start()
@@ -45,8 +51,19 @@ class Load:
                     self.timed(os.fsync, file)
                 check(self.timed(os.pread, file, len(data), 0) == data, "what was written")
                 self.timed(os.close, file)
+                self.hurried.wait(PAUSE)
         except (OSError, cluster.Failure) as error:
             self.errors.append(f"{path}: {error}")
+
+    @contextlib.contextmanager
+    def hurry(self):
+        """So that a cut meets requests and answers on their way."""
+        self.hurried.set()
+        time.sleep(WARM)
+        try:
+            yield
+        finally:
+            self.hurried.clear()
 
     def stall(self):
         """The longest call since the last time."""
@@ -60,16 +77,31 @@ class Load:
         check(not self.errors, "\n".join(self.errors))
 
 
-def cut_links(load):
+def await_first_link(names):
+    end = time.monotonic() + BACK_MAX
+    while time.monotonic() < end and any(on_second_link(names, machine) for machine in range(SERVERS)):
+        time.sleep(0.2)
+
+
+def on_second_link(names, machine):
+    """The machine's TCP connections there."""
+    return network.inside(names[machine], "ss", "-tHn", "state", "established", "src", network.address(machine, 1)).splitlines()
+
+
+def cut_links(names, load):
     """Each link of each machine, the one silently, the other one not."""
     worst = 0.0
     for machine in range(SERVERS + 1):
         for link, cut in (0, network.drop), (1, network.unplug):
             load.stall()
-            cut(machine, link, True)
-            time.sleep(CUT)
+            with load.hurry():
+                cut(machine, link, True)
+                time.sleep(STALL_MAX)
+            time.sleep(CUT - STALL_MAX)
             cut(machine, link, False)
-            time.sleep(PAUSE)
+            time.sleep(LINK_UP)
+            if link == 0:
+                await_first_link(names)
             stall = load.stall()
             who = "the mount" if machine == MOUNT else f"server {machine + 1}"
             note(f"{cut.__name__} link {link + 1} of {who}: the longest call took {stall * 1000:.0f} ms")
@@ -100,13 +132,13 @@ def multipath(names, mount, mnt):
     mount()
     load = Load(mnt)
     try:
-        def second_paths():
-            return network.inside(names[MOUNT], "ss", "-tHn", "state", "established", "src", network.address(MOUNT, 1)).splitlines()
-        wait_for(lambda: 0 < len(connections(names[MOUNT])) <= len(second_paths()) and load.calls > 200, 30, "second paths")
+        wait_for(lambda: 0 < len(connections(names[MOUNT])) <= len(on_second_link(names, MOUNT)) and load.calls > 200,
+                 30, "second paths")
         before = connections(names[MOUNT])
         load.stall()
-        network.drop(MOUNT, 0, True)
-        time.sleep(CUT)
+        with load.hurry():
+            network.drop(MOUNT, 0, True)
+            time.sleep(CUT)
         stall, kept = load.stall(), before & connections(names[MOUNT])
     finally:
         network.drop(MOUNT, 0, False)
@@ -140,21 +172,24 @@ def test():
                 return on(machine, "status", "--cluster", listen(0), ok=None)
             wait_for(lambda: "OK" in status().splitlines()[0] and "3 copies" in status(), 60,
                      "three copies of everything")
+            shown = status()
             for machine in range(SERVERS):
                 for link in range(2):
-                    check(f"{network.address(machine, link)}:{PORT}" in status(), "all addresses in status")
+                    check(f"{network.address(machine, link)}:{PORT}" in shown, "all addresses in status")
             pids = [server_pid(folder) for folder in folders]
             load = Load(mnt)
             time.sleep(3)
             try:
-                worst = cut_links(load)
+                worst = cut_links(names, load)
             finally:
                 load.stop()
+            worst = max(worst, load.stall())
             note(f"{load.calls} calls, the longest {worst * 1000:.0f} ms")
             check(worst < STALL_MAX, f"a call took {worst:.2f} s")
             multipath(names, lambda: on(MOUNT, "mount", listen(0), mnt), mnt)
             network.drop(0, 0, True)
-            check("OK" in status(1).splitlines()[0], f"by one link, all is well:\n{status(1)}")
+            shown = status(1)
+            check("OK" in shown.splitlines()[0], f"by one link, all is well:\n{shown}")
             check(pids == [server_pid(folder) for folder in folders], "no server started anew")
         finally:
             cluster.remove_servers(base, folders, mnt)
