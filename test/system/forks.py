@@ -3,6 +3,7 @@
 import contextlib
 import os
 import signal
+import traceback
 
 from cluster import check, wait_for
 
@@ -20,6 +21,24 @@ def start(work):
 
 def end(pid, what):
     check(os.waitpid(pid, 0)[1] == 0, f"{what} has failed")
+
+
+@contextlib.contextmanager
+def meanwhile(scene, *arguments):
+    """A scene that mostly waits runs in a process of its own, beside the block."""
+    def work():
+        try:
+            scene(*arguments)
+        except Exception:
+            traceback.print_exc()
+            raise
+    pid = start(work)
+    try:
+        yield
+    except BaseException:
+        os.kill(pid, signal.SIGKILL)
+        raise
+    end(pid, scene.__name__)
 
 
 def state(pid):

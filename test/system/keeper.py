@@ -15,8 +15,9 @@ import time
 
 import cluster
 from cluster import CLAUDEFS, Cluster, check, cpu_ns, note, run, start_ticks, wait_for
+from forks import meanwhile
 
-SECONDS = 30
+SECONDS = 15
 MIB = 1 << 20
 
 
@@ -341,10 +342,9 @@ def upgrade(demo):
     check(not os.path.ismount(mnt), "SIGTERM unmounts")
 
 
-def hopeless(demo):
+def hopeless(mnt, keeper):
     """Daemons that die at once, again and again: programs get errors in the end."""
-    keeper = demo.keeper_pid()
-    file = os.open(os.path.join(demo.mnt, "log"), os.O_RDONLY)
+    file = os.open(os.path.join(mnt, "hopeless"), os.O_RDONLY)
     while start_ticks(keeper) is not None:
         try:
             os.kill(cluster.child(keeper), signal.SIGKILL)
@@ -356,13 +356,15 @@ def hopeless(demo):
             raise cluster.Failure("a file of a dead mount can be used")
         except OSError as error:
             check(error.errno in (errno.ENOTCONN, errno.ECONNABORTED), f"the error is {error}")
-    check(not os.path.ismount(demo.mnt), "the dead mount is gone")
+    check(not os.path.ismount(mnt), "the dead mount is gone")
 
 
 def test():
     demo = Cluster(size="4G")
     keeper = demo.keeper_pid()
-    load(demo)
+    cluster.put(os.path.join(demo.mnt, "hopeless"), b"x" * 30000)
+    with demo.second_mount() as other, meanwhile(hopeless, other, demo.keeper_pid("other")):
+        load(demo)
     two_mounts(demo)
 
     before = replaced(keeper)
@@ -384,8 +386,6 @@ def test():
     without_keeper(demo)
     run("umount", demo.mnt)
     upgrade(demo)
-    demo.up()
-    hopeless(demo)
 
 
 cluster.main(test)

@@ -17,7 +17,7 @@ import time
 
 import cluster
 from cluster import Cluster, check, note, put, read, refused, say, wait_for
-from forks import await_sleep, end, start, stopped
+from forks import await_sleep, end, meanwhile, start, stopped
 
 MIB = 1 << 20
 OLD, NEW = b"o" * 20000, b"n" * 9000
@@ -200,12 +200,16 @@ def storm(seconds):
 
 def test():
     demo = Cluster(nodes=1, copies=1)
+    server = demo.pid(1)
     with demo.second_mount() as other:
+        def paths(scene):
+            return [f"{mnt}/{scene.__name__}" for mnt in (demo.mnt, other)]
         for scene in (truncation, truncation_of_pages, truncation_before_append, write_behind_the_end,
-                      shared_descriptor, lock_of_the_dead, names, signals):
+                      shared_descriptor, lock_of_the_dead, names):
             say(scene.__name__)
-            scene(demo.pids(mount=False)[0], [f"{mnt}/{scene.__name__}" for mnt in (demo.mnt, other)])
-    storm(float(sys.argv[1]) if len(sys.argv) > 1 else 5)
+            scene(server, paths(scene))
+        with meanwhile(signals, server, paths(signals)):
+            storm(float(sys.argv[1]) if len(sys.argv) > 1 else 5)
 
 
 cluster.main(test)

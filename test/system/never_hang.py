@@ -7,6 +7,7 @@ When the servers are back, programs go on with the files that they had open.
 Runs in a network of its own, which it can cut.
 """
 import array
+import concurrent.futures
 import errno
 import fcntl
 import mmap
@@ -383,10 +384,13 @@ def test():
         file = open(os.path.join(mounts[3].path, "file"), "wb", buffering=0)
         file.write(os.urandom(MIB))
         away(demo, "stopped")
-        mounts[0].end("umount", ["umount"])
-        mounts[1].end("claudefs umount", [CLAUDEFS, "umount"])
-        mounts[2].end("SIGTERM")
-        mounts[3].end("SIGTERM with an open file")
+        with concurrent.futures.ThreadPoolExecutor(len(mounts)) as pool:
+            ends = [pool.submit(mounts[0].end, "umount", ["umount"]),
+                    pool.submit(mounts[1].end, "claudefs umount", [CLAUDEFS, "umount"]),
+                    pool.submit(mounts[2].end, "SIGTERM"),
+                    pool.submit(mounts[3].end, "SIGTERM with an open file")]
+        for end in ends:
+            end.result()
     finally:
         network(True)
         for mount in mounts:
