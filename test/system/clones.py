@@ -10,14 +10,14 @@ import time
 
 from cluster import CLAUDEFS, Cluster, check, main, note, put, run, wait_for
 from own_mounts import NOBODY
-from snapshots import SOURCE, digest
+from snapshots import copy_sources, digest
 
 CLIENTS = 4
 
 
 def two_ways(demo, mnt):
     home, test = f"{mnt}/home", f"{mnt}/test"
-    shutil.copytree(SOURCE, f"{home}/src")
+    count = copy_sources(f"{home}/src")
     put(f"{home}/large", os.urandom(9 << 20))
     os.link(f"{home}/large", f"{home}/src/other-name")
     os.mkdir(f"{home}/mail")
@@ -45,7 +45,7 @@ def two_ways(demo, mnt):
         file.seek(5 << 20)
         file.write(b"new" * 1000)
     check(digest(f"{home}/.snapshots/one") == before, "nor the other way round")
-    note(f"a clone of {sum(len(files) for _, _, files in os.walk(SOURCE))} files took {took:.2f} s")
+    note(f"a clone of {count} files took {took:.2f} s")
 
 
 def clone_of_clone(demo, mnt):
@@ -124,7 +124,7 @@ def removal(demo, mnt):
         for entry in os.listdir(f"{mnt}/{name}"):
             run("rm", "-r", f"{mnt}/{name}/{entry}")
         wait_for(lambda: demo.claudefs("volume", "rm", f"/{name}", ok=(0, 69, 73, 74, 75, 77)).endswith("removed\n"), 20,
-                 "the end of a clone")
+                 "the end of a clone", 0.2)
     demo.claudefs("snapshot", "rm", "/home", "one")
 
 
@@ -160,6 +160,9 @@ class Postgres:
         return ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups", program_of("pgbench"), "-h", self.sockets, "-p",
                 str(self.port), "-U", "nobody", *argv, "postgres"]
 
+    def load(self, *argv):
+        return subprocess.Popen(self.bench(*argv, "-T", "600", "-n"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
 
 def postgres(demo, mnt):
     """Money is moved between accounts. Whatever the moment, the sums of accounts, tellers, branches and of what was noted are
@@ -173,11 +176,15 @@ def postgres(demo, mnt):
     load = None
     try:
         run(*first.bench("-i", "-q"))
-        load = subprocess.Popen(first.bench("-c", str(CLIENTS), "-T", "600", "-n"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        wait_for(lambda: int(first.ask("select count(*) from pgbench_history")) > 200, 60, "a load")
+        load = first.load("-c", str(CLIENTS))
+        wait_for(lambda: int(first.ask("select count(*) from pgbench_history")) > 200, 60, "a load", 0.3)
         sure = int(first.ask("select count(*) from pgbench_history"))
         demo.claudefs("snapshot", "create", "/db", "busy")
         demo.claudefs("snapshot", "clone", "/db", "busy", "/copy")
+        check(load.poll() is None, "the first server was busy all the time")
+        load.terminate()
+        load.wait()
+        load = first.load("--rate", "10")  # a full load would take the cores from the second server
         os.unlink(f"{mnt}/copy/data/postmaster.pid")
         second = Postgres(demo, f"{mnt}/copy/data", 5502)
         second.start()
@@ -187,7 +194,7 @@ def postgres(demo, mnt):
         check(len(set(sums)) == 1, f"the second server's books are right: {sums}")
         check(rows >= sure, f"it has all that was committed before the snapshot: {rows} of {sure}")
         second.ask("create extension amcheck; select bt_index_check(oid, true) from pg_class where relname = 'pgbench_accounts_pkey'")
-        second.ask("update pgbench_accounts set abalance = 0")
+        second.ask("update pgbench_accounts set abalance = 0 where aid % 20 = 0")  # some rows of each page
         check(load.poll() is None, "the first server goes on meanwhile")
         check(int(first.ask("select count(*) from pgbench_history")) > rows, "and has more by now")
         note(f"PostgreSQL: a second server began with {rows} transactions of the first one")

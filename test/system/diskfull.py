@@ -11,6 +11,7 @@ from cluster import Cluster, check, note, wait_for
 
 CHUNK = os.urandom(1 << 20)
 ROOM, PIECE = 96 << 20, 64 << 10
+BALLAST = 400 << 20  # half of what the cluster holds. It is only reserved, which takes no time
 
 
 def fill(path):
@@ -35,6 +36,8 @@ def fill(path):
 def copy_until_full(top):
     """A copy that finds no room leaves nothing behind the end of its file. Each has its bytes a block
     further on: else it would share them, and need no room."""
+    ballast = os.open(os.path.join(top, "ballast"), os.O_CREAT | os.O_RDWR)
+    calls.raw("fallocate", ballast, 0, 0, BALLAST)
     names = [os.path.join(top, f"copy{number}") for number in range(50)]
     with open(names[0], "wb") as file:
         file.write(CHUNK * 60)
@@ -50,6 +53,8 @@ def copy_until_full(top):
             break
         os.close(target)
     size = os.fstat(target).st_size
+    os.close(ballast)
+    os.unlink(os.path.join(top, "ballast"))
     for name in names:
         if os.path.exists(name):
             os.unlink(name)
@@ -107,8 +112,7 @@ def room(demo):
             demo.start(node)
             remove_all(demo)  # a copy that is made anew waits for room
             wait_for(lambda: free_bytes(demo) > empty * 0.5, 40, "some space to come back", 0.2)
-            wait_for(lambda: all("no room" in why for why in demo.status()["reasons"]), 60,
-                     "all copies", 0.2)
+            demo.wait_status(lambda status: all("no room" in why for why in status["reasons"]), 60, "all copies")
     check(all(os.pread(file, PIECE, at) == CHUNK[seed:seed + PIECE]
               for at in range(0, ROOM, PIECE)), "it has what was written last")
     os.close(file)
@@ -130,7 +134,7 @@ def test():
         os.fsync(file.fileno())
     empty = free_bytes(demo)
     rounds, rooms = [], free_of_nodes(demo)
-    for _ in range(3):
+    for _ in range(2):  # after the two of room()
         rounds.append(fill_all(demo) >> 20)
         with open(keep, "rb") as file:
             check(file.read() == CHUNK * 8, "what was there reads right while full")
@@ -144,7 +148,7 @@ def test():
         with open(os.path.join(demo.mnt, "after"), "wb") as file:
             file.write(CHUNK * 16)
         os.unlink(os.path.join(demo.mnt, "after"))
-    note("MiB written until full, three times: " + ", ".join(map(str, rounds)))
+    note("MiB written until full, twice: " + ", ".join(map(str, rounds)))
     check(min(rounds) > 0.8 * rounds[0], "each round gets about the same space")
     check(rounds[0] << 20 > empty * 0.5, f"df promised {empty >> 20} MiB, {rounds[0]} were had")
     copy_until_full(demo.mnt)

@@ -166,12 +166,22 @@ def of_the_cluster(demo, addresses, key):
         status = demo.status()
         return demo.pids(), status["health"], status["map_version"], demo.claudefs("key", "ls")
 
-    before = state()
+    def ask(address, name, body):
+        """What may begin or change a connection gets a new one. So does what finds the old one closed."""
+        if name in (*OF_STRANGERS, "RELAY", "FABRIC", "FABRIC_NOTE"):
+            return Caller(address, key, secret=84).ask(TYPES[name], body)
+        status = kept[address].ask(TYPES[name], body) if address in kept else None
+        if status is None:
+            kept[address] = Caller(address, key, secret=85)
+            status = kept[address].ask(TYPES[name], body)
+        return status
+
+    before, kept = state(), {}
     for address, name, word in itertools.product(addresses, sorted(OF_CLUSTER | OF_STRANGERS),
                                                  (0, 1, 2, 3, 1 << 31, (1 << 32) - 1)):
         if name == "MAP_GET" and word > 3:
             continue  # it rightly waits for a newer map
-        status = Caller(address, key, secret=84).ask(TYPES[name], BLANK[:8] + struct.pack("<I", word) * 126)
+        status = ask(address, name, BLANK[:8] + struct.pack("<I", word) * 126)
         if name in (*OF_STRANGERS, "RELAY", "FABRIC", "FABRIC_NOTE", "OBJ_SYNC"):
             check(status is None or status < 0, f"{name} full of {word}: {status}")
     forged = '"}\n{"act":"key_add'

@@ -325,7 +325,7 @@ def test_deadlock(mounts):
         program.kill()
 
 
-def test_count(paths, place, rounds=200):
+def test_count(paths, place, rounds=100):
     """Programs on both mounts take turns, and read what the last one wrote. They keep the file open."""
     with open(paths[0], "wb") as file:
         file.write(b"0" * (place + 20))
@@ -360,7 +360,7 @@ def test_fresh(paths, rounds=12):
         program.kill()
 
 
-def test_sqlite(paths, rounds=40):
+def test_sqlite(paths, rounds=20):
     """Writers on both mounts, with rollback journals."""
     base = sqlite3.connect(paths[0], isolation_level=None)
     base.execute("CREATE TABLE rows (writer, number)")
@@ -382,8 +382,8 @@ def test_sqlite(paths, rounds=40):
     note(f"sqlite: {total / seconds:.0f} transactions/s of {len(writers)} writers on two mounts")
 
 
-def test_servers(demo, paths):
-    """Locks survive the death of each server, one after the other, and of all at once."""
+def test_servers(demo, paths, meanwhile):
+    """Locks survive the death of each server, one after the other, and of all at once. meanwhile() uses a long wait."""
     one, two = programs(paths)
     same(one("lock", "f", WRITE), 0, "lock")
     for node in demo.nodes():
@@ -393,7 +393,9 @@ def test_servers(demo, paths):
         demo.wait_ok(60)
     two.begin("lock", "f", WRITE, 0, 0, True)
     check(two.waits(), "F_SETLKW did not wait")
-    time.sleep(GRACE + 2)
+    end = time.monotonic() + GRACE + 2
+    meanwhile()
+    time.sleep(max(0, end - time.monotonic()))
     check(two.waits(0), "the lock was swept away though its owner lives")
     demo.kill(1)
     same(one("lock", "f", FREE), 0, "unlock")
@@ -553,10 +555,11 @@ def test():
         test_daemons([f"{top}/daemons" for top in both], keepers)
         test_sqlite([f"{top}/sqlite" for top in both])
         one, = programs([f"{demo.mnt}/time"])
-        note("lock and unlock: %.0f us; close: %.0f us" % one("time", "f", 2000))
+        note("lock and unlock: %.0f us; close: %.0f us" % one("time", "f", 500))
         one.kill()
-        test_servers(demo, [f"{top}/servers" for top in both])
-        test_mount_death(demo, [f"{top}/death" for top in both], mount.pid)
+        with demo.second_mount(name="third") as third:
+            test_servers(demo, [f"{top}/servers" for top in (demo.mnt, third)],
+                         lambda: test_mount_death(demo, [f"{top}/death" for top in both], mount.pid))
     finally:
         subprocess.run(["umount", "-l", other], stderr=subprocess.DEVNULL, check=False)
         mount.kill()

@@ -52,8 +52,8 @@ def fill(top):
         put(f"{top}/d{at % 6}/e{at % 5}/f{at}", random.randbytes(random.choice((0, 10, 5000, 300000))))
     put(f"{top}/large", random.randbytes(9 << 20))
     with open(f"{top}/sparse", "wb") as file:
-        file.truncate(50 << 20)
-        os.pwrite(file.fileno(), b"in the middle", 30 << 20)
+        file.truncate(14 << 20)  # objects have 4 MiB: two are missing before the data, and one behind
+        os.pwrite(file.fileno(), b"in the middle", 10 << 20)
     os.link(f"{top}/large", f"{top}/d1/linked")
     os.symlink("large", f"{top}/d2/symlink")
     os.mkfifo(f"{top}/fifo")
@@ -307,13 +307,19 @@ def full():
     demo = Cluster(nodes=2, size="1G")
     file, filler = f"{demo.mnt}/home/file", f"{demo.mnt}/filler"
     demo.claudefs("volume", "create", "/home")
-    put(file, os.urandom(150 << 20))
+    noise = os.urandom(1 << 20)
+
+    def write(mode, first):
+        with open(file, mode) as out:
+            out.writelines(struct.pack("<Q", first + number) + noise[8:] for number in range(150))
+
+    write("wb", 0)
     demo.claudefs("snapshot", "create", "/home", "one")
-    with open(file, "r+b") as out:
-        out.write(os.urandom(150 << 20))
+    noise = os.urandom(1 << 20)
+    write("r+b", 150)
     with contextlib.suppress(OSError), open(filler, "wb", buffering=0) as out:
         while True:
-            out.write(os.urandom(1 << 20))
+            out.write(noise)
     demo.claudefs("snapshot", "restore", "/home", "one")
     run("cmp", file, f"{demo.mnt}/home/.snapshots/one/file")
     demo.down()

@@ -16,6 +16,13 @@ from cluster import CLAUDEFS, Cluster, check, main, note, put, refused, run, wai
 SOURCE = os.path.join(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))), "src")
 
 
+def copy_sources(top):
+    """Some hundred real files. Returns their number."""
+    for layer in ("base", "data", "env", "meta"):
+        shutil.copytree(f"{SOURCE}/{layer}", f"{top}/{layer}")
+    return sum(len(files) for _, _, files in os.walk(top))
+
+
 def digest(top):
     """Everything that an archive keeps, times included."""
     pack = subprocess.Popen(["tar", "-c", "--sort=name", "--format=pax", "--pax-option=delete=atime,delete=ctime",
@@ -27,7 +34,7 @@ def digest(top):
 
 def tree(demo, mnt):
     home, shots = f"{mnt}/home", f"{mnt}/home/.snapshots"
-    shutil.copytree(SOURCE, f"{home}/src")
+    copy_sources(f"{home}/src")
     put(f"{home}/large", os.urandom(9 << 20))
     before = digest(home)
     demo.claudefs("snapshot", "create", "/home", "one")
@@ -94,7 +101,7 @@ def compare(then, now):
 
 def change(top, random):
     """Some changes anywhere in a tree."""
-    paths = list(walk(top))
+    paths = [path for path in walk(top) if path != "base/"]  # that one is moved later
     for _ in range(random.randrange(1, 30)):
         path = os.path.join(top, random.choice(paths))
         what = random.randrange(6)
@@ -245,7 +252,7 @@ def removal(demo, mnt):
     shown = demo.claudefs("volume", "rm", "/other", ok=(69, 73, 74, 75, 77))
     check(os.listdir(f"{mnt}/other/.snapshots") == ["one"], f"it is as it was: {shown}")
     demo.claudefs("snapshot", "rm", "/other", "one")
-    wait_for(lambda: demo.claudefs("volume", "rm", "/other", ok=(0, 69, 73, 74, 75, 77)).endswith("removed\n"), 20, "its end")
+    wait_for(lambda: demo.claudefs("volume", "rm", "/other", ok=(0, 69, 73, 74, 75, 77)).endswith("removed\n"), 20, "its end", 0.2)
 
 
 def borders(demo, mnt):

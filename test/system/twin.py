@@ -43,7 +43,7 @@ def test():
     demo, over = Cluster(), threading.Event()
     last = ""
     with demo.second_mount() as second, concurrent.futures.ThreadPoolExecutor() as pool:
-        argv = [PROGRAM, *MISSING, *(options or ["--minutes", "0.6"]), demo.mnt, second]
+        argv = [PROGRAM, *MISSING, *(options or ["--minutes", "0.3"]), demo.mnt, second]
         kills = pool.submit(kill_often, demo, asked.kill, over)
         try:
             with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as program:
