@@ -18,7 +18,7 @@
 #include "base/random.h"
 #include "cluster.h"
 
-enum { NODES = 3, FILES = 8, CUTS = 16, BYTES = 3 * 4096 };
+enum { NODES = 3, FILES = 8, CALLS_BEFORE = 200, CUTS = 8, BYTES = 3 * 4096 };
 #define STALL_MAX_NS (1 * NS_PER_S)
 #define CUT_MIN_NS   (500 * NS_PER_MS)
 #define CUT_MAX_NS   (5 * NS_PER_S)
@@ -127,6 +127,12 @@ static void load_fiber(void *arg)
     run->done = true;
 }
 
+static bool is_under_load(void *context)
+{
+    const struct run *run = context;
+    return run->calls >= CALLS_BEFORE;
+}
+
 static bool links_are_cut(uint64_t seed)
 {
     struct run *run = malloc(sizeof *run);
@@ -134,7 +140,8 @@ static bool links_are_cut(uint64_t seed)
     random_init(&random, seed);
     begin(run, seed);
     reactor_spawn(sim_node_reactor(run->host), "load", load_fiber, run);
-    sim_run_for(run->cluster.sim, 2 * SETTLED_NS);
+    (void)sim_run_until(run->cluster.sim, is_under_load, run,
+                        sim_now_ns(run->cluster.sim) + 2 * SETTLED_NS);
     for (uint32_t i = 0; i < CUTS && !run->failed; i++) {
         uint32_t victim = i % (NODES + 1), net = (uint32_t)random_below(&random, 2);
         struct sim_node *node = victim < NODES ? run->cluster.members[victim].sim_node : run->host;

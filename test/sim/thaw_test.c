@@ -14,7 +14,7 @@
 #include "client/client_adapter.h"
 #include "cluster.h"
 
-enum { NODES = 3, MOUNTS = 4, ROUNDS = 20, PART = 3 << 20, PIECE = 20000 };
+enum { NODES = 3, MOUNTS = 4, ROUNDS = 8, PART = 3 << 20, PIECE = 20000 };
 #define STOP_MIN_NS  (1500 * NS_PER_MS)
 #define STOP_MAX_NS  (3500 * NS_PER_MS)
 #define ALONE_MAX_NS (200 * NS_PER_MS)

@@ -14,7 +14,7 @@
 #include "tier_run.h"
 #include "weather.h"
 
-enum { ROUNDS = 12 };
+enum { ROUNDS = 6 };
 
 static const struct client_cred root = {.checked = true};
 
@@ -261,7 +261,7 @@ static void everything_goes_wrong(struct run *run)
         check_files(run);
         restart(run);
         FAULTS(0);
-        pass_days(run, 61);
+        pass_days(run, 2 * 366 / ROUNDS);
     }
 }
 

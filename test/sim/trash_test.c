@@ -38,7 +38,7 @@ enum {
 };
 #define PATIENCE_NS (20 * NS_PER_S)
 #define LATE_NS     (40 * NS_PER_S) /* a server may have died, and its next one waits for mounts */
-#define DISK_BYTES  (1ull << 30)
+#define DISK_BYTES  (512 * MIB)
 
 /* What the trash has to have. */
 struct removed {
