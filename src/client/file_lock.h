@@ -12,7 +12,8 @@
 
 /* An owner of locks on a file, while he has some, asks for some, or gives them back. */
 struct client_locker {
-    struct htable_node node; /* in client_locks.lockers, by inode */
+    struct htable_node node;       /* in client_locks.lockers, by inode */
+    struct htable_node owner_node; /* in client_locks.owners, by inode and owner */
     struct client *client;
     uint64_t ino;
     uint64_t owner;
@@ -41,8 +42,10 @@ struct client_lock_wait {
 
 struct client_locks {
     struct htable lockers;
-    uint32_t free;     /* a row in client_kept.lockers: index + 1, or 0 */
-    struct list waits; /* by number */
+    struct htable owners;  /* the same lockers: a file may have thousands */
+    uint32_t ending_count; /* of them, whose row says ending */
+    uint32_t free;         /* a row in client_kept.lockers: index + 1, or 0 */
+    struct list waits;     /* by number */
     uint64_t wait_numbers;
     uint64_t locker_numbers;
     uint64_t rounds;

@@ -124,13 +124,18 @@ void kept_locker_learn(struct kept_locker *row)
 
 /* ---- lockers ------------------------------------------------------------------------------ */
 
+static uint64_t owner_hash(uint64_t ino, uint64_t owner)
+{
+    return hash_u64(ino) ^ owner;
+}
+
 struct client_locker *locker_find(const struct client *client, uint64_t ino, uint64_t owner,
                                   bool flock)
 {
     struct htable_node *node;
-    for (node = htable_first(&client->locks.lockers, hash_u64(ino)); node;
+    for (node = htable_first(&client->locks.owners, owner_hash(ino, owner)); node;
          node = htable_next(node)) {
-        struct client_locker *locker = container_of(node, struct client_locker, node);
+        struct client_locker *locker = container_of(node, struct client_locker, owner_node);
         if (locker->ino == ino && locker->owner == owner && locker->flock == flock)
             return locker;
     }
@@ -148,6 +153,8 @@ static struct client_locker *locker_add(struct client *client, struct kept_locke
     locker->flock = row->flock;
     fiber_mutex_init(&locker->asking);
     htable_insert(&client->locks.lockers, &locker->node, hash_u64(locker->ino));
+    htable_insert(&client->locks.owners, &locker->owner_node, owner_hash(row->ino, row->owner));
+    client->locks.ending_count += row->ending != 0;
     return locker;
 }
 
@@ -176,6 +183,7 @@ void locker_put(struct client_locker *locker)
     if (--locker->refs > 0 || is_needed(locker->row))
         return;
     htable_remove(&locker->client->locks.lockers, &locker->node);
+    htable_remove(&locker->client->locks.owners, &locker->owner_node);
     row_give(locker->client, locker->row);
     mem_free(locker);
 }
@@ -196,6 +204,7 @@ void locker_empty(struct client_locker *locker)
     publish(&row->now, !row->now);
     publish(&row->call.state, KEPT_NONE);
     publish(&row->lost, 0);
+    locker->client->locks.ending_count -= row->ending != 0;
     publish(&row->ending, 0);
 }
 

@@ -57,6 +57,7 @@ void client_patience_end(struct client_patience *patience)
 void client_locks_init(struct client *client)
 {
     htable_init(&client->locks.lockers);
+    htable_init(&client->locks.owners);
     list_init(&client->locks.waits);
     waitq_init(&client->locks.ended);
 }
@@ -185,6 +186,8 @@ static may_yield void publish(struct client *client, uint64_t ino)
 static bool any_ending(const struct client *client, uint64_t ino)
 {
     struct htable_node *node;
+    if (client->locks.ending_count == 0)
+        return false;
     for (node = htable_first(&client->locks.lockers, hash_u64(ino)); node;
          node = htable_next(node)) {
         const struct client_locker *locker = container_of(node, struct client_locker, node);
@@ -337,6 +340,7 @@ static may_yield void end_fiber(void *arg)
 
 static void end(struct client_locker *locker)
 {
+    locker->client->locks.ending_count += !locker->row->ending;
     locker->row->ending = 1;
     locker->refs++;
     fiber_spawn("client-unlock", end_fiber, locker);
