@@ -15,25 +15,34 @@
 
 enum { TEST_RPC_TYPE = RPC_OBJ_READ }; /* with file data */
 
-/* Byte i is seed * 7 + i * 31 + i / 256, so the pattern repeats after so many bytes. */
-enum { TEST_PATTERN_BYTES = 1 << 16 };
+/* Byte i is seed * 7 + i * 31 + i / 256. So each row of 256 bytes is a piece of one ramp. */
+enum { TEST_ROW_BYTES = 256 };
+
+static inline const uint8_t *test_pattern_row(uint32_t at, uint64_t seed)
+{
+    enum { INVERSE = 223 }; /* of 31, modulo 256 */
+    static _Thread_local uint8_t ramp[2 * TEST_ROW_BYTES];
+    if (ramp[1] == 0) {
+        for (uint32_t i = 0; i < sizeof ramp; i++)
+            ramp[i] = (uint8_t)(i * 31);
+    }
+    return ramp + (uint8_t)((seed * 7 + at / TEST_ROW_BYTES) * INVERSE);
+}
 
 static inline void test_pattern(uint8_t *bytes, uint32_t count, uint64_t seed)
 {
-    for (uint32_t i = 0; i < count && i < TEST_PATTERN_BYTES; i++)
-        bytes[i] = (uint8_t)(seed * 7 + i * 31 + (i >> 8));
-    for (uint32_t at = TEST_PATTERN_BYTES; at < count; at += TEST_PATTERN_BYTES)
-        memcpy(bytes + at, bytes, MIN(count - at, (uint32_t)TEST_PATTERN_BYTES));
+    for (uint32_t at = 0; at < count; at += TEST_ROW_BYTES)
+        memcpy(bytes + at, test_pattern_row(at, seed), MIN(count - at, (uint32_t)TEST_ROW_BYTES));
 }
 
 static inline bool test_pattern_is(const uint8_t *bytes, uint32_t count, uint64_t seed)
 {
-    for (uint32_t i = 0; i < count && i < TEST_PATTERN_BYTES; i++) {
-        if (bytes[i] != (uint8_t)(seed * 7 + i * 31 + (i >> 8)))
+    for (uint32_t at = 0; at < count; at += TEST_ROW_BYTES) {
+        const uint32_t part = MIN(count - at, (uint32_t)TEST_ROW_BYTES);
+        if (memcmp(bytes + at, test_pattern_row(at, seed), part) != 0)
             return false;
     }
-    return count <= TEST_PATTERN_BYTES ||
-           memcmp(bytes + TEST_PATTERN_BYTES, bytes, count - TEST_PATTERN_BYTES) == 0;
+    return true;
 }
 
 static inline void test_send(struct conn *conn, uint64_t id, uint32_t body_bytes,

@@ -88,11 +88,15 @@ static inline may_yield bool test_peer_shake(struct test_peer *peer, SSL_CTX *co
     return result == 1;
 }
 
-/* The same with the tests' key. */
+/* The same with the tests' key. One context serves all, since it is slow to make. */
 static inline may_yield bool test_peer_open(struct test_peer *peer, int fd, bool connects)
 {
-    SSL_CTX *context = SSL_CTX_new(TLS_method());
-    test_peer_use_key(context);
+    static SSL_CTX *context;
+    if (!context) {
+        context = SSL_CTX_new(TLS_method());
+        test_peer_use_key(context);
+    }
+    SSL_CTX_up_ref(context);
     return test_peer_shake(peer, context, fd, connects);
 }
 

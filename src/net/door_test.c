@@ -564,8 +564,9 @@ static void mounts_crowd(void *arg)
 {
     struct world *world = arg;
     static struct test_peer mounts[CLIENTS_MAX];
+    const struct rpc_limits fewest = {.memory_bytes = 1, .stall_ns = 100 * TIMEOUT};
     uint32_t count = 0;
-    be_patient(world);
+    rpc_set_limits(world->server, &fewest); /* each place costs a handshake */
     for (; !rpc_door_full(world->server, KEY_MOUNT); count++) {
         assert_true(count < CLIENTS_MAX);
         test_peer_connect(&mounts[count], &world->addr);
@@ -669,6 +670,13 @@ static size_t put_nonsense(struct random *random, uint8_t *out, uint32_t type)
     return bytes + payload_bytes;
 }
 
+/* Types that nobody knows are all alike, but for those beside a known one and at the ends. */
+static bool is_amid_unknown(uint32_t type)
+{
+    return type > 0 && type < RPC_TYPE_MAX && !rpc_row(type - 1)->name && !rpc_row(type)->name &&
+           !rpc_row(type + 1)->name;
+}
+
 static void nonsense(void *arg)
 {
     struct world *world = arg;
@@ -678,6 +686,8 @@ static void nonsense(void *arg)
     for (uint32_t round = 0; round <= 2 * (RPC_TYPE_MAX + 1); round++) {
         uint32_t type = round / 2; /* once by a client, once by one who says he is a node */
         struct test_peer guest;
+        if (is_amid_unknown(type))
+            continue;
         test_peer_connect(&guest, &world->addr);
         (void)test_peer_push(&guest, data, put_hello(data, round % 2));
         for (uint32_t i = 0; i < MESSAGES; i++) {
@@ -731,15 +741,23 @@ int main(void)
     log_set_level(LOG_ERROR);
     (void)signal(SIGPIPE, SIG_IGN); /* OpenSSL writes to sockets that may be closed */
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_halves),         cmocka_unit_test(test_slow),
-        cmocka_unit_test(test_no_reader),      cmocka_unit_test(test_beat_first),
-        cmocka_unit_test(test_storm),          cmocka_unit_test(test_nonsense),
-        cmocka_unit_test(test_inline_waits),   cmocka_unit_test(test_stranger_floods),
-        cmocka_unit_test(test_refused_floods), cmocka_unit_test(test_client_floods),
-        cmocka_unit_test(test_relayed_floods), cmocka_unit_test(test_revoked_meanwhile),
-        cmocka_unit_test(test_idlers),         cmocka_unit_test(test_stranger_is_brief),
-        cmocka_unit_test(test_squatters),      cmocka_unit_test(test_mounts_crowd),
+        cmocka_unit_test(test_beat_first),
+        cmocka_unit_test(test_storm),
         cmocka_unit_test(test_own_clients),
+        cmocka_unit_test(test_halves),
+        cmocka_unit_test(test_slow),
+        cmocka_unit_test(test_no_reader),
+        cmocka_unit_test(test_nonsense),
+        cmocka_unit_test(test_inline_waits),
+        cmocka_unit_test(test_stranger_floods),
+        cmocka_unit_test(test_refused_floods),
+        cmocka_unit_test(test_client_floods),
+        cmocka_unit_test(test_relayed_floods),
+        cmocka_unit_test(test_revoked_meanwhile),
+        cmocka_unit_test(test_idlers),
+        cmocka_unit_test(test_stranger_is_brief),
+        cmocka_unit_test(test_squatters),
+        cmocka_unit_test(test_mounts_crowd),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
