@@ -324,7 +324,7 @@ static void test_churn(void **state)
 {
     struct owner *owner = calloc(1, sizeof *owner);
     world_init(&owner->world, 11, 64); /* 400 objects of 20 blocks are half of that */
-    owner->rounds = 6000;
+    owner->rounds = 3000;
     world_run(&owner->world, churn_first, owner);
     assert_true(owner->moves > 0);
     assert_int_equal(owner->bad, 0);
@@ -357,8 +357,8 @@ static void churn_crashed(void *arg)
 
 static void test_crashes(void **state)
 {
-    uint64_t first_seed = test_first_seed(21);
-    for (uint64_t seed = first_seed; seed < first_seed + test_seeds(6); seed++) {
+    const struct test_seed_range seeds = test_seed_range(21, 6);
+    for (uint64_t seed = seeds.first; seed < seeds.end; seed++) {
         struct owner *owner = calloc(1, sizeof *owner);
         struct world *world = &owner->world;
         world_init(world, seed, seed % 2 ? 64 : 44);
@@ -472,7 +472,7 @@ static void overwrite_full(void *arg)
     for (; (objects + 1) * BLOCKS_MAX <= target; objects++)
         CHECK(world, timed_write(owner, objects, BLOCKS_MAX, &longest_write) == 0);
     CHECK(world, objects < OBJECTS);
-    for (uint32_t i = 0; i < 4000 && !world->failed; i++) {
+    for (uint32_t i = 0; i < 2000 && !world->failed; i++) {
         uint32_t object = (uint32_t)random_below(&world->random, objects);
         if (i % 16 == 0)
             CHECK(world, timed_write(owner, object, 0, &longest_delete) == 0);

@@ -343,10 +343,11 @@ static void full_free(struct full *full)
     free(full);
 }
 
+/* Only files, and only rows. test_crashes begins with the same, for each mixture. */
 static void test_rounds(void **state)
 {
-    uint64_t first = test_first_seed(1);
-    for (uint64_t seed = first; seed < first + test_seeds(5); seed++) {
+    const struct test_seed_range seeds = test_seed_range(4, 2);
+    for (uint64_t seed = seeds.first; seed < seeds.end; seed++) {
         struct full *full = full_new(seed);
         world_run(&full->world, rounds, full);
         full_free(full);
@@ -355,8 +356,8 @@ static void test_rounds(void **state)
 
 static void test_crashes(void **state)
 {
-    uint64_t first = test_first_seed(101);
-    for (uint64_t seed = first; seed < first + test_seeds(5); seed++) {
+    const struct test_seed_range seeds = test_seed_range(101, 5);
+    for (uint64_t seed = seeds.first; seed < seeds.end; seed++) {
         struct full *full = full_new(seed);
         struct world *world = &full->world;
         world_run(world, rounds, full);

@@ -39,9 +39,13 @@ static uint32_t key_bytes(uint32_t index, uint8_t *key)
 
 static uint32_t value_bytes(uint32_t index, uint32_t stamp, uint8_t *value)
 {
+    static uint8_t ramp[256 + VALUE_MAX];
+    if (ramp[1] == 0) {
+        for (uint32_t i = 0; i < sizeof ramp; i++)
+            ramp[i] = (uint8_t)i;
+    }
     uint32_t bytes = (uint32_t)(hash_u64(stamp) % VALUE_MAX);
-    for (uint32_t i = 0; i < bytes; i++)
-        value[i] = (uint8_t)(stamp * 31 + index + i);
+    memcpy(value, ramp + (uint8_t)(stamp * 31 + index), bytes);
     return bytes;
 }
 
@@ -249,8 +253,8 @@ static void test_model(void **state)
 
 static void test_crashes(void **state)
 {
-    uint64_t first_seed = test_first_seed(1);
-    for (uint64_t seed = first_seed; seed < first_seed + test_seeds(6); seed++) {
+    const struct test_seed_range seeds = test_seed_range(1, 6);
+    for (uint64_t seed = seeds.first; seed < seeds.end; seed++) {
         struct model *model = calloc(1, sizeof *model);
         world_init(&model->world, seed, 96);
         const struct sim_disk_config config = {.read_min_ns = 20000,

@@ -120,6 +120,24 @@ static inline uint64_t test_first_seed(uint64_t usual)
     return text ? usual + strtoull(text, NULL, 10) - 1 : usual;
 }
 
+/* The same for a test that is slow: seeds from first up to end. On each other kind of device it
+ * takes a third of the usual ones, and not those of another kind. */
+struct test_seed_range {
+    uint64_t first, end;
+};
+static inline struct test_seed_range test_seed_range(uint64_t first, uint64_t usual)
+{
+    const char *zone_kib = getenv("STORE_TEST_ZONE_KIB");
+    const bool encrypted = getenv("STORE_TEST_ENCRYPTED");
+    if ((zone_kib || encrypted) && !getenv("STORE_TEST_SEED")) {
+        const uint64_t kind = encrypted ? 2 + (zone_kib != NULL) : atoi(zone_kib) < 512;
+        usual = (usual + 2) / 3;
+        first += kind * usual;
+    }
+    first = test_first_seed(first);
+    return (struct test_seed_range){first, first + test_seeds(usual)};
+}
+
 static inline void world_init(struct world *world, uint64_t seed, uint64_t segments)
 {
     *world = (struct world){.memory_bytes = 16 * MIB, .log_ops = &test_no_log};
