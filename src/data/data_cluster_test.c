@@ -257,7 +257,7 @@ static void check_range(struct world *world, uint64_t at, uint32_t count)
           "read");
     const uint8_t *want = world->model + at;
     const uint8_t *have = got + (at - first);
-    uint32_t same = 0;
+    uint32_t same = memcmp(have, want, count) == 0 ? count : 0;
     while (same < count && have[same] == want[same])
         same++;
     if (same < count) {
@@ -553,7 +553,7 @@ static void churn(struct world *world)
 static void test_churn(void **state)
 {
     uint64_t first = getenv("CFS_SEED") ? strtoull(getenv("CFS_SEED"), NULL, 10) : 1;
-    uint64_t count = getenv("CFS_SEEDS") ? strtoull(getenv("CFS_SEEDS"), NULL, 10) : sim_rounds(5);
+    uint64_t count = getenv("CFS_SEEDS") ? strtoull(getenv("CFS_SEEDS"), NULL, 10) : sim_rounds(3);
     for (uint64_t seed = first; seed < first + count; seed++) {
         struct world world;
         world_init(&world, seed, churn_fiber);

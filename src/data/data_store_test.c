@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "base/crc32c.h"
+#include "base/mem.h"
 #include "data/cell.h"
 #include "data/check.h"
 #include "data/data_stores.h"
@@ -44,6 +45,15 @@ static void test_model(void **state)
     model_run(model_fiber, &world);
 }
 
+/* Blocks that differ only at their start: a simulated disk needs little memory for those. */
+static uint8_t *filler_new(const struct world *world, uint32_t count)
+{
+    uint8_t *bytes = mem_zalloc(count);
+    for (uint32_t at = 0; at < count; at += DATA_BLOCK_BYTES)
+        memcpy(bytes + at, world->bytes + at, sizeof(uint64_t));
+    return bytes;
+}
+
 /* Write much more than the device has, with now and then a part that is never written again: the
  * cleaner has to move those. */
 static void cleaner_fiber(void *arg)
@@ -53,6 +63,7 @@ static void cleaner_fiber(void *arg)
     uint64_t kept = OBJECT_BYTES;
     data_stores_open(world, stores, DATA_STORES_BYTES);
     world_init(world, stores, 2);
+    uint8_t *filler = filler_new(world, 2 * DATA_IO_MAX);
     for (uint32_t i = 0; i < 1200 && !world->wrong; i++) {
         uint64_t at = random_below(&world->random, OBJECT_BYTES / DATA_IO_MAX) * DATA_IO_MAX;
         uint32_t count = DATA_IO_MAX;
@@ -61,10 +72,13 @@ static void cleaner_fiber(void *arg)
             at = kept;
             kept += count;
         }
-        const uint8_t *bytes = world->bytes + random_below(&world->random, DATA_IO_MAX);
+        const uint64_t from = random_below(&world->random, DATA_IO_MAX);
+        const uint8_t *bytes =
+            at >= OBJECT_BYTES ? world->bytes + from : filler + round_down(from, DATA_BLOCK_BYTES);
         memcpy(world->model + at, bytes, count);
         REQUIRE(world, model_call(world, RPC_OBJ_WRITE, at, count, bytes) == 0);
     }
+    mem_free(filler);
     model_quiesce(world);
     model_check(world);
     data_stores_check(world);
@@ -185,8 +199,10 @@ static int write_random(struct world *world, uint64_t from, uint32_t blocks)
 static void fill(struct world *world, enum rpc_type type, uint64_t *end)
 {
     int result = 0;
+    uint8_t *bytes = filler_new(world, DATA_IO_MAX);
     for (; result == 0; *end += DATA_IO_MAX)
-        result = model_call(world, type, *end, DATA_IO_MAX, world->bytes);
+        result = model_call(world, type, *end, DATA_IO_MAX, bytes);
+    mem_free(bytes);
     REQUIRE(world, result == -ERR_NO_SPACE);
 }
 
@@ -472,7 +488,9 @@ static void cells_full_fiber(void *arg)
     struct data_service *service = world->hosts[0].service;
     struct buf *buf = buf_new(DATA_IO_MAX);
     const struct buf_slice data = {buf, 0, buf->bytes};
-    memcpy(buf->data, world->bytes, buf->bytes);
+    uint8_t *filler = filler_new(world, DATA_IO_MAX);
+    memcpy(buf->data, filler, buf->bytes);
+    mem_free(filler);
     REQUIRE(world, data_rest_s(service, 3600) == 3600); /* with room, files may rest */
     while (result == 0 && id.pack < DATA_STORES_BYTES / DATA_IO_MAX) {
         id.pack++;
@@ -661,6 +679,8 @@ static void test_sweep_goes_on(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_cells_malformed),
+        cmocka_unit_test(test_cells_full),
         cmocka_unit_test(test_model),
         cmocka_unit_test(test_damage),
         cmocka_unit_test(test_cleaner),
@@ -669,8 +689,6 @@ int main(void)
         cmocka_unit_test(test_cells),
         cmocka_unit_test(test_cells_damage),
         cmocka_unit_test(test_cells_go),
-        cmocka_unit_test(test_cells_full),
-        cmocka_unit_test(test_cells_malformed),
         cmocka_unit_test(test_sweep_outlives_its_epoch),
         cmocka_unit_test(test_sweep_goes_on),
     };

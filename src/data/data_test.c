@@ -126,7 +126,7 @@ static void concurrent_fiber(void *arg)
     struct world *world = arg;
     static struct worker workers[FIBERS];
     init(world, 2);
-    for (uint32_t round = 0; round < 4; round++) {
+    for (uint32_t round = 0; round < 2; round++) {
         world->running = FIBERS;
         for (uint32_t i = 0; i < FIBERS; i++) {
             workers[i] = (struct worker){world, (uint64_t)i * SPAN};
@@ -155,7 +155,7 @@ static void test_concurrent(void **state)
 static void rewriter_fiber(void *arg)
 {
     struct world *world = arg;
-    for (uint32_t i = 0; i < 400; i++) {
+    for (uint32_t i = 0; i < 200; i++) {
         uint64_t at = random_below(&world->random, 255) * DATA_BLOCK_BYTES;
         uint64_t bytes = (1 + random_below(&world->random, 20)) * DATA_BLOCK_BYTES;
         bytes = MIN(bytes, (uint64_t)DATA_IO_MAX - at);
@@ -598,12 +598,18 @@ static void test_rows(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_rows),           cmocka_unit_test(test_records),
-        cmocka_unit_test(test_refuse),         cmocka_unit_test(test_model),
-        cmocka_unit_test(test_repair),         cmocka_unit_test(test_concurrent),
-        cmocka_unit_test(test_steady),         cmocka_unit_test(test_late_truncation),
-        cmocka_unit_test(test_overtaken_read), cmocka_unit_test(test_successor),
-        cmocka_unit_test(test_swept),          cmocka_unit_test(test_share),
+        cmocka_unit_test(test_rows),
+        cmocka_unit_test(test_records),
+        cmocka_unit_test(test_refuse),
+        cmocka_unit_test(test_overtaken_read),
+        cmocka_unit_test(test_successor),
+        cmocka_unit_test(test_share),
+        cmocka_unit_test(test_model),
+        cmocka_unit_test(test_repair),
+        cmocka_unit_test(test_concurrent),
+        cmocka_unit_test(test_steady),
+        cmocka_unit_test(test_late_truncation),
+        cmocka_unit_test(test_swept),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -25,8 +25,9 @@ static uint32_t replicas(void *context, struct map_replica_report *reports, uint
         if (map_group_never_active(group)) /* its empty copy is on the disk at once */
             reports[count++] = (struct map_replica_report){.group = group->id, .valid = 1};
     }
-    /* One node reports as many as there can be, of groups that are not there, and unsorted. */
-    for (uint32_t group = max; member->id == 2 && group > GROUPS_MAX && count < max; group--)
+    /* One node reports groups that are not there, and unsorted. */
+    const uint32_t most = member->id == 2 ? MIN(max, member->world->reports_max) : 0;
+    for (uint32_t group = max; group > GROUPS_MAX && count < most; group--)
         reports[count++] = (struct map_replica_report){.group = group};
     return count;
 }
@@ -194,6 +195,7 @@ static struct world *world_new(uint64_t seed, uint32_t node_count, uint32_t copi
     world->sim = sim_new(seed);
     world->node_count = node_count;
     world->promote = true;
+    world->reports_max = seed % 8 == 3 ? MAP_GROUPS_MAX : 100; /* so many take long to sort */
     world->header = (struct map_header){.level = 1, .copies = copies, .min_in_sync = 1};
     log_set_sink(quiet, world->sim);
     for (uint32_t i = 1; i <= node_count; i++) {

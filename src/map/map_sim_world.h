@@ -41,6 +41,7 @@ struct world {
     struct member members[NODES_MAX + 1];
     uint64_t restarts_by_fence;
     bool promote;
+    uint32_t reports_max;   /* of node 2, which has so many */
     uint32_t fence_percent; /* chance that a node has a client fenced each time it looks */
     /* By session: no server that acts may take what was sent by this version or an older one. */
     uint64_t refused[FENCED_SESSIONS];

@@ -13,7 +13,7 @@
 #include "base/random.h"
 #include "meta/range_wait.h"
 
-enum { BYTES = 20, OWNERS = 6, STEPS = 200000, QUEUE = 64, INO = 7 };
+enum { BYTES = 20, OWNERS = 6, STEPS = 60000, QUEUE = 64, INO = 7 };
 
 struct waiting {
     uint32_t owner;

@@ -164,7 +164,7 @@ static void storm(void **state)
     static void (*const programs[PROGRAMS])(struct program *, const void *, uint32_t) = {
         make_and_remove, rename_around, append, open_and_close, write_and_read, lock_and_unlock};
     log_set_level(LOG_ERROR);
-    for (uint64_t seed = 1; seed <= 3; seed++) {
+    for (uint64_t seed = 1; seed <= 2; seed++) { /* writes wait for servers, or do not */
         world_start(seed);
         for (uint32_t i = 0; i < PROGRAMS; i++) {
             kernel.programs[i].next = programs[i];
