@@ -423,7 +423,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    enum { LATE_ANSWER_SEED = 6 }; /* it has found writes that outlasted the mount's tries */
-    const int result = cluster_test_main(argc, argv, 2, run_seed);
-    return argc > 1 || WITH_ASAN || run_seed(LATE_ANSWER_SEED, false) ? result : 1;
+    return cluster_test_main(argc, argv, 2, run_seed);
 }

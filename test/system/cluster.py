@@ -373,12 +373,12 @@ class Cluster:
         """End all its processes, whatever state they are in."""
         for node in self.nodes():
             self.end(os.path.join(self.dir, f"node{node}", "pid"), signal.SIGKILL)
+        self.end(os.path.join(self.dir, "mount.pid"), signal.SIGKILL, os.killpg)  # it would wait for the servers
         if os.path.exists(os.path.join(self.dir, "cluster.json")):
             try:
                 run(CLAUDEFS, "demo", "down", "--dir", self.dir, ok=None, timeout=30)
             except subprocess.TimeoutExpired:
                 pass
-        self.end(os.path.join(self.dir, "mount.pid"), signal.SIGKILL, os.killpg)
         subprocess.run(["umount", "-l", self.mnt], stderr=subprocess.DEVNULL, check=False)
 
     def destroy(self):
