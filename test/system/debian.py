@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""A Debian is installed into the mount by debootstrap, and used there: set-id programs, devices,
+"""A Debian is installed into the mount by mmdebstrap, and used there: set-id programs, devices,
 packages, users."""
 import os
 import shutil
@@ -10,6 +10,7 @@ import time
 import cluster
 from cluster import CLAUDEFS, Cluster, check, note, run
 
+BOOTSTRAP = os.path.join(cluster.ROOT, "test", "fresh", "bootstrap")
 INSIDE = r"""
 set -e
 dpkg --verify                # prints each file that is not as its package has it
@@ -28,37 +29,30 @@ def skip(why):
 
 
 def test():
-    if os.getuid() != 0 or not shutil.which("debootstrap"):
-        skip("needs root and debootstrap")
+    if os.getuid() != 0 or not shutil.which("mmdebstrap"):
+        skip("needs root and mmdebstrap")
     demo = Cluster()
     addresses = ",".join(node["addr"] for node in demo.status()["nodes"])
     mnt = os.path.join(demo.base, "debian")
     os.mkdir(mnt)
     run(CLAUDEFS, "mount", addresses, mnt, "-o", "dev,suid", "--log", os.path.join(demo.dir, "other.log"))
     try:
-        install(demo, mnt)
+        install(mnt)
         use(mnt)
     except BaseException:
-        run("umount", "--lazy", mnt)  # debootstrap may still be in there
+        run("umount", "--lazy", mnt)  # mmdebstrap may still be in there
         raise
     run("umount", mnt)
     demo.wait_ok(10)
 
 
-def install(demo, mnt):
-    mirror = os.environ.get("FRESH_MIRROR")
-    log = os.path.join(demo.scratch, "log")
+def install(mnt):
     begin = time.monotonic()
-    with open(log, "w", encoding="utf-8") as output:
-        made = subprocess.run(["debootstrap", "--variant=minbase", "bookworm", mnt] +
-                              ([mirror] if mirror else []),
-                              stdin=subprocess.DEVNULL, stdout=output, stderr=output, check=False)
-    with open(log, encoding="utf-8") as output:
-        lines = output.read().strip().splitlines()
-    if any("Failed getting release file" in line for line in lines):
+    made = subprocess.run([BOOTSTRAP, "bookworm", mnt], capture_output=True, text=True, check=False)
+    if made.returncode == cluster.SKIPPED:
         skip("no package mirror (FRESH_MIRROR names another)")
-    check(made.returncode == 0, "debootstrap: " + "\n".join(lines[-5:]))
-    note(f"debootstrap took {time.monotonic() - begin:.0f} s")
+    check(made.returncode == 0, f"mmdebstrap: {made.stdout}{made.stderr}")
+    note(f"mmdebstrap took {time.monotonic() - begin:.0f} s")
 
 
 def use(mnt):
