@@ -162,12 +162,12 @@ def user(name):
         os.setegid(0)
 
 
-def describe(path):
-    found = os.lstat(path)
+def describe(path, found):
     text = f"{found.st_mode:o} {found.st_nlink} {found.st_uid}:{found.st_gid}"
     if stat.S_ISREG(found.st_mode):
-        with open(path, "rb") as file:
-            text += f" {found.st_size} {file.read(20000).rstrip(bytes(1))}"
+        file = os.open(path, os.O_RDONLY)  # Python's open() would ask the mount whether it is a terminal
+        text += f" {found.st_size} {os.read(file, 20000).rstrip(bytes(1))}"
+        os.close(file)
     if stat.S_ISLNK(found.st_mode):
         text += f" -> {os.readlink(path)}"
     if stat.S_ISCHR(found.st_mode):
@@ -175,22 +175,31 @@ def describe(path):
     return f"{text} {sorted(os.listxattr(path, follow_symlinks=False))}"
 
 
-def tree(top):
-    """All entries of a directory, and what is known of them."""
-    found = {}
-    for at, directories, files in os.walk(top):
-        for name in directories + files:
-            path = os.path.join(at, name)
-            found[os.path.relpath(path, top)] = describe(path)
-    return found
+def tree(below=""):
+    """All entries of the working directory, and what is known of them."""
+    known = {}
+    for name in os.listdir(below or "."):
+        path = below + name
+        found = os.lstat(path)
+        known[path] = describe(path, found)
+        if stat.S_ISDIR(found.st_mode):
+            known.update(tree(path + "/"))
+    return known
+
+
+BYSTANDERS = {
+    "sibling": lambda path: put(path, 0o666, b"sibling"),
+    "empty": directory_of(0o777),
+    "full": directory_of(0o777, True),
+}
 
 
 def make(top, target):
-    os.mkdir(top)
+    """What the directory lacks."""
     os.chmod(top, 0o777)
-    put(os.path.join(top, "sibling"), 0o666, b"sibling")
-    directory_of(0o777)(os.path.join(top, "empty"))
-    directory_of(0o777, True)(os.path.join(top, "full"))
+    for name, make_bystander in BYSTANDERS.items():
+        if not os.path.lexists(os.path.join(top, name)):
+            make_bystander(os.path.join(top, name))
     TARGETS[target][0](os.path.join(top, "t"))
 
 
@@ -198,12 +207,26 @@ def is_fixed(target):
     return "immutable" in target or "append-only" in target
 
 
-def remove(top, target):
-    if is_fixed(target):
-        for at, _, files in os.walk(top):
-            for name in [".", *files]:
-                calls.set_flag(os.path.join(at, name), 0)
-    shutil.rmtree(top)
+def clear(top, target, keep=()):
+    for name in set(os.listdir(top)).difference(keep):
+        path = os.path.join(top, name)
+        if is_fixed(target):
+            calls.set_flag(path, 0)
+            for at, _, files in os.walk(path):
+                for entry in [".", *files]:
+                    calls.set_flag(os.path.join(at, entry), 0)
+        if stat.S_ISDIR(os.lstat(path).st_mode):
+            shutil.rmtree(path)
+        else:
+            os.unlink(path)
+
+
+def renew(top, target, changes):
+    """A bystander stays if it has not changed, and if the target is no way to it."""
+    changed = {path.split("/")[0] for path in changes}
+    is_way = target.startswith("link to") or target == "directory by its child"
+    clear(top, target, () if is_way else BYSTANDERS.keys() - changed)
+    make(top, target)
 
 
 def outcome(call, name, who):
@@ -222,21 +245,23 @@ def answers(base):
     found = {}
     top = os.path.join(base, "case")
     for target, (_, name) in TARGETS.items():
+        os.mkdir(top)
         make(top, target)
-        before = tree(top)
+        os.chdir(top)
+        before = tree()
         for what, call in calls.CALLS.items():
             for who in USERS:
-                os.chdir(top)
                 result = outcome(call, "./" + name if name else "", who)
-                os.chdir("/")
-                after = tree(top)
+                os.chdir(top)
+                after = tree()
                 changes = {key: (before.get(key), after.get(key)) for key in before | after
                            if before.get(key) != after.get(key)}
                 found[what, target, who] = (result, changes)
                 if changes:
-                    remove(top, target)
-                    make(top, target)
-        remove(top, target)
+                    renew(top, target, changes)
+        os.chdir("/")
+        clear(top, target)
+        os.rmdir(top)
     return found
 
 
