@@ -13,9 +13,10 @@ PROGRAMS = ("src/cmd/claudefs", "src/cmd/claudefsd")
 def test():
     demo = Cluster()
     clone = os.path.join(demo.mnt, "project")
-    run("git", "clone", "-q", "--no-hardlinks", ROOT, clone)
+    run("git", "clone", "-q", "--shared", ROOT, clone)  # tools.py copies the history
     begin = time.monotonic()
-    run("meson", "setup", "build", "-Doptimization=0", "-Ddebug=false", cwd=clone, timeout=100)
+    run("meson", "setup", "build", "-Doptimization=0", "-Ddebug=false", cwd=clone, timeout=100,
+        env={"CC": "cc", **os.environ})  # or meson takes ccache, and no compiler may run
     run("ninja", "-C", "build", *PROGRAMS, cwd=clone, timeout=350)
     note(f"built in {time.monotonic() - begin:.0f} s")
     check("usage" in run("build/src/cmd/claudefs", "--help", cwd=clone), "what was built runs")

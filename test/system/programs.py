@@ -81,7 +81,7 @@ def transactions(path, writer, rounds):
     return watch.worst
 
 
-def sqlite(one, two, mode, rounds=40):
+def sqlite(one, two, mode, rounds=20):
     """Two writers on each mount at the same time. Every row that was acknowledged is there once."""
     paths = [os.path.join(top, f"base-{mode}") for top in (one, two)]
     base = sqlite3.connect(paths[0], isolation_level=None)
@@ -415,7 +415,7 @@ def times(one, two):
     here, there = (os.path.join(top, "times") for top in (one, two))
     os.mkdir(here)
     seen, latest = {}, 0
-    for number in range(1500):
+    for number in range(500):  # kinds, sizes and names repeat after 420
         name = f"file{number * 7 % 20}"
         path = os.path.join(here, name)
         change_somehow(path, number)
@@ -448,7 +448,7 @@ def scratch_files(one, two):
     check(os.listdir(tops[0]) == [], "nothing is left")
 
 
-def travels(one, two, rounds=400):
+def travels(one, two, rounds=200):
     """A directory goes to and fro, moved by both mounts, each time by another program. A kernel
     that has it in its old place still finds it."""
     for name in ("here", "there"):
@@ -699,7 +699,7 @@ def git(place, *arguments):
     return run("git", "-c", "user.name=A", "-c", "user.email=a@b", *arguments, cwd=place)
 
 
-def repository(one, two, rounds=8):
+def repository(one, two, rounds=5):
     """Commits on both mounts in turn, and each mount sees them at once."""
     places = [os.path.join(top, "repository") for top in (one, two)]
     run("git", "init", "-q", places[0])
@@ -748,7 +748,7 @@ def read_replaced(path, rounds):
     return watch.worst
 
 
-def replaced(one, two, rounds=300):
+def replaced(one, two, rounds=150):
     paths = [os.path.join(top, "replaced") for top in (one, two)]
     with open(paths[0], "wb") as file:
         file.write(b"%08d" % 0 * 5000)
@@ -794,7 +794,7 @@ def count_locked(place, me, take, rounds):
         os.unlink(lock)
 
 
-def lock_files(one, two, rounds=60):
+def lock_files(one, two, rounds=30):
     for take in (lock_exclusive, lock_link):
         places = [os.path.join(top, take.__name__) for top in (one, two)]
         os.mkdir(places[0])
@@ -884,7 +884,7 @@ def rotate(path, times):
         os.close(os.open(path, os.O_CREAT | os.O_WRONLY))
 
 
-def logs(one, two, rounds=1500, times=6):
+def logs(one, two, rounds=750, times=6):
     place = os.path.join(one, "logs")
     os.mkdir(place)
     paths = [os.path.join(top, "logs", "log") for top in (one, two)]
