@@ -186,7 +186,7 @@ int store_open(struct disk *disk, const struct store_options *options, struct st
         store_free(store);
         return result;
     }
-    if (store->checkpoint.sequence == 0) /* R8 in recover.c */
+    if (store->checkpoint.sequence == 0 && !store->frozen) /* R8 in recover.c */
         store->journal.bytes_since_checkpoint += store->journal.replayed_bytes;
     if (store->active->bytes > store->checkpoint.memtable_bytes_max)
         checkpoint_kick(store);
