@@ -148,15 +148,15 @@ def kill_often(demo, results):
     return kills
 
 
-def load(demo):
+def load(demo, top):
     over, results = multiprocessing.Event(), multiprocessing.Queue()
-    place = os.path.join(demo.mnt, "names")
-    log = os.path.join(demo.mnt, "log")
+    place = os.path.join(top, "names")
+    log = os.path.join(top, "log")
     os.mkdir(place)
     jobs = {f"append {i}": (appends, (log, i, over)) for i in range(3)}
-    jobs |= {f"data {i}": (data, (os.path.join(demo.mnt, f"data{i}"), i, over)) for i in range(3)}
+    jobs |= {f"data {i}": (data, (os.path.join(top, f"data{i}"), i, over)) for i in range(3)}
     jobs["names"] = (names, (place, over))
-    jobs["mapping"] = (mapping, (os.path.join(demo.mnt, "mapped"), over))
+    jobs["mapping"] = (mapping, (os.path.join(top, "mapped"), over))
     workers = [multiprocessing.Process(target=worker, args=(results, name, *job), daemon=True)
                for name, job in jobs.items()]
     for process in workers:
@@ -258,9 +258,9 @@ def without_notifier(one, two, keeper):
             check(mapped[:3] == b"new", "a mapping shows another mount's write after the notifier's death")
 
 
-def without_keeper(demo):
-    """Who kills the keeper ends the mount. Nothing is lost, and a new one at the same place works."""
-    mnt, pid_file = os.path.join(demo.scratch, "alone"), os.path.join(demo.scratch, "alone.pid")
+def without_keeper(demo, name, end):
+    """Who ends the keeper ends the mount. Nothing is lost, and a new one at the same place works."""
+    mnt, pid_file = os.path.join(demo.scratch, name), os.path.join(demo.scratch, name + ".pid")
     mount = [CLAUDEFS, "mount", ",".join(node["addr"] for node in demo.status()["nodes"]), mnt]
     os.mkdir(mnt)
     run(*mount, "--pid-file", pid_file)
@@ -269,10 +269,10 @@ def without_keeper(demo):
             keeper = int(file.read().split()[0])
         daemon = cluster.child(keeper)
         notifier = cluster.child(daemon)  # it holds the device, too
-        file = os.open(os.path.join(mnt, "alone"), os.O_CREAT | os.O_WRONLY)
+        file = os.open(os.path.join(mnt, name), os.O_CREAT | os.O_WRONLY)
         for number in range(1000):
             os.write(file, b"%7d\n" % number)
-        os.kill(keeper, signal.SIGKILL)
+        end(keeper)
         wait_for(lambda: start_ticks(daemon) is None, 5, "the daemon to end")
         wait_for(lambda: start_ticks(notifier) is None, 5, "its notifier to end")
         for call in (lambda: os.listdir(mnt), lambda: os.close(file)):
@@ -283,7 +283,7 @@ def without_keeper(demo):
                 check(error.errno == errno.ENOTCONN, f"a dead mount, not {error}")
         run(*mount)
         for top in (demo.mnt, mnt):
-            with open(os.path.join(top, "alone"), "rb") as file:
+            with open(os.path.join(top, name), "rb") as file:
                 check(file.read() == b"".join(b"%7d\n" % n for n in range(1000)), "all is there")
     finally:
         run("umount", "-l", mnt)
@@ -363,8 +363,10 @@ def test():
     demo = Cluster(size="4G")
     keeper = demo.keeper_pid()
     cluster.put(os.path.join(demo.mnt, "hopeless"), b"x" * 30000)
+    top = os.path.join(demo.mnt, "load")  # the hopeless mount has no lease there
+    os.mkdir(top)
     with demo.second_mount() as other, meanwhile(hopeless, other, demo.keeper_pid("other")):
-        load(demo)
+        load(demo, top)
     two_mounts(demo)
 
     before = replaced(keeper)
@@ -383,7 +385,8 @@ def test():
              "the processes of the mount to end")
 
     demo.up()
-    without_keeper(demo)
+    without_keeper(demo, "alone", lambda keeper: os.kill(keeper, signal.SIGKILL))
+    without_keeper(demo, "hangup", lambda keeper: os.killpg(keeper, signal.SIGHUP))
     run("umount", demo.mnt)
     upgrade(demo)
 

@@ -10,8 +10,8 @@
  * ends when the next daemon has answered what the kernel waits for. The notifier also makes the
  * system calls of visits (visit.c), which wait for the daemon in the same way.
  *
- * Crash. The notifier dies: the daemon ends at once, as if it was killed, too. It could not have
- * pages dropped any more. The next daemon has a new notifier, and drops them all.
+ * Crash. The notifier dies: the daemon crashes at once, too. It could not have pages dropped any
+ * more. The next daemon has a new notifier, and drops them all.
  *
  * Limits. If there is no next daemon, it may stay until the connection is aborted (umount -f). */
 #include "front/fuse/fuse_internal.h"
@@ -20,6 +20,7 @@
 #include <limits.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -148,6 +149,7 @@ static no_return void notifier_run(int socket, const char *mountpoint)
     char kind;
     struct reactor *reactor;
     struct job origin = {.socket = STDERR_FILENO + 1, .mountpoint = mountpoint};
+    (void)signal(SIGHUP, SIG_IGN); /* the daemon sends all that it has then, and needs us */
     if (socket != origin.socket)
         dup2(socket, origin.socket);
     closefrom(origin.socket + 1); /* others wait for their end */
@@ -199,7 +201,7 @@ static void check_alive(int64_t result)
     if (result != 0 && result != -EPIPE && result != -ECONNRESET)
         return;
     log_error("fuse-end", "why=\"its notifier has died\" effect=\"left to the next daemon\"");
-    kill(getpid(), SIGKILL);
+    abort(); /* a crash: the keeper goes back from a new version that does this */
 }
 
 static may_yield void answers_fiber(void *arg)
