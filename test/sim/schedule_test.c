@@ -85,7 +85,7 @@ static bool has(struct run *run, const char *wanted)
     return false;
 }
 
-/* One server dies in each quarter of an hour. The wall clocks skip the idle middle of each. */
+/* One server dies in each quarter of an hour. The wall clocks skip ten idle minutes of each. */
 static void pass(struct run *run, uint64_t minutes)
 {
     for (uint64_t i = 0; i < minutes; i += 15) {
@@ -93,10 +93,10 @@ static void pass(struct run *run, uint64_t minutes)
         cluster_power_off(&run->cluster, index);
         sim_run_for(run->cluster.sim, 5 * NS_PER_S);
         cluster_restart(&run->cluster, index);
-        sim_run_for(run->cluster.sim, MINUTES_NS - 5 * NS_PER_S);
+        sim_run_for(run->cluster.sim, 3 * MINUTES_NS - 5 * NS_PER_S);
         for (uint32_t node = 0; node < NODES; node++)
-            sim_node_jump_wall(run->cluster.members[node].sim_node, 11 * MINUTES_NS);
-        sim_run_for(run->cluster.sim, 3 * MINUTES_NS);
+            sim_node_jump_wall(run->cluster.members[node].sim_node, 10 * MINUTES_NS);
+        sim_run_for(run->cluster.sim, 2 * MINUTES_NS);
     }
 }
 

@@ -15,6 +15,7 @@ INSIDE = r"""
 set -e
 dpkg --verify                # prints each file that is not as its package has it
 apt-get check >/dev/null
+test -c /dev/null
 echo x >/dev/null
 useradd -m somebody
 echo 'somebody:word' | chpasswd

@@ -558,7 +558,7 @@ def test():
         note("lock and unlock: %.0f us; close: %.0f us" % one("time", "f", 500))
         one.kill()
         with demo.second_mount(name="third") as third:
-            test_servers(demo, [f"{top}/servers" for top in (demo.mnt, third)],
+            test_servers(demo, [f"{top}/servers" for top in (third, demo.mnt)],
                          lambda: test_mount_death(demo, [f"{top}/death" for top in both], mount.pid))
     finally:
         subprocess.run(["umount", "-l", other], stderr=subprocess.DEVNULL, check=False)

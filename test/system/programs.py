@@ -879,7 +879,7 @@ def log_lines(path, writer, rounds):
 
 def rotate(path, times):
     for number in range(times):
-        time.sleep(0.1)
+        time.sleep(0.05)
         os.rename(path, f"{path}.{number}")
         os.close(os.open(path, os.O_CREAT | os.O_WRONLY))
 

@@ -22,6 +22,13 @@ def used(demo):
     return used_in(demo.status())
 
 
+def uncached(path):
+    """The next read of it comes from servers."""
+    with open(path, "rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    return path
+
+
 def put(path, data, offset=0):
     with open(path, "r+b" if os.path.exists(path) else "wb") as file:
         file.seek(offset)
@@ -81,14 +88,14 @@ def test():
 
     demo.kill(2)
     put(third, b"z" * MIB, 9 * MIB)
-    check(same(large, f"{demo.dir}/monday"), "a node less changes nothing")
+    check(same(uncached(large), f"{demo.dir}/monday"), "a node less changes nothing")
     demo.start(2)
     demo.claudefs("demo", "add", timeout=60)
     put(third, b"u" * MIB, 11 * MIB)
     os.unlink(twin)
     demo.wait_status(lambda status: status["health"] == "ok" and not status["jobs"], 120, "replicas to move")
     demo.kill(1)
-    check(same(large, f"{demo.dir}/monday"), "a node that was filled meanwhile has the shared blocks")
+    check(same(uncached(large), f"{demo.dir}/monday"), "a node that was filled meanwhile has the shared blocks")
     demo.start(1)
     demo.wait_ok(60)
 
