@@ -12,6 +12,7 @@ import errno
 import fcntl
 import json
 import os
+import random
 import shutil
 import signal
 import socket
@@ -190,6 +191,11 @@ def own_network():
     with socket.socket() as any_socket:
         fcntl.ioctl(any_socket, set_flags, struct.pack("16sH22x", b"lo", up))
     return True
+
+
+def own_host():
+    """An address of the loopback network that no other test has. No connection goes out from it, so none takes a port there."""
+    return f"127.{random.randrange(1, 255)}.{random.randrange(256)}.{random.randrange(1, 255)}"
 
 
 @contextlib.contextmanager

@@ -3,11 +3,10 @@
 import json
 import os
 import signal
-import socket
 import subprocess
 import tempfile
 
-from cluster import CLAUDEFS, CLAUDEFSD, check, kill_servers, main, note, run, server_pid, start_ticks, wait_for
+from cluster import CLAUDEFS, CLAUDEFSD, check, kill_servers, main, note, own_host, run, server_pid, start_ticks, wait_for
 
 MIB = 1 << 20
 FILES = 24
@@ -19,8 +18,7 @@ class Server:
     def __init__(self, base):
         self.folder, self.mnt = os.path.join(base, "server"), os.path.join(base, "mnt")
         os.mkdir(self.mnt)
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.address = f"127.0.0.1:{free.getsockname()[1]}"
+        self.address = f"{own_host()}:7400"  # a further device takes the next port
         run(CLAUDEFS, "init", "--dir", self.folder, "--size", "2G", "--listen", self.address)
 
     def ask(self, *argv, **options):

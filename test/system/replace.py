@@ -9,7 +9,6 @@ import contextlib
 import errno
 import json
 import os
-import random
 import shlex
 import signal
 import subprocess
@@ -48,7 +47,7 @@ class Servers:
     """Three, at an address of the loopback network that no other test has."""
 
     def __init__(self, base):
-        host = f"127.{random.randrange(1, 255)}.{random.randrange(256)}.{random.randrange(1, 255)}"
+        host = cluster.own_host()
         self.base, self.mnt = base, f"{base}/mnt"
         self.folders = [f"{base}/server{number}" for number in (1, 2, 3)]
         self.dense = f"{self.folders[2]}/device2"
