@@ -194,7 +194,7 @@ def own_network():
 
 
 def own_host():
-    """An address of the loopback network that no other test has. No connection goes out from it, so none takes a port there."""
+    """An address of the loopback network that no other test has."""
     return f"127.{random.randrange(1, 255)}.{random.randrange(256)}.{random.randrange(1, 255)}"
 
 
