@@ -168,6 +168,17 @@ static void choose(struct world *world, struct files_op *op)
     op->size = world_below(world, 3) == 0 ? 0 : op->cell;
 }
 
+/* Of one life of one client, too. */
+static bool is_same_file(const struct files_op *one, const struct files_op *other)
+{
+    return one->client == other->client && one->life == other->life && one->file == other->file;
+}
+
+static bool may_be_lost(const struct world *world, const struct files_op *op)
+{
+    return op->verb == FILES_WRITE && op->answered && !world_is_sure(world, op->end_ns);
+}
+
 /* A client that is cut off loses what it has not sent, if another one writes meanwhile. Its next
  * fsync has to say so, and no later one. */
 static bool may_tell_loss(const struct world *world, uint32_t number)
@@ -175,11 +186,11 @@ static bool may_tell_loss(const struct world *world, uint32_t number)
     const struct files_op *sync = &world->files.ops[number];
     while (number-- > 0) {
         const struct files_op *op = &world->files.ops[number];
-        if (op->client != sync->client || op->life != sync->life || op->file != sync->file)
+        if (!is_same_file(op, sync))
             continue;
         if (op->verb == FILES_FSYNC)
             return false;
-        if (op->verb == FILES_WRITE && op->answered && !world_is_sure(world, op->end_ns))
+        if (may_be_lost(world, op))
             return true;
     }
     return false;
@@ -275,13 +286,32 @@ static void finish(struct world *world)
     }
 }
 
+/* A client shows the size of what it has not sent yet (B2 in client/behind.c), and may lose that
+ * afterwards. Is this answer the end of such a write of its own? Reads send the bytes first. */
+static bool shows_unsent_size(const struct world *world, uint32_t number)
+{
+    const struct files_op *look = &world->files.ops[number];
+    if (look->verb != FILES_SIZE || !look->answered || world_is_sure(world, look->end_ns))
+        return false;
+    while (number-- > 0) {
+        const struct files_op *op = &world->files.ops[number];
+        if (!is_same_file(op, look) || !op->answered)
+            continue;
+        if (op->verb == FILES_FSYNC || op->verb == FILES_TRUNCATE)
+            return false;
+        if (may_be_lost(world, op) && op->cell + op->count == look->size)
+            return true;
+    }
+    return false;
+}
+
 static uint32_t check(struct world *world)
 {
     uint32_t undecided = 0;
-    for (uint32_t i = 0; i < world->files.count; i++) {
+    for (uint32_t i = world->files.count; i-- > 0;) { /* a size before the writes that it shows */
         struct files_op *op = &world->files.ops[i];
-        if (op->verb == FILES_WRITE && op->answered && !world_is_sure(world, op->end_ns)) {
-            op->answered = false; /* it may have been lost on its way */
+        if (may_be_lost(world, op) || shows_unsent_size(world, i)) {
+            op->answered = false;
             op->end = LINEAR_NEVER;
         }
     }
