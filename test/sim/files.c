@@ -51,6 +51,59 @@ void files_end(struct files_history *history, uint32_t op, int result, uint64_t 
     mine->end_ns = now_ns;
 }
 
+/* ---- what clients have not sent ------------------------------------------------------------- */
+
+bool files_is_same_user(const struct files_op *one, const struct files_op *other)
+{
+    return one->client == other->client && one->life == other->life && one->file == other->file;
+}
+
+/* Does the next fsync of the same user succeed? */
+static bool is_synced_later(const struct files_history *history, uint32_t number)
+{
+    for (uint32_t i = number + 1; i < history->count; i++) {
+        const struct files_op *op = &history->ops[i];
+        if (op->verb == FILES_FSYNC && files_is_same_user(op, &history->ops[number]))
+            return op->answered;
+    }
+    return false;
+}
+
+/* A client shows the size of what it has not sent yet (B2 in client/behind.c), and may lose that
+ * afterwards. Is this answer the end of such a write, with nothing since that has to send it? */
+static bool shows_unsent_size(const struct files_history *history, uint32_t number)
+{
+    const struct files_op *look = &history->ops[number];
+    if (look->verb != FILES_SIZE || is_synced_later(history, number))
+        return false;
+    while (number-- > 0) {
+        const struct files_op *op = &history->ops[number];
+        if (op->file != look->file || op->end > look->begin)
+            continue;
+        if (op->verb == FILES_TRUNCATE)
+            return false;
+        if (!files_is_same_user(op, look) || op->verb == FILES_SIZE)
+            continue;
+        if (op->verb != FILES_WRITE && op->verb != FILES_READ)
+            return false;
+        const uint32_t end = op->cell + op->count;
+        if (end >= look->size)
+            return op->verb == FILES_WRITE && op->unsure && end == look->size;
+    }
+    return false;
+}
+
+void files_forget_unsure(struct files_history *history)
+{
+    for (uint32_t i = history->count; i-- > 0;) { /* a size before the write that it shows */
+        struct files_op *op = &history->ops[i];
+        if (op->unsure && (op->verb == FILES_WRITE || shows_unsent_size(history, i))) {
+            op->answered = false;
+            op->end = LINEAR_NEVER;
+        }
+    }
+}
+
 /* ---- registers ------------------------------------------------------------------------------ */
 
 /* Does the operation say anything about the cell? */

@@ -22,6 +22,7 @@ struct files_op {
     uint8_t client;
     uint8_t file;
     bool answered;
+    bool unsure; /* answered at a time of which clients may have lost what they had not sent */
     int result;
     uint32_t life;  /* of the client's machine */
     uint32_t stamp; /* WRITE */
@@ -43,6 +44,11 @@ void files_fini(struct files_history *history);
 /* As in names.h. WRITE gets its stamp. */
 uint32_t files_begin(struct files_history *history, const struct files_op *op, uint64_t now_ns);
 void files_end(struct files_history *history, uint32_t op, int result, uint64_t now_ns);
+/* Did one life of one client do both, to one file? */
+bool files_is_same_user(const struct files_op *one, const struct files_op *other);
+/* Takes back the answers of unsure writes, which may have been lost on their way. Also that of an
+ * unsure size, if it can only show such a write to its own writer. */
+void files_forget_unsure(struct files_history *history);
 
 /* Each cell of each file, and each file's size, is a register: is its history possible? Prints what
  * is wrong. *ret_undecided: of how many this is not known. False if one is not possible. */

@@ -289,6 +289,43 @@ static void test_files(void **state)
     files_fini(&history);
 }
 
+/* Client 0 makes the file 4 cells long, and sees that size. Client 1 finds the file empty in the
+ * end. All is unsure. One more operation comes before the look or after it. Is that possible? */
+static bool may_lose_size(const struct files_op *more, bool after)
+{
+    const struct files_op look = {.verb = FILES_SIZE, .size = 4};
+    const struct files_op ops[] = {{.verb = FILES_WRITE, .cell = 3, .count = 1},
+                                   after ? look : *more,
+                                   after ? *more : look,
+                                   {.verb = FILES_SIZE, .client = 1}};
+    struct files_history history = {0};
+    uint32_t undecided;
+    for (uint32_t i = 0; i < ARRAY_COUNT(ops); i++) {
+        files_end(&history, files_begin(&history, &ops[i], 0), 0, 0);
+        history.ops[i].unsure = true;
+    }
+    files_forget_unsure(&history);
+    const bool possible = files_check(&history, &undecided);
+    files_fini(&history);
+    return possible;
+}
+
+static void test_unsent_size(void **state)
+{
+    const struct files_op shorter = {.verb = FILES_WRITE, .cell = 1, .count = 1};
+    const struct files_op longer = {.verb = FILES_WRITE, .cell = 7, .count = 1};
+    const struct files_op foreign = {.verb = FILES_SIZE, .client = 1, .size = 4};
+    const struct files_op sync = {.verb = FILES_FSYNC};
+    const struct files_op next_life = {.verb = FILES_FSYNC, .life = 1};
+    assert_true(may_lose_size(&shorter, false));
+    assert_true(may_lose_size(&next_life, true));
+    assert_false(may_lose_size(&longer, false));
+    assert_false(may_lose_size(&foreign, true));
+    assert_false(may_lose_size(&sync, false));
+    assert_false(may_lose_size(&sync, true));
+    assert_false(may_lose_size(&(struct files_op){.verb = FILES_TRUNCATE, .client = 1}, false));
+}
+
 static void test_fsync_after_crash(void **state)
 {
     struct files_history history = {0};
@@ -403,6 +440,7 @@ int main(void)
         cmocka_unit_test(test_readers),
         cmocka_unit_test(test_rights),
         cmocka_unit_test(test_late_rename),
+        cmocka_unit_test(test_unsent_size),
         cmocka_unit_test(test_fsync_after_crash),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

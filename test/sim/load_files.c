@@ -168,17 +168,6 @@ static void choose(struct world *world, struct files_op *op)
     op->size = world_below(world, 3) == 0 ? 0 : op->cell;
 }
 
-/* Of one life of one client, too. */
-static bool is_same_file(const struct files_op *one, const struct files_op *other)
-{
-    return one->client == other->client && one->life == other->life && one->file == other->file;
-}
-
-static bool may_be_lost(const struct world *world, const struct files_op *op)
-{
-    return op->verb == FILES_WRITE && op->answered && !world_is_sure(world, op->end_ns);
-}
-
 /* A client that is cut off loses what it has not sent, if another one writes meanwhile. Its next
  * fsync has to say so, and no later one. */
 static bool may_tell_loss(const struct world *world, uint32_t number)
@@ -186,11 +175,11 @@ static bool may_tell_loss(const struct world *world, uint32_t number)
     const struct files_op *sync = &world->files.ops[number];
     while (number-- > 0) {
         const struct files_op *op = &world->files.ops[number];
-        if (!is_same_file(op, sync))
+        if (!files_is_same_user(op, sync))
             continue;
         if (op->verb == FILES_FSYNC)
             return false;
-        if (may_be_lost(world, op))
+        if (op->verb == FILES_WRITE && op->answered && !world_is_sure(world, op->end_ns))
             return true;
     }
     return false;
@@ -286,35 +275,14 @@ static void finish(struct world *world)
     }
 }
 
-/* A client shows the size of what it has not sent yet (B2 in client/behind.c), and may lose that
- * afterwards. Is this answer the end of such a write of its own? Reads send the bytes first. */
-static bool shows_unsent_size(const struct world *world, uint32_t number)
-{
-    const struct files_op *look = &world->files.ops[number];
-    if (look->verb != FILES_SIZE || !look->answered || world_is_sure(world, look->end_ns))
-        return false;
-    while (number-- > 0) {
-        const struct files_op *op = &world->files.ops[number];
-        if (!is_same_file(op, look) || !op->answered)
-            continue;
-        if (op->verb == FILES_FSYNC || op->verb == FILES_TRUNCATE)
-            return false;
-        if (may_be_lost(world, op) && op->cell + op->count == look->size)
-            return true;
-    }
-    return false;
-}
-
 static uint32_t check(struct world *world)
 {
     uint32_t undecided = 0;
-    for (uint32_t i = world->files.count; i-- > 0;) { /* a size before the writes that it shows */
+    for (uint32_t i = 0; i < world->files.count; i++) {
         struct files_op *op = &world->files.ops[i];
-        if (may_be_lost(world, op) || shows_unsent_size(world, i)) {
-            op->answered = false;
-            op->end = LINEAR_NEVER;
-        }
+        op->unsure = op->answered && !world_is_sure(world, op->end_ns);
     }
+    files_forget_unsure(&world->files);
     bool possible = world->scenario.blackouts ? files_check_lossy(&world->files)
                                               : files_check(&world->files, &undecided);
     if (!possible)
