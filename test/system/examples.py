@@ -130,6 +130,12 @@ def stop(machine, pid=None):
     eventually(machine, f"test ! -e /proc/{pid}")
 
 
+def in_sentence(page, command):
+    """The command, if the page still has it within its text."""
+    check(command in pages.read(page), f"{page} does not say: {command}")
+    return command
+
+
 def shows(said, *words):
     check(all(word in said for word in words), f"{words} are not all in:\n{said}")
 
@@ -419,6 +425,9 @@ def reference_demo(world):
     world.tries(laptop, "demo down", "uninstall", "device list", "key authority")
     laptop("install -m 600 /dev/null /dev/ng0n1 && truncate -s 4G /dev/ng0n1")
     shows(world.tries(laptop, "device format", "device info"), "store of node 1")
+    laptop(f"umount /usr/local/bin/claudefs*; rm /usr/local/bin/claudefs*; cd {ROOT}")
+    laptop(in_sentence("docs/setup.md", "./dev build && sudo meson install -C build").replace("sudo ", ""))
+    shows(laptop("cd; claudefs device info /dev/ng0n1"), "store of node 1")
 
 
 def reference_files(world, server):
@@ -505,10 +514,20 @@ def reference_bucket(world, server):
     shows(new("claudefs cat cfs:/data/run7"), "small")
 
 
+def replace_daemon(server):
+    """The machine has its own processes, so pkill finds no others."""
+    newest = "pgrep -nf 'claudefs mount --[f]oreground'"
+    before = server(newest)
+    server(in_sentence(REFERENCE, "pkill -USR2 -f 'claudefs mount --[f]oreground'"))
+    eventually(server, f"test ! -e /proc/{before} && {newest}")
+    server("touch /mnt/cfs/served && rm /mnt/cfs/served")
+
+
 def reference_server(world):
     server = world.boot("server1", 1)
     server("mkdir /mnt/cfs")
     world.tries(server, "init", "mount")
+    replace_daemon(server)
     server("claudefs volume create /home")
     world.tries(server, "volume rm")
     for words in ("stats", "top"):
@@ -536,8 +555,10 @@ def reference_disks(world):
         stop(machine)
     cluster.run("cp", "--sparse=always", second.path("/dev/nvme2n1"), first.path("/dev/nvme0n1"))
     world.tries(first, "device check", "device dump", "fsck")
-    first(f"{world.example('claudefsd')} 2>/tmp/log &")
+    option = in_sentence("docs/trouble.md", "claudefsd --accept-map-loss").split()[1]
+    first(f"{world.example('claudefsd')} {option} 2>/tmp/log &")  # test/sim has the damage for which it is meant
     status_has(first, "1 of 2 up")
+    first("grep 'map-loss-accepted.*was_unsure=0' /tmp/log")
     shows(world.tries(first, "device add"), "/dev/sdb")
 
 
