@@ -205,7 +205,7 @@ class Piece:
         status = patiently(look)
         check(not any(status["damage"].values()), f"site {site.name} has found damage: {status['damage']}")
         check(": 0 missing" in patiently(lambda: site.claudefs("tier", "check")), "all blobs are there")
-        say(f"site {site.name}: {sum(node['used_bytes'] for node in status['nodes']) >> 20} MiB on disks, "
+        say(f"site {site.name}: {cluster.used_in(status) >> 20} MiB on disks, "
             f"{sum(head[2] for head in site.store.list()) >> 20} MiB in the bucket")
 
     @staticmethod

@@ -422,6 +422,10 @@ def wait_for(condition, seconds, what, step=0.02):
         asked = pause(step, begin, asked)
 
 
+def used_in(status):
+    return sum(node["used_bytes"] for node in status["nodes"])
+
+
 def shows_no_packs(status):
     """A new primary reports no packs until it has counted them."""
     return status["health"] == "ok" and status["packed"]["packs"] == status["packed"]["uncounted_groups"] == 0

@@ -8,7 +8,7 @@ import os
 import shutil
 import time
 
-from cluster import Cluster, check, main, note, put, shows_no_packs, wait_for
+from cluster import Cluster, check, main, note, put, shows_no_packs, used_in, wait_for
 
 MIB = 1 << 20
 
@@ -63,26 +63,14 @@ def wait_packed(demo, condition, seconds, what):
     demo.wait_status(lambda status: condition(status["packed"]), seconds, what)
 
 
-def wait_ok(demo, seconds):
-    demo.wait_status(lambda status: status["health"] == "ok", seconds, "health to be ok")
-
-
-def used_in(status):
-    return sum(node["used_bytes"] for node in status["nodes"])
-
-
-def used(demo):
-    return used_in(demo.status())
-
-
 def overhead(demo, seconds):
     """4+2 takes at most 1.6 times the data: by the room that the disks lose, and with data that cannot be compressed."""
-    size, before = 24 * MIB + 12345, used(demo)
+    size, before = 24 * MIB + 12345, used_in(demo.status())
     put(f"{demo.mnt}/rest/noise", os.urandom(size))
     wait_packed(demo, lambda found: found["packed_bytes"] >= 24 * MIB, seconds, "the noise to be packed")
     demo.wait_status(lambda status: 1.5 * size <= used_in(status) - before <= 1.6 * size, seconds,
                      "it to take 1.5 to 1.6 times its size")
-    note(f"4+2 takes {(used(demo) - before) / size:.3f} times the data")
+    note(f"4+2 takes {(used_in(demo.status()) - before) / size:.3f} times the data")
     os.unlink(f"{demo.mnt}/rest/noise")
     demo.wait_status(shows_no_packs, seconds, "its packs to go")
 
@@ -96,7 +84,7 @@ def pack(demo, ours, seconds):
     reduced = packed(demo)["disk_bytes"] * 4 / 6
     demo.wait_status(lambda status: status["protect"]["full_bytes"] < 0.1 * sum(sizes), seconds, "the copies to go")
     note(f"{sum(sizes) / MIB:.0f} MiB in {len(sizes)} files, {reduced / MIB:.0f} MiB compressed: "
-         f"{used(demo) / MIB:.0f} MiB on disks")
+         f"{used_in(demo.status()) / MIB:.0f} MiB on disks")
     return reduced
 
 
@@ -182,7 +170,7 @@ def losses(demo, ours, seconds):
 
 def drain(demo, ours):
     """A node that is drained has nothing that anybody needs."""
-    wait_ok(demo, 60)
+    demo.wait_ok(60)
     demo.claudefs("node", "drain", 7, "--wait")
     others = two_of(demo)
     demo.kill_all([7, *others])
@@ -205,13 +193,13 @@ def test():
     reduced = pack(demo, ours, seconds)
     if tree:
         compare(demo, ours, "packed")
-        note(f"on disks, with metadata: {used(demo) / reduced:.2f} times the compressed size")
+        note(f"on disks, with metadata: {used_in(demo.status()) / reduced:.2f} times the compressed size")
     else:
         change(f"{demo.mnt}/rest/tree")
         change(ours)
     losses(demo, ours, seconds)
     drain(demo, ours)
-    wait_ok(demo, seconds)
+    demo.wait_ok(seconds)
     shutil.rmtree(f"{demo.mnt}/rest/tree")
     demo.wait_status(shows_no_packs, seconds, "all packs to go")
     # Nodes ask a minute after their start.

@@ -6,20 +6,12 @@ import os
 import subprocess
 import time
 
-from cluster import Cluster, check, main, note, run
+from cluster import Cluster, check, main, note, run, used_in
 from trees import same_bytes as same
 
 MIB = 1 << 20
 SIZE = 128 * MIB
 NO_ROOM = 10 * MIB  # two real copies would take 256
-
-
-def used_in(status):
-    return sum(node["used_bytes"] for node in status["nodes"])
-
-
-def used(demo):
-    return used_in(demo.status())
 
 
 def uncached(path):
@@ -38,11 +30,11 @@ def put(path, data, offset=0):
 
 def copy(demo, source, target):
     """Returns seconds and bytes that it took."""
-    before, begin = used(demo), time.monotonic()
+    before, begin = used_in(demo.status()), time.monotonic()
     run("cp", source, target)
     seconds = time.monotonic() - begin
     os.sync()
-    return seconds, used(demo) - before
+    return seconds, used_in(demo.status()) - before
 
 
 def test():
@@ -102,7 +94,7 @@ def test():
     refused = subprocess.run(["cp", "--reflink=always", large, old], capture_output=True, text=True, check=False)
     check(refused.returncode != 0, "kernels do not pass FICLONE on (docs/limits.md)")
 
-    full = used(demo)
+    full = used_in(demo.status())
     for path in (large, third, old):
         if os.path.exists(path):
             os.unlink(path)
