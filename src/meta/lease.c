@@ -41,6 +41,8 @@
  * E10. A key for one volume gets no lease outside of it, not even for a moment: a recall tells
  *     names, and is waited for. So the row is read once more, before the grant (op_may_watch).
  *     Nor does a key that renumbers get one on or below a closed directory (ancestor.c).
+ * E11. All requests of a session share its lease on an inode. One that finds a writer drops the
+ *     lease, perhaps while another one waits for the row. So that one looks whether it is there.
  *
  * An inode that one client changes while others look at it gets no leases for LEASE_REST_NS
  * (*rest*). Everybody asks the server then, which costs less than recalls for each change. Only who

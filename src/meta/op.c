@@ -227,6 +227,12 @@ bool op_lease_one(struct meta_op *op, uint64_t ino)
            lease_grant(&op->service->leases, ino, op->req->session, env_now_ns());
 }
 
+bool op_lease_stands(const struct meta_op *op, uint64_t ino)
+{
+    const struct lease_item item = {.ino = ino};
+    return lease_held(&op->service->leases, &item, op->req->session, env_now_ns());
+}
+
 /* Who has the write lease alone gets a lease though the inode rests. His kernel would ask before
  * each read of its own pages. True: he has one now, and the row has to be read again (E1). */
 static bool lease_to_writer(struct meta_op *op, uint64_t ino, const struct disk_inode *row)
@@ -307,6 +313,8 @@ static may_yield int read_unwritten(struct meta_op *op, struct rival *rival,
             result = op_await_dir(op, delegation_dir_of(ino, ret_row)); /* G1 of delegation.c */
         if (result > 0 || (result == 0 && ends != op->mg->delegations.ends))
             continue;
+        if (result == 0 && has_lease(op, ino) && !op_lease_stands(op, ino))
+            op->leased_count = 0;
         if (result == 0 && lease_to_writer(op, ino, ret_row))
             continue;
         if (result < 0 || !writer_is_other(ret_row, op->req->session) || writer_shares(op, ret_row))

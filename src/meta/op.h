@@ -118,6 +118,8 @@ may_yield bool op_may_watch(struct meta_op *op, uint64_t ino);
 bool op_lease(struct meta_op *op, uint64_t ino);
 /* The same for one of many, whose attributes the verb puts into the reply by itself. */
 bool op_lease_one(struct meta_op *op, uint64_t ino);
+/* For when the row has been read: has the asker still the lease on it (E11 of lease.c)? */
+bool op_lease_stands(const struct meta_op *op, uint64_t ino);
 /* May the client's request still be carried out? 0, -ERR_STALE_MAP: it was fenced. */
 must_check int op_admit(const struct meta_op *op);
 /* The request is about to change data of other groups: from now on it is carried out to its end,

@@ -44,7 +44,7 @@ bool op_attr_at_hand(struct meta_op *op, uint64_t ino, struct wire_attr *ret_att
     meta_note_fixed(op->service, op->applies, &row);
     meta_attr(op, ino, &row, ret_attr);
     op_show_owner(op, ret_attr);
-    ret_attr->flags |= leased ? ATTR_LEASED : 0;
+    ret_attr->flags |= leased && op_lease_stands(op, ino) ? ATTR_LEASED : 0;
     return true;
 }
 

@@ -2,6 +2,7 @@
 /* Goal: what happens while a server waits for a row does no harm.
  * Method: every read of a row waits, as with a cold cache. Scenes:
  * - Rows change while they are read. The reader gets the present ones (group_get).
+ * - Of two requests of a mount, one finds a writer. The other gets no void lease (E11 in lease.c).
  * - A snapshot is removed while its files are read. A read has the bytes, or says ESTALE.
  * - A void snapshot begins while a file changes. The good one keeps the file (V5 in meta/past.c).
  * - Of two requests for one directory, one fails. The mount keeps it (G8 in meta/delegation.c).
@@ -29,7 +30,7 @@
 
 enum { NODES = 3, COPIES = 2, BLOCK = 4096, BLOCKS = 64, REMOVALS = 6, FILES = 60, CREATORS = 8 };
 enum { OLD_NAMES = 600, NEW_NAMES = 3300 };
-enum { ALWAYS = 1000000, ROWS = 4, WALKS = 50, CROSSINGS = 80 };
+enum { ALWAYS = 1000000, ROWS = 4, WALKS = 50, CROSSINGS = 80, SHARED = 6 };
 #define CHANGE_NS (20 * NS_PER_MS) /* about as long as a change takes here */
 
 struct run {
@@ -37,7 +38,9 @@ struct run {
     struct sim_node *host;
     struct client *client;
     struct map_client *map;
+    struct client *looker; /* a second mount */
     uint64_t inos[FILES];
+    uint64_t shared; /* the inode at which it looks */
     struct snapshot_id void_id;
     uint32_t version;            /* of all rows */
     uint32_t stale;              /* reads */
@@ -164,6 +167,60 @@ static void walk_fiber(void *arg)
     run->stops = true;
     await_fibers(run);
     cluster_set_misses(&run->cluster, 0);
+    run->done = true;
+}
+
+/* ---- two requests share a lease -------------------------------------------------------------- */
+
+static bool looker_has_lease(struct run *run)
+{
+    const struct lease_item item = {.ino = run->shared};
+    return lease_held(&served(run)->service->leases, &item, client_session(run->looker),
+                      env_now_ns());
+}
+
+static void look_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct wire_attr attr = {0};
+    CHECK(client_getattr(run->looker, &root, run->shared, &attr));
+    EXPECT(attr.size == BLOCKS * BLOCK);
+    EXPECT(!(attr.flags & ATTR_LEASED) || looker_has_lease(run));
+    run->fibers--;
+}
+
+/* The first request has its lease, and waits for the row. The second one overtakes it. */
+static may_yield void look_twice(struct run *run)
+{
+    cluster_set_misses(&run->cluster, ALWAYS);
+    run->fibers = 2;
+    fiber_spawn("look", look_fiber, run);
+    while (run->fibers == 2 && !looker_has_lease(run))
+        fiber_sleep(10 * NS_PER_US);
+    cluster_set_misses(&run->cluster, 0);
+    look_fiber(run);
+    await_fibers(run);
+}
+
+static void share_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    struct client_file *file = NULL;
+    struct wire_attr attr;
+    struct buf *buf = buf_new(BLOCK);
+    memset(buf->data, 'x', BLOCK);
+    run->looker = cluster_client(&run->cluster, &map);
+    CHECK(client_getattr(run->looker, &root, CFS_ROOT_INO, &attr)); /* S1 in meta/stranger.c */
+    for (uint32_t i = 1; i <= SHARED && !run->failed; i++) {
+        run->shared = run->inos[i];
+        CHECK(client_open(run->client, &root, run->shared, &file));
+        CHECK(client_write(file, (BLOCKS - 1) * BLOCK, (struct buf_slice){buf, 0, BLOCK}));
+        CHECK(client_fsync(file));
+        look_twice(run);
+        CHECK(client_release(file));
+    }
+    buf_put(buf);
     run->done = true;
 }
 
@@ -517,6 +574,7 @@ static bool run_seed(uint64_t seed, bool asked)
         RUN_ON(run->host, list_fiber);
     RUN_ON(server_of(run)->sim_node, delegate_fiber);
     RUN_ON(server_of(run)->sim_node, walk_fiber);
+    RUN_ON(run->host, share_fiber);
     RUN_ON(run->host, remove_fiber);
     RUN_ON(run->host, change_fiber);
     RUN_ON(server_of(run)->sim_node, lose_share_fiber);
