@@ -54,6 +54,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "meta/open.h"
 #include "meta/recall.h"
 #include "meta/replay.h"
 #include "meta/stranger.h"
@@ -75,6 +76,7 @@ struct delegate {
     uint32_t askers;   /* who wait for its row */
     uint32_t recalls;  /* under way, */
     bool recalls_all;  /* and one of them for all that it has */
+    bool holds;        /* its session, so that a flush reaches it (W5 of snapshot.c) */
 };
 
 struct delegation {
@@ -116,6 +118,14 @@ static struct delegate *delegate_take(struct meta_group *mg, uint64_t session)
     list_init(&delegate->dirs);
     htable_insert(&mg->delegations.delegates, &delegate->node, hash_u64(session));
     return delegate;
+}
+
+static void delegate_free(struct meta_group *mg, struct delegate *delegate)
+{
+    if (delegate->holds)
+        meta_session_release(mg->service, delegate->session);
+    htable_remove(&mg->delegations.delegates, &delegate->node);
+    mem_free(delegate);
 }
 
 static bool is_inherited(const struct delegate *delegate)
@@ -187,8 +197,7 @@ void delegations_fini(struct meta_group *mg)
     while ((node = htable_any(&mg->delegations.delegates))) {
         struct delegate *delegate = container_of(node, struct delegate, node);
         delegation_end(mg, delegate->session, 0);
-        htable_remove(&mg->delegations.delegates, node);
-        mem_free(delegate);
+        delegate_free(mg, delegate);
     }
     htable_fini(&mg->delegations.delegates);
     htable_fini(&mg->delegations.dirs);
@@ -247,8 +256,7 @@ void delegation_settle(struct meta_group *mg, uint64_t session)
     fiber_mutex_lock(&mg->delegations.naming);
     delegate = delegate_find(mg, session);
     if (delegate && !needs_row(delegate)) {
-        htable_remove(&mg->delegations.delegates, &delegate->node);
-        mem_free(delegate);
+        delegate_free(mg, delegate);
         const int result = stranger_write_row(mg, session, META_DELEGATE_SLOT, false);
         if (result < 0) /* the next primary asks the session in vain */
             log_debug("meta-lessee", "group=%u error=%s", mg->id, error_name(result));
@@ -277,6 +285,9 @@ int delegation_begin(struct meta_group *mg, const struct wire_meta_req *req, uin
     if (!can_grant(mg, session, dir))
         return -EAGAIN;
     struct delegate *delegate = delegate_take(mg, session);
+    if (!delegate->holds)
+        meta_session_hold(mg->service, session);
+    delegate->holds = true;
     const int result = name(mg, delegate);
     if (result < 0)
         return result;

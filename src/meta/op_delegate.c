@@ -72,7 +72,6 @@ static may_yield int grant(struct meta_op *op, struct disk_inode *dir)
     if (!is_simple(op, dir) || !is_trusted(op) || is_leased_elsewhere(op, ino, none) ||
         store_reserve(group_store(op->mg->group), 0, STORE_GROWS) < 0)
         return -EAGAIN;
-    meta_session_add(op->service, session); /* W5 of snapshot.c */
     key_of_ino(&key, op->mg->id, META_TABLE_INODE, ino);
     int result = delegation_begin(op->mg, op->req, ino);
     const bool granted = result == 0;

@@ -7,13 +7,15 @@
 #include "meta/orphan.h"
 #include "meta/range_row.h"
 
-/* A session that has something open here. */
+/* A session that has something open here, or delegated directories. */
 struct meta_session {
     struct htable_node node; /* in service->sessions */
     struct meta_service *service;
     uint64_t id;
     struct list opens;
-    struct timer timer; /* armed while it has no connection */
+    struct timer timer; /* armed while it has no connection, */
+    bool expired;       /* and it has fired */
+    uint32_t holds;     /* meta_session_hold */
 };
 
 struct meta_open {
@@ -39,9 +41,10 @@ static struct meta_session *session_find(const struct meta_service *service, uin
     return NULL;
 }
 
-static void session_free(struct meta_session *session)
+static void session_free_unused(struct meta_session *session)
 {
-    assert(list_empty(&session->opens));
+    if (!list_empty(&session->opens) || session->holds > 0)
+        return;
     timer_cancel(&session->timer);
     htable_remove(&session->service->sessions, &session->node);
     mem_free(session);
@@ -71,7 +74,8 @@ static void session_expired(struct timer *timer)
     if (count > 0)
         log_info("meta-session-gone", "session=%llx open_files=%u", (unsigned long long)session->id,
                  count);
-    session_free(session);
+    session->expired = true;
+    session_free_unused(session);
 }
 
 static struct meta_session *session_take(struct meta_service *service, uint64_t id)
@@ -88,16 +92,26 @@ static struct meta_session *session_take(struct meta_service *service, uint64_t 
     return session;
 }
 
-void meta_session_add(struct meta_service *service, uint64_t id)
+void meta_session_hold(struct meta_service *service, uint64_t id)
 {
-    (void)session_take(service, id);
+    session_take(service, id)->holds++;
+}
+
+void meta_session_release(struct meta_service *service, uint64_t id)
+{
+    struct meta_session *session = session_find(service, id);
+    assert(session && session->holds > 0);
+    session->holds--;
+    session_free_unused(session);
 }
 
 void meta_session_touch(struct meta_service *service, uint64_t id)
 {
     struct meta_session *session = session_find(service, id);
-    if (session)
-        timer_cancel(&session->timer);
+    if (!session)
+        return;
+    timer_cancel(&session->timer);
+    session->expired = false;
 }
 
 uint32_t meta_sessions(const struct meta_service *service, uint64_t *ret_sessions, uint32_t room)
@@ -106,8 +120,11 @@ uint32_t meta_sessions(const struct meta_service *service, uint64_t *ret_session
     struct htable_node *node;
     for (node = htable_walk(&service->sessions, NULL); node;
          node = htable_walk(&service->sessions, node)) {
+        const struct meta_session *session = container_of(node, struct meta_session, node);
+        if (session->expired)
+            continue;
         if (count < room)
-            ret_sessions[count] = container_of(node, struct meta_session, node)->id;
+            ret_sessions[count] = session->id;
         count++;
     }
     return count;
@@ -116,7 +133,7 @@ uint32_t meta_sessions(const struct meta_service *service, uint64_t *ret_session
 bool meta_session_here(const struct meta_service *service, uint64_t id)
 {
     const struct meta_session *session = session_find(service, id);
-    return session && session->timer.heap_index == 0;
+    return session && session->timer.heap_index == 0 && !session->expired;
 }
 
 void meta_session_closed(struct meta_service *service, uint64_t id)
@@ -187,8 +204,7 @@ void meta_open_remove(struct meta_group *mg, uint64_t session, uint64_t ino, uin
     struct meta_session *owner = open->session;
     pass_pages_on(open);
     open_free(open);
-    if (list_empty(&owner->opens))
-        session_free(owner);
+    session_free_unused(owner);
     orphan_closed(mg, ino);
 }
 
@@ -197,6 +213,11 @@ void meta_open_withdraw(struct meta_group *mg, uint64_t session, uint64_t ino, u
     struct meta_open *open = open_find(mg, session, ino, open_id);
     if (open && --open->claims == 0)
         meta_open_remove(mg, session, ino, open_id);
+}
+
+bool meta_open_stands(const struct meta_group *mg, uint64_t session, uint64_t ino, uint64_t open_id)
+{
+    return open_find(mg, session, ino, open_id) != NULL;
 }
 
 bool meta_open_any(const struct meta_group *mg, uint64_t ino)
@@ -274,7 +295,6 @@ void meta_open_forget(struct meta_group *mg)
         struct meta_open *open = container_of(node, struct meta_open, node);
         struct meta_session *session = open->session;
         open_free(open);
-        if (list_empty(&session->opens))
-            session_free(session);
+        session_free_unused(session);
     }
 }

@@ -19,6 +19,8 @@ uint64_t meta_open_add(struct meta_group *mg, const struct meta_opening *opening
 void meta_open_remove(struct meta_group *mg, uint64_t session, uint64_t ino, uint64_t open_id);
 /* Undo one meta_open_add. Others with the same id stay: a client may send a request twice. */
 void meta_open_withdraw(struct meta_group *mg, uint64_t session, uint64_t ino, uint64_t open_id);
+bool meta_open_stands(const struct meta_group *mg, uint64_t session, uint64_t ino,
+                      uint64_t open_id);
 bool meta_open_any(const struct meta_group *mg, uint64_t ino);
 /* Has the session it open? */
 bool meta_open_by(const struct meta_group *mg, uint64_t ino, uint64_t session);
@@ -36,14 +38,16 @@ void meta_open_pages_gone(struct meta_group *mg, uint64_t ino, uint64_t session,
 /* The group has ceased: forget all its open files. */
 void meta_open_forget(struct meta_group *mg);
 
-/* All sessions that have opened a file here, or had a directory. Returns how many; at most room are
+/* All sessions that have a file open here, or a directory. Returns how many; at most room are
  * told. */
 uint32_t meta_sessions(const struct meta_service *service, uint64_t *ret_sessions, uint32_t room);
 /* Is the session one of these, and has it a connection? */
 bool meta_session_here(const struct meta_service *service, uint64_t session);
 /* A request of the session came in: it is alive. */
 void meta_session_touch(struct meta_service *service, uint64_t session);
-/* The session, which has a connection, may keep changes back though it has opened no file here. */
-void meta_session_add(struct meta_service *service, uint64_t session);
+/* The session, which has a connection, may keep changes back though it has no file open here.
+ * That lasts until each hold is released. */
+void meta_session_hold(struct meta_service *service, uint64_t session);
+void meta_session_release(struct meta_service *service, uint64_t session);
 
 #endif

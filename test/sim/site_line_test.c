@@ -369,20 +369,6 @@ static may_yield uint64_t make_delegated(struct pair *pair, const char *name)
     return dir;
 }
 
-/* W5 of meta/snapshot.c. It comes first: the mount has not opened a file yet. */
-static may_yield void a_snapshot_has_all_steps(struct pair *pair)
-{
-    const struct client_place place = in_root("s");
-    struct client *other = pair->sites[0]->mounts[1];
-    struct wire_attr attr;
-    uint32_t silent;
-    (void)make_delegated(pair, "shot");
-    PAIR_CHECK(pair, client_snapshot(other, &pair_root, &place, true, &silent));
-    PAIR_EXPECT(pair, client_walk(other, &pair_root, "/" META_SNAPSHOTS_NAME "/s/shot/39", false,
-                                  &attr) == 0);
-    PAIR_CHECK(pair, client_snapshot(other, &pair_root, &place, false, &silent));
-}
-
 /* The mount of site 0 keeps that directory, unless it is recalled. */
 static may_yield void work_in(struct pair *pair, uint64_t dir, uint64_t duration_ns)
 {
@@ -391,6 +377,39 @@ static may_yield void work_in(struct pair *pair, uint64_t dir, uint64_t duration
         PAIR_CHECK(pair, client_unlink(mount_of(pair, 0), &pair_root, dir, slice_of("999", 3)));
         pair_hold(pair, 100 * NS_PER_MS);
     }
+}
+
+/* Another mount takes a snapshot, and finds that path in it. */
+static may_yield void expect_in_snapshot(struct pair *pair, const char *path)
+{
+    const struct client_place place = in_root("s");
+    struct client *other = pair->sites[0]->mounts[1];
+    struct wire_attr attr;
+    uint32_t silent;
+    PAIR_CHECK(pair, client_snapshot(other, &pair_root, &place, true, &silent));
+    PAIR_EXPECT(pair, client_walk(other, &pair_root, path, false, &attr) == 0);
+    PAIR_CHECK(pair, client_snapshot(other, &pair_root, &place, false, &silent));
+}
+
+/* W5 of meta/snapshot.c. It comes first: the mount has not opened a file yet. Then it closes its
+ * only one while it has a directory. */
+static may_yield void a_snapshot_has_all_steps(struct pair *pair)
+{
+    struct client_file *file = NULL;
+    (void)make_delegated(pair, "shot");
+    expect_in_snapshot(pair, "/" META_SNAPSHOTS_NAME "/s/shot/39");
+    const uint64_t dir = make_dir(pair, "closed");
+    pair_settle(pair);
+    const uint64_t ino = make_files(pair, 0, dir, 100, 1);
+    pair_settle(pair);
+    PAIR_CHECK(pair, client_open(mount_of(pair, 0), &pair_root, ino, &file));
+    pair_hold(pair, 2 * SNAPSHOT_FLUSHED_NS);
+    work_in(pair, dir, 3 * NS_PER_S);
+    if (file)
+        PAIR_CHECK(pair, client_release(file));
+    work_in(pair, dir, NS_PER_S);
+    (void)make_files(pair, 0, dir, 0, BURST);
+    expect_in_snapshot(pair, "/" META_SNAPSHOTS_NAME "/s/closed/39");
 }
 
 /* As git and maildirs do it. The delegation does not cover the file then (Z4 of meta/below.c). */
