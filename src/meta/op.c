@@ -304,6 +304,7 @@ static may_yield int read_unwritten(struct meta_op *op, struct rival *rival,
                                     struct disk_inode *ret_row)
 {
     const uint64_t ino = rival->ino;
+    bool as_writer = false;
     if (op_may_watch(op, ino))
         (void)op_lease(op, ino);
     for (;;) {
@@ -315,8 +316,10 @@ static may_yield int read_unwritten(struct meta_op *op, struct rival *rival,
             continue;
         if (result == 0 && has_lease(op, ino) && !op_lease_stands(op, ino))
             op->leased_count = 0;
-        if (result == 0 && lease_to_writer(op, ino, ret_row))
+        if (result == 0 && !as_writer && lease_to_writer(op, ino, ret_row)) {
+            as_writer = true;
             continue;
+        }
         if (result < 0 || !writer_is_other(ret_row, op->req->session) || writer_shares(op, ret_row))
             return result;
         /* The holder is about to change the row, and must not have to ask us first. */

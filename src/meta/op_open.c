@@ -219,12 +219,14 @@ static may_yield int meet_programs(struct meta_op *op, struct disk_inode *row)
 }
 
 /* A file without a name goes as soon as nobody has it registered. So a failure that passes must not
- * end the registration of a file that a program has open. */
+ * end the registration of a file that a program has open. Nor must the failure of a first try: its
+ * repetition may have been answered. */
 static void unregister(const struct meta_op *op, uint64_t open_id, int error)
 {
     const struct wire_meta_req *req = op->req;
     const bool is_unread = error == -ERR_CORRUPT_DISK || error == -EIO;
-    if (error_retry_class(error) == RETRY_NEVER && !(is_unread && (req->flags & META_IS_OPEN)))
+    const bool is_final = req->flags & META_IS_OPEN ? !is_unread : req->flags & META_RETRY;
+    if (error_retry_class(error) == RETRY_NEVER && is_final)
         meta_open_remove(op->mg, req->session, req->ino, open_id);
     else if (!(req->flags & META_IS_OPEN))
         meta_open_withdraw(op->mg, req->session, req->ino, open_id);
@@ -247,6 +249,9 @@ may_yield int op_open(struct meta_op *op)
         result = meet_unwritten(op, &row);
     if (result == 0)
         result = meet_programs(op, &row);
+    if (result == 0 && open_id && !(op->req->flags & META_IS_OPEN) && !op->mg->dead &&
+        !meta_open_stands(op->mg, op->req->session, ino, open_id))
+        return -ERR_BUSY; /* an earlier repetition was refused meanwhile */
     if (result < 0) {
         if (open_id && !op->mg->dead)
             unregister(op, open_id, result);

@@ -315,6 +315,30 @@ static void ask_in_vain(struct run *run, uint32_t first, uint32_t second)
     CHECK(forger_say_with(&other, RPC_RELEASE, req, slice_of(&closed, sizeof closed)));
 }
 
+/* The first try of an open comes after its repetition, and is refused: the file has a writer. */
+static void refuse_late(struct run *run)
+{
+    struct forger other = forger_new(run->map);
+    struct wire_meta_req req = {.flags = META_OPEN | META_RETRY, .open_id = 1};
+    const struct client_cred writer = {.checked = true, .access = META_WRITES};
+    struct client_file *written = NULL;
+    make_file(run, run->made);
+    struct client_file *file = run->files[run->made++];
+    req.ino = client_file_ino(file);
+    CHECK(forger_say(&other, RPC_OPEN, req));
+    CHECK(client_open(run->client, &writer, req.ino, &written));
+    req.flags = META_OPEN | META_UNWRITTEN;
+    EXPECT(forger_say(&other, RPC_OPEN, req) == -EAGAIN);
+    CHECK(client_release(written));
+    CHECK(client_release(file));
+    fiber_sleep(LATER_S * NS_PER_S);
+    const struct wire_release closed = {.ino = req.ino, .open_id = 1};
+    req = (struct wire_meta_req){.ino = req.ino};
+    CHECK(forger_say(&other, RPC_GETATTR, req));
+    req.value_bytes = sizeof closed;
+    CHECK(forger_say_with(&other, RPC_RELEASE, req, slice_of(&closed, sizeof closed)));
+}
+
 static void busy_fiber(void *arg)
 {
     struct run *run = arg;
@@ -323,6 +347,7 @@ static void busy_fiber(void *arg)
     ask_in_vain(run, 0, META_IS_OPEN);         /* as at a new primary */
     ask_in_vain(run, META_OPEN, 0);            /* one of two copies of a request fails */
     ask_in_vain(run, 0, 0);                    /* it was never open */
+    refuse_late(run);
     run->done = true;
 }
 
