@@ -83,6 +83,9 @@
  * H23. A fence or a cold start may end the write lease without a recall that we hear. A program
  *     that only uses a mapping asks nothing. So the pages of H7 are dropped when we learn of
  *     either. Nobody waits for that drop.
+ * H24. Servers recall pages only if we have asked for them, and a kernel keeps no others. So those
+ *     that a reader has got under the write lease go with it, also at a close. And an open that a
+ *     recall has overtaken keeps none from before.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -307,9 +310,10 @@ int held_end(struct client_inode *inode, bool was_mixed)
     if (settled < 0 || (client_inode_is_written(inode) && !beside))
         return settled; /* a recall will end it, or a later close */
     bool ends = held->writer != CLIENT_READS_ONLY && inode->writing_files == 0;
+    const bool unheld = ends && inode->client->forget && has_pages(inode, true); /* H24 */
     held->writer = CLIENT_READS_ONLY;
     waitq_wake_all(&held->wait); /* our turn ends */
-    if (beside)
+    if (beside || unheld)
         drop_pages(inode);
     int result = ends ? client_inode_end_writer(inode) : client_inode_flush(inode);
     return result == -ESTALE ? 0 : result; /* its last name went, and the inode with it */

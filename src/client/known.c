@@ -566,6 +566,13 @@ bool client_lacks(const struct client *client, uint64_t ino, uint32_t flag)
            env_now_ns() < until_ns(client, ino, row->flags & ATTR_LEASED, row->asked_ns, WHOLE);
 }
 
+void known_forget_pages(struct client *client, uint64_t ino)
+{
+    struct client_state *row = &client->held[hash_u64(ino) % CLIENT_STATES];
+    if (row->ino == ino)
+        row->ino = 0;
+}
+
 /* Pages are read only while the file is open. So they are as new as the last open, if nothing has
  * changed since. Where programs may store into them, that is not enough (held.c). */
 bool client_pages_same(struct client_file *file)

@@ -59,6 +59,8 @@ void known_learn(struct client *client, const struct meta_call *meta, uint64_t a
 void known_learn_inode(struct client_inode *inode, const struct meta_call *meta, uint64_t asked_ns);
 /* The known attributes are old: a server refused a request that was made by them. */
 void known_forget(struct client *client, uint64_t ino);
+/* The next open tells an adapter that its pages are not to be kept (K5). */
+void known_forget_pages(struct client *client, uint64_t ino);
 /* They were never true: take the next answer, whatever its change number (K1). */
 void known_disown(struct client *client, uint64_t ino);
 /* All bytes of a small file, as of inode->attr. */

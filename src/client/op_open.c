@@ -179,8 +179,9 @@ static may_yield int open_file(struct client *client, const struct client_cred *
     bool newest = inode->attr.change == attr->change;
     if (newest && client_inode_inline(inode) && meta.tail.bytes == attr->size)
         known_learn_bytes(inode, meta.tail, asked_ns);
-    if ((meta.req.flags & META_PAGES) && inode->mixed_files == 0 && /* H7 */
-        !known_is_overtaken(client, ino, asked_ns))
+    if ((meta.req.flags & META_PAGES) && known_is_overtaken(client, ino, asked_ns))
+        known_forget_pages(client, ino);                               /* H24 */
+    else if ((meta.req.flags & META_PAGES) && inode->mixed_files == 0) /* H7 */
         inode->held.pages = true;
     meta_call_fini(&meta);
     *ret_file = client_file_new(inode, &meta);

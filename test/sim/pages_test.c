@@ -19,6 +19,7 @@
 #include "base/assert.h"
 #include "base/random.h"
 #include "cell.h"
+#include "client/client_internal.h"
 #include "cluster.h"
 #include "kernel.h"
 #include "linear.h"
@@ -57,9 +58,10 @@ struct program {
     uint32_t thread;
     uint32_t flags;
     struct kernel_file *file;
-    uint32_t stamp; /* in turns: to write, or that it has read */
-    bool maps;      /* in turns: it reads through a mapping */
-    bool far;       /* in turns: it writes into the other page */
+    uint32_t stamp;  /* in turns: to write, or that it has read */
+    bool maps;       /* in turns: it reads through a mapping */
+    bool far;        /* in turns: it writes into the other page */
+    bool opens_only; /* in turns */
     bool done;
 };
 
@@ -70,6 +72,7 @@ struct run {
     struct sim_node *daemons[MOUNTS];
     struct sim_node *hosts[MOUNTS]; /* of programs */
     struct kernel *kernels[MOUNTS];
+    struct client *clients[MOUNTS];
     struct program programs[PROGRAMS];
     struct cell cells[CELLS];
     enum round round;
@@ -148,9 +151,10 @@ static void turn_fiber(void *arg)
     cell_fill(bytes, program->stamp, 0);
     if (!program->file)
         CHECK(kernel_open(run->kernels[program->mount], run->ino, program->flags, &program->file));
-    if (!run->failed && program->maps)
+    const bool goes_on = !run->failed && !program->opens_only;
+    if (goes_on && program->maps)
         CHECK(kernel_load(program->file, FIRST, bytes, sizeof bytes));
-    else if (!run->failed)
+    else if (goes_on)
         CHECK(program->stamp ? kernel_write(program->file, offset_of(program->far ? CELLS - 1 : 0),
                                             slice_of(bytes, sizeof bytes))
                              : kernel_read(program->file, FIRST, bytes, sizeof bytes));
@@ -209,6 +213,67 @@ static void left_behind(struct run *run)
     perform(writer, turn_fiber);
     perform(stays, turn_fiber);
     expect(run, stays->stamp == 2, "a mapping keeps old bytes after another program's close");
+}
+
+/* A mapping gets its page while its own mount has the write lease. Then the writer closes. */
+static void writer_leaves(struct run *run)
+{
+    struct program *reader = &run->programs[0], *leaves = &run->programs[MOUNTS];
+    struct program *writer = &run->programs[1];
+    perform(writer, make_fiber);
+    reader->file = leaves->file = NULL;
+    leaves->flags = O_WRONLY;
+    leaves->maps = false;
+    perform(reader, turn_fiber);
+    writer->stamp = 1;
+    perform(writer, turn_fiber);
+    perform(writer, close_fiber);
+    sim_run_for(run->cluster.sim, REST_NS);
+    leaves->stamp = 2;
+    perform(leaves, turn_fiber);
+    perform(reader, turn_fiber);
+    perform(leaves, close_fiber);
+    sim_run_for(run->cluster.sim, REST_NS);
+    writer->file = NULL;
+    writer->stamp = 3;
+    perform(writer, turn_fiber);
+    perform(reader, turn_fiber);
+    expect(run, reader->stamp == 3, "a mapping keeps old bytes after a writer's close");
+}
+
+/* On the daemon: as recalls of another inode do that has the same row (K6 in client/known.c). */
+static void overtake_fiber(void *arg)
+{
+    struct program *program = arg;
+    while (!program->done) {
+        known_recalled(program->run->clients[program->mount], program->run->ino, 0);
+        fiber_sleep(20 * NS_PER_US);
+    }
+}
+
+/* The kernel has a page from earlier opens, and a recall overtakes the next one. */
+static void overtaken_open(struct run *run)
+{
+    struct program *reader = &run->programs[0], *writer = &run->programs[1];
+    perform(writer, make_fiber);
+    for (uint32_t i = 0; i < 2; i++) { /* the first read sets the time of access */
+        reader->file = NULL;
+        perform(reader, turn_fiber);
+        perform(reader, close_fiber);
+        sim_run_for(run->cluster.sim, REST_NS);
+    }
+    reader->file = NULL;
+    reader->opens_only = true;
+    begin(reader, turn_fiber);
+    reactor_spawn(sim_node_reactor(run->daemons[reader->mount]), "overtake", overtake_fiber,
+                  reader);
+    sim_run_for(run->cluster.sim, MOMENT_NS);
+    reader->opens_only = false;
+    perform(reader, turn_fiber);
+    writer->stamp = 1;
+    perform(writer, turn_fiber);
+    perform(reader, turn_fiber);
+    expect(run, reader->stamp == 1, "a mapping keeps old bytes after an overtaken open");
 }
 
 /* A program opens a mapped file for reading and writing, and its kernel is slow to drop pages. */
@@ -490,8 +555,9 @@ static void at_once(struct run *run)
 static void mount_fiber(void *arg)
 {
     struct program *program = arg;
-    kernel_mount(program->run->kernels[program->mount],
-                 cluster_client(&program->run->cluster, &program->run->map));
+    struct run *run = program->run;
+    run->clients[program->mount] = cluster_client(&run->cluster, &run->map);
+    kernel_mount(run->kernels[program->mount], run->clients[program->mount]);
     program->done = true;
 }
 
@@ -516,6 +582,8 @@ static bool run_seed(uint64_t seed, bool asked)
     stopped(run, O_RDONLY);
     stopped(run, O_RDWR);
     left_behind(run);
+    writer_leaves(run);
+    overtaken_open(run);
     mixed(run);
     late_reader(run);
     shared_first(run);
