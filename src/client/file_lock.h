@@ -33,7 +33,8 @@ struct client_lock_wait {
     struct list link; /* in client_locks.waits */
     struct client_locker *locker;
     struct range_lock range;
-    uint64_t number; /* no other wait of this client has it */
+    uint64_t open_id; /* of the file by which he waits */
+    uint64_t number;  /* no other wait of this client has it */
     struct client_patience *patience;
     bool told;    /* the server has called: try again */
     bool chasing; /* looking for a deadlock */

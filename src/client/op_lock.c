@@ -222,6 +222,7 @@ static may_yield int wait_for(struct client_lock_wait *wait)
     struct client_patience *patience = wait->patience;
     for (;;) {
         wait->told = false;
+        locker->row->open_id = wait->open_id; /* another thread may have locked by another file */
         int result = ask(locker, &wait->range, META_LOCK_WAITS);
         if (result != -EAGAIN)
             return result;
@@ -265,6 +266,7 @@ int client_lock(struct client_file *file, const struct client_lock *lock,
         struct client_lock_wait wait = {
             .locker = locker,
             .range = lock->range,
+            .open_id = file->open_id,
             .number = ++locks->wait_numbers,
             .patience = patience,
         };

@@ -152,6 +152,44 @@ static bool all_die(struct run *run)
     return run->stolen ? lost : lost || run->answer == 0;
 }
 
+static void wait_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_lock lock = lock_of(1, RANGE_EXCLUSIVE);
+    struct client_patience patience;
+    client_patience_init(&patience);
+    CHECK(client_lock(run->files[0], &lock, &patience));
+}
+
+/* While one thread waits, another one tries by a second file, and closes its descriptor. */
+static void try_beside_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_lock lock = lock_of(1, RANGE_EXCLUSIVE);
+    CHECK(client_open(run->mounts[0], &root, run->ino, &run->second));
+    fiber_spawn("wait", wait_fiber, run);
+    fiber_sleep(NS_PER_S);
+    EXPECT(client_lock(run->second, &lock, NULL) == -EAGAIN);
+    client_unlock(run->second, 1);
+    run->done = true;
+}
+
+static void release_second_fiber(void *arg)
+{
+    struct run *run = arg;
+    fiber_sleep(NS_PER_S); /* the waiter has the lock */
+    CHECK(client_release(run->second));
+    run->done = true;
+}
+
+/* The second file is released late, for a child had it. That does not end the waiter's lock. */
+static bool released_late(struct run *run)
+{
+    return on(run, 1, lock_fiber) && run->answer == 0 && on(run, 0, try_beside_fiber) &&
+           on(run, 1, close_fiber) && on(run, 0, release_second_fiber) && on(run, 1, lock_fiber) &&
+           run->answer == -EAGAIN && on(run, 0, close_fiber);
+}
+
 static void set_flushes(struct run *run, uint64_t flush_ns)
 {
     struct sim *sim = run->cluster.sim;
@@ -326,9 +364,13 @@ static bool run_seed(uint64_t seed, bool asked)
     static const struct {
         bool (*fn)(struct run *run);
         const char *name;
-    } parts[] = {{servers_die, "servers die"},         {circles, "circles"},
-                 {all_die, "all servers die"},         {unlock_is_lost, "an unlock is lost"},
-                 {owner_is_away, "the owner is away"}, {no_flush, "no flush"}};
+    } parts[] = {{released_late, "a late release"},
+                 {servers_die, "servers die"},
+                 {circles, "circles"},
+                 {all_die, "all servers die"},
+                 {unlock_is_lost, "an unlock is lost"},
+                 {owner_is_away, "the owner is away"},
+                 {no_flush, "no flush"}};
     (void)asked;
     struct run *run = calloc(1, sizeof *run);
     struct fsck_counts found;
