@@ -206,6 +206,7 @@ may_yield int op_delegate(struct meta_op *op)
         result = op_reply_delegations(op);
     if (result == 0)
         result = add_names(op, &dir);
+    delegation_settle(op->mg, op->req->session); /* a directory below may have been undone */
     if (result < 0)
         return result;
     meta_attr(op, ino, &dir, &op->rep.attr);

@@ -94,7 +94,10 @@ static struct meta_session *session_take(struct meta_service *service, uint64_t 
 
 void meta_session_hold(struct meta_service *service, uint64_t id)
 {
+    const bool is_new = !session_find(service, id);
     session_take(service, id)->holds++;
+    if (is_new && !rpc_has_session(service->rpc, id)) /* it has gone while its request waited */
+        meta_session_closed(service, id);
 }
 
 void meta_session_release(struct meta_service *service, uint64_t id)

@@ -45,7 +45,7 @@ uint32_t meta_sessions(const struct meta_service *service, uint64_t *ret_session
 bool meta_session_here(const struct meta_service *service, uint64_t session);
 /* A request of the session came in: it is alive. */
 void meta_session_touch(struct meta_service *service, uint64_t session);
-/* The session, which has a connection, may keep changes back though it has no file open here.
+/* The session may keep changes back though it has no file open here.
  * That lasts until each hold is released. */
 void meta_session_hold(struct meta_service *service, uint64_t session);
 void meta_session_release(struct meta_service *service, uint64_t session);
