@@ -240,6 +240,13 @@ bool held_pages_last(const struct client_inode *inode)
            (held->writer == CLIENT_READS_ONLY && held->pages && !stores_unseen(inode));
 }
 
+void held_get_pages(struct client_inode *inode)
+{
+    inode->held.pages = true;
+    inode->held.pages_change = inode->attr.change;
+    inode->held.pages_life = inode->attr_life;
+}
+
 void held_use(struct client_inode *inode)
 {
     inode->held.users++;
@@ -289,7 +296,7 @@ static may_yield void shed_fiber(void *arg)
 void held_mixes(struct client_file *file)
 {
     struct client_inode *inode = file->inode;
-    const bool had_pages = inode->held.pages && inode->uses[CLIENT_USE_READ] > 0;
+    const bool had_pages = inode->held.pages && inode->viewing_files > 0;
     inode->held.pages = false;
     waitq_wake_all(&inode->held.wait); /* H18 */
     if (!had_pages || !inode->client->forget || PLANT(CLIENT_SHED_UNAWAITED))
@@ -302,7 +309,7 @@ void held_mixes(struct client_file *file)
 int held_end(struct client_inode *inode, bool was_mixed)
 {
     struct client_held *held = &inode->held;
-    bool beside = was_mixed && inode->client->forget && inode->uses[CLIENT_USE_READ] > 0;
+    bool beside = was_mixed && inode->client->forget && inode->viewing_files > 0;
     if (inode->writing_files > 0 && !beside)
         return client_inode_flush(inode);
     int settled = behind_settle(inode);
@@ -471,7 +478,7 @@ static may_yield void pages_ask_fiber(void *arg)
     if (ask->result == 0)
         ask->result = meta_call_attr(inode->client, NULL, &meta, &attr);
     if (ask->result == 0 && !known_is_overtaken(inode->client, inode->ino, asked_ns))
-        inode->held.pages = true;
+        held_get_pages(inode);
     ask->done = true;
     file->waiters--;
     waitq_wake_all(&inode->held.wait);
@@ -594,7 +601,7 @@ static bool has_pages(const struct client_inode *inode, bool writer)
         return true;
     if (!writer)
         return held->pages && !stores_unseen(inode);
-    bool unheld = !held->pages && inode->uses[CLIENT_USE_READ] > 0; /* but for the lease */
+    bool unheld = !held->pages && inode->viewing_files > 0; /* but for the lease */
     return held->writer == CLIENT_WRITES_ALONE && (stores_unseen(inode) || unheld);
 }
 

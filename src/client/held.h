@@ -21,13 +21,15 @@ struct client_held {
     uint64_t ahead;        /* where there are quotas: we may write so far without asking */
     uint64_t grown_to;     /* a size that an adapter may lack; 0: none (K7 in known.c) */
     uint64_t timed_ns;     /* the last write under this lease that has set the times; 0: none */
-    bool pages;            /* what an adapter caches is true */
-    bool grew;             /* we have made it longer without the write lease (K7, too) */
-    bool latched;          /* client_latch */
-    uint32_t lent;         /* those of the users that are the adapter's */
-    uint32_t sheds;        /* drops of pages that were good without the write lease */
-    uint32_t postponed;    /* recalls that wait for the end of our turn */
-    uint32_t recalls;      /* being served; */
+    uint64_t pages_change; /* of the file when we last got the right to pages, */
+    uint32_t pages_life; /* and the life of its group: in another one, the number may come again */
+    bool pages;          /* what an adapter caches is true */
+    bool grew;           /* we have made it longer without the write lease (K7, too) */
+    bool latched;        /* client_latch */
+    uint32_t lent;       /* those of the users that are the adapter's */
+    uint32_t sheds;      /* drops of pages that were good without the write lease */
+    uint32_t postponed;  /* recalls that wait for the end of our turn */
+    uint32_t recalls;    /* being served; */
     uint32_t page_recalls; /* of them, those of pages, */
     uint32_t drains;       /* those that let nobody begin to use it, */
     uint32_t ends;         /* and those about to be answered: nobody uses it any more */
@@ -91,6 +93,8 @@ void held_mixes(struct client_file *file);
 may_yield must_check int held_end(struct client_inode *inode, bool was_mixed);
 /* May an adapter go on with the bytes that it has cached? */
 bool held_pages_last(const struct client_inode *inode);
+/* A server has granted pages, with the attributes that the inode has now. */
+void held_get_pages(struct client_inode *inode);
 /* A server recalls it. 0; -ERR_BUSY: not yet, ask again. */
 may_yield must_check int held_recall(struct client_inode *inode, const struct wire_recall_req *req);
 

@@ -98,11 +98,18 @@ static bool is_mixed(const struct client_file *file)
             (file->access & META_WRITES));
 }
 
+static bool is_viewing(const struct client_file *file)
+{
+    return file->use == CLIENT_USE_READ ||
+           (file->use == CLIENT_USE_DIRECT && !(file->access & META_WRITES));
+}
+
 void client_file_use(struct client_file *file, enum client_use use)
 {
     assert(use < CLIENT_USES && file->use == CLIENT_USE_UNSAID);
     file->use = use;
     file->inode->uses[use]++;
+    file->inode->viewing_files += is_viewing(file);
     file->inode->mixed_files += is_mixed(file);
     if (is_mixed(file))
         held_mixes(file);
@@ -182,7 +189,7 @@ static may_yield int open_file(struct client *client, const struct client_cred *
     if ((meta.req.flags & META_PAGES) && known_is_overtaken(client, ino, asked_ns))
         known_forget_pages(client, ino);                               /* H24 */
     else if ((meta.req.flags & META_PAGES) && inode->mixed_files == 0) /* H7 */
-        inode->held.pages = true;
+        held_get_pages(inode);
     meta_call_fini(&meta);
     *ret_file = client_file_new(inode, &meta);
     return 0;
@@ -290,6 +297,7 @@ static may_yield int close_file(struct client_file *file, uint64_t deadline_ns)
     inode->writing_files -= (file->access & META_WRITES) != 0;
     inode->running_files -= (file->access & META_EXECS) != 0;
     inode->no_times_files -= file->no_times;
+    inode->viewing_files -= is_viewing(file);
     bool was_mixed = is_mixed(file) && --inode->mixed_files == 0;
     if (file->use != CLIENT_USE_UNSAID)
         inode->uses[file->use]--;
@@ -352,13 +360,13 @@ static may_yield void outdated_fiber(void *arg)
     client_inode_put(inode);
 }
 
-/* The file is marked as reasserting. The server hears of our pages again. If the file has changed,
- * we may have missed their recall. */
+/* The file is marked as reasserting. The server hears of our pages again. If the file has changed
+ * since we got them, we may have missed their recall. */
 static may_yield void register_again(struct client_file *file)
 {
     const bool pages = file->inode->held.pages && file->client->forget;
-    const uint64_t change = file->inode->attr.change;
-    const uint32_t life = file->inode->attr_life; /* in another one, the number may come again */
+    const uint64_t change = file->inode->held.pages_change;
+    const uint32_t life = file->inode->held.pages_life;
     file->lost = false;
     struct meta_call meta = {
         .type = RPC_OPEN,
