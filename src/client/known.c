@@ -177,8 +177,9 @@ static uint32_t life_of(const struct client_inode *inode, const struct map_ask *
 }
 
 /* Is the only difference to the last known state what this client itself has done? Then an adapter,
- * which did it, still knows the truth (K5). A write lease that is granted or ends is one change at
- * most. A cold start may have lost the lease, and others have written without a recall then. */
+ * which did it, still knows the truth (K5). A write lease that is granted, or ends with a time, is
+ * one change at most. A cold start may have lost the lease, and others have written without a
+ * recall then. */
 static bool is_ours(const struct client_inode *inode, const struct meta_call *meta)
 {
     const struct wire_attr *attr = &meta->rep.attr;
@@ -187,7 +188,8 @@ static bool is_ours(const struct client_inode *inode, const struct meta_call *me
         return false;
     if (alone && inode->held.writer == CLIENT_WRITES_ALONE && !inode->behind.fenced)
         return true;
-    return (alone || ended) && attr->change <= inode->attr.change + 1;
+    const bool changes = alone || meta->req.mtime.ns != 0;
+    return (alone || ended) && attr->change <= inode->attr.change + changes;
 }
 
 static void carry_on(struct client_state *table, const struct client_inode *inode, uint64_t change)
