@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
-"""A read-only mapping shows what another mount writes, also after a writer on its own mount has gone (H24 in client/held.c).
+"""Mappings beside another mount. One that only reads shows what that mount writes, also after a writer on its own mount has gone
+(H24 in client/held.c). One that stores destroys nothing that the other mount has appended (T8 in front/fuse/tail.c).
 
 A reader that comes after the writer is opened for direct I/O. Since Linux 6.6 it can map the file all the same, which the
 simulator's kernel cannot.
@@ -8,14 +9,14 @@ import mmap
 import os
 
 import cluster
-from cluster import Cluster, check, put
+from cluster import Cluster, check, put, read
 
 SIZE = 3 * mmap.PAGESIZE
 
 
-def write_byte(path, byte):
+def write_at(path, data, offset=0):
     fd = os.open(path, os.O_WRONLY)
-    os.pwrite(fd, byte, 0)
+    os.pwrite(fd, data, offset)
     os.close(fd)
 
 
@@ -23,14 +24,42 @@ def writer_leaves(here, there, mode):
     put(here, b"a" * SIZE)
     writer, reader = os.open(here, mode), os.open(here, os.O_RDONLY)
     with mmap.mmap(reader, SIZE, prot=mmap.PROT_READ) as mapped:
-        write_byte(there, b"b")  # the reader loses its own right to pages
+        write_at(there, b"b")  # the reader loses its own right to pages
         os.pwrite(writer, b"c", 0)
         check(mapped[:1] == b"c", f"mode {mode}: the mapping has {mapped[:1]} after a write of its own mount")
         os.fsync(writer)
         os.close(writer)
-        write_byte(there, b"d")
+        write_at(there, b"d")
         check(mapped[:1] == b"d", f"mode {mode}: the mapping has {mapped[:1]} after a write of the other mount")
     os.close(reader)
+
+
+# Ways by which the kernel's size grows over the bytes of another mount.
+GROWING = {
+    "a write": lambda fd, path: os.pwrite(fd, b"c", SIZE),
+    "a write by another descriptor": lambda fd, path: write_at(path, b"c", SIZE),
+    "fstat": lambda fd, path: os.fstat(fd),
+    "stat": lambda fd, path: os.stat(path),
+    "a read": lambda fd, path: os.pread(fd, 1, 150),
+    "ftruncate": lambda fd, path: os.ftruncate(fd, SIZE),
+    "fallocate": lambda fd, path: os.posix_fallocate(fd, 0, SIZE),
+}
+
+
+def keeps_the_tail(here, there, flags, way):
+    """A writeback zeroes the page behind the kernel's size. These zeroes must not become a part of the file."""
+    put(here, b"a" * 100)
+    fd = os.open(here, os.O_RDWR | flags)
+    with mmap.mmap(fd, 100) as mapped:
+        write_at(there, b"b" * 100, 100)
+        mapped[0] = 1
+        mapped.flush()
+        mapped[0] = 2
+        GROWING[way](fd, here)
+        mapped[0] = 3
+        mapped.flush()
+    os.close(fd)
+    check(read(there)[:200] == b"\3" + b"a" * 99 + b"b" * 100, f"{way}: the other mount's bytes are gone")
 
 
 def test():
@@ -38,6 +67,9 @@ def test():
     with demo.second_mount() as other:
         for number, mode in enumerate(5 * (os.O_RDWR, os.O_WRONLY)):  # a recall may come before the kernel's RELEASE
             writer_leaves(f"{demo.mnt}/{number}", f"{other}/{number}", mode)
+        for flags in (0, os.O_DIRECT):
+            for way in GROWING:
+                keeps_the_tail(f"{demo.mnt}/{way}{flags}", f"{other}/{way}{flags}", flags, way)
 
 
 cluster.main(test)

@@ -167,7 +167,7 @@ static struct fuse_size *size_row(struct fuse_front *front, uint64_t ino)
     }
     for (uint64_t i = 0; i < SIZE_WAYS; i++) {
         struct fuse_size *row = &rows[(place + i) % SIZE_WAYS];
-        if (row->ino == 0 || client_uses(front->client, row->ino, CLIENT_USE_WRITE) == 0)
+        if (row->ino == 0 || !client_is_mixed(front->client, row->ino))
             return row;
     }
     return &front->sizes[place];

@@ -537,8 +537,9 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
         return result;
     struct buf_slice data = {request->buf, (uint32_t)(bytes - request->buf->data), in.size};
     const bool by_pages = !is_direct(file, &in) && !(in.write_flags & FUSE_WRITE_CACHE);
-    const uint64_t zeroed =
-        by_pages ? fuse_tail_zeroed(request->front, request->head.nodeid) : UINT64_MAX;
+    const uint64_t zeroed = in.write_flags & FUSE_WRITE_CACHE
+                                ? UINT64_MAX
+                                : fuse_tail_zeroed(request->front, request->head.nodeid);
     result = write_data(request, file, &in, data);
     if (result >= 0 && is_direct(file, &in)) /* it may bring news: another mount gave it one */
         result = drop_capability(request, file);
@@ -627,6 +628,8 @@ int fuse_op_fsync(struct fuse_request *request)
     if (result == 0)
         result =
             (in.fsync_flags & FUSE_FSYNC_FDATASYNC) ? client_fdatasync(file) : client_fsync(file);
+    if (result == 0 && !request->replied)
+        fuse_tail_synced(request, file);
     return reply_empty(request, result);
 }
 

@@ -20,7 +20,7 @@
  * under way, and only when zeroed pages are gone. A writer has the lock of the inode all the time.
  * Direct I/O would need none of this, but the kernel cannot change to it once a file is open.
  *
- * Invariants. All but T3 hold while the file is open for writing through pages, and during T7.
+ * Invariants. All but T3 hold while programs can write to the file's pages, and during T7.
  * T1. A question brings such a size only while the inode's lock is taken: by a visit (visit.c), or
  *     by the call that asks. The kernel drops its pages first. No answer about a name brings one.
  * T2. A WRITE behind the kernel's size is answered when the pages in between are gone.
@@ -37,9 +37,11 @@
  *     while the lock is taken. No other answer leaves until that visit has ended.
  * T7. A call that sets attributes also sets the kernel's size, at any time after our answer. That
  *     would undo a later size. So it counts as a writer until the size has changed.
+ * T8. A writeback zeroes the last page behind the kernel's size, too. So T2 also holds for direct
+ *     writes beside a mapping. A truncation cannot drop that page, so an FSYNC does.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
- * T6 needs a visit.
+ * T6 needs a visit. A writeback without an FSYNC, a store, and then a truncation may zero them, too.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
@@ -59,8 +61,7 @@
 
 static bool has_writers(struct fuse_front *front, uint64_t ino)
 {
-    return client_uses(front->client, ino, CLIENT_USE_WRITE) > 0 ||
-           fuse_size_is_set(front, ino); /* T7 */
+    return client_is_mixed(front->client, ino) || fuse_size_is_set(front, ino); /* T7 */
 }
 
 bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino)
@@ -213,4 +214,14 @@ void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr
         fuse_store_size(request, attr, FUSE_STORE_DROPS);
     else if (attr->size > 0 && !is_told(request, attr->ino, zeroed_to))
         fuse_store_size(request, attr, 0);
+}
+
+void fuse_tail_synced(struct fuse_request *request, const struct client_file *file)
+{
+    struct fuse_front *front = request->front;
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    const bool ends_in_page = fuse_kernel_size(front, attr.ino) % (uint64_t)getpagesize() != 0;
+    if (ends_in_page && fuse_tail_at_risk(front, attr.ino) && fuse_tail_grows(front, &attr))
+        fuse_store_size(request, &attr, FUSE_STORE_DROPS);
 }

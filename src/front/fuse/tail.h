@@ -44,5 +44,7 @@ may_yield must_check bool fuse_tail_after_cut(struct fuse_request *request,
  * zeroed_to: the kernel would zero from its own size to there. */
 may_yield void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr,
                                 uint64_t zeroed_to);
+/* Before the answer to an FSYNC (T8). */
+may_yield void fuse_tail_synced(struct fuse_request *request, const struct client_file *file);
 
 #endif
