@@ -535,6 +535,14 @@ bool client_told(struct client *client, const struct wire_attr *attr, uint64_t a
     return note_state(client->told, attr, first_asked_ns(attr, asked_ns));
 }
 
+bool client_acl_is_news(const struct client *client, const struct wire_attr *attr)
+{
+    const struct client_state *row = &client->told[hash_u64(attr->ino) % CLIENT_STATES];
+    if (row->ino != attr->ino)
+        return attr->flags & ATTR_ACL;
+    return row->change != attr->change && ((row->flags | attr->flags) & ATTR_ACL);
+}
+
 bool client_has_grown(struct client *client, uint64_t ino)
 {
     const struct client_inode *inode = client_inode_find(client, ino);

@@ -14,6 +14,7 @@ from cluster import CLAUDEFS, Cluster, as_user, check, note, read_text, run, wai
 
 STRANGER, MEMBER, TEAM = 61001, 61002, 61003
 ROUNDS = 60
+LEASE_S = 1.3  # then no server knows of it any more
 
 
 def put(path, text, mode=0o644):
@@ -173,6 +174,24 @@ def lists(a, b):
     check(as_user(STRANGER, [], lambda: tries([lambda: read_text(there)]))() == {"ok": 1}, "a default list")
 
 
+def moved_list(a, b):
+    """A kernel keeps a list beyond its lease. It must not go by that when it finds the directory by a new name."""
+    def lets_in(uid):
+        return acl((1, 7, 0), (2, 7, uid), (4, 0, 0), (16, 7, 0), (32, 0, 0))
+    name = "system.posix_acl_access"
+    for old, change in (("changed", lambda path: os.setxattr(path, name, lets_in(MEMBER))),
+                        ("removed", lambda path: os.removexattr(path, name))):
+        os.mkdir(f"{a}/{old}")
+        put(f"{a}/{old}/file", "text")
+        os.setxattr(f"{a}/{old}", name, lets_in(STRANGER))
+        check(as_user(STRANGER, [], lambda: tries([lambda: os.stat(f"{b}/{old}/file")]))() == {"ok": 1}, "with the list")
+        time.sleep(LEASE_S)
+        change(f"{a}/{old}")
+        os.rename(f"{a}/{old}", f"{a}/{old}-moved")
+        got = as_user(STRANGER, [], lambda: tries([lambda: os.unlink(f"{b}/{old}-moved/file")]))()
+        check(got == {"Permission denied": 1}, f"after the list was {old}: {got}")
+
+
 def owners(a, b):
     """Whom the other mount has made the owner may at once do what owners may, also by a name that
     this mount's kernel knows."""
@@ -278,6 +297,7 @@ def test():
         busy_inodes(demo.mnt, other)
         team(demo.mnt, other)
         lists(demo.mnt, other)
+        moved_list(demo.mnt, other)
         owners(demo.mnt, other)
         replaced(demo.mnt, other)
         without_kernel(demo, demo.mnt)

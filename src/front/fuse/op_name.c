@@ -64,6 +64,8 @@ int fuse_op_lookup(struct fuse_request *request)
         result = client_getattr(client, &request->cred, place.dir, &attr);
     else
         result = fuse_lookup(request, &place, &attr);
+    if (result == 0 && client_acl_is_news(client, &attr))
+        fuse_forget_attr(request, attr.ino); /* a new name alone would leave the kernel's ACL */
     if (result == 0 && !itself && !parent && S_ISDIR(attr.mode))
         return fuse_reply_dir(request, &place, &attr);
     if (result == 0 && !itself && !parent)
