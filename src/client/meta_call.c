@@ -390,7 +390,11 @@ int meta_call(struct client *client, const struct client_cred *cred, struct meta
         meta->rep.attr_valid = 0;
         return 0;
     }
-    return shards_sum(client, cred, meta->deadline_ns, &meta->rep.attr);
+    const bool unleased = meta->type == RPC_READDIR && !(meta->rep.attr.flags & ATTR_LEASED);
+    result = shards_sum(client, cred, meta->deadline_ns, &meta->rep.attr);
+    if (unleased) /* a later lease does not cover the page's names */
+        meta->rep.attr.flags &= ~(uint32_t)ATTR_LEASED;
+    return result;
 }
 
 void meta_call_fini(struct meta_call *meta)
