@@ -516,7 +516,9 @@ static bool note_state(struct client_state *table, const struct wire_attr *attr,
 {
     struct client_state *row = &table[hash_u64(attr->ino) % CLIENT_STATES];
     bool same = row->ino == attr->ino && row->change == attr->change;
-    *row = (struct client_state){attr->ino, attr->change, attr->mtime, asked_ns, attr->flags};
+    const bool lost_acl = row->lost_acl || (row->ino != attr->ino && (row->flags & ATTR_ACL));
+    *row = (struct client_state){attr->ino, attr->change, attr->mtime,
+                                 asked_ns,  attr->flags,  lost_acl};
     return same;
 }
 
@@ -539,7 +541,7 @@ bool client_acl_is_news(const struct client *client, const struct wire_attr *att
 {
     const struct client_state *row = &client->told[hash_u64(attr->ino) % CLIENT_STATES];
     if (row->ino != attr->ino)
-        return attr->flags & ATTR_ACL;
+        return row->lost_acl || (attr->flags & ATTR_ACL);
     return row->change != attr->change && ((row->flags | attr->flags) & ATTR_ACL);
 }
 

@@ -29,6 +29,15 @@ struct listing {
     bool at_end; /* the directory has no more */
 };
 
+/* Only a LOOKUP lets the kernel move a directory (moved.c), or has it drop an old ACL. */
+static bool needs_lookup(const struct fuse_request *request, const struct client_dirent *entry)
+{
+    struct fuse_front *front = request->front;
+    return S_ISDIR(entry->mode) && (fuse_dir_is_elsewhere(front, entry->ino, request->node) ||
+                                    (client_acl_is_news(front->client, &entry->attr) &&
+                                     fuse_inode_find(front, entry->ino)));
+}
+
 /* Room for one entry: its fixed parts and name. False: the reply is full. */
 static bool listing_add(struct listing *listing, const struct client_dirent *entry, uint64_t next)
 {
@@ -47,9 +56,7 @@ static bool listing_add(struct listing *listing, const struct client_dirent *ent
         return false;
     }
     struct fuse_request *request = listing->request;
-    /* Only a LOOKUP lets the kernel move a directory (moved.c). */
-    if (entry->attr_valid && !(S_ISDIR(entry->mode) &&
-                               fuse_dir_is_elsewhere(request->front, entry->ino, request->node))) {
+    if (entry->attr_valid && !needs_lookup(request, entry)) {
         fuse_note_name(request, &(struct client_place){request->head.nodeid, entry->name},
                        &entry->attr);
         fuse_entry_encode(request, &entry->attr, &out);

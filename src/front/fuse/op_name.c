@@ -64,8 +64,7 @@ int fuse_op_lookup(struct fuse_request *request)
         result = client_getattr(client, &request->cred, place.dir, &attr);
     else
         result = fuse_lookup(request, &place, &attr);
-    if (result == 0 && client_acl_is_news(client, &attr))
-        fuse_forget_attr(request, attr.ino); /* a new name alone would leave the kernel's ACL */
+    const bool asks_again = result == 0 && fuse_forget_old_acl(request, &attr);
     if (result == 0 && !itself && !parent && S_ISDIR(attr.mode))
         return fuse_reply_dir(request, &place, &attr);
     if (result == 0 && !itself && !parent)
@@ -78,7 +77,7 @@ int fuse_op_lookup(struct fuse_request *request)
         fuse_await_drops(request->front, attr.ino);
     if (result == 0 && fuse_tail_withholds(request->front, &attr))
         fuse_forget_attr(request, attr.ino); /* the kernel drops ours, and asks again */
-    else if (result == 0)
+    else if (result == 0 && !asks_again)
         (void)fuse_tell_size(request, &attr);
     return result < 0 ? result : fuse_reply_entry(request, &attr);
 }
