@@ -41,7 +41,7 @@
  *     writes beside a mapping. A truncation cannot drop that page, so an FSYNC does.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
- * T6 needs a visit. A writeback without an FSYNC, a store, and then a truncation may zero them, too.
+ * T6 needs a visit. A writeback without an FSYNC, a store and a truncation may zero them, too.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
