@@ -6,7 +6,7 @@ unless the line above it says this:
 
     <!-- run by: PATH -->       that test takes it from the page, by commands_of() or file_of()
 
-It also runs the lines `example: ...` of docs/reference/commands.md.
+It also runs the lines `example: ...` of docs/reference/commands.md, and the commands within sentences that have an operand (in_sentences).
 
 A line of an `sh` block is one command, unless it ends in a backslash. It may begin with a prompt that names its machine: `server2# `, `anna$ `.
 """
@@ -17,6 +17,9 @@ import re
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 FENCE = re.compile(r"^(?:<!-- run by: (.+) -->\n)? *```(\w*)\n((?:.*\n)*?) *```$", re.M)
 PROMPT = re.compile(r"(?:(\w+)[#$] +)?(.*)")
+
+REFERENCE = "docs/reference/commands.md"
+RECORDS = ("docs/adr/", "docs/roadmap.md", "docs/limits.md")  # their sentences tell of the past, or of what fails
 
 Block = collections.namedtuple("Block", "page line test language text")
 
@@ -45,6 +48,20 @@ def commands(block):
     """[(machine or None, command)], without comments."""
     lines = (PROMPT.fullmatch(line.strip()).groups() for line in re.sub(r"\\\n *", "", block.text).splitlines())
     return [(machine, re.sub(r" +# .*", "", command)) for machine, command in lines if command]
+
+
+def in_sentences(page):
+    """The commands of ClaudeFS within the text that have an operand. One that has only options is a mere name."""
+    known = {word for name in re.findall(r"^## (.*)", read(REFERENCE), re.M) for word in name.split()}
+    found = [] if page.startswith(RECORDS) else re.findall(r"`([^`]+)`", FENCE.sub("", read(page)))
+    return [" ".join(words) for words in map(str.split, found) if words and words[0] in ("claudefs", "claudefsd", "claudefs-nfs")
+            and any(word not in known and not re.match(r"--?\w", word) for word in words)]
+
+
+def in_text(page, words):
+    """These words, if the page still has them."""
+    assert words in read(page), f"{page} does not say: {words}"
+    return words
 
 
 def is_file(block):

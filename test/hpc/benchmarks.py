@@ -12,7 +12,7 @@ import subprocess
 
 from cluster import BUILD, ROOT, check, run
 from parallel import MPI_ENV, launcher, mpi
-from sources import LONG, TOP, Lacking, installed, source
+from sources import LONG, TOP, Lacking, apt_env, installed, source
 import pages  # cluster has put its folder on the path
 
 LIB, MIB = BUILD + "/src/lib", 1 << 20
@@ -27,12 +27,11 @@ def typed(demo, script, changes, **options):
 
 
 def fio_example(demo):
-    """In a folder that has what the reader has. source() stands for apt-get, since the machine may list no sources."""
-    fetch, *commands = pages.commands_of("contrib/fio/README.md", "test/hpc/benchmarks.py")
-    check(fetch == "apt-get source fio", f"the example begins with {fetch}")
-    os.symlink(source("fio"), demo.scratch + "/fio-3.33")
+    """In a folder that has what the reader has."""
+    installed("dpkg-dev")
+    commands = pages.commands_of("contrib/fio/README.md", "test/hpc/benchmarks.py")
     os.symlink(ROOT + "/contrib", demo.scratch + "/contrib")
-    env = {**os.environ, "PKG_CONFIG_PATH": BUILD + "/meson-uninstalled", "CPATH": ROOT + "/include",
+    env = {**apt_env(), "PKG_CONFIG_PATH": BUILD + "/meson-uninstalled", "CPATH": ROOT + "/include",
            "LIBRARY_PATH": LIB, "LD_LIBRARY_PATH": LIB}
     said = typed(demo, "\n".join(commands), {}, cwd=demo.scratch, env=env)
     check(re.search(r"READ: .* io=1024MiB", said), said)

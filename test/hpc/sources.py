@@ -26,12 +26,10 @@ def installed(*packages):
             raise Lacking(f"apt-get install {' '.join(packages)} (or: ./dev deps hpc)")
 
 
-def apt(*words, cwd=None):
-    """apt-get, with the sources of the distribution's own repositories."""
+def apt_env():
+    """An environment in which apt-get has the sources of the distribution's own repositories."""
     home = os.path.join(TOP, "apt")
-    options = [word for name, value in (("Etc::SourceList", "sources.list"), ("Etc::SourceParts", "none"),
-                                        ("State::Lists", "lists"), ("Cache", "cache"))
-               for word in ("-o", f"Dir::{name}={home}/{value}")]
+    env = {**os.environ, "APT_CONFIG": home + "/apt.conf"}
     if not os.path.exists(home + "/updated"):
         for name in ("lists/partial", "cache", "none"):
             os.makedirs(f"{home}/{name}", exist_ok=True)
@@ -40,9 +38,12 @@ def apt(*words, cwd=None):
         check(lines, "apt knows no repository of the distribution: apt-get update")
         with open(home + "/sources.list", "w") as file:
             file.write("\n".join(sorted(lines)) + "\n")
-        run("apt-get", *options, "update", timeout=LONG)
+        with open(env["APT_CONFIG"], "w") as file:
+            for name, value in (("Etc::SourceList", "sources.list"), ("Etc::SourceParts", "none"), ("State::Lists", "lists"), ("Cache", "cache")):
+                print(f'Dir::{name} "{home}/{value}";', file=file)
+        run("apt-get", "update", env=env, timeout=LONG)
         open(home + "/updated", "w").close()
-    return run("apt-get", *options, *words, cwd=cwd, timeout=LONG)
+    return env
 
 
 def source(package, *members):
@@ -53,7 +54,7 @@ def source(package, *members):
         print(f"      fetching the source of {name} {version}", flush=True)
         os.makedirs(TOP, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=TOP) as work:
-            apt("source", "--download-only", f"{name}={version}", cwd=work)
+            run("apt-get", "source", "--download-only", f"{name}={version}", cwd=work, env=apt_env(), timeout=LONG)
             archive, = (one for one in glob.glob(work + "/*.orig.tar.*") if not one.endswith(".asc"))
             os.mkdir(work + "/tree")
             run("tar", "-xf", archive, "-C", work + "/tree", "--strip-components=1", "--wildcards",

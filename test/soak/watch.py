@@ -6,6 +6,7 @@ judged by its lower quartile. The first part does not count. A figure has a tren
 from the second part to the fourth, and a quarter of that at least in each of the two steps. One step alone is no leak: a server
 that gets its first work for the other site makes a client and buffers, and keeps them. All such steps together have a bound.
 A server that has started anew may take two of them late, for it has two clients. So its heap may rise to that of the site's oldest server.
+Two settled servers differ by 1 to 2 MiB. So one that began ten minutes later may lie above the oldest by the allowance. watch_test.py has the cases.
 
 The caches of a server fill for hours, and would hide a leak. So memory is judged without them, and they have a bound.
 So it is with its connections to the bucket.
@@ -114,11 +115,14 @@ class Watch:
     def cpu_seconds(self):
         return sum(self.cpu_ns.values()) / 1e9
 
-    def settled_heap(self, site, life):
-        """The highest floor of the site's oldest server; 0 if life is its own."""
+    def young_heap_max(self, site, life):
+        """Up to where a server's heap is still at its start; 0 for the site's oldest one."""
         oldest = max((other for key, other in self.lives.items() if key[0] == site and key[1].startswith("node")),
                      key=lambda other: other.end - other.begin)
-        return 0 if oldest is life or len(oldest.figures["heap"]) < SAMPLES_MIN else max(floors(oldest.figures["heap"]))
+        if oldest is life or len(oldest.figures["heap"]) < SAMPLES_MIN:
+            return 0
+        margin = ALLOWANCES["heap"] if life.begin - oldest.begin >= LIFE_S_MIN else 0
+        return min(max(floors(oldest.figures["heap"])) + margin, HEAP_BYTES_MAX)
 
     def judge(self):
         """Prints the floors of all long lives, and returns their (site, name)."""
@@ -132,7 +136,7 @@ class Watch:
                      for figure, values in series.items()}
             print(f"  {site} {name:<8} {(life.end - life.begin) / 60:3.0f} minutes: {', '.join(shown.values())}")
             allowances = {**ALLOWANCES, "descriptors": SERVER_DESCRIPTORS} if name.startswith("node") else ALLOWANCES
-            if name.startswith("node") and "heap" in series and max(floors(series["heap"])) <= self.settled_heap(site, life):
+            if name.startswith("node") and "heap" in series and max(floors(series["heap"])) <= self.young_heap_max(site, life):
                 del series["heap"]
             trends += [f"{name} of site {site} (process {pid}) grows: {shown[figure]}"
                        for figure, values in series.items()

@@ -62,6 +62,8 @@ class Failed(Failure):
 
 
 class Machine:
+    history = []  # the commands that have succeeded, on all machines
+
     def __init__(self, name, network):
         self.name, self.base = name, tempfile.mkdtemp(prefix="claudefs-machine-")
         self.outer = subprocess.Popen(["nsenter", f"--net=/run/netns/{network}", "unshare", "--mount", "--uts", "--pid",
@@ -100,4 +102,6 @@ class Machine:
             said = output.read().decode(errors="replace").strip()
         if code not in ok:
             raise Failed(f"{self.name}: {command}: exit code {code}\n{said[-3000:]}", code)
+        if code == 0:
+            self.history.append(command)
         return said

@@ -7,6 +7,7 @@ A story follows some pages as a reader would, on machines that have the names an
 has to succeed; one that says "try again" is repeated. Between the commands, the story does what the prose asks for,
 and checks what the prose promises. Only TOKEN, ADDR and ID are replaced, by what an earlier command has printed.
 The stories `reference_*` run the example of each command's --help, as docs/reference/commands.md has it.
+A command within a sentence counts as run if any story has typed it. A word in capitals stands for any word there.
 """
 import json
 import os
@@ -20,13 +21,13 @@ import network
 import pages
 from cluster import ROOT, check, note, say
 from containers import USER, Failed, Machine
+from pages import REFERENCE
 from s3_server import ACCESS_KEY, SECRET_KEY
 
 HOSTS = (1, 2, 3, 4, 9, 20, 100)  # the last numbers of the addresses
 # These may warn. They wait less than a second for servers, so on a busy machine they are asked again.
 LOOKS = re.compile(r"claudefs (status|site status|doctor)$")
 PATIENCE = 120
-REFERENCE = "docs/reference/commands.md"
 
 
 class Reader:
@@ -130,10 +131,12 @@ def stop(machine, pid=None):
     eventually(machine, f"test ! -e /proc/{pid}")
 
 
-def in_sentence(page, command):
-    """The command, if the page still has it within its text."""
-    check(command in pages.read(page), f"{page} does not say: {command}")
-    return command
+def was_typed(command):
+    """A server's option may stand among others."""
+    words = [r"\S+(?: /\S+)+" if word.endswith("...") else re.sub(r"\b(?!EIO)[A-Z]{2,}\b", r"\\S+", re.escape(word))
+             for word in command.split()]
+    pattern = words[0] + ("(?: [^;|&]*)? " if words[0] == "claudefsd" else " ") + " ".join(words[1:]) + r"(?![^\s;])"
+    return any(re.search(pattern, typed) for typed in Machine.history if "|| true" not in typed)
 
 
 def shows(said, *words):
@@ -216,11 +219,16 @@ def mount(world):
     client("test -d /var/cache/claudefs && grep seen /mnt/cached/file && umount /mnt/cached")
 
 
+def certify(machine, name):
+    """Makes the files key, cert and both."""
+    machine(f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} "
+            f"-addext subjectAltName=DNS:{name} -keyout key -out cert; cat key cert >both")
+
+
 def start_store(world):
     """https://s3.example.com, with the bucket cfs. Returns what makes a machine its client."""
     store = world.boot("s3", 100)
-    store("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=s3.example.com "
-          "-addext subjectAltName=DNS:s3.example.com -keyout key -out cert; cat key cert >both")
+    certify(store, "s3.example.com")
     store(f"""PYTHONPATH={ROOT}/test/system python3 -c 'import s3_server as s3; s3.BUCKET = "cfs"
 server = s3.Server("objects", 443, "both", ""); server.objects.put(b"2025/old", b"imported")
 open("ready", "w"); server.serve_forever()' &""")
@@ -282,9 +290,10 @@ def serve_metrics(world):
     for host in (1, 2, 3):
         server = world.on_host[host]
         stop(server)
-        server(f"{start} --metrics 10.0.0.{host}:17600 2>>/var/lib/claudefs/log &")
+        server(f"{start} --metrics 10.0.0.{host}:17600 {'--page 17444' if host == 3 else ''} 2>>/var/lib/claudefs/log &")
         eventually(server, f"curl -fsS -o /dev/null http://10.0.0.{host}:17600/metrics")
         healthy(server, 3)
+    shows(eventually(server, "curl -fsS http://127.0.0.1:17444/"), "<title>")
 
 
 def start_prometheus(machine):
@@ -422,11 +431,16 @@ def reference_demo(world):
     world.tries(laptop, "volume set", "copies raise")
     shows(laptop("claudefs volume ls"), "4+2")
     status_has(laptop, "5 copies")
+    laptop("claudefs volume set / redundancy=mirror:3; claudefs volume set / pack_after=never")
+    laptop("claudefs volume ls | grep -E '3 copies +itself +- .* /$'")
+    laptop("claudefs demo kill 4")
+    eventually(laptop, "claudefs node remove 4", [os.EX_TEMPFAIL])
+    status_has(laptop, "5 of 5 up")
     world.tries(laptop, "demo down", "uninstall", "device list", "key authority")
     laptop("install -m 600 /dev/null /dev/ng0n1 && truncate -s 4G /dev/ng0n1")
     shows(world.tries(laptop, "device format", "device info"), "store of node 1")
     laptop(f"umount /usr/local/bin/claudefs*; rm /usr/local/bin/claudefs*; cd {ROOT}")
-    laptop(in_sentence("docs/setup.md", "./dev build && sudo meson install -C build").replace("sudo ", ""))
+    laptop(pages.in_text("docs/setup.md", "./dev build && sudo meson install -C build").replace("sudo ", ""))
     shows(laptop("cd; claudefs device info /dev/ng0n1"), "store of node 1")
 
 
@@ -448,19 +462,25 @@ def reference_volume(world, server):
     server(f"claudefs volume set /home trash=1d; mkdir {home}/anna {home}/shared; echo draft | tee {home}/anna/thesis{{,.pdf}}")
     shows(world.tries(server, "quota set", "quota project", "quota /home", "quota ls"), "10.0 GiB")
     world.tries(server, "info", "snapshot create")
+    eventually(server, pages.in_text("docs/volumes.md", f"getfattr -n claudefs.bytes {home}/anna") + " | grep -w 1024")  # two tiny files
     server(f"{world.example('trace')} >/tmp/trace 2>&1 &")
     eventually(server, f"touch {home}/anna/thesis.pdf; grep thesis.pdf /tmp/trace")
     server(f"rm {home}/anna/thesis")
     shows(world.tries(server, "snapshot diff"), "anna/thesis")
     shows(world.tries(server, "trash ls"), "thesis")
+    server("claudefs trash restore /home/anna/thesis /home/anna/thesis.old")
+    server(f"cd {home}/anna; grep draft thesis.old; mv thesis.old thesis; rm thesis; cd")
     world.tries(server, "trash restore")
     server(f"grep draft {home}/anna/thesis; echo spoilt >{home}/anna/thesis")
     shows(world.tries(server, "snapshot restore", "snapshot clone", "snapshot ls"), "monday")
     server(f"grep draft {home}/anna/thesis; grep draft {home}-test/anna/thesis; claudefs volume rm -r /home-test")
     shows(world.tries(server, "snapshot rm", "snapshot schedule", "export add", "export ls"), "10.0.0.0/24")
-    pid = server("claudefs-nfs 2>/tmp/nfs.log & echo $!")
+    server("claudefs snapshot create /mnt/cfs/home monday; claudefs snapshot rm /home monday")
+    certify(server, "server1")
+    pid = server("claudefs-nfs --tls-cert cert --tls-key key 2>/tmp/nfs.log & echo $!")
     for words in ("doctor nfs", "doctor"):
         eventually(server, f"{world.example(words)} || test $? = 1")
+    eventually(server, "nfs-ls nfs://10.0.0.1/home | grep anna")
     stop(server, pid)
     server(f"{world.example('claudefs-nfs')} 2>/tmp/nfs.log &")
     eventually(server, "nfs-ls nfs://10.0.0.1/home | grep anna")
@@ -472,6 +492,7 @@ def reference_operator(world, server):
     shows(world.tries(server, "job pause", "job ls"), "paused")
     shows(world.tries(server, "job resume", "job cancel", "job rate", "key add", "key ls"), "lab")
     world.tries(server, "key revoke", "explain", "support bundle", "upgrade status", "upgrade finalize")
+    shows(server("claudefs explain EIO"), "EIO")
     refused(server, world.example("group skip"), "has not halted")  # src/group/halt_test.c has one that has
 
 
@@ -502,6 +523,7 @@ def reference_bucket(world, server):
     introduce = start_store(world)
     introduce(server)
     shows(world.tries(server, "bucket add", "bucket ls"), "cold")
+    server("claudefs bucket add --backup 7m cold --endpoint https://s3.example.com --bucket cfs --credentials s3.ini")
     server("claudefs volume create /data; claudefs volume set /data tier=cold; echo small >/mnt/cfs/data/run7")
     server(f"umask 077; {world.example('bucket key')} >cold.key")
     world.tries(server, "warmup", "tier backup", "tier check", "umount")
@@ -518,7 +540,7 @@ def replace_daemon(server):
     """The machine has its own processes, so pkill finds no others."""
     newest = "pgrep -nf 'claudefs mount --[f]oreground'"
     before = server(newest)
-    server(in_sentence(REFERENCE, "pkill -USR2 -f 'claudefs mount --[f]oreground'"))
+    server(pages.in_text(REFERENCE, "pkill -USR2 -f 'claudefs mount --[f]oreground'"))
     eventually(server, f"test ! -e /proc/{before} && {newest}")
     server("touch /mnt/cfs/served && rm /mnt/cfs/served")
 
@@ -530,11 +552,12 @@ def reference_server(world):
     replace_daemon(server)
     server("claudefs volume create /home")
     world.tries(server, "volume rm")
-    for words in ("stats", "top"):
-        server(f"{world.example(words)} >/tmp/{words} 2>&1 && touch /tmp/{words}.ok &")
+    watchers = {"stats": world.example("stats"), "top": world.example("top"), "mount": "claudefs stats /mnt/cfs --for 10s"}
+    for name, command in watchers.items():
+        server(f"{command} >/tmp/{name} 2>&1 && touch /tmp/{name}.ok &")
     for part in (reference_files, reference_volume, reference_operator, reference_sites):
         part(world, server)
-    eventually(server, "cat /tmp/stats /tmp/top /tmp/stats.ok /tmp/top.ok")
+    eventually(server, "cat /tmp/{stats,top,mount}{,.ok}")
     reference_bucket(world, server)
 
 
@@ -555,14 +578,55 @@ def reference_disks(world):
         stop(machine)
     cluster.run("cp", "--sparse=always", second.path("/dev/nvme2n1"), first.path("/dev/nvme0n1"))
     world.tries(first, "device check", "device dump", "fsck")
-    option = in_sentence("docs/trouble.md", "claudefsd --accept-map-loss").split()[1]
+    first("claudefs fsck --data /dev/nvme0n1 /dev/nvme1n1")
+    option = pages.in_text("docs/trouble.md", "claudefsd --accept-map-loss").split()[1]
     first(f"{world.example('claudefsd')} {option} 2>/tmp/log &")  # test/sim has the damage for which it is meant
     status_has(first, "1 of 2 up")
     first("grep 'map-loss-accepted.*was_unsure=0' /tmp/log")
     shows(world.tries(first, "device add"), "/dev/sdb")
 
 
-STORIES = {story.__name__: story for story in (demo, life, sites, reference_demo, reference_server, reference_disks)}
+# ---- what only sentences have
+
+
+def serve_names(machine):
+    """Each name has an SRV record for 10.0.0.1:7400, and https://example.com/cfs.txt lists that server."""
+    certify(machine, "example.com")
+    machine("cp cert /etc/ssl/certs/ca-certificates.crt; printf '# servers\\n10.0.0.1:7400\\n' >cfs.txt")
+    machine("openssl s_server -WWW -accept 443 -cert both >web.log &")
+    machine("rm -f /etc/resolv.conf; echo nameserver 127.0.0.1 >/etc/resolv.conf; echo 127.0.0.1 example.com >>/etc/hosts")
+    machine(f"/usr/bin/python3 {ROOT}/test/system/name_server.py 10.0.0.1:7400 >names.log &")
+    eventually(machine, "grep ready names.log && grep ACCEPT web.log")
+
+
+def names(world):
+    first, second, third = (world.boot(f"server{host}", host) for host in (1, 2, 3))
+    serve_names(second)
+    first("claudefs init --readable-data /dev/nvme1n1")
+    said = second("claudefs doctor /dev/nvme1n1 --cluster 10.0.0.1:7400 || test $? = 2")
+    shows(said, "fit for a new server: 1", "all can be reached", "you have no key")
+    token = re.search(r"cfs1\.[^@\s]+", first("claudefs node add"))[0]
+    second(f"claudefs join {token}@cfs.example.com /dev/nvme1n1")
+    token = re.search(r"cfs1\.\S+", eventually(first, "claudefs node add --cluster 10.0.0.2:7400", [os.EX_TEMPFAIL]))[0]
+    third(f"echo {token} | claudefs join - /dev/nvme1n1")
+    status_has(first, "3 of 3 up")
+    second("mkdir /mnt/cfs")
+    first("echo found >file; claudefs cp file cfs:/")
+    for address in ("cfs.example.com", "https://example.com/cfs.txt"):
+        second(f"claudefs mount {address} /mnt/cfs && grep found /mnt/cfs/file && umount /mnt/cfs")
+
+
+def two_demos(world):
+    laptop = world.boot("laptop", 9)
+    laptop("claudefs demo up --dir a; claudefs demo up --dir b; echo sent >a/mnt/file")
+    token = re.search(r"cfsite1\.\S+", laptop("claudefs site invite --dir a"))[0]
+    laptop(f"echo {token} | claudefs site join - --dir b")
+    eventually(laptop, "grep sent b/mnt/file")
+    laptop(f"claudefs site set --addresses {token.split('@')[1].split(',')[0]} --dir b; echo back >b/mnt/file")
+    eventually(laptop, "grep back a/mnt/file")
+
+
+STORIES = {story.__name__: story for story in (demo, life, sites, reference_demo, reference_server, reference_disks, names, two_demos)}
 
 
 def test():
@@ -582,8 +646,10 @@ def test():
     if not sys.argv[1:]:
         left = [f"{page}: {steps[0][1]}" for page, steps in world.left.items() if steps]
         left += [f"{REFERENCE}: {line}" for line in world.reference]
+        sentences = [(page, command) for page in pages.pages() for command in pages.in_sentences(page)]
+        left += [f"{page}: {command}" for page, command in sentences if not was_typed(command)]
         check(not left, "no story runs these examples, and they have no mark (tools/pages.py):\n" + "\n".join(left))
-        note(f"{count} commands")
+        note(f"{count} commands, and {len(sentences)} within sentences")
 
 
 cluster.main(test)

@@ -11,7 +11,7 @@ import tempfile
 import time
 
 import cluster
-from cluster import CLAUDEFS, check, complaint, note, run, server_pid, wait_for
+from cluster import CLAUDEFS, ROOT, check, complaint, note, run, server_pid, wait_for
 from network import inside, network
 
 MACHINES = 3
@@ -19,30 +19,12 @@ MACHINES = 3
 
 @contextlib.contextmanager
 def name_server(name, address):
-    """In this machine, cfs.lab has an SRV record for that server. A DNS in few lines (RFC 1035)."""
-    host, port = address.split(":")
+    """In this machine, cfs.lab has an SRV record for that server."""
     folder = f"/etc/netns/{name}"  # ip netns exec puts what is there over /etc
-    program = f"""
-import socket, struct
-sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-sock.bind(("127.0.0.1", 53))
-print("ready", flush=True)
-while True:
-    asked, peer = sock.recvfrom(512)
-    end = asked.index(0, 12) + 5
-    kind = struct.unpack(">H", asked[end - 4:end - 2])[0]
-    row = {{33: struct.pack(">HHH", 0, 0, {port}) + b"\\x02s1\\x03cfs\\x03lab\\x00",
-           1: socket.inet_aton("{host}")}}.get(kind)
-    count = 0 if row is None else 1
-    answer = struct.pack(">HHHHHH", struct.unpack(">H", asked[:2])[0], 0x8580, 1, count, 0, 0) + asked[12:end]
-    if row:
-        answer += struct.pack(">HHHIH", 0xc00c, kind, 1, 60, len(row)) + row
-    sock.sendto(answer, peer)
-"""
     os.makedirs(folder)
     with open(f"{folder}/resolv.conf", "w") as file:
         file.write("nameserver 127.0.0.1\n")
-    server = subprocess.Popen(["ip", "netns", "exec", name, sys.executable, "-c", program],
+    server = subprocess.Popen(["ip", "netns", "exec", name, sys.executable, ROOT + "/test/system/name_server.py", address],
                               stdout=subprocess.PIPE, text=True)
     try:
         check(server.stdout.readline() == "ready\n", "a name server")
