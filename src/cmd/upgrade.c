@@ -38,8 +38,9 @@ struct server {
     bool holds_back;
 };
 
-enum stage { STAGE_NONE, STAGE_MIXED, STAGE_READY };
-static const char *const stage_names[] = {"none", "mixed", "ready"};
+/* STAGE_UNKNOWN: the map has no leader, so a finalize may wait in its log. */
+enum stage { STAGE_NONE, STAGE_MIXED, STAGE_READY, STAGE_UNKNOWN };
+static const char *const stage_names[] = {"none", "mixed", "ready", "unknown"};
 
 struct upgrade {
     const struct session_seeds *seeds;
@@ -88,7 +89,10 @@ static may_yield bool look(struct upgrade *upgrade)
         if (upgrade->servers[i].holds_back)
             upgrade->in_the_way = before ? report_text("%s, %s", before, name) : name;
     }
-    upgrade->stage = !any_ahead ? STAGE_NONE : upgrade->in_the_way ? STAGE_MIXED : STAGE_READY;
+    upgrade->stage = !any_ahead            ? STAGE_NONE
+                     : !view->leader       ? STAGE_UNKNOWN
+                     : upgrade->in_the_way ? STAGE_MIXED
+                                           : STAGE_READY;
     return true;
 }
 
@@ -119,7 +123,7 @@ static void print_text(const struct upgrade *upgrade)
                server->release ? server->release : "?",
                server->level ? report_text("%u", server->level) : "?");
     }
-    if (upgrade->stage != STAGE_NONE && !view->leader)
+    if (upgrade->stage == STAGE_UNKNOWN)
         printf("\nThere is no map leader, so a finalize that has timed out may still take effect.\n"
                "Next: claudefs status\n");
     else if (upgrade->stage == STAGE_NONE)
@@ -176,6 +180,9 @@ static int not_finalized(const struct upgrade *upgrade, int result)
         report.fix = "run it as root on a server";
     } else if (result == -ERR_TIMED_OUT) {
         report.effect = "it may still take effect, so do not go back to the old version yet";
+    } else if (upgrade->stage == STAGE_UNKNOWN) {
+        report.effect = "this command has changed nothing. The map has no leader, so an earlier "
+                        "finalize that has timed out may still take effect";
     }
     if (result != -ERR_WRONG_VERSION)
         return report_error(report_exit_code(result), &report);
@@ -196,7 +203,7 @@ static may_yield int act_finalize(void *context, struct map_client *map)
         printf("The cluster is at format level %u. There is nothing to finalize.\n", level - 1);
         return EX_OK;
     }
-    if (upgrade->stage == STAGE_MIXED) /* the map may not know yet, and take the request later */
+    if (upgrade->in_the_way) /* the map may not know yet, and take the request later */
         return not_finalized(upgrade, -ERR_WRONG_VERSION);
     int result = map_client_finalize(map, level, env_now_ns() + FINALIZE_TIMEOUT_NS);
     if (result < 0)

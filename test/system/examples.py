@@ -586,7 +586,7 @@ def reference_disks(world):
     shows(world.tries(first, "device add"), "/dev/sdb")
 
 
-# ---- what only sentences have
+# ---- short stories
 
 
 def serve_names(machine):
@@ -626,7 +626,16 @@ def two_demos(world):
     eventually(laptop, "grep back a/mnt/file")
 
 
-STORIES = {story.__name__: story for story in (demo, life, sites, reference_demo, reference_server, reference_disks, names, two_demos)}
+def rehearsal(world):
+    world.boot("laptop", 9)
+    page = world.read("docs/upgrade.md", "laptop")
+    shows(page.to("upgrade status"), "format level 1.")
+    shows(page.to("upgrade finalize"), "level 2 now")
+    page.rest()
+
+
+STORIES = {story.__name__: story
+           for story in (demo, life, sites, rehearsal, reference_demo, reference_server, reference_disks, names, two_demos)}
 
 
 def test():

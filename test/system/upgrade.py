@@ -77,6 +77,7 @@ def refused(disk, event):
 def not_finalized(demo, names):
     done = subprocess.run([CLAUDEFS, "upgrade", "finalize", "--dir", demo.dir], capture_output=True, text=True, check=False)
     check(done.returncode == EX_TEMPFAIL and f"new version: {names}\n" in done.stderr, f"finalize: {done.stderr}")
+    return done.stderr
 
 
 def without_majority(demo):
@@ -85,6 +86,8 @@ def without_majority(demo):
         demo.stop(node, "KILL")
     not_finalized(demo, "node2, node3")
     check("no map leader" in demo.claudefs("upgrade", "status"), "status does not say that it cannot know")
+    same(demo.upgrade_status()["upgrade"], "unknown", "what a script learns")
+    check("an earlier finalize" in not_finalized(demo, "node2, node3"), "finalize does not warn of an earlier one")
     demo.start(2)
     start(demo, 3, NEW)
 
