@@ -7,8 +7,8 @@
  * lease.
  * Time. A TICK ends each lease that A had asked for before it, and each wait of the server that had
  * begun before it: that is what the length of a lease and its margin are for.
- * Left out. Write leases and the fence of a mount that does not answer (fence.pml). Two primaries
- * at once. Leases on names, which are the same for each name.
+ * Left out. Write leases (writer.pml), and the fence of a mount that does not answer (fence.pml).
+ * Two primaries at once. Leases on names, which are the same for each name.
  *
  * Properties.
  *  P1 Once B's change has been answered, A does not use what was before it.  (current)
