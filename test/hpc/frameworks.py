@@ -8,7 +8,8 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "system"))
-from cluster import BUILD, ROOT, check, memory_bytes, raises, run  # noqa: E402
+from cluster import BUILD, CLAUDEFS, ROOT, check, memory_bytes, raises, run  # noqa: E402
+import pages  # noqa: E402
 
 MIB = 1 << 20
 
@@ -147,6 +148,30 @@ STEPS = {"numpy": (arrays, "numpy"), "csv": (csv, "pandas"), "parquet": (parquet
          "torch": (pytorch, "torch"), "zarr": (chunks, "zarr")}
 
 
+def pip(demo, address):
+    """The example of python/README.md, in a copy of that folder. pip gets no index, and takes the distribution's setuptools."""
+    from sources import installed
+    installed("python3-pip", "python3-setuptools", "python3-wheel")
+    target = demo.scratch + "/site-packages"
+    env = {"PATH": "/usr/bin:/bin", "PIP_TARGET": target, "PIP_NO_INDEX": "1", "PIP_NO_BUILD_ISOLATION": "0",  # 0 turns it off
+           "PYTHONPATH": target, "LD_LIBRARY_PATH": BUILD + "/src/lib", "XDG_STATE_HOME": os.environ["XDG_STATE_HOME"]}
+    run("cp", "-r", ROOT + "/python", demo.scratch)
+    run("sh", "-ec", pages.in_text("python/README.md", "pip install ./python"), cwd=demo.scratch, env=env, timeout=600)
+    run("python3", "-c", f"import claudefs; claudefs.connect('{address}').open('/by-pip', 'w').close()", cwd="/", env=env)
+    check(os.path.exists(demo.mnt + "/by-pip"), "the installed module makes a file")
+
+
+def ranks(demo):
+    """The example of docs/fast.md: each rank has the library."""
+    from parallel import MPI_ENV, launcher
+    from sources import installed
+    installed("mpich", "libmpich-dev")
+    words = {"mpiexec": [*launcher(), "-n", "2"], "claudefs": [CLAUDEFS], "PROGRAM": ["grep", "-m1", "libclaudefs-preload", "/proc/self/maps"]}
+    command = pages.in_text("docs/fast.md", "mpiexec claudefs run PROGRAM")
+    said = run(*(part for word in command.split() for part in words.get(word, [word])), cwd=demo.mnt, env=MPI_ENV)
+    check(said.count("libclaudefs-preload") == 2, said)
+
+
 def python(site):
     from sources import Lacking
     program = os.environ.get("CLAUDEFS_PYTHON", "/usr/bin/python3")
@@ -163,6 +188,8 @@ def python(site):
 
     for name in STEPS:
         yield name, lambda: step(name)
+    yield "pip", lambda: pip(site.demo, address)
+    yield "ranks", lambda: ranks(site.demo)
 
 
 if __name__ == "__main__":

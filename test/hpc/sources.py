@@ -30,7 +30,7 @@ def apt_env():
     """An environment in which apt-get has the sources of the distribution's own repositories."""
     home = os.path.join(TOP, "apt")
     env = {**os.environ, "APT_CONFIG": home + "/apt.conf"}
-    if not os.path.exists(home + "/updated"):
+    if not (os.path.exists(home + "/updated") and os.path.exists(env["APT_CONFIG"])):
         for name in ("lists/partial", "cache", "none"):
             os.makedirs(f"{home}/{name}", exist_ok=True)
         rows = run("apt-get", "indextargets", "--format", "$(ORIGIN) $(REPO_URI) $(RELEASE) $(COMPONENT)")

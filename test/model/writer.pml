@@ -7,8 +7,10 @@
  * may stop anywhere. The primary changes: the next one has the row, and knows of no lease of A.
  * Time. A TICK ends each lease that a mount had asked for before it. Then the primary may take the
  * write lease from a holder who has not answered. What he had kept back does not count any more.
- * Left out. The fence that stops such a holder's late writes (fence.pml). Shared write leases and
- * turns (L4 to L9). A holder who gives the lease up by himself.
+ * Left out. The fence that stops such a holder's late writes (fence.pml). L4 to L9 of writer.c,
+ * and so all shared write leases. A holder who prolongs his lease, gives it up by himself, or has a
+ * lease on the attributes, too. Changes of A's own: it believes their answers after a recall, if
+ * they know of a later change (K6). A wait between the read of the row and the look of E11.
  *
  * Properties.
  *  P1 A does not use a size that is below what B's program was told.          (current)
@@ -23,7 +25,7 @@
  *  wrong: BUG_GRANT_DURING_RECALL
  *  wrong: BUG_DROPPED_LEASE_GRANTED
  *  wrong: BUG_OVERTAKEN_GRANT_BELIEVED
- *  wrong: BUG_ANSWER_BEFORE_SIZE
+ *  wrong: BUG_SIZE_NOT_SENT
  *  wrong: BUG_WRITES_AFTER_TERM
  *  wrong: BUG_STRANGERS_IGNORED MOVES=1 */
 #ifndef ASKS
@@ -180,7 +182,7 @@ end:
     :: atomic { holds && writes > 0 -> writes--; written++; current() }
     :: atomic { recall_of_b == ASKED -> holds = 0;
         if :: grant != IDLE -> overtaken = recalled :: else fi;
-#ifndef BUG_ANSWER_BEFORE_SIZE
+#ifndef BUG_SIZE_NOT_SENT
         size = written;
 #endif
         recall_of_b = ANSWERED }

@@ -52,7 +52,11 @@ echo up
 read -r line
 """
 # A shell remembers its directory and its variables from one command to the next.
-SHELL = '. ~/.session 2>/dev/null || cd; set -e -o pipefail\n%s\n{ export -p; echo "cd \'$PWD\'"; } >~/.session'
+# set -e alone would overlook that the first half of "a && b" has failed.
+SHELL = """. ~/.session 2>/dev/null || cd; set -e -o pipefail
+%s
+code=$?; ((code == 0)) || exit $code
+{ export -p; echo "cd '$PWD'"; } >~/.session"""
 
 
 class Failed(Failure):

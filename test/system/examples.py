@@ -133,7 +133,7 @@ def stop(machine, pid=None):
 
 def was_typed(command):
     """A server's option may stand among others."""
-    words = [r"\S+(?: /\S+)+" if word.endswith("...") else re.sub(r"\b(?!EIO)[A-Z]{2,}\b", r"\\S+", re.escape(word))
+    words = [r"\S+(?: /\S+)+" if word.endswith("...") else re.sub(r"\b(?!EIO)[A-Z]{2,}\b", r"(?!--)\\S+", re.escape(word))
              for word in command.split()]
     pattern = words[0] + ("(?: [^;|&]*)? " if words[0] == "claudefsd" else " ") + " ".join(words[1:]) + r"(?![^\s;])"
     return any(re.search(pattern, typed) for typed in Machine.history if "|| true" not in typed)
@@ -158,6 +158,7 @@ def demo(world):
     status_has(laptop, "2 of 3 up")
     readme.to("demo start")
 
+    shows(laptop(pages.in_text("docs/fast.md", "man -l docs/man3/libclaudefs.3")), "cfs_open")
     fast = world.read("docs/fast.md", "laptop")
     shows(fast.to("build/hello"), "hello, cluster")
     shows(fast.to("import claudefs"), "hello, cluster")
@@ -442,6 +443,8 @@ def reference_demo(world):
     laptop(f"umount /usr/local/bin/claudefs*; rm /usr/local/bin/claudefs*; cd {ROOT}")
     laptop(pages.in_text("docs/setup.md", "./dev build && sudo meson install -C build").replace("sudo ", ""))
     shows(laptop("cd; claudefs device info /dev/ng0n1"), "store of node 1")
+    for name in ("claudefs", "libclaudefs"):
+        shows(laptop(pages.in_text("README.md", f"man {name}")), "SEE ALSO")
 
 
 def reference_files(world, server):
@@ -524,6 +527,7 @@ def reference_bucket(world, server):
     introduce(server)
     shows(world.tries(server, "bucket add", "bucket ls"), "cold")
     server("claudefs bucket add --backup 7m cold --endpoint https://s3.example.com --bucket cfs --credentials s3.ini")
+    shows(server("claudefs bucket ls"), "7m")
     server("claudefs volume create /data; claudefs volume set /data tier=cold; echo small >/mnt/cfs/data/run7")
     server(f"umask 077; {world.example('bucket key')} >cold.key")
     world.tries(server, "warmup", "tier backup", "tier check", "umount")
@@ -554,7 +558,7 @@ def reference_server(world):
     world.tries(server, "volume rm")
     watchers = {"stats": world.example("stats"), "top": world.example("top"), "mount": "claudefs stats /mnt/cfs --for 10s"}
     for name, command in watchers.items():
-        server(f"{command} >/tmp/{name} 2>&1 && touch /tmp/{name}.ok &")
+        server(f"until {command} >/tmp/{name} 2>&1 && touch /tmp/{name}.ok; do test $? = {os.EX_TEMPFAIL} || break; done &")
     for part in (reference_files, reference_volume, reference_operator, reference_sites):
         part(world, server)
     eventually(server, "cat /tmp/{stats,top,mount}{,.ok}")
@@ -599,6 +603,18 @@ def serve_names(machine):
     eventually(machine, "grep ready names.log && grep ACCEPT web.log")
 
 
+def encrypt_later(first, fourth):
+    def token():
+        return re.search(r"cfs1\.\S+", eventually(first, "claudefs node add", [os.EX_TEMPFAIL]))[0]
+    fourth(f"claudefs join {token()} /dev/nvme1n1")
+    for command in ("node drain 4 --wait", "node remove 4"):
+        eventually(first, "claudefs " + command, [os.EX_TEMPFAIL])
+    eventually(fourth, "! pgrep -x claudefsd")
+    fourth(f"{pages.in_text('docs/setup.md', 'claudefs join --encrypt --force')} {token()} /dev/nvme1n1")
+    fourth("ls /etc/claudefs/keys/*.disks")
+    status_has(first, "4 of 4 up")
+
+
 def names(world):
     first, second, third = (world.boot(f"server{host}", host) for host in (1, 2, 3))
     serve_names(second)
@@ -610,6 +626,7 @@ def names(world):
     token = re.search(r"cfs1\.\S+", eventually(first, "claudefs node add --cluster 10.0.0.2:7400", [os.EX_TEMPFAIL]))[0]
     third(f"echo {token} | claudefs join - /dev/nvme1n1")
     status_has(first, "3 of 3 up")
+    encrypt_later(first, world.boot("server4", 4))
     second("mkdir /mnt/cfs")
     first("echo found >file; claudefs cp file cfs:/")
     for address in ("cfs.example.com", "https://example.com/cfs.txt"):
@@ -624,6 +641,8 @@ def two_demos(world):
     eventually(laptop, "grep sent b/mnt/file")
     laptop(f"claudefs site set --addresses {token.split('@')[1].split(',')[0]} --dir b; echo back >b/mnt/file")
     eventually(laptop, "grep back a/mnt/file")
+    laptop(f"claudefs volume create /one --dir b; claudefs volume set /one {pages.in_text('docs/sites.md', '--send in')} --dir b")
+    eventually(laptop, "(touch b/mnt/one/$RANDOM 2>&1 || true) | grep Read-only")
 
 
 def rehearsal(world):
