@@ -244,6 +244,7 @@ static may_yield void reader_fiber(void *arg)
     struct pair_users *all = user->all;
     const struct pair_site *site = all->pair->sites[user->site];
     uint64_t last = 0, bytes;
+    bool lasts = false; /* a blackout may take a name whose answer has come while it began */
     for (uint32_t blackouts = 0; !all->stops && !all->pair->failed; blackouts = site->blackouts) {
         struct wire_attr attr;
         fiber_sleep((all->rests ? 1000 : 40) * NS_PER_MS);
@@ -251,11 +252,12 @@ static may_yield void reader_fiber(void *arg)
                                  false, &attr);
         if (blackouts != site->blackouts)
             last = 0;
-        if (result == -ENOENT && last != 0)
+        if (result == -ENOENT && last != 0 && lasts)
             pair_fail(all->pair, "site %u has lost the published name", user->site);
         if (result < 0 || attr.ino == last)
             continue;
         last = attr.ino;
+        lasts = blackouts == site->blackouts && blackouts % 2 == 0;
         all->published++;
         result = scan(all, site->mounts[1], attr.ino, false, &bytes);
         if (result >= 0 && (result == 0 || (uint64_t)result * CELL != bytes) &&
