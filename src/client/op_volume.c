@@ -11,6 +11,20 @@
 #define RETAIN_TRY_NS (4 * NS_PER_S) /* below SNAPSHOT_FLUSHED_NS: mounts keep nothing back */
 enum { FLUSH_FIBERS = 64 };
 
+/* The number of the snapshot that has the name now. META_SNAPSHOTS: none has it; 0: not known. */
+static may_yield uint32_t number_of(struct client *client, const struct client_cred *cred,
+                                    const struct client_place *place)
+{
+    const struct slice name = slice_of(META_SNAPSHOTS_NAME, strlen(META_SNAPSHOTS_NAME));
+    const uint64_t list = client_past_list(client, place->dir, name);
+    struct wire_attr attr;
+    struct past_id id;
+    const int result = list ? client_lookup(client, cred, list, place->name, &attr) : -EINVAL;
+    if (result == -ENOENT)
+        return META_SNAPSHOTS;
+    return result == 0 && client_past_find(client, attr.ino, &id) ? id.snapshot : 0;
+}
+
 static may_yield int ask_snapshot(struct client *client, const struct client_cred *cred,
                                   const struct client_place *place, uint32_t mode,
                                   uint32_t *ret_silent)
@@ -20,6 +34,8 @@ static may_yield int ask_snapshot(struct client *client, const struct client_cre
         .req = {.ino = place->dir, .mode = mode, .change = env_entropy_u64() | 1},
         .name = place->name,
     };
+    if (mode == 0)
+        meta.req.offset = number_of(client, cred, place);
     int result = meta_call(client, cred, &meta);
     *ret_silent = result != 0    ? 0
                   : meta.rep.eof ? CLIENT_SILENT_UNKNOWN

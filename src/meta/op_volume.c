@@ -32,6 +32,7 @@
 #include "base/plant.h"
 #include "meta/clone.h"
 #include "meta/op.h"
+#include "meta/snapshot.h"
 #include "meta/take.h"
 
 int op_check_border(const struct txn_inode *dir, const struct txn_inode *inode)
@@ -78,7 +79,11 @@ may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
     if (op->req->mode == 1 && !found)
         return -ERR_STALE_MAP; /* ours, or the caller is wrong */
     uint32_t wanted = volume.id;
-    int result = txn_inode(txn, op->req->ino, &dir);
+    const struct snapshot_id origin = {volume.origin, volume.origin_snapshot};
+    const bool clones = op->req->mode == 1 && origin.number != 0;
+    int result = clones ? snapshot_confirm(op->service, origin) : 0; /* K8 of clone.c */
+    if (result == 0)
+        result = txn_inode(txn, op->req->ino, &dir);
     if (result == 0 && !S_ISDIR(dir->row.mode))
         result = -ENOTDIR;
     if (result == 0 && dir->row.nlink == 0)

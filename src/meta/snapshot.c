@@ -55,15 +55,17 @@
 #include "format/wire_snapshot.h"
 #include "meta/clone.h"
 #include "meta/past.h"
+#include "meta/shard.h"
 #include "meta/snapshot_row.h"
 
 enum { STEP_WIDTH = 64, HOLD_MS_MIN = 100, ATTEMPTS = 6, LIST_BYTES = 32 << 10 };
-#define FLUSH_NS  (4 * NS_PER_S)
-#define KEEP_NS   (8 * NS_PER_S)
-#define FORGET_NS (4 * NS_PER_S)
-#define TIDY_NS   (2 * NS_PER_S)
-#define TURN_NS   (4 * NS_PER_MS) /* at most, between two questions */
-#define LOOK_NS   (100 * NS_PER_MS)
+#define FLUSH_NS   (4 * NS_PER_S)
+#define KEEP_NS    (8 * NS_PER_S)
+#define FORGET_NS  (4 * NS_PER_S)
+#define TIDY_NS    (2 * NS_PER_S)
+#define TURN_NS    (4 * NS_PER_MS) /* at most, between two questions */
+#define LOOK_NS    (100 * NS_PER_MS)
+#define CONFIRM_NS (4 * NS_PER_S)
 
 /* ---- one step, in many groups ---------------------------------------------------------------- */
 
@@ -420,6 +422,31 @@ int snapshot_remove(struct meta_group *mg, const struct snapshot_row *found)
     return result;
 }
 
+int snapshot_confirm(struct meta_service *service, struct snapshot_id id)
+{
+    const struct map_view *view = map_client_view(service->map);
+    const struct map_volume *volume = map_view_volume(view, id.volume);
+    if (!volume || volume->root == 0)
+        return -ESTALE;
+    const struct wire_meta_req req = {
+        .flags = META_CRED_CHECKED,
+        .ino = volume->root,
+        .offset = id.number,
+        .change = view->header->version,
+        .volume = id.volume,
+        .snapshot = META_SNAPSHOTS,
+    };
+    struct map_ask call = {.type = RPC_READDIR, .deadline_ns = env_now_ns() + CONFIRM_NS};
+    struct wire_meta_rep rep;
+    struct wire_dirent first = {0};
+    struct slice tail;
+    int result = shard_ask(service, &req, &call, &rep, &tail);
+    if (result == 0 && tail.bytes >= sizeof first)
+        memcpy(&first, tail.data, sizeof first);
+    map_ask_fini(&call);
+    return result == 0 && first.cookie != id.number + 1 ? -ESTALE : result;
+}
+
 static may_yield int flush_mounts(struct meta_op *op)
 {
     struct taking taking;
@@ -430,12 +457,16 @@ static may_yield int flush_mounts(struct meta_op *op)
     return result;
 }
 
+/* req->offset: the number that the name had when the client began; 0: any. So a repetition removes
+ * no newer snapshot of that name. */
 static may_yield int remove_named(struct meta_op *op, uint32_t volume)
 {
     struct snapshot_row found;
     fiber_mutex_lock(&op->service->snapshot_mutex); /* the schedule counts them (schedule.c) */
     int result = op->mg->dead ? -ERR_NOT_PRIMARY
                               : snapshot_row_find(op->mg, volume, op->name, &found, &op->seen_seq);
+    if (result > 0 && op->req->offset != 0 && op->req->offset != found.id.number)
+        result = 0;
     if (result > 0)
         result = snapshot_remove(op->mg, &found);
     else if (result == 0 && !(op->req->flags & META_RETRY))
@@ -577,6 +608,8 @@ int snapshot_read_list(struct meta_op *op, enum rpc_type type)
     const struct map_volume *volume = map_view_volume_at(view, op->req->ino);
     if (!volume || !map_rights_see(&op->rights, view, volume->id))
         return -ENOENT;
+    if (type == RPC_READDIR && view->header->version < op->req->change)
+        return -ERR_STALE_MAP; /* snapshot_confirm */
     const uint32_t id = volume->id;
     if (type == RPC_LOOKUP || type == RPC_READDIR || type == RPC_OPEN) {
         int result = check_list(op, type == RPC_LOOKUP ? CRED_EXEC : CRED_READ | CRED_EXEC);

@@ -6,7 +6,9 @@
  * one has to have the text that it had. Snapshots are taken of all, some of clones that nobody has
  * looked into. They, and what is cloned from them, have to have the text of that moment. Now and
  * then a node dies; in the end all lose their power, and the offline check finds nothing wrong.
- * In a cluster of its own, a clone and its clone are filled at the same time.
+ * In a cluster of its own, a clone and its clone are filled at the same time. In another one, a
+ * snapshot is removed right after a clone of it, and its server has an old map. In a third, the
+ * answer to the removal of a snapshot is lost.
  * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
@@ -23,7 +25,10 @@
 
 enum { NODES = 4, MOUNTS = 2, VOLUMES = 6, SNAPSHOTS = 10, STEPS = 24, CHANGES = 12 };
 enum { MANY = 1000 }; /* names: several pages */
+enum { ROUNDS = 30 };
 #define PATIENCE_NS (20 * NS_PER_S)
+#define ROUND_NS    (20 * NS_PER_US)
+#define DEAF_NS     (300 * NS_PER_MS)
 
 struct mount {
     struct sim_node *host;
@@ -56,6 +61,7 @@ struct run {
 };
 
 static const struct client_cred root = {.checked = true};
+static const char *const hosts[MOUNTS] = {"10.0.0.100", "10.0.0.101"};
 
 static uint32_t below(struct run *run, uint32_t bound)
 {
@@ -338,8 +344,8 @@ static void lose_all_power(struct run *run)
 
 /* ---- two fills at once ----------------------------------------------------------------------- */
 
-/* Volume 1 of volume 0, and so on. */
-static may_yield void clone_last(struct run *run)
+/* Volume 1 of volume 0, and so on. beside: NULL, or what runs while the clone is made. */
+static may_yield void clone_last(struct run *run, fiber_fn beside)
 {
     struct client *client = run->now->client;
     const uint32_t last = run->volume_count - 1;
@@ -351,7 +357,10 @@ static may_yield void clone_last(struct run *run)
     run->shots[last].volume = last;
     place = (struct client_place){CFS_ROOT_INO, name_of("v", last + 1, name)};
     CHECK(client_mknod(client, &root, &place, S_IFDIR | 0755, 0, &attr));
-    CHECK(client_clone(client, &root, &attr, shot_dir(run, last), env_now_ns() + PATIENCE_NS));
+    const uint64_t origin = shot_dir(run, last);
+    if (beside)
+        fiber_spawn("beside", beside, run);
+    CHECK(client_clone(client, &root, &attr, origin, env_now_ns() + PATIENCE_NS));
     run->volumes[run->volume_count++] = attr.ino;
 }
 
@@ -375,9 +384,9 @@ static void twice_fiber(void *arg)
         place.name = name_of("f", i, name);
         CHECK(client_mknod(run->now->client, &root, &place, S_IFREG | 0644, 0, &attr));
     }
-    clone_last(run);
+    clone_last(run, NULL);
     (void)find(run, "/v1/x");
-    clone_last(run);
+    clone_last(run, NULL);
     const uint64_t begun_ns = env_now_ns();
     fiber_spawn("look", look_fiber, run);
     (void)find(run, "/v2/x");
@@ -388,15 +397,108 @@ static void twice_fiber(void *arg)
     run->done = true;
 }
 
-static bool fill_twice(uint64_t seed)
+/* ---- a server with an old map ---------------------------------------------------------------- */
+
+static struct sim_node *server_of(struct run *run, uint32_t id)
+{
+    return run->cluster.members[cluster_index_of(&run->cluster, id)].sim_node;
+}
+
+static struct sim_node *leader_of(struct run *run)
+{
+    const struct map_view *view = map_client_view(run->now->map);
+    struct net_addr leader, addr;
+    EXPECT(map_client_leader(run->now->map, &leader));
+    uint32_t i = 0;
+    do
+        map_node_addr(&view->nodes[i], &addr);
+    while (memcmp(&addr, &leader, sizeof addr) != 0 && ++i < NODES);
+    assert(i < NODES);
+    return server_of(run, view->nodes[i].id);
+}
+
+/* The primary of the newest volume hears nothing from the map's leader, for less than its lease. */
+static void deaf_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct map_view *view = map_client_view(run->now->map);
+    struct sim_node *leader = leader_of(run);
+    struct sim_node *deaf =
+        server_of(run, map_view_of_ino(view, run->volumes[run->volume_count - 1])->primary);
+    if (deaf == leader)
+        return;
+    sim_partition_one_way(leader, deaf, true);
+    fiber_sleep(DEAF_NS);
+    sim_partition_one_way(leader, deaf, false);
+}
+
+/* K8 of meta/clone.c */
+static void old_map_fiber(void *arg)
+{
+    struct run *run = arg;
+    char name[16];
+    uint32_t silent;
+    while (run->volume_count < VOLUMES && !run->failed) {
+        const uint32_t last = run->volume_count - 1;
+        const struct client_place place = {run->volumes[last], name_of("s", last, name)};
+        clone_last(run, deaf_fiber);
+        EXPECT(client_snapshot(run->now->client, &root, &place, false, &silent) == -EBUSY);
+        fiber_sleep(2 * NS_PER_S);
+    }
+    run->done = true;
+}
+
+/* ---- a removal whose answer is lost ---------------------------------------------------------- */
+
+static void remove_again_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_place place = {run->volumes[0], slice_of("s0", 2)};
+    uint32_t silent;
+    CHECK(client_snapshot(run->mounts[0].client, &root, &place, false, &silent));
+    run->changes++;
+}
+
+/* The first mount hears nothing for a while, from a moment that is later in each round. In one of
+ * them, the second mount finds the name free meanwhile. Its new snapshot has to stay. */
+static void lost_answer_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client *second = run->mounts[1].client;
+    const struct client_place place = {find(run, "/v0"), slice_of("s0", 2)};
+    struct sim_node *server =
+        server_of(run, map_view_of_ino(map_client_view(run->now->map), place.dir)->primary);
+    uint32_t silent;
+    bool is_new = false;
+    for (uint32_t round = 0; round < ROUNDS && !is_new && !run->failed; round++) {
+        CHECK(client_snapshot(second, &root, &place, true, &silent));
+        reactor_spawn(sim_node_reactor(run->mounts[0].host), "remove", remove_again_fiber, run);
+        fiber_sleep(round * ROUND_NS);
+        sim_partition_one_way(server, run->mounts[0].host, true);
+        fiber_sleep(DEAF_NS);
+        is_new = client_snapshot(second, &root, &place, true, &silent) == 0;
+        EXPECT(run->changes == round);
+        fiber_sleep(is_new ? PATIENCE_NS : 0); /* it gives its connection up */
+        sim_partition_one_way(server, run->mounts[0].host, false);
+        while (run->changes == round)
+            fiber_sleep(NS_PER_MS);
+    }
+    EXPECT(is_new);
+    (void)find(run, "/v0/.snapshots/s0");
+    run->done = true;
+}
+
+static bool play(uint64_t seed, fiber_fn scene)
 {
     struct run *run = calloc(1, sizeof *run);
     struct fsck_counts counts;
     cluster_start(&run->cluster, seed, NODES, 2);
-    run->now = run->mounts;
-    run->now->host = sim_node_new(run->cluster.sim, "10.0.0.100");
-    RUN_ON(run->now->host, open_fiber);
-    RUN_ON(run->now->host, twice_fiber);
+    for (uint32_t i = 0; i < MOUNTS; i++) {
+        run->now = &run->mounts[i];
+        run->now->host = sim_node_new(run->cluster.sim, hosts[i]);
+        RUN_ON(run->now->host, open_fiber);
+    }
+    RUN_ON(run->now->host, scene);
     sim_run_for(run->cluster.sim, 15 * NS_PER_S);
     EXPECT(run->failed || cluster_fsck(&run->cluster, true, &counts) == 0);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
@@ -407,7 +509,7 @@ static bool fill_twice(uint64_t seed)
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
-    static const char *const hosts[MOUNTS] = {"10.0.0.100", "10.0.0.101"};
+    static const fiber_fn scenes[] = {old_map_fiber, twice_fiber, old_map_fiber, lost_answer_fiber};
     struct run *run = calloc(1, sizeof *run);
     struct fsck_counts counts;
     random_init(&run->random, seed);
@@ -441,7 +543,7 @@ static bool run_seed(uint64_t seed, bool asked)
            run->compared);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
-    return passed && (seed % 4 != 1 || fill_twice(seed));
+    return passed && play(seed, scenes[seed % ARRAY_COUNT(scenes)]);
 }
 
 int main(int argc, char **argv)
