@@ -113,6 +113,17 @@ int client_set_volume(struct client *client, const struct client_cred *cred, uin
     return result;
 }
 
+/* Its snapshot or its directory has gone. In the map, it would keep or revive the snapshot. */
+static may_yield int withdraw_clone(struct client *client, const struct client_cred *cred,
+                                    uint64_t dir, uint64_t deadline_ns)
+{
+    const int result = client_set_volume(client, cred, dir, false);
+    const struct map_volume *volume = map_view_volume_at(map_client_view(client->map), dir);
+    if (result < 0 && result != -ESTALE && result != -ENOENT)
+        return result;
+    return volume ? map_client_remove_volume(client->map, volume->id, deadline_ns) : 0;
+}
+
 int client_clone(struct client *client, const struct client_cred *cred, const struct wire_attr *dir,
                  uint64_t origin, uint64_t deadline_ns)
 {
@@ -128,7 +139,13 @@ int client_clone(struct client *client, const struct client_cred *cred, const st
                                       .origin = id.volume,
                                       .origin_snapshot = id.snapshot};
     int result = client_add_volume(client, cred, &volume, deadline_ns);
-    return result < 0 ? result : client_set_volume(client, cred, dir->ino, true);
+    if (result < 0)
+        return result;
+    result = client_set_volume(client, cred, dir->ino, true);
+    if (result != -ESTALE && result != -ENOENT)
+        return result;
+    const int withdrawn = withdraw_clone(client, cred, dir->ino, deadline_ns);
+    return withdrawn < 0 ? withdrawn : result;
 }
 
 int client_schedule(struct client *client, const struct client_cred *cred, uint64_t ino,

@@ -88,7 +88,7 @@ static may_yield int clone_closed(struct file_job *job, const struct wire_attr *
     result = client_clone(job->client, &job->cred, to, origin, env_now_ns() + ORDER_TIMEOUT_NS);
     const int error = error_to_errno(result);
     /* These are refusals. After another error the clone may be there. */
-    if (error == EINVAL || error == EPERM || error == EACCES || error == EEXIST)
+    if (error == EINVAL || error == EPERM || error == EACCES || error == EEXIST || error == ESTALE)
         (void)set_rights(job, to->ino, to->uid, to->gid, to->mode); /* else it stays closed */
     return result;
 }

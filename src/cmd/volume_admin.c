@@ -43,12 +43,14 @@ static may_yield const char *why_not(struct file_job *job, const char *path, int
 static may_yield int failed(struct file_job *job, const char *what, const char *path, int result,
                             const char *fix)
 {
-    return report_error(report_exit_code(result),
-                        &(struct report){.what = what,
-                                         .where = file_shown(job, path),
-                                         .why = why_not(job, path, result),
-                                         .effect = "it is as it was",
-                                         .fix = fix});
+    const bool is_unknown = result == -ERR_TIMED_OUT;
+    return report_error(
+        report_exit_code(result),
+        &(struct report){.what = what,
+                         .where = file_shown(job, path),
+                         .why = why_not(job, path, result),
+                         .effect = is_unknown ? "it may have happened" : "it is as it was",
+                         .fix = is_unknown ? "repeat this" : fix});
 }
 
 static const struct map_volume *volume_at(const struct file_job *job, uint64_t ino)
@@ -295,6 +297,16 @@ static may_yield int act_set(struct file_job *job)
     int result = client_walk(job->client, &job->cred, file_first_path(job), true, &attr);
     if (result < 0)
         return failed(job, "cannot change the volume", file_first_path(job), result, NULL);
+    const struct map_volume *volume = volume_at(job, attr.ino);
+    if (volume && volume->id != attr.volume)
+        return report_error(
+            EX_DATAERR,
+            &(struct report){
+                .what = "cannot change the volume",
+                .where = file_shown(job, file_first_path(job)),
+                .why = "it is half made or half removed, so its files are its parent's",
+                .effect = "it is as it was",
+                .fix = "repeat the command that has failed, or end it: claudefs volume rm"});
     return set_all(job, attr.ino, &wishes);
 }
 

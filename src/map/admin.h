@@ -25,7 +25,8 @@ uint64_t map_client_own_key(const struct map_client *client);
 may_yield must_check int map_client_revoke_key(struct map_client *client, uint64_t number,
                                                uint64_t deadline_ns);
 /* Have the leader note a volume for a directory, which lies in the volume parent. If there is one,
- * that is it. -ENOENT: no such parent; -ENOSPC. */
+ * that is it. All servers have it afterwards, as they have a setting (W7 in machine_volume.c).
+ * -ENOENT: no such parent; -EEXIST: the one that is there has another origin; -ENOSPC. */
 may_yield must_check int map_client_add_volume(struct map_client *client,
                                                const struct map_volume *volume,
                                                uint64_t deadline_ns);

@@ -13,7 +13,11 @@
  *     Hosts may go later all the same; claudefs status tells then.
  * W6. Data are of no use without their names and the map. So a redundancy for m = 3 or 4 losses
  *     needs a cluster with m + 1 copies, and 2m + 1 hosts for the map group (controller_voters.c).
- *     The cluster's copies never shrink. */
+ *     The cluster's copies never shrink.
+ * W7. A new volume and a new setting are acknowledged only when every server that may act has them.
+ *     A lease does not bound the age of a server's map. With an old one it would delete past the
+ *     trash, keep too few copies, send nothing to the other site, or remove a clone's snapshot.
+ *     Only quotas may lag (meta/quota.c). */
 #include "base/errors.h"
 #include "base/plant.h"
 #include "format/disk_meta.h"

@@ -241,9 +241,17 @@ static may_yield void lease_fiber(void *arg)
     }
 }
 
+/* Of all that the leader awaits by server_reply_settled. A collision costs it one beat's time. */
+static uint32_t settings_sum(const struct map_view *view)
+{
+    return crc32c(crc32c(0, &view->site->settings, sizeof view->site->settings), view->volumes,
+                  view->header->volume_count * sizeof view->volumes[0]);
+}
+
 static may_yield void settle_fiber(void *arg)
 {
     struct map_lease *lease = arg;
+    uint32_t sum = 0;
     for (;;) {
         if (map_client_wait_newer(lease->client, lease->settled_version, 0) < 0)
             continue; /* no deadline: this is not how it ends */
@@ -251,11 +259,14 @@ static may_yield void settle_fiber(void *arg)
         uint64_t version = view->header->version;
         bool fences =
             map_view_fenced_since(view, lease->settled_version) || map_view_retains_any(view);
+        const uint32_t sum_before = sum;
+        sum = settings_sum(view);
+        const bool is_awaited = fences || sum != sum_before;
         if (fences && !PLANT(MAP_FENCE_UNSETTLED))
             lease->ops->settle(lease->context);
         lease->settled_version = version;
-        lease->hurry |= fences;
-        if (fences)
+        lease->hurry |= is_awaited;
+        if (is_awaited)
             map_client_news_for_leader(lease->client);
     }
 }

@@ -98,6 +98,14 @@ int server_await_settled(struct map_server *server, uint64_t version, uint64_t d
     return 0;
 }
 
+void server_reply_settled(struct map_server *server, struct rpc_request *request, int result)
+{
+    if (result == 0 && !PLANT(MAP_SETTING_UNAWAITED))
+        result = server_await_settled(server, server->view->header->version,
+                                      env_now_ns() + FENCE_WAIT_NS);
+    server_reply_changed(server, request, result);
+}
+
 static may_yield int mount_fence(struct map_server *server, const struct rpc_request *request,
                                  uint64_t *ret_version)
 {

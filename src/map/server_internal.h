@@ -222,6 +222,10 @@ void server_fence_register(struct map_server *server);
  * yet; -ERR_NOT_LEADER. */
 may_yield must_check int server_await_settled(struct map_server *server, uint64_t version,
                                               uint64_t deadline_ns);
+/* As server_reply_changed, but a success waits until every server that may act has the map (W7 in
+ * machine_volume.c). The caller hears -ERR_BUSY if that takes long, and asks again. */
+may_yield void server_reply_settled(struct map_server *server, struct rpc_request *request,
+                                    int result);
 /* Take out fences whose time is over. As controller_voters. */
 may_yield bool controller_fences(struct map_server *server, uint64_t *ret_deadline_ns);
 

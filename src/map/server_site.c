@@ -63,7 +63,7 @@ int server_site_shut_out(struct map_server *server, uint64_t key)
 
 static may_yield void handle_site_set(void *service, struct rpc_request *request)
 {
-    server_reply_changed(service, request, site_set(service, request->tail));
+    server_reply_settled(service, request, site_set(service, request->tail));
 }
 
 void server_site_register(struct map_server *server)

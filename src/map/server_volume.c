@@ -30,6 +30,9 @@ static may_yield int volume_add(struct map_server *server, const struct map_volu
     const struct map_volume *known = map_view_volume_at(view, volume.root);
     const struct map_volume *parent = map_view_volume(view, volume.parent);
     const struct map_volume *origin = map_view_volume(view, volume.origin);
+    if (known &&
+        (known->origin != volume.origin || known->origin_snapshot != volume.origin_snapshot))
+        return -EEXIST;
     if (known)
         return 0;
     if (!parent || parent->root == 0 || !origin || origin->root == 0)
@@ -46,7 +49,7 @@ static may_yield void handle_volume_add(void *service, struct rpc_request *reque
 {
     struct map_server *server = service;
     const struct wire_volume_add_req *body = request->body;
-    server_reply_changed(server, request, volume_add(server, &body->volume));
+    server_reply_settled(server, request, volume_add(server, &body->volume));
 }
 
 static may_yield int volume_remove(struct map_server *server, uint32_t id)
@@ -116,7 +119,13 @@ static may_yield int volume_set(struct map_server *server, const struct wire_vol
 static may_yield void handle_volume_set(void *service, struct rpc_request *request)
 {
     struct map_server *server = service;
-    server_reply_changed(server, request, volume_set(server, request->body));
+    const struct wire_volume_set_req *body = request->body;
+    const int result = volume_set(server, body);
+    /* A retention has waited already. Quotas may lag, and each repetition would make a new map. */
+    if (body->setting == MAP_VOLUME_RETAIN || body->setting == MAP_VOLUME_LIMITS)
+        server_reply_changed(server, request, result);
+    else
+        server_reply_settled(server, request, result);
 }
 
 /* Once each group of metadata has said that its files go by a map, the volumes that it changed are

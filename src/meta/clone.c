@@ -34,8 +34,8 @@
  *     itself: its fill has the lock, and needs the mutex.
  * K7. A file's row says on media that it is filled, before its objects change. Else a cold start
  *     would bring a second fill. That one would undo writes, and give snapshots some blocks twice.
- * K8. A clone begins only after the group with the list has had its map, and the snapshot was not
- *     being removed then (snapshot_confirm). With an older map, that group would not keep K5.
+ * K8. A removal marks the snapshot, and then looks for clones in the map. A clone is put into all
+ *     maps (W7 in map/machine_volume.c), and then looks for that mark. So one sees the other.
  *
  * Crash cases. A fill that was cut short leaves the inode shallow, and is done again: it finds the
  * inodes that it made (K1), and writes the same names and bytes. Its requests to data are numbered

@@ -80,7 +80,7 @@ may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
         return -ERR_STALE_MAP; /* ours, or the caller is wrong */
     uint32_t wanted = volume.id;
     const struct snapshot_id origin = {volume.origin, volume.origin_snapshot};
-    const bool clones = op->req->mode == 1 && origin.number != 0;
+    const bool clones = op->req->mode == 1 && origin.number != 0 && !PLANT(META_CLONE_UNCONFIRMED);
     int result = clones ? snapshot_confirm(op->service, origin) : 0; /* K8 of clone.c */
     if (result == 0)
         result = txn_inode(txn, op->req->ino, &dir);

@@ -424,15 +424,13 @@ int snapshot_remove(struct meta_group *mg, const struct snapshot_row *found)
 
 int snapshot_confirm(struct meta_service *service, struct snapshot_id id)
 {
-    const struct map_view *view = map_client_view(service->map);
-    const struct map_volume *volume = map_view_volume(view, id.volume);
+    const struct map_volume *volume = map_view_volume(map_client_view(service->map), id.volume);
     if (!volume || volume->root == 0)
         return -ESTALE;
     const struct wire_meta_req req = {
         .flags = META_CRED_CHECKED,
         .ino = volume->root,
         .offset = id.number,
-        .change = view->header->version,
         .volume = id.volume,
         .snapshot = META_SNAPSHOTS,
     };
@@ -608,8 +606,6 @@ int snapshot_read_list(struct meta_op *op, enum rpc_type type)
     const struct map_volume *volume = map_view_volume_at(view, op->req->ino);
     if (!volume || !map_rights_see(&op->rights, view, volume->id))
         return -ENOENT;
-    if (type == RPC_READDIR && view->header->version < op->req->change)
-        return -ERR_STALE_MAP; /* snapshot_confirm */
     const uint32_t id = volume->id;
     if (type == RPC_LOOKUP || type == RPC_READDIR || type == RPC_OPEN) {
         int result = check_list(op, type == RPC_LOOKUP ? CRED_EXEC : CRED_READ | CRED_EXEC);

@@ -23,8 +23,8 @@ may_yield must_check int snapshot_take(struct meta_group *mg, const struct snaps
                                        struct snapshot_taken *ret_taken);
 /* Nobody finds it any more; the groups forget it in the background. Under snapshot_mutex. */
 may_yield must_check int snapshot_remove(struct meta_group *mg, const struct snapshot_row *found);
-/* Ask the group with the list whether the snapshot is in it. That group answers when its map is as
- * new as ours. -ESTALE: it is not there, or is being removed. Errors of map_ask. */
+/* Ask the group with the list whether the snapshot is in it. -ESTALE: it is not, or is being
+ * removed. Errors of map_ask. */
 may_yield must_check int snapshot_confirm(struct meta_service *service, struct snapshot_id id);
 
 /* The verb, if the request means the list of a volume's snapshots (META_SNAPSHOTS): a directory

@@ -290,6 +290,8 @@ static may_yield int sweep_volume(struct meta_group *mg, uint32_t volume)
     do {
         count = find_some(mg, (struct trash_id){.volume = volume}, due_before_s(mg, volume), ids);
         for (int i = 0; i < count; i++) {
+            if (ids[i].second >= due_before_s(mg, volume))
+                return 0; /* the volume's settings have changed meanwhile */
             int result = mg->dead ? -ERR_NOT_PRIMARY : give_up(mg, &ids[i]);
             if (result < 0)
                 return result;

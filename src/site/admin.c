@@ -133,7 +133,7 @@ int site_join(struct client *client, const struct site_invitation *invitation,
     if (memcmp(&own, &invitation->cluster, sizeof own) == 0)
         return -EINVAL;
     if (settings.state == MAP_SITE_PAIRED && is_peer && settings.key == 0)
-        return 0;
+        return map_client_set_site(map, &settings, NULL, deadline_ns); /* some may lack that map */
     if (settings.state != MAP_SITE_NONE)
         return -EEXIST;
     int result = check_empty(client);

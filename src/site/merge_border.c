@@ -35,7 +35,7 @@ static may_yield int begin_volume(struct merge *merge)
     int result = site_volume_at(merge->site, merge->ours.head.root, &volume.parent);
     if (result == 0)
         result = client_add_volume(client, &site_root, &volume, env_now_ns() + SITE_ADMIN_NS);
-    if (result == 0)
+    if (result == 0 || result == -EEXIST) /* a clone of ours begins there meanwhile */
         result = set_volume(merge);
     return result < 0 ? result : client_set_volume(client, &site_root, volume.root, true);
 }

@@ -6,9 +6,8 @@
  * one has to have the text that it had. Snapshots are taken of all, some of clones that nobody has
  * looked into. They, and what is cloned from them, have to have the text of that moment. Now and
  * then a node dies; in the end all lose their power, and the offline check finds nothing wrong.
- * In a cluster of its own, a clone and its clone are filled at the same time. In another one, a
- * snapshot is removed right after a clone of it, and its server has an old map. In a third, the
- * answer to the removal of a snapshot is lost.
+ * In a cluster of its own, a clone and its clone are filled at the same time. In others, a clone
+ * and the removal of its snapshot meet, a server has an old map, or an answer is lost.
  * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
@@ -25,7 +24,7 @@
 
 enum { NODES = 4, MOUNTS = 2, VOLUMES = 6, SNAPSHOTS = 10, STEPS = 24, CHANGES = 12 };
 enum { MANY = 1000 }; /* names: several pages */
-enum { ROUNDS = 30 };
+enum { ROUNDS = 30, GOING_ROUNDS = 12 };
 #define PATIENCE_NS (20 * NS_PER_S)
 #define ROUND_NS    (20 * NS_PER_US)
 #define DEAF_NS     (300 * NS_PER_MS)
@@ -57,6 +56,7 @@ struct run {
     uint32_t compared;
     const char *failed;
     int error;
+    bool is_deaf;
     bool done;
 };
 
@@ -330,6 +330,7 @@ static void last_fiber(void *arg)
         clone(run, number);
     if (!run->failed)
         write_down(run, run->volumes[run->volume_count - 1], run->texts[0]);
+    CHECK(client_sync_inode(run->now->client, run->volumes[run->volume_count - 1]));
     run->done = true;
 }
 
@@ -428,11 +429,13 @@ static void deaf_fiber(void *arg)
     if (deaf == leader)
         return;
     sim_partition_one_way(leader, deaf, true);
+    run->is_deaf = true;
     fiber_sleep(DEAF_NS);
+    run->is_deaf = false;
     sim_partition_one_way(leader, deaf, false);
 }
 
-/* K8 of meta/clone.c */
+/* W7 of map/machine_volume.c */
 static void old_map_fiber(void *arg)
 {
     struct run *run = arg;
@@ -443,6 +446,56 @@ static void old_map_fiber(void *arg)
         const struct client_place place = {run->volumes[last], name_of("s", last, name)};
         clone_last(run, deaf_fiber);
         EXPECT(client_snapshot(run->now->client, &root, &place, false, &silent) == -EBUSY);
+        const struct map_volume plain = {.root = run->volumes[last + 1]};
+        EXPECT(map_client_add_volume(run->now->map, &plain, env_now_ns() + PATIENCE_NS) == -EEXIST);
+        fiber_sleep(2 * NS_PER_S);
+        fiber_spawn("beside", deaf_fiber, run);
+        CHECK(map_client_set_volume(run->now->map, 0, MAP_VOLUME_TRASH, 100 + last,
+                                    env_now_ns() + PATIENCE_NS));
+        EXPECT(!run->is_deaf);
+        fiber_sleep(2 * NS_PER_S);
+    }
+    run->done = true;
+}
+
+static void heal_fiber(void *arg)
+{
+    struct run *run = arg;
+    fiber_sleep(DEAF_NS);
+    for (uint32_t i = 0; i < NODES; i++) {
+        for (uint32_t j = 0; j < i; j++)
+            sim_partition(run->cluster.members[i].sim_node, run->cluster.members[j].sim_node,
+                          false);
+    }
+}
+
+/* K8 of meta/clone.c. The primary of the new directory has not heard of the removal yet. */
+static void going_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client *client = run->now->client;
+    uint64_t parent = CFS_ROOT_INO;
+    for (uint32_t i = 0; i < GOING_ROUNDS && !run->failed; i++) {
+        const struct client_place shot = {run->volumes[0], slice_of("s0", 2)};
+        char name[16];
+        const struct client_place place = {parent, name_of("c", i, name)};
+        struct wire_attr dir = {0};
+        uint32_t silent;
+        CHECK(client_snapshot(client, &root, &shot, true, &silent));
+        CHECK(client_mknod(client, &root, &place, S_IFDIR | 0755, 0, &dir));
+        const uint64_t origin = shot_dir(run, 0);
+        const struct map_view *view = map_client_view(run->now->map);
+        struct sim_node *lists = server_of(run, map_view_of_ino(view, shot.dir)->primary);
+        struct sim_node *clones = server_of(run, map_view_of_ino(view, dir.ino)->primary);
+        if (lists != clones)
+            sim_partition(lists, clones, true);
+        fiber_spawn("heal", heal_fiber, run);
+        CHECK(client_snapshot(client, &root, &shot, false, &silent));
+        fiber_sleep(DEAF_NS / 4);
+        const int result = client_clone(client, &root, &dir, origin, env_now_ns() + PATIENCE_NS);
+        EXPECT(result == -ESTALE);
+        EXPECT(!map_view_volume_at(map_client_view(run->now->map), dir.ino));
+        parent = dir.ino;
         fiber_sleep(2 * NS_PER_S);
     }
     run->done = true;
@@ -509,7 +562,7 @@ static bool play(uint64_t seed, fiber_fn scene)
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
-    static const fiber_fn scenes[] = {old_map_fiber, twice_fiber, old_map_fiber, lost_answer_fiber};
+    static const fiber_fn scenes[] = {going_fiber, twice_fiber, old_map_fiber, lost_answer_fiber};
     struct run *run = calloc(1, sizeof *run);
     struct fsck_counts counts;
     random_init(&run->random, seed);

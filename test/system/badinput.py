@@ -8,11 +8,7 @@ import random
 
 import cluster
 from cluster import CLAUDEFSD, Cluster, check, note, run
-from wire import connect, message
-
-def hello(cluster_id, level=1, fixed_bytes=48):
-    return struct.pack("<HHHH16sIIQQ", fixed_bytes, 0, 0, 0, cluster_id, 0, level, 0, 0)
-
+from wire import connect, hello, message
 
 def talk(address, data, expect_close, key):
     """Send data, and return what the node says until it closes the connection."""

@@ -3,11 +3,15 @@
 import json
 import os
 import re
+import struct
 import subprocess
 import time
 
+import wire
 from calls import handle_of, open_handle
 from cluster import CLAUDEFS, Cluster, check, complaint, main, note, put, read, refused, run, wait_for
+
+VOLUME_ADD = 29  # format/rpc_table.h
 
 
 def listed(demo):
@@ -16,6 +20,19 @@ def listed(demo):
     lines = demo.claudefs("volume", "ls").strip().split("\n")[1:]
     check([line.split()[-1] for line in lines] == [row["path"] for row in rows], "both forms show the same")
     return {row["path"]: row for row in rows}
+
+
+def half_made(demo, path):
+    """As if volume create had died after its first step."""
+    body = struct.pack("<H6xIIQ64x", 88, 0, 0, os.stat(demo.mnt + path).st_ino)
+    with wire.connect(demo.status()["nodes"][demo.leader() - 1]["addr"], demo.key()) as conn:
+        conn.sendall(wire.message(wire.hello(bytes(16), level=2), version=2))
+        conn.recv(4096)
+        conn.sendall(wire.message(body, version=2, kind=VOLUME_ADD))
+        status = wire.HEADER.unpack_from(conn.recv(4096))[-2]
+        check(status == 0, f"VOLUME_ADD: {status}")
+    said = complaint(os.EX_DATAERR, CLAUDEFS, "volume", "set", path, "trash=1d", "--dir", demo.dir)
+    check("half made" in said, f"a setting would protect nothing: {said}")
 
 
 def on_mounts(demo, mnt):
@@ -237,6 +254,7 @@ def test():
     text = demo.claudefs("volume", "create", "/later", ok=None)
     check(not re.search("is volume", text), "a full directory stays what it is")
     os.rmdir(f"{mnt}/later/below")
+    half_made(demo, "/later")
     demo.claudefs("volume", "create", "/later")
     put(f"{mnt}/later/file", data)
     demo.claudefs("volume", "rm", "/later", ok=None)
