@@ -17,7 +17,9 @@
  *
  * Fairness. He has a node's key, as all have here, and can speak for any session. So valid
  * changes name only what was made for this load, and sessions of nobody; and the orders of
- * administrators are not given.
+ * administrators are not given. A truncation with a number that no primary will reach keeps the
+ * servers from moving his file (Q4 in meta/relocate.c). Only a node can send one. So his numbers
+ * stay below those of the first epoch, if files have to move.
  *
  * Not here: bytes that are no frames, and frames that never end (env/linux_test.c). */
 #include <errno.h>
@@ -83,6 +85,13 @@ static uint64_t some_number(struct world *world)
     return which < ARRAY_COUNT(borders) ? borders[which] : world_below(world, 1 << 24);
 }
 
+static uint64_t some_order(struct world *world)
+{
+    struct own *own = world->own[LOAD_STRANGER];
+    const uint64_t order = world_below(world, 4) ? ++own->orders : some_number(world);
+    return world->scenario.loads >> LOAD_COPIES & 1 ? MIN(order, (uint64_t)UINT32_MAX) : order;
+}
+
 /* Only his own, or none. */
 static uint64_t some_ino(struct world *world)
 {
@@ -135,7 +144,6 @@ static uint32_t meta_body(struct world *world, struct shot *shot)
 /* Payload and checksums fit, most of the time. */
 static uint32_t data_body(struct world *world, struct shot *shot)
 {
-    struct own *own = world->own[LOAD_STRANGER];
     uint32_t blocks = 1 + world_below(world, PIECE_MAX / DATA_BLOCK_BYTES);
     uint32_t bytes = blocks * DATA_BLOCK_BYTES;
     const uint64_t session = some_session(world);
@@ -154,7 +162,7 @@ static uint32_t data_body(struct world *world, struct shot *shot)
         .offset = world_below(world, 2) ? 0 : (uint32_t)some_number(world),
         .bytes = world_below(world, 4) ? bytes : (uint32_t)some_number(world),
         .flags = world_below(world, 8),
-        .order = world_below(world, 4) ? ++own->orders : some_number(world),
+        .order = some_order(world),
         .change = some_number(world),
         .cap = cap_make(&secret, session, file, CAP_READS | CAP_WRITES),
         .from_cap = cap_make(&secret, session, from, CAP_READS),
