@@ -1,10 +1,12 @@
 # SPDX-License-Identifier: MIT
 """Mappings beside another mount. One that only reads shows what that mount writes, also after a writer on its own mount has gone
-(H24 in client/held.c). One that stores destroys nothing that the other mount has appended (T8 in front/fuse/tail.c).
+(H24 in client/held.c). One that stores destroys nothing that the other mount has appended (T8 and T9 in front/fuse/tail.c).
 
 A reader that comes after the writer is opened for direct I/O. Since Linux 6.6 it can map the file all the same, which the
 simulator's kernel cannot.
 """
+import ctypes
+import itertools
 import mmap
 import os
 
@@ -42,24 +44,36 @@ GROWING = {
     "stat": lambda fd, path: os.stat(path),
     "a read": lambda fd, path: os.pread(fd, 1, 150),
     "ftruncate": lambda fd, path: os.ftruncate(fd, SIZE),
+    "ftruncate to the true size": lambda fd, path: os.ftruncate(fd, 200),
+    "ftruncate within the page": lambda fd, path: os.ftruncate(fd, 300),
+    "truncate": lambda fd, path: os.truncate(path, SIZE),
     "fallocate": lambda fd, path: os.posix_fallocate(fd, 0, SIZE),
 }
 
 
-def keeps_the_tail(here, there, flags, way):
+def write_back(fd):
+    """As the kernel does by itself after some time: no FSYNC follows."""
+    wait_write_wait = 7
+    check(ctypes.CDLL(None).sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), wait_write_wait) == 0, "sync_file_range has failed")
+
+
+def keeps_the_tail(here, there, flags, way, syncs):
     """A writeback zeroes the page behind the kernel's size. These zeroes must not become a part of the file."""
     put(here, b"a" * 100)
     fd = os.open(here, os.O_RDWR | flags)
     with mmap.mmap(fd, 100) as mapped:
         write_at(there, b"b" * 100, 100)
         mapped[0] = 1
-        mapped.flush()
+        if syncs:
+            mapped.flush()
+        else:
+            write_back(fd)
         mapped[0] = 2
         GROWING[way](fd, here)
         mapped[0] = 3
         mapped.flush()
     os.close(fd)
-    check(read(there)[:200] == b"\3" + b"a" * 99 + b"b" * 100, f"{way}: the other mount's bytes are gone")
+    check(read(there)[:200] == b"\3" + b"a" * 99 + b"b" * 100, f"{way}, flags {flags}, msync {syncs}: the other mount's bytes are gone")
 
 
 def test():
@@ -67,9 +81,8 @@ def test():
     with demo.second_mount() as other:
         for number, mode in enumerate(5 * (os.O_RDWR, os.O_WRONLY)):  # a recall may come before the kernel's RELEASE
             writer_leaves(f"{demo.mnt}/{number}", f"{other}/{number}", mode)
-        for flags in (0, os.O_DIRECT):
-            for way in GROWING:
-                keeps_the_tail(f"{demo.mnt}/{way}{flags}", f"{other}/{way}{flags}", flags, way)
+        for number, case in enumerate(itertools.product((0, os.O_DIRECT), GROWING, (True, False))):
+            keeps_the_tail(f"{demo.mnt}/tail{number}", f"{other}/tail{number}", *case)
 
 
 cluster.main(test)

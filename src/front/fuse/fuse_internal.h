@@ -75,6 +75,7 @@ struct fuse_size {
     uint64_t size;
     uint64_t grown_ns; /* when an answer that it may drop made the file longer; 0: none did */
     uint64_t rights;   /* a hash of the mode and the owners that it surely has; 0: not known */
+    uint64_t zeroed;   /* a writeback has zeroed the rest of its page from here on; 0: none has */
     bool cut;          /* the kernel may still take the file for longer */
     bool set;          /* by an answer that the kernel takes in any case, and at any later time */
 };

@@ -117,6 +117,7 @@ enum fuse_uring_op {
 #define FOPEN_PARALLEL_DIRECT_WRITES (1u << 6)
 #define FUSE_OPEN_EXEC               0x20u     /* fuse_open_in.flags: __FMODE_EXEC, for execve(2) */
 #define FUSE_OPEN_KILL_SUIDGID       (1u << 0) /* fuse_open_in.open_flags */
+#define FUSE_READ_LOCKOWNER          (1u << 1) /* fuse_read_in.read_flags: direct I/O */
 #define FUSE_WRITE_CACHE             (1u << 0) /* fuse_write_in.write_flags: pages written back */
 #define FUSE_WRITE_LOCKOWNER         (1u << 1) /* the kernel sets it for all direct I/O */
 #define FUSE_WRITE_KILL_SUIDGID      (1u << 2) /* fuse_write_in.write_flags */

@@ -190,6 +190,7 @@ static void size_set(struct fuse_front *front, struct fuse_size size)
         size.cut = size.cut || (store->ino == size.ino && store->undoes);
     }
     size.set |= row->set && row->ino == size.ino && row->size == size.size;
+    size.zeroed = row->ino == size.ino ? row->zeroed : 0;
     *row = size;
 }
 
@@ -210,6 +211,12 @@ void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end)
         return;
     size->size = MAX(size->size, end);
     size->set = false;
+}
+
+uint64_t *fuse_size_zeroed(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_size *size = size_row(front, ino);
+    return size->ino == ino ? &size->zeroed : NULL;
 }
 
 bool fuse_size_is_set(struct fuse_front *front, uint64_t ino)

@@ -219,23 +219,42 @@ static int set_remains(const struct fuse_request *request, const struct client_s
     return 0;
 }
 
-/* Questions wait until the pages are gone. */
-static may_yield int reply_and_drop(struct fuse_request *request, const struct fuse_attr_out *out)
+/* Questions wait until the pages are gone. result: of the verb; out counts only if that is 0. */
+static may_yield int reply_and_drop(struct fuse_request *request, int result,
+                                    const struct fuse_attr_out *out)
 {
     struct fuse_drop drop;
     fuse_drop_begins(request->front, &drop, request->head.nodeid);
-    const int result = fuse_reply(request, out, sizeof *out);
+    if (!request->replied)
+        result = result < 0 ? fuse_reply_error(request, result)
+                            : fuse_reply(request, out, sizeof *out);
     fuse_forget_pages(request, request->head.nodeid, 0, 0);
     fuse_drop_ends(request->front, &drop);
     return result;
+}
+
+/* valid: what was set. drops: the pages have to go after the answer. */
+static may_yield int reply_set(struct fuse_request *request, bool cuts, uint32_t valid,
+                               struct wire_attr *attr, bool drops)
+{
+    struct fuse_attr_out out;
+    if (cuts)
+        drops |= fuse_tail_after_cut(request, attr);
+    else
+        fuse_tail_secure(request, attr, 0);
+    fuse_use_once(attr);
+    fuse_rights_set(request, valid, attr);
+    fuse_note_size(request->front, attr);
+    fuse_attr_out_encode(request, attr, &out);
+    return drops ? reply_and_drop(request, 0, &out) : fuse_reply(request, &out, sizeof out);
 }
 
 int fuse_op_setattr(struct fuse_request *request)
 {
     struct fuse_setattr_in in;
     struct client_setattr set;
+    struct fuse_passage tail;
     struct wire_attr attr;
-    struct fuse_attr_out out;
     int result = fuse_take(request, &in, sizeof in);
     if (result < 0)
         return result;
@@ -247,7 +266,8 @@ int fuse_op_setattr(struct fuse_request *request)
         request->cred.access = META_WRITES | META_BY_PROGRAM;
         request->cred.judged_age_ns = fuse_judged_age_ns(request);
     }
-    result = in.valid & FATTR_SIZE ? fuse_tail_before_cut(request) : 0;
+    list_init(&tail.link);
+    result = in.valid & FATTR_SIZE ? fuse_tail_before_cut(request, &tail) : 0;
     fuse_forget_attr(request, request->head.nodeid); /* other mounts may see the new ones first */
     if (result == 0)
         result = client_setattr(request->front->client, &request->cred, request->head.nodeid, &set,
@@ -255,16 +275,13 @@ int fuse_op_setattr(struct fuse_request *request)
     fuse_again_end(request);
     if (result == -ESTALE)
         result = set_remains(request, &set, &attr);
-    if (result < 0 || request->replied) /* W2 in patience.c */
-        return result;
-    const bool drops = (in.valid & FATTR_SIZE) && fuse_tail_after_cut(request, &attr);
-    if (!(in.valid & FATTR_SIZE))
-        fuse_tail_secure(request, &attr, 0);
-    fuse_use_once(&attr);
-    fuse_rights_set(request, set.valid, &attr);
-    fuse_note_size(request->front, &attr);
-    fuse_attr_out_encode(request, &attr, &out);
-    return drops ? reply_and_drop(request, &out) : fuse_reply(request, &out, sizeof out);
+    const bool drops = !list_empty(&tail.link);
+    if (result == 0 && !request->replied) /* W2 in patience.c */
+        result = reply_set(request, in.valid & FATTR_SIZE, set.valid, &attr, drops);
+    else if (drops)
+        result = reply_and_drop(request, result, NULL);
+    fuse_passage_end(request->front, &tail);
+    return result;
 }
 
 int fuse_op_statfs(struct fuse_request *request)

@@ -380,6 +380,7 @@ int fuse_op_read(struct fuse_request *request)
     if (result == 0) {
         if (data.bytes < in.size)
             fuse_note_short(request->front, file, in.offset + data.bytes);
+        fuse_tail_read(request, &in);
         result = fuse_reply_data(request, &data);
         client_data_fini(&data);
     }
@@ -463,7 +464,7 @@ static may_yield int write_part(struct fuse_request *request, struct client_file
                                 struct fuse_write_in *in, struct buf_slice data)
 {
     if (in->write_flags & FUSE_WRITE_CACHE)
-        return client_write(file, in->offset, data);
+        return fuse_tail_write_back(request, file, in->offset, data);
     /* After an earlier daemon's append, the kernel's offset is not the end any more. */
     const bool asks = (in->flags & O_APPEND) || request->again;
     int result = asks ? 1 : client_write_alone(file, in->offset, data);

@@ -39,9 +39,12 @@
  *     would undo a later size. So it counts as a writer until the size has changed.
  * T8. A writeback zeroes the last page behind the kernel's size, too. So T2 also holds for direct
  *     writes beside a mapping. A truncation cannot drop that page, so an FSYNC does.
+ * T9. The kernel also writes back without an FSYNC. So if a truncation makes its size grow over
+ *     such zeroes, the page is dropped after the answer. Until then they are left out of writebacks.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
- * T6 needs a visit. A writeback without an FSYNC, a store and a truncation may zero them, too.
+ * T6 needs a visit. In T9 a mapping shows the zeroes until the drop, and a zero that a program
+ * stores among them is lost. The next daemon does not know of them.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
@@ -167,11 +170,53 @@ void fuse_tail_mend(struct fuse_request *request, const struct fuse_write_in *in
         fuse_drop_range(request->front, ino, from, to);
 }
 
+/* ---- writebacks (T9) ------------------------------------------------------------------------- */
+
+/* Write all but the zeroes within the tail. */
+static may_yield int write_around(struct client_file *file, uint64_t offset, struct buf_slice data,
+                                  struct fuse_span tail)
+{
+    const uint8_t *bytes = buf_slice_data(&data);
+    int result = 0;
+    for (uint32_t from = 0, at = 0; at <= data.bytes && result >= 0; at++) {
+        const bool in_tail = offset + at >= tail.from && offset + at < tail.to;
+        if (at < data.bytes && (!in_tail || bytes[at] != 0))
+            continue;
+        if (at > from)
+            result = client_write(file, offset + from,
+                                  (struct buf_slice){data.buf, data.offset + from, at - from});
+        from = at + 1;
+    }
+    return result;
+}
+
+/* A writeback ends within a page only at the kernel's size. */
+int fuse_tail_write_back(struct fuse_request *request, struct client_file *file, uint64_t offset,
+                         struct buf_slice data)
+{
+    const struct fuse_span *tail = fuse_through_tail(request->front, request->head.nodeid);
+    uint64_t *zeroed = fuse_size_zeroed(request->front, request->head.nodeid);
+    const uint64_t end = offset + data.bytes;
+    if (tail && zeroed && *zeroed == tail->from)
+        return write_around(file, offset, data, *tail);
+    if (zeroed && end % (uint64_t)getpagesize() != 0)
+        *zeroed = end;
+    return client_write(file, offset, data);
+}
+
+/* Only a direct read names a lock owner. It brings no page. */
+void fuse_tail_read(struct fuse_request *request, const struct fuse_read_in *in)
+{
+    uint64_t *zeroed = fuse_size_zeroed(request->front, request->head.nodeid);
+    if (zeroed && *zeroed - in->offset < in->size && !(in->read_flags & FUSE_READ_LOCKOWNER))
+        *zeroed = 0;
+}
+
 /* ---- other verbs (T3, T4) -------------------------------------------------------------------- */
 
 /* The kernel cuts its pages only if it takes the file for longer. Pages into which programs may
  * store are read under the write lease, so they are right. */
-int fuse_tail_before_cut(struct fuse_request *request)
+int fuse_tail_before_cut(struct fuse_request *request, struct fuse_passage *tail)
 {
     struct client *client = request->front->client;
     const uint64_t ino = request->head.nodeid;
@@ -179,9 +224,14 @@ int fuse_tail_before_cut(struct fuse_request *request)
     if (!client_is_mixed(client, ino) && !client_has_grown(client, ino))
         return 0;
     int result = client_getattr(client, &request->cred, ino, &attr);
-    if (result == 0 && attr.size > 0 && client_has_grown(client, ino))
-        fuse_store_size(request, &attr, FUSE_STORE_CUTTING);
-    return result;
+    if (result < 0 || attr.size == 0 || !client_has_grown(client, ino))
+        return result;
+    const uint64_t from = fuse_kernel_size(request->front, ino);
+    const uint64_t to = MIN(attr.size, round_up(from, (uint64_t)getpagesize()));
+    if (from < to && client_is_mixed(client, ino))
+        fuse_tail_begin(request, tail, from, to); /* T9 */
+    fuse_store_size(request, &attr, FUSE_STORE_CUTTING);
+    return 0;
 }
 
 /* zeroed_to: the kernel zeroes from its size to there. */

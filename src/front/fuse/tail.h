@@ -7,6 +7,8 @@
 #include "client/client_adapter.h"
 
 struct fuse_front;
+struct fuse_passage;
+struct fuse_read_in;
 struct fuse_request;
 struct fuse_visit;
 struct fuse_write_in;
@@ -35,8 +37,16 @@ uint64_t fuse_tail_zeroed(struct fuse_front *front, uint64_t ino);
 may_yield void fuse_tail_mend(struct fuse_request *request, const struct fuse_write_in *in,
                               uint64_t from);
 
-/* Before a truncation. 0, or errors of client_getattr. */
-may_yield must_check int fuse_tail_before_cut(struct fuse_request *request);
+/* T9. Serve a writeback: as client_write. And before the answer to a READ. */
+may_yield must_check int fuse_tail_write_back(struct fuse_request *request,
+                                              struct client_file *file, uint64_t offset,
+                                              struct buf_slice data);
+void fuse_tail_read(struct fuse_request *request, const struct fuse_read_in *in);
+
+/* Before a truncation. 0, or errors of client_getattr. If it has begun the passage, the caller
+ * drops the pages after any answer, and then ends it. */
+may_yield must_check int fuse_tail_before_cut(struct fuse_request *request,
+                                              struct fuse_passage *tail);
 /* Before its answer. True: the kernel will not drop its pages; the caller does, after it. */
 may_yield must_check bool fuse_tail_after_cut(struct fuse_request *request,
                                               const struct wire_attr *attr);

@@ -52,8 +52,9 @@ struct fuse_passage {
         FUSE_PASS_WRITEBACK,
         FUSE_PASS_HOLE,   /* the client makes it, */
         FUSE_PASS_ZEROES, /* and has made it */
+        FUSE_PASS_TAIL,   /* a truncation makes the kernel's file longer (T9 in tail.c) */
     } kind;
-    const struct fuse_request *request; /* NULL for a hole */
+    const struct fuse_request *request; /* NULL for a hole and a tail */
     uint64_t number;
     struct fuse_span span;
     uint8_t *bytes; /* of the request; NULL for a READ */
@@ -70,6 +71,10 @@ may_yield must_check bool fuse_passage_mend(struct fuse_request *request,
 may_yield void fuse_hole_begin(struct fuse_request *request, struct fuse_passage *hole,
                                uint64_t from, uint64_t to);
 may_yield void fuse_hole_mend(struct fuse_request *request, struct fuse_passage *hole);
+/* A tail is only listed. fuse_through_tail finds that of a file; NULL: it has none. */
+void fuse_tail_begin(struct fuse_request *request, struct fuse_passage *tail, uint64_t from,
+                     uint64_t to);
+const struct fuse_span *fuse_through_tail(const struct fuse_front *front, uint64_t ino);
 /* Is a program's write of the file under way? */
 bool fuse_through_writes(const struct fuse_front *front, uint64_t ino);
 /* After the answer to a READ, but before that to a WRITE. */
