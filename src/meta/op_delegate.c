@@ -66,7 +66,7 @@ static bool is_leased_elsewhere(const struct meta_op *op, uint64_t ino, struct s
 /* G2. 0; -EAGAIN: it stays with the server. */
 static may_yield int grant(struct meta_op *op, struct disk_inode *dir)
 {
-    const uint64_t ino = op->req->ino, session = op->req->session;
+    const uint64_t ino = op->req->ino;
     const struct slice none = {0};
     struct meta_key key;
     if (!is_simple(op, dir) || !is_trusted(op) || is_leased_elsewhere(op, ino, none) ||
@@ -83,8 +83,6 @@ static may_yield int grant(struct meta_op *op, struct disk_inode *dir)
         result = -EAGAIN;
     if (result < 0 && granted)
         delegation_undo(op->mg, op->req, ino);
-    if (result < 0)
-        delegation_settle(op->mg, session);
     return result;
 }
 
