@@ -32,6 +32,8 @@
  * K6. A bucket that fails delays cuts and deletes, and nothing else.
  * K7. A cluster makes no round after one that was restored from it has claimed the bucket. So old
  *     servers that start again write no root, and learn no floor.
+ * K8. A coordinator that has lost the first group reads the roots again, even if it has the group
+ *     back before its request has ended. Its own root would undo the cuts of another one.
  *
  * Failures. A target dies, or a group gets another primary: the round fails, and the next one scans
  * what is missing. The coordinator changes: the new one reads the roots, and begins new chains.
@@ -75,7 +77,7 @@ static bool coordinates(const struct backup *backup)
 {
     const uint32_t first = map_client_view(backup->options.map)->groups[0].id;
     struct group *group;
-    return bucket_to_serve(backup) == backup->bucket &&
+    return bucket_to_serve(backup) == backup->bucket && !backup->deposed &&
            group_find_serving(backup->options.host, MAP_GROUP_META, first, 0, false, &group) == 0;
 }
 
@@ -311,12 +313,13 @@ static may_yield void backup_fiber(void *arg)
     for (;;) {
         const struct map_view *view = map_client_view(backup->options.map);
         const uint32_t bucket = bucket_to_serve(backup);
-        if (bucket != backup->bucket ||
+        if (bucket != backup->bucket || backup->deposed ||
             (bucket && rpc_stamp(backup->options.rpc) < backup->began)) {
             folder_close(&backup->folder);
             root_free(backup->root);
             backup->root = NULL;
             backup->bucket = bucket;
+            backup->deposed = false;
             backup->began = backup->tried = rpc_stamp(backup->options.rpc);
         }
         if (!view || map_view_backup_bucket(view) == 0)

@@ -27,6 +27,7 @@ struct backup {
     uint64_t tried;           /* a cut that no root can be newer than, */
     uint64_t asked;           /* and when an administrator last asked for a cut */
     int error;                /* of the last round */
+    bool deposed;             /* since `began`: another one may have written a root */
 };
 
 /* ---- folder.c: sealed objects. All may return the errors of object/object.h.

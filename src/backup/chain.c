@@ -133,6 +133,8 @@ void chain_watch(void *context, uint32_t group, const struct store_batch *batch)
     struct tap *tap = chain && !chain->broken ? tap_find(chain, group) : NULL;
     struct slice key, value;
     uint32_t cursor = 0;
+    if (!batch && backup->bucket && group == map_client_view(backup->options.map)->groups[0].id)
+        backup->deposed = !PLANT(BACKUP_ROOT_KEPT); /* K8 */
     if (!tap || !tap->on)
         return;
     if (!batch) {

@@ -63,6 +63,7 @@ struct client_behind {
     bool fenced;                 /* since the first byte in both lists was taken */
     bool left;                   /* by an earlier process: one run after another */
     bool ships;                  /* there is a fiber that sends */
+    bool unheard;                /* no fsync has told of a loss */
     int error;                   /* the last loss, */
     uint32_t errors;             /* and how many there were */
     struct waitq kick;           /* of that fiber */
@@ -120,6 +121,8 @@ void behind_run_free(struct behind_run *run);
 void loss_note(struct client_inode *inode, int error);
 /* The error of a loss for a write, once; or 0. client_file_error still has it afterwards. */
 int loss_tell_write(struct client_file *file);
+/* The same for an fsync, by whichever file, unless another fsync has told it. */
+int loss_tell_unheard(struct client_inode *inode);
 /* All files of an earlier process are restored: give them the losses that it has not told of. */
 void losses_restore(struct client *client);
 

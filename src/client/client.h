@@ -226,6 +226,8 @@ void client_file_attr(const struct client_file *file, struct wire_attr *ret_attr
 /* A write through this file was acknowledged, and could not be done later: its error, once. 0:
  * none. */
 int client_file_error(struct client_file *file);
+/* The same for a caller who acts on it, as on that of an fsync. So no later fsync repeats it. */
+int client_file_hear(struct client_file *file);
 /* Have a directory stay usable until client_release, even if it is removed. Its server hears of
  * that at once, and nobody waits for the answer: a request that is sent later comes later. */
 struct client_file *client_open_dir(struct client *client, uint64_t ino);

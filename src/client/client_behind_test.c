@@ -412,7 +412,13 @@ static void loss_body(void)
     }
     for (uint32_t i = 0; i < ARRAY_COUNT(others); i++)
         CHECK(client_release(others[i]) == 0);
-    CHECK(client_release(file) == 0);
+    const uint64_t ino = client_file_ino(file);
+    lose(file, -EIO);
+    CHECK(client_file_error(file) == -EIO && client_release(file) == 0); /* a close at exit */
+    fiber_sleep(5 * NS_PER_S);
+    CHECK(client_open(client, &fake_cred, ino, &late) == 0);
+    CHECK(client_fsync(late) == -EIO && client_fsync(late) == 0);
+    CHECK(client_release(late) == 0);
 }
 
 static void loss_is_told_once_to_each_file(void **state)

@@ -429,7 +429,8 @@ int delegated_sync(struct client *client, uint64_t ino)
 {
     if (!client->delegated)
         return 0;
-    if (!send_steps_of(client, ino, client_deadline_ns(client, env_now_ns())))
+    if (!send_steps_of(client, ino, client_deadline_ns(client, env_now_ns())) ||
+        client_patience_over(0)) /* nobody would hear of a refusal */
         return -EIO;
     struct kept_steps *kept = client->delegated->kept;
     int result = kept_error(ino);

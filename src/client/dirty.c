@@ -157,11 +157,16 @@ void client_dirty_told(struct client_inode *inode, uint64_t covers)
 
 void client_linger(struct client_inode *inode)
 {
-    assert(inode->refs == 0 && inode->dirty_count > 0 && !inode->lingers); /* D4 */
+    struct client *client = inode->client;
+    assert(inode->refs == 0 && !inode->lingers); /* D4 */
+    if (inode->dirty_count == 0 && list_empty(&inode->changed_link)) {
+        list_push_back(&client->changed, &inode->changed_link); /* settle_all finds it lost */
+        waitq_wake_all(&client->linger_wait);
+    }
     assert(!list_empty(&inode->changed_link));
     known_forget_bytes(inode);
     inode->lingers = true;
-    inode->client->lingering_count++;
+    client->lingering_count++;
 }
 
 void client_linger_end(struct client_inode *inode)
@@ -296,9 +301,9 @@ static bool settle_all(struct client *client)
     uint32_t lost = 0;
     bool any_lost = client->lost_count > 0;
     list_for_each_safe (inode, after, &client->changed, changed_link) {
-        bool is_lost = settle(inode);
+        const bool is_lost = settle(inode) || (inode->behind.unheard && inode->lingers);
         any_lost |= is_lost;
-        if (inode->dirty_count == 0) {
+        if (inode->dirty_count == 0 && !is_lost) {
             list_remove(&inode->changed_link);
             if (inode->lingers)
                 client_inode_free(inode);
@@ -309,7 +314,8 @@ static bool settle_all(struct client *client)
     }
     if (lost)
         report_lost(client, lost,
-                    "all servers of a group restarted before they had flushed what was written");
+                    "what was written could not be sent, or all servers of a group restarted "
+                    "before they had flushed it");
     waitq_wake_all(&client->linger_room);
     return any_lost;
 }

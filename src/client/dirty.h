@@ -47,7 +47,8 @@ must_check bool client_dirty_flushed(struct client_inode *inode, uint32_t group,
                                      uint32_t cold_starts);
 /* An fsync failed, and so has reported an error for all changes up to covers. */
 void client_dirty_told(struct client_inode *inode, uint64_t covers);
-/* The last reference to a dirty inode is gone; it may be freed from now on. */
+/* The last reference is gone, and the inode is dirty or has a loss that nobody has heard of
+ * (loss.c). It may be freed from now on. */
 void client_linger(struct client_inode *inode);
 /* The inode is used again. Harmless if it does not linger. */
 void client_linger_end(struct client_inode *inode);

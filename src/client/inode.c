@@ -75,7 +75,7 @@ void client_inode_put(struct client_inode *inode)
         return;
     if (inode->mtime_lazy.ns)
         return; /* the lazy fiber will come by, and put it again */
-    if (inode->dirty_count)
+    if (inode->dirty_count || inode->behind.unheard)
         client_linger(inode);
     else
         client_inode_free(inode);

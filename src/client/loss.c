@@ -11,9 +11,16 @@
  * A write tells, but only fsync and close count as having told. The write may be a later part of a
  * large one. Linux and the library then drop its error, and return a short count.
  *
- * Limits. KEPT_LOSSES rows; further losses end with the process. The next process tells all files
- * of the inode, also those that had told already, or were opened after the loss. */
+ * One fsync tells in any case, by whichever file, as on Linux. PostgreSQL writes in one process,
+ * and syncs in another one. The writer may have closed the file before, and a close at exit or exec
+ * tells nobody. A closed inode stays for that, as a lost one (dirty.c).
+ *
+ * Limits. KEPT_LOSSES rows; further losses end with the process, and so do those that only a close
+ * has told, or nobody could. The next process tells all files of the inode, also those that had
+ * told already, or were opened after the loss. */
 #include "client/client_internal.h"
+
+#include "base/plant.h"
 
 /* ino 0: a free row. NULL: there is none. */
 static struct kept_loss *row_of(const struct client *client, uint64_t ino)
@@ -48,10 +55,12 @@ void losses_restore(struct client *client)
     for (uint32_t i = 0; kept && i < KEPT_LOSSES; i++) {
         struct kept_loss *row = &kept->losses[i];
         struct client_inode *inode = row->ino ? client_inode_find(client, row->ino) : NULL;
-        if (inode && inode->writing_files > 0)
+        if (inode && inode->writing_files > 0) {
             loss_note(inode, row->error);
-        else if (row->ino)
+            inode->behind.unheard = true;
+        } else if (row->ino) {
             row->ino = 0;
+        }
     }
 }
 
@@ -81,6 +90,15 @@ int loss_tell_write(struct client_file *file)
     return tell(file->inode, &file->writes_heard);
 }
 
+int loss_tell_unheard(struct client_inode *inode)
+{
+    if (!inode->behind.unheard || PLANT(CLIENT_CLOSED_LOSS_UNTOLD))
+        return 0;
+    inode->behind.unheard = false;
+    kept_note_error(inode->ino, inode->behind.error); /* P7 in kept.c */
+    return inode->behind.error;
+}
+
 int client_file_error(struct client_file *file)
 {
     const struct client_inode *inode = file->inode;
@@ -93,4 +111,11 @@ int client_file_error(struct client_file *file)
     if (row && !has_untold(inode))
         row->ino = 0;
     return error;
+}
+
+int client_file_hear(struct client_file *file)
+{
+    const int error = client_file_error(file);
+    const int unheard = loss_tell_unheard(file->inode);
+    return error < 0 ? error : unheard;
 }

@@ -82,6 +82,12 @@ static may_yield int ask_groups(struct client_inode *inode, struct sync_group *s
     return result < 0 ? result : own_result;
 }
 
+/* The program was killed or interrupted. What it would have been told is for the next fsync. */
+static bool nobody_listens(void)
+{
+    return client_patience_over(0);
+}
+
 static may_yield int sync_groups(struct client_inode *inode)
 {
     uint64_t covers = inode->client->changes;
@@ -89,6 +95,8 @@ static may_yield int sync_groups(struct client_inode *inode)
     uint32_t count;
     bool lost = false;
     int result = ask_groups(inode, syncs, &count);
+    if (result == 0 && nobody_listens())
+        result = -EIO;
     for (uint32_t i = 0; result == 0 && i < count; i++)
         lost |= client_dirty_flushed(inode, syncs[i].group, covers, syncs[i].cold_starts);
     mem_free(syncs);
@@ -99,12 +107,6 @@ static may_yield int sync_groups(struct client_inode *inode)
              "effect=\"fsync fails once: what was written since the last one may be lost\"",
              (unsigned long long)inode->ino);
     return -EIO;
-}
-
-/* The program was killed or interrupted. What it would have been told is for the next fsync. */
-static bool nobody_listens(void)
-{
-    return client_patience_over(0);
 }
 
 /* What an earlier process changed may belong to any inode (kept.c). */
@@ -134,8 +136,9 @@ static may_yield int sync_inode(struct client *client, uint64_t ino, bool times)
         result = sync_groups(inode);
     if (result < 0 && !nobody_listens())
         client_dirty_told(inode, began);
+    const int unheard = nobody_listens() ? 0 : loss_tell_unheard(inode);
     client_inode_put(inode);
-    return result;
+    return result < 0 ? result : unheard;
 }
 
 int client_sync_inode(struct client *client, uint64_t ino)

@@ -113,11 +113,14 @@ int client_set_volume(struct client *client, const struct client_cred *cred, uin
     return result;
 }
 
+#define WITHDRAW_NS (10 * NS_PER_S)
+
 /* Its snapshot or its directory has gone. In the map, it would keep or revive the snapshot. */
 static may_yield int withdraw_clone(struct client *client, const struct client_cred *cred,
-                                    uint64_t dir, uint64_t deadline_ns)
+                                    uint64_t dir)
 {
     const int result = client_set_volume(client, cred, dir, false);
+    const uint64_t deadline_ns = env_now_ns() + WITHDRAW_NS;
     const struct map_volume *volume = map_view_volume_at(map_client_view(client->map), dir);
     if (result < 0 && result != -ESTALE && result != -ENOENT)
         return result;
@@ -144,7 +147,7 @@ int client_clone(struct client *client, const struct client_cred *cred, const st
     result = client_set_volume(client, cred, dir->ino, true);
     if (result != -ESTALE && result != -ENOENT)
         return result;
-    const int withdrawn = withdraw_clone(client, cred, dir->ino, deadline_ns);
+    const int withdrawn = withdraw_clone(client, cred, dir->ino);
     return withdrawn < 0 ? withdrawn : result;
 }
 

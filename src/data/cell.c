@@ -28,6 +28,8 @@
  * C5. A primary may say that a cell may go, and then have it made here again. So its answer counts
  *     only if nothing was put to the cell since it was asked. While the cell is being deleted,
  *     nothing is put there.
+ * C6. A drained target that has said it has no cell may be removed at any time. A primary may still
+ *     have the map from before the drain. So that target takes no cell any more.
  *
  * Crash cases. A put that was cut short, or a drop that was not durable: some of the cell is there.
  * Nobody refers to it, and the primary says so when it is asked. A group that has lost its memory
@@ -190,8 +192,8 @@ uint32_t *cell_puts(struct cells *cells, struct file_id file)
     return &cells->puts[hash_u64(file.ino ^ hash_u64(file.volume)) % CELLS_PUTS];
 }
 
-int cell_keep(struct data_service *service, const struct wire_cell_req *cell, struct buf_slice data,
-              const void *crcs)
+static may_yield int keep(struct data_service *service, const struct wire_cell_req *cell,
+                          struct buf_slice data, const void *crcs)
 {
     const uint64_t end = cell->first + cell->blocks;
     struct data_change change = {.service = service,
@@ -227,6 +229,19 @@ int cell_keep(struct data_service *service, const struct wire_cell_req *cell, st
         result = store_wait_durable(service->store, lsn); /* C2 */
     if (result == 0)
         forget_damage(service, change.file);
+    return result;
+}
+
+int cell_keep(struct data_service *service, const struct wire_cell_req *cell, struct buf_slice data,
+              const void *crcs)
+{
+    struct cells *cells = service->cells;
+    if (cell_target_has_left(service) && !PLANT(DATA_CELL_AFTER_DRAIN))
+        return -ERR_BUSY;                               /* C6 */
+    cells->counted = cells->counted && cells->left > 0; /* the drain was undone */
+    cells->puts_begun++;
+    const int result = keep(service, cell, data, crcs);
+    cells->puts_ended++;
     return result;
 }
 

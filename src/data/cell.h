@@ -73,8 +73,11 @@ struct cells {
     struct fiber_mutex gentle; /* a step of mending beside programs (pack_keep.c) */
     uint64_t left;             /* while the target is drained: cells that it has, */
     bool counted;              /* if that is known */
+    uint64_t puts_begun;       /* C6 */
+    uint64_t puts_ended;
     uint32_t unnoted; /* cells of its groups that are missing, beyond those noted (seek.c) */
 };
+bool cell_target_has_left(const struct data_service *service); /* C6 */
 uint32_t *cell_puts(struct cells *cells, struct file_id file);
 struct cell_damage *cell_damage_find(struct cells *cells, struct file_id file); /* or NULL */
 

@@ -312,9 +312,16 @@ void cell_leave_fiber(void *arg)
             continue;
         }
         (void)!ask_about_all(service); /* what nobody has decided stays, and counts */
-        cells->counted = count_cells(service, &cells->left) == 0;
+        const uint64_t ended = cells->puts_ended;
+        const int result = count_cells(service, &cells->left);
+        cells->counted = result == 0 && (cells->left > 0 || cells->puts_begun == ended); /* C6 */
         fiber_sleep(GATHER_NS);
     }
+}
+
+bool cell_target_has_left(const struct data_service *service)
+{
+    return leaves(service) && data_service_cells_left(service) == 0;
 }
 
 uint64_t data_service_cells_left(const struct data_service *service)

@@ -26,13 +26,13 @@ static may_yield int ask_leader(struct map_client *client, struct rpc_call *call
                                 uint64_t deadline_ns)
 {
     for (;;) {
-        uint64_t now = env_now_ns();
+        const uint64_t now = env_now_ns();
+        if (now >= deadline_ns) /* what the caller knew may be old by now */
+            return -ERR_TIMED_OUT;
         call->deadline_ns = MIN(now + ADMIN_TIMEOUT_NS, deadline_ns);
         int result = map_client_call_leader(client, call);
         if (result != -ERR_NOT_LEADER && result != -ERR_BUSY && result != -ERR_CAS_FAILED)
             return result;
-        if (now >= deadline_ns)
-            return -ERR_TIMED_OUT;
         rpc_call_fini(call);
         map_client_wait_leader(client, now + ADMIN_PAUSE_NS);
     }

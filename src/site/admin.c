@@ -153,7 +153,9 @@ int site_join(struct client *client, const struct site_invitation *invitation,
         memcpy(settings.addrs[i].ip, addrs[i].ip, sizeof settings.addrs[i].ip);
         settings.addrs[i].port = addrs[i].port;
     }
-    return map_client_set_site(map, &settings, joining.key, deadline_ns);
+    /* The invitation is used up, so this gets its time in any case. */
+    return map_client_set_site(map, &settings, joining.key,
+                               MAX(deadline_ns, env_now_ns() + SITE_ADMIN_NS));
 }
 
 /* Before a volume may become one that only the other site changes. What mounts keep back would be

@@ -10,6 +10,7 @@
 #include "format/wire_site.h"
 
 #define SITE_INVITED_NS (3600 * NS_PER_S)
+#define SITE_ADMIN_NS   (10 * NS_PER_S) /* for a change of the map */
 
 struct site_invitation {
     struct format_uuid cluster;

@@ -26,6 +26,8 @@
  * G3. Staged pieces fit one state of the file here. If that changes, they are thrown away.
  * G4. The windows under way are bounded in bytes. The bound follows the line: it grows while
  *     answers come soon, so a long line is full, and a slow one has no long queue.
+ * G5. A pass ends if another node may have had the line since it was queued. That node may have
+ *     given the inode its name. Servers would not refuse the pass: our session is the same again.
  *
  * Limits. Both sites read the whole file for each pass. If this process dies, the fetch begins
  * anew. */
@@ -33,6 +35,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/plant.h"
 #include "site/heard.h"
 #include "site/site_internal.h"
 
@@ -66,6 +69,7 @@ struct fetch {
     struct site *site;
     struct wire_feed_inode head; /* theirs, for this pass */
     uint64_t names_stamp;        /* of the same offer */
+    uint64_t tenure;             /* of the site, at that offer (G5) */
     enum fetch_state state;
     int error;
     uint32_t volume;
@@ -156,6 +160,18 @@ static may_yield int set_size(struct site *site, struct client_file *file, uint6
                : client_setattr(site->client, &site_root, client_file_ino(file), &set, &attr);
 }
 
+/* G5. The next offer finds out whether the fetch is still of use. */
+static int check_tenure(const struct fetch *fetch)
+{
+    return fetch->tenure == fetch->site->tenure || PLANT(SITE_DEPOSED_FETCHES) ? 0 : -ENOTCONN;
+}
+
+static may_yield int size_into(struct fetch *fetch, uint64_t size)
+{
+    const int result = check_tenure(fetch);
+    return result < 0 ? result : set_size(fetch->site, fetch->into, size);
+}
+
 static may_yield int make_into(struct fetch *fetch, uint64_t ino, uint64_t spread)
 {
     const struct offer none = {.head.ino = ino}, values = {.head = fetch->head};
@@ -166,6 +182,14 @@ static may_yield int make_into(struct fetch *fetch, uint64_t ino, uint64_t sprea
     step.head.volume = fetch->volume;
     step.head.spread = spread;
     return step_make_file(fetch->site, &step, &fetch->into);
+}
+
+/* G5. Another node may have written there since the last pass. */
+static may_yield int renew_into(struct fetch *fetch)
+{
+    struct wire_attr attr;
+    return fetch->is_new ? client_getattr(fetch->site->client, &site_root, fetch->head.ino, &attr)
+                         : 0;
 }
 
 static may_yield int open_files(struct fetch *fetch)
@@ -265,6 +289,9 @@ static may_yield int store_run(struct window *window, uint32_t first, uint32_t e
     const uint32_t at = first * SITE_PIECE_BYTES;
     const uint32_t bytes = MIN(end * SITE_PIECE_BYTES, window->count) - at;
     const uint64_t offset = window->req.offset + at;
+    const int result = check_tenure(fetch);
+    if (result < 0)
+        return result;
     if (!fetch->is_new)
         *staged_at(fetch, offset, true) |= (uint16_t)((1u << end) - (1u << first));
     if (!zeroes)
@@ -391,19 +418,21 @@ static may_yield int fetch_windows(void *context, uint32_t index)
 static may_yield int run_pass(struct fetch *fetch)
 {
     const uint64_t size = fetch->head.size, windows = div_up(size, SITE_WINDOW_BYTES);
-    int result = fetch->into ? 0 : open_files(fetch);
+    int result = check_tenure(fetch);
+    if (result == 0)
+        result = fetch->into ? renew_into(fetch) : open_files(fetch);
     if (result < 0)
         return result;
     fetch->had = MIN(size_of(fetch->into), size);
     fetch->next = fetch->hole_from = fetch->hole_end = 0;
     if (windows > 1) /* or each window would have to tell a size */
-        result = set_size(fetch->site, fetch->into, size);
+        result = size_into(fetch, size);
     const struct gather_width width = {"site-window", WINDOWS_MAX};
     if (result == 0)
         result =
             gather_each((uint32_t)MIN(windows, (uint64_t)WINDOWS_MAX), width, fetch_windows, fetch);
     if (result == 0)
-        result = set_size(fetch->site, fetch->into, size);
+        result = size_into(fetch, size);
     const int synced = client_fsync(fetch->into); /* G2 */
     return synced < 0 ? synced : result;
 }
@@ -448,6 +477,7 @@ static may_yield void run_fiber(void *arg)
 static void aim_at(struct fetch *fetch, const struct offer *theirs)
 {
     fetch->head = theirs->head;
+    fetch->tenure = fetch->site->tenure;
     fetch->names_stamp = offer_names_stamp(theirs);
 }
 
@@ -543,7 +573,7 @@ static int review(struct fetch *fetch, const struct offer *theirs, const struct 
         return -ESTALE;
     const bool is_old = fetch_mark(fetch) != theirs->head.marks[FEED_DATA];
     if (fetch->error != 0 || (is_old && ++fetch->passes < PASSES_MAX) ||
-        (fetch->is_new && !fetch_covers(fetch, theirs))) { /* S7 */
+        (fetch->is_new && (!fetch_covers(fetch, theirs) || check_tenure(fetch) < 0))) { /* S7 */
         enqueue(fetch, theirs);
         return 0;
     }

@@ -165,6 +165,7 @@ int site_claim(struct site *site, uint64_t term)
     const struct map_view *view = site_view(site);
     struct claim claim = {site, term, view->site->since};
     const struct gather_width width = {"site-claim", CLAIM_WIDTH};
+    site->tenure += site->term == 0 || term > site->term + 1; /* G5 in fetch.c */
     int result = gather_each(view->header->meta_groups, width, claim_group, &claim);
     site->term = result == 0 ? term : 0;
     return result;

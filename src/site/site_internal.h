@@ -12,7 +12,6 @@
 #include "site/site.h"
 
 enum { SITE_WIDTH = 32 }; /* inodes that are worked on at once */
-#define SITE_ADMIN_NS (10 * NS_PER_S)
 
 /* Inode numbers, each once. */
 struct ino_set {
@@ -55,6 +54,7 @@ struct site {
     struct fiber_mutex join_mutex;
     struct fiber_mutex turn_mutex;
     uint64_t term;       /* that we have claimed in all groups; 0: none */
+    uint64_t tenure;     /* counts claims before which another node may have had a term */
     uint64_t known_term; /* the highest that a group or the other site has named */
     uint64_t wary_ns;    /* until then, a look does not wait long for a mount (step.c) */
     uint64_t stuck_ino;

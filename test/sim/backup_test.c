@@ -425,6 +425,46 @@ static void everything_goes_wrong(struct run *run)
     FAULTS(0);
 }
 
+/* value: a bit for each node that is to be drained. The others are kept. */
+static void drain_fiber(void *arg)
+{
+    struct run *run = arg;
+    for (uint32_t i = 0; i < NODES; i++)
+        CHECK(map_client_change_node(run->map, i + 1,
+                                     run->value >> i & 1 ? MAP_NODE_DRAIN : MAP_NODE_KEEP, false,
+                                     env_now_ns() + PATIENCE_NS));
+    run->done = true;
+}
+
+static void drain(struct run *run, uint64_t nodes)
+{
+    run->value = nodes;
+    act(run, drain_fiber);
+}
+
+/* K8 of backup/backup.c. While the coordinator waits for the bucket, another one makes a cut. Then
+ * the first one has its group back. old_chains_go finds the chains of a root that it has undone. */
+static void the_coordinator_comes_back(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    const uint32_t first = map_client_view(run->map)->groups[0].primary;
+    const uint64_t wakes_ns = sim_now_ns(sim) + PATIENCE_NS; /* it gives the request up */
+    struct backup *backup = run->cluster.members[first - 1].node->backup;
+    FAULTS(.slow_ppm = 1000000, .slow_ns = DAY_S * NS_PER_S);
+    backup->asked = backup->root->head.cut + 1;
+    sim_run_for(sim, 2 * NS_PER_S);
+    FAULTS(0);
+    drain(run, 1u << (first - 1));
+    AWAIT(map_client_view(run->map)->groups[0].primary != first);
+    act(run, backup_fiber);
+    drain(run, ~(1ull << (first - 1)));
+    AWAIT(map_client_view(run->map)->groups[0].primary == first);
+    EXPECT(sim_now_ns(sim) < wakes_ns);
+    sim_run_for(sim, 2 * PATIENCE_NS);
+    drain(run, 0);
+    AWAIT(cluster_is_whole(&run->cluster, run->map));
+}
+
 /* Nobody asks for these backups. */
 static void old_chains_go(struct run *run)
 {
@@ -475,6 +515,7 @@ static bool run_seed(uint64_t seed, bool asked)
                                                    rewritten_files_stay_whole,
                                                    backups_leave_time_for_rewrites,
                                                    everything_goes_wrong,
+                                                   the_coordinator_comes_back,
                                                    old_chains_go};
     struct run *run = calloc(1, sizeof *run);
     uint32_t played = 0;

@@ -9,7 +9,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/crc32c.h"
 #include "base/errors.h"
+#include "client/client_volume.h"
 #include "cluster.h"
 #include "data/packed.h"
 #include "map/admin.h"
@@ -56,6 +58,26 @@ static void read_fiber(void *arg)
     run->done = true;
 }
 
+/* As a primary does that has the map from before the drain (C6 in data/cell.c). */
+static may_yield int put_late(struct run *run, uint32_t index)
+{
+    const struct wire_cell_put_req body = {.cell = {.id = {.pack = 1000, .group = 1}, .blocks = 1}};
+    struct buf *block = buf_new(DATA_BLOCK_BYTES);
+    memset(block->data, 'c', DATA_BLOCK_BYTES);
+    const uint32_t crc = crc32c(0, block->data, DATA_BLOCK_BYTES);
+    struct rpc_call call = {.type = RPC_CELL_PUT,
+                            .body = &body,
+                            .tail = {slice_of(&crc, sizeof crc)},
+                            .payload = {block, 0, DATA_BLOCK_BYTES},
+                            .deadline_ns = env_now_ns() + PATIENCE_NS};
+    struct net_addr addr;
+    map_node_addr(&run->cluster.map_nodes[index], &addr);
+    const int result = rpc_call(client_asker(run->client)->rpc, &addr, &call);
+    rpc_call_fini(&call);
+    buf_put(block);
+    return result;
+}
+
 /* Take the last node out, once it has nothing that anybody needs. */
 static void drain_fiber(void *arg)
 {
@@ -69,6 +91,7 @@ static void drain_fiber(void *arg)
         (!cluster_is_drained(&run->cluster, run->map, last) || data_service_cells_left(data) > 0))
         fiber_sleep(NS_PER_S);
     CHECK(data_service_cells_left(data) > 0 ? -ENOTEMPTY : 0);
+    CHECK(put_late(run, last) == -ERR_BUSY ? 0 : -EEXIST);
     if (!run->failed)
         CHECK(cluster_remove(&run->cluster, run->map, last));
     run->nodes--;

@@ -562,6 +562,64 @@ static may_yield void a_cold_start_comes_while_a_volume_ends(struct pair *pair)
     PAIR_CHECK(pair, client_rmdir(client, &pair_root, CFS_ROOT_INO, text_of(name)));
 }
 
+/* ---- a former applier ------------------------------------------------------------------------ */
+
+/* A node that is silent would start anew. One that is drained hands its groups over, and lives. */
+static may_yield void set_intent(struct pair *pair, uint32_t index, enum map_node_intent intent)
+{
+    PAIR_CHECK(pair, map_client_change_node(client_map(mount_of(pair, 1)), index + 1, intent, false,
+                                            env_now_ns() + ADMIN_NS));
+}
+
+/* G5 of site/fetch.c. The bytes of a new file wait for the rate. Meanwhile another node has the
+ * line, and merges a smaller version. Then the line comes back. */
+static may_yield void the_line_comes_back_to_a_fetch(struct pair *pair)
+{
+    const uint32_t first = applier_there(pair);
+    set_rate(pair, 8 * KIB);
+    const uint64_t ino = put(pair, 0, "overtaken", 0, MIB);
+    pair_hold(pair, 2 * NS_PER_S);
+    const uint64_t wakes_ns = env_now_ns() + 128 * NS_PER_S;
+    PAIR_EXPECT(pair, look_there(pair, ino).mode != 0);
+    set_attr(pair, ino, (struct client_setattr){.valid = META_SET_SIZE, .size = 10});
+    set_intent(pair, first, MAP_NODE_DRAIN);
+    while (!pair->failed && look_there(pair, ino).nlink == 0 && env_now_ns() < wakes_ns)
+        pair_hold(pair, NS_PER_S);
+    PAIR_EXPECT(pair, applier_there(pair) != first);
+    set_intent(pair, first, MAP_NODE_KEEP);
+    for (uint32_t i = 1; i < PAIR_NODES; i++)
+        set_intent(pair, (first + i) % PAIR_NODES, MAP_NODE_DRAIN);
+    pair_hold(pair, wakes_ns + 5 * NS_PER_S - MIN(env_now_ns(), wakes_ns));
+    PAIR_EXPECT(pair, applier_there(pair) == first);
+    for (uint32_t i = 1; i < PAIR_NODES; i++)
+        set_intent(pair, (first + i) % PAIR_NODES, MAP_NODE_KEEP);
+    set_rate(pair, 0);
+    pair_settle(pair);
+    pair_compare(pair);
+}
+
+/* The test has an old term, and an old offer that switches a volume off. */
+static may_yield void old_settings_stay_out_of_the_map(struct pair *pair)
+{
+    struct client *client = mount_of(pair, 1);
+    struct map_client *map = client_map(client);
+    struct map_volume volume = {.root = make_dir(pair, 1, "sent")};
+    PAIR_CHECK(pair, map_client_add_volume(map, &volume, env_now_ns() + ADMIN_NS));
+    if (!PAIR_CHECK(pair, client_set_volume(client, &pair_root, volume.root, true)))
+        return;
+    pair_settle(pair);
+    struct site site = {.client = client, .options.rpc = client_asker(client)->rpc, .term = 1};
+    struct offer theirs = {0};
+    struct merge merge = {.site = &site, .theirs = &theirs};
+    PAIR_CHECK(pair, site_look(&site, volume.root, 0, &theirs));
+    PAIR_CHECK(pair, site_look(&site, volume.root, 0, &merge.ours));
+    theirs.head.send = MAP_SEND_OFF;
+    PAIR_EXPECT(pair, merge_border(&merge) == -ERR_NOT_APPLIER);
+    PAIR_EXPECT(pair, map_view_volume_at(map_client_view(map), volume.root)->send != MAP_SEND_OFF);
+    offer_fini(&theirs);
+    offer_fini(&merge.ours);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     static may_yield void (*const cases[])(struct pair *) = {
@@ -578,6 +636,8 @@ static may_yield void run_fiber(void *arg)
         a_cold_start_comes_before_the_receipt,
         a_cold_start_comes_while_a_loser_is_copied,
         a_cold_start_comes_while_a_volume_ends,
+        the_line_comes_back_to_a_fetch,
+        old_settings_stay_out_of_the_map,
         a_vast_loser_is_kept_soon, /* last: pair_compare would read all of it */
     };
     struct pair *pair = arg;

@@ -344,7 +344,7 @@ int nfs_file_disarm(struct nfs_call *call, struct nfs_file *file)
 
 int nfs_file_hear(struct nfs_file *file)
 {
-    return note_loss(file->node.export->gateway, client_file_error(file->open));
+    return note_loss(file->node.export->gateway, client_file_hear(file->open));
 }
 
 int nfs_file_write(struct nfs_call *call, struct nfs_file *file, uint64_t offset, struct slice data,
