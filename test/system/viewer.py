@@ -22,6 +22,11 @@ def write_at(path, data, offset=0):
     os.close(fd)
 
 
+def append(path, data):
+    with open(path, "ab") as file:
+        file.write(data)
+
+
 def writer_leaves(here, there, mode):
     put(here, b"a" * SIZE)
     writer, reader = os.open(here, mode), os.open(here, os.O_RDONLY)
@@ -47,6 +52,14 @@ GROWING = {
     "ftruncate to the true size": lambda fd, path: os.ftruncate(fd, 200),
     "ftruncate within the page": lambda fd, path: os.ftruncate(fd, 300),
     "truncate": lambda fd, path: os.truncate(path, SIZE),
+    "an append": lambda fd, path: append(path, b"c"),
+    "copy_file_range": lambda fd, path: os.copy_file_range(fd, fd, 10, 0, SIZE),
+    "lseek": lambda fd, path: os.lseek(fd, 0, os.SEEK_END),
+    "fchmod": lambda fd, path: os.fchmod(fd, 0o600),
+    "futimens": lambda fd, path: os.utime(fd),
+    "link": lambda fd, path: os.link(path, path + ".link"),
+    "a listing": lambda fd, path: [entry.stat() for entry in os.scandir(os.path.dirname(path))],
+    "an open": lambda fd, path: os.close(os.open(path, os.O_RDWR | os.O_CREAT)),
     "fallocate": lambda fd, path: os.posix_fallocate(fd, 0, SIZE),
 }
 

@@ -497,19 +497,18 @@ void fuse_note_visit(struct fuse_front *front, const struct wire_attr *attr)
 }
 
 /* No write makes the kernel drop the visit's answer: the inode is locked. */
-bool fuse_bring_cut(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
+int fuse_bring_cut(struct fuse_front *front, uint64_t ino)
 {
     struct fuse_size *size = size_row(front, ino);
     struct fuse_drop drop;
     fuse_await_drops(front, ino);
     fuse_drop_begins(front, &drop, ino);
     drop.by_visit = true;
-    const int result =
-        visit_tells(front, ino, true, deadline_ns ? deadline_ns : env_now_ns() + VISIT_NS);
+    const int result = visit_tells(front, ino, true, env_now_ns() + VISIT_NS);
     if (result == 0 && size->ino == ino)
         size_set(front, (struct fuse_size){.ino = ino, .size = size->size, .rights = size->rights});
     fuse_drop_ends(front, &drop);
-    return result == 0 || result == -EAGAIN;
+    return result == -EAGAIN ? 0 : result;
 }
 
 void fuse_tell_cut(struct fuse_request *request)
@@ -517,7 +516,7 @@ void fuse_tell_cut(struct fuse_request *request)
     const uint64_t ino = request->head.nodeid;
     const struct fuse_size *size = size_row(request->front, ino);
     if (size->ino == ino && size->cut && fuse_caller_lock(request, true) == FUSE_HAS_LOCK)
-        (void)fuse_bring_cut(request->front, ino, 0); /* else the lseek has the old end */
+        (void)fuse_bring_cut(request->front, ino); /* else the lseek has the old end */
 }
 
 /* ---- pages that the kernel has --------------------------------------------------------------- */

@@ -42,26 +42,40 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
 }
 
 /* T1 and T6 in tail.c. Who had the lock before may have changed the file, and others may cut it
- * again during a visit. */
-static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file,
-                                      struct wire_attr *ret_attr)
+ * again during a visit. 1: give the lock back, and begin anew. The visit needs the lock of the
+ * root, and an unlink there may have that one and wait for ours. */
+static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bool has_lock,
+                                  struct wire_attr *ret_attr)
 {
-    struct fuse_guard guard;
-    int result = fuse_tail_guard(request, by_file, &guard);
-    if (result < 0)
-        return result;
-    result = ask_attr(request, by_file, ret_attr);
     const uint64_t end_ns = request->patience.until_ns;
+    int result = ask_attr(request, by_file, ret_attr);
     while (result == 0 && fuse_tail_shrinks(request->front, ret_attr)) {
-        const bool visited =
-            fuse_bring_cut(request->front, ret_attr->ino, guard.visit ? end_ns : 0);
-        result = end_ns && env_now_ns() >= end_ns ? -EIO : ask_attr(request, by_file, ret_attr);
-        if (!visited || (result == 0 && fuse_tail_grows(request->front, ret_attr)))
+        const int visited = fuse_bring_cut(request->front, ret_attr->ino);
+        if (end_ns && env_now_ns() >= end_ns)
+            return -EIO;
+        if (visited == -ERR_TIMED_OUT && has_lock)
+            return 1;
+        result = ask_attr(request, by_file, ret_attr);
+        if (visited < 0 || (result == 0 && fuse_tail_grows(request->front, ret_attr)))
             break;
     }
     if (result == 0)
         tell_attr(request, by_file, ret_attr);
-    fuse_tail_unguard(request, &guard);
+    return result;
+}
+
+static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file,
+                                      struct wire_attr *ret_attr)
+{
+    struct fuse_guard guard;
+    int result;
+    do {
+        result = fuse_tail_guard(request, by_file, &guard);
+        if (result < 0)
+            return result;
+        result = tell_guarded(request, by_file, guard.visit != NULL, ret_attr);
+        fuse_tail_unguard(request, &guard);
+    } while (result == 1);
     return result;
 }
 
@@ -226,8 +240,8 @@ static may_yield int reply_and_drop(struct fuse_request *request, int result,
     struct fuse_drop drop;
     fuse_drop_begins(request->front, &drop, request->head.nodeid);
     if (!request->replied)
-        result = result < 0 ? fuse_reply_error(request, result)
-                            : fuse_reply(request, out, sizeof *out);
+        result =
+            result < 0 ? fuse_reply_error(request, result) : fuse_reply(request, out, sizeof *out);
     fuse_forget_pages(request, request->head.nodeid, 0, 0);
     fuse_drop_ends(request->front, &drop);
     return result;
@@ -267,7 +281,7 @@ int fuse_op_setattr(struct fuse_request *request)
         request->cred.judged_age_ns = fuse_judged_age_ns(request);
     }
     list_init(&tail.link);
-    result = in.valid & FATTR_SIZE ? fuse_tail_before_cut(request, &tail) : 0;
+    result = in.valid & FATTR_SIZE ? fuse_tail_before_cut(request, in.size, &tail) : 0;
     fuse_forget_attr(request, request->head.nodeid); /* other mounts may see the new ones first */
     if (result == 0)
         result = client_setattr(request->front->client, &request->cred, request->head.nodeid, &set,

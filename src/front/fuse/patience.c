@@ -257,12 +257,13 @@ static bool is_among(long number, const long *calls, size_t count)
     return false;
 }
 
-/* Calls that ask for attributes by no open file, and have no lock of the inode then. */
+/* Calls that ask for attributes by no open file, and have no lock of the inode then. link is left
+ * out. It has the lock of the new name's directory, and in the root a visit would wait for that. */
 static bool only_looks(long number)
 {
     static const long calls[] = {
 #ifdef SYS_stat /* not on machines that are younger than the others */
-        SYS_stat,       SYS_lstat,    SYS_open,     SYS_access,    SYS_link,
+        SYS_stat,       SYS_lstat,    SYS_open,     SYS_access,
 #endif
 #ifdef SYS_newfstatat
         SYS_newfstatat,
@@ -273,8 +274,8 @@ static bool only_looks(long number)
 #ifdef SYS_faccessat2
         SYS_faccessat2,
 #endif
-        SYS_fstat,      SYS_statx,    SYS_openat,   SYS_faccessat, SYS_execve,    SYS_execveat,
-        SYS_linkat,     SYS_truncate, SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr,
+        SYS_fstat,      SYS_statx,    SYS_openat,   SYS_faccessat, SYS_execve,
+        SYS_execveat,   SYS_truncate, SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr,
     };
     return is_among(number, calls, ARRAY_COUNT(calls));
 }
@@ -322,6 +323,17 @@ enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool b
 {
     const struct fuse_device *device = request->device;
     return device->has_lock ? device->has_lock(request, by_file) : FUSE_MAY_HAVE_LOCK;
+}
+
+bool fuse_caller_links(const struct fuse_request *request)
+{
+    static const long calls[] = {
+#ifdef SYS_link
+        SYS_link,
+#endif
+        SYS_linkat,
+    };
+    return is_among(fuse_caller_call(request), calls, ARRAY_COUNT(calls));
 }
 
 int fuse_caller_rwf(const struct fuse_request *request, bool runs_on)

@@ -43,8 +43,8 @@ may_yield void fuse_tell_cut(struct fuse_request *request);
 /* May the kernel take the file for longer than this? */
 bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr);
 /* While the inode is locked, a visit tells the kernel the size. Answers about the inode wait for
- * it. deadline_ns 0: a second. False: the visit has not come about. */
-may_yield bool fuse_bring_cut(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns);
+ * it. 0; -ERR_TIMED_OUT after a second; -EOPNOTSUPP: no visit is possible. */
+may_yield int fuse_bring_cut(struct fuse_front *front, uint64_t ino);
 /* A visit is answered with these. */
 void fuse_note_visit(struct fuse_front *front, const struct wire_attr *attr);
 /* The file was opened. told: the kernel was given its present attributes. */

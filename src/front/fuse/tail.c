@@ -40,11 +40,13 @@
  * T8. A writeback zeroes the last page behind the kernel's size, too. So T2 also holds for direct
  *     writes beside a mapping. A truncation cannot drop that page, so an FSYNC does.
  * T9. The kernel also writes back without an FSYNC. So if a truncation makes its size grow over
- *     such zeroes, the page is dropped after the answer. Until then they are left out of writebacks.
+ *     such zeroes, the page is dropped after the answer. Until then writebacks leave them out.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
- * T6 needs a visit. In T9 a mapping shows the zeroes until the drop, and a zero that a program
- * stores among them is lost. The next daemon does not know of them.
+ * T6 needs a visit. In T9 the kernel may have the new size before the answer, and drops nothing
+ * then. A mapping shows the zeroes until our drop, and a zero that is stored among them is lost.
+ * If the true size stays, a writeback that begins during the truncation is not known to have any,
+ * and neither is one that an earlier daemon has served.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
@@ -102,7 +104,8 @@ static void note_late(struct fuse_front *front, uint64_t ino, uint64_t from)
         *late = (struct fuse_late){ino, late->ino == ino ? MIN(late->from, from) : from};
 }
 
-/* T5. While a WRITE is under way, the asker is not who has the lock. */
+/* T5. While a WRITE is under way, the asker is not who has the lock. But link(2) may have that of
+ * the root, which a visit needs. */
 static may_yield int try_lock(struct fuse_request *request, struct fuse_visit **ret_visit)
 {
     const uint64_t ino = request->head.nodeid;
@@ -110,7 +113,8 @@ static may_yield int try_lock(struct fuse_request *request, struct fuse_visit **
         const bool wrote = fuse_through_writes(request->front, ino);
         const int result =
             fuse_visit_lock(request->front, ino, env_now_ns() + UNKNOWN_NS, ret_visit);
-        if (result != -ERR_TIMED_OUT || (!wrote && !fuse_through_writes(request->front, ino)))
+        if (result != -ERR_TIMED_OUT || (!wrote && !fuse_through_writes(request->front, ino)) ||
+            fuse_caller_links(request))
             return result;
     }
 }
@@ -204,6 +208,21 @@ int fuse_tail_write_back(struct fuse_request *request, struct client_file *file,
     return client_write(file, offset, data);
 }
 
+/* The kernel's size is about to grow to the true one. A writeback may have begun during the
+ * truncation, and comes only after it. That is assumed if the truncation changes the true size. The
+ * kernel then usually drops the page before the program goes on, so no later store is lost. */
+static void spare_tail(struct fuse_request *request, struct fuse_passage *tail, uint64_t true_size,
+                       bool changes)
+{
+    const uint64_t from = fuse_kernel_size(request->front, request->head.nodeid);
+    const uint64_t to = MIN(true_size, round_up(from, (uint64_t)getpagesize()));
+    if (from >= to)
+        return;
+    fuse_tail_begin(request, tail, from, to);
+    if (changes)
+        *fuse_size_zeroed(request->front, request->head.nodeid) = from; /* it has a row: from > 0 */
+}
+
 /* Only a direct read names a lock owner. It brings no page. */
 void fuse_tail_read(struct fuse_request *request, const struct fuse_read_in *in)
 {
@@ -216,7 +235,7 @@ void fuse_tail_read(struct fuse_request *request, const struct fuse_read_in *in)
 
 /* The kernel cuts its pages only if it takes the file for longer. Pages into which programs may
  * store are read under the write lease, so they are right. */
-int fuse_tail_before_cut(struct fuse_request *request, struct fuse_passage *tail)
+int fuse_tail_before_cut(struct fuse_request *request, uint64_t size, struct fuse_passage *tail)
 {
     struct client *client = request->front->client;
     const uint64_t ino = request->head.nodeid;
@@ -226,10 +245,8 @@ int fuse_tail_before_cut(struct fuse_request *request, struct fuse_passage *tail
     int result = client_getattr(client, &request->cred, ino, &attr);
     if (result < 0 || attr.size == 0 || !client_has_grown(client, ino))
         return result;
-    const uint64_t from = fuse_kernel_size(request->front, ino);
-    const uint64_t to = MIN(attr.size, round_up(from, (uint64_t)getpagesize()));
-    if (from < to && client_is_mixed(client, ino))
-        fuse_tail_begin(request, tail, from, to); /* T9 */
+    if (client_is_mixed(client, ino))
+        spare_tail(request, tail, attr.size, size != attr.size);
     fuse_store_size(request, &attr, FUSE_STORE_CUTTING);
     return 0;
 }

@@ -43,9 +43,9 @@ may_yield must_check int fuse_tail_write_back(struct fuse_request *request,
                                               struct buf_slice data);
 void fuse_tail_read(struct fuse_request *request, const struct fuse_read_in *in);
 
-/* Before a truncation. 0, or errors of client_getattr. If it has begun the passage, the caller
- * drops the pages after any answer, and then ends it. */
-may_yield must_check int fuse_tail_before_cut(struct fuse_request *request,
+/* Before a truncation to that size. 0, or errors of client_getattr. If it has begun the passage,
+ * the caller drops the pages after any answer, and then ends it. */
+may_yield must_check int fuse_tail_before_cut(struct fuse_request *request, uint64_t size,
                                               struct fuse_passage *tail);
 /* Before its answer. True: the kernel will not drop its pages; the caller does, after it. */
 may_yield must_check bool fuse_tail_after_cut(struct fuse_request *request,
