@@ -21,7 +21,9 @@
 enum { SEEDS_TOLD = 8 }; /* at least so many addresses go with a token, if there are */
 #define CHANGE_TIMEOUT_NS (15 * NS_PER_S)
 #define SETTLE_NS         (2 * NS_PER_S)
-#define STUCK_NS          (5 * NS_PER_S) /* a node may be just starting */
+#define NOTICE_NS         (30 * NS_PER_S)  /* servers have missed a silent one's parts, */
+#define MEND_NS           (120 * NS_PER_S) /* and have begun to make them anew */
+#define STUCK_NS          (5 * NS_PER_S)   /* a node may be just starting */
 #define WATCH_PERIOD_NS   (250 * NS_PER_MS)
 
 /* One conversation with the cluster. */
@@ -98,13 +100,13 @@ static uint32_t replicas_of(const struct map_view *view, uint32_t node, uint32_t
 }
 
 /* Parts of packed files that a node still has, when the map says that it is drained. */
-static may_yield uint64_t cells_left(const struct talk *talk, const struct map_view *view,
-                                     uint32_t host)
+static may_yield struct status_left cells_left(const struct talk *talk, const struct map_view *view,
+                                               uint32_t host)
 {
     struct status_left left;
     status_packs_left(&talk->seeds, host, talk->alone ? talk->node : 0, view->header->version,
                       &left);
-    return left.cells;
+    return left;
 }
 
 static may_yield const char *state_text(const struct talk *talk, const struct map_view *view,
@@ -113,7 +115,7 @@ static may_yield const char *state_text(const struct talk *talk, const struct ma
     if (node->intent == MAP_NODE_REMOVE)
         return "removing";
     if (node->intent == MAP_NODE_DRAIN)
-        return map_node_is_drained(view, node->id) && cells_left(talk, view, node->host) == 0
+        return map_node_is_drained(view, node->id) && cells_left(talk, view, node->host).cells == 0
                    ? "drained"
                    : "draining";
     return node->state == MAP_NODE_UP ? "up" : node->state == MAP_NODE_NEW ? "new" : "down";
@@ -381,10 +383,20 @@ static int check_stuck(const struct talk *talk, const struct map_view *view)
                        : "claudefs job resume rebuild"});
 }
 
+static int not_sure(const struct talk *talk)
+{
+    return report_error(
+        EX_TEMPFAIL,
+        &(struct report){.what = report_text("node %s may still be needed", talk->node_text),
+                         .why = "it does not answer, and packed files lack parts that it may have",
+                         .effect = "its drain goes on",
+                         .fix = "start it, and try again; claudefs status says what is missing"});
+}
+
 /* Until it is drained, or gone. Parts of packed files are not in the map. An exit code. */
 static may_yield int watch(struct talk *talk, struct map_client *map)
 {
-    uint64_t before = UINT64_MAX, changed_ns = 0;
+    uint64_t before = UINT64_MAX, changed_ns = 0, heard_ns = env_now_ns();
     for (;;) {
         const struct map_view *view = map_client_view(map);
         const struct map_node *node = map_view_node(view, talk->node);
@@ -392,10 +404,15 @@ static may_yield int watch(struct talk *talk, struct map_client *map)
             return EX_OK;
         const bool moved = talk->intent == MAP_NODE_DRAIN && map_node_is_drained(view, talk->node);
         uint64_t left = moved ? 0 : replicas_left(talk, view);
-        const uint64_t cells = moved ? cells_left(talk, view, talk->host) : 0;
-        if (moved && cells == 0)
+        const struct status_left packs =
+            moved ? cells_left(talk, view, talk->host) : (struct status_left){0};
+        left += packs.cells + packs.maybe;
+        heard_ns = packs.late ? heard_ns : env_now_ns();
+        if (moved && left == 0 && (!packs.late || env_now_ns() >= heard_ns + NOTICE_NS))
             return EX_OK;
-        left += cells;
+        if (packs.maybe == left && left == before && left > 0 &&
+            env_now_ns() >= changed_ns + MEND_NS)
+            return not_sure(talk);
         if (left != before)
             fprintf(stderr, "%llu %s left\n", (unsigned long long)left,
                     moved ? "parts of packed files" : "replicas");
@@ -606,7 +623,7 @@ static may_yield int act_standing(struct talk *talk, struct map_client *map)
     if (node && !standing->needed) {
         struct status_left left;
         packs_left_settled(talk, standing->host, view->header->version, &left);
-        standing->needed = left.cells > 0;
+        standing->needed = left.cells + left.maybe > 0;
     }
     return EX_OK;
 }

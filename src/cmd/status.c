@@ -610,14 +610,26 @@ void status_judge(const struct status_answers *answers, struct status_view *ret_
     mem_free(group_bytes);
 }
 
+/* Commands gather again and again. Their connections would take all places of a server. */
+static void hang_up(struct rpc *rpc, const struct status_answers *answers)
+{
+    for (uint32_t i = 0; i < answers->seeds->count; i++)
+        rpc_cut(rpc, &answers->seeds->addrs[i]);
+    for (uint32_t i = 0; answers->map && i < answers->map->header->node_count; i++)
+        rpc_cut(rpc, &answers->targets[i].addr);
+}
+
 void status_gather(const struct session_seeds *seeds, struct client **client,
                    struct status_view *ret_view)
 {
     struct rpc *rpc;
     struct status_answers answers = {
         .seeds = seeds, .patient = true, .client = client, .refused = session_rpc(0, &rpc)};
-    if (answers.refused == 0)
+    if (answers.refused == 0) {
         status_ask(rpc, &answers);
+        if (!client)
+            hang_up(rpc, &answers);
+    }
     status_judge(&answers, ret_view);
     status_answers_fini(&answers);
 }

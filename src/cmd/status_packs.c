@@ -145,7 +145,8 @@ void status_packs_left(const struct session_seeds *seeds, uint32_t host, uint32_
 {
     struct status_view *view = mem_alloc(sizeof *view);
     status_gather(seeds, NULL, view);
-    *ret_left = (struct status_left){.away_bytes = view->packs.away_bytes};
+    *ret_left = (struct status_left){.away_bytes = view->packs.away_bytes,
+                                     .cells = !view->has_map}; /* nobody could be asked */
     for (uint32_t i = 0; i < view->target_count; i++) {
         const struct status_target *target = &view->targets[i];
         if (target->host != host || (device != 0 && target->id != device))
@@ -158,5 +159,7 @@ void status_packs_left(const struct session_seeds *seeds, uint32_t host, uint32_
         ret_left->cells += target->reply.cells_left;
         ret_left->cells += target->reply.map_version < version; /* it may not know yet */
     }
+    ret_left->maybe = ret_left->silent ? view->packs.missing + view->packs.uncounted : 0;
+    ret_left->late = ret_left->silent && view->packs.packs > 0;
     mem_free(view);
 }

@@ -4,6 +4,7 @@
 #include <jansson.h>
 #include <stdio.h>
 #include <sysexits.h>
+#include <unistd.h>
 
 #include "base/errors.h"
 #include "base/mem.h"
@@ -285,6 +286,9 @@ static void show_unsent(void *context, const struct site_unsent *unsent)
         printf("%s  %s\n", word, report_safe(unsent->path));
     else
         printf("inode    %llu (find -inum finds it)\n", (unsigned long long)unsent->ino);
+    if (!context && !unsent->path && !isatty(STDOUT_FILENO)) /* a filter may drop that line */
+        fprintf(stderr, "inode %llu has changed, and its path is not known: use find -inum\n",
+                (unsigned long long)unsent->ino);
 }
 
 static may_yield int act_unsent(struct file_job *job)
