@@ -18,8 +18,8 @@
  * Fairness. He has a node's key, as all have here, and can speak for any session. So valid
  * changes name only what was made for this load, and sessions of nobody; and the orders of
  * administrators are not given. A truncation with a number that no primary will reach keeps the
- * servers from moving his file (Q4 in meta/relocate.c). Only a node can send one. So his numbers
- * stay below those of the first epoch, if files have to move.
+ * servers from moving his file (Q4 in meta/relocate.c). Only a node can send one. So for regular
+ * files his numbers stay below those of the first epoch.
  *
  * Not here: bytes that are no frames, and frames that never end (env/linux_test.c). */
 #include <errno.h>
@@ -85,11 +85,11 @@ static uint64_t some_number(struct world *world)
     return which < ARRAY_COUNT(borders) ? borders[which] : world_below(world, 1 << 24);
 }
 
-static uint64_t some_order(struct world *world)
+static uint64_t some_order(struct world *world, uint64_t ino)
 {
     struct own *own = world->own[LOAD_STRANGER];
     const uint64_t order = world_below(world, 4) ? ++own->orders : some_number(world);
-    return world->scenario.loads >> LOAD_COPIES & 1 ? MIN(order, (uint64_t)UINT32_MAX) : order;
+    return ino == own->file || ino == own->large ? MIN(order, (uint64_t)UINT32_MAX) : order;
 }
 
 /* Only his own, or none. */
@@ -162,7 +162,7 @@ static uint32_t data_body(struct world *world, struct shot *shot)
         .offset = world_below(world, 2) ? 0 : (uint32_t)some_number(world),
         .bytes = world_below(world, 4) ? bytes : (uint32_t)some_number(world),
         .flags = world_below(world, 8),
-        .order = some_order(world),
+        .order = some_order(world, file.ino),
         .change = some_number(world),
         .cap = cap_make(&secret, session, file, CAP_READS | CAP_WRITES),
         .from_cap = cap_make(&secret, session, from, CAP_READS),
