@@ -21,8 +21,8 @@
 enum { SEEDS_TOLD = 8 }; /* at least so many addresses go with a token, if there are */
 #define CHANGE_TIMEOUT_NS (15 * NS_PER_S)
 #define SETTLE_NS         (2 * NS_PER_S)
-#define NOTICE_NS         (30 * NS_PER_S)  /* servers have missed a silent one's parts, */
-#define MEND_NS           (120 * NS_PER_S) /* and have begun to make them anew */
+#define NOTICE_NS         (30 * NS_PER_S)  /* until the parts of a silent node count as missing */
+#define MEND_NS           (120 * NS_PER_S) /* until servers have begun to make them anew */
 #define STUCK_NS          (5 * NS_PER_S)   /* a node may be just starting */
 #define WATCH_PERIOD_NS   (250 * NS_PER_MS)
 

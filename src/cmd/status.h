@@ -20,8 +20,8 @@ struct session_seeds;
 struct status_left {
     bool silent;    /* the node, or one of its devices, does not answer */
     uint64_t cells; /* parts of files that it has to give away, at least */
-    uint64_t maybe; /* if it is silent: parts that packs lack. It may have them, */
-    bool late;      /* and there are packs, whose servers notice that only after a while */
+    uint64_t maybe; /* if it is silent: the parts that all packs lack. It may have any of them */
+    bool late;      /* it is silent, and there are packs. So `maybe` may still be too low */
     uint64_t
         away_bytes; /* of files that cannot be read until more nodes are back, this one maybe */
 };
