@@ -1,13 +1,14 @@
 # SPDX-License-Identifier: MIT
-"""The project's programs are built inside the mount, and run."""
+"""The project's store is built inside the mount, and one of its tests runs there. With --full, the programs are built, too."""
 import os
 import time
 
 import cluster
 from cluster import ROOT, Cluster, check, note, run
 
-
-PROGRAMS = ("src/cmd/claudefs", "src/cmd/claudefsd")
+STORE_TEST = "src/store/store_journal_test"
+PROGRAMS = cluster.amount((), full=("src/cmd/claudefs", "src/cmd/claudefsd"))
+TARGETS = (STORE_TEST, *PROGRAMS)
 
 
 def test():
@@ -17,10 +18,12 @@ def test():
     begin = time.monotonic()
     run("meson", "setup", "build", "-Doptimization=0", "-Ddebug=false", cwd=clone, timeout=100,
         env={"CC": "cc", **os.environ})  # or meson takes ccache, and no compiler may run
-    run("ninja", "-C", "build", *PROGRAMS, cwd=clone, timeout=350)
+    run("ninja", "-C", "build", *TARGETS, cwd=clone, timeout=350)
     note(f"built in {time.monotonic() - begin:.0f} s")
-    check("usage" in run("build/src/cmd/claudefs", "--help", cwd=clone), "what was built runs")
-    text = run("sh", "-c", f"ninja -C build -n -d explain {' '.join(PROGRAMS)} 2>&1", cwd=clone)
+    check("[       OK ]" in run("build/" + STORE_TEST, cwd=clone), "the test that was built runs no case")
+    for program in PROGRAMS:
+        check("usage" in run("build/" + program, "--help", cwd=clone), f"{program} has no help")
+    text = run("sh", "-c", f"ninja -C build -n -d explain {' '.join(TARGETS)} 2>&1", cwd=clone)
     check("no work to do" in text, f"the time of a file has changed since its compiler ended: {text[:2000]}")
 
 

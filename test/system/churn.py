@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Fill and delete until 12 times a disk's size has been written: no leak of space, memory or
+"""Fill and delete until TIMES a disk's size has been written: no leak of space, memory or
 descriptors. In the last round a node is away, and the others bring it up to date."""
 import os
 import time
@@ -9,7 +9,7 @@ from cluster import Cluster, check, descriptors, memory_bytes, note, say
 
 CHUNK = os.urandom(4 << 20)
 SIZE = 1 << 30
-TIMES = 12
+TIMES = cluster.amount(6, full=20)
 COPIES = 2
 NODES = 3
 

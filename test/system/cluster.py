@@ -47,6 +47,11 @@ def leave_state():
         shutil.rmtree(os.environ.pop("CLAUDEFS_TEST_STATE"))
 
 
+def amount(usual, full):
+    """The size of a load. It is the second one under `test/system/run --full`."""
+    return full if "CLAUDEFS_TEST_FULL" in os.environ else usual
+
+
 class Failure(Exception):
     """The test's own finding; shown without a traceback."""
 

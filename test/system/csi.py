@@ -25,8 +25,6 @@ import sys
 import threading
 import time
 
-if sys.executable != "/usr/bin/python3":  # Debian's modules are for Debian's Python
-    os.execv("/usr/bin/python3", ["/usr/bin/python3", *sys.argv])
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "csi"))

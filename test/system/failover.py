@@ -12,9 +12,10 @@ import threading
 import time
 
 import trees
-from cluster import Cluster, check, note, say, wait_for
+from cluster import Cluster, amount, check, note, say, wait_for
 
-UNDER_WAY = 300  # entries of a copy: a tenth of the smallest
+ENTRIES = amount(2000, full=trees.FILES_MIN)  # of a copy, at least
+UNDER_WAY = 300  # entries that are copied before the disturbance
 LAPS, PAUSE = 4, 0.025  # of the writer, after the disturbance
 
 
@@ -149,7 +150,7 @@ def try_node(demo, node, sources, disturb, restore, longest_allowed):
     subprocess.run(["rm", "-rf", target, writer.top], check=True)
 
 
-def test(disturb, restore, longest_allowed, files=3000):
+def test(disturb, restore, longest_allowed, files=ENTRIES):
     demo = Cluster(size="8G")
     sources = trees.sources(files)
     failures = []
@@ -158,7 +159,7 @@ def test(disturb, restore, longest_allowed, files=3000):
     for node in [leader] + [n for n in demo.nodes() if n != leader]:
         try:
             if node != leader:
-                sources = trees.sources(3000)
+                sources = trees.sources(ENTRIES)
             try_node(demo, node, sources, lambda n: disturb(demo, n), lambda n: restore(demo, n),
                      longest_allowed)
         except Exception as error:

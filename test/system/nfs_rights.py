@@ -12,9 +12,6 @@ import struct
 import subprocess
 import sys
 
-if sys.executable != "/usr/bin/python3":  # Debian's modules are for Debian's Python
-    os.execv("/usr/bin/python3", ["/usr/bin/python3", *sys.argv])
-
 import gssapi
 
 import cluster
