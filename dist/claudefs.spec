@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-# git archive --prefix=claudefs-0.1.0/ -o claudefs-0.1.0.tar.gz HEAD && rpmbuild -tb claudefs-0.1.0.tar.gz
+# dist/README.md says how to build these packages.
 
 Name:           claudefs
 Version:        0.1.0
