@@ -123,7 +123,7 @@ static void print_protect(const struct status_view *view)
         percent = 99.99;
     if (!view->has_map)
         return;
-    printf("  protect   %.2f %% full (%s)   %s degraded   %s lost\n", percent,
+    printf("  protect   %.2f %% complete (%s)   %s degraded   %s lost\n", percent,
            report_bytes(protect->full_bytes), report_bytes(protect->degraded_bytes),
            report_bytes(protect->lost_bytes));
 }

@@ -112,6 +112,17 @@ static void print_old_clients(const struct status_view *view, uint32_t level)
     }
 }
 
+/* The map knows only the level that a node had when it was last up. It may have gone back since. */
+static void print_silent_servers(const struct upgrade *upgrade)
+{
+    for (uint32_t i = 0; i < upgrade->view.node_count; i++) {
+        const struct server *server = &upgrade->servers[i];
+        if (!server->release)
+            printf("%s does not answer. It needs a version that knows level %u.\n",
+                   server->node->name, upgrade->view.map.level);
+    }
+}
+
 static void print_text(const struct upgrade *upgrade)
 {
     const struct status_view *view = &upgrade->view;
@@ -135,6 +146,8 @@ static void print_text(const struct upgrade *upgrade)
     else
         printf("\nAll servers run the new version. You can still go back.\n"
                "Next: claudefs upgrade finalize\n");
+    if (upgrade->stage == STAGE_NONE)
+        print_silent_servers(upgrade);
     print_old_clients(view, view->map.level + (upgrade->stage != STAGE_NONE));
 }
 
@@ -189,7 +202,7 @@ static int not_finalized(const struct upgrade *upgrade, int result)
     report.why =
         report_text("not up with the new version: %s",
                     upgrade->in_the_way ? upgrade->in_the_way : "a node that has just ended");
-    report.fix = "start the new version there; remove a node that is gone: claudefs node remove";
+    report.fix = "bring it up with that version; remove a node that is gone: claudefs node remove";
     return report_error(EX_TEMPFAIL, &report);
 }
 

@@ -122,6 +122,9 @@ def upgrade(demo, clients):
     clients.work()
     demo.stop(1, "TERM")
     refused(demo.disk(1), "server-version")
+    demo.wait_status(lambda status: status["leader"] not in (None, "", "node1"), 20, "a leader")
+    text = demo.claudefs("upgrade", "status")
+    check("node1 does not answer. It needs a version that knows level 2." in text, f"status gives no hint: {text}")
     with version(OLD):
         check("another version of ClaudeFS" in run(CLAUDEFS, "device", "info", demo.disk(1)), "the old version misjudges the disk")
     refused(before, "node-outdated")  # as one whose disk has missed the finalize
