@@ -112,9 +112,10 @@ static void print_old_clients(const struct status_view *view, uint32_t level)
     }
 }
 
-/* The map knows only the level that a node had when it was last up. It may have gone back since. */
-static void print_silent_servers(const struct upgrade *upgrade)
+/* A silent node may have gone back to the old version. The map knows only its last level. */
+static void print_no_upgrade(const struct upgrade *upgrade)
 {
+    printf("\nThere is nothing to finalize.\n");
     for (uint32_t i = 0; i < upgrade->view.node_count; i++) {
         const struct server *server = &upgrade->servers[i];
         if (!server->release)
@@ -138,7 +139,7 @@ static void print_text(const struct upgrade *upgrade)
         printf("\nThere is no map leader, so a finalize that has timed out may still take effect.\n"
                "Next: claudefs status\n");
     else if (upgrade->stage == STAGE_NONE)
-        printf("\nThere is nothing to finalize.\n");
+        print_no_upgrade(upgrade);
     else if (upgrade->stage == STAGE_MIXED)
         printf("\nAn upgrade is under way. You can still go back.\n"
                "Next: start the new version on %s, one at a time.\n",
@@ -146,8 +147,6 @@ static void print_text(const struct upgrade *upgrade)
     else
         printf("\nAll servers run the new version. You can still go back.\n"
                "Next: claudefs upgrade finalize\n");
-    if (upgrade->stage == STAGE_NONE)
-        print_silent_servers(upgrade);
     print_old_clients(view, view->map.level + (upgrade->stage != STAGE_NONE));
 }
 
@@ -202,7 +201,7 @@ static int not_finalized(const struct upgrade *upgrade, int result)
     report.why =
         report_text("not up with the new version: %s",
                     upgrade->in_the_way ? upgrade->in_the_way : "a node that has just ended");
-    report.fix = "bring it up with that version; remove a node that is gone: claudefs node remove";
+    report.fix = "bring each up with that version; remove one that is gone: claudefs node remove";
     return report_error(EX_TEMPFAIL, &report);
 }
 
