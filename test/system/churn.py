@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: MIT
-"""Fill and delete until TIMES a disk's size has been written: no leak of space, memory or
+"""Fill and delete until a disk's size has been written many times: no leak of space, memory or
 descriptors. In the last round a node is away, and the others bring it up to date."""
 import os
 import time
