@@ -26,10 +26,14 @@ foreach type : ['claudefs', 'fuse.claudefs'] # as in fstab; as the kernel says, 
   install_symlink('mount.' + type, install_dir: get_option('mount_helper_dir'),
     pointing_to: get_option('prefix') / get_option('bindir') / 'claudefs')
 endforeach
-executable('claudefsd', files('claudefsd.c'), include_directories: inc, link_with: cmd_libs,
+claudefsd = executable('claudefsd', files('claudefsd.c'), include_directories: inc, link_with: cmd_libs,
   dependencies: cmd_deps, install: true, install_dir: get_option('sbindir'))
 executable('claudefs-nfs', files('claudefs_nfs.c'), include_directories: inc, link_with: [front_nfs_lib] + cmd_libs,
   dependencies: cmd_deps, install: true, install_dir: get_option('sbindir'))
+
+# for test/system/halted.py
+executable('claudefsd_halting', files('../../test/system/halting.c'), objects: claudefsd.extract_objects('claudefsd.c'),
+  include_directories: inc, link_with: cmd_libs, link_args: '-Wl,--wrap=data_apply', dependencies: cmd_deps)
 
 test('cmd', executable('cmd_test', files('cmd_test.c'), include_directories: inc,
   link_with: cmd_libs, dependencies: cmd_deps + [scenes, cmocka]),

@@ -274,10 +274,10 @@ class Cluster:
         self.claudefs("demo", "start", node, timeout=60)
 
     @contextlib.contextmanager
-    def by_hand(self, node, *options):
+    def by_hand(self, node, *options, program=CLAUDEFSD):
         """A node that is not running runs with these options, until the block ends."""
         with open(os.path.join(self.dir, f"node{node}", "log"), "ab") as log:
-            server = subprocess.Popen([CLAUDEFSD, "--disk", self.disk(node), *map(str, options)], stderr=log)
+            server = subprocess.Popen([program, "--disk", self.disk(node), *map(str, options)], stderr=log)
         try:
             yield
         finally:

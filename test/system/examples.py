@@ -496,7 +496,7 @@ def reference_operator(world, server):
     shows(world.tries(server, "job resume", "job cancel", "job rate", "key add", "key ls"), "lab")
     world.tries(server, "key revoke", "explain", "support bundle", "upgrade status", "upgrade finalize")
     shows(server("claudefs explain EIO"), "EIO")
-    refused(server, world.example("group skip"), "has not halted")  # src/group/halt_test.c has one that has
+    refused(server, world.example("group skip"), "has not halted")  # halted.py has one that has
 
 
 def reference_sites(world, server):
