@@ -26,6 +26,7 @@
  * Errors are compared exactly: all file systems of Linux agree on them, since the kernel decides.
  *
  * Limits. All mounts are on this machine. One user. */
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
@@ -125,7 +126,32 @@ void *share(size_t bytes)
 void directory_path(const struct twin *twin, uint32_t mount, char path[static PATH_BYTES])
 {
     const char *top = mount < twin->mounts_count ? twin->mounts[mount] : twin->model;
-    snprintf(path, PATH_BYTES, "%s/twin-%d-%u", top, (int)twin->pid, twin->directories);
+    if (mount < twin->mounts_count && has(twin, FEATURE_TOP))
+        snprintf(path, PATH_BYTES, "%s/.", top); /* nobody can remove it by this name */
+    else
+        snprintf(path, PATH_BYTES, "%s/twin-%d-%u", top, (int)twin->pid, twin->directories);
+}
+
+static bool is_empty(const char *path)
+{
+    DIR *dir = opendir(path);
+    if (!dir)
+        return false;
+    uint32_t entries = 0;
+    while (readdir(dir))
+        entries++;
+    closedir(dir);
+    return entries == 2;
+}
+
+/* Make an empty directory look like a new one. As mkdir(2). */
+static int renew(const char *path, mode_t mode)
+{
+    char names[1024];
+    ssize_t bytes = listxattr(path, names, sizeof names);
+    for (ssize_t at = 0; at < bytes; at += (ssize_t)strlen(names + at) + 1)
+        (void)removexattr(path, names + at);
+    return chmod(path, mode) < 0 ? -1 : utimensat(AT_FDCWD, path, NULL, 0);
 }
 
 void directory_make(struct twin *twin)
@@ -134,8 +160,8 @@ void directory_make(struct twin *twin)
     twin->directories++;
     for (uint32_t mount = 0; mount <= twin->mounts_count; mount += twin->mounts_count) {
         directory_path(twin, mount, path);
-        if (mkdir(path, 0755) < 0) {
-            fprintf(stderr, "twin: mkdir %s: %s\n", path, strerror(errno));
+        if ((mount == 0 && has(twin, FEATURE_TOP) ? renew : mkdir)(path, 0755) < 0) {
+            fprintf(stderr, "twin: cannot begin in %s: %s\n", path, strerror(errno));
             exit(EXIT_INPUT);
         }
     }
@@ -154,7 +180,7 @@ void directory_remove(struct twin *twin)
         (void)nftw(path, remove_one, 16, FTW_DEPTH | FTW_PHYS);
     }
     directory_path(twin, 0, path);
-    if (access(path, F_OK) == 0)
+    if (has(twin, FEATURE_TOP) ? !is_empty(path) : access(path, F_OK) == 0)
         difference(twin, "%s cannot be removed", path);
 }
 
@@ -168,6 +194,13 @@ static void look_around(struct twin *twin)
         fprintf(stderr, "twin: %s is not in a tmpfs, as the model must be (--model)\n",
                 twin->model);
         exit(EXIT_INPUT);
+    }
+    for (uint32_t mount = 0; has(twin, FEATURE_TOP) && mount < twin->mounts_count; mount++) {
+        if (!is_empty(twin->mounts[mount])) {
+            fprintf(stderr, "twin: %s is no empty directory, and 'top' would remove all in it\n",
+                    twin->mounts[mount]);
+            exit(EXIT_INPUT);
+        }
     }
     directory_make(twin);
     directory_path(twin, 0, path);
@@ -216,7 +249,7 @@ static void usage(void)
         "  --model DIR    a directory in a tmpfs (/dev/shm)\n"
         "  --plant FAULT  play a fault of a mount: stale, append, create, list; it must be found\n"
         "\n"
-        "features (not on unless asked for: bare, blind, locks):\n");
+        "features (not on unless asked for: bare, blind, locks, top):\n");
     for (uint32_t i = 0; i < FEATURES_COUNT; i++)
         printf("  %-14s %s\n", features[i].name, features[i].help);
 }
@@ -319,7 +352,7 @@ int main(int argc, char **argv)
         .workers = 4,
         .seed = hash_u64((uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec) % 1000000000,
         .features = ((1u << FEATURES_COUNT) - 1) & ~(1u << FEATURE_BARE) & ~(1u << FEATURE_LOCKS) &
-                    ~(1u << FEATURE_BLIND),
+                    ~(1u << FEATURE_BLIND) & ~(1u << FEATURE_TOP),
     };
     parse(&twin, argc, argv);
     twin.pid = getpid();
