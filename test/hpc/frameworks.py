@@ -36,7 +36,8 @@ def arrays(url, mnt):
     with fs.connection.open(path + "/array", "rb", 0) as raw, fsspec.open(url + "/array") as file:
         direct, by_url = growth(lambda: raw.pread_into(got, 0)), growth(lambda: file.readinto(got))
     copied = growth(lambda: numpy.copyto(got, numpy.frombuffer(fs.cat_file(path + "/array"), numpy.int64)))
-    check(max(direct, by_url) < 32, f"a read into an array of 256 MiB took {direct} and {by_url} MiB")
+    # A process takes some 33 MiB once, whatever the array's size. 22 of them are shared memory.
+    check(max(direct, by_url) < 64, f"a read into an array of 256 MiB took {direct} and {by_url} MiB")
     check(224 < copied < 288, f"cat_file makes its bytes once, and this test sees that: {copied} MiB")
     with fsspec.open(url + "/small.npy", "wb") as file:
         numpy.save(file, wrote[:1000])
