@@ -299,6 +299,25 @@ def takeover(lab, kind):
     survives_gateway(lab, Mount(lab, kind, floating), 2, event)
 
 
+@lab_check("4.2")
+def data_server(lab, kind):
+    """Data servers are killed while they have bytes that are not committed. One comes back.
+
+    This comes before server_dies. Primaries move back after that, which recalls layouts."""
+    write(f"{lab.here}/source", data := noise(8 * 65536))
+    mount = Mount(lab, kind)
+    guest = opener(mount, "file")
+    guest(f"(data := open('source', 'rb').read()) and [os.pwrite(fd, data[n << 16:][:65536], n * {OBJECT}) for n in range(8)]")
+    send_unstable(guest)
+    check(len(traffic(guest, "bytes_acked")) > 1, "no data server has got bytes")
+    lab.kill_gateway(2)
+    lab.kill_gateway(3)
+    lab.start_gateway(3)
+    guest("os.fsync(fd)")
+    found = read(f"{lab.here}/file")
+    check(b"".join(found[n * OBJECT:][:65536] for n in range(8)) == data, "bytes are lost")
+
+
 @lab_check("3", "4.2")
 def server_dies(lab, kind):
     """A server of the cluster is killed together with its gateway, which the client uses as a data server."""
@@ -313,23 +332,6 @@ def server_dies(lab, kind):
         survives(lab, mount, event)
         mount.shell("dd if=before of=after iflag=direct bs=1M")
         check(read(f"{lab.here}/after") == data, "a copy without that server")
-
-
-@lab_check("4.2")
-def data_server(lab, kind):
-    """Data servers are killed while they have bytes that are not committed. One comes back."""
-    write(f"{lab.here}/source", data := noise(8 * 65536))
-    mount = Mount(lab, kind)
-    guest = opener(mount, "file")
-    guest(f"(data := open('source', 'rb').read()) and [os.pwrite(fd, data[n << 16:][:65536], n * {OBJECT}) for n in range(8)]")
-    send_unstable(guest)
-    check(len(traffic(guest, "bytes_acked")) > 1, "no data server has got bytes")
-    lab.kill_gateway(2)
-    lab.kill_gateway(3)
-    lab.start_gateway(3)
-    guest("os.fsync(fd)")
-    found = read(f"{lab.here}/file")
-    check(b"".join(found[n * OBJECT:][:65536] for n in range(8)) == data, "bytes are lost")
 
 
 @lab_check("4.0", "4.2")

@@ -14,7 +14,7 @@ from nfs_lab import ANNA, BERT, MIB, Lab, LocalLocks, contents, meanwhile, put_f
 from nfs_rpc import PATIENCE_S, Connection, of_universal, unpack, user
 from nfs_wire3 import FILE_SYNC, NLM, UNSTABLE, Client3, LockHost, expect, next_of, patiently
 from nfs_wire4 import (ALL, ANONYMOUS, FF_DEVICE, FF_LAYOUT, FLEX_FILES, NO_DELEGATION, READ, WRITE, Client4, Owner,
-                       op)
+                       create, op)
 
 SESSION_S = 10  # the cluster keeps the session of a dead gateway so long
 CLAIM_PREVIOUS = (1, 0)
@@ -230,8 +230,14 @@ def layouts(lab):
     client.close(file)
     expect(layout_get(client, reader, WRITE), "OPENMODE", "BADIOMODE")
     for name, data in (("empty", b""), ("small", bytes(4096))):
-        put_file(lab.path("data", name), data)
+        put_file(lab.path("data", name), data, 0o600, ANNA)
         expect(layout_get(client, client.open(top, name, READ | NO_DELEGATION), READ), "LAYOUTUNAVAILABLE")
+    small = client.open(top, "small", READ | WRITE | NO_DELEGATION)
+    expect(layout_get(client, small, WRITE), "LAYOUTUNAVAILABLE")
+    expect(layout_get(client, small, WRITE, OBJECT))
+    new = client.open(top, "new", READ | WRITE | NO_DELEGATION, how=create())
+    client.write(new, 0, bytes(1 << 16), UNSTABLE)  # the gateway keeps it back, so the servers still have a small file
+    expect(layout_get(client, new, WRITE))
     expect(client.run(op.LAYOUTRETURN(False, FLEX_FILES, 3, (3,))))
 
 

@@ -278,12 +278,21 @@ static may_yield bool is_worth(struct nfs_call *call, struct granting *granting)
     return ahead.is_aside;
 }
 
+/* Are its bytes in the metadata, and likely to stay there? After one refusal, the client of Linux
+ * asks for no more layouts of that file for a while. So a file that grows must not count. It keeps
+ * ATTR_INLINE as long as its first writes are kept back here. */
+static bool stays_small(const struct wire_attr *attr, const struct layoutget4 *args)
+{
+    if (!(attr->flags & ATTR_INLINE) || attr->size > META_INLINE_MAX)
+        return false;
+    return args->iomode == IOMODE4_READ ||
+           (attr->size > 0 && args->offset + args->bytes_min <= META_INLINE_MAX);
+}
+
 static bool has_layouts(const struct nfs_node *node, const struct granting *granting)
 {
-    const struct wire_attr *attr = &granting->attr;
-    const bool will_grow = attr->size == 0 && granting->args->iomode == IOMODE4_WRITE;
     return export_has(node->export, MAP_EXPORT_SYS) && !export_has(node->export, MAP_EXPORT_TLS) &&
-           !client_is_past(node->ino) && (!(attr->flags & ATTR_INLINE) || will_grow);
+           !client_is_past(node->ino) && !stays_small(&granting->attr, granting->args);
 }
 
 static bool may_write(const struct v4_client *client, const struct nfs_node *node)
