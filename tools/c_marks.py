@@ -2,6 +2,7 @@
 """Where the sources declare functions and function pointers, and whether with a mark (see
 check-yield). The layout is clang-format's: a function's declaration starts in column 0, with its
 type and name in one line."""
+import functools
 import os
 import re
 
@@ -27,6 +28,13 @@ def closing(text, start):
         if depth == 0:
             return at
     return len(text)
+
+
+@functools.cache
+def places_in(text):
+    """The fields or parameters that may hold a function pointer. The search is slow, and a struct is asked for often."""
+    return list(re.finditer(r"[^;{},]*\(\*(?:const )?(\w+)(?:\[[^\]]*\])?\)\(|"
+                            r"\b(\w+) (?:const )?\*?(\w+)\b(?=\s*[;,\[)]|$)", text))
 
 
 class Declaration:
@@ -83,8 +91,7 @@ class Sources:
 
     def pointer(self, path, start, text, name):
         """The declaration, within text, of a function pointer called name; None if it is none."""
-        for match in re.finditer(r"[^;{},]*\(\*(?:const )?(\w+)(?:\[[^\]]*\])?\)\(|"
-                                 r"\b(\w+) (?:const )?\*?(\w+)\b(?=\s*[;,\[)]|$)", text):
+        for match in places_in(text):
             if match.group(1) == name:
                 return Declaration(path, start + match.start(), match.group().strip(), self.mark)
             if match.group(3) == name and match.group(2) in self.typedefs:
