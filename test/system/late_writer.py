@@ -166,6 +166,20 @@ def other_askers(paths):
         check(os.access(paths[0], os.X_OK) == (mode == 0o755), f"access does not go by the new mode {mode:o}")
 
 
+def link_after_cut(paths):
+    """link has the lock of the root. A visit gets the file's lock without it, since Linux has the name of an earlier one.
+    But the visit that would bring the smaller size cannot come."""
+    here, there = (os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC) for path in paths)
+    os.pwrite(there, b"b" * 100, 0)
+    check(os.fstat(here).st_size == 100, "the size that a visit guards")
+    os.ftruncate(there, 1)
+    linker = start(lambda: os.link(paths[0], f"{paths[0]}-link"))
+    wait_for(lambda: state(linker) == "Z", 20, "link")
+    end(linker, "link")
+    found = os.fstat(here)
+    check((found.st_size, found.st_nlink, os.pread(here, 100, 0)) == (1, 2, b"b"), f"after link: {found}")
+
+
 def elsewhere(demo, core, there):
     """Visits find a mount that is covered at its own place."""
     with tempfile.TemporaryDirectory(prefix="claudefs moved ") as place:
@@ -195,6 +209,7 @@ def test():
             for leased in (False, True):
                 late_adder(demo, core, [f"{path}-added" for path in paths], add, leased)
         other_askers([f"{path}-asked" for path in paths])
+        link_after_cut([f"{path}-cut" for path in paths])
         elsewhere(demo, core, paths[1])
 
 

@@ -44,7 +44,7 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
 /* T1 and T6 in tail.c. Who had the lock before may have changed the file, and others may cut it
  * again during a visit. 1: give the lock back, and begin anew. The visit needs the lock of the
  * root, and an unlink there may have that one and wait for ours. */
-static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bool has_lock,
+static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bool may_give_way,
                                   struct wire_attr *ret_attr)
 {
     const uint64_t end_ns = request->patience.until_ns;
@@ -53,7 +53,7 @@ static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bo
         const int visited = fuse_bring_cut(request->front, ret_attr->ino);
         if (end_ns && env_now_ns() >= end_ns)
             return -EIO;
-        if (visited == -ERR_TIMED_OUT && has_lock)
+        if (visited == -ERR_TIMED_OUT && may_give_way)
             return 1;
         result = ask_attr(request, by_file, ret_attr);
         if (visited < 0 || (result == 0 && fuse_tail_grows(request->front, ret_attr)))
@@ -64,17 +64,22 @@ static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bo
     return result;
 }
 
+/* The asker may have the lock of the root himself, as link(2) does. Then no visit can come, however
+ * often we give way. So that is done only once, unless he is known to have no lock. */
 static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file,
                                       struct wire_attr *ret_attr)
 {
     struct fuse_guard guard;
+    bool is_first = true;
     int result;
     do {
         result = fuse_tail_guard(request, by_file, &guard);
         if (result < 0)
             return result;
-        result = tell_guarded(request, by_file, guard.visit != NULL, ret_attr);
+        const bool may_give_way = guard.visit && (is_first || guard.asker_is_free);
+        result = tell_guarded(request, by_file, may_give_way, ret_attr);
         fuse_tail_unguard(request, &guard);
+        is_first = false;
     } while (result == 1);
     return result;
 }

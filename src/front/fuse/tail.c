@@ -122,9 +122,9 @@ static may_yield int try_lock(struct fuse_request *request, struct fuse_visit **
 int fuse_tail_guard(struct fuse_request *request, bool by_file, struct fuse_guard *ret_guard)
 {
     struct fuse_front *front = request->front;
-    struct fuse_guard guard = {.late_from = NOWHERE};
     const uint64_t ino = request->head.nodeid;
     const enum fuse_lock_state state = fuse_caller_lock(request, by_file);
+    struct fuse_guard guard = {.late_from = NOWHERE, .asker_is_free = state == FUSE_HAS_NO_LOCK};
     int result = 0;
     if (state == FUSE_HAS_NO_LOCK && !PLANT(FUSE_SIZE_UNGUARDED))
         result = fuse_visit_lock(front, ino, request->patience.until_ns, &guard.visit);
