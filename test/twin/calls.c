@@ -305,10 +305,19 @@ static int64_t run_listxattr(struct side *side, const struct call *call)
 
 /* ---- locks ---- */
 
+/* The slot's descriptor, or -1 for a directory. Linux tells FUSE of no lock on a directory. */
+static int lockable(const struct side *side, const struct call *call)
+{
+    struct statx known; /* the mount is not asked */
+    int fd = side->fds[call->slot];
+    int result = statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_TYPE, &known);
+    return result == 0 && S_ISDIR(known.stx_mode) ? -1 : fd;
+}
+
 /* A change of kind may lose the lock on the way, so the old one is given back first. */
 static int64_t run_flock(struct side *side, const struct call *call)
 {
-    int fd = side->fds[call->slot];
+    int fd = lockable(side, call);
     int result = flock(fd, LOCK_UN);
     return chosen(call) == LOCK_UN ? result : flock(fd, chosen(call) | LOCK_NB);
 }
@@ -324,7 +333,7 @@ static struct flock lock_of(const struct call *call)
 static int64_t run_lock(struct side *side, const struct call *call)
 {
     struct flock lock = lock_of(call);
-    int result = fcntl(side->fds[call->slot], F_SETLK, &lock);
+    int result = fcntl(lockable(side, call), F_SETLK, &lock);
     if (result < 0 && errno == EACCES) /* POSIX leaves the choice */
         errno = EAGAIN;
     return result;
@@ -334,7 +343,7 @@ static int64_t run_lock(struct side *side, const struct call *call)
 static int64_t run_getlock(struct side *side, const struct call *call)
 {
     struct flock lock = lock_of(call);
-    int result = fcntl(side->fds[call->slot], F_GETLK, &lock);
+    int result = fcntl(lockable(side, call), F_GETLK, &lock);
     return result < 0 ? -1 : lock.l_type != F_UNLCK;
 }
 

@@ -21,7 +21,7 @@
  *  - mtime of a file that was ever stored to through a mapping
  *  - bytes of a mapping behind the end of the file
  *  - errno EACCES or EAGAIN of a lock in the way, and who holds it
- *  - a flock whose kind changes while it is held
+ *  - a flock whose kind changes while it is held; locks on directories
  *  - a read that overlaps a write: each 8 bytes are old or new
  * Errors are compared exactly: all file systems of Linux agree on them, since the kernel decides.
  *
