@@ -415,16 +415,19 @@ int op_bind(struct meta_op *op, struct meta_txn *txn)
         result = op_admit(op);
     if (result < 0 || op->bound_number != 0 || PLANT(META_FENCED_HALFWAY))
         return result;
+    op->asker = op->sender;
     op->sender = (struct map_sender){.is_server = true}; /* it is our work now */
     op->bound_number = ++op->service->bound_number;
     list_push_back(&op->service->bound, &op->bound_link);
     return 0;
 }
 
-static void unbind(struct meta_op *op)
+void op_unbind(struct meta_op *op)
 {
     if (op->bound_number == 0)
         return;
+    op->bound_number = 0;
+    op->sender = op->asker;
     list_remove(&op->bound_link);
     waitq_wake_all(&op->service->unbound);
 }
@@ -701,7 +704,7 @@ int meta_serve_self(struct meta_group *mg, const struct meta_verb *verb, uint64_
     };
     int result = change(&op, verb);
     int waited = meta_wait(mg, op.seen_seq);
-    unbind(&op);
+    op_unbind(&op);
     *ret_rep = op.rep;
     return waited < 0 ? waited : result;
 }
@@ -767,7 +770,7 @@ void meta_serve(struct meta_service *service, const struct meta_verb *verb,
             result = op_decode(&op, verb, request->tail);
         if (result == 0)
             result = run(&op, verb);
-        unbind(&op);
+        op_unbind(&op);
         if (verb->change)
             op.rep.end = group_end(op.mg->group);
         meta_group_put(op.mg);
