@@ -17,7 +17,8 @@
  * counted twice, and its row then stays.
  *
  * Limits. PASTS_MAX of them are known, and those that a kernel holds. The next process gets
- * PASTS_MAX of these. One that was forgotten is stale: whoever walks the path again gets the same
+ * PASTS_MAX of these. A kernel says which numbers it needs, so its client forgets the others after
+ * PASTS_IDLE_NS. One that was forgotten is stale: whoever walks the path again gets the same
  * number. */
 #include "client/client_internal.h"
 
@@ -30,12 +31,14 @@
 #define KEEP_NS   (60 * NS_PER_S) /* nothing changes, but the snapshot may be removed */
 #define PAST_BIT  (1ull << 63)
 #define HASH_BITS ((1ull << 50) - 1) /* META_INO_DIR is above them */
+enum { FORGETS_AT_ONCE = 64 };
 
 struct past_row {
     struct htable_node node; /* in client_pasts.rows */
     struct list link;        /* in client_pasts.used */
     uint64_t number;
     uint64_t holds; /* of a kernel; then the row is not in the list */
+    uint64_t used_ns;
     struct past_id id;
     struct kept_past *kept; /* while it is held; NULL: there was no room */
 };
@@ -59,6 +62,7 @@ static struct past_row *find(const struct client_pasts *pasts, uint64_t number)
 
 static void use(struct client_pasts *pasts, struct past_row *row)
 {
+    row->used_ns = env_now_ns();
     list_remove(&row->link);
     if (row->holds == 0)
         list_push_front(&pasts->used, &row->link);
@@ -154,6 +158,20 @@ static bool same(const struct past_id *a, const struct past_id *b)
     return a->ino == b->ino && a->volume == b->volume && a->snapshot == b->snapshot;
 }
 
+/* Before a row is made. */
+static void make_room(struct client_pasts *pasts)
+{
+    for (uint32_t i = 0; i < FORGETS_AT_ONCE && !list_empty(&pasts->used); i++) {
+        struct past_row *row = list_last(&pasts->used, struct past_row, link);
+        const bool is_idle = pasts->kept && env_now_ns() - row->used_ns >= PASTS_IDLE_NS;
+        if (!is_idle && pasts->rows.count < PASTS_MAX)
+            return;
+        htable_remove(&pasts->rows, &row->node);
+        list_remove(&row->link);
+        mem_free(row);
+    }
+}
+
 uint64_t client_past_number(struct client *client, const struct past_id *id)
 {
     struct client_pasts *pasts = &client->pasts;
@@ -164,13 +182,8 @@ uint64_t client_past_number(struct client *client, const struct past_id *id)
     assert(id->snapshot != 0 && !client_is_past(id->ino));
     while ((row = find(pasts, number)) && !same(&row->id, id))
         number = (number & ~HASH_BITS) | ((number + 1) & HASH_BITS);
-    if (!row && pasts->rows.count >= PASTS_MAX && !list_empty(&pasts->used)) {
-        row = list_last(&pasts->used, struct past_row, link);
-        htable_remove(&pasts->rows, &row->node);
-        list_remove(&row->link);
-        mem_free(row);
-        row = NULL;
-    }
+    if (!row)
+        make_room(pasts);
     use(pasts, row ? row : row_new(pasts, number, id));
     return number;
 }

@@ -34,6 +34,7 @@ struct kept_pasts {
     struct kept_past rows[PASTS_MAX];
 };
 
+#define PASTS_IDLE_NS (600 * NS_PER_S) /* see the limits in past.c */
 struct client_pasts {
     struct kept_pasts *kept; /* or NULL */
     uint32_t first_free;     /* of its rows below top: the index + 1; 0: none */

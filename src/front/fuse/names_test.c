@@ -438,6 +438,25 @@ static void kept_pasts_body(void)
     CHECK(kept->rows[1].number == 0);
 }
 
+/* A mount that reads new snapshots for months does not collect the numbers of the old ones. */
+static void idle_pasts_body(void)
+{
+    start();
+    struct client *client = test.front.client;
+    const uint64_t held = hold_past(client, 10), idle = hold_past(client, 11);
+    const uint64_t used = hold_past(client, 12);
+    client_past_forget(client, idle, 1);
+    client_past_forget(client, used, 1);
+    fiber_sleep(PASTS_IDLE_NS - NS_PER_S);
+    (void)hold_past(client, 13);
+    CHECK(client_past_ino(client, used) == 12);
+    fiber_sleep(NS_PER_S);
+    (void)hold_past(client, 14);
+    CHECK(client_past_ino(client, idle) == 0);
+    CHECK(client_past_ino(client, held) == 10 && client_past_ino(client, used) == 12);
+    CHECK(hold_past(client, 11) == idle);
+}
+
 static void play(void (*body)(void))
 {
     fake_start(21);
@@ -476,6 +495,11 @@ static void kept_pasts(void **state)
     play(kept_pasts_body);
 }
 
+static void idle_pasts(void **state)
+{
+    play(idle_pasts_body);
+}
+
 static void next_daemons(void **state)
 {
     play(kept_tries_body);
@@ -494,6 +518,7 @@ int main(void)
                                        cmocka_unit_test(replaced_directories),
                                        cmocka_unit_test(second_tries),
                                        cmocka_unit_test(next_daemons),
-                                       cmocka_unit_test(kept_pasts)};
+                                       cmocka_unit_test(kept_pasts),
+                                       cmocka_unit_test(idle_pasts)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
