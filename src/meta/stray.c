@@ -91,6 +91,7 @@ static may_yield int commit_step(struct meta_op *op, struct meta_txn *txn, struc
         result = txn_commit(txn);
     if (result == 0)
         result = meta_wait(op->mg, txn->seen_seq);
+    op_unbind(op); /* by Y3, it may end here; the next attempt may have to wait for a fence */
     return result < 0 ? result : -ERR_TXN_ABORTED;
 }
 
