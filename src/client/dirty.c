@@ -24,6 +24,7 @@
  *   changed  --last put-->  lingering  --all groups have flushed-->  forgotten
  *                               |      --a group has lost a change-->  lost
  *   An open, or any other new reference, makes a closed inode a changed one again.
+ *   A closed inode also becomes a lost one if a write failed, and no fsync has told (loss.c).
  *
  * Invariants.
  * D1. An acknowledged change is in the dirty rows of its inode until a flush has made it durable,

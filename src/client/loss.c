@@ -15,9 +15,10 @@
  * and syncs in another one. The writer may have closed the file before, and a close at exit or exec
  * tells nobody. A closed inode stays for that, as a lost one (dirty.c).
  *
- * Limits. KEPT_LOSSES rows; further losses end with the process, and so do those that only a close
- * has told, or nobody could. The next process tells all files of the inode, also those that had
- * told already, or were opened after the loss. */
+ * Limits. The next process does not hear of a loss in three cases. All KEPT_LOSSES rows were taken.
+ * Nobody had the file open for writing. Or its writers have closed it, and no fsync has told.
+ * Of other losses it tells all files of the inode. That includes those that had told already, and
+ * those that were opened after the loss. */
 #include "client/client_internal.h"
 
 #include "base/plant.h"
