@@ -117,7 +117,7 @@ static void set_holds(struct client_pasts *pasts, struct past_row *row, uint64_t
 void client_pasts_keep(struct client *client, struct kept_pasts *kept)
 {
     struct client_pasts *pasts = &client->pasts;
-    assert(pasts->rows.count == 0 && kept->top <= PASTS_MAX);
+    assert((pasts->rows.count == 0 || kept->top == 0) && kept->top <= PASTS_MAX);
     pasts->kept = kept;
     pasts->first_free = 0;
     for (struct kept_past *left = kept->rows; left < kept->rows + kept->top; left++) {

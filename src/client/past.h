@@ -43,7 +43,7 @@ struct client_pasts {
 };
 void client_pasts_init(struct client_pasts *pasts);
 /* Take over the numbers that an earlier process has left in kept, and keep them there from now on.
- * Call it before any number is used. kept outlives the client. */
+ * If it has left any, call this before a number is used. kept outlives the client. */
 void client_pasts_keep(struct client *client, struct kept_pasts *kept);
 
 /* Is that the number of a snapshot's inode? */

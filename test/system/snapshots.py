@@ -11,7 +11,7 @@ import threading
 from contextlib import closing
 from random import Random
 
-from cluster import CLAUDEFS, Cluster, check, main, note, put, refused, run, wait_for
+from cluster import CLAUDEFS, Cluster, check, child, main, note, put, refused, run, wait_for
 
 SOURCE = os.path.join(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))), "src")
 
@@ -49,6 +49,12 @@ def tree(demo, mnt):
     check(digest(f"{shots}/one") == before, "whatever happens to the volume")
     with demo.second_mount() as other:
         check(digest(f"{other}/home/.snapshots/one") == before, "on another mount, too")
+    with demo.second_mount("root=/home/.snapshots/one", name="past") as past:
+        check(digest(past) == before, "a snapshot can be the root of a mount")
+        check(refused(put, f"{past}/new", b"") == "EROFS", "in which nothing is made")
+        os.kill(child(demo.keeper_pid("past")), signal.SIGKILL)
+        check(refused(os.stat, f"{past}/absent") == "ENOENT", "the next daemon knows that root")
+        check(digest(past) == before, "and all below it")
 
 
 def refusals(demo, mnt):

@@ -23,8 +23,9 @@ static may_yield int op_nothing(struct fuse_request *request)
 /* Node ids are inode numbers. Of regular files only the numbers of snapshots are kept. */
 static void forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
 {
-    if (!fuse_is_stand_in(front, node))
-        client_past_forget(front->client, node, lookups);
+    const bool stands_in = fuse_is_stand_in(front, node);
+    client_past_forget(front->client, stands_in ? fuse_inode_find(front, node)->attr.ino : node,
+                       lookups);
     fuse_moved_forgets(front, node, lookups);
     fuse_inode_forget(front, node, lookups);
 }
@@ -264,10 +265,9 @@ int fuse_reply_entry(struct fuse_request *request, const struct wire_attr *attr)
 int fuse_reply_node(struct fuse_request *request, const struct wire_attr *attr, uint64_t node)
 {
     struct fuse_entry_out entry = {.nodeid = fuse_node_of(request->front, node)};
-    if (node == attr->ino) {
-        client_past_hold(request->front->client, attr->ino);
+    client_past_hold(request->front->client, attr->ino);
+    if (node == attr->ino)
         *fuse_named_ns(request->front, attr->ino) = env_now_ns();
-    }
     fuse_inode_told(request->front, node, attr, 1);
     fuse_attr_encode(attr, &entry.attr);
     entry.attr.ino = fuse_shown_ino(request->front, attr->ino);
