@@ -86,6 +86,9 @@ int client_getattr(struct client *client, const struct client_cred *cred, uint64
 int client_statfs(struct client *client, struct wire_statfs *ret_statfs)
 {
     struct meta_call meta = {.type = RPC_STATFS, .req.ino = client->root_ino};
+    struct past_id root;
+    if (client_past_find(client, client->root_ino, &root) && root.snapshot == META_SNAPSHOTS)
+        meta.req.ino = root.ino; /* the list has no figures of its own */
     meta.deadline_ns =
         moment_end_ns(client, client->statfs_valid ? CLIENT_STATFS_NS : CLIENT_ROOT_NS);
     int result = meta_call(client, NULL, &meta);

@@ -13,6 +13,7 @@
 #include "base/errors.h"
 #include "base/mem.h"
 #include "client/client_volume.h"
+#include "client/past.h"
 #include "cmd/files_internal.h"
 #include "cmd/report.h"
 #include "env/gather.h"
@@ -295,6 +296,15 @@ static may_yield int add_entries(struct warmup *warmup, const char *dir)
     return result;
 }
 
+static int refuse_snapshot(struct file_job *job, const char *path)
+{
+    return report_error(
+        EX_USAGE, &(struct report){
+                      .what = report_text("cannot warm up %s", report_safe(file_shown(job, path))),
+                      .why = "it is in a snapshot, and only present files are warmed up",
+                      .fix = "read it from the bucket as it is, or copy it out with cp"});
+}
+
 static may_yield void add_tree(struct warmup *warmup, const char *argument)
 {
     struct file_job *job = warmup->job;
@@ -303,6 +313,10 @@ static may_yield void add_tree(struct warmup *warmup, const char *argument)
     int result = client_walk(job->client, &job->cred, path, true, &attr);
     if (result < 0) {
         note_failure(warmup, path, result);
+        return;
+    }
+    if (client_is_past(attr.ino)) {
+        warmup->exit_code = refuse_snapshot(job, path);
         return;
     }
     warmup->dirs = (struct file_names){0};

@@ -27,7 +27,7 @@ struct meta_op {
     const struct rpc_request *request; /* req is its body */
     struct map_sender sender;
     struct map_sender asker; /* what sender was before op_bind */
-    struct list bound_link; /* in service->bound, once op_bind was called */
+    struct list bound_link;  /* in service->bound, once op_bind was called */
     uint64_t bound_number;
     struct slice name;
     struct slice name2;

@@ -55,6 +55,8 @@ def tree(demo, mnt):
         os.kill(child(demo.keeper_pid("past")), signal.SIGKILL)
         check(refused(os.stat, f"{past}/absent") == "ENOENT", "the next daemon knows that root")
         check(digest(past) == before, "and all below it")
+    with demo.second_mount("root=/home/.snapshots", name="list") as every:
+        check(os.listdir(every) == ["one"] and os.statvfs(every).f_blocks > 0, "so can the list, and df works there")
 
 
 def refusals(demo, mnt):
@@ -72,6 +74,7 @@ def refusals(demo, mnt):
     demo.claudefs("snapshot", "create", "/home", "one", ok=(73,))
     demo.claudefs("snapshot", "create", "/home/src", "one", ok=(64, 66))  # no volume begins there
     demo.claudefs("snapshot", "rm", "/home", "two", ok=(66,))
+    demo.claudefs("warmup", "/home/.snapshots/one/large", ok=(64,))  # it would warm up nothing
 
 
 def give_back(demo, mnt):
