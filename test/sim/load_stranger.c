@@ -252,6 +252,16 @@ static void place_object(struct world *world, const struct map_view *view, struc
     memcpy(shot->body, &req, sizeof req);
 }
 
+/* Of an administrator. Another request's body may be a valid one, and remove a volume, say. */
+static bool is_order(uint16_t type)
+{
+    static const uint8_t orders[] = {RPC_FINALIZE,      RPC_JOB_ORDER,    RPC_NODE_ADD,
+                                     RPC_NODE_CHANGE,   RPC_KEY_REVOKE,   RPC_VOLUME_ADD,
+                                     RPC_VOLUME_REMOVE, RPC_VOLUME_SET,   RPC_BUCKET_ADD,
+                                     RPC_BUCKET_KEY,    RPC_COPIES_RAISE, RPC_SITE_SET};
+    return memchr(orders, type, sizeof orders) != NULL;
+}
+
 /* Something about the frame is wrong. */
 static void spoil(struct world *world, struct shot *shot)
 {
@@ -262,7 +272,7 @@ static void spoil(struct world *world, struct shot *shot)
         break;
     case 1:
         header->type = (uint16_t)world_below(world, 200);
-        if (header->type == RPC_JOB_ORDER) /* random bytes may pause a job for good */
+        if (is_order(header->type))
             header->type = RPC_PING;
         break;
     case 2:
