@@ -18,6 +18,7 @@
 #include "cmd/mount.h"
 #include "cmd/node_admin.h"
 #include "cmd/object_options.h"
+#include "cmd/process.h"
 #include "cmd/quota_admin.h"
 #include "cmd/run.h"
 #include "cmd/serve.h"
@@ -778,5 +779,6 @@ static const struct command commands[] = {
 
 int main(int argc, char **argv)
 {
+    process_keep_name("claudefs");
     return dispatch(commands, ARRAY_COUNT(commands), argc, argv);
 }

@@ -84,7 +84,7 @@ static void fenced(void *context, int why)
         _exit(EX_TEMPFAIL); /* only the next process of the service may open the disk */
     (void)close_range(3, ~0u, CLOSE_RANGE_CLOEXEC); /* 5.11; all of ours are so anyway */
     numa_unbind(&server->numa);
-    int result = process_exec("/proc/self/exe", server->argv);
+    int result = process_exec_self(server->argv);
     log_error("server-restart",
               "error=\"%s\" effect=\"this node does not run\" "
               "fix=\"start claudefsd again\"",
@@ -484,6 +484,7 @@ static const struct command claudefsd = {
 
 int main(int argc, char **argv)
 {
+    process_keep_name("claudefsd");
     if (argc > 1 && strcmp(argv[1], "--complete") == 0)
         return complete(&claudefsd, 1, argc - 2, argv + 2);
     return command_run("claudefsd", &claudefsd, argc, argv);

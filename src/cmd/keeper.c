@@ -145,7 +145,7 @@ static no_return void become_daemon(const struct keeper *keeper)
     sigprocmask(SIG_UNBLOCK, &child, NULL);
     if (!keeper->own_version)
         (void)process_exec(keeper->program, argv); /* it may be gone by now */
-    int result = process_exec("/proc/self/exe", argv);
+    int result = process_exec_self(argv);
     fprintf(stderr, "claudefs: cannot run %s: %s\n", keeper->program, strerror(-result));
     _exit(EX_OSERR);
 }

@@ -73,7 +73,7 @@ static bool may_be_server(int pid)
     const bool read = file && fgets(name, sizeof name, file);
     if (file)
         (void)fclose(file);
-    /* One that has started anew, by /proc/self/exe, has the second name. */
+    /* One that starts anew has the second name for a moment (process_keep_name). */
     return read && (strcmp(name, "claudefsd\n") == 0 || strcmp(name, "exe\n") == 0);
 }
 

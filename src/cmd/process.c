@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -139,6 +140,18 @@ int process_exec(const char *path, const char *const *argv)
 {
     execv(path, (union words){.ours = argv}.theirs);
     return -errno;
+}
+
+int process_exec_self(const char *const *argv)
+{
+    return process_exec("/proc/self/exe", argv);
+}
+
+void process_keep_name(const char *name)
+{
+    char present[16] = "";
+    if (prctl(PR_GET_NAME, present) == 0 && strcmp(present, "exe") == 0)
+        (void)prctl(PR_SET_NAME, name);
 }
 
 int process_run(const char *const *argv)

@@ -337,6 +337,7 @@ def upgrade(demo):
             file.seek(0)
             check(file.read() == "still open" and program_of(cluster.child(keeper)) == program_of(keeper),
                   f"the version of the keeper goes on after: {failure}")
+            check(run("cat", f"/proc/{cluster.child(keeper)}/comm").strip() == "claudefs", "under its name, for ps and pkill")
     os.kill(keeper, signal.SIGTERM)
     wait_for(lambda: start_ticks(keeper) is None, 5, "the keeper to end after SIGTERM")
     check(not os.path.ismount(mnt), "SIGTERM unmounts")
