@@ -14,6 +14,7 @@
 #include "base/errors.h"
 #include "base/mem.h"
 #include "client/client_quota.h"
+#include "client/past.h"
 #include "cmd/files_internal.h"
 #include "cmd/report.h"
 #include "env/gather.h"
@@ -237,6 +238,12 @@ static may_yield int act_set(struct file_job *job)
     if (!parse_whose(line, &whose))
         return EX_USAGE;
     int result = find(job, &whose, &attr);
+    if (result == 0 && client_is_past(attr.ino))
+        return report_error(EX_USAGE, &(struct report){.what = "cannot set the limit",
+                                                       .where = file_shown(job, path),
+                                                       .why = "snapshots have no limits",
+                                                       .effect = "all is as it was",
+                                                       .fix = "name a path outside .snapshots"});
     if (result == 0)
         result = client_quota_get(job->client, &job->cred, &whose, 0, &quota);
     if (result < 0)

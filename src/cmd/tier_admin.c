@@ -268,9 +268,9 @@ static may_yield void add_inode(struct warmup *warmup, const char *path,
     }
 }
 
-static may_yield void note_failure(struct warmup *warmup, const char *path, int result)
+/* The command ends with the exit code of its first failure. */
+static void note_failure(struct warmup *warmup, int exit_code)
 {
-    const int exit_code = file_failed(warmup->job, "warm up", path, result);
     warmup->exit_code = warmup->exit_code ? warmup->exit_code : exit_code;
 }
 
@@ -312,11 +312,11 @@ static may_yield void add_tree(struct warmup *warmup, const char *argument)
     struct wire_attr attr;
     int result = client_walk(job->client, &job->cred, path, true, &attr);
     if (result < 0) {
-        note_failure(warmup, path, result);
+        note_failure(warmup, file_failed(job, "warm up", path, result));
         return;
     }
     if (client_is_past(attr.ino)) {
-        warmup->exit_code = refuse_snapshot(job, path);
+        note_failure(warmup, refuse_snapshot(job, path));
         return;
     }
     warmup->dirs = (struct file_names){0};
@@ -324,7 +324,7 @@ static may_yield void add_tree(struct warmup *warmup, const char *argument)
     for (uint32_t i = 0; i < warmup->dirs.count && !warmup->error; i++) {
         result = add_entries(warmup, warmup->dirs.names[i]);
         if (result < 0)
-            note_failure(warmup, warmup->dirs.names[i], result);
+            note_failure(warmup, file_failed(job, "warm up", warmup->dirs.names[i], result));
     }
     file_names_fini(&warmup->dirs);
 }

@@ -75,6 +75,8 @@ def refusals(demo, mnt):
     demo.claudefs("snapshot", "create", "/home/src", "one", ok=(64, 66))  # no volume begins there
     demo.claudefs("snapshot", "rm", "/home", "two", ok=(66,))
     demo.claudefs("warmup", "/home/.snapshots/one/large", ok=(64,))  # it would warm up nothing
+    demo.claudefs("warmup", "/home/absent", "/home/.snapshots/one/large", ok=(66,))  # the first failure counts
+    demo.claudefs("quota", "set", "/home/.snapshots/one", "files=1", ok=(64,))  # it would limit the present files
 
 
 def give_back(demo, mnt):
