@@ -27,6 +27,7 @@
  * Z4. The other site can bring a removed directory back, and its sum begins at 0. So in a volume
  *     that is sent, a file that may have left its directory counts in that of the volume. And a
  *     removed directory stays an orphan until it has heard all, so no old news reach the new one.
+ *     Each primary waits two minutes at most, by a clock that does not jump (reaper.c).
  * Z5. News for a directory that is gone are dropped when its end is on media. Else a cold start
  *     could bring it back with a wrong sum. One flush of its group serves a whole round.
  *
@@ -51,8 +52,7 @@
 #include "meta/usage.h"
 
 enum { TELL_WIDTH = 8 };
-#define TELL_NS   NS_PER_S
-#define LINGER_NS (120 * NS_PER_S)
+#define TELL_NS NS_PER_S
 
 /* ---- what a record changes ------------------------------------------------------------------- */
 
@@ -215,8 +215,7 @@ struct round {
 bool below_awaits_news(const struct meta_group *mg, const struct disk_inode *row)
 {
     return S_ISDIR(row->mode) && !is_nothing(&row->below) &&
-           map_view_sends(map_client_view(mg->service->map), row->volume) &&
-           (int64_t)(file_time_at(env_wall_ns()).ns - row->ctime.ns) < (int64_t)LINGER_NS;
+           map_view_sends(map_client_view(mg->service->map), row->volume);
 }
 
 /* A directory that is gone has nobody to hear it (-ESTALE). */

@@ -45,7 +45,7 @@ void dues_put(const struct dues *dues, const struct below_change *change, uint32
 
 /* For meta_serving: a row of DUE. */
 must_check int below_load(struct meta_group *mg, struct slice key, struct slice value);
-/* Must that removed directory stay for a while (Z4)? */
+/* Has that removed directory still to hear of what has left it (Z4)? */
 bool below_awaits_news(const struct meta_group *mg, const struct disk_inode *row);
 /* There is something new: tell the directories soon, in the background. */
 void below_kick(struct meta_group *mg);

@@ -13,6 +13,7 @@ struct meta_orphan {
     uint64_t ino;
     struct file_time since;
     uint64_t not_before_ns;   /* after a failure to delete it */
+    uint64_t linger_end_ns;   /* of a directory that awaits news; 0: it has not waited yet */
     uint64_t round;           /* in which its mark was written; 0: this primary has written none */
     struct usage_owner owner; /* of one in mg->open_orphans */
     bool aside;               /* it is there */

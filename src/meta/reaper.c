@@ -24,6 +24,7 @@
 enum { REAPERS_MAX = 4 };
 #define REAP_RETRY_NS (2 * NS_PER_S)
 #define REAP_PAUSE_NS NS_PER_MS /* after a failure: very many orphans may fail at once */
+#define LINGER_NS     (120 * NS_PER_S)
 
 static may_yield int delete_xattrs(struct meta_txn *txn, const struct txn_inode *inode)
 {
@@ -88,6 +89,17 @@ static may_yield int delete_data(struct meta_txn *txn, struct meta_orphan *orpha
     return relocate_delete(service, txn_object(inode, 0), &inode->row.place, end);
 }
 
+/* Z4 of below.c. The row's times are of no use here: a wrong clock may have set them. */
+static bool lingers(const struct meta_group *mg, struct meta_orphan *orphan,
+                    const struct disk_inode *row)
+{
+    if (!below_awaits_news(mg, row))
+        return false;
+    if (orphan->linger_end_ns == 0)
+        orphan->linger_end_ns = env_now_ns() + LINGER_NS;
+    return env_now_ns() < orphan->linger_end_ns;
+}
+
 /* 0: it is gone, or is no orphan. -EAGAIN: not yet. */
 static may_yield int reap(struct meta_group *mg, struct meta_orphan *orphan)
 {
@@ -103,7 +115,7 @@ static may_yield int reap(struct meta_group *mg, struct meta_orphan *orphan)
         txn_del(&txn, key_slice(&key));
         result = txn_commit(&txn);
     } else if (result == 0) {
-        result = below_awaits_news(mg, &inode->row) ? -EAGAIN : delete_data(&txn, orphan, inode);
+        result = lingers(mg, orphan, &inode->row) ? -EAGAIN : delete_data(&txn, orphan, inode);
         if (result == 0)
             result = delete_rows(&txn, inode);
     }

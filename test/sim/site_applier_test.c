@@ -206,6 +206,50 @@ static may_yield void change_numbers_never_go_back(struct pair *pair)
     pair_cut_both(pair, false);
 }
 
+/* The applier makes an inode, or removes it if mode is 0. It tries again while the row of a removed
+ * one is in its way. */
+static may_yield void apply(struct pair *pair, struct client *applier,
+                            const struct client_place *place, uint64_t ino, uint32_t mode)
+{
+    const struct wire_feed_step make = {
+        .does = FEED_MAKES | FEED_ADDS, .inode.mode = mode, .to_dir = place->dir};
+    const struct wire_feed_step remove = {.does = FEED_REMOVES, .from_dir = place->dir, .nlink = 1};
+    struct client_feed_call call = {.type = RPC_FEED_STEP,
+                                    .req.ino = ino,
+                                    .value = slice_of(mode ? &make : &remove, sizeof make)};
+    *(mode ? &call.name2 : &call.name) = place->name;
+    int result = client_feed_call(applier, &call);
+    for (uint32_t i = 0; i < 100 && result == -ERR_CHANGED; i++) {
+        pair_hold(pair, 100 * NS_PER_MS);
+        result = client_feed_call(applier, &call);
+    }
+    PAIR_CHECK(pair, result);
+}
+
+/* Z4 of meta/below.c. A directory is emptied, removed and brought back at once. Each server in turn
+ * has a clock that is an hour ahead. The offline check finds a sum that got old news. */
+static may_yield void no_old_news_reach_a_new_directory(struct pair *pair)
+{
+    const int64_t hour_ns = 3600 * (int64_t)NS_PER_S;
+    pair_cut_both(pair, true);
+    struct client *applier = usurp(pair, 4500);
+    for (uint32_t i = 0; i < PAIR_NODES; i++) {
+        struct sim_node *node = pair->sites[1]->cluster->members[i].sim_node;
+        const uint64_t dir_ino = site_own_ino(4 + i, true), file_ino = site_own_ino(8 + i, false);
+        const struct client_place dir = {CFS_ROOT_INO, slice_of("back", 2 + i)};
+        const struct client_place file = {dir_ino, slice_of("f", 1)};
+        sim_node_jump_wall(node, hour_ns);
+        apply(pair, applier, &dir, dir_ino, S_IFDIR | 0755);
+        apply(pair, applier, &file, file_ino, S_IFREG | 0644);
+        pair_hold(pair, 15 * NS_PER_S); /* the directory hears of the file */
+        apply(pair, applier, &file, file_ino, 0);
+        apply(pair, applier, &dir, dir_ino, 0);
+        apply(pair, applier, &dir, dir_ino, S_IFDIR | 0755);
+        sim_node_jump_wall(node, -hour_ns);
+    }
+    pair_cut_both(pair, false);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     struct pair *pair = arg;
@@ -217,6 +261,7 @@ static may_yield void run_fiber(void *arg)
     no_capability_for_unsent_bytes(pair);
     its_own_lease_refuses_nothing(pair);
     a_name_with_a_new_mark_stays(pair);
+    no_old_news_reach_a_new_directory(pair);
     change_numbers_never_go_back(pair);
     pair_settle(pair);
     pair_hold(pair, 15 * NS_PER_S); /* orphans go */
