@@ -14,6 +14,8 @@
  * U1. Only snapshots that the schedule has taken are removed by it.
  * U2. A period that nobody could take a snapshot in has none: the present one comes next. So a
  *     cluster that was off for a month does not begin with a month's work.
+ * U3. A period that begins more than a day from now was noted under a wrong clock. It holds up no
+ *     snapshot.
  *
  * Crash cases. The primary dies between the snapshot and the row that says so: the next one finds a
  * snapshot of that name, and goes by it. */
@@ -153,7 +155,8 @@ static may_yield int look_after(struct meta_group *mg, uint32_t volume)
         if (series.keep[period - 1] == 0)
             continue;
         has = 1;
-        if (series.taken[period - 1] < begin_s) /* U2 */
+        const uint64_t taken_s = series.taken[period - 1];
+        if (taken_s < begin_s || taken_s > now_s + DAY_S) /* U2, U3 */
             result = take_due(mg, volume, period, begin_s);
         if (result == 0)
             result = remove_old(mg, volume, period);

@@ -13,6 +13,7 @@
 
 enum { NODES = 3, COPIES = 2, LIST_BYTES = 512, VOLUMES = 60, WIDE = 12 };
 #define MINUTES_NS (60 * NS_PER_S)
+#define WEEK_NS    ((int64_t)(7 * 24 * 60 * MINUTES_NS))
 
 struct run {
     struct cluster cluster;
@@ -85,6 +86,14 @@ static bool has(struct run *run, const char *wanted)
     return false;
 }
 
+/* All wall clocks are set, and two minutes pass. */
+static void set_clocks(struct run *run, int64_t jump_ns)
+{
+    for (uint32_t node = 0; node < NODES; node++)
+        sim_node_jump_wall(run->cluster.members[node].sim_node, jump_ns);
+    sim_run_for(run->cluster.sim, 2 * MINUTES_NS);
+}
+
 /* One server dies in each quarter of an hour. The wall clocks skip ten idle minutes of each. */
 static void pass(struct run *run, uint64_t minutes)
 {
@@ -94,9 +103,7 @@ static void pass(struct run *run, uint64_t minutes)
         sim_run_for(run->cluster.sim, 5 * NS_PER_S);
         cluster_restart(&run->cluster, index);
         sim_run_for(run->cluster.sim, 3 * MINUTES_NS - 5 * NS_PER_S);
-        for (uint32_t node = 0; node < NODES; node++)
-            sim_node_jump_wall(run->cluster.members[node].sim_node, 10 * MINUTES_NS);
-        sim_run_for(run->cluster.sim, 2 * MINUTES_NS);
+        set_clocks(run, 10 * MINUTES_NS);
     }
 }
 
@@ -184,6 +191,13 @@ static bool run_seed(uint64_t seed, bool asked)
     passed = passed && call(run, set_fiber);
     pass(run, 60);
     passed = passed && has(run, "mine hourly-2023-11-14T23 hourly-2023-11-15T00 daily-2023-11-15 ");
+    run->schedule = &two;
+    set_clocks(run, WEEK_NS); /* U3 */
+    passed = passed && call(run, set_fiber);
+    set_clocks(run, 0);
+    passed = passed && has(run, "mine hourly-2023-11-15T00 hourly-2023-11-22T01 daily-2023-11-22 ");
+    set_clocks(run, -WEEK_NS);
+    passed = passed && has(run, "mine hourly-2023-11-22T01 hourly-2023-11-15T01 daily-2023-11-15 ");
     printf("%s seed %llu\n", passed ? "ok" : "FAILED", (unsigned long long)seed);
     cluster_free(&run->cluster);
     free(run);
