@@ -131,6 +131,16 @@ static may_yield int renew_chains(struct round *round)
     return result;
 }
 
+/* Stamps cannot tell that: a coordinator whose clock was wrong may have ended the chain. */
+static bool is_in_newest_cut(const struct backup_root *root, const struct disk_backup_chain *chain)
+{
+    for (uint32_t i = 0; root->map && i < root->map->header->group_count; i++) {
+        if (root->groups[i].chain == chain->id)
+            return true;
+    }
+    return false;
+}
+
 /* Step 5. A chain that began after the newest cut, and ended long ago, is in no cut either. */
 static may_yield void delete_chains(struct round *round)
 {
@@ -139,7 +149,8 @@ static may_yield void delete_chains(struct round *round)
     for (uint32_t i = root->head.chain_count; i-- > 0;) {
         const struct disk_backup_chain *chain = &root->chains[i];
         const bool needed = chain->ended >= root->head.floor && chain->born < round->backup->tried;
-        if (chain->ended == 0 || needed || now < chain->ended + OBJECT_LATE_NS + LATE_NS)
+        if (chain->ended == 0 || needed || now < chain->ended + OBJECT_LATE_NS + LATE_NS ||
+            is_in_newest_cut(root, chain))
             continue;
         if (!coordinates(round->backup) || folder_delete_chain(&round->backup->folder, chain) < 0)
             return;
