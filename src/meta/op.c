@@ -415,7 +415,7 @@ int op_bind(struct meta_op *op, struct meta_txn *txn)
         result = op_admit(op);
     if (result < 0 || op->bound_number != 0 || PLANT(META_FENCED_HALFWAY))
         return result;
-    op->asker = op->sender;
+    op->sender_unbound = op->sender;
     op->sender = (struct map_sender){.is_server = true}; /* it is our work now */
     op->bound_number = ++op->service->bound_number;
     list_push_back(&op->service->bound, &op->bound_link);
@@ -427,7 +427,7 @@ void op_unbind(struct meta_op *op)
     if (op->bound_number == 0)
         return;
     op->bound_number = 0;
-    op->sender = op->asker;
+    op->sender = op->sender_unbound;
     list_remove(&op->bound_link);
     waitq_wake_all(&op->service->unbound);
 }

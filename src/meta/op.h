@@ -26,8 +26,8 @@ struct meta_op {
     const struct wire_meta_req *req;
     const struct rpc_request *request; /* req is its body */
     struct map_sender sender;
-    struct map_sender asker; /* what sender was before op_bind */
-    struct list bound_link;  /* in service->bound, once op_bind was called */
+    struct map_sender sender_unbound; /* what sender was before op_bind */
+    struct list bound_link;           /* in service->bound, once op_bind was called */
     uint64_t bound_number;
     struct slice name;
     struct slice name2;

@@ -252,14 +252,12 @@ static void place_object(struct world *world, const struct map_view *view, struc
     memcpy(shot->body, &req, sizeof req);
 }
 
-/* Of an administrator. Another request's body may be a valid one, and remove a volume, say. */
+/* Of an administrator. Another request's body may be a valid one, and remove a volume, say. Those
+ * in a session go to groups, and are left to the rules of fairness above. */
 static bool is_order(uint16_t type)
 {
-    static const uint8_t orders[] = {RPC_FINALIZE,      RPC_JOB_ORDER,    RPC_NODE_ADD,
-                                     RPC_NODE_CHANGE,   RPC_KEY_REVOKE,   RPC_VOLUME_ADD,
-                                     RPC_VOLUME_REMOVE, RPC_VOLUME_SET,   RPC_BUCKET_ADD,
-                                     RPC_BUCKET_KEY,    RPC_COPIES_RAISE, RPC_SITE_SET};
-    return memchr(orders, type, sizeof orders) != NULL;
+    const struct rpc_row *row = rpc_row(type);
+    return type == RPC_NODE_ADD || (row->role == KEY_ADMIN && !row->in_session);
 }
 
 /* Something about the frame is wrong. */
