@@ -59,6 +59,7 @@ X(GROUP_SUFFIX_KEPT, "group-storm-50", 160, "a member keeps records that the new
 X(GROUP_FLUSH_ALONE, "sim", 150, "fsync flushes the primary only")
 X(GROUP_LONE_UNWRITTEN, "group-storm", 8, "a lone primary acknowledges from memory")
 X(GROUP_SCAN_UNTRIMMED, "group-install", 1, "a row behind what a scan brought reaches back over it")
+X(GROUP_SCAN_OVERLAPS, "overlap", 1, "two rows of a scan's chunk tell of the same blocks")
 X(GROUP_SCAN_KEEPS_ROWS, "data-cluster", 4, "a scan leaves old rows in place")
 X(GROUP_WIPE_STARTS_OVER, "group-install", 1, "each batch of deletions searches from the beginning")
 X(GROUP_JOIN_UNCOUNTED, "group-storm", 48, "commits do not wait for a member being taken in")

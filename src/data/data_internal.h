@@ -183,20 +183,11 @@ may_yield void data_scrub_fiber(void *arg);
 may_yield void data_lost_fiber(void *arg);
 may_yield void data_away_fiber(void *arg);
 
-/* ---- apply.c, move.c: members of data_content_ops, and the mover ----------------------------- */
+/* ---- other members of data_content_ops ------------------------------------------------------- */
 
 may_yield int data_apply(void *context, struct group *group, const struct store_log_record *record,
                          struct store_batch *batch);
-bool data_extent_of(void *context, struct slice key, struct slice value,
-                    struct store_extent *ret_extent);
-void data_rebase(void *context, struct slice key, void *value, uint32_t value_bytes,
-                 struct store_extent extent);
-may_yield int data_read_row(void *context, struct slice key, struct slice value, void *data);
 void data_hold(void *context, struct group *group, bool on);
-may_yield int data_trim(void *context, struct group *group, struct slice last,
-                        struct store_batch *batch);
-may_yield int data_move(void *context, struct slice owner_key, struct store_extent from,
-                        struct store_extent to, const void *data, struct store_batch *batch);
 
 /* ---- append.c, write.c, cut.c: changes by the primary ---------------------------------------- */
 

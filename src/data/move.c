@@ -2,9 +2,10 @@
 /* Rows whose data go elsewhere: the cleaner moves them, or a scan copies them to another member.
  * That member does not verify the checksums (it takes ours), so this file verifies all data that it
  * sends. */
-#include "data/data_internal.h"
+#include "data/move.h"
 
 #include "base/plant.h"
+#include "data/data_internal.h"
 
 int data_move(void *context, struct slice owner_key, struct store_extent from,
               struct store_extent to, const void *data, struct store_batch *batch)
@@ -55,8 +56,30 @@ void data_rebase(void *context, struct slice key, void *value, uint32_t value_by
     memcpy(value, &head, sizeof head);
 }
 
-/* A row of the same file behind the last one, and of the same time if it has ended, may tell of the
- * same blocks: the primary has cut it since, and the record that says so comes again. */
+/* Are both rows of data, in one table of one group? */
+static bool is_beside(struct slice last, struct slice key)
+{
+    return data_key_is(last) && data_key_is(key) && memcmp(key.data, last.data, 5) == 0;
+}
+
+/* Rows tell of the same blocks only in one file, and of one time if they have ended. */
+static bool reaches_back(struct slice last, const struct data_row *row)
+{
+    const uint64_t end = data_key_last(last) + 1;
+    const struct file_id file = data_key_file(last);
+    return row->file.ino == file.ino && row->file.volume == file.volume &&
+           row->ended == data_key_ended(last) && row->first < end && row->end > end;
+}
+
+bool data_reaches_back(void *context, struct slice last, struct slice key, struct slice value)
+{
+    struct data_row row;
+    (void)context;
+    return is_beside(last, key) && data_row_parse(key, value, &row) == 0 &&
+           reaches_back(last, &row);
+}
+
+/* The primary has cut the row behind the last one since. The record that says so comes again. */
 int data_trim(void *context, struct group *group, struct slice last, struct store_batch *batch)
 {
     struct data_service *service = context;
@@ -64,20 +87,17 @@ int data_trim(void *context, struct group *group, struct slice last, struct stor
     struct slice key, value;
     if (!data_key_is(last))
         return 0;
-    const uint64_t end = data_key_last(last) + 1;
-    const struct file_id file = data_key_file(last);
     struct store_iter *iter = data_iter_take(service, group_store(group));
     uint8_t from[DATA_KEY_BYTES + 1] = {0};
     memcpy(from, last.data, DATA_KEY_BYTES);
     store_iter_seek(iter, slice_of(from, sizeof from));
     int result = store_iter_next(iter, (struct slice){0}, &key, &value);
-    if (result == 1 && data_key_is(key) && memcmp(key.data, last.data, 5) == 0) /* group, table */
+    if (result == 1 && is_beside(last, key))
         result = data_found_set(&found, key, value) < 0 ? -ERR_CORRUPT_DISK : 2;
     data_iter_give(service, iter);
-    if (result != 2 || found.row.file.ino != file.ino || found.row.file.volume != file.volume ||
-        found.row.ended != data_key_ended(last) || found.row.first >= end || found.row.end <= end)
+    if (result != 2 || !reaches_back(last, &found.row))
         return MIN(result, 0);
-    const struct data_row rest = data_row_part(&found.row, end, found.row.end);
+    const struct data_row rest = data_row_part(&found.row, data_key_last(last) + 1, found.row.end);
     data_row_free(batch, &found.row);
     data_row_put(batch, group_id(group), &rest);
     return 0;

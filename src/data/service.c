@@ -47,6 +47,7 @@
  * replication (group). */
 #include "data/direct.h"
 #include "data/far.h"
+#include "data/move.h"
 #include "data/packer.h"
 #include "data/stream.h"
 #include "data/past.h"
@@ -337,6 +338,7 @@ const struct group_content_ops data_content_ops = {
     .extent_of = data_extent_of,
     .rebase = data_rebase,
     .read = data_read_row,
+    .reaches_back = data_reaches_back,
     .trim = data_trim,
     .hold = data_hold,
 };

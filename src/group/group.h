@@ -63,6 +63,9 @@ struct group_content_ops {
      * repaired if need be; blocks that are lost stay wrong, so that readers notice. For scans; NULL
      * if the content has no data. 0 or an error of the store. */
     may_yield int (*read)(void *context, struct slice key, struct slice value, void *data);
+    /* Does this row tell of anything that the row with the lower key `last` tells of? For scans,
+     * which read the two at different times. NULL if rows never reach over others. */
+    bool (*reaches_back)(void *context, struct slice last, struct slice key, struct slice value);
     /* A scan has brought all rows up to the key `last`. Let no row behind it reach back over what
      * they tell of. NULL if rows never reach over others. */
     may_yield int (*trim)(void *context, struct group *group, struct slice last,

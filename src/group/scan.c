@@ -12,6 +12,11 @@
  * its content trims it. Records later than as_of must wait on the member until the chunk is in, or
  * the chunk would undo them: it applies only as far as the last chunk's as_of (apply_limit).
  *
+ * No two pairs of a chunk overlap. While the data of one row are read, a record may write a row
+ * that reaches back over it. The member would then hold both, and an earlier record that it applies
+ * again could put a part of the second in the place of the first. So the chunk ends before such a
+ * row. The next one begins with it, as of a time after that record.
+ *
  * Several chunks are under way, so that reading here, the network and writing there happen at the
  * same time; the member takes them one after the other, in the order of their keys (install.c). A
  * scan may always have one chunk under way. Further chunks are limited for all scans of the node
@@ -20,6 +25,7 @@
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/plant.h"
 #include "group/group_internal.h"
 
 enum {
@@ -88,25 +94,47 @@ static may_yield int add_pair(struct chunk *chunk, struct writer *pairs, struct 
     return result < 0 ? result : 1;
 }
 
+/* Must the chunk end before this pair? */
+static bool ends_before(const struct chunk *chunk, struct slice key, struct slice value)
+{
+    struct group *group = chunk->scan->group;
+    const struct group_content_ops *ops = group_ops(group);
+    if (chunk->pair_count == 0)
+        return false;
+    if (((const uint8_t *)key.data)[sizeof(uint32_t)] != chunk->to[sizeof(uint32_t)])
+        return true; /* a later table is newer than all of this one (S5 of data/share.c) */
+    const struct slice last = slice_of(chunk->to, chunk->to_bytes - 1);
+    return ops->reaches_back && ops->reaches_back(group_context(group), last, key, value) &&
+           !PLANT(GROUP_SCAN_OVERLAPS);
+}
+
+/* As store_iter_next, but 0 if a record was applied while that waited. The iterator may have passed
+ * a deleted key before, and the record may have put a part of the next row in front of that key. */
+static may_yield int next_pair(struct scan *scan, struct slice *ret_key, struct slice *ret_value)
+{
+    const uint64_t seq = scan->group->applied_seq;
+    const int result =
+        store_iter_next(scan->iter, slice_of(scan->end, sizeof scan->end), ret_key, ret_value);
+    return result == 1 && seq != scan->group->applied_seq ? 0 : result;
+}
+
 static may_yield int build(struct scan *scan, struct chunk *chunk)
 {
     assert(chunk->scan == scan && chunk->data->bytes == 0);
     struct writer pairs;
     struct slice key, value;
     int result;
-    const struct slice end = slice_of(scan->end, sizeof scan->end);
     writer_init(&pairs, scan->pairs, sizeof scan->pairs);
     do {
         chunk->as_of = scan->group->applied_seq;
         store_iter_seek(scan->iter, slice_of(scan->from, scan->from_bytes));
-        result = store_iter_next(scan->iter, end, &key, &value);
+        result = next_pair(scan, &key, &value);
     } while (result >= 0 && chunk->as_of != scan->group->applied_seq);
-    for (; result == 1; result = store_iter_next(scan->iter, end, &key, &value)) {
+    for (; result == 1; result = next_pair(scan, &key, &value)) {
         uint8_t kept[STORE_KEY_MAX];
         uint32_t kept_bytes = key.bytes;
-        const uint8_t table = ((const uint8_t *)key.data)[sizeof(uint32_t)];
-        if (chunk->pair_count > 0 && table != chunk->to[sizeof(uint32_t)])
-            break; /* what a later table says is newer than all of this one (S5 of data/share.c) */
+        if (ends_before(chunk, key, value))
+            break;
         memcpy(kept, key.data, key.bytes); /* add_pair may yield */
         result = add_pair(chunk, &pairs, key, value);
         if (result <= 0)
