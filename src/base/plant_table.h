@@ -206,6 +206,7 @@ X(DATA_SHARED_RECOUNTED, "share", 30, "a record that is applied again counts its
 X(DATA_FORMER_GOES_ON, "relocate", 1, "a former primary of an inode still changes its data")
 X(DATA_ORDERS_APART, "relocate", 1, "a late truncation undoes the copy of the next primary")
 X(DATA_GONE_READ, "cold", 2, "a snapshot that is removed during a read gives zeroes")
+X(DATA_STALE_PAST_STAYS, "overlap", 64, "a new copy keeps a part of a snapshot's row twice")
 X(DATA_PAST_FREED, "snapshot", 8, "blocks that a snapshot sees are freed when they are overwritten")
 /* client */
 X(CLIENT_DEADLOCK_MANY, "locks", 1, "several waits of one circle fail with EDEADLK")

@@ -46,18 +46,27 @@ static void promise_cleared(const struct data_effect *effect, struct file_id fil
     promise(effect, file, first, end);
 }
 
-/* A member that is being scanned may still have a row of its old copy under that key: its extent
- * goes with it. */
-static may_yield int drop_stale(const struct data_effect *effect, const struct data_key *key)
+/* A member that is being scanned may have the part already, from a chunk that is newer than the
+ * record. A later record may have split it there. These rows go, with their extents. */
+static may_yield int drop_stale(const struct data_effect *effect, const struct data_row *part)
 {
-    uint8_t value[DATA_VALUE_BYTES_MAX];
+    const uint64_t first = PLANT(DATA_STALE_PAST_STAYS) ? part->end - 1 : part->first;
+    const struct data_key from = data_past_key(effect->group, part->file, first, part->ended);
+    const struct data_key last =
+        data_past_key(effect->group, part->file, part->end - 1, part->ended);
+    struct store_iter *iter = data_iter_take(effect->service, effect->store);
+    uint8_t end[DATA_KEY_BYTES + 1] = {0};
+    struct slice key, value;
     struct data_row row;
-    int bytes = store_get(effect->store, data_key_slice(key), value, sizeof value);
-    if (bytes < 0)
-        return bytes == -ENOENT ? 0 : bytes;
-    int result = data_row_parse(data_key_slice(key), slice_of(value, (size_t)bytes), &row);
-    if (result == 0)
+    int result;
+    memcpy(end, last.bytes, DATA_KEY_BYTES);
+    store_iter_seek(iter, data_key_slice(&from));
+    while ((result = store_iter_next(iter, slice_of(end, sizeof end), &key, &value)) == 1 &&
+           (result = data_row_parse(key, value, &row)) == 0) {
         data_row_free(effect->batch, &row);
+        store_batch_del(effect->batch, key);
+    }
+    data_iter_give(effect->service, iter);
     return result;
 }
 
@@ -68,11 +77,11 @@ static may_yield int end_part(struct data_effect *effect, const struct data_row 
     const uint32_t newest = effect->record->head.newest;
     struct data_row part = data_row_part(row, first, end);
     part.ended = newest;
+    const int result = drop_stale(effect, &part);
     data_row_put(effect->batch, effect->group, &part);
     for (uint64_t at = first; at < end && effect->record->head.kind == DISK_DATA_SHARE; at++)
         effect->ended[at % DATA_OBJECT_BLOCKS] = true;
-    struct data_key past = data_past_key(effect->group, row->file, end - 1, newest);
-    return drop_stale(effect, &past);
+    return result;
 }
 
 static may_yield int cut_row(struct data_effect *effect, struct slice key,

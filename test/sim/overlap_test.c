@@ -2,7 +2,7 @@
 /* Goal: a group that is copied under writes which overlap each other arrives whole (group/scan.c).
  * Method: programs write ranges of their small files at random while a node is drained. Reads of
  * the disks are slow, so several writes come while the scan reads one row. Then each file must be
- * what was written, and the disks must be clean. Even seeds also punch, allocate and take
+ * what was written, and the disks must be clean. Even seeds also punch, allocate, copy and take
  * snapshots. Virtual time; arguments: seeds. */
 #include <linux/falloc.h>
 #include <stdio.h>
@@ -20,6 +20,7 @@ enum { SNAPSHOTS = 2 }; /* with more, rows come faster than such disks let a sca
 #define PAUSE_NS (5 * NS_PER_MS)
 
 static const struct client_cred root = {.checked = true};
+static const struct client_cred reads = {.checked = true, .access = META_READS};
 
 struct run {
     struct cluster cluster;
@@ -28,9 +29,11 @@ struct run {
     struct map_client *map;
     struct client_file *files[FILES];
     uint8_t written[FILES][BLOCKS * BLOCK];
+    struct client_file *olds[FILES]; /* in the first snapshot */
+    uint8_t old_bytes[FILES][BLOCKS * BLOCK];
     uint32_t writes; /* during the drain */
     uint32_t snapshots;
-    bool mixes; /* holes, promised blocks and snapshots among them */
+    bool mixes; /* holes, promised and shared blocks, and snapshots among them */
     const char *failed;
     int error;
     bool done;
@@ -64,14 +67,39 @@ static may_yield void change_otherwise(struct run *run, uint32_t file, uint32_t 
     }
 }
 
+/* The file gets blocks back from the first snapshot, and shares them with it. */
+static may_yield void copy_back(struct run *run, uint32_t file, uint32_t first, uint32_t blocks)
+{
+    const uint32_t at = first * BLOCK, bytes = blocks * BLOCK;
+    EXPECT(client_copy(run->olds[file], at, run->files[file], at, bytes) == (int)bytes);
+    memcpy(&run->written[file][at], &run->old_bytes[file][at], bytes);
+}
+
+static may_yield void keep_olds(struct run *run)
+{
+    const struct client_place place = {CFS_ROOT_INO, slice_of("old", 3)};
+    char path[] = "/.snapshots/old/a";
+    struct wire_attr attr = {0};
+    uint32_t silent;
+    CHECK(client_snapshot(run->client, &root, &place, true, &silent));
+    memcpy(run->old_bytes, run->written, sizeof run->written);
+    for (uint32_t i = 0; i < FILES; i++, path[sizeof path - 2]++) {
+        CHECK(client_walk(run->client, &root, path, false, &attr));
+        CHECK(client_open(run->client, &reads, attr.ino, &run->olds[i]));
+    }
+}
+
 static may_yield int write_on(void *context, uint32_t file)
 {
     struct run *run = context;
     while (!run->failed && !cluster_is_drained(&run->cluster, run->map, 0)) {
         const uint32_t first = (uint32_t)random_below(&run->random, BLOCKS);
         const uint32_t blocks = 1 + (uint32_t)random_below(&run->random, BLOCKS - first);
-        if (run->mixes && random_chance(&run->random, 1, 2))
+        const uint64_t kind = run->mixes ? random_below(&run->random, 3) : 0;
+        if (kind == 1)
             change_otherwise(run, file, first, blocks);
+        else if (kind == 2)
+            copy_back(run, file, first, blocks);
         else
             write_blocks(run, file, first, blocks);
         EXPECT(++run->writes < WRITES_MAX);
@@ -88,6 +116,7 @@ static may_yield void check_file(struct run *run, struct client *reader, uint32_
     struct wire_attr attr;
     client_file_attr(run->files[file], &attr);
     CHECK(client_release(run->files[file]));
+    CHECK(run->mixes ? client_release(run->olds[file]) : 0);
     CHECK(client_open(reader, &root, attr.ino, &open));
     if (!run->failed)
         CHECK(client_read(open, 0, sizeof bytes, &data));
@@ -112,6 +141,8 @@ static may_yield void run_fiber(void *arg)
         if (!run->failed)
             write_blocks(run, i, 0, BLOCKS);
     }
+    if (run->mixes)
+        keep_olds(run);
     CHECK(cluster_drain(&run->cluster, run->map, 0));
     CHECK(gather_each(FILES, (struct gather_width){"writer", FILES}, write_on, run));
     EXPECT(run->writes > 10 * FILES);
