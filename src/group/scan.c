@@ -15,7 +15,8 @@
  * No two pairs of a chunk overlap. While the data of one row are read, a record may write a row
  * that reaches back over it. The member would then hold both, and an earlier record that it applies
  * again could put a part of the second in the place of the first. So the chunk ends before such a
- * row. The next one begins with it, as of a time after that record.
+ * row. The next one begins with it, as of a time after that record. A chunk of such rows also
+ * ends where a part of one may have got behind the iterator (next_pair).
  *
  * Several chunks are under way, so that reading here, the network and writing there happen at the
  * same time; the member takes them one after the other, in the order of their keys (install.c). A
@@ -115,7 +116,8 @@ static may_yield int next_pair(struct scan *scan, struct slice *ret_key, struct 
     const uint64_t seq = scan->group->applied_seq;
     const int result =
         store_iter_next(scan->iter, slice_of(scan->end, sizeof scan->end), ret_key, ret_value);
-    return result == 1 && seq != scan->group->applied_seq ? 0 : result;
+    const bool has_parts = group_ops(scan->group)->reaches_back != NULL;
+    return result == 1 && has_parts && seq != scan->group->applied_seq ? 0 : result;
 }
 
 static may_yield int build(struct scan *scan, struct chunk *chunk)

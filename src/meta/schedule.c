@@ -14,8 +14,8 @@
  * U1. Only snapshots that the schedule has taken are removed by it.
  * U2. A period that nobody could take a snapshot in has none: the present one comes next. So a
  *     cluster that was off for a month does not begin with a month's work.
- * U3. A period that begins more than a day from now was noted under a wrong clock. It holds up no
- *     snapshot.
+ * U3. If the noted period begins more than a day from now, the clock was wrong or is wrong. Such a
+ *     period holds up no snapshot.
  *
  * Crash cases. The primary dies between the snapshot and the row that says so: the next one finds a
  * snapshot of that name, and goes by it. */
