@@ -152,6 +152,7 @@ X(META_SNAPSHOT_UNHELD, "snapshot", 30, "changes go on while groups mark a snaps
 X(DATA_READ_UNCHECKED, "data-cluster", 2, "checksums are not looked at on reads")
 X(DATA_LOCK_IGNORED, "data-fake", 1, "overlapping writes do not exclude each other")
 X(DATA_DATE_UNSEEN, "retain", 1, "a mount writes to an open file in a volume that is retained")
+X(DATA_FETCH_PLACED, "rot", 1, "a damaged block of a copy or of a clone is not repaired")
 X(DATA_PLACE_IGNORED, "door", 1, "a group takes data of objects that belong to another one")
 X(DATA_OVERWRITE_KEEPS, "data-fake", 1, "what is overwritten keeps its space")
 X(DATA_CUT_VOLATILE, "blackout", 1, "a file's new size is durable before its data are cut")
@@ -207,6 +208,8 @@ X(DATA_FORMER_GOES_ON, "relocate", 1, "a former primary of an inode still change
 X(DATA_ORDERS_APART, "relocate", 1, "a late truncation undoes the copy of the next primary")
 X(DATA_GONE_READ, "cold", 2, "a snapshot that is removed during a read gives zeroes")
 X(DATA_STALE_PAST_STAYS, "overlap", 64, "a new copy keeps a part of a snapshot's row twice")
+X(DATA_PROMISE_LOST, "border", 1, "a new copy loses promised blocks at the border of a chunk")
+X(DATA_PAST_MISTAKEN, "data-store", 1, "repair takes a newer row for one whose snapshot has gone")
 X(DATA_PAST_FREED, "snapshot", 8, "blocks that a snapshot sees are freed when they are overwritten")
 /* client */
 X(CLIENT_DEADLOCK_MANY, "locks", 1, "several waits of one circle fail with EDEADLK")

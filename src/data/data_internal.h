@@ -103,6 +103,7 @@ struct data_io {
     struct file_id file;
     uint64_t first;    /* position */
     uint32_t snapshot; /* as it sees them; 0: as they are */
+    bool names_row;    /* snapshot is the `ended` of a row (N5 in past.c) */
     bool looked;       /* runs and crcs are filled: data_read need not look first */
     uint64_t came_ns;  /* when the request came that needs them (T1 in fetch.c) */
     uint8_t *data;     /* blocks * 4 KiB, block-aligned; the caller's */

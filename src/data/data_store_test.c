@@ -676,6 +676,38 @@ static void test_sweep_goes_on(void **state)
     model_run(goes_on_fiber, &world);
 }
 
+/* The last snapshot that saw the old block goes, and a newer block is born before that one. */
+static void mistaken_fiber(void *arg)
+{
+    const struct snapshot_id second_snapshot = {0, 2};
+    struct world *world = arg;
+    struct store *stores[2];
+    struct data_counters counters;
+    data_stores_open(world, stores, DATA_STORES_BYTES);
+    world_init(world, stores, 1);
+    struct snapshots *snapshots = &data_group_of(world->hosts[0].service, FAKE_GROUP)->snapshots;
+    REQUIRE(world, model_call(world, RPC_OBJ_WRITE, 0, DATA_BLOCK_BYTES, world->bytes) == 0);
+    snapshots_add(snapshots, first_snapshot);
+    snapshots_add(snapshots, second_snapshot);
+    REQUIRE(world, model_call(world, RPC_OBJ_WRITE, 0, DATA_BLOCK_BYTES, world->bytes + 1) == 0);
+    snapshots_remove(snapshots, second_snapshot);
+    REQUIRE(world, model_call(world, RPC_OBJ_WRITE, 0, DATA_BLOCK_BYTES, world->bytes + 2) == 0);
+    model_quiesce(world);
+    fiber_sleep(NS_PER_S); /* all data on the devices */
+    REQUIRE(world, damage(world, 0, FAKE_GROUP) == 2);
+    REQUIRE(world, data_service_scrub(world->hosts[0].service, 0) == 0);
+    fiber_sleep(NS_PER_S);
+    data_service_counters(world->hosts[0].service, &counters);
+    REQUIRE(world, counters.repairs == 2 && counters.losses == 0);
+    world->done = true;
+}
+
+static void test_repair_after_its_snapshot(void **state)
+{
+    struct world world = {0};
+    model_run(mistaken_fiber, &world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -691,6 +723,7 @@ int main(void)
         cmocka_unit_test(test_cells_go),
         cmocka_unit_test(test_sweep_outlives_its_epoch),
         cmocka_unit_test(test_sweep_goes_on),
+        cmocka_unit_test(test_repair_after_its_snapshot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

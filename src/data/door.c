@@ -71,8 +71,10 @@ int data_check_request(const struct data_service *service, const struct rpc_requ
     if (request->header->type == RPC_OBJ_COPY && view &&
         map_view_class(view, body->from.copies)->count == 0)
         return -ERR_NOT_PRIMARY; /* its groups may be new; to wait for them would hold locks */
+    if (request->header->type == RPC_OBJ_FETCH && (shared || !PLANT(DATA_FETCH_PLACED)))
+        return 0; /* it names a row, which does not know its file's spread */
     if (request->header->type == RPC_OBJ_TRUNCATE || request->header->type == RPC_OBJ_MAP ||
-        shared || PLANT(DATA_PLACE_IGNORED))
+        PLANT(DATA_PLACE_IGNORED))
         return 0; /* they are about all objects that the group has of the file */
     return group_check_object(service->host, request->header->group, body->file, body->index);
 }

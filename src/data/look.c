@@ -10,6 +10,7 @@ struct data_io *data_io_take(struct data_service *service)
     struct data_io *io = service->spare_io ? service->spare_io : mem_alloc(sizeof *io);
     service->spare_io = NULL;
     io->snapshot = 0;
+    io->names_row = false;
     io->looked = false;
     io->came_ns = env_now_ns();
     return io;
@@ -364,24 +365,38 @@ static int map_add(struct wire_obj_run *runs, int *count, uint64_t first, uint64
     return 1;
 }
 
+/* As store_iter_next over the rows of io's file that end behind `at`, without a false hole (D4). */
+static may_yield int next_behind(const struct data_group *dg, struct store_iter *iter,
+                                 const struct data_io *io, uint64_t at, struct data_row *row)
+{
+    const struct data_key end = data_key_end(io->group, io->file);
+    struct slice key, value;
+    for (;;) {
+        const uint64_t changes = dg->changes;
+        const int result = store_iter_next(iter, data_key_slice(&end), &key, &value);
+        if (result == 1 && data_row_parse(key, value, row) < 0)
+            return -ERR_CORRUPT_DISK;
+        if (result < 0 || changes == dg->changes || (result == 1 && row->first <= at))
+            return result;
+        const struct data_key from = data_key_make(io->group, io->file, at);
+        store_iter_seek(iter, data_key_slice(&from));
+    }
+}
+
 /* Rows may be split or joined during the walk (D4): what they say of blocks that it has passed does
  * not count again. */
 int data_look_map(struct data_service *service, const struct data_io *io, uint64_t stop,
                   uint32_t flags, struct wire_obj_run *runs)
 {
     struct data_key from = data_key_make(io->group, io->file, io->first);
-    struct data_key end = data_key_end(io->group, io->file);
+    const struct data_group *dg = data_group_of(service, io->group);
     struct store_iter *iter = data_iter_take(service, service->store);
-    struct slice key, value;
     struct data_row row;
     uint64_t at = io->first, blocks = 0;
     const bool count = flags & OBJ_COUNT;
-    int found = 0, result, room = 1;
+    int found = 0, result = 0, room = 1;
     store_iter_seek(iter, data_key_slice(&from));
-    while (room && (result = store_iter_next(iter, data_key_slice(&end), &key, &value)) > 0) {
-        result = data_row_parse(key, value, &row);
-        if (result < 0)
-            break;
+    while (room && at < stop && (result = next_behind(dg, iter, io, at, &row)) > 0) {
         uint64_t first = MAX(row.first, at);
         row.end = MIN(row.end, stop);
         if (row.first >= stop)

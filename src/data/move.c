@@ -79,11 +79,10 @@ bool data_reaches_back(void *context, struct slice last, struct slice key, struc
            reaches_back(last, &row);
 }
 
-/* The primary has cut the row behind the last one since. The record that says so comes again. */
-int data_trim(void *context, struct group *group, struct slice last, struct store_batch *batch)
+/* The member's row behind `last`. 1 if that reaches back over it, else 0; or an error. */
+static may_yield int find_reaching(struct data_service *service, struct group *group,
+                                   struct slice last, struct data_found *found)
 {
-    struct data_service *service = context;
-    struct data_found found;
     struct slice key, value;
     if (!data_key_is(last))
         return 0;
@@ -92,14 +91,49 @@ int data_trim(void *context, struct group *group, struct slice last, struct stor
     memcpy(from, last.data, DATA_KEY_BYTES);
     store_iter_seek(iter, slice_of(from, sizeof from));
     int result = store_iter_next(iter, (struct slice){0}, &key, &value);
-    if (result == 1 && is_beside(last, key))
-        result = data_found_set(&found, key, value) < 0 ? -ERR_CORRUPT_DISK : 2;
+    if (result == 1 && !is_beside(last, key))
+        result = 0;
+    if (result == 1 && data_found_set(found, key, value) < 0)
+        result = -ERR_CORRUPT_DISK;
     data_iter_give(service, iter);
-    if (result != 2 || !reaches_back(last, &found.row))
-        return MIN(result, 0);
-    const struct data_row rest = data_row_part(&found.row, data_key_last(last) + 1, found.row.end);
-    data_row_free(batch, &found.row);
+    return result == 1 ? reaches_back(last, &found->row) : result;
+}
+
+/* The row goes, but for the blocks [first, end). */
+static void shorten(struct group *group, const struct data_found *found, uint64_t first,
+                    uint64_t end, struct store_batch *batch)
+{
+    const struct data_row rest = data_row_part(&found->row, first, end);
+    data_row_free(batch, &found->row);
+    store_batch_del(batch, data_key_slice(&found->key));
     data_row_put(batch, group_id(group), &rest);
+}
+
+/* The primary has cut the row behind the last one since. The record that says so comes again. */
+int data_trim(void *context, struct group *group, struct slice last, struct store_batch *batch)
+{
+    struct data_found found;
+    const int result = find_reaching(context, group, last, &found);
+    if (result == 1)
+        shorten(group, &found, data_key_last(last) + 1, found.row.end, batch);
+    return MIN(result, 0);
+}
+
+/* The member takes all that it has not been sent for a hole. So it may have promised blocks on both
+ * sides of the border in one row, where the primary's row ends before the border. */
+int data_keep(void *context, struct group *group, struct slice last, struct slice key,
+              struct slice value, struct store_batch *batch)
+{
+    struct data_found found;
+    struct data_row next;
+    const int result = find_reaching(context, group, last, &found);
+    if (result != 1 || found.row.extent.block != 0 || PLANT(DATA_PROMISE_LOST))
+        return MIN(result, 0);
+    const bool next_reaches =
+        is_beside(last, key) && data_row_parse(key, value, &next) == 0 && reaches_back(last, &next);
+    const uint64_t end = next_reaches ? next.first : data_key_last(last) + 1;
+    if (found.row.first < end)
+        shorten(group, &found, found.row.first, end, batch);
     return 0;
 }
 
@@ -115,6 +149,7 @@ static may_yield int reread_row(struct data_service *service, uint32_t group,
     io->blocks = row->extent.blocks;
     io->data = data;
     io->snapshot = row->ended;
+    io->names_row = true;
     int result = data_read_applied(service, io);
     for (uint32_t i = 0; i < io->blocks && result == 0; i++) {
         if (io->bad[i])

@@ -15,6 +15,8 @@ may_yield int data_read_row(void *context, struct slice key, struct slice value,
 bool data_reaches_back(void *context, struct slice last, struct slice key, struct slice value);
 may_yield int data_trim(void *context, struct group *group, struct slice last,
                         struct store_batch *batch);
+may_yield int data_keep(void *context, struct group *group, struct slice last, struct slice key,
+                        struct slice value, struct store_batch *batch);
 
 /* For the cleaner: a store_move_fn. */
 may_yield int data_move(void *context, struct slice owner_key, struct store_extent from,

@@ -139,7 +139,7 @@ static void look_at_cells(struct keep *keep, struct work *work)
         if (keeping->damaged[i].cell < cells) /* a host has said so */
             work->damaged |= 1ull << keeping->damaged[i].cell;
     }
-    work->damaged &= ~work->gone;
+    work->damaged &= ~(work->gone & work->missing); /* a drain may wait for long */
     work->missing |= work->damaged;
 }
 

@@ -24,6 +24,8 @@
  *     ended. So a row that moves meanwhile is found in one of the two tables.
  * N4. A row goes when no snapshot is left that sees it. Only a primary knows all snapshots. So it
  *     finds such a row and appends its end in one epoch.
+ * N5. Repair and scans name a row by its `ended`. That snapshot may have been removed, and N2 does
+ *     not hold for it then: a newer row may be born before it. So they look in the other order.
  *
  * Cost. Nothing without snapshots. Then a row for each run of blocks that is written for the first
  * time since the newest one. A read of an old state looks at each state in which the object was
@@ -111,6 +113,8 @@ static may_yield int walk_past(struct store_iter *iter, struct data_sight *sight
 int data_past_look(struct data_service *service, struct data_sight *sight)
 {
     const struct data_group *dg = data_group_of(service, sight->group);
+    const bool past_first =
+        sight->snapshot && sight->names_row && !PLANT(DATA_PAST_MISTAKEN); /* N5 */
     struct store_iter *iter = data_iter_take(service, service->store);
     uint64_t changes;
     int result;
@@ -118,8 +122,10 @@ int data_past_look(struct data_service *service, struct data_sight *sight)
         changes = dg->changes; /* D4: a hole may be false */
         sight->missing = sight->blocks;
         memset(sight->seen, 0, sight->blocks * sizeof sight->seen[0]);
-        result = walk_present(iter, sight); /* N3 */
-        if (result == 0 && sight->snapshot)
+        result = past_first ? walk_past(iter, sight) : 0;
+        if (result == 0 && changes == dg->changes)
+            result = walk_present(iter, sight); /* N3 */
+        if (result == 0 && sight->snapshot && !past_first)
             result = walk_past(iter, sight);
     } while (result == 0 && sight->missing > 0 && changes != dg->changes);
     data_iter_give(service, iter);
@@ -132,7 +138,8 @@ int data_past_range(struct data_service *service, struct data_io *io)
                                .file = io->file,
                                .first = io->first,
                                .blocks = io->blocks,
-                               .snapshot = io->snapshot};
+                               .snapshot = io->snapshot,
+                               .names_row = io->names_row};
     assert(io->snapshot != 0);
     sight.seen = mem_alloc(io->blocks * sizeof sight.seen[0]);
     int result = data_past_look(service, &sight);
@@ -184,11 +191,11 @@ int data_past_row(struct data_service *service, uint32_t group, struct file_id f
     int result;
     do {
         changes = dg->changes;                                         /* D4 */
-        result = data_look_row(service, group, file, position, found); /* N3 */
+        result = find_past(service, &from, position, snapshot, found); /* N5 */
+        if (result == 0 && changes == dg->changes)
+            result = data_look_row(service, group, file, position, found);
         if (result == 1 && !is_seen_at(&found->row, position, snapshot))
             result = 0;
-        if (result == 0)
-            result = find_past(service, &from, position, snapshot, found);
     } while (result == 0 && changes != dg->changes);
     return result;
 }

@@ -19,6 +19,7 @@ struct data_sight {
     struct file_id file;
     uint64_t first;
     uint32_t snapshot;
+    bool names_row; /* snapshot is the `ended` of a row (N5) */
     uint32_t missing;
     struct data_seen *seen; /* for each block; the caller's */
 };
@@ -26,7 +27,8 @@ may_yield must_check int data_past_look(struct data_service *service, struct dat
 /* The runs and checksums for an io that names a snapshot, as data_run_add has them. 1, or an error.
  */
 may_yield must_check int data_past_range(struct data_service *service, struct data_io *io);
-/* The row that has the data of a position, as the snapshot sees it. 1, or 0: it has none. */
+/* The row that has the data of a position, as the snapshot sees it. 1, or 0: it has none.
+ * snapshot may be the `ended` of a row. */
 may_yield must_check int data_past_row(struct data_service *service, uint32_t group,
                                        struct file_id file, uint64_t position, uint32_t snapshot,
                                        struct data_found *found);

@@ -6,7 +6,7 @@
  *
  * A member's copy is taken only if it has the checksum that *our row* names. So it does not matter
  * that the members apply at different times: a copy that is older or newer than our row does not
- * match, and we try again until theirs or ours has moved on.
+ * match, and we try again until theirs or ours has moved on. Such a copy is no loss.
  *
  * The whole row is written to a new place, and the row swapped by a local commit, as the cleaner
  * does it (D3). Repair never writes over a damaged place: the store decides whether to reuse it.
@@ -20,6 +20,7 @@
 #include "base/crc32c.h"
 #include "base/hash.h"
 #include "base/log.h"
+#include "group/job.h"
 
 #define FETCH_TIMEOUT_NS (2 * NS_PER_S)
 #define RETRY_PAUSE_NS   (20 * NS_PER_MS)
@@ -36,6 +37,7 @@ struct repair {
     struct buf *buf;  /* its blocks */
     uint64_t good;    /* bit per block: buf has what the row says */
     uint64_t damaged; /* bit per block: our own copy was bad */
+    bool out_of_step; /* a member has answered with other rows than ours */
 };
 
 static uint64_t all_of(const struct repair *repair)
@@ -93,7 +95,8 @@ static may_yield void fetch_run(struct data_service *service, struct repair *rep
         .body = &body,
         .deadline_ns = env_now_ns() + FETCH_TIMEOUT_NS,
     };
-    if (rpc_call(service->rpc, peer, &call) >= 0 && call.reply && call.reply->payload) {
+    const bool answered = rpc_call(service->rpc, peer, &call) >= 0 && call.reply;
+    if (answered && call.reply->payload) {
         uint32_t blocks = MIN(call.reply->payload_bytes / DATA_BLOCK_BYTES, count);
         for (uint32_t i = 0; i < blocks; i++) {
             const uint8_t *block = call.reply->payload->data + (size_t)i * DATA_BLOCK_BYTES;
@@ -103,6 +106,8 @@ static may_yield void fetch_run(struct data_service *service, struct repair *rep
             repair->good |= 1ull << (at + i);
         }
     }
+    for (uint32_t i = at; answered && i < at + count; i++)
+        repair->out_of_step |= !(repair->good >> i & 1);
     rpc_call_fini(&call);
 }
 
@@ -131,6 +136,7 @@ static may_yield void fetch_missing(struct data_service *service, struct repair 
     struct net_addr peers[MAP_MEMBERS_MAX];
     struct group *group = group_find(service->host, repair->group);
     uint32_t count = group ? group_peers(group, peers, MAP_MEMBERS_MAX) : 0;
+    repair->out_of_step = false;
     for (uint32_t i = 0; i < count && repair->good != all_of(repair); i++)
         fetch_from(service, repair, &peers[i]);
 }
@@ -223,14 +229,14 @@ static may_yield int repair_row(struct data_service *service, struct repair *rep
         if (result < 0)
             return result;
         bool last = attempt + 1 == REPAIR_ATTEMPTS || is_known_loss(service, repair);
-        bool enough = repair->good == all_of(repair) || last;
+        bool enough = repair->good == all_of(repair) || (last && !repair->out_of_step);
         if (result == 1 && enough) {
             uint64_t count = (uint64_t)__builtin_popcountll(repair->damaged);
             service->counters.checksum_errors += count;
             return 1;
         }
         if (last)
-            return -ERR_BUSY; /* rewritten faster than we can look */
+            return -ERR_BUSY; /* rewritten faster than we can look, or a member lags */
         fiber_sleep(RETRY_PAUSE_NS);
     }
 }
@@ -239,6 +245,8 @@ static may_yield int repair_row(struct data_service *service, struct repair *rep
 static may_yield void report_loss(struct data_service *service, const struct repair *repair)
 {
     const struct data_row *row = &repair->found.row;
+    if (group_job_skips(service->host, repair->group))
+        return; /* the row may be outdated: then no member has its bytes any more */
     if (is_known_loss(service, repair))
         return;
     service->lost[service->lost_next++ % DATA_LOST_MEMORY] = row_hash(repair);

@@ -55,7 +55,7 @@ static may_yield int check_extent(struct pass *pass, struct slice owner_key,
     if (data_row_bad_blocks(&found.row, data) == 0)
         return 0;
     if (group_job_skips(service->host, data_key_group(owner_key)))
-        return 0; /* the row may be outdated: a repair would find no copy, and report a loss */
+        return 0; /* the row may be outdated, so this is no damage */
     service->counters.scrub_found++;
     await_room(service, owner_key);
     data_repair_queue(service, owner_key);

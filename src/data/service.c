@@ -114,6 +114,7 @@ static may_yield int read_object(struct data_service *service, const struct rpc_
         group = group_find(service->host, header->group);
         if (!group || group_kind(group) != MAP_GROUP_DATA)
             return group ? -EINVAL : -ERR_NOT_PRIMARY;
+        io->names_row = true;
         int result = data_read_applied(service, io);
         return result == 0 && io->bad_count > 0 ? -ERR_CORRUPT_DATA : result;
     }
@@ -340,6 +341,7 @@ const struct group_content_ops data_content_ops = {
     .read = data_read_row,
     .reaches_back = data_reaches_back,
     .trim = data_trim,
+    .keep = data_keep,
     .hold = data_hold,
 };
 

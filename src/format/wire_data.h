@@ -25,7 +25,7 @@ enum {
  * follows them, the range is whole blocks, and the payload is their frames (data/job.c).
  *
  * OBJ_FETCH: member to member. Like OBJ_READ, but any member answers, from the records that it has
- * applied. Of the capability, only the snapshot counts.
+ * applied. Of the capability, only the snapshot counts: it is the `ended` of the row.
  *
  * OBJ_TRUNCATE: remove everything of the inode in the addressed group at and behind (index,
  * offset): all extents of objects > index, and of object index from offset on (the edge block is

@@ -8,6 +8,8 @@
  * Method. Newest is who has the last record of the highest (epoch, seq), as the map leader chooses.
  * Replicas with the same last record get all their records applied, in memory, and must then hold
  * the same rows, but for the addresses of data. Others lag: that is no error.
+ * A copy that has applied records twice may have cut promised blocks into other rows. So these
+ * blocks are counted, and the members must have as many before each other row.
  *
  * Not here. What rows mean (data/fsck.c, meta/fsck.c); opening disks (node/fsck.c). */
 #include "group/fsck.h"
@@ -126,24 +128,28 @@ struct side {
     struct slice key;
     struct slice value;
     int result;
+    uint64_t promised; /* blocks before this row */
     uint8_t copy[STORE_VALUE_MAX];
 };
 
-/* The next row, its data as if it lay nowhere. */
+/* The next row that is not one of promised blocks, its data as if it lay nowhere. */
 static may_yield void side_next(struct group *group, struct side *side)
 {
+    const struct group_content_ops *ops = group_ops(group);
     uint8_t end[5];
-    struct store_extent extent;
+    struct store_extent extent = {0};
     be32_store(end, group->id);
     end[4] = SCAN_END_TABLE;
-    side->result = store_iter_next(side->iter, slice_of(end, sizeof end), &side->key, &side->value);
-    if (side->result <= 0 || side->value.bytes > sizeof side->copy)
-        return;
-    const struct group_content_ops *ops = group_ops(group);
+    do {
+        side->promised += extent.blocks;
+        side->result =
+            store_iter_next(side->iter, slice_of(end, sizeof end), &side->key, &side->value);
+        if (side->result <= 0 || side->value.bytes > sizeof side->copy || !ops->extent_of ||
+            !ops->extent_of(group_context(group), side->key, side->value, &extent))
+            return;
+    } while (extent.block == 0);
     memcpy(side->copy, side->value.data, side->value.bytes);
     side->value.data = side->copy;
-    if (!ops->extent_of || !ops->extent_of(group_context(group), side->key, side->value, &extent))
-        return;
     extent.block = 0;
     ops->rebase(group_context(group), side->key, side->copy, side->value.bytes, extent);
 }
@@ -154,6 +160,7 @@ static may_yield void side_open(struct group *group, struct side *side)
     be32_store(from, group->id);
     from[4] = SCAN_FIRST_TABLE;
     side->iter = store_iter_new(host_store(group->host));
+    side->promised = 0;
     store_iter_seek(side->iter, slice_of(from, sizeof from));
     side_next(group, side);
 }
@@ -180,13 +187,16 @@ static may_yield void compare(struct fsck *fsck, struct group *group, struct gro
     side_open(group, a);
     side_open(newest, b);
     while (a->result > 0 && b->result > 0 && slice_equal(a->key, b->key) &&
-           slice_equal(a->value, b->value)) {
+           slice_equal(a->value, b->value) && a->promised == b->promised) {
         side_next(group, a);
         side_next(newest, b);
     }
     if (a->result < 0)
         fsck_tell(fsck, FSCK_READ, "group %u on node %u: %s", group->id, node_of(group),
                   error_text(a->result));
+    else if (b->result >= 0 && a->promised != b->promised)
+        fsck_tell(fsck, FSCK_DIFFERS, "group %u: node %u has other promised blocks than node %u",
+                  group->id, node_of(group), node_of(newest));
     else if (b->result >= 0 && (a->result > 0 || b->result > 0))
         tell_difference(fsck, group, newest,
                         a->result > 0 && (b->result == 0 || slice_compare(a->key, b->key) < 0)

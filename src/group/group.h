@@ -63,13 +63,18 @@ struct group_content_ops {
      * repaired if need be; blocks that are lost stay wrong, so that readers notice. For scans; NULL
      * if the content has no data. 0 or an error of the store. */
     may_yield int (*read)(void *context, struct slice key, struct slice value, void *data);
-    /* Does this row tell of anything that the row with the lower key `last` tells of? For scans,
-     * which read the two at different times. NULL if rows never reach over others. */
+    /* The next three are for rows that reach over the places of others; else all are NULL.
+     * Does this row tell of anything that the row with the lower key `last` tells of? For scans,
+     * which read the two at different times. */
     bool (*reaches_back)(void *context, struct slice last, struct slice key, struct slice value);
     /* A scan has brought all rows up to the key `last`. Let no row behind it reach back over what
-     * they tell of. NULL if rows never reach over others. */
+     * they tell of. */
     may_yield int (*trim)(void *context, struct group *group, struct slice last,
                           struct store_batch *batch);
+    /* The rows behind `last` are to be replaced. The first new one is key and value, or has an
+     * empty key. Keep what only an old one tells of the places up to `last`. */
+    may_yield int (*keep)(void *context, struct group *group, struct slice last, struct slice key,
+                          struct slice value, struct store_batch *batch);
     /* While on, the content must not move data of the group by local commits, because a scan or a
      * wipe changes the table. Nests; NULL if the content never does. */
     void (*hold)(void *context, struct group *group, bool on);

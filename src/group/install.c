@@ -77,15 +77,52 @@ static may_yield int drop_range(const struct install *install)
     return MIN(more, 0);
 }
 
+/* The lengths are checked by reader_ok. */
+static struct install_pair read_pair(struct reader *pairs, struct slice *ret_key,
+                                     struct slice *ret_value)
+{
+    struct install_pair pair;
+    reader_copy(pairs, &pair, sizeof pair);
+    *ret_key = (struct slice){reader_take(pairs, pair.key_bytes), pair.key_bytes};
+    *ret_value = (struct slice){reader_take(pairs, pair.value_bytes), pair.value_bytes};
+    return pair;
+}
+
+static void commit(struct group *group, struct store_batch *batch)
+{
+    group_state_installed(group, batch);
+    group->last_lsn = store_commit(host_store(group->host), batch);
+    group->bytes += batch->extent_bytes;
+}
+
+/* What earlier chunks have brought must not go with a row of this one's range. */
+static may_yield int keep_before(const struct install *install, uint32_t pair_count)
+{
+    struct group *group = install->group;
+    struct reader pairs = install->pairs;
+    struct slice key = {0}, value = {0};
+    struct store_batch batch;
+    if (pair_count > 0)
+        (void)read_pair(&pairs, &key, &value);
+    if (!reader_ok(&pairs))
+        return -ERR_CORRUPT_WIRE;
+    const struct slice last = slice_of(install->from.data, install->from.bytes - 1);
+    store_batch_init(&batch);
+    const int result =
+        group_ops(group)->keep(group_context(group), group, last, key, value, &batch);
+    if (result == 0 && batch.count > 0 && is_current(install))
+        commit(group, &batch);
+    store_batch_fini(&batch);
+    return result;
+}
+
 static int take_pair(struct install *install, struct store_batch *batch, uint32_t *data_offset,
                      struct slice *ret_key)
 {
     struct group *group = install->group;
-    struct install_pair pair;
+    struct slice key, value;
     uint8_t copy[STORE_VALUE_MAX];
-    reader_copy(&install->pairs, &pair, sizeof pair);
-    struct slice key = {reader_take(&install->pairs, pair.key_bytes), pair.key_bytes};
-    struct slice value = {reader_take(&install->pairs, pair.value_bytes), pair.value_bytes};
+    const struct install_pair pair = read_pair(&install->pairs, &key, &value);
     uint32_t blocks = pair.data_bytes / STORE_BLOCK_BYTES;
     if (!reader_ok(&install->pairs) || key.bytes > STORE_KEY_MAX || value.bytes > STORE_VALUE_MAX ||
         slice_compare(key, install->from) < 0 || slice_compare(key, install->to) >= 0 ||
@@ -121,11 +158,9 @@ static uint64_t promised_bytes(const struct install *install, uint32_t pair_coun
     struct reader pairs = install->pairs;
     uint64_t blocks = 0;
     for (uint32_t i = 0; i < pair_count && reader_ok(&pairs); i++) {
-        struct install_pair pair;
+        struct slice key, value;
         struct store_extent extent;
-        reader_copy(&pairs, &pair, sizeof pair);
-        struct slice key = {reader_take(&pairs, pair.key_bytes), pair.key_bytes};
-        struct slice value = {reader_take(&pairs, pair.value_bytes), pair.value_bytes};
+        const struct install_pair pair = read_pair(&pairs, &key, &value);
         if (reader_ok(&pairs) && pair.data_bytes == 0 &&
             group_ops(group)->extent_of(group_context(group), key, value, &extent))
             blocks += extent.blocks;
@@ -149,7 +184,9 @@ static may_yield int install_run(struct install *install, uint32_t pair_count)
     uint32_t data_offset = 0;
     struct slice last = {0};
     install->answer_ns = env_now_ns() + DROP_MAX_NS;
-    int result = drop_range(install);
+    int result = group_ops(group)->keep ? keep_before(install, pair_count) : 0;
+    if (result == 0)
+        result = drop_range(install);
     if (result == 0)
         result = ask_room(install, promised_bytes(install, pair_count));
     if (result < 0)
@@ -163,13 +200,10 @@ static may_yield int install_run(struct install *install, uint32_t pair_count)
         result = group_ops(group)->trim(group_context(group), group, last, &batch);
     if (result == 0 && !is_current(install))
         result = -ERR_WRONG_EPOCH;
-    if (result == 0) {
-        group_state_installed(group, &batch);
-        group->last_lsn = store_commit(host_store(group->host), &batch);
-        group->bytes += batch.extent_bytes;
-    } else {
+    if (result == 0)
+        commit(group, &batch);
+    else
         store_batch_drop_extents(host_store(group->host), &batch);
-    }
     if (group_ops(group)->hold)
         group_ops(group)->hold(group_context(group), group, false);
     store_batch_fini(&batch);

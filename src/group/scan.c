@@ -12,6 +12,9 @@
  * its content trims it. Records later than as_of must wait on the member until the chunk is in, or
  * the chunk would undo them: it applies only as far as the last chunk's as_of (apply_limit).
  *
+ * A record that fills holes may make a row across the border on the member alone, which lacks the
+ * rows behind the border. The next chunk replaces that row, so its content keeps the part before.
+ *
  * No two pairs of a chunk overlap. While the data of one row are read, a record may write a row
  * that reaches back over it. The member would then hold both, and an earlier record that it applies
  * again could put a part of the second in the place of the first. So the chunk ends before such a

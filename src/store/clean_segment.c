@@ -108,8 +108,8 @@ static may_yield int move_extent(struct emptying *emptying, struct window *windo
     struct buf_slice data = {window->buf,
                              (uint32_t)(from.block - extents->block) * STORE_BLOCK_BYTES,
                              from.blocks * STORE_BLOCK_BYTES};
-    if (window->failed && store_extent_read(store, from, 0, from.blocks, buf_slice_data(&data)) < 0)
-        return 0;
+    if (window->failed)
+        extent_read_for_owner(store, from, buf_slice_data(&data));
     int result = extents_write(store, STREAM_COLD, URGENCY_CLEANER, data, from.blocks, &to);
     if (result < 0)
         return result;

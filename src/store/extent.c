@@ -350,18 +350,13 @@ static may_yield int read_device(struct store *store, uint64_t block, uint32_t c
     return result < 0 ? -EIO : 0;
 }
 
-int store_extent_read(struct store *store, struct store_extent extent, uint32_t first,
-                      uint32_t count, void *data)
+static may_yield int read_in_segment(struct store *store, uint64_t block, uint32_t count,
+                                     uint8_t *place)
 {
-    assert(first + count <= extent.blocks);
-    uint64_t block = extent.block + first;
     uint64_t index = block / store->segment_blocks;
-    /* The address comes from a value on disk: it may be damaged. */
-    if (index == 0 || index >= store->segment_count ||
-        (block + count - 1) / store->segment_blocks != index)
-        return -EIO;
+    if (index == 0 || index >= store->segment_count)
+        return -EIO; /* the address comes from a value on disk: it may be damaged */
     struct segment *segment = &store->segments[index];
-    uint8_t *place = data;
     int result = 0;
     const bool holds = segment->state == SEGMENT_DATA; /* else the address is old (E4) */
     segment->users += holds;
@@ -386,4 +381,26 @@ int store_extent_read(struct store *store, struct store_extent extent, uint32_t 
     segment_consider(store, (uint32_t)index);
     segment_reclaim(store);
     return result;
+}
+
+int store_extent_read(struct store *store, struct store_extent extent, uint32_t first,
+                      uint32_t count, void *data)
+{
+    assert(first + count <= extent.blocks);
+    int result = 0;
+    for (uint32_t done = 0, part; done < count && result == 0; done += part) {
+        const uint64_t block = extent.block + first + done;
+        part = (uint32_t)MIN((uint64_t)count - done,
+                             store->segment_blocks - block % store->segment_blocks);
+        result =
+            read_in_segment(store, block, part, (uint8_t *)data + (size_t)done * STORE_BLOCK_BYTES);
+    }
+    return result;
+}
+
+void extent_read_for_owner(struct store *store, struct store_extent extent, void *data)
+{
+    enum { FILLER = 0xa5 }; /* not zeroes, which many files have */
+    if (store_extent_read(store, extent, 0, extent.blocks, data) < 0)
+        memset(data, FILLER, (size_t)extent.blocks * STORE_BLOCK_BYTES);
 }

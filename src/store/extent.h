@@ -54,6 +54,9 @@ void extents_push(struct store *store);
 must_check int extents_write(struct store *store, enum extent_stream stream,
                              enum segment_urgency urgency, struct buf_slice data, uint32_t blocks,
                              struct store_extent *ret_extent);
+/* Read all of an extent. If that fails, data gets bytes whose checksum the owner will find
+ * wrong. */
+may_yield void extent_read_for_owner(struct store *store, struct store_extent extent, void *data);
 struct extent_fresh *fresh_find(struct store *store, struct store_extent extent);
 void fresh_drop(struct store *store, struct extent_fresh *fresh);
 /* Forget extents that nobody claimed in time. */

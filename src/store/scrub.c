@@ -231,7 +231,6 @@ static may_yield void scrub_tree(struct scrub *scrub)
 
 /* ---- data ---- */
 
-/* Blocks that cannot be read become zeroes, so that their checksum will not match. */
 static may_yield void read_window(struct scrub *scrub)
 {
     struct extent_window *window = &scrub->window;
@@ -242,8 +241,7 @@ static may_yield void read_window(struct scrub *scrub)
     for (uint32_t i = 0; i < window->count; i++) {
         struct store_extent extent = window->items[i].extent;
         uint8_t *data = scrub->buf->data + (extent.block - window->block) * STORE_BLOCK_BYTES;
-        if (store_extent_read(store, extent, 0, extent.blocks, data) < 0)
-            memset(data, 0, (size_t)extent.blocks * STORE_BLOCK_BYTES);
+        extent_read_for_owner(store, extent, data);
     }
 }
 

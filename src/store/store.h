@@ -226,7 +226,7 @@ void store_batch_drop_extents(struct store *store, const struct store_batch *bat
 /* Read blocks [first, first + count) of the extent. The caller checks its CRCs. If one is wrong,
  * the extent may have been moved or freed since the caller looked its address up. So look it up
  * again; only if the address is unchanged, the extent is damaged. 0, -EIO. data aligned to 4096
- * saves a copy. */
+ * saves a copy. Extents that follow one another on the device may be read as one. */
 may_yield must_check int store_extent_read(struct store *store, struct store_extent extent,
                                            uint32_t first, uint32_t count, void *data);
 /* The cleaner calls this when it moves an extent, to let the owner replace the address in its
@@ -268,8 +268,8 @@ void store_health(const struct store *store, struct store_health *ret_health);
 
 /* Read all live data on the device, paced by rate_bytes_per_s (0: no limit). Bad copies of
  * superblocks, journal and tree nodes are repaired (store_health counts them). fn gets every extent
- * in physical order (zeroes if unreadable). It checks that the owner still refers to it, and the
- * checksums. It returns 0 or STORE_SCRUB_HOLD to go on, or an error to stop. After an error, a
+ * in physical order (other bytes if unreadable). It checks that the owner still refers to it, and
+ * the checksums. It returns 0 or STORE_SCRUB_HOLD to go on, or an error to stop. After an error, a
  * close or a crash, the next scrub goes on shortly before that place, unless the store is
  * read-only. 0, also during store_close; -ERR_BUSY: one is running; errors of store_get and fn. */
 enum { STORE_SCRUB_HOLD = 1 }; /* a crash would lose damage found so far (SC6 in scrub.c) */

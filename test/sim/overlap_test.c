@@ -3,7 +3,9 @@
  * Method: programs write ranges of their small files at random while a node is drained. Reads of
  * the disks are slow, so several writes come while the scan reads one row. Then each file must be
  * what was written, and the disks must be clean. Even seeds also punch, allocate, copy and take
- * snapshots. Virtual time; arguments: seeds. */
+ * snapshots. Each fourth seed, from 3 on, does that in a volume with packs and dedup. Its files
+ * have equal bytes, rest now and then, and are cut. The nodes are drained in turn there, snapshots
+ * come and go, and a server dies in some drains. Virtual time; arguments: seeds. */
 #include <linux/falloc.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,11 +15,15 @@
 #include "client/client_volume.h"
 #include "cluster_fsck.h"
 #include "env/gather.h"
+#include "map/admin.h"
 
 enum { NODES = 3, COPIES = 2, FILES = 16, BLOCKS = 8, BLOCK = 4096, WRITES_MAX = 30000 };
 enum { SNAPSHOTS = 2 }; /* with more, rows come faster than such disks let a scan read them */
-#define READ_NS  (20 * NS_PER_MS)
-#define PAUSE_NS (5 * NS_PER_MS)
+enum { PACKED_DRAINS = 6 };
+#define READ_NS     (20 * NS_PER_MS)
+#define PAUSE_NS    (5 * NS_PER_MS)
+#define PATIENCE_NS (30 * NS_PER_S)
+#define REST_NS     (4 * NS_PER_S) /* at most; a file is packed after one */
 
 static const struct client_cred root = {.checked = true};
 static const struct client_cred reads = {.checked = true, .access = META_READS};
@@ -31,9 +37,11 @@ struct run {
     uint8_t written[FILES][BLOCKS * BLOCK];
     struct client_file *olds[FILES]; /* in the first snapshot */
     uint8_t old_bytes[FILES][BLOCKS * BLOCK];
-    uint32_t writes; /* during the drain */
-    uint32_t snapshots;
-    bool mixes; /* holes, promised and shared blocks, and snapshots among them */
+    uint32_t drained;   /* the node's index */
+    uint32_t writes;    /* during drains */
+    uint32_t snapshots; /* that were taken */
+    bool mixes;         /* holes, promised and shared blocks, and snapshots among them */
+    bool packs;         /* and cuts, and equal bytes */
     const char *failed;
     int error;
     bool done;
@@ -42,11 +50,24 @@ struct run {
 static may_yield void write_blocks(struct run *run, uint32_t file, uint32_t first, uint32_t blocks)
 {
     struct buf *buf = buf_new(blocks * BLOCK);
-    memset(buf->data, 1 + (int)random_below(&run->random, 255), buf->bytes);
+    memset(buf->data, 1 + (int)random_below(&run->random, run->packs ? 2 : 255), buf->bytes);
     memcpy(&run->written[file][first * BLOCK], buf->data, buf->bytes);
     CHECK(client_write(run->files[file], first * BLOCK, (struct buf_slice){buf, 0, buf->bytes}));
     CHECK(client_fdatasync(run->files[file]));
     buf_put(buf);
+}
+
+static may_yield void set_snapshot(struct run *run, uint32_t number, bool exists)
+{
+    char name[16];
+    uint32_t silent;
+    const int bytes = snprintf(name, sizeof name, "%u", number);
+    const struct client_place place = {CFS_ROOT_INO, slice_of(name, (size_t)bytes)};
+    int result;
+    do
+        result = client_snapshot(run->client, &root, &place, exists, &silent);
+    while (result == -EAGAIN); /* a server has died */
+    CHECK(result);
 }
 
 static may_yield void change_otherwise(struct run *run, uint32_t file, uint32_t first,
@@ -55,16 +76,13 @@ static may_yield void change_otherwise(struct run *run, uint32_t file, uint32_t 
     static const uint32_t modes[] = {0, FALLOC_FL_ZERO_RANGE,
                                      FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE};
     const uint32_t mode = modes[random_below(&run->random, ARRAY_COUNT(modes))];
-    char name[16];
-    uint32_t silent;
     CHECK(client_fallocate(run->files[file], mode, first * BLOCK, blocks * BLOCK));
     if (mode != 0)
         memset(&run->written[file][first * BLOCK], 0, blocks * BLOCK);
-    if (file == 0 && run->snapshots < SNAPSHOTS) {
-        const int bytes = snprintf(name, sizeof name, "%u", run->snapshots++);
-        const struct client_place place = {CFS_ROOT_INO, slice_of(name, (size_t)bytes)};
-        CHECK(client_snapshot(run->client, &root, &place, true, &silent));
-    }
+    if (file == 0 && run->snapshots < SNAPSHOTS)
+        set_snapshot(run, run->snapshots++, true);
+    else if (file == 0 && run->packs)
+        set_snapshot(run, --run->snapshots, false);
 }
 
 /* The file gets blocks back from the first snapshot, and shares them with it. */
@@ -73,6 +91,34 @@ static may_yield void copy_back(struct run *run, uint32_t file, uint32_t first, 
     const uint32_t at = first * BLOCK, bytes = blocks * BLOCK;
     EXPECT(client_copy(run->olds[file], at, run->files[file], at, bytes) == (int)bytes);
     memcpy(&run->written[file][at], &run->old_bytes[file][at], bytes);
+}
+
+/* The file loses its end, and gets its size back. */
+static may_yield void cut(struct run *run, uint32_t file, uint32_t first)
+{
+    const uint32_t size = first * BLOCK + (uint32_t)random_below(&run->random, 2) * BLOCK / 2;
+    const uint64_t ino = client_file_ino(run->files[file]);
+    struct client_setattr set = {.valid = META_SET_SIZE, .size = size};
+    struct wire_attr attr;
+    CHECK(client_setattr(run->client, &root, ino, &set, &attr));
+    set.size = BLOCKS * BLOCK;
+    CHECK(client_setattr(run->client, &root, ino, &set, &attr));
+    memset(&run->written[file][size], 0, BLOCKS * BLOCK - size);
+}
+
+static may_yield void await_whole(struct run *run)
+{
+    while (!cluster_is_whole(&run->cluster, run->map))
+        fiber_sleep(20 * PAUSE_NS);
+}
+
+static may_yield void set_packs(struct run *run)
+{
+    await_whole(run);
+    const uint64_t end_ns = env_now_ns() + PATIENCE_NS;
+    CHECK(map_client_set_volume(run->map, 0, MAP_VOLUME_DEDUP, 1 + MAP_DEDUP_ON, end_ns));
+    CHECK(map_client_set_volume(run->map, 0, MAP_VOLUME_REDUNDANCY, map_redundancy(1, 1), end_ns));
+    CHECK(map_client_set_volume(run->map, 0, MAP_VOLUME_PACK_AFTER, 1, end_ns));
 }
 
 static may_yield void keep_olds(struct run *run)
@@ -89,21 +135,39 @@ static may_yield void keep_olds(struct run *run)
     }
 }
 
+static may_yield void kill_server(struct run *run)
+{
+    const uint32_t victim = (uint32_t)random_below(&run->random, NODES);
+    fiber_sleep(random_below(&run->random, REST_NS));
+    cluster_crash(&run->cluster, victim);
+    fiber_sleep(random_below(&run->random, REST_NS));
+    cluster_restart(&run->cluster, victim);
+    await_whole(run);
+}
+
+/* One more than there are files kills a server. */
 static may_yield int write_on(void *context, uint32_t file)
 {
     struct run *run = context;
-    while (!run->failed && !cluster_is_drained(&run->cluster, run->map, 0)) {
+    if (file == FILES) {
+        kill_server(run);
+        return 0;
+    }
+    while (!run->failed && !cluster_is_drained(&run->cluster, run->map, run->drained)) {
         const uint32_t first = (uint32_t)random_below(&run->random, BLOCKS);
         const uint32_t blocks = 1 + (uint32_t)random_below(&run->random, BLOCKS - first);
-        const uint64_t kind = run->mixes ? random_below(&run->random, 3) : 0;
+        const uint64_t kind = run->mixes ? random_below(&run->random, 3 + run->packs) : 0;
         if (kind == 1)
             change_otherwise(run, file, first, blocks);
         else if (kind == 2)
             copy_back(run, file, first, blocks);
+        else if (kind == 3)
+            cut(run, file, first);
         else
             write_blocks(run, file, first, blocks);
         EXPECT(++run->writes < WRITES_MAX);
-        fiber_sleep(PAUSE_NS);
+        const bool rests = run->packs && random_below(&run->random, 8) == 0;
+        fiber_sleep(rests ? random_below(&run->random, REST_NS) : PAUSE_NS);
     }
     return 0;
 }
@@ -115,8 +179,6 @@ static may_yield void check_file(struct run *run, struct client *reader, uint32_
     struct client_data data;
     struct wire_attr attr;
     client_file_attr(run->files[file], &attr);
-    CHECK(client_release(run->files[file]));
-    CHECK(run->mixes ? client_release(run->olds[file]) : 0);
     CHECK(client_open(reader, &root, attr.ino, &open));
     if (!run->failed)
         CHECK(client_read(open, 0, sizeof bytes, &data));
@@ -129,11 +191,28 @@ static may_yield void check_file(struct run *run, struct client *reader, uint32_
     CHECK(client_release(open));
 }
 
+/* The node before takes copies again, and that one gives its own away. */
+static may_yield void drain_under_writes(struct run *run, uint32_t node)
+{
+    struct map_client *readers_map;
+    if (node != run->drained)
+        CHECK(map_client_change_node(run->map, run->cluster.members[run->drained].id, MAP_NODE_KEEP,
+                                     false, env_now_ns() + PATIENCE_NS));
+    run->drained = node;
+    CHECK(cluster_drain(&run->cluster, run->map, node));
+    const uint32_t fibers = FILES + (run->packs && random_below(&run->random, 2));
+    CHECK(gather_each(fibers, (struct gather_width){"writer", fibers}, write_on, run));
+    struct client *reader = cluster_client(&run->cluster, &readers_map);
+    for (uint32_t i = 0; i < FILES && !run->failed; i++)
+        check_file(run, reader, i);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     struct run *run = arg;
-    struct map_client *readers_map;
     run->client = cluster_client(&run->cluster, &run->map);
+    if (run->packs)
+        set_packs(run);
     for (uint32_t i = 0; i < FILES && !run->failed; i++) {
         const char name = (char)('a' + i);
         const struct client_place place = {CFS_ROOT_INO, slice_of(&name, 1)};
@@ -143,13 +222,14 @@ static may_yield void run_fiber(void *arg)
     }
     if (run->mixes)
         keep_olds(run);
-    CHECK(cluster_drain(&run->cluster, run->map, 0));
-    CHECK(gather_each(FILES, (struct gather_width){"writer", FILES}, write_on, run));
+    for (uint32_t i = 0; i < (run->packs ? PACKED_DRAINS : 1) && !run->failed; i++)
+        drain_under_writes(run, i % NODES);
     EXPECT(run->writes > 10 * FILES);
-    struct client *reader = cluster_client(&run->cluster, &readers_map);
-    for (uint32_t i = 0; i < FILES && !run->failed; i++)
-        check_file(run, reader, i);
-    fiber_sleep(5 * NS_PER_S); /* all is on the disks */
+    for (uint32_t i = 0; i < FILES && !run->failed; i++) {
+        CHECK(client_release(run->files[i]));
+        CHECK(run->mixes ? client_release(run->olds[i]) : 0);
+    }
+    fiber_sleep(run->packs ? PATIENCE_NS : 5 * NS_PER_S); /* all is packed, and on the disks */
     run->done = true;
 }
 
@@ -159,7 +239,8 @@ static bool run_seed(uint64_t seed, bool asked)
     struct fsck_counts counts = {0};
     (void)asked;
     random_init(&run->random, seed);
-    run->mixes = seed % 2 == 0;
+    run->packs = seed % 4 == 3;
+    run->mixes = seed % 2 == 0 || run->packs;
     cluster_start(&run->cluster, seed, NODES, COPIES);
     for (uint32_t i = 0; i < NODES; i++) {
         const char *disk = run->cluster.members[i].disk;
@@ -169,6 +250,7 @@ static bool run_seed(uint64_t seed, bool asked)
     }
     RUN_ON(sim_node_new(run->cluster.sim, "10.0.0.100"), run_fiber);
     EXPECT(run->failed || cluster_fsck(&run->cluster, true, &counts) == 0);
+    EXPECT(!run->packs || (counts.packed_bytes > 0 && counts.far_bytes > 0));
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
@@ -176,5 +258,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, 2, run_seed);
+    return cluster_test_main(argc, argv, 3, run_seed);
 }
