@@ -22,9 +22,9 @@
  *     found though it moves meanwhile.
  * V4. Numbers count in a volume. A directory in which another volume begins is of that one, and has
  *     versions from before. So keys in PAST begin with the volume.
- * V5. A row is not born before the end of the version that it replaces. Else the next change would
- *     keep it under the same key. A void snapshot may begin while the old row is read, so `born` is
- *     chosen after that.
+ * V5. A row is not born before the newest snapshot. Else the next change would keep it under the
+ *     same key as the version that it replaces. A void snapshot may begin while the old row is
+ *     read, so `born` is chosen after that.
  *
  * Not here. Which snapshots there are, and how one is taken: snapshot.c. */
 #include "meta/past.h"
@@ -44,6 +44,31 @@ _Static_assert(SWEEP_BYTES + 1024 +
                        META_XATTR_ROWS_MAX * (sizeof(struct disk_change) + META_KEY_MAX) <=
                    GROUP_PAYLOAD_MAX,
                "a record has room for them");
+
+/* The first version that has ended with the snapshot or later: into value, exactly bytes. Returns
+ * the last snapshot that sees it; 0: there is none. */
+static may_yield int ended_get(struct meta_group *mg, struct slice live, struct snapshot_id last,
+                               void *value, uint32_t bytes, uint64_t *seen_seq)
+{
+    struct snapshot_id found;
+    struct group_iter *iter = group_iter_new(mg->group);
+    struct meta_key from, end;
+    struct slice key, row;
+    uint8_t table;
+    key_past(&from, live, last);
+    last.number = UINT32_MAX;
+    key_past(&end, live, last);
+    group_iter_seek(iter, key_slice(&from));
+    int result = group_iter_next(iter, key_slice(&end), &key, &row, seen_seq);
+    if (result == 1 && (!key_past_parts(key, &table, &found) || row.bytes != bytes))
+        result = -ERR_CORRUPT_DISK;
+    if (result == 1) {
+        memcpy(value, row.data, bytes);
+        result = (int)found.number;
+    }
+    group_iter_free(iter);
+    return result;
+}
 
 /* ---- keeping --------------------------------------------------------------------------------- */
 
@@ -110,14 +135,13 @@ static may_yield int keep_xattrs(struct keep *keep, uint64_t ino, struct snapsho
 
 /* In the volume around it, a directory in which a volume begins is an empty one. It counts the
  * snapshots of its own volume only, so of each snapshot around it the first state is kept that
- * comes after that (V4). */
+ * comes after that (V4). It may have been kept under a later snapshot, which has gone since. */
 static may_yield int keep_border(struct keep *keep, struct slice live, const struct disk_inode *row)
 {
     struct meta_group *mg = keep->mg;
     const struct map_view *view = map_client_view(mg->service->map);
     const struct map_volume *volume = map_view_volume_at(view, key_ino(live));
     struct disk_inode known, empty = *row;
-    struct meta_key key;
     uint64_t seen_seq = 0;
     if (!volume || volume->id == 0 || row->volume != volume->id)
         return 0;
@@ -125,10 +149,9 @@ static may_yield int keep_border(struct keep *keep, struct slice live, const str
                                      snapshots_newest(&mg->snapshots, volume->parent)};
     if (last.number == 0)
         return 0;
-    key_past(&key, live, last);
-    int result = group_get(mg->group, key_slice(&key), &known, sizeof known, &seen_seq);
-    if (result != -ENOENT)
-        return MIN(result, 0);
+    const int ended = ended_get(mg, live, last, &known, sizeof known, &seen_seq);
+    if (ended != 0 && !(ended > (int)last.number && PLANT(META_BORDER_HIDES)))
+        return MIN(ended, 0);
     past_empty_dir(&empty);
     empty.born = 0;
     return keep_row(keep, live, slice_of(&empty, sizeof empty), last);
@@ -299,30 +322,6 @@ static may_yield int live_get(struct meta_op *op, struct slice key, void *value,
     return result < 0 ? result : group_get(op->mg->group, key, value, capacity, &op->seen_seq);
 }
 
-/* The first version that has ended with the snapshot or later: into value, exactly bytes. Returns
- * the last snapshot that sees it; 0: there is none. */
-static may_yield int ended_get(struct meta_op *op, struct slice live, void *value, uint32_t bytes)
-{
-    struct snapshot_id last = asked(op), found;
-    struct group_iter *iter = group_iter_new(op->mg->group);
-    struct meta_key from, end;
-    struct slice key, row;
-    uint8_t table;
-    key_past(&from, live, last);
-    last.number = UINT32_MAX;
-    key_past(&end, live, last);
-    group_iter_seek(iter, key_slice(&from));
-    int result = group_iter_next(iter, key_slice(&end), &key, &row, &op->seen_seq);
-    if (result == 1 && (!key_past_parts(key, &table, &found) || row.bytes != bytes))
-        result = -ERR_CORRUPT_DISK;
-    if (result == 1) {
-        memcpy(value, row.data, bytes);
-        result = (int)found.number;
-    }
-    group_iter_free(iter);
-    return result;
-}
-
 int past_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
 {
     const struct snapshot_id id = asked(op);
@@ -340,7 +339,8 @@ int past_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
         *ret_row = row;
         return 0;
     }
-    result = ended_get(op, key_slice(&key), ret_row, sizeof *ret_row); /* V3 */
+    result = ended_get(op->mg, key_slice(&key), asked(op), ret_row, sizeof *ret_row,
+                       &op->seen_seq); /* V3 */
     if (result > 0 && ret_row->born < id.number) {
         op->past.ended = (uint32_t)result;
         return 0;
@@ -372,7 +372,7 @@ static may_yield int get_name(struct meta_op *op, struct slice key, struct disk_
         if (result >= 0 && ret_row->born < op->req->snapshot)
             return result;
     }
-    result = ended_get(op, key, ret_row, sizeof *ret_row);
+    result = ended_get(op->mg, key, asked(op), ret_row, sizeof *ret_row, &op->seen_seq);
     if (result < 0)
         return result;
     return result > 0 && ret_row->born < op->req->snapshot ? (int)sizeof *ret_row : -ENOENT;
@@ -658,7 +658,7 @@ static may_yield int judge_row(struct meta_group *mg, struct slice key, struct s
         memcpy(&born, (const uint8_t *)value.data + offsetof(struct disk_dentry, born),
                sizeof born);
     else
-        return 0; /* it goes with its inode */
+        born = 0; /* it goes with its inode, unless a failover has left it without one */
     if (snapshots_see(&mg->snapshots, last.volume, born, last.number))
         return 0;
     if (table == META_TABLE_INODE)

@@ -3,8 +3,9 @@
  * Method: a volume is written, and overwritten after each of two snapshots. Then it is to be
  * packed. The offline check counts how much of the past has copies of its own: only what the newest
  * snapshot saw last. After a third snapshot, that is packed, too. Then a node dies, and all
- * snapshots are read. When they are removed, nothing of them is left. Virtual time; arguments:
- * seeds. */
+ * snapshots are read. When they are removed, nothing of them is left.
+ * At last, the volume's directory changes before and after a snapshot around it has gone. An older
+ * one there must not show that. Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -150,6 +151,26 @@ static void read_fiber(void *arg)
     run->done = true;
 }
 
+static void border_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_place older = {CFS_ROOT_INO, slice_of("older", 5)};
+    const struct client_place newer = {CFS_ROOT_INO, slice_of("newer", 5)};
+    struct client_setattr set = {.valid = META_SET_MODE, .mode = 0700};
+    struct wire_attr attr = {0};
+    uint32_t silent;
+    CHECK(client_snapshot(run->client, &root, &older, true, &silent));
+    CHECK(client_snapshot(run->client, &root, &newer, true, &silent));
+    CHECK(client_setattr(run->client, &root, run->volume, &set, &attr));
+    CHECK(client_snapshot(run->client, &root, &newer, false, &silent));
+    fiber_sleep(PATIENCE_NS); /* all groups know that */
+    set.mode = 0711;
+    CHECK(client_setattr(run->client, &root, run->volume, &set, &attr));
+    CHECK(client_walk(run->client, &root, "/.snapshots/older/v", true, &attr));
+    EXPECT(attr.mode == (S_IFDIR | 0755));
+    run->done = true;
+}
+
 static void step(struct run *run, fiber_fn fn)
 {
     if (!run->failed && !cluster_run_fiber(&run->cluster, run->host, fn, run, &run->done))
@@ -184,6 +205,7 @@ static bool run_seed(uint64_t seed, bool asked)
     cluster_restart(&run->cluster, (uint32_t)(seed % NODES));
     step(run, remove_fiber);
     past[2] = past_bytes(run);
+    step(run, border_fiber);
     printf("%llu, %llu, %llu KiB of the past have copies\n", (unsigned long long)past[0] >> 10,
            (unsigned long long)past[1] >> 10, (unsigned long long)past[2] >> 10);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
