@@ -213,6 +213,7 @@ X(DATA_PROMISE_LOST, "border", 1, "a new copy loses promised blocks at the borde
 X(DATA_PAST_MISTAKEN, "data-store", 1, "repair takes a newer row for one whose snapshot has gone")
 X(DATA_PAST_FREED, "snapshot", 8, "blocks that a snapshot sees are freed when they are overwritten")
 /* client */
+X(CLIENT_COPY_HALF_MOVED, "halfway", 1, "a copy of a file that is half moved has zeroes")
 X(CLIENT_DEADLOCK_MANY, "locks", 1, "several waits of one circle fail with EDEADLK")
 X(CLIENT_REVOKED_REPEATED, "fence", 4, "writes under a lost grant are sent again by the new map")
 X(CLIENT_RETRY_UNMARKED, "meta-txn", 2, "a repeated request does not say that it is one")

@@ -13,13 +13,15 @@
  * from cp, is first told to have its objects where those of the source are.
  *
  * Small files have their bytes in the metadata. They, and what fits there, go through the client.
- * So do a few MiB if the servers do not reach each other, or while the source is being truncated.
+ * So do a few MiB if the servers do not reach each other, or while the source is being truncated
+ * or gets another number of copies.
  *
  * Limits. One call copies up to the end of COPY_OBJECTS objects, so that signals are heard, and so
  * that the next process finds all that was done (kept.c). */
 #include "client/client_internal.h"
 
 #include "base/assert.h"
+#include "base/plant.h"
 
 enum { COPY_OBJECTS = 6 };
 /* What says where the objects are comes before all of them. It may happen again. */
@@ -34,9 +36,10 @@ struct copy {
     uint64_t offset;
     uint64_t stop; /* in the target */
     /* of one attempt: */
-    uint64_t change; /* the source's, to which its size belongs */
-    uint64_t map;    /* its primaries know of all truncations since; 0: not to be compared */
-    bool cut;        /* the source may have been truncated since */
+    struct file_id file; /* the source, all of whose objects are in one class of groups */
+    uint64_t change;     /* the source's, to which its size and place belong */
+    uint64_t map;        /* its primaries know of all truncations since; 0: not to be compared */
+    bool cut;            /* the source may have been truncated since */
     struct client_end begun;
     void *work; /* of the fiber that copies */
     struct split_piece pieces[COPY_OBJECTS];
@@ -47,7 +50,7 @@ static may_yield int copy_piece(void *context, uint32_t index)
     const struct copy *copy = context;
     const struct split_piece *piece = &copy->pieces[index];
     const struct client_origin from = {
-        .file = client_inode_object(copy->from, 0),
+        .file = copy->file,
         .cap = copy->from->reads,
         .offset = copy->from_offset + (piece->file_offset - copy->offset),
         .change = copy->change,
@@ -124,17 +127,25 @@ static may_yield int copy_by_hand(struct copy *copy)
     return result < 0 ? result : (int)count;
 }
 
+/* Do servers know where the source's bytes are? They know nothing of its place. */
+static bool is_in_one_class(const struct client_inode *from)
+{
+    return from->attr.place.copies == from->attr.place.before;
+}
+
 /* For client_below_end. Returns how many bytes. Begins anew as client_write_inode does. */
 static may_yield int copy_below(void *context, uint64_t end, uint64_t change)
 {
     struct copy *copy = context;
     copy->stop = copy->offset + (end - copy->from_offset);
     copy->change = change;
+    copy->file = client_inode_object(copy->from, 0);
     copy->map =
         change == 0 || client_is_past(copy->from->ino) ? 0 : copy->from->client->map_version;
     if (copy->map != 0 && !known_size_in_map(copy->from))
         return -ERR_TRUNCATED;
-    if (copy->from->attr.flags & ATTR_CUTTING)
+    if ((copy->from->attr.flags & ATTR_CUTTING) ||
+        (!is_in_one_class(copy->from) && !PLANT(CLIENT_COPY_HALF_MOVED)))
         return copy_by_hand(copy);
     for (;;) {
         copy->cut = false;
@@ -157,7 +168,8 @@ static bool may_spread(const struct copy *copy)
     const struct wire_attr *from = &copy->from->attr, *to = &copy->to->attr;
     return copy->offset == copy->from_offset && copy->stop - copy->offset >= SHARE_BYTES_MIN &&
            from->size >= SHARE_BYTES_MIN && to->size == 0 && to->place.spread == 0 &&
-           to->place.copies == from->place.copies && copy->to->server_ino != copy->from->server_ino;
+           is_in_one_class(copy->from) && to->place.copies == from->place.copies &&
+           copy->to->server_ino != copy->from->server_ino;
 }
 
 static may_yield int spread(const struct copy *copy)
@@ -179,9 +191,7 @@ static may_yield int copy_range(struct copy *copy)
         result = client_inode_refresh(copy->to);
     if (result < 0)
         return result;
-    const struct file_place *place = &copy->from->attr.place;
     if (client_inode_inline(copy->from) ||
-        place->copies != place->before || /* servers see no place */
         (client_inode_inline(copy->to) && copy->stop <= META_INLINE_MAX))
         return copy_by_hand(copy);
     if (may_spread(copy))
