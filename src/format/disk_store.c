@@ -49,7 +49,7 @@ int disk_superblock_check(const struct disk_superblock *super)
     uint64_t blocks = (uint64_t)super->segment_blocks * super->segment_count;
     if (super->segment_blocks < 64 || super->segment_count < 8 || super->sequence == 0 ||
         super->root_level > DISK_TREE_LEVEL_MAX || super->journal_block >= blocks ||
-        super->journal_block < super->segment_blocks || super->promised_blocks > blocks)
+        super->journal_block < super->segment_blocks)
         return -ERR_CORRUPT_DISK;
     if (super->slice_bytes == 0 ? super->slice_count != 0 : super->slice >= super->slice_count)
         return -ERR_CORRUPT_DISK;

@@ -74,7 +74,7 @@ struct disk_superblock {
     uint32_t slice;
     uint32_t slice_count;
     uint64_t slice_bytes;
-    uint64_t promised_blocks; /* room for data that come later, as of journal_lsn */
+    uint64_t promised_blocks; /* room for later data, as of journal_lsn; may exceed the device */
     uint32_t level;           /* enum format_level: nothing in the tree is of a later one */
     uint8_t reserved[3892];
 };

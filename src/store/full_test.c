@@ -403,10 +403,52 @@ static void test_host_full(void **state)
     world_fini(&world);
 }
 
+/* ---- promises -------------------------------------------------------------------------------- */
+
+/* A member takes what its primary has promised, however small its own device is. */
+static void overpromised_body(void *arg)
+{
+    enum { DEVICES = 3 };
+    const struct store_extent promised = {.blocks = STORE_EXTENT_BLOCKS_MAX};
+    struct world *world = arg;
+    struct store_batch batch;
+    uint8_t key[9];
+    world_format(world);
+    world_open(world);
+    const uint64_t blocks = (uint64_t)world->store->segment_blocks * world->store->segment_count;
+    store_batch_init(&batch);
+    for (uint64_t at = 0; at < DEVICES * blocks; at += promised.blocks)
+        store_batch_extent_add(&batch, promised, test_row_key(0, key));
+    (void)store_commit(world->store, &batch);
+    store_batch_fini(&batch);
+    for (uint32_t i = 0; i < DISK_SUPER_SLOTS; i++) {
+        (void)test_row_put(world, i, 1);
+        CHECK(world, checkpoint_now(world->store) == 0);
+    }
+    CHECK(world, store_close(world->store) == 0);
+    world_open(world);
+    CHECK(world, world->open_result == 0);
+    if (world->failed)
+        return;
+    CHECK(world, test_row_look(world, DISK_SUPER_SLOTS - 1, 1) == 0);
+    CHECK(world, store_reserve(world->store, MIB, STORE_GROWS) == -ERR_NO_SPACE);
+    CHECK(world, store_reserve(world->store, 0, STORE_FREES) == 0);
+    CHECK(world, store_close(world->store) == 0);
+}
+
+static void test_overpromised(void **state)
+{
+    struct world world;
+    (void)state;
+    world_init(&world, 1, 64);
+    world_run(&world, overpromised_body, &world);
+    world_fini(&world);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_host_full),
-                                       cmocka_unit_test(test_rounds),
-                                       cmocka_unit_test(test_crashes)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_host_full), cmocka_unit_test(test_overpromised),
+        cmocka_unit_test(test_rounds), cmocka_unit_test(test_crashes)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

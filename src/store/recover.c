@@ -28,6 +28,8 @@
  *     Such a start has no untrusted tail. After damage, any extent may have other bytes (SC5).
  * R8  What is replayed counts towards the journal's limit, once R4 holds. Else the journal would
  *     grow with each crash, beyond the space that is kept for it (SP3).
+ * R9  The journal may go on in a fresh segment without damage, too. A next start would not find the
+ *     entry of R4 there. So the superblock says what was replayed, before any segment is reused.
  */
 #include "base/crc32c.h"
 #include "base/log.h"
@@ -329,11 +331,11 @@ static int resume(struct store *store, const struct outcome *outcome)
     return 0;
 }
 
-/* R7 */
-static may_yield int mark_damaged(struct store *store)
+/* R7, R9 */
+static may_yield int mark_end(struct store *store, const struct outcome *outcome)
 {
     struct disk_superblock super = store->super;
-    super.flushed_lsn = UINT64_MAX;
+    super.flushed_lsn = outcome->damaged ? UINT64_MAX : outcome->end.lsn - 1;
     return superblock_write(store, &super);
 }
 
@@ -357,10 +359,10 @@ int recover(struct store *store)
         segment_free_dead(store, MIN(outcome.flushed_lsn, outcome.end.lsn - 1));
         result = resume(store, &outcome);
     }
-    if (result == 0 && outcome.damaged)
-        result = mark_damaged(store);
-    if (result == 0)
-        result = zone_settle(store);
+    if (result == 0) /* first, since a superblock may need one more active zone */
+        result = zone_settle(store, outcome.damaged); /* R7 */
+    if (result == 0 && store->recover_checkpoint)
+        result = mark_end(store, &outcome);
     if (result < 0)
         return result;
     store->recovering = false;

@@ -104,7 +104,7 @@ static enum zone_fate fate(const struct store *store, uint32_t index, uint32_t b
     return block < frontier(store, index, block) ? ZONE_GOES_ON : ZONE_UNUSED;
 }
 
-int zone_settle(struct store *store)
+int zone_settle(struct store *store, bool keeps_all)
 {
     uint64_t zone = disk_info(store->disk)->zone_bytes;
     uint64_t bytes = (uint64_t)store->segment_blocks * STORE_BLOCK_BYTES;
@@ -115,8 +115,8 @@ int zone_settle(struct store *store)
             enum zone_fate end = fate(store, i, block);
             if (written == 0 || written == zone || end == ZONE_GOES_ON)
                 continue;
-            int result = end == ZONE_UNUSED ? disk_discard(store->disk, at, zone)
-                                            : disk_seal(store->disk, at, zone);
+            int result = end == ZONE_UNUSED && !keeps_all ? disk_discard(store->disk, at, zone)
+                                                          : disk_seal(store->disk, at, zone);
             if (result < 0)
                 return result;
         }

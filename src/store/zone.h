@@ -15,8 +15,8 @@ bool zone_geometry_fits(const struct disk *disk, uint32_t segment_blocks);
 /* The segment takes no more writes. Does not wait; a failure fences the store. */
 void zone_seal(struct store *store, uint32_t index);
 /* After recovery: seal or empty the zones that a crash left partly written and that nobody will
- * write on. A negative error of the device. */
-may_yield must_check int zone_settle(struct store *store);
+ * write on. keeps_all: it only seals. A negative error of the device. */
+may_yield must_check int zone_settle(struct store *store, bool keeps_all);
 /* Recovery: can writing go on at this block of the segment? */
 bool zone_resumable(const struct store *store, uint32_t index, uint32_t block);
 
