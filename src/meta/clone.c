@@ -189,6 +189,8 @@ static may_yield int make_inode(struct making *making, uint64_t ino)
     row.parent = req->ino2;
     row.place = relocate_new(op->service, row.volume);
     row.place.spread = file_spread(ino, &origin.place);
+    if (row.writer != 0) /* its last block may have bytes whose size came after the snapshot */
+        row.life = DISK_INODE_NO_LIFE;
     row.writer = row.promised = row.ahead = 0;
     if (S_ISDIR(row.mode))
         row.below = (struct disk_usage){0}; /* nothing is, yet */

@@ -24,7 +24,7 @@
  * Q4. Whatever a former primary of the inode still sends comes too late: requests are numbered as
  *     truncations are, and servers of data refuse the older one (data/cut.c).
  * Q5. Objects are made only where the row says that some may be. So the row changes first, in a
- *     transaction of its own.
+ *     transaction of its own, and is on media before the first step.
  * Q6. A truncation cuts the data before the inode has its new size, and may have been given up in
  *     between. Until it is repeated, servers of data refuse to read what it has cut (data/cut.c).
  *     Nobody would refuse that of a copy, so the file moves later.
@@ -194,7 +194,7 @@ static may_yield int move_some(struct meta_op *op, struct txn_inode *inode)
     const struct data_looked old = {.id = old_place(inode), .change = known_change(op, inode)};
     uint64_t end = div_up(MAX(row->size, row->promised), (uint64_t)OBJECT_BYTES);
     uint32_t at = row->place.moved;
-    int result = 0;
+    int result = at == 0 ? group_flush(op->mg->group) : 0; /* Q5 */
     for (uint32_t i = 0; i < STEP && result == 0 && at != UINT32_MAX; i++) {
         uint64_t deadline_ns = env_now_ns() + META_DATA_PATIENCE_NS;
         uint32_t next = at;

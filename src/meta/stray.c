@@ -73,7 +73,8 @@ bool strays_announce(struct txn_inode *inode)
 int strays_cut(struct meta_op *op, struct txn_inode *inode)
 {
     const int result = S_ISREG(inode->row.mode) ? cut(op, inode) : 0;
-    return result == -ERR_NO_SPACE ? 0 : result; /* the first gap has them cut */
+    const bool lasts = result == -ERR_NO_SPACE || result == -ERR_CORRUPT_DATA; /* its last block */
+    return lasts ? 0 : result; /* the first gap has them cut */
 }
 
 /* Commit the next step of a cut: its beginning (Y3), or its end. */

@@ -286,18 +286,21 @@ static may_yield void await_reaper(const struct meta_group *mg, uint64_t most)
 static may_yield int sweep_volume(struct meta_group *mg, uint32_t volume)
 {
     struct trash_id ids[BATCH];
-    int count;
+    int count, locked;
     do {
+        locked = 0;
         count = find_some(mg, (struct trash_id){.volume = volume}, due_before_s(mg, volume), ids);
         for (int i = 0; i < count; i++) {
             if (ids[i].second >= due_before_s(mg, volume))
                 return 0; /* the volume's settings have changed meanwhile */
             int result = mg->dead ? -ERR_NOT_PRIMARY : give_up(mg, &ids[i]);
-            if (result < 0)
+            if (result == -ERR_TXN_ABORTED)
+                locked++; /* who has locked it may wait for the room of the others */
+            else if (result < 0)
                 return result;
         }
         await_reaper(mg, BACKLOG);
-    } while (count == BATCH);
+    } while (count == BATCH && locked < count);
     return MIN(count, 0);
 }
 
