@@ -539,7 +539,8 @@ static const struct command commands[] = {
      "claudefs volume ls", status_options, 0, 1, command_volume_list},
     {"volume rm", "PATH", "Remove a volume",
      "It must be empty, or you say --recursive. Remove its snapshots first, also those that its\n"
-     "schedule or a restore has taken. A snapshot that a clone began with goes after the clone.",
+     "schedule or a restore has taken. A snapshot that a clone began with goes after the clone.\n"
+     "What the volume has in its trash is deleted at once.",
      "claudefs volume rm /home", volume_remove_options, 1, 1, command_volume_remove},
 #include "cmd/site_table.h"
     {"quota ls", "PATH", "Show what everybody has in a volume, and may have",

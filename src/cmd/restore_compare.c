@@ -84,7 +84,7 @@ int restore_walk(struct restore *restore, uint64_t top, bool past)
             const struct name *name = &names.all[k];
             struct inode *inode = restore_learn(restore, name->ino, name->is_dir);
             *(past ? &inode->was : &inode->is) = true;
-            if (!name->is_dir || file_begins_volume(restore->job, name->ino))
+            if (!name->is_dir || (!past && file_begins_volume(restore->job, name->ino)))
                 continue;
             if (count == room) {
                 room *= 2;
@@ -267,6 +267,43 @@ static may_yield int look_inside(struct restore *restore)
     return result;
 }
 
+/* Has a directory of the snapshot still the name that it had there? 1, 0 or an error. */
+static may_yield int is_in_place(const struct restore *restore, uint64_t dir)
+{
+    struct file_job *job = restore->job;
+    const struct slice up = slice_of("..", 2);
+    struct wire_attr then, now;
+    for (uint32_t i = 0; i < restore->missing.count; i++) {
+        if (restore->missing.all[i].ino == dir)
+            return 0;
+    }
+    int result = client_lookup(job->client, &job->cred, restore_past(restore, dir), up, &then);
+    if (result == 0)
+        result = client_lookup(job->client, &job->cred, dir, up, &now);
+    if (result < 0)
+        return result;
+    const uint64_t parent = client_past_ino(job->client, then.ino);
+    const struct inode *known = restore_find(restore, parent);
+    return parent == now.ino || (known && known->now == now.ino); /* or one that stands for it */
+}
+
+/* A volume has begun in a directory of the snapshot. The names that this had cannot come back while
+ * the volume is in its place. */
+static may_yield int check_border(struct restore *restore, uint64_t dir)
+{
+    struct file_job *job = restore->job;
+    struct names names;
+    char path[PATH_ROOM];
+    int result = names_list(job, restore_past(restore, dir), &names);
+    if (result == 0 && names.count > 0)
+        result = is_in_place(restore, dir);
+    names_fini(&names);
+    if (result <= 0)
+        return result;
+    result = client_path(job->client, &job->cred, dir, path, sizeof path);
+    return result < 0 ? result : stopped_by(restore, file_base(path));
+}
+
 int restore_compare(struct restore *restore)
 {
     int result = find_changed(restore);
@@ -279,6 +316,12 @@ int restore_compare(struct restore *restore)
     for (uint32_t i = 0; i < restore->instead.count && result == 0; i++) {
         const struct entry dir = restore->instead.all[i]; /* the list may grow */
         result = compare_dir(restore, dir.ino, dir.dir);
+    }
+    for (uint32_t i = 0; i < restore->count && result == 0; i++) {
+        const struct inode *inode = restore->inodes[i];
+        if (inode->was && inode->is && inode->ino != restore->volume &&
+            file_begins_volume(restore->job, inode->ino))
+            result = check_border(restore, inode->ino);
     }
     return result < 0 ? result : look_inside(restore);
 }

@@ -8,6 +8,7 @@
 #include "client/past.h"
 #include "cmd/dir_names.h"
 
+enum { PATH_ROOM = 4096 };
 enum { RESTORE_WIDTH = 16, RESTORE_NAME = 48 };
 
 /* An inode that has changed, or is in the tree that is walked. */

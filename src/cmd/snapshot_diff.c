@@ -226,12 +226,17 @@ static may_yield int compare_dir(struct diff *diff, const struct wire_changed *d
 {
     struct names then = {0}, now = {0};
     char *old_path = NULL, *new_path = NULL;
-    int result = path_of(&diff->older, dir->ino, &old_path);
+    const bool border = is_border(diff, dir->ino); /* it may have had names before that */
+    int result = list_dir(&diff->older, dir->ino, &then);
+    if (result == 0 && border && then.count == 0) {
+        names_fini(&then);
+        return 0; /* it may even be newer: servers show each such directory as an empty one */
+    }
     if (result == 0)
-        result = list_dir(&diff->older, dir->ino, &then);
+        result = path_of(&diff->older, dir->ino, &old_path);
     if (result == 0 && (dir->flags & CHANGED_IS)) {
         result = ignore_gone(path_of(&diff->newer, dir->ino, &new_path));
-        if (result == 0 && new_path)
+        if (result == 0 && new_path && !(border && diff->newer.root.snapshot == 0))
             result = ignore_gone(list_dir(&diff->newer, dir->ino, &now));
     }
     for (uint32_t i = 0, k = 0; result == 0 && (i < then.count || k < now.count);) {
@@ -246,7 +251,7 @@ static may_yield int compare_dir(struct diff *diff, const struct wire_changed *d
         i += order <= 0;
         k += order >= 0;
     }
-    if (result == 0 && new_path)
+    if (result == 0 && new_path && !border)
         result = has_changed(diff, dir);
     if (result > 0)
         names_add(&diff->lines, text_of("M ", *new_path ? new_path : "./", ""), 0, true);
@@ -409,8 +414,6 @@ static may_yield int compare(struct diff *diff, struct client_changes *changes)
         if (i > 0 && all[i].ino == all[i - 1].ino)
             continue; /* it has changed in several snapshots */
         if (!(all[i].flags & CHANGED_WAS))
-            continue;
-        if (is_border(diff, all[i].ino))
             continue;
         if (S_ISDIR(all[i].mode))
             result = ignore_deep(diff, compare_dir(diff, &all[i]));

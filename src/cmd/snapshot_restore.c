@@ -35,7 +35,8 @@
  *
  * Limits. Programs see ordinary changes, not all at once. Changed files are read as a whole, to
  * find out what differs. Volumes that were made inside since stay. If one of them has the name of
- * something that was there, or lies in a directory that is to go, nothing is restored. */
+ * something that was there, or lies in a directory that is to go, nothing is restored. So it is if
+ * it has begun in a directory that had names. A volume that was moved stays where it is. */
 #include "cmd/snapshot_admin.h"
 
 #include <errno.h>
@@ -57,7 +58,6 @@
 #include "env/gather.h"
 #include "env/linux.h"
 
-enum { PATH_ROOM = 4096 };
 #define UNDO_PREFIX "before-restore-"
 
 static struct client_place place_at(uint64_t dir, const char *name)
@@ -169,6 +169,10 @@ static may_yield int place_dir(struct restore *restore, const struct entry *entr
         const struct client_place from = place_at(inode->dir, inode->name);
         return move_back(restore, inode, &from, &to);
     }
+    if (file_begins_volume(job, entry->ino))
+        printf("%s: a volume that had this name has moved, and stays there (claudefs volume ls). "
+               "An ordinary directory takes its place\n",
+               report_safe(entry->name));
     inode->is = false;
     inode->made = true;
     uint32_t project = 0;

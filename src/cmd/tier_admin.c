@@ -251,12 +251,37 @@ static may_yield void warm_batch(struct warmup *warmup)
     warmup->count = 0;
 }
 
+/* A file of a clone gets its objects when it is opened first (meta/clone.c). */
+static may_yield int fill(struct file_job *job, const struct wire_attr *attr)
+{
+    const struct map_view *view = map_client_view(client_map(job->client));
+    const struct map_volume *volume = map_view_volume(view, attr->volume);
+    struct client_cred cred = job->cred;
+    struct client_file *file;
+    if (!volume || volume->origin_snapshot == 0)
+        return 0;
+    cred.access = META_READS;
+    const int result = client_open(job->client, &cred, attr->ino, &file);
+    return result < 0 ? result : client_release(file);
+}
+
+/* The command ends with the exit code of its first failure. */
+static void note_failure(struct warmup *warmup, int exit_code)
+{
+    warmup->exit_code = warmup->exit_code ? warmup->exit_code : exit_code;
+}
+
 static may_yield void add_inode(struct warmup *warmup, const char *path,
                                 const struct wire_attr *attr)
 {
     if (S_ISDIR(attr->mode))
         file_names_add(&warmup->dirs, path, strlen(path));
     if (!S_ISREG(attr->mode))
+        return;
+    const int result = fill(warmup->job, attr);
+    if (result < 0 && result != -ESTALE) /* else it was removed meanwhile */
+        note_failure(warmup, file_failed(warmup->job, "warm up", path, result));
+    if (result < 0)
         return;
     warmup->files++;
     warmup->bytes += attr->size;
@@ -266,12 +291,6 @@ static may_yield void add_inode(struct warmup *warmup, const char *path,
         if (warmup->count == WARM_BATCH)
             warm_batch(warmup);
     }
-}
-
-/* The command ends with the exit code of its first failure. */
-static void note_failure(struct warmup *warmup, int exit_code)
-{
-    warmup->exit_code = warmup->exit_code ? warmup->exit_code : exit_code;
 }
 
 static may_yield int add_entries(struct warmup *warmup, const char *dir)

@@ -190,7 +190,11 @@ def in_the_way(demo, top):
     run("chattr", "-i", f"{top}/d1")
     check("i" in flags and os.path.exists(f"{top}/d1/e1/f1"), f"the directory around a part stays fixed: {flags}")
     os.mkdir(f"{top}/projects")
+    os.mkdir(f"{top}/projects/film")
+    demo.claudefs("snapshot", "create", "/home", "between")
     demo.claudefs("volume", "create", "/home/projects/film")
+    check("+ projects/film/" in demo.claudefs("snapshot", "diff", "/home", "one"), "diff has a volume that is newer")
+    demo.claudefs("snapshot", "rm", "/home", "between")
     put(f"{top}/projects/film/scene", b"x")
     os.unlink(f"{top}/large")
     demo.claudefs("snapshot", "restore", "/home", "one", ok=(74,))
@@ -199,6 +203,19 @@ def in_the_way(demo, top):
     demo.claudefs("volume", "rm", "/home/projects/film")
     demo.claudefs("snapshot", "restore", "/home", "one")
     same(tree(top), wanted, "once the volume is gone")
+    os.mkdir(f"{top}/aside")
+    for name in os.listdir(f"{top}/d1/e1"):
+        os.rename(f"{top}/d1/e1/{name}", f"{top}/aside/{name}")
+    demo.claudefs("volume", "create", "/home/d1/e1")
+    check("R d1/e1/f1 -> aside/f1" in demo.claudefs("snapshot", "diff", "/home", "one"), "diff has names from before a volume")
+    for path in ("/home", "/home/d1"):
+        demo.claudefs("snapshot", "restore", path, "one", ok=(74,))
+    check(os.path.exists(f"{top}/aside/f1"), "what cannot go back into its directory stays")
+    os.rename(f"{top}/d1/e1", f"{top}/film")
+    check("has moved" in demo.claudefs("snapshot", "restore", "/home", "one"), "a restore says where a volume was")
+    demo.claudefs("volume", "rm", "/home/film")
+    demo.claudefs("snapshot", "restore", "/home", "one")
+    same(tree(top), wanted, "once the volume has moved away")
 
 
 def stopped(demo, top):

@@ -129,11 +129,15 @@ def test():
     demo.claudefs("volume", "set", "/cold", "evict=space:80%")
     listed = os.path.join(demo.base, "list")
     with open(listed, "w") as file:
-        file.write(f"{demo.mnt}/cold/tree{'/1' if LARGE else ''}\n")
+        file.write(f"{demo.mnt}/{'cold/tree/1' if LARGE else 'clone/tree'}\n")
     if LARGE:  # the file may be on flash
         demo.claudefs("warmup", "--from-file", listed)
     else:
+        demo.claudefs("snapshot", "create", "/cold", "shot")
+        demo.claudefs("snapshot", "clone", "/cold", "shot", "/clone")  # nobody has opened its files
         waits(demo, store, "waiting for data from the bucket", "warmup", "--from-file", listed)
+        demo.claudefs("volume", "rm", "-r", "/clone")
+        demo.claudefs("snapshot", "rm", "/cold", "shot")
         waits(demo, store, "waiting for the bucket to get all metadata", "tier", "backup")
     names = [head[0] for head in store.list() if head[0].count(b"/") == 3][:4]  # blobs, and no backups
     for name in names:
