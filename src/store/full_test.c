@@ -445,10 +445,35 @@ static void test_overpromised(void **state)
     world_fini(&world);
 }
 
+/* The table of segments of such a device would not fit half of a usual segment. */
+static void huge_body(void *arg)
+{
+    struct world *world = arg;
+    const struct store_identity identity = {0};
+    world_disk_open(world);
+    CHECK(world, store_format(world->disk, &identity, true) == 0);
+    world_open(world);
+    (void)test_row_put(world, 1, 1);
+    CHECK(world, checkpoint_now(world->store) == 0 && store_close(world->store) == 0);
+    world_open(world);
+    CHECK(world, test_row_look(world, 1, 1) == 0 && store_close(world->store) == 0);
+}
+
+static void test_huge(void **state)
+{
+    struct world world;
+    (void)state;
+    if (getenv("STORE_TEST_DEVICE") || getenv("STORE_TEST_ZONE_KIB"))
+        skip();
+    world_init(&world, 1, 140 * MIB); /* segments of a MiB */
+    world_run(&world, huge_body, &world);
+    world_fini(&world);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_host_full), cmocka_unit_test(test_overpromised),
-        cmocka_unit_test(test_rounds), cmocka_unit_test(test_crashes)};
+        cmocka_unit_test(test_huge), cmocka_unit_test(test_rounds), cmocka_unit_test(test_crashes)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

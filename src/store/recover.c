@@ -268,6 +268,7 @@ static may_yield int replay_all(struct store *store, struct outcome *outcome)
     journal_enter(store, scan.at.segment, scan.at.sequence);
     const struct disk_journal_entry *entry;
     for (uint32_t i = 0; i < outcome->entries && result == 0; i++) {
+        const uint64_t proven_lsn = scan.flushed_lsn; /* by the entries before */
         entry = scan_next(&scan);
         if (!entry || (scan.unread && !outcome->damaged)) { /* R1 */
             log_error("store-replay-failed", "lsn=%llu error=EIO why=\"it was read a moment ago\"",
@@ -283,6 +284,7 @@ static may_yield int replay_all(struct store *store, struct outcome *outcome)
                      tail == -EIO ? "cannot be read" : "is missing");
             /* What cannot be read may have been durable. */
             outcome->damaged |= tail == -EIO && !PLANT(STORE_UNREAD_IS_TORN);
+            outcome->flushed_lsn = proven_lsn; /* a next start may not find what is cut */
             scan.at = scan.before;
             break;
         }

@@ -187,7 +187,7 @@ int superblock_format(struct disk *disk, const struct store_identity *identity, 
 }
 
 /* Small disks have small segments. Otherwise the segments being filled, emptied or kept free would
- * take too much of the disk. */
+ * take too much of the disk. Huge ones have larger segments, since their table fits half of one. */
 static uint32_t usual_segment_bytes(const struct disk *disk)
 {
     uint32_t bytes = STORE_SEGMENT_BYTES;
@@ -195,6 +195,8 @@ static uint32_t usual_segment_bytes(const struct disk *disk)
         return zone_segment_bytes(disk);
     while (bytes > SEGMENT_BYTES_MIN && disk_info(disk)->size_bytes / bytes < SEGMENTS_WANTED)
         bytes /= 2;
+    while (disk_info(disk)->size_bytes / bytes * sizeof(struct disk_segment_row) > bytes / 4)
+        bytes *= 2;
     return bytes;
 }
 
