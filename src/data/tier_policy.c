@@ -50,7 +50,8 @@ void tier_measure(struct data_service *service)
     uint64_t room_bytes = 0;
     store_space(service->store, &space);
     data_cells_look(service);
-    tier->usable = (double)(space.used_bytes + space.free_bytes) / (double)space.size_bytes;
+    const uint64_t usable_bytes = MIN(space.used_bytes + space.free_bytes, space.size_bytes);
+    tier->usable = (double)usable_bytes / (double)space.size_bytes;
     tier->least_bytes = UINT64_MAX;
     tier->hurry = group_host_refuses(service->host);
     for (uint32_t i = 0; i < view->header->node_count; i++) {

@@ -34,7 +34,8 @@ int op_statfs(struct meta_op *op)
     struct wire_statfs statfs = {
         .inodes_max = size_bytes / BYTES_PER_INODE, /* does not change with what is used */
         .inodes = op->mg->usages.inodes,
-        .size_bytes = (uint64_t)((double)(space.used_bytes + free_bytes) * scale),
+        .size_bytes =
+            (uint64_t)((double)MIN(space.used_bytes + free_bytes, space.size_bytes) * scale),
         .free_bytes = (uint64_t)((double)free_bytes * scale),
     };
     memcpy(peer_bytes_add(&op->tail, sizeof statfs), &statfs, sizeof statfs);
