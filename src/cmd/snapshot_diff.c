@@ -221,6 +221,12 @@ static bool is_border(const struct diff *diff, uint64_t ino)
     return ino != diff->newer.root.ino && file_begins_volume(diff->newer.job, ino);
 }
 
+/* Are the names in the newer directory those of another volume? A snapshot shows only its own. */
+static bool hides_names(const struct diff *diff, uint64_t ino)
+{
+    return diff->newer.root.snapshot == 0 && is_border(diff, ino);
+}
+
 /* A directory that was there before: which names have gone and come? */
 static may_yield int compare_dir(struct diff *diff, const struct wire_changed *dir)
 {
@@ -236,7 +242,7 @@ static may_yield int compare_dir(struct diff *diff, const struct wire_changed *d
         result = path_of(&diff->older, dir->ino, &old_path);
     if (result == 0 && (dir->flags & CHANGED_IS)) {
         result = ignore_gone(path_of(&diff->newer, dir->ino, &new_path));
-        if (result == 0 && new_path && !(border && diff->newer.root.snapshot == 0))
+        if (result == 0 && new_path && !hides_names(diff, dir->ino))
             result = ignore_gone(list_dir(&diff->newer, dir->ino, &now));
     }
     for (uint32_t i = 0, k = 0; result == 0 && (i < then.count || k < now.count);) {
@@ -278,7 +284,7 @@ static may_yield int walk_new(struct diff *diff)
                 high = middle;
         }
         bool was_there = low < diff->gone.count && diff->gone.all[low].ino == dir.ino;
-        bool looks = dir.is_dir && !was_there && !is_border(diff, dir.ino);
+        bool looks = dir.is_dir && !was_there && !hides_names(diff, dir.ino);
         int result = looks ? list_dir(&diff->newer, dir.ino, &inside) : 1;
         if (result < 0 && ignore_gone(result) < 0)
             return result;
