@@ -29,6 +29,29 @@ static may_yield int move_one(struct file_job *job, const char *source, const ch
                          .why = why == error_text(result) ? file_why(job, target, result) : why});
 }
 
+/* The second of two sources with one name would replace the first. */
+static int refuse_equal_names(const struct command_line *line, int count)
+{
+    struct file_names names = {0};
+    int exit_code = EX_OK;
+    for (int i = 0; i < count; i++) {
+        const char *path = file_remote(line->arguments[i]);
+        const char *name = file_base(path ? path : line->arguments[i]);
+        file_names_add(&names, name, strlen(name));
+    }
+    file_names_sort(&names);
+    for (uint32_t i = 1; i < names.count && exit_code == EX_OK; i++) {
+        if (strcmp(names.names[i - 1], names.names[i]) == 0)
+            exit_code = report_error(
+                EX_USAGE, &(struct report){.what = report_text("two sources are called %s",
+                                                               report_safe(names.names[i])),
+                                           .effect = "nothing was moved",
+                                           .fix = "move one of them by itself, to another name"});
+    }
+    file_names_fini(&names);
+    return exit_code;
+}
+
 static may_yield int run_mv(struct file_job *job)
 {
     int last = job->line->count - 1;
@@ -36,11 +59,13 @@ static may_yield int run_mv(struct file_job *job)
     struct wire_attr attr;
     if (!target)
         return EX_USAGE;
-    bool into =
-        client_walk(job->client, &job->cred, target, true, &attr) == 0 && S_ISDIR(attr.mode);
-    if (last > 1 && !into)
+    const bool exists = client_walk(job->client, &job->cred, target, true, &attr) == 0;
+    const bool into = exists && S_ISDIR(attr.mode);
+    if (!into && (last > 1 || (exists && file_ends_with_slash(target))))
         return file_failed(job, "rename into", target, -ENOTDIR);
-    int exit_code = EX_OK;
+    int exit_code = refuse_equal_names(job->line, last);
+    if (exit_code != EX_OK)
+        return exit_code;
     for (int i = 0; i < last; i++) {
         const char *source = file_require_remote(job->line->arguments[i]);
         if (!source)
@@ -204,6 +229,12 @@ static may_yield int rm_one(struct file_job *job, const char *path)
             EX_USAGE, &(struct report){.what = report_text("cannot remove %s", path),
                                        .why = "it is a directory",
                                        .fix = "rm -r removes directories with all they hold"});
+    if (result == 0 && is_dir && file_begins_volume(job, attr.ino))
+        return report_error(
+            EX_USAGE, &(struct report){.what = report_text("cannot remove %s", path),
+                                       .why = "a volume begins there",
+                                       .effect = "nothing of it was removed",
+                                       .fix = "claudefs volume rm -r removes it with its files"});
     if (result < 0)
         return file_failed(job, "remove", path, result);
     const struct client_place place = {dir, slice};

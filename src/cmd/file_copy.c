@@ -11,7 +11,9 @@
  *     directory that is open.
  * C2. Attributes and bytes go through one descriptor, or one inode number. So the bytes of one file
  *     never get the mode of another.
- * C3. A copy has set-id bits only for ids that its source has, too. */
+ * C3. A copy has set-id bits only for ids that its source has, too.
+ * C4. A target is emptied only if it is not its source, which a mount may show under another
+ *     path. */
 #include <errno.h>
 #include <dirent.h>
 #include <fcntl.h>
@@ -138,14 +140,15 @@ static int local_list(const struct node *dir, struct file_names *ret_list)
         close(fd);
         return -ENOMEM;
     }
-    while ((entry = readdir(stream)) != NULL) {
+    while (errno = 0, (entry = readdir(stream)) != NULL) {
         if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
             file_names_add(&list, entry->d_name, strlen(entry->d_name));
     }
+    const int result = -errno;
     closedir(stream);
     file_names_sort(&list);
     *ret_list = list;
-    return 0;
+    return result;
 }
 
 /* ---- remote places -------------------------------------------------------------------------- */
@@ -185,19 +188,15 @@ static may_yield int remote_open_source(struct file_job *job, struct node *node)
 
 static may_yield int remote_make_file(struct file_job *job, struct node *node)
 {
-    const struct client_setattr empty = {.valid = META_SET_SIZE};
     struct client_cred cred = job->cred;
     struct client_place at;
     cred.access = META_WRITES;
     int result = remote_place(job, &node->place, &at);
     if (result == 0)
         result = client_create(job->client, &cred, &at, S_IFREG | 0600, false, &node->file);
-    if (result < 0)
-        return result;
-    client_file_attr(node->file, &node->attr);
-    if (node->attr.size == 0)
-        return 0;
-    return client_setattr(job->client, &job->cred, node->attr.ino, &empty, &node->attr);
+    if (result == 0)
+        client_file_attr(node->file, &node->attr);
+    return result;
 }
 
 /* ---- either side ---------------------------------------------------------------------------- */
@@ -319,18 +318,48 @@ static may_yield int copy_bytes(struct copy *copy, struct node *from, struct nod
     }
 }
 
+/* A mount shows the cluster's numbers of inodes. Another file system may have the same number, but
+ * hardly with the same ctime. Local times are read anew: opening the other side may have moved
+ * them. */
+static bool is_same(const struct node *a, const struct node *b)
+{
+    const struct node *sides[] = {a, b};
+    struct wire_attr attrs[] = {a->attr, b->attr};
+    struct stat status;
+    if (a->attr.ino != b->attr.ino || (a->place.remote && b->place.remote))
+        return a->attr.ino == b->attr.ino;
+    for (uint32_t i = 0; i < ARRAY_COUNT(sides); i++) {
+        if (!sides[i]->place.remote && fstat(sides[i]->fd, &status) == 0)
+            attrs[i] = file_attr_of(&status);
+    }
+    return attrs[0].ctime.ns == attrs[1].ctime.ns;
+}
+
+static may_yield int make_empty(struct file_job *job, struct node *node)
+{
+    const struct client_setattr empty = {.valid = META_SET_SIZE};
+    if (node->attr.size == 0 || !S_ISREG(node->attr.mode))
+        return 0;
+    if (node->place.remote)
+        return client_setattr(job->client, &job->cred, node->attr.ino, &empty, &node->attr);
+    return ftruncate(node->fd, 0) < 0 ? -errno : 0;
+}
+
 static may_yield void copy_file(struct copy *copy, struct node *from, const struct place *place)
 {
     struct node to = node_at(place);
-    int result = place->remote ? remote_make_file(copy->job, &to)
-                               : local_open(&to, O_WRONLY | O_CREAT | O_TRUNC);
+    int result =
+        place->remote ? remote_make_file(copy->job, &to) : local_open(&to, O_WRONLY | O_CREAT);
+    const bool onto_itself = result == 0 && is_same(from, &to); /* C4 */
+    if (result == 0)
+        result = onto_itself ? -EINVAL : make_empty(copy->job, &to);
     if (result == 0)
         result = copy_bytes(copy, from, &to);
     if (result == 0)
         result = finish(copy->job, from, &to);
     (void)node_close(&to); /* it is open only after an error, and the first one counts */
     if (result < 0)
-        failed(copy, "copy to", place, result);
+        failed(copy, onto_itself ? "copy a file onto itself:" : "copy to", place, result);
     else
         copy->progress.files++;
 }
@@ -371,7 +400,17 @@ static may_yield void copy_link(struct copy *copy, const struct node *from, cons
         copy->progress.files++;
 }
 
-/* Takes from over. The limit of paths ends the copy of a directory into itself. */
+/* Is that directory of the cluster being copied into? */
+static bool is_target(const struct copy *copy, const struct node *dir)
+{
+    for (uint32_t i = 0; i < copy->dir_count && dir->place.remote; i++) {
+        if (copy->dirs[i].to.place.remote && copy->dirs[i].to.attr.ino == dir->attr.ino)
+            return true;
+    }
+    return false;
+}
+
+/* Takes from over. The limit of paths ends a copy into itself that goes through a mount. */
 static may_yield void enter_dir(struct copy *copy, struct node *from, const struct place *to)
 {
     struct copied_dir dir = {.from = *from, .to = node_at(to)};
@@ -418,6 +457,8 @@ static may_yield void copy_entry(struct copy *copy, const struct place *place,
         copy_link(copy, &from, to);
     else if (!S_ISDIR(mode))
         failed(copy, "copy this kind of file:", place, -EOPNOTSUPP);
+    else if (is_target(copy, &from))
+        failed(copy, "copy a directory into itself:", place, -EINVAL);
     else if (command_flag(copy->job->line, "recursive"))
         enter_dir(copy, &from, to);
     else
@@ -463,7 +504,7 @@ static may_yield int run_cp(struct file_job *job)
     struct node dir = node_at(&target);
     int result = target.remote ? remote_look(job, &dir) : local_open(&dir, O_PATH);
     bool into = result == 0 && S_ISDIR(dir.attr.mode);
-    if (last > 1 && !into)
+    if (!into && (last > 1 || (result == 0 && file_ends_with_slash(target.path))))
         failed(&copy, "copy into", &target, -ENOTDIR);
     for (int i = 0; i < last && copy.exit_code == EX_OK; i++) {
         const struct place from = place_of(job->line->arguments[i]);

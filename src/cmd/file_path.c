@@ -48,8 +48,7 @@ const char *file_require_remote(const char *argument)
 
 const char *file_join(const char *dir, const char *name)
 {
-    size_t bytes = strlen(dir);
-    return report_text("%s%s%s", dir, bytes > 0 && dir[bytes - 1] == '/' ? "" : "/", name);
+    return report_text("%s%s%s", dir, file_ends_with_slash(dir) ? "" : "/", name);
 }
 
 const char *file_base(const char *path)
@@ -61,6 +60,11 @@ const char *file_base(const char *path)
     while (begin > 0 && path[begin - 1] != '/')
         begin--;
     return report_text("%.*s", (int)(end - begin), path + begin);
+}
+
+bool file_ends_with_slash(const char *path)
+{
+    return *path && path[strlen(path) - 1] == '/';
 }
 
 /* From the root, with single slashes, none at the end, and no ".". */
@@ -101,6 +105,12 @@ int file_find_mount(const char *argument, struct file_mount *ret_mount)
                                          .below = told.below};
     if (mount_is_unheard(result))
         return mount_unheard("cannot ask the mount which cluster that is", argument, result);
+    if (result < 0 && argument[0] != '/' && strcmp(plain(argument), "/") == 0)
+        return report_error(/* an empty variable, or a mount point without its mount */
+                            EX_USAGE,
+                            &(struct report){.what = report_text("'%s' is on no mount", argument),
+                                             .effect = "nothing was done",
+                                             .fix = "write cfs:/ for the root of the cluster"});
     return EX_OK;
 }
 

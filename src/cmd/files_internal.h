@@ -61,6 +61,7 @@ const char *file_require_remote(const char *argument);
 const char *file_join(const char *dir, const char *name);
 /* The last component; "" for the root. */
 const char *file_base(const char *path);
+bool file_ends_with_slash(const char *path);
 /* Why something at that path of the cluster, or in its directory, was refused. */
 may_yield const char *file_why(struct file_job *job, const char *path, int result);
 /* Report a failed operation: "cannot VERB PATH", and return its exit code. */

@@ -178,9 +178,13 @@ int mount_find(const char *path, struct mount_at *ret_at)
         memcpy(ret_at->place, path, strlen(path) + 1);
         return note_below(ret_at, path, "");
     }
-    for (const char *up = path; (up = strstr(up, "..")); up += 2)
+    bool from_here = path[0] != '/';
+    for (const char *up = path; (up = strstr(up, "..")); up += 2) {
+        if ((up > path && up[-1] != '/') || (up[2] != '\0' && up[2] != '/'))
+            continue;                /* it is part of a name */
         bytes = (size_t)(up - path); /* what comes before may lead in and out again */
-    bool from_here = path[0] != '/' && bytes == 0 && strncmp(path, "..", 2) != 0;
+        from_here = false;
+    }
     if (from_here && getcwd(real, sizeof real) && mount_around(real, true, ret_at->place))
         return note_below(ret_at, real, path);
     while (path[bytes] != '\0') {

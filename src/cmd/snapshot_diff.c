@@ -234,9 +234,9 @@ static may_yield int compare_dir(struct diff *diff, const struct wire_changed *d
     char *old_path = NULL, *new_path = NULL;
     const bool border = is_border(diff, dir->ino); /* it may have had names before that */
     int result = list_dir(&diff->older, dir->ino, &then);
-    if (result == 0 && border && then.count == 0) {
+    if (result == 0 && then.count == 0 && (border || !(dir->flags & CHANGED_IS))) {
         names_fini(&then);
-        return 0; /* it may even be newer: servers show each such directory as an empty one */
+        return 0; /* it may even be newer: any snapshot shows a border as an empty directory */
     }
     if (result == 0)
         result = path_of(&diff->older, dir->ino, &old_path);

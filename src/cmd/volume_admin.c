@@ -597,14 +597,15 @@ static may_yield int act_remove(struct file_job *job)
     if (result == 0)
         result =
             map_client_remove_volume(client_map(job->client), id, env_now_ns() + ORDER_TIMEOUT_NS);
-    if (result == 0)
-        result = client_rmdir(job->client, &job->cred, place.dir, place.name);
     if (result < 0)
         return failed(job, "cannot remove the volume", path, result,
                       result == -ENOTEMPTY ? "remove its files first, or add --recursive"
                       : result == -EBUSY   ? "claudefs snapshot ls shows them; remove them first"
                                            : NULL);
-    const int exit_code = file_job_sync(job, path);
+    result = client_rmdir(job->client, &job->cred, place.dir, place.name);
+    const int exit_code =
+        result < 0 ? file_failed(job, "remove the directory of the removed volume", path, result)
+                   : file_job_sync(job, path);
     if (exit_code != EX_OK)
         return exit_code;
     printf("%s: removed\n", file_shown(job, path));

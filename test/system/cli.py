@@ -149,6 +149,16 @@ def test():
 
     demo.claudefs("cp", os.path.join(local, "small"), "cfs:/again/large")  # shrinks it
     check("size    100" in demo.claudefs("stat", "cfs:/again/large"), "cp replaces content")
+    for source, target in (("cfs:/again/small", "cfs:/again/"), ("cfs:/again", "cfs:/"), ("cfs:/a", "cfs:/a/b")):
+        fails(demo, "cp", "-r", source, target)
+    check("size    100" in demo.claudefs("stat", "cfs:/again/small"), "a copy onto itself empties nothing")
+    check(demo.claudefs("ls", "cfs:/a/b/a/b") == "c\n", "a directory is copied into itself once")
+    demo.claudefs("rm", "-r", "cfs:/a/b/a")
+    for verb in ("cp", "mv"):
+        fails(demo, verb, "cfs:/again/empty", "cfs:/again/small/")
+    check(fails(demo, "mv", "cfs:/again/small", "cfs:/a/b/c/local/small", "cfs:/a") == 64, "mv of two equal names")
+    for nothing in ("", "."):
+        check(fails(demo, "import", "--delete", local, nothing) == 64, f"'{nothing}' is not the cluster's root")
     demo.claudefs("mv", "cfs:/again/large", "cfs:/a/renamed")
     demo.claudefs("mv", "cfs:/a/renamed", "cfs:/again/dir")
     check(demo.claudefs("ls", "cfs:/again/dir") == "renamed\n", "mv into a directory")

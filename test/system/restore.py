@@ -203,19 +203,28 @@ def in_the_way(demo, top):
     demo.claudefs("volume", "rm", "/home/projects/film")
     demo.claudefs("snapshot", "restore", "/home", "one")
     same(tree(top), wanted, "once the volume is gone")
-    os.mkdir(f"{top}/aside")
-    for name in os.listdir(f"{top}/d1/e1"):
-        os.rename(f"{top}/d1/e1/{name}", f"{top}/aside/{name}")
-    demo.claudefs("volume", "create", "/home/d1/e1")
-    check("R d1/e1/f1 -> aside/f1" in demo.claudefs("snapshot", "diff", "/home", "one"), "diff has names from before a volume")
-    for path in ("/home", "/home/d1"):
+
+
+def became_volume(demo, top):
+    """A volume begins in a directory that had a file in the snapshot."""
+    demo.claudefs("volume", "create", "/outer")
+    os.makedirs(f"{top}/above/dir")
+    put(f"{top}/above/dir/file", b"kept")
+    demo.claudefs("snapshot", "create", "/outer", "one")
+    os.makedirs(f"{top}/newer/brief")
+    demo.claudefs("volume", "create", "/outer/newer/brief")
+    os.chmod(f"{top}/newer/brief", 0o700)
+    demo.claudefs("volume", "rm", "/outer/newer/brief")
+    os.rename(f"{top}/above/dir/file", f"{top}/newer/file")
+    demo.claudefs("volume", "create", "/outer/above/dir")
+    text = demo.claudefs("snapshot", "diff", "/outer", "one")
+    check(sorted(text.splitlines()) == ["+ newer/", "R above/dir/file -> newer/file"], f"the difference: {text}")
+    for path in ("/outer", "/outer/above"):
         demo.claudefs("snapshot", "restore", path, "one", ok=(74,))
-    check(os.path.exists(f"{top}/aside/f1"), "what cannot go back into its directory stays")
-    os.rename(f"{top}/d1/e1", f"{top}/film")
-    check("has moved" in demo.claudefs("snapshot", "restore", "/home", "one"), "a restore says where a volume was")
-    demo.claudefs("volume", "rm", "/home/film")
-    demo.claudefs("snapshot", "restore", "/home", "one")
-    same(tree(top), wanted, "once the volume has moved away")
+    check(os.path.exists(f"{top}/newer/file"), "what cannot go back into its directory stays")
+    os.rename(f"{top}/above/dir", f"{top}/moved")
+    check("has moved" in demo.claudefs("snapshot", "restore", "/outer", "one"), "a restore says where a volume was")
+    same(tree(f"{top}/above"), tree(f"{top}/.snapshots/one/above"), "once the volume has moved away")
 
 
 def stopped(demo, top):
@@ -352,6 +361,7 @@ def test():
     whole(demo, top)
     parts(demo, top)
     in_the_way(demo, top)
+    became_volume(demo, f"{demo.mnt}/outer")
     stopped(demo, top)
     clone(demo, demo.mnt)
     limits(demo, demo.mnt)

@@ -197,8 +197,15 @@ def with_all_files(demo, mnt):
     text = complaint(74, CLAUDEFS, "volume", "rm", "-r", "/outer", "--dir", demo.dir)
     check(sorted(os.listdir(f"{mnt}/outer")) == ["a", "inner", "z"], "a refused volume rm -r deletes nothing")
     check("volume /outer/inner lies in it" in text, text)
-    done = subprocess.run([CLAUDEFS, "rm", "-r", "cfs:/outer", "--dir", demo.dir], capture_output=True, text=True, check=False)
-    check("cannot remove /outer/inner\n" in done.stderr, f"rm -r names what stops it: {done.stderr}")
+    check("a volume begins there" in complaint(64, CLAUDEFS, "rm", "-r", "cfs:/outer/inner", "--dir", demo.dir), "rm -r of one")
+    os.mkdir(f"{mnt}/plain")
+    demo.claudefs("volume", "create", "/plain/inner")
+    done = subprocess.run([CLAUDEFS, "rm", "-r", "cfs:/plain", "--dir", demo.dir], capture_output=True, text=True, check=False)
+    check("cannot remove /plain/inner\n" in done.stderr, f"rm -r names what stops it: {done.stderr}")
+    demo.claudefs("volume", "rm", "/plain/inner")
+    os.rmdir(f"{mnt}/plain")
+    for twice in ((f"{mnt}/outer/inner/file", "cfs:/outer/inner"), ("cfs:/outer/inner/file", f"{mnt}/outer/inner")):
+        check("onto itself" in complaint(64, CLAUDEFS, "cp", *twice, "--dir", demo.dir), "cp knows a file on its mount")
     check(read(f"{mnt}/outer/inner/file") == b"x", "only an admin empties a volume, and only the one that he names")
     at = os.open(f"{mnt}/outer/inner", os.O_RDONLY)
     for _ in range(2100):  # deeper than any path
