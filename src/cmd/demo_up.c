@@ -106,11 +106,12 @@ static int create(const struct command_line *line, struct demo *demo,
     int result = demo_make_dirs(demo->dir);
     if (result == 0 && demo_dir_require_own(demo->dir) != EX_OK)
         return EX_NOPERM;
-    for (uint32_t i = 1; i <= demo->node_count; i++) {
-        if (access(demo_node_path(demo, i, "store-id"), F_OK) == 0)
+    for (uint32_t i = 0; i <= demo->node_count; i++) {
+        const char *dir = i == 0 ? demo->dir : demo_node_path(demo, i, "");
+        if (access(report_text("%s/store-id", dir), F_OK) == 0)
             return report_error(EX_CANTCREAT,
                                 &(struct report){.what = "cannot make a demo cluster",
-                                                 .where = demo_node_path(demo, i, ""),
+                                                 .where = dir,
                                                  .why = "that is the directory of a server",
                                                  .effect = "nothing was changed",
                                                  .fix = "name another directory with --dir"});

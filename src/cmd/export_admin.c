@@ -79,6 +79,11 @@ static int parse_key(const struct command_line *line, struct map_key *ret_key)
 static may_yield int find_volume(struct file_job *job, const char *path, uint32_t *ret_id)
 {
     struct wire_attr attr;
+    int exit_code = file_find_mount(path, &job->mount);
+    if (exit_code == EX_OK && job->mount.place)
+        exit_code = file_enter_mount(job);
+    if (exit_code != EX_OK)
+        return exit_code;
     int result = client_walk(job->client, &root, file_path(job, path), true, &attr);
     const struct map_volume *volume =
         result == 0 ? map_view_volume_at(view_of(job), attr.ino) : NULL;

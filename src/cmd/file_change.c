@@ -15,7 +15,12 @@ static may_yield int move_one(struct file_job *job, const char *source, const ch
 {
     struct client_place from;
     struct client_place to;
+    struct wire_attr attr;
     int result = client_walk_parent(job->client, &job->cred, source, &from.dir, &from.name);
+    if (result == 0 && file_ends_with_slash(target) &&
+        client_lookup(job->client, &job->cred, from.dir, from.name, &attr) == 0 &&
+        !S_ISDIR(attr.mode))
+        result = -ENOTDIR;
     if (result == 0)
         result = client_walk_parent(job->client, &job->cred, target, &to.dir, &to.name);
     if (result == 0)
@@ -59,9 +64,9 @@ static may_yield int run_mv(struct file_job *job)
     struct wire_attr attr;
     if (!target)
         return EX_USAGE;
-    const bool exists = client_walk(job->client, &job->cred, target, true, &attr) == 0;
-    const bool into = exists && S_ISDIR(attr.mode);
-    if (!into && (last > 1 || (exists && file_ends_with_slash(target))))
+    bool into =
+        client_walk(job->client, &job->cred, target, true, &attr) == 0 && S_ISDIR(attr.mode);
+    if (last > 1 && !into)
         return file_failed(job, "rename into", target, -ENOTDIR);
     int exit_code = refuse_equal_names(job->line, last);
     if (exit_code != EX_OK)

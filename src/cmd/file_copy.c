@@ -26,7 +26,9 @@
 
 #include "base/mem.h"
 #include "cmd/files_internal.h"
+#include "cmd/mount_show.h"
 #include "cmd/report.h"
+#include "session/demo_dir.h"
 
 enum { COPY_BYTES = 1 << 20 };
 
@@ -318,21 +320,22 @@ static may_yield int copy_bytes(struct copy *copy, struct node *from, struct nod
     }
 }
 
-/* A mount shows the cluster's numbers of inodes. Another file system may have the same number, but
- * hardly with the same ctime. Local times are read anew: opening the other side may have moved
- * them. */
-static bool is_same(const struct node *a, const struct node *b)
+/* A mount shows the cluster's numbers of inodes, or folds them (inode32). Another file system may
+ * have the same number, but hardly with the same ctime. Only that tells a mount by NFS. */
+static bool is_same(const struct file_job *job, const struct node *a, const struct node *b)
 {
-    const struct node *sides[] = {a, b};
-    struct wire_attr attrs[] = {a->attr, b->attr};
+    const struct node *local = a->place.remote ? b : a, *other = a->place.remote ? a : b;
+    const uint64_t ino = other->attr.ino;
     struct stat status;
-    if (a->attr.ino != b->attr.ino || (a->place.remote && b->place.remote))
-        return a->attr.ino == b->attr.ino;
-    for (uint32_t i = 0; i < ARRAY_COUNT(sides); i++) {
-        if (!sides[i]->place.remote && fstat(sides[i]->fd, &status) == 0)
-            attrs[i] = file_attr_of(&status);
-    }
-    return attrs[0].ctime.ns == attrs[1].ctime.ns;
+    char ours[37];
+    if (local->place.remote)
+        return local->attr.ino == ino;
+    if (local->attr.ino != ino && local->attr.ino != (uint32_t)(ino ^ ino >> 32))
+        return false;
+    if (fstat(local->fd, &status) == 0 && file_attr_of(&status).ctime.ns == other->attr.ctime.ns)
+        return true;
+    uuid_print(&map_client_view(client_map(job->client))->header->cluster, ours);
+    return other->place.remote && mount_claims_cluster(local->place.path, ours);
 }
 
 static may_yield int make_empty(struct file_job *job, struct node *node)
@@ -350,7 +353,7 @@ static may_yield void copy_file(struct copy *copy, struct node *from, const stru
     struct node to = node_at(place);
     int result =
         place->remote ? remote_make_file(copy->job, &to) : local_open(&to, O_WRONLY | O_CREAT);
-    const bool onto_itself = result == 0 && is_same(from, &to); /* C4 */
+    const bool onto_itself = result == 0 && is_same(copy->job, from, &to); /* C4 */
     if (result == 0)
         result = onto_itself ? -EINVAL : make_empty(copy->job, &to);
     if (result == 0)
@@ -400,17 +403,17 @@ static may_yield void copy_link(struct copy *copy, const struct node *from, cons
         copy->progress.files++;
 }
 
-/* Is that directory of the cluster being copied into? */
+/* Is that directory being copied into? */
 static bool is_target(const struct copy *copy, const struct node *dir)
 {
-    for (uint32_t i = 0; i < copy->dir_count && dir->place.remote; i++) {
-        if (copy->dirs[i].to.place.remote && copy->dirs[i].to.attr.ino == dir->attr.ino)
+    for (uint32_t i = 0; i < copy->dir_count; i++) {
+        if (is_same(copy->job, dir, &copy->dirs[i].to))
             return true;
     }
     return false;
 }
 
-/* Takes from over. The limit of paths ends a copy into itself that goes through a mount. */
+/* Takes from over. The limit of paths ends a copy into itself that is_target misses. */
 static may_yield void enter_dir(struct copy *copy, struct node *from, const struct place *to)
 {
     struct copied_dir dir = {.from = *from, .to = node_at(to)};
@@ -451,6 +454,8 @@ static may_yield void copy_entry(struct copy *copy, const struct place *place,
     const uint32_t mode = from.attr.mode;
     if (result < 0)
         failed(copy, "read", place, result);
+    else if (!S_ISDIR(mode) && file_ends_with_slash(to->path))
+        failed(copy, "copy into", to, -ENOTDIR);
     else if (S_ISREG(mode))
         copy_file(copy, &from, to);
     else if (S_ISLNK(mode))
@@ -504,7 +509,7 @@ static may_yield int run_cp(struct file_job *job)
     struct node dir = node_at(&target);
     int result = target.remote ? remote_look(job, &dir) : local_open(&dir, O_PATH);
     bool into = result == 0 && S_ISDIR(dir.attr.mode);
-    if (!into && (last > 1 || (result == 0 && file_ends_with_slash(target.path))))
+    if (last > 1 && !into)
         failed(&copy, "copy into", &target, -ENOTDIR);
     for (int i = 0; i < last && copy.exit_code == EX_OK; i++) {
         const struct place from = place_of(job->line->arguments[i]);

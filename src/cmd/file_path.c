@@ -89,6 +89,14 @@ static const char *plain(const char *path)
 
 /* ---- on mounts ------------------------------------------------------------------------------- */
 
+/* The cluster has no working directory, so such a path could mean its root. It may come from an
+ * empty variable, or from a mount point without its mount. */
+static bool is_from_here(const char *argument)
+{
+    const char *path = file_join(plain(argument), "");
+    return argument[0] != '/' && (strcmp(path, "/") == 0 || strstr(path, "/../"));
+}
+
 int file_find_mount(const char *argument, struct file_mount *ret_mount)
 {
     struct mount_told told;
@@ -105,12 +113,14 @@ int file_find_mount(const char *argument, struct file_mount *ret_mount)
                                          .below = told.below};
     if (mount_is_unheard(result))
         return mount_unheard("cannot ask the mount which cluster that is", argument, result);
-    if (result < 0 && argument[0] != '/' && strcmp(plain(argument), "/") == 0)
-        return report_error(/* an empty variable, or a mount point without its mount */
-                            EX_USAGE,
-                            &(struct report){.what = report_text("'%s' is on no mount", argument),
-                                             .effect = "nothing was done",
-                                             .fix = "write cfs:/ for the root of the cluster"});
+    if (result < 0 && is_from_here(argument))
+        return report_error(
+            EX_USAGE,
+            &(struct report){.what = *argument ? report_text("%s is on no mount of ClaudeFS",
+                                                             report_safe(argument))
+                                               : "a path is empty",
+                             .effect = "nothing was done",
+                             .fix = "write cfs:/PATH, the path in the cluster"});
     return EX_OK;
 }
 

@@ -155,9 +155,10 @@ def test():
     check(demo.claudefs("ls", "cfs:/a/b/a/b") == "c\n", "a directory is copied into itself once")
     demo.claudefs("rm", "-r", "cfs:/a/b/a")
     for verb in ("cp", "mv"):
-        fails(demo, verb, "cfs:/again/empty", "cfs:/again/small/")
+        for target in ("cfs:/again/small/", "cfs:/again/absent/"):
+            fails(demo, verb, "cfs:/again/empty", target)
     check(fails(demo, "mv", "cfs:/again/small", "cfs:/a/b/c/local/small", "cfs:/a") == 64, "mv of two equal names")
-    for nothing in ("", "."):
+    for nothing in ("", ".", "../"):
         check(fails(demo, "import", "--delete", local, nothing) == 64, f"'{nothing}' is not the cluster's root")
     demo.claudefs("mv", "cfs:/again/large", "cfs:/a/renamed")
     demo.claudefs("mv", "cfs:/a/renamed", "cfs:/again/dir")

@@ -212,6 +212,7 @@ def became_volume(demo, top):
     put(f"{top}/above/dir/file", b"kept")
     demo.claudefs("snapshot", "create", "/outer", "one")
     os.makedirs(f"{top}/newer/brief")
+    demo.claudefs("snapshot", "create", "/outer", "two")  # so servers note that it changes
     demo.claudefs("volume", "create", "/outer/newer/brief")
     os.chmod(f"{top}/newer/brief", 0o700)
     demo.claudefs("volume", "rm", "/outer/newer/brief")
