@@ -66,9 +66,9 @@ def root(lab, minor):
     top, data = client.find(""), client.find("data")
     same(expect(client.run(op.PUTPUBFH(), op.GETFH())).GETFH.fh, top, "the public handle")
     page = expect(client.at(top, op.READDIR(0, bytes(8), 4096, 4096, ["type", "fsid", "filehandle"]))).READDIR
-    same(sorted(entry.name for entry in page.entries), ["data", "labelled"], "the exports")
+    same(sorted(entry.name for entry in page.entries), ["data", "kept", "labelled"], "the exports")
     fsids = {entry.attrs["fsid"] for entry in page.entries} | {client.attrs(top, "fsid")["fsid"]}
-    check(page.eof and len(fsids) == 3, f"each export is a file system: {fsids}")
+    check(page.eof and len(fsids) == 4, f"each export is a file system: {fsids}")
     same(expect(client.at(data, op.LOOKUPP(), op.GETFH())).GETFH.fh, top, "the parent of an export")
     expect(client.at(top, op.LOOKUPP()), "NOENT")
     expect(client.at(top, op.LOOKUP("absent")), "NOENT")
@@ -667,16 +667,34 @@ def holes(lab):
     check(reply.status != "OK" or reply.READ_PLUS.content == [(False, 0, b"xxxxx")], f"{reply}")
 
 
+def past(lab):
+    """Linux keeps handles and listings for as long as the server does not contradict them."""
+    client, path = lab.gateways[1].v4(2), lab.path("kept")
+    put_file(f"{path}/file", b"old")
+    file = client.open(client.find("kept"), "file")
+    os.unlink(f"{path}/file")
+    again = client.open(file.fh, CLAIM_FH)  # who has it open may open it again
+    client.close(again)
+    client.close(file)
+    expect(client.try_open(file.fh, CLAIM_FH), "STALE")  # though the trash has it
+    shots = client.find("kept/.snapshots")
+    before = client.attrs(shots, "change")
+    lab.demo.claudefs("snapshot", "create", "/kept", "new")
+    check(client.attrs(shots, "change") != before, "the list of snapshots has changed")
+
+
 def test():
     lab = Lab()
     lab.export("data", "--squash", "none")
     lab.export("labelled", "--labels")
+    lab.export("kept", "--squash", "none")
+    lab.demo.claudefs("volume", "set", "/kept", "trash=24h")
     lab.gateway(1)
     lab.run(*((part, minor) for part in (compounds, root) for minor in (0, 1, 2)),
             *((part, minor) for part in (attributes, names, listing, opening, shares, data, locking, rebooting, lurking,
                                         acls)
               for minor in (0, 2)),
-            owners, sessions, slots, xattrs, labels, copying, holes, acl_corners)
+            owners, sessions, slots, xattrs, labels, copying, holes, acl_corners, past)
 
 
 cluster.main(test)

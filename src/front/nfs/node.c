@@ -11,6 +11,7 @@
 
 #include "client/client_posix.h"
 #include "client/client_quota.h"
+#include "client/past.h"
 #include "front/nfs/delegation.h"
 
 enum { MAJOR_MAX = 0xfff, MINOR_MAX = 0xfffff, PAGE_BYTES_MIN = 2048, PAGE_BYTES_MAX = 32 << 10 };
@@ -50,11 +51,21 @@ uint32_t nfs_type_mode(uint32_t type)
 
 /* ---- attributes ------------------------------------------------------------------------------ */
 
+/* A list of snapshots has the times of its volume's directory, which a snapshot does not change.
+ * Clients would keep its names for ever, so it is always new. */
+static may_yield int complete(struct client *client, struct wire_attr *attr)
+{
+    struct past_id id;
+    if (client_past_find(client, attr->ino, &id) && id.snapshot == META_SNAPSHOTS)
+        attr->mtime = attr->ctime = file_time_at(env_wall_ns());
+    return client_count_blocks(client, attr);
+}
+
 int nfs_node_getattr(struct nfs_call *call, const struct nfs_node *node, struct wire_attr *ret_attr)
 {
     struct client *client = node->export->client;
     const int result = client_getattr(client, &call->cred, node->ino, ret_attr);
-    return result < 0 ? result : client_count_blocks(client, ret_attr);
+    return result < 0 ? result : complete(client, ret_attr);
 }
 
 int nfs_node_lookup(struct nfs_call *call, const struct nfs_node *dir, struct slice name,
@@ -70,7 +81,7 @@ int nfs_node_lookup(struct nfs_call *call, const struct nfs_node *dir, struct sl
     result = client_lookup(client, &call->cred, dir->ino, name, ret_attr);
     if (result == 0 && export_hides(dir->export, ret_attr->ino))
         result = -ENOENT;
-    return result < 0 ? result : client_count_blocks(client, ret_attr);
+    return result < 0 ? result : complete(client, ret_attr);
 }
 
 int nfs_node_access(struct nfs_call *call, const struct nfs_node *node,

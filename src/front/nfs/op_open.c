@@ -137,6 +137,15 @@ static bool is_denied(struct nfs_call *call, const struct opening *open)
     return share_is_denied(call->gateway, &wanted, own ? &own->share : NULL);
 }
 
+/* Linux opens by a handle that it has kept, and looks the name up anew only after ESTALE. The file
+ * may have lost its name and still live, in the trash or because others have it open. */
+static bool is_replaced(struct nfs_call *call, const struct opening *open)
+{
+    struct wire_attr attr;
+    client_file_attr(open->file->open, &attr);
+    return attr.nlink == 0 && !state_of(open->client, &call->compound->current.node, V4_OPEN, NULL);
+}
+
 /* An open that a client had before stays, whatever its owner has done to the mode since. */
 static may_yield int open_file(struct nfs_call *call, struct opening *open)
 {
@@ -151,6 +160,8 @@ static may_yield int open_file(struct nfs_call *call, struct opening *open)
         result = delegations_break(call->gateway, node->ino);
     if (result == 0 && !open->file)
         result = nfs_file_open(call, node, open->access, had || open->is_new, &open->file);
+    if (result == 0 && !had && !open->is_new && is_replaced(call, open))
+        result = -ESTALE;
     if (result == 0 && open->truncates) {
         result = nfs_node_setattr(call, node, open->file,
                                   &(struct client_setattr){.valid = META_SET_SIZE}, &attr);
