@@ -257,7 +257,8 @@ static bool may_take(const struct client_inode *inode)
     return env_now_ns() >= inode->client->flushed_until_ns && behind->stops == 0 &&
            !behind->fenced && !behind->left && !known_outlived(inode) &&
            held_alone(inode) && /* B1 */
-           !client_is_fixed(inode->client, &inode->attr);
+           !client_is_fixed(inode->client, &inode->attr) &&
+           !client_is_received(inode->client, &inode->attr);
 }
 
 bool behind_await_room(struct client_inode *inode)

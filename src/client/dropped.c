@@ -99,3 +99,10 @@ void client_change_end(struct client_change *change)
     if (change->patience->dropped)
         waitq_wake_all(&change->client->dropped_ended);
 }
+
+void client_inode_failed(struct client_inode *inode, uint64_t changes, int result)
+{
+    if ((result == -ERR_NO_SPACE || result == -EIO) && changes != inode->object_changes &&
+        !inode->client->options.applies)
+        client_inode_lazy_mtime(inode, client_now(inode->client));
+}

@@ -28,4 +28,9 @@ may_yield must_check int client_write_begin(struct client_change *change,
                                             const struct client_inode *inode);
 void client_change_end(struct client_change *change);
 
+/* A change may also have failed halfway, since the inode's object_changes was `changes`. The file
+ * gets a new mtime then, because only that tells the other site. */
+struct client_inode;
+void client_inode_failed(struct client_inode *inode, uint64_t changes, int result);
+
 #endif

@@ -115,8 +115,10 @@ static void map_init(void)
         };
     for (uint32_t i = 0; i < MAP_META_SLOTS; i++)
         fake.meta_slots[i] = FAKE_META_GROUP;
+    static const struct map_site no_site;
     fake.view =
         (struct map_view){&fake.header, fake.nodes, fake.groups, fake.meta_slots, .refs = 1};
+    fake.view.site = &no_site;
 }
 
 /* ---- the namespace ----------------------------------------------------------------------- */

@@ -95,6 +95,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "map/site.h"
 
 #define BUSY_NS   (400 * NS_PER_MS)
 #define PART_NS   (50 * NS_PER_MS) /* the next part of an append comes within this time */
@@ -198,6 +199,12 @@ bool client_is_fixed(const struct client *client, const struct wire_attr *attr)
 {
     const struct map_view *view = map_client_view(client->map);
     return (attr->flags & ATTR_IMMUTABLE) || (view && map_view_retains(view, attr->volume));
+}
+
+bool client_is_received(const struct client *client, const struct wire_attr *attr)
+{
+    const struct map_view *view = map_client_view(client->map);
+    return view && !client->options.applies && map_view_receives(view, attr->volume);
 }
 
 bool held_alone(const struct client_inode *inode)
@@ -370,6 +377,8 @@ static may_yield int ask_writer(struct client_inode *inode, bool alone)
     int result = get_writer(inode, alone);
     if (result == 0 && client_is_fixed(inode->client, &inode->attr))
         result = -EPERM;
+    if (result == 0 && client_is_received(inode->client, &inode->attr))
+        result = -EROFS;
     held->asks--;
     held->users += result == 0;
     waitq_wake_all(&held->wait);

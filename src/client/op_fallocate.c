@@ -52,11 +52,13 @@ static may_yield int punch_objects(struct client_inode *inode, uint64_t offset, 
     if (result == 0 && client_inode_inline(inode))
         return 1;
     end = MIN(end, inode->attr.size);
+    const uint64_t changes = inode->object_changes;
     while (result == 0 && offset < end) {
         const struct split_piece piece = first_piece(offset, end);
         result = client_punch_piece(inode, &piece, keeps_room);
         offset += piece.bytes;
     }
+    client_inode_failed(inode, changes, result);
     struct client_patience *dropped = client_tidying_begins();
     if (result == 0 && !(inode->attr.flags & ATTR_SPARSE))
         result = client_inode_grow(inode, 0, NULL, META_HOLES);

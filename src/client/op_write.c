@@ -176,6 +176,7 @@ int client_put_objects(struct client_inode *inode, const struct client_put *put,
         client_inode_lazy_mtime(inode, client_now(inode->client));
         client_cut_strays(inode, put->stop, result);
     }
+    client_inode_failed(inode, changes, result);
     return result;
 }
 

@@ -528,6 +528,8 @@ static may_yield int merge_once(struct merge *merge)
     int result = site_clear_parking(merge->site, ours);
     if (result == MERGE_NEXT)
         result = merge_unpark(merge);
+    if (!offer_lives(ours) && ours->head.marks[FEED_DATA] != 0) /* it may be open, and written */
+        fetch_drop(merge->site, ours->head.ino);
     if (result == MERGE_NEXT)
         result = drop_seen(merge);
     if (result != MERGE_NEXT)

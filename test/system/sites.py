@@ -134,6 +134,21 @@ def test_volumes(a, b):
     for change in (lambda: b.write("one-way/file", b"x"), lambda: b.write("one-way/new", b"x"),
                    lambda: os.unlink(b.path("one-way/file")), lambda: os.chmod(b.path("one-way/file"), 0)):
         check(error_of(change) == errno.EROFS, "only the sender changes a one-way volume")
+    a.write("no-locks/image", bytes(1 << 16))
+    settle(a, b)
+    image = open(b.path("no-locks/image"), "r+b", buffering=0)
+    try:
+        os.pwrite(image.fileno(), bytes(9), 5000)
+        a.claudefs("volume", "set", "/no-locks", "send=out")
+        wait_for(lambda: error_of(lambda: os.chmod(b.path("no-locks/file"), 0o644)) == errno.EROFS, 30, "b to receive only")
+        wait_for(lambda: all(error_of(lambda: os.pwrite(image.fileno(), bytes(9), 5000)) == errno.EROFS
+                             for _ in range(10)), 10, "an open file to become read-only")
+        check(error_of(lambda: os.pwrite(image.fileno(), b"late", 5000)) == errno.EROFS, "it stays read-only")
+    finally:
+        error_of(image.close)  # it may tell of a write that came before the mount knew
+    check(b.read("no-locks/image") == bytes(1 << 16), "a write that is refused changes nothing")
+    a.claudefs("volume", "set", "/no-locks", "send=both")
+    wait_for(lambda: error_of(lambda: os.chmod(b.path("no-locks/image"), 0o644)) == 0, 30, "b to write again")
     check(os.listdir(b.path("own")) == [], "a volume that is off arrives empty")
     b.write("own/file", b"stays on b")
     owner = os.stat(b.path("mapped"))
