@@ -116,11 +116,25 @@ class Inventory:
             self.claudefs("volume", "set", path, *settings(parameters))
         self.claudefs("quota", "set", path, f"bytes={size_bytes}", files_limit(parameters))
 
+    def _try(self, volume):
+        """C5. One copy is not tried: after a loss of such data, only new volumes can have it.
+
+        The trial keeps no redundancy, or `claudefs status` might warn of it when no such claim is left.
+        """
+        path, tried = f"cfs:{self.root}/trial", dict(volume.parameters)
+        if tried.get("redundancy") == "mirror:1":
+            del tried["redundancy"]
+        try:
+            self._apply(path, volume.size_bytes, tried)
+        finally:
+            if "redundancy" in tried:
+                self.claudefs("volume", "set", path, "redundancy=inherit")
+
     def begin_volume(self, volume):
         """Write the record of a new volume. The caller also holds the claim of its source."""
         self._prepare()
         if volume.parameters:
-            self._apply(f"cfs:{self.root}/trial", volume.size_bytes, volume.parameters)  # C5
+            self._try(volume)
         self.records.put(volume)
 
     def _origin(self, volume):
@@ -221,7 +235,10 @@ class Inventory:
             self._check_deletable(record)
             self._revoke(record)  # C3
             self.claudefs("rm", self.key_path(record), self.key_path(record) + ".new", ok=(0, os.EX_NOINPUT))
-        self._advance(record, "deleted")
+            for child in self.records.all():  # Kubernetes has no id of it, and would never delete it
+                if (child.kind, child.parent, child.state) == ("snapshot", record.id, "new"):
+                    self.records.set_deleted(child)
+        self.records.set_deleted(record)
 
     def _remove(self, record, pauses_s):
         if record.kind == "volume":

@@ -142,7 +142,10 @@ class Node:
         self.host.stop_mount(volume.name, volume.folder)
         volume.write("key", key)
         volume.write("stage", json.dumps(stage))  # N2
-        options = ",".join([*stage["options"], f"key={volume.folder}/key"])
+        # One directory serves one mount, and all volumes of a class have the same options.
+        own = [f"{option.rstrip('/')}-{volume.id}" if option.startswith("cache_dir=") else option
+               for option in stage["options"]]
+        options = ",".join([*own, f"key={volume.folder}/key"])
         self.host.start_mount(volume.name, volume.folder,
                               ["--source", volume.name, "-o", options, self.claudefs.addresses], stage["path"])
         volume.require_at(stage["path"])
@@ -181,6 +184,9 @@ class Node:
 
     def _grant(self, path, group):
         """Give the top directory to the group. What is made below inherits the group, so there is no walk."""
+        has, mode = self.host.run("stat", "-c", "%g %a", path).output.split()
+        if has == group and int(mode, 8) & 0o2070 == 0o2070:
+            return  # a volume that has been retained since would refuse
         self.host.run("chgrp", group, path)
         self.host.run("chmod", "g+rwxs", path)
 

@@ -3,6 +3,9 @@
 
 A record is replaced by a rename, so it is never half written. One lock makes each listing a state
 of one moment. That is enough because only one controller runs.
+
+A full cluster takes no new file, and it is a deletion that makes room. So a record becomes
+"deleted" by a rename alone: its name gets an ending, which overrides the state in it.
 """
 import dataclasses
 import hashlib
@@ -16,6 +19,7 @@ import threading
 from protocol import ID
 
 BATCH = 500  # paths on one command line
+DELETED = "_deleted"  # no id has this ending
 
 
 @dataclasses.dataclass
@@ -43,23 +47,29 @@ class Records:
         self.folder = folder
         self.lock = threading.Lock()
 
-    def _read(self, ids, **options):
-        text = self.claudefs("cat", *(f"{self.folder}/{id}" for id in ids), **options).output
-        return [Record(**json.loads(line)) for line in text.splitlines()]
+    def _read(self, names, **options):
+        text = self.claudefs("cat", *(f"{self.folder}/{name}" for name in names), **options).output
+        records = [Record(**json.loads(line)) for line in text.splitlines()]
+        for record in records:
+            if record.id + DELETED in names:
+                record.state = "deleted"
+        return records
 
     def all(self):
         """In the order of their ids."""
         with self.lock:
             names = self.claudefs("ls", self.folder, ok=(0, os.EX_NOINPUT)).output.splitlines()
-            ids = sorted(filter(ID.fullmatch, names))
-            return [record for at in range(0, len(ids), BATCH) for record in self._read(ids[at:at + BATCH])]
+            names = [name for name in names if ID.fullmatch(name.removesuffix(DELETED))]
+            records = [record for at in range(0, len(names), BATCH) for record in self._read(names[at:at + BATCH])]
+            return sorted(records, key=lambda record: record.id)
 
     def get(self, kind, id):
         """None if there is none. The id may be any text."""
         if not ID.fullmatch(id):
             return None
         with self.lock:
-            return next((record for record in self._read([id], ok=(0, os.EX_NOINPUT)) if record.kind == kind), None)
+            found = self._read([id], ok=(0, os.EX_NOINPUT)) or self._read([id + DELETED], ok=(0, os.EX_NOINPUT))
+            return next((record for record in found if record.kind == kind), None)
 
     def put(self, record):
         with self.lock, tempfile.NamedTemporaryFile("w") as file:
@@ -67,6 +77,13 @@ class Records:
             self.claudefs("cp", file.name, f"{self.folder}/.new")
             self.claudefs("mv", f"{self.folder}/.new", f"{self.folder}/{record.id}")
 
+    def set_deleted(self, record):
+        with self.lock:
+            self.claudefs("mv", f"{self.folder}/{record.id}", f"{self.folder}/{record.id}{DELETED}")
+        record.state = "deleted"
+
     def remove(self, record):
         with self.lock:
-            self.claudefs("rm", f"{self.folder}/{record.id}", ok=(0, os.EX_NOINPUT))
+            for name in (record.id + DELETED, record.id):  # the second, if it was born deleted
+                if self.claudefs("rm", f"{self.folder}/{name}", ok=(0, os.EX_NOINPUT)).code == 0:
+                    return

@@ -487,7 +487,9 @@ def deleting(w):
         run("chattr", "+i", f"{path}/fixed", f"{path}/deep/er/fixed")
         w.end_pods(volume, "d")
 
+    write(f"{w.faults}.cp-", "")  # a full cluster takes no new record
     w.controller("DeleteVolume", volume_id=again)
+    os.unlink(f"{w.faults}.cp-")
     w.controller("DeleteVolume", volume_id=w.other)
     despite_faults(w, "DeleteVolume", "key-revoke volume-rm snapshot-rm rm- mv-", volume_id=w.twin)
     w.controller("DeleteVolume", volume_id=w.twin)  # a fault with a parent waits for the next sweep
