@@ -93,7 +93,7 @@ static void print_bad(struct check *check, struct slice tail)
                (int)sizeof bad.name, bad.name,
                bad.lost_bytes
                    ? report_text("%s of files cannot be read", report_bytes(bad.lost_bytes))
-                   : "flash has the data, and uploads them again before they leave");
+                   : "flash has the data, and uploads them again");
         check->bad++;
     }
 }

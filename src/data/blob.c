@@ -276,6 +276,8 @@ static may_yield int get_kept(struct data_service *service, const struct data_pa
     blob.deadline_ns = env_now_ns() + (data ? transfer_ns(to - from) : PROBE_NS);
     result = to > blob.bytes ? -ERR_CORRUPT_DISK : get_range(&blob, from, to, data);
     link_put(blob.link);
+    if (result == -ERR_CORRUPT_DATA)
+        tier_note_bad(service->tier, pack);
     return result;
 }
 

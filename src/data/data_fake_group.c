@@ -7,6 +7,7 @@
 #include "map/bucket.h"
 #include "map/placement.h"
 #include "map/rights.h"
+#include "map/site.h"
 
 static void maybe_yield(struct group_host *host)
 {
@@ -350,6 +351,10 @@ const struct map_class *map_view_class(const struct map_view *view, uint32_t cop
     WRONG("there is no map");
 }
 bool map_view_retains(const struct map_view *view, uint32_t volume)
+{
+    WRONG("asked for a client only");
+}
+bool map_view_receives(const struct map_view *view, uint32_t volume)
 {
     WRONG("asked for a client only");
 }

@@ -7,6 +7,7 @@
 #include "format/disk_data.h"
 #include "format/disk_meta.h"
 #include "map/rights.h"
+#include "map/site.h"
 
 _Static_assert(DATA_OBJECTS_MAX == META_FILE_SIZE_MAX / OBJECT_BYTES, "the same limit");
 
@@ -79,17 +80,21 @@ int data_check_request(const struct data_service *service, const struct rpc_requ
     return group_check_object(service->host, request->header->group, body->file, body->index);
 }
 
-static int check_date(const struct data_service *service, const struct rpc_request *request)
+static int check_fixed(const struct data_service *service, const struct rpc_request *request)
 {
     const struct wire_obj_req *body = request->body;
     const struct map_view *view = view_of(service);
     uint32_t type = request->header->type;
     bool reads = type == RPC_OBJ_READ || type == RPC_OBJ_FETCH || type == RPC_OBJ_MAP ||
                  type == RPC_OBJ_WHERE || type == RPC_OBJ_SYNC;
-    return !reads && !request->peer_node && view && map_view_retains(view, body->file.volume) &&
-                   !PLANT(DATA_DATE_UNSEEN)
-               ? -EPERM
-               : 0;
+    if (reads || request->peer_node || !view)
+        return 0;
+    if (map_view_retains(view, body->file.volume) && !PLANT(DATA_DATE_UNSEEN))
+        return -EPERM;
+    /* The applier is a client with a node's key. */
+    if (request->caller.role == KEY_NODE || !map_view_receives(view, body->file.volume))
+        return 0;
+    return request->header->map_version > view->header->version ? -ERR_STALE_MAP : -EROFS;
 }
 
 /* M13 in map/machine.c */
@@ -109,7 +114,7 @@ static int check_loss(const struct data_service *service, const struct rpc_reque
 
 int data_check_volume(const struct data_service *service, const struct rpc_request *request)
 {
-    const int result = check_date(service, request);
+    const int result = check_fixed(service, request);
     return result < 0 ? result : check_loss(service, request);
 }
 

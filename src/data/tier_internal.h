@@ -40,6 +40,13 @@ struct tier_heat {
     uint64_t until_ns;
 };
 
+/* A blob that was found missing or damaged. Its row still names it, since the store may err. */
+struct tier_bad {
+    uint64_t pack;
+    uint32_t group;
+    uint32_t attempt;
+};
+
 /* The ranges of one bucket's blobs that programs wait for (fetch.c). */
 struct tier_fetches {
     struct list list; /* the oldest first */
@@ -55,6 +62,7 @@ struct data_tier {
     struct waitq wake;       /* of the fiber that looks at the packs */
     bool poked;              /* it is to look though no row has changed */
     struct tier_heat *heats; /* TIER_HEATS; made on first use */
+    struct tier_bad *bad;    /* the same */
     /* Flash (tier_policy.c): */
     bool hurry;
     double usable;        /* the share of a device that data can fill */
@@ -112,6 +120,8 @@ void tier_set_garbage(struct tier_bucket *bucket, struct tier_garbage garbage);
 /* Count bytes that were read from the pack's blob. */
 void tier_heat_add(struct data_tier *tier, const struct data_pack *pack, uint32_t bytes);
 void tier_heat_forget(struct data_tier *tier, const struct data_pack *pack);
+/* The pack's blob is missing or damaged. Have it uploaded again, if flash has the pack. */
+void tier_note_bad(struct data_tier *tier, const struct data_pack *pack);
 
 /* ---- tier_job.c ------------------------------------------------------------------------------ */
 

@@ -178,11 +178,16 @@ static bool cut_needs(const struct data_service *service, const struct disk_blob
 /* ---- heat and garbage ------------------------------------------------------------------------ */
 
 /* Packs that share a slot push each other out. */
+static uint32_t slot_of(const struct data_pack *pack)
+{
+    return hash_u64(pack->number ^ hash_u64(pack->group)) % TIER_HEATS;
+}
+
 static struct tier_heat *heat_slot(struct data_tier *tier, const struct data_pack *pack)
 {
     if (!tier->heats)
         tier->heats = mem_zalloc(TIER_HEATS * sizeof tier->heats[0]);
-    return &tier->heats[hash_u64(pack->number ^ hash_u64(pack->group)) % TIER_HEATS];
+    return &tier->heats[slot_of(pack)];
 }
 
 static uint64_t heat_bytes(struct data_tier *tier, const struct data_pack *pack)
@@ -212,6 +217,23 @@ void tier_heat_add(struct data_tier *tier, const struct data_pack *pack, uint32_
 void tier_heat_forget(struct data_tier *tier, const struct data_pack *pack)
 {
     heat_slot(tier, pack)->bytes -= heat_bytes(tier, pack);
+}
+
+void tier_note_bad(struct data_tier *tier, const struct data_pack *pack)
+{
+    if (pack->row.blob.state != BLOB_FLASH)
+        return;
+    if (!tier->bad)
+        tier->bad = mem_zalloc(TIER_HEATS * sizeof tier->bad[0]);
+    tier->bad[slot_of(pack)] = (struct tier_bad){pack->number, pack->group, pack->row.blob.kept};
+    tier_poke(tier);
+}
+
+static bool is_bad(const struct data_tier *tier, const struct data_pack *pack)
+{
+    const struct tier_bad *bad = tier->bad ? &tier->bad[slot_of(pack)] : NULL;
+    return bad && bad->pack == pack->number && bad->group == pack->group &&
+           bad->attempt == pack->row.blob.kept;
 }
 
 uint64_t tier_dead_bytes(const struct disk_data_pack *row)
@@ -302,6 +324,8 @@ static struct tier_plan plan_pack(const struct data_service *service, const stru
     } else if (data_pack_is_unsaved(row)) { /* cuts wait for it */
         plan =
             (struct tier_plan){.job = TIER_UPLOAD, .bucket = plan.bucket, .due_s = blob->since_s};
+    } else if (blob->state == BLOB_FLASH && is_bad(service->tier, pack)) {
+        plan = (struct tier_plan){.job = TIER_UPLOAD, .bucket = plan.bucket, .due_s = now_s};
     } else if (blob->state == BLOB_FLASH) {
         plan_flash(service, row, &policy, now_s, &plan);
     } else if (tier_may_recall(service, row) == 0) {

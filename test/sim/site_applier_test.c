@@ -3,9 +3,13 @@
  * the test's own clients claim the feeds of a site. Virtual time; arguments: seeds. */
 #include <sys/stat.h>
 
+#include "base/crc32c.h"
 #include "base/mem.h"
 #include "client/client_feed.h"
 #include "client/client_volume.h"
+#include "data/cap.h"
+#include "env/key.h"
+#include "map/placement.h"
 #include "map/site.h"
 #include "pair.h"
 #include "site/site_internal.h"
@@ -250,6 +254,46 @@ static may_yield void no_old_news_reach_a_new_directory(struct pair *pair)
     pair_cut_both(pair, false);
 }
 
+/* A write that goes past the client, with a key that is no node's. */
+static may_yield int write_raw(struct pair *pair, struct cluster *cluster)
+{
+    char authority[KEY_TEXT_MAX], key[KEY_TEXT_MAX];
+    const struct file_id file = {.ino = 12345};
+    struct siphash_key secret;
+    struct map_client *map;
+    cluster_authority(cluster, authority);
+    cap_secret(authority, &secret);
+    PAIR_CHECK(pair, key_new(authority, KEY_ADMIN, key));
+    PAIR_CHECK(pair, net_use_keys((const char *[]){key}, 1));
+    struct client *client = cluster_client(cluster, &map);
+    PAIR_CHECK(pair, map_client_wait_newer(map, 0, env_now_ns() + ADMIN_NS));
+    struct buf *block = buf_new(DATA_BLOCK_BYTES);
+    memset(block->data, 1, DATA_BLOCK_BYTES);
+    const uint32_t crc = crc32c(0, block->data, DATA_BLOCK_BYTES);
+    const struct wire_obj_req write = {
+        .file = file, .bytes = DATA_BLOCK_BYTES, .cap = cap_make(&secret, 0, file, CAP_WRITES)};
+    struct map_ask ask = {.type = RPC_OBJ_WRITE,
+                          .route = MAP_ROUTE_GROUP,
+                          .group = map_view_of_object(map_client_view(map), file, 0)->id,
+                          .body = &write,
+                          .tail = {slice_of(&crc, sizeof crc)},
+                          .payload = {block, 0, DATA_BLOCK_BYTES},
+                          .deadline_ns = env_now_ns() + ADMIN_NS};
+    const int result = map_ask(client_asker(client), &ask);
+    map_ask_fini(&ask);
+    buf_put(block);
+    return result;
+}
+
+/* It leaves the test without a node's key. */
+static may_yield void servers_of_data_refuse_programs(struct pair *pair)
+{
+    PAIR_CHECK(pair, site_set_volume(pair->sites[0]->mounts[0], 0, MAP_VOLUME_SEND, MAP_SEND_IN,
+                                     env_now_ns() + ADMIN_NS));
+    pair_hold(pair, 2 * NS_PER_S); /* all servers have the map */
+    PAIR_EXPECT(pair, write_raw(pair, pair->sites[0]->cluster) == -EROFS);
+}
+
 static may_yield void run_fiber(void *arg)
 {
     struct pair *pair = arg;
@@ -264,6 +308,7 @@ static may_yield void run_fiber(void *arg)
     no_old_news_reach_a_new_directory(pair);
     change_numbers_never_go_back(pair);
     pair_settle(pair);
+    servers_of_data_refuse_programs(pair);
     pair_hold(pair, 15 * NS_PER_S); /* orphans go */
     pair->done = true;
 }

@@ -9,6 +9,7 @@
 
 #include "base/mem.h"
 #include "data/data.h"
+#include "format/wire_tier.h"
 #include "map/admin.h"
 #include "new_volume.h"
 #include "tier_run.h"
@@ -81,6 +82,38 @@ static void an_outage_holds_up_nothing(struct run *run)
     FAULTS(0);
     AWAIT(sums(run).tier.queue_bytes == 0 && sums(run).tier.blob_bytes > (FILES - 1) * FILE_BYTES);
     EXPECT(sums(run).tier.evicted_bytes == 0);
+}
+
+/* As `claudefs tier check` does. */
+static may_yield uint32_t count_bad_blobs(struct run *run)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < map_client_view(run->map)->header->group_count; i++) {
+        const struct map_group group = map_client_view(run->map)->groups[i];
+        struct wire_tier_check_req body = {.from = 1};
+        struct wire_tier_check_rep reply = {0};
+        struct slice tail = {0};
+        struct map_ask ask = {.type = RPC_TIER_CHECK,
+                              .route = MAP_ROUTE_GROUP,
+                              .group = group.id,
+                              .body = &body,
+                              .deadline_ns = env_now_ns() + PATIENCE_NS};
+        if (group.kind != MAP_GROUP_DATA)
+            continue;
+        CHECK(map_ask(client_asker(run->client), &ask));
+        EXPECT(rpc_reply_body(&ask.rpc, &reply, sizeof reply, &tail) && reply.next == 0);
+        count += tail.bytes / sizeof(struct wire_bad_blob);
+        map_ask_fini(&ask);
+    }
+    return count;
+}
+
+static void a_check_has_a_bad_blob_sent_again(struct run *run)
+{
+    object_sim_poke(run->store, object_sim_next(run->store, ""), NULL, 0);
+    EXPECT(count_bad_blobs(run) == 1);
+    fiber_sleep(5 * NS_PER_S);
+    EXPECT(count_bad_blobs(run) == 0 && sums(run).tier.evicted_bytes == 0);
 }
 
 /* The store loses all blobs while flash still has the packs. */
@@ -398,6 +431,7 @@ static void play_all(struct run *run)
     PLAY(small_packs_are_gathered);
     PLAY(uploads_wait_for_their_time);
     PLAY(an_outage_holds_up_nothing);
+    PLAY(a_check_has_a_bad_blob_sent_again);
     PLAY(lost_blobs_are_sent_again);
     PLAY(hot_packs_come_back);
     PLAY(readers_outwait_an_outage);
