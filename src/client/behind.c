@@ -24,6 +24,9 @@
  *     batch begins after the last one has ended.
  * B5. Where there are quotas, bytes are taken only as far as a server has said that there is room
  *     (held_take_room). So programs hear of EDQUOT from the write itself.
+ * B6. Appended bytes move to a new end only if they are not in the file. So the request that puts
+ *     runs there is noted with the last of them, and a next process asks what has become of it.
+ *     Servers know that for an hour.
  * B4. A lost write is told to each open file: by its next write, and by its next fsync or close.
  *
  * Failures. The client is silent for so long that servers fence it: others may have written to the
@@ -148,6 +151,8 @@ static struct behind_run *run_new(struct client_inode *inode, uint64_t offset, b
     run->kept->version = map_client_acting_version(client->map);
     run->kept->change = inode->attr.change;
     run->kept->cap = inode->writes;
+    if (run->commit)
+        run->commit->state = KEPT_NONE;
     list_push_back(&inode->behind.runs, &run->link);
     inode->behind.count++;
     return run;
@@ -401,18 +406,53 @@ void client_show(struct client *client, struct wire_attr *attr)
     client_access_show(client, attr);
 }
 
+/* A process hears only of fences that come after its first map. */
+bool behind_was_fenced(const struct client_inode *inode, uint64_t version)
+{
+    const struct client *client = inode->client;
+    const struct map_view *view = inode->behind.left ? map_client_view(client->map) : NULL;
+    const struct map_sender then = {.session = client->session, .map_version = version};
+    return view && map_view_refuses(view, &then);
+}
+
+/* A next process goes by this one. It is also the last to get a new lease. NULL: there is none. */
+static struct kept_run *last_run(const struct client_behind *behind)
+{
+    const struct list *list = list_empty(&behind->runs) ? &behind->batch : &behind->runs;
+    return list_empty(list) ? NULL : list_last(list, struct behind_run, link)->kept;
+}
+
 void behind_learn(struct client_inode *inode, uint32_t grants)
 {
     struct client_behind *behind = &inode->behind;
+    struct kept_run *last = last_run(behind);
     behind->grants_now = grants;
+    if (last && behind_was_fenced(inode, last->version))
+        behind_void(inode); /* a new lease says nothing about what others have done */
     if (behind->fenced)
         return;
+    if (last)
+        last->change = inode->attr.change;
     behind->change = inode->attr.change;
     behind->mtime = inode->attr.mtime;
     behind->ctime = inode->attr.ctime;
     behind->size = inode->attr.size;
     behind->grants = grants;
     behind->life = inode->attr_life;
+    behind->disowned = false;
+}
+
+void behind_disown(struct client_inode *inode)
+{
+    struct client_behind *behind = &inode->behind;
+    const struct list *lists[] = {&behind->batch, &behind->runs};
+    struct behind_run *run;
+    behind->change = 0;
+    behind->disowned = true;
+    for (uint32_t i = 0; i < ARRAY_COUNT(lists); i++) {
+        list_for_each (run, lists[i], link)
+            run->kept->change = 0; /* for a next process */
+    }
 }
 
 void behind_void(struct client_inode *inode)
@@ -443,7 +483,10 @@ static void restore(struct client *client, struct behind_run *run)
     behind->taken++;
     behind->end = MAX(behind->end, end_of(run));
     behind->change = run->kept->change;
+    behind->disowned = behind->change == 0;
     inode->writes = run->kept->cap;
+    if (run->commit->state == KEPT_SENT)
+        slot_reserve(&client->meta_slots, run->commit->req.meta.slot);
     if (run->kept->mtime.ns > inode->mtime_lazy.ns) {
         client_inode_lazy_mtime(inode, run->kept->mtime);
         inode->mtime_at_ns = client_when_ns(client, run->kept->mtime);
@@ -473,6 +516,7 @@ void behind_begin(struct client *client)
         *run = (struct behind_run){.kept = &room->kept[i], .client = client};
         list_init(&run->link);
         if (memory) {
+            run->commit = &memory->commits[i];
             run->own = (struct buf){
                 .data = i < KEPT_LARGE_RUNS ? memory->large[i] : memory->small[i - KEPT_LARGE_RUNS],
                 .size = room_of(run),

@@ -18,6 +18,7 @@ struct client_inode;
 struct behind_run {
     struct list link; /* in behind_room.free, client_behind.runs or .batch; or in no list */
     struct kept_run *kept;
+    struct kept_call *commit; /* in kept_behind.commits; NULL: nothing outlives this process */
     struct buf *buf;
     struct buf own; /* buf, if the bytes outlive this process */
     struct client *client;
@@ -61,6 +62,7 @@ struct client_behind {
     struct file_time told_mtime; /* the modification time that we have tried to tell last, */
     uint64_t told_end;           /* and the size with it */
     bool fenced;                 /* since the first byte in both lists was taken */
+    bool disowned;               /* a step was refused since we had the write lease */
     bool left;                   /* by an earlier process: one run after another */
     bool ships;                  /* there is a fiber that sends */
     bool unheard;                /* no fsync has told of a loss */
@@ -105,6 +107,10 @@ void behind_show(const struct client_inode *inode, struct wire_attr *attr);
 void client_show(struct client *client, struct wire_attr *attr);
 /* inode->attr has come with the write lease for us alone. grants: as in struct wire_meta_rep. */
 void behind_learn(struct client_inode *inode, uint32_t grants);
+/* Has an earlier process left runs, and lost the lease that it had by this version of the map? */
+bool behind_was_fenced(const struct client_inode *inode, uint64_t version);
+/* A step was refused. So servers lack a change that we have counted, and perhaps our lease. */
+void behind_disown(struct client_inode *inode);
 /* We were fenced, or the group had a cold start: others may have changed the file. */
 void behind_void(struct client_inode *inode);
 

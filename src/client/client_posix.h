@@ -20,6 +20,10 @@ enum client_aim { CLIENT_MAKE, CLIENT_MAKE_DIR, CLIENT_UNLINK, CLIENT_RMDIR, CLI
 may_yield must_check int client_find_place(struct client *client, const struct client_cred *cred,
                                            const char *path, enum client_aim aim,
                                            struct client_place *ret_place);
+/* What a program hears of an attempt to make the name, which has ended with result. Linux looks
+ * for the name first, so -EEXIST goes before -EROFS and -ERR_NO_SPACE. */
+may_yield must_check int client_made(struct client *client, const struct client_cred *cred,
+                                     const struct client_place *place, int result);
 /* rename(2). flags and errors as client_rename. */
 may_yield must_check int client_rename_paths(struct client *client, const struct client_cred *cred,
                                              const char *from, const char *to, uint32_t flags);

@@ -58,6 +58,7 @@ struct client_end {
     uint64_t version;       /* map version by which we had the lease */
     uint32_t life;          /* of its group then */
     struct file_time mtime; /* of the bytes, if programs have seen it; else 0 */
+    struct kept_call *kept; /* as in meta_call, for the request that puts them into the file */
 };
 /* When bytes were written, as programs have seen it; 0: they have not. */
 struct file_time client_inode_seen(const struct client_inode *inode, const struct client_end *end);

@@ -320,6 +320,7 @@ int client_inode_tell(struct client_inode *inode, uint64_t size, const struct cl
     struct meta_call meta = {
         .type = RPC_GROW,
         .leans_on = end->version,
+        .kept = end->kept,
         .req =
             {
                 .ino = inode->ino,

@@ -85,6 +85,7 @@ void kept_work_clear(struct kept_work *kept)
     publish(&kept->count, 0);
     publish(&kept->append_state, KEPT_NONE);
     kept->open_id = 0;
+    kept->grew = 0;
 }
 
 void client_work_begin(struct client_work *work, struct client *client, struct kept_work *kept)
@@ -305,8 +306,18 @@ void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_n
     int result = client_call_change(client, &ask, META_ASK);
     map_ask_fini(&ask);
     call->status = MIN(result, 0);
+    call->cold_starts = ask.cold_starts;
     publish(&call->state, KEPT_ANSWERED);
     slot_give(&client->meta_slots, slot_by_index(&client->meta_slots, req.slot));
+}
+
+int kept_flush(struct client_inode *inode, const struct kept_call *call)
+{
+    uint32_t cold_starts = 0;
+    int result = client_inode_refresh(inode);
+    if (result == 0)
+        result = client_sync_group(inode->client, client_inode_home(inode)->id, &cold_starts);
+    return result < 0 || cold_starts == call->cold_starts ? result : -EIO;
 }
 
 /* Does this call make bytes of the file visible? */
@@ -325,11 +336,12 @@ int kept_written(struct client_inode *inode)
             PLANT(CLIENT_REDONE_TWICE))
             continue;
         work->used |= 1u << i;
-        if (call->state == KEPT_SENT)
+        const bool asks = call->state == KEPT_SENT;
+        if (asks)
             kept_ask(work->client, call, 0);
         int result = call->status;
         if (result == 0) /* it may have happened after we asked for the attributes */
-            result = client_inode_refresh(inode);
+            result = asks ? kept_flush(inode, call) : client_inode_refresh(inode);
         else if (result != -EIO)
             continue;
         return result < 0 ? result : 1;
@@ -348,6 +360,14 @@ uint64_t kept_write_change(uint64_t ino, uint64_t change)
             return call->req.obj.change;
     }
     return change;
+}
+
+bool kept_write_grew(bool grows)
+{
+    const struct client_work *work = work_now();
+    if (work && grows)
+        publish(&work->kept->grew, 1);
+    return work ? work->kept->grew : grows;
 }
 
 /* Which call is to be forgotten first, if there are too many? 0: none, it is under way. */

@@ -43,8 +43,8 @@ struct kept_call {
 
 /* What the client did for one request of an adapter. */
 struct kept_work {
-    uint32_t count; /* of calls */
-    uint32_t zero;
+    uint32_t count;      /* of calls */
+    uint32_t grew;       /* a write has reached behind the end of its file */
     uint64_t open_id;    /* of the first file that it opened; 0: none */
     uint64_t append_ino; /* an append that was taken over (behind.c): */
     uint64_t append_at;
@@ -92,7 +92,7 @@ struct kept_run {
     uint64_t order;   /* a greater one was begun later */
     uint64_t offset;  /* in the file */
     uint64_t version; /* map version by which the client had the write lease, */
-    uint64_t change;  /* and the inode's change number then */
+    uint64_t change;  /* and the inode's change number then; 0: not known */
     struct file_time mtime;
     struct wire_cap cap; /* the next mount has no open file for them */
     uint32_t bytes;
@@ -107,6 +107,8 @@ enum {
 };
 struct kept_behind {
     struct kept_run runs[KEPT_RUNS]; /* large ones first */
+    /* By run: the request that puts it and the earlier runs of its inode into the file. */
+    struct kept_call commits[KEPT_RUNS];
     _Alignas(4096) uint8_t large[KEPT_LARGE_RUNS][KEPT_LARGE_BYTES];
     uint8_t small[KEPT_SMALL_RUNS][KEPT_SMALL_BYTES];
 };
@@ -151,8 +153,9 @@ struct client_kept {
     uint64_t life;      /* how many processes have had it, this one included */
     uint32_t dirty_top; /* the greatest group that was ever dirty */
     uint32_t mtime_any;
-    uint32_t lockers_top; /* no row beyond was ever used */
-    uint32_t zero;
+    uint32_t lockers_top;                        /* no row beyond was ever used */
+    uint32_t volume;                             /* that the key sees, */
+    uint64_t holder;                             /* and map_rights_holder of its rights */
     struct kept_mtime mtimes[KEPT_MTIMES];       /* by hash of the inode */
     struct kept_dirty dirty[MAP_GROUPS_MAX + 1]; /* by group */
     struct kept_loss losses[KEPT_LOSSES];

@@ -31,6 +31,8 @@ void kept_append_ends(void);
 bool kept_appended(void);
 /* The change number for a write to objects: that with which it was begun. */
 uint64_t kept_write_change(uint64_t ino, uint64_t change);
+/* Does that write reach behind the end of the file, or did it when it was begun? */
+bool kept_write_grew(bool grows);
 /* A new call is about to be sent. own: where to note it, or NULL: with the fiber's work. Returns
  * that place, or NULL: nobody wants to know. */
 struct kept_call *kept_note_meta(enum rpc_type type, const struct wire_meta_req *req,
@@ -45,6 +47,9 @@ void kept_answer(struct kept_call *call, int status, const struct map_ask *ask,
  * then: that of the call, -ERR_CANCELED (it has not), or errors of client_call. deadline_ns 0: by
  * io_timeout. */
 may_yield void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_ns);
+/* kept_ask has found that a change of the inode has happened. No fsync knows of it, so flush it
+ * and get the attributes. -EIO also if a cold start may have lost it. */
+may_yield must_check int kept_flush(struct client_inode *inode, const struct kept_call *call);
 /* A number for a file that is being opened. */
 uint64_t kept_open_id(struct client *client);
 /* An OPEN with this number is about to be sent. */

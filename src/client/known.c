@@ -262,13 +262,13 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
 void known_learn(struct client *client, const struct meta_call *meta, uint64_t asked_ns)
 {
     struct client_inode *inode = client_inode_find(client, meta->rep.attr.ino);
-    if (inode)
+    if (inode && !(meta->rep.attr.flags & ATTR_SPLIT)) /* that is one shard, and we keep sums */
         known_learn_inode(inode, meta, asked_ns);
 }
 
 void known_show(const struct client_inode *inode, struct wire_attr *attr)
 {
-    if (inode->attr.change <= attr->change || known_outlived(inode))
+    if (inode->attr.change <= attr->change || (attr->flags & ATTR_SPLIT) || known_outlived(inode))
         return;
     *attr = inode->attr;
     attr->flags &= ~(uint32_t)ATTR_LEASED; /* it is older than this question, perhaps */

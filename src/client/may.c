@@ -77,11 +77,9 @@ static may_yield int by_list(struct client *client, const struct client_cred *cr
 /* Who writes to a device, a pipe or a socket changes nothing in the file system. */
 static bool is_unchangeable(const struct client *client, const struct wire_attr *attr)
 {
-    const struct map_view *view = map_client_view(client->map);
     const bool keeps = S_ISREG(attr->mode) || S_ISDIR(attr->mode) || S_ISLNK(attr->mode);
-    return keeps &&
-           (client_rights(client)->read_only || client_is_past(attr->ino) ||
-            client_is_fixed(client, attr) || (view && map_view_receives(view, attr->volume)));
+    return keeps && (client_rights(client)->read_only || client_is_past(attr->ino) ||
+                     client_is_fixed(client, attr) || client_is_received(client, attr));
 }
 
 int client_may(struct client *client, const struct client_cred *cred, const struct wire_attr *attr,

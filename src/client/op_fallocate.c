@@ -62,7 +62,7 @@ static may_yield int punch_objects(struct client_inode *inode, uint64_t offset, 
     struct client_patience *dropped = client_tidying_begins();
     if (result == 0 && !(inode->attr.flags & ATTR_SPARSE))
         result = client_inode_grow(inode, 0, NULL, META_HOLES);
-    else if (result == 0 || result == -ERR_CANCELED)
+    else if (result == 0)
         client_inode_lazy_mtime(inode, client_now(inode->client));
     client_tidying_ends(dropped);
     return result;

@@ -26,6 +26,7 @@ int client_write_inline(struct client_inode *inode, uint64_t offset, struct slic
                 .flags = flags | (end ? META_UNCHANGED : 0)},
         .value = data,
         .leans_on = end ? end->version : 0,
+        .kept = end ? end->kept : NULL,
     };
     struct wire_attr attr;
     inode->behind.told_mtime = meta.req.mtime;
@@ -131,7 +132,9 @@ static may_yield int put_and_tell(struct client_inode *inode, const struct clien
                                      .life = end ? end->life : inode->attr_life};
     bool grows = stop > inode->attr.size || !held_size(inode); /* I6 */
     grows = grows && !PLANT(CLIENT_SIZE_UNSENT);
-    bool was_inside = stop <= inode->attr.size;
+    /* What an earlier process has put behind the end may be cut, though the file is longer now. */
+    const bool grew = kept_write_grew(stop > inode->attr.size);
+    bool was_inside = stop <= inode->attr.size && !(grew && change != now);
     uint32_t holes = put->sparse || put->offset > inode->attr.size ? META_HOLES : 0;
     bool is_news = put->sparse && !(inode->attr.flags & ATTR_SPARSE);
     uint32_t renewals = inode->held.renewals, cuts = inode->cuts;
@@ -172,11 +175,10 @@ int client_put_objects(struct client_inode *inode, const struct client_put *put,
         return result;
     const uint64_t changes = inode->object_changes;
     result = put_and_tell(inode, put, end);
-    if (result == -ERR_CANCELED && changes != inode->object_changes) { /* X3 in dropped.c */
-        client_inode_lazy_mtime(inode, client_now(inode->client));
-        client_cut_strays(inode, put->stop, result);
-    }
     client_inode_failed(inode, changes, result);
+    /* X3 in dropped.c. A quota may refuse the size when the bytes are there. */
+    if ((result == -ERR_CANCELED || result == -EDQUOT) && changes != inode->object_changes)
+        client_cut_strays(inode, put->stop, result);
     return result;
 }
 

@@ -83,6 +83,15 @@ int client_find_place(struct client *client, const struct client_cred *cred, con
     return result;
 }
 
+int client_made(struct client *client, const struct client_cred *cred,
+                const struct client_place *place, int result)
+{
+    struct wire_attr attr;
+    if (result != -EROFS && result != -ERR_NO_SPACE)
+        return result;
+    return client_lookup(client, cred, place->dir, place->name, &attr) == 0 ? -EEXIST : result;
+}
+
 int client_rename_paths(struct client *client, const struct client_cred *cred, const char *from,
                         const char *to, uint32_t flags)
 {
@@ -199,7 +208,7 @@ static may_yield int open_or_make(struct opening *open, uint32_t *links,
         result = client_create(open->client, &open->cred, &place, S_IFREG | (open->mode & 07777),
                                excl, ret_file);
         open->made = result == 0;
-        return result;
+        return excl ? client_made(open->client, &open->cred, &place, result) : result;
     }
     if (result == 0 && S_ISLNK(attr.mode) && !(open->flags & O_NOFOLLOW))
         return ++*links > CLIENT_SYMLINKS_MAX ? -ELOOP : follow_link(open, &place, attr.ino);

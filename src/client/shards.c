@@ -234,6 +234,19 @@ static may_yield int ask_shard(void *context, uint32_t index)
     return result;
 }
 
+/* A cold start of a shard's group takes changes back, and the sum with them. K1 of known.c knows
+ * only of the cold starts of shard 0. */
+static void learn_round(const struct round *round, struct client_split_dir *dir, uint64_t asked_ns)
+{
+    struct client_inode *inode = client_inode_find(round->client, round->ino);
+    for (uint32_t i = 0; i < round->count; i++) {
+        const uint64_t before = dir->shards[i].sum.change;
+        learn(&dir->shards[i], &round->attrs[i], asked_ns);
+        if (inode && dir->shards[i].sum.change < before)
+            inode->attr.change = 0;
+    }
+}
+
 /* Ask all shards, and keep the sum. -ERR_ELSEWHERE: the directory has others now, or none. */
 static may_yield int ask_all(struct round *round, struct wire_attr *ret_attr)
 {
@@ -262,8 +275,7 @@ static may_yield int ask_all(struct round *round, struct wire_attr *ret_attr)
         shards[i].sum = shard_sum_of(&round->attrs[i]);
     }
     if (dir->ino == round->ino && has_set(&attr, &dir->set) && dir->asked_ns < asked_ns) {
-        for (uint32_t i = 0; i < round->count; i++)
-            learn(&dir->shards[i], &round->attrs[i], asked_ns);
+        learn_round(round, dir, asked_ns);
         if (!same_rights(&attr, &dir->attr))
             dir->echo_ns = 0;
         dir->attr = attr;

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/plant.h"
+#include "client/kept_calls.h"
 
 enum { SHIP_WIDTH = 32 }; /* runs on their way, of an inode */
 
@@ -79,6 +80,7 @@ static may_yield int send_slowly(struct batch *batch)
         if (is_outlived(inode))
             return -ERR_REVOKED;
         batch_look(batch);
+        batch->held.kept = run->commit;
         result = client_write_inode(inode, run->kept->offset, bytes_of(run), &batch->held);
         if (result == 0) {
             behind_run_free(run);
@@ -113,14 +115,6 @@ static uint32_t holes_in(const struct batch *batch)
     return size + written < batch->end ? META_HOLES : 0;
 }
 
-/* A process hears only of fences that come after its first map. */
-static bool was_fenced_before(const struct batch *batch)
-{
-    const struct client *client = batch->inode->client;
-    const struct map_sender then = {.session = client->session, .map_version = batch->held.version};
-    return batch->inode->behind.left && map_view_refuses(map_client_view(client->map), &then);
-}
-
 static may_yield int send_batch(struct batch *batch)
 {
     struct client_inode *inode = batch->inode;
@@ -128,7 +122,7 @@ static may_yield int send_batch(struct batch *batch)
     int result = inode->attr.ino ? 0 : client_inode_refresh(inode); /* 0: of an earlier process */
     if (result < 0)
         return result;
-    if (was_fenced_before(batch) || is_outlived(inode))
+    if (behind_was_fenced(inode, batch->held.version) || is_outlived(inode))
         return -ERR_REVOKED;
     bool is_small = client_inode_inline(inode) && batch->end <= META_INLINE_MAX;
     if (is_small || known_outlived(inode))
@@ -139,11 +133,14 @@ static may_yield int send_batch(struct batch *batch)
     if (result == 0 && is_outlived(inode))
         return -ERR_REVOKED;
     batch_look(batch);
+    batch->held.kept = batch->runs[batch->count - 1]->commit;
+    /* Afterwards the size may be another mount's, if we were fenced meanwhile. */
+    const bool grows = batch->end > inode->attr.size;
     if (result == 0)
         result = gather_each(batch->count - batch->sent, width, send_run, batch);
-    if (result == 0 && batch->end > inode->attr.size)
+    if (result == 0 && (grows || batch->end > inode->attr.size))
         result = client_inode_tell(inode, batch->end, &batch->held, holes_in(batch));
-    if (result == -ERR_NO_SPACE || result == -ERR_NOT_APPLIER)
+    if (result == -ERR_NO_SPACE || result == -EDQUOT || result == -ERR_NOT_APPLIER)
         client_cut_strays(inode, batch->end, result);
     return result;
 }
@@ -191,11 +188,13 @@ static void renew(struct batch *batch, uint64_t way)
 }
 
 /* We have the lease again. Has nobody else written since we had it? Our new grant is one change,
- * and one grant at most. A cold start may take grants back. An earlier process leaves no count. */
+ * and one grant at most. A cold start may take grants back. An earlier process leaves no count, and
+ * a step hears of none. But our old grant has counted, so that is exact for a new file. */
 static bool is_as_left(const struct client_inode *inode)
 {
     const struct client_behind *behind = &inode->behind;
     const bool counted = behind->grants_now != 0 && behind->life == inode->attr_life;
+    const uint32_t grants = behind->disowned ? behind->grants : MAX(behind->grants, 1u);
     /* An answer that we missed may have brought our own size. */
     const bool told = behind->told_mtime.ns != 0 && inode->attr.mtime.ns == behind->told_mtime.ns &&
                       inode->attr.size == behind->told_end;
@@ -209,7 +208,7 @@ static bool is_as_left(const struct client_inode *inode)
     if (is_outlived(inode) && inode->attr.ctime.ns > behind->ctime.ns)
         return false;
     return inode->attr.change <= behind->change + 1 ||
-           (counted && behind->grants_now - behind->grants <= 1);
+           (counted && behind->grants_now - grants <= 1);
 }
 
 /* Servers had taken the write lease from us. Get it again, and see what others have done. */
@@ -316,6 +315,43 @@ static may_yield void ship_batch(struct client_inode *inode)
     batch_end(&batch);
 }
 
+static struct kept_call *unanswered_commit(const struct client_behind *behind)
+{
+    const struct behind_run *run;
+    list_for_each (run, &behind->runs, link) {
+        if (run->commit->state == KEPT_SENT)
+            return run->commit;
+    }
+    return NULL;
+}
+
+/* B6. End the runs that an earlier process has put into the file. Where no server tells whether it
+ * has, they count as lost. */
+static may_yield void end_committed(struct client_inode *inode)
+{
+    const struct behind_run *run;
+    const struct kept_call *last = NULL;
+    uint32_t count = 0, ending = 0;
+    for (struct kept_call *sent; (sent = unanswered_commit(&inode->behind));)
+        kept_ask(inode->client, sent, 0);
+    list_for_each (run, &inode->behind.runs, link) { /* nothing is taken while runs are left */
+        const struct kept_call *commit = run->commit;
+        count++;
+        if (commit->state == KEPT_ANSWERED && (commit->status == 0 || commit->status == -EIO)) {
+            last = commit;
+            ending = count;
+        }
+    }
+    const int result = !last ? 0 : last->status < 0 ? last->status : kept_flush(inode, last);
+    for (; ending > 0; ending--) {
+        struct batch batch;
+        batch_begin(inode, &batch);
+        if (result < 0)
+            lose(&batch, result);
+        batch_end(&batch);
+    }
+}
+
 static may_yield void wait_for_more(struct client_behind *behind)
 {
     uint64_t due_ns = behind->since_ns + BEHIND_SHIP_NS;
@@ -327,6 +363,8 @@ void behind_ship_fiber(void *arg)
 {
     struct client_inode *inode = arg;
     struct client_behind *behind = &inode->behind;
+    if (behind->left)
+        end_committed(inode);
     while (!list_empty(&behind->runs)) {
         wait_for_more(behind);
         ship_batch(inode);

@@ -9,7 +9,8 @@
  *                        0              sent          flying  used
  *
  * A request that is refused is sent again with half of its steps, and so on. Only a step that is
- * refused alone is lost.
+ * refused alone is lost. The later steps of its files are refused, too: they expect its change, and
+ * must not take that of another mount for it.
  *
  * Death at any instruction. kept_steps.count makes a step valid, together with the answer that is
  * noted for it (kept.c). flying changes only while no call is noted, so the next process can ask
@@ -44,6 +45,28 @@ static void forget(struct client *client, uint64_t ino)
         loss_note(inode, -EIO);
 }
 
+/* The image has counted a change of the file that has not happened. */
+static void doom(struct delegated_group *group, uint64_t ino)
+{
+    struct client_inode *inode = client_inode_find(group->client, ino);
+    const uint64_t never = UINT64_MAX;
+    const struct step_batch *batch;
+    if (inode)
+        behind_disown(inode);
+    list_for_each (batch, &group->batches, link) {
+        struct kept_batch *kept = batch->kept;
+        struct reader reader;
+        struct wire_step step;
+        struct slice tail;
+        reader_init(&reader, kept->bytes + kept->flying, kept->used - kept->flying);
+        for (uint32_t at = kept->flying; wire_step_next(&reader, &step, &tail);
+             at = kept->used - (uint32_t)reader_left(&reader)) {
+            if (step.change != 0 && wire_step_subject(&step) == ino)
+                memcpy(kept->bytes + at + offsetof(struct wire_step, change), &never, sizeof never);
+        }
+    }
+}
+
 static void lose(struct delegated_group *group, const struct wire_step *step, struct slice tail,
                  int error)
 {
@@ -51,6 +74,11 @@ static void lose(struct delegated_group *group, const struct wire_step *step, st
     for (uint32_t i = 0; i < ARRAY_COUNT(inos); i++) {
         if (inos[i] != 0)
             forget(group->client, inos[i]);
+    }
+    const uint64_t touched[] = {step->req.ino, step->req.ino2, step->named, step->named2};
+    for (uint32_t i = 0; i < ARRAY_COUNT(touched); i++) {
+        if (touched[i] != 0)
+            doom(group, touched[i]);
     }
     log_warn("client-step",
              "request=%s ino=%llx name_bytes=%u error=%s effect=\"the change is lost; the next "

@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "client/client_posix.h"
 #include "cmd/files_internal.h"
 #include "cmd/mount_show.h"
 #include "cmd/report.h"
@@ -338,6 +339,16 @@ static bool is_same(const struct file_job *job, const struct node *a, const stru
     return other->place.remote && mount_claims_cluster(local->place.path, ours);
 }
 
+/* A file that gets other bytes loses its privileges (P4 in client/posix.c). */
+static may_yield int disarm(struct file_job *job, const struct node *node)
+{
+    struct wire_attr attr;
+    if (!node->file)
+        return 0;
+    client_file_attr(node->file, &attr);
+    return client_disarm(job->client, &job->cred, &attr);
+}
+
 static may_yield int make_empty(struct file_job *job, struct node *node)
 {
     const struct client_setattr empty = {.valid = META_SET_SIZE};
@@ -355,9 +366,13 @@ static may_yield void copy_file(struct copy *copy, struct node *from, const stru
         place->remote ? remote_make_file(copy->job, &to) : local_open(&to, O_WRONLY | O_CREAT);
     const bool onto_itself = result == 0 && is_same(copy->job, from, &to); /* C4 */
     if (result == 0)
-        result = onto_itself ? -EINVAL : make_empty(copy->job, &to);
+        result = onto_itself ? -EINVAL : disarm(copy->job, &to);
+    if (result == 0)
+        result = make_empty(copy->job, &to);
     if (result == 0)
         result = copy_bytes(copy, from, &to);
+    if (result == 0)
+        result = disarm(copy->job, &to);
     if (result == 0)
         result = finish(copy->job, from, &to);
     (void)node_close(&to); /* it is open only after an error, and the first one counts */

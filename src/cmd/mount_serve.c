@@ -221,7 +221,8 @@ static const char *why_not(int result)
     if (result == -ENOENT || result == -ENOTDIR)
         return "the cluster has no such directory (root=PATH)";
     if (result == -ERR_WRONG_CLUSTER)
-        return "cache_dir has writes for another cluster: mount that one with it first";
+        return "cache_dir has writes for another cluster, or that this key may not send: mount "
+               "once with their cluster and key, or remove its file `kept`, which loses them";
     if (result == -ENODEV)
         return "there is no /dev/fuse (modprobe fuse; in a container, pass it in)";
     if (result == -EACCES || result == -EPERM)

@@ -340,10 +340,12 @@ static may_yield int mark_tree(struct marking *marking, const struct wire_attr *
         marking->dir = marking->dirs[--marking->dir_count];
         marking->names = &names;
         result = file_list(marking->job, marking->dir, &names);
-        if (result < 0)
-            return result == -ESTALE ? 0 : result;
-        result = gather_each(names.count, width, mark_name, marking);
-        file_names_fini(&names);
+        if (result == 0) {
+            result = gather_each(names.count, width, mark_name, marking);
+            file_names_fini(&names);
+        }
+        if (result == -ESTALE || result == -ENOENT) /* somebody has removed it */
+            result = 0;
     }
     return result;
 }

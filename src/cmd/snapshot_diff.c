@@ -421,6 +421,8 @@ static may_yield int compare(struct diff *diff, struct client_changes *changes)
             continue; /* it has changed in several snapshots */
         if (!(all[i].flags & CHANGED_WAS))
             continue;
+        for (uint32_t k = i + 1; k < changes->count && all[k].ino == all[i].ino; k++)
+            all[i].flags |= all[k].flags & CHANGED_XATTRS; /* of its shards, only one has any */
         if (S_ISDIR(all[i].mode))
             result = ignore_deep(diff, compare_dir(diff, &all[i]));
         else

@@ -180,7 +180,7 @@ static may_yield int place_dir(struct restore *restore, const struct entry *entr
     if (result == 0)
         result =
             client_project(job->client, &job->cred, restore_past(restore, entry->ino), &project);
-    if (result == 0)
+    if (result == 0 && project != 0) /* else it stays in a project that has come since */
         result = client_set_project(job->client, &job->cred, inode->now, project);
     if (result == 0)
         result = names_list(job, restore_past(restore, entry->ino), &names);

@@ -188,6 +188,7 @@ static may_yield int set_one(struct file_job *job, uint64_t ino, const char *tex
                                              .effect = "it is as it was",
                                              .fix = "copy its files into a volume that is sent"});
     const uint64_t deadline_ns = env_now_ns() + ORDER_TIMEOUT_NS;
+    const bool is_clone = volume->origin_snapshot != 0; /* the row goes with the next map */
     int result =
         setting->which == MAP_VOLUME_SEND || setting->which == MAP_VOLUME_LOCKS
             ? site_set_volume(job->client, volume->id, setting->which, (uint32_t)setting->value,
@@ -210,6 +211,9 @@ static may_yield int set_one(struct file_job *job, uint64_t ino, const char *tex
            setting->which == MAP_VOLUME_REDUNDANCY
                ? ". Files that are there are moved; claudefs volume ls says when all are"
                : "");
+    if (setting->which == MAP_VOLUME_REDUNDANCY && is_clone)
+        printf("It is a clone: files in directories that nobody has listed keep the copies of its "
+               "origin, until they are opened\n");
     return EX_OK;
 }
 

@@ -16,6 +16,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "client/client_lock.h"
+#include "client/past.h"
 #include "env/gather.h"
 #include "lib/lanes.h"
 
@@ -79,6 +80,7 @@ int64_t lib_serve_open(struct cfs *fs, struct lib_call *call)
     if (call->flags & CFS_O_NOTIMES)
         client_file_no_times(opened);
     client_file_attr(opened, &attr);
+    client_past_hold(fs->client, attr.ino);
     struct lib_file *file = mem_alloc(sizeof *file);
     *file = (struct lib_file){.flags = flags, .is_dir = S_ISDIR(attr.mode), .file = opened};
     waitq_init(&file->unused);
@@ -107,7 +109,9 @@ static may_yield int file_close(struct cfs *fs, struct lib_file *file)
         (void)waitq_wait(&file->unused, 0);
     lib_locks_end(file);
     const int lost = client_file_error(file->file);
+    const uint64_t ino = client_file_ino(file->file);
     const int released = client_release(file->file);
+    client_past_forget(fs->client, ino, 1);
     mem_free(file);
     return lost < 0 ? lost : released;
 }

@@ -26,20 +26,22 @@ struct listing {
     struct client_dirent entries[LISTING_MAX];
 };
 
-/* An entry that has been removed since the page was made gets no name. */
+/* An entry that has been removed since the page was made gets no name. One whose attributes cannot
+ * be had comes without them: it must not hide the entries behind it. */
 static may_yield int entry_fill(void *context, uint32_t index)
 {
     struct listing *listing = context;
     struct cfs *fs = listing->fs;
     struct client_dirent *entry = &listing->entries[index];
     struct cfs_dirent *out = &listing->out[index];
-    if (!listing->searches)
-        entry->attr = (struct wire_attr){.ino = entry->ino, .mode = entry->mode};
+    struct wire_attr bare = {.ino = entry->ino, .mode = entry->mode};
     int result = entry->attr_valid || !listing->searches
                      ? 0
                      : client_getattr(fs->client, &fs->cred, entry->ino, &entry->attr);
     if (result == 0)
-        result = lib_stat_of(fs, &entry->attr, &out->stat);
+        result = lib_stat_of(fs, listing->searches ? &entry->attr : &bare, &out->stat);
+    if (result == -EIO || result == -ERR_GIVEN_UP)
+        result = lib_stat_of(fs, &bare, &out->stat);
     const uint32_t bytes = result == 0 ? entry->name.bytes : 0;
     memcpy(out->name, entry->name.data, bytes);
     out->name[bytes] = '\0';
@@ -122,7 +124,8 @@ static may_yield int64_t serve_mkdir(struct cfs *fs, struct lib_call *call)
     int result = client_find_place(fs->client, &fs->cred, call->path, CLIENT_MAKE_DIR, &place);
     if (result < 0)
         return result;
-    return client_mknod(fs->client, &fs->cred, &place, S_IFDIR | (call->mode & 01777), 0, &attr);
+    result = client_mknod(fs->client, &fs->cred, &place, S_IFDIR | (call->mode & 01777), 0, &attr);
+    return client_made(fs->client, &fs->cred, &place, result);
 }
 
 int cfs_mkdir(struct cfs *fs, const char *path, uint32_t mode)
@@ -180,7 +183,10 @@ static may_yield int64_t serve_link(struct cfs *fs, struct lib_call *call)
     int result = lib_find(fs, call, &attr);
     if (result == 0)
         result = client_find_place(fs->client, &fs->cred, call->name, CLIENT_MAKE, &place);
-    return result < 0 ? result : client_link(fs->client, &fs->cred, attr.ino, &place, &attr);
+    if (result < 0)
+        return result;
+    result = client_link(fs->client, &fs->cred, attr.ino, &place, &attr);
+    return client_made(fs->client, &fs->cred, &place, result);
 }
 
 int cfs_link(struct cfs *fs, const char *from, const char *to)
@@ -195,7 +201,10 @@ static may_yield int64_t serve_symlink(struct cfs *fs, struct lib_call *call)
     struct client_place place;
     struct wire_attr attr;
     int result = client_find_place(fs->client, &fs->cred, call->path, CLIENT_MAKE, &place);
-    return result < 0 ? result : client_symlink(fs->client, &fs->cred, &place, target, &attr);
+    if (result < 0)
+        return result;
+    result = client_symlink(fs->client, &fs->cred, &place, target, &attr);
+    return client_made(fs->client, &fs->cred, &place, result);
 }
 
 int cfs_symlink(struct cfs *fs, const char *target, const char *path)

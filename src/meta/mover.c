@@ -10,8 +10,8 @@
  * map/machine_volume.c). The rows that it saw are on media by then, since nobody looks again.
  *
  * One file moves at a time in each process, so that programs notice little. A mount that is silent
- * for a moment loses nothing for it: if it has the file open for writing, the file moves later, for
- * SPARE_NS. A new primary begins anew.
+ * for a moment keeps its write lease: the file moves later, for SPARE_NS. Its delegated directories
+ * are not spared. A new primary begins anew.
  *
  * A file that fails keeps no other waiting. Half a copy cannot be given back, since programs write
  * to it. So files that seem too large for the room that is left move last: the others may make room

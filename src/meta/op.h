@@ -212,6 +212,9 @@ may_yield must_check int op_lock_link(struct meta_op *op, struct meta_txn *txn,
 /* LISTXATTR: put the name into the tail, if this is the key of the attribute's first row.
  * -ERR_CORRUPT_DISK. */
 must_check int op_tell_xattr(struct meta_op *op, struct slice key);
+/* Remove META_CAPABILITY from the request's inode, whoever the caller is. Errors of reads. */
+may_yield must_check int op_drop_capability(struct meta_op *op, struct meta_txn *txn,
+                                            struct txn_inode *inode);
 /* A name was added to (1), taken from (-1), or changed in (0) a directory; subdirs: how many more
  * or fewer subdirectories it has. -ERR_CORRUPT_DISK: it has not so many (M1). */
 must_check int op_touch_dir(struct meta_op *op, struct txn_inode *dir, int names, int subdirs);

@@ -194,9 +194,9 @@ may_yield int op_project(struct meta_op *op, struct meta_txn *txn)
     int result = txn_inode(txn, op->req->ino, &inode);
     if (result < 0)
         return result;
-    if (op->cred.uid != 0)
-        return -EPERM; /* a user could leave his project, and its limit with it */
     if (inode->row.project != op->req->rdev) {
+        if (op->cred.uid != 0)
+            return -EPERM; /* a user could leave his project, and its limit with it */
         result = op_check_fixed(&inode->row, ATTR_FIXED);
         inode->row.project = op->req->rdev;
         op_touch(op, inode);

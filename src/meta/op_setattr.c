@@ -111,6 +111,10 @@ may_yield int op_setattr(struct meta_op *op, struct meta_txn *txn)
     inode->sets_times |= (valid & (SET_TIMES | SET_TIMES_NOW)) != 0;
     if (valid & META_SET_MODE)
         result = op_acl_mode(op, txn, inode);
+    /* A kernel has done that for its caller. */
+    if (result == 0 && (valid & SET_OWNER) && !op->cred.checked && !S_ISDIR(row.mode) &&
+        (row.flags & ATTR_CAPABLE))
+        result = op_drop_capability(op, txn, inode);
     if (result < 0)
         return result;
     op_touch(op, inode);

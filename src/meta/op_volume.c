@@ -42,6 +42,8 @@ int op_check_border(const struct txn_inode *dir, const struct txn_inode *inode)
 
 int op_check_project(const struct txn_inode *dir, const struct txn_inode *inode)
 {
+    if (dir->row.volume != inode->row.volume)
+        return 0; /* it begins a volume, which counts by itself */
     return dir->row.project == 0 || dir->row.project == inode->row.project ? 0 : -EXDEV;
 }
 
@@ -112,6 +114,7 @@ may_yield int op_volume(struct meta_op *op, struct meta_txn *txn)
         if (result < 0)
             return result;
         dir->row.volume = wanted;
+        txn->unlimited = op->req->mode == 0; /* the parent's limits do not keep a volume */
         /* Numbers count in a volume (V4 of past.c). past_keep sets born only while the group
          * knows a snapshot. */
         if (!PLANT(META_BORN_ELSEWHERE))

@@ -65,6 +65,8 @@ static may_yield int check_namespace(struct meta_op *op, const struct disk_inode
         return -EOPNOTSUPP;
     if (!S_ISREG(row->mode) && !S_ISDIR(row->mode))
         return writing ? -EPERM : -ENODATA;
+    if (writing && S_ISDIR(row->mode) && (row->mode & S_ISVTX) && !cred_owns(&op->cred, row))
+        return -EPERM;
     return op_access(op, op->req->ino, row, writing ? CRED_WRITE : CRED_READ);
 }
 
@@ -186,7 +188,18 @@ may_yield int op_listxattr(struct meta_op *op)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-/* The inode under lock. Returns how many rows the attribute has; 0: it is not there.
+/* How many rows the attribute has; 0: it is not there. */
+static may_yield int count_rows(struct meta_op *op, const struct txn_inode *inode)
+{
+    const int result = read_value(op);
+    const uint32_t rows = rows_of(op->tail.bytes);
+    op->tail.bytes = 0;
+    if (result < 0)
+        return result == -ENODATA ? 0 : result;
+    return rows <= inode->row.xattr_rows ? (int)rows : -ERR_CORRUPT_DISK;
+}
+
+/* The inode under lock. Returns as count_rows.
  * arms: it gets capabilities. Who writes must hear of that (P4 in client/posix.c). */
 static may_yield int find(struct meta_op *op, struct meta_txn *txn, bool arms,
                           struct txn_inode **ret_inode)
@@ -196,13 +209,7 @@ static may_yield int find(struct meta_op *op, struct meta_txn *txn, bool arms,
         result = op_check_fixed(&(*ret_inode)->row, ATTR_FIXED);
     if (result == 0)
         result = check_namespace(op, &(*ret_inode)->row, true);
-    if (result == 0)
-        result = read_value(op);
-    uint32_t rows = rows_of(op->tail.bytes);
-    op->tail.bytes = 0;
-    if (result < 0)
-        return result == -ENODATA ? 0 : result;
-    return rows <= (*ret_inode)->row.xattr_rows ? (int)rows : -ERR_CORRUPT_DISK;
+    return result < 0 ? result : count_rows(op, *ret_inode);
 }
 
 /* Put the request's value into rows, and delete what is left of those that the attribute had. */
@@ -268,6 +275,27 @@ int op_set_label(struct meta_op *op, struct meta_txn *txn, struct txn_inode *ino
     return 0;
 }
 
+static void remove_rows(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
+                        uint32_t had)
+{
+    replace(op, txn, inode, had, 0);
+    uint32_t gone = label_flag(op->name) & ATTR_CAPABLE;
+    if (inode->row.xattr_rows == 0)
+        gone |= ATTR_LABELS;
+    inode->row.flags &= ~gone;
+}
+
+int op_drop_capability(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode)
+{
+    const struct slice name = op->name;
+    op->name = slice_of(META_CAPABILITY, strlen(META_CAPABILITY));
+    const int had = count_rows(op, inode);
+    if (had > 0)
+        remove_rows(op, txn, inode, (uint32_t)had);
+    op->name = name;
+    return MIN(had, 0);
+}
+
 may_yield int op_removexattr(struct meta_op *op, struct meta_txn *txn)
 {
     struct txn_inode *inode;
@@ -278,10 +306,6 @@ may_yield int op_removexattr(struct meta_op *op, struct meta_txn *txn)
         return had;
     if (had == 0)
         return -ENODATA;
-    replace(op, txn, inode, (uint32_t)had, 0);
-    uint32_t gone = label_flag(op->name) & ATTR_CAPABLE;
-    if (inode->row.xattr_rows == 0)
-        gone |= ATTR_LABELS;
-    inode->row.flags &= ~gone;
+    remove_rows(op, txn, inode, (uint32_t)had);
     return 0;
 }

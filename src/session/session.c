@@ -89,6 +89,16 @@ static struct client *client_at_root(struct rpc *rpc, struct map_client *map,
     return client;
 }
 
+/* Servers would refuse to a lesser key what an earlier mount has left, and it would be lost. */
+static bool may_send(struct map_client *map, const struct client_kept *kept)
+{
+    const struct map_rights *rights = map_client_rights(map);
+    const bool same_users =
+        !map_rights_renumber(rights) || map_rights_holder(rights, 0) == kept->holder;
+    return !kept_has_unsent(kept) || (!rights->read_only && same_users &&
+                                      map_rights_see(rights, map_client_view(map), kept->volume));
+}
+
 int session_client(const struct session_seeds *seeds, const char *name, uint64_t timeout_ns,
                    const struct client_options *options, struct client **ret_client)
 {
@@ -105,9 +115,12 @@ int session_client(const struct session_seeds *seeds, const char *name, uint64_t
     keys_keep_renewed();
     if (result == 0 && kept && timeout_ns) {
         const struct format_uuid *cluster = &map_client_view(map)->header->cluster;
-        if (kept->life > 1 && memcmp(&kept->cluster, cluster, sizeof *cluster) != 0)
+        if (kept->life > 1 &&
+            (memcmp(&kept->cluster, cluster, sizeof *cluster) != 0 || !may_send(map, kept)))
             return -ERR_WRONG_CLUSTER;
         kept->cluster = *cluster;
+        kept->volume = map_client_rights(map)->volume;
+        kept->holder = map_rights_holder(map_client_rights(map), 0);
     }
     if (result == 0)
         *ret_client = client_at_root(rpc, map, options);

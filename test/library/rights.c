@@ -58,9 +58,31 @@ static void lose_privileges(struct cfs *guest, enum way way, int64_t size, bool 
     OK(cfs_unlink(fs, "program"));
 }
 
+static void lose_capability_by_chown(void)
+{
+    const struct vfs_cap_data capability = {VFS_CAP_REVISION_2, {{1, 0}}};
+    put_file("given", "text", 0700);
+    OK(cfs_setxattr(fs, "given", "security.capability", &capability, sizeof capability, 0));
+    OK(cfs_setxattr(fs, "given", "user.stays", "x", 1, 0));
+    OK(cfs_chown(fs, "given", GUEST, GUEST, 0));
+    IS(cfs_getxattr(fs, "given", "security.capability", NULL, 0, 0), -ENODATA);
+    IS(cfs_getxattr(fs, "given", "user.stays", NULL, 0, 0), 1);
+}
+
+static void only_the_owner_marks_a_sticky_directory(struct cfs *guest)
+{
+    OK(cfs_mkdir(fs, "sticky", 0));
+    OK(cfs_chmod(fs, "sticky", 0777));
+    OK(cfs_setxattr(guest, "sticky", "user.mark", "x", 1, 0));
+    OK(cfs_chmod(fs, "sticky", 01777));
+    IS(cfs_setxattr(guest, "sticky", "user.mark", "y", 1, 0), -EPERM);
+}
+
 void case_privileges(void)
 {
     struct cfs *guest = connect_guest();
+    lose_capability_by_chown();
+    only_the_owner_marks_a_sticky_directory(guest);
     for (enum way way = 0; way < WAYS; way++) {
         lose_privileges(guest, way, 10, false);
         lose_privileges(guest, way, 10000, true);

@@ -6,6 +6,7 @@
  * writer comes back and syncs. What could not be written is told, and may be missing.
  * In other rounds the writer names the place of each record. If the other mount then only reads the
  * file and changes its mode, nothing may be lost. If it writes over the newest record, that stays.
+ * In the last rounds the writer's process dies before it hears that its records are in the file.
  * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
@@ -14,9 +15,10 @@
 
 #include "base/assert.h"
 #include "base/random.h"
+#include "client/kept.h"
 #include "cluster_fsck.h"
 
-enum { NODES = 3, ROUNDS = 24, RECORDS = 30, BEFORE = 3, STRANGER = 1000 };
+enum { NODES = 3, ROUNDS = 24, DEATHS = 2, RECORDS = 30, BEFORE = 3, STRANGER = 1000 };
 #define PATIENCE_NS (120 * NS_PER_S)
 #define LONG_CUT_NS (8 * NS_PER_S)
 
@@ -29,6 +31,7 @@ struct side {
     struct sim_node *host;
     struct map_client *map;
     struct client *client;
+    struct client_kept *kept; /* NULL: its process does not die */
     struct client_file *file;
     bool done;
 };
@@ -72,7 +75,13 @@ static may_yield int append(struct side *side, uint32_t number)
 static void connect_fiber(void *arg)
 {
     struct side *side = arg;
-    side->client = cluster_client(&side->run->cluster, &side->map);
+    struct run *run = side->run;
+    const struct client_options options = {.kept = side->kept};
+    if (side->kept)
+        side->kept->life++;
+    side->client = cluster_client_as(&run->cluster, &options, &side->map);
+    client_files_restored(side->client);
+    CHECK(map_client_wait_newer(side->map, 0, 0));
     side->done = true;
 }
 
@@ -261,6 +270,41 @@ static bool play(struct run *run)
            !run->failed && perform(&run->other, judge_fiber);
 }
 
+static void last_record_fiber(void *arg)
+{
+    struct side *side = arg;
+    struct run *run = side->run;
+    CHECK(client_fsync(side->file));
+    CHECK(append(side, BEFORE + 1));
+    run->written[BEFORE + 1] = true;
+    side->done = true;
+}
+
+static bool play_death(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    memset(run->written, 0, sizeof run->written);
+    run->lost = false;
+    run->deed = APPENDS;
+    run->bytes = run->round % 2 ? 100 : 20000;
+    if (!perform(&run->writer, make_fiber) || !perform(&run->writer, last_record_fiber))
+        return false;
+    const uint32_t home = map_view_of_ino(map_client_view(run->other.map), run->ino)->primary;
+    for (uint32_t i = 0; i < NODES; i++) { /* other servers may still answer for the bytes */
+        if (run->cluster.members[i].id == home)
+            sim_partition_one_way(run->cluster.members[i].sim_node, run->writer.host, true);
+    }
+    sim_run_for(sim, 200 * NS_PER_MS);
+    sim_node_crash(run->writer.host);
+    sim_node_restart(run->writer.host);
+    for (uint32_t i = 0; i < NODES; i++)
+        sim_partition(run->cluster.members[i].sim_node, run->writer.host, false);
+    if (!perform(&run->other, stranger_fiber) || !perform(&run->writer, connect_fiber))
+        return false;
+    sim_run_for(sim, 5 * NS_PER_S);
+    return perform(&run->other, judge_fiber);
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     (void)asked;
@@ -269,15 +313,17 @@ static bool run_seed(uint64_t seed, bool asked)
     cluster_start(&run->cluster, seed, NODES, 2);
     struct sim *sim = run->cluster.sim;
     run->writer = (struct side){.run = run, .host = sim_node_new(sim, "10.0.0.100")};
+    run->writer.kept = cluster_kept_new(random_u64(&run->random));
     run->other = (struct side){.run = run, .host = sim_node_new(sim, "10.0.0.101")};
     bool passed = perform(&run->writer, connect_fiber) && perform(&run->other, connect_fiber);
-    for (; passed && run->round < ROUNDS; run->round++)
-        passed = play(run);
+    for (; passed && run->round < ROUNDS + DEATHS; run->round++)
+        passed = run->round < ROUNDS ? play(run) : play_death(run);
     printf("%s seed %llu rounds %u, %u with losses, %s %s, virtual %.1f s\n",
            passed ? "ok" : "FAILED", (unsigned long long)seed, run->round, run->losses,
            run->failed ? run->failed : "", run->failed ? error_name(run->error) : "",
            (double)sim_now_ns(sim) / 1e9);
     cluster_free(&run->cluster);
+    cluster_kept_free(run->writer.kept);
     free(run);
     return passed;
 }

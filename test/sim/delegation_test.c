@@ -401,6 +401,45 @@ static void scene_of_a_fence(struct run *run, struct mount *late, struct mount *
     act(late, LOOKS_UP, 2, 0);
 }
 
+/* The unlink expects the change number that the refused chmod would have made. */
+static void scene_of_a_second_step(struct run *run, struct mount *late, struct mount *other)
+{
+    next_stage(run);
+    act(late, MAKES, 0, 0);
+    act(late, SYNCS, 0, 0);
+    cut_off(run, late, false, true);
+    act(late, CHMODS, 0, 0);
+    act(late, UNLINKS, 0, 0);
+    act(other, CHMODS, 0, 0);
+    cut_off(run, late, false, false);
+    act(late, SYNCS, 0, -EIO);
+    act(other, LOOKS_UP, 0, 0);
+}
+
+static void syncer_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct run *run = mount->run;
+    CHECK(client_fsync(mount->files[0]));
+    mount->done = true;
+}
+
+/* A step has taken the write lease of a new file. A stat that fences the mount costs no bytes. */
+static void scene_of_a_fenced_writer(struct run *run, struct mount *late, struct mount *other)
+{
+    next_stage(run);
+    perform(late, sharer_opens_fiber);
+    perform(late, sharer_writes_fiber);
+    sim_run_for(run->cluster.sim, 20 * NS_PER_MS); /* the steps land, and the bytes wait */
+    cut_off(run, late, false, true);
+    act(other, LOOKS_UP, 0, 0);
+    cut_off(run, late, false, false);
+    perform(late, syncer_fiber);
+    perform(late, sharer_closes_fiber);
+    act(other, LOOKS_UP, 0, 0);
+    EXPECT(other->attr.size == BYTES_MAX);
+}
+
 static void remover_fiber(void *arg)
 {
     struct mount *mount = arg;
@@ -542,6 +581,8 @@ static bool run_seed(uint64_t seed, bool asked)
     scene_of_a_late_return(run, &run->mounts[0], &run->mounts[1]);
     scenes_of_deaths(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_fence(run, &run->mounts[0], &run->mounts[1]);
+    scene_of_a_second_step(run, &run->mounts[0], &run->mounts[1]);
+    scene_of_a_fenced_writer(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_crowd(run, &run->mounts[0]);
     run->twin.root = run->mounts[0].root;
     perform(&run->twin, hostile_fiber);

@@ -6,12 +6,14 @@
  * and of a join, while two mounts work in the directory. Last, a second site comes to a directory
  * that is split. The offline check ends each part. Virtual time; arguments: seeds. */
 #include <errno.h>
+#include <fcntl.h>
 #include <linux/posix_acl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
 #include "client/client_internal.h"
+#include "client/client_posix.h"
 #include "client/client_trash.h"
 #include "client/client_volume.h"
 #include "cluster_fsck.h"
@@ -483,6 +485,24 @@ static void end(struct run *run)
     run->pair.done = true;
 }
 
+/* A program has the directory open, so its client has an old sum with a high change number. */
+static may_yield void paths_beside_an_open(struct run *run)
+{
+    struct map_client *map;
+    struct client *client =
+        cluster_client_as(run->cluster, &(struct client_options){.brief = true}, &map);
+    struct client_file *open = NULL;
+    struct wire_attr attr = {0};
+    client_set_root(client, run->volume);
+    CHECK(client_open_path(client, &root, "d", O_RDONLY | O_DIRECTORY, 0, &open));
+    for (uint32_t i = 0; i < 4 && !run->failed; i++) {
+        flip(run, run->command, i / 2 * DIR_EACH);
+        CHECK(client_find(client, &root, "d", true, &attr));
+        EXPECT(attr.nlink == stat_of(run, run->command, run->dir).nlink);
+    }
+    CHECK(open ? client_release(open) : 0);
+}
+
 static void story_fiber(void *arg)
 {
     struct run *run = arg;
@@ -499,6 +519,7 @@ static void story_fiber(void *arg)
     reshape(run, true);
     compare(run, run->dir, &run->now);
     walks(run);
+    paths_beside_an_open(run);
     times(run);
     rights(run);
     renames(run);

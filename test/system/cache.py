@@ -34,8 +34,8 @@ class Mount:
         self.pids = []
         os.makedirs(self.mnt, exist_ok=True)
 
-    def command(self, mnt):
-        return [CLAUDEFS, "mount", self.addresses, mnt, "-o", f"cache_dir={self.folder},cache_size=16M",
+    def command(self, mnt, more=""):
+        return [CLAUDEFS, "mount", self.addresses, mnt, "-o", f"cache_dir={self.folder},cache_size=16M{more}",
                 "--log", self.log, "--pid-file", mnt + ".pid"]
 
     def __enter__(self):
@@ -154,6 +154,10 @@ def writes(demo, mount):
         with unsent(demo, mount, ["log"]):
             mount.end(signal.SIGTERM)
     check(b"mount-unsent" in read(mount.log), "the mount says what it leaves")
+    reader = os.path.join(demo.base, "reader.key")
+    demo.claudefs("key", "add", "reader", reader, "--read-only")
+    done = subprocess.run(mount.command(mount.mnt, f",key={reader}"), capture_output=True, text=True, check=False)
+    check(done.returncode != 0 and "may not send" in done.stderr, f"a key that would lose them: {done.stderr}")
     reboot(mount)
     with mount:
         expect(demo, {"log": a + b})

@@ -163,6 +163,21 @@ def commands(demo):
     check(own[f"user {USER}"][2:4] == ["64.0", "MiB"], f"and then that of all: {own}")
 
 
+def projects_and_volumes(demo, mnt):
+    """A project comes to a tree that has a snapshot, and a volume in it."""
+    demo.claudefs("volume", "create", "/film")
+    for name in ("a", "b", "gone"):
+        os.mkdir(f"{mnt}/film/{name}")
+    demo.claudefs("snapshot", "create", "/film", "early")
+    os.rmdir(f"{mnt}/film/gone")
+    demo.claudefs("quota", "project", "/film", "9")
+    demo.claudefs("snapshot", "restore", "/film", "early")
+    check(run("lsattr", "-pd", f"{mnt}/film/gone").split()[0] == "9", "what is restored is of the project")
+    demo.claudefs("volume", "create", "/film/a/inner")
+    run("chattr", "-p", "0", f"{mnt}/film/a/inner")
+    check(refused(os.rename, f"{mnt}/film/a/inner", f"{mnt}/film/b/inner") == "done", "a volume moves in a project")
+
+
 def test():
     demo = Cluster()
     mnt = demo.mnt
@@ -178,6 +193,7 @@ def test():
     projects(demo, mnt)
     counts(demo, mnt)
     commands(demo)
+    projects_and_volumes(demo, mnt)
     demo.down()
     note(demo.claudefs("fsck", "--dir", demo.dir).strip().splitlines()[-2])
 

@@ -251,6 +251,15 @@ def without_kernel(demo, a):
                                                       for name in ("private", "public")})()
         check(seen == {"private": "", "public": public}, f"claudefs cat judges: {seen}")
 
+    def copy():  # it fails at its end: he may not set the mode
+        subprocess.run([CLAUDEFS, "cp", "--cluster", address(demo), "cfs:/public", "cfs:/program"],
+                       env={**os.environ, "CLAUDEFS_KEY": own}, capture_output=True, check=False)
+        return {}
+    put(f"{a}/program", "x", 0o6777)
+    as_user(STRANGER, [], copy)()
+    seen = read_text(f"{a}/program"), os.stat(f"{a}/program").st_mode & 0o7777
+    check(seen == ("news", 0o777), f"claudefs cp takes set-id bits away: {seen}")
+
 
 def privilege(a):
     """A write by somebody without privilege takes set-id bits away, and that is seen at once."""

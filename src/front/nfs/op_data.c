@@ -116,6 +116,8 @@ static may_yield int allocate(struct nfs_call *call, const struct range4 *args, 
     if (result == 0)
         result = client_fallocate(file->open, mode, args->offset, args->bytes);
     if (result == 0)
+        result = nfs_file_disarm(call, file); /* P4 in client/posix.c */
+    if (result == 0)
         result = nfs_file_settle(call, file, verifier);
     nfs_file_put(file);
     return result;
@@ -198,6 +200,8 @@ static may_yield int copy(struct nfs_call *call, const struct clone4 *what, bool
             break;
         done += (uint32_t)copied;
     }
+    const int disarmed = done > 0 ? nfs_file_disarm(call, to) : 0; /* P4 in client/posix.c */
+    result = result != 0 ? result : disarmed;
     if (result == 0 && is_clone && done < bytes)
         result = -EINVAL; /* as if the source had been truncated before */
     if (result == 0)
