@@ -6,7 +6,8 @@
  * writer comes back and syncs. What could not be written is told, and may be missing.
  * In other rounds the writer names the place of each record. If the other mount then only reads the
  * file and changes its mode, nothing may be lost. If it writes over the newest record, that stays.
- * In the last rounds the writer's process dies before it hears that its records are in the file.
+ * In the last rounds the writer's process dies before it hears that its records are in the file,
+ * or that it has the lease again after a fence.
  * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
@@ -15,10 +16,10 @@
 
 #include "base/assert.h"
 #include "base/random.h"
-#include "client/kept.h"
+#include "client/client_internal.h"
 #include "cluster_fsck.h"
 
-enum { NODES = 3, ROUNDS = 24, DEATHS = 2, RECORDS = 30, BEFORE = 3, STRANGER = 1000 };
+enum { NODES = 3, ROUNDS = 24, DEATHS = 4, RECORDS = 30, BEFORE = 3, STRANGER = 1000 };
 #define PATIENCE_NS (120 * NS_PER_S)
 #define LONG_CUT_NS (8 * NS_PER_S)
 
@@ -245,6 +246,12 @@ static void cut_off(struct run *run, enum cut cut)
     }
 }
 
+static void heal(struct run *run)
+{
+    for (uint32_t i = 0; i < NODES; i++)
+        sim_partition(run->cluster.members[i].sim_node, run->writer.host, false);
+}
+
 static bool play(struct run *run)
 {
     static const uint32_t sizes[] = {100, 1000, 20000, 300000};
@@ -263,8 +270,7 @@ static bool play(struct run *run)
     bool strange = perform(&run->other, stranger_fiber);
     if (random_chance(&run->random, 1, 2)) /* the writer breaks its connections and asks anew */
         sim_run_for(sim, random_below(&run->random, LONG_CUT_NS));
-    for (uint32_t i = 0; i < NODES; i++)
-        sim_partition(run->cluster.members[i].sim_node, run->writer.host, false);
+    heal(run);
     sim_pause(run->writer.host, false);
     return strange && sim_run_until(sim, is_done, &run->writer, sim_now_ns(sim) + PATIENCE_NS) &&
            !run->failed && perform(&run->other, judge_fiber);
@@ -280,6 +286,48 @@ static void last_record_fiber(void *arg)
     side->done = true;
 }
 
+static void kill_writer(struct run *run)
+{
+    sim_node_crash(run->writer.host);
+    sim_node_restart(run->writer.host);
+    heal(run);
+}
+
+static bool die_in_commit(struct run *run)
+{
+    const uint32_t home = map_view_of_ino(map_client_view(run->other.map), run->ino)->primary;
+    for (uint32_t i = 0; i < NODES; i++) { /* other servers may still answer for the bytes */
+        if (run->cluster.members[i].id == home)
+            sim_partition_one_way(run->cluster.members[i].sim_node, run->writer.host, true);
+    }
+    sim_run_for(run->cluster.sim, 200 * NS_PER_MS);
+    kill_writer(run);
+    return perform(&run->other, stranger_fiber);
+}
+
+static bool asks_again(void *context)
+{
+    const struct run *run = context;
+    const struct client_inode *inode = client_inode_find(run->writer.client, run->ino);
+    return inode && inode->held.agains > 0 && inode->behind.fenced &&
+           map_client_view(run->writer.map)->header->version >=
+               map_client_view(run->other.map)->header->version;
+}
+
+static bool die_in_grant(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    cut_off(run, CUT_OFF);
+    if (!perform(&run->other, stranger_fiber))
+        return false;
+    heal(run);
+    EXPECT(sim_run_until(sim, asks_again, run, sim_now_ns(sim) + PATIENCE_NS));
+    cut_off(run, DEAF);
+    sim_run_for(sim, 200 * NS_PER_MS);
+    kill_writer(run);
+    return !run->failed;
+}
+
 static bool play_death(struct run *run)
 {
     struct sim *sim = run->cluster.sim;
@@ -289,17 +337,8 @@ static bool play_death(struct run *run)
     run->bytes = run->round % 2 ? 100 : 20000;
     if (!perform(&run->writer, make_fiber) || !perform(&run->writer, last_record_fiber))
         return false;
-    const uint32_t home = map_view_of_ino(map_client_view(run->other.map), run->ino)->primary;
-    for (uint32_t i = 0; i < NODES; i++) { /* other servers may still answer for the bytes */
-        if (run->cluster.members[i].id == home)
-            sim_partition_one_way(run->cluster.members[i].sim_node, run->writer.host, true);
-    }
-    sim_run_for(sim, 200 * NS_PER_MS);
-    sim_node_crash(run->writer.host);
-    sim_node_restart(run->writer.host);
-    for (uint32_t i = 0; i < NODES; i++)
-        sim_partition(run->cluster.members[i].sim_node, run->writer.host, false);
-    if (!perform(&run->other, stranger_fiber) || !perform(&run->writer, connect_fiber))
+    const bool died = run->round < ROUNDS + DEATHS / 2 ? die_in_commit(run) : die_in_grant(run);
+    if (!died || !perform(&run->writer, connect_fiber))
         return false;
     sim_run_for(sim, 5 * NS_PER_S);
     return perform(&run->other, judge_fiber);
