@@ -7,7 +7,7 @@
  * In other rounds the writer names the place of each record. If the other mount then only reads the
  * file and changes its mode, nothing may be lost. If it writes over the newest record, that stays.
  * In the last rounds the writer's process dies before it hears that its records are in the file,
- * or that it has the lease again after a fence.
+ * or that it has the lease again after a fence. Then answers come late, and then chance mixes all.
  * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
@@ -19,7 +19,17 @@
 #include "client/client_internal.h"
 #include "cluster_fsck.h"
 
-enum { NODES = 3, ROUNDS = 24, DEATHS = 4, RECORDS = 30, BEFORE = 3, STRANGER = 1000 };
+enum {
+    NODES = 3,
+    ROUNDS = 24,
+    DEATHS = 4,
+    LATE_ANSWERS = 3,
+    MIXES = 8,
+    MIX_EVENTS = 8,
+    RECORDS = 30,
+    BEFORE = 3,
+    STRANGER = 1000
+};
 #define PATIENCE_NS (120 * NS_PER_S)
 #define LONG_CUT_NS (8 * NS_PER_S)
 
@@ -286,6 +296,16 @@ static void last_record_fiber(void *arg)
     side->done = true;
 }
 
+/* A new file with records of that size. Those that fn appends are still kept back. */
+static bool begin_file(struct run *run, uint32_t bytes, fiber_fn fn)
+{
+    memset(run->written, 0, sizeof run->written);
+    run->lost = false;
+    run->deed = APPENDS;
+    run->bytes = bytes;
+    return perform(&run->writer, make_fiber) && perform(&run->writer, fn);
+}
+
 static void kill_writer(struct run *run)
 {
     sim_node_crash(run->writer.host);
@@ -331,17 +351,125 @@ static bool die_in_grant(struct run *run)
 static bool play_death(struct run *run)
 {
     struct sim *sim = run->cluster.sim;
-    memset(run->written, 0, sizeof run->written);
-    run->lost = false;
-    run->deed = APPENDS;
-    run->bytes = run->round % 2 ? 100 : 20000;
-    if (!perform(&run->writer, make_fiber) || !perform(&run->writer, last_record_fiber))
+    if (!begin_file(run, run->round % 2 ? 100 : 20000, last_record_fiber))
         return false;
     const bool died = run->round < ROUNDS + DEATHS / 2 ? die_in_commit(run) : die_in_grant(run);
     if (!died || !perform(&run->writer, connect_fiber))
         return false;
     sim_run_for(sim, 5 * NS_PER_S);
     return perform(&run->other, judge_fiber);
+}
+
+static void stat_fiber(void *arg)
+{
+    struct side *side = arg;
+    struct run *run = side->run;
+    struct wire_attr attr;
+    CHECK(client_getattr_plain(side->client, &root, run->ino, &attr));
+    side->done = true;
+}
+
+static void close_fiber(void *arg)
+{
+    struct side *side = arg;
+    struct run *run = side->run;
+    CHECK(client_fsync(side->file));
+    CHECK(client_release(side->file));
+    side->done = true;
+}
+
+/* The writer learns the stranger's size before it hears that its own bytes were written. */
+static bool play_late_answer(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    if (!begin_file(run, 20000, last_record_fiber))
+        return false;
+    cut_off(run, DEAF);
+    sim_run_for(sim, 200 * NS_PER_MS);
+    if (!perform(&run->other, stranger_fiber))
+        return false;
+    const uint32_t home = map_view_of_ino(map_client_view(run->other.map), run->ino)->primary;
+    for (uint32_t i = 0; i < NODES; i++) {
+        if (run->cluster.members[i].id == home)
+            sim_partition(run->cluster.members[i].sim_node, run->writer.host, false);
+    }
+    if (!perform(&run->writer, stat_fiber))
+        return false;
+    heal(run);
+    return perform(&run->writer, close_fiber) && perform(&run->other, judge_fiber);
+}
+
+/* From 0.1 ms to 3 s, and each order of magnitude as often. */
+static uint64_t any_time_ns(struct run *run)
+{
+    return random_below(&run->random, 100 * NS_PER_US << random_below(&run->random, 16));
+}
+
+static void few_records_fiber(void *arg)
+{
+    struct side *side = arg;
+    struct run *run = side->run;
+    for (uint32_t i = 1, count = 1 + (uint32_t)random_below(&run->random, 4); i <= count; i++) {
+        CHECK(append(side, BEFORE + i));
+        run->written[BEFORE + i] = true;
+        fiber_sleep(i < count ? random_below(&run->random, BEHIND_SHIP_NS) : 0);
+    }
+    side->done = true;
+}
+
+static void begin(struct side *side, fiber_fn fn)
+{
+    side->done = false;
+    reactor_spawn(sim_node_reactor(side->host), "mix", fn, side);
+}
+
+/* True: the writer's process was replaced. */
+static bool strike(struct run *run)
+{
+    struct sim_node *node = run->cluster.members[random_below(&run->random, NODES)].sim_node;
+    switch (random_below(&run->random, 6)) {
+    case 0:
+        cut_off(run, random_chance(&run->random, 1, 2) ? DEAF : CUT_OFF);
+        return false;
+    case 1:
+        sim_partition_one_way(node, run->writer.host, true);
+        return false;
+    case 2:
+        sim_partition(node, run->writer.host, false);
+        return false;
+    case 3:
+        heal(run);
+        return false;
+    default:
+        sim_node_crash(run->writer.host);
+        sim_node_restart(run->writer.host);
+        begin(&run->writer, connect_fiber);
+        return true;
+    }
+}
+
+/* No fault lasts as long as io_timeout, so nothing may be lost. */
+static bool play_mix(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    const uint64_t strange_at = random_below(&run->random, MIX_EVENTS / 2);
+    bool replaced = false;
+    if (!begin_file(run, run->round % 2 ? 100 : 20000, few_records_fiber))
+        return false;
+    cut_off(run, random_chance(&run->random, 1, 2) ? DEAF : CUT_OFF);
+    for (uint32_t i = 0; i < MIX_EVENTS; i++) {
+        if (i == strange_at)
+            begin(&run->other, stranger_fiber);
+        if (i == strange_at && random_chance(&run->random, 1, 2))
+            (void)sim_run_until(sim, is_done, &run->other, sim_now_ns(sim) + LONG_CUT_NS);
+        sim_run_for(sim, any_time_ns(run));
+        replaced |= strike(run);
+    }
+    heal(run);
+    sim_run_for(sim, 20 * NS_PER_S);
+    EXPECT(run->writer.done && run->other.done);
+    return !run->failed && (replaced || perform(&run->writer, close_fiber)) &&
+           perform(&run->other, judge_fiber);
 }
 
 static bool run_seed(uint64_t seed, bool asked)
@@ -357,6 +485,10 @@ static bool run_seed(uint64_t seed, bool asked)
     bool passed = perform(&run->writer, connect_fiber) && perform(&run->other, connect_fiber);
     for (; passed && run->round < ROUNDS + DEATHS; run->round++)
         passed = run->round < ROUNDS ? play(run) : play_death(run);
+    for (; passed && run->round < ROUNDS + DEATHS + LATE_ANSWERS; run->round++)
+        passed = play_late_answer(run);
+    for (uint32_t i = 0; passed && i < MIXES; i++, run->round++)
+        passed = play_mix(run);
     printf("%s seed %llu rounds %u, %u with losses, %s %s, virtual %.1f s\n",
            passed ? "ok" : "FAILED", (unsigned long long)seed, run->round, run->losses,
            run->failed ? run->failed : "", run->failed ? error_name(run->error) : "",
