@@ -18,6 +18,7 @@
  * M4. A wait that was cancelled gives back what it has got. Its owner's next lock comes after that.
  * M5. A restart marks all holds of the machine at once. An owner of the new boot may have the
  *     number of an old one. So he empties a marked hold before he uses it.
+ * M6. A repeated call waits for the first one, and gets its answer. It must not undo a later one.
  *
  * Limits. The locks of a machine that never comes back stay until this gateway ends. */
 #include "front/nfs/nlm.h"
@@ -148,16 +149,27 @@ static void host_put(struct host *host)
     mem_free(host);
 }
 
+/* Once the entry is ours, no grace period tells the machine of the restart. Its call may have come
+ * before the first notice, so it gets one here, unless it reclaims. */
+static may_yield int write_entry(struct host *host, bool reclaims)
+{
+    const struct roster_key key = {ROSTER_NLM, host->node.hash};
+    struct roster_entry old;
+    const int found = reclaims ? -ENOENT : roster_read(host->gateway, key, &old);
+    if (found == 0 ? old.gateway != host->gateway->number : found != -ENOENT)
+        roster_tell(host->gateway, &host->way);
+    return roster_write(host->gateway, key, (struct roster_entry){.way = host->way});
+}
+
 /* R1 in roster.c. The next gateway looks for the machine only if the address has an entry. */
-static may_yield int host_enter(struct host *host)
+static may_yield int host_enter(struct host *host, bool reclaims)
 {
     int result = 0;
     fiber_mutex_lock(&host->entering);
     if (!host->entered)
         result = roster_take_address(host->gateway, &host->way.local);
     if (!host->entered && result == 0)
-        result = roster_write(host->gateway, (struct roster_key){ROSTER_NLM, host->node.hash},
-                              (struct roster_entry){.way = host->way});
+        result = write_entry(host, reclaims);
     host->entered = result == 0;
     fiber_mutex_unlock(&host->entering);
     return result;
@@ -210,7 +222,7 @@ static void hold_put(struct hold *hold)
 
 /* The open is what judges the caller, so each call makes one. */
 static may_yield int hold_take(struct nfs_call *call, const struct nlm_lock *lock, uint32_t access,
-                               struct hold **ret_hold)
+                               bool reclaims, struct hold **ret_hold)
 {
     struct nlm_hosts *nlm = call->gateway->nlm;
     const uint64_t owner = owner_of(call, lock);
@@ -226,7 +238,7 @@ static may_yield int hold_take(struct nfs_call *call, const struct nlm_lock *loc
         return -ENOLCK;
     result = nfs_file_borrow(call, &node, access, &file);
     if (result == 0)
-        result = host_enter(host);
+        result = host_enter(host, reclaims);
     struct hold *hold = result == 0 ? hold_find(call, &node, owner) : NULL;
     if (result == 0 && !hold) {
         hold = mem_alloc(sizeof *hold);
@@ -479,7 +491,8 @@ static may_yield int serve_lock(struct nfs_call *call, const void *in)
     struct hold *hold = NULL;
     int result = lock_of(call, &ask->lock, mode_of(ask->exclusive), &lock);
     if (result == 0)
-        result = hold_take(call, &ask->lock, ask->exclusive ? NFS_WRITES : NFS_READS, &hold);
+        result = hold_take(call, &ask->lock, ask->exclusive ? NFS_WRITES : NFS_READS,
+                           args->reclaims, &hold);
     if (result == 0 && args->state != 0 && args->state != hold->host->state) {
         const bool restarted = hold->host->state != 0; /* and its notice was lost */
         hold->host->state = args->state;
@@ -535,7 +548,7 @@ static may_yield int serve_unlock(struct nfs_call *call, const void *in)
     int result = lock_of(call, &args->lock, RANGE_FREE, &lock);
     if (result == 0)
         result = hold_of(call, &args->lock, &hold);
-    if (result == 0 && !hold && hold_take(call, &args->lock, NFS_READS, &hold) < 0)
+    if (result == 0 && !hold && hold_take(call, &args->lock, NFS_READS, false, &hold) < 0)
         hold = NULL;
     if (hold)
         result = client_lock(hold->file->open, &lock, NULL);
@@ -556,7 +569,7 @@ static may_yield int serve_share(struct nfs_call *call, const void *in)
     const bool begins = call->head.procedure == NLM_SHARE;
     const uint32_t access = args->access & (NFS_READS | NFS_WRITES);
     struct hold *hold = NULL;
-    int result = begins ? hold_take(call, &lock, access ? access : NFS_READS, &hold)
+    int result = begins ? hold_take(call, &lock, access ? access : NFS_READS, false, &hold)
                         : hold_of(call, &lock, &hold);
     if (hold && begins) {
         struct nfs_share share = {
@@ -619,14 +632,15 @@ int nlm_notify(struct nfs_gateway *gateway, const struct stream_way *way)
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
+enum { ONCE = 1 }; /* M6 */
 static const struct nfs_verb verbs[] = {
     [NLM_TEST] = {"nlm_test", NFS_TAKES(nlm_test), serve_test, 0},
-    [NLM_LOCK] = {"nlm_lock", NFS_TAKES(nlm_set), serve_lock, 0},
-    [NLM_CANCEL] = {"nlm_cancel", NFS_TAKES(nlm_cancel), serve_cancel, 0},
-    [NLM_UNLOCK] = {"nlm_unlock", NFS_TAKES(nlm_unlock), serve_unlock, 0},
+    [NLM_LOCK] = {"nlm_lock", NFS_TAKES(nlm_set), serve_lock, ONCE},
+    [NLM_CANCEL] = {"nlm_cancel", NFS_TAKES(nlm_cancel), serve_cancel, ONCE},
+    [NLM_UNLOCK] = {"nlm_unlock", NFS_TAKES(nlm_unlock), serve_unlock, ONCE},
     [NLM_SHARE] = {"nlm_share", NFS_TAKES(nlm_share), serve_share, 0},
     [NLM_UNSHARE] = {"nlm_unshare", NFS_TAKES(nlm_share), serve_share, 0},
-    [NLM_LOCK_UNWATCHED] = {"nlm_lock", NFS_TAKES(nlm_set), serve_lock, 0},
+    [NLM_LOCK_UNWATCHED] = {"nlm_lock", NFS_TAKES(nlm_set), serve_lock, ONCE},
     [NLM_FREE_ALL] = {"nlm_free_all", NFS_TAKES(nsm_notice), serve_notice, 0},
 };
 
@@ -669,7 +683,12 @@ int nlm_serve(struct nfs_call *call)
         return ONC_NO_PROCEDURE;
     if (!exports_know(call))
         return -ONC_TOO_WEAK;
-    if (call_verb(call, &verbs[number]) < 0)
+    const bool once = verbs[number].flags & ONCE;
+    struct nfs_replay *replay = once ? replay_begin(call) : NULL;
+    const int result = once && !replay ? 0 : call_verb(call, &verbs[number]);
+    if (replay)
+        replay_end(call, replay, result >= 0 && replay_is_likely(replay));
+    if (result < 0)
         return ONC_GARBAGE;
     if (is_message)
         send_as_call(call, number + NLM_AS_RESULT);

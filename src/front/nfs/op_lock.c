@@ -60,6 +60,17 @@ static may_yield int first_state(struct nfs_call *call, const struct new_locker4
     return state ? 0 : V4_DELAY;
 }
 
+static may_yield int change(struct v4_state *state, struct client_lock *lock)
+{
+    state->calls++;
+    const int result = client_lock(state->file->open, lock, NULL);
+    if (result == 0 && state->ended) /* its end has come before the lock */
+        client_unlock(state->file->open, lock->owner);
+    state->calls--;
+    waitq_wake_all(&state->changed);
+    return result;
+}
+
 static may_yield int take(struct nfs_call *call, struct v4_state *state, struct client_lock *lock)
 {
     const struct v4_client *client = state->client;
@@ -70,9 +81,7 @@ static may_yield int take(struct nfs_call *call, struct v4_state *state, struct 
     if (!(state->open->share.access & needs))
         return V4_OPENMODE;
     lock->owner = state->owner->number;
-    const int result = client_lock(state->file->open, lock, NULL);
-    if (result == 0 && state->ended) /* its end has come before the lock */
-        client_unlock(state->file->open, lock->owner);
+    const int result = change(state, lock);
     if (result == -EAGAIN && !lock->reclaims) {
         struct client_lock other = *lock;
         const bool is_there =
@@ -145,7 +154,7 @@ int v4_op_locku(struct nfs_call *call, const void *in)
         return result;
     lock.owner = state->owner->number;
     lock.range.mode = RANGE_FREE;
-    result = client_lock(state->file->open, &lock, NULL);
+    result = change(state, &lock);
     if (result != 0)
         return result;
     state_advance(state);

@@ -18,7 +18,7 @@
 #include "front/nfs/nfs_internal.h"
 
 enum { KEPT_MAX = 16384, BYTES_MAX = 2048, HASHED_BYTES = 512 };
-enum { IP_WORDS = 2, HEAD_WORDS = IP_WORDS + 8 }; /* what is hashed before the arguments */
+enum { IP_WORDS = 2, HEAD_WORDS = IP_WORDS + 9 }; /* what is hashed before the arguments */
 #define KEPT_NS (300 * NS_PER_S)
 #define SLOW_NS NS_PER_S
 
@@ -55,6 +55,7 @@ static uint64_t key_of(struct nfs_call *call)
     const struct nfs_caller *caller = &call->caller;
     const uint32_t bytes = MIN(arguments.bytes, (uint32_t)HASHED_BYTES);
     uint64_t words[HEAD_WORDS + HASHED_BYTES / 8] = {[IP_WORDS] = call->head.xid,
+                                                     call->head.program_number,
                                                      call->head.program_version,
                                                      call->head.procedure,
                                                      caller->uid,

@@ -189,11 +189,21 @@ static may_yield void teller_fiber(void *arg)
     struct telling *telling = arg;
     const int result = nlm_notify(telling->gateway, &telling->way);
     if (result < 0)
-        log_debug("nfs-grace-begins", "error=%s effect=\"a client is told later\"",
+        log_debug("nfs-grace-begins", "error=%s effect=\"a client may not reclaim its locks\"",
                   error_name(result));
     telling->gateway->roster->tellers--;
     waitq_wake_all(&telling->gateway->roster->teller_ended);
     mem_free(telling);
+}
+
+void roster_tell(struct nfs_gateway *gateway, const struct stream_way *way)
+{
+    while (gateway->roster->tellers == TELLERS_MAX) /* each has a deadline */
+        (void)waitq_wait(&gateway->roster->teller_ended, 0);
+    struct telling *telling = mem_alloc(sizeof *telling);
+    *telling = (struct telling){gateway, *way};
+    gateway->roster->tellers++;
+    fiber_spawn("nfs-teller", teller_fiber, telling);
 }
 
 static may_yield void count_awaited(void *context, struct roster_key key,
@@ -209,14 +219,8 @@ static may_yield void count_awaited(void *context, struct roster_key key,
     grace->found_denier |= entry->flags & ROSTER_DENIES;
     if (is_away && grace->is_over)
         remove_entry(gateway, key);
-    if (is_away && grace->tells && key.kind == ROSTER_NLM) {
-        while (gateway->roster->tellers == TELLERS_MAX) /* each has a deadline */
-            (void)waitq_wait(&gateway->roster->teller_ended, 0);
-        struct telling *telling = mem_alloc(sizeof *telling);
-        *telling = (struct telling){gateway, entry->way};
-        gateway->roster->tellers++;
-        fiber_spawn("nfs-teller", teller_fiber, telling);
-    }
+    if (is_away && grace->tells && key.kind == ROSTER_NLM)
+        roster_tell(gateway, &entry->way);
 }
 
 static may_yield void look(struct grace *grace)

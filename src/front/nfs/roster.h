@@ -45,6 +45,8 @@ may_yield must_check int roster_take_address(struct nfs_gateway *gateway,
 void roster_greet(struct nfs_gateway *gateway, const struct net_addr *local);
 /* That gateway does not serve at that address any more: a grace period begins, unless it has. */
 void roster_mourn(struct nfs_gateway *gateway, uint32_t number, const struct net_addr *addr);
+/* Tell a machine with locks of NLM to reclaim them. One try is made, in the background. */
+may_yield void roster_tell(struct nfs_gateway *gateway, const struct stream_way *way);
 /* How many clients are awaited; and has one of them made share reservations? */
 uint32_t roster_awaited(const struct nfs_gateway *gateway);
 bool roster_awaits_denier(const struct nfs_gateway *gateway);

@@ -198,12 +198,15 @@ void state_revoke(struct v4_state *state)
     waitq_wake_all(&state->changed);
 }
 
-/* S3 */
+/* S3. A late request must not meet the locks of the client's next boot, whose owners have the same
+ * numbers. Nothing wakes this when the export goes. */
 static may_yield void end_lock(struct v4_state *lock)
 {
     unlist(lock);
     if (export_key(lock->node.export)) /* else it may wait for ever: X3 in export.c */
         client_unlock(lock->file->open, lock->owner->number);
+    while (lock->calls > 0 && export_key(lock->node.export))
+        (void)waitq_wait(&lock->changed, env_now_ns() + NS_PER_S);
     state_put(lock);
 }
 

@@ -111,6 +111,7 @@ struct v4_state {
     struct v4_owner *owner;     /* of an open or lock */
     struct v4_state *open;      /* of a lock */
     struct nfs_file *file;      /* an open's for reading; a lock's */
+    uint32_t calls;             /* of a lock: its requests to the cluster that are under way */
     struct nfs_file *writer;    /* an open's for writing */
     struct nfs_share share;     /* of an open */
     struct client_file *leased; /* of a delegation, */
