@@ -36,9 +36,10 @@
  *     changes something there, or reads what is not in the feed: objects, extended attributes, the
  *     heir of a name. To look, and to keep its books, it need not: a step that has not arrived is a
  *     change that a program makes afterwards. All marks of a batch have the same stamp.
+ * F8. A truncation cuts the bytes durably before it changes the inode. So its mark is on media
+ *     before the answer. Until then its client would ask again.
  *
- * Limits. A truncation cuts the bytes before it changes the inode. If its primary and its client
- * both die in between, the zeroes have no mark.
+ * Limits. If a truncation's primary and its client both die in between, the zeroes have no mark.
  *
  * Not here. What travels, and who wins: site/. */
 #include "meta/feed.h"
@@ -245,6 +246,13 @@ void feed_mark(struct meta_txn *txn)
         if (txn->dentries[i].was != txn->dentries[i].row.ino)
             mark_name(txn, &txn->dentries[i]);
     }
+}
+
+void feed_cut_begins(struct meta_txn *txn, const struct txn_inode *inode)
+{
+    const struct map_view *view = view_of(txn->mg);
+    txn->flushes |= view && map_view_has_site(view) && txn->terms.applier == 0 &&
+                    map_view_sends_inode(view, inode->ino, inode->row.volume); /* F8 */
 }
 
 int feed_mark_silent(struct meta_txn *txn, struct txn_inode *inode)

@@ -24,6 +24,8 @@ bool feed_lease_is_doubtful(const struct meta_group *mg, const struct feed_rows 
 
 /* At the commit: add the marks for what the transaction changes. */
 void feed_mark(struct meta_txn *txn);
+/* The transaction is about to cut the inode's objects. */
+void feed_cut_begins(struct meta_txn *txn, const struct txn_inode *inode);
 /* The holder of the inode's write lease is silent, and may have written. Errors of feed_read. */
 may_yield must_check int feed_mark_silent(struct meta_txn *txn, struct txn_inode *inode);
 /* Before a verb of the applier. -ERR_NOT_APPLIER; -ERR_CHANGED: it would overwrite a change that

@@ -16,6 +16,7 @@
 
 #include "data/data.h"
 #include "meta/clone.h"
+#include "meta/feed.h"
 #include "meta/op.h"
 #include "meta/recall.h"
 #include "meta/relocate.h"
@@ -139,6 +140,7 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
         if (result < 0)
             return result;
         inode->row.promised = 0;
+        feed_cut_begins(txn, inode);
         if (size < inode->row.size)
             lease_cut_begins(&service->leases, inode->ino, inode->row.change, env_now_ns());
         result = relocate_truncate(service, inode, &truncation);

@@ -494,6 +494,21 @@ static may_yield void a_cold_start_comes_before_the_receipt(struct pair *pair)
     pair_compare(pair);
 }
 
+/* The cut of the bytes is on media at once. If only the new size were lost, the file would end in
+ * zeroes on one site, and no mark would say so. */
+static may_yield void a_cold_start_comes_after_a_truncation(struct pair *pair)
+{
+    const uint64_t ino = put(pair, 0, "cut", 0, 64 * KIB);
+    pair_hold(pair, 5 * NS_PER_S); /* the write lease ends */
+    pair_settle(pair);
+    set_attr(pair, ino, (struct client_setattr){.valid = META_SET_SIZE, .size = 32 * KIB});
+    for (uint32_t i = 0; i < PAIR_NODES; i++)
+        cluster_power_off(pair->sites[0]->cluster, i);
+    pair_hold(pair, 20 * NS_PER_S);
+    pair_settle(pair);
+    pair_compare(pair);
+}
+
 enum { LOSERS = 16, LOSER_XATTRS = 40 };
 
 static may_yield void count_kept(void *context, struct client *client, const char *path,
@@ -634,6 +649,7 @@ static may_yield void run_fiber(void *arg)
         the_name_comes_after_the_look,
         an_attribute_comes_between_two_looks,
         a_cold_start_comes_before_the_receipt,
+        a_cold_start_comes_after_a_truncation,
         a_cold_start_comes_while_a_loser_is_copied,
         a_cold_start_comes_while_a_volume_ends,
         the_line_comes_back_to_a_fetch,
