@@ -22,12 +22,12 @@
  *     reads of the same bytes. Sizes and times are shown as if all were sent (behind_show).
  * B3. Bytes of one place reach the servers in the order of their writes: runs do not overlap, and a
  *     batch begins after the last one has ended.
+ * B4. A lost write is told to each open file: by its next write, and by its next fsync or close.
  * B5. Where there are quotas, bytes are taken only as far as a server has said that there is room
  *     (held_take_room). So programs hear of EDQUOT from the write itself.
  * B6. Appended bytes move to a new end only if they are not in the file. So the request that puts
  *     runs there is noted with the last of them, and a next process asks what has become of it.
- *     Servers know that for an hour.
- * B4. A lost write is told to each open file: by its next write, and by its next fsync or close.
+ *     Servers remember a request for an hour.
  *
  * Failures. The client is silent for so long that servers fence it: others may have written to the
  * file before it hears of that. Then ship.c gets the lease again and looks: if nobody has, the

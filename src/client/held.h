@@ -77,7 +77,7 @@ bool held_alone(const struct client_inode *inode);
 bool held_owes_write(const struct client_inode *inode);
 /* Will servers refuse all changes of the file: is it immutable, or retained (map/retain.c)? */
 bool client_is_fixed(const struct client *client, const struct wire_attr *attr);
-/* May only the other site change it? Servers of data do not refuse a file that was open before. */
+/* May only the other site change it? Servers would refuse bytes that we keep back. */
 bool client_is_received(const struct client *client, const struct wire_attr *attr);
 /* Is the file at least as long as we know? Those who share the write lease only make it longer. */
 bool held_size(const struct client_inode *inode);

@@ -31,7 +31,8 @@ void kept_append_ends(void);
 bool kept_appended(void);
 /* The change number for a write to objects: that with which it was begun. */
 uint64_t kept_write_change(uint64_t ino, uint64_t change);
-/* Does that write reach behind the end of the file, or did it when it was begun? */
+/* Note whether a write reaches behind the end of its file. Returns whether any write of the
+ * request has, also in an earlier process. */
 bool kept_write_grew(bool grows);
 /* A new call is about to be sent. own: where to note it, or NULL: with the fiber's work. Returns
  * that place, or NULL: nobody wants to know. */

@@ -39,7 +39,8 @@
  * F8. A truncation cuts the bytes durably before it changes the inode. So its mark is on media
  *     before the answer. Until then its client would ask again.
  *
- * Limits. If a truncation's primary and its client both die in between, the zeroes have no mark.
+ * Limits. The zeroes of a truncation have no mark if it fails halfway, or if its primary and its
+ * client both die in between. F2 has two gaps at a loss of all power (docs/limits.md, "Two sites").
  *
  * Not here. What travels, and who wins: site/. */
 #include "meta/feed.h"

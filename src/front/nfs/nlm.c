@@ -18,7 +18,8 @@
  * M4. A wait that was cancelled gives back what it has got. Its owner's next lock comes after that.
  * M5. A restart marks all holds of the machine at once. An owner of the new boot may have the
  *     number of an old one. So he empties a marked hold before he uses it.
- * M6. A repeated call waits for the first one, and gets its answer. It must not undo a later one.
+ * M6. A repeated call waits for the first one, and gets its answer. So it undoes no later call. The
+ *     answer to a quick call is not kept (replay.c).
  *
  * Limits. The locks of a machine that never comes back stay until this gateway ends. */
 #include "front/nfs/nlm.h"
