@@ -319,6 +319,8 @@ X(SITE_DEPOSED_UNCUT, "site-applier", 1, "bytes of a former applier stay behind 
 X(SITE_DEPOSED_FETCHES, "site-merge", 1, "a fetch of an earlier term writes into a named file")
 X(SITE_DEPOSED_SETS, "site-merge", 1, "a former applier changes a volume in the map")
 X(SITE_SENT_UNSAFE, "site-line", 1, "a change is sent before it is on media")
+X(SITE_CUT_UNMARKED, "site-merge", 1, "the zeroes of half a truncation have no mark")
+X(SITE_DOUBT_REPLACED, "site-merge", 1, "a new write lease hides that a mark may be lost")
 /* upgrades */
 X(LEVEL_JOURNAL_EARLY, "sim-upgrade", 8, "the journal gets a new format before finalize")
 X(LEVEL_WIRE_EARLY, "sim-upgrade", 8, "members are sent a new format before finalize")

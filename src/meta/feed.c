@@ -22,7 +22,8 @@
  *     whoever has that lock sees an inode and all its changed names at one moment.
  * F2. Bytes in objects change without the inode. So a row says that a write lease was given, and is
  *     on media before the first byte. The holder's times make the mark. If the holder is silent, or
- *     the group has lost its memory meanwhile, the file counts as written.
+ *     the group has lost its memory meanwhile, the file counts as written. A later lease replaces
+ *     the row, and so turns that doubt into a mark.
  * F3. The applier's changes get no marks, and it changes nothing that has one. It gives no
  *     capability to bytes that have one, or that a program may be writing.
  * F4. A group takes changes of one applier: the session that has claimed the highest term. A former
@@ -36,11 +37,10 @@
  *     changes something there, or reads what is not in the feed: objects, extended attributes, the
  *     heir of a name. To look, and to keep its books, it need not: a step that has not arrived is a
  *     change that a program makes afterwards. All marks of a batch have the same stamp.
- * F8. A truncation cuts the bytes durably before it changes the inode. So its mark is on media
- *     before the answer. Until then its client would ask again.
+ * F8. A truncation cuts the bytes durably before it changes the inode, and may end halfway. So it
+ *     first has a mark in a record of its own on media. It keeps the lock until the cut has ended.
  *
- * Limits. The zeroes of a truncation have no mark if it fails halfway, or if its primary and its
- * client both die in between. F2 has two gaps at a loss of all power (docs/limits.md, "Two sites").
+ * Limits. A request of a failed cut may arrive after the other site has fetched the bytes.
  *
  * Not here. What travels, and who wins: site/. */
 #include "meta/feed.h"
@@ -146,6 +146,21 @@ void feed_stamp(uint8_t *value, uint32_t bytes, uint64_t stamp)
 
 /* ---- marks ----------------------------------------------------------------------------------- */
 
+/* Does the other site hear of what the transaction does to the inode? */
+static bool is_fed(const struct meta_txn *txn, const struct txn_inode *inode)
+{
+    const struct map_view *view = view_of(txn->mg);
+    return view && map_view_has_site(view) && txn->terms.applier == 0 && /* F3 */
+           !(inode->row.flags & DISK_INODE_NAMELESS) &&
+           map_view_sends_inode(view, inode->ino, inode->row.volume);
+}
+
+/* F2. Bytes in other files show only with a later record. */
+static bool can_be_overwritten(const struct disk_inode *row)
+{
+    return !(row->flags & ATTR_INLINE) && row->size > 0;
+}
+
 static void put_mark(struct meta_txn *txn, const struct txn_inode *inode, uint32_t kind,
                      uint32_t flags)
 {
@@ -199,7 +214,7 @@ static void mark_inode(struct meta_txn *txn, const struct txn_inode *inode)
     }
     if (row->writer != 0 && !inode->was.leased) { /* F2 */
         put_mark(txn, inode, FEED_ROW_LEASED, cold_starts(txn->mg, inode->group));
-        txn->flushes |= !(row->flags & ATTR_INLINE) && row->size > 0;
+        txn->flushes |= can_be_overwritten(row);
     }
 }
 
@@ -238,9 +253,8 @@ void feed_mark(struct meta_txn *txn)
         return;
     for (uint32_t i = 0; i < txn->inode_count; i++) {
         const struct txn_inode *inode = &txn->inodes[i];
-        if (inode->dirty && !inode->quiet && !(inode->row.flags & DISK_INODE_NAMELESS) &&
-            !inode_is_shard(&inode->row) && /* its times are marked when it is joined */
-            map_view_sends_inode(view, inode->ino, inode->row.volume))
+        if (inode->dirty && !inode->quiet && is_fed(txn, inode) &&
+            !inode_is_shard(&inode->row)) /* its times are marked when it is joined */
             mark_inode(txn, inode);
     }
     for (uint32_t i = 0; i < txn->dentry_count; i++) {
@@ -249,11 +263,39 @@ void feed_mark(struct meta_txn *txn)
     }
 }
 
-void feed_cut_begins(struct meta_txn *txn, const struct txn_inode *inode)
+int feed_mark_cut(struct meta_txn *txn, const struct txn_inode *inode)
 {
-    const struct map_view *view = view_of(txn->mg);
-    txn->flushes |= view && map_view_has_site(view) && txn->terms.applier == 0 &&
-                    map_view_sends_inode(view, inode->ino, inode->row.volume); /* F8 */
+    const struct disk_mark row = {.stamp = FEED_NOW, .volume = inode->row.volume};
+    struct store_batch batch;
+    struct meta_key key;
+    uint64_t seq;
+    if (!is_fed(txn, inode) || PLANT(SITE_CUT_UNMARKED))
+        return 0;
+    assert(txn->begun && inode->group == txn->mg->id);
+    key_feed(&key, inode->group, inode->ino, FEED_ROW_MARK + FEED_DATA);
+    store_batch_init(&batch);
+    store_batch_put(&batch, key_slice(&key), slice_of(&row, sizeof row));
+    int result = meta_append(txn->mg, &batch, &seq);
+    store_batch_fini(&batch);
+    if (result == 0)
+        result = meta_wait(txn->mg, seq);
+    return result < 0 ? result : group_flush(txn->mg->group);
+}
+
+int feed_lease_begins(struct meta_txn *txn, struct txn_inode *inode)
+{
+    struct feed_rows rows;
+    if (inode->made || !is_fed(txn, inode) || cold_starts(txn->mg, inode->group) == 0)
+        return 0;
+    const int result = feed_read(txn, inode->ino, &rows);
+    if (result == 0 && feed_lease_is_doubtful(txn->mg, &rows) && !PLANT(SITE_DOUBT_REPLACED))
+        inode->marks |= FEED_BIT(FEED_DATA);
+    return result;
+}
+
+void feed_lease_passes(struct meta_txn *txn, const struct txn_inode *inode)
+{
+    txn->flushes |= is_fed(txn, inode) && can_be_overwritten(&inode->row);
 }
 
 int feed_mark_silent(struct meta_txn *txn, struct txn_inode *inode)

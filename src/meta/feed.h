@@ -24,8 +24,13 @@ bool feed_lease_is_doubtful(const struct meta_group *mg, const struct feed_rows 
 
 /* At the commit: add the marks for what the transaction changes. */
 void feed_mark(struct meta_txn *txn);
-/* The transaction is about to cut the inode's objects. */
-void feed_cut_begins(struct meta_txn *txn, const struct txn_inode *inode);
+/* A bound transaction is about to cut the inode's objects (F8). The mark stays if it is aborted.
+ * Errors of meta_append, meta_wait and group_flush. */
+may_yield must_check int feed_mark_cut(struct meta_txn *txn, const struct txn_inode *inode);
+/* Nobody has the inode's write lease, and somebody gets it (F2). Errors of feed_read. */
+may_yield must_check int feed_lease_begins(struct meta_txn *txn, struct txn_inode *inode);
+/* Somebody joins a write lease or takes it over. The flush of its grant may be under way (F2). */
+void feed_lease_passes(struct meta_txn *txn, const struct txn_inode *inode);
 /* The holder of the inode's write lease is silent, and may have written. Errors of feed_read. */
 may_yield must_check int feed_mark_silent(struct meta_txn *txn, struct txn_inode *inode);
 /* Before a verb of the applier. -ERR_NOT_APPLIER; -ERR_CHANGED: it would overwrite a change that

@@ -137,12 +137,13 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
         result = op_begin_to_show(op, txn, inode);
         if (result == 0)
             result = op_bind(op, txn);
+        if (result == 0 && size < inode->row.size) {
+            lease_cut_begins(&service->leases, inode->ino, inode->row.change, env_now_ns());
+            result = feed_mark_cut(txn, inode);
+        }
         if (result < 0)
             return result;
         inode->row.promised = 0;
-        feed_cut_begins(txn, inode);
-        if (size < inode->row.size)
-            lease_cut_begins(&service->leases, inode->ino, inode->row.change, env_now_ns());
         result = relocate_truncate(service, inode, &truncation);
     }
     if (result == 0)

@@ -130,6 +130,8 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
         inode->row.change += over->to != 0; /* as writer_grant does */
         inode->row.grants += over->to != 0;
         inode->dirty = true;
+        if (over->to != 0)
+            feed_lease_passes(&txn, inode);
         if (over->silent)
             result = strays_cut(op, inode);
         if (result == 0 && over->silent)
@@ -141,6 +143,8 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
     }
     if (result == 0)
         result = meta_wait(mg, txn.seen_seq);
+    if (result == 0 && txn.flushes)
+        result = group_flush(mg->group);
     txn_end(&txn);
     return result == -ESTALE ? 0 : result < 0 ? result : announces;
 }
@@ -319,6 +323,9 @@ int writer_grant(struct meta_op *op, struct meta_txn *txn, struct txn_inode *ino
         return 0;
     recall_unfence(op->service, session); /* also if others share it */
     if (row->writer == 0) {
+        const int result = feed_lease_begins(txn, inode);
+        if (result < 0)
+            return result;
         bool wanted = lease_rests(&op->service->leases, inode->ino, env_now_ns()) &&
                       meta_open_sessions(op->mg, inode->ino, session, META_WRITES, &other, 1) > 0;
         if (had_last_grant(op, inode))
@@ -332,7 +339,9 @@ int writer_grant(struct meta_op *op, struct meta_txn *txn, struct txn_inode *ino
         inode->data = true; /* L1 */
     }
     int joins = row->writer == META_WRITERS ? sharer_add(txn, inode, session) : 0;
-    if (joins > 0)
+    if (joins > 0) {
         inode->dirty = inode->data = true; /* L7 */
+        feed_lease_passes(txn, inode);
+    }
     return MIN(joins, 0);
 }

@@ -33,7 +33,7 @@ must_check int writer_stop(struct meta_txn *txn, const struct txn_inode *inode);
 /* The transaction changes the bytes or the size of a regular file, or lets somebody change them. */
 void writer_changes(struct txn_inode *inode);
 /* Give the session of the request the write lease, or take it back, as its flags say. The inode is
- * locked by writer_lock, or new. 0, errors of txn_get. */
+ * locked by writer_lock, or new. 0, errors of txn_get and feed_read. */
 may_yield must_check int writer_grant(struct meta_op *op, struct meta_txn *txn,
                                       struct txn_inode *inode);
 

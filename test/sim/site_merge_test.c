@@ -509,6 +509,95 @@ static may_yield void a_cold_start_comes_after_a_truncation(struct pair *pair)
     pair_compare(pair);
 }
 
+struct shortening {
+    struct client *client;
+    uint64_t ino;
+    int result; /* 1: under way */
+};
+
+static may_yield void shorten_fiber(void *arg)
+{
+    const struct client_setattr set = {.valid = META_SET_SIZE, .size = 32 * KIB};
+    struct shortening *it = arg;
+    struct wire_attr attr;
+    it->result = client_setattr(it->client, &pair_root, it->ino, &set, &attr);
+}
+
+/* F8 of meta/feed.c. All power goes during a truncation, and stays away until the mount has given
+ * up. In some round the bytes are cut, and the size is the old one. */
+static may_yield void a_truncation_ends_halfway(struct pair *pair)
+{
+    const struct sim_disk_config usual =
+        *sim_disk_config(pair->sim, pair->sites[0]->cluster->members[0].disk);
+    struct map_client *map;
+    struct client *soft = cluster_client(pair->sites[0]->cluster, &map);
+    bool was_halfway = false;
+    for (uint64_t ms = 75; ms < 500 && !was_halfway && !pair->failed; ms += 15) {
+        struct shortening it = {soft, put(pair, 0, "halfway", 0, 64 * KIB), 1};
+        uint64_t bytes = 0;
+        pair_hold(pair, 5 * NS_PER_S); /* the write lease ends */
+        pair_settle(pair);
+        set_flush_time(pair, 50 * NS_PER_MS, 50 * NS_PER_MS);
+        fiber_spawn("shorten", shorten_fiber, &it);
+        fiber_sleep(ms * NS_PER_MS);
+        for (uint32_t i = 0; i < PAIR_NODES; i++)
+            cluster_power_off(pair->sites[0]->cluster, i);
+        while (it.result == 1)
+            fiber_sleep(NS_PER_S);
+        set_flush_time(pair, usual.flush_min_ns, usual.flush_max_ns);
+        pair_hold(pair, 20 * NS_PER_S);
+        pair_settle(pair);
+        pair_compare(pair);
+        char *data = pair_read(mount_of(pair, 0), it.ino, &bytes);
+        was_halfway = data && bytes == 64 * KIB && memcmp(data + 48 * KIB, "\0\0\0\0", 4) == 0;
+        free(data);
+    }
+    PAIR_EXPECT(pair, was_halfway);
+}
+
+/* The mark of a file's bytes on site 0, without a recall. */
+static may_yield uint64_t mark_of_bytes(struct pair *pair, uint64_t ino)
+{
+    struct site site = {.client = pair->sites[0]->mounts[1]};
+    struct offer offer = {0};
+    PAIR_CHECK(pair, site_look(&site, ino, 0, &offer));
+    const uint64_t mark = offer.head.marks[FEED_DATA];
+    offer_fini(&offer);
+    return mark;
+}
+
+/* F2 of meta/feed.c. A cold start takes the mark of an overwrite. The next holder of the write
+ * lease need not write, so the file is marked before he tells anything. */
+static may_yield void a_lease_follows_a_doubtful_one(struct pair *pair)
+{
+    const uint64_t ino = put(pair, 0, "doubted", 0, 64 * KIB);
+    struct client *other = pair->sites[0]->mounts[1];
+    struct client_file *file;
+    struct wire_attr attr;
+    pair_hold(pair, 5 * NS_PER_S); /* the write lease ends */
+    pair_settle(pair);
+    pair_cut_both(pair, true);
+    if (!PAIR_CHECK(pair, client_open(mount_of(pair, 0), &pair_root, ino, &file)))
+        return;
+    PAIR_CHECK(pair, pair_write(file, 0, text_of("first"), false));
+    PAIR_CHECK(pair,
+               client_getattr(other, &pair_root, ino, &attr)); /* the recall brings the mark */
+    for (uint32_t i = 0; i < PAIR_NODES; i++)
+        cluster_power_off(pair->sites[0]->cluster, i);
+    pair_hold(pair, 20 * NS_PER_S);
+    PAIR_CHECK(pair, client_getattr(other, &pair_root, ino, &attr));
+    PAIR_EXPECT(pair, mark_of_bytes(pair, ino) == 0);
+    (void)!client_release(file); /* it may tell of the loss */
+    if (!PAIR_CHECK(pair, client_open(mount_of(pair, 0), &pair_root, ino, &file)))
+        return;
+    PAIR_CHECK(pair, pair_write(file, 0, text_of("second"), false));
+    PAIR_EXPECT(pair, mark_of_bytes(pair, ino) != 0);
+    PAIR_CHECK(pair, client_release(file));
+    pair_cut_both(pair, false);
+    pair_settle(pair);
+    pair_compare(pair);
+}
+
 enum { LOSERS = 16, LOSER_XATTRS = 40 };
 
 static may_yield void count_kept(void *context, struct client *client, const char *path,
@@ -650,6 +739,8 @@ static may_yield void run_fiber(void *arg)
         an_attribute_comes_between_two_looks,
         a_cold_start_comes_before_the_receipt,
         a_cold_start_comes_after_a_truncation,
+        a_truncation_ends_halfway,
+        a_lease_follows_a_doubtful_one,
         a_cold_start_comes_while_a_loser_is_copied,
         a_cold_start_comes_while_a_volume_ends,
         the_line_comes_back_to_a_fetch,
