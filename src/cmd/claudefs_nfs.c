@@ -176,6 +176,19 @@ static void on_signal(void *context, int signo)
     waitq_wake_all(&program->stop);
 }
 
+static void end_for_address(const struct net_addr *lost)
+{
+    char addr[NET_ADDR_TEXT_MAX];
+    net_addr_print(lost, addr);
+    _exit(report_error(
+        EX_TEMPFAIL,
+        &(struct report){.what = "this machine has lost an address at which calls wait",
+                         .where = addr,
+                         .why = "they could undo what their clients do at another gateway",
+                         .effect = "the gateway ends, and its clients pause",
+                         .fix = "start it again; systemd does that by itself"}));
+}
+
 static may_yield int serve(void *context)
 {
     struct program *program = context;
@@ -266,7 +279,9 @@ static int find_cluster(const struct command_line *line, struct program *program
 static int run(const struct command_line *line)
 {
     struct program program = {.line = line,
-                              .options = {.lease_ns = NFS_LEASE_NS, .find_exports = find_exports}};
+                              .options = {.lease_ns = NFS_LEASE_NS,
+                                          .find_exports = find_exports,
+                                          .end_for_address = end_for_address}};
     const char *lease = command_value(line, "lease");
     struct rlimit files;
     uint64_t host = 0;

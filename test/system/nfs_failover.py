@@ -5,14 +5,15 @@ import concurrent.futures
 import os
 import select
 import socket
+import subprocess
 import threading
 import time
 
 import cluster
 from cluster import check, wait_for
-from nfs_lab import ANNA, BERT, MIB, Lab, LocalLocks, contents, meanwhile, put_file, same
+from nfs_lab import ANNA, BERT, MIB, Lab, LocalLocks, contents, meanwhile, put_file, same, stopped
 from nfs_rpc import PATIENCE_S, Connection, of_universal, unpack, user
-from nfs_wire3 import FILE_SYNC, NLM, UNSTABLE, Client3, LockHost, expect, next_of, patiently
+from nfs_wire3 import FILE_SYNC, NFS3, NLM, UNSTABLE, Client3, LockHost, expect, next_of, patiently
 from nfs_wire4 import (ALL, ANONYMOUS, FF_DEVICE, FF_LAYOUT, FLEX_FILES, NO_DELEGATION, READ, WRITE, Client4, Owner,
                        create, op)
 
@@ -305,12 +306,32 @@ def moving(lab):
     same(contents(path), b"still mine" * 2, "what they wrote")
 
 
+def losing_an_address(lab):
+    """Writes wait at two gateways, and one of these loses its address. That one ends, so its write never happens."""
+    address = "192.0.2.1"
+    subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
+    put_file(lab.folder("lost") + "/file", b"newnew")
+    doomed, other = lab.gateway(9, "--node", 98, host=address), lab.gateways[1]
+    clients = [gateway.v3(source="127.0.0.1") for gateway in (doomed, other)]
+    fh = clients[0].find(clients[0].mount("/data/lost"), "file")
+    with stopped(*lab.demo.pids(mount=False)):
+        writes = [client.connection.begin(NFS3, "WRITE", fh, 3 * index, 3, FILE_SYNC, b"old")
+                  for index, client in enumerate(clients)]
+        clients[0].connection.call(NFS3, "NULL")  # so the write has arrived
+        subprocess.run(["ip", "address", "delete", address + "/32", "dev", "lo"], check=True)
+        same(doomed.process.wait(PATIENCE_S), os.EX_TEMPFAIL, "the exit code of a gateway without its address")
+    doomed.end()
+    check(f"{address}:2049" in doomed.log().split("has lost an address")[1], "the gateway does not name the address")
+    expect(writes[1]())
+    same(contents(lab.path("data", "lost", "file")), b"newold", "the file")
+
+
 def test():
     lab = Lab()
     lab.export("data", "--squash", "none")
     for node in lab.demo.nodes():
         lab.gateway(node, "--node", node)
-    lab.run(moving, losing_a_node)
+    lab.run(moving, losing_an_address, losing_a_node)
 
 
 cluster.main(test)

@@ -102,8 +102,8 @@ class LocalLocks:
 
 
 class Gateway:
-    def __init__(self, lab, number, options):
-        self.host = f"127.0.0.{10 + number}"
+    def __init__(self, lab, number, options, host):
+        self.host = host or f"127.0.0.{10 + number}"
         self.address, self.process, self.log_begins = (self.host, 2049), None, 0
         self.log_path = os.path.join(lab.demo.base, f"gateway{number}.log")
         self.argv = [GATEWAY, "--dir", lab.demo.dir, "--keys", lab.keys, "--listen", f"{self.host}:2049",
@@ -163,8 +163,8 @@ class Lab:
         self.demo.claudefs("export", "add", name, "--volume", volume or "/" + name, "--clients", clients,
                            "--keys", self.keys, *options)
 
-    def gateway(self, number, *options):
-        self.gateways[number] = Gateway(self, number, options)
+    def gateway(self, number, *options, host=None):
+        self.gateways[number] = Gateway(self, number, options, host)
         return self.gateways[number].start()
 
     def path(self, *names):

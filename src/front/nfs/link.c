@@ -19,8 +19,12 @@
  *     none, another link. Clients connect again by themselves.
  * N5. At most STRANGERS_MAX strangers are in the middle of a large record. So they cannot use up
  *     the room, and who waits for his turn among them closes only strangers.
+ * N6. A call that has waited for STALLED_NS does not go on if this machine has lost its address.
+ *     Its client repeats it at another gateway, and a late write could undo newer ones. The
+ *     gateway ends, because only that is safe at any moment.
  *
- * Limits. Datagrams serve the small programs only, DATAGRAMS_MAX at a time. */
+ * Limits. Datagrams serve the small programs only, DATAGRAMS_MAX at a time. N6 does not cover them.
+ * It sees no loss if ip_nonlocal_bind is set, and none of a link-local address. */
 #include "front/nfs/link.h"
 
 #include "base/mem.h"
@@ -49,6 +53,8 @@ struct nfs_links {
     struct list all; /* accepted and open; the one that is idle for longest first */
     uint32_t count;
     uint32_t serving;
+    struct list served; /* struct record, of those calls; the oldest first */
+    bool is_watched;    /* N6 */
     uint64_t served_ns; /* when a call ended last */
     uint32_t datagrams;
     uint32_t xid;
@@ -66,6 +72,7 @@ struct nfs_link {
     uint32_t refs;
     uint32_t calls;
     bool accepted, closed, trusted, tls, wants_tls;
+    bool is_at_ours;   /* this machine was seen to have its address */
     bool is_put_off;   /* its next record waits for room */
     bool receiving;    /* the peer owes the rest of a record */
     uint64_t moved_ns; /* when bytes went last, or had to begin to */
@@ -80,6 +87,7 @@ struct record {
     struct list link;
     struct nfs_link *from;
     struct buf_slice bytes;
+    uint64_t begun_ns; /* of a call */
     bool is_reply;
 };
 
@@ -94,6 +102,7 @@ struct nfs_links *links_new(void)
 {
     struct nfs_links *links = mem_zalloc(sizeof *links);
     list_init(&links->all);
+    list_init(&links->served);
     waitq_init(&links->room);
     waitq_init(&links->strangers_turn);
     links->xid = (uint32_t)env_entropy_u64();
@@ -420,15 +429,49 @@ static may_yield void shake_hands(struct nfs_link *link)
         close_link(link);
 }
 
+/* Without a free descriptor, no address seems to be ours. */
+static bool has_lost_address(const struct nfs_link *link)
+{
+    return link->is_at_ours && !stream_addr_is_local(&link->way.local) &&
+           stream_addr_is_local(&(struct net_addr){0}) && !stream_addr_is_local(&link->way.local);
+}
+
+/* N6 */
+static void check_addresses(const struct nfs_gateway *gateway)
+{
+    const struct nfs_link *checked = NULL;
+    const struct record *call;
+    list_for_each (call, &gateway->links->served, link) {
+        if (env_now_ns() < call->begun_ns + STALLED_NS)
+            return;
+        if (call->from != checked && has_lost_address(call->from))
+            gateway->options.end_for_address(&call->from->way.local);
+        checked = call->from;
+    }
+}
+
+static may_yield void watch_fiber(void *arg)
+{
+    const struct nfs_gateway *gateway = arg;
+    while (gateway->links->serving > 0) {
+        fiber_sleep(STALLED_NS / 4);
+        check_addresses(gateway);
+    }
+    gateway->links->is_watched = false;
+}
+
 static may_yield void take_call(struct nfs_link *link, struct buf *buf)
 {
     enum { FLAVOR_AT = 24 };
     struct nfs_links *links = link->gateway->links;
     struct record *record = mem_alloc(sizeof *record);
-    *record = (struct record){.from = link_get(link), .bytes.buf = buf};
-    list_init(&record->link);
+    *record = (struct record){.from = link_get(link), .bytes.buf = buf, .begun_ns = env_now_ns()};
+    list_push_back(&links->served, &record->link);
     link->calls++;
     links->serving++;
+    if (!links->is_watched)
+        fiber_spawn("nfs-watch", watch_fiber, link->gateway);
+    links->is_watched = true;
     list_remove(&link->link);
     list_push_back(&links->all, &link->link);
     if (buf->bytes < FLAVOR_AT + 4 || be32_load(buf->data + FLAVOR_AT) != ONC_TLS) {
@@ -512,6 +555,8 @@ static may_yield void accept_fiber(void *arg)
         if (links->count == LINKS_MAX)
             close_idlest(links);
         link->accepted = true;
+        link->is_at_ours =
+            door->gateway->options.end_for_address && stream_addr_is_local(&link->way.local);
         links->count++;
         list_push_back(&links->all, &link->link);
         if (link->way.local.port == door->gateway->addr.port)

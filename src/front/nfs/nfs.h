@@ -25,6 +25,9 @@ struct nfs_options {
     /* NULL, or called when the map has an export that nfs_add_export has not brought. */
     may_yield void (*find_exports)(void *context);
     void *context;
+    /* NULL, or it ends the process at once, without nfs_stop. Calls wait at an address that this
+     * machine has lost (N6 in link.c). */
+    void (*end_for_address)(const struct net_addr *lost);
 };
 
 /* It serves nobody yet. */
