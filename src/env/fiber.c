@@ -10,6 +10,8 @@
  *
  * The colour (0 to 3968 bytes, by creation order) keeps the busy tops of many stacks out of the
  * same cache sets. Stacks of finished fibers are pooled, since their pages are already mapped.
+ * A stack keeps the pages of its deepest call. So those that nobody has needed for a minute are
+ * freed, one with each fiber that ends. A reactor in which none ends keeps them.
  *
  * Limit: Linux allows a process 65530 areas of memory (vm.max_map_count), and a guard page by
  * mprotect takes two. A server with 16 reactors starts more fibers than that allows. So only
@@ -45,11 +47,13 @@ enum {
     COLOUR_BYTES = 128,
     COLOURS = 32,
     POOL_MAX = 4096,
+    ENDS_PER_LOOK = 64, /* at the clock */
     PROTECTED_MAX = 4096,
     ADVICE_GUARD = 102, /* MADV_GUARD_INSTALL, which older headers lack */
     /* What fiber_switch pops: six registers and the control words. */
     FRAME_BYTES = 256,
 };
+#define POOL_AGE_NS (60 * NS_PER_S)
 
 static void *stack_bottom(const struct fiber *fiber)
 {
@@ -77,7 +81,7 @@ static bool guard(void *mapping)
 static struct fiber *fiber_map(struct reactor *reactor)
 {
     const uint32_t colour = reactor->colour++ % COLOURS;
-    const bool is_new = reactor->vacant_count == 0;
+    const bool is_new = reactor->vacant_count == 0 || atomic_load(&protected_count) < PROTECTED_MAX;
     char *mapping = !is_new ? reactor->vacant[--reactor->vacant_count]
                             : mmap(NULL, MAPPING_BYTES, PROT_READ | PROT_WRITE,
                                    MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK, -1, 0);
@@ -165,6 +169,7 @@ struct fiber *fiber_take(struct reactor *reactor)
     if (pooled) {
         fiber = list_entry(pooled, struct fiber, link);
         reactor->pool_count--;
+        reactor->pool_unused = MIN(reactor->pool_unused, reactor->pool_count);
     } else {
         fiber = fiber_map(reactor);
         list_init(&fiber->link);
@@ -195,6 +200,26 @@ void fiber_give(struct reactor *reactor, struct fiber *fiber)
     }
     list_push_front(&reactor->pool, &fiber->link);
     reactor->pool_count++;
+}
+
+/* A fiber has ended. The pool's last stack is the one that has waited longest. */
+static void shed_stack(struct reactor *reactor)
+{
+    if (++reactor->ended_count % ENDS_PER_LOOK == 0 &&
+        env_now_ns() - reactor->pool_aged_ns >= POOL_AGE_NS) {
+        reactor->pool_aged_ns = env_now_ns();
+        reactor->pool_spare = reactor->pool_unused;
+        reactor->pool_unused = reactor->pool_count;
+    }
+    if (reactor->pool_spare == 0 || reactor->pool_unused == 0)
+        return;
+    assert(reactor->pool_unused <= reactor->pool_count);
+    struct fiber *oldest = list_last(&reactor->pool, struct fiber, link);
+    list_remove(&oldest->link);
+    reactor->pool_count--;
+    reactor->pool_unused--;
+    reactor->pool_spare--;
+    fiber_free(reactor, oldest);
 }
 
 static void enter_begin(struct reactor *reactor, const struct fiber *fiber)
@@ -239,8 +264,10 @@ void fiber_run(struct reactor *reactor, struct fiber *fiber)
     fiber_switch(&reactor->scheduler, &fiber->context);
     enter_end(reactor);
     reactor->running = NULL;
-    if (fiber->dead)
+    if (fiber->dead) {
         fiber_give(reactor, fiber);
+        shed_stack(reactor);
+    }
 }
 
 may_yield void fiber_suspend(void)

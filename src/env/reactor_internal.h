@@ -30,6 +30,10 @@ struct reactor {
     struct list pool;   /* stacks to use again */
     struct net_key *named_keys;
     uint32_t pool_count;
+    uint32_t pool_unused; /* the lowest pool_count since pool_aged_ns */
+    uint32_t pool_spare;  /* stacks that are to leave the pool */
+    uint32_t ended_count; /* fibers, ever; it wraps */
+    uint64_t pool_aged_ns;
     uint32_t vacant_count;
     void **vacant; /* mappings for stacks, without pages */
     uint32_t fiber_count;

@@ -96,6 +96,31 @@ static void test_many(void **state)
     assert_int_equal(world->count, 2 * MANY);
 }
 
+enum { BURST = 1000, STEADY = 10 };
+
+static void burst_then_calm(void *arg)
+{
+    for (int i = 0; i < BURST; i++)
+        fiber_spawn("burst", count_and_yield, arg);
+    for (int second = 0; second < 300; second++) {
+        fiber_sleep(NS_PER_S);
+        for (int i = 0; i < STEADY; i++)
+            fiber_spawn("steady", count_and_yield, arg);
+    }
+}
+
+static void test_idle_stacks_go(void **state)
+{
+    struct world *world = *state;
+    const uint32_t before = count_areas();
+    spawn(world, burst_then_calm, world);
+    sim_run_for(world->sim, 50 * NS_PER_S);
+    assert_in_range(count_areas(), before + BURST, UINT32_MAX); /* the next burst finds them */
+    sim_run_for(world->sim, 251 * NS_PER_S);
+    assert_in_range(count_areas(), 0, before + BURST / 10);
+    assert_int_equal(world->count, BURST + 300 * STEADY);
+}
+
 static void sleeper(void *arg)
 {
     uint64_t index = (uintptr_t)arg;
@@ -310,6 +335,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_many, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_idle_stacks_go, setup, teardown),
         cmocka_unit_test_setup_teardown(test_sleep_order, setup, teardown),
         cmocka_unit_test_setup_teardown(test_waitq, setup, teardown),
         cmocka_unit_test_setup_teardown(test_mutex_is_fair, setup, teardown),
