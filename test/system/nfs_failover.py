@@ -309,7 +309,7 @@ def moving(lab):
 def losing_an_address(lab):
     """Writes wait at two gateways, and one of these loses its address. That one ends, so its write never happens."""
     address = "192.0.2.1"
-    subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)
+    subprocess.run(["ip", "address", "add", address + "/32", "dev", "lo"], check=True)
     put_file(lab.folder("lost") + "/file", b"newnew")
     doomed, other = lab.gateway(9, "--node", 98, host=address), lab.gateways[1]
     clients = [gateway.v3(source="127.0.0.1") for gateway in (doomed, other)]

@@ -21,10 +21,12 @@
  *     the room, and who waits for his turn among them closes only strangers.
  * N6. A call that has waited for STALLED_NS does not go on if this machine has lost its address.
  *     Its client repeats it at another gateway, and a late write could undo newer ones. The
- *     gateway ends, because only that is safe at any moment.
+ *     gateway ends, because only that is safe at any moment. A call that has not begun, because it
+ *     had no room or the process stood still, only ends its link.
  *
  * Limits. Datagrams serve the small programs only, DATAGRAMS_MAX at a time. N6 does not cover them.
- * It sees no loss if ip_nonlocal_bind is set, and none of a link-local address. */
+ * It sees no loss if ip_nonlocal_bind is set or no descriptor is free, and none of a link-local
+ * address. */
 #include "front/nfs/link.h"
 
 #include "base/mem.h"
@@ -46,7 +48,8 @@ enum {
 #define LAST_FRAGMENT 0x80000000u
 #define HELD_MAX      (48 * MIB)
 #define STALLED_NS    NS_PER_S
-#define PATIENCE_NS   (60 * NS_PER_S) /* with a peer in the middle of a record */
+#define CHECK_NS      (STALLED_NS / 4) /* N6 */
+#define PATIENCE_NS   (60 * NS_PER_S)  /* with a peer in the middle of a record */
 #define ASK_NS        (5 * NS_PER_S)
 
 struct nfs_links {
@@ -72,11 +75,12 @@ struct nfs_link {
     uint32_t refs;
     uint32_t calls;
     bool accepted, closed, trusted, tls, wants_tls;
-    bool is_at_ours;   /* this machine was seen to have its address */
-    bool is_put_off;   /* its next record waits for room */
-    bool receiving;    /* the peer owes the rest of a record */
-    uint64_t moved_ns; /* when bytes went last, or had to begin to */
-    struct list queue; /* struct record */
+    bool is_at_ours;     /* this machine was seen to have its address */
+    bool is_put_off;     /* its next record waits for room */
+    bool receiving;      /* the peer owes the rest of a record */
+    uint64_t checked_ns; /* N6 */
+    uint64_t moved_ns;   /* when bytes went last, or had to begin to */
+    struct list queue;   /* struct record */
     struct waitq queued;
     struct list asks; /* struct waiter */
     uint32_t ahead_at, ahead_end;
@@ -454,7 +458,7 @@ static may_yield void watch_fiber(void *arg)
 {
     const struct nfs_gateway *gateway = arg;
     while (gateway->links->serving > 0) {
-        fiber_sleep(STALLED_NS / 4);
+        fiber_sleep(CHECK_NS);
         check_addresses(gateway);
     }
     gateway->links->is_watched = false;
@@ -488,7 +492,12 @@ static may_yield bool await_place(struct nfs_link *link)
 {
     struct nfs_links *links = link->gateway->links;
     while (!link->closed && links->serving >= CALLS_MAX)
-        (void)waitq_wait(&links->room, 0); /* no deadline */
+        (void)waitq_wait(&links->room, 0);             /* no deadline */
+    if (env_now_ns() >= link->checked_ns + CHECK_NS) { /* N6 */
+        link->checked_ns = env_now_ns();
+        if (has_lost_address(link))
+            close_link(link);
+    }
     return !link->closed;
 }
 
