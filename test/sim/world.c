@@ -557,7 +557,7 @@ static struct world *make(const struct scenario *scenario, struct world *first, 
     return world;
 }
 
-/* The tier works by the clock, so its nodes are never quiet for long. */
+/* The tier and the packer work by the clock. They must not write while fsck reads the disks. */
 static void stand_still(struct world *world)
 {
     for (uint32_t i = 0; i < world->cluster.node_count; i++) {
@@ -611,7 +611,7 @@ void world_run(const struct scenario *scenario, bool trace, struct world_result 
     for (uint32_t i = 0; i < count; i++)
         reactor_spawn(sim_node_reactor(worlds[i]->director), "director", director_fiber, worlds[i]);
     run(world);
-    for (uint32_t i = 0; i < count && scenario->everything; i++)
+    for (uint32_t i = 0; i < count; i++)
         stand_still(worlds[i]);
     for (uint32_t i = 0; i < count; i++)
         judge(worlds[i], &result);
