@@ -494,8 +494,8 @@ static may_yield void a_cold_start_comes_before_the_receipt(struct pair *pair)
     pair_compare(pair);
 }
 
-/* The cut of the bytes is on media at once. If only the new size were lost, the file would end in
- * zeroes on one site, and no mark would say so. */
+/* The cut of the bytes is on media at once, and the new size is lost. The file ends in zeroes then,
+ * and the other site has to get these. */
 static may_yield void a_cold_start_comes_after_a_truncation(struct pair *pair)
 {
     const uint64_t ino = put(pair, 0, "cut", 0, 64 * KIB);
@@ -738,8 +738,8 @@ static may_yield void run_fiber(void *arg)
         the_name_comes_after_the_look,
         an_attribute_comes_between_two_looks,
         a_cold_start_comes_before_the_receipt,
-        a_cold_start_comes_after_a_truncation,
         a_truncation_ends_halfway,
+        a_cold_start_comes_after_a_truncation,
         a_lease_follows_a_doubtful_one,
         a_cold_start_comes_while_a_loser_is_copied,
         a_cold_start_comes_while_a_volume_ends,
