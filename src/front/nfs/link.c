@@ -433,7 +433,8 @@ static may_yield void shake_hands(struct nfs_link *link)
         close_link(link);
 }
 
-/* Without a free descriptor, no address seems to be ours. */
+/* The test of an address also fails if no descriptor is free. The wildcard address rules that out.
+ * Another thread may have freed one meanwhile, so the test is made again. */
 static bool has_lost_address(const struct nfs_link *link)
 {
     return link->is_at_ours && !stream_addr_is_local(&link->way.local) &&
