@@ -39,8 +39,9 @@ PROBLEM("no-key", "You have no key that this cluster accepts.",
 PROBLEM("no-answer", "No server answers at the known addresses.",
         "Nothing is known about the cluster. Programs on this machine wait, and get EIO after "
         "io_timeout.",
-        "Check the addresses, and start the servers. claudefs doctor tells a stopped server from a "
-        "blocked port.")
+        "On a server, commands ask only that server: name another one with --cluster HOST:PORT. "
+        "Else check the addresses, and start the servers. claudefs doctor tells a stopped server "
+        "from a blocked port.")
 PROBLEM("no-majority",
         "More than half of the servers that keep the map must answer, and they do not.",
         "No server gets a lease, so all work stops. Nothing that fsync has confirmed is lost.",

@@ -415,16 +415,18 @@ int serve_begin(const struct command_line *line, struct backup_restore *restore)
     printf("a new cluster, %s, with one server\n", id);
     print_server(&server, &plan->cluster);
     const char *mnt = geteuid() == 0 ? "/mnt/cfs" : "~/cfs";
+    const char *dir =
+        command_value(line, "dir") ? report_text(" --dir %s", quoted(server.dir)) : "";
     const char *page = status_page_of(server.addrs);
     if (page)
         printf("  page     %s in a browser of this machine\n", page);
     printf("  copies   one now; each server that joins adds one, up to three\n"
            "  WARNING  " STATUS_ONE_COPY "\n"
            "\n"
-           "add a server:  claudefs node add      prints what to type there\n"
+           "add a server:  claudefs node add%s      prints what to type there\n"
            "mount it:      mkdir -p %s && claudefs mount %s %s\n"
            "elsewhere, or as another user, a mount needs a key: claudefs key add NAME FILE\n",
-           mnt, server.addrs, mnt);
+           dir, mnt, server.addrs, mnt);
     return EX_OK;
 }
 

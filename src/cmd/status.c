@@ -129,9 +129,8 @@ static void nodes_from_seeds(struct status_view *view, const struct session_seed
 {
     for (uint32_t i = 0; i < seeds->count && i < STATUS_NODES_MAX; i++) {
         struct status_node *node = &view->nodes[view->node_count++];
-        node->id = i + 1;
         node->state = "silent";
-        snprintf(node->name, sizeof node->name, "node%u", i + 1);
+        strcpy(node->name, "?"); /* only the map has names */
         net_addr_print(&seeds->addrs[i], node->addr);
     }
 }
@@ -542,6 +541,9 @@ static void judge_nodes(struct status_view *view)
         const struct wire_status_rep *reply = &node->reply;
         if (strcmp(node->state, "up") != 0 && !node->leaving)
             status_device_judge(view, node);
+        if (strcmp(node->state, "drains") == 0)
+            node->note =
+                report_text("claudefs node drain %u --wait says what it waits for", node->id);
         if (reply->data_losses) {
             view->protect.lost_bytes += reply->data_losses * BLOCK_BYTES;
             status_add_reason(
@@ -605,7 +607,8 @@ void status_judge(const struct status_answers *answers, struct status_view *ret_
                               report_text("you have no key for this cluster: %s", keys_advice()));
         else
             status_add_reason(ret_view, STATUS_ERROR, "no-answer",
-                              "no node answers: none is running, or the network is cut");
+                              "no node answers at the known addresses: none runs there, or the "
+                              "network is cut");
     }
     mem_free(group_bytes);
 }
@@ -639,8 +642,14 @@ void status_add_demo(struct status_view *view, const struct demo *demo)
     for (uint32_t i = 0; i < view->node_count; i++) {
         struct status_node *node = &view->nodes[i];
         struct process process;
+        if (!view->has_map && i < demo->node_count) { /* the seeds are its nodes, in order */
+            node->id = demo->nodes[i].id;
+            snprintf(node->name, sizeof node->name, "%s", demo->nodes[i].name);
+            node->reply.size_bytes = demo->size_bytes;
+        }
         process_read(demo_node_path(demo, node->id, "pid"), &process);
-        node->note = node->fix = NULL; /* its devices are files that the demo manages */
+        if (node->fix) /* its devices are files that the demo manages */
+            node->note = node->fix = NULL;
         if (!node->answered && process.state != PROCESS_GONE)
             node->reply.pid = (uint32_t)process.pid;
         if (process.state == PROCESS_STOPPED)
@@ -650,8 +659,6 @@ void status_add_demo(struct status_view *view, const struct demo *demo)
         else if (process.state == PROCESS_GONE)
             node->note = report_text("not running: %s",
                                      demo_command(demo, report_text("demo start %u", node->id)));
-        if (!view->has_map && i < demo->node_count)
-            node->reply.size_bytes = demo->size_bytes;
     }
 }
 

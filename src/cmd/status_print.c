@@ -51,12 +51,26 @@ struct totals {
     uint32_t encrypted;
 };
 
+/* The state of a node that leaves does not say whether it runs. */
+static bool is_up(const struct status_view *view, const struct status_node *node)
+{
+    if (!node->leaving)
+        return strcmp(node->state, "up") == 0;
+    bool up = node->answered;
+    for (uint32_t i = 0; i < view->target_count; i++) {
+        const struct status_target *target = &view->targets[i];
+        if (target->host == node->id && (target->answered || !target->leaving))
+            up &= target->up && target->reply.lease_valid;
+    }
+    return up;
+}
+
 static struct totals totals_of(const struct status_view *view)
 {
     struct totals totals = {0};
     for (uint32_t i = 0; i < view->node_count; i++) {
         const struct wire_status_rep *reply = &view->nodes[i].reply;
-        bool up = strcmp(view->nodes[i].state, "up") == 0;
+        const bool up = is_up(view, &view->nodes[i]);
         totals.data_errors += reply->data_errors;
         totals.data_repairs += reply->data_repairs;
         totals.data_losses += reply->data_losses;

@@ -14,6 +14,8 @@
 #include "map/admin.h"
 
 #define FINALIZE_TIMEOUT_NS (15 * NS_PER_S)
+#define LOOK_AGAIN_NS       (50 * NS_PER_MS)
+enum { START_MS = 10000 }; /* a server that has run so long is not waited for */
 
 #define OTHER_VERSION "it has the formats of another version than " CLAUDEFS_VERSION
 #define SAME_VERSION  "install the version that the other servers run (claudefs upgrade status)"
@@ -70,12 +72,29 @@ static struct server server_of(const struct status_view *view, const struct stat
     return server;
 }
 
+/* The map learns a server's level when the server joins. Until then it has that of the last run. */
+static bool lacks_a_start(const struct status_view *view)
+{
+    for (uint32_t i = 0; i < view->target_count; i++) {
+        const struct wire_status_rep *reply = &view->targets[i].reply;
+        if (view->targets[i].answered && reply->uptime_ms < START_MS &&
+            (!reply->lease_valid || reply->map_version > view->map.version))
+            return true;
+    }
+    return false;
+}
+
 /* False after a report. */
 static may_yield bool look(struct upgrade *upgrade)
 {
     const struct status_view *view = &upgrade->view;
     bool any_ahead = false;
+    const uint64_t end_ns = env_now_ns() + START_MS * NS_PER_MS;
     status_gather(upgrade->seeds, NULL, &upgrade->view);
+    while (lacks_a_start(view) && env_now_ns() < end_ns) {
+        fiber_sleep(LOOK_AGAIN_NS);
+        status_gather(upgrade->seeds, NULL, &upgrade->view);
+    }
     if (!view->has_map) {
         (void)session_refused(upgrade->seeds, -ERR_TIMED_OUT);
         return false;
@@ -121,6 +140,9 @@ static void print_no_upgrade(const struct upgrade *upgrade)
         if (!server->release)
             printf("%s does not answer. It needs a version that knows level %u.\n",
                    server->node->name, upgrade->view.map.level);
+        else if (strcmp(server->node->state, "joining") == 0)
+            printf("%s has not joined yet, so its level may be that of its last run.\n",
+                   server->node->name);
     }
 }
 

@@ -79,7 +79,7 @@ def test():
             check(os.path.ismount(mnt), "a mount")
             with open(os.path.join(mnt, "first"), "w") as file:
                 file.write("of one server")
-            token = token_in(on(0, "node", "add", "--dir", folders[0]))
+            token = token_in(on(0, *shlex.split(said.split("add a server:  claudefs")[1].split("prints")[0])))
             on(1, "join", token, "--dir", folders[1], "--size", "2G", "--rack", "r" * 99, ok=(64,))
             joined = on(1, "join", token, "--dir", folders[1], "--size", "2G", "--rack", "right")
             second = next(line.split()[1] for line in joined.splitlines() if "address" in line)
@@ -114,6 +114,8 @@ def test():
                 file.write("of two")
             with open(os.path.join(mnt, "first")) as file:
                 check(file.read() == "of one server", "what was written first")
+            said = on(1, "status", "--dir", folders[1], ok=(2,))
+            check("status --cluster HOST:PORT" in said and "node1" not in said, f"a dead server's machine: {said}")
             restart(names[1], folders[1], joined)
         finally:
             cluster.remove_servers(base, folders, mnt)

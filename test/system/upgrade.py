@@ -10,7 +10,7 @@ import sys
 
 import cluster
 import nfs_wire3
-from cluster import BUILD, CLAUDEFS, CLAUDEFSD, NEW, OLD, ROOT, check, run, version, wait_for
+from cluster import BUILD, CLAUDEFS, CLAUDEFSD, NEW, OLD, ROOT, check, run, version
 from nfs_lab import Lab, contents, put_file, same
 
 EX_TEMPFAIL, EX_CONFIG = 75, 78
@@ -32,7 +32,7 @@ def expect(demo, level, stage, nodes):
 def start(demo, node, level):
     with version(level):
         demo.start(node)
-    wait_for(lambda: demo.upgrade_status()["nodes"][node - 1]["level"] == level, 60, "the map to show its version")
+    same(demo.upgrade_status()["nodes"][node - 1]["level"], level, "the level of a server that has just started")
     demo.wait_ok(60)
 
 
