@@ -34,11 +34,11 @@ bool archive_next(const struct archive *archive, size_t *cursor, uint64_t *ret_n
     return true;
 }
 
-bool archive_save(const struct archive *archive, const char *path)
+bool archive_save(const struct archive *archive, const char *path, bool replaces)
 {
     void *packed = malloc(FILE_BYTES_MAX);
     size_t bytes = ZSTD_compress(packed, FILE_BYTES_MAX, archive->bytes, archive->used, ZSTD_LEVEL);
-    FILE *file = ZSTD_isError(bytes) ? NULL : fopen(path, "wb");
+    FILE *file = ZSTD_isError(bytes) ? NULL : fopen(path, replaces ? "wb" : "wbx");
     bool saved = file && fwrite(packed, 1, bytes, file) == bytes;
     saved = file && fclose(file) == 0 && saved;
     free(packed);

@@ -21,8 +21,8 @@ void archive_add(struct archive *archive, uint64_t number, struct slice head, st
 /* *cursor starts at 0. False: there are no more. */
 bool archive_next(const struct archive *archive, size_t *cursor, uint64_t *ret_number,
                   struct slice *ret_piece);
-/* False after a line that says why. */
-bool archive_save(const struct archive *archive, const char *path);
+/* False after a line that says why. replaces: the file may exist. */
+bool archive_save(const struct archive *archive, const char *path, bool replaces);
 bool archive_load(const char *path, struct archive *ret_archive);
 
 #endif

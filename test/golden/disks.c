@@ -75,10 +75,10 @@ bool disks_make(struct run *run)
     struct sim_node *hosts[] = {cluster_host(cluster, 2), cluster_host(cluster, 3)};
     for (uint32_t i = 0; i < ARRAY_COUNT(hosts); i++) {
         reactor_play_previous(sim_node_reactor(hosts[i]), run->previous);
-        messages_tap(run, hosts[i]);
+        messages_tap(run, hosts[i], messages_is_sample);
     }
     for (uint32_t i = 0; i < NODES; i++)
-        messages_tap(run, cluster->members[i].sim_node);
+        messages_tap(run, cluster->members[i].sim_node, messages_is_sample);
     bool made = run_passes(run, hosts[0], early_fiber);
     for (uint32_t i = 0; i < NODES; i++)
         made = made && run_passes(run, cluster->members[i].sim_node, checkpoint_fiber_of);

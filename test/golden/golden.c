@@ -5,7 +5,8 @@
  * Its check puts them into a new world, and works on them.
  *
  * usage: golden FOLDER               check all levels that this program knows
- *        golden FOLDER --make LEVEL  write the files of one that is not released (./dev golden) */
+ *        golden FOLDER --make LEVEL  write the files of one (./dev golden). A released level gets
+ *                                    only the parts that it lacks */
 #include "golden.h"
 
 #include <stdio.h>
@@ -14,36 +15,55 @@
 #include "base/log.h"
 #include "format/level.h"
 
-static const struct {
+enum { PART_FILES_MAX = 3 };
+
+static const struct part {
     const char *name;
     bool (*make)(struct run *run);
     bool (*check)(struct run *run);
+    const char *files[PART_FILES_MAX];
 } parts[] = {
-    {"disks", disks_make, disks_check},
-    {"stores", stores_make, stores_check},
-    {"sites", sites_make, sites_check},
-    {"bucket", bucket_make, bucket_check},
+    {"disks", disks_make, disks_check, {"disks", "messages"}},
+    {"stores", stores_make, stores_check, {"zoned", "encrypted", "zoned-encrypted"}},
+    {"sites", sites_make, sites_check, {"site-a", "site-b"}},
+    {"bucket", bucket_make, bucket_check, {"bucket"}},
+    {"features", features_make, features_check, {"features"}},
+    {"line", line_make, line_check, {"line"}},
 };
 
-static bool all_parts_pass(const char *folder, uint32_t level, bool makes)
+/* The files of a part come from one run. So a released part is made as a whole, or not at all. */
+static bool make_part(const struct part *part, struct run *run)
+{
+    uint32_t count = 0, present = 0;
+    for (; count < PART_FILES_MAX && part->files[count]; count++)
+        present += run_has(run, part->files[count]);
+    if (!run->released || present == 0)
+        return part->make(run);
+    printf("level %u is released: the part \"%s\" %s\n", run->level, part->name,
+           present == count ? "stays as it is" : "lacks a file, which git has");
+    return present == count;
+}
+
+/* Each part starts with a copy of `first`. */
+static bool all_parts_pass(const struct run *first, bool makes)
 {
     static struct run run;
     for (uint32_t i = 0; i < ARRAY_COUNT(parts); i++) {
-        run = (struct run){
-            .folder = folder, .level = level, .previous = makes && level < FORMAT_LEVEL_NEWEST};
-        if (!(makes ? parts[i].make : parts[i].check)(&run)) {
-            printf("level %u: the part \"%s\" has failed\n", level, parts[i].name);
+        run = *first;
+        if (!(makes ? make_part(&parts[i], &run) : parts[i].check(&run))) {
+            printf("level %u: the part \"%s\" has failed\n", run.level, parts[i].name);
             if (run.failed)
                 printf("%s: %s\n", run.failed, error_name(run.error));
             return false;
         }
-        cluster_free(&run.cluster);
+        if (run.cluster.sim)
+            cluster_free(&run.cluster);
         free(run.messages.bytes);
     }
     return true;
 }
 
-static bool may_make(const char *folder, uint32_t level)
+static bool make_level(const char *folder, uint32_t level)
 {
     char path[512];
     uint32_t released;
@@ -56,10 +76,12 @@ static bool may_make(const char *folder, uint32_t level)
         printf("%s cannot be read\n", path);
     else if (level < FORMAT_LEVEL_OLDEST || level > FORMAT_LEVEL_NEWEST)
         printf("this program does not know level %u\n", level);
-    else if (level <= released)
-        printf("level %u is released: its files stay as they are\n", level);
     else
-        return true;
+        return all_parts_pass(&(struct run){.folder = folder,
+                                            .level = level,
+                                            .previous = level < FORMAT_LEVEL_NEWEST,
+                                            .released = level <= released},
+                              true);
     return false;
 }
 
@@ -68,14 +90,14 @@ int main(int argc, char **argv)
     log_set_level(getenv("CFS_LOG") ? LOG_DEBUG : LOG_ERROR);
     if (argc == 4 && strcmp(argv[2], "--make") == 0) {
         const uint32_t level = (uint32_t)strtoul(argv[3], NULL, 10);
-        return !(may_make(argv[1], level) && all_parts_pass(argv[1], level, true));
+        return !make_level(argv[1], level);
     }
     if (argc != 2) {
         printf("usage: golden FOLDER [--make LEVEL]\n");
         return 2;
     }
     for (uint32_t level = FORMAT_LEVEL_OLDEST; level <= FORMAT_LEVEL_NEWEST; level++) {
-        if (!all_parts_pass(argv[1], level, false)) {
+        if (!all_parts_pass(&(struct run){.folder = argv[1], .level = level}, false)) {
             printf("A format has changed: see \"Changing a format\" in docs/upgrade.md.\n");
             return 1;
         }

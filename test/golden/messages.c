@@ -20,6 +20,7 @@ enum { PAYLOAD_KEPT_MAX = 64 << 10, PREPARES = 24, ASKED_MIN = 4 };
 /* The backend's functions get no context. */
 static struct {
     struct run *run;
+    bool (*keeps)(const struct wire_header *header);
     const struct env_backend *real;
     struct env_backend backend;
     uint64_t awaited[RPC_TYPE_MAX + 1]; /* 1 + the id of the request whose answer is to be kept */
@@ -32,7 +33,7 @@ static bool only_reads(uint32_t type)
            type == RPC_GETXATTR || type == RPC_WALK;
 }
 
-static bool is_kept(const struct wire_header *header)
+bool messages_is_sample(const struct wire_header *header)
 {
     const uint32_t type = header->type;
     const bool of_reader = only_reads(type) || type == RPC_HELLO || type == RPC_MAP_GET;
@@ -59,18 +60,20 @@ static void send_and_keep(struct conn *conn, const void *head, uint32_t head_byt
 {
     struct wire_header header;
     memcpy(&header, head, sizeof header);
-    if (is_kept(&header))
+    if (tap.keeps(&header))
         archive_add(&tap.run->messages, header.type, slice_of(head, head_bytes),
                     slice_of(payload->bytes ? buf_slice_data(payload) : NULL, payload->bytes));
     tap.real->conn_send(conn, head, head_bytes, payload);
 }
 
-void messages_tap(struct run *run, struct sim_node *node)
+void messages_tap(struct run *run, struct sim_node *node,
+                  bool (*keeps)(const struct wire_header *header))
 {
     struct reactor *reactor = sim_node_reactor(node);
     if (tap.run != run)
         memset(&tap, 0, sizeof tap);
     tap.run = run;
+    tap.keeps = keeps;
     tap.real = reactor->backend;
     tap.backend = *reactor->backend;
     tap.backend.conn_send = send_and_keep;
@@ -78,12 +81,6 @@ void messages_tap(struct run *run, struct sim_node *node)
 }
 
 /* ---- decoding ---- */
-
-struct message {
-    struct wire_header header;
-    struct slice body, tail, payload;
-    uint64_t fixed[WIRE_FIXED_MAX / 8]; /* with zeroes for the fields that came later */
-};
 
 static void split_body(struct run *run, struct message *message)
 {
@@ -101,7 +98,7 @@ static void split_body(struct run *run, struct message *message)
     message->tail = slice_of(body + begin.fixed_bytes, message->body.bytes - begin.fixed_bytes);
 }
 
-static bool next(struct run *run, size_t *cursor, struct message *ret_message)
+bool messages_next(struct run *run, size_t *cursor, struct message *ret_message)
 {
     uint64_t type;
     struct slice piece;
@@ -160,7 +157,7 @@ static void decode_all(struct run *run)
     struct message message;
     uint8_t *room = malloc(GROUP_PAYLOAD_MAX);
     uint32_t sparse = 0, maps = 0, rafts = 0;
-    for (size_t cursor = 0; next(run, &cursor, &message);) {
+    for (size_t cursor = 0; messages_next(run, &cursor, &message);) {
         const bool is_reply = message.header.flags & WIRE_REPLY;
         struct wire_map_get_rep got;
         struct raft_message raft;
@@ -211,7 +208,7 @@ static void send_again(struct run *run, struct conn *conn, const struct message 
 
 static bool find(struct run *run, uint32_t type, uint32_t flags, struct message *ret_message)
 {
-    for (size_t cursor = 0; next(run, &cursor, ret_message);) {
+    for (size_t cursor = 0; messages_next(run, &cursor, ret_message);) {
         if (ret_message->header.type == type && ret_message->header.flags == flags)
             return true;
     }

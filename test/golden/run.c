@@ -2,6 +2,7 @@
 /* What the parts share: their files, and a simulated cluster. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "../sim/cluster_fsck.h"
 #include "env/level.h"
@@ -18,10 +19,16 @@ static const char *path_of(const struct run *run, const char *name, char path[PA
     return path;
 }
 
+bool run_has(const struct run *run, const char *name)
+{
+    char path[PATH_BYTES];
+    return access(path_of(run, name, path), F_OK) == 0;
+}
+
 bool run_save(const struct run *run, const char *name, const struct archive *archive)
 {
     char path[PATH_BYTES];
-    return archive_save(archive, path_of(run, name, path));
+    return archive_save(archive, path_of(run, name, path), !run->released);
 }
 
 bool run_load(const struct run *run, const char *name, struct archive *ret_archive)

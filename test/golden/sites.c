@@ -17,7 +17,7 @@ enum { SITES = 2, FILE_BYTES = 20000, SEED_STEP = 4 };
 static const char *const names[SITES] = {"site-a", "site-b"};
 
 /* The simulator encrypts the disks of some clusters. Those could not be compressed. */
-static struct pair *start_both(struct run *run, uint64_t seed)
+struct pair *sites_start(struct run *run, uint64_t seed)
 {
     static struct pair pair;
     struct cluster *other = &pair.clusters[1];
@@ -72,7 +72,7 @@ static may_yield void make_fiber(void *arg)
 
 bool sites_make(struct run *run)
 {
-    struct pair *pair = start_both(run, MAKE_SEED);
+    struct pair *pair = sites_start(run, MAKE_SEED);
     bool made = run_passes(run, pair->host, make_fiber);
     for (uint32_t i = 0; i < SITES; i++)
         made = made && run_save_disks(run, pair->sites[i]->cluster, names[i]);
@@ -112,7 +112,7 @@ static may_yield void check_fiber(void *arg)
 
 bool sites_check(struct run *run)
 {
-    struct pair *pair = start_both(run, CHECK_SEED);
+    struct pair *pair = sites_start(run, CHECK_SEED);
     for (uint32_t i = 0; i < SITES; i++) {
         if (!run_load_disks(run, pair->sites[i]->cluster, names[i]))
             return false;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* The files on the golden disks and in the bucket: a little of each kind of row. */
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
@@ -14,6 +15,7 @@ enum {
     INLINE = 2, /* the number of a plain file */
     INLINE_BYTES = 700,
     LETTERS_BYTES = 100000,
+    LETTERS_MAX = 256 << 10,
     OWNER = 1234,
     QUOTA_INODES = 4711,
     TRASH_S = 30 * 86400,
@@ -28,12 +30,13 @@ static const struct client_cred root = {.checked = true};
 static const struct quota_id limited = {.volume = 1, .kind = QUOTA_USER, .id = OWNER};
 
 /* The packer compresses these. It takes the bytes of a plain file for random. */
-static struct slice letters(void)
+struct slice tree_letters(uint32_t count, uint32_t variant)
 {
-    static char bytes[LETTERS_BYTES];
-    for (uint32_t i = 0; i < LETTERS_BYTES; i++)
-        bytes[i] = (char)('a' + (i + i / 1000) % 26);
-    return slice_of(bytes, sizeof bytes);
+    static char bytes[LETTERS_MAX];
+    assert(count <= LETTERS_MAX);
+    for (uint32_t i = 0; i < count; i++)
+        bytes[i] = (char)('a' + (variant + i + i / 1000) % 26);
+    return slice_of(bytes, count);
 }
 
 static struct client_place at(uint64_t dir, const char *name)
@@ -41,7 +44,7 @@ static struct client_place at(uint64_t dir, const char *name)
     return (struct client_place){dir, text(name)};
 }
 
-static may_yield uint64_t make_dir(struct run *run, uint64_t parent, const char *name)
+uint64_t tree_make_dir(struct run *run, uint64_t parent, const char *name)
 {
     struct wire_attr attr = {0};
     const struct client_place place = at(parent, name);
@@ -64,8 +67,7 @@ static may_yield void write_far(struct run *run, uint64_t dir, uint8_t byte)
     buf_put(buf);
 }
 
-static may_yield void set(struct run *run, uint32_t volume, enum map_volume_setting setting,
-                          uint64_t value)
+void tree_set(struct run *run, uint32_t volume, enum map_volume_setting setting, uint64_t value)
 {
     CHECK(map_client_set_volume(run->map, volume, setting, value, env_now_ns() + ADMIN_NS));
 }
@@ -73,31 +75,32 @@ static may_yield void set(struct run *run, uint32_t volume, enum map_volume_sett
 void tree_make_early(struct run *run)
 {
     uint32_t silent;
-    set(run, 0, MAP_VOLUME_REDUNDANCY, map_redundancy(2, 1));
-    set(run, 0, MAP_VOLUME_SQUEEZE, 1 + MAP_SQUEEZE_ZSTD);
-    set(run, 0, MAP_VOLUME_PACK_AFTER, 1);
-    tree_write(run, run->client, "letters", letters());
+    tree_set(run, 0, MAP_VOLUME_REDUNDANCY, map_redundancy(2, 1));
+    tree_set(run, 0, MAP_VOLUME_SQUEEZE, 1 + MAP_SQUEEZE_ZSTD);
+    tree_set(run, 0, MAP_VOLUME_PACK_AFTER, 1);
+    tree_write(run, run->client, "letters", tree_letters(LETTERS_BYTES, 0));
     fiber_sleep(PACK_NS);
-    set(run, 0, MAP_VOLUME_PACK_AFTER, MAP_PACK_NEVER);
-    const uint64_t volume = make_dir(run, CFS_ROOT_INO, "volume");
+    tree_set(run, 0, MAP_VOLUME_PACK_AFTER, MAP_PACK_NEVER);
+    const uint64_t volume = tree_make_dir(run, CFS_ROOT_INO, "volume");
     CHECK(map_client_add_volume(run->map, &(struct map_volume){.root = volume},
                                 env_now_ns() + ADMIN_NS));
     CHECK(client_set_volume(run->client, &root, volume, true));
-    set(run, 1, MAP_VOLUME_TRASH, TRASH_S);
+    tree_set(run, 1, MAP_VOLUME_TRASH, TRASH_S);
     write_far(run, volume, 'a');
     const struct client_place snapshot = at(volume, "before");
     CHECK(client_snapshot(run->client, &root, &snapshot, true, &silent));
     write_far(run, volume, 'b');
     const struct quota_amount most = {.bytes = QUOTA_NO_LIMIT, .inodes = QUOTA_INODES};
     CHECK(client_quota_set(run->client, &root, &limited, &most));
-    set(run, 1, MAP_VOLUME_LIMITS, 1);
+    tree_set(run, 1, MAP_VOLUME_LIMITS, 1);
 }
 
 void tree_make_late(struct run *run)
 {
     struct wire_attr attr = {0}, volume = {0};
     CHECK(plain_file_make(run->client, INLINE, INLINE_BYTES));
-    const uint64_t one = make_dir(run, CFS_ROOT_INO, "one"), two = make_dir(run, one, "two");
+    const uint64_t one = tree_make_dir(run, CFS_ROOT_INO, "one"),
+                   two = tree_make_dir(run, one, "two");
     const struct client_place symlink = at(one, "symlink"), moved = at(two, "moved");
     CHECK(client_symlink(run->client, &root, &symlink, text("../file2"), &attr));
     CHECK(client_rename(run->client, &root, &symlink, &moved, 0));
@@ -149,17 +152,40 @@ void tree_check(struct run *run, struct client *client)
     EXPECT(attr.mtime.ns == MTIME_NS);
     CHECK(client_getxattr(client, &root, attr.ino, text("user.golden"), &value));
     EXPECT(value.bytes == 5 && memcmp(bytes, "value", 5) == 0);
-    EXPECT(tree_has(client, "/letters", letters()));
+    EXPECT(tree_has(client, "/letters", tree_letters(LETTERS_BYTES, 0)));
     CHECK(plain_file_check(client, INLINE, INLINE_BYTES));
     check_snapshot(run, client);
     CHECK(client_quota_get(client, &root, &limited, env_now_ns() + ADMIN_NS, &quota));
     EXPECT(quota.most.inodes == QUOTA_INODES);
 }
 
-void tree_write(struct run *run, struct client *client, const char *name, struct slice bytes)
+uint64_t tree_find(struct run *run, struct client *client, const char *path)
+{
+    struct wire_attr attr = {0};
+    CHECK(client_walk(client, &root, path, false, &attr));
+    return attr.ino;
+}
+
+struct client_place tree_place(struct run *run, struct client *client, const char *path)
+{
+    char dir[PAIR_PATH_MAX];
+    const char *slash = strrchr(path, '/');
+    if (!slash)
+        return at(CFS_ROOT_INO, path);
+    (void)snprintf(dir, sizeof dir, "%.*s", (int)(slash + 1 - path), path);
+    return at(tree_find(run, client, dir), slash + 1);
+}
+
+void tree_remove(struct run *run, struct client *client, const char *path)
+{
+    const struct client_place place = tree_place(run, client, path);
+    CHECK(client_unlink(client, &root, place.dir, place.name));
+}
+
+void tree_write(struct run *run, struct client *client, const char *path, struct slice bytes)
 {
     struct client_file *file;
-    const struct client_place place = at(CFS_ROOT_INO, name);
+    const struct client_place place = tree_place(run, client, path);
     CHECK(client_create(client, &root, &place, S_IFREG | 0644, false, &file));
     if (run->failed)
         return;
