@@ -542,8 +542,7 @@ static void judge_nodes(struct status_view *view)
         if (strcmp(node->state, "up") != 0 && !node->leaving)
             status_device_judge(view, node);
         if (strcmp(node->state, "drains") == 0)
-            node->note =
-                report_text("claudefs node drain %u --wait says what it waits for", node->id);
+            node->note = "a drain ends only if other nodes can take all its copies";
         if (reply->data_losses) {
             view->protect.lost_bytes += reply->data_losses * BLOCK_BYTES;
             status_add_reason(
@@ -607,8 +606,8 @@ void status_judge(const struct status_answers *answers, struct status_view *ret_
                               report_text("you have no key for this cluster: %s", keys_advice()));
         else
             status_add_reason(ret_view, STATUS_ERROR, "no-answer",
-                              "no node answers at the known addresses: none runs there, or the "
-                              "network is cut");
+                              "no node answers at the known addresses: none runs there, too few "
+                              "run, or the network is cut");
     }
     mem_free(group_bytes);
 }

@@ -59,7 +59,9 @@ static bool is_up(const struct status_view *view, const struct status_node *node
     bool up = node->answered;
     for (uint32_t i = 0; i < view->target_count; i++) {
         const struct status_target *target = &view->targets[i];
-        if (target->host == node->id && (target->answered || !target->leaving))
+        const bool is_empty =
+            strcmp(target->state, "drained") == 0 || strcmp(target->state, "removed") == 0;
+        if (target->host == node->id && (target->answered || !is_empty))
             up &= target->up && target->reply.lease_valid;
     }
     return up;
@@ -362,9 +364,9 @@ static json_t *json_nodes(const struct status_view *view)
                 "free_bytes", json_u64(reply->free_bytes), "memory_bytes",
                 json_u64(reply->memory_bytes), "uptime_ms", json_u64(reply->uptime_ms),
                 "clock_ahead_ms", (json_int_t)reply->clock_ahead_ms, "voter", (int)node->voter,
-                "leader", view->leader == node->id, "encrypted", (int)reply->encrypted, "targets",
-                json_targets(view, node->id), "note", node->note, "fix", node->fix, "rack",
-                node->rack[0] ? node->rack : NULL));
+                "leader", view->leader && view->leader == node->id, "encrypted",
+                (int)reply->encrypted, "targets", json_targets(view, node->id), "note", node->note,
+                "fix", node->fix, "rack", node->rack[0] ? node->rack : NULL));
     }
     return list;
 }

@@ -40,7 +40,7 @@ struct server {
     bool holds_back;
 };
 
-/* STAGE_UNKNOWN: the map has no leader, so a finalize may wait in its log. */
+/* STAGE_UNKNOWN: the map has no leader, so it may be old, and a finalize may wait in its log. */
 enum stage { STAGE_NONE, STAGE_MIXED, STAGE_READY, STAGE_UNKNOWN };
 static const char *const stage_names[] = {"none", "mixed", "ready", "unknown"};
 
@@ -50,6 +50,7 @@ struct upgrade {
     struct status_view view;
     struct server servers[STATUS_NODES_MAX]; /* as view.nodes */
     enum stage stage;
+    bool any_ahead;         /* a server knows the next level, as far as the map tells */
     const char *in_the_way; /* their names, with commas */
 };
 
@@ -88,7 +89,6 @@ static bool lacks_a_start(const struct status_view *view)
 static may_yield bool look(struct upgrade *upgrade)
 {
     const struct status_view *view = &upgrade->view;
-    bool any_ahead = false;
     const uint64_t end_ns = env_now_ns() + START_MS * NS_PER_MS;
     status_gather(upgrade->seeds, NULL, &upgrade->view);
     while (lacks_a_start(view) && env_now_ns() < end_ns) {
@@ -100,16 +100,17 @@ static may_yield bool look(struct upgrade *upgrade)
         return false;
     }
     upgrade->in_the_way = NULL;
+    upgrade->any_ahead = false;
     for (uint32_t i = 0; i < view->target_count; i++)
-        any_ahead |= view->targets[i].level > view->map.level;
+        upgrade->any_ahead |= view->targets[i].level > view->map.level;
     for (uint32_t i = 0; i < view->node_count; i++) {
         const char *before = upgrade->in_the_way, *name = view->nodes[i].name;
         upgrade->servers[i] = server_of(view, &view->nodes[i]);
         if (upgrade->servers[i].holds_back)
             upgrade->in_the_way = before ? report_text("%s, %s", before, name) : name;
     }
-    upgrade->stage = !any_ahead            ? STAGE_NONE
-                     : !view->leader       ? STAGE_UNKNOWN
+    upgrade->stage = !view->leader         ? STAGE_UNKNOWN
+                     : !upgrade->any_ahead ? STAGE_NONE
                      : upgrade->in_the_way ? STAGE_MIXED
                                            : STAGE_READY;
     return true;
@@ -132,9 +133,8 @@ static void print_old_clients(const struct status_view *view, uint32_t level)
 }
 
 /* A silent node may have gone back to the old version. The map knows only its last level. */
-static void print_no_upgrade(const struct upgrade *upgrade)
+static void print_doubts(const struct upgrade *upgrade)
 {
-    printf("\nThere is nothing to finalize.\n");
     for (uint32_t i = 0; i < upgrade->view.node_count; i++) {
         const struct server *server = &upgrade->servers[i];
         if (!server->release)
@@ -142,6 +142,16 @@ static void print_no_upgrade(const struct upgrade *upgrade)
                    server->node->name, upgrade->view.map.level);
         else if (strcmp(server->node->state, "joining") == 0)
             printf("%s has not joined yet, so its level may be that of its last run.\n",
+                   server->node->name);
+    }
+}
+
+static void print_drained(const struct upgrade *upgrade)
+{
+    for (uint32_t i = 0; i < upgrade->view.node_count; i++) {
+        const struct server *server = &upgrade->servers[i];
+        if (server->holds_back && strcmp(server->node->state, "drained") == 0)
+            printf("%s is drained. You may remove it instead (claudefs node remove).\n",
                    server->node->name);
     }
 }
@@ -158,10 +168,11 @@ static void print_text(const struct upgrade *upgrade)
                server->level ? report_text("%u", server->level) : "?");
     }
     if (upgrade->stage == STAGE_UNKNOWN)
-        printf("\nThere is no map leader, so a finalize that has timed out may still take effect.\n"
+        printf("\nThere is no map leader, so these levels may be old.\n"
+               "A finalize that has timed out may still take effect.\n"
                "Next: claudefs status\n");
     else if (upgrade->stage == STAGE_NONE)
-        print_no_upgrade(upgrade);
+        printf("\nThere is nothing to finalize.\n");
     else if (upgrade->stage == STAGE_MIXED)
         printf("\nAn upgrade is under way. You can still go back.\n"
                "Next: start the new version on %s, one at a time.\n",
@@ -169,7 +180,11 @@ static void print_text(const struct upgrade *upgrade)
     else
         printf("\nAll servers run the new version. You can still go back.\n"
                "Next: claudefs upgrade finalize\n");
-    print_old_clients(view, view->map.level + (upgrade->stage != STAGE_NONE));
+    if (upgrade->any_ahead)
+        print_drained(upgrade);
+    else
+        print_doubts(upgrade);
+    print_old_clients(view, view->map.level + upgrade->any_ahead);
 }
 
 static void print_json(const struct upgrade *upgrade)
@@ -237,6 +252,13 @@ static may_yield int act_finalize(void *context, struct map_client *map)
         printf("The cluster is at format level %u. There is nothing to finalize.\n", level - 1);
         return EX_OK;
     }
+    if (!upgrade->any_ahead)
+        return report_error(EX_TEMPFAIL,
+                            &(struct report){.what = "cannot finalize the upgrade",
+                                             .why = "the map has no leader, so it is not known "
+                                                    "which versions the servers run",
+                                             .effect = "nothing was changed",
+                                             .fix = "see: claudefs status"});
     if (upgrade->in_the_way) /* the map may not know yet, and take the request later */
         return not_finalized(upgrade, -ERR_WRONG_VERSION);
     int result = map_client_finalize(map, level, env_now_ns() + FINALIZE_TIMEOUT_NS);

@@ -26,7 +26,7 @@ def cancel(demo):
     demo.claudefs("node", "drain", 3)
     wait_for(lambda: states(demo) == ["up", "draining", "draining"], 30, "two drains that cannot end")
     said = demo.claudefs("status", ok=(0, 1))
-    check("3 of 3 up" in said and "claudefs node drain 2 --wait" in said, f"servers that drain are up: {said}")
+    check("3 of 3 up" in said and "a drain ends only" in said, f"servers that drain are up: {said}")
     check("not an admin's" in refused(demo, 77, "job", "cancel", "rebalance", key=key), "a mount's key cancels nothing")
     told = demo.claudefs("job", "cancel", "rebalance")
     check("node2 is used again" in told and "node3 is used again" in told, told)

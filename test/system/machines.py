@@ -116,6 +116,8 @@ def test():
                 check(file.read() == "of one server", "what was written first")
             said = on(1, "status", "--dir", folders[1], ok=(2,))
             check("status --cluster HOST:PORT" in said and "node1" not in said, f"a dead server's machine: {said}")
+            told = json.loads(on(1, "status", "--json", "--dir", folders[1], ok=(2,)))
+            check([node["leader"] for node in told["nodes"]] == [False], f"a dead server leads: {told}")
             restart(names[1], folders[1], joined)
         finally:
             cluster.remove_servers(base, folders, mnt)

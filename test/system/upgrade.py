@@ -10,7 +10,7 @@ import sys
 
 import cluster
 import nfs_wire3
-from cluster import BUILD, CLAUDEFS, CLAUDEFSD, NEW, OLD, ROOT, check, run, version
+from cluster import BUILD, CLAUDEFS, CLAUDEFSD, NEW, OLD, ROOT, check, complaint, run, version, wait_for
 from nfs_lab import Lab, contents, put_file, same
 
 EX_TEMPFAIL, EX_CONFIG = 75, 78
@@ -125,6 +125,10 @@ def upgrade(demo, clients):
     demo.wait_status(lambda status: status["leader"] not in (None, "", "node1"), 20, "a leader")
     text = demo.claudefs("upgrade", "status")
     check("node1 does not answer. It needs a version that knows level 2." in text, f"status gives no hint: {text}")
+    demo.stop(2, "KILL")
+    wait_for(lambda: demo.upgrade_status()["upgrade"] == "unknown", 20, "one server of three not to know")
+    check("no leader" in complaint(EX_TEMPFAIL, CLAUDEFS, "upgrade", "finalize", "--dir", demo.dir), "nor does finalize")
+    demo.start(2)
     with version(OLD):
         check("another version of ClaudeFS" in run(CLAUDEFS, "device", "info", demo.disk(1)), "the old version misjudges the disk")
     refused(before, "node-outdated")  # as one whose disk has missed the finalize
