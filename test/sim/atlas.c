@@ -17,7 +17,8 @@
  *      has seeds of its own, whose loads expect it. It comes when all copies are in sync, so C - 1
  *      nodes may stay away behind it (blackout.c).
  *  A4. A node lost for good counts as a victim; nodes that join or are drained do not, and are
- *      damaged meanwhile like others.
+ *      damaged meanwhile like others. A drained node is removed with the cells that it still has,
+ *      which `claudefs node remove` would refuse. So no node leaves while packs lack a host.
  *  A5. What a disk that lies holds is void. So is the vote of a member of the map group on it,
  *      and that group promises nothing then: such damage hits other nodes, whose process does not
  *      come back, and which are removed afterwards.

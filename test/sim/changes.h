@@ -11,7 +11,7 @@ struct world;
 enum { CHANGES_NODES_MIN = 3 };
 
 uint32_t changes_live(const struct world *world);
-/* Are there more nodes than the copies (and the map group) need? */
+/* Are there more nodes than the copies (and the map group) need, and do packs bear a loss? */
 bool changes_can_lose(const struct world *world);
 /* A further node starts and registers itself. False: there are too many. */
 may_yield bool changes_join(struct world *world);

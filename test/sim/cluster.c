@@ -533,6 +533,12 @@ bool cluster_lacks_hosts(const struct cluster *cluster)
     return false;
 }
 
+bool cluster_has_had_its_loss(const struct cluster *cluster, struct map_client *map)
+{
+    const struct map_view *view = map_client_view(map);
+    return (view && packs_want_hosts(view)) || cluster_lacks_hosts(cluster);
+}
+
 bool cluster_is_whole(const struct cluster *cluster, struct map_client *map)
 {
     const struct map_view *view = map_client_view(map);

@@ -128,6 +128,8 @@ struct client_kept *cluster_kept_new(uint64_t secret);
 void cluster_kept_free(struct client_kept *kept);
 /* Do packs lack cells for which no host is left? They may then bear no further loss. */
 bool cluster_lacks_hosts(const struct cluster *cluster);
+/* The same, but also before the primaries have looked at their packs. */
+bool cluster_has_had_its_loss(const struct cluster *cluster, struct map_client *map);
 /* The newest map knows every node that was not removed in its present life, and all copies are in
  * sync: the next death is not a second one. */
 bool cluster_is_whole(const struct cluster *cluster, struct map_client *map);
