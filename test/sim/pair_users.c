@@ -37,6 +37,7 @@ static may_yield int put_record(struct pair_user *user, struct client_file *file
     const uint32_t first = pause_ns ? cells / 2 : cells;
     struct cell *record = malloc(cells * sizeof *record);
     all->records[number].site = user->site;
+    all->records[number].ino = client_file_ino(file);
     for (uint32_t i = 0; i < cells; i++)
         record[i] = (struct cell){MAGIC, number, cells, i};
     int result = pair_write(file, 0, slice_of(record, first * CELL), true);
@@ -114,6 +115,16 @@ static may_yield void append(struct pair_user *user, const struct choice *choice
     (void)client_release(file); /* all is on media */
 }
 
+/* The other site may bring a removed file back with its own bytes, before the program has read it.
+ * What the program has written to it was there at the removal. */
+static void excuse_own(const struct pair_user *user, uint64_t ino)
+{
+    for (uint32_t i = 0; i < user->all->record_count; i++) {
+        struct pair_record *record = &user->all->records[i];
+        record->excused |= record->site == user->site && record->ino == ino;
+    }
+}
+
 /* Unlink the victim, or move something over it. What it has then, the program knows. */
 static may_yield void destroy(struct pair_user *user, const struct choice *victim,
                               const struct choice *from)
@@ -137,6 +148,12 @@ static may_yield void destroy(struct pair_user *user, const struct choice *victi
         for (uint32_t i = 0; !is_sure && i < all->record_count;
              i++) /* it may have hit another file */
             all->records[i].excused = true;
+        if (is_sure && bytes != victim->attr.size) {
+            log_debug("user-late", "ino=%llx had=%llu read=%llu",
+                      (unsigned long long)victim->attr.ino, (unsigned long long)victim->attr.size,
+                      (unsigned long long)bytes);
+            excuse_own(user, victim->attr.ino);
+        }
     }
     if (file)
         (void)client_release(file); /* nothing was written */
