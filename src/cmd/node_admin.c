@@ -21,6 +21,7 @@
 enum { SEEDS_TOLD = 8 }; /* at least so many addresses go with a token, if there are */
 #define CHANGE_TIMEOUT_NS (15 * NS_PER_S)
 #define SETTLE_NS         (2 * NS_PER_S)
+#define AWAY_NS           (5 * NS_PER_S)   /* two looks for packs that are away (data/away.c) */
 #define NOTICE_NS         (30 * NS_PER_S)  /* until the parts of a silent node count as missing */
 #define MEND_NS           (120 * NS_PER_S) /* until servers have begun to make them anew */
 #define STUCK_NS          (5 * NS_PER_S)   /* a node may be just starting */
@@ -428,11 +429,9 @@ static may_yield int watch(struct talk *talk, struct map_client *map)
 /* How many nodes are needed, and what for: "3 copies", "4+2". */
 static uint32_t most_needed(const struct map_view *view, const char **ret_what)
 {
-    uint32_t wanted[MAP_COPIES_MAX + 1], most = 0, servers;
+    const uint32_t most = map_view_copies_most(view);
+    uint32_t servers;
     const struct map_volume *volume = volume_widest(view, &servers);
-    map_view_copies(view, wanted);
-    for (uint32_t i = 0; i <= MAP_COPIES_MAX; i++)
-        most = MAX(most, wanted[i]);
     bool has_more = volume && servers > most;
     *ret_what = has_more ? volume_redundancy_text(volume->pack_k, volume->pack_m)
                          : volume_redundancy_text(1, most - 1);
@@ -452,13 +451,27 @@ static may_yield void packs_left_settled(const struct talk *talk, uint32_t host,
     }
 }
 
+/* Servers count the packs that need a silent node only some seconds after its death. */
+static may_yield void packs_away_counted(const struct talk *talk, uint64_t version,
+                                         struct status_left *left)
+{
+    const uint64_t deadline_ns = env_now_ns() + AWAY_NS;
+    while (left->cells == 0 && left->away_bytes == 0 && (left->late || left->maybe > 0) &&
+           env_now_ns() < deadline_ns) {
+        fiber_sleep(WATCH_PERIOD_NS);
+        packs_left_settled(talk, talk->host, version, left);
+    }
+}
+
 /* Would the removal take away what packed files need? EX_OK, or the exit code after a report. */
 static may_yield int check_packs(const struct talk *talk, const struct map_view *view)
 {
     struct status_left left;
     if (talk->intent != MAP_NODE_REMOVE)
         return EX_OK;
-    packs_left_settled(talk, talk->host, view->header->version, &left);
+    const uint64_t version = view->header->version; /* the view may go during a wait */
+    packs_left_settled(talk, talk->host, version, &left);
+    packs_away_counted(talk, version, &left);
     struct report report = {
         .what = report_text("cannot %s %s", talk->dead ? "replace the device at" : "remove node",
                             talk->node_text),

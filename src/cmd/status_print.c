@@ -356,7 +356,7 @@ static json_t *json_nodes(const struct status_view *view)
             list,
             json_pack(
                 "{s:s, s:i, s:s, s:i, s:s, s:s*, s:o, s:o, s:o, s:o, s:o, s:I, s:b, s:b, s:b, s:o, "
-                "s:s*, s:s*, s:s*}",
+                "s:s*, s:s*, s:s*, s:b}",
                 "name", node->name, "id", (int)node->id, "state", node->state, "pid",
                 (int)reply->pid, "addr", node->addr, "other_addr",
                 node->other_addr[0] ? node->other_addr : NULL, "used_bytes",
@@ -366,7 +366,8 @@ static json_t *json_nodes(const struct status_view *view)
                 "clock_ahead_ms", (json_int_t)reply->clock_ahead_ms, "voter", (int)node->voter,
                 "leader", view->leader && view->leader == node->id, "encrypted",
                 (int)reply->encrypted, "targets", json_targets(view, node->id), "note", node->note,
-                "fix", node->fix, "rack", node->rack[0] ? node->rack : NULL));
+                "fix", node->fix, "rack", node->rack[0] ? node->rack : NULL, "up",
+                is_up(view, node)));
     }
     return list;
 }

@@ -43,6 +43,8 @@ const struct map_group *map_view_group(const struct map_view *view, uint32_t gro
 /* How many members groups are to have, by the copies that their rows name. A class that no volume
  * uses any more needs no more of them than the cluster's own. */
 void map_view_copies(const struct map_view *view, uint32_t ret_wanted[MAP_COPIES_MAX + 1]);
+/* The most of these, among the classes that have groups. */
+uint32_t map_view_copies_most(const struct map_view *view);
 const struct map_group *map_view_of_ino(const struct map_view *view, uint64_t ino);
 /* NULL: no group of this map has files with so many copies; a newer map tells. */
 const struct map_group *map_view_of_object(const struct map_view *view, struct file_id file,

@@ -97,7 +97,6 @@ void map_draft_drop(struct map_draft *draft);
 struct map_node *map_draft_node(const struct map_draft *draft, uint32_t node);    /* or NULL */
 struct map_group *map_draft_group(const struct map_draft *draft, uint32_t group); /* or NULL */
 
-uint32_t map_view_copies_most(const struct map_view *view); /* of map_view_copies */
 const void *map_view_bytes(const struct map_view *view);
 struct map_member *map_group_member(struct map_group *group, uint32_t node); /* or NULL */
 /* Has no member ever been in sync? */

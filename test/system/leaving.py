@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: MIT
 """Nodes that cannot leave, because too few would be left for the copies: `job cancel rebalance` calls off their
-drains, and `node remove` says what is missing instead of waiting."""
+drains, and `node remove` says what is missing instead of waiting. Nor does it remove a node that packs need."""
 import os
 import subprocess
 
 import cluster
-from cluster import CLAUDEFS, Cluster, check, wait_for
+from cluster import CLAUDEFS, Cluster, check, put, wait_for
 
 
 def states(demo):
@@ -48,10 +48,32 @@ def remove(demo):
     wait_for(lambda: states(demo) == ["up"] * 3, 120, "the advice to work", 0.2)
 
 
+def needed_by_packs():
+    """4+1 on five nodes: the parts of a drained one have nowhere to go. Then another one dies, and it dies, too."""
+    demo = Cluster(nodes=5, copies=2, size="1G", reactors=1)
+    data = os.urandom(1 << 20)
+    demo.claudefs("volume", "create", "/rest")
+    demo.claudefs("volume", "set", "/rest", "redundancy=4+1", "pack_after=1s")
+    put(f"{demo.mnt}/rest/file", data)
+    demo.wait_status(lambda status: status["packed"]["packed_bytes"] >= len(data), 60, "the file to be packed")
+    check("5 nodes are needed for 4+1" in refused(demo, 0, "node", "drain", "4"), "the drain warns")
+    wait_for(lambda: demo.claudefs("node", "list").splitlines()[4].split()[4] == "0", 60, "its replicas to move")
+    check("still has parts" in refused(demo, 75, "node", "remove", "4"), "it runs")
+    demo.kill(5)
+    wait_for(lambda: states(demo)[4] == "down", 30, "node 5 to be down")  # primaries now look only every 2 s
+    demo.kill(4)
+    check("may need it" in refused(demo, 75, "node", "remove", "4"), "it has just died")
+    demo.start(4)
+    with demo.second_mount("ro") as fresh, open(f"{fresh}/rest/file", "rb") as file:
+        check(file.read() == data, "the file is whole")
+
+
 def test():
     demo = Cluster(copies=3, size="1G", mount=False, reactors=1)
     cancel(demo)
     remove(demo)
+    demo.down()
+    needed_by_packs()
 
 
 cluster.main(test)

@@ -98,7 +98,7 @@ function protectionTile({protect, copies}) {
 
 function showTiles(status) {
   const {nodes, packed, tier} = status;
-  const up = nodes.filter(node => node.state === "up").length;
+  const up = nodes.filter(node => node.up).length;
   const used = sum(nodes, node => node.used_bytes), free = sum(nodes, node => node.free_bytes);
   show("tiles",
        tile("Nodes", "", `${up} of ${nodes.length} up`,
