@@ -506,7 +506,8 @@ static uint64_t episode(struct world *world, uint64_t last_ns, uint32_t upgraded
     uint32_t count = choose(world, damage, upgraded != UPGRADE_NO_NODE);
     assert(count > 0);
     /* Packs that lack a host have had their one loss already. */
-    if (count > 1 || !stalls_is_loss(damage[0].kind) || cluster_lacks_hosts(&world->cluster))
+    if (count > 1 || !stalls_is_loss(damage[0].kind) ||
+        cluster_lacks_hosts(&world->cluster, world->map))
         stalls_rough(&world->stalls, true);
     world->stalls.begun++;
     world->cluster.accepts_map_loss = /* A10; a node that leaves is the first victim */

@@ -91,7 +91,8 @@ void blackout_run(struct world *world)
 {
     bool power = world_below(world, 8) > 0;
     uint32_t late = choose_late(world);
-    const bool needs_all = cluster_lacks_hosts(&world->cluster); /* reads wait for the late */
+    /* Reads then wait for the late ones. */
+    const bool needs_all = cluster_lacks_hosts(&world->cluster, world->map);
     more_to_do(world);
     if (world_below(world, 8) > 0)
         await_fsync(world);

@@ -20,7 +20,7 @@ uint32_t changes_live(const struct world *world)
 bool changes_can_lose(const struct world *world)
 {
     return changes_live(world) > MAX(world->scenario.copies, (uint32_t)CHANGES_NODES_MIN) &&
-           !cluster_has_had_its_loss(&world->cluster, world->map);
+           !cluster_lacks_hosts(&world->cluster, world->map);
 }
 
 enum { JOINED_MAX = 16 }; /* nodes of a world, with those that have left */

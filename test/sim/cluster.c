@@ -518,8 +518,14 @@ static bool packs_are_kept(const struct cluster *cluster, const struct map_view 
     return true;
 }
 
-bool cluster_lacks_hosts(const struct cluster *cluster)
+bool cluster_lacks_hosts(const struct cluster *cluster, struct map_client *map)
 {
+    const struct map_view *view = map_client_view(map);
+    bool any_removed = false;
+    if (view && packs_want_hosts(view))
+        return true;
+    for (uint32_t i = 0; i < cluster->node_count; i++)
+        any_removed |= cluster->members[i].removed;
     for (uint32_t i = 0; i < cluster->node_count; i++) {
         const struct cluster_member *member = &cluster->members[i];
         struct data_packs packs;
@@ -527,16 +533,10 @@ bool cluster_lacks_hosts(const struct cluster *cluster)
             !sim_node_up(member->sim_node))
             continue;
         data_service_packs(member->node->data, &packs);
-        if (packs.homeless > 0)
+        if (packs.homeless > 0 || (any_removed && packs.uncounted > 0))
             return true;
     }
     return false;
-}
-
-bool cluster_has_had_its_loss(const struct cluster *cluster, struct map_client *map)
-{
-    const struct map_view *view = map_client_view(map);
-    return (view && packs_want_hosts(view)) || cluster_lacks_hosts(cluster);
 }
 
 bool cluster_is_whole(const struct cluster *cluster, struct map_client *map)

@@ -126,10 +126,9 @@ may_yield must_check int cluster_add_bucket(struct map_client *map, struct objec
 /* Memory for client_options.kept, which outlives the host. Each process raises its life first. */
 struct client_kept *cluster_kept_new(uint64_t secret);
 void cluster_kept_free(struct client_kept *kept);
-/* Do packs lack cells for which no host is left? They may then bear no further loss. */
-bool cluster_lacks_hosts(const struct cluster *cluster);
-/* The same, but also before the primaries have looked at their packs. */
-bool cluster_has_had_its_loss(const struct cluster *cluster, struct map_client *map);
+/* Do packs lack cells for which no host is left? They may then bear no further loss. It is also
+ * true while that may be so, and the primaries have not looked yet. */
+bool cluster_lacks_hosts(const struct cluster *cluster, struct map_client *map);
 /* The newest map knows every node that was not removed in its present life, and all copies are in
  * sync: the next death is not a second one. */
 bool cluster_is_whole(const struct cluster *cluster, struct map_client *map);
