@@ -246,7 +246,7 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
         report.why = "it has the only copy of some data of the volumes with redundancy=mirror:1 "
                      "(claudefs volume ls)";
         report.fix = "bring it back; or add --accept-loss: then their files that had data there "
-                     "give EIO for good. Other volumes lose nothing";
+                     "give EIO for good. So do packed files that have no parity left";
         return report_error(EX_DATAERR, &report);
     } else if (result == -EEXIST) {
         report.where = disk->path;

@@ -94,10 +94,17 @@ static struct totals totals_of(const struct status_view *view)
     return totals;
 }
 
-/* This is no matter of health: all works as it can, and scripts wait for "ok" after init. */
-static bool has_one_copy(const struct status_view *view)
+/* What a cluster of one or two servers does not survive, or NULL. This is no matter of health: all
+ * works as it can, and scripts wait for "ok" after init. */
+static const char *warning_of(const struct status_view *view)
 {
-    return view->has_map && view->map.copies == 1 && view->map.copies_wanted > 1;
+    if (!view->has_map || view->map.copies_wanted == 1)
+        return NULL;
+    if (view->map.copies == 1)
+        return STATUS_ONE_COPY;
+    if (view->node_count == 2 && view->nodes[0].voter != view->nodes[1].voter)
+        return "one server has the map: if its disk fails, all is lost. Add a server";
+    return NULL;
 }
 
 /* ---- text ----------------------------------------------------------------------------------- */
@@ -118,8 +125,9 @@ static void print_head(const struct status_view *view)
                view->codes[i]);
     if (view->reason_count > REASONS_SHOWN)
         printf("            and %u more (--json has all)\n", view->reason_count - REASONS_SHOWN);
-    if (has_one_copy(view))
-        printf("  WARNING   " STATUS_ONE_COPY "\n");
+    const char *warning = warning_of(view);
+    if (warning)
+        printf("  WARNING   %s\n", warning);
 }
 
 static const char *encrypted_text(const struct status_view *view, uint32_t count)
@@ -483,8 +491,8 @@ json_t *status_json(const struct status_view *view)
                              "map_version", json_u64(view->map.version), "copies",
                              (int)view->wanted_copies, "nodes", json_nodes(view));
     json_object_set_new(root, "codes", json_texts(view->codes, view->reason_count));
-    json_object_set_new(root, "warnings",
-                        has_one_copy(view) ? json_pack("[s]", STATUS_ONE_COPY) : json_array());
+    const char *warning = warning_of(view);
+    json_object_set_new(root, "warnings", json_texts(&warning, warning != NULL));
     json_object_set_new(root, "leader",
                         view->leader ? json_string(node_name(view, view->leader)) : json_null());
     json_object_set_new(

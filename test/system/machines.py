@@ -83,6 +83,7 @@ def test():
             on(1, "join", token, "--dir", folders[1], "--size", "2G", "--rack", "r" * 99, ok=(64,))
             joined = on(1, "join", token, "--dir", folders[1], "--size", "2G", "--rack", "right")
             second = next(line.split()[1] for line in joined.splitlines() if "address" in line)
+            wait_for(lambda: "one server has the map" in status()["warnings"][0], 20, "a warning for two servers")
             with name_server(names[2], second):  # which is not in the map group
                 check(address in on(2, "node", "list", "--cluster", "cfs.lab"), "found by its name")
                 named = token_in(on(2, "node", "add", "--cluster", "cfs.lab"))
