@@ -1,12 +1,13 @@
 # SPDX-License-Identifier: MIT
 """claudefs device: format refuses what holds something, check finds damage and changes nothing, dump
 shows what is there."""
+import json
 import os
 import shutil
 import subprocess
 
 import cluster
-from cluster import CLAUDEFS, Cluster, check, note, run
+from cluster import CLAUDEFS, CLAUDEFSD, Cluster, check, note, run, wait_for
 from disks import BLOCK, digest, find_all, flip
 
 MARK = b"<MARKED %06d>"
@@ -116,12 +117,38 @@ def test_check(demo):
     note(f"{extents} extents compared")
 
 
+def test_grow_to(folder, address):
+    """A server that is formatted for a larger cluster starts with more groups."""
+    disk = os.path.join(folder, "first")
+    command = [CLAUDEFS, "device", "format", disk, "--size", "1G", "--force", "--reactors", "1", "--copies", "1",
+               "--authority", os.path.join(folder, "authority"), "--node", "1", "--nodes", address]
+
+    def groups():
+        said = run(CLAUDEFS, "status", "--json", "--cluster", address, ok=None)
+        return sum(target["groups"] for node in json.loads(said or "{}").get("nodes", []) for target in node["targets"])
+
+    def groups_with(*options):
+        run(*command, *options)
+        with subprocess.Popen([CLAUDEFSD, "--disk", disk], stderr=subprocess.DEVNULL) as server:
+            try:
+                wait_for(groups, 30, "the first map", 0.1)
+                return groups()
+            finally:
+                server.kill()
+
+    check("more than 64 times" in cluster.complaint(64, *command, "--grow-to", "65"), "the limit is named")
+    usual, more = groups_with(), groups_with("--grow-to", "32")
+    check(more == 2 * usual, f"{more} groups for 32 servers, and {usual} for 16")
+
+
 def test():
     run(CLAUDEFS, "device", "list")
     demo = Cluster(size="1G", mount=False)
     test_format(demo.dir)
     test_private(demo.dir)
+    address = demo.status()["nodes"][0]["addr"]
     test_check(demo)
+    test_grow_to(demo.dir, address)  # the demo is down
 
 
 cluster.main(test)

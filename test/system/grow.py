@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 """A cluster grows and shrinks under a mounted tree: a fourth node joins, replicas move there, the
-first node is drained and removed; nothing is lost, and no file is unreadable meanwhile."""
+first node is drained and removed. Nothing is lost, and a program that writes and reads meanwhile gets no error."""
 import os
 import re
 import shutil
@@ -8,6 +8,7 @@ import subprocess
 import time
 
 import cluster
+import failover
 import trees
 from cluster import CLAUDEFSD, Cluster, check, note, run, wait_for
 
@@ -52,6 +53,9 @@ def test():
     source = trees.sources(1500)
     for path in source:
         shutil.copytree(path, os.path.join(demo.mnt, os.path.basename(path)), symlinks=True)
+    writer = failover.Writer(os.path.join(demo.mnt, "writer"))
+    writer.slow_down()
+    writer.start()
 
     demo.claudefs("demo", "add", timeout=60)
     begin = time.monotonic()
@@ -74,6 +78,9 @@ def test():
     wait_for(lambda: cluster.start_ticks(pid) is None, 5, "the removed node's process to end")
     check(1 not in nodes(demo), "node 1 is out of the map")
     check(not os.path.exists(demo.disk(1)), "node 1 left its disk")
+    writer.finish()
+    check(writer.rounds > writer.files, f"the writer made only {writer.rounds} rounds")
+    note(f"{writer.count} operations meanwhile; the longest took {writer.longest:.2f} s ({writer.longest_what})")
     demo.wait_ok(20)
     for path in source:
         trees.compare(path, os.path.join(demo.mnt, os.path.basename(path)))

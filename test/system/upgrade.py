@@ -109,6 +109,11 @@ def upgrade(demo, clients):
     change(3, NEW, "TERM")
     change(1, OLD, "KILL")  # it replays the new version's journal
     expect(demo, OLD, "mixed", [OLD, NEW, NEW])
+    change(2, OLD, "TERM")
+    change(3, OLD, "TERM")
+    expect(demo, OLD, "none", [OLD] * 3)
+    change(2, NEW, "TERM")
+    change(3, NEW, "TERM")
     demo.stop(1, "TERM")
     before = os.path.join(demo.scratch, "before")
     run("cp", "--sparse=always", demo.disk(1), before)
