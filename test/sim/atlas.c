@@ -32,7 +32,8 @@
  *  A9. In an upgrade, a server that gets another version is a victim like others (upgrade.c).
  * A10. Disk errors may damage a voter's journal. If another voter is lost for good in the same
  *      episode, the map waits for an operator (raft/unsure.c). There, nodes start with
- *      --accept-map-loss.
+ *      --accept-map-loss. Cells can be lost with that journal. So disk errors do not come while
+ *      packs have no cell to spare (A4).
  *
  * The map group has three voters, so two victims may stop it; it goes on when one is back. */
 #include "base/assert.h"
@@ -485,6 +486,10 @@ static uint32_t choose(struct world *world, struct damage damage[DAMAGE_MAX], ui
             next->kind = FAULT_JOIN;
         if (next->kind == FAULT_DISK_LIES && world_is_voter(world, next->node))
             next->kind = FAULT_LOST; /* A5 */
+        if (next->kind == FAULT_DISK_ERRORS &&
+            ((damage[0].kind == FAULT_DRAIN && world->scenario.copies == 2) ||
+             cluster_lacks_hosts(&world->cluster, world->map)))
+            next->kind = FAULT_CRASH; /* A10 */
         if (is_whole_world(next->kind) && given)
             return count;
         if (is_whole_world(next->kind)) {

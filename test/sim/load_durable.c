@@ -9,6 +9,8 @@
  *  D2. As long as nothing was lost (no blackout since, and no error of the write or the close), it
  *      is exactly the last write.
  *  D3. fsync says 0, or, once after a blackout, -EIO.
+ *  D4. A rename whose client has died may come late. The next life only looks at that file
+ *      meanwhile (E4 in load_entries.c).
  *
  * The director looks, too: at the end, and after a blackout while nodes are away, beside clients
  * that go on writing. So what must be there is what was promised when the look began. */
@@ -110,8 +112,10 @@ static void replace(struct durable_step *step)
     uint32_t stamp = ++durable->last;
     durable->exact = false;
     int result = write_name(step, OTHER_NAME, stamp, true);
+    durable->renames = result == 0;
     if (result == 0)
         result = client_rename(step->client, &world_root, &from, &to, 0);
+    durable->renames = false;
     if (result == 0)
         result = client_sync_inode(step->client, from.dir);
     world_tell(step->world, "client%u file%u: replaced by %u: %d", step->owner, step->file, stamp,
@@ -171,6 +175,8 @@ static void look(struct durable_step *step)
     const struct client_place place = place_of(step, step->file, name);
     uint32_t blackouts = step->world->blackouts;
     step->before = *step->durable;
+    const bool may_be_late =
+        step->before.renames || world_now_ns(step->world) < step->before.late_ns;
     int result = client_lookup(step->client, &world_root, place.dir, place.name, &attr);
     if (result == 0)
         result = client_open(step->client, &world_root, attr.ino, &file);
@@ -181,7 +187,8 @@ static void look(struct durable_step *step)
     world_tell(step->world, "client%u file%u: look: %d", step->owner, step->file, result);
     bool gone = result == -ENOENT || result == -ESTALE;
     bool may_be_lost = step->before.synced == 0;
-    bool replaced = step->before.last != step->durable->last || blackouts != step->world->blackouts;
+    bool replaced = step->before.last != step->durable->last ||
+                    blackouts != step->world->blackouts || may_be_late;
     if (result < 0 && !(gone && (may_be_lost || replaced)))
         unexpected(step, "look", result);
 }
@@ -196,12 +203,15 @@ static void step(struct world_client *client)
                                 .owner = client->index,
                                 .file = file};
     uint32_t what = world_below(world, 8);
-    if (what < 4)
-        rewrite(&step);
-    else if (what < 5)
-        replace(&step);
-    else
+    if (step.durable->renames) /* D4 */
+        step.durable->late_ns = world_now_ns(world) + WORLD_LATE_NS;
+    step.durable->renames = false;
+    if (what >= 5 || world_now_ns(world) < step.durable->late_ns)
         look(&step);
+    else if (what < 4)
+        rewrite(&step);
+    else
+        replace(&step);
 }
 
 static void setup(struct world *world)

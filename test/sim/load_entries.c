@@ -10,7 +10,7 @@
  *  E2. As long as nothing was lost (no blackout since), exactly what the last change made it.
  *  E3. sync says 0, or, once after a blackout, -EIO.
  *  E4. A change whose client has died may wait at a server, and come after those of the next life.
- *      So that life changes no name for LATE_NS. It still looks and syncs.
+ *      So that life changes no name for WORLD_LATE_NS. It still looks and syncs.
  *
  * So a name has a list of what it may stand for, which every change makes longer, before it is
  * asked for, and a sync that succeeds makes it one again. */
@@ -22,7 +22,6 @@
 #include "world.h"
 
 #define SOME_FILE UINT64_MAX /* made by a request that was not answered */
-#define LATE_NS   (10 * NS_PER_S)
 
 struct entry_step {
     struct world *world;
@@ -225,7 +224,7 @@ static void step(struct world_client *client)
     world->entry_lives[client->index] = client->lives;
     struct late *late = (struct late *)world->own[LOAD_ENTRIES] + client->index;
     if (late->is_asked)
-        late->until_ns = world_now_ns(world) + LATE_NS;
+        late->until_ns = world_now_ns(world) + WORLD_LATE_NS;
     uint32_t what = world_below(world, 8);
     if (what < 5 && world_now_ns(world) < late->until_ns)
         what = 7;

@@ -142,7 +142,8 @@ static bool enter(struct world *world, struct tail *tail, const uint8_t *bytes)
         return false;
     }
     const struct record *record = &tail->log->records[index];
-    bool calm = world->scenario.episodes == 0 || world->scenario.faults == 0;
+    const struct scenario *scenario = &world->scenario;
+    bool calm = (scenario->episodes == 0 || scenario->faults == 0) && !scenario->upgrade;
     tail->record = index;
     tail->at = 0;
     if (tail->seen[index])

@@ -37,7 +37,6 @@ static may_yield int put_record(struct pair_user *user, struct client_file *file
     const uint32_t first = pause_ns ? cells / 2 : cells;
     struct cell *record = malloc(cells * sizeof *record);
     all->records[number].site = user->site;
-    all->records[number].ino = client_file_ino(file);
     for (uint32_t i = 0; i < cells; i++)
         record[i] = (struct cell){MAGIC, number, cells, i};
     int result = pair_write(file, 0, slice_of(record, first * CELL), true);
@@ -52,15 +51,14 @@ static may_yield int put_record(struct pair_user *user, struct client_file *file
     return result < 0 ? result : (int)number;
 }
 
-/* Returns how many of the file's cells are in whole records. */
-static may_yield int scan(struct pair_users *all, struct client *client, uint64_t ino, bool excuses,
-                          uint64_t *ret_bytes)
+/* content: of pair_read. Returns how many of its cells are in whole records, or -EIO. */
+static int note_records(struct pair_users *all, const char *content, uint64_t bytes, bool excuses)
 {
-    struct cell *cells = (struct cell *)(void *)pair_read(client, ino, ret_bytes);
+    const struct cell *cells = (const struct cell *)(const void *)content;
     uint32_t whole = 0, streak = 0;
-    if (!cells)
+    if (!content)
         return -EIO;
-    for (uint64_t i = 0; i < *ret_bytes / CELL; i++) {
+    for (uint64_t i = 0; i < bytes / CELL; i++) {
         const struct cell *cell = &cells[i];
         if (cell->magic != MAGIC || cell->number >= all->record_count)
             continue;
@@ -71,8 +69,17 @@ static may_yield int scan(struct pair_users *all, struct client *client, uint64_
         all->records[cell->number].found |= all->stops && streak == cell->cells;
         whole += streak == cell->cells ? streak : 0;
     }
-    free(cells);
     return (int)whole;
+}
+
+static may_yield int scan(struct pair_users *all, struct client *client, uint64_t ino, bool excuses,
+                          uint64_t *ret_bytes)
+{
+    *ret_bytes = 0;
+    char *content = pair_read(client, ino, ret_bytes);
+    const int result = note_records(all, content, *ret_bytes, excuses);
+    free(content);
+    return result;
 }
 
 /* ---- programs -------------------------------------------------------------------------------- */
@@ -82,16 +89,19 @@ struct choice {
     char name[2];
     struct wire_attr attr; /* ino 0: the name is free */
     uint64_t dir_change;
+    uint32_t blackouts; /* of the site, before that was read */
 };
 
 static may_yield int choose(struct pair_user *user, struct choice *choice)
 {
     struct wire_attr dir;
+    const uint32_t blackouts = user->all->pair->sites[user->site]->blackouts;
     int result = client_walk(user->client, &pair_root, "/t", false, &dir);
     for (uint32_t depth = 0; result == 0; depth++) {
         *choice = (struct choice){{dir.ino, slice_of(choice->name, 1)},
                                   {(char)('a' + pair_below(user->all->pair, NAMES))},
-                                  .dir_change = dir.change};
+                                  .dir_change = dir.change,
+                                  .blackouts = blackouts};
         user->all->delegated += delegated_is_ours(user->client, dir.ino);
         result =
             client_lookup(user->client, &pair_root, dir.ino, choice->place.name, &choice->attr);
@@ -115,46 +125,42 @@ static may_yield void append(struct pair_user *user, const struct choice *choice
     (void)client_release(file); /* all is on media */
 }
 
-/* The other site may bring a removed file back with its own bytes, before the program has read it.
- * What the program has written to it was there at the removal. */
-static void excuse_own(const struct pair_user *user, uint64_t ino)
+/* After one change of the chosen name: was it the only one? A blackout takes change numbers back. */
+static may_yield bool has_hit(const struct pair_user *user, const struct choice *victim)
 {
-    for (uint32_t i = 0; i < user->all->record_count; i++) {
-        struct pair_record *record = &user->all->records[i];
-        record->excused |= record->site == user->site && record->ino == ino;
-    }
+    struct wire_attr dir;
+    return client_getattr(user->client, &pair_root, victim->place.dir, &dir) == 0 &&
+           dir.change <= victim->dir_change + 1 && victim->blackouts % 2 == 0 &&
+           victim->blackouts == user->all->pair->sites[user->site]->blackouts;
 }
 
-/* Unlink the victim, or move something over it. What it has then, the program knows. */
+/* Unlink the victim, or move something over it. What it has then, the program knows. It reads it
+ * twice. Records of the other site may arrive until the removal. After that, the other site may
+ * bring the file back with its own bytes at any moment. */
 static may_yield void destroy(struct pair_user *user, const struct choice *victim,
                               const struct choice *from)
 {
     struct pair_users *all = user->all;
     struct client_file *file = NULL;
-    struct wire_attr dir;
-    uint64_t bytes;
+    uint64_t bytes = 0;
+    bool is_sure = true;
     if (S_ISREG(victim->attr.mode) &&
         client_open(user->client, &pair_root, victim->attr.ino, &file) < 0)
         return;
+    char *before = file ? pair_read(user->client, victim->attr.ino, &bytes) : NULL;
     const uint32_t flags = victim->attr.ino ? 0 : META_RENAME_NOREPLACE;
     int result =
         from ? client_rename(user->client, &pair_root, &from->place, &victim->place, flags)
              : client_unlink(user->client, &pair_root, victim->place.dir, victim->place.name);
-    if (result == 0 && file) {
-        const bool is_sure =
-            scan(all, user->client, victim->attr.ino, true, &bytes) >= 0 &&
-            client_getattr(user->client, &pair_root, victim->place.dir, &dir) == 0 &&
-            dir.change <= victim->dir_change + 1;
-        for (uint32_t i = 0; !is_sure && i < all->record_count;
-             i++) /* it may have hit another file */
-            all->records[i].excused = true;
-        if (is_sure && bytes != victim->attr.size) {
-            log_debug("user-late", "ino=%llx had=%llu read=%llu",
-                      (unsigned long long)victim->attr.ino, (unsigned long long)victim->attr.size,
-                      (unsigned long long)bytes);
-            excuse_own(user, victim->attr.ino);
-        }
-    }
+    if (result == 0 && file)
+        is_sure = note_records(all, before, bytes, true) >= 0 &&
+                  scan(all, user->client, victim->attr.ino, true, &bytes) >= 0 &&
+                  has_hit(user, victim);
+    else if (result == 0 && from && S_ISDIR(victim->attr.mode))
+        is_sure = S_ISDIR(from->attr.mode); /* a file cannot have replaced a directory */
+    for (uint32_t i = 0; !is_sure && i < all->record_count; i++) /* it may have hit another file */
+        all->records[i].excused = true;
+    free(before);
     if (file)
         (void)client_release(file); /* nothing was written */
 }
@@ -277,8 +283,9 @@ static may_yield void reader_fiber(void *arg)
         lasts = blackouts == site->blackouts && blackouts % 2 == 0;
         all->published++;
         result = scan(all, site->mounts[1], attr.ino, false, &bytes);
-        if (result >= 0 && (result == 0 || (uint64_t)result * CELL != bytes) &&
-            blackouts == site->blackouts)
+        if (blackouts != site->blackouts)
+            last = 0;
+        else if (result >= 0 && (result == 0 || (uint64_t)result * CELL != bytes))
             pair_fail(all->pair, "site %u has the name of %llx without its data", user->site,
                       (unsigned long long)attr.ino);
     }

@@ -10,7 +10,6 @@
 enum { PAIR_RECORDS_MAX = 4096 };
 
 struct pair_record {
-    uint64_t ino; /* that it was written to */
     uint32_t site;
     bool acknowledged;
     bool excused; /* a program has removed a name of a file that had it */

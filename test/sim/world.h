@@ -42,7 +42,10 @@ struct durable {
     uint32_t synced;    /* its fsync succeeded */
     uint32_t blackouts; /* how many there had been when the last write was acknowledged */
     bool exact;         /* the last write was acknowledged, and nothing can have been lost */
+    bool renames;       /* a rename over it has no answer */
+    uint64_t late_ns;   /* until then, that of a dead client may come */
 };
+#define WORLD_LATE_NS (10 * NS_PER_S) /* for which a request of a dead client may still come */
 
 enum { ENTRY_DIRS = 2, ENTRY_NAMES = 4, ENTRIES = ENTRY_DIRS * ENTRY_NAMES, ENTRY_VALUES_MAX = 16 };
 
