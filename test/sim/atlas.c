@@ -471,6 +471,15 @@ static bool is_whole_world(enum fault_kind kind)
     return kind == FAULT_SLOW_NET || kind == FAULT_BLACKOUT;
 }
 
+/* A10: may the victim behind these lose cells? A drained node takes its own away. */
+static bool may_lose_cells(const struct world *world, const struct damage *damage, uint32_t count)
+{
+    if (!(world->scenario.loads & 1u << LOAD_PACKS))
+        return true;
+    return !cluster_lacks_hosts(&world->cluster, world->map) &&
+           (damage[0].kind != FAULT_DRAIN || count + 1 < world->scenario.copies);
+}
+
 /* A1: C - 1 victims, different nodes; A4. count: so many are chosen already. */
 static uint32_t choose(struct world *world, struct damage damage[DAMAGE_MAX], uint32_t count)
 {
@@ -486,9 +495,7 @@ static uint32_t choose(struct world *world, struct damage damage[DAMAGE_MAX], ui
             next->kind = FAULT_JOIN;
         if (next->kind == FAULT_DISK_LIES && world_is_voter(world, next->node))
             next->kind = FAULT_LOST; /* A5 */
-        if (next->kind == FAULT_DISK_ERRORS &&
-            ((damage[0].kind == FAULT_DRAIN && world->scenario.copies == 2) ||
-             cluster_lacks_hosts(&world->cluster, world->map)))
+        if (next->kind == FAULT_DISK_ERRORS && !may_lose_cells(world, damage, count))
             next->kind = FAULT_CRASH; /* A10 */
         if (is_whole_world(next->kind) && given)
             return count;

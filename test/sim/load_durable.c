@@ -174,10 +174,10 @@ static void look(struct durable_step *step)
     struct client_file *file;
     const struct client_place place = place_of(step, step->file, name);
     uint32_t blackouts = step->world->blackouts;
+    const uint64_t begin_ns = world_now_ns(step->world);
     step->before = *step->durable;
-    const bool may_be_late =
-        step->before.renames || world_now_ns(step->world) < step->before.late_ns;
     int result = client_lookup(step->client, &world_root, place.dir, place.name, &attr);
+    const bool is_found = result == 0;
     if (result == 0)
         result = client_open(step->client, &world_root, attr.ino, &file);
     if (result == 0) {
@@ -187,8 +187,8 @@ static void look(struct durable_step *step)
     world_tell(step->world, "client%u file%u: look: %d", step->owner, step->file, result);
     bool gone = result == -ENOENT || result == -ESTALE;
     bool may_be_lost = step->before.synced == 0;
-    bool replaced = step->before.last != step->durable->last ||
-                    blackouts != step->world->blackouts || may_be_late;
+    bool replaced = step->before.last != step->durable->last || blackouts != step->world->blackouts;
+    replaced |= is_found && (step->before.renames || begin_ns < step->before.late_ns); /* D4 */
     if (result < 0 && !(gone && (may_be_lost || replaced)))
         unexpected(step, "look", result);
 }

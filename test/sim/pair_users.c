@@ -125,13 +125,19 @@ static may_yield void append(struct pair_user *user, const struct choice *choice
     (void)client_release(file); /* all is on media */
 }
 
-/* After one change of the chosen name: was it the only one? A blackout takes change numbers back. */
+/* A blackout takes change numbers back. */
+static bool is_before_blackout(const struct pair_user *user, const struct choice *choice)
+{
+    return choice->blackouts % 2 != 0 ||
+           choice->blackouts != user->all->pair->sites[user->site]->blackouts;
+}
+
+/* After one change of the chosen name: was it the only one? */
 static may_yield bool has_hit(const struct pair_user *user, const struct choice *victim)
 {
     struct wire_attr dir;
     return client_getattr(user->client, &pair_root, victim->place.dir, &dir) == 0 &&
-           dir.change <= victim->dir_change + 1 && victim->blackouts % 2 == 0 &&
-           victim->blackouts == user->all->pair->sites[user->site]->blackouts;
+           dir.change <= victim->dir_change + 1 && !is_before_blackout(user, victim);
 }
 
 /* Unlink the victim, or move something over it. What it has then, the program knows. It reads it
@@ -149,9 +155,11 @@ static may_yield void destroy(struct pair_user *user, const struct choice *victi
         return;
     char *before = file ? pair_read(user->client, victim->attr.ino, &bytes) : NULL;
     const uint32_t flags = victim->attr.ino ? 0 : META_RENAME_NOREPLACE;
-    int result =
-        from ? client_rename(user->client, &pair_root, &from->place, &victim->place, flags)
-             : client_unlink(user->client, &pair_root, victim->place.dir, victim->place.name);
+    int result = -EAGAIN;
+    if (!file || !is_before_blackout(user, victim)) /* or it would excuse all records */
+        result =
+            from ? client_rename(user->client, &pair_root, &from->place, &victim->place, flags)
+                 : client_unlink(user->client, &pair_root, victim->place.dir, victim->place.name);
     if (result == 0 && file)
         is_sure = note_records(all, before, bytes, true) >= 0 &&
                   scan(all, user->client, victim->attr.ino, true, &bytes) >= 0 &&
