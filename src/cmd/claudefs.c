@@ -654,7 +654,8 @@ static const struct command commands[] = {
      "Run it on the server's machine. OLD is the path of the dead device, or its HOST:PORT as\n"
      "claudefs status shows it. NEW is formatted and serves at the same address; the node keeps\n"
      "its name. What OLD held is made anew from the other nodes, and OLD cannot come back. It is\n"
-     "refused while OLD is up, or has the last copy of something (but see --accept-loss).",
+     "refused while OLD is up, or has the last copy of something (but see --accept-loss).\n"
+     "That option also gives up packed files that have no parity left.",
      "claudefs device replace /dev/nvme1n1 /dev/nvme2n1 --cluster 10.0.0.1:7400",
      device_replace_options, 2, 2, command_device_replace},
     {"device check", "DEVICE...", "Verify the store on a device on which no node runs",

@@ -102,7 +102,12 @@ static const char *warning_of(const struct status_view *view)
         return NULL;
     if (view->map.copies == 1)
         return STATUS_ONE_COPY;
-    if (view->node_count == 2 && view->nodes[0].voter != view->nodes[1].voter)
+    uint32_t voters = 0, staying = 0;
+    for (uint32_t i = 0; i < view->node_count; i++) {
+        voters += view->nodes[i].voter;
+        staying += !view->nodes[i].leaving;
+    }
+    if (voters == 1 && staying < 3) /* a third one becomes a voter by itself */
         return "one server has the map: if its disk fails, all is lost. Add a server";
     return NULL;
 }
