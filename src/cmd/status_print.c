@@ -102,12 +102,10 @@ static const char *warning_of(const struct status_view *view)
         return NULL;
     if (view->map.copies == 1)
         return STATUS_ONE_COPY;
-    uint32_t voters = 0, staying = 0;
-    for (uint32_t i = 0; i < view->node_count; i++) {
-        voters += view->nodes[i].voter;
+    uint32_t staying = 0;
+    for (uint32_t i = 0; i < view->node_count; i++)
         staying += !view->nodes[i].leaving;
-    }
-    if (voters == 1 && staying < 3) /* a third one becomes a voter by itself */
+    if (staying < 3 && totals_of(view).voters == 1) /* a third server gets a vote by itself */
         return "one server has the map: if its disk fails, all is lost. Add a server";
     return NULL;
 }
