@@ -66,7 +66,9 @@ def test():
          f"after {time.monotonic() - begin:.1f} s")
 
     begin = time.monotonic()
+    rounds = writer.rounds
     demo.claudefs("node", "drain", 1, "--wait", timeout=60)
+    check(writer.rounds > rounds, f"the writer stood still during the drain: {writer.error!r}")
     after = nodes(demo)
     check(after[1] == ("drained", False, 0), f"node 1 after its drain: {after[1]}")
     check(sum(voter for _, voter, _ in after.values()) == 3, f"voters: {after}")
@@ -79,7 +81,6 @@ def test():
     check(1 not in nodes(demo), "node 1 is out of the map")
     check(not os.path.exists(demo.disk(1)), "node 1 left its disk")
     writer.finish()
-    check(writer.rounds > writer.files, f"the writer made only {writer.rounds} rounds")
     note(f"{writer.count} operations meanwhile; the longest took {writer.longest:.2f} s ({writer.longest_what})")
     demo.wait_ok(20)
     for path in source:
