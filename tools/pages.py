@@ -21,6 +21,18 @@ PROMPT = re.compile(r"(?:(\w+)[#$] +)?(.*)")
 REFERENCE = "docs/reference/commands.md"
 RECORDS = ("docs/adr/", "docs/roadmap.md", "docs/limits.md")  # their sentences tell of the past, or of what fails
 
+# Each test that takes something from the pages, and the command that runs this part of it (./dev examples).
+RUNNERS = {
+    "system": ("./dev test system examples halted csi probes",
+               ("test/system/examples.py", "test/system/halted.py", "test/system/csi.py", "test/system/probes.py")),
+    "package": ("./dev package", ("test/package/run", "test/package/rpms", "test/package/images")),
+    "hpc": ("./dev hpc fio:example ior:example io500 python:pip,ranks", ("test/hpc/benchmarks.py", "test/hpc/frameworks.py")),
+    "kubernetes": ("./dev kubernetes", ("test/kubernetes/run",)),
+    "nfs": ("./dev lab nfs example", ("test/lab/nfs_checks.py",)),
+    "sched_ext": ("./dev lab sched_ext", ("test/lab/sched_ext",)),
+    "soak": ("test/soak/example", ("test/soak/example",)),
+}
+
 Block = collections.namedtuple("Block", "page line test language text")
 
 
