@@ -10,10 +10,11 @@
 #include <blkid/blkid.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <mntent.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <sysexits.h>
 #include <unistd.h>
 
@@ -43,24 +44,30 @@ static void block_path(const char *path, char text[PROBE_TEXT_MAX])
         snprintf(text, PROBE_TEXT_MAX, "%s", path);
 }
 
+/* It looks into no mount: one whose server is away would hold it up. btrfs has numbers of its own,
+ * so the source counts, too. */
 static void find_mount(const char *path, char text[PROBE_TEXT_MAX])
 {
     struct stat device, other;
-    FILE *mounts = setmntent("/proc/self/mounts", "re");
-    if (!mounts || stat(path, &device) < 0 || !S_ISBLK(device.st_mode)) {
-        if (mounts)
-            endmntent(mounts);
+    if (stat(path, &device) < 0 || !S_ISBLK(device.st_mode))
         return;
+    FILE *table = fopen("/proc/self/mountinfo", "re");
+    if (!table)
+        return;
+    const char *wanted = report_text("%u:%u", major(device.st_rdev), minor(device.st_rdev));
+    char *row = NULL, number[24], place[101], source[256];
+    for (size_t room = 0; !text[0] && getline(&row, &room, table) > 0;) {
+        const char *rest = strstr(row, " - ");
+        if (!rest || sscanf(row, "%*s %*s %23s %*s %100s", number, place) != 2 ||
+            sscanf(rest, " - %*s %255s", source) != 1)
+            continue;
+        if (strcmp(number, wanted) == 0 ||
+            (strncmp(source, "/dev/", strlen("/dev/")) == 0 && stat(source, &other) == 0 &&
+             S_ISBLK(other.st_mode) && other.st_rdev == device.st_rdev))
+            snprintf(text, PROBE_TEXT_MAX, "mounted at %s", place);
     }
-    const struct mntent *entry;
-    while (!text[0] && (entry = getmntent(mounts)) != NULL) {
-        bool same = entry->mnt_fsname[0] == '/' && stat(entry->mnt_fsname, &other) == 0 &&
-                    S_ISBLK(other.st_mode) && other.st_rdev == device.st_rdev;
-        bool there = stat(entry->mnt_dir, &other) == 0 && other.st_dev == device.st_rdev;
-        if (same || there)
-            snprintf(text, PROBE_TEXT_MAX, "mounted at %.100s", entry->mnt_dir);
-    }
-    endmntent(mounts);
+    free(row);
+    (void)fclose(table);
 }
 
 static void find_user(const char *path, char text[PROBE_TEXT_MAX])

@@ -116,6 +116,18 @@ def replace(*argv, ok=(0,)):
     return run(CLAUDEFS, "device", "replace", *argv, ok=ok)
 
 
+def beside_stuck_mount(base):
+    """A look at a device does not wait for a mount that hangs. It still tells where the device is mounted."""
+    os.mkdir(f"{base}/stuck")
+    os.mkdir(f"{base}/used")
+    with loop_device(f"{base}/ext4") as device:
+        run("mkfs.ext4", "-q", "-O", "^has_journal", device, "8M")
+        script = f"""exec 9<>/dev/fuse; mount -i -t fuse -o fd=9,rootmode=40000,user_id=0,group_id=0 nobody {base}/stuck
+                     mount {device} {base}/used; timeout -s KILL 30 {CLAUDEFS} init {device} --dir {base}/never --listen {cluster.own_host()}:7300"""
+        said = cluster.complaint(65, "unshare", "--mount", "sh", "-ec", script)
+    check(f"mounted at {base}/used" in said, said)
+
+
 def first_device(servers, device, image):
     folder, new = servers.folders[0], f"{servers.base}/new1"
     options = ("--dir", folder, "--size", "2G", "--cluster", servers.all)
@@ -240,6 +252,7 @@ def test():
     with tempfile.TemporaryDirectory(prefix="claudefs-test-") as base, loop_device(f"{base}/image") as device:
         servers = Servers(base)
         try:
+            beside_stuck_mount(base)
             servers.start(device)
             servers.write()
             first_device(servers, device, f"{base}/image")
