@@ -241,9 +241,26 @@ static void check_disk_file(struct doctor *doctor, const char *path, const struc
                     "join with a disk, then drain and remove this node");
 }
 
+static bool is_removed(const struct doctor *doctor, const struct machine_server *server)
+{
+    const struct status_view *view = doctor->view;
+    const char *first = report_text("%.*s", (int)strcspn(server->addrs, ","), server->addrs);
+    bool removed = view && view->has_map && doctor->machine.demo.node_count == 0;
+    for (uint32_t i = 0; removed && i < view->target_count; i++)
+        removed = strcmp(view->targets[i].addr, first) != 0;
+    return removed;
+}
+
 static void check_server(struct doctor *doctor, const struct machine_server *server)
 {
     struct stat disk;
+    if (server->process.state == PROCESS_GONE && is_removed(doctor, server)) {
+        doctor_find(
+            doctor, STATUS_WARN, report_text("%s is not in the cluster", server->name),
+            report_text("if it was removed, erase it: claudefs uninstall --dir %s --cluster %s",
+                        server->dir, doctor->machine.addresses));
+        return;
+    }
     if (server->process.state == PROCESS_GONE)
         doctor_find(doctor, STATUS_ERROR, report_text("%s does not run", server->name),
                     report_text("read the end of %s/log; then: %s", server->dir, server->start));

@@ -39,7 +39,7 @@ PROBLEM("no-key", "You have no key that this cluster accepts.",
 PROBLEM("no-answer", "No server answers at the known addresses.",
         "Nothing is known about the cluster. Programs on this machine wait, and get EIO after "
         "io_timeout.",
-        "On a server, commands ask only that server: name another one with --cluster HOST:PORT. "
+        "A machine may not know all servers: name another one with --cluster HOST:PORT. "
         "Else check the addresses, and start the servers. claudefs doctor tells a stopped server "
         "from a blocked port.")
 PROBLEM("no-majority",

@@ -234,7 +234,9 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
         report.fix = "make a new token: claudefs node add";
     } else if (result == -EADDRINUSE) {
         report.why = report_text("another node of the cluster has an address of %s", addrs);
-        report.fix = "choose another one with --listen HOST:PORT, or remove that node";
+        report.fix = "choose a free port with --listen HOST:PORT. If this machine takes the place "
+                     "of that node, remove that one afterwards (claudefs node remove)";
+        return report_error(EX_USAGE, &report);
     } else if (result == -EBUSY && disk->replace) {
         report.why = "the old device is up, or the new one is in use";
         report.fix = "see: claudefs status";

@@ -12,6 +12,7 @@
 
 #include "cmd/mount_point.h"
 #include "cmd/mount_show.h"
+#include "cmd/peers.h"
 #include "cmd/report.h"
 #include "cmd/serve.h"
 
@@ -164,7 +165,7 @@ int machine_find(const struct command_line *line, struct machine *ret_machine)
         return demo_dir_require(dir, &machine->demo); /* says what is wrong there */
     if (!machine->addresses && machine->server_count > 0)
         machine->addresses =
-            machine->demo.node_count ? demo_addresses(&machine->demo) : machine->servers[0].addrs;
+            machine->demo.node_count ? demo_addresses(&machine->demo) : peers_locate(dir);
     if (!machine->addresses && mount_hear(".", &told) == 0)
         machine->addresses = told.addresses;
     for (uint32_t i = 0; i < machine->mount_count && !machine->addresses; i++) {

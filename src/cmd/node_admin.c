@@ -12,13 +12,16 @@
 
 #include "base/errors.h"
 #include "cmd/demo_nodes.h"
+#include "cmd/peers.h"
 #include "cmd/report.h"
 #include "cmd/status.h"
 #include "cmd/volume_setting.h"
 #include "format/wire_map.h"
 #include "map/admin.h"
 
-enum { SEEDS_TOLD = 8 }; /* at least so many addresses go with a token, if there are */
+#define ADMIN_KEY_FIX "on a server: claudefs key add NAME NAME.key --admin; use that key here"
+
+enum { SEEDS_TOLD = 8 }; /* so many addresses go with a token, if there are */
 #define CHANGE_TIMEOUT_NS (15 * NS_PER_S)
 #define SETTLE_NS         (2 * NS_PER_S)
 #define AWAY_NS           (5 * NS_PER_S)   /* two looks for packs that are away (data/away.c) */
@@ -132,6 +135,7 @@ static may_yield void print_host(const struct talk *talk, const struct map_view 
     uint32_t replicas = 0;
     uint64_t size_bytes = 0;
     bool voter = false;
+    const struct map_node *shown = first; /* or a device that is down, as in the status */
     for (uint32_t i = 0; i < view->header->node_count; i++) {
         const struct map_node *node = &view->nodes[i];
         uint32_t node_leads = 0;
@@ -141,11 +145,13 @@ static may_yield void print_host(const struct talk *talk, const struct map_view 
         leads += node_leads;
         size_bytes += node->size_bytes;
         voter |= node->voter == MAP_VOTER_FULL;
+        if (node->state == MAP_NODE_DOWN && node->intent == MAP_NODE_KEEP)
+            shown = node;
     }
     map_node_addrs(first, &addrs);
     net_addrs_print(&addrs, text);
     printf("%4u  %-16.16s %-9s %-5s  %8u  %5u  %10s  %s\n", first->host, first->name,
-           state_text(talk, view, first), voter ? "yes" : "no", replicas, leads,
+           state_text(talk, view, shown), voter ? "yes" : "no", replicas, leads,
            report_bytes(size_bytes), text);
 }
 
@@ -180,23 +186,15 @@ static may_yield int act_token(struct talk *talk, struct map_client *map)
                                              .where = talk->seeds.text,
                                              .why = result == -EPERM ? "your key is not an admin's"
                                                                      : error_text(result),
-                                             .effect = "nothing was changed"});
+                                             .effect = "nothing was changed",
+                                             .fix = result == -EPERM ? ADMIN_KEY_FIX : NULL});
     const struct map_view *view = map_client_view(map);
     talk->token = (struct join_token){
         .cluster = view->header->cluster, .number = invitation.number, .secret = invitation.secret};
     memcpy(talk->token.print, invitation.print, sizeof invitation.print);
     struct session_seeds *seeds = &talk->token.seeds;
-    for (uint32_t pass = 0; pass < 2; pass++) { /* members of the map group first */
-        for (uint32_t i = 0; i < view->header->node_count && seeds->count < SEEDS_TOLD; i++) {
-            const struct map_node *node = &view->nodes[i];
-            struct net_addrs addrs;
-            if ((node->voter == MAP_VOTER_FULL) != (pass == 0) || node->intent != MAP_NODE_KEEP)
-                continue;
-            map_node_addrs(node, &addrs);
-            memcpy(&seeds->addrs[seeds->count], addrs.at, addrs.count * sizeof addrs.at[0]);
-            seeds->count += addrs.count;
-        }
-    }
+    peers_add(view, 0, seeds);
+    seeds->count = MIN(seeds->count, (uint32_t)SEEDS_TOLD);
     seeds->text = talk->seeds.text;
     talk->next_node = view->header->last_node + 1;
     return EX_OK;

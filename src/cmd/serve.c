@@ -18,6 +18,7 @@
 #include "cmd/join.h"
 #include "cmd/keys.h"
 #include "cmd/node_admin.h"
+#include "cmd/peers.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
 #include "cmd/service.h"
@@ -254,7 +255,8 @@ static int server_plan(const struct command_line *line, const char *device,
                 .what = "this machine has a server already",
                 .where = report_text("%s, at %s", server->dir, serve_noted(server->dir, "address")),
                 .effect = "nothing was changed",
-                .fix = report_text("start it: %s; for a second one: --dir DIR",
+                .fix = report_text("start it: %s; for a second one: --dir DIR; to erase one that "
+                                   "its cluster has removed: --force",
                                    serve_start_command(server->dir))});
     exit_code = choose_address(server, seed);
     if (exit_code != EX_OK)
@@ -471,6 +473,7 @@ int command_join(const struct command_line *line)
         exit_code = server_join(line, &server, &token, 0, &node);
     if (exit_code != EX_OK)
         return exit_code;
+    peers_note(server.dir, &token.seeds);
     printf("this machine is node%u of the cluster; its share of the data moves here\n", node);
     print_server(&server, &token.cluster);
     return EX_OK;
@@ -537,12 +540,14 @@ static int find_old(const struct command_line *line, struct net_addr *ret_addr,
                              .effect = "nothing was changed",
                              .fix = "name it by the HOST:PORT that claudefs status shows"});
     *ret_addr = addrs.at[0];
-    cluster = cluster ? cluster : serve_addresses(dir);
+    cluster = cluster ? cluster : peers_locate(dir);
     if (cluster && strcmp(cluster, old.addrs) != 0)
         return session_seeds_at(cluster, ret_seeds);
+    if (old.dir && refuse_running(old.dir, true) != EX_OK)
+        return EX_TEMPFAIL;
     return report_error(EX_USAGE,
                         &(struct report){.what = "cannot tell where the cluster is",
-                                         .why = "no other device of it is known on this machine",
+                                         .why = "no other server that this machine knows answers",
                                          .effect = "nothing was changed",
                                          .fix = "name a node that is up: --cluster HOST:PORT"});
 }

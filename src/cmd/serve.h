@@ -11,6 +11,7 @@
  *     DIR/address    where it serves
  *     DIR/path       of its device or file
  *     DIR/store-id   the ids of its cluster, and of the store on that device
+ *     DIR/peers      addresses of other servers (peers.h)
  *
  * DIR is /var/lib/claudefs for root, ~/.claudefs/server for others. They return the exit code. */
 
@@ -29,7 +30,7 @@
          "without DEVICE: of the file to make (default: half of what is free)"},                   \
         {"listen", 0, "ADDR,...",                                                                  \
          "where to serve: HOST:PORT, or HOST:PORT,HOST:PORT for a machine with two links "         \
-         "(default: this machine's address, from port 7400)"},                                     \
+         "(default: that of the default route, or of the way to the cluster; from port 7400)"},    \
     {                                                                                              \
         "force", 0, NULL, "overwrite what is on the device"                                        \
     }

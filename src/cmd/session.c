@@ -12,6 +12,7 @@
 #include "cmd/demo_dir.h"
 #include "cmd/keys.h"
 #include "cmd/mount_show.h"
+#include "cmd/peers.h"
 #include "cmd/report.h"
 #include "env/linux.h"
 #include "map/admin.h"
@@ -52,6 +53,8 @@ int session_addresses(const struct command_line *line, struct demo *ret_demo,
     if (*ret_addresses)
         return EX_OK;
     int result = session_locate(dir, ret_demo, ret_addresses, &why);
+    if (result == 0 && ret_demo->node_count == 0)
+        *ret_addresses = peers_locate(dir);
     if (result == 0)
         return EX_OK;
     struct mount_told told;

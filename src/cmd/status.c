@@ -1,12 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-/* Gathering a cluster's status.
+/* A cluster's status, from the answers of its nodes (status_ask.c).
  *
- * The newest map that any seed has names the nodes; each node is then asked for itself, all at
- * once. A slow node must not be called dead, and a dead one must not hold up the answer. The map
- * tells them apart. So a round has a short deadline, and while a node is late that the map calls
- * up, another round follows, with a new map and twice the time. A process that is gone refuses at
- * once. One that hangs is down in the map after a round or two. Only a cluster without a majority
- * takes all rounds.
  * What is degraded or lost is read from the map (who is in sync); how much that is, from the
  * members' own counts. */
 #include "cmd/status.h"
@@ -26,52 +20,14 @@
 #include "cmd/report.h"
 #include "cmd/status_internal.h"
 #include "cmd/volume_setting.h"
-#include "env/gather.h"
 #include "map/admin.h"
 #include "map/loss.h"
 #include "map/map.h"
 #include "map/rights.h"
 #include "net/rpc.h"
 
-#define ASK_TIMEOUT_NS (800 * NS_PER_MS)
-#define ASK_LONGEST_NS (8 * ASK_TIMEOUT_NS) /* so all rounds take 12 to 15 s */
-#define WAIT_STEP_NS   (50 * NS_PER_MS)
-#define BLOCK_BYTES    4096u
-
-struct questions {
-    struct rpc *rpc;
-    struct status_question *all;
-};
-
-static may_yield int ask(void *context, uint32_t index)
-{
-    const struct questions *questions = context;
-    struct status_question *question = &questions->all[index];
-    if (question->call.deadline_ns == 0)
-        question->call.deadline_ns = env_now_ns() + ASK_TIMEOUT_NS;
-    question->result = rpc_call(questions->rpc, &question->addr, &question->call);
-    return 0; /* the others are asked in any case */
-}
-
-may_yield void status_ask_all(struct rpc *rpc, struct status_question *all, uint32_t count)
-{
-    struct questions questions = {rpc, all};
-    (void)gather_each(count, (struct gather_width){"status-ask", MAP_NODES_MAX}, ask, &questions);
-}
-
-bool status_answer(const struct status_question *question, struct wire_status_rep *ret_reply,
-                   struct slice *ret_tail, struct slice *ret_samples)
-{
-    struct wire_status_rep reply;
-    struct slice tail;
-    if (question->result < 0 || !rpc_reply_body(&question->call, &reply, sizeof reply, &tail) ||
-        reply.sample_bytes > tail.bytes)
-        return false;
-    *ret_reply = reply;
-    *ret_tail = slice_of(tail.data, tail.bytes - reply.sample_bytes);
-    *ret_samples = slice_of((const uint8_t *)tail.data + ret_tail->bytes, reply.sample_bytes);
-    return true;
-}
+#define WAIT_STEP_NS (50 * NS_PER_MS)
+#define BLOCK_BYTES  4096u
 
 void status_add_reason(struct status_view *view, enum status_health health, const char *code,
                        const char *text)
@@ -82,47 +38,6 @@ void status_add_reason(struct status_view *view, enum status_health health, cons
     view->codes[view->reason_count] = code;
     view->levels[view->reason_count] = health;
     view->reasons[view->reason_count++] = text;
-}
-
-/* ---- the map -------------------------------------------------------------------------------- */
-
-/* *late: set if a seed has not answered in time. */
-static may_yield struct map_view *gather_map(struct rpc *rpc, struct status_answers *answers,
-                                             uint64_t wait_ns, bool *late)
-{
-    const struct session_seeds *seeds = answers->seeds;
-    struct wire_map_get_req request = {.version = 0};
-    struct status_question questions[SESSION_SEEDS_MAX];
-    struct map_view *newest = NULL;
-    for (uint32_t i = 0; i < seeds->count; i++)
-        questions[i] = (struct status_question){
-            .addr = seeds->addrs[i],
-            .call = {.type = RPC_MAP_GET, .body = &request, .deadline_ns = env_now_ns() + wait_ns}};
-    status_ask_all(rpc, questions, seeds->count);
-    for (uint32_t i = 0; i < seeds->count; i++) {
-        struct wire_map_get_rep reply;
-        struct map_view *map;
-        struct rpc_call *call = &questions[i].call;
-        if (questions[i].result >= 0 && rpc_reply_body(call, &reply, sizeof reply, NULL) &&
-            call->reply->payload_bytes > 0 &&
-            map_view_new(call->reply->payload->data, call->reply->payload_bytes, &map) == 0) {
-            if (reply.leader)
-                answers->leader = reply.leader;
-            if (!newest || map->header->version > newest->header->version) {
-                if (newest)
-                    map_view_put(newest);
-                newest = map;
-            } else {
-                map_view_put(map);
-            }
-        }
-        int result = questions[i].result;
-        if (result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM)
-            answers->refused = result;
-        *late |= result == -ERR_TIMED_OUT;
-        rpc_call_fini(call);
-    }
-    return newest;
 }
 
 static void nodes_from_seeds(struct status_view *view, const struct session_seeds *seeds)
@@ -215,63 +130,6 @@ static bool has_fast(const struct map_view *map)
     for (uint32_t i = 0; i < map->header->node_count; i++)
         fast |= !map->nodes[i].dense && map->nodes[i].intent == MAP_NODE_KEEP;
     return fast;
-}
-
-/* Returns the name of a node that is up and has not answered in time, or NULL. */
-static may_yield const char *ask_targets(struct rpc *rpc, struct status_answers *answers,
-                                         uint64_t wait_ns)
-{
-    const struct wire_status_req request = {.samples = answers->samples};
-    struct map_view *map = answers->map;
-    const uint32_t count = map->header->node_count;
-    const char *late = NULL;
-    answers->targets = mem_zalloc(count * sizeof *answers->targets);
-    for (uint32_t i = 0; i < count; i++) {
-        map_node_addr(&map->nodes[i], &answers->targets[i].addr);
-        answers->targets[i].call = (struct rpc_call){.type = RPC_STATUS, .body = &request};
-        if (map->nodes[i].state == MAP_NODE_UP)
-            answers->targets[i].call.deadline_ns = env_now_ns() + wait_ns;
-    }
-    map_view_tell_revoked(map, rpc);
-    map_view_guide(map, rpc);
-    status_ask_all(rpc, answers->targets, count);
-    rpc_set_guide(rpc, &(struct rpc_guide){0});
-    for (uint32_t i = 0; i < count && !late; i++) {
-        if (map->nodes[i].state == MAP_NODE_UP && answers->targets[i].result == -ERR_TIMED_OUT)
-            late = map->nodes[i].name;
-    }
-    return late;
-}
-
-void status_ask(struct rpc *rpc, struct status_answers *answers)
-{
-    uint64_t seed_ns = ASK_TIMEOUT_NS;
-    for (uint64_t wait_ns = ASK_TIMEOUT_NS;; wait_ns *= 2) {
-        bool seeds_late = false;
-        answers->map = gather_map(rpc, answers, seed_ns, &seeds_late);
-        const char *late = answers->map ? ask_targets(rpc, answers, wait_ns)
-                           : seeds_late ? "the cluster"
-                                        : NULL;
-        if (!late || !answers->patient || wait_ns >= ASK_LONGEST_NS)
-            break;
-        if (wait_ns == ASK_TIMEOUT_NS)
-            fprintf(stderr, "%s is slow to answer: waiting for up to 15 s\n", late);
-        seed_ns *= answers->map ? 1 : 2;
-        status_answers_fini(answers);
-        answers->leader = 0;
-    }
-    if (answers->map)
-        status_site_ask(rpc, answers);
-}
-
-void status_answers_fini(struct status_answers *answers)
-{
-    if (!answers->map)
-        return;
-    for (uint32_t i = 0; i < answers->map->header->node_count; i++)
-        rpc_call_fini(&answers->targets[i].call);
-    mem_free(answers->targets);
-    map_view_put(answers->map);
 }
 
 static void take_targets(const struct map_view *map, const struct status_question *questions,
@@ -408,10 +266,10 @@ static void judge_leader(struct status_view *view)
     uint32_t majority = voters / 2 + 1;
     if (answered < majority) {
         view->leader = 0;
-        status_add_reason(
-            view, STATUS_ERROR, "no-majority",
-            report_text("no map leader: a majority is needed; start %u of these nodes: %s",
-                        majority - answered, silent));
+        status_add_reason(view, STATUS_ERROR, "no-majority",
+                          report_text("no map leader: a majority is needed; start %u of these "
+                                      "nodes: %s (if they run, check the network)",
+                                      majority - answered, silent));
     } else if (!view->leader) {
         status_add_reason(view, STATUS_ERROR, "no-leader",
                           "no map leader: the nodes elect one within seconds");

@@ -35,14 +35,14 @@ void status_device_judge(struct status_view *view, struct status_node *node)
     node->fix = report_text("claudefs device replace %s NEW --cluster %s", worst->addr, seed->addr);
 }
 
-/* A server's directory has only the addresses of its own devices. */
+/* The note of other servers may be old, or missing (peers.c). */
 static void advise_other_server(struct status_view *view, const char *dir)
 {
     const char *own = serve_addresses(dir);
     if (!own || strcmp(own, view->addresses) != 0 || strcmp(view->codes[0], "no-answer") != 0)
         return;
     struct status_node *last = &view->nodes[view->node_count - 1];
-    last->note = "only this machine's server was asked. Others may be well; ask one:";
+    last->note = "no server that this machine knows answers. If there are others, ask one:";
     last->fix = "claudefs status --cluster HOST:PORT";
 }
 

@@ -72,21 +72,20 @@ static struct totals totals_of(const struct status_view *view)
     struct totals totals = {0};
     for (uint32_t i = 0; i < view->node_count; i++) {
         const struct wire_status_rep *reply = &view->nodes[i].reply;
-        const bool up = is_up(view, &view->nodes[i]);
         totals.data_errors += reply->data_errors;
         totals.data_repairs += reply->data_repairs;
         totals.data_losses += reply->data_losses;
         totals.node_errors += reply->node_errors;
         totals.node_repairs += reply->node_repairs;
         totals.wire_refused += reply->wire_refused;
-        totals.up += up;
+        totals.up += is_up(view, &view->nodes[i]);
         totals.voters += view->nodes[i].voter;
-        totals.voters_up += view->nodes[i].voter && up;
         totals.encrypted += reply->encrypted;
     }
     for (uint32_t i = 0; i < view->target_count; i++) {
         const struct wire_status_rep *reply = &view->targets[i].reply;
         struct room *room = view->targets[i].dense ? &totals.dense : &totals.fast;
+        totals.voters_up += view->targets[i].voter && view->targets[i].up && reply->lease_valid;
         room->size_bytes += reply->size_bytes;
         room->used_bytes += reply->used_bytes;
         room->free_bytes += reply->free_bytes;

@@ -15,7 +15,7 @@
  *     store of another server: the server's directory has a note of its own one.
  *  X4 The key of encrypted disks goes only if the map shows no other server on this machine.
  *
- * Crash cases. Each step can be repeated. Once the server has stopped, that takes --cluster.
+ * Crash cases. Each step can be repeated. Once the server has stopped, that may take --cluster.
  *
  * Not here: the programs and the users claudefs and claudefs-nfs, which belong to the packages.
  * Exports, which other gateways may serve. */

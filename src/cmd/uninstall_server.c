@@ -13,6 +13,7 @@
 #include "base/errors.h"
 #include "cmd/device_probe.h"
 #include "cmd/demo_dir.h"
+#include "cmd/peers.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
 #include "cmd/serve.h"
@@ -93,27 +94,56 @@ static void spare_foreign_disks(struct leaver *leaver, const struct format_uuid 
     }
 }
 
-/* A server that runs is known by its address; one that does not, by its disk. */
-static void ask(struct leaver *leaver, const char *dir, const char *addresses)
+/* A device that is served is known by its address; one that is not, by its disk. Returns where its
+ * cluster has answered, or NULL. */
+static const char *ask_about(const struct leaver *leaver, uint32_t index, const char *addresses,
+                             struct device_probe *probe, struct node_standing *standing)
 {
-    struct device_probe probe = {.result = -ENOENT};
+    const char *dir = leaver->devices[index].dir, *disk = leaver->devices[index].disk;
     const char *own = serve_address(dir);
-    if (leaver->devices[0].disk)
-        (runs(dir) ? device_probe_now : device_probe_patiently)(leaver->devices[0].disk, &probe);
-    probe.ours = probe.ours && is_own(dir, &probe);
-    if (probe.result == -EBUSY && own) {
-        leaver->addresses = report_text("%s", own);
-        leaver->asked = node_ask_standing(leaver->addresses, 0, &leaver->standing) == EX_OK;
-    } else if (probe.ours && addresses) {
-        leaver->addresses = addresses;
-        leaver->asked =
-            node_ask_standing(addresses, probe.identity.node, &leaver->standing) == EX_OK &&
-            memcmp(&probe.identity.cluster, &leaver->standing.cluster,
-                   sizeof(struct format_uuid)) == 0;
-    }
+    *probe = (struct device_probe){.result = -ENOENT};
+    if (disk)
+        (runs(dir) ? device_probe_now : device_probe_patiently)(disk, probe);
+    probe->ours = probe->ours && is_own(dir, probe);
+    if (probe->result == -EBUSY && own)
+        return node_ask_standing(own, 0, standing) == EX_OK ? own : NULL;
+    const bool answers =
+        probe->ours && addresses &&
+        node_ask_standing(addresses, probe->identity.node, standing) == EX_OK &&
+        memcmp(&probe->identity.cluster, &standing->cluster, sizeof standing->cluster) == 0;
+    return answers ? addresses : NULL;
+}
+
+/* Of a server that does not run. NULL: no other one answers. */
+static const char *others_of(const char *dir)
+{
+    const char *found = peers_locate(dir), *own = serve_addresses(dir);
+    return found && own && strcmp(found, own) != 0 ? found : NULL;
+}
+
+static void ask(struct leaver *leaver, const char *addresses)
+{
+    struct device_probe probe;
+    leaver->addresses = ask_about(leaver, 0, addresses, &probe, &leaver->standing);
+    leaver->asked = leaver->addresses != NULL;
     spare_foreign_disks(leaver, leaver->asked ? &leaver->standing.cluster
                                 : probe.ours  ? &probe.identity.cluster
                                               : NULL);
+}
+
+/* The map has forgotten the first device. If that was replaced in another directory, its server
+ * lives on, and so do the further devices here. */
+static void judge_further(struct leaver *leaver)
+{
+    for (uint32_t i = 1; i < leaver->device_count && !leaver->loss; i++) {
+        struct device_probe probe;
+        struct node_standing standing;
+        if (!leaver->devices[i].disk ||
+            (ask_about(leaver, i, leaver->addresses, &probe, &standing) && standing.host == 0))
+            continue;
+        leaver->loss = report_text("its cluster may still need %s", leaver->devices[i].disk);
+        leaver->fix = "drain and remove that device by its address (claudefs status)";
+    }
 }
 
 /* X1 */
@@ -129,6 +159,8 @@ static void judge(struct leaver *leaver)
     } else if (standing->needed) {
         leaver->loss = "it has copies that its cluster needs, and some may be the only ones";
         leaver->fix = report_text("claudefs node drain %u --wait", standing->host);
+    } else if (standing->host == 0) {
+        judge_further(leaver);
     }
 }
 
@@ -144,7 +176,7 @@ int leaver_look(const char *dir, const char *addresses, struct leaver *leaver)
         if (exit_code != EX_OK)
             return exit_code;
     }
-    ask(leaver, dir, addresses);
+    ask(leaver, addresses || runs(dir) ? addresses : others_of(dir));
     if (leaver->asked && leaver->standing.further)
         return report_error(
             EX_USAGE,
@@ -243,8 +275,8 @@ static int erase(const char *dir, const char *disk)
 /* By name: other files stay. The address goes last, since it marks the directory as a server's. */
 static void remove_files(const char *dir)
 {
-    static const char *const names[] = {"device", "log",      "pid",    "audit",
-                                        "path",   "store-id", "address"};
+    static const char *const names[] = {"device", "log",      "pid",   "audit",
+                                        "path",   "store-id", "peers", "address"};
     for (size_t i = 0; i < ARRAY_COUNT(names); i++)
         (void)unlink(report_text("%s/%s", dir, names[i])); /* not all are there */
     if (rmdir(dir) < 0 && errno != ENOENT)

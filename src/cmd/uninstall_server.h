@@ -21,7 +21,7 @@ struct leaver {
     const char *fix;  /* how to avoid that */
 };
 
-/* Look at the server in dir, and ask its cluster. Changes nothing. addresses: of the cluster, or
+/* Look at the server in dir, and ask its cluster. Removes nothing. addresses: of the cluster, or
  * NULL. EX_OK, or an exit code after a report. */
 must_check int leaver_look(const char *dir, const char *addresses, struct leaver *leaver);
 /* Take it out of its cluster if that loses nothing, stop it, erase its disks, and remove its files.

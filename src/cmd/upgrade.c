@@ -238,7 +238,9 @@ static int not_finalized(const struct upgrade *upgrade, int result)
     report.why =
         report_text("not up with the new version: %s",
                     upgrade->in_the_way ? upgrade->in_the_way : "a node that has just ended");
-    report.fix = "bring each up with that version; remove one that is gone: claudefs node remove";
+    report.fix =
+        "bring each up with that version, on all its disks (claudefs status names a dead one); "
+        "remove a node that is gone: claudefs node remove";
     return report_error(EX_TEMPFAIL, &report);
 }
 

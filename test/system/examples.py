@@ -346,6 +346,10 @@ def operation(world, introduce):
     status_has(first, "device replace")
     page.to("device replace")
     healthy(first, 4)
+    page.to("node remove")
+    eventually(first, "(claudefs doctor || true) | grep 'not in the cluster'")
+    first(re.search(r"claudefs uninstall .*", first("claudefs doctor || true"))[0] + " --yes")
+    first("test ! -e /var/lib/claudefs/device2")
     page.to("claudefs uninstall", typed="server4")
     fourth("test ! -e /var/lib/claudefs/device")
     healthy(first, 3)
@@ -648,7 +652,7 @@ def two_demos(world):
 def rehearsal(world):
     world.boot("laptop", 9)
     page = world.read("docs/upgrade.md", "laptop")
-    shows(page.to("upgrade status"), "format level 1.")
+    shows(page.to("upgrade status"), "format level 1.", "new version on node3")
     shows(page.to("upgrade finalize"), "level 2 now")
     page.rest()
 

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: MIT
 """Three network namespaces play three machines: init, join, join, mount. Then a machine dies."""
 import contextlib
+import functools
 import json
 import os
 import shlex
@@ -50,6 +51,21 @@ def restart(name, folder, said):
             wait_for(lambda: cluster.read_text(f"{folder}/pid").startswith(f"{server.pid} "), 20, "a new pid file")
         finally:
             server.kill()
+
+
+def beside_dead_server(here, folder):
+    """Commands on its machine ask other servers, but only those of its cluster."""
+    check("node2 is " in here("status", "--dir", folder, ok=(1,)), "others tell what is wrong")
+    check("node3" in here("node", "list", "--dir", folder), "orders reach them, too")
+    check("node2 at" in here("doctor", "--dir", folder, ok=(1, 2)), "doctor has the map")
+    own, store = cluster.read_text(f"{folder}/store-id").split()
+    cluster.put(f"{folder}/store-id", f"{store} {store}\n".encode())  # as if the others were of another cluster now
+    said = here("status", "--dir", folder, ok=(2,))
+    check("status --cluster HOST:PORT" in said and "node1" not in said, f"another cluster is taken for ours: {said}")
+    cluster.put(f"{folder}/store-id", f"{own} {store}\n".encode())
+    cluster.put(f"{folder}/peers", b"damaged:note\n")
+    told = json.loads(here("status", "--json", "--dir", folder, ok=(2,)))
+    check([node["leader"] for node in told["nodes"]] == [False], f"a dead server leads: {told}")
 
 
 def test():
@@ -115,10 +131,8 @@ def test():
                 file.write("of two")
             with open(os.path.join(mnt, "first")) as file:
                 check(file.read() == "of one server", "what was written first")
-            said = on(1, "status", "--dir", folders[1], ok=(2,))
-            check("status --cluster HOST:PORT" in said and "node1" not in said, f"a dead server's machine: {said}")
-            told = json.loads(on(1, "status", "--json", "--dir", folders[1], ok=(2,)))
-            check([node["leader"] for node in told["nodes"]] == [False], f"a dead server leads: {told}")
+            check(second in cluster.read_text(f"{folders[0]}/peers"), "the first machine has learnt of later ones")
+            beside_dead_server(functools.partial(on, 1), folders[1])
             restart(names[1], folders[1], joined)
         finally:
             cluster.remove_servers(base, folders, mnt)

@@ -133,6 +133,7 @@ def first_device(servers, device, image):
     options = ("--dir", folder, "--size", "2G", "--cluster", servers.all)
     before = [(node["name"], node["addr"]) for node in servers.status()["nodes"]]
     replace(device, new, *options, ok=(75,))  # it is up
+    replace(device, new, *options[:4], ok=(75,))
     replace("/dev/null", new, *options, ok=(64,))
     writer = Writer(f"{servers.mnt}/writer", files=8)
     writer.start()
@@ -143,6 +144,7 @@ def first_device(servers, device, image):
     writer.finish()
     note(f"a device is pulled: the longest call takes {writer.longest:.1f} s")
     check(device in node["note"], f"status names the device: {node['note']}")
+    os.unlink(f"{folder}/peers")
     replace(device, new, *options[:4], ok=(64,))  # nothing here knows where the others are
     check(not os.path.exists(new), "what is refused writes nothing")
 
@@ -160,6 +162,8 @@ def further_device(servers):
     node = servers.wait_lost(servers.dense, 2)
     check([target["state"] for target in node["targets"]] == ["up", "down"] and start_ticks(pid),
           f"one target is lost, not the node: {node}")
+    check("3 of 3 voters up" in servers.ask("status", ok=(1,)), "its first device still votes")
+    check(" down " in servers.ask("node", "list"), "the list agrees with the status")
     new, address = f"{servers.base}/new2", node["targets"][1]["addr"]
     replace(address, new, "--dir", servers.folders[1], "--cluster", servers.all, "--size", "2G", ok=(64,))  # another's
     replace(old, f"{folder}/disk", "--dir", folder, "--force", ok=(65,))  # in use
@@ -236,6 +240,18 @@ def one_copy(servers):
     servers.wait_whole("the warning to end")
 
 
+def other_directory(servers):
+    """A first device is replaced in a new directory. The old one still has a further device, which is in use."""
+    folder = servers.folders[2]
+    kill_servers([folder])
+    servers.folders.append(f"{servers.base}/moved")
+    wait_for(lambda: "fix" in servers.status()["nodes"][2], SECONDS, "the device to be down", 0.1)
+    replace(servers.addresses[2], f"{servers.base}/new6", "--dir", servers.folders[-1], "--size", "2G", "--cluster", servers.all)
+    servers.wait_whole("the device in the new directory to be whole")
+    wait_for(lambda: "may still need" in cluster.complaint(69, CLAUDEFS, "uninstall", "--dir", folder, "--dry-run", "--cluster", servers.all),
+             SECONDS, "the map to forget the old device", 0.2)
+
+
 def gap(servers):
     """A device is added while another one is dead. Then the dead one leaves, and the later one is still known."""
     folder = servers.folders[0]
@@ -259,6 +275,7 @@ def test():
             further_device(servers)
             hanging_device(servers)
             one_copy(servers)
+            other_directory(servers)
             kill_servers(servers.folders[1:2])  # now all that is left of the packs is on new devices
             servers.compare("from the new devices")
             gap(servers)

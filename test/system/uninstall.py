@@ -88,6 +88,8 @@ def drained(first, leaver):
 
 def stopped(first, leaver):
     kill_servers([leaver.folder])
+    check("node drain 5" in leaver.uninstall("--yes", code=69), "the servers of its token are asked")
+    os.unlink(leaver.folder + "/peers")
     check("--cluster" in leaver.uninstall("--yes", code=69), "nobody can be asked")
     check("node drain 5" in leaver.uninstall("--yes", "--cluster", SEED, code=69), "others are asked")
     wait_for(lambda: "removed" in first("node", "remove", 5, ok=(0, 75)), 60, "its removal", step=0.5)
