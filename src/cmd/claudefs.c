@@ -155,6 +155,7 @@ static const struct command_option mount_options[] = {
     {"source", 0, "TEXT", "what mount(8) and df show (default claudefs:ADDR,...)"},
     {"ready-fd", 0, "FD", "with --foreground: write \"ok\" to this pipe once it is usable"},
     {"keeper", 0, "FDS", "how a mount starts its own daemons: what the last one has left"},
+    {"servers-fd", 0, "FD", "with --keeper: the servers that the last daemon knew"},
     OPTIONS_END,
 };
 static const struct command_option umount_options[] = {

@@ -4,32 +4,35 @@
  * Problem. The kernel keeps a FUSE mount for as long as somebody has its device open. If the
  * process that serves it dies, all programs on the mount fail, and for ever.
  *
- * Way. The process that `claudefs mount` starts is the keeper. It holds the device and a memory
- * file, and nothing else. It starts the daemon, which serves, and sleeps until the daemon has
+ * Way. The process that `claudefs mount` starts is the keeper. It holds the device and two memory
+ * files, and nothing else. It starts the daemon, which serves, and sleeps until the daemon has
  * ended.
  *
  *     keeper --starts--> daemon --devices, "ready"--> (socket, read when the daemon has ended)
  *        |<-- unmounted, or it could not mount: the keeper ends with the same exit code
  *        |<-- killed, crashed, or ended for another one (SIGUSR2): start the next
  *
- * The daemon leaves in the memory file what the next one needs (front/fuse/keep.c).
+ * The daemon leaves in the memory files what the next one needs: its work (front/fuse/keep.c), and
+ * where the servers are (mount_servers.h).
  *
  * Invariants.
  * U1. The next daemon starts when the last one has ended, threads included. So one process at a
  *     time writes the memory.
  * U2. The keeper knows nothing of what is in the memory, so it can run daemons of later versions.
- *     It starts the program that lies under its own path now. If that program ends with an error,
- *     or crashes twice at its start, the keeper runs its own version again.
+ *     It starts the program that lies under its own path now. Another program than its own is on
+ *     trial until a daemon of it has lived for TRIAL_MS. The keeper runs its own version again if
+ *     that program does not serve within START_MS, or crashes twice. After the trial, only an error
+ *     or two crashes at the start do that: the own version may be too old for the servers by then.
  * U3. Signals that come while no daemon listens wait for the next one: they stay blocked in it
  *     until it takes them.
  *
  * Crash cases. The keeper is killed: the daemon sends what it keeps back, and ends, too. Without a
  * keeper, the next crash would lose that. Programs then get ENOTCONN until `claudefs mount` is
- * called for the same place; they do not write into the directory below. Daemons die within
- * SHORT_LIFE_MS, one after the other: the keeper waits longer each time, and after SHORT_LIVES_MAX
- * of them unmounts, so that programs get errors and do not hang.
+ * called for the same place; they do not write into the directory below. Daemons die before they
+ * serve, or within SHORT_LIFE_MS, one after the other: the keeper waits longer each time, and after
+ * SHORT_LIVES_MAX of them unmounts, so that programs get errors and do not hang.
  *
- * Limits. A daemon that hangs is not noticed; kill it. */
+ * Limits. A daemon that hangs after its start is not noticed; kill it. */
 #include "cmd/keeper.h"
 
 #include <errno.h>
@@ -56,6 +59,8 @@
 enum {
     SHORT_LIFE_MS = 500,
     SHORT_LIVES_MAX = 12, /* in about ten seconds */
+    START_MS = 5000,      /* a mount that is silent for twice as long loses its locks */
+    TRIAL_MS = 600000,
     PAUSE_MIN_MS = 10,
     PAUSE_MAX_MS = 2000,
     FDS_TEXT_BYTES = 256,
@@ -67,10 +72,22 @@ struct keeper {
     const char *program;
     struct fuse_keep_fds fds; /* those that daemons get */
     int socket;               /* the keeper's end */
+    int servers_fd;
     sigset_t signals;
     bool ready;       /* the mount is in use */
     bool own_version; /* the program under our path cannot go on */
     uint32_t short_lives;
+    struct stat proven; /* the last program that has passed its trial */
+};
+
+/* Of one daemon. */
+struct life {
+    bool on_trial;
+    bool is_to_end; /* a signal has asked for the unmount */
+    bool served;    /* it has said that it is ready */
+    bool hung;      /* the keeper has killed it */
+    int status;     /* as of waitpid(2) */
+    uint64_t ms;
 };
 
 /* ---- descriptors as text --------------------------------------------------------------------- */
@@ -109,6 +126,12 @@ int keeper_parse(const char *text, struct fuse_keep_fds *ret_fds)
     return 0;
 }
 
+int keeper_servers_fd(const char *text)
+{
+    const int fd = text ? (int)strtol(text, NULL, 10) : -1;
+    return fd > STDERR_FILENO && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0 ? fd : -1;
+}
+
 /* ---- the daemon's life ----------------------------------------------------------------------- */
 
 static no_return void become_daemon(const struct keeper *keeper)
@@ -116,9 +139,12 @@ static no_return void become_daemon(const struct keeper *keeper)
     const struct mount_serve *serve = keeper->serve;
     char fds[FDS_TEXT_BYTES];
     sigset_t child;
-    const char *argv[16] = {keeper->program, "mount", "--foreground", "--keeper", fds};
+    const char *argv[18] = {keeper->program, "mount", "--foreground", "--keeper", fds};
     uint32_t count = 5;
     fds_print(&keeper->fds, fds);
+    argv[count++] = "--servers-fd";
+    argv[count++] = report_text("%d", keeper->servers_fd);
+    fcntl(keeper->servers_fd, F_SETFD, 0);
     if (serve->ready_fd >= 0) {
         argv[count++] = "--ready-fd";
         argv[count++] = report_text("%d", serve->ready_fd);
@@ -150,24 +176,42 @@ static no_return void become_daemon(const struct keeper *keeper)
     _exit(EX_OSERR);
 }
 
-/* Until the daemon has ended; its status as of waitpid(2). Signals are passed on. */
-static int watch(const struct keeper *keeper, int pid)
+/* The number of a signal, or -1 if none has come. */
+static int await_signal(const struct keeper *keeper, uint64_t ms)
 {
-    int status;
-    for (;;) {
-        int signo = sigwaitinfo(&keeper->signals, NULL);
-        if (waitpid(pid, &status, WNOHANG) == pid)
-            return status;
+    const struct timespec duration = {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
+    return sigtimedwait(&keeper->signals, NULL, &duration);
+}
+
+/* Until the daemon has ended. Signals are passed on. */
+static void watch(struct keeper *keeper, int pid, struct life *life)
+{
+    const uint64_t begun_ms = process_now_ms();
+    for (bool starts = life->on_trial;;) {
+        const int signo = starts ? await_signal(keeper, START_MS - life->ms)
+                                 : sigwaitinfo(&keeper->signals, NULL);
+        life->ms = process_now_ms() - begun_ms;
+        if (waitpid(pid, &life->status, WNOHANG) == pid)
+            break;
         if (signo > 0 && signo != SIGCHLD)
             kill(pid, signo);
+        life->is_to_end |= signo == SIGTERM || signo == SIGINT;
+        if (starts && life->ms >= START_MS) {
+            starts = false;
+            fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
+            life->hung = !life->served && kill(pid, SIGKILL) == 0;
+        }
     }
+    fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
+    keeper->ready |= life->served;
+    if (life->hung && life->is_to_end)
+        (void)raise(SIGTERM); /* U3 */
 }
 
 /* Wait before the next start. An end that is asked for meanwhile needs no daemon. */
 static void pause_ms(const struct keeper *keeper, uint32_t ms)
 {
-    const struct timespec duration = {ms / 1000, (long)(ms % 1000) * 1000000};
-    int signo = sigtimedwait(&keeper->signals, NULL, &duration);
+    const int signo = await_signal(keeper, ms);
     if (signo == SIGTERM || signo == SIGINT)
         (void)!fuse_front_unmount(keeper->serve->path); /* the next daemon sees it, or serves on */
 }
@@ -182,31 +226,48 @@ static int give_up(const struct keeper *keeper, const char *why)
     return EX_SOFTWARE;
 }
 
+/* The number of an inode is used again when its file has gone. */
+static bool is_same_program(const struct stat *one, const struct stat *other)
+{
+    return one->st_ino == other->st_ino && one->st_dev == other->st_dev &&
+           one->st_mtime == other->st_mtime;
+}
+
 static bool runs_another_version(const struct keeper *keeper)
 {
     struct stat own, installed;
-    return !keeper->own_version && stat("/proc/self/exe", &own) == 0 &&
-           (stat(keeper->program, &installed) < 0 || own.st_ino != installed.st_ino ||
-            own.st_dev != installed.st_dev);
+    return keeper->ready && !keeper->own_version && stat("/proc/self/exe", &own) == 0 &&
+           (stat(keeper->program, &installed) < 0 || !is_same_program(&own, &installed));
 }
 
-/* U2 */
-static bool goes_back(const struct keeper *keeper, int status, uint64_t life_ms)
+static bool is_short(const struct life *life)
 {
-    const bool fails =
-        WIFEXITED(status)
-            ? WEXITSTATUS(status) != EX_OK && WEXITSTATUS(status) != EX_TEMPFAIL
-            : WTERMSIG(status) != SIGKILL && life_ms < SHORT_LIFE_MS && keeper->short_lives > 0;
-    return fails && keeper->ready && runs_another_version(keeper);
+    return !life->served || life->ms < SHORT_LIFE_MS;
+}
+
+/* U2. NULL: the program may go on. */
+static const char *why_unfit(const struct keeper *keeper, const struct life *life)
+{
+    if (life->hung)
+        return "it has not begun to serve in time";
+    if (WIFEXITED(life->status)) {
+        const int code = WEXITSTATUS(life->status);
+        return code == EX_OK || code == EX_TEMPFAIL ? NULL : "it has ended with an error";
+    }
+    const bool again =
+        (life->on_trial && keeper->fds.crashed) || (is_short(life) && keeper->short_lives > 0);
+    return again && WTERMSIG(life->status) != SIGKILL ? "it crashes" : NULL;
 }
 
 /* The daemon has ended. Returns an exit code, or -1: start the next one. */
-static int judge(struct keeper *keeper, int status, uint64_t life_ms)
+static int judge(struct keeper *keeper, const struct life *life)
 {
-    int code = WIFEXITED(status) ? WEXITSTATUS(status) : -1;
-    if (goes_back(keeper, status, life_ms)) {
-        log_warn("keeper-version", "program=%s effect=\"the mount stays with its old version\"",
-                 keeper->program);
+    const int status = life->status, code = WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+    const char *why = runs_another_version(keeper) ? why_unfit(keeper, life) : NULL;
+    if (why) {
+        log_warn("keeper-version",
+                 "program=%s why=\"%s\" effect=\"the mount stays with its old version\"",
+                 keeper->program, why);
         keeper->own_version = true;
         return -1;
     }
@@ -220,9 +281,9 @@ static int judge(struct keeper *keeper, int status, uint64_t life_ms)
         return -1;
     }
     keeper->fds.crashed = WTERMSIG(status) != SIGKILL;
-    keeper->short_lives = life_ms < SHORT_LIFE_MS ? keeper->short_lives + 1 : 0;
+    keeper->short_lives = is_short(life) ? keeper->short_lives + 1 : 0;
     log_warn("keeper-restart", "path=%s signal=%d life_ms=%llu effect=\"the next daemon goes on\"",
-             keeper->serve->path, WTERMSIG(status), (unsigned long long)life_ms);
+             keeper->serve->path, WTERMSIG(status), (unsigned long long)life->ms);
     if (keeper->short_lives == SHORT_LIVES_MAX)
         return give_up(keeper, "daemons die again and again");
     if (keeper->short_lives > 1)
@@ -239,7 +300,8 @@ static int keeper_open(struct keeper *keeper)
         return result;
     keeper->program = report_text("%s/claudefs", dir);
     keeper->fds.memory = memfd_create("claudefs-mount", MFD_CLOEXEC);
-    if (keeper->fds.memory < 0 ||
+    keeper->servers_fd = memfd_create("claudefs-servers", MFD_CLOEXEC);
+    if (keeper->fds.memory < 0 || keeper->servers_fd < 0 ||
         socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, sockets) < 0)
         return -errno;
     keeper->socket = sockets[0];
@@ -260,7 +322,10 @@ int keeper_run(const struct mount_serve *serve)
     program_log_start();
     int result = keeper_open(&keeper);
     while (result >= 0 && exit_code < 0) {
-        uint64_t begun_ms = process_now_ms();
+        struct stat installed;
+        struct life life = {.on_trial = runs_another_version(&keeper) &&
+                                        stat(keeper.program, &installed) == 0 &&
+                                        !is_same_program(&installed, &keeper.proven)};
         fflush(NULL);
         int pid = fork();
         if (pid == 0)
@@ -271,9 +336,12 @@ int keeper_run(const struct mount_serve *serve)
         own.ready_fd = -1;
         if (result < 0)
             break;
-        int status = watch(&keeper, pid);
-        fuse_keep_hear(keeper.socket, &keeper.fds, &keeper.ready);
-        exit_code = judge(&keeper, status, process_now_ms() - begun_ms);
+        watch(&keeper, pid, &life);
+        if (life.on_trial && life.ms >= TRIAL_MS && !life.hung) {
+            keeper.proven = installed;
+            life.on_trial = false;
+        }
+        exit_code = judge(&keeper, &life);
     }
     if (exit_code >= 0)
         return exit_code;

@@ -10,5 +10,7 @@ int keeper_run(const struct mount_serve *serve);
 
 /* For the daemon, the value of --keeper. 0 or -EINVAL. */
 must_check int keeper_parse(const char *text, struct fuse_keep_fds *ret_fds);
+/* The same for --servers-fd, which may be NULL. -1: there is no such descriptor. */
+int keeper_servers_fd(const char *text);
 
 #endif

@@ -9,6 +9,7 @@
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "cmd/demo_dir.h"
 #include "cmd/keeper.h"
 #include "cmd/mount_cache.h"
 #include "cmd/mount_options.h"
@@ -36,7 +37,7 @@ static int not_mounted(const struct mount_start *start, const char *why)
                                          .effect = "nothing is mounted there",
                                          .fix = start->log_path
                                                     ? report_text("read %s", start->log_path)
-                                                    : "see why with --log PATH (fstab: log=PATH)"});
+                                                    : "--log PATH says more (fstab: log=PATH)"});
 }
 
 /* Dead mounts below a new one would come back with its end. */
@@ -63,7 +64,10 @@ static int make_way(const char *path)
 
 static int spawn(const struct mount_start *start, struct process_ready *ready)
 {
-    char dir[1024];
+    char dir[1024], whole[DEMO_PATH_MAX];
+    const char *key = getenv("CLAUDEFS_KEY");
+    if (key && key[0] && demo_dir_resolve(key, whole) == 0)
+        setenv("CLAUDEFS_KEY", whole, 1); /* the mount's processes work in "/" */
     int result = process_program_dir(dir, sizeof dir);
     if (result == 0)
         result = process_ready_open(ready);
@@ -226,6 +230,7 @@ int command_mount(const struct command_line *line)
             .path = path,
             .options = command_value(line, "options"),
             .ready_fd = process_ready_fd(command_value(line, "ready-fd")),
+            .servers_fd = keeper_servers_fd(command_value(line, "servers-fd")),
         };
         const char *keeper = command_value(line, "keeper");
         if (keeper)

@@ -100,6 +100,20 @@ static int make_place(const char *given, const char **ret_place)
     return EX_OK;
 }
 
+/* A name may stand for several servers. */
+static void warn_of_one_server(const struct mount_start *start)
+{
+    struct mount_told told;
+    struct net_addr addr;
+    const bool is_one =
+        net_addr_parse(start->addresses, &addr) == 0 ||
+        net_addr_parse(report_text("%s:%d", start->addresses, SESSION_PORT_USUAL), &addr) == 0;
+    if (is_one && mount_hear(start->path, &told) == 0 && strchr(told.addresses, ','))
+        printf("WARNING: the line has one address. A boot mounts nothing while that is down.\n"
+               "Unmount, and repeat the command with: %s\n",
+               told.addresses);
+}
+
 int mount_start_for_good(const struct mount_start *given)
 {
     struct mount_start start = *given;
@@ -131,7 +145,7 @@ int mount_start_for_good(const struct mount_start *given)
     unsetenv("XDG_STATE_HOME");
     unsetenv("HOME");
     bool mounted = mount_present(start.path) && mount_hear(start.path, &told) == 0 &&
-                   strcmp(told.addresses, start.addresses) == 0;
+                   strcmp(told.given, start.addresses) == 0;
     exit_code = mounted ? try_key(&start, options.key_path) : mount_start(&start);
     if (exit_code != EX_OK)
         return exit_code;
@@ -144,5 +158,6 @@ int mount_start_for_good(const struct mount_start *given)
            result == 0 ? "had its line already"
            : mounted   ? "has its line now, whose options count from the next mount"
                        : "has its line now");
+    warn_of_one_server(&start);
     return EX_OK;
 }

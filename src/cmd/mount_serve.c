@@ -18,6 +18,7 @@
 #include "client/kept.h"
 #include "cmd/mount_cache.h"
 #include "cmd/mount_options.h"
+#include "cmd/mount_servers.h"
 #include "cmd/mount_show.h"
 #include "cmd/process.h"
 #include "cmd/program_log.h"
@@ -32,7 +33,7 @@
 struct serving {
     const struct mount_serve *serve;
     struct mount_options options;
-    struct session_seeds seeds;
+    struct mount_servers servers;
     struct fuse_keep *keep;
     struct client_kept *kept;
     struct client *client;
@@ -54,7 +55,10 @@ static void ready(void *context)
 static void describe(void *context, const struct fuse_load *load, char *text)
 {
     const struct serving *serving = context;
-    mount_describe(serving->serve, serving->client, load, monitor_url(serving->monitor), text);
+    struct session_seeds known;
+    mount_servers_now(&serving->servers, &known);
+    mount_describe(serving->serve, &known, serving->client, load, monitor_url(serving->monitor),
+                   text);
     mount_describe_features(fuse_keep_features(serving->keep), text);
 }
 
@@ -193,8 +197,8 @@ static may_yield int serve_fiber(void *context)
     if (result == 0)
         result = linux_reactor_on_signal(reactor_self(), MOUNT_ALONE_SIGNAL, on_alone, serving);
     if (result == 0)
-        result = session_client(&serving->seeds, mount_name(serving->serve->path), timeout_ns,
-                                &client_options, &client);
+        result = session_client(&serving->servers.seeds, mount_name(serving->serve->path),
+                                timeout_ns, &client_options, &client);
     if (result == 0 && !fuse_keep_serves(serving->keep))
         client_files_restored(client); /* of an earlier mount, none is open */
     if (result == 0)
@@ -202,6 +206,7 @@ static may_yield int serve_fiber(void *context)
     if (result < 0)
         return result;
     serving->client = client;
+    mount_servers_follow(&serving->servers, client_map(client));
     if (client_rights(client)->read_only)
         fuse_options.flags |= MS_RDONLY; /* programs hear of it at once, as of any such mount */
     serving->monitor =
@@ -236,7 +241,7 @@ int mount_serve(const struct mount_serve *serve)
 {
     struct serving serving = {.serve = serve, .ready_fd = serve->ready_fd};
     const char *why = NULL;
-    int result = session_parse_seeds(serve->addresses, &serving.seeds, &why);
+    int result = mount_servers_init(&serving.servers, serve->servers_fd, serve->addresses, &why);
     if (result == 0)
         result = mount_options_parse(serve->options, &serving.options, &why);
     if (result == 0 && serving.options.key_path)

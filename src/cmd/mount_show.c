@@ -12,12 +12,14 @@
 #include "cmd/demo_dir.h"
 #include "cmd/key_rights.h"
 #include "cmd/mount_point.h"
+#include "cmd/peers.h"
 #include "cmd/report.h"
 #include "env/linux.h"
 
 /* Lines that commands read, too. */
 #define CLUSTER   "cluster"
 #define ADDRESSES "servers"
+#define GIVEN     "given"
 #define INODE     "inode"
 #define PROCESS   "process"
 
@@ -61,11 +63,12 @@ static void add_options(char *text, const struct client_options *options)
             seconds(options->io_timeout_ns));
 }
 
-void mount_describe(const struct mount_serve *serve, const struct client *client,
-                    const struct fuse_load *load, const char *metrics_url, char *text)
+void mount_describe(const struct mount_serve *serve, const struct session_seeds *known,
+                    const struct client *client, const struct fuse_load *load,
+                    const char *metrics_url, char *text)
 {
     struct client_stats stats;
-    char limits[KEY_RIGHTS_TEXT], cluster[37] = "";
+    char limits[KEY_RIGHTS_TEXT], cluster[37] = "", addresses[PEERS_TEXT_MAX];
     const struct map_view *view = map_client_view(client_map(client));
     client_stats(client, &stats);
     if (view)
@@ -73,7 +76,9 @@ void mount_describe(const struct mount_serve *serve, const struct client *client
     text[0] = '\0';
     add(text, "mounted at", "%s", serve->path);
     add(text, CLUSTER, "%s", cluster);
-    add(text, ADDRESSES, "%s", serve->addresses);
+    add(text, GIVEN, "%s", serve->addresses);
+    peers_print(known, addresses);
+    add(text, ADDRESSES, "%s", addresses);
     add(text, INODE, "%llu", (unsigned long long)load->ino);
     add_options(text, client_options_of(client));
     add(text, "options", "%s", serve->options ? serve->options : "none were given");
@@ -150,6 +155,7 @@ int mount_hear(const char *path, struct mount_told *ret_told)
     ret_told->place = report_text("%s", asked.at.place);
     ret_told->below = report_text("%s", asked.at.below);
     ret_told->cluster = value_of(text, CLUSTER);
+    ret_told->given = value_of(text, GIVEN);
     ret_told->addresses = value_of(text, ADDRESSES);
     ret_told->ino = strtoull(value_of(text, INODE), NULL, 10);
     ret_told->pid = (int)strtol(value_of(text, PROCESS), NULL, 10);

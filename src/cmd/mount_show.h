@@ -7,10 +7,12 @@
 #include "client/client.h"
 #include "cmd/mount_serve.h"
 #include "front/fuse/fuse.h"
+#include "session/session.h"
 
 /* Write what is in force: less than FUSE_DESCRIPTION_MAX bytes, ended by a zero. */
-void mount_describe(const struct mount_serve *serve, const struct client *client,
-                    const struct fuse_load *load, const char *metrics_url, char *text);
+void mount_describe(const struct mount_serve *serve, const struct session_seeds *known,
+                    const struct client *client, const struct fuse_load *load,
+                    const char *metrics_url, char *text);
 /* Append a line for each feature of FUSE. */
 void mount_describe_features(const struct fuse_features *features, char *text);
 
@@ -19,7 +21,8 @@ struct mount_told {
     const char *place;     /* of the mount that has answered, */
     const char *below;     /* and the path from there on */
     const char *cluster;   /* its id, as text, */
-    const char *addresses; /* servers of it, */
+    const char *given;     /* the addresses that it was mounted by, */
+    const char *addresses; /* those of its servers now, */
     uint64_t ino;          /* and the inode at the place of the mount */
     int pid;               /* that serves it */
     const char *text;      /* all that claudefs mount --show prints */

@@ -212,8 +212,10 @@ static bool share_address(const char *one, const char *other)
 static bool is_foreign(const struct bundle *bundle, const struct mount_told *told)
 {
     return bundle->is_named &&
-           (bundle->cluster[0] ? strcmp(bundle->cluster, told->cluster) != 0
-                               : !share_address(bundle->machine.addresses, told->addresses));
+           (bundle->cluster[0]
+                ? strcmp(bundle->cluster, told->cluster) != 0
+                : !share_address(bundle->machine.addresses,
+                                 report_text("%s,%s", told->given, told->addresses)));
 }
 
 /* The log of a mount is the standard error of its process. Returns whether the number is used. */

@@ -64,6 +64,10 @@ def add(demo, addresses):
     check("already" in add_line() and os.stat("/etc/fstab").st_ino == inode, "once more changes nothing")
     run("mount", "-a")
     check(len(mounts(shown)) == 1, "mount -a knows the mount")
+    run("umount", mnt)
+    check("one address" in add_line(source=addresses.split(",")[0]), "a line that needs one server gets a warning")
+    run("umount", mnt)
+    check("WARNING" not in add_line(), "and no other line")
 
     before = table()
     for room, code in ((20, 73), (0, -signal.SIGXFSZ)):  # a full disk, and a crash

@@ -9,6 +9,7 @@ import mmap
 import multiprocessing
 import os
 import random
+import resource
 import shutil
 import signal
 import time
@@ -326,8 +327,20 @@ def upgrade(demo):
         file.flush()
         check(program_of(cluster.child(keeper)) == target, "the new program runs")
         check(cluster.child(keeper) != keeper, "below the same keeper")
-        # It cannot read the memory, lacks a library, crashes, or fails when it has opened the cache.
-        for failure in ("exit 78", "exit 127", "ulimit -c 0; kill -SEGV $$", f'CLAUDEFS_KEY=/none exec {CLAUDEFS} "$@"'):
+        for _ in range(2):  # it serves for more than a short life, and crashes
+            daemon, begin = cluster.child(keeper), time.monotonic()
+            check(program_of(daemon) == target, "one crash is no reason to go back")
+            while time.monotonic() < begin + 0.6:
+                os.fsync(file.fileno())
+            resource.prlimit(daemon, resource.RLIMIT_CORE, (0, 0))
+            os.kill(daemon, signal.SIGABRT)
+            wait_for(lambda: start_ticks(daemon) is None, 20, "the daemon to end")
+            os.fsync(file.fileno())
+        check(program_of(cluster.child(keeper)) == program_of(keeper), "the version of the keeper goes on after two crashes")
+        # It cannot read the memory, lacks a library, crashes at once or later, hangs, or fails when it has opened the cache.
+        crash = "ulimit -c 0; kill -SEGV $$"
+        for failure in ("exit 78", "exit 127", crash, f"sleep 0.6; {crash}", "kill -STOP $$",
+                        f'CLAUDEFS_KEY=/none exec {CLAUDEFS} "$@"'):
             with open(target + ".new", "w") as script:
                 script.write(f"#!/bin/sh\n{failure}\n")
             os.chmod(target + ".new", 0o755)
@@ -341,6 +354,23 @@ def upgrade(demo):
     os.kill(keeper, signal.SIGTERM)
     wait_for(lambda: start_ticks(keeper) is None, 5, "the keeper to end after SIGTERM")
     check(not os.path.ismount(mnt), "SIGTERM unmounts")
+
+
+def without_first_server(demo):
+    """The only server that a mount was given is down. Its next daemons, and commands in it, find the others."""
+    mnt = os.path.join(demo.scratch, "single")
+    os.mkdir(mnt)
+    run(CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], mnt, "-o", "io_timeout=20", "--pid-file", f"{demo.base}/single.pid",
+        cwd=os.path.dirname(demo.key()), env={**os.environ, "CLAUDEFS_KEY": os.path.basename(demo.key())})
+    try:
+        demo.claudefs("demo", "kill", 1)
+        replaced(keeper := demo.keeper_pid("single"))
+        os.mkdir(f"{mnt}/after-upgrade")
+        os.kill(cluster.child(keeper), signal.SIGKILL)
+        os.mkdir(f"{mnt}/after-kill")
+        check("after-kill" in run(CLAUDEFS, "info", f"{mnt}/after-kill"), "a command finds the cluster by the mount")
+    finally:
+        run("umount", "-l", mnt)
 
 
 def hopeless(mnt, keeper):
@@ -390,6 +420,7 @@ def test():
     without_keeper(demo, "hangup", lambda keeper: os.killpg(keeper, signal.SIGHUP))
     run("umount", demo.mnt)
     upgrade(demo)
+    without_first_server(demo)
 
 
 cluster.main(test)

@@ -101,7 +101,7 @@ def show(addresses, mnt, scratch):
         text = ask(deep)
         lines = dict(line.split(None, 1) for line in text.replace("mounted at", "at").splitlines()
                      if len(line.split(None, 1)) == 2)
-        check(lines["at"] == mnt and lines["servers"] == addresses, text)
+        check(lines["at"] == mnt and lines["given"] == addresses, text)
         check("7 s" in lines["coherence"] and lines["io_timeout"].startswith("3 s"), text)
         daemon, keeper = map(int, lines["process"].split(", kept by "))
         check(keeper == pid and "files 1" in " ".join(text.split()), text)

@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_CMD_MOUNT_SERVERS_H
+#define CFS_CMD_MOUNT_SERVERS_H
+
+/* A mount's note of its servers. A mount may outlive the servers that it was given, and their name.
+ * So each daemon writes addresses from its map into a memory file of the keeper, and the next
+ * daemon begins with these. The note is a text, which all versions can read. */
+
+#include "session/session.h"
+
+struct map_client;
+
+struct mount_servers {
+    int fd;                     /* of the note, or -1 */
+    struct session_seeds seeds; /* with which this daemon begins */
+    struct map_client *map;
+};
+
+/* Take the seeds from the note in fd, or else from the given addresses, which are borrowed.
+ * 0, or -EINVAL and a reason. */
+must_check int mount_servers_init(struct mount_servers *servers, int fd, const char *addresses,
+                                  const char **ret_why);
+/* Renew the note with each map, for as long as the caller's reactor runs. */
+void mount_servers_follow(struct mount_servers *servers, struct map_client *map);
+/* Where to ask now, the most promising first. */
+void mount_servers_now(const struct mount_servers *servers, struct session_seeds *ret_seeds);
+
+#endif
