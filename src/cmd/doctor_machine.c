@@ -22,6 +22,7 @@
 #include "cmd/mount_point.h"
 #include "cmd/mount_show.h"
 #include "cmd/report.h"
+#include "cmd/serve.h"
 
 #define FUSE_DEVICE  "/dev/fuse"
 #define FIX_CLOCK    "on the machine whose clock is wrong: timedatectl set-ntp true"
@@ -245,7 +246,10 @@ static bool is_removed(const struct doctor *doctor, const struct machine_server 
 {
     const struct status_view *view = doctor->view;
     const char *first = report_text("%.*s", (int)strcspn(server->addrs, ","), server->addrs);
-    bool removed = view && view->has_map && doctor->machine.demo.node_count == 0;
+    struct format_uuid cluster, store;
+    bool removed = view && view->has_map && view->leader &&
+                   serve_noted_store(server->dir, &cluster, &store) &&
+                   memcmp(&cluster, &view->map.cluster, sizeof cluster) == 0;
     for (uint32_t i = 0; removed && i < view->target_count; i++)
         removed = strcmp(view->targets[i].addr, first) != 0;
     return removed;

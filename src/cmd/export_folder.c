@@ -10,10 +10,9 @@
 #include "cmd/demo_nodes.h"
 #include "cmd/key_admin.h"
 #include "cmd/keys.h"
+#include "cmd/peers.h"
 #include "cmd/report.h"
 #include "env/key.h"
-
-enum { NOTED_MAX = 8 }; /* addresses */
 
 const char *export_folder_of(const struct command_line *line)
 {
@@ -100,21 +99,15 @@ int export_folder_make(const char *folder)
 
 int export_folder_note_cluster(const struct map_view *view, const char *folder, const char *given)
 {
-    const char *path = report_text("%s/" KEYS_CLUSTER, folder), *line = "";
+    const char *path = report_text("%s/" KEYS_CLUSTER, folder);
+    char line[PEERS_TEXT_MAX];
     struct net_addr addr;
-    uint32_t count = 0;
+    struct session_seeds seeds = {0};
     if (access(path, F_OK) == 0)
         return 0;
     if (net_addr_parse(report_text("%.*s", (int)strcspn(given, ","), given), &addr) < 0)
         return export_folder_write(folder, path, report_text("%s\n", given));
-    for (uint32_t i = 0; i < view->header->node_count && count < NOTED_MAX; i++) {
-        const struct map_node *node = &view->nodes[i];
-        char text[NET_ADDR_TEXT_MAX];
-        if (node->target != 0 || node->port == 0 || node->intent != MAP_NODE_KEEP)
-            continue;
-        map_node_addr(node, &addr);
-        net_addr_print(&addr, text);
-        line = report_text("%s%s%s", line, count++ ? "," : "", text);
-    }
-    return export_folder_write(folder, path, report_text("%s\n", count ? line : given));
+    peers_add(view, 0, &seeds);
+    peers_print(&seeds, line);
+    return export_folder_write(folder, path, report_text("%s\n", seeds.count ? line : given));
 }

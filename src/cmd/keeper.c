@@ -5,8 +5,7 @@
  * process that serves it dies, all programs on the mount fail, and for ever.
  *
  * Way. The process that `claudefs mount` starts is the keeper. It holds the device and two memory
- * files, and nothing else. It starts the daemon, which serves, and sleeps until the daemon has
- * ended.
+ * files. It starts the daemon, which serves, and sleeps until the daemon has ended.
  *
  *     keeper --starts--> daemon --devices, "ready"--> (socket, read when the daemon has ended)
  *        |<-- unmounted, or it could not mount: the keeper ends with the same exit code
@@ -19,10 +18,10 @@
  * U1. The next daemon starts when the last one has ended, threads included. So one process at a
  *     time writes the memory.
  * U2. The keeper knows nothing of what is in the memory, so it can run daemons of later versions.
- *     It starts the program that lies under its own path now. Another program than its own is on
- *     trial until a daemon of it has lived for TRIAL_MS. The keeper runs its own version again if
- *     that program does not serve within START_MS, or crashes twice. After the trial, only an error
- *     or two crashes at the start do that: the own version may be too old for the servers by then.
+ *     It starts the program that lies under its own path now. A new program is on trial until one
+ *     of its daemons has lived for TRIAL_MS. It fails if it ends with an error, does not serve
+ *     within START_MS, or crashes twice. The keeper then runs the last program that has passed. At
+ *     first that is its own, which may later be too old for the servers.
  * U3. Signals that come while no daemon listens wait for the next one: they stay blocked in it
  *     until it takes them.
  *
@@ -74,15 +73,16 @@ struct keeper {
     int socket;               /* the keeper's end */
     int servers_fd;
     sigset_t signals;
-    bool ready;       /* the mount is in use */
-    bool own_version; /* the program under our path cannot go on */
+    bool ready;     /* the mount is in use */
+    bool gone_back; /* the program under our path cannot go on */
     uint32_t short_lives;
-    struct stat proven; /* the last program that has passed its trial */
+    uint32_t trial_crashes;
+    int proven_fd; /* the last program that has passed its trial */
 };
 
 /* Of one daemon. */
 struct life {
-    bool on_trial;
+    int trial_fd;   /* its program, if that is on trial; else -1 */
     bool is_to_end; /* a signal has asked for the unmount */
     bool served;    /* it has said that it is ready */
     bool hung;      /* the keeper has killed it */
@@ -169,9 +169,9 @@ static no_return void become_daemon(const struct keeper *keeper)
     sigemptyset(&child);
     sigaddset(&child, SIGCHLD);
     sigprocmask(SIG_UNBLOCK, &child, NULL);
-    if (!keeper->own_version)
+    if (!keeper->gone_back)
         (void)process_exec(keeper->program, argv); /* it may be gone by now */
-    int result = process_exec_self(argv);
+    int result = process_exec(report_text("/proc/self/fd/%d", keeper->proven_fd), argv);
     fprintf(stderr, "claudefs: cannot run %s: %s\n", keeper->program, strerror(-result));
     _exit(EX_OSERR);
 }
@@ -187,7 +187,7 @@ static int await_signal(const struct keeper *keeper, uint64_t ms)
 static void watch(struct keeper *keeper, int pid, struct life *life)
 {
     const uint64_t begun_ms = process_now_ms();
-    for (bool starts = life->on_trial;;) {
+    for (bool starts = life->trial_fd >= 0;;) {
         const int signo = starts ? await_signal(keeper, START_MS - life->ms)
                                  : sigwaitinfo(&keeper->signals, NULL);
         life->ms = process_now_ms() - begun_ms;
@@ -226,49 +226,48 @@ static int give_up(const struct keeper *keeper, const char *why)
     return EX_SOFTWARE;
 }
 
-/* The number of an inode is used again when its file has gone. */
-static bool is_same_program(const struct stat *one, const struct stat *other)
+/* The installed program, if the next daemon runs it on trial. Else -1. */
+static int trial_begin(const struct keeper *keeper)
 {
-    return one->st_ino == other->st_ino && one->st_dev == other->st_dev &&
-           one->st_mtime == other->st_mtime;
+    struct stat proven, installed;
+    if (!keeper->ready || keeper->gone_back || fstat(keeper->proven_fd, &proven) < 0 ||
+        stat(keeper->program, &installed) < 0 ||
+        (proven.st_ino == installed.st_ino && proven.st_dev == installed.st_dev))
+        return -1;
+    return open(keeper->program, O_PATH | O_CLOEXEC);
 }
 
-static bool runs_another_version(const struct keeper *keeper)
+/* U2. Why the program has failed, or NULL. It takes life->trial_fd. */
+static const char *trial_end(struct keeper *keeper, const struct life *life)
 {
-    struct stat own, installed;
-    return keeper->ready && !keeper->own_version && stat("/proc/self/exe", &own) == 0 &&
-           (stat(keeper->program, &installed) < 0 || !is_same_program(&own, &installed));
-}
-
-static bool is_short(const struct life *life)
-{
-    return !life->served || life->ms < SHORT_LIFE_MS;
-}
-
-/* U2. NULL: the program may go on. */
-static const char *why_unfit(const struct keeper *keeper, const struct life *life)
-{
+    if (life->served && life->ms >= TRIAL_MS) {
+        close(keeper->proven_fd);
+        keeper->proven_fd = life->trial_fd;
+        keeper->trial_crashes = 0;
+        return NULL;
+    }
+    close(life->trial_fd);
     if (life->hung)
         return "it has not begun to serve in time";
     if (WIFEXITED(life->status)) {
         const int code = WEXITSTATUS(life->status);
         return code == EX_OK || code == EX_TEMPFAIL ? NULL : "it has ended with an error";
     }
-    const bool again =
-        (life->on_trial && keeper->fds.crashed) || (is_short(life) && keeper->short_lives > 0);
-    return again && WTERMSIG(life->status) != SIGKILL ? "it crashes" : NULL;
+    keeper->trial_crashes += WTERMSIG(life->status) != SIGKILL;
+    return keeper->trial_crashes >= 2 ? "it has crashed twice" : NULL;
 }
 
 /* The daemon has ended. Returns an exit code, or -1: start the next one. */
 static int judge(struct keeper *keeper, const struct life *life)
 {
     const int status = life->status, code = WIFEXITED(status) ? WEXITSTATUS(status) : -1;
-    const char *why = runs_another_version(keeper) ? why_unfit(keeper, life) : NULL;
+    const char *why = life->trial_fd >= 0 ? trial_end(keeper, life) : NULL;
     if (why) {
         log_warn("keeper-version",
                  "program=%s why=\"%s\" effect=\"the mount stays with its old version\"",
                  keeper->program, why);
-        keeper->own_version = true;
+        keeper->gone_back = true;
+        keeper->short_lives = 0;
         return -1;
     }
     if (code >= 0 && code != EX_TEMPFAIL)
@@ -276,12 +275,14 @@ static int judge(struct keeper *keeper, const struct life *life)
     if (!keeper->ready)
         return give_up(keeper, "the daemon died before the mount was ready");
     if (code == EX_TEMPFAIL) {
-        keeper->own_version = false; /* perhaps there is another program by now */
+        keeper->gone_back = false; /* perhaps there is another program by now */
+        keeper->trial_crashes = 0;
         keeper->fds.crashed = false;
         return -1;
     }
     keeper->fds.crashed = WTERMSIG(status) != SIGKILL;
-    keeper->short_lives = is_short(life) ? keeper->short_lives + 1 : 0;
+    const bool is_short = !life->served || life->ms < SHORT_LIFE_MS;
+    keeper->short_lives = is_short ? keeper->short_lives + 1 : 0;
     log_warn("keeper-restart", "path=%s signal=%d life_ms=%llu effect=\"the next daemon goes on\"",
              keeper->serve->path, WTERMSIG(status), (unsigned long long)life->ms);
     if (keeper->short_lives == SHORT_LIVES_MAX)
@@ -301,7 +302,8 @@ static int keeper_open(struct keeper *keeper)
     keeper->program = report_text("%s/claudefs", dir);
     keeper->fds.memory = memfd_create("claudefs-mount", MFD_CLOEXEC);
     keeper->servers_fd = memfd_create("claudefs-servers", MFD_CLOEXEC);
-    if (keeper->fds.memory < 0 || keeper->servers_fd < 0 ||
+    keeper->proven_fd = open("/proc/self/exe", O_PATH | O_CLOEXEC);
+    if (keeper->proven_fd < 0 || keeper->fds.memory < 0 || keeper->servers_fd < 0 ||
         socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, sockets) < 0)
         return -errno;
     keeper->socket = sockets[0];
@@ -322,10 +324,7 @@ int keeper_run(const struct mount_serve *serve)
     program_log_start();
     int result = keeper_open(&keeper);
     while (result >= 0 && exit_code < 0) {
-        struct stat installed;
-        struct life life = {.on_trial = runs_another_version(&keeper) &&
-                                        stat(keeper.program, &installed) == 0 &&
-                                        !is_same_program(&installed, &keeper.proven)};
+        struct life life = {.trial_fd = trial_begin(&keeper)};
         fflush(NULL);
         int pid = fork();
         if (pid == 0)
@@ -337,10 +336,6 @@ int keeper_run(const struct mount_serve *serve)
         if (result < 0)
             break;
         watch(&keeper, pid, &life);
-        if (life.on_trial && life.ms >= TRIAL_MS && !life.hung) {
-            keeper.proven = installed;
-            life.on_trial = false;
-        }
         exit_code = judge(&keeper, &life);
     }
     if (exit_code >= 0)

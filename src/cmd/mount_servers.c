@@ -7,6 +7,8 @@
 #include "map/address.h"
 #include "map/map.h"
 
+#define FIRST_NS (300 * NS_PER_MS) /* for the first address of the note */
+
 _Static_assert(PEERS_TEXT_MAX <= 4096, "a kill does not tear a write within one page");
 
 int mount_servers_init(struct mount_servers *servers, int fd, const char *addresses,
@@ -16,32 +18,49 @@ int mount_servers_init(struct mount_servers *servers, int fd, const char *addres
     const char *why;
     *servers = (struct mount_servers){.fd = fd};
     if (pread(fd, text, sizeof text - 1, 0) <= 0 ||
-        session_parse_seeds(text, &servers->seeds, &why) < 0)
+        session_parse_seeds(text, &servers->noted, &why) < 0)
         return session_parse_seeds(addresses, &servers->seeds, ret_why);
-    servers->seeds.text = addresses;
+    /* A client asks its seeds from a random one on, and a firewall may hide most of the note. */
+    servers->seeds =
+        (struct session_seeds){.addrs = {servers->noted.addrs[0]}, .count = 1, .text = addresses};
     return 0;
 }
 
-/* The first seeds stay in front while they are up: a firewall may hide other servers. */
+static void keep_those_up(const struct map_view *view, struct session_seeds *seeds,
+                          uint32_t count_max)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < seeds->count && count < count_max; i++) {
+        const struct map_node *node =
+            map_node_at(view->nodes, view->header->node_count, &seeds->addrs[i]);
+        if (node && node->state == MAP_NODE_UP)
+            seeds->addrs[count++] = seeds->addrs[i];
+    }
+    seeds->count = count;
+}
+
+/* The first seeds stay in front. A server that is down may be of another cluster by now. */
 void mount_servers_now(const struct mount_servers *servers, struct session_seeds *ret_seeds)
 {
     const struct map_view *view = map_client_view(servers->map);
-    *ret_seeds = servers->seeds;
+    *ret_seeds = servers->noted.count > 0 ? servers->noted : servers->seeds;
     if (!view)
         return;
-    ret_seeds->count = 0;
-    for (uint32_t i = 0; i < servers->seeds.count && ret_seeds->count < PEERS_MAX / 2; i++) {
-        const struct net_addr *addr = &servers->seeds.addrs[i];
-        const struct map_node *node = map_node_at(view->nodes, view->header->node_count, addr);
-        if (node && node->state == MAP_NODE_UP)
-            ret_seeds->addrs[ret_seeds->count++] = *addr;
-    }
-    peers_add(view, 0, ret_seeds);
+    struct session_seeds up = *ret_seeds;
+    keep_those_up(view, &up, PEERS_MAX / 2);
+    peers_add(view, 0, &up);
+    keep_those_up(view, &up, PEERS_MAX);
+    if (up.count > 0)
+        *ret_seeds = up;
 }
 
 static may_yield void follow_fiber(void *arg)
 {
     const struct mount_servers *servers = arg;
+    if (servers->noted.count > 0) {
+        (void)!map_client_wait_newer(servers->map, 0, env_now_ns() + FIRST_NS); /* or try all */
+        map_client_set_seeds(servers->map, servers->noted.addrs, servers->noted.count);
+    }
     for (uint64_t version = 0; map_client_wait_newer(servers->map, version, 0) == 0;) {
         struct session_seeds seeds;
         char text[PEERS_TEXT_MAX] = "";

@@ -617,7 +617,7 @@ static may_yield int act_standing(struct talk *talk, struct map_client *map)
     const struct map_node *node =
         talk->node ? map_view_node(view, talk->node)
                    : map_node_at(view->nodes, view->header->node_count, &talk->seeds.addrs[0]);
-    if (!node && !talk->node)
+    if (!node && (!talk->node || talk->node > view->header->last_node)) /* the map may be old */
         return no_such_node(talk->seeds.text);
     standing->cluster = view->header->cluster;
     standing->host = node ? node->host : 0;

@@ -31,8 +31,6 @@
 #include "map/map.h"
 #include "session/text_file.h"
 
-_Static_assert(2 * PEERS_MAX <= SESSION_SEEDS_MAX, "peers_locate joins two lists");
-
 enum rank { RANK_VOTER, RANK_UP, RANK_DOUBTFUL, RANK_NONE };
 
 struct search {
@@ -143,6 +141,7 @@ static may_yield int search_fiber(void *context)
     const int result = session_rpc(0, &rpc);
     if (result < 0)
         return result;
+    rpc_set_cluster(rpc, &search->cluster); /* else the first answer would choose it */
     ask(search, rpc, &search->own, &own_answering);
     if (own_answering.count == 0)
         ask(search, rpc, &search->noted, &search->answering);
@@ -165,8 +164,7 @@ const char *peers_locate(const char *dir)
     peers_note(dir, &search.current);
     if (search.answering.count == 0)
         return own;
-    char first[PEERS_TEXT_MAX], second[PEERS_TEXT_MAX];
-    peers_print(&search.answering, first);
-    peers_print(&search.own, second);
-    return report_text("%s,%s", first, second);
+    char others[PEERS_TEXT_MAX];
+    peers_print(&search.answering, others);
+    return report_text("%s", others);
 }

@@ -22,8 +22,8 @@ void peers_print(const struct session_seeds *seeds, char text[PEERS_TEXT_MAX]);
 /* Note these addresses of other servers. Nothing happens if dir is not the caller's, or if the note
  * cannot be written. */
 void peers_note(const char *dir, const struct session_seeds *peers);
-/* The addresses to ask, with commas between them: those of the server, and before them those of
- * others if it is silent. It waits two seconds at most. The text lives as long as the program.
+/* The addresses to ask, with commas between them: those of the server, or those of
+ * others if only these answer. It waits two seconds at most. The text lives as long as the program.
  * NULL: dir has no server. */
 const char *peers_locate(const char *dir);
 

@@ -150,7 +150,8 @@ int process_exec_self(const char *const *argv)
 void process_keep_name(const char *name)
 {
     char present[16] = "";
-    if (prctl(PR_GET_NAME, present) == 0 && strcmp(present, "exe") == 0)
+    if (prctl(PR_GET_NAME, present) == 0 &&
+        (strcmp(present, "exe") == 0 || present[strspn(present, "0123456789")] == '\0'))
         (void)prctl(PR_SET_NAME, name);
 }
 

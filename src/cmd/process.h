@@ -49,7 +49,8 @@ must_check int process_run(const char *const *argv);
 int process_exec(const char *path, const char *const *argv);
 
 /* Start the running program anew, even if its file was replaced. Returns -errno if that fails.
- * Linux then calls the process "exe". So main calls process_keep_name, for ps, top and pkill. */
+ * Linux then calls the process "exe"; one from /proc/self/fd gets a number. So main calls
+ * process_keep_name, for ps, top and pkill. */
 int process_exec_self(const char *const *argv);
 void process_keep_name(const char *name);
 

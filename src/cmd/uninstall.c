@@ -171,7 +171,8 @@ static void print_rest(const struct leaver *server, bool whole)
 {
     if (server->loss && (!server->asked || server->standing.other_hosts > 0))
         printf("the cluster still waits for this server; on another one: claudefs node remove %s\n",
-               server->asked ? report_text("%u", server->standing.host) : "N");
+               server->asked && server->standing.host ? report_text("%u", server->standing.host)
+                                                      : "N");
     if (whole && rmdir(keys_nfs_folder()) < 0 && errno != ENOENT)
         printf("%s stays: it has other files, such as a keytab\n", keys_nfs_folder());
     const char *kept = whole ? keys_remove_folders() : NULL;

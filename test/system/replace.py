@@ -248,8 +248,13 @@ def other_directory(servers):
     wait_for(lambda: "fix" in servers.status()["nodes"][2], SECONDS, "the device to be down", 0.1)
     replace(servers.addresses[2], f"{servers.base}/new6", "--dir", servers.folders[-1], "--size", "2G", "--cluster", servers.all)
     servers.wait_whole("the device in the new directory to be whole")
-    wait_for(lambda: "may still need" in cluster.complaint(69, CLAUDEFS, "uninstall", "--dir", folder, "--dry-run", "--cluster", servers.all),
-             SECONDS, "the map to forget the old device", 0.2)
+
+    def names_further():
+        done = subprocess.run([CLAUDEFS, "uninstall", "--dir", folder, "--dry-run", "--cluster", servers.all],
+                              capture_output=True, text=True, check=False)
+        check(done.returncode != 0, f"it would erase a device that is in use: {done.stdout}")
+        return "may still need" in done.stderr
+    wait_for(names_further, SECONDS, "the map to forget the old device", 0.2)
 
 
 def gap(servers):
