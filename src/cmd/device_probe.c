@@ -44,8 +44,8 @@ static void block_path(const char *path, char text[PROBE_TEXT_MAX])
         snprintf(text, PROBE_TEXT_MAX, "%s", path);
 }
 
-/* It looks into no mount: one whose server is away would hold it up. btrfs has numbers of its own,
- * so the source counts, too. */
+/* The search calls no stat on a mount point, since a mount may hang. btrfs shows a device number of
+ * its own, so the source of a mount is compared, too. */
 static void find_mount(const char *path, char text[PROBE_TEXT_MAX])
 {
     struct stat device, other;

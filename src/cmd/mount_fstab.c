@@ -100,7 +100,7 @@ static int make_place(const char *given, const char **ret_place)
     return EX_OK;
 }
 
-/* A name may stand for several servers. */
+/* A name gets no warning: it may stand for several servers. */
 static void warn_of_one_server(const struct mount_start *start)
 {
     struct mount_told told;

@@ -13,7 +13,7 @@ struct mount_serve {
     const char *path;    /* absolute */
     const char *options; /* of -o, or NULL */
     int ready_fd;        /* gets "ok" or a reason, or -1 */
-    int servers_fd;      /* the keeper's note of them (mount_servers.h), or -1 */
+    int servers_fd;      /* the keeper's note of the servers (mount_servers.h), or -1 */
     struct fuse_keep_fds fds;
 };
 

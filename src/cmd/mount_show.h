@@ -9,7 +9,8 @@
 #include "front/fuse/fuse.h"
 #include "session/session.h"
 
-/* Write what is in force: less than FUSE_DESCRIPTION_MAX bytes, ended by a zero. */
+/* Write what is in force: less than FUSE_DESCRIPTION_MAX bytes, ended by a zero. known: the
+ * servers that commands are to ask. */
 void mount_describe(const struct mount_serve *serve, const struct session_seeds *known,
                     const struct client *client, const struct fuse_load *load,
                     const char *metrics_url, char *text);

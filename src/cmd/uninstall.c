@@ -67,7 +67,7 @@ static int look_at_machine(struct traces *traces)
     if (demo_dir_resolve(NULL, demo) == 0 &&
         access(report_text("%s/cluster.json", demo), F_OK) == 0)
         return refuse(EX_UNAVAILABLE, demo, "a demo cluster is here", "claudefs demo down --wipe");
-    if (server->asked && server->standing.neighbour)
+    if (server->addresses && server->standing.neighbour)
         return refuse(EX_UNAVAILABLE, server->standing.neighbour,
                       "another server of this machine needs its keys",
                       "remove that one first: claudefs uninstall --dir DIR");
@@ -76,7 +76,7 @@ static int look_at_machine(struct traces *traces)
     traces->key_count = keys_list(traces->keys);
     traces->has_gateway = geteuid() == 0 && service_nfs_is_used();
     export_folder_list(keys_nfs_folder(), &traces->gateway_files);
-    const char *disk_key = server->asked ? keys_disk_path(&server->standing.cluster) : NULL;
+    const char *disk_key = server->addresses ? keys_disk_path(&server->standing.cluster) : NULL;
     if (disk_key) /* X4 */
         traces->keys[traces->key_count++] = disk_key;
     return EX_OK;
@@ -169,10 +169,10 @@ static int remove_traces(const struct traces *traces)
 
 static void print_rest(const struct leaver *server, bool whole)
 {
-    if (server->loss && (!server->asked || server->standing.other_hosts > 0))
+    if (server->loss && (!server->addresses || server->standing.other_hosts > 0))
         printf("the cluster still waits for this server; on another one: claudefs node remove %s\n",
-               server->asked && server->standing.host ? report_text("%u", server->standing.host)
-                                                      : "N");
+               server->addresses && server->standing.host ? report_text("%u", server->standing.host)
+                                                          : "N");
     if (whole && rmdir(keys_nfs_folder()) < 0 && errno != ENOENT)
         printf("%s stays: it has other files, such as a keytab\n", keys_nfs_folder());
     const char *kept = whole ? keys_remove_folders() : NULL;

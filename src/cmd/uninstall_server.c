@@ -114,7 +114,7 @@ static const char *ask_about(const struct leaver *leaver, uint32_t index, const 
     return answers ? addresses : NULL;
 }
 
-/* Of a server that does not run. NULL: no other one answers. */
+/* Addresses of other servers, for one that does not run. NULL: none answers. */
 static const char *others_of(const char *dir)
 {
     const char *found = peers_locate(dir), *own = serve_addresses(dir);
@@ -125,10 +125,9 @@ static void ask(struct leaver *leaver, const char *addresses)
 {
     struct device_probe probe;
     leaver->addresses = ask_about(leaver, 0, addresses, &probe, &leaver->standing);
-    leaver->asked = leaver->addresses != NULL;
-    spare_foreign_disks(leaver, leaver->asked ? &leaver->standing.cluster
-                                : probe.ours  ? &probe.identity.cluster
-                                              : NULL);
+    spare_foreign_disks(leaver, leaver->addresses ? &leaver->standing.cluster
+                                : probe.ours      ? &probe.identity.cluster
+                                                  : NULL);
 }
 
 /* The map has forgotten the first device. If that was replaced in another directory, its server
@@ -150,7 +149,7 @@ static void judge_further(struct leaver *leaver)
 static void judge(struct leaver *leaver)
 {
     const struct node_standing *standing = &leaver->standing;
-    if (!leaver->asked) {
+    if (!leaver->addresses) {
         leaver->loss = "its cluster cannot be asked, and may need what it has";
         leaver->fix = "start the server, or name another one of its cluster: --cluster HOST:PORT";
     } else if (standing->host != 0 && standing->other_hosts == 0) {
@@ -177,7 +176,7 @@ int leaver_look(const char *dir, const char *addresses, struct leaver *leaver)
             return exit_code;
     }
     ask(leaver, addresses || runs(dir) ? addresses : others_of(dir));
-    if (leaver->asked && leaver->standing.further)
+    if (leaver->addresses && leaver->standing.further)
         return report_error(
             EX_USAGE,
             &(struct report){
@@ -286,7 +285,7 @@ static void remove_files(const char *dir)
 int leaver_remove(const struct leaver *leaver)
 {
     int exit_code = EX_OK;
-    if (leaver->asked && leaver->standing.host != 0 && !leaver->loss)
+    if (leaver->addresses && leaver->standing.host != 0 && !leaver->loss)
         exit_code = node_remove(leaver->addresses, leaver->standing.host); /* X2 */
     for (uint32_t i = 0; i < leaver->device_count && exit_code == EX_OK; i++)
         exit_code = stop(leaver->devices[i].dir);

@@ -14,8 +14,7 @@ struct leaver {
         const char *disk; /* NULL: it has none, or none that holds a store of this server */
     } devices[SERVE_DEVICES_MAX];
     uint32_t device_count; /* 0: there is no server */
-    const char *addresses; /* at which its cluster was asked */
-    bool asked;            /* and has answered: */
+    const char *addresses; /* at which its cluster has told the standing; NULL: it has not */
     struct node_standing standing;
     const char *loss; /* what its end would cost; NULL: nothing */
     const char *fix;  /* how to avoid that */
