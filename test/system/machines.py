@@ -55,6 +55,7 @@ def restart(name, folder, said):
 
 def beside_dead_server(here, folder):
     """Commands on its machine ask other servers, but only those of its cluster."""
+    wait_for(lambda: here("status", "--dir", folder, ok=(1, 2)).split("\n")[0].count("WARN"), 30, "all groups to fail over")
     check("node2 is " in here("status", "--dir", folder, ok=(1,)), "others tell what is wrong")
     check("node3" in here("node", "list", "--dir", folder), "orders reach them, too")
     check("node2 at" in here("doctor", "--dir", folder, ok=(1, 2)), "doctor has the map")

@@ -102,6 +102,7 @@ def show(addresses, mnt, scratch):
         lines = dict(line.split(None, 1) for line in text.replace("mounted at", "at").splitlines()
                      if len(line.split(None, 1)) == 2)
         check(lines["at"] == mnt and lines["given"] == addresses, text)
+        check(lines["servers"].startswith(addresses), f"the given servers are up, so they come first: {text}")
         check("7 s" in lines["coherence"] and lines["io_timeout"].startswith("3 s"), text)
         daemon, keeper = map(int, lines["process"].split(", kept by "))
         check(keeper == pid and "files 1" in " ".join(text.split()), text)
