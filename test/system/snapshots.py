@@ -256,6 +256,26 @@ def new_process(demo, mnt):
     demo.claudefs("snapshot", "rm", "/home", "backup")
 
 
+def forgotten(demo, mnt):
+    """The kernel lets go of a removed snapshot, though nobody asks for it again. It keeps the others."""
+    demo.claudefs("volume", "create", "/hourly")
+    places = {}
+
+    def take(name):
+        demo.claudefs("snapshot", "create", "/hourly", name)
+        places[name] = os.open(f"{mnt}/hourly/.snapshots/{name}", os.O_PATH)
+
+    def dropped():
+        return [name for name, fd in places.items() if os.readlink(f"/proc/self/fd/{fd}").endswith(" (deleted)")]
+    take("stays")
+    take("goes")
+    demo.claudefs("snapshot", "rm", "/hourly", "goes")
+    take("next")
+    wait_for(lambda: dropped() == ["goes"], 10, "that the kernel drops the removed snapshot, and no other")
+    for fd in places.values():
+        os.close(fd)
+
+
 def removal(demo, mnt):
     """A volume with snapshots is not removed."""
     demo.claudefs("volume", "create", "/other")
@@ -312,6 +332,7 @@ def test():
     diff_overtaken(demo, demo.mnt)
     schedule(demo, demo.mnt)
     new_process(demo, demo.mnt)
+    forgotten(demo, demo.mnt)
     removal(demo, demo.mnt)
     borders(demo, demo.mnt)
     closed(demo, demo.mnt)

@@ -14,6 +14,10 @@
  * A *stand-in* is a second node for a directory. The kernel takes it for a new one, and so has
  * nothing to move. Requests about it are served as if they named the directory.
  *
+ * No server tells a mount that a snapshot was removed. The kernel would keep all that it has seen of
+ * it until memory is short, and so would the mount. So for each snapshot that the kernel gets, we ask
+ * whether two older ones of that volume are still there. The kernel forgets those that are not.
+ *
  * Invariants.
  * D1. The kernel keeps nothing of a stand-in, nor of the names in it. No notification reaches them.
  * D2. A change of names in a stand-in is told to the kernel like one by another mount (changed.c).
@@ -40,6 +44,7 @@
 #define STAND_INS 0xffffffff00000000ull /* among the hashes that snapshots have for numbers */
 
 enum { DEPTH_MAX = 4096 }; /* unsure rows may make a circle */
+enum { CHECKS_PER_SNAPSHOT = 2 };
 enum { ANNEX_ROWS = KEEP_ANNEX_BYTES / sizeof(struct fuse_inode) };
 
 struct fuse_inode *fuse_inode_find(const struct fuse_front *front, uint64_t node)
@@ -61,11 +66,29 @@ struct fuse_inode *fuse_dir_at(const struct fuse_front *front, const struct clie
 
 /* ---- places ---------------------------------------------------------------------------------- */
 
+static bool lists_snapshots(const struct fuse_front *front, uint64_t dir)
+{
+    struct past_id id;
+    return client_is_past(dir) && client_past_find(front->client, dir, &id) &&
+           id.snapshot == META_SNAPSHOTS;
+}
+
+static void place_insert(struct fuse_front *front, struct fuse_inode *dir)
+{
+    htable_insert(&front->inodes.by_place, &dir->by_place, fuse_hash_place(&dir->place));
+    list_init(&dir->link);
+    if (lists_snapshots(front, dir->place.dir)) {
+        list_push_back(&front->inodes.snapshots, &dir->link);
+        front->inodes.checks_due += CHECKS_PER_SNAPSHOT;
+    }
+}
+
 static void unplace(struct fuse_front *front, struct fuse_inode *dir)
 {
     if (!dir || !dir->placed)
         return;
     htable_remove(&front->inodes.by_place, &dir->by_place);
+    list_remove(&dir->link);
     dir->placed = false;
 }
 
@@ -83,7 +106,7 @@ static void put_at(struct fuse_front *front, struct fuse_inode *dir,
     dir->place.name =
         slice_of(memmove(dir->name, place->name.data, place->name.bytes), place->name.bytes);
     dir->placed = true;
-    htable_insert(&front->inodes.by_place, &dir->by_place, fuse_hash_place(place));
+    place_insert(front, dir);
 }
 
 static void row_give(struct fuse_front *front, struct fuse_inode *row)
@@ -99,7 +122,7 @@ static void row_resume(struct fuse_front *front, struct fuse_inode *row)
     row->placed = row->placed && !fuse_dir_at(front, &row->place);
     htable_insert(&front->inodes.by_node, &row->by_node, row->node);
     if (row->placed)
-        htable_insert(&front->inodes.by_place, &row->by_place, fuse_hash_place(&row->place));
+        place_insert(front, row);
 }
 
 static void rows_adopt(struct fuse_front *front, struct fuse_inode *rows, uint32_t count)
@@ -298,7 +321,8 @@ void fuse_inodes_init(struct fuse_front *front)
     htable_init(&front->inodes.by_node);
     htable_init(&front->inodes.by_place);
     list_init(&front->inodes.free);
-    front->inodes.annexes = 0;
+    list_init(&front->inodes.snapshots);
+    front->inodes.annexes = front->inodes.checks_due = 0;
     for (uint32_t count = fuse_keep_annexes(keep); count > 0; count--)
         annex_adopt(front);
     rows_adopt(front, keep->memory->inodes, keep->memory->inodes_top);
@@ -325,6 +349,45 @@ bool fuse_is_stand_in(const struct fuse_front *front, uint64_t node)
 {
     const struct fuse_inode *dir = node >= STAND_INS ? fuse_inode_find(front, node) : NULL;
     return dir && dir->attr.ino != node;
+}
+
+/* ---- removed snapshots ----------------------------------------------------------------------- */
+
+/* The snapshot beside this place whose turn it is. NULL: the kernel has none. */
+static const struct fuse_inode *next_snapshot(struct fuse_front *front,
+                                              const struct client_place *place)
+{
+    struct fuse_inode *row;
+    list_for_each (row, &front->inodes.snapshots, link) {
+        if (row->place.dir == place->dir && !slice_equal(row->place.name, place->name)) {
+            list_remove(&row->link);
+            list_push_back(&front->inodes.snapshots, &row->link);
+            return row;
+        }
+    }
+    return NULL;
+}
+
+void fuse_check_snapshots(struct fuse_request *request, const struct client_place *place)
+{
+    struct fuse_front *front = request->front;
+    if (!lists_snapshots(front, place->dir))
+        return;
+    for (uint32_t i = 0; i < CHECKS_PER_SNAPSHOT && front->inodes.checks_due > 0; i++) {
+        const struct fuse_inode *row = next_snapshot(front, place);
+        if (!row)
+            return;
+        front->inodes.checks_due--;
+        struct fuse_looked old;
+        struct wire_attr attr;
+        fuse_looked_set(&old, &row->place, row->node);
+        const struct slice name = slice_of(old.name, old.bytes);
+        const int result = client_lookup(front->client, &request->cred, old.dir, name, &attr);
+        if (result == -ENOENT) /* the kernel does it after this request, so nobody waits here */
+            fuse_notice_put(fuse_forget_name(front, old.dir, name, 0));
+        else if (result < 0)
+            return;
+    }
 }
 
 /* ---- removed inodes -------------------------------------------------------------------------- */

@@ -20,7 +20,7 @@ struct fuse_inode {
     struct htable_node by_place; /* only if placed */
     uint64_t lookups;            /* answers that the kernel has not forgotten */
     struct wire_attr attr;       /* of the last one */
-    struct list link;            /* in fuse_inodes.free, if it is not used */
+    struct list link;            /* in fuse_inodes.free or .snapshots, or in neither */
     /* The rest is for directories. A symbolic link has its target in place and name. */
     struct client_place place; /* with this name: */
     char name[META_NAME_MAX];
@@ -37,7 +37,9 @@ struct fuse_inodes {
     struct htable by_node;
     struct htable by_place;
     struct list free;
-    uint32_t annexes; /* of the kept memory, that were taken */
+    struct list snapshots; /* their top directories; the one that was checked last is the last */
+    uint32_t checks_due;   /* of these */
+    uint32_t annexes;      /* of the kept memory, that were taken */
 };
 
 /* With the rows that an earlier daemon has left, if any. */
@@ -74,6 +76,10 @@ uint64_t fuse_stand_in(struct fuse_front *front, const struct client_place *plac
 uint64_t fuse_stand_in_at(const struct fuse_front *front, const struct client_place *place,
                           uint64_t ino);
 bool fuse_is_stand_in(const struct fuse_front *front, uint64_t node);
+
+/* The request has found a directory at this place. If that is a snapshot, have the kernel forget
+ * some that were removed. */
+may_yield void fuse_check_snapshots(struct fuse_request *request, const struct client_place *place);
 
 /* The request has come to -ESTALE. If that is because its inode was removed: the attributes
  * that it has now. Else NULL. The caller may change them, until the next yield. */

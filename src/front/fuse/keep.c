@@ -71,7 +71,8 @@
 #include "base/hash.h"
 #include "base/mem.h"
 
-enum { PRESENT_FREE_MAX = 32 }; /* free large buffers that keep their memory */
+enum { PRESENT_FREE_MAX = 32 };   /* free large buffers that keep their memory */
+#define UNUSED_NS (60 * NS_PER_S) /* those that were not needed for so long give it back */
 
 /* Writes before this are in memory when those after it are. */
 static inline void publish(uint32_t *word, uint32_t value)
@@ -99,6 +100,27 @@ struct kept_work *fuse_keep_work(const struct buf *buf)
     return &keep->memory->works[number_of(buf)];
 }
 
+static void large_give_back(struct fuse_keep *keep, uint32_t number)
+{
+    keep->present[number] = false;
+    (void)!madvise(keep->memory->large[number], FUSE_READ_BUFFER, MADV_REMOVE); /* it may stay */
+}
+
+/* Otherwise a mount would keep for ever what its greatest burst has taken. */
+static void large_age(struct fuse_keep *keep)
+{
+    if (env_now_ns() < keep->aged_ns + UNUSED_NS)
+        return;
+    for (uint32_t i = 0; i < keep->large.unused; i++) {
+        if (keep->present[keep->large.numbers[i]]) {
+            large_give_back(keep, keep->large.numbers[i]);
+            keep->present_free--;
+        }
+    }
+    keep->large.unused = keep->large.count;
+    keep->aged_ns = env_now_ns();
+}
+
 static void buffer_drop(struct buf *buf)
 {
     struct fuse_keep *keep = buf->owner;
@@ -109,12 +131,10 @@ static void buffer_drop(struct buf *buf)
         return;
     }
     keep->large.numbers[keep->large.count++] = number;
-    if (keep->present[number] && keep->present_free < PRESENT_FREE_MAX) {
+    if (keep->present[number] && keep->present_free < PRESENT_FREE_MAX)
         keep->present_free++;
-        return;
-    }
-    keep->present[number] = false;
-    (void)!madvise(buf->data, FUSE_READ_BUFFER, MADV_REMOVE); /* it may keep the memory */
+    else
+        large_give_back(keep, number);
 }
 
 static struct buf *buffer_take(struct fuse_keep *keep, struct keep_pool *pool)
@@ -122,6 +142,7 @@ static struct buf *buffer_take(struct fuse_keep *keep, struct keep_pool *pool)
     if (pool->count == 0)
         return NULL;
     struct buf *buf = &keep->bufs[pool->numbers[--pool->count]];
+    pool->unused = MIN(pool->unused, pool->count);
     assert(buf->refs == 0);
     buf->refs = 1;
     return buf;
@@ -158,6 +179,7 @@ void fuse_keep_empty(struct buf *buf)
 
 struct buf *fuse_keep_take(struct fuse_keep *keep, struct buf **buf, uint32_t count)
 {
+    large_age(keep);
     struct buf *large = *buf;
     struct buf *small = count <= KEEP_SMALL_BYTES ? buffer_take(keep, &keep->small) : NULL;
     struct buf *own = small ? small : large;

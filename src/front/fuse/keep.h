@@ -82,6 +82,7 @@ uint64_t keep_layout(void);
 struct keep_pool {
     uint32_t *numbers;
     uint32_t count;
+    uint32_t unused; /* so many of the first numbers were not taken since fuse_keep.aged_ns */
 };
 
 /* The memory as this process sees it. */
@@ -91,8 +92,9 @@ struct fuse_keep {
     struct buf *bufs; /* by number: large ones first */
     bool *present;    /* of large ones: all their pages are mapped */
     uint32_t present_free;
-    int file;   /* of the memory; or -1 */
-    int keeper; /* socket; -1: nobody listens */
+    uint64_t aged_ns; /* when unused ones gave their memory back last */
+    int file;         /* of the memory; or -1 */
+    int keeper;       /* socket; -1: nobody listens */
     bool crashed;
     int devices[FUSE_DEVICES_MAX];
     uint32_t device_count;

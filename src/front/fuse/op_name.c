@@ -65,8 +65,10 @@ int fuse_op_lookup(struct fuse_request *request)
     else
         result = fuse_lookup(request, &place, &attr);
     const bool asks_again = result == 0 && fuse_forget_old_acl(request, &attr);
-    if (result == 0 && !itself && !parent && S_ISDIR(attr.mode))
+    if (result == 0 && !itself && !parent && S_ISDIR(attr.mode)) {
+        fuse_check_snapshots(request, &place);
         return fuse_reply_dir(request, &place, &attr);
+    }
     if (result == 0 && !itself && !parent)
         result = fuse_check_moved(request, &place, &attr);
     else if (result == -ENOENT)
