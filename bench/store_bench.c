@@ -14,6 +14,8 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "env/level.h"
+#include "store/level.h"
 
 void bench_check(int result, const char *what)
 {
@@ -167,6 +169,7 @@ void bench_open(struct bench *bench)
         encrypt(bench);
     bench_check(store_format(bench->disk, &identity, true), "format");
     bench_check(store_open(bench->disk, &options, &bench->store), "store_open");
+    store_raise_level(bench->store, env_level());
 }
 
 void bench_close(struct bench *bench)

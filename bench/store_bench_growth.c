@@ -53,9 +53,22 @@ static void create(struct bench *bench, uint64_t fiber, uint64_t dir, uint64_t i
                    struct store_batch *batch)
 {
     uint8_t key[META_KEY_MAX], dir_key[13], file_key[13], request_key[17];
-    struct disk_inode inode = {.size = 0, .nlink = 1};
+    /* Zeroes take no room, so the inode has the fields that a real one has. */
+    struct disk_inode inode = {.size = 1,
+                               .change = 1,
+                               .modified = 1,
+                               .mode = S_IFREG,
+                               .nlink = 1,
+                               .uid = 1,
+                               .gid = 1,
+                               .grants = 1,
+                               .flags = 1,
+                               .volume = 1,
+                               .place.copies = 2,
+                               .stamp = UINT64_MAX,
+                               .life = 1};
     struct disk_inode parent = {.nlink = 2};
-    struct disk_dentry entry = {.ino = ino};
+    struct disk_dentry entry = {.ino = ino, .mode = S_IFREG, .stamp = UINT64_MAX};
     struct disk_request request = {.slot_seq = ino};
     bench_check(store_reserve(bench->store, 0, false), "reserve");
     struct slice name = name_key(key, dir, ino);
@@ -66,6 +79,7 @@ static void create(struct bench *bench, uint64_t fiber, uint64_t dir, uint64_t i
     parent.entries++;
     inode.parent = dir;
     inode.mtime = file_time_at(env_now_ns());
+    inode.rights = inode.modified_at = inode.atime = inode.ctime = inode.btime = inode.mtime;
     uint8_t *place = key_start(request_key, META_TABLE_REQUEST);
     be64_store(place, 1);
     be32_store(place + 8, (uint32_t)fiber);

@@ -323,6 +323,7 @@ X(SITE_CUT_UNMARKED, "site-merge", 1, "the zeroes of half a truncation have no m
 X(SITE_DOUBT_REPLACED, "site-merge", 1, "a new write lease hides that a mark may be lost")
 /* upgrades */
 X(LEVEL_JOURNAL_EARLY, "sim-upgrade", 8, "the journal gets a new format before finalize")
+X(LEVEL_TREE_EARLY, "store-level", 1, "the tree gets a new format before finalize")
 X(LEVEL_WIRE_EARLY, "sim-upgrade", 8, "members are sent a new format before finalize")
 X(LEVEL_FINALIZE_EARLY, "levels sim-upgrade", 8, "finalize does not wait for the last old server")
 X(LEVEL_STORE_UNMARKED, "store-level sim-upgrade", 8, "a disk does not say that it has new formats")

@@ -8,7 +8,7 @@
 
 /* From FORMAT_LEVEL_SPARSE on, a record of kind GROUP_RECORD_BATCH may have this kind instead, in
  * the journal and in PREPARE. Its payload is in the form of format/sparse.h then. */
-enum { DISK_GROUP_SPARSE_BATCH = 4 };
+enum { DISK_GROUP_SPARSE_BATCH = 5 };
 
 /* In front of every log record's payload in the journal. */
 struct disk_group_record {

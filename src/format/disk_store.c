@@ -6,6 +6,8 @@
 #include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
+#include "format/level.h"
+#include "format/sparse.h"
 
 /* CRC of bytes with the 4 bytes at hole taken as zero. */
 static uint32_t crc_with_hole(const void *bytes, size_t count, size_t hole)
@@ -90,7 +92,7 @@ uint32_t disk_journal_entry_crc(const struct disk_journal_entry *entry)
     return crc_with_hole(entry, entry->bytes, offsetof(struct disk_journal_entry, crc));
 }
 
-int disk_tree_node_check(const void *node, uint64_t store_id, uint32_t level)
+int disk_tree_node_check(const void *node, uint64_t store_id, uint32_t level, uint32_t format_level)
 {
     const uint8_t *bytes = node;
     struct disk_tree_header header;
@@ -108,7 +110,15 @@ int disk_tree_node_check(const void *node, uint64_t store_id, uint32_t level)
         if (at < entries || at + sizeof lengths > header.used_bytes)
             return -ERR_CORRUPT_DISK;
         memcpy(lengths, bytes + at, sizeof lengths);
-        if (at + sizeof lengths + lengths[0] + lengths[1] > header.used_bytes)
+        const bool is_sparse =
+            format_level >= FORMAT_LEVEL_SPARSE && lengths[1] & DISK_VALUE_SPARSE;
+        const uint32_t stored = lengths[1] - (is_sparse ? DISK_VALUE_SPARSE : 0);
+        const size_t value_at = at + sizeof lengths + lengths[0];
+        if (value_at + stored > header.used_bytes)
+            return -ERR_CORRUPT_DISK;
+        const int plain =
+            is_sparse ? sparse_plain_bytes(slice_of(bytes + value_at, stored)) : (int)stored;
+        if (plain < 0 || plain >= DISK_TREE_NODE_BYTES / 4)
             return -ERR_CORRUPT_DISK;
         if (level > 0 && lengths[1] != sizeof(struct disk_pointer))
             return -ERR_CORRUPT_DISK;

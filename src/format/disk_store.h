@@ -193,7 +193,9 @@ FORMAT_SIZE(struct disk_scrub_place, 24);
 /* Tree node: header, prefix shared by all keys, uint16 offsets[count] from the node's start
  * (2-aligned), entries: uint16 suffix bytes, uint16 value bytes, suffix, value. Level 0: leaves.
  * Above: the value is a disk_pointer, the key is a lower bound of what is below (ignored for entry
- * 0, which covers everything before entry 1). */
+ * 0, which covers everything before entry 1). From FORMAT_LEVEL_SPARSE on, the value bytes of a
+ * leaf's entry may have DISK_VALUE_SPARSE: the value is in the form of format/sparse.h. */
+enum { DISK_VALUE_SPARSE = 0x8000 };
 struct disk_tree_header {
     uint32_t magic;
     uint16_t level;
@@ -217,7 +219,9 @@ int disk_journal_entry_check(const struct disk_journal_entry *entry, uint64_t st
 /* Checksum of all entry->bytes bytes that lie at entry. */
 uint32_t disk_journal_entry_crc(const struct disk_journal_entry *entry);
 /* Check a whole tree node: every offset and length is inside the node, and the level is the
- * expected one. 0 or -ERR_CORRUPT_DISK. */
-int disk_tree_node_check(const void *node, uint64_t store_id, uint32_t level);
+ * expected one. Each value has a form of the store's format level, and stands for less than a
+ * quarter of a node. 0 or -ERR_CORRUPT_DISK. */
+int disk_tree_node_check(const void *node, uint64_t store_id, uint32_t level,
+                         uint32_t format_level);
 
 #endif

@@ -8,7 +8,7 @@
  * two: its own and the one before. A cluster is at one, and nobody writes what a later one adds. */
 enum format_level {
     FORMAT_LEVEL_FIRST = 1,  /* HELLO and RELAY are of this level for ever */
-    FORMAT_LEVEL_SPARSE = 2, /* batches in logs of groups leave out zeroes (format/sparse.h) */
+    FORMAT_LEVEL_SPARSE = 2, /* rows in trees and logs leave out zeroes (format/sparse.h) */
 
     FORMAT_LEVEL_NEWEST = FORMAT_LEVEL_SPARSE,
     FORMAT_LEVEL_OLDEST = FORMAT_LEVEL_NEWEST - 1,

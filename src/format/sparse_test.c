@@ -11,6 +11,8 @@
 
 #include "base/errors.h"
 #include "base/random.h"
+#include "format/disk_data.h"
+#include "format/disk_meta.h"
 #include "format/sparse.h"
 
 enum { BYTES_MAX = 400, ROUNDS = 8 };
@@ -19,7 +21,8 @@ static void check_cut_forms(struct slice form, uint8_t *back, uint32_t room)
 {
     for (uint32_t bytes = 1; bytes < form.bytes; bytes++) {
         uint8_t *cut = memcpy(malloc(bytes), form.data, bytes);
-        assert_int_equal(sparse_decode(slice_of(cut, bytes), back, room), -ERR_CORRUPT_WIRE);
+        const int result = sparse_decode(slice_of(cut, bytes), back, room);
+        assert_true(result == -ERR_CORRUPT_WIRE || result == (int)(room - (form.bytes - bytes)));
         free(cut);
     }
 }
@@ -30,8 +33,8 @@ static void test_round_trip(void **state)
     uint32_t shorter = 0;
     random_init(&random, 1);
     for (uint32_t round = 0; round < ROUNDS * BYTES_MAX; round++) {
-        const uint32_t bytes = 1 + round % BYTES_MAX, room = (uint32_t)round_up(bytes, 8);
-        uint8_t *plain = malloc(bytes), *form = malloc(bytes), *back = malloc(room);
+        const uint32_t bytes = 1 + round % BYTES_MAX;
+        uint8_t *plain = malloc(bytes), *form = malloc(bytes), *back = malloc(bytes);
         bool zeroes = false;
         for (uint32_t i = 0; i < bytes; i++) {
             zeroes ^= random_chance(&random, 1, 24);
@@ -41,10 +44,10 @@ static void test_round_trip(void **state)
         assert_true(sparse.bytes < bytes);
         if (sparse.bytes > 0) {
             shorter++;
-            assert_int_equal(sparse_decode(sparse, back, room), bytes);
+            assert_int_equal(sparse_decode(sparse, back, bytes), bytes);
             assert_memory_equal(plain, back, bytes);
-            assert_int_equal(sparse_decode(sparse, back, room - 8), -ERR_CORRUPT_WIRE);
-            check_cut_forms(sparse, back, room);
+            assert_int_equal(sparse_decode(sparse, back, bytes - 1), -ERANGE);
+            check_cut_forms(sparse, back, bytes);
         }
         free(plain);
         free(form);
@@ -53,17 +56,59 @@ static void test_round_trip(void **state)
     assert_true(shorter > ROUNDS * BYTES_MAX / 2);
 }
 
-static void test_length_that_lies(void **state)
+static void test_random_forms(void **state)
 {
-    const uint8_t form[] = {0xff, 0xff, 0xff, 0xff, 0};
-    uint8_t back[64];
-    assert_int_equal(sparse_decode(slice_of(form, sizeof form), back, sizeof back),
-                     -ERR_CORRUPT_WIRE);
+    struct random random;
+    uint32_t taken = 0;
+    random_init(&random, 1);
+    for (uint32_t round = 0; round < ROUNDS * BYTES_MAX; round++) {
+        const uint32_t bytes = 1 + round % 60;
+        uint8_t *form = malloc(bytes);
+        for (uint32_t i = 0; i < bytes; i++)
+            form[i] = (uint8_t)random_u64(&random);
+        const int plain = sparse_plain_bytes(slice_of(form, bytes));
+        const uint32_t room = (uint32_t)MAX(plain, 1);
+        uint8_t *back = malloc(room);
+        assert_int_equal(sparse_decode(slice_of(form, bytes), back, room), plain);
+        taken += plain > 0;
+        free(form);
+        free(back);
+    }
+    assert_in_range(taken, 1, ROUNDS * BYTES_MAX - 1);
+}
+
+static void expect_free(const void *row, uint32_t row_bytes, uint32_t unused_bytes)
+{
+    uint8_t form[sizeof(struct disk_inode)];
+    const uint32_t masks_max = (uint32_t)div_up(row_bytes, 7 * 4);
+    assert_in_range(sparse_encode(slice_of(row, row_bytes), form), 1,
+                    row_bytes - unused_bytes + masks_max);
+}
+
+/* A file that uses no feature has no field of one in its rows, even if all other fields are full. */
+static void test_fields_of_features(void **state)
+{
+    struct disk_inode inode;
+    memset(&inode, 1, sizeof inode);
+    inode.promised = inode.ahead = inode.place.spread = 0;
+    inode.born = inode.trashed = inode.project = inode.place.moved = 0;
+    expect_free(&inode, sizeof inode, 3 * 8 + 4 * 4);
+
+    struct disk_dentry dentry;
+    memset(&dentry, 1, sizeof dentry);
+    dentry.born = 0;
+    expect_free(&dentry, sizeof dentry, sizeof dentry.born);
+
+    struct disk_data_extent extent;
+    memset(&extent, 1, sizeof extent);
+    extent.born = 0;
+    expect_free(&extent, sizeof extent, sizeof extent.born);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_round_trip),
-                                       cmocka_unit_test(test_length_that_lies)};
+                                       cmocka_unit_test(test_random_forms),
+                                       cmocka_unit_test(test_fields_of_features)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -25,7 +25,7 @@ enum group_record_kind {
     GROUP_RECORD_BATCH = 1,   /* payload: changes as in struct store_batch, keys of this group */
     GROUP_RECORD_CONTENT = 2, /* payload: the content's own, with data extents */
     GROUP_RECORD_NOOP = 3,    /* made by a new primary; empty */
-    /* 4 is DISK_GROUP_SPARSE_BATCH */
+    /* 5 is DISK_GROUP_SPARSE_BATCH */
 };
 
 enum { GROUP_EXTENTS_MAX = 16, GROUP_PAYLOAD_MAX = 80 << 10 };

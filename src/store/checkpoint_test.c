@@ -209,7 +209,7 @@ static void same_checksum(void *arg)
 
     memcpy(next, old, sizeof next);
     ((struct disk_tree_header *)(void *)next)->sequence = store->super.sequence;
-    memset(next + ((const uint8_t *)node_value(next, 0).data - next), 2, TEST_VALUE_BYTES);
+    memset(next + ((const uint8_t *)node_value(next, 0).form.data - next), 2, TEST_VALUE_BYTES);
     pointer.block[0] =
         segment_block(store, store->node_segment) + store->segments[store->node_segment].frontier;
     pointer.crc = crc32c(0, next, sizeof next);

@@ -159,15 +159,15 @@ static int merge_heads(struct store_iter *iter, struct slice end, struct slice *
     bool on[3];
     for (uint32_t i = 0; i < 3; i++)
         on[i] = keys[i].data && slice_equal(keys[i], best);
-    struct slice value = {NULL, 0};
+    struct node_value value = {0};
     if (on[0] || on[1]) {
         const struct memtable_row *row = on[0] ? rows[0] : rows[1];
-        value = slice_of(row->value, row->value_bytes);
+        value.form = slice_of(row->value, row->value_bytes);
     } else {
         value = node_value(iter->leaf->bytes, iter->index);
     }
-    if (value.bytes)
-        memcpy(iter->value, value.data, value.bytes);
+    const int bytes = node_value_read(value, iter->value, sizeof iter->value);
+    assert(bytes >= 0);
     memmove(iter->place, best.data, best.bytes);
     iter->place_bytes = best.bytes;
     iter->after = true;
@@ -179,8 +179,8 @@ static int merge_heads(struct store_iter *iter, struct slice end, struct slice *
         if (iter->index < node_count(iter->leaf->bytes))
             iter->leaf_key_bytes = node_key(iter->leaf->bytes, iter->index, iter->leaf_key);
     }
-    *ret_value = slice_of(iter->value, value.bytes);
-    return value.data ? 1 : -EAGAIN;
+    *ret_value = slice_of(iter->value, (size_t)bytes);
+    return value.form.data ? 1 : -EAGAIN;
 }
 
 int store_iter_next(struct store_iter *iter, struct slice end, struct slice *ret_key,

@@ -15,7 +15,7 @@ struct trial {
     bool read_only;
 };
 
-/* Only the newest superblocks have the bits. */
+/* Only the newest superblocks have the bits. The row is all zeroes. */
 static void fill(void *arg)
 {
     struct trial *trial = arg;
@@ -31,7 +31,7 @@ static void fill(void *arg)
     world->store->super.compat |= trial->compat;
     world->store->super.ro_compat |= trial->ro_compat;
     world->store->super.incompat |= trial->incompat;
-    CHECK(world, store_wait_durable(world->store, test_row_put(world, 1, 1)) == 0);
+    CHECK(world, store_wait_durable(world->store, test_row_put(world, 0, 0)) == 0);
     if (trial->checkpoints)
         CHECK(world, checkpoint_now(world->store) == 0);
 }
@@ -44,9 +44,17 @@ static void try_open(void *arg)
         .memory_bytes = 16 * MIB, .log_ops = &test_no_log, .read_only = trial->read_only};
     world_disk_open(world);
     world->open_result = store_open(world->disk, &options, &world->store);
-    if (world->open_result == 0)
-        CHECK(world, store_level(world->store) ==
-                         (trial->raises ? FORMAT_LEVEL_NEWEST : FORMAT_LEVEL_OLDEST));
+    if (world->open_result < 0)
+        return;
+    CHECK(world,
+          store_level(world->store) == (trial->raises ? FORMAT_LEVEL_NEWEST : FORMAT_LEVEL_OLDEST));
+    CHECK(world, test_row_look(world, 0, 0) == 0);
+    struct cache_node *leaf;
+    if (trial->checkpoints &&
+        cache_get(world->store, &store_tree(world->store)->root, 0, &leaf) == 0) {
+        CHECK(world, node_value(leaf->bytes, 0).is_sparse == trial->raises);
+        cache_put(world->store, leaf);
+    }
 }
 
 static void expect(struct trial *trial, bool previous, int result)

@@ -5,6 +5,8 @@
  * after a crash the store must equal the array at some batch not before the last durable one;
  * which one, a row says that every batch writes. */
 #include "base/hash.h"
+#include "format/level.h"
+#include "store/level.h"
 #include "store/store_test_util.h"
 
 enum { KEYS = 3000, VALUE_MAX = 900, STEPS = 600 };
@@ -42,7 +44,7 @@ static uint32_t value_bytes(uint32_t index, uint32_t stamp, uint8_t *value)
     static uint8_t ramp[256 + VALUE_MAX];
     if (ramp[1] == 0) {
         for (uint32_t i = 0; i < sizeof ramp; i++)
-            ramp[i] = (uint8_t)i;
+            ramp[i] = i % 64 < 52 ? (uint8_t)i : 0; /* with zeroes for the sparse form */
     }
     uint32_t bytes = (uint32_t)(hash_u64(stamp) % VALUE_MAX);
     memcpy(value, ramp + (uint8_t)(stamp * 31 + index), bytes);
@@ -163,6 +165,8 @@ static void steps(void *arg)
     for (uint32_t i = 0; i < model->steps; i++) {
         CHECK(world, store_reserve(world->store, 0, STORE_GROWS) == 0);
         commit_random(model);
+        if (model->last > STEPS) /* from here on, the tree has rows of both forms */
+            store_raise_level(world->store, FORMAT_LEVEL_NEWEST);
         uint64_t choice = random_below(&world->random, 40);
         if (choice == 0) {
             uint64_t last = model->last;

@@ -12,7 +12,9 @@
  */
 #include "store/node.h"
 
+#include "base/errors.h"
 #include "base/mem.h"
+#include "format/sparse.h"
 
 static const struct disk_tree_header *header_of(const void *node)
 {
@@ -48,11 +50,23 @@ struct slice node_suffix(const void *node, uint32_t index)
     return slice_of(entry, lengths[0]);
 }
 
-struct slice node_value(const void *node, uint32_t index)
+struct node_value node_value(const void *node, uint32_t index)
 {
     uint16_t lengths[2];
     const uint8_t *entry = entry_at(node, index, lengths);
-    return slice_of(entry + lengths[0], lengths[1]);
+    return (struct node_value){slice_of(entry + lengths[0], lengths[1] & ~DISK_VALUE_SPARSE),
+                               lengths[1] & DISK_VALUE_SPARSE};
+}
+
+int node_value_read(struct node_value value, void *out, uint32_t room)
+{
+    if (value.is_sparse)
+        return sparse_decode(value.form, out, room); /* disk_tree_node_check has seen the form */
+    if (value.form.bytes > room)
+        return -ERANGE;
+    if (value.form.bytes)
+        memcpy(out, value.form.data, value.form.bytes);
+    return (int)value.form.bytes;
 }
 
 uint32_t node_key(const void *node, uint32_t index, uint8_t *key)
@@ -108,7 +122,7 @@ uint32_t node_child(const void *node, struct slice key)
 
 void node_pointer(const void *node, uint32_t index, struct disk_pointer *ret_pointer)
 {
-    struct slice value = node_value(node, index);
+    struct slice value = node_value(node, index).form;
     assert(node_level(node) > 0 && value.bytes == sizeof *ret_pointer);
     memcpy(ret_pointer, value.data, sizeof *ret_pointer);
 }
@@ -140,12 +154,13 @@ struct slice node_builder_key(const struct node_builder *builder, uint32_t index
     return slice_of(builder->bytes + entry->at, entry->key_bytes);
 }
 
-void node_builder_add(struct node_builder *builder, struct slice key, struct slice value)
+void node_builder_add(struct node_builder *builder, struct slice key, struct node_value value)
 {
-    assert(key.bytes <= NODE_KEY_MAX && value.bytes < DISK_TREE_NODE_BYTES / 4);
+    const struct slice form = value.form;
+    assert(key.bytes <= NODE_KEY_MAX && form.bytes < DISK_TREE_NODE_BYTES / 4);
     assert(builder->count == 0 ||
            slice_compare(node_builder_key(builder, builder->count - 1), key) < 0);
-    uint32_t bytes = key.bytes + value.bytes;
+    uint32_t bytes = key.bytes + form.bytes;
     if (builder->room - builder->used < bytes) {
         builder->room = MAX(2 * builder->room, 2u * DISK_TREE_NODE_BYTES);
         builder->bytes = mem_realloc(builder->bytes, builder->room);
@@ -156,11 +171,12 @@ void node_builder_add(struct node_builder *builder, struct slice key, struct sli
             mem_realloc(builder->entries, builder->entries_room * sizeof *builder->entries);
     }
     builder->entries[builder->count++] =
-        (struct node_entry){builder->used, (uint16_t)key.bytes, (uint16_t)value.bytes};
+        (struct node_entry){builder->used, (uint16_t)key.bytes,
+                            (uint16_t)(form.bytes | (value.is_sparse ? DISK_VALUE_SPARSE : 0))};
     if (key.bytes)
         memcpy(builder->bytes + builder->used, key.data, key.bytes);
-    if (value.bytes)
-        memcpy(builder->bytes + builder->used + key.bytes, value.data, value.bytes);
+    if (form.bytes)
+        memcpy(builder->bytes + builder->used + key.bytes, form.data, form.bytes);
     builder->used += bytes;
 }
 
@@ -242,9 +258,9 @@ void node_builder_take(struct node_builder *builder, uint32_t count, uint32_t le
         uint16_t lengths[2] = {(uint16_t)(entry->key_bytes - prefix), entry->value_bytes};
         memcpy(node + offsets + 2 * i, &place, sizeof place);
         memcpy(node + at, lengths, sizeof lengths);
-        memcpy(node + at + 4, builder->bytes + entry->at + prefix,
-               (uint32_t)lengths[0] + lengths[1]);
-        at += 4u + lengths[0] + lengths[1];
+        const uint32_t bytes = lengths[0] + (lengths[1] & ~DISK_VALUE_SPARSE);
+        memcpy(node + at + 4, builder->bytes + entry->at + prefix, bytes);
+        at += 4u + bytes;
     }
     assert(at == size);
     memset(node + at, 0, DISK_TREE_NODE_BYTES - at);

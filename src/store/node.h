@@ -19,7 +19,14 @@ static inline uint32_t node_level(const void *node)
 }
 struct slice node_prefix(const void *node);
 struct slice node_suffix(const void *node, uint32_t index);
-struct slice node_value(const void *node, uint32_t index);
+/* A value as a node has it. */
+struct node_value {
+    struct slice form;
+    bool is_sparse; /* format/sparse.h; else the form is the value itself */
+};
+struct node_value node_value(const void *node, uint32_t index);
+/* Copy the value itself into room bytes at out. Returns its length, or -ERANGE. */
+must_check int node_value_read(struct node_value value, void *out, uint32_t room);
 /* The whole key into key (NODE_KEY_MAX bytes). Returns its length. */
 uint32_t node_key(const void *node, uint32_t index, uint8_t *key);
 /* First index whose key is >= key (count: none). */
@@ -35,7 +42,7 @@ bool node_sorted(const void *node);
 struct node_entry {
     uint32_t at; /* in bytes: key, then value */
     uint16_t key_bytes;
-    uint16_t value_bytes;
+    uint16_t value_bytes; /* as on disk: perhaps with DISK_VALUE_SPARSE */
 };
 struct node_builder {
     uint8_t *bytes;
@@ -48,7 +55,7 @@ struct node_builder {
 void node_builder_init(struct node_builder *builder);
 void node_builder_fini(struct node_builder *builder);
 /* key must be greater than the one before. */
-void node_builder_add(struct node_builder *builder, struct slice key, struct slice value);
+void node_builder_add(struct node_builder *builder, struct slice key, struct node_value value);
 /* Bytes a node of entries [0, count) would take. */
 uint32_t node_builder_size(const struct node_builder *builder, uint32_t count);
 /* There is more than a node can hold, with something to spare for the next one: time to take a

@@ -138,14 +138,7 @@ static int leaf_get(const void *leaf, struct slice key, void *value, uint32_t ca
 {
     bool equal;
     uint32_t index = node_lower_bound(leaf, key, &equal);
-    if (!equal)
-        return -ENOENT;
-    struct slice found = node_value(leaf, index);
-    if (found.bytes > capacity)
-        return -ERANGE;
-    if (found.bytes)
-        memcpy(value, found.data, found.bytes);
-    return (int)found.bytes;
+    return equal ? node_value_read(node_value(leaf, index), value, capacity) : -ENOENT;
 }
 
 static may_yield int get(struct store *store, struct slice key, void *value, uint32_t capacity)

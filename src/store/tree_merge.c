@@ -20,12 +20,16 @@
  *      the accounting.
  * TM6  One stage (both copies of 8 nodes) is being written while the next one is filled, and a few
  *      leaves are being read (read_ahead.c). More I/O at once would keep the journal waiting.
+ * TM7  A changed row is stored without its zeroes if the store's level allows that. The superblock
+ *      takes the level after the merge, so it covers all rows. Other rows keep their form.
  */
 #include "store/store_internal.h"
 
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "base/plant.h"
+#include "format/level.h"
+#include "format/sparse.h"
 #include "store/read_ahead.h"
 #include "store/zone.h"
 
@@ -57,6 +61,7 @@ struct merge {
     struct waitq copied;
     struct read_ahead ahead;
     struct node_builder builders[DISK_TREE_LEVEL_MAX + 2];
+    uint8_t sparse[STORE_VALUE_MAX]; /* the form of the row that is being added */
 };
 
 /* Would node_space begin a new segment? */
@@ -177,7 +182,12 @@ static may_yield int stage_write(struct merge *merge)
 }
 
 static may_yield int builder_add(struct merge *merge, uint32_t level, struct slice key,
-                                 struct slice value);
+                                 struct node_value value);
+
+static struct node_value value_of(const struct disk_pointer *pointer)
+{
+    return (struct node_value){.form = slice_of(pointer, sizeof *pointer)};
+}
 
 /* The shortest key that is above the leaf before and not above first. */
 static struct slice separator(const struct merge *merge, uint32_t level, struct slice first)
@@ -229,12 +239,11 @@ static may_yield int emit(struct merge *merge, uint32_t level, bool final)
     cache_forget(store, &pointer);
     if (level > 0 || merge->warm)
         cache_insert(store, &pointer, node);
-    return builder_add(merge, level + 1, slice_of(key, first.bytes),
-                       slice_of(&pointer, sizeof pointer));
+    return builder_add(merge, level + 1, slice_of(key, first.bytes), value_of(&pointer));
 }
 
 static may_yield int builder_add(struct merge *merge, uint32_t level, struct slice key,
-                                 struct slice value)
+                                 struct node_value value)
 {
     assert(level <= DISK_TREE_LEVEL_MAX);
     node_builder_add(&merge->builders[level], key, value);
@@ -293,8 +302,7 @@ static may_yield int reuse(struct merge *merge, uint32_t level, struct slice key
     for (uint32_t i = 0; i <= level && result == 0; i++)
         result = flush_level(merge, i);
     merge->have_last = false;
-    return result < 0 ? result
-                      : builder_add(merge, level + 1, key, slice_of(pointer, sizeof *pointer));
+    return result < 0 ? result : builder_add(merge, level + 1, key, value_of(pointer));
 }
 
 static may_yield int add_row(struct merge *merge)
@@ -304,7 +312,13 @@ static may_yield int add_row(struct merge *merge)
     merge->rows++;
     if (!row->value)
         return 0;
-    return builder_add(merge, 0, memtable_key(row), slice_of(row->value, row->value_bytes));
+    const struct slice plain = slice_of(row->value, row->value_bytes);
+    const bool may =
+        merge->store->level >= FORMAT_LEVEL_SPARSE || PLANT(LEVEL_TREE_EARLY); /* TM7 */
+    assert(plain.bytes <= sizeof merge->sparse);
+    const uint32_t bytes = may ? sparse_encode(plain, merge->sparse) : 0;
+    const struct node_value value = {bytes ? slice_of(merge->sparse, bytes) : plain, bytes > 0};
+    return builder_add(merge, 0, memtable_key(row), value);
 }
 
 static may_yield int merge_leaf(struct merge *merge, const void *leaf, struct slice upper)
