@@ -457,6 +457,28 @@ static void idle_pasts_body(void)
     CHECK(hold_past(client, 11) == idle);
 }
 
+/* The large buffers of a burst give their memory back. Those that are still needed keep it. */
+static void idle_buffers_body(void)
+{
+    start();
+    struct fuse_keep *keep = test.front.options.keep;
+    for (uint32_t minute = 0; minute < 4; minute++) {
+        struct buf *bufs[8];
+        const uint32_t count = minute == 0 ? ARRAY_COUNT(bufs) : 2;
+        for (uint32_t i = 0; i < count; i++) {
+            struct buf *large = fuse_keep_expect(keep, 0);
+            bufs[i] = fuse_keep_take(keep, &large, FUSE_READ_BUFFER);
+        }
+        for (uint32_t i = 0; i < count; i++) {
+            fuse_keep_answered(bufs[i]);
+            buf_put(bufs[i]);
+        }
+        CHECK(minute > 0 || keep->present_free == count);
+        fiber_sleep(60 * NS_PER_S);
+    }
+    CHECK(keep->present_free == 2);
+}
+
 static void play(void (*body)(void))
 {
     fake_start(21);
@@ -500,6 +522,11 @@ static void idle_pasts(void **state)
     play(idle_pasts_body);
 }
 
+static void idle_buffers(void **state)
+{
+    play(idle_buffers_body);
+}
+
 static void next_daemons(void **state)
 {
     play(kept_tries_body);
@@ -519,6 +546,7 @@ int main(void)
                                        cmocka_unit_test(second_tries),
                                        cmocka_unit_test(next_daemons),
                                        cmocka_unit_test(kept_pasts),
-                                       cmocka_unit_test(idle_pasts)};
+                                       cmocka_unit_test(idle_pasts),
+                                       cmocka_unit_test(idle_buffers)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
