@@ -39,6 +39,8 @@
 #include "cmd/site_token.h"
 #include "cmd/status_internal.h"
 #include "cmd/volume_setting.h"
+#include "env/mount_table.h"
+#include "env/small_file.h"
 #include "session/text_file.h"
 
 /* ---- command lines -------------------------------------------------------------------------- */
@@ -689,6 +691,40 @@ static void test_site_lag(void **state)
     assert_int_equal(lag_of(some, some), 14);
 }
 
+/* The user has chosen a place and a source that look like other fields. */
+static void test_mount_table(void **state)
+{
+    char text[] =
+        "7 1 0:52 / /a\\040-\\040b\\134 rw shared:1 master:2 - fuse.x ,user_id=0 rw,user_id=5\n"
+        "broken\n"
+        "8 1 259:3 /sub /c rw - ext4  ro,xuser_id=1,user_ids=2\n";
+    struct mount_table table = {.file = fmemopen(text, strlen(text), "r")};
+    struct mount_row row;
+    assert_true(mount_table_next(&table, &row));
+    assert_string_equal(row.place, "/a - b\\");
+    assert_string_equal(row.type, "fuse.x");
+    assert_int_equal(mount_row_number(&row, "user_id"), 5);
+    assert_true(mount_table_next(&table, &row));
+    assert_true(row.id == 8 && row.major == 259 && row.minor == 3);
+    assert_string_equal(row.root, "/sub");
+    assert_string_equal(row.source, "");
+    assert_true(mount_row_number(&row, "user_id") == -1);
+    assert_false(mount_table_next(&table, &row));
+    mount_table_close(&table);
+}
+
+static void test_small_file(void **state)
+{
+    const char *path = "/proc/self/status";
+    char text[5];
+    assert_int_equal(small_file_read(path, text, sizeof text), 4);
+    assert_string_equal(text, "Name");
+    assert_false(small_file_line("/proc/self/none", text, sizeof text));
+    assert_int_equal(small_file_field(path, "PPid:", 10, 0), getppid());
+    assert_int_equal(small_file_field(path, "id:", 10, 7), 7);
+    assert_int_equal(small_file_number(path, 7), 7);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -710,6 +746,8 @@ int main(void)
         cmocka_unit_test(test_site_token),
         cmocka_unit_test(test_safe_texts),
         cmocka_unit_test(test_site_lag),
+        cmocka_unit_test(test_mount_table),
+        cmocka_unit_test(test_small_file),
         cmocka_unit_test(test_demo_dir_without_home),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -10,19 +10,14 @@
 #include <unistd.h>
 
 #include "cmd/report.h"
+#include "env/small_file.h"
 
 enum { SECTOR_BYTES = 512 }; /* of sysfs, whatever the device has */
 
 /* A number of the kernel about a device; absent: what it says where there is none. */
 static uint64_t number(const char *sys, const char *name, const char *what, uint64_t absent)
 {
-    unsigned long long value = absent;
-    FILE *file = fopen(report_text("%s/%s/%s", sys, name, what), "re");
-    if (file && fscanf(file, "%llu", &value) != 1)
-        value = absent;
-    if (file)
-        (void)fclose(file);
-    return value;
+    return small_file_number(report_text("%s/%s/%s", sys, name, what), absent);
 }
 
 static int larger_first(const void *one, const void *other)

@@ -27,6 +27,7 @@
 #include "cmd/session.h"
 #include "env/disk_cipher.h"
 #include "env/linux.h"
+#include "env/mount_table.h"
 #include "node/node.h"
 
 enum { LOOK_BYTES = 1 << 20, LOOKS = 16 };
@@ -51,23 +52,16 @@ static void find_mount(const char *path, char text[PROBE_TEXT_MAX])
     struct stat device, other;
     if (stat(path, &device) < 0 || !S_ISBLK(device.st_mode))
         return;
-    FILE *table = fopen("/proc/self/mountinfo", "re");
-    if (!table)
-        return;
-    const char *wanted = report_text("%u:%u", major(device.st_rdev), minor(device.st_rdev));
-    char *row = NULL, number[24], place[101], source[256];
-    for (size_t room = 0; !text[0] && getline(&row, &room, table) > 0;) {
-        const char *rest = strstr(row, " - ");
-        if (!rest || sscanf(row, "%*s %*s %23s %*s %100s", number, place) != 2 ||
-            sscanf(rest, " - %*s %255s", source) != 1)
-            continue;
-        if (strcmp(number, wanted) == 0 ||
-            (strncmp(source, "/dev/", strlen("/dev/")) == 0 && stat(source, &other) == 0 &&
+    struct mount_table table;
+    struct mount_row row;
+    mount_table_open(&table);
+    while (!text[0] && mount_table_next(&table, &row)) {
+        if (makedev(row.major, row.minor) == device.st_rdev ||
+            (strncmp(row.source, "/dev/", strlen("/dev/")) == 0 && stat(row.source, &other) == 0 &&
              S_ISBLK(other.st_mode) && other.st_rdev == device.st_rdev))
-            snprintf(text, PROBE_TEXT_MAX, "mounted at %s", place);
+            snprintf(text, PROBE_TEXT_MAX, "mounted at %.100s", report_safe(row.place));
     }
-    free(row);
-    (void)fclose(table);
+    mount_table_close(&table);
 }
 
 static void find_user(const char *path, char text[PROBE_TEXT_MAX])

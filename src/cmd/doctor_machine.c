@@ -23,6 +23,7 @@
 #include "cmd/mount_show.h"
 #include "cmd/report.h"
 #include "cmd/serve.h"
+#include "env/small_file.h"
 
 #define FUSE_DEVICE  "/dev/fuse"
 #define FIX_CLOCK    "on the machine whose clock is wrong: timedatectl set-ntp true"
@@ -63,11 +64,7 @@ static const char *io_uring_fix(int error)
         return "raise the limit of locked memory: ulimit -l unlimited, LimitMEMLOCK=infinity";
     if (error == EMFILE)
         return "raise the limit of open files: ulimit -n";
-    FILE *file = fopen("/proc/sys/kernel/io_uring_disabled", "re");
-    const bool disabled = file && fgetc(file) != '0';
-    if (file)
-        (void)fclose(file);
-    if (disabled)
+    if (small_file_number("/proc/sys/kernel/io_uring_disabled", 0) != 0)
         return "sysctl -w kernel.io_uring_disabled=0, and the same in /etc/sysctl.d";
     if (prctl(PR_GET_SECCOMP) > 0)
         return "let the seccomp profile of this container or service allow io_uring_setup, "

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "cmd/report.h"
+#include "env/small_file.h"
 
 enum { TIMEOUT_S = 5, XID = 0x63667364, GETPORT = 3, ARGUMENTS_MAX = 4, HEAD_WORDS = 11 };
 enum { TCP_LISTENS = 10 };
@@ -127,15 +128,12 @@ static bool find_socket(const char *table, uint16_t port, unsigned long *ret_ino
     return found;
 }
 
-/* "" if there is none. */
-static const char *first_line(const char *path)
+/* "" if it is gone. */
+static const char *process_name(long pid)
 {
-    FILE *file = fopen(path, "re");
-    char line[256] = "";
-    const bool has = file && fgets(line, sizeof line, file);
-    if (file)
-        (void)fclose(file); /* it was only read */
-    return has ? report_text("%.*s", (int)strcspn(line, "\n"), line) : "";
+    char name[64];
+    small_file_line(report_text("/proc/%ld/comm", pid), name, sizeof name);
+    return report_safe(report_text("%s", name));
 }
 
 /* A process that has the socket, other than the first: systemd keeps those of services. */
@@ -152,9 +150,7 @@ static const char *find_process(unsigned long inode)
             pid = strtol(found.gl_pathv[i] + strlen("/proc/"), NULL, 10);
     }
     globfree(&found);
-    return pid ? report_text("%s (process %ld)",
-                             report_safe(first_line(report_text("/proc/%ld/comm", pid))), pid)
-               : NULL;
+    return pid ? report_text("%s (process %ld)", process_name(pid), pid) : NULL;
 }
 
 const char *onc_port_holder(uint16_t port)
@@ -167,7 +163,7 @@ const char *onc_port_holder(uint16_t port)
         return process;
     if (geteuid() != 0)
         return "a program of another user, or the kernel,";
-    return strtol(first_line("/proc/fs/nfsd/threads"), NULL, 10) > 0
+    return small_file_number("/proc/fs/nfsd/threads", 0) > 0
                ? ONC_KERNEL_NFSD
                : "the kernel, or a program of another container,";
 }

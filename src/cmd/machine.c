@@ -15,6 +15,7 @@
 #include "cmd/peers.h"
 #include "cmd/report.h"
 #include "cmd/serve.h"
+#include "env/small_file.h"
 
 enum { COMMAND_BYTES = 4 * PATH_MAX };
 
@@ -23,26 +24,14 @@ static size_t read_command(int pid, char words[COMMAND_BYTES])
 {
     char path[32];
     snprintf(path, sizeof path, "/proc/%d/cmdline", pid);
-    FILE *file = fopen(path, "re");
-    const size_t bytes = file ? fread(words, 1, COMMAND_BYTES - 2, file) : 0;
-    if (file)
-        (void)fclose(file);
-    memset(words + bytes, 0, 2); /* ends a word that was cut, and the one behind it */
+    const size_t bytes = small_file_read(path, words, COMMAND_BYTES - 1);
+    words[bytes + 1] = '\0'; /* ends the word behind one that was cut */
     return bytes;
 }
 
 uid_t machine_user_of(int pid)
 {
-    char line[256];
-    uid_t user = (uid_t)-1;
-    FILE *file = fopen(report_text("/proc/%d/status", pid), "re");
-    while (file && user == (uid_t)-1 && fgets(line, sizeof line, file)) {
-        if (strncmp(line, "Uid:", 4) == 0)
-            user = (uid_t)strtoul(line + 4, NULL, 10);
-    }
-    if (file)
-        (void)fclose(file);
-    return user;
+    return (uid_t)small_file_field(report_text("/proc/%d/status", pid), "Uid:", 10, (uid_t)-1);
 }
 
 const char *machine_command_of(int pid)
@@ -70,12 +59,9 @@ static bool may_be_server(int pid)
 {
     char path[32], name[32] = "";
     snprintf(path, sizeof path, "/proc/%d/comm", pid);
-    FILE *file = fopen(path, "re");
-    const bool read = file && fgets(name, sizeof name, file);
-    if (file)
-        (void)fclose(file);
+    small_file_read(path, name, sizeof name);
     /* One that starts anew has the second name for a moment (process_keep_name). */
-    return read && (strcmp(name, "claudefsd\n") == 0 || strcmp(name, "exe\n") == 0);
+    return strcmp(name, "claudefsd\n") == 0 || strcmp(name, "exe\n") == 0;
 }
 
 static bool serves(int pid, const struct stat *disk)

@@ -47,6 +47,7 @@
 #include "cmd/process.h"
 #include "cmd/report.h"
 #include "env/linux.h"
+#include "env/small_file.h"
 #include "format/disk_cache.h"
 #include "front/fuse/keep.h"
 
@@ -136,11 +137,7 @@ struct disk *mount_cache_disk(uint64_t bytes)
 static struct disk_cache_kept head_now(void)
 {
     struct disk_cache_kept head = {.layout = keep_layout()};
-    const int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
-    if (fd >= 0 && read(fd, head.boot, sizeof head.boot) < 0)
-        head.boot[0] = 0;
-    if (fd >= 0)
-        close(fd);
+    small_file_read("/proc/sys/kernel/random/boot_id", head.boot, sizeof head.boot);
     return head;
 }
 

@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
-#include <mntent.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +16,8 @@
 
 #include "cmd/process.h"
 #include "cmd/report.h"
+#include "env/mount_table.h"
+#include "env/small_file.h"
 #include "front/fuse/fuse.h"
 
 enum {
@@ -24,88 +25,45 @@ enum {
     ASK_TIMEOUT_MS = 5000,
 };
 
-/* Octal escapes of /proc/self/mounts. */
-static void unescape(char *text)
+static bool is_claudefs(const struct mount_row *row)
 {
-    char *out = text;
-    for (const char *in = text; *in; out++) {
-        if (*in == '\\' && strlen(in) >= 4) {
-            const char digits[4] = {in[1], in[2], in[3], '\0'};
-            *out = (char)strtoul(digits, NULL, 8);
-            in += 4;
-        } else {
-            *out = *in++;
-        }
-    }
-    *out = '\0';
+    return strcmp(row->type, "fuse.claudefs") == 0;
 }
 
 /* Do the options of a mount say that a user other than root and us has made it? The kernel writes
  * them. That user chooses the other fields of the mount table. */
-static bool names_other_user(const char *options)
+static bool names_other_user(const struct mount_row *row)
 {
-    static const char name[] = ",user_id=";
-    const char *user = options ? strstr(options, name) : NULL;
-    const unsigned long uid = user ? strtoul(user + strlen(name), NULL, 10) : 0;
-    return uid != 0 && uid != geteuid();
-}
-
-/* A line of the mount table. */
-struct row {
-    char *line; /* the caller frees it after the last one */
-    size_t room;
-    const char *place;
-    bool ours;    /* a ClaudeFS is there */
-    bool foreign; /* another user's FUSE mount, of any type */
-};
-
-/* False: the end. */
-static bool next_mount(FILE *table, struct row *row)
-{
-    while (getline(&row->line, &row->room, table) > 0) {
-        char *place = strchr(row->line, ' ');
-        char *type = place ? strchr(place + 1, ' ') : NULL;
-        if (!type)
-            continue;
-        *type++ = '\0';
-        unescape(place + 1);
-        row->place = place + 1;
-        row->ours = strncmp(type, "fuse.claudefs ", 14) == 0;
-        row->foreign = names_other_user(strchr(type, ' '));
-        return true;
-    }
-    return false;
+    const int64_t uid = mount_row_number(row, "user_id");
+    return uid > 0 && uid != geteuid();
 }
 
 bool mount_present(const char *path)
 {
-    struct row row = {0};
+    struct mount_table table;
+    struct mount_row row;
     bool present = false;
-    FILE *table = fopen("/proc/self/mounts", "re");
-    if (!table)
-        return false;
-    while (!present && next_mount(table, &row))
-        present = row.ours && strcmp(row.place, path) == 0;
-    free(row.line);
-    fclose(table);
+    mount_table_open(&table);
+    while (!present && mount_table_next(&table, &row))
+        present = is_claudefs(&row) && strcmp(row.place, path) == 0;
+    mount_table_close(&table);
     return present;
 }
 
 uint32_t mount_list(const char *ret_places[MOUNTS_MAX])
 {
-    const char *own = report_text("user_id=%u", geteuid());
-    const struct mntent *entry;
+    struct mount_table table;
+    struct mount_row row;
     uint32_t count = 0;
-    FILE *table = setmntent("/proc/self/mounts", "re");
-    while (table && count < MOUNTS_MAX && (entry = getmntent(table))) {
-        if (strcmp(entry->mnt_type, "fuse.claudefs") != 0 ||
-            (geteuid() != 0 && !hasmntopt(entry, own)))
+    mount_table_open(&table);
+    while (count < MOUNTS_MAX && mount_table_next(&table, &row)) {
+        if (!is_claudefs(&row) ||
+            (geteuid() != 0 && mount_row_number(&row, "user_id") != geteuid()))
             continue;
         memmove(ret_places + 1, ret_places, count++ * sizeof *ret_places);
-        ret_places[0] = report_text("%s", entry->mnt_dir);
+        ret_places[0] = report_text("%s", row.place);
     }
-    if (table)
-        endmntent(table);
+    mount_table_close(&table);
     return count;
 }
 
@@ -119,15 +77,14 @@ static bool lies_in(const char *path, const char *place)
 
 bool mount_is_awaited(const char *path)
 {
-    const char *own = report_text("pgrp=%d", getpgrp());
-    const struct mntent *entry;
+    struct mount_table table;
+    struct mount_row row;
     bool awaited = false;
-    FILE *table = setmntent("/proc/self/mounts", "re");
-    while (table && !awaited && (entry = getmntent(table)))
-        awaited = strcmp(entry->mnt_type, "autofs") == 0 && hasmntopt(entry, own) &&
-                  lies_in(path, entry->mnt_dir);
-    if (table)
-        endmntent(table);
+    mount_table_open(&table);
+    while (!awaited && mount_table_next(&table, &row))
+        awaited = strcmp(row.type, "autofs") == 0 && mount_row_number(&row, "pgrp") == getpgrp() &&
+                  lies_in(path, row.place);
+    mount_table_close(&table);
     return awaited;
 }
 
@@ -135,22 +92,20 @@ bool mount_is_awaited(const char *path)
  * or_foreign: another user's mount counts, too. He may have put it there to hide a ClaudeFS. */
 static bool mount_around(const char *path, bool or_foreign, char ret_place[PATH_MAX])
 {
-    struct row row = {0};
+    struct mount_table table;
+    struct mount_row row;
     bool found = false;
     size_t longest = 0;
-    FILE *table = fopen("/proc/self/mounts", "re");
-    if (!table)
-        return false;
-    while (next_mount(table, &row)) {
+    mount_table_open(&table);
+    while (mount_table_next(&table, &row)) {
         size_t bytes = strlen(row.place);
         if (!lies_in(path, row.place) || bytes < longest || bytes >= PATH_MAX)
             continue; /* of mounts at one place, the last one lies on top */
         longest = bytes;
-        found = row.ours || (or_foreign && row.foreign);
+        found = is_claudefs(&row) || (or_foreign && names_other_user(&row));
         memcpy(ret_place, row.place, bytes + 1);
     }
-    free(row.line);
-    fclose(table);
+    mount_table_close(&table);
     return found;
 }
 
@@ -200,35 +155,21 @@ int mount_find(const char *path, struct mount_at *ret_at)
     return -EINVAL;
 }
 
-/* The first line of a file that begins so; NULL if there is none. The caller frees it. */
-static char *line_of(const char *path, const char *begin)
-{
-    char *line = NULL;
-    size_t room = 0;
-    bool found = false;
-    FILE *file = fopen(path, "re");
-    while (file && !found && getline(&line, &room, file) > 0)
-        found = strncmp(line, begin, strlen(begin)) == 0;
-    if (file)
-        (void)fclose(file);
-    if (found)
-        return line;
-    free(line);
-    return NULL;
-}
-
 /* Has a user other than root and us made the mount that fd lies in? The descriptor decides, and not
  * a path: he can mount over a place at any moment, and with any type. */
 static bool is_foreign(int fd)
 {
-    static const char id_name[] = "mnt_id:";
-    char *id = line_of(report_text("/proc/self/fdinfo/%d", fd), id_name);
-    char *row = id ? line_of("/proc/self/mountinfo",
-                             report_text("%lu ", strtoul(id + strlen(id_name), NULL, 10)))
-                   : NULL;
-    const bool foreign = !row || names_other_user(strrchr(row, ' '));
-    free(id);
-    free(row);
+    const uint64_t id =
+        small_file_field(report_text("/proc/self/fdinfo/%d", fd), "mnt_id:", 10, UINT64_MAX);
+    struct mount_table table;
+    struct mount_row row;
+    bool foreign = true;
+    mount_table_open(&table);
+    while (mount_table_next(&table, &row)) {
+        if (row.id == id)
+            foreign = names_other_user(&row);
+    }
+    mount_table_close(&table);
     return foreign;
 }
 

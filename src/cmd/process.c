@@ -17,6 +17,7 @@
 
 #include "base/assert.h"
 #include "cmd/report.h"
+#include "env/small_file.h"
 
 enum { POLL_INTERVAL_MS = 5 };
 
@@ -27,12 +28,7 @@ static bool read_stat(int pid, char *ret_state, uint64_t *ret_start_ticks)
     char path[64];
     char text[1024];
     snprintf(path, sizeof path, "/proc/%d/stat", pid);
-    FILE *file = fopen(path, "re");
-    if (!file)
-        return false;
-    size_t bytes = fread(text, 1, sizeof text - 1, file);
-    fclose(file);
-    text[bytes] = '\0';
+    small_file_read(path, text, sizeof text);
     const char *rest = strrchr(text, ')'); /* the command's name may hold anything */
     if (!rest || rest[1] == '\0' || rest[2] == '\0')
         return false;

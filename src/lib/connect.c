@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "client/past.h"
+#include "env/small_file.h"
 #include "lib/lanes.h"
 #include "session/demo_dir.h"
 #include "session/keys.h"
@@ -110,16 +111,7 @@ int lib_find_cluster(struct cfs *fs, struct session_seeds *ret_seeds)
 /* umask(2) cannot read it without changing it for a moment, which other threads would see. */
 static uint32_t umask_of_process(void)
 {
-    char line[128];
-    uint32_t mask = 022;
-    FILE *status = fopen("/proc/self/status", "re");
-    while (status && fgets(line, sizeof line, status)) {
-        if (strncmp(line, "Umask:", 6) == 0)
-            mask = (uint32_t)strtoul(line + 6, NULL, 8);
-    }
-    if (status)
-        (void)fclose(status); /* it was only read */
-    return mask;
+    return (uint32_t)small_file_field("/proc/self/status", "Umask:", 8, 022);
 }
 
 static void take_user(struct cfs *fs)

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "env/small_file.h"
 #include "session/demo_dir.h"
 #include "session/session.h"
 #include "session/text.h"
@@ -18,12 +19,9 @@ const char *serve_default_dir(void)
 
 const char *serve_noted(const char *dir, const char *name)
 {
-    char text[DEMO_PATH_MAX] = "";
-    FILE *file = fopen(text_format("%s/%s", dir, name), "re");
-    bool read = file && fgets(text, sizeof text, file) && text[0] != '\n';
-    if (file)
-        (void)fclose(file);
-    return read ? text_format("%.*s", (int)strcspn(text, "\n"), text) : NULL;
+    char text[DEMO_PATH_MAX];
+    const bool read = small_file_line(text_format("%s/%s", dir, name), text, sizeof text);
+    return read ? text_format("%s", text) : NULL;
 }
 
 /* The directory of the further device with this number, or else the first free one. */

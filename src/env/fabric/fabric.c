@@ -21,6 +21,7 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "env/small_file.h"
 
 #define VARIABLE      "CLAUDEFS_FABRIC"
 #define POLL_VARIABLE "CLAUDEFS_FABRIC_POLL_US"
@@ -78,12 +79,8 @@ static uint64_t host_of_process(void)
         uint64_t user, shm_device, shm_inode, pids;
     } host = {.user = geteuid()};
     struct stat shm, pids;
-    FILE *file = fopen("/proc/sys/kernel/random/boot_id", "re");
-    const bool known = file && fgets(host.boot, sizeof host.boot, file) &&
-                       stat("/dev/shm", &shm) == 0 && stat("/proc/self/ns/pid", &pids) == 0;
-    if (file)
-        (void)fclose(file); /* it was only read */
-    if (!known)
+    if (small_file_read("/proc/sys/kernel/random/boot_id", host.boot, sizeof host.boot) == 0 ||
+        stat("/dev/shm", &shm) < 0 || stat("/proc/self/ns/pid", &pids) < 0)
         return 0;
     host.shm_device = shm.st_dev;
     host.shm_inode = shm.st_ino;

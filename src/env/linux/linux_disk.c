@@ -42,6 +42,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "env/small_file.h"
 
 enum {
     SUBMIT_EAGERLY = 4, /* requests; the rest goes at the end of the turn */
@@ -83,19 +84,13 @@ static int parent_sync(const char *path)
 static uint64_t queue_limit(dev_t device, const char *name)
 {
     char path[128];
-    unsigned long long value = 0;
+    uint64_t value = 0;
     /* Of a partition: the whole device is the folder above. */
     static const char *const folders[] = {"queue", "../queue"};
-    for (size_t i = 0; i < ARRAY_COUNT(folders); i++) {
+    for (size_t i = 0; i < ARRAY_COUNT(folders) && value == 0; i++) {
         (void)snprintf(path, sizeof path, "/sys/dev/block/%u:%u/%s/%s", major(device),
                        minor(device), folders[i], name);
-        FILE *file = fopen(path, "re");
-        if (!file)
-            continue;
-        if (fscanf(file, "%llu", &value) != 1)
-            value = 0;
-        (void)fclose(file);
-        break;
+        value = small_file_number(path, 0);
     }
     return value;
 }

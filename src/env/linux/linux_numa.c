@@ -22,23 +22,16 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 
-enum { LIST_BYTES = 8192 };
+#include "env/small_file.h"
 
-static bool line_read(const char *path, char *line, int bytes)
-{
-    FILE *file = fopen(path, "re");
-    const bool got = file && fgets(line, bytes, file);
-    if (file)
-        (void)fclose(file); /* it was only read */
-    return got;
-}
+enum { LIST_BYTES = 8192 };
 
 /* A file such as "0-3,8". The set is empty if there is none. */
 static void list_read(const char *path, cpu_set_t *ret_set)
 {
     char line[LIST_BYTES], *at = line;
     CPU_ZERO(ret_set);
-    if (!line_read(path, line, sizeof line))
+    if (!small_file_line(path, line, sizeof line))
         return;
     while (*at >= '0' && *at <= '9') {
         const unsigned long first = strtoul(at, &at, 10);
@@ -84,7 +77,7 @@ int numa_node_of_device(const char *sysfs, const char *path)
         return -1;
     for (char *slash; (slash = strrchr(folder, '/')) != NULL; *slash = '\0') {
         (void)snprintf(name, sizeof name, "%s/numa_node", folder);
-        if (line_read(name, line, sizeof line))
+        if (small_file_line(name, line, sizeof line))
             return (int)strtol(line, NULL, 10);
     }
     return -1;

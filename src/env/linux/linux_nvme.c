@@ -32,6 +32,7 @@
 
 #include "base/log.h"
 #include "env/linux/nvme_abi.h"
+#include "env/small_file.h"
 
 enum { PART_BYTES_MAX = 256 << 10 }; /* 64 pages: within every driver's limit of segments */
 
@@ -60,11 +61,9 @@ int nvme_name(const char *path, char *name, size_t size)
     if (!S_ISBLK(stat_now.st_mode) || strncmp(base, "nvme", 4) != 0)
         return 0;
     (void)snprintf(zoned, sizeof zoned, "/sys/block/%s/queue/zoned", base);
-    FILE *file = fopen(zoned, "re");
-    if (!file)
+    if (!small_file_line(zoned, model, sizeof model))
         return 0;
-    bool is_zoned = fgets(model, sizeof model, file) && strncmp(model, "none", 4) != 0;
-    (void)fclose(file);
+    bool is_zoned = strcmp(model, "none") != 0;
     int used = snprintf(name, size, "%.*sng%s", (int)(base - path), path, base + 4);
     return is_zoned && used < (int)size;
 }

@@ -23,6 +23,7 @@
 
 #include "base/mem.h"
 #include "env/blocking.h"
+#include "env/small_file.h"
 
 #define STEP_NS (100 * NS_PER_MS)
 
@@ -51,13 +52,7 @@ bool fuse_thread_read(uint32_t thread, const char *name, char text[FUSE_CALLER_T
 {
     char path[48];
     snprintf(path, sizeof path, "/proc/%u/%s", thread, name);
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    ssize_t bytes = read(fd, text, FUSE_CALLER_TEXT - 1);
-    close(fd);
-    text[MAX(bytes, 0)] = '\0';
-    return bytes > 0;
+    return small_file_read(path, text, FUSE_CALLER_TEXT) > 0;
 }
 
 struct fuse_aside *fuse_aside_new(void)

@@ -17,6 +17,8 @@
 #include "base/assert.h"
 #include "base/log.h"
 #include "env/linux.h"
+#include "env/mount_table.h"
+#include "env/small_file.h"
 
 #define FUSE_DEVICE "/dev/fuse"
 #define HELPER      "fusermount3"
@@ -209,62 +211,35 @@ int fuse_mount(const struct fuse_options *options, int *ret_fd)
     return result;
 }
 
-/* A line of the mount table. */
-struct mount_row {
-    uint32_t device;
-    char place[PATH_MAX];
-};
-
-/* The table has octal escapes for blanks, tabs, ends of lines and backslashes. */
-static void unescape(char *text)
+/* Is it a mount of a whole file system without a disk? A stat would ask ourselves. */
+static bool may_be_ours(const struct mount_row *row)
 {
-    for (const char *from = text; (*text = *from) != '\0'; text++) {
-        const bool escaped = from[0] == '\\' && strspn(from + 1, "01234567") >= 3;
-        if (escaped)
-            *text = (char)((from[1] - '0') << 6 | (from[2] - '0') << 3 | (from[3] - '0'));
-        from += escaped ? 4 : 1;
-    }
-}
-
-/* The next mount of a whole file system without a disk. A stat would ask ourselves. */
-static bool next_row(FILE *table, struct mount_row *ret_row)
-{
-    char line[3 * PATH_MAX];
-    while (fgets(line, sizeof line, table)) {
-        char *device = strstr(line, " 0:");
-        if (!device)
-            continue;
-        ret_row->device = (uint32_t)strtoul(device + strlen(" 0:"), &device, 10);
-        if (strncmp(device, " / ", 3) == 0 && sscanf(device + 3, "%4095s", ret_row->place) == 1) {
-            unescape(ret_row->place);
-            return true;
-        }
-    }
-    return false;
+    return row->major == 0 && strcmp(row->root, "/") == 0;
 }
 
 uint32_t fuse_device_number(const char *mountpoint)
 {
+    struct mount_table table;
     struct mount_row row;
     uint32_t device = 0;
-    FILE *table = fopen("/proc/self/mountinfo", "re");
-    if (!table)
-        return 0;
-    while (next_row(table, &row)) /* the last one lies on top */
-        device = strcmp(row.place, mountpoint) == 0 ? row.device : device;
-    fclose(table);
+    mount_table_open(&table);
+    while (mount_table_next(&table, &row)) {
+        if (may_be_ours(&row) && strcmp(row.place, mountpoint) == 0)
+            device = row.minor; /* the last one lies on top */
+    }
+    mount_table_close(&table);
     return device;
 }
 
 void fuse_each_place(uint32_t device, bool (*fn)(void *context, const char *place), void *context)
 {
+    struct mount_table table;
     struct mount_row row;
-    FILE *table = fopen("/proc/self/mountinfo", "re");
-    if (!table)
-        return;
-    while (next_row(table, &row) && (row.device != device || !fn(context, row.place)))
-        continue;
-    fclose(table);
+    bool done = false;
+    mount_table_open(&table);
+    while (!done && mount_table_next(&table, &row))
+        done = may_be_ours(&row) && row.minor == device && fn(context, row.place);
+    mount_table_close(&table);
 }
 
 int fuse_readahead_set(uint32_t device)
@@ -285,12 +260,8 @@ int fuse_readahead_set(uint32_t device)
 static long last_number(const char *path)
 {
     char line[256];
-    FILE *file = fopen(path, "re");
-    if (!file)
-        return -1;
-    size_t at = fgets(line, sizeof line, file) ? strcspn(line, "\n") : 0;
-    const size_t end = at;
-    fclose(file);
+    const size_t end = small_file_line(path, line, sizeof line) ? strlen(line) : 0;
+    size_t at = end;
     while (at > 0 && line[at - 1] >= '0' && line[at - 1] <= '9')
         at--;
     return at < end ? strtol(line + at, NULL, 10) : -1;

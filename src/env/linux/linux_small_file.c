@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: MIT */
+#include "env/small_file.h"
+
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+size_t small_file_read(const char *path, char *text, size_t room)
+{
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    const ssize_t got = fd < 0 ? 0 : read(fd, text, room - 1);
+    const size_t bytes = got < 0 ? 0 : (size_t)got;
+    if (fd >= 0)
+        close(fd);
+    text[bytes] = '\0';
+    return bytes;
+}
+
+bool small_file_line(const char *path, char *line, size_t room)
+{
+    small_file_read(path, line, room);
+    line[strcspn(line, "\n")] = '\0';
+    return line[0] != '\0';
+}
+
+uint64_t small_file_number(const char *path, uint64_t absent)
+{
+    return small_file_field(path, "", 10, absent);
+}
+
+uint64_t small_file_field(const char *path, const char *name, int base, uint64_t absent)
+{
+    char text[1024], *rest = text, *end;
+    const size_t name_bytes = strlen(name);
+    small_file_read(path, text, sizeof text);
+    for (const char *line; (line = strsep(&rest, "\n"));) {
+        if (strncmp(line, name, name_bytes) != 0)
+            continue;
+        const uint64_t value = strtoull(line + name_bytes, &end, base);
+        return end == line + name_bytes ? absent : value;
+    }
+    return absent;
+}
