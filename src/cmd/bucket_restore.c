@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "backup/backup.h"
+#include "base/hex.h"
 #include "cmd/demo.h"
 #include "cmd/keys.h"
 #include "cmd/object_options.h"
@@ -34,10 +35,9 @@ static int read_key(const char *path, uint8_t key[MAP_BLOB_KEY_BYTES])
         return refuse(EX_NOINPUT, path,
                       result == -EACCES ? "others can read this file" : error_text(result), fix);
     const char *digits = text + strspn(text, " \t\r\n");
-    if (strspn(digits, "0123456789abcdefABCDEF") != 2 * MAP_BLOB_KEY_BYTES)
+    if (!hex_parse(digits, MAP_BLOB_KEY_BYTES, key) ||
+        isxdigit((uint8_t)digits[2 * MAP_BLOB_KEY_BYTES]))
         return refuse(EX_DATAERR, path, "a key has 64 hexadecimal digits", fix);
-    for (size_t i = 0; i < MAP_BLOB_KEY_BYTES; i++)
-        key[i] = (uint8_t)strtoul((char[]){digits[2 * i], digits[2 * i + 1], '\0'}, NULL, 16);
     return EX_OK;
 }
 

@@ -22,6 +22,7 @@
 #include "base/errors.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/zero.h"
 #include "cmd/demo_dir.h"
 #include "cmd/report.h"
 #include "cmd/session.h"
@@ -106,14 +107,6 @@ static void find_signature(const char *path, char text[PROBE_TEXT_MAX])
     blkid_free_probe(probe);
 }
 
-static bool all_zero(const uint8_t *bytes, uint64_t count)
-{
-    for (uint64_t i = 0; i < count; i++)
-        if (bytes[i] != 0)
-            return false;
-    return true;
-}
-
 /* Not every format has a signature that is known. So this looks at several places, the end among
  * them; of zones, which are written from their beginning, only at the first. */
 static may_yield int look_for_data(struct disk *disk, bool *ret_empty)
@@ -127,7 +120,7 @@ static may_yield int look_for_data(struct disk *disk, bool *ret_empty)
     *ret_empty = true;
     for (uint32_t i = 0; i < looks && result == 0 && *ret_empty; i++) {
         result = disk_read(disk, round_down(i * last / (LOOKS - 1), DISK_BLOCK_BYTES), look, bytes);
-        *ret_empty = result == 0 && all_zero(look, bytes);
+        *ret_empty = result == 0 && is_all_zero(look, bytes);
     }
     mem_free(look);
     return result;
@@ -150,7 +143,7 @@ static may_yield int look_through_file(const char *path, struct disk *disk, bool
         at = data < 0 ? at : round_down((uint64_t)data, DISK_BLOCK_BYTES);
         const uint64_t bytes = MIN(size_bytes - at, (uint64_t)LOOK_BYTES);
         result = disk_read(disk, at, look, bytes);
-        *ret_empty = result == 0 && all_zero(look, bytes);
+        *ret_empty = result == 0 && is_all_zero(look, bytes);
     }
     mem_free(look);
     close(fd);

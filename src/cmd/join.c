@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/errors.h"
+#include "base/hex.h"
 #include "base/log.h"
 #include "cmd/demo_dir.h"
 #include "cmd/format.h"
@@ -28,10 +29,8 @@ static const char prefix[] = "cfs1.";
 void join_token_print(const struct join_token *token, char text[JOIN_TOKEN_MAX])
 {
     char hex[33], print[2 * KEY_PRINT_BYTES + 1];
-    for (size_t i = 0; i < sizeof token->cluster.bytes; i++)
-        snprintf(hex + 2 * i, 3, "%02x", token->cluster.bytes[i]);
-    for (size_t i = 0; i < sizeof token->print; i++)
-        snprintf(print + 2 * i, 3, "%02x", token->print[i]);
+    hex_print(token->cluster.bytes, sizeof token->cluster.bytes, hex);
+    hex_print(token->print, sizeof token->print, print);
     int used = snprintf(text, JOIN_TOKEN_MAX, "%s%s.%016" PRIx64 "%016" PRIx64 ".%s.", prefix, hex,
                         token->number, token->secret, print);
     for (uint32_t i = 0; i < token->seeds.count; i++) {
@@ -68,10 +67,8 @@ int join_token_parse(const char *text, struct join_token *ret_token)
     char *middle, *end;
     token.number = strtoull(report_text("%.16s", secret + 1), &middle, 16);
     token.secret = strtoull(secret + 17, &end, 16);
-    for (size_t i = 0; i < sizeof token.print; i++) {
-        if (sscanf(print + 1 + 2 * i, "%2hhx", &token.print[i]) != 1)
-            return -EINVAL;
-    }
+    if (!hex_parse(print + 1, sizeof token.print, token.print))
+        return -EINVAL;
     if (*middle != '\0' || end != print || token.number == 0)
         return -EINVAL;
     const char *name = seeds + strcspn(seeds, "@/"); /* an @ inside a URL does not count */

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/errors.h"
+#include "base/hex.h"
 #include "base/log.h"
 #include "cmd/demo_dir.h"
 #include "cmd/demo_nodes.h"
@@ -102,10 +103,8 @@ static int disk_key_read(const char *path, uint8_t ret_key[DISK_KEY_BYTES])
 {
     char text[DISK_KEY_TEXT];
     int result = keys_read(path, text, sizeof text);
-    for (uint32_t i = 0; i < DISK_KEY_BYTES && result == 0; i++) {
-        if (sscanf(text + (size_t)2 * i, "%2hhx", &ret_key[i]) != 1)
-            result = -EINVAL;
-    }
+    if (result == 0 && !hex_parse(text, DISK_KEY_BYTES, ret_key))
+        result = -EINVAL;
     return result;
 }
 
@@ -136,8 +135,7 @@ static int disk_key_keep(void *context, const struct format_uuid *cluster,
     uint8_t known[DISK_KEY_BYTES];
     if (disk_key_read(path, known) == 0 && memcmp(known, key, sizeof known) == 0)
         return 0; /* it may be a link to a safer place */
-    for (uint32_t i = 0; i < DISK_KEY_BYTES; i++)
-        (void)snprintf(text + (size_t)2 * i, 3, "%02x", key[i]);
+    hex_print(key, DISK_KEY_BYTES, text);
     text[DISK_KEY_TEXT - 2] = '\n';
     text[DISK_KEY_TEXT - 1] = '\0';
     int result = demo_make_dirs(disks_folder());

@@ -2,8 +2,9 @@
 #include "cmd/site_token.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
+
+#include "base/hex.h"
 
 static const char prefix[] = "cfsite1";
 static const char digits[] = "0123456789abcdef";
@@ -13,9 +14,7 @@ _Static_assert(sizeof prefix + 4 + 2 * offsetof(struct site_invitation, asker) <
 static char *put_field(char *text, const void *field, size_t bytes)
 {
     *text++ = '.';
-    for (size_t i = 0; i < bytes; i++)
-        text += snprintf(text, 3, "%02x", ((const uint8_t *)field)[i]);
-    return text;
+    return hex_print(field, bytes, text);
 }
 
 void site_token_print(const struct site_invitation *invitation, char text[SITE_TOKEN_MAX])
@@ -32,11 +31,7 @@ static const char *take_field(const char *text, void *field, size_t bytes)
 {
     if (!text || *text++ != '.' || strspn(text, digits) != 2 * bytes)
         return NULL;
-    for (size_t i = 0; i < bytes; i++, text += 2) {
-        const ptrdiff_t high = strchr(digits, text[0]) - digits;
-        ((uint8_t *)field)[i] = (uint8_t)(16 * high + (strchr(digits, text[1]) - digits));
-    }
-    return text;
+    return hex_parse(text, bytes, field) ? text + 2 * bytes : NULL;
 }
 
 int site_token_parse(const char *text, struct site_invitation *ret_invitation,

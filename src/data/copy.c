@@ -32,6 +32,7 @@
  *
  * Limits. While somebody else writes to the old bytes, each block is copied as it was at some
  * moment of the call. */
+#include "base/zero.h"
 #include "data/share.h"
 #include "data/write.h"
 
@@ -122,8 +123,7 @@ static may_yield int fetch(struct data_change *change, const struct wire_obj_req
 static bool is_zero(const struct data_service *service, const struct data_put *put, uint32_t index)
 {
     const uint8_t *block = buf_slice_data(&put->data) + (size_t)index * DATA_BLOCK_BYTES;
-    return put->crcs[index] == service->zero_crc && block[0] == 0 &&
-           memcmp(block, block + 1, DATA_BLOCK_BYTES - 1) == 0;
+    return put->crcs[index] == service->zero_crc && is_all_zero(block, DATA_BLOCK_BYTES);
 }
 
 /* Log the put's blocks, holes as holes. last: the progress with that. */

@@ -33,6 +33,7 @@
 
 #include "base/buf.h"
 #include "base/plant.h"
+#include "base/zero.h"
 #include "env/reactor_internal.h"
 
 enum { COPIES_BYTES_MAX = 8 << 20 };
@@ -64,18 +65,11 @@ static void translate(const struct disk_cipher *cipher, enum way way, uint64_t o
     assert(done && bytes == DISK_BLOCK_BYTES);
 }
 
-static bool is_zero(const uint8_t *block)
-{
-    uint64_t first;
-    memcpy(&first, block, sizeof first);
-    return first == 0 && memcmp(block, block + sizeof first, DISK_BLOCK_BYTES - sizeof first) == 0;
-}
-
 static void decrypt(const struct disk_cipher *cipher, const struct disk_io *io)
 {
     for (uint32_t at = 0; at < io->bytes; at += DISK_BLOCK_BYTES) {
         uint8_t *block = (uint8_t *)io->data + at;
-        if (!is_zero(block) || PLANT(DISK_CIPHER_HOLES)) /* E4 */
+        if (!is_all_zero(block, DISK_BLOCK_BYTES) || PLANT(DISK_CIPHER_HOLES)) /* E4 */
             translate(cipher, DECRYPT, io->offset + at, block, block);
     }
 }

@@ -11,6 +11,8 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "base/hex.h"
+
 #define ALGORITHM "AWS4-HMAC-SHA256"
 
 enum {
@@ -19,21 +21,11 @@ enum {
     SCOPE_MAX = 64,
 };
 
-static void to_hex(const uint8_t hash[SHA256_DIGEST_LENGTH], char text[SIGN_HASH_TEXT])
-{
-    static const char digits[] = "0123456789abcdef";
-    for (size_t i = 0; i < SHA256_DIGEST_LENGTH; i++) {
-        *text++ = digits[hash[i] >> 4];
-        *text++ = digits[hash[i] & 15];
-    }
-    *text = '\0';
-}
-
 static void hash_end(SHA256_CTX *context, char text[SIGN_HASH_TEXT])
 {
     uint8_t hash[SHA256_DIGEST_LENGTH];
     SHA256_Final(hash, context);
-    to_hex(hash, text);
+    hex_print(hash, SHA256_DIGEST_LENGTH, text);
 }
 
 static SHA256_CTX context_of(const struct object_body *body)
@@ -140,7 +132,7 @@ void sign_authorize(const struct sign_request *request,
         memcpy(key, mac, sizeof mac);
         key_bytes = sizeof mac;
     }
-    to_hex(mac, hash);
+    hex_print(mac, SHA256_DIGEST_LENGTH, hash);
     snprintf(ret_value, SIGN_AUTHORIZATION_MAX,
              ALGORITHM " Credential=%s/%s,SignedHeaders=%s,Signature=%s", credentials->access_key,
              scope, names, hash);

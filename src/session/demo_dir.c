@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include "session/demo_dir.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <jansson.h>
 #include <limits.h>
@@ -12,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/hex.h"
 #include "session/text.h"
 
 enum { DEMO_SCHEMA = 1 };
@@ -30,10 +30,8 @@ int uuid_parse(const char *text, struct format_uuid *ret_uuid)
     for (size_t i = 0; i < sizeof uuid.bytes; i++) {
         if (*text == '-')
             text++;
-        if (!isxdigit((unsigned char)text[0]) || !isxdigit((unsigned char)text[1]))
+        if (!hex_parse(text, 1, &uuid.bytes[i]))
             return -EINVAL;
-        const char digits[3] = {text[0], text[1], '\0'};
-        uuid.bytes[i] = (uint8_t)strtoul(digits, NULL, 16);
         text += 2;
     }
     if (*text != '\0')

@@ -2,13 +2,8 @@
 /* SITE_READ: a window of a file, for a fetch of the other site (theory in fetch.c). */
 #include "base/mem.h"
 #include "base/plant.h"
+#include "base/zero.h"
 #include "site/site_internal.h"
-
-static bool is_zero(struct slice piece)
-{
-    const uint8_t *bytes = piece.data;
-    return bytes[0] == 0 && memcmp(bytes, bytes + 1, piece.bytes - 1) == 0;
-}
 
 /* Returns whether all is zero. */
 static may_yield bool put_pieces(struct site *site, const struct wire_site_read_req *req,
@@ -19,7 +14,8 @@ static may_yield bool put_pieces(struct site *site, const struct wire_site_read_
     for (uint32_t i = 0, at = 0; at < window.bytes; i++, at += SITE_PIECE_BYTES) {
         const struct slice piece = slice_of((const uint8_t *)window.data + at,
                                             MIN(window.bytes - at, (uint32_t)SITE_PIECE_BYTES));
-        struct wire_site_frame frame = {.method = is_zero(piece) ? SITE_PIECE_ZERO : 0};
+        struct wire_site_frame frame = {
+            .method = is_all_zero(piece.data, piece.bytes) ? SITE_PIECE_ZERO : 0};
         all_zero &= frame.method != 0;
         if (req->hashes[i] != 0 && req->hashes[i] == site_hash(piece, req->seed))
             frame.method = SITE_PIECE_SAME;

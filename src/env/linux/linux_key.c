@@ -15,6 +15,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "base/hex.h"
 #include "env/linux/linux_internal.h"
 
 enum { UUID_TEXT = 37, NAME_TEXT = 64 };
@@ -27,21 +28,6 @@ static const char *const role_names[] = {
     [KEY_ADMIN] = "admin",
     [KEY_NODE] = "node",
 };
-
-static void hex_print(const uint8_t *bytes, size_t count, char *text)
-{
-    for (size_t i = 0; i < count; i++)
-        snprintf(text + 2 * i, 3, "%02x", bytes[i]);
-}
-
-static bool hex_read(const char *text, uint8_t *bytes, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (sscanf(text + 2 * i, "%2hhx", &bytes[i]) != 1)
-            return false;
-    }
-    return true;
-}
 
 /* ---- certificates ---------------------------------------------------------------------------- */
 
@@ -112,7 +98,8 @@ bool linux_key_owner(const X509 *cert, struct key_owner *ret_owner)
     if (X509_NAME_get_text_by_NID(name, NID_organizationName, id, sizeof id) !=
             2 * sizeof owner.cluster.bytes ||
         X509_NAME_get_text_by_NID(name, NID_commonName, common, sizeof common) <= 0 ||
-        !hex_read(id, owner.cluster.bytes, sizeof owner.cluster.bytes) || !terms_read(cert, &owner))
+        !hex_parse(id, sizeof owner.cluster.bytes, owner.cluster.bytes) ||
+        !terms_read(cert, &owner))
         return false;
     bool known = strcmp(common, AUTHORITY) == 0;
     if (!known && sscanf(common, "%63s %llx", role, &number) != 2)
@@ -162,8 +149,8 @@ static bool stranger_read(const char *text, struct linux_key *key)
 {
     const char *id = text + strlen(STRANGER);
     return strlen(id) == 2 * (sizeof key->owner.cluster + sizeof key->print) + 1 &&
-           hex_read(id, key->owner.cluster.bytes, sizeof key->owner.cluster) &&
-           hex_read(id + 2 * sizeof key->owner.cluster + 1, key->print, sizeof key->print);
+           hex_parse(id, sizeof key->owner.cluster, key->owner.cluster.bytes) &&
+           hex_parse(id + 2 * sizeof key->owner.cluster + 1, sizeof key->print, key->print);
 }
 
 /* Nobody is asked for a password: the reactor would wait for him. A key that needs one is none. */

@@ -12,22 +12,18 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/hex.h"
 #include "base/mem.h"
 #include "env/sim/sim_internal.h"
 
 static void uuid_text(const struct format_uuid *cluster, char text[33])
 {
-    for (size_t i = 0; i < sizeof cluster->bytes; i++)
-        snprintf(text + 2 * i, 3, "%02x", cluster->bytes[i]);
+    hex_print(cluster->bytes, sizeof cluster->bytes, text);
 }
 
 static bool uuid_read(const char *text, struct format_uuid *ret_cluster)
 {
-    for (size_t i = 0; i < sizeof ret_cluster->bytes; i++) {
-        if (sscanf(text + 2 * i, "%2hhx", &ret_cluster->bytes[i]) != 1)
-            return false;
-    }
-    return true;
+    return hex_parse(text, sizeof ret_cluster->bytes, ret_cluster->bytes);
 }
 
 static int sim_key_read(const char *text, struct sim_key *ret_key)
