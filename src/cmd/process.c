@@ -17,6 +17,7 @@
 
 #include "base/assert.h"
 #include "cmd/report.h"
+#include "env/linux.h"
 #include "env/small_file.h"
 
 enum { POLL_INTERVAL_MS = 5 };
@@ -278,9 +279,7 @@ const char *process_program_name(void)
 
 uint64_t process_now_ms(void)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    return linux_now_ns() / NS_PER_MS;
 }
 
 void process_sleep_ms(uint64_t ms)

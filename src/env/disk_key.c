@@ -78,14 +78,6 @@ static bool wrap(int way, const uint8_t disk_key[DISK_KEY_BYTES], struct disk_ci
     return done;
 }
 
-static void fill_random(void *bytes, size_t count)
-{
-    for (size_t at = 0; at < count; at += sizeof(uint64_t)) {
-        uint64_t word = env_entropy_u64();
-        memcpy((uint8_t *)bytes + at, &word, MIN(sizeof word, count - at));
-    }
-}
-
 /* ---- the header ------------------------------------------------------------------------------ */
 
 static struct disk_cipher_header *header_alloc(void)
@@ -295,10 +287,10 @@ int disk_cipher_new(struct disk *disk, const struct format_uuid *cluster, const 
     if (disk->device_bytes <= area_bytes(disk))
         return -ENOSPC;
     derive(authority, disk_key);
-    fill_random(device_key, sizeof device_key);
+    env_entropy_fill(device_key, sizeof device_key);
     struct disk_cipher_header *header = header_alloc();
     header->cluster = *cluster;
-    fill_random(header->nonce, sizeof header->nonce);
+    env_entropy_fill(header->nonce, sizeof header->nonce);
     bool wrapped = wrap(WRAP, disk_key, header, device_key);
     assert(wrapped);
     disk_cipher_header_seal(header);

@@ -83,4 +83,7 @@ void linux_command_send(struct linux_command *command, uint32_t op, const struct
  * text, and return true. */
 bool linux_key_update(char text[KEY_TEXT_MAX]);
 
+/* The monotonic clock, for any thread. It needs no reactor. */
+uint64_t linux_now_ns(void);
+
 #endif

@@ -20,6 +20,8 @@
  * Not here: fiber stacks (fiber.c), timers (timer.c), sleeping in the kernel (linux/), virtual time
  * (sim/). */
 #include "env/level.h"
+
+#include <string.h>
 #include "env/reactor_internal.h"
 
 enum {
@@ -199,6 +201,14 @@ uint64_t env_entropy_u64(void)
 {
     struct reactor *reactor = reactor_self();
     return reactor->backend->entropy(reactor);
+}
+
+void env_entropy_fill(void *data, size_t bytes)
+{
+    for (size_t at = 0; at < bytes; at += sizeof(uint64_t)) {
+        const uint64_t word = env_entropy_u64();
+        memcpy((uint8_t *)data + at, &word, MIN(sizeof word, bytes - at));
+    }
 }
 
 uint32_t env_level(void)

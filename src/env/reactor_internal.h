@@ -274,4 +274,7 @@ void *msg_parser_room(const struct msg_parser *parser, uint32_t *ret_bytes);
 /* bytes were received into the room. The message if that completed it, else NULL. */
 struct msg *msg_parser_filled(struct msg_parser *parser, uint32_t bytes);
 
+/* Bytes of env_entropy_u64. In env/linux they come from getrandom(2). */
+void env_entropy_fill(void *data, size_t bytes);
+
 #endif

@@ -17,5 +17,7 @@ uint64_t small_file_number(const char *path, uint64_t absent);
 /* The number behind name, in the first line that begins with name, or else absent. Only the first
  * KiB of the file is searched. */
 uint64_t small_file_field(const char *path, const char *name, int base, uint64_t absent);
+/* Make the name of a new file durable, by an fsync of its directory. 0 or -errno. */
+must_check int small_file_sync_name(const char *path);
 
 #endif

@@ -57,6 +57,7 @@
 #include "client/kept.h"
 #include "client/patience.h"
 #include "env/guest.h"
+#include "env/linux.h"
 #include "lib/lanes.h"
 #include "session/session.h"
 
@@ -678,22 +679,15 @@ int lib_post(struct cfs *fs, struct list *calls)
     return 0;
 }
 
-uint64_t lib_now_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
-}
-
 /* B7 */
 bool lib_await(const atomic_bool *polls, bool (*is_done)(void *context), void *context)
 {
-    const uint64_t end_ns = *polls ? lib_now_ns() + AWAIT_NS : 0;
+    const uint64_t end_ns = *polls ? linux_now_ns() + AWAIT_NS : 0;
     while (*polls) {
         (void)sched_yield(); /* it cannot fail */
         if (is_done(context))
             return true;
-        if (lib_now_ns() >= end_ns)
+        if (linux_now_ns() >= end_ns)
             break;
     }
     return false;

@@ -37,6 +37,7 @@
 #include "base/mem.h"
 #include "client/client_pass.h"
 #include "env/guest.h"
+#include "env/linux.h"
 #include "env/numa.h"
 #include "session/keys.h"
 #include "session/session.h"
@@ -334,7 +335,7 @@ static bool read_post(struct cfs *fs, struct lane_read *read)
     lib_lock();
     struct pass *pass = fs->lanes ? pass_of(fs->lanes, read->call->fd) : NULL;
     const bool has_pass = pass && pass->fd != 0 && pass->fd == read->call->fd;
-    const uint64_t at_ns = has_pass && fs->state == LIB_UP ? lib_now_ns() : UINT64_MAX;
+    const uint64_t at_ns = has_pass && fs->state == LIB_UP ? linux_now_ns() : UINT64_MAX;
     struct lib_lane *lane =
         has_pass && at_ns < pass->of_client.until_ns ? lane_choose(fs, at_ns) : NULL;
     const bool rings = lane && !lane->rung && !lane->polls;
@@ -373,7 +374,7 @@ int64_t lib_lane_read(struct cfs *fs, struct lib_call *call, struct lib_lane **r
     const bool counts = read.result >= 0 && read.pass->fd == call->fd; /* V2 */
     read.pass->users--;
     if (rest_ns(read.result) > 0)
-        read.lane->rests_until_ns = lib_now_ns() + rest_ns(read.result);
+        read.lane->rests_until_ns = linux_now_ns() + rest_ns(read.result);
     if (!counts && read.result > 0)
         list_push_back(&read.lane->returned, &call->loan->link);
     lib_unlock();

@@ -8,19 +8,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "env/small_file.h"
 #include "session/text.h"
-
-/* The name of a new file is durable when its directory is. */
-static int sync_folder(const char *path)
-{
-    const char *name = strrchr(path, '/');
-    const char *parent = name ? text_format("%.*s/", (int)(name - path), path) : ".";
-    int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int result = fd < 0 || fsync(fd) < 0 ? -errno : 0;
-    if (fd >= 0)
-        close(fd);
-    return result;
-}
 
 int text_file_write_like(const char *path, const char *text, const struct stat *like)
 {
@@ -40,7 +29,7 @@ int text_file_write_like(const char *path, const char *text, const struct stat *
     if (result == 0 && rename(part, path) < 0)
         result = -errno;
     if (result == 0)
-        result = sync_folder(path);
+        result = small_file_sync_name(path);
     if (result < 0)
         (void)unlink(part);
     return result;

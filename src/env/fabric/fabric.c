@@ -21,6 +21,7 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "env/reactor_internal.h"
 #include "env/small_file.h"
 
 #define VARIABLE      "CLAUDEFS_FABRIC"
@@ -226,14 +227,6 @@ void fabric_wish(const struct net_addr *server, struct wire_fabric_req *ret_wish
     memcpy(ret_wish->ip, server->ip, sizeof ret_wish->ip);
 }
 
-static void random_fill(void *data, size_t bytes)
-{
-    for (size_t at = 0; at < bytes; at += sizeof(uint64_t)) {
-        const uint64_t word = env_entropy_u64(); /* env/linux: getrandom(2) */
-        memcpy((uint8_t *)data + at, &word, MIN(sizeof word, bytes - at));
-    }
-}
-
 int fabric_listen(const struct wire_fabric_req *wish, struct wire_fabric_terms *ret_terms,
                   struct fabric_port **ret_port)
 {
@@ -246,7 +239,7 @@ int fabric_listen(const struct wire_fabric_req *wish, struct wire_fabric_terms *
     const uint32_t common = fabric->providers & wish->providers & ~((uint32_t)!near << FABRIC_SHM);
     if (!common)
         return wish->providers == 1u << FABRIC_TCP ? -EOPNOTSUPP : -EXDEV;
-    random_fill(&terms, sizeof terms);
+    env_entropy_fill(&terms, sizeof terms);
     terms.provider = (uint32_t)__builtin_ctz(common);
     terms.port = 0;
     terms.windows = terms.provider == FABRIC_SHM || fabric->reactor->base.readable_data;

@@ -50,6 +50,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "env/linux.h"
+
 #define LIBRARY "libfabric.so.1"
 #define LOCK_NS (400 * NS_PER_MS) /* well below the lease of a server */
 enum {
@@ -82,13 +84,6 @@ bool libfabric_leave(void)
     return !guard.gave_up;
 }
 
-static uint64_t monotonic_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
-}
-
 static bool lock_soon(pthread_spinlock_t *lock)
 {
     for (uint32_t i = 0; i < LOCK_TRIES; i++) {
@@ -104,7 +99,7 @@ static int bounded_lock(pthread_spinlock_t *lock)
         return pthread_spin_lock(lock);
     uint64_t end_ns = 0;
     for (uint32_t yields = 0; !lock_soon(lock) && !guard.gave_up; yields++) {
-        const uint64_t now_ns = monotonic_ns();
+        const uint64_t now_ns = linux_now_ns();
         end_ns = end_ns ? end_ns : now_ns + LOCK_NS;
         guard.gave_up = yields >= LOCK_YIELDS && now_ns >= end_ns;
         (void)sched_yield(); /* it cannot fail */

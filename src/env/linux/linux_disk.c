@@ -65,21 +65,6 @@ static int open_direct(const char *path, int flags)
     return fd == -EINVAL ? open_plain(path, flags) : fd; /* the file system has no direct I/O */
 }
 
-static int parent_sync(const char *path)
-{
-    char parent[sizeof((struct disk_info *)0)->path];
-    (void)snprintf(parent, sizeof parent, "%s", path); /* the same size */
-    char *slash = strrchr(parent, '/');
-    if (slash)
-        slash[slash == parent] = 0;
-    int fd = open(slash ? parent : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return -errno;
-    int result = fsync(fd) < 0 ? -errno : 0;
-    close(fd);
-    return result;
-}
-
 /* A number the kernel shows of a block device, or 0. */
 static uint64_t queue_limit(dev_t device, const char *name)
 {
@@ -148,7 +133,7 @@ static int size_up(struct linux_disk *disk, uint64_t size_bytes, uint32_t flags)
         if (ftruncate(disk->fd, (off_t)size_bytes) < 0 || fsync(disk->fd) < 0)
             return -errno;
         info->size_bytes = size_bytes;
-        return parent_sync(info->path);
+        return small_file_sync_name(info->path);
     }
     return 0;
 }

@@ -37,6 +37,11 @@ static uint64_t clock_ns(clockid_t clock)
     return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
 }
 
+uint64_t linux_now_ns(void)
+{
+    return clock_ns(CLOCK_MONOTONIC);
+}
+
 static uint64_t now_ns(struct reactor *reactor)
 {
     (void)reactor;

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: MIT */
 #include "env/small_file.h"
 
+#include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -41,4 +44,18 @@ uint64_t small_file_field(const char *path, const char *name, int base, uint64_t
         return end == line + name_bytes ? absent : value;
     }
     return absent;
+}
+
+int small_file_sync_name(const char *path)
+{
+    char parent[PATH_MAX] = ".";
+    const char *name = strrchr(path, '/');
+    if (name && snprintf(parent, sizeof parent, "%.*s/", (int)(name - path), path) >= PATH_MAX)
+        return -ENAMETOOLONG;
+    const int fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    const int result = fsync(fd) < 0 ? -errno : 0;
+    close(fd);
+    return result;
 }
