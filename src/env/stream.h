@@ -14,8 +14,9 @@
 bool stream_addr_is_ipv4(const struct net_addr *addr);
 /* Is it 0.0.0.0 or ::? */
 bool stream_addr_is_any(const struct net_addr *addr);
-/* Does this machine have the address? The port does not count. */
-bool stream_addr_is_local(const struct net_addr *addr);
+/* Does this machine have the address? The port does not count. 0, -EADDRNOTAVAIL if it has
+ * not, or the error that has kept us from finding out, such as -EMFILE. */
+must_check int stream_addr_check_local(const struct net_addr *addr);
 /* A number that changes when this machine gains or loses an address. 0: the kernel does not
  * tell. */
 uint64_t stream_addrs_mark(void);

@@ -135,12 +135,13 @@ static int bound_to_ip(const struct net_addr *addr, int type)
     return bound(&ip, type);
 }
 
-bool stream_addr_is_local(const struct net_addr *addr)
+int stream_addr_check_local(const struct net_addr *addr)
 {
     const int fd = bound_to_ip(addr, SOCK_DGRAM);
-    if (fd >= 0)
-        close(fd);
-    return fd >= 0;
+    if (fd < 0)
+        return fd;
+    close(fd);
+    return 0;
 }
 
 uint64_t stream_addrs_mark(void)

@@ -433,12 +433,9 @@ static may_yield void shake_hands(struct nfs_link *link)
         close_link(link);
 }
 
-/* The test of an address also fails if no descriptor is free. The wildcard address rules that out.
- * Another thread may have freed one meanwhile, so the test is made again. */
 static bool has_lost_address(const struct nfs_link *link)
 {
-    return link->is_at_ours && !stream_addr_is_local(&link->way.local) &&
-           stream_addr_is_local(&(struct net_addr){0}) && !stream_addr_is_local(&link->way.local);
+    return link->is_at_ours && stream_addr_check_local(&link->way.local) == -EADDRNOTAVAIL;
 }
 
 /* N6 */
@@ -565,8 +562,8 @@ static may_yield void accept_fiber(void *arg)
         if (links->count == LINKS_MAX)
             close_idlest(links);
         link->accepted = true;
-        link->is_at_ours =
-            door->gateway->options.end_for_address && stream_addr_is_local(&link->way.local);
+        link->is_at_ours = door->gateway->options.end_for_address &&
+                           stream_addr_check_local(&link->way.local) == 0;
         links->count++;
         list_push_back(&links->all, &link->link);
         if (link->way.local.port == door->gateway->addr.port)

@@ -361,7 +361,7 @@ static may_yield void take_if_ours(void *context, struct roster_key key,
     struct nfs_gateway *gateway = context;
     const struct net_addr *addr = &entry->way.local;
     (void)key;
-    if (addr->port == gateway->addr.port && stream_addr_is_local(addr))
+    if (addr->port == gateway->addr.port && stream_addr_check_local(addr) == 0)
         take_address(gateway, addr);
 }
 
@@ -372,8 +372,9 @@ static may_yield void enter_hosts(struct nfs_gateway *gateway)
         const struct map_node *node = &view->nodes[i];
         struct roster_entry entry = {.way.local.port = gateway->addr.port};
         memcpy(entry.way.local.ip, node->ip, sizeof node->ip);
-        if (node->target != 0 || (gateway->options.host ? node->host != gateway->options.host
-                                                        : !stream_addr_is_local(&entry.way.local)))
+        if (node->target != 0 ||
+            (gateway->options.host ? node->host != gateway->options.host
+                                   : stream_addr_check_local(&entry.way.local) < 0))
             continue;
         if (!stream_addr_is_any(&gateway->addr))
             entry.way.local = gateway->addr;
