@@ -3,12 +3,7 @@
 
 #include <string.h>
 
-static int xattr_name_check(struct slice name)
-{
-    if (name.bytes == 0 || name.bytes > META_XATTR_NAME_MAX)
-        return -ERANGE;
-    return memchr(name.data, 0, name.bytes) ? -EINVAL : 0;
-}
+#include "format/xattr_name.h"
 
 /* Call a verb that answers with bytes. Returns their length, and the bytes if they are wanted. */
 static may_yield int call_for_bytes(struct client *client, const struct client_cred *cred,

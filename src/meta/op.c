@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "data/cap.h"
+#include "format/xattr_name.h"
 #include "map/site.h"
 #include "meta/ancestor.h"
 #include "meta/clone.h"
@@ -73,19 +74,12 @@ int op_check_name(struct slice name)
     return 0;
 }
 
-static int check_xattr_name(struct slice name)
-{
-    if (name.bytes == 0 || name.bytes > META_XATTR_NAME_MAX)
-        return -ERANGE;
-    return memchr(name.data, 0, name.bytes) ? -EINVAL : 0;
-}
-
 static int check_label(struct slice label)
 {
     const uint8_t *end = memchr(label.data, 0, label.bytes);
     if (!end)
         return -ERR_CORRUPT_WIRE;
-    return check_xattr_name(slice_of(label.data, (size_t)(end - (const uint8_t *)label.data)));
+    return xattr_name_check(slice_of(label.data, (size_t)(end - (const uint8_t *)label.data)));
 }
 
 /* The list of a volume's snapshots has that name in its directory. */
@@ -169,7 +163,7 @@ int op_decode(struct meta_op *op, const struct meta_verb *verb, struct slice tai
     if (result == 0 && verb->change && (verb->flags & META_VERB_NAME2))
         result = check_list_name(op, req->ino2, op->name2);
     if (result == 0 && (verb->flags & META_VERB_XATTR))
-        result = check_xattr_name(op->name);
+        result = xattr_name_check(op->name);
     if (result == 0 && (verb->flags & META_VERB_LABEL) && op->name2.bytes > 0)
         result = check_label(op->name2);
     return result;
