@@ -93,14 +93,7 @@ static may_yield int cut_row(struct data_effect *effect, struct slice key,
         data_row_free(effect->batch, row);
     store_batch_del(effect->batch, key);
     uint64_t first = MAX(row->first, head->first), end = MIN(row->end, head->end);
-    if (row->first < first) {
-        const struct data_row before = data_row_part(row, row->first, first);
-        data_row_put(effect->batch, effect->group, &before);
-    }
-    if (row->end > end) {
-        const struct data_row behind = data_row_part(row, end, row->end);
-        data_row_put(effect->batch, effect->group, &behind);
-    }
+    data_row_put_around(effect->batch, effect->group, row, first, end);
     promise_cleared(effect, row->file, first, end);
     if (row->born < head->newest && row->extent.block != 0 && !PLANT(DATA_PAST_FREED))
         return end_part(effect, row, first, end);

@@ -264,6 +264,19 @@ void data_row_put(struct store_batch *batch, uint32_t group, const struct data_r
         store_batch_extent_add(batch, row->extent, data_key_slice(&key));
 }
 
+void data_row_put_around(struct store_batch *batch, uint32_t group, const struct data_row *row,
+                         uint64_t first, uint64_t end)
+{
+    if (row->first < first) {
+        const struct data_row before = data_row_part(row, row->first, first);
+        data_row_put(batch, group, &before);
+    }
+    if (row->end > end) {
+        const struct data_row behind = data_row_part(row, end, row->end);
+        data_row_put(batch, group, &behind);
+    }
+}
+
 void data_row_free(struct store_batch *batch, const struct data_row *row)
 {
     if (data_row_has_extent(row))

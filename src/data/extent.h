@@ -115,6 +115,9 @@ uint32_t data_row_bad_blocks(const struct data_row *row, const uint8_t *data);
 /* Queue the row, with the backpointer of its extent if it has one. The run lies within one object.
  */
 void data_row_put(struct store_batch *batch, uint32_t group, const struct data_row *row);
+/* The same for the parts of the row before block first, and from block end on. */
+void data_row_put_around(struct store_batch *batch, uint32_t group, const struct data_row *row,
+                         uint64_t first, uint64_t end);
 /* Queue that the row's extent, if it has one, belongs to it no more. */
 void data_row_free(struct store_batch *batch, const struct data_row *row);
 

@@ -147,14 +147,7 @@ static void share_row(const struct data_effect *effect, struct slice key,
 {
     data_row_free(effect->batch, row);
     store_batch_del(effect->batch, key);
-    if (row->first < first) {
-        const struct data_row before = data_row_part(row, row->first, first);
-        data_row_put(effect->batch, effect->group, &before);
-    }
-    if (row->end > end) {
-        const struct data_row behind = data_row_part(row, end, row->end);
-        data_row_put(effect->batch, effect->group, &behind);
-    }
+    data_row_put_around(effect->batch, effect->group, row, first, end);
     struct data_row shared = data_row_part(row, first, end), refers = shared;
     shared.file = data_shared_file(effect->seq);
     shared.ended = 0;
