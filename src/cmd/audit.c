@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "cmd/report.h"
 
 /* A name may have any bytes, but JSON is text. */
 static json_t *text(const char *bytes)
@@ -27,11 +28,8 @@ static json_t *text(const char *bytes)
 
 static char *print(const struct node_act *act)
 {
-    char now_text[32], key[17];
-    struct tm utc;
-    time_t now = time(NULL);
-    gmtime_r(&now, &utc);
-    strftime(now_text, sizeof now_text, "%Y-%m-%dT%H:%M:%SZ", &utc);
+    char now_text[REPORT_UTC_BYTES], key[17];
+    report_utc(time(NULL), now_text);
     snprintf(key, sizeof key, "%016llx", (unsigned long long)act->key);
     json_t *line = json_pack("{s:s, s:i, s:s, s:o, s:s, s:s, s:o, s:s, s:s}", "time", now_text,
                              "node", (int)act->node, "act", act->act, "about", text(act->about),

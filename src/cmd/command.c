@@ -228,20 +228,26 @@ static bool refuse_value(const char *name, const char *text, const char *min, co
     return false;
 }
 
+bool command_parse_number(const char *text, uint64_t min, uint64_t max, uint64_t *ret_value)
+{
+    char *end;
+    errno = 0;
+    const uint64_t value = strtoull(text, &end, 10);
+    if (text[0] < '0' || text[0] > '9' || *end != '\0' || errno != 0 || value < min || value > max)
+        return false;
+    *ret_value = value;
+    return true;
+}
+
 bool command_number(const struct command_line *line, const char *name, uint64_t min, uint64_t max,
                     uint64_t *ret_value)
 {
     const char *text = command_value(line, name);
     if (!text)
         return true;
-    char *end;
-    errno = 0;
-    unsigned long long value = strtoull(text, &end, 10);
-    bool valid = errno == 0 && end != text && *end == '\0' && text[0] != '-';
-    if (!valid || value < min || value > max)
+    if (!command_parse_number(text, min, max, ret_value))
         return refuse_value(name, text, report_text("%llu", (unsigned long long)min),
                             report_text("%llu", (unsigned long long)max));
-    *ret_value = value;
     return true;
 }
 

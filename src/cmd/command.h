@@ -65,7 +65,9 @@ must_check bool command_number(const struct command_line *line, const char *name
                                uint64_t max, uint64_t *ret_value);
 must_check bool command_size(const struct command_line *line, const char *name, uint64_t min,
                              uint64_t max, uint64_t *ret_bytes);
-/* A size that is no option's value. Says nothing. */
+/* A number or a size that is no option's value. These say nothing. */
+must_check bool command_parse_number(const char *text, uint64_t min, uint64_t max,
+                                     uint64_t *ret_value);
 must_check bool command_parse_size(const char *text, uint64_t *ret_bytes);
 /* "500ms", "30s", "2m", "1h", "30d"; a bare number is seconds. */
 must_check bool command_parse_time(const char *text, uint64_t *ret_ns);

@@ -13,6 +13,7 @@
 #include "cmd/peers.h"
 #include "cmd/report.h"
 #include "env/key.h"
+#include "session/text_file.h"
 
 const char *export_folder_of(const struct command_line *line)
 {
@@ -71,16 +72,11 @@ void export_folder_list(const char *folder, glob_t *ret_found)
 
 int export_folder_write(const char *folder, const char *path, const char *text)
 {
-    const char *draft = report_text("%s.new", path);
     struct stat about;
     if (geteuid() != 0 || stat(folder, &about) < 0 || about.st_uid == 0)
         return keys_write(path, text);
-    int result = keys_write(draft, text); /* no gateway is to see a file that it cannot read */
-    if (result == 0 && (lchown(draft, about.st_uid, about.st_gid) < 0 || rename(draft, path) < 0))
-        result = -errno;
-    if (result < 0)
-        (void)unlink(draft);
-    return result;
+    about.st_mode = 0600;
+    return text_file_write_like(path, text, &about); /* so the gateway can read it */
 }
 
 int export_folder_make(const char *folder)

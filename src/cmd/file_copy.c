@@ -29,6 +29,7 @@
 #include "cmd/files_internal.h"
 #include "cmd/mount_show.h"
 #include "cmd/report.h"
+#include "front/fuse/shown_ino.h"
 #include "session/demo_dir.h"
 
 enum { COPY_BYTES = 1 << 20 };
@@ -331,7 +332,7 @@ static bool is_same(const struct file_job *job, const struct node *a, const stru
     char ours[37];
     if (local->place.remote)
         return local->attr.ino == ino;
-    if (local->attr.ino != ino && local->attr.ino != (uint32_t)(ino ^ ino >> 32))
+    if (local->attr.ino != ino && local->attr.ino != fuse_fold_ino(ino, true))
         return false;
     if (fstat(local->fd, &status) == 0 && file_attr_of(&status).ctime.ns == other->attr.ctime.ns)
         return true;

@@ -40,12 +40,8 @@ static void mode_text(uint32_t mode, char text[11])
 
 static const char *time_text(struct file_time time)
 {
-    time_t seconds = file_time_split(time).tv_sec;
-    struct tm utc;
-    char text[32];
-    gmtime_r(&seconds, &utc);
-    strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &utc);
-    return report_text("%s", text);
+    char text[REPORT_UTC_BYTES];
+    return report_text("%s", report_utc(file_time_split(time).tv_sec, text));
 }
 
 /* Others have chosen the name. A script needs it as it is. */

@@ -88,20 +88,12 @@ static may_yield int skip_fiber(void *context)
     return EX_OK;
 }
 
-static bool parse(const char *text, uint64_t max, uint64_t *ret_value)
-{
-    char *end;
-    errno = 0;
-    *ret_value = strtoull(text, &end, 10);
-    return end != text && *end == '\0' && errno == 0 && *ret_value > 0 && *ret_value <= max;
-}
-
 int command_group_skip(const struct command_line *line)
 {
     struct skip skip = {0};
     uint64_t group;
-    if (!parse(line->arguments[0], MAP_GROUPS_MAX, &group) ||
-        !parse(line->arguments[1], UINT64_MAX - 1, &skip.record))
+    if (!command_parse_number(line->arguments[0], 1, MAP_GROUPS_MAX, &group) ||
+        !command_parse_number(line->arguments[1], 1, UINT64_MAX - 1, &skip.record))
         return report_error(EX_USAGE,
                             &(struct report){.what = "not the numbers of a group and a record",
                                              .fix = "claudefs status names them"});

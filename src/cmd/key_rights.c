@@ -154,12 +154,8 @@ void key_rights_print(const struct map_rights *rights, char text[KEY_RIGHTS_TEXT
         add(text, " ");
     }
     if (rights->ends_ns) {
-        time_t seconds = (time_t)(rights->ends_ns / NS_PER_S);
-        char end[32];
-        struct tm utc;
-        gmtime_r(&seconds, &utc);
-        strftime(end, sizeof end, "%Y-%m-%dT%H:%M:%SZ", &utc);
-        add(text, "expires=%s ", end);
+        char end[REPORT_UTC_BYTES];
+        add(text, "expires=%s ", report_utc((int64_t)(rights->ends_ns / NS_PER_S), end));
     }
     text[MAX(strlen(text), (size_t)1) - 1] = '\0';
 }

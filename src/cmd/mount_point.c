@@ -69,7 +69,7 @@ uint32_t mount_list(const char *ret_places[MOUNTS_MAX])
 
 /* ---- asking its process --------------------------------------------------------------------- */
 
-static bool lies_in(const char *path, const char *place)
+bool path_lies_in(const char *path, const char *place)
 {
     size_t bytes = strcmp(place, "/") == 0 ? 0 : strlen(place);
     return strncmp(path, place, bytes) == 0 && (path[bytes] == '/' || path[bytes] == '\0');
@@ -83,7 +83,7 @@ bool mount_is_awaited(const char *path)
     mount_table_open(&table);
     while (!awaited && mount_table_next(&table, &row))
         awaited = strcmp(row.type, "autofs") == 0 && mount_row_number(&row, "pgrp") == getpgrp() &&
-                  lies_in(path, row.place);
+                  path_lies_in(path, row.place);
     mount_table_close(&table);
     return awaited;
 }
@@ -99,7 +99,7 @@ static bool mount_around(const char *path, bool or_foreign, char ret_place[PATH_
     mount_table_open(&table);
     while (mount_table_next(&table, &row)) {
         size_t bytes = strlen(row.place);
-        if (!lies_in(path, row.place) || bytes < longest || bytes >= PATH_MAX)
+        if (!path_lies_in(path, row.place) || bytes < longest || bytes >= PATH_MAX)
             continue; /* of mounts at one place, the last one lies on top */
         longest = bytes;
         found = is_claudefs(&row) || (or_foreign && names_other_user(&row));

@@ -14,6 +14,8 @@ enum mount_state {
     MOUNT_ALIVE,
 };
 
+/* Is path that place, or below it? It compares only the texts. */
+bool path_lies_in(const char *path, const char *place);
 /* Is a ClaudeFS mounted there? Does not touch the mount itself. */
 bool mount_present(const char *path);
 /* Has an automounter started this process, to mount there? Until the process ends, autofs then

@@ -41,11 +41,11 @@ static may_yield int failed(struct file_job *job, const char *what, int result)
 
 static bool parse_number(const char *text, uint32_t *ret_number)
 {
-    char *end;
-    errno = 0;
-    unsigned long value = strtoul(text, &end, 10);
+    uint64_t value;
+    if (!command_parse_number(text, 0, QUOTA_ALL - 1, &value))
+        return false;
     *ret_number = (uint32_t)value;
-    return text[0] >= '0' && text[0] <= '9' && *end == '\0' && errno == 0 && value < QUOTA_ALL;
+    return true;
 }
 
 static bool parse_id(uint32_t kind, const char *text, uint32_t *ret_id)

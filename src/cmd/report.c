@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sysexits.h>
+#include <time.h>
 
 #include "base/errors.h"
 #include "base/mem.h"
@@ -88,6 +89,16 @@ const char *report_duration(uint64_t ms)
         return report_text("%llum%llus", (unsigned long long)(seconds / 60),
                            (unsigned long long)(seconds % 60));
     return report_text("%.1f s", (double)ms / 1000);
+}
+
+const char *report_utc(int64_t time_s, char text[REPORT_UTC_BYTES])
+{
+    const time_t seconds = time_s;
+    struct tm utc;
+    if (!gmtime_r(&seconds, &utc) ||
+        strftime(text, REPORT_UTC_BYTES, "%Y-%m-%dT%H:%M:%SZ", &utc) == 0)
+        snprintf(text, REPORT_UTC_BYTES, "-");
+    return text;
 }
 
 const char *report_latency(uint64_t ns)

@@ -30,6 +30,9 @@ const char *report_bytes(uint64_t bytes);
 const char *report_duration(uint64_t ms);
 /* "63 us", "2.5 ms", and as above from a second on. */
 const char *report_latency(uint64_t ns);
+/* A second of 1970 as "2027-01-31T12:00:00Z"; "-" if no calendar has it. Returns text. */
+enum { REPORT_UTC_BYTES = 32 };
+const char *report_utc(int64_t time_s, char text[REPORT_UTC_BYTES]);
 
 /* A text that others have chosen, for a terminal: control characters, backslashes and bytes that
  * are not UTF-8 become \xNN. */

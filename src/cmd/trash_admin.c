@@ -24,6 +24,7 @@
 #include "base/mem.h"
 #include "client/client_trash.h"
 #include "cmd/files_internal.h"
+#include "cmd/mount_point.h"
 #include "cmd/report.h"
 #include "env/gather.h"
 
@@ -65,12 +66,6 @@ struct search {
 };
 
 /* ---- paths ----------------------------------------------------------------------------------- */
-
-static bool is_below(const char *path, const char *top)
-{
-    size_t bytes = strcmp(top, "/") == 0 ? 0 : strlen(top);
-    return strncmp(path, top, bytes) == 0 && (path[bytes] == '/' || path[bytes] == 0);
-}
 
 static bool is_at(const char *dir, struct slice name, const char *top)
 {
@@ -165,8 +160,8 @@ static may_yield int each_removed(struct search *search, removed_fn fn)
     while ((result = client_trash_list(job->client, &job->cred, &place, &page)) == 1) {
         while ((result = client_trash_next(&page, &entry)) == 1) {
             const struct dir *dir = path_of(search, entry.dir);
-            if (is_below(dir->path, search->top) || is_at(dir->path, entry.name, search->top) ||
-                (search->takes_unknown && is_below(dir->path, NO_PATH)))
+            if (path_lies_in(dir->path, search->top) || is_at(dir->path, entry.name, search->top) ||
+                (search->takes_unknown && path_lies_in(dir->path, NO_PATH)))
                 fn(search, &entry, dir);
         }
         client_trash_page_fini(&page);

@@ -298,13 +298,8 @@ const char *volume_locks_text(const struct map_view *view, uint32_t id)
 
 const char *volume_date_text(uint64_t until_s)
 {
-    const time_t until = (time_t)until_s;
-    char text[32];
-    struct tm utc;
-    if (until_s == 0 || !gmtime_r(&until, &utc))
-        return "-";
-    (void)strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &utc);
-    return report_text("%s", text);
+    char text[REPORT_UTC_BYTES];
+    return until_s == 0 ? "-" : report_text("%s", report_utc((int64_t)until_s, text));
 }
 
 const char *volume_time_text(uint32_t seconds)

@@ -12,7 +12,9 @@
 
 #include "base/assert.h"
 #include "base/hex.h"
+#include "base/mem.h"
 #include "session/text.h"
+#include "session/text_file.h"
 
 enum { DEMO_SCHEMA = 1 };
 
@@ -195,11 +197,12 @@ int demo_dir_save(const struct demo *demo)
                              "memory_bytes", (json_int_t)demo->memory_bytes, "mount", demo->mount,
                              "mount_made", (int)demo->mount_made, "nodes", nodes);
     assert(root);
-    const char *file = demo_path(demo, "cluster.json");
-    const char *fresh = demo_path(demo, "cluster.json.new");
-    int result = json_dump_file(root, fresh, JSON_INDENT(2));
+    const size_t bytes = json_dumpb(root, NULL, 0, JSON_INDENT(2));
+    char *text = mem_zalloc(bytes + 1);
+    int result = -EIO;
+    if (json_dumpb(root, text, bytes, JSON_INDENT(2)) > 0)
+        result = text_file_write(demo_path(demo, "cluster.json"), text, 0644);
+    mem_free(text);
     json_decref(root);
-    if (result < 0)
-        return -EIO;
-    return rename(fresh, file) == 0 ? 0 : -errno;
+    return result;
 }

@@ -13,6 +13,7 @@
 #include "client/past.h"
 #include "front/fuse/metrics.h"
 #include "front/fuse/share.h"
+#include "front/fuse/shown_ino.h"
 #include "map/rights.h"
 
 static may_yield int op_nothing(struct fuse_request *request)
@@ -312,10 +313,7 @@ void fuse_attr_encode(const struct wire_attr *attr, struct fuse_attr *ret_attr)
 
 uint64_t fuse_shown_ino(const struct fuse_front *front, uint64_t ino)
 {
-    uint32_t folded = (uint32_t)(ino ^ ino >> 32);
-    if (!front->options.inode32)
-        return ino & INT64_MAX; /* the first bit is of snapshots only, and programs may be signed */
-    return folded ? folded : UINT32_MAX; /* programs take 0 for a name that is gone */
+    return fuse_fold_ino(ino, front->options.inode32);
 }
 
 void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *attr,
