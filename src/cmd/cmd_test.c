@@ -725,30 +725,37 @@ static void test_small_file(void **state)
     assert_int_equal(small_file_number(path, 7), 7);
 }
 
+/* Only a further disk of node2 answers, and that has no vote. */
+static void test_voters(void **state)
+{
+    struct status_view *view = mem_zalloc(sizeof *view);
+    for (uint32_t id = 1; id <= 3; id++) {
+        view->nodes[view->node_count++] =
+            (struct status_node){.id = id, .voter = true, .answered = id <= 2};
+        view->targets[view->target_count++] =
+            (struct status_target){.host = id, .voter = true, .answered = id == 1};
+    }
+    view->targets[view->target_count++] = (struct status_target){.host = 2, .answered = true};
+    status_leader_judge(view);
+    assert_string_equal(view->codes[0], "no-majority");
+    assert_int_equal(view->voters, 3);
+    mem_free(view);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_default_memory),
-        cmocka_unit_test(test_command_lines),
-        cmocka_unit_test(test_mount_options),
-        cmocka_unit_test(test_demo_dir),
-        cmocka_unit_test(test_uuid),
-        cmocka_unit_test(test_process),
-        cmocka_unit_test(test_texts),
-        cmocka_unit_test(test_devices),
-        cmocka_unit_test(test_rights),
-        cmocka_unit_test(test_volume_settings),
-        cmocka_unit_test(test_lasting_names),
-        cmocka_unit_test(test_unit_names),
-        cmocka_unit_test(test_fstab),
-        cmocka_unit_test(test_nameless_status),
-        cmocka_unit_test(test_redact),
-        cmocka_unit_test(test_site_token),
-        cmocka_unit_test(test_safe_texts),
-        cmocka_unit_test(test_site_lag),
-        cmocka_unit_test(test_mount_table),
-        cmocka_unit_test(test_small_file),
-        cmocka_unit_test(test_demo_dir_without_home),
+        cmocka_unit_test(test_default_memory), cmocka_unit_test(test_command_lines),
+        cmocka_unit_test(test_mount_options),  cmocka_unit_test(test_demo_dir),
+        cmocka_unit_test(test_uuid),           cmocka_unit_test(test_process),
+        cmocka_unit_test(test_texts),          cmocka_unit_test(test_devices),
+        cmocka_unit_test(test_rights),         cmocka_unit_test(test_volume_settings),
+        cmocka_unit_test(test_lasting_names),  cmocka_unit_test(test_unit_names),
+        cmocka_unit_test(test_fstab),          cmocka_unit_test(test_nameless_status),
+        cmocka_unit_test(test_redact),         cmocka_unit_test(test_site_token),
+        cmocka_unit_test(test_safe_texts),     cmocka_unit_test(test_site_lag),
+        cmocka_unit_test(test_mount_table),    cmocka_unit_test(test_small_file),
+        cmocka_unit_test(test_voters),         cmocka_unit_test(test_demo_dir_without_home),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -251,19 +251,22 @@ static void merge_targets(const struct map_view *map, struct status_view *view)
 
 /* Without a leader the map stands still, and soon nobody may serve. A node names the leader that it
  * heard last: where no majority of the voters answers, that one leads no more. */
-static void judge_leader(struct status_view *view)
+void status_leader_judge(struct status_view *view)
 {
     const char *silent = "";
-    uint32_t voters = 0;
     uint32_t answered = 0;
-    for (uint32_t i = 0; i < view->node_count; i++) {
-        const struct status_node *node = &view->nodes[i];
-        voters += node->voter;
-        answered += node->voter && node->answered;
-        if (node->voter && !node->answered)
-            silent = report_text("%s%s%s", silent, *silent ? ", " : "", node->name);
+    for (uint32_t i = 0; i < view->target_count; i++) {
+        const struct status_target *target = &view->targets[i];
+        if (!target->voter || target->host == 0)
+            continue;
+        view->voters++;
+        view->voters_up += target->up && target->reply.lease_valid;
+        answered += target->answered;
+        if (!target->answered)
+            silent = report_text("%s%s%s", silent, *silent ? ", " : "",
+                                 node_of_host(view, target->host)->name);
     }
-    uint32_t majority = voters / 2 + 1;
+    uint32_t majority = view->voters / 2 + 1;
     if (answered < majority) {
         view->leader = 0;
         status_add_reason(view, STATUS_ERROR, "no-majority",
@@ -380,16 +383,14 @@ static void judge_losses(struct status_view *view, const struct map_view *map)
 /* The map group grows a moment after the cluster's copies, and shrinks when servers go (W6). */
 static void judge_voters(struct status_view *view, const struct map_view *map)
 {
-    uint32_t voters = 0, losses = 0;
-    for (uint32_t i = 0; i < view->node_count; i++)
-        voters += view->nodes[i].voter;
+    uint32_t losses = 0;
     for (uint32_t i = 0; i < map->header->volume_count; i++)
         losses = MAX(losses, map->volumes[i].root ? map->volumes[i].pack_m : 0u);
-    if (losses >= MAP_COPIES_USUAL && voters < map_voters_for(losses))
+    if (losses >= MAP_COPIES_USUAL && view->voters < map_voters_for(losses))
         status_add_reason(view, STATUS_WARN, "few-voters",
                           report_text("the map needs %u voters to survive %u losses, and has %u: "
                                       "servers that are up become voters by themselves",
-                                      map_voters_for(losses), losses, voters));
+                                      map_voters_for(losses), losses, view->voters));
 }
 
 static void judge_nodes(struct status_view *view)
@@ -441,7 +442,7 @@ void status_judge(const struct status_answers *answers, struct status_view *ret_
         ret_view->wanted_copies = MIN(map->header->copies, map->header->node_count);
         take_targets(map, answers->targets, ret_view, group_bytes);
         merge_targets(map, ret_view);
-        judge_leader(ret_view); /* first: the others may follow from it */
+        status_leader_judge(ret_view); /* first: the others may follow from it */
         judge_halts(ret_view);
         judge_groups(ret_view, map, group_bytes);
         status_packs_judge(ret_view);

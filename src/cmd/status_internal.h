@@ -92,7 +92,9 @@ struct status_view {
     bool nameless; /* anybody may see it: it has no paths, and no texts of a bucket's errors */
     bool has_map;
     struct map_header map;
-    uint32_t leader; /* host */
+    uint32_t leader;    /* host */
+    uint32_t voters;    /* targets, */
+    uint32_t voters_up; /* and those of them that serve */
     uint32_t wanted_copies;
     struct status_node nodes[STATUS_NODES_MAX];
     uint32_t node_count;
@@ -159,6 +161,8 @@ may_yield void status_gather(const struct session_seeds *seeds, struct client **
 /* code: a literal, with a row in explain_table.h. */
 void status_add_reason(struct status_view *view, enum status_health health, const char *code,
                        const char *text);
+/* Count the voters among the targets, and say if the map has no leader. */
+void status_leader_judge(struct status_view *view);
 /* Take what a target says of packs. tail: of its answer, from the start. */
 void status_packs_add(struct status_view *view, const struct status_target *target,
                       struct reader *tail);

@@ -46,8 +46,6 @@ struct totals {
     uint64_t node_repairs;
     uint64_t wire_refused;
     uint32_t up;
-    uint32_t voters;
-    uint32_t voters_up;
     uint32_t encrypted;
 };
 
@@ -79,13 +77,11 @@ static struct totals totals_of(const struct status_view *view)
         totals.node_repairs += reply->node_repairs;
         totals.wire_refused += reply->wire_refused;
         totals.up += is_up(view, &view->nodes[i]);
-        totals.voters += view->nodes[i].voter;
         totals.encrypted += reply->encrypted;
     }
     for (uint32_t i = 0; i < view->target_count; i++) {
         const struct wire_status_rep *reply = &view->targets[i].reply;
         struct room *room = view->targets[i].dense ? &totals.dense : &totals.fast;
-        totals.voters_up += view->targets[i].voter && view->targets[i].up && reply->lease_valid;
         room->size_bytes += reply->size_bytes;
         room->used_bytes += reply->used_bytes;
         room->free_bytes += reply->free_bytes;
@@ -104,7 +100,7 @@ static const char *warning_of(const struct status_view *view)
     uint32_t staying = 0;
     for (uint32_t i = 0; i < view->node_count; i++)
         staying += !view->nodes[i].leaving;
-    if (staying < 3 && totals_of(view).voters == 1) /* a third server gets a vote by itself */
+    if (staying < 3 && view->voters == 1) /* a third server gets a vote by itself */
         return "one server has the map: if its disk fails, all is lost. Add a server";
     return NULL;
 }
@@ -302,7 +298,7 @@ void status_print_text(const struct status_view *view)
         print_halts(view);
         printf("  nodes     %u of %u up   map leader %s   %u of %u voters up\n", totals.up,
                view->node_count, view->leader ? node_name(view, view->leader) : "none",
-               totals.voters_up, totals.voters);
+               view->voters_up, view->voters);
         printf("  clients   %u%s%.50s\n", view->client_count, view->client_count ? "   " : "",
                view->client_count ? view->clients[0].name : "");
         status_fabric_print(view);
