@@ -33,6 +33,8 @@ static may_yield const char *why_not(struct file_job *job, const char *path, int
         return "your key is not an admin's, or the directory is not yours";
     if (result == -ENOTEMPTY)
         return "there is something in the directory";
+    if (result == -EEXIST)
+        return "the directory is another volume or clone already, maybe a half-made one";
     if (result == -EBUSY)
         return "it has snapshots";
     if (result == -ENOSPC)
@@ -363,10 +365,12 @@ int volume_failed(struct file_job *job, const char *what, const char *path, uint
                              .why = why_not(job, path, result),
                              .effect = "its directory was made, and stays",
                              .fix = "claudefs volume ls shows whether it is a volume"});
-    return failed(job, what, path, result,
-                  result == -ENOTEMPTY
-                      ? "make the volume under another name, and move the files there"
-                      : NULL);
+    const char *fix = NULL;
+    if (result == -ENOTEMPTY)
+        fix = "make the volume under another name, and move the files there";
+    else if (result == -EEXIST)
+        fix = "repeat the command that began it, or remove it: claudefs volume rm";
+    return failed(job, what, path, result, fix);
 }
 
 static may_yield int act_create(struct file_job *job)

@@ -192,7 +192,8 @@ static may_yield void fence_fiber(void *arg)
     else if (why == -ENOENT)
         log_warn("node-removed",
                  "node=%u disk=%s why=\"the cluster has removed this node\" effect=\"it stops; "
-                 "nothing on its disk is needed\" fix=\"to use it again: claudefsd --join\"",
+                 "nothing on its disk is needed\" fix=\"to use it again: claudefs join --force, "
+                 "with a new token\"",
                  node->config.node, node->options.disk_path);
     else
         log_warn("node-fenced",

@@ -22,9 +22,9 @@ def listed(demo):
     return {row["path"]: row for row in rows}
 
 
-def half_made(demo, path):
-    """As if volume create had died after its first step."""
-    body = struct.pack("<H6xIIQ64x", 88, 0, 0, os.stat(demo.mnt + path).st_ino)
+def half_made(demo, path, snapshot=0):
+    """As if volume create, or the clone of that snapshot of the root, had died after its first step."""
+    body = struct.pack("<H6xIIQ16xI44x", 88, 0, 0, os.stat(demo.mnt + path).st_ino, snapshot)
     with wire.connect(demo.status()["nodes"][demo.leader() - 1]["addr"], demo.key()) as conn:
         conn.sendall(wire.message(wire.hello(bytes(16), level=2), version=2))
         conn.recv(4096)
@@ -269,6 +269,11 @@ def test():
     os.unlink(f"{mnt}/later/file")
     demo.claudefs("volume", "rm", "/later")
     check(not os.path.exists(f"{mnt}/later"), "an empty one is")
+    demo.claudefs("mkdir", "cfs:/half")
+    half_made(demo, "/half", snapshot=1)
+    said = complaint(os.EX_CANTCREAT, CLAUDEFS, "volume", "create", "/half", "--dir", demo.dir)
+    check("claudefs volume rm" in said, f"a half-made clone is in the way: {said}")
+    demo.claudefs("volume", "rm", "/half")
     with_all_files(demo, mnt)
 
     demo.down()
