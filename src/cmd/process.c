@@ -70,16 +70,11 @@ void process_look(int pid, struct process *ret_process)
 void process_read(const char *pid_path, struct process *ret_process)
 {
     *ret_process = (struct process){0};
-    FILE *file = fopen(pid_path, "re");
-    if (!file)
+    char text[64], *end;
+    if (!small_file_line(pid_path, text, sizeof text))
         return;
-    char text[64] = "";
-    if (fgets(text, sizeof text, file)) {
-        char *end;
-        ret_process->pid = (int)strtol(text, &end, 10);
-        ret_process->start_ticks = strtoull(end, NULL, 10);
-    }
-    fclose(file);
+    ret_process->pid = (int)strtol(text, &end, 10);
+    ret_process->start_ticks = strtoull(end, NULL, 10);
     look(ret_process);
 }
 

@@ -140,7 +140,6 @@ int64_t lib_run(struct cfs *fs, struct lib_call *call);
 bool lib_await(const atomic_bool *polls, bool (*is_done)(void *context), void *context);
 /* The same for a semaphore, and then asleep, until it is posted. */
 void lib_await_post(const atomic_bool *polls, sem_t *done);
-/* CLOCK_MONOTONIC, for the program's threads. */
 /* Reactor. Its result (B9). */
 may_yield int64_t lib_serve(struct cfs *fs, struct lib_call *call);
 /* Program. Give a loan back. */
