@@ -33,7 +33,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} nodes of cluster {{ $labels.cluster }} are away."
+          summary: "{{ $value }} servers of cluster {{ $labels.cluster }} are away."
           description: "claudefs status names them. Start them, or take them out with claudefs node remove."
 
       - alert: ClaudeFSDegraded
@@ -42,7 +42,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Data of cluster {{ $labels.cluster }} has had too few copies for an hour."
-          description: "Stop no other node. Start the nodes that are away, or add one."
+          description: "Stop no other server. Start the servers that are away, or add one."
 
       - alert: ClaudeFSBlocksLost
         expr: sum by (cluster, node) (increase(claudefs_lost_blocks_total[1h])) > 0
@@ -55,24 +55,24 @@ groups:
         expr: sum by (cluster, node) (increase(claudefs_damaged_blocks_total[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The device of {{ $labels.node }} has returned damaged blocks."
-          description: "They are repaired from other copies. If it goes on, drain the node and replace the device."
+          summary: "The disk of {{ $labels.node }} has returned damaged blocks."
+          description: "They are repaired from other copies. If it goes on, drain the server and replace the disk."
 
       - alert: ClaudeFSDeviceNearlyFull
         expr: min by (cluster, node) (claudefs_device_free_bytes / (claudefs_device_free_bytes + claudefs_device_used_bytes)) < 0.1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "A device of {{ $labels.node }} has less than a tenth of its room left."
-          description: "Delete files, or add a device or a node."
+          summary: "A disk of {{ $labels.node }} has less than a tenth of its room left."
+          description: "Delete files, or add a disk or a server."
 
       - alert: ClaudeFSReplicationLags
         expr: max by (cluster, node) (claudefs_replication_lag_seconds) > 0.5
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Writes that {{ $labels.node }} leads wait for another node."
-          description: "Look for a slow device or link. claudefs stats --node N --for 10s shows each node's times."
+          summary: "Writes that {{ $labels.node }} leads wait for another server."
+          description: "Look for a slow disk or link. claudefs stats --node N --for 10s shows each server's times."
 
       - alert: ClaudeFSClockWrong
         expr: max by (cluster, node) (claudefs_clock_error_seconds) > 0

@@ -76,7 +76,7 @@ static const struct command_option doctor_nfs_options[] = {
 };
 static const struct command_option stats_options[] = {
     {"for", 0, "TIME", "watch for so long (10s, 1m), and count only what happens meanwhile"},
-    {"node", 0, "N", "of this node alone"},
+    {"node", 0, "N", "of this server alone"},
     SESSION_OPTIONS,
     OPTIONS_END,
 };
@@ -115,15 +115,14 @@ static const struct command_option fsck_options[] = {
     }
 static const struct command_option device_format_options[] = {
     {"authority", 0, "FILE",
-     "the new cluster's authority, the same on every node (made by claudefs key authority)"},
-    {"node", 0, "N", "which node this device is for, from 1"},
-    {"nodes", 0, "ADDR,...", "HOST:PORT of all nodes, in the same order everywhere"},
+     "the new cluster's authority, the same on every server (made by claudefs key authority)"},
+    {"node", 0, "N", "which server this disk is for, from 1"},
+    {"nodes", 0, "ADDR,...", "HOST:PORT of all servers, in the same order everywhere"},
     {"copies", 0, "N", "copies of everything, 1 to 5 (default 3)"},
     {"grow-to", 0, "N",
-     "how many nodes the cluster is to have one day, if more than sixteen times as many as it "
+     "how many servers the cluster is to have one day, if more than sixteen times as many as it "
      "starts with; at most 64 times"},
-    {"reactors", 0, "N",
-     "how many share the device, each with a part (default: by cores and size)"},
+    {"reactors", 0, "N", "how many share the disk, each with a part (default: by cores and size)"},
     {"size", 0, "SIZE", "make a file of this size where there is none"},
     {"force", 0, NULL, "overwrite what is on it"},
     ENCRYPT,
@@ -201,11 +200,11 @@ static const struct command_option device_add_options[] = {SERVE_OPTIONS, CLASS_
 
 static const struct command_option device_replace_options[] = {
     {"dir", 0, "DIR", "what the server keeps (default /var/lib/claudefs, or ~/.claudefs/server)"},
-    {"cluster", 0, "ADDR,...", "nodes that are up (default: the server's other devices)"},
+    {"cluster", 0, "ADDR,...", "servers that are up (default: the server's other disks)"},
     {"size", 0, "SIZE", "make NEW a file of this size"},
     {"force", 0, NULL, "overwrite what is on NEW"},
     {"accept-loss", 0, NULL, "files of mirror:1 volumes with data on OLD give EIO from now on"},
-    {"class", 0, "CLASS", "fast or dense (default: as the old device)"},
+    {"class", 0, "CLASS", "fast or dense (default: as the old disk)"},
     ENCRYPT_OWN,
     OPTIONS_END,
 };
@@ -303,7 +302,7 @@ static const struct command commands[] = {
     {"init", "[DEVICE]", "Make a cluster whose first server is this machine",
      "The server runs in the background. It keeps its data on DEVICE, else on the largest disk of\n"
      "this machine that is blank and that nobody uses, else in a file (--dir). It refuses a file\n"
-     "with any data, and a device with a known signature or data in one of 16 samples of 1 MiB.\n"
+     "with any data, and a disk with a known signature or data in one of 16 samples of 1 MiB.\n"
      "If systemd runs and ClaudeFS is installed, the server is a service, and starts at boot.",
      "claudefs init /dev/nvme1n1", init_options, 0, 1, command_init},
     {"join", "TOKEN [DEVICE]", "Make this machine a server of a cluster that runs",
@@ -337,8 +336,7 @@ static const struct command commands[] = {
      "options that the gateway has. It changes nothing. Exit codes are as those of doctor.",
      "claudefs doctor nfs", doctor_nfs_options, 0, 0, command_doctor_nfs},
     {"doctor", "[DEVICE...]", "Check this machine and its network, and say how to fix them",
-     "It checks the kernel, io_uring, FUSE, limits, clocks, devices, ports and the MTU. It "
-     "changes\n"
+     "It checks the kernel, io_uring, FUSE, limits, clocks, disks, ports and the MTU. It changes\n"
      "nothing, and needs no cluster. Each DEVICE is checked as a disk for init or join.\n"
      "The exit code is 0 (ok), 1 (warn: works for now) or 2 (error: something cannot work).",
      "claudefs doctor --cluster 10.0.0.1:7400", status_options, 0, -1, command_doctor},
@@ -352,19 +350,19 @@ static const struct command commands[] = {
      "of each log on this machine. It has no key, token or credential. It does name files, users\n"
      "and addresses. The command also works while the cluster is down.",
      "claudefs support bundle", session_options, 0, 1, command_support_bundle},
-    {"node list", "", "List the nodes with what they hold", NULL, "claudefs node list",
+    {"node list", "", "List the servers with what they hold", NULL, "claudefs node list",
      session_options, 0, 0, command_node_list},
-    {"node add", "", "Say how a further node joins: makes its token", NULL, "claudefs node add",
+    {"node add", "", "Say how a further server joins: makes its token", NULL, "claudefs node add",
      session_options, 0, 0, command_node_add},
-    {"node drain", "N", "Move everything off a node, under load",
+    {"node drain", "N", "Move everything off a server, under load",
      "N is an id or a name of claudefs node list. Each copy is dropped only when its successor is\n"
-     "complete. A drained node can be stopped, and removed. HOST:PORT instead of N is for one of\n"
-     "its further devices alone (claudefs device add).",
+     "complete. A drained server can be stopped and removed. HOST:PORT instead of N is for one of\n"
+     "its further disks alone (claudefs device add).",
      "claudefs node drain 2 --wait", node_drain_options, 1, 1, command_node_drain},
-    {"node remove", "N", "Take a node out of the cluster for good",
+    {"node remove", "N", "Take a server out of the cluster for good",
      "One that is drained, or dead: its copies are then made elsewhere at once. It cannot come\n"
-     "back; its disk can join again as a new node. HOST:PORT instead of N is for one of its\n"
-     "further devices alone. It is refused if fewer nodes than copies would be left.",
+     "back; its disk can join again as a new server. HOST:PORT instead of N is for one of its\n"
+     "further disks alone. It is refused if fewer servers than copies would be left.",
      "claudefs node remove 2", session_options, 1, 1, command_node_remove},
     {"copies raise", "N", "Give the cluster more copies of everything",
      "N is up to 5, and so many servers must be up. It holds for all metadata, and for the files\n"
@@ -392,8 +390,8 @@ static const struct command commands[] = {
      session_options, 1, 1, command_job_resume},
     {"job cancel", "JOB", "End the present round of the scrub, or all drains",
      "scrub: the next round begins at its usual time, where this one has stopped. rebalance: "
-     "nodes\n"
-     "and devices that are still draining are used again. Other jobs would begin again at once:\n"
+     "servers\n"
+     "and disks that are still draining are used again. Other jobs would begin again at once:\n"
      "for them, the command says why, and how to end their cause.",
      "claudefs job cancel scrub", session_options, 1, 1, command_job_cancel},
     {"job rate", "JOB SIZE|none", "Limit the bytes a second of a kind of background work",
@@ -405,7 +403,7 @@ static const struct command commands[] = {
      "both.\n"
      "It then goes on without this record and those behind it, none of which was acknowledged. "
      "Try\n"
-     "a restart of its nodes first, and report the case: it is a bug or damage.",
+     "a restart of its servers first, and report the case: it is a bug or damage.",
      "claudefs group skip 12 3456", session_options, 2, 2, command_group_skip},
     {"key authority", "FILE", "Make the authority of a new cluster",
      "It signs the keys by which everybody in the cluster proves who he is. You get a key of your\n"
@@ -637,47 +635,48 @@ static const struct command commands[] = {
      "claudefs snapshot rm /home monday", session_options, 2, 2, command_snapshot_remove},
     {"device list", "", "Show the disks of this machine, what they can and what is on them", NULL,
      "claudefs device list", NULL, 0, 0, command_device_list},
-    {"device info", "DEVICE...", "Show what a device can and what is on it",
-     "A device is a block device, an NVMe character device (/dev/ng0n1: atomic writes, placement\n"
+    {"device info", "DEVICE...", "Show what a disk can and what is on it",
+     "A disk is a block device, an NVMe character device (/dev/ng0n1: atomic writes, placement\n"
      "handles and zones are seen only there), or a file.",
      "claudefs device info /dev/ng0n1", NULL, 1, -1, command_device_info},
-    {"device format", "DEVICE", "Prepare a device as a node's disk of a new cluster",
-     "Refuses a device that is in use, and without --force one on which there is anything.",
+    {"device format", "DEVICE", "Prepare a disk for a server of a new cluster",
+     "Refuses a disk that is in use, and without --force one on which there is anything.",
      "claudefs device format /dev/ng0n1 --authority cluster.authority --node 1 --nodes "
      "10.0.0.1:7400,10.0.0.2:7400",
      device_format_options, 1, 1, command_device_format},
-    {"device add", "[DEVICE]", "Give a server of this machine one more device",
+    {"device add", "[DEVICE]", "Give a server of this machine one more disk",
      "It gets a process of its own, which runs in the background. DEVICE is chosen as by init.\n"
      "With --class dense, packed files move there (claudefs volume set PATH pack_after=TIME).\n"
      "claudefs node drain HOST:PORT, and then node remove HOST:PORT, take it out again.",
      "claudefs device add /dev/sdb --class dense", device_add_options, 0, 1, command_device_add},
-    {"device replace", "OLD NEW", "Put a new device in the place of a dead one",
-     "Run it on the server's machine. OLD is the path of the dead device, or its HOST:PORT as\n"
-     "claudefs status shows it. NEW is formatted and serves at the same address; the node keeps\n"
-     "its name. What OLD held is made anew from the other nodes, and OLD cannot come back. It is\n"
+    {"device replace", "OLD NEW", "Put a new disk in the place of a dead one",
+     "Run it on the server's machine. OLD is the path of the dead disk, or its HOST:PORT as\n"
+     "claudefs status shows it. NEW is formatted and serves at the same address; the server keeps\n"
+     "its name. What OLD held is made anew from the other servers. OLD cannot come back. This is\n"
      "refused while OLD is up, or has the last copy of something (but see --accept-loss).\n"
      "That option also gives up packed files that have no parity left.",
      "claudefs device replace /dev/nvme1n1 /dev/nvme2n1 --cluster 10.0.0.1:7400",
      device_replace_options, 2, 2, command_device_replace},
-    {"device check", "DEVICE...", "Verify the store on a device on which no node runs",
+    {"device check", "DEVICE...", "Verify the store on a disk on which no server runs",
      "Tree, accounts, and the checksums of all data, in bounded memory. Nothing is written. What\n"
      "only all disks of a cluster can show is the business of claudefs fsck. The exit code is 0\n"
      "(clean), 1 (problems) or 2 (could not be checked).",
      "claudefs device check /dev/nvme0n1", device_check_options, 1, -1, command_device_check},
-    {"device dump", "DEVICE", "Print what the store on a device consists of",
+    {"device dump", "DEVICE", "Print what the store on a disk consists of",
      "Superblocks, journal, segments, with --rows also the table: one line for each. Nothing is\n"
      "written.",
      "claudefs device dump --rows /dev/nvme0n1", device_dump_options, 1, 1, command_device_dump},
     {"fsck", "[DISK...]", "Check the disks of a stopped cluster",
-     "Name the disks of all nodes (default: those of the demo). Nothing is written to them; a "
+     "Name the disks of all servers (default: those of the demo). Nothing is written to them; a "
      "disk\n"
-     "on which a node runs is refused. Checks each store, compares the members of each group, and\n"
+     "on which a server runs is refused. Checks each store, compares the copies of each group, "
+     "and\n"
      "checks the namespace: names, inodes, link counts, data. Members that lag are no error.\n"
      "The exit code is 0 (clean), 1 (problems) or 2 (something could not be checked).",
      "claudefs fsck /dev/nvme0n1 /dev/nvme1n1", fsck_options, 0, -1, command_fsck},
     {"mount", "ADDR[,ADDR...] PATH", "Mount a cluster",
-     "Any of its nodes will do as ADDR, as HOST:PORT. So will a name that has SRV records\n"
-     "_claudefs._tcp, and the https address of a text that lists nodes. Returns when the mount is\n"
+     "Any of its servers will do as ADDR, as HOST:PORT. So will a name that has SRV records\n"
+     "_claudefs._tcp, and the https address of a text that lists them. Returns when the mount is\n"
      "usable. A dead mount that is in the way is removed.\n"
      "\n"
      "Own options. io_timeout=TIME: calls that reach no server fail after that time (60s). hard:\n"

@@ -316,7 +316,7 @@ static const struct command_option options[] = {
      "where claudefs export add has put the keys (default: /etc/claudefs/nfs)"},
     {"dir", 0, "DIR",
      "the cluster of the demo or server in DIR (default: the one that FOLDER names)"},
-    {"cluster", 0, "ADDR,...", "any cluster, by addresses of some of its nodes"},
+    {"cluster", 0, "ADDR,...", "any cluster, by addresses of some of its servers"},
     {"listen", 0, "ADDR", "HOST:PORT to serve at (default: port 2049 of all addresses)"},
     {"portmap", 0, "auto|off|PORT",
      "be the portmapper at port 111 or at PORT, or register with the one that is there (default: "

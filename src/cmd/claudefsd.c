@@ -86,7 +86,7 @@ static void fenced(void *context, int why)
     numa_unbind(&server->numa);
     int result = process_exec_self(server->argv);
     log_error("server-restart",
-              "error=\"%s\" effect=\"this node does not run\" "
+              "error=\"%s\" effect=\"this server does not run\" "
               "fix=\"start claudefsd again\"",
               strerror(-result));
     _exit(EX_OSERR);
@@ -155,7 +155,7 @@ static int check_reactors(const struct server *server, uint32_t reactors)
     log_error(
         "server-start",
         "disk=%s why=\"it is formatted for %u reactors, not %u: each has its own part of it\" "
-        "effect=\"this node does not run\" fix=\"leave --reactors out\"",
+        "effect=\"this server does not run\" fix=\"leave --reactors out\"",
         server->options.disk_path, reactors, server->reactors);
     return -EINVAL;
 }
@@ -180,7 +180,7 @@ static may_yield int open_device(struct server *server)
     if (identity.slice_count > there / MAX(identity.slice_bytes, 1ull) && identity.slice_bytes) {
         log_error("server-start",
                   "disk=%s why=\"it has %llu bytes, less than the %u parts of %llu bytes it was "
-                  "formatted for\" effect=\"this node does not run\" fix=\"the whole device\"",
+                  "formatted for\" effect=\"this server does not run\" fix=\"the whole disk\"",
                   server->options.disk_path, (unsigned long long)there, reactors,
                   (unsigned long long)identity.slice_bytes);
         return -EINVAL;
@@ -203,7 +203,7 @@ static may_yield int open_device(struct server *server)
         return 0;
     log_error("server-start",
               "disk=%s why=\"%u reactors need %llu MiB each\" "
-              "effect=\"this node does not run\" fix=\"a larger --memory\"",
+              "effect=\"this server does not run\" fix=\"a larger --memory\"",
               server->options.disk_path, reactors, NODE_MEMORY_MIN / MIB);
     return -EINVAL;
 }
@@ -216,7 +216,7 @@ static may_yield int start_targets(struct server *server)
     if (result == 0)
         result = device_watch(server->options.disk_path, device_gone, server);
     if (result < 0) {
-        log_error("server-start", "disk=%s error=%s why=\"%s\" effect=\"this node does not run\"",
+        log_error("server-start", "disk=%s error=%s why=\"%s\" effect=\"this server does not run\"",
                   server->options.disk_path, error_name(result), error_text(result));
         return result;
     }
@@ -406,14 +406,14 @@ static int run(const struct command_line *line)
 }
 
 static const struct command_option options[] = {
-    {"disk", 0, "PATH", "block device or file that holds this node's store"},
+    {"disk", 0, "PATH", "block device or file that holds this server's store"},
     {"memory", 0, "SIZE",
      "memory budget of the process, shared by its reactors (default: 1/128 of the disk; at least "
      "256M, at most 1G a reactor and an eighth of the machine)"},
     {"reactors", 0, "N",
      "with --format or --join: threads that each serve a part of the disk, at least 1 GiB "
      "(default: one per core, eight at most, of 4 GiB or more each); with --format the same on "
-     "every node. Else: refuse a disk that was formatted for another number"},
+     "every server. Else: refuse a disk that was formatted for another number"},
     {"scrub-rate", 0, "SIZE",
      "read everything on the disk and repair what has rotted, at most this much a second "
      "(default 32M; 0: never)"},
@@ -428,36 +428,36 @@ static const struct command_option options[] = {
     {"accept-map-loss", 0, NULL,
      "vote on the map although the journal was damaged; for one start, if another voter is lost "
      "for good (claudefs explain map-blocked)"},
-    {"pid-file", 0, "FILE", "write the id of the process there once the node serves"},
-    {"ready-fd", 0, "FD", "write \"ok\" to this pipe once the node serves, or what is wrong"},
+    {"pid-file", 0, "FILE", "write the id of the process there once the server serves"},
+    {"ready-fd", 0, "FD", "write \"ok\" to this pipe once the server serves, or what is wrong"},
     {"format", 0, NULL, "prepare the disk for a new cluster instead of serving"},
     {"node", 0, "N",
-     "which node this is, from 1; a disk of another one is refused. With --join: the node whose "
-     "further disk this is"},
+     "which server this is, from 1; a disk of another one is refused. With --join: the server "
+     "whose further disk this is"},
     {"nodes", 0, "ADDR,...",
-     "with --format: HOST:PORT of all nodes, in the same order everywhere; reactors after the "
+     "with --format: HOST:PORT of all servers, in the same order everywhere; reactors after the "
      "first "
      "listen at the ports that follow"},
     {"cluster", 0, "UUID", "the cluster's id; a disk of another cluster is refused"},
     {"authority", 0, "FILE", "with --format: the new cluster's (claudefs key authority)"},
     {"copies", 0, "N", "with --format: copies of everything, 1 to 5 (default 3)"},
     {"grow-to", 0, "N",
-     "with --format: how many nodes the cluster is to have one day, if more than sixteen times as "
-     "many as it starts with; at most 64 times"},
+     "with --format: how many servers the cluster is to have one day, if more than sixteen times "
+     "as many as it starts with; at most 64 times"},
     {"size", 0, "SIZE", "with --format or --join: make the disk a file of this size"},
     {"force", 0, NULL, "with --format or --join: overwrite what is on the disk"},
     {"encrypt", 0, NULL,
-     "with --format (the same on every node) or --join: encrypt all that is on the disk"},
+     "with --format (the same on every server) or --join: encrypt all that is on the disk"},
     {"readable-data", 0, NULL,
      "with --format: file data is not encrypted on the network, only protected against changes "
-     "(the same on every node)"},
+     "(the same on every server)"},
     {"join", 0, "TOKEN",
-     "become a node of a running cluster (token: claudefs node add; -: read it from standard "
+     "become a server of a running cluster (token: claudefs node add; -: read it from standard "
      "input), and serve"},
     {"listen", 0, "ADDR,...",
      "with --join: HOST:PORT to serve at (default: chosen); with a second link: "
      "HOST:PORT,HOST:PORT"},
-    {"name", 0, "NAME", "with --join: the node's name (default: node and its id)"},
+    {"name", 0, "NAME", "with --join: the server's name (default: nodeID)"},
     {"class", 0, "CLASS",
      "with --join: fast (default), or dense: the disk is large and slow, and is for packed files"},
     {"rack", 0, "NAME", "with --join: failure domain; copies go to different ones"},
@@ -467,12 +467,12 @@ static const struct command_option options[] = {
 static const struct command claudefsd = {
     .name = "",
     .arguments = "",
-    .summary = "Serve one disk as a node of a ClaudeFS cluster",
+    .summary = "Serve one disk as a server of a ClaudeFS cluster",
     .detail =
         "Runs in the foreground and logs to standard error (CFS_LOG=debug says more). SIGTERM\n"
-        "hands its work over to the other nodes, flushes and ends. SIGINT only flushes and ends,\n"
-        "for when all nodes stop. Any other death is safe too. The address to serve at and the\n"
-        "other nodes are on the disk since --format or --join.\n"
+        "hands its work over to other servers, flushes and ends. SIGINT only flushes and ends,\n"
+        "for when all servers stop. Any other death is safe too. The address to serve at and the\n"
+        "other servers are on the disk since --format or --join.\n"
         "\n"
         "Under systemd it is the service claudefsd@DIR, which claudefs init and join enable. It\n"
         "reports when it is ready, and feeds the watchdog while all its reactors run. Further\n"

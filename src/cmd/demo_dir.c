@@ -39,12 +39,13 @@ int demo_dir_require(const char *dir, struct demo *ret_demo)
                                                          .fix = "claudefs demo up, or --dir DIR"});
     if (result < 0)
         return report_error(
-            EX_CONFIG, &(struct report){
-                           .what = "cannot read the demo cluster's description",
-                           .where = report_text("%s/cluster.json", path),
-                           .why = why ? why : strerror(-result),
-                           .effect = "its nodes, if any, are left alone",
-                           .fix = "restore the file, or stop the nodes and remove the directory"});
+            EX_CONFIG,
+            &(struct report){.what = "cannot read the demo cluster's description",
+                             .where = report_text("%s/cluster.json", path),
+                             .why = why ? why : strerror(-result),
+                             .effect = "its servers, if any, are left alone",
+                             .fix =
+                                 "restore the file, or stop the servers and remove the directory"});
     return demo_dir_require_own(path);
 }
 

@@ -101,7 +101,7 @@ int demo_node_plan(const struct demo *demo, uint32_t id, struct demo_node *ret_n
     int result = demo_make_dirs(demo_node_path(demo, id, ""));
     if (result == 0)
         return EX_OK;
-    return report_error(EX_CANTCREAT, &(struct report){.what = "cannot make the node's directory",
+    return report_error(EX_CANTCREAT, &(struct report){.what = "cannot make the server's directory",
                                                        .where = demo_node_path(demo, id, ""),
                                                        .why = strerror(-result),
                                                        .effect = "nothing was changed"});
@@ -128,7 +128,7 @@ int demo_node_forget(struct demo *demo, uint32_t id)
     int result = demo_dir_save(demo);
     if (result == 0)
         return EX_OK;
-    return report_error(EX_CANTCREAT, &(struct report){.what = "cannot note that a node is gone",
+    return report_error(EX_CANTCREAT, &(struct report){.what = "cannot note that a server is gone",
                                                        .where = demo->dir,
                                                        .why = strerror(-result)});
 }

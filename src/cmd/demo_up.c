@@ -73,7 +73,7 @@ static const char *why_not(const struct demo *demo, const struct backup_restore 
                            int result)
 {
     if (result == -E2BIG)
-        return report_text("%u nodes with %u reactors each are too many", demo->node_count,
+        return report_text("%u servers with %u reactors each are too many", demo->node_count,
                            demo->reactors);
     if (result == -ENOSPC)
         return report_text("no space, or --size is too small for %u reactors of 1 GiB",
@@ -239,7 +239,7 @@ static void print_next(const struct demo *demo)
     else
         printf("  %s\n", demo_command(demo, "cp -r /usr/include cfs:/"));
     if (demo->node_count > 1 && demo->copies > 1)
-        printf("  %s     a node dies; nothing is lost, nothing stops for long\n"
+        printf("  %s     a server dies; nothing is lost, nothing stops for long\n"
                "  %s    it comes back and catches up\n",
                demo_command(demo, "demo kill 2"), demo_command(demo, "demo start 2"));
     printf("  %s\n"

@@ -46,9 +46,9 @@ static int cannot(const char *path, int result)
         EXIT_CANNOT,
         &(struct report){.what = "cannot look at it",
                          .where = path,
-                         .why = result == -EBUSY ? "a node is running on it" : error_text(result),
+                         .why = result == -EBUSY ? "a server is running on it" : error_text(result),
                          .effect = "it was not changed",
-                         .fix = result == -EBUSY ? "stop the node first" : NULL});
+                         .fix = result == -EBUSY ? "stop the server first" : NULL});
 }
 
 static bool begin(const struct command_line *line, const char *path, struct look *look)

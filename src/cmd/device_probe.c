@@ -80,7 +80,7 @@ static void find_user(const char *path, char text[PROBE_TEXT_MAX])
         snprintf(
             text, PROBE_TEXT_MAX,
             "in use (a partition of it is mounted, or it is swap, or part of RAID or LVM, or a "
-            "node runs on it)");
+            "server runs on it)");
 }
 
 static void find_signature(const char *path, char text[PROBE_TEXT_MAX])
@@ -158,7 +158,7 @@ void device_probe(const char *path, struct device_probe *ret_probe)
     ret_probe->result = disk_open(path, 0, DISK_READ_ONLY, &disk);
     if (ret_probe->result < 0) {
         if (ret_probe->result == -EBUSY && !ret_probe->user[0])
-            snprintf(ret_probe->user, PROBE_TEXT_MAX, "in use: a node runs on it");
+            snprintf(ret_probe->user, PROBE_TEXT_MAX, "in use: a server runs on it");
         return;
     }
     ret_probe->info = *disk_info(disk);
@@ -242,21 +242,21 @@ static bool content_objects(const char *path, bool force, uint64_t size_bytes,
     struct device_probe probe;
     bool exists = stat(path, &info) == 0;
     if (!exists && strncmp(path, "/dev/", 5) == 0 && strncmp(path, "/dev/shm/", 9) != 0)
-        return object(ret_report, "there is no such device, and a file there would lie in memory",
-                      "claudefs device list shows the devices");
+        return object(ret_report, "there is no such disk, and a file there would lie in memory",
+                      "claudefs device list shows the disks");
     if (exists && S_ISDIR(info.st_mode))
         return object(ret_report, "it is a directory",
-                      "name a device or a file; init and join take a directory as --dir DIR");
+                      "name a disk or a file; init and join take a directory as --dir DIR");
     if (!exists || (S_ISREG(info.st_mode) && info.st_size == 0)) {
         if (size_bytes > 0)
             return false; /* to be made */
-        return object(ret_report, exists ? "the file is empty" : "there is no such device or file",
-                      "name a device, or add --size SIZE to make a file of that size");
+        return object(ret_report, exists ? "the file is empty" : "there is no such disk or file",
+                      "name a disk, or add --size SIZE to make a file of that size");
     }
     device_probe_patiently(path, &probe);
     if (probe.user[0])
         return object(ret_report, report_text("it is %s", probe.user),
-                      "choose another device, or stop its use; --force does not help here");
+                      "choose another disk, or stop its use; --force does not help here");
     if (probe.result == 0 && probe.info.size_bytes < DEVICE_BYTES_MIN)
         return object(ret_report, report_text("it has %s", report_bytes(probe.info.size_bytes)),
                       report_text("a store needs %s at least", report_bytes(DEVICE_BYTES_MIN)));

@@ -112,7 +112,7 @@ static void check_cluster(struct doctor *doctor, const char *why_not_asked)
         assert(known); /* tools/check-codes */
         doctor_find(doctor, view->levels[i], view->reasons[i], explanation.fix);
     }
-    doctor_end(doctor, view ? report_text("status is ok; nodes: %u", view->node_count)
+    doctor_end(doctor, view ? report_text("status is ok; servers: %u", view->node_count)
                             : "none is known here; name one with --cluster HOST:PORT");
 }
 

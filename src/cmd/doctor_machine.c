@@ -236,7 +236,7 @@ static void check_disk_file(struct doctor *doctor, const char *path, const struc
     if (around.f_type == TMPFS_MAGIC && doctor->machine.demo.node_count == 0)
         doctor_find(doctor, STATUS_WARN,
                     report_text("%s is in memory (tmpfs), and will not survive a reboot", path),
-                    "join with a disk, then drain and remove this node");
+                    "join with a disk, then drain and remove this server");
 }
 
 static bool is_removed(const struct doctor *doctor, const struct machine_server *server)

@@ -14,7 +14,7 @@
 #define FIX_NOTHING "Nothing, if it is rare. Else claudefs status names the cause."
 #define FIX_BUG     "This is a bug. Report it, with the file that claudefs support bundle makes."
 #define FIX_REPLACE                                                                                \
-    "Look for errors of the device (dmesg, smartctl -a). To replace it, first make sure that "     \
+    "Look for errors of the disk (dmesg, smartctl -a). To replace it, first make sure that "       \
     "claudefs status shows no lost data. Then run claudefs device replace."
 #define FIX_START                                                                                  \
     "Start the servers that claudefs status shows as down. If they run, look at the network: "     \
@@ -51,10 +51,10 @@ PROBLEM("no-leader", "Enough servers run, and they have not elected a map leader
         "Wait ten seconds. If it stays, the servers cannot reach each other: run claudefs doctor "
         "on each.")
 PROBLEM(
-    "node-down", "A server, or one of its devices, does not serve.",
+    "node-down", "A server, or one of its disks, does not serve.",
     "Other copies serve its data. After about 30 s, its copies are made anew on other servers, if "
     "there are enough.",
-    "Read the end of its log, and start it again (in a demo: claudefs demo start N). If its device "
+    "Read the end of its log, and start it again (in a demo: claudefs demo start N). If its disk "
     "has failed: claudefs device replace. If it is gone for good: claudefs node remove.")
 PROBLEM("groups-degraded", "Some data have fewer complete copies than they should.",
         "Programs go on, but the data survive fewer further failures.",
@@ -65,7 +65,7 @@ PROBLEM(
     "Programs that need these data wait, and get EIO after io_timeout. The data come back with the "
     "servers.",
     "Start the servers that are down. Do not remove or format them: they may have the only copy. "
-    "If a device with data of a mirror:1 volume is dead: claudefs device replace --accept-loss.")
+    "If a disk with data of a mirror:1 volume is dead: claudefs device replace --accept-loss.")
 PROBLEM(
     "group-stuck",
     "The primary of a group cannot apply the next record of its log. The cause is damage or a bug.",
@@ -75,23 +75,22 @@ PROBLEM(
 PROBLEM("blocks-lost", "Some blocks fail their checksum in every copy.",
         "Reads of these blocks fail with EIO. The rest of each file can be read.",
         "Search the server's log for data-loss: it names the files. Restore them from a backup. "
-        "Check the devices (dmesg, smartctl -a).")
-PROBLEM("damage-unrepaired",
-        "A server has found damage on its device, and has not repaired it yet.",
+        "Check the disks (dmesg, smartctl -a).")
+PROBLEM("damage-unrepaired", "A server has found damage on its disk, and has not repaired it yet.",
         "Reads use another copy. That part has one good copy less.",
-        "Start all servers: the repair needs another copy. If the numbers grow, the device is "
+        "Start all servers: the repair needs another copy. If the numbers grow, the disk is "
         "failing: claudefs node drain.")
 PROBLEM("clock-off", "A server's clock differs from those of the others by more than 250 ms.",
         "With three or more servers, it uses their time. With two, files may get wrong times.",
         FIX_CLOCK)
-PROBLEM("device-full", "A device has no room for new data.",
-        "Writes to its groups fail with ENOSPC, even if other devices have room. If it is a dense "
-        "one, packed files stay on fast devices.",
+PROBLEM("device-full", "A disk has no room for new data.",
+        "Writes to its groups fail with ENOSPC, even if other disks have room. If it is a dense "
+        "one, packed files stay on fast disks.",
         FIX_ROOM)
 PROBLEM("volume-too-wide", "A volume's redundancy needs more servers than are up.",
         "Its files cannot get that redundancy.",
         "Start or add servers. Or choose fewer parts: claudefs volume set PATH redundancy=K+M.")
-PROBLEM("volume-damaged", "A volume with one copy has lost data with a device that was replaced.",
+PROBLEM("volume-damaged", "A volume with one copy has lost data with a disk that was replaced.",
         "Files that had data there give EIO, and so do some new files. The others can be read.",
         "Copy what can be read into a new volume, and remove the old one: claudefs volume rm -r. "
         "Or set redundancy=mirror:2, and delete the files that give EIO.")
@@ -129,7 +128,7 @@ PROBLEM("backup-overdue", "No backup of the metadata has reached the bucket for 
 PROBLEM("flash-full", "Programs write faster than data move to the bucket, and flash is full.",
         "Writers wait. They get ENOSPC after 5 minutes without progress.",
         "If the store fails, repair that first. Else raise the bucket's limits (claudefs bucket "
-        "add), delete files, or add a device.")
+        "add), delete files, or add a disk.")
 PROBLEM("bucket-failing", "The S3 store refuses requests, or does not answer.",
         "Uploads queue up. Reads of files that have left flash wait.", FIX_BUCKET)
 PROBLEM(
@@ -173,7 +172,7 @@ CHECK("io-uring", "The doctor makes an io_uring, by which ClaudeFS does its I/O.
       "Without one, no server starts. Mounts and commands use epoll.",
       "The doctor says what forbids it: a sysctl, a seccomp profile or a limit.")
 CHECK("devmem", "The doctor asks whether the kernel and a network card have Device Memory TCP.",
-      "None. ClaudeFS checks each byte that it receives, so it does not receive into a device.",
+      "None. ClaudeFS checks each byte that it receives, so it does not receive into a GPU.",
       "There is nothing to repair.")
 CHECK("fuse", "The doctor opens /dev/fuse, looks for fusermount3, and asks each mount's process.",
       "Without FUSE nothing can be mounted. Servers and claudefs cp work. On a dead mount, every "
@@ -191,8 +190,8 @@ CHECK("clocks",
       FIX_CLOCK)
 CHECK("devices",
       "The doctor checks that each server of this machine runs, and that its disk is there and has "
-      "room. It checks named devices as init would.",
-      "A server without its disk does not serve. An unfit device is refused by init and join.",
+      "room. It checks named disks as init would.",
+      "A server without its disk does not serve. An unfit disk is refused by init and join.",
       "Follow the doctor's fix. claudefs device list shows all disks.")
 CHECK("ports",
       "The doctor connects to each port of each server, by each link. It also checks that stopped "
@@ -270,9 +269,9 @@ EVENT("client-unlock", "The mount could not tell servers that a lock has ended."
 EVENT("client-reopen", "After a failover, the mount could not register an open file again.",
       "If somebody removes the file, it is deleted although it is open here.",
       "Let the program open the file again.")
-EVENT(
-    "fuse-device", "/dev/fuse is missing, or this user cannot open it.", "Nothing is mounted.",
-    "Run modprobe fuse, and chmod 666 /dev/fuse. Give a container the device: --device /dev/fuse.")
+EVENT("fuse-device", "/dev/fuse is missing, or this user cannot open it.", "Nothing is mounted.",
+      "Run modprobe fuse, and chmod 666 /dev/fuse. Give a container the FUSE device: --device "
+      "/dev/fuse.")
 EVENT("fuse-mount",
       "The kernel or fusermount3 has refused the mount, or allows it for this user only.",
       "Nothing is mounted, or other users cannot enter the mount. The line says which.",
@@ -341,15 +340,15 @@ EVENT("server-restart", "The server had to start anew, and could not run its own
       "This server does not run.", "Check that claudefsd is still installed, and start it.")
 EVENT("server-stop", "The server could not flush everything before it stopped.",
       "At its next start, it takes the rest from the other servers.",
-      "Look in dmesg for errors of the device. Keep the other servers running until it is back.")
+      "Look in dmesg for errors of the disk. Keep the other servers running until it is back.")
 EVENT("node-start",
-      "A target cannot start: its store does not open, or the disk is another node's.",
+      "A target cannot start: its store does not open, or the disk is another server's.",
       "This server does not run.",
-      "Check that --disk names the right device: names in /dev can change at boot, those in "
+      "Check that --disk names the right disk: names in /dev can change at boot, those in "
       "/dev/disk/by-id do not. Else explain the error= value.")
-EVENT("node-slice", "A part of the device holds another store than it was formatted with.",
+EVENT("node-slice", "A part of the disk holds another store than it was formatted with.",
       "This server does not run.",
-      "Put the device back as it was. If it was overwritten: claudefs node remove, and join again.")
+      "Put the disk back as it was. If it was overwritten: claudefs node remove, and join again.")
 EVENT("node-listen", "This machine lacks one of the server's two addresses.",
       "Others use the second address. The server has no spare link.",
       "Bring the interface up with that address.")
@@ -357,13 +356,13 @@ EVENT("node-seeds", "The server cannot read the addresses at which it last found
       "It tries the addresses that it got when it was formatted.",
       "Nothing, if it joins. Else start one of the servers that it knew then.")
 EVENT("node-fenced",
-      "The server's device has failed (level error), or the server was silent for longer than its "
+      "The server's disk has failed (level error), or the server was silent for longer than its "
       "lease (level warn).",
-      "Other copies serve its data. After a failed device it stops. After a silence it starts anew "
+      "Other copies serve its data. After a failed disk it stops. After a silence it starts anew "
       "and catches up.",
       "After a silence, look for swapping, a paused virtual machine or a cut link. After a "
       "failure: " FIX_REPLACE)
-EVENT("node-removed", "An administrator has removed this node from the cluster.",
+EVENT("node-removed", "An administrator has removed this server from the cluster.",
       "It stops. The cluster needs nothing from its disk.",
       "Disable its service. To use the disk again: claudefs join --force, with a new token.")
 EVENT("node-outdated",
@@ -423,7 +422,7 @@ EVENT("lease-fenced",
       "The cluster has declared this process dead, because it missed its heartbeats.",
       "The server starts anew and catches up.",
       "If it recurs, look for swapping, a paused virtual machine or a cut link.")
-EVENT("lease-removed", "The map does not list this node any more.", "The server stops.",
+EVENT("lease-removed", "The map does not list this server any more.", "The server stops.",
       "To use the machine again: claudefs join --force, with a new token.")
 EVENT("lease-refused", "The map leader finds this server's heartbeat malformed.",
       "The server gets no lease, so it does not serve.", FIX_VERSIONS)
@@ -433,9 +432,9 @@ EVENT("map-doubt", "The map leader hears no more than half of the servers.",
       "It lets another server lead, which may hear more.", FIX_START)
 EVENT("map-command", "The map leader has made a command that the map refuses.",
       "That change of the map is not made.", FIX_BUG)
-EVENT("map-persist", "The server cannot write the map to its device.",
+EVENT("map-persist", "The server cannot write the map to its disk.",
       "It does not vote any more, so the map survives one failure less.", FIX_REPLACE)
-EVENT("map-load", "The map on this server's device cannot be read.", "This server does not start.",
+EVENT("map-load", "The map on this server's disk cannot be read.", "This server does not start.",
       FIX_REPLACE)
 EVENT("map-unsure",
       "This server's journal was damaged, so it may have forgotten changes of the map.",
@@ -483,7 +482,7 @@ EVENT("group-serving", "A new primary could not begin to serve.", "The group doe
       FIX_NOTHING)
 EVENT("group-scan", "The copying of a group to another member has failed.",
       "It starts over. The group lacks that copy for longer.",
-      "If it recurs, check that the node has room and stays up: claudefs status.")
+      "If it recurs, check that the server has room and stays up: claudefs status.")
 EVENT("group-leave", "The server could not delete its copy of a group that has moved away.",
       "The copy takes room until the server restarts.", "Restart the server when it suits you.")
 EVENT("meta-record", "A record in the log of a metadata group is malformed.",
@@ -491,7 +490,7 @@ EVENT("meta-record", "A record in the log of a metadata group is malformed.",
 EVENT("meta-serving", "This server cannot load what it needs to serve a metadata group.",
       "Programs that need the group wait.",
       "Stop this server, so that another member takes over. Then run claudefs device check on its "
-      "device.")
+      "disk.")
 EVENT("meta-orphan", "A removed file could not be deleted.", "Its room is not free yet.",
       "Explain the error= value. If it recurs while claudefs status is ok, report it.")
 EVENT("snapshot-missed", "A scheduled snapshot could not be taken.", "It is tried again.",
@@ -501,13 +500,13 @@ EVENT("snapshot-silent", "Some mounts did not answer when a scheduled snapshot w
       "Look for mounts that are stopped or cut off. If the moment matters, take another snapshot.")
 EVENT("data-loss", "Blocks of a file fail their checksum in every copy.",
       "Reads of these blocks fail with EIO.",
-      "Restore the file that the line names from a backup. Check the devices (dmesg, smartctl -a).")
+      "Restore the file that the line names from a backup. Check the disks (dmesg, smartctl -a).")
 EVENT("data-away", "More servers are away than some packed files have parity for.",
       "Reads of these files wait. The files come back with the servers.",
       "Start the servers that are down. Do not remove or format them.")
 EVENT("data-cells-missing", "Servers that are up lack parts of packed files.",
       "The parts are made anew from the others.",
-      "If it recurs, look for a failing device: claudefs doctor on each server.")
+      "If it recurs, look for a failing disk: claudefs doctor on each server.")
 EVENT("data-scrub", "The background check of all data was interrupted by an error.",
       "It goes on after a pause.", FIX_NOTHING)
 EVENT("data-tier", "A request to the S3 store has failed.",
@@ -519,14 +518,14 @@ EVENT("disk-full",
       "The file system that holds the server's disk file has become full (full=1), or has room "
       "again (full=0).",
       "While it is full, the server takes no new data.",
-      "Make room on that file system. A device of its own avoids this.")
-EVENT("disk-unusable", "ClaudeFS does not support this kind of device. The line says why.",
-      "The device is not opened.",
-      "Use another device, or format the namespace with blocks of 512 bytes or 4 KiB, without "
+      "Make room on that file system. A disk of its own avoids this.")
+EVENT("disk-unusable", "ClaudeFS does not support this kind of disk. The line says why.",
+      "The disk is not opened.",
+      "Use another disk, or format the namespace with blocks of 512 bytes or 4 KiB, without "
       "metadata.")
-EVENT("disk-discard", "The device could not discard its old content when it was formatted.",
+EVENT("disk-discard", "The disk could not discard its old content when it was formatted.",
       "The old content stays readable until it is overwritten.",
-      "If that content is secret, overwrite the device before you format it.")
+      "If that content is secret, overwrite the disk before you format it.")
 EVENT("disk-key", "The key file of the encrypted disks cannot be read or written.",
       "The disk cannot be opened, or is not formatted.",
       "Copy the file that the line names from another server of the cluster, with mode 0600.")
@@ -535,53 +534,53 @@ EVENT("disk-header",
       "overwritten the disk's start (level error).",
       "A damaged copy is repaired from another one. An overwritten disk is not used.",
       "After an error, make sure that nobody else uses the disk. Only then follow the line's fix=.")
-EVENT("nvme-command-failed", "The NVMe device has answered a command with an error.",
+EVENT("nvme-command-failed", "The NVMe disk has answered a command with an error.",
       "A failed read is served by another copy. A failed write stops the server.", FIX_REPLACE)
-EVENT("store-fenced", "The store could not make something durable on its device.",
+EVENT("store-fenced", "The store could not make something durable on its disk.",
       "The server stops, so that it acknowledges nothing that it cannot keep.", FIX_REPLACE)
 EVENT("store-checkpoint-failed", "The store could not write its recent changes into its tree.",
       "The journal still has them, but its room cannot be used again.",
       "Explain the error= value. If the disk is a file, check the room on its file system.")
-EVENT("store-open-failed", "The store on the device cannot be opened.", "This server does not run.",
+EVENT("store-open-failed", "The store on the disk cannot be opened.", "This server does not run.",
       "Explain the error= value. claudefs device check shows what is damaged.")
-EVENT("store-no-superblock", "The device has no valid superblock of ClaudeFS.",
-      "The device is not opened.", "Check that it is the right device: claudefs device list.")
-EVENT("store-device-small", "The device is smaller than the store that was made on it.",
-      "This server does not run.", "Give the device, partition or file its old size back.")
-EVENT("store-device-zones", "The device has other zones than when it was formatted.",
+EVENT("store-no-superblock", "The disk has no valid superblock of ClaudeFS.",
+      "The disk is not opened.", "Check that it is the right disk: claudefs device list.")
+EVENT("store-device-small", "The disk is smaller than the store that was made on it.",
+      "This server does not run.", "Give the disk, partition or file its old size back.")
+EVENT("store-device-zones", "The disk has other zones than when it was formatted.",
       "This server does not run.",
       "Open it by the same kind of path as then (/dev/ng0n1 or /dev/nvme0n1). A store cannot be "
-      "copied to a device with other zones.")
+      "copied to a disk with other zones.")
 EVENT("store-journal-damaged",
-      "A part of the journal that had been durable is gone. The device may ignore flushes.",
+      "A part of the journal that had been durable is gone. The disk may ignore flushes.",
       "The store opens without the changes behind the damage. Its copies count as invalid until "
       "other servers have filled them anew. A scrub begins, unless its rate is 0.",
       FIX_REPLACE)
 EVENT("store-replay-failed", "An entry of the journal cannot be applied at start.",
       "This server does not run.",
-      "Explain the error= value. Keep the device as it is, and report the case with a claudefs "
+      "Explain the error= value. Keep the disk as it is, and report the case with a claudefs "
       "support bundle.")
 EVENT("store-node-copy-bad",
       "One of the two copies of a tree node is damaged, and was not rewritten.",
-      "The other copy is used.", "If it recurs, the device is failing: claudefs node drain.")
+      "The other copy is used.", "If it recurs, the disk is failing: claudefs node drain.")
 EVENT("store-node-repaired", "One of the two copies of a tree node was damaged.",
       "It was rewritten from the other one. Nothing is lost.",
-      "If it recurs, the device is failing: claudefs node drain.")
-EVENT("store-node-lost", "Both copies of a tree node on this device are unreadable.",
+      "If it recurs, the disk is failing: claudefs node drain.")
+EVENT("store-node-lost", "Both copies of a tree node on this disk are unreadable.",
       "This server cannot read a part of its metadata, and calls that need it fail. If that lasts, "
       "it stops, so that other servers answer. It stays while they cannot do without it.",
       FIX_REPLACE)
 EVENT("store-scrub-repaired", "The scrub has found damage in what the server needs for a restart.",
       "A checkpoint has replaced it. Nothing is lost.",
-      "If it recurs, the device is failing: claudefs node drain.")
+      "If it recurs, the disk is failing: claudefs node drain.")
 EVENT(
     "store-scrub-bad",
     "The scrub has found damage in what the server needs for a restart, and could not replace it.",
     "A restart may lose this server's copies.",
     "Do not restart it. Move its data away first: claudefs node drain --wait.")
-EVENT("device-gone", "The device of this server was pulled, or its file was deleted.",
+EVENT("device-gone", "The disk of this server was pulled, or its file was deleted.",
       "The process ends. Its groups go on with their other copies.",
-      "If the device comes back whole, start the server again. Else: claudefs device replace.")
+      "If the disk comes back whole, start the server again. Else: claudefs device replace.")
 EVENT("monitor-listen", "The address for the page or for /metrics is taken, or not allowed.",
       "Files are served as usual, but no HTTP is served there.",
       "Free the address, or name another one.")
@@ -608,7 +607,7 @@ EVENT("fabric-unknown",
 EVENT("engine-unknown", "CLAUDEFS_ENGINE has a value that means nothing.",
       "The variable is ignored.", "Set it to epoll, or unset it.")
 EVENT("store-check", "A check of the store has found an inconsistency. The line says where.",
-      "The store on this device cannot be trusted.", FIX_REPLACE)
+      "The store on this disk cannot be trusted.", FIX_REPLACE)
 EVENT("store-live-underflow", "The store has freed more blocks of a segment than it had counted.",
       "Its accounts of room are wrong.", FIX_BUG)
 EVENT("store-promise-underflow",
@@ -619,21 +618,21 @@ EVENT("store-promise-underflow",
 
 ERROR(ERR_CORRUPT_WIRE, "A message was malformed.", "The request is refused.",
       FIX_VERSIONS " If they do, report it.")
-ERROR(ERR_CORRUPT_DISK, "A structure on a device fails its checksum, or makes no sense.",
+ERROR(ERR_CORRUPT_DISK, "A structure on a disk fails its checksum, or makes no sense.",
       "That copy cannot be used.", FIX_REPLACE)
 ERROR(ERR_CORRUPT_DATA, "File data fail their checksum.",
       "Another copy is used. Programs get EIO only if no copy is good.",
       "Look at claudefs status. If it reports blocks-lost, explain that code.")
-ERROR(ERR_GIVEN_UP, "Data of a volume with one copy were lost with a device.",
+ERROR(ERR_GIVEN_UP, "Data of a volume with one copy were lost with a disk.",
       "Programs get EIO. No volume that is older than the loss can be set to mirror:1.",
       "See claudefs explain volume-damaged.")
 ERROR(ERR_WRONG_VERSION, "A peer or a disk has a format that this program does not know.",
       "The connection or the disk is refused.", FIX_VERSIONS)
 ERROR(ERR_WRONG_CLUSTER, "A peer, a key or a disk belongs to another cluster.",
       "It is refused, and nothing is changed.",
-      "Check the addresses and the device's path. claudefs device info names a disk's cluster.")
-ERROR(ERR_NOT_FORMATTED, "The device holds no store of ClaudeFS.", "No server starts on it.",
-      "Check the path: claudefs device list. A new device needs claudefs init, join or device add.")
+      "Check the addresses and the disk's path. claudefs device info names a disk's cluster.")
+ERROR(ERR_NOT_FORMATTED, "The disk holds no store of ClaudeFS.", "No server starts on it.",
+      "Check the path: claudefs device list. A new disk needs claudefs init, join or device add.")
 ERROR(ERR_NOT_PRIMARY, "A request has reached a server that does not lead its group any more.",
       EFFECT_REPEATED, FIX_NOTHING)
 ERROR(ERR_WRONG_EPOCH, "The members of a group have changed since the request was sent.",
@@ -652,13 +651,13 @@ ERROR(ERR_CONN_REFUSED, "The machine answers, but no process listens at that por
 ERROR(ERR_TIMED_OUT, "No answer came in time.",
       "The call fails with EIO. If it asked for a change, the change may still have been made.",
       FIX_START)
-ERROR(ERR_FENCED, "The server's device has failed.",
-      "The server stops. Other copies serve its data.", FIX_REPLACE)
+ERROR(ERR_FENCED, "The server's disk has failed.", "The server stops. Other copies serve its data.",
+      FIX_REPLACE)
 ERROR(ERR_CANCELED, "A signal or a shutdown has ended the call.", "Programs get EINTR.",
       "Repeat the call.")
 ERROR(ERR_NOT_INLINE, "A small file has grown, and its bytes have left the metadata.",
       EFFECT_INTERNAL, FIX_NOTHING)
-ERROR(ERR_NO_SPACE, "A device that would get the data is full.",
+ERROR(ERR_NO_SPACE, "A disk that would get the data is full.",
       "Programs get ENOSPC. They can still read and delete.", FIX_ROOM)
 ERROR(ERR_CAS_FAILED, "Somebody else has changed the same thing at the same time.", EFFECT_REPEATED,
       "If a command has printed it, repeat the command.")
@@ -707,11 +706,11 @@ ERROR(ERR_NO_BUCKET, "The data are only in a bucket, and its store does not serv
 
 ERRNO(EIO,
       "Servers did not answer within io_timeout, data are damaged in every copy, or a write or a "
-      "lock was lost. In a server's log: its device has failed.",
+      "lock was lost. In a server's log: its disk has failed.",
       "The call has failed. A change may or may not have been made.",
       "Run claudefs status. The mount's log has an event that says which case it is.")
 ERRNO(ENOSPC,
-      "A device is full, or a file has too many extended attributes. One full device is enough.",
+      "A disk is full, or a file has too many extended attributes. One full disk is enough.",
       "The call has failed. Reads and deletes go on.", FIX_ROOM)
 ERRNO(EDQUOT, "A volume, a user, a group or a project has reached its limit.",
       "The call has failed. Files can still be removed.",
@@ -746,10 +745,10 @@ ERRNO(EKEYREJECTED, "Your key was revoked, has expired or is not valid by this c
 EXIT(EX_USAGE, "The command line asks for something that is not possible.",
      "The command has not done it.",
      "Follow the message's fix. claudefs COMMAND --help has an example.")
-EXIT(EX_DATAERR, "A device, a file or a bucket holds something else than the command needs.",
+EXIT(EX_DATAERR, "A disk, a file or a bucket holds something else than the command needs.",
      "The command has left it as it was.",
      "Check that you have named the right one. Use --force only if its content may be destroyed.")
-EXIT(EX_NOINPUT, "A path, a node or a cluster that the command names does not exist.",
+EXIT(EX_NOINPUT, "A path, a server or a cluster that the command names does not exist.",
      "The command has not worked on it.",
      "Check the name. Say which cluster you mean with --cluster or --dir.")
 EXIT(EX_UNAVAILABLE,

@@ -24,7 +24,7 @@ static int bad_plan(const char *why)
                                    .why = why,
                                    .effect = "nothing was written",
                                    .fix = "needs --node N, --authority FILE and "
-                                          "--nodes ADDR,ADDR,... (the same list on every node)"});
+                                          "--nodes ADDR,ADDR,... (the same list on every server)"});
 }
 
 /* Add the hosts of a list of addresses. The exit code. */
@@ -36,7 +36,7 @@ static int add_nodes(struct cluster_plan *plan, const char *nodes, uint32_t coun
         const char *addr = report_text("%.*s", (int)bytes, at);
         int result = cluster_plan_add(plan, addr, size_bytes);
         if (result == -E2BIG)
-            return bad_plan(report_text("%u reactors on each of %u nodes are more than %u",
+            return bad_plan(report_text("%u reactors on each of %u servers are more than %u",
                                         plan->reactors, count, DISK_NODE_CONFIG_NODES_MAX));
         if (result < 0)
             return bad_plan(report_text("'%s' is not an address", addr));

@@ -26,7 +26,7 @@ static const struct {
                          "it runs whenever data have fewer copies than they should",
                          "start the servers that are down"},
     [MAP_JOB_REBALANCE] = {"moves data among servers", "drains do not end, new servers stay empty",
-                           "no node is draining, and other moves run whenever servers are "
+                           "no server is draining, and other moves run whenever servers are "
                            "unevenly full",
                            NULL},
     [MAP_JOB_PACK] = {"packs files that rest", "files keep their copies, and take more room",

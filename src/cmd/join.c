@@ -145,7 +145,7 @@ bool join_class(const struct command_line *line, bool *ret_dense)
     *ret_dense = text && strcmp(text, "dense") == 0;
     if (!text || *ret_dense || strcmp(text, "fast") == 0)
         return true;
-    (void)report_error(EX_USAGE, &(struct report){.what = "there is no such class of devices",
+    (void)report_error(EX_USAGE, &(struct report){.what = "there is no such class of disks",
                                                   .where = text,
                                                   .effect = "nothing was changed",
                                                   .fix = "--class fast, or --class dense"});
@@ -230,18 +230,18 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
         report.why = "who answers there is not the cluster of the token";
         report.fix = "make a new token: claudefs node add";
     } else if (result == -EADDRINUSE) {
-        report.why = report_text("another node of the cluster has an address of %s", addrs);
+        report.why = report_text("another server of the cluster has an address of %s", addrs);
         report.fix = "choose a free port with --listen HOST:PORT. If this machine takes the place "
-                     "of that node, remove that one afterwards (claudefs node remove)";
+                     "of that server, remove that one afterwards (claudefs node remove)";
         return report_error(EX_USAGE, &report);
     } else if (result == -EBUSY && disk->replace) {
-        report.why = "the old device is up, or the new one is in use";
+        report.why = "the old disk is up, or the new one is in use";
         report.fix = "see: claudefs status";
     } else if (result == -ERR_NO_QUORUM && disk->replace) {
-        report.why = "a group without a primary waits for what only the old device may hold";
-        report.fix = "bring it back, or start the other nodes that are down";
+        report.why = "a group without a primary waits for what only the old disk may hold";
+        report.fix = "bring it back, or start the other servers that are down";
     } else if (result == -ERR_GIVEN_UP) {
-        report.what = "cannot replace the device without a loss";
+        report.what = "cannot replace the disk without a loss";
         report.why = "it has the only copy of some data of the volumes with redundancy=mirror:1 "
                      "(claudefs volume ls)";
         report.fix = "bring it back; or add --accept-loss: then their files that had data there "

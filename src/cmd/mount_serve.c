@@ -221,7 +221,7 @@ static may_yield int serve_fiber(void *context)
 static const char *why_not(int result)
 {
     if (result == -ERR_TIMED_OUT)
-        return "no node answers";
+        return "no server answers";
     if (result == -ENOKEY)
         return report_text("you have no key for it: %s", keys_advice());
     if (result == -EKEYREJECTED)

@@ -150,7 +150,7 @@ static may_yield void print_host(const struct talk *talk, const struct map_view 
     }
     map_node_addrs(first, &addrs);
     net_addrs_print(&addrs, text);
-    printf("%4u  %-16.16s %-9s %-5s  %8u  %5u  %10s  %s\n", first->host, first->name,
+    printf("%4u  %-16.16s %-9s %-5s  %6u  %5u  %10s  %s\n", first->host, first->name,
            state_text(talk, view, shown), voter ? "yes" : "no", replicas, leads,
            report_bytes(size_bytes), text);
 }
@@ -158,7 +158,7 @@ static may_yield void print_host(const struct talk *talk, const struct map_view 
 static may_yield int act_list(struct talk *talk, struct map_client *map)
 {
     struct map_view *view = map_view_get(map_client_view(map));
-    printf("  ID  NAME             STATE     VOTER  REPLICAS  LEADS        SIZE  ADDR\n");
+    printf("  ID  NAME             STATE     VOTER  COPIES  LEADS        SIZE  ADDR\n");
     for (uint32_t host = 1; host <= view->header->last_node; host++) {
         const struct map_node *first = map_node_first(view->nodes, view->header->node_count, host);
         if (first)
@@ -182,7 +182,7 @@ static may_yield int act_token(struct talk *talk, struct map_client *map)
     int result = map_client_invite(map, env_now_ns() + CHANGE_TIMEOUT_NS, &invitation);
     if (result < 0)
         return report_error(report_exit_code(result),
-                            &(struct report){.what = "cannot invite a node",
+                            &(struct report){.what = "cannot invite a server",
                                              .where = talk->seeds.text,
                                              .why = result == -EPERM ? "your key is not an admin's"
                                                                      : error_text(result),
@@ -228,7 +228,7 @@ static may_yield int act_token_device(struct talk *talk, struct map_client *map)
         map_node_at(view->nodes, view->header->node_count, &talk->seeds.addrs[0]);
     if (!node)
         return report_error(EX_UNAVAILABLE,
-                            &(struct report){.what = "the cluster has no node at this address",
+                            &(struct report){.what = "the cluster has no server at this address",
                                              .where = talk->seeds.text,
                                              .effect = "nothing was changed"});
     talk->vacancy = (struct node_vacancy){.addrs = further_addrs(view, node), .host = node->host};
@@ -260,7 +260,7 @@ int command_node_add(const struct command_line *line)
     join_token_print(&talk.token, text);
     printf("on the new machine, with its disk or a file:\n\n"
            "  claudefs join %s%s /dev/DISK\n\n"
-           "it registers itself, formats the disk and serves; replicas move there by themselves\n"
+           "it registers itself, formats the disk and serves; copies move there by themselves\n"
            "(claudefs node list shows them). The token is good for one server\n"
            "and ten minutes. Keep it to yourself: on a machine with other users, write -\n"
            "in its place, and paste it when asked.\n",
@@ -291,13 +291,13 @@ static int not_changed(const struct talk *talk, int result)
                                                     : error_text(result),
                             .effect = "nothing was changed"};
     if (result == -EBUSY) {
-        report.why = "it is up and holds replicas, or is being removed already";
+        report.why = "it is up and holds copies, or is being removed already";
         report.fix = report_text("claudefs node drain %s --wait", talk->node_text);
     } else if (result == -EINVAL && talk->alone) {
-        report.why = "it is the first device of its node, or a part of it";
-        report.fix = "name the node, as in claudefs node list: all its devices go with it";
+        report.why = "it is the first disk of its server, or a part of it";
+        report.fix = "name the server, as in claudefs node list: all its disks go with it";
     } else if (result == -ERR_NO_QUORUM) {
-        report.why = "a group without a primary waits for what only this node may hold";
+        report.why = "a group without a primary waits for what only this server may hold";
         report.fix = "bring its disk back; or wait some seconds, if it died just now";
     } else if (result == -ERR_TIMED_OUT) {
         report.why = "the map group has no leader";
@@ -343,7 +343,7 @@ static const char *too_few(const struct talk *talk, const struct map_view *view,
         counted[node->host] = true;
     }
     return hosts >= copies ? NULL
-                           : report_text("%u copies need %u nodes, and %u would be %s", copies,
+                           : report_text("%u copies need %u servers, and %u would be %s", copies,
                                          copies, hosts, up ? "up" : "left");
 }
 
@@ -360,7 +360,7 @@ static int check_copies(const struct talk *talk, const struct map_view *view)
         &(struct report){.what = report_text("cannot remove node %s", talk->node_text),
                          .why = why,
                          .effect = "nothing was changed",
-                         .fix = "add a node first (claudefs node add); or, if only its disk is "
+                         .fix = "add a server first (claudefs node add); or, if only its disk is "
                                 "lost, run claudefs device replace there"});
 }
 
@@ -377,8 +377,8 @@ static int check_stuck(const struct talk *talk, const struct map_view *view)
             .what = report_text("the removal of node %s cannot end now", talk->node_text),
             .why = few ? few : "the job rebuild is paused",
             .effect =
-                "the node cannot come back, and is listed until its copies are made elsewhere",
-            .fix = few ? "start the nodes that are down, or add one (claudefs node add)"
+                "the server cannot come back, and is listed until its copies are made elsewhere",
+            .fix = few ? "start the servers that are down, or add one (claudefs node add)"
                        : "claudefs job resume rebuild"});
 }
 
@@ -414,7 +414,7 @@ static may_yield int watch(struct talk *talk, struct map_client *map)
             return not_sure(talk);
         if (left != before)
             fprintf(stderr, "%llu %s left\n", (unsigned long long)left,
-                    moved ? "parts of packed files" : "replicas");
+                    moved ? "parts of packed files" : "copies");
         changed_ns = left != before ? env_now_ns() : changed_ns;
         before = left;
         if (talk->intent == MAP_NODE_REMOVE && left > 0 && env_now_ns() >= changed_ns + STUCK_NS &&
@@ -471,17 +471,18 @@ static may_yield int check_packs(const struct talk *talk, const struct map_view 
     packs_left_settled(talk, talk->host, version, &left);
     packs_away_counted(talk, version, &left);
     struct report report = {
-        .what = report_text("cannot %s %s", talk->dead ? "replace the device at" : "remove node",
+        .what = report_text(talk->dead ? "cannot replace the disk at %s" : "cannot remove node %s",
                             talk->node_text),
         .effect = "nothing was changed"};
     if (left.cells > 0) {
         report.why = "it still has parts of packed files";
         report.fix = report_text("claudefs node drain %s --wait", talk->node_text);
     } else if (left.silent && left.away_bytes > 0) {
-        report.why = report_text("%s of packed files may need it: too many nodes are away",
+        report.why = report_text("%s of packed files may need it: too many servers are away",
                                  report_bytes(left.away_bytes));
-        report.fix = "start the nodes that are down; if their disks are lost for good, remove the "
-                     "files that claudefs status names, and try again";
+        report.fix =
+            "start the servers that are down; if their disks are lost for good, remove the "
+            "files that claudefs status names, and try again";
         if (talk->dead)
             report.fix = report_text("%s. For volumes with one copy: --accept-loss", report.fix);
     } else {
@@ -515,8 +516,8 @@ static may_yield int act_change(struct talk *talk, struct map_client *map)
         return not_changed(talk, result);
     if (talk->intent != MAP_NODE_KEEP && left < needed)
         fprintf(stderr,
-                "claudefs: %u nodes are needed for %s, and %u would be left: what is here stays "
-                "until a node is added\n",
+                "claudefs: %u servers are needed for %s, and %u would be left: what is here stays "
+                "until a server is added\n",
                 needed, what, left);
     exit_code = talk->wait ? watch(talk, map) : EX_OK;
     if (exit_code != EX_OK)
@@ -666,7 +667,7 @@ static int not_vacant(const struct talk *talk, int exit_code, const char *why, c
 {
     return report_error(
         exit_code,
-        &(struct report){.what = report_text("cannot replace the device at %s", talk->node_text),
+        &(struct report){.what = report_text("cannot replace the disk at %s", talk->node_text),
                          .why = why,
                          .effect = "nothing was changed",
                          .fix = fix});
@@ -677,7 +678,7 @@ static may_yield int act_vacancy(struct talk *talk, struct map_client *map)
     const struct map_view *view = map_client_view(map);
     const struct map_node *part = map_node_at(view->nodes, view->header->node_count, talk->dead);
     if (!part)
-        return not_vacant(talk, EX_USAGE, "the cluster has no device at this address",
+        return not_vacant(talk, EX_USAGE, "the cluster has no disk at this address",
                           "claudefs status names those that are down");
     if (part->state == MAP_NODE_UP)
         return not_vacant(talk, EX_TEMPFAIL, "it is up",
@@ -741,7 +742,7 @@ int command_demo_add(const struct command_line *line)
     if (exit_code != EX_OK)
         return exit_code;
     if (demo.node_count == DEMO_NODES_MAX)
-        return report_error(EX_USAGE, &(struct report){.what = "cannot add a node",
+        return report_error(EX_USAGE, &(struct report){.what = "cannot add a server",
                                                        .where = demo.dir,
                                                        .why = "a demo has 16 at most"});
     struct demo_node *node = &demo.nodes[demo.node_count];
@@ -763,7 +764,7 @@ int command_demo_add(const struct command_line *line)
         return exit_code;
     if (id != node->id)
         return report_error(EX_TEMPFAIL,
-                            &(struct report){.what = "another node was added at the same time",
+                            &(struct report){.what = "another server was added at the same time",
                                              .effect = report_text("node %u never comes", id),
                                              .fix = report_text("claudefs node remove %u, and "
                                                                 "try again",
@@ -771,12 +772,12 @@ int command_demo_add(const struct command_line *line)
     demo.node_count++;
     int result = demo_dir_save(&demo);
     if (result < 0)
-        return report_error(EX_CANTCREAT, &(struct report){.what = "cannot note the new node",
+        return report_error(EX_CANTCREAT, &(struct report){.what = "cannot note the new server",
                                                            .where = demo.dir,
                                                            .why = error_text(result)});
     exit_code = demo_nodes_start(&demo, node, NULL);
     if (exit_code == EX_OK)
-        printf("%s joined at %s; its share of the replicas moves there: %s\n", node->name,
-               node->addr, demo_command(&demo, "node list"));
+        printf("%s joined at %s; its share of the copies moves there: %s\n", node->name, node->addr,
+               demo_command(&demo, "node list"));
     return exit_code;
 }

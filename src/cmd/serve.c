@@ -213,7 +213,7 @@ static int refuse_running(const char *dir, bool replacing)
     return report_error(
         replacing ? EX_TEMPFAIL : EX_UNAVAILABLE,
         &(struct report){
-            .what = replacing ? "the server of this device runs" : "a server runs here already",
+            .what = replacing ? "the server of this disk runs" : "a server runs here already",
             .where = process.state == PROCESS_GONE
                          ? service_name(dir)
                          : report_text("%s, process %d", dir, process.pid),
@@ -500,7 +500,7 @@ int command_device_add(const struct command_line *line)
     if (!serve_address(place.dir))
         return report_error(
             EX_UNAVAILABLE,
-            &(struct report){.what = "there is no server that could have one more device",
+            &(struct report){.what = "there is no server that could have one more disk",
                              .where = place.dir,
                              .effect = "nothing was changed",
                              .fix = "claudefs join makes this machine one; or name its --dir DIR"});
@@ -515,7 +515,7 @@ int command_device_add(const struct command_line *line)
         exit_code = server_join(line, &server, &vacancy.token, vacancy.host, &node);
     if (exit_code != EX_OK)
         return exit_code;
-    printf("node %u has one more device; %s there\n", vacancy.host,
+    printf("node %u has one more disk; %s there\n", vacancy.host,
            server.dense ? "packed files move" : "its share of the data moves");
     print_server(&server, &vacancy.token.cluster);
     return EX_OK;
@@ -535,7 +535,7 @@ static int find_old(const struct command_line *line, struct net_addr *ret_addr,
     if (net_addrs_parse(old.addrs, &addrs) < 0)
         return report_error(
             EX_USAGE,
-            &(struct report){.what = "the server has no such device",
+            &(struct report){.what = "the server has no such disk",
                              .where = name,
                              .effect = "nothing was changed",
                              .fix = "name it by the HOST:PORT that claudefs status shows"});
@@ -549,7 +549,7 @@ static int find_old(const struct command_line *line, struct net_addr *ret_addr,
                         &(struct report){.what = "cannot tell where the cluster is",
                                          .why = "no other server that this machine knows answers",
                                          .effect = "nothing was changed",
-                                         .fix = "name a node that is up: --cluster HOST:PORT"});
+                                         .fix = "name a server that is up: --cluster HOST:PORT"});
 }
 
 int command_device_replace(const struct command_line *line)
@@ -572,7 +572,7 @@ int command_device_replace(const struct command_line *line)
     if (!serve_find_device(dir, first, &old) && serve_device_of(dir, 1, &old))
         return report_error(
             EX_USAGE,
-            &(struct report){.what = report_text("the device at %s is not of this server", first),
+            &(struct report){.what = report_text("the disk at %s is not of this server", first),
                              .where = old.dir,
                              .effect = "nothing was changed",
                              .fix = "run this on its machine, with its server's --dir DIR, or with "
@@ -585,7 +585,7 @@ int command_device_replace(const struct command_line *line)
     exit_code = server_join(line, &server, &vacancy.token, vacancy.host, &node);
     if (exit_code != EX_OK)
         return exit_code;
-    printf("node %u has a new device; what the old one held is made anew (claudefs status)\n",
+    printf("node %u has a new disk; what the old one held is made anew (claudefs status)\n",
            vacancy.host);
     print_server(&server, &vacancy.token.cluster);
     return EX_OK;

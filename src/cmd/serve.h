@@ -21,7 +21,7 @@
 #define CLASS_OPTION                                                                               \
     {                                                                                              \
         "class", 0, "CLASS",                                                                       \
-            "fast (default), or dense: the device is large and slow. Metadata and what programs "  \
+            "fast (default), or dense: the disk is large and slow. Metadata and what programs "    \
             "change stay on fast ones, packed files go to dense ones"                              \
     }
 #define SERVE_OPTIONS                                                                              \
@@ -32,7 +32,7 @@
          "where to serve: HOST:PORT, or HOST:PORT,HOST:PORT for a machine with two links "         \
          "(default: that of the default route, or of the way to the cluster; from port 7400)"},    \
     {                                                                                              \
-        "force", 0, NULL, "overwrite what is on the device"                                        \
+        "force", 0, NULL, "overwrite what is on the disk"                                          \
     }
 #define RACK_OPTION                                                                                \
     {                                                                                              \

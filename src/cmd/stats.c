@@ -85,12 +85,12 @@ static int take_view(const struct job *job, const struct status_view *view, uint
         figures->silent += !target->answered;
     }
     if (figures->count == 0)
-        return report_error(
-            EX_UNAVAILABLE,
-            &(struct report){.what = "there are no figures",
-                             .where = job->seeds.text,
-                             .why = figures->silent ? "no server answers" : "there is no such node",
-                             .fix = "claudefs status lists the nodes"});
+        return report_error(EX_UNAVAILABLE,
+                            &(struct report){.what = "there are no figures",
+                                             .where = job->seeds.text,
+                                             .why = figures->silent ? "no server answers"
+                                                                    : "there is no such server",
+                                             .fix = "claudefs status lists the servers"});
     writer_init(&cluster, bytes, METRIC_SAMPLES_BYTES_MAX);
     if (job->host == 0)
         status_metrics(view, &cluster);
@@ -263,7 +263,7 @@ static int plan(const struct command_line *line, struct job *job)
     if (!command_number(line, "node", 1, MAP_NODES_MAX, &job->host))
         return EX_USAGE;
     if (line->count > 0 && job->host != 0)
-        return report_error(EX_USAGE, &(struct report){.what = "a mount has no nodes",
+        return report_error(EX_USAGE, &(struct report){.what = "a mount has no servers",
                                                        .fix = "leave out --node, or PATH"});
     return line->count > 0 ? find_mount(line->arguments[0], &job->place)
                            : session_find_seeds(line, &job->seeds);

@@ -271,11 +271,11 @@ void status_leader_judge(struct status_view *view)
         view->leader = 0;
         status_add_reason(view, STATUS_ERROR, "no-majority",
                           report_text("no map leader: a majority is needed; start %u of these "
-                                      "nodes: %s (if they run, check the network)",
+                                      "servers: %s (if they run, check the network)",
                                       majority - answered, silent));
     } else if (!view->leader) {
         status_add_reason(view, STATUS_ERROR, "no-leader",
-                          "no map leader: the nodes elect one within seconds");
+                          "no map leader: the servers elect one within seconds");
     }
 }
 
@@ -345,8 +345,8 @@ static void judge_space(struct status_view *view)
             status_add_reason(
                 view, STATUS_WARN, "device-full",
                 report_text(target->dense
-                                ? "%s is full: packed files stay on fast devices; add a dense one"
-                                : "%s has no room for new data: delete files, or add a node",
+                                ? "%s is full: packed files stay on fast disks; add a dense one"
+                                : "%s has no room for new data: delete files, or add a server",
                             target->addr));
     }
 }
@@ -375,7 +375,7 @@ static void judge_losses(struct status_view *view, const struct map_view *map)
         count += map_view_is_damaged(map, &map->volumes[i]);
     if (count > 0)
         status_add_reason(view, STATUS_WARN, "volume-damaged",
-                          report_text("%u of the volumes with one copy lost data with a device: "
+                          report_text("%u of the volumes with one copy lost data with a disk: "
                                       "some files give EIO, also new ones (claudefs volume ls)",
                                       count));
 }
@@ -401,7 +401,7 @@ static void judge_nodes(struct status_view *view)
         if (strcmp(node->state, "up") != 0 && !node->leaving)
             status_device_judge(view, node);
         if (strcmp(node->state, "drains") == 0)
-            node->note = "a drain ends only if other nodes can take all its copies";
+            node->note = "a drain ends only if other servers can take all its copies";
         if (reply->data_losses) {
             view->protect.lost_bytes += reply->data_losses * BLOCK_BYTES;
             status_add_reason(
@@ -465,7 +465,7 @@ void status_judge(const struct status_answers *answers, struct status_view *ret_
                               report_text("you have no key for this cluster: %s", keys_advice()));
         else
             status_add_reason(ret_view, STATUS_ERROR, "no-answer",
-                              "no node answers at the known addresses: none runs there, too few "
+                              "no server answers at the known addresses: none runs there, too few "
                               "run, or the network is cut");
     }
     mem_free(group_bytes);
@@ -577,7 +577,7 @@ static struct status_view *gather(const char *addresses, uint64_t timeout_ms,
     if (result == 0)
         return job.view;
     *ret_exit_code =
-        report_error(report_exit_code(result), &(struct report){.what = "cannot ask the nodes",
+        report_error(report_exit_code(result), &(struct report){.what = "cannot ask the servers",
                                                                 .where = addresses,
                                                                 .why = error_text(result)});
     mem_free(job.view);
@@ -598,7 +598,7 @@ static int wait_until(const char *addresses, uint64_t timeout_ms,
                                              .where = addresses,
                                              .why = view->reasons[0],
                                              .effect = "its processes are left running",
-                                             .fix = "see: claudefs status, and the nodes' logs"});
+                                             .fix = "see: claudefs status, and the servers' logs"});
     mem_free(view);
     return exit_code;
 }

@@ -27,11 +27,11 @@ void status_device_judge(struct status_view *view, struct status_node *node)
     status_add_reason(
         view, STATUS_WARN, "node-down",
         target_that_is(view, node->id, "up")
-            ? report_text("%s: its device at %s is %s", node->name, worst->addr, worst->state)
+            ? report_text("%s: its disk at %s is %s", node->name, worst->addr, worst->state)
             : report_text("%s is %s", node->name, node->state));
     if (strcmp(node->state, "down") != 0 || !seed)
         return;
-    node->note = "start it; or, if the device has failed, run on its machine:";
+    node->note = "start it; or, if the disk has failed, run on its machine:";
     node->fix = report_text("claudefs device replace %s NEW --cluster %s", worst->addr, seed->addr);
 }
 
@@ -60,7 +60,7 @@ void status_device_add_server(struct status_view *view, const char *dir)
             !device.path)
             continue;
         node->note = report_text(
-            "%s is not served: see %s/log. If the device has failed:", device.path, device.dir);
+            "%s is not served: see %s/log. If the disk has failed:", device.path, device.dir);
         node->fix = dir ? report_text("%s --dir %s", node->fix, dir) : node->fix;
     }
 }

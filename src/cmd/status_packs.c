@@ -53,7 +53,7 @@ static const char *homeless_text(const struct status_view *view)
     for (uint32_t i = 0; i < view->node_count; i++)
         up += view->nodes[i].answered && !view->nodes[i].leaving;
     return report_text(
-        "%llu parts of packed files are missing, with no node to make them on: %u are "
+        "%llu parts of packed files are missing, with no server to make them on: %u are "
         "needed, %u are up. Start or add %u, or remove lost ones and set less "
         "redundancy",
         (unsigned long long)packs->homeless, packs->hosts_needed, up,
@@ -71,13 +71,13 @@ void status_packs_judge(struct status_view *view)
     if (packs->away)
         status_add_reason(
             view, STATUS_ERROR, "packs-unavailable",
-            report_text("%s of packed files cannot be read until more nodes are back%s",
+            report_text("%s of packed files cannot be read until more servers are back%s",
                         report_bytes(packs->away_bytes), files));
     if (packs->missing > packs->homeless)
         status_add_reason(
             view, STATUS_WARN, "packs-degraded",
             report_text("%llu parts of packed files are missing: they are made anew if "
-                        "their nodes stay away",
+                        "their servers stay away",
                         (unsigned long long)(packs->missing - packs->homeless)));
     if (packs->homeless)
         status_add_reason(view, STATUS_WARN, "packs-homeless", homeless_text(view));

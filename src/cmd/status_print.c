@@ -169,7 +169,7 @@ static void print_packs(const struct status_packs *packs)
 /* What an operator can do is said once for each group. */
 static const char *halt_fix(const struct wire_status_group *group)
 {
-    return report_text("restart its nodes; if that does not help: claudefs group skip %u %llu",
+    return report_text("restart its servers; if that does not help: claudefs group skip %u %llu",
                        group->group, (unsigned long long)group->halted_seq);
 }
 
@@ -296,14 +296,14 @@ void status_print_text(const struct status_view *view)
         status_tier_print(view);
         status_site_print(view);
         print_halts(view);
-        printf("  nodes     %u of %u up   map leader %s   %u of %u voters up\n", totals.up,
+        printf("  servers   %u of %u up   map leader %s   %u of %u voters up\n", totals.up,
                view->node_count, view->leader ? node_name(view, view->leader) : "none",
                view->voters_up, view->voters);
         printf("  clients   %u%s%.50s\n", view->client_count, view->client_count ? "   " : "",
                view->client_count ? view->clients[0].name : "");
         status_fabric_print(view);
         printf("  damage    found %" PRIu64 " data blocks, %" PRIu64
-               " metadata nodes; repaired %" PRIu64 ", %" PRIu64 "; lost %" PRIu64 "\n",
+               " tree nodes; repaired %" PRIu64 ", %" PRIu64 "; lost %" PRIu64 "\n",
                totals.data_errors, totals.node_errors, totals.data_repairs, totals.node_repairs,
                totals.data_losses);
         print_jobs(view);

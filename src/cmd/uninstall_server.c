@@ -141,7 +141,7 @@ static void judge_further(struct leaver *leaver)
             (ask_about(leaver, i, leaver->addresses, &probe, &standing) && standing.host == 0))
             continue;
         leaver->loss = report_text("its cluster may still need %s", leaver->devices[i].disk);
-        leaver->fix = "drain and remove that device by its address (claudefs status)";
+        leaver->fix = "drain and remove that disk by its address (claudefs status)";
     }
 }
 
@@ -180,7 +180,7 @@ int leaver_look(const char *dir, const char *addresses, struct leaver *leaver)
         return report_error(
             EX_USAGE,
             &(struct report){
-                .what = "this is a further device of a server",
+                .what = "this is a further disk of a server",
                 .where = dir,
                 .effect = "nothing was changed",
                 .fix = "name the server's directory; or claudefs node drain HOST:PORT --wait, "

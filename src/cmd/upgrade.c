@@ -237,10 +237,10 @@ static int not_finalized(const struct upgrade *upgrade, int result)
         return report_error(report_exit_code(result), &report);
     report.why =
         report_text("not up with the new version: %s",
-                    upgrade->in_the_way ? upgrade->in_the_way : "a node that has just ended");
+                    upgrade->in_the_way ? upgrade->in_the_way : "a server that has just ended");
     report.fix =
         "bring each up with that version, on all its disks (claudefs status names a dead one); "
-        "remove a node that is gone: claudefs node remove";
+        "remove a server that is gone: claudefs node remove";
     return report_error(EX_TEMPFAIL, &report);
 }
 

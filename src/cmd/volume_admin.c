@@ -461,7 +461,7 @@ static void print_volume(const struct map_view *view, const struct map_volume *v
            packs_text(packs, &policy), volume->since ? "moving" : "settled",
            volume_time_text(volume->trash_s), origin, volume_date_text(volume->retain_s), path);
     if (map_view_is_damaged(view, volume))
-        printf("%8sit has lost data with a device: claudefs explain volume-damaged\n", "");
+        printf("%8sit has lost data with a disk: claudefs explain volume-damaged\n", "");
     if (policy.tier)
         printf("%8s%s\n", "", volume_tier_text(view, volume->id));
     if (map_view_has_site(view) || volume->send != MAP_SEND_INHERIT ||

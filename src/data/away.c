@@ -144,8 +144,8 @@ static may_yield void look(struct data_service *service)
     service->away = away;
     if (away.file_count > 0)
         log_warn("data-away",
-                 "packs=%llu file=\"%s\" why=\"more hosts are down than they have parity\" "
-                 "effect=\"reads wait; the data come back with the hosts\"",
+                 "packs=%llu file=\"%s\" why=\"more servers are down than they have parity\" "
+                 "effect=\"reads wait; the data come back with the servers\"",
                  (unsigned long long)away.packs, away.files[0].name);
 }
 

@@ -336,7 +336,7 @@ static may_yield void check_data(struct fsck *fsck, struct store *store, uint32_
         return;
     name_owner(key, row->file, owner);
     fsck_tell(fsck, FSCK_DATA_DAMAGED,
-              "node %u, %s, its blocks %llu to %llu: %u bad, at block %llu of the disk", node,
+              "target %u, %s, its blocks %llu to %llu: %u bad, at block %llu of the disk", node,
               owner, (unsigned long long)row->first, (unsigned long long)row->end - 1, bad,
               (unsigned long long)row->extent.block);
 }
@@ -384,9 +384,9 @@ void data_fsck_store(struct fsck *fsck, struct store *store, uint32_t node)
         result = add_table(fsck, store, node, DATA_GROUP_CELLS, DATA_TABLE_EXTENT, &blocks);
     store_space(store, &space);
     if (result < 0)
-        fsck_tell(fsck, FSCK_READ, "data rows on node %u: %s", node, error_text(result));
+        fsck_tell(fsck, FSCK_READ, "data rows on target %u: %s", node, error_text(result));
     else if (blocks * DATA_BLOCK_BYTES != space.data_bytes)
-        fsck_tell(fsck, FSCK_SPACE, "node %u: %llu blocks in use, %llu in rows", node,
+        fsck_tell(fsck, FSCK_SPACE, "target %u: %llu blocks in use, %llu in rows", node,
                   (unsigned long long)(space.data_bytes / DATA_BLOCK_BYTES),
                   (unsigned long long)blocks);
 }

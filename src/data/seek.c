@@ -196,7 +196,7 @@ static may_yield void look(struct seek *seek)
     }
     if (seek->missing > 0)
         log_warn("data-cells-missing",
-                 "cells=%u why=\"their hosts do not have them\" effect=\"they are made anew\"",
+                 "cells=%u why=\"their servers do not have them\" effect=\"they are made anew\"",
                  seek->missing);
     mem_free(seek->sought);
     map_view_put(view);

@@ -63,13 +63,13 @@ METRIC(RING_ENTRIES, 29, "ring_entries", GAUGE, COUNT, "",
 
 /* its part of the device */
 METRIC(DEVICE_SIZE, 30, "device_size_bytes", GAUGE, BYTES, "",
-       "Size of the device.")
+       "Size of the disk.")
 METRIC(DEVICE_USED, 31, "device_used_bytes", GAUGE, BYTES, "",
-       "Space in use on the device.")
+       "Space in use on the disk.")
 METRIC(DEVICE_FREE, 32, "device_free_bytes", GAUGE, BYTES, "",
-       "What users can still write to the device.")
+       "What users can still write to the disk.")
 METRIC(DEVICE_WRITTEN, 33, "device_written_bytes", COUNTER, BYTES, "kind",
-       "Written to the device: data, metadata, and what the cleaner has moved.")
+       "Written to the disk: data, metadata, and what the cleaner has moved.")
 METRIC(DEVICE_FLUSHES, 34, "device_flushes", COUNTER, COUNT, "",
        "Flushes of the journal.")
 METRIC(DAMAGED, 35, "damaged_blocks", COUNTER, COUNT, "kind",
@@ -97,11 +97,11 @@ METRIC(CATCH_UP_QUEUE, 54, "catch_up_queue_bytes", GAUGE, BYTES, "",
 METRIC(PACKED, 70, "packed_bytes", GAUGE, BYTES, "",
        "File data in packs.")
 METRIC(PACKED_DISK, 71, "packed_disk_bytes", GAUGE, BYTES, "",
-       "What packs take on all devices.")
+       "What packs take on all disks.")
 METRIC(PACK_QUEUE, 72, "pack_queue_bytes", GAUGE, BYTES, "",
        "File data that waits to be packed.")
 METRIC(PARTS_MISSING, 73, "pack_parts_missing", GAUGE, COUNT, "",
-       "Parts of packs that are damaged, or on nodes that are away.")
+       "Parts of packs that are damaged, or on servers that are away.")
 METRIC(TIER, 74, "tier_bytes", GAUGE, BYTES, "",
        "Packs in buckets.")
 METRIC(TIER_EVICTED, 75, "tier_evicted_bytes", GAUGE, BYTES, "",
@@ -129,7 +129,7 @@ METRIC(SITE_CONFLICTS, 92, "site_conflicts", COUNTER, COUNT, "",
 METRIC(CLUSTER_HEALTH, 100, "cluster_health", PEAK, COUNT, "",
        "The exit code of claudefs status: 0 ok, 1 warn, 2 error.")
 METRIC(CLUSTER_NODES, 101, "cluster_nodes", PEAK, COUNT, "state",
-       "Nodes that are up, that leave, and that are away.")
+       "Servers that are up, that leave, and that are away.")
 METRIC(CLUSTER_CLIENTS, 102, "cluster_clients", PEAK, COUNT, "",
        "Mounts, and commands that work on files.")
 METRIC(CLUSTER_DATA, 103, "cluster_data_bytes", PEAK, BYTES, "protection",
@@ -137,7 +137,7 @@ METRIC(CLUSTER_DATA, 103, "cluster_data_bytes", PEAK, BYTES, "protection",
 METRIC(CLUSTER_GROUPS, 104, "cluster_groups", PEAK, COUNT, "protection",
        "Groups that have all their copies (full), fewer (degraded), or none that serves (lost).")
 METRIC(CLUSTER_UNREADABLE, 105, "cluster_unreadable_bytes", PEAK, BYTES, "",
-       "Packed files that cannot be read until more nodes are back.")
+       "Packed files that cannot be read until more servers are back.")
 METRIC(CLUSTER_SITE_DOWN, 106, "cluster_site_down", PEAK, COUNT, "",
        "1 while the line to the other site should work and does not, else 0.")
 METRIC(CLUSTER_SITE_STUCK, 107, "cluster_site_stuck", PEAK, COUNT, "",

@@ -144,7 +144,7 @@ void group_configure(struct group *group, const struct map_group *map_group, str
         if (!is_empty(group)) {
             log_error("group-invalid",
                       "group=%u epoch=%u why=\"the map counts on a copy that is "
-                      "not complete\" effect=\"this replica stays out\"",
+                      "not complete\" effect=\"this copy stays out\"",
                       group->id, map_group->epoch);
             role = ROLE_NONE;
         } else {

@@ -176,7 +176,7 @@ static void tell_difference(struct fsck *fsck, const struct group *group, const 
     char text[2 * 32 + 1] = "";
     for (uint32_t i = 4; i < key.bytes && i < 4 + sizeof text / 2; i++)
         (void)snprintf(text + 2 * (i - 4), 3, "%02x", ((const uint8_t *)key.data)[i]);
-    fsck_tell(fsck, FSCK_DIFFERS, "group %u: node %u differs from node %u at key %s", group->id,
+    fsck_tell(fsck, FSCK_DIFFERS, "group %u: target %u differs from target %u at key %s", group->id,
               node_of(group), node_of(than), text);
 }
 
@@ -192,11 +192,12 @@ static may_yield void compare(struct fsck *fsck, struct group *group, struct gro
         side_next(newest, b);
     }
     if (a->result < 0)
-        fsck_tell(fsck, FSCK_READ, "group %u on node %u: %s", group->id, node_of(group),
+        fsck_tell(fsck, FSCK_READ, "group %u on target %u: %s", group->id, node_of(group),
                   error_text(a->result));
     else if (b->result >= 0 && a->promised != b->promised)
-        fsck_tell(fsck, FSCK_DIFFERS, "group %u: node %u has other promised blocks than node %u",
-                  group->id, node_of(group), node_of(newest));
+        fsck_tell(fsck, FSCK_DIFFERS,
+                  "group %u: target %u has other promised blocks than target %u", group->id,
+                  node_of(group), node_of(newest));
     else if (b->result >= 0 && (a->result > 0 || b->result > 0))
         tell_difference(fsck, group, newest,
                         a->result > 0 && (b->result == 0 || slice_compare(a->key, b->key) < 0)
@@ -211,7 +212,7 @@ static may_yield bool settle(struct fsck *fsck, struct group *group)
 {
     int result = group_apply_held(group);
     if (result < 0)
-        fsck_tell(fsck, FSCK_READ, "group %u on node %u, record %llu: %s", group->id,
+        fsck_tell(fsck, FSCK_READ, "group %u on target %u, record %llu: %s", group->id,
                   node_of(group), (unsigned long long)group->applied_seq + 1, error_text(result));
     return result == 0;
 }
@@ -219,9 +220,9 @@ static may_yield bool settle(struct fsck *fsck, struct group *group)
 static may_yield void look_at_member(struct fsck *fsck, struct group *group, struct group *newest)
 {
     if (!group->valid)
-        fsck_tell(fsck, FSCK_INCOMPLETE, "group %u on node %u", group->id, node_of(group));
+        fsck_tell(fsck, FSCK_INCOMPLETE, "group %u on target %u", group->id, node_of(group));
     else if (compare_age(group, newest) < 0)
-        fsck_tell(fsck, FSCK_LAGS, "group %u: node %u has %llu of epoch %u, node %u %llu of %u",
+        fsck_tell(fsck, FSCK_LAGS, "group %u: target %u has %llu of epoch %u, target %u %llu of %u",
                   group->id, node_of(group), (unsigned long long)group_last(group),
                   last_epoch(group), node_of(newest), (unsigned long long)group_last(newest),
                   last_epoch(newest));

@@ -6,19 +6,19 @@
 #define FSCK_REPORT  "keep the disks as they are and report a bug with this output"
 #define FSCK_TABLE(X)                                                                              \
     X(DISK, CANNOT, "a disk cannot be opened", "what only it holds is not checked",                \
-      "name the disks of all nodes, with no node running")                                         \
+      "name the disks of all servers, with no server running")                                     \
     X(NO_MAP, CANNOT, "no disk holds a usable cluster map", "the namespace is not checked",        \
-      "name the disks of all nodes")                                                               \
+      "name the disks of all servers")                                                             \
     X(NO_COPY, CANNOT, "no complete copy of a group on these disks", "the group is not checked",   \
-      "name the disks of all nodes")                                                               \
+      "name the disks of all servers")                                                             \
     X(READ, CANNOT, "rows cannot be read", "the check of this part ended there", FSCK_RESTART)     \
-    X(DISK_LOST, PROBLEM, "a disk is so damaged that no node starts on it",                        \
+    X(DISK_LOST, PROBLEM, "a disk is so damaged that no server starts on it",                      \
       "its groups have a copy less; the rest of it is not checked",                                \
-      "format it anew and start its node, which then copies its groups from other members")        \
+      "format it anew and start its server, which then copies its groups from other members")      \
     X(STORE, PROBLEM, "the store's own structure is damaged",                                      \
       "what lies there is lost on this disk; other members may have it", FSCK_RESTART)             \
     X(JOURNAL, PROBLEM, "the journal is damaged before its known end",                             \
-      "the node copies its groups from other members", FSCK_RESTART)                               \
+      "the server copies its groups from other members", FSCK_RESTART)                             \
     X(SPACE, PROBLEM, "blocks in use and rows that refer to them differ in number",                \
       "space is lost, or data may be overwritten", FSCK_REPORT)                                    \
     X(LAGS, NOTE, "a member lacks the newest records", "it catches up when the cluster runs",      \

@@ -371,7 +371,7 @@ static may_yield int reach(struct group *group, struct member *member, uint32_t 
     result = flush_member(group, member);
     if (result == 0 && group_flush_log(group, 0) < 0) /* order.c, O2 */
         log_info("group-join",
-                 "group=%u why=\"a device is slow to flush\" effect=\"node %u is "
+                 "group=%u why=\"a disk is slow to flush\" effect=\"target %u is "
                  "taken in all the same\"",
                  group->id, member->node);
     return result;

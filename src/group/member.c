@@ -146,7 +146,7 @@ void serve_reconcile(void *service, struct rpc_request *request)
         /* We have applied what the new primary does not hold: it was not chosen from the in-sync
          * members, which the map never does. Do not follow it. */
         log_error("group-diverged",
-                  "group=%u epoch=%u applied=%llu primary_last=%llu effect=\"this replica stays "
+                  "group=%u epoch=%u applied=%llu primary_last=%llu effect=\"this copy stays "
                   "out\" fix=\"report this as a bug\"",
                   group->id, group->epoch, (unsigned long long)group->applied_seq,
                   (unsigned long long)reconcile->last_seq);

@@ -193,7 +193,7 @@ static void hand_over(struct map_server *server)
         return;
     server->doubted_ns = env_now_ns();
     log_warn("map-doubt",
-             "to=%u result=%d why=\"hears no more than half of the nodes\" "
+             "to=%u result=%d why=\"hears no more than half of the servers\" "
              "effect=\"lets another one lead, who may hear them\"",
              heir, server->update->result);
 }

@@ -345,7 +345,7 @@ int server_load(struct map_server *server)
     if (result < 0) {
         log_error("map-load",
                   "node=%u error=%s why=\"stored state of the map group is not readable\" "
-                  "effect=\"this node does not start\"",
+                  "effect=\"this server does not start\"",
                   server->options.node, error_name(result));
         return result;
     }

@@ -158,7 +158,7 @@ static void say_node_change(char *text, const struct wire_node_change_req *chang
 {
     static const char *const intents[] = {"keep", "drain", "remove"};
     say(text, "node %u: %s%s", change->node, WORD(intents, change->intent),
-        change->alone ? " this device" : "");
+        change->alone ? " this disk" : "");
 }
 
 static void say_node_add(char *text, const struct wire_node_add_req *add)

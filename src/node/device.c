@@ -63,7 +63,7 @@ static may_yield int check_slice(struct node *node, struct node_device_options *
     int result = store_check_report(node->store, checking->fn, checking->context);
     if (options->journal_lost) {
         checking->fn(checking->context, "the journal is damaged",
-                     "all behind the damage is lost; the node will be filled anew by its peers");
+                     "all behind the damage is lost; the server will be filled anew by its peers");
         result = result < 0 ? result : -ERR_CORRUPT_DISK;
     }
     if (!options->no_data && (result == 0 || result == -ERR_CORRUPT_DISK)) {

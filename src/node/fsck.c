@@ -34,7 +34,7 @@ uint64_t node_fsck_memory_min(uint32_t disk_count)
 static void tell_disk(struct look *look, const char *path, int result)
 {
     fsck_tell(&look->fsck, result == -ERR_CORRUPT_DISK ? FSCK_DISK_LOST : FSCK_DISK, "%s: %s", path,
-              result == -EBUSY ? "a node is running on it" : error_text(result));
+              result == -EBUSY ? "a server is running on it" : error_text(result));
 }
 
 static may_yield void open_part(struct look *look, const struct node_options *options)
@@ -81,7 +81,7 @@ static may_yield void open_all(struct look *look, const struct node_fsck_options
 static void store_finding(void *context, const char *what, const char *where)
 {
     struct look *look = context;
-    fsck_tell(&look->fsck, FSCK_STORE, "node %u: %s: %s", look->node, what, where);
+    fsck_tell(&look->fsck, FSCK_STORE, "target %u: %s: %s", look->node, what, where);
 }
 
 static may_yield void check_store(struct look *look, struct node *node)
@@ -90,10 +90,10 @@ static may_yield void check_store(struct look *look, struct node *node)
     look->node = node_id(node);
     int result = store_check_report(node->store, store_finding, look);
     if (result < 0 && result != -ERR_CORRUPT_DISK)
-        fsck_tell(&look->fsck, FSCK_READ, "store of node %u: %s", look->node, error_text(result));
+        fsck_tell(&look->fsck, FSCK_READ, "store of target %u: %s", look->node, error_text(result));
     store_health(node->store, &health);
     if (health.journal_damaged)
-        fsck_tell(&look->fsck, FSCK_JOURNAL, "node %u, %s", look->node, node->options.disk_path);
+        fsck_tell(&look->fsck, FSCK_JOURNAL, "target %u, %s", look->node, node->options.disk_path);
 }
 
 /* The newest map, or NULL. */
@@ -105,7 +105,7 @@ static may_yield struct map_view *newest_map(struct look *look)
         struct node *node = look->nodes[i];
         int result = map_stored_load(node->store, node_id(node), &stored);
         if (result < 0)
-            fsck_tell(&look->fsck, FSCK_READ, "map on node %u: %s", node_id(node),
+            fsck_tell(&look->fsck, FSCK_READ, "map on target %u: %s", node_id(node),
                       error_text(result));
         if (result < 0 || !stored.view)
             continue;

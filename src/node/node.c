@@ -173,25 +173,26 @@ static may_yield void fence_fiber(void *arg)
     }
     if (why == -ERR_FENCED)
         log_error("node-fenced",
-                  "node=%u disk=%s why=\"its device failed\" effect=\"the node stops; its groups "
+                  "node=%u disk=%s why=\"its disk failed\" effect=\"the server stops; its groups "
                   "go on with their other members\" fix=\"claudefs device replace %s NEW\"",
                   node->config.node, node->options.disk_path, node->options.disk_path);
     else if (why == -ERR_CORRUPT_DISK)
-        log_error("node-fenced",
-                  "node=%u disk=%s why=\"a part of its metadata cannot be read\" effect=\"the node "
-                  "stops; its groups go on with their other members\" "
-                  "fix=\"claudefs device replace %s NEW\"",
-                  node->config.node, node->options.disk_path, node->options.disk_path);
+        log_error(
+            "node-fenced",
+            "node=%u disk=%s why=\"a part of its metadata cannot be read\" effect=\"the server "
+            "stops; its groups go on with their other members\" "
+            "fix=\"claudefs device replace %s NEW\"",
+            node->config.node, node->options.disk_path, node->options.disk_path);
     else if (why == -ERR_WRONG_VERSION)
         log_error(
             "node-outdated",
             "node=%u why=\"the cluster has been upgraded to format level %u, and this program "
-            "knows up to %u\" effect=\"the node stops; its disk is unharmed\" "
+            "knows up to %u\" effect=\"the server stops; its disk is unharmed\" "
             "fix=\"install the version that the other servers run, and start it again\"",
             node->config.node, node->unknown_level, env_level());
     else if (why == -ENOENT)
         log_warn("node-removed",
-                 "node=%u disk=%s why=\"the cluster has removed this node\" effect=\"it stops; "
+                 "node=%u disk=%s why=\"the cluster has removed this server\" effect=\"it stops; "
                  "nothing on its disk is needed\" fix=\"to use it again: claudefs join --force, "
                  "with a new token\"",
                  node->config.node, node->options.disk_path);
@@ -417,7 +418,7 @@ static may_yield int open_disk(struct node *node, bool read_only,
         return 0;
     log_error("node-slice",
               "disk=%s slice=%u of=%u why=\"there is slice %u of %u, %llu bytes each\" "
-              "effect=\"this node does not run\" fix=\"put back the device as it was formatted\"",
+              "effect=\"this server does not run\" fix=\"put back the disk as it was formatted\"",
               path, slice->index, slice->count, ret_identity->slice, ret_identity->slice_count,
               (unsigned long long)ret_identity->slice_bytes);
     return -ERR_CORRUPT_DISK;
@@ -529,7 +530,7 @@ static may_yield int listen_at_all(struct node *node, const struct map_node *sel
         net_addr_print(&late[i].addr, text);
         log_warn("node-listen",
                  "addr=%s why=\"this machine does not have the address now\" "
-                 "effect=\"others reach the node by its other address\"",
+                 "effect=\"others reach the server by its other address\"",
                  text);
         fiber_spawn("node-listen", late_listen_fiber,
                     memcpy(mem_alloc(sizeof late[i]), &late[i], sizeof late[i]));
@@ -612,7 +613,7 @@ int node_start(const struct node_options *options, struct node **ret_node)
     waitq_init(&node->beats);
     int result = start_steps(node);
     if (result < 0) {
-        log_error("node-start", "disk=%s error=%s why=\"%s\" effect=\"this node does not run\"",
+        log_error("node-start", "disk=%s error=%s why=\"%s\" effect=\"this server does not run\"",
                   options->disk_path, error_name(result), error_text(result));
         return result; /* the process ends: nothing is unwound */
     }

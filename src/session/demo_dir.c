@@ -129,7 +129,7 @@ static const char *parse(json_t *root, struct demo *demo)
         return "the cluster id is malformed";
     if (!json_is_array(nodes) || json_array_size(nodes) < 1 ||
         json_array_size(nodes) > DEMO_NODES_MAX)
-        return "the number of nodes is impossible";
+        return "the number of servers is impossible";
     demo->copies = (uint32_t)copies;
     demo->reactors = (uint32_t)reactors;
     demo->size_bytes = (uint64_t)size_bytes;

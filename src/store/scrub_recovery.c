@@ -84,7 +84,7 @@ static void tell(const char *what, int result)
     else
         log_error("store-scrub-bad",
                   "what=\"%s\" error=%s effect=\"as long as no checkpoint succeeds, a restart may "
-                  "lose what this node has not got from others\"",
+                  "lose what this server has not got from others\"",
                   what, error_name(result));
 }
 

@@ -232,7 +232,7 @@ int superblock_read(struct disk *disk, struct disk_superblock *ret_super)
     bool zoned = disk_info(disk)->zone_bytes > 0;
     if (result == 0 && (zoned != ((newest->incompat & DISK_INCOMPAT_ZONED) != 0) ||
                         !zone_geometry_fits(disk, newest->segment_blocks))) {
-        log_error("store-device-zones", "the store was made for a device with other zones");
+        log_error("store-device-zones", "the store was made for a disk with other zones");
         result = -ERR_CORRUPT_DISK;
     }
     if (result == 0)

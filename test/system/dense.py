@@ -81,7 +81,7 @@ def dies(server, files):
     """What it had comes back with it."""
     folder = os.path.join(server.folder, "device2")
     os.kill(server_pid(folder), signal.SIGKILL)
-    wait_for(lambda: any("its device at" in reason for reason in server.status()["reasons"]), 20, "status to say so")
+    wait_for(lambda: any("its disk at" in reason for reason in server.status()["reasons"]), 20, "status to say so")
     check("(dense)" not in server.ask("node", "list"), "one line for a server")
     process = subprocess.Popen([CLAUDEFSD, "--disk", os.path.join(folder, "disk")], stderr=subprocess.DEVNULL)
     wait_for(lambda: server.device("dense")["state"] == "up", 20, "the device to come back", 0.1)
@@ -106,7 +106,7 @@ def test():
         server = Server(base)
         run(CLAUDEFS, "device", "add", "--dir", os.path.join(base, "none"), ok=(69,))
         said = run(CLAUDEFS, "device", "add", "--dir", server.folder, "--size", "2G", "--class", "dense")
-        check("one more device" in said, said)
+        check("one more disk" in said, said)
         run(CLAUDEFS, "device", "add", "--dir", server.folder, "--size", "2G", "--class", "slow", ok=(64,))
         files = pack(server)
         process = dies(server, files)

@@ -27,7 +27,7 @@ def orders(demo):
     demo.claudefs("key", "add", "user", key)
     refused(demo, "not an admin's", "pause", "rebuild", key=key)
     refused(demo, "no job 'nap'", "pause", "nap")
-    for job, why in (("rebalance", "no node is draining"), ("rebuild", "fewer copies"), ("pack", "have rested"),
+    for job, why in (("rebalance", "no server is draining"), ("rebuild", "fewer copies"), ("pack", "have rested"),
                      ("tier", "its bucket lacks"), ("copies", "their volume wants")):
         refused(demo, why, "cancel", job)
     refused(demo, "--bandwidth", "rate", "tier", "1M")

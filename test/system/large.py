@@ -75,7 +75,7 @@ def scenes(base, folders, mnt, names):
     kill_servers([folders[1]])
     wait_for(lambda: "fix" in status()["nodes"][1], 60, "status to have the fix", 0.2)
     on(1, "device", "replace", f"{base}/disk1", disk("disk3"), "--dir", folders[1], "--cluster", address)
-    await_whole("a new device")
+    await_whole("a new disk")
 
     kill_servers([folders[0]])  # it had the only copy in the beginning
     run("umount", mnt)

@@ -56,7 +56,7 @@ def needed_by_packs():
     demo.claudefs("volume", "set", "/rest", "redundancy=4+1", "pack_after=1s")
     put(f"{demo.mnt}/rest/file", data)
     demo.wait_status(lambda status: status["packed"]["packed_bytes"] >= len(data), 60, "the file to be packed")
-    check("5 nodes are needed for 4+1" in refused(demo, 0, "node", "drain", "4"), "the drain warns")
+    check("5 servers are needed for 4+1" in refused(demo, 0, "node", "drain", "4"), "the drain warns")
     wait_for(lambda: demo.claudefs("node", "list").splitlines()[4].split()[4] == "0", 60, "its replicas to move")
     check("still has parts" in refused(demo, 75, "node", "remove", "4"), "it runs")
     demo.kill(5)

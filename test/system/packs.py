@@ -129,7 +129,7 @@ def too_many(demo, ours, node):
 
     wait_for(tenant_is_told, 20, "the status of a key for mounting", 0.2)
     status = demo.status()
-    check(any("cannot be read until more nodes are back" in reason for reason in status["reasons"]),
+    check(any("cannot be read until more servers are back" in reason for reason in status["reasons"]),
           f"status says why: {status['reasons']}")
     check(status["damage"]["data_losses"] == 0, "nothing counts as lost")
     with demo.second_mount("ro,io_timeout=2s") as fresh:
@@ -155,7 +155,7 @@ def losses(demo, ours, seconds):
     demo.kill_all([4, 5])
     too_many(demo, ours, 6)  # soon: after 30 s, what can be made anew is, and a third loss does no harm
     compare(demo, ours, "without two nodes")
-    told = "with no node to make them on: 6 are needed, 5 are up. Start or add 1"
+    told = "with no server to make them on: 6 are needed, 5 are up. Start or add 1"
     demo.wait_status(lambda status: any(told in reason for reason in status["reasons"]), 60, "status to ask for a node")
     demo.start(4)
     wait_for(lambda: packed(demo)["missing_parts"], 20, "status to tell what node5 had", 0.2)

@@ -72,7 +72,7 @@ def drained(first, leaver):
     leaver("device", "add", "--dir", leaver.folder, "--size", "1G")
     pids = [server_pid(leaver.folder), server_pid(further)]
     check("claudefs node drain 4" in leaver.uninstall("--yes", code=69), "it says how to go on")
-    check("further device" in leaver.uninstall("--yes", "--force", "--dir", further, code=64), "not by a part")
+    check("further disk" in leaver.uninstall("--yes", "--force", "--dir", further, code=64), "not by a part")
     first("node", "drain", 4, "--wait")
     wait_for(lambda: leaver("uninstall", *leaver.named, "--dry-run", ok=None), 60, "all to know of the drain")
     check(further + "/disk" in leaver.uninstall("--dry-run"), "it lists the further disk")

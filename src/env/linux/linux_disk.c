@@ -96,7 +96,7 @@ static int size_up_block(struct linux_disk *disk, dev_t device)
     if (info->block_bytes > DISK_BLOCK_BYTES)
         why = "its blocks are larger than 4 KiB";
     if (queue_limit(device, "nr_zones") > 0)
-        why = "of zoned devices only NVMe namespaces are supported";
+        why = "of zoned disks only NVMe namespaces are supported";
     if (why)
         log_error("disk-unusable", "path=%s reason=\"%s\"", info->path, why);
     return why ? -ENOTSUP : 0;

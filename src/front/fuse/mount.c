@@ -37,7 +37,7 @@ static int device_open(void)
         return fd;
     int error = -errno;
     log_error("fuse-device",
-              "path=%s error=%s hint=\"modprobe fuse; in a container, pass the device in\"",
+              "path=%s error=%s hint=\"modprobe fuse; in a container, pass /dev/fuse in\"",
               FUSE_DEVICE, error_name(error));
     return error == -ENOENT ? -ENODEV : error;
 }

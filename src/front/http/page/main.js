@@ -101,10 +101,10 @@ function showTiles(status) {
   const up = nodes.filter(node => node.up).length;
   const used = sum(nodes, node => node.used_bytes), free = sum(nodes, node => node.free_bytes);
   show("tiles",
-       tile("Nodes", "", `${up} of ${nodes.length} up`,
+       tile("Servers", "", `${up} of ${nodes.length} up`,
             element("p.dim", status.leader ? `map leader ${status.leader}` : "no map leader")),
        protectionTile(status),
-       tile("Devices", "", `${bytes(free)} free`, bar(used, used + free),
+       tile("Disks", "", `${bytes(free)} free`, bar(used, used + free),
             element("p.dim", joined(`${bytes(used)} used`,
                                     packed.packs && `${bytes(packed.packed_bytes)} of files packed`))),
        tier.buckets
@@ -173,7 +173,7 @@ function job(kind, parts) {
   return element("div.item",
     ends(element("b", names[kind] ?? kind), total ? `${Math.floor(100 - 100 * left / total)} %` : ""),
     bar(total - left, total),
-    element("p.dim", joined(nodes.length > 3 ? counted(nodes.length, "node") : nodes.join(", "),
+    element("p.dim", joined(nodes.length > 3 ? counted(nodes.length, "server") : nodes.join(", "),
                             kind === "catch-up" && counted(parts.length, "group"),
                             left && `${bytes(left)} left`, rate && `${bytes(rate)}/s`,
                             rate && left && `ends in ${duration(left / rate)}`)));
@@ -295,9 +295,9 @@ function showStatus(status) {
 
 function showSilence() {
   showBanner("error", "No contact", [[
-    `${last?.served_by ?? "the node"}, which serves this page, does not answer`,
+    `${last?.served_by ?? "the server"}, which serves this page, does not answer`,
     "The cluster may be working without it. The command claudefs status says so, and names the page of " +
-    "another node. What you see below is old."]]);
+    "another server. What you see below is old."]]);
 }
 
 async function fetchStatus() {
