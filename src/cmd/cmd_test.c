@@ -39,6 +39,8 @@
 #include "cmd/site_token.h"
 #include "cmd/status_internal.h"
 #include "cmd/volume_setting.h"
+#include "env/mount_table.h"
+#include "env/small_file.h"
 #include "session/text_file.h"
 
 /* ---- command lines -------------------------------------------------------------------------- */
@@ -689,28 +691,71 @@ static void test_site_lag(void **state)
     assert_int_equal(lag_of(some, some), 14);
 }
 
+/* The user has chosen a place and a source that look like other fields. */
+static void test_mount_table(void **state)
+{
+    char text[] =
+        "7 1 0:52 / /a\\040-\\040b\\134 rw shared:1 master:2 - fuse.x ,user_id=0 rw,user_id=5\n"
+        "broken\n"
+        "8 1 259:3 /sub /c rw - ext4  ro,xuser_id=1,user_ids=2\n";
+    struct mount_table table = {.file = fmemopen(text, strlen(text), "r")};
+    struct mount_row row;
+    assert_true(mount_table_next(&table, &row));
+    assert_string_equal(row.place, "/a - b\\");
+    assert_string_equal(row.type, "fuse.x");
+    assert_int_equal(mount_row_number(&row, "user_id"), 5);
+    assert_true(mount_table_next(&table, &row));
+    assert_true(row.id == 8 && row.major == 259 && row.minor == 3);
+    assert_string_equal(row.root, "/sub");
+    assert_string_equal(row.source, "");
+    assert_true(mount_row_number(&row, "user_id") == -1);
+    assert_false(mount_table_next(&table, &row));
+    mount_table_close(&table);
+}
+
+static void test_small_file(void **state)
+{
+    const char *path = "/proc/self/status";
+    char text[5];
+    assert_int_equal(small_file_read(path, text, sizeof text), 4);
+    assert_string_equal(text, "Name");
+    assert_false(small_file_line("/proc/self/none", text, sizeof text));
+    assert_int_equal(small_file_field(path, "PPid:", 10, 0), getppid());
+    assert_int_equal(small_file_field(path, "id:", 10, 7), 7);
+    assert_int_equal(small_file_number(path, 7), 7);
+}
+
+/* Only a further disk of node2 answers, and that has no vote. */
+static void test_voters(void **state)
+{
+    struct status_view *view = mem_zalloc(sizeof *view);
+    for (uint32_t id = 1; id <= 3; id++) {
+        view->nodes[view->node_count++] =
+            (struct status_node){.id = id, .voter = true, .answered = id <= 2};
+        view->targets[view->target_count++] =
+            (struct status_target){.host = id, .voter = true, .answered = id == 1};
+    }
+    view->targets[view->target_count++] = (struct status_target){.host = 2, .answered = true};
+    status_leader_judge(view);
+    assert_string_equal(view->codes[0], "no-majority");
+    assert_int_equal(view->voters, 3);
+    mem_free(view);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_default_memory),
-        cmocka_unit_test(test_command_lines),
-        cmocka_unit_test(test_mount_options),
-        cmocka_unit_test(test_demo_dir),
-        cmocka_unit_test(test_uuid),
-        cmocka_unit_test(test_process),
-        cmocka_unit_test(test_texts),
-        cmocka_unit_test(test_devices),
-        cmocka_unit_test(test_rights),
-        cmocka_unit_test(test_volume_settings),
-        cmocka_unit_test(test_lasting_names),
-        cmocka_unit_test(test_unit_names),
-        cmocka_unit_test(test_fstab),
-        cmocka_unit_test(test_nameless_status),
-        cmocka_unit_test(test_redact),
-        cmocka_unit_test(test_site_token),
-        cmocka_unit_test(test_safe_texts),
-        cmocka_unit_test(test_site_lag),
-        cmocka_unit_test(test_demo_dir_without_home),
+        cmocka_unit_test(test_default_memory), cmocka_unit_test(test_command_lines),
+        cmocka_unit_test(test_mount_options),  cmocka_unit_test(test_demo_dir),
+        cmocka_unit_test(test_uuid),           cmocka_unit_test(test_process),
+        cmocka_unit_test(test_texts),          cmocka_unit_test(test_devices),
+        cmocka_unit_test(test_rights),         cmocka_unit_test(test_volume_settings),
+        cmocka_unit_test(test_lasting_names),  cmocka_unit_test(test_unit_names),
+        cmocka_unit_test(test_fstab),          cmocka_unit_test(test_nameless_status),
+        cmocka_unit_test(test_redact),         cmocka_unit_test(test_site_token),
+        cmocka_unit_test(test_safe_texts),     cmocka_unit_test(test_site_lag),
+        cmocka_unit_test(test_mount_table),    cmocka_unit_test(test_small_file),
+        cmocka_unit_test(test_voters),         cmocka_unit_test(test_demo_dir_without_home),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,11 +22,13 @@
 #include "base/errors.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/zero.h"
 #include "cmd/demo_dir.h"
 #include "cmd/report.h"
 #include "cmd/session.h"
 #include "env/disk_cipher.h"
 #include "env/linux.h"
+#include "env/mount_table.h"
 #include "node/node.h"
 
 enum { LOOK_BYTES = 1 << 20, LOOKS = 16 };
@@ -51,23 +53,16 @@ static void find_mount(const char *path, char text[PROBE_TEXT_MAX])
     struct stat device, other;
     if (stat(path, &device) < 0 || !S_ISBLK(device.st_mode))
         return;
-    FILE *table = fopen("/proc/self/mountinfo", "re");
-    if (!table)
-        return;
-    const char *wanted = report_text("%u:%u", major(device.st_rdev), minor(device.st_rdev));
-    char *row = NULL, number[24], place[101], source[256];
-    for (size_t room = 0; !text[0] && getline(&row, &room, table) > 0;) {
-        const char *rest = strstr(row, " - ");
-        if (!rest || sscanf(row, "%*s %*s %23s %*s %100s", number, place) != 2 ||
-            sscanf(rest, " - %*s %255s", source) != 1)
-            continue;
-        if (strcmp(number, wanted) == 0 ||
-            (strncmp(source, "/dev/", strlen("/dev/")) == 0 && stat(source, &other) == 0 &&
+    struct mount_table table;
+    struct mount_row row;
+    mount_table_open(&table);
+    while (!text[0] && mount_table_next(&table, &row)) {
+        if (makedev(row.major, row.minor) == device.st_rdev ||
+            (strncmp(row.source, "/dev/", strlen("/dev/")) == 0 && stat(row.source, &other) == 0 &&
              S_ISBLK(other.st_mode) && other.st_rdev == device.st_rdev))
-            snprintf(text, PROBE_TEXT_MAX, "mounted at %s", place);
+            snprintf(text, PROBE_TEXT_MAX, "mounted at %.100s", report_safe(row.place));
     }
-    free(row);
-    (void)fclose(table);
+    mount_table_close(&table);
 }
 
 static void find_user(const char *path, char text[PROBE_TEXT_MAX])
@@ -85,7 +80,7 @@ static void find_user(const char *path, char text[PROBE_TEXT_MAX])
         snprintf(
             text, PROBE_TEXT_MAX,
             "in use (a partition of it is mounted, or it is swap, or part of RAID or LVM, or a "
-            "node runs on it)");
+            "server runs on it)");
 }
 
 static void find_signature(const char *path, char text[PROBE_TEXT_MAX])
@@ -112,14 +107,6 @@ static void find_signature(const char *path, char text[PROBE_TEXT_MAX])
     blkid_free_probe(probe);
 }
 
-static bool all_zero(const uint8_t *bytes, uint64_t count)
-{
-    for (uint64_t i = 0; i < count; i++)
-        if (bytes[i] != 0)
-            return false;
-    return true;
-}
-
 /* Not every format has a signature that is known. So this looks at several places, the end among
  * them; of zones, which are written from their beginning, only at the first. */
 static may_yield int look_for_data(struct disk *disk, bool *ret_empty)
@@ -133,7 +120,7 @@ static may_yield int look_for_data(struct disk *disk, bool *ret_empty)
     *ret_empty = true;
     for (uint32_t i = 0; i < looks && result == 0 && *ret_empty; i++) {
         result = disk_read(disk, round_down(i * last / (LOOKS - 1), DISK_BLOCK_BYTES), look, bytes);
-        *ret_empty = result == 0 && all_zero(look, bytes);
+        *ret_empty = result == 0 && is_all_zero(look, bytes);
     }
     mem_free(look);
     return result;
@@ -156,7 +143,7 @@ static may_yield int look_through_file(const char *path, struct disk *disk, bool
         at = data < 0 ? at : round_down((uint64_t)data, DISK_BLOCK_BYTES);
         const uint64_t bytes = MIN(size_bytes - at, (uint64_t)LOOK_BYTES);
         result = disk_read(disk, at, look, bytes);
-        *ret_empty = result == 0 && all_zero(look, bytes);
+        *ret_empty = result == 0 && is_all_zero(look, bytes);
     }
     mem_free(look);
     close(fd);
@@ -171,7 +158,7 @@ void device_probe(const char *path, struct device_probe *ret_probe)
     ret_probe->result = disk_open(path, 0, DISK_READ_ONLY, &disk);
     if (ret_probe->result < 0) {
         if (ret_probe->result == -EBUSY && !ret_probe->user[0])
-            snprintf(ret_probe->user, PROBE_TEXT_MAX, "in use: a node runs on it");
+            snprintf(ret_probe->user, PROBE_TEXT_MAX, "in use: a server runs on it");
         return;
     }
     ret_probe->info = *disk_info(disk);
@@ -255,21 +242,21 @@ static bool content_objects(const char *path, bool force, uint64_t size_bytes,
     struct device_probe probe;
     bool exists = stat(path, &info) == 0;
     if (!exists && strncmp(path, "/dev/", 5) == 0 && strncmp(path, "/dev/shm/", 9) != 0)
-        return object(ret_report, "there is no such device, and a file there would lie in memory",
-                      "claudefs device list shows the devices");
+        return object(ret_report, "there is no such disk, and a file there would lie in memory",
+                      "claudefs device list shows the disks");
     if (exists && S_ISDIR(info.st_mode))
         return object(ret_report, "it is a directory",
-                      "name a device or a file; init and join take a directory as --dir DIR");
+                      "name a disk or a file; init and join take a directory as --dir DIR");
     if (!exists || (S_ISREG(info.st_mode) && info.st_size == 0)) {
         if (size_bytes > 0)
             return false; /* to be made */
-        return object(ret_report, exists ? "the file is empty" : "there is no such device or file",
-                      "name a device, or add --size SIZE to make a file of that size");
+        return object(ret_report, exists ? "the file is empty" : "there is no such disk or file",
+                      "name a disk, or add --size SIZE to make a file of that size");
     }
     device_probe_patiently(path, &probe);
     if (probe.user[0])
         return object(ret_report, report_text("it is %s", probe.user),
-                      "choose another device, or stop its use; --force does not help here");
+                      "choose another disk, or stop its use; --force does not help here");
     if (probe.result == 0 && probe.info.size_bytes < DEVICE_BYTES_MIN)
         return object(ret_report, report_text("it has %s", report_bytes(probe.info.size_bytes)),
                       report_text("a store needs %s at least", report_bytes(DEVICE_BYTES_MIN)));

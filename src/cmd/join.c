@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/errors.h"
+#include "base/hex.h"
 #include "base/log.h"
 #include "cmd/demo_dir.h"
 #include "cmd/format.h"
@@ -28,10 +29,8 @@ static const char prefix[] = "cfs1.";
 void join_token_print(const struct join_token *token, char text[JOIN_TOKEN_MAX])
 {
     char hex[33], print[2 * KEY_PRINT_BYTES + 1];
-    for (size_t i = 0; i < sizeof token->cluster.bytes; i++)
-        snprintf(hex + 2 * i, 3, "%02x", token->cluster.bytes[i]);
-    for (size_t i = 0; i < sizeof token->print; i++)
-        snprintf(print + 2 * i, 3, "%02x", token->print[i]);
+    hex_print(token->cluster.bytes, sizeof token->cluster.bytes, hex);
+    hex_print(token->print, sizeof token->print, print);
     int used = snprintf(text, JOIN_TOKEN_MAX, "%s%s.%016" PRIx64 "%016" PRIx64 ".%s.", prefix, hex,
                         token->number, token->secret, print);
     for (uint32_t i = 0; i < token->seeds.count; i++) {
@@ -68,10 +67,8 @@ int join_token_parse(const char *text, struct join_token *ret_token)
     char *middle, *end;
     token.number = strtoull(report_text("%.16s", secret + 1), &middle, 16);
     token.secret = strtoull(secret + 17, &end, 16);
-    for (size_t i = 0; i < sizeof token.print; i++) {
-        if (sscanf(print + 1 + 2 * i, "%2hhx", &token.print[i]) != 1)
-            return -EINVAL;
-    }
+    if (!hex_parse(print + 1, sizeof token.print, token.print))
+        return -EINVAL;
     if (*middle != '\0' || end != print || token.number == 0)
         return -EINVAL;
     const char *name = seeds + strcspn(seeds, "@/"); /* an @ inside a URL does not count */
@@ -148,7 +145,7 @@ bool join_class(const struct command_line *line, bool *ret_dense)
     *ret_dense = text && strcmp(text, "dense") == 0;
     if (!text || *ret_dense || strcmp(text, "fast") == 0)
         return true;
-    (void)report_error(EX_USAGE, &(struct report){.what = "there is no such class of devices",
+    (void)report_error(EX_USAGE, &(struct report){.what = "there is no such class of disks",
                                                   .where = text,
                                                   .effect = "nothing was changed",
                                                   .fix = "--class fast, or --class dense"});
@@ -233,18 +230,18 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
         report.why = "who answers there is not the cluster of the token";
         report.fix = "make a new token: claudefs node add";
     } else if (result == -EADDRINUSE) {
-        report.why = report_text("another node of the cluster has an address of %s", addrs);
+        report.why = report_text("another server of the cluster has an address of %s", addrs);
         report.fix = "choose a free port with --listen HOST:PORT. If this machine takes the place "
-                     "of that node, remove that one afterwards (claudefs node remove)";
+                     "of that server, remove that one afterwards (claudefs node remove)";
         return report_error(EX_USAGE, &report);
     } else if (result == -EBUSY && disk->replace) {
-        report.why = "the old device is up, or the new one is in use";
+        report.why = "the old disk is up, or the new one is in use";
         report.fix = "see: claudefs status";
     } else if (result == -ERR_NO_QUORUM && disk->replace) {
-        report.why = "a group without a primary waits for what only the old device may hold";
-        report.fix = "bring it back, or start the other nodes that are down";
+        report.why = "a group without a primary waits for what only the old disk may hold";
+        report.fix = "bring it back, or start the other servers that are down";
     } else if (result == -ERR_GIVEN_UP) {
-        report.what = "cannot replace the device without a loss";
+        report.what = "cannot replace the disk without a loss";
         report.why = "it has the only copy of some data of the volumes with redundancy=mirror:1 "
                      "(claudefs volume ls)";
         report.fix = "bring it back; or add --accept-loss: then their files that had data there "

@@ -17,6 +17,8 @@
 
 #include "base/assert.h"
 #include "cmd/report.h"
+#include "env/linux.h"
+#include "env/small_file.h"
 
 enum { POLL_INTERVAL_MS = 5 };
 
@@ -27,12 +29,7 @@ static bool read_stat(int pid, char *ret_state, uint64_t *ret_start_ticks)
     char path[64];
     char text[1024];
     snprintf(path, sizeof path, "/proc/%d/stat", pid);
-    FILE *file = fopen(path, "re");
-    if (!file)
-        return false;
-    size_t bytes = fread(text, 1, sizeof text - 1, file);
-    fclose(file);
-    text[bytes] = '\0';
+    small_file_read(path, text, sizeof text);
     const char *rest = strrchr(text, ')'); /* the command's name may hold anything */
     if (!rest || rest[1] == '\0' || rest[2] == '\0')
         return false;
@@ -73,16 +70,11 @@ void process_look(int pid, struct process *ret_process)
 void process_read(const char *pid_path, struct process *ret_process)
 {
     *ret_process = (struct process){0};
-    FILE *file = fopen(pid_path, "re");
-    if (!file)
+    char text[64], *end;
+    if (!small_file_line(pid_path, text, sizeof text))
         return;
-    char text[64] = "";
-    if (fgets(text, sizeof text, file)) {
-        char *end;
-        ret_process->pid = (int)strtol(text, &end, 10);
-        ret_process->start_ticks = strtoull(end, NULL, 10);
-    }
-    fclose(file);
+    ret_process->pid = (int)strtol(text, &end, 10);
+    ret_process->start_ticks = strtoull(end, NULL, 10);
     look(ret_process);
 }
 
@@ -282,9 +274,7 @@ const char *process_program_name(void)
 
 uint64_t process_now_ms(void)
 {
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    return linux_now_ns() / NS_PER_MS;
 }
 
 void process_sleep_ms(uint64_t ms)

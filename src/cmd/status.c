@@ -251,28 +251,31 @@ static void merge_targets(const struct map_view *map, struct status_view *view)
 
 /* Without a leader the map stands still, and soon nobody may serve. A node names the leader that it
  * heard last: where no majority of the voters answers, that one leads no more. */
-static void judge_leader(struct status_view *view)
+void status_leader_judge(struct status_view *view)
 {
     const char *silent = "";
-    uint32_t voters = 0;
     uint32_t answered = 0;
-    for (uint32_t i = 0; i < view->node_count; i++) {
-        const struct status_node *node = &view->nodes[i];
-        voters += node->voter;
-        answered += node->voter && node->answered;
-        if (node->voter && !node->answered)
-            silent = report_text("%s%s%s", silent, *silent ? ", " : "", node->name);
+    for (uint32_t i = 0; i < view->target_count; i++) {
+        const struct status_target *target = &view->targets[i];
+        if (!target->voter || target->host == 0)
+            continue;
+        view->voters++;
+        view->voters_up += target->up && target->reply.lease_valid;
+        answered += target->answered;
+        if (!target->answered)
+            silent = report_text("%s%s%s", silent, *silent ? ", " : "",
+                                 node_of_host(view, target->host)->name);
     }
-    uint32_t majority = voters / 2 + 1;
+    uint32_t majority = view->voters / 2 + 1;
     if (answered < majority) {
         view->leader = 0;
         status_add_reason(view, STATUS_ERROR, "no-majority",
                           report_text("no map leader: a majority is needed; start %u of these "
-                                      "nodes: %s (if they run, check the network)",
+                                      "servers: %s (if they run, check the network)",
                                       majority - answered, silent));
     } else if (!view->leader) {
         status_add_reason(view, STATUS_ERROR, "no-leader",
-                          "no map leader: the nodes elect one within seconds");
+                          "no map leader: the servers elect one within seconds");
     }
 }
 
@@ -342,8 +345,8 @@ static void judge_space(struct status_view *view)
             status_add_reason(
                 view, STATUS_WARN, "device-full",
                 report_text(target->dense
-                                ? "%s is full: packed files stay on fast devices; add a dense one"
-                                : "%s has no room for new data: delete files, or add a node",
+                                ? "%s is full: packed files stay on fast disks; add a dense one"
+                                : "%s has no room for new data: delete files, or add a server",
                             target->addr));
     }
 }
@@ -372,7 +375,7 @@ static void judge_losses(struct status_view *view, const struct map_view *map)
         count += map_view_is_damaged(map, &map->volumes[i]);
     if (count > 0)
         status_add_reason(view, STATUS_WARN, "volume-damaged",
-                          report_text("%u of the volumes with one copy lost data with a device: "
+                          report_text("%u of the volumes with one copy lost data with a disk: "
                                       "some files give EIO, also new ones (claudefs volume ls)",
                                       count));
 }
@@ -380,16 +383,14 @@ static void judge_losses(struct status_view *view, const struct map_view *map)
 /* The map group grows a moment after the cluster's copies, and shrinks when servers go (W6). */
 static void judge_voters(struct status_view *view, const struct map_view *map)
 {
-    uint32_t voters = 0, losses = 0;
-    for (uint32_t i = 0; i < view->node_count; i++)
-        voters += view->nodes[i].voter;
+    uint32_t losses = 0;
     for (uint32_t i = 0; i < map->header->volume_count; i++)
         losses = MAX(losses, map->volumes[i].root ? map->volumes[i].pack_m : 0u);
-    if (losses >= MAP_COPIES_USUAL && voters < map_voters_for(losses))
+    if (losses >= MAP_COPIES_USUAL && view->voters < map_voters_for(losses))
         status_add_reason(view, STATUS_WARN, "few-voters",
                           report_text("the map needs %u voters to survive %u losses, and has %u: "
                                       "servers that are up become voters by themselves",
-                                      map_voters_for(losses), losses, voters));
+                                      map_voters_for(losses), losses, view->voters));
 }
 
 static void judge_nodes(struct status_view *view)
@@ -400,7 +401,7 @@ static void judge_nodes(struct status_view *view)
         if (strcmp(node->state, "up") != 0 && !node->leaving)
             status_device_judge(view, node);
         if (strcmp(node->state, "drains") == 0)
-            node->note = "a drain ends only if other nodes can take all its copies";
+            node->note = "a drain ends only if other servers can take all its copies";
         if (reply->data_losses) {
             view->protect.lost_bytes += reply->data_losses * BLOCK_BYTES;
             status_add_reason(
@@ -441,7 +442,7 @@ void status_judge(const struct status_answers *answers, struct status_view *ret_
         ret_view->wanted_copies = MIN(map->header->copies, map->header->node_count);
         take_targets(map, answers->targets, ret_view, group_bytes);
         merge_targets(map, ret_view);
-        judge_leader(ret_view); /* first: the others may follow from it */
+        status_leader_judge(ret_view); /* first: the others may follow from it */
         judge_halts(ret_view);
         judge_groups(ret_view, map, group_bytes);
         status_packs_judge(ret_view);
@@ -464,7 +465,7 @@ void status_judge(const struct status_answers *answers, struct status_view *ret_
                               report_text("you have no key for this cluster: %s", keys_advice()));
         else
             status_add_reason(ret_view, STATUS_ERROR, "no-answer",
-                              "no node answers at the known addresses: none runs there, too few "
+                              "no server answers at the known addresses: none runs there, too few "
                               "run, or the network is cut");
     }
     mem_free(group_bytes);
@@ -576,7 +577,7 @@ static struct status_view *gather(const char *addresses, uint64_t timeout_ms,
     if (result == 0)
         return job.view;
     *ret_exit_code =
-        report_error(report_exit_code(result), &(struct report){.what = "cannot ask the nodes",
+        report_error(report_exit_code(result), &(struct report){.what = "cannot ask the servers",
                                                                 .where = addresses,
                                                                 .why = error_text(result)});
     mem_free(job.view);
@@ -597,7 +598,7 @@ static int wait_until(const char *addresses, uint64_t timeout_ms,
                                              .where = addresses,
                                              .why = view->reasons[0],
                                              .effect = "its processes are left running",
-                                             .fix = "see: claudefs status, and the nodes' logs"});
+                                             .fix = "see: claudefs status, and the servers' logs"});
     mem_free(view);
     return exit_code;
 }

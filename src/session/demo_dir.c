@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 #include "session/demo_dir.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <jansson.h>
 #include <limits.h>
@@ -12,7 +11,10 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/hex.h"
+#include "base/mem.h"
 #include "session/text.h"
+#include "session/text_file.h"
 
 enum { DEMO_SCHEMA = 1 };
 
@@ -30,10 +32,8 @@ int uuid_parse(const char *text, struct format_uuid *ret_uuid)
     for (size_t i = 0; i < sizeof uuid.bytes; i++) {
         if (*text == '-')
             text++;
-        if (!isxdigit((unsigned char)text[0]) || !isxdigit((unsigned char)text[1]))
+        if (!hex_parse(text, 1, &uuid.bytes[i]))
             return -EINVAL;
-        const char digits[3] = {text[0], text[1], '\0'};
-        uuid.bytes[i] = (uint8_t)strtoul(digits, NULL, 16);
         text += 2;
     }
     if (*text != '\0')
@@ -129,7 +129,7 @@ static const char *parse(json_t *root, struct demo *demo)
         return "the cluster id is malformed";
     if (!json_is_array(nodes) || json_array_size(nodes) < 1 ||
         json_array_size(nodes) > DEMO_NODES_MAX)
-        return "the number of nodes is impossible";
+        return "the number of servers is impossible";
     demo->copies = (uint32_t)copies;
     demo->reactors = (uint32_t)reactors;
     demo->size_bytes = (uint64_t)size_bytes;
@@ -197,11 +197,12 @@ int demo_dir_save(const struct demo *demo)
                              "memory_bytes", (json_int_t)demo->memory_bytes, "mount", demo->mount,
                              "mount_made", (int)demo->mount_made, "nodes", nodes);
     assert(root);
-    const char *file = demo_path(demo, "cluster.json");
-    const char *fresh = demo_path(demo, "cluster.json.new");
-    int result = json_dump_file(root, fresh, JSON_INDENT(2));
+    const size_t bytes = json_dumpb(root, NULL, 0, JSON_INDENT(2));
+    char *text = mem_zalloc(bytes + 1);
+    int result = -EIO;
+    if (json_dumpb(root, text, bytes, JSON_INDENT(2)) > 0)
+        result = text_file_write(demo_path(demo, "cluster.json"), text, 0644);
+    mem_free(text);
     json_decref(root);
-    if (result < 0)
-        return -EIO;
-    return rename(fresh, file) == 0 ? 0 : -errno;
+    return result;
 }

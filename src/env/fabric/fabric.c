@@ -21,6 +21,8 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "env/reactor_internal.h"
+#include "env/small_file.h"
 
 #define VARIABLE      "CLAUDEFS_FABRIC"
 #define POLL_VARIABLE "CLAUDEFS_FABRIC_POLL_US"
@@ -78,12 +80,8 @@ static uint64_t host_of_process(void)
         uint64_t user, shm_device, shm_inode, pids;
     } host = {.user = geteuid()};
     struct stat shm, pids;
-    FILE *file = fopen("/proc/sys/kernel/random/boot_id", "re");
-    const bool known = file && fgets(host.boot, sizeof host.boot, file) &&
-                       stat("/dev/shm", &shm) == 0 && stat("/proc/self/ns/pid", &pids) == 0;
-    if (file)
-        (void)fclose(file); /* it was only read */
-    if (!known)
+    if (small_file_read("/proc/sys/kernel/random/boot_id", host.boot, sizeof host.boot) == 0 ||
+        stat("/dev/shm", &shm) < 0 || stat("/proc/self/ns/pid", &pids) < 0)
         return 0;
     host.shm_device = shm.st_dev;
     host.shm_inode = shm.st_ino;
@@ -229,14 +227,6 @@ void fabric_wish(const struct net_addr *server, struct wire_fabric_req *ret_wish
     memcpy(ret_wish->ip, server->ip, sizeof ret_wish->ip);
 }
 
-static void random_fill(void *data, size_t bytes)
-{
-    for (size_t at = 0; at < bytes; at += sizeof(uint64_t)) {
-        const uint64_t word = env_entropy_u64(); /* env/linux: getrandom(2) */
-        memcpy((uint8_t *)data + at, &word, MIN(sizeof word, bytes - at));
-    }
-}
-
 int fabric_listen(const struct wire_fabric_req *wish, struct wire_fabric_terms *ret_terms,
                   struct fabric_port **ret_port)
 {
@@ -249,7 +239,7 @@ int fabric_listen(const struct wire_fabric_req *wish, struct wire_fabric_terms *
     const uint32_t common = fabric->providers & wish->providers & ~((uint32_t)!near << FABRIC_SHM);
     if (!common)
         return wish->providers == 1u << FABRIC_TCP ? -EOPNOTSUPP : -EXDEV;
-    random_fill(&terms, sizeof terms);
+    env_entropy_fill(&terms, sizeof terms);
     terms.provider = (uint32_t)__builtin_ctz(common);
     terms.port = 0;
     terms.windows = terms.provider == FABRIC_SHM || fabric->reactor->base.readable_data;

@@ -42,6 +42,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "env/small_file.h"
 
 enum {
     SUBMIT_EAGERLY = 4, /* requests; the rest goes at the end of the turn */
@@ -64,38 +65,17 @@ static int open_direct(const char *path, int flags)
     return fd == -EINVAL ? open_plain(path, flags) : fd; /* the file system has no direct I/O */
 }
 
-static int parent_sync(const char *path)
-{
-    char parent[sizeof((struct disk_info *)0)->path];
-    (void)snprintf(parent, sizeof parent, "%s", path); /* the same size */
-    char *slash = strrchr(parent, '/');
-    if (slash)
-        slash[slash == parent] = 0;
-    int fd = open(slash ? parent : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return -errno;
-    int result = fsync(fd) < 0 ? -errno : 0;
-    close(fd);
-    return result;
-}
-
 /* A number the kernel shows of a block device, or 0. */
 static uint64_t queue_limit(dev_t device, const char *name)
 {
     char path[128];
-    unsigned long long value = 0;
+    uint64_t value = 0;
     /* Of a partition: the whole device is the folder above. */
     static const char *const folders[] = {"queue", "../queue"};
-    for (size_t i = 0; i < ARRAY_COUNT(folders); i++) {
+    for (size_t i = 0; i < ARRAY_COUNT(folders) && value == 0; i++) {
         (void)snprintf(path, sizeof path, "/sys/dev/block/%u:%u/%s/%s", major(device),
                        minor(device), folders[i], name);
-        FILE *file = fopen(path, "re");
-        if (!file)
-            continue;
-        if (fscanf(file, "%llu", &value) != 1)
-            value = 0;
-        (void)fclose(file);
-        break;
+        value = small_file_number(path, 0);
     }
     return value;
 }
@@ -116,7 +96,7 @@ static int size_up_block(struct linux_disk *disk, dev_t device)
     if (info->block_bytes > DISK_BLOCK_BYTES)
         why = "its blocks are larger than 4 KiB";
     if (queue_limit(device, "nr_zones") > 0)
-        why = "of zoned devices only NVMe namespaces are supported";
+        why = "of zoned disks only NVMe namespaces are supported";
     if (why)
         log_error("disk-unusable", "path=%s reason=\"%s\"", info->path, why);
     return why ? -ENOTSUP : 0;
@@ -153,7 +133,7 @@ static int size_up(struct linux_disk *disk, uint64_t size_bytes, uint32_t flags)
         if (ftruncate(disk->fd, (off_t)size_bytes) < 0 || fsync(disk->fd) < 0)
             return -errno;
         info->size_bytes = size_bytes;
-        return parent_sync(info->path);
+        return small_file_sync_name(info->path);
     }
     return 0;
 }
