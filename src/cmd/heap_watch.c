@@ -12,13 +12,13 @@
 #include "cmd/heap_watch.h"
 
 #include <malloc.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "base/log.h"
 #include "env/blocking.h"
 #include "env/env.h"
+#include "env/small_file.h"
 
 #define LOOK_NS          (30 * NS_PER_S)
 #define GROWTH_BYTES_MIN (16 * MIB)
@@ -27,12 +27,7 @@
 static uint64_t resident_bytes(void)
 {
     char line[128], *after_size;
-    FILE *file = fopen("/proc/self/statm", "re");
-    if (!file)
-        return 0;
-    const bool has_line = fgets(line, sizeof line, file) != NULL;
-    (void)fclose(file);
-    if (!has_line)
+    if (!small_file_line("/proc/self/statm", line, sizeof line))
         return 0;
     (void)strtoull(line, &after_size, 10);
     return strtoull(after_size, NULL, 10) * (uint64_t)sysconf(_SC_PAGESIZE);
