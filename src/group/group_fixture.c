@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/bytes.h"
 #include "map/map.h"
 
 #define DISK_BYTES (1 * GIB)
@@ -83,6 +84,14 @@ void map_client_suspect(struct map_client *client, uint32_t node, uint64_t incar
     (void)client;
     (void)node;
     (void)incarnation;
+}
+
+struct slice group_fixture_key(uint8_t bytes[9], uint32_t group, uint32_t number)
+{
+    be32_store(bytes, group);
+    bytes[4] = GROUP_FIXTURE_TABLE;
+    be32_store(bytes + 5, number);
+    return slice_of(bytes, 9);
 }
 
 int group_fixture_serving(void *context, struct group *group)

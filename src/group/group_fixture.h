@@ -24,6 +24,10 @@ struct group_fixture {
 may_yield must_check int group_fixture_start(const struct group_fixture *fixture,
                                              struct rpc **ret_rpc, struct group_host **ret_groups);
 
+/* The key of a numbered row in the content's table. The result points into bytes. */
+enum { GROUP_FIXTURE_TABLE = 0x10 };
+struct slice group_fixture_key(uint8_t bytes[9], uint32_t group, uint32_t number);
+
 /* For content without memory and without extents. */
 int group_fixture_serving(void *context, struct group *group);
 void group_fixture_ceased(void *context, struct group *group);

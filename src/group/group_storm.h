@@ -12,7 +12,6 @@ enum {
     NODES = 3,
     GROUPS = 2,
     KEYS = 120, /* half of them rows, half data */
-    TABLE = 0x10,
     BLOCKS_MAX = 12,
     STEPS = 250,
 };

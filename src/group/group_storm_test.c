@@ -44,14 +44,6 @@ struct storm_record {
     uint32_t zero;
 };
 
-static struct slice key_of(uint8_t bytes[9], uint32_t group, uint32_t key)
-{
-    be32_store(bytes, group);
-    bytes[4] = TABLE;
-    be32_store(bytes + 5, key);
-    return slice_of(bytes, 9);
-}
-
 static int content_apply(void *context, struct group *group, const struct store_log_record *record,
                          struct store_batch *batch)
 {
@@ -61,7 +53,7 @@ static int content_apply(void *context, struct group *group, const struct store_
     (void)context;
     assert(record->payload.bytes == sizeof head && record->extent_count == 1);
     memcpy(&head, record->payload.data, sizeof head);
-    const struct slice key = key_of(bytes, record->group, head.key);
+    const struct slice key = group_fixture_key(bytes, record->group, head.key);
     int result = store_get(group_store(group), key, &value, sizeof value);
     if (result < 0 && result != -ENOENT)
         return result;
@@ -136,7 +128,8 @@ static int append_row(struct group *group, uint32_t key, uint64_t number, uint64
     struct store_batch batch;
     const struct storm_value value = {.number = number};
     store_batch_init(&batch);
-    store_batch_put(&batch, key_of(bytes, group_id(group), key), slice_of(&value, sizeof value));
+    store_batch_put(&batch, group_fixture_key(bytes, group_id(group), key),
+                    slice_of(&value, sizeof value));
     const struct group_append append = {.kind = GROUP_RECORD_BATCH,
                                         .payload = slice_of(batch.bytes, batch.used)};
     int result = group_append(group, &append, ret_seq);
@@ -173,7 +166,8 @@ static void check_read(struct host *host, struct group *group, uint32_t key)
     uint64_t seen = 0, floor = world.due[group_id(group) - 1][key].acked;
     uint32_t epoch = group_epoch(group);
     struct group *again;
-    int result = group_get(group, key_of(bytes, group_id(group), key), &value, sizeof value, &seen);
+    int result = group_get(group, group_fixture_key(bytes, group_id(group), key), &value,
+                           sizeof value, &seen);
     if (result == -ENOENT)
         value.number = 0;
     else if (result < 0)
@@ -482,7 +476,7 @@ static void check_key(struct host *host, uint32_t group, uint32_t key, uint8_t *
     uint8_t bytes[9];
     static uint8_t want[BLOCKS_MAX * STORE_BLOCK_BYTES];
     struct storm_value value = {0};
-    int result = store_get(host->store, key_of(bytes, group, key), &value, sizeof value);
+    int result = store_get(host->store, group_fixture_key(bytes, group, key), &value, sizeof value);
     if (result == -ENOENT)
         value.number = 0;
     else if (result < 0)
@@ -505,7 +499,8 @@ static void check_wiped(struct host *host, uint32_t group)
     uint8_t bytes[9];
     struct storm_value value;
     for (uint32_t k = 0; k < KEYS; k++) {
-        if (store_get(host->store, key_of(bytes, group, k), &value, sizeof value) != -ENOENT)
+        if (store_get(host->store, group_fixture_key(bytes, group, k), &value, sizeof value) !=
+            -ENOENT)
             storm_fail("a row is left where the group is no more", host->id, group, k);
     }
 }

@@ -18,7 +18,7 @@
 #include "group/group.h"
 #include "group/group_fixture.h"
 
-enum { NODES = 3, GROUP = 1, TABLE = 0x10 };
+enum { NODES = 3, GROUP = 1 };
 
 struct host {
     struct world *world;
@@ -112,14 +112,6 @@ int map_client_change_group(struct map_client *client, uint32_t group, uint32_t 
 
 /* ---- content: batches, and data that a row of its own keeps ---------------------------------- */
 
-static struct slice key_of(uint8_t key[9], uint32_t number)
-{
-    be32_store(key, GROUP);
-    key[4] = TABLE;
-    be32_store(key + 5, number);
-    return slice_of(key, 9);
-}
-
 static int content_apply(void *context, struct group *group, const struct store_log_record *record,
                          struct store_batch *batch)
 {
@@ -128,7 +120,7 @@ static int content_apply(void *context, struct group *group, const struct store_
     uint8_t key[9];
     const uint8_t *payload =
         (const uint8_t *)record->payload.data + (record->payload.bytes - sizeof(uint32_t));
-    struct slice name = key_of(key, be32_load(payload));
+    struct slice name = group_fixture_key(key, GROUP, be32_load(payload));
     store_batch_put(batch, name, slice_of("data", 4));
     for (uint32_t i = 0; i < record->extent_count; i++)
         store_batch_extent_add(batch, record->extents[i], name);
@@ -246,16 +238,17 @@ static void write_fiber(void *arg)
         uint64_t seq, seen = 0;
         memset(value, (int)i, sizeof value);
         store_batch_init(&batch);
-        store_batch_put(&batch, key_of(key, i), slice_of(value, sizeof value));
+        store_batch_put(&batch, group_fixture_key(key, GROUP, i), slice_of(value, sizeof value));
         if (i > 10)
-            store_batch_del(&batch, key_of(key, i - 7));
+            store_batch_del(&batch, group_fixture_key(key, GROUP, i - 7));
         const struct group_append append = {.kind = GROUP_RECORD_BATCH,
                                             .payload = slice_of(batch.bytes, batch.used)};
         result = group_append(group, &append, &seq);
         store_batch_fini(&batch);
         if (result == 0) {
             /* prepared state is visible at once */
-            if (group_get(group, key_of(key, i), value, sizeof value, &seen) != 100)
+            if (group_get(group, group_fixture_key(key, GROUP, i), value, sizeof value, &seen) !=
+                100)
                 result = -EBADMSG;
         }
         if (result == 0 && i % 8 == 0)
@@ -303,9 +296,9 @@ static void dump_fiber(void *arg)
     struct slice key, value;
     uint8_t from[5], end[5];
     be32_store(from, GROUP);
-    from[4] = TABLE;
+    from[4] = GROUP_FIXTURE_TABLE;
     be32_store(end, GROUP);
-    end[4] = TABLE + 1;
+    end[4] = GROUP_FIXTURE_TABLE + 1;
     store_iter_seek(iter, slice_of(from, sizeof from));
     while (store_iter_next(iter, slice_of(end, sizeof end), &key, &value) == 1) {
         dump->crc = crc32c(dump->crc, key.data, key.bytes);
@@ -573,10 +566,7 @@ struct filler {
 
 static struct slice fill_key(uint8_t key[9], uint32_t number)
 {
-    be32_store(key, 77); /* of no group: somebody else's data */
-    key[4] = TABLE;
-    be32_store(key + 5, number);
-    return slice_of(key, 9);
+    return group_fixture_key(key, 77, number); /* of no group: somebody else's data */
 }
 
 static void fill_fiber(void *arg)

@@ -17,7 +17,7 @@
 #include "group/group.h"
 #include "group/group_fixture.h"
 
-enum { NODES = 3, GROUP = 1, TABLE = 0x10, POISON = 666, ALL = 7 };
+enum { NODES = 3, GROUP = 1, POISON = 666, ALL = 7 };
 
 struct host {
     uint32_t id;
@@ -95,14 +95,6 @@ int map_client_change_group(struct map_client *client, uint32_t group, uint32_t 
 
 /* ---- content: one row a record --------------------------------------------------------------- */
 
-static struct slice key_of(uint8_t key[9], uint32_t number)
-{
-    be32_store(key, GROUP);
-    key[4] = TABLE;
-    be32_store(key + 5, number);
-    return slice_of(key, 9);
-}
-
 static int content_apply(void *context, struct group *group, const struct store_log_record *record,
                          struct store_batch *batch)
 {
@@ -112,7 +104,7 @@ static int content_apply(void *context, struct group *group, const struct store_
     uint32_t number = be32_load(record->payload.data);
     if (number == POISON && (world.refuse & 1u << (host->id - 1)))
         return -ERR_CORRUPT_DISK;
-    store_batch_put(batch, key_of(key, number), slice_of("data", 4));
+    store_batch_put(batch, group_fixture_key(key, GROUP, number), slice_of("data", 4));
     return 0;
 }
 static bool content_check(const struct store_log_record *record)
@@ -294,7 +286,8 @@ static void look_fiber(void *arg)
 {
     struct look *look = arg;
     uint8_t key[9], value[8];
-    look->result = store_get(look->host->store, key_of(key, look->number), value, sizeof value);
+    look->result = store_get(look->host->store, group_fixture_key(key, GROUP, look->number), value,
+                             sizeof value);
     look->done = true;
 }
 

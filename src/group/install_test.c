@@ -14,7 +14,7 @@
 #include "group/group_fixture.h"
 #include "group/group_internal.h"
 
-enum { GROUP = 1, SELF = 1, PRIMARY = 2, NODES = 2, TABLE = SCAN_FIRST_TABLE, ROWS = 8000 };
+enum { GROUP = 1, SELF = 1, PRIMARY = 2, NODES = 2, ROWS = 8000 };
 #define TURN_NS   (100 * NS_PER_MS)
 #define ANSWER_NS (5 * NS_PER_S)
 
@@ -66,21 +66,13 @@ static const struct group_content_ops content = {.serving = group_fixture_servin
 
 /* ---- the member ------------------------------------------------------------------------------ */
 
-static struct slice key_of(uint8_t key[9], uint32_t number)
-{
-    be32_store(key, GROUP);
-    key[4] = TABLE;
-    be32_store(key + 5, number);
-    return slice_of(key, 9);
-}
-
 static may_yield int trim(void *context, struct group *group, struct slice last,
                           struct store_batch *batch)
 {
     uint8_t key[9];
     (void)context;
     (void)group;
-    test.trimmed = slice_equal(last, key_of(key, ROWS)) && batch->count == 1;
+    test.trimmed = slice_equal(last, group_fixture_key(key, GROUP, ROWS)) && batch->count == 1;
     return 0;
 }
 
@@ -90,7 +82,7 @@ static void put_rows(uint32_t count)
     uint8_t key[9];
     store_batch_init(&batch);
     for (uint32_t i = 0; i < count; i++) {
-        store_batch_put(&batch, key_of(key, i), slice_of("old", 3));
+        store_batch_put(&batch, group_fixture_key(key, GROUP, i), slice_of("old", 3));
         if (batch.count < 1000 && i + 1 < count)
             continue;
         (void)store_commit(test.store, &batch);
@@ -102,7 +94,8 @@ static void put_rows(uint32_t count)
 static may_yield bool has_row(uint32_t number)
 {
     uint8_t key[9], value[3];
-    return store_get(test.store, key_of(key, number), value, sizeof value) == sizeof value;
+    return store_get(test.store, group_fixture_key(key, GROUP, number), value, sizeof value) ==
+           sizeof value;
 }
 
 static may_yield struct group *start(void)
@@ -159,7 +152,7 @@ static may_yield int send_install(struct rpc *rpc)
     writer_u16(&writer, sizeof key);
     writer_u16(&writer, 0);
     writer_u32(&writer, 0);
-    writer_put(&writer, key_of(key, ROWS).data, sizeof key);
+    writer_put(&writer, group_fixture_key(key, GROUP, ROWS).data, sizeof key);
     struct rpc_call call = {.type = RPC_INSTALL,
                             .group = GROUP,
                             .epoch = map_group.epoch,
