@@ -206,8 +206,7 @@ static void run_fiber(void *arg)
     run->mount = cluster_client(&run->cluster, &map);
     run->other = cluster_client(&run->cluster, &map);
     run->command = cluster_client_as(&run->cluster, &(struct client_options){.brief = true}, &map);
-    while (!cluster_all_in_sync(&run->cluster, map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, map);
     run->dir = make(run, CFS_ROOT_INO, 0, true);
     run->elsewhere = make(run, CFS_ROOT_INO, 1, true);
     for (uint32_t i = 0; i < NAMES; i++)

@@ -70,8 +70,7 @@ static void start_client(struct run *run)
         .cluster = run->cluster.header.cluster, .incarnation = 1, .session = SESSION};
     run->rpc = rpc_new(&identity);
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
 }
 
 /* Symbolic links that are as long as can be, f0 and so on. The first error. */

@@ -43,8 +43,7 @@ static void make_fiber(void *arg)
     struct run *run = arg;
     const struct client_place place = {CFS_ROOT_INO, slice_of("file", 4)};
     run->writer = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     CHECK(client_create(run->writer, &root, &place, S_IFREG | 0644, true, &run->written));
     run->done = true;
 }
@@ -78,11 +77,6 @@ static void read_fiber(void *arg)
     client_data_fini(&data);
     CHECK(bytes[0] == run->stamp && bytes[BYTES - 1] == run->stamp ? 0 : -EBADMSG);
     run->done = true;
-}
-
-static bool is_done(void *context)
-{
-    return ((struct run *)context)->done;
 }
 
 static void step(struct run *run, struct sim_node *host, fiber_fn fn)
@@ -123,7 +117,7 @@ static void round_run(struct run *run, bool sleeps)
     if (sleeps)
         sim_run_for(sim, SLEEP_NS + sim_random_u64(sim) % MORE_NS);
     sim_pause(server, false);
-    if (!sim_run_until(sim, is_done, run, sim_now_ns(sim) + HEALED_NS))
+    if (!cluster_run_until_set(sim, &run->done, HEALED_NS))
         CHECK(-ERR_TIMED_OUT);
     heal(run, primary - 1);
     CHECK(map_client_view(run->map)->header->fence_count == 0 ? 0 : -ERR_REVOKED);

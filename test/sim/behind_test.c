@@ -236,11 +236,6 @@ static bool perform(struct side *side, fiber_fn fn)
     return cluster_run_fiber(&run->cluster, side->host, fn, side, &side->done) && !run->failed;
 }
 
-static bool is_done(void *context)
-{
-    return ((const struct side *)context)->done;
-}
-
 enum cut { CUT_OFF, DEAF, FROZEN, CUTS };
 
 static void cut_off(struct run *run, enum cut cut)
@@ -258,8 +253,7 @@ static void cut_off(struct run *run, enum cut cut)
 
 static void heal(struct run *run)
 {
-    for (uint32_t i = 0; i < NODES; i++)
-        sim_partition(run->cluster.members[i].sim_node, run->writer.host, false);
+    cluster_cut_off(&run->cluster, run->writer.host, false);
 }
 
 static bool play(struct run *run)
@@ -282,8 +276,8 @@ static bool play(struct run *run)
         sim_run_for(sim, random_below(&run->random, LONG_CUT_NS));
     heal(run);
     sim_pause(run->writer.host, false);
-    return strange && sim_run_until(sim, is_done, &run->writer, sim_now_ns(sim) + PATIENCE_NS) &&
-           !run->failed && perform(&run->other, judge_fiber);
+    return strange && cluster_run_until_set(sim, &run->writer.done, PATIENCE_NS) && !run->failed &&
+           perform(&run->other, judge_fiber);
 }
 
 static void last_record_fiber(void *arg)
@@ -461,7 +455,7 @@ static bool play_mix(struct run *run)
         if (i == strange_at)
             begin(&run->other, stranger_fiber);
         if (i == strange_at && random_chance(&run->random, 1, 2))
-            (void)sim_run_until(sim, is_done, &run->other, sim_now_ns(sim) + LONG_CUT_NS);
+            (void)cluster_run_until_set(sim, &run->other.done, LONG_CUT_NS);
         sim_run_for(sim, any_time_ns(run));
         replaced |= strike(run);
     }

@@ -243,16 +243,6 @@ static void scene_of_a_hole(struct run *run)
 
 /* ---- a cold start loses the lease ------------------------------------------------------------ */
 
-static void set_flushes(struct run *run, uint64_t flush_ns)
-{
-    struct sim *sim = run->cluster.sim;
-    for (uint32_t i = 0; i < NODES; i++) {
-        struct sim_disk_config config = *sim_disk_config(sim, run->cluster.members[i].disk);
-        config.flush_min_ns = config.flush_max_ns = flush_ns;
-        sim_disk_configure(sim, run->cluster.members[i].disk, &config);
-    }
-}
-
 /* A kernel reads pages of a file that is open for reading and writing. */
 static void map_fiber(void *arg)
 {
@@ -290,11 +280,11 @@ static void scene_of_a_cold_start(struct run *run)
     perform(&run->other, record_fiber);
     perform(&run->other, open_fiber);
     sim_run_for(sim, 3 * NS_PER_S);
-    set_flushes(run, NS_PER_S);
+    cluster_set_flushes(&run->cluster, NS_PER_S);
     perform(&run->writer, map_fiber);
     for (uint32_t i = 0; i < NODES; i++)
         cluster_power_off(&run->cluster, i);
-    set_flushes(run, NS_PER_MS);
+    cluster_set_flushes(&run->cluster, NS_PER_MS);
     for (uint32_t i = 0; i < NODES; i++)
         cluster_restart(&run->cluster, i);
     sim_run_for(sim, 15 * NS_PER_S);

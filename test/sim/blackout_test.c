@@ -124,14 +124,6 @@ static uint32_t change(struct run *run, struct client *client, struct map_client
     return group;
 }
 
-static void power_cut(struct run *run)
-{
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_power_off(&run->cluster, i);
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_restart(&run->cluster, i);
-}
-
 /* groups: the data groups of the files that were changed, else 0. */
 static void blackout(struct run *run, struct client *client, struct map_client *map,
                      uint32_t groups[FILES])
@@ -143,7 +135,7 @@ static void blackout(struct run *run, struct client *client, struct map_client *
         if (groups[i])
             CHECK(run->danger->flush(client, groups[i]));
     }
-    power_cut(run);
+    cluster_power_cycle(&run->cluster);
 }
 
 static void rest(struct run *run, struct map_client *map)
@@ -191,7 +183,7 @@ static void lost_inode_user(void *arg)
         CHECK(plain_file_make(client, i, SMALL));
         CHECK(client_lookup(client, &root, CFS_ROOT_INO, name, &attr[i]));
         if (i == 0) {
-            power_cut(run);
+            cluster_power_cycle(&run->cluster);
             rest(run, map);
             run->at_risk = client_lookup(client, &root, CFS_ROOT_INO, name, &attr[1]) == -ENOENT;
             run->gone = run->at_risk;

@@ -64,8 +64,7 @@ static void make_fiber(void *arg)
     struct client_file *file;
     const struct client_place place = {CFS_ROOT_INO, slice_of("file", 4)};
     run->other = cluster_client(&run->cluster, &map);
-    while (!cluster_all_in_sync(&run->cluster, map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, map);
     CHECK(client_create(run->other, &root, &place, S_IFREG | 0644, true, &file));
     if (!run->failed) {
         run->ino = client_file_ino(file);

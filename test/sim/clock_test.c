@@ -64,8 +64,7 @@ static void look_fiber(void *arg)
         .cluster = run->cluster.header.cluster, .incarnation = 1, .session = 77};
     if (!run->client)
         run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     for (uint32_t i = 0; i < DIRS && run->error == 0; i++) {
         char name[16];
         struct wire_attr attr;

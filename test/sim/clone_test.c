@@ -336,10 +336,7 @@ static void last_fiber(void *arg)
 
 static void lose_all_power(struct run *run)
 {
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_power_off(&run->cluster, i);
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_restart(&run->cluster, i);
+    cluster_power_cycle(&run->cluster);
     sim_run_for(run->cluster.sim, 30 * NS_PER_S);
 }
 

@@ -347,6 +347,15 @@ void cluster_set_misses(struct cluster *cluster, uint32_t ppm)
     }
 }
 
+void cluster_set_flushes(struct cluster *cluster, uint64_t flush_ns)
+{
+    for (uint32_t i = 0; i < cluster->node_count; i++) {
+        struct sim_disk_config config = *sim_disk_config(cluster->sim, cluster->members[i].disk);
+        config.flush_min_ns = config.flush_max_ns = flush_ns;
+        sim_disk_configure(cluster->sim, cluster->members[i].disk, &config);
+    }
+}
+
 void cluster_power_off(struct cluster *cluster, uint32_t index)
 {
     uint32_t first = first_of_host(cluster, index);
@@ -369,6 +378,21 @@ void cluster_restart(struct cluster *cluster, uint32_t index)
         reactor_spawn(sim_node_reactor(member->sim_node), "start",
                       member->joins ? join_fiber : start_fiber, member);
     }
+}
+
+void cluster_power_cycle(struct cluster *cluster)
+{
+    assert(cluster->targets == 1);
+    for (uint32_t i = 0; i < cluster->node_count; i++)
+        cluster_power_off(cluster, i);
+    for (uint32_t i = 0; i < cluster->node_count; i++)
+        cluster_restart(cluster, i);
+}
+
+void cluster_cut_off(struct cluster *cluster, struct sim_node *host, bool on)
+{
+    for (uint32_t i = 0; i < cluster->node_count; i++)
+        sim_partition(cluster->members[i].sim_node, host, on);
 }
 
 static uint32_t add(struct cluster *cluster, uint32_t beside, bool dense)
@@ -481,7 +505,20 @@ bool cluster_all_in_sync(const struct cluster *cluster, struct map_client *map)
     return true;
 }
 
-static bool any_moves(const struct map_view *view)
+void cluster_await_sync(const struct cluster *cluster, struct map_client *map)
+{
+    while (!cluster_all_in_sync(cluster, map))
+        fiber_sleep(50 * NS_PER_MS);
+}
+
+bool cluster_is_leader(struct map_client *map, uint32_t id)
+{
+    struct net_addr leader, addr;
+    map_node_addr(map_view_node(map_client_view(map), id), &addr);
+    return map_client_leader(map, &leader) && memcmp(&addr, &leader, sizeof addr) == 0;
+}
+
+bool cluster_has_moves(const struct map_view *view)
 {
     for (uint32_t i = 0; i < view->header->volume_count; i++) {
         if (view->volumes[i].since != 0)
@@ -554,7 +591,7 @@ bool cluster_is_whole(const struct cluster *cluster, struct map_client *map)
         if (node->voter != MAP_VOTER_NONE && server && raft_is_unsure(server->raft))
             return false;
     }
-    return view && (cluster->moves_may_wait || !any_moves(view)) &&
+    return view && (cluster->moves_may_wait || !cluster_has_moves(view)) &&
            cluster_all_in_sync(cluster, map) && packs_are_kept(cluster, view);
 }
 
@@ -613,13 +650,17 @@ static bool is_set(void *context)
     return *(bool *)context;
 }
 
+bool cluster_run_until_set(struct sim *sim, bool *flag, uint64_t limit_ns)
+{
+    return sim_run_until(sim, is_set, flag, sim_now_ns(sim) + limit_ns);
+}
+
 bool cluster_run_fiber(struct cluster *cluster, struct sim_node *host, fiber_fn fn, void *arg,
                        bool *done)
 {
-    struct sim *sim = cluster->sim;
     *done = false;
     reactor_spawn(sim_node_reactor(host), "test", fn, arg);
-    return sim_run_until(sim, is_set, done, sim_now_ns(sim) + 600 * NS_PER_S);
+    return cluster_run_until_set(cluster->sim, done, 600 * NS_PER_S);
 }
 
 uint32_t cluster_index_of(const struct cluster *cluster, uint32_t id)

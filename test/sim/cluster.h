@@ -93,8 +93,14 @@ void cluster_free(struct cluster *cluster);
 void cluster_crash(struct cluster *cluster, uint32_t index);
 void cluster_power_off(struct cluster *cluster, uint32_t index);
 void cluster_restart(struct cluster *cluster, uint32_t index);
+/* All nodes lose power, and start again at once. Each host must have one target. */
+void cluster_power_cycle(struct cluster *cluster);
+/* Cut or heal the ways between the host and all nodes. */
+void cluster_cut_off(struct cluster *cluster, struct sim_node *host, bool on);
 /* Of a million reads of a row, so many wait on each node, as with a cold cache. */
 void cluster_set_misses(struct cluster *cluster, uint32_t ppm);
+/* Each flush of each node's disk takes that long. */
+void cluster_set_flushes(struct cluster *cluster, uint64_t flush_ns);
 
 /* Nodes that come and go for good. Start a further node, which registers itself: its index, from
  * outside fibers. members[index].done and .result == 0: it runs, and .id is its id. */
@@ -139,7 +145,15 @@ bool cluster_all_in_sync(const struct cluster *cluster, struct map_client *map);
 /* All of that, no member too many, no node with more than its share of replicas (give or take one
  * per kind), and none on nodes that are to go. */
 bool cluster_is_balanced(const struct cluster *cluster, struct map_client *map);
+/* Sleep until cluster_all_in_sync holds. */
+may_yield void cluster_await_sync(const struct cluster *cluster, struct map_client *map);
+/* Have the files of any volume yet to get other copies? */
+bool cluster_has_moves(const struct map_view *view);
+/* Does this client take the node with that id for the leader of the map? */
+bool cluster_is_leader(struct map_client *map, uint32_t id);
 
+/* Run the world until *flag. False: limit_ns have passed first. Call from outside fibers. */
+bool cluster_run_until_set(struct sim *sim, bool *flag, uint64_t limit_ns);
 /* Run fn(arg) in a fiber of host, and the world, until *done. False: it is not within ten virtual
  * minutes. Call from outside fibers. */
 bool cluster_run_fiber(struct cluster *cluster, struct sim_node *host, fiber_fn fn, void *arg,

@@ -46,11 +46,6 @@ static void check_fiber(void *arg)
     check->done = true;
 }
 
-static bool is_done(void *context)
-{
-    return ((struct check *)context)->done;
-}
-
 uint32_t cluster_fsck(struct cluster *cluster, bool whole, struct fsck_counts *ret_counts)
 {
     struct check check = {.cluster = cluster, .counts = ret_counts, .whole = whole};
@@ -60,7 +55,7 @@ uint32_t cluster_fsck(struct cluster *cluster, bool whole, struct fsck_counts *r
     else
         cluster->inspector = cluster_host(cluster, 1);
     reactor_spawn(sim_node_reactor(cluster->inspector), "fsck", check_fiber, &check);
-    bool checked = sim_run_until(sim, is_done, &check, sim_now_ns(sim) + 600 * NS_PER_S);
+    bool checked = cluster_run_until_set(sim, &check.done, 600 * NS_PER_S);
     assert(checked);
     sim_node_crash(cluster->inspector); /* with all it holds */
     return check.wrong;

@@ -77,8 +77,7 @@ static void load_fiber(void *arg)
 {
     struct run *run = arg;
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     for (uint32_t i = 0; i < FILES; i++) {
         char name[16];
         (void)snprintf(name, sizeof name, "file%u", i);
@@ -199,8 +198,7 @@ static void client_fiber(void *arg)
 {
     struct run *run = arg;
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     for (uint32_t i = 0; i < FILES && !run->failed; i++) {
         char name[16];
         struct wire_attr dir;

@@ -279,11 +279,6 @@ static void call_fiber(void *arg)
 
 /* ---- the storm ------------------------------------------------------------------------------- */
 
-static bool is_done(void *context)
-{
-    return ((const struct mount *)context)->done;
-}
-
 void begin(struct mount *mount, fiber_fn fn)
 {
     mount->done = false;
@@ -293,7 +288,7 @@ void begin(struct mount *mount, fiber_fn fn)
 bool ends_within(struct mount *mount, uint64_t ns)
 {
     struct sim *sim = mount->run->cluster.sim;
-    return sim_run_until(sim, is_done, mount, sim_now_ns(sim) + ns);
+    return cluster_run_until_set(sim, &mount->done, ns);
 }
 
 void await(struct mount *mount)

@@ -256,8 +256,7 @@ static void run_fiber(void *arg)
     memset(buf->data, 'x', BYTES);
     run->rpc = rpc_new(&identity);
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     if (file_write(run, "before", buf) < 0)
         run->failed = "cannot write before";
     wrong_data(run, buf);

@@ -71,13 +71,6 @@ static struct buf *filled(uint8_t stamp, uint32_t bytes)
     return buf;
 }
 
-static bool leads(const struct run *run, uint32_t node)
-{
-    struct net_addr leader, addr;
-    map_node_addr(map_view_node(map_client_view(run->map), node), &addr);
-    return map_client_leader(run->map, &leader) && memcmp(&addr, &leader, sizeof addr) == 0;
-}
-
 /* An object whose copies are not where the map leader is, so that the two can lose each other. */
 static bool object_find(struct run *run)
 {
@@ -88,7 +81,7 @@ static bool object_find(struct run *run)
             map_view_of_object(view, (struct file_id){.ino = ino}, run->index);
         bool is_apart = true;
         for (uint32_t i = 0; i < group->member_count; i++) {
-            is_apart = is_apart && !leads(run, group->members[i].node);
+            is_apart = is_apart && !cluster_is_leader(run->map, group->members[i].node);
             if (group->members[i].node != group->primary)
                 run->member = group->members[i].node - 1U;
         }
@@ -108,7 +101,7 @@ static may_yield void file_make(struct run *run)
         struct client_place place = {CFS_ROOT_INO, slice_of(&name, 1)};
         struct wire_attr dir;
         CHECK(client_mknod(run->client, &root, &place, S_IFDIR | 0755, 0, &dir));
-        if (run->failed || !leads(run, map_view_of_ino(view, dir.ino)->primary))
+        if (run->failed || !cluster_is_leader(run->map, map_view_of_ino(view, dir.ino)->primary))
             continue;
         place.dir = dir.ino;
         CHECK(client_create(run->client, &root, &place, S_IFREG | 0644, true, &run->file));
@@ -121,8 +114,7 @@ static void make_fiber(void *arg)
     struct run *run = arg;
     struct buf *buf = filled(0, BLOCK);
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     file_make(run);
     CHECK(client_write(run->file, (uint64_t)OBJECTS * OBJECT_BYTES,
                        (struct buf_slice){buf, 0, BLOCK}));
@@ -239,8 +231,7 @@ static void write_fiber(void *arg)
 static void whole_fiber(void *arg)
 {
     struct run *run = arg;
-    while (!cluster_all_in_sync(&run->cluster, run->other_map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->other_map);
     run->done = true;
 }
 

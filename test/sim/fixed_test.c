@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 
 #include "cluster.h"
+#include "place.h"
 #include "cluster_fsck.h"
 
 enum { BYTES = 20000, ROUNDS = 30 };
@@ -29,11 +30,6 @@ struct run {
 
 static const struct client_cred root = {.uid = 0};
 static const struct client_cred alice = {.uid = 1000, .gid = 100};
-
-static struct client_place at(uint64_t dir, const char *name)
-{
-    return (struct client_place){dir, slice_of(name, strlen(name))};
-}
 
 static int make(struct run *run, const struct client_place *place, uint32_t mode, uint64_t *ret_ino)
 {
@@ -96,7 +92,8 @@ static void note(char **text, int result)
 
 static void change_file(struct run *run, const struct client_place *place, uint64_t ino, char *text)
 {
-    const struct client_place second = at(run->dir, "second"), moved = at(run->dir, "moved");
+    const struct client_place second = place_in(run->dir, "second"),
+                              moved = place_in(run->dir, "moved");
     const struct slice name = slice_of("user.k", 6);
     struct wire_attr attr;
     note(&text, open_and_put(run, ino, META_READS | META_WRITES, false));
@@ -120,8 +117,9 @@ static void change_file(struct run *run, const struct client_place *place, uint6
 
 static void change_dir(struct run *run, uint64_t dir, char *text)
 {
-    const struct client_place new = at(dir, "new"), moved = at(dir, "a"), replaced = at(dir, "b"),
-                              gone = at(dir, "c"), out = at(run->dir, "out");
+    const struct client_place new = place_in(dir, "new"), moved = place_in(dir, "a"),
+                              replaced = place_in(dir, "b"), gone = place_in(dir, "c"),
+                              out = place_in(run->dir, "out");
     struct wire_attr attr;
     struct client_file *file;
     int result = client_tmpfile(run->client, &root, dir, 0600, &file);
@@ -158,9 +156,9 @@ static void test_rules(struct run *run)
     };
     static const char *const entries[] = {"a", "b", "c"};
     for (uint32_t i = 0; i < ARRAY_COUNT(rows); i++) {
-        const struct client_place place = at(run->dir, rows[i].names[0]);
-        const struct client_place top = at(run->dir, rows[i].names[1]);
-        const struct client_place out = at(run->dir, "out");
+        const struct client_place place = place_in(run->dir, rows[i].names[0]);
+        const struct client_place top = place_in(run->dir, rows[i].names[1]);
+        const struct client_place out = place_in(run->dir, "out");
         uint64_t file, dir, inner;
         char got[16];
         CHECK(make(run, &place, S_IFREG | 0600, &file));
@@ -169,7 +167,7 @@ static void test_rules(struct run *run)
         compare(run, rows[i].names[0], got, rows[i].file);
         CHECK(make(run, &top, S_IFDIR | 0700, &dir));
         for (uint32_t k = 0; k < ARRAY_COUNT(entries); k++) {
-            const struct client_place entry = at(dir, entries[k]);
+            const struct client_place entry = place_in(dir, entries[k]);
             CHECK(make(run, &entry, S_IFREG | 0600, &inner));
         }
         if (rows[i].flags) /* else it comes from the directory */
@@ -191,7 +189,7 @@ static void expect(struct run *run, int want, int got)
 
 static void test_owner(struct run *run)
 {
-    const struct client_place place = at(run->dir, "alice's");
+    const struct client_place place = place_in(run->dir, "alice's");
     struct client_cred judged = alice; /* by a kernel that has old flags */
     uint64_t file;
     judged.checked = true;
@@ -222,7 +220,7 @@ static void check_bytes(struct run *run, struct client_file *file, uint8_t want)
 /* One client writes and keeps the bytes back; itself or another one makes the file immutable. */
 static void test_kept_back(struct run *run)
 {
-    const struct client_place place = at(run->dir, "kept back");
+    const struct client_place place = place_in(run->dir, "kept back");
     struct client_file *file, *seen;
     CHECK(client_create(run->client, &root, &place, S_IFREG | 0600, true, &file));
     uint64_t ino = client_file_ino(file);
@@ -248,12 +246,11 @@ static void workload(void *arg)
 {
     struct run *run = arg;
     struct map_client *map;
-    const struct client_place top = at(CFS_ROOT_INO, "top");
+    const struct client_place top = place_in(CFS_ROOT_INO, "top");
     struct wire_attr attr = {0};
     run->client = cluster_client(&run->cluster, &map);
     run->other = cluster_client(&run->cluster, &map);
-    while (!cluster_all_in_sync(&run->cluster, map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, map);
     CHECK(client_mknod(run->client, &root, &top, S_IFDIR | 0777, 0, &attr));
     run->dir = attr.ino;
     test_rules(run);

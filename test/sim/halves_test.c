@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "client/dirty.h"
+#include "place.h"
 #include "cluster_fsck.h"
 #include "new_volume.h"
 
@@ -38,11 +39,6 @@ struct new_dir {
 
 static const struct client_cred root = {.checked = true};
 static const struct client_cred reader = {.checked = true, .access = META_READS};
-
-static struct client_place place_in(uint64_t dir, const char *text)
-{
-    return (struct client_place){dir, slice_of(text, strlen(text))};
-}
 
 static const struct map_group *group_of(const struct run *run, uint64_t ino)
 {
@@ -100,10 +96,7 @@ static may_yield void await_whole(struct run *run)
 
 static may_yield void black_out(struct run *run)
 {
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_power_off(&run->cluster, i);
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_restart(&run->cluster, i);
+    cluster_power_cycle(&run->cluster);
     await_whole(run);
 }
 

@@ -227,17 +227,12 @@ static void make_fiber(void *arg)
     run->done = true;
 }
 
-static bool is_done(void *context)
-{
-    return ((struct run *)context)->done;
-}
-
 static void play_delegation(struct run *run)
 {
     struct sim *sim = run->cluster.sim;
     run->done = false;
     reactor_spawn(sim_node_reactor(run->holder_host), "holder", delegate_fiber, run);
-    EXPECT(sim_run_until(sim, is_done, run, sim_now_ns(sim) + 2 * PURGED_NS));
+    EXPECT(cluster_run_until_set(sim, &run->done, 2 * PURGED_NS));
     sim_isolate(run->holder_host, true);
     RUN_ON(run->holder_host, make_fiber);
     lose_primary(run);
@@ -245,7 +240,7 @@ static void play_delegation(struct run *run)
     reactor_spawn(sim_node_reactor(run->other_host), "other", find_fiber, run);
     sim_run_for(sim, CUT_NS);
     sim_isolate(run->holder_host, false);
-    EXPECT(sim_run_until(sim, is_done, run, sim_now_ns(sim) + META_OP_PATIENCE_NS));
+    EXPECT(cluster_run_until_set(sim, &run->done, META_OP_PATIENCE_NS));
 }
 
 /* ---- the orders of an epoch ------------------------------------------------------------------ */

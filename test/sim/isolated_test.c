@@ -151,13 +151,6 @@ static void play_poor_network(struct run *run)
 
 /* ---- a lease while the fence settles --------------------------------------------------------- */
 
-static bool leads(const struct run *run, uint32_t id)
-{
-    struct net_addr leader, addr;
-    map_node_addr(map_view_node(map_client_view(run->map), id), &addr);
-    return map_client_leader(run->map, &leader) && memcmp(&addr, &leader, sizeof addr) == 0;
-}
-
 /* Two files of a group that goes on without a certain node. So does the map. */
 static void hold_two_fiber(void *arg)
 {
@@ -168,7 +161,7 @@ static void hold_two_fiber(void *arg)
     for (uint32_t i = 0; i < view->header->group_count && !run->failed; i++) {
         const struct map_group *group = &view->groups[i];
         const uint32_t third = 1 + 2 + 3 - group->members[0].node - group->members[1].node;
-        if (group->kind == MAP_GROUP_META && !leads(run, third)) {
+        if (group->kind == MAP_GROUP_META && !cluster_is_leader(run->map, third)) {
             run->node = cluster_index_of(&run->cluster, group->primary);
             run->stays_out = third;
         }

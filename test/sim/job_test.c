@@ -232,12 +232,6 @@ static void check_refusals(struct run *run)
     EXPECT(run->done);
 }
 
-static bool is_done(void *context)
-{
-    const struct run *run = context;
-    return run->done;
-}
-
 static void on_mount(struct run *run, fiber_fn fn)
 {
     struct sim *sim = run->cluster.sim;
@@ -245,7 +239,7 @@ static void on_mount(struct run *run, fiber_fn fn)
         return;
     run->done = false;
     reactor_spawn(sim_node_reactor(run->host), "mount", fn, run);
-    EXPECT(sim_run_until(sim, is_done, run, sim_now_ns(sim) + 10 * PATIENCE_NS));
+    EXPECT(cluster_run_until_set(sim, &run->done, 10 * PATIENCE_NS));
 }
 
 /* Are all files packed, or evicted? *ret_helped: by how many jobs of helpers. */

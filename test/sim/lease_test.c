@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "cluster.h"
+#include "place.h"
 #include "kernel.h"
 #include "run.h"
 
@@ -103,11 +104,6 @@ static struct call on(struct run *run, uint32_t mount,
     return call;
 }
 
-static struct client_place in(uint64_t dir, const char *name)
-{
-    return (struct client_place){dir, slice_of(name, strlen(name))};
-}
-
 static void expect(struct run *run, bool is_so, const char *what)
 {
     if (!is_so && !run->failed)
@@ -126,7 +122,7 @@ static void removed(struct run *run)
     char name[8];
     for (uint32_t i = 0; i < ROUNDS; i++) {
         (void)snprintf(name, sizeof name, "r%u", i);
-        const struct call file = {.place = in(run->dirs[0], name), .mode = S_IFREG | 0644};
+        const struct call file = {.place = place_in(run->dirs[0], name), .mode = S_IFREG | 0644};
         (void)on(run, 0, make, file);
         wait_ns(run, REST_NS);
         (void)on(run, 0, look, file);
@@ -138,9 +134,9 @@ static void removed(struct run *run)
 /* One mount moves a name that it knows, and the other one replaces it. */
 static void replaced(struct run *run)
 {
-    const struct call old = {.place = in(run->dirs[0], "old"), .mode = S_IFREG | 0644};
-    const struct call new = {.place = in(run->dirs[1], "new"), .mode = S_IFREG | 0644};
-    const struct call both = {.place = in(run->dirs[1], "both")};
+    const struct call old = {.place = place_in(run->dirs[0], "old"), .mode = S_IFREG | 0644};
+    const struct call new = {.place = place_in(run->dirs[1], "new"), .mode = S_IFREG | 0644};
+    const struct call both = {.place = place_in(run->dirs[1], "both")};
     (void)on(run, 0, make, old);
     uint64_t ino = on(run, 1, make, new).ino;
     wait_ns(run, REST_NS);
@@ -176,14 +172,14 @@ static void claimed(struct run *run, uint32_t type, uint64_t to_dir)
         struct claim claims[MOUNTS];
         (void)snprintf(names[0], sizeof names[0], "j%u", run->claims);
         (void)snprintf(names[1], sizeof names[1], "k%u", run->claims++);
-        const struct call file = {.place = in(run->dirs[0], names[0]), .mode = type | 0755};
+        const struct call file = {.place = place_in(run->dirs[0], names[0]), .mode = type | 0755};
         (void)on(run, i % MOUNTS, make, file);
         for (uint32_t k = 0; k < MOUNTS; k++) {
             claims[k] = (struct claim){.pause_ns = k * i * CLAIM_STEP_NS};
             claims[k].call = (struct call){.kernel = run->kernels[k],
                                            .act = move,
                                            .place = file.place,
-                                           .to = in(to_dir, names[1])};
+                                           .to = place_in(to_dir, names[1])};
             reactor_spawn(sim_node_reactor(run->programs[k]), "claim", claim_fiber, &claims[k]);
         }
         wait_ns(run, REST_NS);
@@ -212,7 +208,7 @@ static void crossed(struct run *run)
             claims[k] = (struct claim){.pause_ns = k * i * CLAIM_STEP_NS};
             claims[k].call = (struct call){.kernel = run->kernels[k],
                                            .act = take_away,
-                                           .place = in(run->dirs[0], names[k]),
+                                           .place = place_in(run->dirs[0], names[k]),
                                            .mode = S_IFREG | 0644};
             (void)on(run, k, make, claims[k].call);
         }
@@ -241,8 +237,9 @@ static void overtaken(struct run *run)
         reactor_spawn(sim_node_reactor(run->programs[0]), "claim", claim_fiber, &late);
         wait_ns(run, META_LEASE_NS / 8);
         kernel_stall_calls(run->kernels[0], 0);
-        (void)on(run, 0, make,
-                 (struct call){.place = in(dir.ino, i ? "d1" : "d0"), .mode = S_IFDIR | 0755});
+        (void)on(
+            run, 0, make,
+            (struct call){.place = place_in(dir.ino, i ? "d1" : "d0"), .mode = S_IFDIR | 0755});
         wait_ns(run, META_LEASE_NS / 4);
         expect(run, late.done && on(run, 0, get_mode, dir).links == late.call.links + 1,
                "a late answer hides a new directory");
@@ -276,7 +273,8 @@ static void closed(struct run *run, uint64_t ino)
             wait_ns(run, REST_NS); /* only an answer with a lease is worth a notification */
         begin_stalled(run, &check, META_LEASE_NS / 2);
         if (by_name)
-            (void)on(run, 0, make, (struct call){.place = in(ino, "new"), .mode = S_IFREG | 0644});
+            (void)on(run, 0, make,
+                     (struct call){.place = place_in(ino, "new"), .mode = S_IFREG | 0644});
         wait_ns(run, REST_NS);
         expect(run, check.done && check.call.mode == mode,
                by_name ? "a new name brings old rights back"
@@ -287,7 +285,7 @@ static void closed(struct run *run, uint64_t ino)
 /* The primary that gave the lease has died when the file is changed. */
 static void taken_over(struct run *run)
 {
-    struct call file = {.place = in(run->dirs[0], "file"), .mode = S_IFREG | 0600};
+    struct call file = {.place = place_in(run->dirs[0], "file"), .mode = S_IFREG | 0600};
     file.ino = on(run, 0, make, file).ino;
     for (uint32_t i = 0; i < TAKEOVERS && !run->failed; i++) {
         wait_ns(run, REST_NS);
@@ -305,7 +303,7 @@ static void taken_over(struct run *run)
 /* The daemon that has the lease is stopped. */
 static void stopped(struct run *run)
 {
-    struct call file = {.place = in(run->dirs[1], "file"), .mode = S_IFREG | 0600};
+    struct call file = {.place = place_in(run->dirs[1], "file"), .mode = S_IFREG | 0600};
     file.ino = on(run, 0, make, file).ino;
     wait_ns(run, REST_NS);
     (void)on(run, 0, get_mode, file);
@@ -345,7 +343,8 @@ static bool in_turns(uint64_t seed)
         (void)cluster_run_fiber(&run->cluster, run->daemons[i], mount_fiber, &mounting, &run->done);
     }
     for (uint32_t i = 0; i < ARRAY_COUNT(run->dirs); i++) {
-        const struct call dir = {.place = in(CFS_ROOT_INO, i ? "a" : "b"), .mode = S_IFDIR | 0755};
+        const struct call dir = {.place = place_in(CFS_ROOT_INO, i ? "a" : "b"),
+                                 .mode = S_IFDIR | 0755};
         run->dirs[i] = on(run, 0, make, dir).ino;
     }
     removed(run);

@@ -270,8 +270,7 @@ static void write_on_fiber(void *arg)
 static void heal_fiber(void *arg)
 {
     struct user *user = arg;
-    while (!cluster_all_in_sync(&user->run->cluster, user->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&user->run->cluster, user->map);
     user->done = true;
 }
 

@@ -99,8 +99,7 @@ static void check_file(struct run *run, struct client_file *file, uint8_t with)
 static void connect_client(struct run *run)
 {
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
 }
 
 /* ---- under load ------------------------------------------------------------------------------ */

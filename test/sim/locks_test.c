@@ -98,11 +98,6 @@ static void try_fiber(void *arg)
     run->done = true;
 }
 
-static bool is_done(void *context)
-{
-    return ((struct run *)context)->done;
-}
-
 static void begin_trying(struct run *run)
 {
     run->trying = true;
@@ -115,7 +110,7 @@ static bool end_trying(struct run *run)
 {
     struct sim *sim = run->cluster.sim;
     run->trying = false;
-    return sim_run_until(sim, is_done, run, sim_now_ns(sim) + 70 * NS_PER_S);
+    return cluster_run_until_set(sim, &run->done, 70 * NS_PER_S);
 }
 
 /* Each server dies and comes back; the lock stays. */
@@ -190,16 +185,6 @@ static bool released_late(struct run *run)
            run->answer == -EAGAIN && on(run, 0, close_fiber);
 }
 
-static void set_flushes(struct run *run, uint64_t flush_ns)
-{
-    struct sim *sim = run->cluster.sim;
-    for (uint32_t i = 0; i < NODES; i++) {
-        struct sim_disk_config config = *sim_disk_config(sim, run->cluster.members[i].disk);
-        config.flush_min_ns = config.flush_max_ns = flush_ns;
-        sim_disk_configure(sim, run->cluster.members[i].disk, &config);
-    }
-}
-
 /* All servers die when a lock is on disk, and its end is not. The file stays open. */
 static bool unlock_is_lost(struct run *run)
 {
@@ -208,12 +193,12 @@ static bool unlock_is_lost(struct run *run)
         run->answer != 0)
         return false;
     sim_run_for(sim, NS_PER_S);
-    set_flushes(run, NS_PER_S);
+    cluster_set_flushes(&run->cluster, NS_PER_S);
     if (!on(run, 0, close_fiber))
         return false;
     for (uint32_t i = 0; i < NODES; i++)
         cluster_power_off(&run->cluster, i);
-    set_flushes(run, NS_PER_MS);
+    cluster_set_flushes(&run->cluster, NS_PER_MS);
     for (uint32_t i = 0; i < NODES; i++)
         cluster_restart(&run->cluster, i);
     sim_run_for(sim, 30 * NS_PER_S);
@@ -270,7 +255,7 @@ static void turns_fiber(void *arg)
 /* A flush takes a second now: nobody waits for one. */
 static bool no_flush(struct run *run)
 {
-    set_flushes(run, NS_PER_S);
+    cluster_set_flushes(&run->cluster, NS_PER_S);
     return on(run, 0, turns_fiber) && run->turns_ns < NS_PER_S;
 }
 

@@ -350,8 +350,7 @@ static void workload(void *arg)
 {
     struct run *run = arg;
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     model_init(run->model, CFS_ROOT_INO);
     for (run->steps = 0; run->steps < STEPS && !run->failed; run->steps++) {
         steps[below(run, ARRAY_COUNT(steps))](run);
@@ -367,18 +366,13 @@ static void workload(void *arg)
 
 /* ---- faults ---------------------------------------------------------------------------------- */
 
-static bool is_done(void *context)
-{
-    return ((struct run *)context)->done;
-}
-
 /* Time passes; now and then the client's connections break, with requests and replies on them. */
 static void run_with_resets(struct run *run, uint64_t duration_ns)
 {
     struct sim *sim = run->cluster.sim;
     uint64_t end_ns = sim_now_ns(sim) + duration_ns;
     while (!run->done && sim_now_ns(sim) < end_ns) {
-        sim_run_until(sim, is_done, run, sim_now_ns(sim) + sim_random_u64(sim) % RESET_MAX_NS);
+        cluster_run_until_set(sim, &run->done, sim_random_u64(sim) % RESET_MAX_NS);
         uint32_t index = (uint32_t)(sim_random_u64(sim) % run->cluster.node_count);
         sim_reset_conns(run->host, run->cluster.members[index].sim_node);
     }
@@ -388,7 +382,7 @@ static void run_with_resets(struct run *run, uint64_t duration_ns)
 static void run_with_crashes(struct run *run)
 {
     struct sim *sim = run->cluster.sim;
-    sim_run_until(sim, is_done, run, sim_now_ns(sim) + 2 * NS_PER_S);
+    cluster_run_until_set(sim, &run->done, 2 * NS_PER_S);
     for (uint32_t i = 0; i < run->crashes && !run->done; i++) {
         uint32_t index = (uint32_t)(sim_random_u64(sim) % run->cluster.node_count);
         cluster_crash(&run->cluster, index);
@@ -399,7 +393,7 @@ static void run_with_crashes(struct run *run)
             run_with_resets(run, 100 * NS_PER_MS);
         run_with_resets(run, sim_random_u64(sim) % NS_PER_S);
     }
-    sim_run_until(sim, is_done, run, sim_now_ns(sim) + 300 * NS_PER_S);
+    cluster_run_until_set(sim, &run->done, 300 * NS_PER_S);
 }
 
 static bool run_seed(uint64_t seed, uint32_t crashes)

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "base/assert.h"
+#include "place.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "cluster_fsck.h"
@@ -62,11 +63,6 @@ static int make(struct run *run, const struct client_cred *cred, uint64_t dir, c
     if (ret_ino)
         *ret_ino = attr.ino;
     return result;
-}
-
-static struct client_place at(uint64_t dir, const char *name)
-{
-    return (struct client_place){dir, text(name)};
 }
 
 static int move(struct run *run, const struct client_cred *cred, struct client_place from,
@@ -184,21 +180,22 @@ static void test_names(struct run *run)
     IS(0, add_link(run, f, e, "f2"));
     EQUAL(2, attr_of(run, f).nlink);
 
-    IS(-ENOENT, move(run, &root, at(d, "x"), at(d, "y"), 0));
-    IS(-EINVAL, move(run, &root, at(d, "e"), at(e, "x"), 0));
-    IS(-EINVAL, move(run, &root, at(d, "e"), at(sub, "x"), 0));
-    IS(-ENOTEMPTY, move(run, &root, at(e, "sub"), at(d, "e"), 0));
-    IS(-ENOTDIR, move(run, &root, at(d, "e"), at(d, "f"), 0));
-    IS(-EISDIR, move(run, &root, at(d, "f"), at(d, "e"), 0));
-    IS(-EEXIST, move(run, &root, at(d, "f"), at(d, "e"), META_RENAME_NOREPLACE));
-    IS(-ENOENT, move(run, &root, at(d, "f"), at(d, "x"), META_RENAME_EXCHANGE));
-    IS(-EINVAL, move(run, &root, at(e, "sub"), at(d, "e"), META_RENAME_EXCHANGE));
-    IS(0, move(run, &root, at(d, "f"), at(e, "f2"), 0)); /* two names of one file: both stay */
+    IS(-ENOENT, move(run, &root, place_in(d, "x"), place_in(d, "y"), 0));
+    IS(-EINVAL, move(run, &root, place_in(d, "e"), place_in(e, "x"), 0));
+    IS(-EINVAL, move(run, &root, place_in(d, "e"), place_in(sub, "x"), 0));
+    IS(-ENOTEMPTY, move(run, &root, place_in(e, "sub"), place_in(d, "e"), 0));
+    IS(-ENOTDIR, move(run, &root, place_in(d, "e"), place_in(d, "f"), 0));
+    IS(-EISDIR, move(run, &root, place_in(d, "f"), place_in(d, "e"), 0));
+    IS(-EEXIST, move(run, &root, place_in(d, "f"), place_in(d, "e"), META_RENAME_NOREPLACE));
+    IS(-ENOENT, move(run, &root, place_in(d, "f"), place_in(d, "x"), META_RENAME_EXCHANGE));
+    IS(-EINVAL, move(run, &root, place_in(e, "sub"), place_in(d, "e"), META_RENAME_EXCHANGE));
+    IS(0, move(run, &root, place_in(d, "f"), place_in(e, "f2"),
+               0)); /* two names of one file: both stay */
     IS(0, look_up(run, &root, d, "f"));
-    IS(0, move(run, &root, at(d, "f"), at(e, "sub"), META_RENAME_EXCHANGE));
+    IS(0, move(run, &root, place_in(d, "f"), place_in(e, "sub"), META_RENAME_EXCHANGE));
     EQUAL(4, attr_of(run, d).nlink);
     EQUAL(2, attr_of(run, e).nlink);
-    IS(0, move(run, &root, at(d, "f"), at(d, "sub2"), 0));
+    IS(0, move(run, &root, place_in(d, "f"), place_in(d, "sub2"), 0));
     IS(1, parent_of(run, sub) == d);
     IS(0, client_rmdir(run->client, &root, d, text("sub2")));
     IS(-ESTALE, make(run, &root, sub, "x", S_IFREG, NULL));
@@ -249,12 +246,12 @@ static void test_removed(struct run *run)
     IS(0, make(run, &root, d, "e", S_IFDIR | 0755, &e));
     IS(0, make(run, &root, e, "sub", S_IFDIR | 0755, &sub));
     IS(0, make(run, &root, e, "f", S_IFREG | 0644, &f));
-    IS(-ENOTDIR, move(run, &root, at(d, "e"), at(f, "x"), 0));
+    IS(-ENOTDIR, move(run, &root, place_in(d, "e"), place_in(f, "x"), 0));
     IS(0, client_open(run->client, &root, sub, &file)); /* so the inode stays */
     IS(0, client_rmdir(run->client, &root, e, text("sub")));
     EQUAL(0, attr_of(run, sub).nlink);
-    IS(-ENOENT, move(run, &root, at(d, "e"), at(sub, "x"), 0));
-    IS(-ENOENT, move(run, &root, at(e, "f"), at(sub, "x"), 0));
+    IS(-ENOENT, move(run, &root, place_in(d, "e"), place_in(sub, "x"), 0));
+    IS(-ENOENT, move(run, &root, place_in(e, "f"), place_in(sub, "x"), 0));
     IS(-ENOENT, make(run, &root, sub, "x", S_IFREG, NULL));
     IS(-ENOENT, look_up(run, &root, sub, "x"));
     IS(-EPERM, add_link(run, sub, d, "x"));
@@ -300,9 +297,9 @@ static void test_rights(struct run *run)
     EQUAL(1000, attr_of(run, f).uid);
     EQUAL(100, attr_of(run, f).gid);
     IS(-EPERM, client_unlink(run->client, &bob, shared, text("a")));
-    IS(-EPERM, move(run, &bob, at(shared, "a"), at(shared, "b"), 0));
+    IS(-EPERM, move(run, &bob, place_in(shared, "a"), place_in(shared, "b"), 0));
     IS(0, make(run, &bob, shared, "b", S_IFREG | 0600, &g));
-    IS(-EPERM, move(run, &bob, at(shared, "b"), at(shared, "a"), 0));
+    IS(-EPERM, move(run, &bob, place_in(shared, "b"), place_in(shared, "a"), 0));
     IS(-EPERM, set(run, &bob, f, META_SET_MODE, 0777));
     IS(-EPERM, set(run, &bob, f, META_SET_UID, 1001));
     IS(-EPERM, set(run, &alice, f, META_SET_UID, 1001));
@@ -357,7 +354,7 @@ static void test_create_finds_no_file(struct run *run)
 {
     static const uint32_t types[] = {S_IFIFO, S_IFSOCK, S_IFCHR, S_IFBLK};
     const struct client_cred kernel = {.checked = true};
-    const struct client_place place = at(CFS_ROOT_INO, "special");
+    const struct client_place place = place_in(CFS_ROOT_INO, "special");
     for (uint32_t i = 0; i < ARRAY_COUNT(types); i++) {
         IS(0, make(run, &root, place.dir, "special", types[i] | 0666, NULL));
         IS(-ESTALE, try_open(run, kernel, &place, 0, META_WRITES));
@@ -372,7 +369,7 @@ static void test_opening(struct run *run)
     uint64_t d, f;
     IS(0, make(run, &root, CFS_ROOT_INO, "opening", S_IFDIR | 01777, &d));
     IS(0, make(run, &alice, d, "f", S_IFREG | 0600, &f));
-    const struct client_place place = at(d, "f");
+    const struct client_place place = place_in(d, "f");
     IS(0, try_open(run, alice, NULL, f, META_READS | META_WRITES));
     IS(-EACCES, try_open(run, alice, NULL, f, META_EXECS));
     IS(-EACCES, try_open(run, bob, NULL, f, META_READS));
@@ -399,7 +396,7 @@ static void test_judged(struct run *run)
     struct client_cred judged = {.uid = bob.uid, .gid = bob.gid, .checked = true};
     IS(0, make(run, &root, CFS_ROOT_INO, "judged", S_IFDIR | 01777, &d));
     IS(0, make(run, &alice, d, "f", S_IFREG | 0660, &f));
-    const struct client_place place = at(d, "f");
+    const struct client_place place = place_in(d, "f");
     IS(-ESTALE, try_open(run, judged, NULL, f, META_READS));
     IS(-ESTALE, try_open(run, judged, &place, f, META_READS));
     judged.judged_age_ns = 5 * NS_PER_S;
@@ -466,7 +463,7 @@ static void test_acls(struct run *run)
         EQUAL(S_IFDIR | 0770, attr_of(run, sub).mode);
         IS(0, look_up(run, &bob, sub, "f"));
         IS(0, make(run, &bob, sub, "bob's", S_IFREG | 0600, NULL));
-        IS(0, move(run, &bob, at(sub, "bob's"), at(d, "bob's"), 0));
+        IS(0, move(run, &bob, place_in(sub, "bob's"), place_in(d, "bob's"), 0));
         IS(0, client_unlink(run->client, &bob, d, text("bob's")));
 
         IS(-EACCES, open_for(run, bob, f, META_READS));
@@ -604,7 +601,7 @@ static void test_labels(struct run *run)
     struct wire_attr attr = {0};
     IS(0, make(run, &root, CFS_ROOT_INO, "labels", S_IFDIR | 0777, &d));
     for (uint32_t round = 0; round < 4; round++) {
-        const struct client_place link = at(d, "link"), file = at(d, "file");
+        const struct client_place link = place_in(d, "link"), file = place_in(d, "file");
         IS(0, make(run, &cred, d, "dir", S_IFDIR | 0700, &inos[0]));
         IS(0, make(run, &cred, d, "fifo", S_IFIFO | 0600, &inos[1]));
         IS(0, client_symlink(run->client, &cred, &link, text("to"), &attr));
@@ -697,7 +694,7 @@ static void test_late_times(struct run *run)
     struct client_file *file;
     struct map_client *map;
     struct wire_attr attr;
-    const struct client_place place = at(CFS_ROOT_INO, "late");
+    const struct client_place place = place_in(CFS_ROOT_INO, "late");
     const struct client_setattr old = {.valid = META_SET_MTIME, .mtime = {5}};
     struct client *writer = cluster_client(&run->cluster, &map);
     IS(0, client_create(writer, &root, &place, S_IFREG | 0644, true, &file));
@@ -724,8 +721,7 @@ static void workload(void *arg)
     struct map_client *map;
     uint64_t d;
     run->client = cluster_client(&run->cluster, &map);
-    while (!cluster_all_in_sync(&run->cluster, map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, map);
     test_names(run);
     test_truncate_gone(run);
     test_removed(run);

@@ -212,8 +212,7 @@ static void host_main(void *arg)
 {
     struct host *host = arg;
     struct client *client = cluster_client(&host->run->cluster, &host->map);
-    while (!cluster_all_in_sync(&host->run->cluster, host->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&host->run->cluster, host->map);
     for (uint32_t i = 0; i < FIBERS; i++) {
         host->workers[i].client = client;
         fiber_spawn("work", work, &host->workers[i]);

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 
 #include "base/assert.h"
+#include "place.h"
 #include "cluster_fsck.h"
 #include "map/admin.h"
 
@@ -52,11 +53,6 @@ struct run {
 
 static const struct client_cred root = {.checked = true};
 
-static struct client_place place(uint64_t dir, const char *name)
-{
-    return (struct client_place){dir, slice_of(name, strlen(name))};
-}
-
 static void is(struct run *run, const char *what, int want, int got)
 {
     if (want == got)
@@ -80,8 +76,8 @@ static void check_name(struct run *run, uint64_t dir, const char *name, uint64_t
 static void rename_between(struct run *run, const char *name, uint32_t *at, uint64_t ino)
 {
     uint32_t to_index = (*at + 1) % DIRS;
-    const struct client_place from = place(run->dirs[*at], name);
-    const struct client_place to = place(run->dirs[to_index], name);
+    const struct client_place from = place_in(run->dirs[*at], name);
+    const struct client_place to = place_in(run->dirs[to_index], name);
     is(run, "result", 0, client_rename(run->client, &root, &from, &to, 0));
     check_name(run, run->dirs[*at], name, 0);
     check_name(run, run->dirs[to_index], name, ino);
@@ -91,7 +87,7 @@ static void rename_between(struct run *run, const char *name, uint32_t *at, uint
 static void run_verb(struct run *run)
 {
     uint64_t other = run->dirs[(run->file_at + 1) % DIRS];
-    const struct client_place link = place(other, "link"), dir = place(run->dirs[0], "made");
+    const struct client_place link = place_in(other, "link"), dir = place_in(run->dirs[0], "made");
     struct wire_attr attr = {0};
     switch (run->verb) {
     case VERB_RENAME_FILE:
@@ -133,16 +129,16 @@ static void prepare_fiber(void *arg)
     struct run *run = arg;
     struct wire_attr attr = {0};
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     for (uint32_t i = 0; i < DIRS; i++) {
         char name[8];
         (void)snprintf(name, sizeof name, "d%u", i);
-        const struct client_place at = place(CFS_ROOT_INO, name);
+        const struct client_place at = place_in(CFS_ROOT_INO, name);
         is(run, name, 0, client_mknod(run->client, &root, &at, S_IFDIR | 0755, 0, &attr));
         run->dirs[i] = attr.ino;
     }
-    const struct client_place file = place(run->dirs[0], "file"), dir = place(run->dirs[0], "dir");
+    const struct client_place file = place_in(run->dirs[0], "file"),
+                              dir = place_in(run->dirs[0], "dir");
     is(run, "file", 0, client_mknod(run->client, &root, &file, S_IFREG | 0644, 0, &attr));
     run->file = attr.ino;
     is(run, "dir", 0, client_mknod(run->client, &root, &dir, S_IFDIR | 0755, 0, &attr));
@@ -158,11 +154,6 @@ static void sync_fiber(void *arg)
     run->done = true;
 }
 
-static bool is_done(void *context)
-{
-    return ((struct run *)context)->done;
-}
-
 static bool finish(struct run *run, fiber_fn fn, uint64_t limit_ns)
 {
     struct sim *sim = run->cluster.sim;
@@ -170,7 +161,7 @@ static bool finish(struct run *run, fiber_fn fn, uint64_t limit_ns)
         run->done = false;
         reactor_spawn(sim_node_reactor(run->host), "test", fn, run);
     }
-    return sim_run_until(sim, is_done, run, sim_now_ns(sim) + limit_ns);
+    return cluster_run_until_set(sim, &run->done, limit_ns);
 }
 
 /* One map follows the other until the verb has ended. A leader's death may refuse some. */

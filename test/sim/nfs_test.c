@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 
 #include "cluster.h"
+#include "place.h"
 #include "format/posix_acl.h"
 #include "front/nfs/nfs3.h"
 #include "front/nfs/roster.h"
@@ -42,11 +43,6 @@ struct run {
 };
 
 static const struct client_cred root;
-
-static struct client_place place_of(const char *name)
-{
-    return (struct client_place){CFS_ROOT_INO, slice_of_text(name)};
-}
 
 /* ---- calls ----------------------------------------------------------------------------------- */
 
@@ -217,7 +213,7 @@ static may_yield void start_gateway(struct run *run)
 static may_yield void prepare(void *arg)
 {
     struct run *run = arg;
-    const struct client_place roster = place_of("gateways");
+    const struct client_place roster = place_in_root("gateways");
     struct map_key key = {
         .role = KEY_MOUNT, .name = "e", .export = {.flags = MAP_EXPORT_SYS, .net_count = 1}};
     struct key_owner owner = {0};
@@ -237,7 +233,7 @@ static may_yield void prepare(void *arg)
 
 static may_yield uint64_t make_file(struct run *run, const char *name)
 {
-    const struct client_place place = place_of(name);
+    const struct client_place place = place_in_root(name);
     struct wire_attr attr = {0};
     CHECK(client_mknod(run->mount, &root, &place, S_IFREG | 0666, 0, &attr));
     return attr.ino;
@@ -566,7 +562,7 @@ static void space_waits(struct run *run)
 static may_yield void replace_often(void *arg)
 {
     struct run *run = arg;
-    const struct client_place from = place_of("next"), to = place_of("file");
+    const struct client_place from = place_in_root("next"), to = place_in_root("file");
     while (!run->stops) {
         make_file(run, "next");
         CHECK(client_rename(run->mount, &root, &from, &to, 0));

@@ -44,8 +44,7 @@ static void prepare_fiber(void *arg)
     struct wire_attr attr;
     const struct client_place place = {CFS_ROOT_INO, slice_of("d", 1)};
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     run->error = client_mknod(run->client, &root, &place, S_IFDIR | 0755, 0, &attr);
     if (run->error == 0)
         run->error = client_sync_inode(run->client, attr.ino);

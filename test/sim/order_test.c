@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 
 #include "base/assert.h"
+#include "place.h"
 #include "base/random.h"
 #include "cluster_fsck.h"
 #include "group/group_internal.h"
@@ -81,11 +82,6 @@ struct run {
 
 static const struct client_cred root = {.checked = true};
 
-static struct client_place place(uint64_t dir, const char *name)
-{
-    return (struct client_place){dir, slice_of(name, strlen(name))};
-}
-
 static uint32_t below(struct random *random, uint32_t bound)
 {
     return (uint32_t)random_below(random, bound);
@@ -99,8 +95,8 @@ static void move(struct worker *worker, struct moved *moved)
     uint32_t from = moved->places[moved->count - 1], to = below(&worker->random, DIRS);
     if (from == to || moved->count == PLACES_MAX)
         return;
-    const struct client_place old = place(run->dirs[from], moved->name);
-    const struct client_place new = place(run->dirs[to], moved->name);
+    const struct client_place old = place_in(run->dirs[from], moved->name);
+    const struct client_place new = place_in(run->dirs[to], moved->name);
     moved->places[moved->count++] = to; /* from now on it may be there */
     int result = client_rename(run->client, &root, &old, &new, 0);
     run->changes += result == 0;
@@ -117,7 +113,7 @@ static void make_and_remove(struct worker *worker)
     struct wire_attr attr;
     char name[16];
     (void)snprintf(name, sizeof name, "gone%u", worker->id);
-    const struct client_place at = place(run->dirs[below(&worker->random, DIRS)], name);
+    const struct client_place at = place_in(run->dirs[below(&worker->random, DIRS)], name);
     int result = client_mknod(run->client, &root, &at, S_IFDIR | 0755, 0, &attr);
     if (result == 0)
         result = client_rmdir(run->client, &root, at.dir, at.name);
@@ -134,12 +130,12 @@ static void keep(struct worker *worker)
         return;
     uint32_t dir = below(&worker->random, DIRS);
     (void)snprintf(name, sizeof name, "kept%u", run->kept_asked++);
-    const struct client_place top = place(run->dirs[dir], name);
+    const struct client_place top = place_in(run->dirs[dir], name);
     int result = client_mknod(run->client, &root, &top, S_IFDIR | 0755, 0, &attr);
-    const struct client_place middle = place(attr.ino, "dir");
+    const struct client_place middle = place_in(attr.ino, "dir");
     if (result == 0)
         result = client_mknod(run->client, &root, &middle, S_IFDIR | 0755, 0, &attr);
-    const struct client_place file = place(attr.ino, "file");
+    const struct client_place file = place_in(attr.ino, "file");
     if (result == 0)
         result = client_mknod(run->client, &root, &file, S_IFREG | 0644, 0, &attr);
     if (result == 0)
@@ -183,14 +179,14 @@ static void prepare(void *arg)
     for (uint32_t i = 0; i < DIRS; i++) {
         char name[8];
         (void)snprintf(name, sizeof name, "dir%u", i);
-        const struct client_place at = place(CFS_ROOT_INO, name);
+        const struct client_place at = place_in(CFS_ROOT_INO, name);
         CHECK(client_mknod(run->client, &root, &at, S_IFDIR | 0755, 0, &attr));
         run->dirs[i] = attr.ino;
     }
     for (uint32_t i = 0; i < 2 * WORKERS; i++) {
         struct moved *moved = &run->workers[i / 2].moved[i % 2];
         (void)snprintf(moved->name, sizeof moved->name, i % 2 ? "sub%u" : "file%u", i / 2);
-        const struct client_place at = place(run->dirs[i % DIRS], moved->name);
+        const struct client_place at = place_in(run->dirs[i % DIRS], moved->name);
         uint32_t mode = i % 2 ? S_IFDIR | 0755 : S_IFREG | 0644;
         CHECK(client_mknod(run->client, &root, &at, mode, 0, &attr));
         moved->ino = attr.ino;
@@ -213,7 +209,7 @@ static void find(struct run *run, struct moved *moved)
     uint32_t found = DIRS, count = 0;
     struct wire_attr attr;
     for (uint32_t i = 0; i < DIRS; i++) {
-        const struct client_place at = place(run->dirs[i], moved->name);
+        const struct client_place at = place_in(run->dirs[i], moved->name);
         int result = client_lookup(run->client, &root, at.dir, at.name, &attr);
         CHECK(result == -ENOENT ? 0 : result);
         if (result == 0 && attr.ino == moved->ino) {
@@ -238,12 +234,12 @@ static void find_kept(struct run *run, uint32_t kept)
     char name[16];
     struct wire_attr attr;
     (void)snprintf(name, sizeof name, "kept%u", kept / DIRS);
-    const struct client_place top = place(run->dirs[kept % DIRS], name);
+    const struct client_place top = place_in(run->dirs[kept % DIRS], name);
     int result = client_lookup(run->client, &root, top.dir, top.name, &attr);
-    const struct client_place middle = place(attr.ino, "dir");
+    const struct client_place middle = place_in(attr.ino, "dir");
     if (result == 0)
         result = client_lookup(run->client, &root, middle.dir, middle.name, &attr);
-    const struct client_place file = place(attr.ino, "file");
+    const struct client_place file = place_in(attr.ino, "file");
     if (result == 0)
         result = client_lookup(run->client, &root, file.dir, file.name, &attr);
     if (result < 0)
@@ -359,7 +355,7 @@ static void make_many(void *arg)
     for (uint32_t i = 0; i < COUNTED_DIRS; i++) {
         char name[8];
         (void)snprintf(name, sizeof name, "new%u", i);
-        const struct client_place at = place(run->dirs[i % DIRS], name);
+        const struct client_place at = place_in(run->dirs[i % DIRS], name);
         CHECK(client_mknod(run->client, &root, &at, S_IFDIR | 0755, 0, &attr));
     }
     run->done = true;
@@ -428,7 +424,7 @@ static void make_in_root(void *arg)
     for (uint32_t i = 0; !run->stop && !run->failed; i++) {
         char name[24];
         (void)snprintf(name, sizeof name, "w%u-%u", worker->id, i);
-        const struct client_place at = place(CFS_ROOT_INO, name);
+        const struct client_place at = place_in(CFS_ROOT_INO, name);
         CHECK(client_mknod(run->client, &root, &at, S_IFDIR | 0755, 0, &attr));
     }
     run->working--;

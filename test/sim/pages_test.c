@@ -488,8 +488,8 @@ static void silence(struct run *run, uint32_t mount, bool stops, bool on)
 {
     if (stops)
         sim_pause(run->daemons[mount], on);
-    for (uint32_t i = 0; i < NODES && !stops; i++)
-        sim_partition(run->cluster.members[i].sim_node, run->daemons[mount], on);
+    else
+        cluster_cut_off(&run->cluster, run->daemons[mount], on);
 }
 
 static bool step(const void *context, void *state, const void *op)

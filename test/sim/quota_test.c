@@ -435,21 +435,13 @@ static void compare_fiber(void *arg)
 
 static const struct quota_id last_user = {VOLUME, QUOTA_USER, 99, 0};
 
-static void lose_all_power(struct run *run)
-{
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_power_off(&run->cluster, i);
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_restart(&run->cluster, i);
-}
-
 /* A limit that was answered is on media. */
 static void blackout_fiber(void *arg)
 {
     struct run *run = arg;
     struct client_quota quota = {0};
     CHECK(client_quota_set(run->now->client, &root, &last_user, &project_most));
-    lose_all_power(run);
+    cluster_power_cycle(&run->cluster);
     CHECK(client_quota_get(run->now->client, &root, &last_user, 0, &quota));
     EXPECT(quota.most.bytes == project_most.bytes);
     run->done = true;

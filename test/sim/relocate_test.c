@@ -175,22 +175,12 @@ static void read_fiber(void *arg)
     run->done = true;
 }
 
-static bool moves(const struct map_view *view)
-{
-    for (uint32_t i = 0; i < view->header->volume_count; i++) {
-        if (view->volumes[i].since != 0)
-            return true;
-    }
-    return false;
-}
-
 /* The numbers of copies change, most of them before the files have moved for the last one. */
 static void change_fiber(void *arg)
 {
     struct run *run = arg;
     struct map_client *map = run->mounts[0].map;
-    while (!cluster_all_in_sync(&run->cluster, map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, map);
     while (run->changes < CHANGES && !run->failed) {
         run->changes++;
         run->copies = run->crashes ? 2 + run->changes % 2 : 1 + run->changes % MAP_COPIES_USUAL;
@@ -199,7 +189,7 @@ static void change_fiber(void *arg)
                                     env_now_ns() + PATIENCE_NS));
         fiber_sleep(run->changes * NS_PER_S);
     }
-    while (moves(map_client_view(map)) || !cluster_all_in_sync(&run->cluster, map))
+    while (cluster_has_moves(map_client_view(map)) || !cluster_all_in_sync(&run->cluster, map))
         fiber_sleep(50 * NS_PER_MS);
     run->done = true;
 }
@@ -208,11 +198,6 @@ static void step(struct run *run, uint32_t mount, fiber_fn fn)
 {
     run->now = &run->mounts[mount];
     RUN_ON(run->now->host, fn);
-}
-
-static bool is_done(void *context)
-{
-    return ((struct run *)context)->done;
 }
 
 static bool has_changed(void *context)
@@ -238,7 +223,7 @@ static void change_and_crash(struct run *run)
         }
         run->crashed++;
     }
-    if (!sim_run_until(sim, is_done, run, sim_now_ns(sim) + 10 * PATIENCE_NS))
+    if (!cluster_run_until_set(sim, &run->done, 10 * PATIENCE_NS))
         CHECK(-ERR_TIMED_OUT);
 }
 
@@ -268,7 +253,8 @@ static void use_and_change(struct run *run)
 
 static may_yield void await_rest(struct run *run)
 {
-    while (moves(map_client_view(run->now->map)) || !cluster_is_whole(&run->cluster, run->now->map))
+    while (cluster_has_moves(map_client_view(run->now->map)) ||
+           !cluster_is_whole(&run->cluster, run->now->map))
         fiber_sleep(50 * NS_PER_MS);
 }
 
@@ -316,10 +302,7 @@ static void read_small_fiber(void *arg)
 static void move_and_black_out(struct run *run)
 {
     step(run, 0, move_small_fiber);
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_power_off(&run->cluster, i);
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_restart(&run->cluster, i);
+    cluster_power_cycle(&run->cluster);
     step(run, 1, read_small_fiber);
 }
 
@@ -374,7 +357,7 @@ static void no_room_fiber(void *arg)
     EXPECT(attr_of(run, "file3").place.copies == 2); /* it has not begun to move */
     run->refused = run->huge = 0;
     run->full = false;
-    while (moves(map_client_view(mount->map)))
+    while (cluster_has_moves(map_client_view(mount->map)))
         fiber_sleep(50 * NS_PER_MS);
     for (uint32_t i = 0; i < 4; i++)
         CHECK(plain_file_check_start(mount->client, i, 100 * BLOCK));
@@ -392,8 +375,8 @@ static void lone_writer_fiber(void *arg)
     if (run->failed)
         return;
     run->slow = client_file_ino(lone.file);
-    for (uint32_t round = 0; (round < 2 || moves(map_client_view(lone.map))) && !run->failed;
-         round++) {
+    for (uint32_t round = 0;
+         (round < 2 || cluster_has_moves(map_client_view(lone.map))) && !run->failed; round++) {
         for (uint32_t i = 0; i < BLOCKS; i++) {
             CHECK(check_block(&lone, place_of(i), (uint8_t)round));
             CHECK(write_block(&lone, i, (uint8_t)(round + 1)));

@@ -141,8 +141,7 @@ static void prepare_fiber(void *arg)
 {
     struct run *run = arg;
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     for (uint32_t i = 0; i < FILES && run->error == 0; i++)
         make_file(run, i);
     bool chosen = false;

@@ -103,8 +103,7 @@ static may_yield void begin(struct run *run)
     run->block = buf_new(DATA_BLOCK_BYTES);
     memset(run->block->data, 'x', DATA_BLOCK_BYTES);
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     CHECK(new_volume(run->client, &place, 0755, &dir));
     run->dir = dir.ino;
     run->volume = map_view_volume_at(map_client_view(run->map), dir.ino)->id;

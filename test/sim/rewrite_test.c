@@ -137,16 +137,10 @@ static void check_fiber(void *arg)
     end(side, seen == side->fill ? 0 : -ERR_CORRUPT_DATA);
 }
 
-static bool is_done(void *context)
-{
-    return ((struct side *)context)->done;
-}
-
 static bool wait_done(struct side *side)
 {
     struct sim *sim = side->run->cluster.sim;
-    return sim_run_until(sim, is_done, side, sim_now_ns(sim) + PATIENCE_NS) &&
-           side->run->error == 0;
+    return cluster_run_until_set(sim, &side->done, PATIENCE_NS) && side->run->error == 0;
 }
 
 static void begin(struct side *side, fiber_fn fn)
@@ -200,10 +194,7 @@ static bool strike(struct run *run, enum blow blow, uint32_t primary)
         cluster_crash(cluster, primary_of(run));
         return true;
     case BLACKOUT:
-        for (uint32_t i = 0; i < NODES; i++)
-            cluster_power_off(cluster, i);
-        for (uint32_t i = 0; i < NODES; i++)
-            cluster_restart(cluster, i);
+        cluster_power_cycle(cluster);
         return true;
     case BLOWS:
         break;

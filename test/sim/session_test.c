@@ -111,11 +111,6 @@ static bool is_asking(void *context)
     return ((struct run *)context)->asking;
 }
 
-static bool is_done(void *context)
-{
-    return ((struct run *)context)->done;
-}
-
 /* Let the fiber begin, on that node; false: it did not get to where flag is raised. */
 static bool begin(struct run *run, struct sim_node *node, fiber_fn fn)
 {
@@ -140,7 +135,7 @@ static bool die(struct run *run)
 static bool wait_done(struct run *run)
 {
     struct sim *sim = run->cluster.sim;
-    return sim_run_until(sim, is_done, run, sim_now_ns(sim) + 60 * NS_PER_S) && run->error == 0;
+    return cluster_run_until_set(sim, &run->done, 60 * NS_PER_S) && run->error == 0;
 }
 
 static bool all_die(struct run *run)

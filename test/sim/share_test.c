@@ -384,10 +384,7 @@ static void step(struct run *run, fiber_fn fn)
 static void lose_power(struct run *run)
 {
     sim_run_for(run->cluster.sim, REST_NS + below(run, 1000) * NS_PER_MS);
-    for (uint32_t i = 0; i < run->cluster.node_count; i++)
-        cluster_power_off(&run->cluster, i);
-    for (uint32_t i = 0; i < run->cluster.node_count; i++)
-        cluster_restart(&run->cluster, i);
+    cluster_power_cycle(&run->cluster);
     step(run, compare_fiber);
     step(run, whole_fiber); /* the next death is not a second one */
 }

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 
 #include "base/mem.h"
+#include "place.h"
 #include "client/client_feed.h"
 #include "client/client_volume.h"
 #include "map/admin.h"
@@ -21,11 +22,6 @@ enum { BURSTS = 10, BURST = 40 };
 static struct client *mount_of(const struct pair *pair, uint32_t site)
 {
     return pair->sites[site]->mounts[0];
-}
-
-static struct client_place in_root(const char *name)
-{
-    return (struct client_place){CFS_ROOT_INO, slice_of(name, strlen(name))};
 }
 
 /* What site 0 has sent. */
@@ -62,7 +58,7 @@ static may_yield uint64_t settle(struct pair *pair, uint64_t before)
 static may_yield uint64_t put(struct pair *pair, const char *name, uint64_t offset, uint32_t bytes,
                               bool is_random)
 {
-    const struct client_place place = in_root(name);
+    const struct client_place place = place_in_root(name);
     uint64_t *words = malloc(MIB);
     struct client_file *file;
     if (!PAIR_CHECK(pair, client_create(mount_of(pair, 0), &pair_root, &place, 0644, false, &file)))
@@ -88,8 +84,8 @@ static may_yield uint64_t size_there(struct pair *pair, const char *path)
 
 static may_yield void remove_file(struct pair *pair, const char *name)
 {
-    PAIR_CHECK(pair,
-               client_unlink(mount_of(pair, 0), &pair_root, CFS_ROOT_INO, in_root(name).name));
+    PAIR_CHECK(
+        pair, client_unlink(mount_of(pair, 0), &pair_root, CFS_ROOT_INO, place_in_root(name).name));
 }
 
 static may_yield void set(struct pair *pair, uint32_t site, const struct map_site_settings *wanted)
@@ -110,7 +106,7 @@ static struct map_site_settings settings_of(const struct pair *pair, uint32_t si
 
 static may_yield void bytes_travel_once(struct pair *pair)
 {
-    const struct client_place from = in_root("big"), to = in_root("moved");
+    const struct client_place from = place_in_root("big"), to = place_in_root("moved");
     uint64_t before = sent_bytes(pair);
     (void)put(pair, "big", 0, FILE_BYTES, true);
     while (sent_bytes(pair) < before + FILE_BYTES / 2)
@@ -171,7 +167,7 @@ static may_yield void join_after_work(struct pair *pair)
 /* F7 of meta/feed.c */
 static may_yield void only_changes_recall(struct pair *pair)
 {
-    const struct client_place place = in_root("work");
+    const struct client_place place = place_in_root("work");
     struct client_stats before, after;
     struct wire_attr dir, attr;
     PAIR_CHECK(pair, client_mknod(mount_of(pair, 0), &pair_root, &place, S_IFDIR | 0755, 0, &dir));
@@ -309,7 +305,7 @@ static may_yield void attributes_trade_room(struct pair *pair)
 
 static may_yield uint64_t make_dir(struct pair *pair, const char *name)
 {
-    const struct client_place place = in_root(name);
+    const struct client_place place = place_in_root(name);
     struct wire_attr attr = {0};
     PAIR_CHECK(pair, client_mknod(mount_of(pair, 0), &pair_root, &place, S_IFDIR | 0755, 0, &attr));
     return attr.ino;
@@ -382,7 +378,7 @@ static may_yield void work_in(struct pair *pair, uint64_t dir, uint64_t duration
 /* Another mount takes a snapshot, and finds that path in it. */
 static may_yield void expect_in_snapshot(struct pair *pair, const char *path)
 {
-    const struct client_place place = in_root("s");
+    const struct client_place place = place_in_root("s");
     struct client *other = pair->sites[0]->mounts[1];
     struct wire_attr attr;
     uint32_t silent;
@@ -518,7 +514,7 @@ static may_yield void steps_outlast_a_turn_to_one_way(struct pair *pair)
 /* Its writer never closes it. */
 static may_yield void a_log_follows(struct pair *pair)
 {
-    const struct client_place place = in_root("log");
+    const struct client_place place = place_in_root("log");
     static const char line[1000] = "something has happened";
     struct client_file *file;
     if (!PAIR_CHECK(pair, client_create(mount_of(pair, 0), &pair_root, &place, 0644, true, &file)))
@@ -555,7 +551,7 @@ static may_yield void nothing_leaves_before_its_flush(struct pair *pair)
 {
     const struct sim_disk_config usual =
         *sim_disk_config(pair->sim, pair->sites[0]->cluster->members[0].disk);
-    const struct client_place place = in_root("unflushed");
+    const struct client_place place = place_in_root("unflushed");
     struct sim_disk_config slow = usual;
     struct wire_attr attr;
     slow.flush_min_ns = slow.flush_max_ns = NS_PER_S;
@@ -623,7 +619,8 @@ static may_yield void many_renames(struct pair *pair)
         pair_cut_both(pair, true);
         for (uint32_t i = 0; i < count; i++) {
             snprintf(names[!(i % 2)], sizeof names[0], "r%u-%u", is_dir, i);
-            const struct client_place from = in_root(names[i % 2]), to = in_root(names[!(i % 2)]);
+            const struct client_place from = place_in_root(names[i % 2]),
+                                      to = place_in_root(names[!(i % 2)]);
             PAIR_CHECK(pair, client_rename(mount_of(pair, 0), &pair_root, &from, &to, 0));
         }
         PAIR_EXPECT(pair, heal(pair) < 5 * count);
@@ -661,7 +658,7 @@ static may_yield void the_unsent_have_paths(struct pair *pair)
 /* F6 of meta/feed.c */
 static may_yield void churn_leaves_no_feed(struct pair *pair)
 {
-    const struct client_place place = in_root("tmp");
+    const struct client_place place = place_in_root("tmp");
     struct site_state state;
     struct wire_attr attr;
     pair_cut_both(pair, true);

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "client/client_volume.h"
+#include "place.h"
 #include "map/admin.h"
 #include "map/site.h"
 #include "node/node_internal.h"
@@ -25,16 +26,11 @@ static struct slice text_of(const char *text)
     return slice_of(text, strlen(text));
 }
 
-static struct client_place in_root(const char *name)
-{
-    return (struct client_place){CFS_ROOT_INO, text_of(name)};
-}
-
 /* Write random bytes to a file in the root, which is made if need be. Returns its number. */
 static may_yield uint64_t put(struct pair *pair, uint32_t site, const char *name, uint64_t offset,
                               uint32_t bytes)
 {
-    const struct client_place place = in_root(name);
+    const struct client_place place = place_in_root(name);
     struct client_file *file;
     if (!PAIR_CHECK(pair,
                     client_create(mount_of(pair, site), &pair_root, &place, 0644, false, &file)))
@@ -215,7 +211,7 @@ static may_yield void privileges_follow_their_bytes(struct pair *pair)
 /* Site 1 has removed the file, but has it open. A user writes it on site 0, so it comes back. */
 static may_yield void a_capability_does_not_come_back(struct pair *pair)
 {
-    const struct client_place place = in_root("revived");
+    const struct client_place place = place_in_root("revived");
     const uint64_t ino = put(pair, 0, "revived", 0, 10);
     struct wire_feed_inode there = {0};
     struct client_file *file;
@@ -286,7 +282,7 @@ static may_yield void the_name_for_conflicts_is_taken(struct pair *pair)
 
 static may_yield uint64_t make_dir(struct pair *pair, uint32_t site, const char *name)
 {
-    const struct client_place place = in_root(name);
+    const struct client_place place = place_in_root(name);
     struct wire_attr attr = {0};
     PAIR_CHECK(pair,
                client_mknod(mount_of(pair, site), &pair_root, &place, S_IFDIR | 0755, 0, &attr));
@@ -314,7 +310,7 @@ static may_yield uint32_t remove_parking_names(struct pair *pair)
 /* First two files change places. Then two new directories of one name merge. */
 static may_yield void parking_names_are_taken(struct pair *pair)
 {
-    const struct client_place left = in_root("left"), right = in_root("right");
+    const struct client_place left = place_in_root("left"), right = place_in_root("right");
     take_name(pair, ".site-", put(pair, 0, "left", 0, 10));
     take_name(pair, ".site-", put(pair, 0, "right", 0, 20));
     pair_settle(pair);
@@ -356,7 +352,7 @@ static may_yield void a_file_is_named_after_its_number(struct pair *pair)
         pair_cut_both(pair, false);
         pair_settle(pair);
         PAIR_EXPECT(pair, look_there(pair, ino).nlink == 1);
-        give_name(pair, ino, in_root("second"));
+        give_name(pair, ino, place_in_root("second"));
         pair_settle(pair);
         PAIR_EXPECT(pair, look_there(pair, ino).nlink == 2);
         PAIR_CHECK(pair,
@@ -371,12 +367,13 @@ static may_yield void the_name_comes_after_the_look(struct pair *pair)
 {
     char room[PARKING_BYTES];
     const uint64_t ino = put(pair, 0, "early", 0, 10);
-    const struct client_place from = in_root("early"), to = merge_parking(CFS_ROOT_INO, ino, room);
+    const struct client_place from = place_in_root("early"),
+                              to = merge_parking(CFS_ROOT_INO, ino, room);
     struct offer_link link = {.dir = CFS_ROOT_INO, .name = from.name};
     const struct offer theirs = {.head = {.ino = ino, .link_count = 1}, .links = &link};
     struct site site = {.client = mount_of(pair, 0)};
     struct merge merge = {.site = &site, .theirs = &theirs};
-    give_name(pair, ino, in_root("other"));
+    give_name(pair, ino, place_in_root("other"));
     pair_settle(pair);
     pair_cut_both(pair, true);
     pair_hold(pair, 30 * NS_PER_S); /* the real applier has no turn any more */

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "client/client_internal.h"
+#include "place.h"
 #include "node/node_internal.h"
 #include "pair.h"
 #include "site/site_internal.h"
@@ -27,15 +28,10 @@ static struct site *applier_of(const struct pair *pair, uint32_t site)
     return member->node->site;
 }
 
-static struct client_place place_of(uint64_t dir, const char *name)
-{
-    return (struct client_place){dir, slice_of(name, strlen(name))};
-}
-
 static may_yield uint64_t make(struct pair *pair, uint32_t site, uint64_t dir, const char *name,
                                uint32_t type)
 {
-    const struct client_place place = place_of(dir, name);
+    const struct client_place place = place_in(dir, name);
     struct wire_attr attr = {0};
     PAIR_CHECK(pair, client_mknod(mount_of(pair, site), &pair_root, &place, type | 0755, 0, &attr));
     return attr.ino;
@@ -212,7 +208,7 @@ static may_yield void a_file_has_had_many_names(struct pair *pair)
 {
     const uint64_t dir = make(pair, 0, CFS_ROOT_INO, "renamed", S_IFDIR);
     const uint64_t ino = make(pair, 0, dir, "first", S_IFREG);
-    const struct client_place last = place_of(dir, "z");
+    const struct client_place last = place_in(dir, "z");
     const struct client_options plain = {.hard = true}; /* a batch would fold the renames */
     struct map_client *map;
     struct site site = {.client = cluster_client_as(pair->sites[0]->cluster, &plain, &map)};
@@ -222,8 +218,8 @@ static may_yield void a_file_has_had_many_names(struct pair *pair)
     pair_settle(pair);
     pair_cut_both(pair, true);
     for (uint32_t i = 0; i < RENAMES; i++) {
-        const struct client_place from = place_of(dir, names[i % 2]);
-        const struct client_place to = place_of(dir, names[!(i % 2)]);
+        const struct client_place from = place_in(dir, names[i % 2]);
+        const struct client_place to = place_in(dir, names[!(i % 2)]);
         PAIR_CHECK(pair, client_rename(site.client, &pair_root, &from, &to, 0));
         snprintf(names[i % 2], sizeof names[0], "r%u", i);
     }

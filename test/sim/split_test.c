@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 
 #include "client/client_internal.h"
+#include "place.h"
 #include "client/client_posix.h"
 #include "client/client_trash.h"
 #include "client/client_volume.h"
@@ -61,11 +62,6 @@ static struct client_place place_of(uint64_t dir, uint32_t number, char name[16]
     return (struct client_place){dir, slice_of(name, (size_t)snprintf(name, 16, "%u", number))};
 }
 
-static struct client_place named(uint64_t dir, const char *name)
-{
-    return (struct client_place){dir, slice_of(name, strlen(name))};
-}
-
 static uint32_t number_of(struct slice name)
 {
     uint32_t number = 0;
@@ -90,7 +86,7 @@ static may_yield uint64_t find(struct run *run, const char *path)
 
 static may_yield uint64_t make_dir(struct run *run, uint64_t in, const char *name)
 {
-    const struct client_place place = named(in, name);
+    const struct client_place place = place_in(in, name);
     struct wire_attr attr = {0};
     CHECK(client_mknod(run->command, &root, &place, S_IFDIR | 0777, 0, &attr));
     return attr.ino;
@@ -315,7 +311,7 @@ static may_yield void set_acl(struct run *run, const char *which, uint32_t mode)
     acl.entries[3] = (struct acl_entry){ACL_MASK, 7, UINT32_MAX};
     acl.entries[4] = (struct acl_entry){ACL_OTHER, mode & 7, UINT32_MAX};
     acl.count = 5;
-    CHECK(client_setxattr(run->one, &root, run->dir, named(0, which).name,
+    CHECK(client_setxattr(run->one, &root, run->dir, place_in(0, which).name,
                           slice_of(value, acl_encode(&acl, value)), 0));
 }
 
@@ -374,7 +370,7 @@ static may_yield void renames(struct run *run)
         run->now.inos[to] = run->now.inos[i];
         run->now.inos[i] = flags ? was : 0;
     }
-    const struct client_place here = named(run->volume, "d"), there = named(run->volume, "e");
+    const struct client_place here = place_in(run->volume, "d"), there = place_in(run->volume, "e");
     CHECK(client_rename(run->one, &root, &here, &there, 0));
     CHECK(client_rename(run->one, &root, &there, &here, 0));
     compare(run, run->dir, &run->now);
@@ -382,7 +378,7 @@ static may_yield void renames(struct run *run)
 
 static may_yield void take(struct run *run, const char *name, struct model *ret_model)
 {
-    const struct client_place place = named(run->volume, name);
+    const struct client_place place = place_in(run->volume, name);
     CHECK(client_snapshot(run->command, &root, &place, true, &(uint32_t){0}));
     *ret_model = run->now;
 }
@@ -425,7 +421,7 @@ static may_yield void snapshots(struct run *run)
     EXPECT(stat_of(run, run->one, find(run, "/c/d")).mtime.ns == then.mtime.ns);
     compare(run, find(run, "/c/d"), &spread);
     run->command = run->one; /* which knows the numbers of the past */
-    CHECK(client_removexattr(run->one, &root, run->dir, named(0, META_ACL_ACCESS).name));
+    CHECK(client_removexattr(run->one, &root, run->dir, place_in(0, META_ACL_ACCESS).name));
     set_mode(run, 0777, 0);
     compare(run, find(run, "/v/.snapshots/spread/d"), &spread);
     compare(run, find(run, "/v/.snapshots/joined/d"), &joined);
@@ -436,14 +432,14 @@ static may_yield void snapshots(struct run *run)
 static may_yield void sums_and_removal(struct run *run)
 {
     const uint32_t last = far_name(1);
-    const struct client_place empty = named(run->volume, "e"), full = named(run->volume, "d");
+    const struct client_place empty = place_in(run->volume, "e"), full = place_in(run->volume, "d");
     char text[24] = {0}, name[16];
     struct client_bytes value = {text, sizeof text - 1, 0};
     uint32_t files = 0;
     for (uint32_t i = 0; i < NAMES; i++)
         files += run->now.inos[i] != 0 && i % DIR_EACH != 0;
     fiber_sleep(5 * NS_PER_S);
-    CHECK(client_getxattr(run->one, &root, run->dir, named(0, META_BELOW "files").name, &value));
+    CHECK(client_getxattr(run->one, &root, run->dir, place_in(0, META_BELOW "files").name, &value));
     EXPECT(strtoul(text, NULL, 10) == files);
     CHECK(map_client_set_volume(client_map(run->one), stat_of(run, run->one, run->dir).volume,
                                 MAP_VOLUME_TRASH, 3600, env_now_ns() + PATIENCE_NS));

@@ -139,8 +139,7 @@ static void run_fiber(void *arg)
     struct run *run = arg;
     struct client_file *other;
     run->client = cluster_client(&run->cluster, &run->map);
-    while (!cluster_all_in_sync(&run->cluster, run->map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, run->map);
     for (uint32_t type = 0; type <= RPC_TYPE_MAX; type++) {
         if (rpc_row(type)->mode == RPC_MODE_NONE)
             continue;

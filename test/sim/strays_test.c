@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "place.h"
 #include "client/client_internal.h"
 #include "client/client_volume.h"
 #include "cluster_fsck.h"
@@ -103,11 +104,6 @@ static may_yield int resize(struct client *client, struct client_file *open, uin
     return client_setattr(client, &root, client_file_ino(open), &set, &attr);
 }
 
-static struct client_place place_of(uint64_t dir, const char *name)
-{
-    return (struct client_place){dir, slice_of(name, strlen(name))};
-}
-
 /* ---- files that lose their sizes ------------------------------------------------------------- */
 
 static const struct map_group *data_group(const struct run *run, uint64_t ino, uint64_t offset)
@@ -158,7 +154,7 @@ static void make_fiber(void *arg)
     static const uint32_t sizes[] = {LARGE, LARGE, SMALL, 0};
     struct run *run = arg;
     struct wire_attr dir = {0};
-    const struct client_place volume = place_of(CFS_ROOT_INO, "volume");
+    const struct client_place volume = place_in(CFS_ROOT_INO, "volume");
     uint32_t count = 0;
     CHECK(new_volume(run->now->client, &volume, 0755, &dir));
     run->volume = dir.ino;
@@ -167,7 +163,7 @@ static void make_fiber(void *arg)
         char name[16];
         struct client_file *open;
         (void)snprintf(name, sizeof name, "%u", count);
-        const struct client_place place = place_of(dir.ino, name);
+        const struct client_place place = place_in(dir.ino, name);
         CHECK(client_create(run->now->client, &root, &place, S_IFREG | 0644, true, &open));
         if (run->failed)
             break;
@@ -213,14 +209,6 @@ static void step(struct run *run, uint32_t mount, fiber_fn fn)
     run->now = &run->mounts[mount];
     if (!run->failed && !run->lucky)
         CHECK(cluster_run_fiber(&run->cluster, run->now->host, fn, run, &run->done) ? 0 : -ETIME);
-}
-
-static void power_cut(struct run *run)
-{
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_power_off(&run->cluster, i);
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_restart(&run->cluster, i);
 }
 
 /* run->file becomes one that has fallen back to this size. The last one is left out. */
@@ -346,7 +334,7 @@ static void delegated_fiber(void *arg)
     if (take_file(run, LARGE)) {
         fiber_sleep(META_REOPEN_GRACE_NS); /* the primary knows that nobody has it open */
         for (uint32_t i = 0; i < TRIES && !delegated_is_ours(client, run->file->ino); i++) {
-            const struct client_place place = place_of(run->volume, "other");
+            const struct client_place place = place_in(run->volume, "other");
             struct wire_attr attr;
             CHECK(client_mknod(client, &root, &place, S_IFREG | 0644, 0, &attr));
             CHECK(client_unlink(client, &root, place.dir, place.name));
@@ -363,9 +351,9 @@ static void clone_fiber(void *arg)
     static const struct way way = {"truncation in a clone", PLAIN, LARGE, by_truncation};
     struct run *run = arg;
     struct client *client = run->now->client;
-    const struct client_place shot = place_of(run->volume, "shot");
-    const struct client_place list = place_of(run->volume, META_SNAPSHOTS_NAME);
-    const struct client_place place = place_of(CFS_ROOT_INO, "clone");
+    const struct client_place shot = place_in(run->volume, "shot");
+    const struct client_place list = place_in(run->volume, META_SNAPSHOTS_NAME);
+    const struct client_place place = place_in(CFS_ROOT_INO, "clone");
     struct wire_attr dir = {0}, attr = {0};
     uint32_t silent;
     char name[16];
@@ -445,7 +433,7 @@ static void lose_sizes(struct run *run)
     run->scene = "write across the cold start";
     step(run, PLAIN, make_fiber);
     step(run, DOOMED, grow_fiber);
-    power_cut(run);
+    cluster_power_cycle(&run->cluster);
     begin_write(run, DOOMED, last->far + STRAYS); /* at the end that it knows */
     await_write(run, DOOMED);
     step(run, PLAIN, rest_fiber);
@@ -547,7 +535,7 @@ static void lose_nothing(struct run *run)
     begin_write(run, BEHIND, LARGE + FEW);
     sim_run_for(run->cluster.sim, FLUSHED_NS / 4);
     CHECK(run->lucky || run->mounts[BEHIND].done ? 0 : -EBUSY);
-    power_cut(run);
+    cluster_power_cycle(&run->cluster);
     part(run, BEHIND, run->primary, false);
     step(run, BEHIND, synced_fiber);
     step(run, PLAIN, rest_fiber);
@@ -589,7 +577,7 @@ static void lose_grant(struct run *run, bool restores_time)
     begin_write(run, BEHIND, GROWN);
     await_write(run, BEHIND);
     sim_pause(run->mounts[BEHIND].host, true);
-    power_cut(run);
+    cluster_power_cycle(&run->cluster);
     step(run, OTHER, open_fiber);
     step(run, OTHER, shrink_fiber);
     sim_pause(run->mounts[BEHIND].host, false);

@@ -338,10 +338,7 @@ static bool run_seed(uint64_t seed, bool asked)
     tell_story(run);
     if (run->story < CRASH)
         judge_counters(run);
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_power_off(&run->cluster, i);
-    for (uint32_t i = 0; i < NODES; i++)
-        cluster_restart(&run->cluster, i);
+    cluster_power_cycle(&run->cluster);
     read_without_each_node(run);
     sim_run_for(sim, PATIENCE_NS);
     EXPECT(cluster_fsck(&run->cluster, true, &counts) == 0);

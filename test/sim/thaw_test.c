@@ -116,8 +116,8 @@ static void stop_mount(struct run *run, uint64_t mount, bool cut, bool on)
     struct sim_node *host = run->mounts[mount].host;
     if (!cut)
         sim_pause(host, on);
-    for (uint32_t i = 0; i < NODES && cut; i++)
-        sim_partition(run->cluster.members[i].sim_node, host, on);
+    else
+        cluster_cut_off(&run->cluster, host, on);
 }
 
 static bool play(struct run *run)

@@ -212,12 +212,6 @@ static uint64_t moment_ns(struct run *run)
     return random_below(&run->random, 16ull << random_below(&run->random, 8)) * NS_PER_US;
 }
 
-static void cut_off(struct run *run, bool on)
-{
-    for (uint32_t i = 0; i < NODES; i++)
-        sim_partition(run->cluster.members[i].sim_node, run->writer.host, on);
-}
-
 static bool play(struct run *run, enum way way)
 {
     struct sim *sim = run->cluster.sim;
@@ -238,9 +232,9 @@ static bool play(struct run *run, enum way way)
     if (way == AT_A_DEATH)
         cluster_crash(&run->cluster, primary);
     if (way == FENCED) {
-        cut_off(run, true);
+        cluster_cut_off(&run->cluster, run->writer.host, true);
         bool cut = wait_for(run, is_cut);
-        cut_off(run, false);
+        cluster_cut_off(&run->cluster, run->writer.host, false);
         if (!cut)
             return false;
     }

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "base/hash.h"
+#include "place.h"
 #include "cluster.h"
 
 enum { NODES = 12, TREES = 6, RACES = 60, PATH_BYTES = 512 };
@@ -33,14 +34,9 @@ struct run {
 static const struct client_cred root = {.checked = true};
 static const struct client_cred user = {.uid = 1000, .gid = 1000};
 
-static struct client_place in(uint64_t dir, const char *name)
-{
-    return (struct client_place){dir, slice_of(name, strlen(name))};
-}
-
 static uint64_t make(struct run *run, uint64_t dir, const char *name, uint32_t mode)
 {
-    const struct client_place place = in(dir, name);
+    const struct client_place place = place_in(dir, name);
     struct wire_attr attr = {0};
     CHECK(client_mknod(run->maker, &root, &place, mode, 0, &attr));
     return attr.ino;
@@ -126,7 +122,8 @@ static void time_all(struct run *run)
 
 static void exchange(struct run *run)
 {
-    const struct client_place live = in(CFS_ROOT_INO, "live"), stage = in(CFS_ROOT_INO, "stage");
+    const struct client_place live = place_in(CFS_ROOT_INO, "live"),
+                              stage = place_in(CFS_ROOT_INO, "stage");
     CHECK(client_rename(run->maker, &root, &live, &stage, META_RENAME_EXCHANGE));
 }
 
@@ -196,7 +193,7 @@ static void check_changes(struct run *run)
     CHECK(client_walk(run->walker, &user, "/live/n/n/n/n", true, &attr));
     EXPECT(attr.mode == (S_IFREG | 0600));
     EXPECT(walk(run, "/live/n/none/n") == -ENOENT && walk(run, "/live/n/n/n/n/n") == -ENOTDIR);
-    const struct client_place link = in(middle, "link");
+    const struct client_place link = place_in(middle, "link");
     CHECK(client_symlink(run->maker, &root, &link, slice_of("../../../stage/n", 16), &attr));
     EXPECT(walk(run, "//live/n/n/link/n/./n/../n//n") == staged);
     EXPECT(walk(run, "/live/n/n/n/..") == (int64_t)middle);
@@ -212,7 +209,8 @@ static void check_changes(struct run *run)
 static void check_rivals(struct run *run)
 {
     const struct client_cred stale = {.checked = true, .stale_ns = 3600 * NS_PER_S};
-    const struct client_place from = in(CFS_ROOT_INO, "rival"), to = in(CFS_ROOT_INO, "gone");
+    const struct client_place from = place_in(CFS_ROOT_INO, "rival"),
+                              to = place_in(CFS_ROOT_INO, "gone");
     const uint64_t dir = make(run, CFS_ROOT_INO, "rival", S_IFDIR | 0755);
     const uint16_t place = (uint16_t)hash_bytes(from.name.data, from.name.bytes, from.dir);
     char name[16], path[PATH_BYTES];
@@ -236,8 +234,7 @@ static void run_fiber(void *arg)
     run->mount = cluster_client(&run->cluster, &map);
     run->walker = cluster_client_as(&run->cluster, &(struct client_options){.brief = true}, &map);
     run->maker = cluster_client_as(&run->cluster, &(struct client_options){.brief = true}, &map);
-    while (!cluster_all_in_sync(&run->cluster, map))
-        fiber_sleep(50 * NS_PER_MS);
+    cluster_await_sync(&run->cluster, map);
     time_all(run);
     if (!run->far) {
         check_changes(run);
