@@ -85,7 +85,7 @@ static void expect_free(const void *row, uint32_t row_bytes, uint32_t unused_byt
                     row_bytes - unused_bytes + masks_max);
 }
 
-/* A file that uses no feature has no field of one in its rows, even if all other fields are full. */
+/* A file that uses no feature has no field of one in its rows, even if all others are full. */
 static void test_fields_of_features(void **state)
 {
     struct disk_inode inode;

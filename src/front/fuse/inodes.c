@@ -14,9 +14,9 @@
  * A *stand-in* is a second node for a directory. The kernel takes it for a new one, and so has
  * nothing to move. Requests about it are served as if they named the directory.
  *
- * No server tells a mount that a snapshot was removed. The kernel would keep all that it has seen of
- * it until memory is short, and so would the mount. So for each snapshot that the kernel gets, we ask
- * whether two older ones of that volume are still there. The kernel forgets those that are not.
+ * No server tells a mount that a snapshot was removed. The kernel would keep all that it has seen
+ * of it until memory is short, and so would the mount. So for each snapshot that the kernel gets,
+ * we ask whether two older ones of that volume are still there. It forgets those that are not.
  *
  * Invariants.
  * D1. The kernel keeps nothing of a stand-in, nor of the names in it. No notification reaches them.
