@@ -39,6 +39,7 @@ void loss_note(struct client_inode *inode, int error)
     const struct client *client = inode->client;
     inode->behind.error = error;
     inode->behind.errors++;
+    inode->behind.unheard = true;
     if (inode->writing_files == 0 && !client->restores_files)
         return;
     struct kept_loss *row = row_of(client, inode->ino);
@@ -56,12 +57,10 @@ void losses_restore(struct client *client)
     for (uint32_t i = 0; kept && i < KEPT_LOSSES; i++) {
         struct kept_loss *row = &kept->losses[i];
         struct client_inode *inode = row->ino ? client_inode_find(client, row->ino) : NULL;
-        if (inode && inode->writing_files > 0) {
+        if (inode && inode->writing_files > 0)
             loss_note(inode, row->error);
-            inode->behind.unheard = true;
-        } else if (row->ino) {
+        else if (row->ino)
             row->ino = 0;
-        }
     }
 }
 

@@ -291,7 +291,6 @@ static void lose(struct batch *batch, int error)
         return; /* its last name went, and the file with it */
     int number = error_to_errno(error);
     loss_note(batch->inode, number == ENOSPC || number == EDQUOT || number == EFBIG ? error : -EIO);
-    batch->inode->behind.unheard = true;
     batch->inode->client->behind_room.scarce = true;
     log_warn("client-write",
              "ino=%llx end=%llu runs=%u error=%s effect=\"what was written last is lost; the next "
