@@ -334,6 +334,8 @@ uint64_t client_root(const struct client *client)
 
 void client_set_root(struct client *client, uint64_t dir)
 {
+    client_past_hold(client, dir); /* nobody walks to it again */
+    client_past_forget(client, client->root_ino, 1);
     client->root_ino = dir;
     client->root = (struct wire_attr){0};
     if (client->options.kept)

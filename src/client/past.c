@@ -129,6 +129,9 @@ void client_pasts_keep(struct client *client, struct kept_pasts *kept)
         row->holds = left->holds;
         row->kept = left;
     }
+    struct past_row *root = find(pasts, client->root_ino);
+    if (root)
+        set_holds(pasts, root, root->holds); /* it may have been set before this call */
 }
 
 /* ---- numbers --------------------------------------------------------------------------------- */

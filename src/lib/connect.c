@@ -13,7 +13,6 @@
 
 #include "base/log.h"
 #include "base/mem.h"
-#include "client/past.h"
 #include "lib/lanes.h"
 #include "session/demo_dir.h"
 #include "session/keys.h"
@@ -195,7 +194,6 @@ int lib_begin_session(struct cfs *fs, const struct session_seeds *seeds)
                        error_text(result));
     }
     client_set_root(fs->client, root.ino);
-    client_past_hold(fs->client, root.ino); /* nobody walks to it again */
     return 0;
 }
 

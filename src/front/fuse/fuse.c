@@ -483,7 +483,6 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     front->share = share_new(front);
     options->keep->front = front;
     client_pasts_keep(client, &options->keep->memory->pasts);
-    client_past_hold(client, client_root(client)); /* a kernel has its root without a LOOKUP */
     waitq_init(&front->idle);
     list_init(&front->waiting);
     list_init(&front->holds);

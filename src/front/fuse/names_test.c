@@ -436,6 +436,12 @@ static void kept_pasts_body(void)
     CHECK(kept->rows[1].number == twice);
     client_past_forget(next, twice, 1);
     CHECK(kept->rows[1].number == 0);
+
+    struct client *rooted = fake_client(&(struct client_options){0});
+    client_set_root(rooted, client_past_number(rooted, &(struct past_id){14, 1, 7}));
+    kept->top = 0;
+    client_pasts_keep(rooted, kept);
+    CHECK(kept->top == 1 && kept->rows[0].number == client_root(rooted));
 }
 
 /* A mount that reads new snapshots for months does not collect the numbers of the old ones. */
