@@ -46,38 +46,36 @@ static void promise_cleared(const struct data_effect *effect, struct file_id fil
     promise(effect, file, first, end);
 }
 
-/* A member that is being scanned may have the part already, from a chunk that is newer than the
- * record. A later record may have split it there. These rows go, with their extents. */
-static may_yield int drop_stale(const struct data_effect *effect, const struct data_row *part)
+int data_rows_drop(const struct data_effect *effect, struct file_id file, uint64_t first,
+                   uint64_t end, uint32_t ended)
 {
-    const uint64_t first = PLANT(DATA_STALE_PAST_STAYS) ? part->end - 1 : part->first;
-    const struct data_key from = data_past_key(effect->group, part->file, first, part->ended);
-    const struct data_key last =
-        data_past_key(effect->group, part->file, part->end - 1, part->ended);
     struct store_iter *iter = data_iter_take(effect->service, effect->store);
-    uint8_t end[DATA_KEY_BYTES + 1] = {0};
+    struct data_key from, bound;
     struct slice key, value;
     struct data_row row;
     int result;
-    memcpy(end, last.bytes, DATA_KEY_BYTES);
+    data_object_keys(effect->group, file, first, ended, &from, &bound);
     store_iter_seek(iter, data_key_slice(&from));
-    while ((result = store_iter_next(iter, slice_of(end, sizeof end), &key, &value)) == 1 &&
-           (result = data_row_parse(key, value, &row)) == 0) {
+    while ((result = store_iter_next(iter, data_key_slice(&bound), &key, &value)) == 1 &&
+           data_key_last(key) < end && (result = data_row_parse(key, value, &row)) == 0) {
         data_row_free(effect->batch, &row);
         store_batch_del(effect->batch, key);
     }
     data_iter_give(effect->service, iter);
-    return result;
+    return MIN(result, 0);
 }
 
-/* The part [first, end) of a row is for snapshots only, from now on. */
+/* The part [first, end) of a row is for snapshots only, from now on.
+ * A member that is being scanned may have the part already, from a chunk that is newer than the
+ * record. A later record may have split it there. These rows go. */
 static may_yield int end_part(struct data_effect *effect, const struct data_row *row,
                               uint64_t first, uint64_t end)
 {
     const uint32_t newest = effect->record->head.newest;
     struct data_row part = data_row_part(row, first, end);
     part.ended = newest;
-    const int result = drop_stale(effect, &part);
+    const uint64_t stale = PLANT(DATA_STALE_PAST_STAYS) ? end - 1 : first;
+    const int result = data_rows_drop(effect, part.file, stale, end, newest);
     data_row_put(effect->batch, effect->group, &part);
     for (uint64_t at = first; at < end && effect->record->head.kind == DISK_DATA_SHARE; at++)
         effect->ended[at % DATA_OBJECT_BLOCKS] = true;

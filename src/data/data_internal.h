@@ -41,8 +41,9 @@ struct data_service {
     data_name_fn name_fn;
     void *name_context;
     struct htable groups;
-    struct data_io *spare_io; /* one kept for the next request */
-    struct store_iter *spare_iter;
+    struct data_io *spare_io;          /* one kept for the next request */
+    struct store_iter *spare_iters[2]; /* a walk may run inside another one */
+    uint32_t spare_iter_count;
     uint32_t zero_crc; /* of a block of zeroes */
     struct htable cuts;
     struct list cuts_by_age; /* the oldest first */

@@ -57,6 +57,15 @@ struct data_key data_past_key(uint32_t group, struct file_id file, uint64_t last
     return key;
 }
 
+void data_object_keys(uint32_t group, struct file_id file, uint64_t first, uint32_t ended,
+                      struct data_key *ret_from, struct data_key *ret_end)
+{
+    const uint64_t object = round_down(first, (uint64_t)DATA_OBJECT_BLOCKS);
+    *ret_from =
+        ended ? data_past_key(group, file, first, ended) : data_key_make(group, file, first);
+    *ret_end = ended ? data_past_key(group, file, object, ended + 1) : data_key_end(group, file);
+}
+
 struct data_key data_past_key_of(uint32_t group, const struct disk_data_past *past)
 {
     struct data_key key = data_past_begin(group);

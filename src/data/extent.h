@@ -50,6 +50,10 @@ struct data_key data_past_end(uint32_t group);
 struct snapshot_id;
 must_check int data_snapshot_parse(struct slice key, struct snapshot_id *ret_id);
 struct data_key data_snapshot_key(uint32_t group, uint32_t volume, uint32_t number);
+/* The keys of the rows of an object from a position on: its present ones, or those that snapshot
+ * `ended` saw last. */
+void data_object_keys(uint32_t group, struct file_id file, uint64_t first, uint32_t ended,
+                      struct data_key *ret_from, struct data_key *ret_end);
 
 /* The blocks that a log record has shared, as a file: all functions here take it like others. */
 static inline struct file_id data_shared_file(uint64_t shared)

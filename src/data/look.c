@@ -31,20 +31,20 @@ void data_io_give(struct data_service *service, struct data_io *io)
 
 struct store_iter *data_iter_take(struct data_service *service, struct store *store)
 {
-    struct store_iter *iter = service->spare_iter;
     assert(!service->store || service->store == store); /* one store in a service's life */
-    service->spare_iter = NULL;
-    return iter ? iter : store_iter_new(store);
+    if (service->spare_iter_count == 0)
+        return store_iter_new(store);
+    return service->spare_iters[--service->spare_iter_count];
 }
 
 void data_iter_give(struct data_service *service, struct store_iter *iter)
 {
-    if (service->spare_iter) {
+    if (service->spare_iter_count == ARRAY_COUNT(service->spare_iters)) {
         store_iter_free(iter);
         return;
     }
     store_iter_seek(iter, (struct slice){0}); /* lets go of what it holds */
-    service->spare_iter = iter;
+    service->spare_iters[service->spare_iter_count++] = iter;
 }
 
 uint32_t data_io_used(const struct data_io *io)

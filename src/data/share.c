@@ -193,17 +193,6 @@ static bool is_met(const struct data_effect *effect, uint32_t index, const struc
     return false;
 }
 
-/* The keys of the rows of an object from a position on: its present ones, or those that snapshot
- * `ended` saw last. */
-static void object_keys(uint32_t group, struct file_id file, uint64_t first, uint32_t ended,
-                        struct data_key *ret_from, struct data_key *ret_end)
-{
-    const uint64_t object = round_down(first, (uint64_t)DATA_OBJECT_BLOCKS);
-    *ret_from =
-        ended ? data_past_key(group, file, first, ended) : data_key_make(group, file, first);
-    *ret_end = ended ? data_past_key(group, file, object, ended + 1) : data_key_end(group, file);
-}
-
 /* What the source has of a run of the record becomes shared. */
 static may_yield int share_run(const struct data_effect *effect, uint32_t index)
 {
@@ -212,7 +201,7 @@ static may_yield int share_run(const struct data_effect *effect, uint32_t index)
     const struct file_id file = {.ino = source.ino, .volume = source.volume};
     const uint64_t end = run->first + run->blocks;
     struct data_key from, bound;
-    object_keys(effect->group, file, run->first, run->ended, &from, &bound);
+    data_object_keys(effect->group, file, run->first, run->ended, &from, &bound);
     struct store_iter *iter = data_iter_take(effect->service, effect->store);
     struct slice key, value;
     struct data_row row;
@@ -233,23 +222,7 @@ static may_yield int share_run(const struct data_effect *effect, uint32_t index)
 /* S5 */
 static may_yield int drop_stale(const struct data_effect *effect)
 {
-    const struct file_id file = data_shared_file(effect->seq);
-    struct data_key from = data_key_make(effect->group, file, 0);
-    struct data_key end = data_key_end(effect->group, file);
-    struct store_iter *iter = data_iter_take(effect->service, effect->store);
-    struct slice key, value;
-    struct data_row row;
-    int result;
-    store_iter_seek(iter, data_key_slice(&from));
-    while ((result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
-        result = data_row_parse(key, value, &row);
-        if (result < 0)
-            break;
-        data_row_free(effect->batch, &row);
-        store_batch_del(effect->batch, key);
-    }
-    data_iter_give(effect->service, iter);
-    return MIN(result, 0);
+    return data_rows_drop(effect, data_shared_file(effect->seq), 0, UINT64_MAX, 0);
 }
 
 int data_share_apply(struct data_effect *effect)
@@ -280,7 +253,7 @@ int data_freeze_apply(struct data_effect *effect)
     struct data_key from, end;
     struct slice key, value;
     struct data_row row;
-    object_keys(effect->group, head->file, head->first, head->ended, &from, &end);
+    data_object_keys(effect->group, head->file, head->first, head->ended, &from, &end);
     int result = drop_stale(effect);
     struct store_iter *iter = data_iter_take(effect->service, effect->store);
     store_iter_seek(iter, data_key_slice(&from));

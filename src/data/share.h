@@ -36,6 +36,10 @@ struct data_effect {
     uint32_t pack_count;
     bool ended[DATA_OBJECT_BLOCKS]; /* SHARE: blocks whose old data went to PAST just now */
 };
+/* Delete the rows whose last block is in [first, end), with their extents. ended: as for
+ * data_object_keys. 0, -ERR_CORRUPT_DISK, or an error of the store. */
+may_yield must_check int data_rows_drop(const struct data_effect *effect, struct file_id file,
+                                        uint64_t first, uint64_t end, uint32_t ended);
 
 /* Add to the batch what a record of known rows does: not FORGET, SNAPSHOT and FORGOTTEN. The caller
  * commits the batch before it yields (D4). Errors of the store. */
