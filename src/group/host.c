@@ -125,6 +125,10 @@ void group_check(const struct group *group)
 
 struct group_host *group_host_new(struct rpc *rpc, const struct group_host_options *options)
 {
+    for (uint32_t i = 0; i < ARRAY_COUNT(options->content); i++) {
+        const struct group_content_ops *ops = options->content[i];
+        assert(!ops || (!ops->trim == !ops->reaches_back && !ops->keep == !ops->reaches_back));
+    }
     struct group_host *host = mem_zalloc(sizeof *host);
     host->options = *options;
     host->rpc = rpc;

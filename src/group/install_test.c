@@ -57,10 +57,33 @@ int map_client_change_group(struct map_client *client, uint32_t group, uint32_t 
     return -ERR_CAS_FAILED;
 }
 
+static bool reaches_back(void *context, struct slice last, struct slice key, struct slice value)
+{
+    (void)context;
+    (void)last;
+    (void)key;
+    (void)value;
+    return false;
+}
+
+static int keep(void *context, struct group *group, struct slice last, struct slice key,
+                struct slice value, struct store_batch *batch)
+{
+    (void)context;
+    (void)group;
+    (void)last;
+    (void)key;
+    (void)value;
+    (void)batch;
+    return 0;
+}
+
 static may_yield int trim(void *context, struct group *group, struct slice last,
                           struct store_batch *batch);
 static const struct group_content_ops content = {.serving = group_fixture_serving,
+                                                 .reaches_back = reaches_back,
                                                  .trim = trim,
+                                                 .keep = keep,
                                                  .ceased = group_fixture_ceased,
                                                  .extent_of = group_fixture_extent_of};
 
