@@ -30,8 +30,8 @@ bool client_has_echo(const struct client *client, uint64_t ino);
 /* Call when the adapter gets these attributes, asked for at asked_ns. True: they are the same as
  * the last ones it got. */
 bool client_told(struct client *client, const struct wire_attr *attr, uint64_t asked_ns);
-/* Before client_told: may the inode's ACL differ from one that the adapter has kept? */
-bool client_acl_is_news(const struct client *client, const struct wire_attr *attr);
+/* The change number of those last attributes. 0: it is not known. */
+uint64_t client_told_change(const struct client *client, uint64_t ino);
 /* Have other clients made this open file longer, since the adapter last called client_growth_told?
  * A file that was just opened counts as grown. */
 bool client_has_grown(struct client *client, uint64_t ino);

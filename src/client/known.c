@@ -516,9 +516,7 @@ static bool note_state(struct client_state *table, const struct wire_attr *attr,
 {
     struct client_state *row = &table[hash_u64(attr->ino) % CLIENT_STATES];
     bool same = row->ino == attr->ino && row->change == attr->change;
-    const bool lost_acl = row->lost_acl || (row->ino != attr->ino && (row->flags & ATTR_ACL));
-    *row = (struct client_state){attr->ino, attr->change, attr->mtime,
-                                 asked_ns,  attr->flags,  lost_acl};
+    *row = (struct client_state){attr->ino, attr->change, attr->mtime, asked_ns, attr->flags};
     return same;
 }
 
@@ -537,12 +535,10 @@ bool client_told(struct client *client, const struct wire_attr *attr, uint64_t a
     return note_state(client->told, attr, first_asked_ns(attr, asked_ns));
 }
 
-bool client_acl_is_news(const struct client *client, const struct wire_attr *attr)
+uint64_t client_told_change(const struct client *client, uint64_t ino)
 {
-    const struct client_state *row = &client->told[hash_u64(attr->ino) % CLIENT_STATES];
-    if (row->ino != attr->ino)
-        return row->lost_acl || (attr->flags & ATTR_ACL);
-    return row->change != attr->change && ((row->flags | attr->flags) & ATTR_ACL);
+    const struct client_state *row = &client->told[hash_u64(ino) % CLIENT_STATES];
+    return row->ino == ino ? row->change : 0;
 }
 
 bool client_has_grown(struct client *client, uint64_t ino)

@@ -27,7 +27,6 @@ struct client_state {
     struct file_time mtime;
     uint64_t asked_ns;
     uint32_t flags; /* enum wire_attr_flags */
-    bool lost_acl;  /* an inode with an ACL was displaced from this row, ever */
 };
 
 /* May GETATTR of the inode be answered from memory? If so, *ret_attr is the answer. */

@@ -2,6 +2,7 @@
 """Two mounts, two users: who may open a file, judged by what is true now."""
 import os
 import shutil
+import signal
 import struct
 import subprocess
 import sys
@@ -174,22 +175,43 @@ def lists(a, b):
     check(as_user(STRANGER, [], lambda: tries([lambda: read_text(there)]))() == {"ok": 1}, "a default list")
 
 
-def moved_list(a, b):
-    """A kernel keeps a list beyond its lease. It must not go by that when it finds the directory by a new name."""
-    def lets_in(uid):
-        return acl((1, 7, 0), (2, 7, uid), (4, 0, 0), (16, 7, 0), (32, 0, 0))
+def moved_lists(demo, other):
+    """A kernel keeps a list, or that there is none, beyond its lease. It must not go by that when it finds the inode by a new name."""
+    def let_in(path, uid):
+        os.setxattr(path, name, acl((1, 7, 0), (2, 7, uid), (4, 0, 0), (16, 7, 0), (32, 0, 0)))
     name = "system.posix_acl_access"
-    for old, change in (("changed", lambda path: os.setxattr(path, name, lets_in(MEMBER))),
-                        ("removed", lambda path: os.removexattr(path, name))):
-        os.mkdir(f"{a}/{old}")
-        put(f"{a}/{old}/file", "text")
-        os.setxattr(f"{a}/{old}", name, lets_in(STRANGER))
-        check(as_user(STRANGER, [], lambda: tries([lambda: os.stat(f"{b}/{old}/file")]))() == {"ok": 1}, "with the list")
-        time.sleep(LEASE_S)
-        change(f"{a}/{old}")
-        os.rename(f"{a}/{old}", f"{a}/{old}-moved")
-        got = as_user(STRANGER, [], lambda: tries([lambda: os.unlink(f"{b}/{old}-moved/file")]))()
-        check(got == {"Permission denied": 1}, f"after the list was {old}: {got}")
+    cases = {f"{way}-{make.__name__}-{change}": (way, make, change) for way in ("lookup", "listing", "kill")
+             for make in (os.mkdir, os.mknod) for change in ("added", "changed", "removed")}
+    for case, (_, make, change) in cases.items():
+        path = f"{other}/{case}/old"
+        os.mkdir(f"{other}/{case}")
+        make(path)
+        if change == "added":
+            os.chown(path, 0, STRANGER)
+            os.chmod(path, 0o770)
+        else:
+            let_in(path, STRANGER)
+    held = [os.open(f"{demo.mnt}/{case}/old", os.O_PATH) for case in cases]
+    check(all(may_read(f"{demo.mnt}/{case}/old") for case in cases), "before the change")
+    time.sleep(LEASE_S)
+    for case, (_, _, change) in cases.items():
+        path = f"{other}/{case}/old"
+        if change == "removed":
+            os.removexattr(path, name)
+        else:
+            let_in(path, MEMBER)
+        os.rename(path, f"{other}/{case}/new")
+    wrong = []
+    for case, (way, _, _) in cases.items():
+        if way == "listing":
+            os.listdir(f"{demo.mnt}/{case}")
+        if case == "kill-mkdir-added":  # the first of its way
+            os.kill(demo.mount_pid(), signal.SIGKILL)
+        if may_read(f"{demo.mnt}/{case}/new"):
+            wrong.append(case)
+    for fd in held:
+        os.close(fd)
+    check(not wrong, f"these went by the old list: {wrong}")
 
 
 def owners(a, b):
@@ -306,7 +328,7 @@ def test():
         busy_inodes(demo.mnt, other)
         team(demo.mnt, other)
         lists(demo.mnt, other)
-        moved_list(demo.mnt, other)
+        moved_lists(demo, other)
         owners(demo.mnt, other)
         replaced(demo.mnt, other)
         without_kernel(demo, demo.mnt)

@@ -5,6 +5,7 @@
 #include "client/client_adapter.h"
 #include "client/client_lock.h"
 #include "client/kept.h"
+#include "front/fuse/acls.h"
 #include "front/fuse/again.h"
 #include "front/fuse/changed.h"
 #include "front/fuse/device.h"

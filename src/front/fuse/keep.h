@@ -20,7 +20,7 @@ enum {
     KEEP_CLOSED = 1024,   /* more than a client has to tell, unless a group is silent */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
-    KEEP_VERSION = 9,     /* of these structs: +1 with each change of a field */
+    KEEP_VERSION = 10,    /* of these structs: +1 with each change of a field */
 };
 
 enum keep_state {
@@ -66,6 +66,7 @@ struct keep_memory {
     struct fuse_features features;
     struct client_kept client;
     struct kept_pasts pasts;
+    struct fuse_acls acls;
     struct client_opened closed[KEEP_CLOSED]; /* the last ones, in a ring */
     struct keep_request requests[KEEP_REQUESTS];
     struct keep_file files[KEEP_FILES];

@@ -347,15 +347,13 @@ bool fuse_has_inode(struct fuse_request *request, uint64_t ino)
     return forget_inode(request->front, request->device, ino, -1, 0) != -ENOENT;
 }
 
-bool fuse_forget_old_acl(struct fuse_request *request, const struct wire_attr *attr)
+bool fuse_forget_acls(struct fuse_request *request, uint64_t ino)
 {
     struct fuse_front *front = request->front;
-    if (!client_acl_is_news(front->client, attr))
-        return false;
-    push_size(front, request->device, attr->ino);
-    uint64_t *forgot_ns = &front->forgot_ns[hash_u64(attr->ino) % FUSE_NAMED];
+    push_size(front, request->device, ino);
+    uint64_t *forgot_ns = &front->forgot_ns[hash_u64(ino) % FUSE_NAMED];
     const uint64_t before_ns = *forgot_ns;
-    const bool has = invalidate(front, request->device, attr->ino, -1, 0) != -ENOENT;
+    const bool has = invalidate(front, request->device, ino, -1, 0) != -ENOENT;
     if (!has)
         *forgot_ns = before_ns; /* it has forgotten nothing, so no pages need follow */
     return has;

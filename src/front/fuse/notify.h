@@ -13,9 +13,8 @@ struct fuse_request;
 may_yield void fuse_forget_attr(struct fuse_request *request, uint64_t ino);
 /* The same. False: the kernel does not have the inode. */
 may_yield bool fuse_has_inode(struct fuse_request *request, uint64_t ino);
-/* Before the answer to a LOOKUP: a new name alone would leave the kernel with an old ACL. True: it
- * has the inode, so it drops the attributes of that answer, too. */
-may_yield bool fuse_forget_old_acl(struct fuse_request *request, const struct wire_attr *attr);
+/* The same, for its ACLs. If it lacks the inode, no answer counts as dropped. */
+may_yield bool fuse_forget_acls(struct fuse_request *request, uint64_t ino);
 /* Have the kernel drop the pages of a range, bytes 0: from there on, and wait until it has. Not for
  * the writer of such a page, which may be locked until its answer comes. */
 may_yield void fuse_forget_pages(struct fuse_request *request, uint64_t ino, uint64_t from,

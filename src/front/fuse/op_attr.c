@@ -422,12 +422,18 @@ int fuse_op_getxattr(struct fuse_request *request)
     result = begins_with(name, META_BELOW) ? 0 : xattr_check(name);
     if (result < 0)
         return result;
-    if (flag_of(name) && client_lacks(request->front->client, request->head.nodeid, flag_of(name)))
+    const uint64_t turn = fuse_acl_asked(request, flag_of(name));
+    if (flag_of(name) &&
+        client_lacks(request->front->client, request->head.nodeid, flag_of(name))) {
+        fuse_acl_absent(request, turn);
         return -ENODATA;
+    }
     uint32_t room = MIN(in.size, (uint32_t)META_XATTR_VALUE_MAX);
     struct client_bytes out = {mem_alloc(room), room, 0};
     result =
         client_getxattr(request->front->client, &request->cred, request->head.nodeid, name, &out);
+    if (result == -ENODATA)
+        fuse_acl_absent(request, turn);
     if (result == 0)
         result = reply_bytes(request, in.size, &out);
     mem_free(out.data);

@@ -33,9 +33,8 @@ struct listing {
 static bool needs_lookup(const struct fuse_request *request, const struct client_dirent *entry)
 {
     struct fuse_front *front = request->front;
-    return S_ISDIR(entry->mode) && (fuse_dir_is_elsewhere(front, entry->ino, request->node) ||
-                                    (client_acl_is_news(front->client, &entry->attr) &&
-                                     fuse_inode_find(front, entry->ino)));
+    return (S_ISDIR(entry->mode) && fuse_dir_is_elsewhere(front, entry->ino, request->node)) ||
+           fuse_acl_is_old(front, &entry->attr);
 }
 
 /* Room for one entry: its fixed parts and name. False: the reply is full. */
