@@ -193,7 +193,7 @@ static may_yield int remote_make_file(struct file_job *job, struct node *node)
 {
     struct client_cred cred = job->cred;
     struct client_place at;
-    cred.access = META_WRITES;
+    cred.access = META_WRITES | META_BY_PROGRAM;
     int result = remote_place(job, &node->place, &at);
     if (result == 0)
         result = client_create(job->client, &cred, &at, S_IFREG | 0600, false, &node->file);

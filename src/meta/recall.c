@@ -439,23 +439,6 @@ int recall_writers(struct meta_group *mg, const struct lease_item *item, struct 
 
 /* ---- programs that run ------------------------------------------------------------------- */
 
-bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but, uint32_t access)
-{
-    const struct wire_recall_req what = {
-        .ino = ino, .flags = access == META_EXECS ? RECALL_IF_RUNS : RECALL_IF_WRITES};
-    struct recalls recalls = {0};
-    find_openers(mg, ino, but, access | META_BY_PROGRAM, &recalls);
-    bool used = recalls.count > 0 && PLANT(META_BUSY_UNASKED);
-    if (recalls.count > 0)
-        tell_all(mg, &recalls, &what, (struct slice){0});
-    for (uint32_t i = 0; i < recalls.count; i++)
-        used |= recalls.all[i].status == -ETXTBSY;
-    mem_free(recalls.all);
-    return used;
-}
-
-/* ---- snapshots --------------------------------------------------------------------------- */
-
 /* Without a connection for so long that its leases have ended, or it never had one: others can ask
  * in the name of a session (door.c). */
 static bool is_gone(const struct meta_group *mg, uint64_t session, bool *ret_never)
@@ -464,6 +447,36 @@ static bool is_gone(const struct meta_group *mg, uint64_t session, bool *ret_nev
     *ret_never = leaver->session != session;
     return *ret_never || env_now_ns() >= leaver->at_ns + TERM_NS;
 }
+
+/* A mount whose process is being replaced is asked again. If a client does not answer in time, its registration counts: a program may go on from its pages. */
+bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but, uint32_t access)
+{
+    const struct wire_recall_req what = {
+        .ino = ino, .flags = access == META_EXECS ? RECALL_IF_RUNS : RECALL_IF_WRITES};
+    struct recalls recalls = {0};
+    find_openers(mg, ino, but, access | META_BY_PROGRAM, &recalls);
+    bool used = recalls.count > 0 && PLANT(META_BUSY_UNASKED);
+    const uint64_t end_ns = env_now_ns() + TERM_NS;
+    while (recalls.count > 0 && !used && !mg->dead && env_now_ns() < end_ns) {
+        tell_all(mg, &recalls, &what, (struct slice){0});
+        uint32_t away = 0;
+        for (uint32_t i = 0; i < recalls.count; i++) {
+            const uint64_t session = recalls.all[i].session;
+            const int status = recalls.all[i].status;
+            bool never;
+            used |= status == -ETXTBSY || status == -ERR_TIMED_OUT;
+            if (status == -ERR_CONN_LOST && !is_gone(mg, session, &never))
+                recalls.all[away++] = (struct recall){.session = session};
+        }
+        recalls.count = away;
+        if (away > 0)
+            fiber_sleep(AWAY_NS);
+    }
+    mem_free(recalls.all);
+    return used;
+}
+
+/* ---- snapshots --------------------------------------------------------------------------- */
 
 static void find_flushers(struct meta_group *mg, bool everybody, struct recalls *recalls)
 {

@@ -349,7 +349,7 @@ def is_busy(call, *arguments):
     return False
 
 
-def running(one, two, rounds=30):
+def running(demo, one, two, rounds=30):
     """Nobody writes to a program that runs on the other mount, nor runs one that is being written
     there. Both work at once after the close."""
     here, there = (os.path.join(top, "cat") for top in (one, two))
@@ -363,6 +363,17 @@ def running(one, two, rounds=30):
         check(is_busy(open, here, "wb") and is_busy(os.truncate, here, 0), "a running program is written to")
         check(os.path.getsize(there) == size, "the refused calls have cut it")
         subprocess.run([here, "/dev/null"], check=True)
+    with subprocess.Popen([here], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as program:
+        program.stdin.write(b"x")
+        program.stdout.read(1)  # it has its pages
+        copy = subprocess.run([cluster.CLAUDEFS, "cp", "--cluster", demo.status()["nodes"][0]["addr"], shutil.which("cat"), "cfs:/cat"],
+                              capture_output=True, text=True, check=False)
+        refused = {"claudefs cp": "busy" in copy.stderr}
+        daemon = demo.mount_pid()
+        for blow in (signal.SIGSTOP, signal.SIGKILL):
+            os.kill(daemon, blow)
+            refused[blow.name] = is_busy(open, there, "ab")
+        check(all(refused.values()), f"writers of a running program were refused: {refused}")
     os.truncate(here, 0)
 
 
@@ -979,7 +990,7 @@ def parts(demo, one, two):
         "copies crosswise": lambda: copies_crosswise(one, two),
         "copies beside stores": lambda: copies_beside_stores(one, two),
         "capable": lambda: capable(one, two),
-        "running": lambda: running(one, two),
+        "running": lambda: running(demo, one, two),
         "times": lambda: times(one, two),
         "scratch": lambda: scratch_files(one, two),
         "travels": lambda: travels(one, two),
