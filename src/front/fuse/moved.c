@@ -37,6 +37,8 @@
  * If a directory has kept its parent, the kernel just gives its entry the new name. A rename that
  * has found it by the old name then has nothing left to do, and succeeds. So that thread gets a
  * stand-in, too, and its rename comes to us. ESTALE would not do: the name may be part of a path.
+ * With RENAME_NOREPLACE, the kernel says EEXIST even of a stand-in. In a second try we know both
+ * names of the rename, so the new one is said to be absent.
  *
  * After rmdir, or a rename over a directory, the kernel takes the directory that it had there for
  * removed (S_DEAD). It shows no names in it from then on, and makes none. But another mount may
@@ -163,6 +165,8 @@ static void forget_own_looked(const struct fuse_request *request)
 
 void fuse_note_absent(struct fuse_request *request, const struct client_place *place)
 {
+    if (is_trying(request, LOCKED_NS))
+        try_place(request)->source = 0;
     forget_own_looked(request);
     fuse_note_gone(request->front, &(struct client_place){request->node, place->name});
 }
@@ -179,6 +183,23 @@ int fuse_change_ends(struct fuse_request *request, const struct client_place *fr
     if (result == 0)
         forget_looked(request->front, from);
     return result;
+}
+
+void fuse_expect_no_replace(const struct fuse_request *request, const struct client_place *from)
+{
+    try_place(request)->source = fuse_hash_place(from);
+}
+
+/* If a second try has come to its new name: the hash of its old place, once. Else 0. */
+static uint64_t take_source(const struct fuse_request *request, const struct client_place *place)
+{
+    struct fuse_try *try = try_place(request);
+    const uint64_t source = try->source;
+    if (!is_trying(request, CHANGING_NS) || try->to != hash_name(place) ||
+        source == fuse_hash_place(place))
+        return 0;
+    try->source = 0;
+    return source;
 }
 
 /* ---- files that have moved --------------------------------------------------------------- */
@@ -259,6 +280,7 @@ int fuse_check_moved(struct fuse_request *request, const struct client_place *pl
     const bool same =
         before.pid == request->head.pid && before.ino == attr->ino && !PLANT(FUSE_MOVED_TWICE);
     int result = 0;
+    (void)take_source(request, place); /* files have check_rename */
     fuse_note_name(request, place, attr);
     if (same && (fuse_looked_is(&before, place) || was_checked(request)))
         result = check_again(request, place);
@@ -464,6 +486,17 @@ static may_yield bool is_found_twice(struct fuse_request *request, const struct 
     return false;
 }
 
+/* Has a second try found the directory by both of its names? */
+static bool is_overtaken(const struct fuse_request *request, const struct client_place *place,
+                         uint64_t ino)
+{
+    const struct fuse_looked *row = own_looked(request);
+    const struct client_place old = {row->dir, slice_of(row->name, row->bytes)};
+    const uint64_t source = take_source(request, place);
+    return source != 0 && request->head.pid != 0 && row->pid == request->head.pid &&
+           row->ino == ino && source == fuse_hash_place(&old);
+}
+
 int fuse_reply_dir(struct fuse_request *request, const struct client_place *place,
                    const struct wire_attr *attr)
 {
@@ -471,6 +504,8 @@ int fuse_reply_dir(struct fuse_request *request, const struct client_place *plac
     const struct client_place there = {request->node, place->name};
     uint64_t stand_in = 0;
     bool stays = false;
+    if (is_overtaken(request, place, attr->ino))
+        return -ENOENT;
     const bool twice = is_found_twice(request, place, attr->ino);
     if (!twice && !is_dead(request, attr->ino) &&
         fuse_dir_is_elsewhere(front, attr->ino, there.dir)) {

@@ -18,10 +18,11 @@ struct fuse_try {
     uint64_t since_ns;
     uint64_t from; /* hashes of the names */
     uint64_t to;
-    bool hidden;                /* the second name was said to be absent */
-    uint64_t dir;               /* the kernel was to move this directory, */
-    uint32_t move;              /* as this one of its moves, */
-    bool failed;                /* and the thread has not been seen to use it */
+    uint64_t source; /* RENAME_NOREPLACE: hash of the old place, until the new one is looked up */
+    bool hidden;     /* the second name was said to be absent */
+    uint64_t dir;    /* the kernel was to move this directory, */
+    uint32_t move;   /* as this one of its moves, */
+    bool failed;     /* and the thread has not been seen to use it */
     struct fuse_notice *notice; /* that the file has moved; or NULL */
 };
 
@@ -51,6 +52,8 @@ void fuse_change_begins(struct fuse_request *request, const struct client_place 
                         const struct client_place *to);
 int fuse_change_ends(struct fuse_request *request, const struct client_place *from,
                      const struct client_place *to, int result);
+/* The change has just ended with -ERR_CROSSED, and is a rename with RENAME_NOREPLACE. */
+void fuse_expect_no_replace(const struct fuse_request *request, const struct client_place *from);
 /* Before a request that removes or replaces what is at the place; and after it has succeeded. */
 struct fuse_victims fuse_victims_at(const struct fuse_request *request,
                                     const struct client_place *place);

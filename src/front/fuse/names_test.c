@@ -5,6 +5,7 @@
  * which names it is told. It never lets go of a directory. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
@@ -257,6 +258,23 @@ static void second_try_body(void)
     CHECK(!request.cred.yields);
 }
 
+/* Another mount makes the same move in the middle of our second try. */
+static void no_replace_body(void)
+{
+    start();
+    const uint64_t a = make_dir(1, "a"), b = make_dir(1, "b"), job = make_dir(a, "job");
+    const struct {
+        struct fuse_rename2_in in;
+        char from[4];
+    } __attribute__((packed)) rename = {{.newdir = b, .flags = RENAME_NOREPLACE}, "job"};
+    fake.faults[RPC_RENAME] = (struct fake_fault){.count = 1, .error = -ERR_CROSSED};
+    CHECK(serve(FUSE_RENAME2, a, slice_of(&rename, sizeof rename), "job") == -ESTALE);
+    CHECK(look_up(a, "job") == job);
+    others_move(a, b, "job");
+    CHECK(serve(FUSE_LOOKUP, b, slice_of("", 0), "job") == -ENOENT);
+    CHECK(look_up(b, "job") != 0); /* that may be for another call */
+}
+
 /* A LOOKUP brings a moved directory to a name that meant another one. Then the kernel forgets so
  * many answers. Is the thread's rename still in its first try? */
 static bool is_first_try(const char *name, bool walks_anew, uint64_t lookups)
@@ -493,6 +511,7 @@ static void replaced_directories(void **state)
 static void second_tries(void **state)
 {
     play(second_try_body);
+    play(no_replace_body);
     play(forgotten_body);
 }
 

@@ -192,6 +192,8 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
     fuse_change_begins(request, &from, &to);
     result = client_rename(request->front->client, &request->cred, &from, &to, flags);
     result = fuse_change_ends(request, &from, &to, result);
+    if (result == -ERR_CROSSED && (flags & META_RENAME_NOREPLACE))
+        fuse_expect_no_replace(request, &from);
     if (result < 0)
         return result;
     uint64_t *noted = &request->front->threads->renamed[request->head.pid % FUSE_TRIES];
