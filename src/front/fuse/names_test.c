@@ -23,6 +23,7 @@ static struct {
     struct fuse_device device;
     struct fuse_notify_inval_entry_out told;
     char told_name[META_NAME_MAX + 1];
+    uint64_t forgotten; /* the last inode that the kernel was to forget */
     uint64_t unique;
     struct kept_work *work;
     int error;
@@ -43,6 +44,8 @@ static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, 
         test.reply_bytes = head.len - sizeof head;
         if (count == 2 && parts[1].iov_len > 0)
             memcpy(&test.reply, parts[1].iov_base, MIN(parts[1].iov_len, sizeof test.reply));
+    } else if (head.error == FUSE_NOTIFY_INVAL_INODE) {
+        memcpy(&test.forgotten, parts[1].iov_base, sizeof test.forgotten);
     } else if (head.error == FUSE_NOTIFY_INVAL_ENTRY) {
         memcpy(&test.told, parts[1].iov_base, sizeof test.told);
         memcpy(test.told_name, parts[2].iov_base, parts[2].iov_len);
@@ -132,6 +135,23 @@ static void owners_body(void)
         note(ino, "other", ino, ino % 2 ? S_IFREG : S_IFDIR);
     note(5, "last", 10, S_IFREG);
     CHECK(expires(10, 5, "last") && expires(100, 100, "other"));
+}
+
+/* A1 in acls.c. An ACL counts as kept until the kernel is told to forget it, and no longer. */
+static void acls_body(void)
+{
+    start();
+    struct fuse_request request = {
+        .front = &test.front, .device = &test.device, .node = 10, .head.nodeid = 10};
+    const struct wire_attr plain = {.ino = 10, .change = 2};
+    fuse_acl_absent(&request, fuse_acl_asked(&request, ATTR_ACL));
+    CHECK(!fuse_acl_is_old(&test.front, &plain));
+    (void)fuse_acl_asked(&request, ATTR_ACL);
+    while (fuse_acl_is_old(&test.front, &plain) && request.node < 8 * FUSE_ACLS) {
+        request.head.nodeid = ++request.node;
+        (void)fuse_acl_asked(&request, ATTR_ACL);
+    }
+    CHECK(test.forgotten == plain.ino);
 }
 
 /* ---- directories ----------------------------------------------------------------------------- */
@@ -491,6 +511,7 @@ static void play(void (*body)(void))
 static void owners(void **state)
 {
     play(owners_body);
+    play(acls_body);
 }
 
 static void moved_directories(void **state)
