@@ -123,7 +123,8 @@ void behind_run_free(struct behind_run *run);
 
 /* ---- loss.c ---------------------------------------------------------------------------------- */
 
-/* A write that was acknowledged is lost. Each open file of the inode says this error, and so does its next fsync. */
+/* A write that was acknowledged is lost. Each open file of the inode says this error, and so does
+ * its next fsync. */
 void loss_note(struct client_inode *inode, int error);
 /* The error of a loss for a write, once; or 0. client_file_error still has it afterwards. */
 int loss_tell_write(struct client_file *file);

@@ -98,7 +98,8 @@ static may_yield int add_pair(struct chunk *chunk, struct writer *pairs, struct 
     return result < 0 ? result : 1;
 }
 
-/* Must the chunk end before this pair? Each pair is checked, also if no record was applied since as_of. So the rows of a chunk are apart, whatever has changed the table. */
+/* Must the chunk end before this pair? Each pair is checked, also if no record was applied since
+ * as_of. So the rows of a chunk are apart, whatever has changed the table. */
 static bool ends_before(const struct chunk *chunk, struct slice key, struct slice value)
 {
     struct group *group = chunk->scan->group;

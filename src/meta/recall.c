@@ -448,7 +448,8 @@ static bool is_gone(const struct meta_group *mg, uint64_t session, bool *ret_nev
     return *ret_never || env_now_ns() >= leaver->at_ns + TERM_NS;
 }
 
-/* A mount whose process is being replaced is asked again. If a client does not answer in time, its registration counts: a program may go on from its pages. */
+/* A mount whose process is being replaced is asked again. If a client does not answer in time, its
+ * registration counts: a program may go on from its pages. */
 bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but, uint32_t access)
 {
     const struct wire_recall_req what = {

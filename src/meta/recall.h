@@ -35,7 +35,8 @@ may_yield uint32_t recall_flush(struct meta_group *mg, bool everybody);
 may_yield must_check int recall_writers(struct meta_group *mg, const struct lease_item *item,
                                         struct recall_asked *asked, uint64_t deadline_ns);
 /* Has a program of another session than but the file open? access: META_EXECS or META_WRITES.
- * Clients tell closes late, so those who have it registered are asked. The silent count, unless they have had no connection for the term of a lease. */
+ * Clients tell closes late, so those who have it registered are asked. The silent count, unless
+ * they have had no connection for the term of a lease. */
 may_yield must_check bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but,
                                            uint32_t access);
 

@@ -26,13 +26,15 @@ struct fuse_acls {
     struct fuse_acl rows[FUSE_ACLS];
 };
 
-/* Call before a GETXATTR is served. flag: ATTR_ACL or ATTR_ACL_NEW; others are ignored. Returns the question's turn. */
+/* Call before a GETXATTR is served. flag: ATTR_ACL or ATTR_ACL_NEW; others are ignored. Returns the
+ * question's turn. */
 may_yield uint64_t fuse_acl_asked(struct fuse_request *request, uint32_t flag);
 /* The answer to that question is ENODATA. */
 void fuse_acl_absent(const struct fuse_request *request, uint64_t turn);
 /* May the kernel have an ACL that is older than these attributes? Call before it gets them. */
 bool fuse_acl_is_old(const struct fuse_front *front, const struct wire_attr *attr);
-/* If so, have it forget that. True: it has the inode, so it drops the attributes of this request's answer, too. */
+/* If so, have it forget that. True: it has the inode, so it drops the attributes of this request's
+ * answer, too. */
 may_yield bool fuse_forget_old_acl(struct fuse_request *request, const struct wire_attr *attr);
 
 #endif
