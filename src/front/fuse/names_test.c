@@ -5,6 +5,7 @@
  * which names it is told. It never lets go of a directory. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
@@ -22,6 +23,7 @@ static struct {
     struct fuse_device device;
     struct fuse_notify_inval_entry_out told;
     char told_name[META_NAME_MAX + 1];
+    uint64_t forgotten; /* the last inode that the kernel was to forget */
     uint64_t unique;
     struct kept_work *work;
     int error;
@@ -42,6 +44,8 @@ static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, 
         test.reply_bytes = head.len - sizeof head;
         if (count == 2 && parts[1].iov_len > 0)
             memcpy(&test.reply, parts[1].iov_base, MIN(parts[1].iov_len, sizeof test.reply));
+    } else if (head.error == FUSE_NOTIFY_INVAL_INODE) {
+        memcpy(&test.forgotten, parts[1].iov_base, sizeof test.forgotten);
     } else if (head.error == FUSE_NOTIFY_INVAL_ENTRY) {
         memcpy(&test.told, parts[1].iov_base, sizeof test.told);
         memcpy(test.told_name, parts[2].iov_base, parts[2].iov_len);
@@ -131,6 +135,23 @@ static void owners_body(void)
         note(ino, "other", ino, ino % 2 ? S_IFREG : S_IFDIR);
     note(5, "last", 10, S_IFREG);
     CHECK(expires(10, 5, "last") && expires(100, 100, "other"));
+}
+
+/* A1 in acls.c. An ACL counts as kept until the kernel is told to forget it, and no longer. */
+static void acls_body(void)
+{
+    start();
+    struct fuse_request request = {
+        .front = &test.front, .device = &test.device, .node = 10, .head.nodeid = 10};
+    const struct wire_attr plain = {.ino = 10, .change = 2};
+    fuse_acl_absent(&request, fuse_acl_asked(&request, ATTR_ACL));
+    CHECK(!fuse_acl_is_old(&test.front, &plain));
+    (void)fuse_acl_asked(&request, ATTR_ACL);
+    while (fuse_acl_is_old(&test.front, &plain) && request.node < 8 * FUSE_ACLS) {
+        request.head.nodeid = ++request.node;
+        (void)fuse_acl_asked(&request, ATTR_ACL);
+    }
+    CHECK(test.forgotten == plain.ino);
 }
 
 /* ---- directories ----------------------------------------------------------------------------- */
@@ -255,6 +276,23 @@ static void second_try_body(void)
     CHECK(request.cred.yields); /* that is another call */
     fuse_change_begins(&request, &from_now, &to_now);
     CHECK(!request.cred.yields);
+}
+
+/* Another mount makes the same move in the middle of our second try. */
+static void no_replace_body(void)
+{
+    start();
+    const uint64_t a = make_dir(1, "a"), b = make_dir(1, "b"), job = make_dir(a, "job");
+    const struct {
+        struct fuse_rename2_in in;
+        char from[4];
+    } __attribute__((packed)) rename = {{.newdir = b, .flags = RENAME_NOREPLACE}, "job"};
+    fake.faults[RPC_RENAME] = (struct fake_fault){.count = 1, .error = -ERR_CROSSED};
+    CHECK(serve(FUSE_RENAME2, a, slice_of(&rename, sizeof rename), "job") == -ESTALE);
+    CHECK(look_up(a, "job") == job);
+    others_move(a, b, "job");
+    CHECK(serve(FUSE_LOOKUP, b, slice_of("", 0), "job") == -ENOENT);
+    CHECK(look_up(b, "job") != 0); /* that may be for another call */
 }
 
 /* A LOOKUP brings a moved directory to a name that meant another one. Then the kernel forgets so
@@ -436,6 +474,12 @@ static void kept_pasts_body(void)
     CHECK(kept->rows[1].number == twice);
     client_past_forget(next, twice, 1);
     CHECK(kept->rows[1].number == 0);
+
+    struct client *rooted = fake_client(&(struct client_options){0});
+    client_set_root(rooted, client_past_number(rooted, &(struct past_id){14, 1, 7}));
+    kept->top = 0;
+    client_pasts_keep(rooted, kept);
+    CHECK(kept->top == 1 && kept->rows[0].number == client_root(rooted));
 }
 
 /* A mount that reads new snapshots for months does not collect the numbers of the old ones. */
@@ -489,6 +533,7 @@ static void play(void (*body)(void))
 static void owners(void **state)
 {
     play(owners_body);
+    play(acls_body);
 }
 
 static void moved_directories(void **state)
@@ -509,6 +554,7 @@ static void replaced_directories(void **state)
 static void second_tries(void **state)
 {
     play(second_try_body);
+    play(no_replace_body);
     play(forgotten_body);
 }
 
