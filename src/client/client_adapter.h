@@ -35,6 +35,8 @@ bool client_acl_is_news(const struct client *client, const struct wire_attr *att
 /* Have other clients made this open file longer, since the adapter last called client_growth_told?
  * A file that was just opened counts as grown. */
 bool client_has_grown(struct client *client, uint64_t ino);
+/* May this open file have become shorter, since the adapter last called client_size_told? */
+bool client_has_shrunk(struct client *client, uint64_t ino);
 /* The adapter surely knows that the file has so many bytes, at least. */
 void client_growth_told(struct client *client, uint64_t ino, uint64_t size);
 /* The adapter takes this size, whatever it knew. A later answer may have overtaken it. */

@@ -25,6 +25,7 @@ struct client_held {
     uint32_t pages_life; /* and the life of its group: in another one, the number may come again */
     bool pages;          /* what an adapter caches is true */
     bool grew;           /* we have made it longer without the write lease (K7, too) */
+    bool shrank;         /* an adapter may take it for longer than it is (K7, too) */
     bool latched;        /* client_latch */
     uint32_t lent;       /* those of the users that are the adapter's */
     uint32_t sheds;      /* drops of pages that were good without the write lease */

@@ -38,6 +38,7 @@
  *     The size alone would not show it: a write of ours may have gone beyond theirs. Growth of ours
  *     counts, too, if we share the write lease or lose it: others may fill a gap that we have left.
  *     So does growth without the lease, at the next change by others: our call may not have ended.
+ *     A cut is noted, too. A new process takes each open file for cut.
  * K8. What was read ahead is used only under a lease, and not if we have changed it since. It may
  *     be older than K3 allows, so its flags say its age. Adapters keep it that much shorter.
  *
@@ -222,6 +223,7 @@ static void note_growth(struct client_inode *inode, const struct meta_call *meta
     held->grew =
         (held->grew && !by_others) || (longer && ours && held->writer != CLIENT_WRITES_ALONE);
     held->grown_to = MIN(held->grown_to, attr->size);
+    held->shrank = held->shrank || attr->size < inode->attr.size;
 }
 
 void known_learn_inode(struct client_inode *inode, const struct meta_call *meta, uint64_t asked_ns)
@@ -551,6 +553,12 @@ bool client_has_grown(struct client *client, uint64_t ino)
     return inode && inode->held.grown_to > 0 && inode->files > 0;
 }
 
+bool client_has_shrunk(struct client *client, uint64_t ino)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return inode && inode->held.shrank && inode->files > 0;
+}
+
 void client_growth_told(struct client *client, uint64_t ino, uint64_t size)
 {
     struct client_inode *inode = client_inode_find(client, ino);
@@ -563,6 +571,8 @@ void client_size_told(struct client *client, uint64_t ino, uint64_t size)
     struct client_inode *inode = client_inode_find(client, ino);
     if (inode && inode->attr.size > size)
         inode->held.grown_to = inode->attr.size;
+    if (inode && inode->attr.size >= size)
+        inode->held.shrank = false;
 }
 
 bool known_told(const struct client_inode *inode)

@@ -9,6 +9,7 @@ import ctypes
 import itertools
 import mmap
 import os
+import signal
 
 import cluster
 from cluster import Cluster, check, put, read
@@ -89,6 +90,22 @@ def keeps_the_tail(here, there, flags, way, syncs):
     check(read(there)[:200] == b"\3" + b"a" * 99 + b"b" * 100, f"{way}, flags {flags}, msync {syncs}: the other mount's bytes are gone")
 
 
+def next_daemon_seeks(demo, other):
+    """The next daemon does not know which sizes the kernel has (front/fuse/notify.c)."""
+    files = {}
+    for mode, size in itertools.product((os.O_RDWR, os.O_RDONLY), (18, 0)):
+        name = f"cut-{mode}-{size}"
+        put(f"{other}/{name}", b"a" * 23)
+        files[mode, size] = os.open(f"{demo.mnt}/{name}", mode)
+        os.read(files[mode, size], 100)
+        os.truncate(f"{other}/{name}", size)
+    os.kill(demo.mount_pid(), signal.SIGKILL)
+    for (mode, size), fd in files.items():
+        found = os.lseek(fd, 0, os.SEEK_END)
+        check(found == size, f"mode {mode}: lseek gives {found} after a cut to {size}")
+        os.close(fd)
+
+
 def test():
     demo = Cluster(nodes=1, copies=1)
     with demo.second_mount() as other:
@@ -96,6 +113,7 @@ def test():
             writer_leaves(f"{demo.mnt}/{number}", f"{other}/{number}", mode)
         for number, case in enumerate(itertools.product((0, os.O_DIRECT), GROWING, (True, False))):
             keeps_the_tail(f"{demo.mnt}/tail{number}", f"{other}/tail{number}", *case)
+        next_daemon_seeks(demo, other)
 
 
 cluster.main(test)

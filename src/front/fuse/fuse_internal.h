@@ -77,6 +77,7 @@ struct fuse_size {
     uint64_t rights;   /* a hash of the mode and the owners that it surely has; 0: not known */
     uint64_t zeroed;   /* a writeback has zeroed the rest of its page from here on; 0: none has */
     bool cut;          /* the kernel may still take the file for longer */
+    bool undone;       /* a late store may have made it longer, since visits began to bring a cut */
     bool set;          /* by an answer that the kernel takes in any case, and at any later time */
 };
 

@@ -41,11 +41,15 @@
  * No notification tells a smaller size. A read finds the end by itself, and stat(2) gets our
  * answer. But lseek(SEEK_END) would give the old end. So before the first one after a cut, a visit
  * brings the size (visit.c), again and again until the kernel had nothing to forget meanwhile.
+ * The first visit does not count: a late answer with the old size may make the kernel drop it.
  * If programs write the file through pages, every question brings it so (T6 in tail.c).
  *
+ * Crash. The next daemon has no rows of sizes, and other files may displace a row. The client then
+ * says whether an open file may have been cut (K7 in client/known.c).
+ *
  * Limits. That lseek may give the old end if its answer is dropped, and no visit has succeeded
- * within VISIT_NS, or /proc does not show the call. Without a visit, one check of rights may go by
- * the old ones.
+ * within VISIT_NS or SEEK_TRIES (op_attr.c), or /proc does not show the call. A cut is missed if
+ * the file had no row and was not open. Without a visit, one check of rights may go by the old ones.
  *
  * Not here. What the kernel zeroes in its pages because its size is old (tail.c). */
 #include "front/fuse/root.h"
@@ -120,7 +124,7 @@ static may_yield void notice_fiber(void *arg)
     notice->done = true;
     list_remove(&notice->link);
     if (notice->undoes && notice->undoes->ino == notice->ino)
-        notice->undoes->cut = true;
+        notice->undoes->undone = notice->undoes->cut = true;
     waitq_wake_all(&notice->wait);
     fuse_notice_put(notice);
 }
@@ -190,6 +194,7 @@ static void size_set(struct fuse_front *front, struct fuse_size size)
         size.cut = size.cut || (store->ino == size.ino && store->undoes);
     }
     size.set |= row->set && row->ino == size.ino && row->size == size.size;
+    size.undone = row->undone && row->ino == size.ino;
     size.zeroed = row->ino == size.ino ? row->zeroed : 0;
     *row = size;
 }
@@ -486,37 +491,60 @@ void fuse_tell_rights(struct fuse_request *request, const struct wire_attr *attr
 bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr)
 {
     const struct fuse_size *size = size_row(front, attr->ino);
-    return size->ino == attr->ino && (size->cut || attr->size < size->size);
+    if (size->ino != attr->ino)
+        return client_has_shrunk(front->client, attr->ino);
+    return size->cut || attr->size < size->size;
 }
 
 void fuse_note_visit(struct fuse_front *front, const struct wire_attr *attr)
 {
     struct fuse_size *size = size_row(front, attr->ino);
-    if (size->ino == attr->ino && attr->size < size->size)
+    if (size->ino == attr->ino ? attr->size < size->size : fuse_is_cut(front, attr))
         size_set(front, (struct fuse_size){.ino = attr->ino, .size = attr->size, .cut = true});
+}
+
+static void note_cut_brought(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    if (size->ino != ino || size->undone)
+        return;
+    client_size_told(front->client, ino, size->size);
+    size_set(front, (struct fuse_size){.ino = ino, .size = size->size, .rights = size->rights});
 }
 
 /* No write makes the kernel drop the visit's answer: the inode is locked. */
 int fuse_bring_cut(struct fuse_front *front, uint64_t ino)
 {
-    struct fuse_size *size = size_row(front, ino);
     struct fuse_drop drop;
     fuse_await_drops(front, ino);
     fuse_drop_begins(front, &drop, ino);
     drop.by_visit = true;
-    const int result = visit_tells(front, ino, true, env_now_ns() + VISIT_NS);
-    if (result == 0 && size->ino == ino)
-        size_set(front, (struct fuse_size){.ino = ino, .size = size->size, .rights = size->rights});
+    struct fuse_size *size = size_row(front, ino);
+    if (size->ino == ino)
+        size->undone = false;
+    const uint64_t end_ns = env_now_ns() + VISIT_NS;
+    int result = fuse_visit_look(front, ino, true, end_ns);
+    if (result == 0)
+        result = visit_tells(front, ino, true, end_ns);
+    if (result == 0 || result == -EOPNOTSUPP) /* later questions would try in vain */
+        note_cut_brought(front, ino);
     fuse_drop_ends(front, &drop);
     return result == -EAGAIN ? 0 : result;
 }
 
-void fuse_tell_cut(struct fuse_request *request)
+static bool lacks_cut(struct fuse_front *front, uint64_t ino)
 {
+    const struct fuse_size *size = size_row(front, ino);
+    return size->ino == ino && size->cut;
+}
+
+bool fuse_tell_cut(struct fuse_request *request)
+{
+    struct fuse_front *front = request->front;
     const uint64_t ino = request->head.nodeid;
-    const struct fuse_size *size = size_row(request->front, ino);
-    if (size->ino == ino && size->cut && fuse_caller_lock(request, true) == FUSE_HAS_LOCK)
-        (void)fuse_bring_cut(request->front, ino); /* else the lseek has the old end */
+    if (!lacks_cut(front, ino) || fuse_caller_lock(request, true) != FUSE_HAS_LOCK)
+        return false;
+    return fuse_bring_cut(front, ino) == 0 && lacks_cut(front, ino);
 }
 
 /* ---- pages that the kernel has --------------------------------------------------------------- */

@@ -35,6 +35,9 @@ static struct {
     uint32_t visits;
     uint32_t loose_stores; /* that made the file longer while nobody had the lock */
     struct waitq unlocked;
+    uint64_t looked;       /* the size in the last answer to a LOOKUP */
+    void (*in_look)(void); /* happens once, when a visit has asked */
+    uint64_t store_ns;     /* a store is so long on its way */
 } test;
 
 static void kernel_send_as(uint32_t opcode, uint64_t node, uint64_t unique, struct slice in);
@@ -61,6 +64,8 @@ static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts
     }
     if (head->unique > ASKER) {
         test.others_error = head->error;
+        if (count > 1 && parts[1].iov_len == sizeof(struct fuse_entry_out))
+            test.looked = ((const struct fuse_entry_out *)parts[1].iov_base)->attr.size;
         return head->len;
     }
     CHECK(head->unique == 0 || head->error == 0);
@@ -73,6 +78,8 @@ static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts
     } else if (head->unique != 0 && test.opcode == FUSE_GETATTR) {
         test.answer = ((const struct fuse_attr_out *)parts[1].iov_base)->attr.size;
     }
+    if (head->unique == 0 && head->error == FUSE_NOTIFY_STORE && test.store_ns)
+        fiber_sleep(test.store_ns);
     test.version += head->unique == 0;
     if (head->unique == 0 && head->error == FUSE_NOTIFY_STORE) {
         const struct fuse_notify_store_out *store = parts[1].iov_base;
@@ -480,9 +487,109 @@ static void tails(void **state)
     fake_free();
 }
 
+/* ---- lseek after a cut ----------------------------------------------------------------------- */
+
+/* Its thread takes the answer, and ends a while later. */
+static void kernel_look(struct fuse_device *self, const char *name, const char *attribute)
+{
+    const uint64_t version = test.version;
+    if (test.in_look)
+        test.in_look();
+    test.in_look = NULL;
+    kernel_visit(self, name, attribute);
+    if (test.version == version)
+        test.size = test.looked;
+    fiber_sleep(10 * NS_PER_MS);
+}
+
+static enum fuse_lock_state seeker_has_lock(const struct fuse_request *request, bool by_file)
+{
+    return FUSE_HAS_LOCK;
+}
+
+static void old_answer_is_taken(void)
+{
+    test.version++;
+}
+
+/* The fake servers recall nothing. So the client does it, and the front does not hear of that. */
+static void file_grows_again(void)
+{
+    const struct client_setattr set = {.valid = META_SET_SIZE,
+                                       .size = fake.inodes[test.ino].size + 1};
+    struct wire_attr attr;
+    CHECK(client_setattr(test.front.client, &fake_cred, test.ino, &set, &attr) == 0);
+}
+
+static void file_grows_twice(struct fuse_device *self, const char *name, const char *attribute)
+{
+    test.in_look = test.visits < 2 ? file_grows_again : NULL;
+    kernel_look(self, name, attribute);
+}
+
+static void seeks_begin(uint32_t flags)
+{
+    begin();
+    test.device.visit = kernel_look;
+    test.device.has_lock = seeker_has_lock;
+    kernel_create(0);
+    kernel_reopen(flags);
+    other_mount_resizes(9000);
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 9000);
+    other_mount_resizes(8000);
+}
+
+static void no_row_body(void)
+{
+    seeks_begin(O_RDONLY);
+    displace();
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 8000);
+    const uint32_t visits = test.visits;
+    displace();
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 8000 && test.visits == visits);
+}
+
+static void old_answer_body(void)
+{
+    seeks_begin(O_RDWR);
+    test.in_look = old_answer_is_taken;
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 8000);
+}
+
+static void growth_body(void)
+{
+    seeks_begin(O_RDWR);
+    displace();
+    test.device.visit = file_grows_twice;
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 8002);
+}
+
+/* The store arrives when the last visit has its answer. */
+static void late_store_body(void)
+{
+    seeks_begin(O_RDONLY);
+    (void)kernel_ask(9500, BEFORE_ANSWER);
+    test.store_ns = 22 * NS_PER_MS;
+    recall();
+    test.store_ns = 0;
+    (void)kernel_ask_in_vain(FUSE_GETATTR_FH);
+    fiber_sleep(NS_PER_S);
+    CHECK(test.size == 8000);
+}
+
+static void seeks(void **state)
+{
+    void (*const bodies[])(void) = {no_row_body, old_answer_body, growth_body, late_store_body};
+    for (uint32_t i = 0; i < ARRAY_COUNT(bodies); i++) {
+        fake_start(23);
+        fake_run(bodies[i]);
+        fake_free();
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(sizes), cmocka_unit_test(writes),
-                                       cmocka_unit_test(tails)};
+                                       cmocka_unit_test(tails), cmocka_unit_test(seeks)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -100,8 +100,15 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
         result = get_attr_guarded(request, by_file, ret_attr);
     else if (result == 0)
         tell_attr(request, by_file, ret_attr);
-    if (result == 0 && by_file)
-        fuse_tell_cut(request);
+    return result;
+}
+
+static may_yield int get_attr_by_file(struct fuse_request *request, struct wire_attr *ret_attr)
+{
+    enum { SEEK_TRIES = 8 }; /* another mount may append for ever */
+    int result = get_attr(request, true, ret_attr);
+    for (uint32_t tries = 0; result == 0 && tries < SEEK_TRIES && fuse_tell_cut(request); tries++)
+        result = get_attr(request, true, ret_attr);
     return result;
 }
 
@@ -121,7 +128,8 @@ int fuse_op_getattr(struct fuse_request *request)
     request->cred.echoes = needs_rights_only(request);
     int result = fuse_take(request, &in, sizeof in);
     if (result == 0)
-        result = get_attr(request, in.getattr_flags & FUSE_GETATTR_FH, &attr);
+        result = in.getattr_flags & FUSE_GETATTR_FH ? get_attr_by_file(request, &attr)
+                                                    : get_attr(request, false, &attr);
     if (result < 0)
         return result;
     fuse_attr_out_encode(request, &attr, &out);
