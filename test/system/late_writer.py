@@ -167,8 +167,7 @@ def other_askers(paths):
 
 
 def link_after_cut(paths):
-    """link has the lock of the root. A visit gets the file's lock without it, since Linux has the name of an earlier one.
-    But the visit that would bring the smaller size cannot come."""
+    """link has the lock of the root. Visits come without it, since Linux has the name of an earlier one."""
     here, there = (os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC) for path in paths)
     os.pwrite(there, b"b" * 100, 0)
     check(os.fstat(here).st_size == 100, "the size that a visit guards")

@@ -12,9 +12,11 @@ import os
 import platform
 import struct
 import sys
+import threading
 
 import cluster
 from cluster import Cluster, check
+from forks import state
 
 PAGE = mmap.PAGESIZE
 PART = 50  # bytes of the write on either side of the border
@@ -72,6 +74,32 @@ def overtake(paths, size, by_other, stores):
     os.unlink(paths[0])
 
 
+def root_is_locked(paths):
+    """Linux has the name of an earlier visit. So a cut is brought while another program has the lock of the root (V5 in
+    front/fuse/visit.c). That program is an unlink, and waits for a write whose bytes do not come."""
+    here, there = (os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC) for path in paths)
+    os.pwrite(there, b"b" * 100, 0)
+    check(os.fstat(here).st_size == 100, "the size that a visit guards")
+    os.ftruncate(there, 1)
+    busy = os.open(f"{paths[0]}-busy", os.O_RDWR | os.O_CREAT)
+    _memory, source, faults = stalling_source()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        try:
+            pool.submit(libc.pwrite, busy, ctypes.c_void_p(source + PART), ctypes.c_size_t(1), ctypes.c_int64(0))
+            os.read(faults, 32)
+            remover = threading.Thread(target=os.unlink, args=(f"{paths[0]}-busy",))
+            remover.start()
+            cluster.wait_for(lambda: state(remover.native_id) == "D", 30, "the unlink to wait", step=0.001)
+            looked = pool.submit(os.fstat, here)
+            cluster.wait_for(looked.done, 20, "fstat beside a locked root", step=0.001)
+        finally:
+            os.close(faults)
+    remover.join()
+    check(looked.result().st_size == 1, "fstat has the old size")
+    for fd in (here, there, busy):
+        os.close(fd)
+
+
 def test():
     demo = Cluster(nodes=1, copies=1)
     with demo.second_mount() as other:
@@ -80,6 +108,7 @@ def test():
         overtake(paths, 3 * PAGE, by_other=True, stores=True)
         overtake(paths, 3 * PAGE, by_other=False, stores=True)
         overtake(paths, PAGE - PART, by_other=True, stores=True)
+        root_is_locked(paths)
 
 
 cluster.main(test)

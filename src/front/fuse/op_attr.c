@@ -42,8 +42,8 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
 }
 
 /* T1 and T6 in tail.c. Who had the lock before may have changed the file, and others may cut it
- * again during a visit. 1: give the lock back, and begin anew. The visit needs the lock of the
- * root, and an unlink there may have that one and wait for ours. */
+ * again during a visit. 1: give the lock back, and begin anew. If the kernel has lost the name of
+ * V5 in visit.c, the visit may wait for an unlink in the root, and that for our lock. */
 static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bool may_give_way,
                                   struct wire_attr *ret_attr)
 {
@@ -64,22 +64,17 @@ static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bo
     return result;
 }
 
-/* The asker may have the lock of the root himself, as link(2) does. Then no visit can come, however
- * often we give way. So that is done only once, unless he is known to have no lock. */
 static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file,
                                       struct wire_attr *ret_attr)
 {
     struct fuse_guard guard;
-    bool is_first = true;
     int result;
     do {
         result = fuse_tail_guard(request, by_file, &guard);
         if (result < 0)
             return result;
-        const bool may_give_way = guard.visit && (is_first || guard.asker_is_free);
-        result = tell_guarded(request, by_file, may_give_way, ret_attr);
+        result = tell_guarded(request, by_file, guard.visit != NULL, ret_attr);
         fuse_tail_unguard(request, &guard);
-        is_first = false;
     } while (result == 1);
     return result;
 }

@@ -124,7 +124,7 @@ int fuse_tail_guard(struct fuse_request *request, bool by_file, struct fuse_guar
     struct fuse_front *front = request->front;
     const uint64_t ino = request->head.nodeid;
     const enum fuse_lock_state state = fuse_caller_lock(request, by_file);
-    struct fuse_guard guard = {.late_from = NOWHERE, .asker_is_free = state == FUSE_HAS_NO_LOCK};
+    struct fuse_guard guard = {.late_from = NOWHERE};
     int result = 0;
     if (state == FUSE_HAS_NO_LOCK && !PLANT(FUSE_SIZE_UNGUARDED))
         result = fuse_visit_lock(front, ino, request->patience.until_ns, &guard.visit);

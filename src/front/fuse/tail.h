@@ -25,7 +25,6 @@ bool fuse_tail_withholds(struct fuse_front *front, const struct wire_attr *attr)
 struct fuse_guard {
     struct fuse_visit *visit; /* NULL: none has the lock */
     uint64_t late_from;       /* T5; UINT64_MAX: writers are kept out */
-    bool asker_is_free;       /* it is known to have no lock, neither the file's nor the root's */
 };
 may_yield must_check int fuse_tail_guard(struct fuse_request *request, bool by_file,
                                          struct fuse_guard *ret_guard);

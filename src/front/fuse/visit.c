@@ -22,6 +22,9 @@
  * V3. A request that waits for a visit does not count among those that are served. The visit's own
  *     requests, and those of who has the lock, must not wait for it.
  * V4. The call has ended before the program has its answer. It would keep the mount busy.
+ * V5. A name that the kernel lacks needs the lock of the root, and an unlink there may wait for our
+ *     lock of the file. So while a visit has that lock, looks go by its name, one after the other.
+ *     Other visits of an inode have different names.
  *
  * Crash. The next daemon has another secret, so it refuses both requests, and the lock is free.
  *
@@ -49,6 +52,7 @@ struct fuse_visit {
     uint64_t ino;
     uint64_t dir;    /* the node of a directory; 0: it is a file */
     uint64_t handle; /* then the node that does not exist */
+    uint32_t number; /* in its name (V5) */
     uint32_t refs;
     uint32_t users; /* requests that want the lock, or use it */
     bool locks;     /* else it only looks the file up */
@@ -86,18 +90,53 @@ static may_yield void call_fiber(void *arg)
     put(visit);
 }
 
+/* The newest visit with that name. NULL: none. */
+static struct fuse_visit *named(struct fuse_front *front, uint64_t ino, uint32_t number)
+{
+    struct fuse_visit *visit, *newest = NULL;
+    list_for_each (visit, &front->visits, link) {
+        if (visit->ino == ino && visit->number == number)
+            newest = visit;
+    }
+    return newest;
+}
+
+/* The visit that has the lock of the inode. NULL: none. */
+static struct fuse_visit *holder_of(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_visit *visit;
+    list_for_each (visit, &front->visits, link) {
+        if (visit->ino == ino && visit->locks && visit->arrived && visit->users > 0)
+            return visit;
+    }
+    return NULL;
+}
+
+/* V5. Names are used again, because the kernel keeps an entry for each. */
+static uint32_t number_for(struct fuse_front *front, uint64_t ino, bool locks)
+{
+    const struct fuse_visit *holder = locks ? NULL : holder_of(front, ino);
+    if (holder)
+        return holder->number;
+    uint32_t number = 0;
+    while (named(front, ino, number))
+        number++;
+    return number;
+}
+
 /* The caller puts it. */
 static struct fuse_visit *visit_new(struct fuse_front *front, uint64_t ino, bool locks)
 {
     struct fuse_visit *visit = mem_alloc(sizeof *visit);
     *visit = (struct fuse_visit){.front = front, .ino = ino, .refs = 2, .locks = locks};
+    visit->number = number_for(front, ino, locks);
     while (front->secret[0] == 0) {
         front->secret[0] = env_entropy_u64();
         front->secret[1] = env_entropy_u64();
     }
-    snprintf(visit->attribute, sizeof visit->attribute, ATTRIBUTE ".claudefs-%llx-%llx-%llx%s",
+    snprintf(visit->attribute, sizeof visit->attribute, ATTRIBUTE ".claudefs-%llx-%llx-%llx-%x",
              (unsigned long long)front->secret[0], (unsigned long long)front->secret[1],
-             (unsigned long long)ino, locks ? "" : "-look");
+             (unsigned long long)ino, visit->number);
     waitq_init(&visit->changed);
     list_push_back(&front->visits, &visit->link);
     fiber_spawn("fuse-visit", call_fiber, visit);
@@ -166,8 +205,27 @@ static may_yield int await_look(struct fuse_visit *visit, uint64_t deadline_ns)
     return result;
 }
 
+/* V5. False: another look has the holder's name at the deadline. */
+static may_yield bool await_name(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
+{
+    for (;;) {
+        const struct fuse_visit *holder = holder_of(front, ino);
+        struct fuse_visit *look = holder ? named(front, ino, holder->number) : NULL;
+        if (look == holder)
+            return true;
+        look->refs++;
+        await(look, &look->ended, deadline_ns);
+        const bool ended = look->ended;
+        put(look);
+        if (!ended)
+            return false;
+    }
+}
+
 int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut, uint64_t deadline_ns)
 {
+    if (!await_name(front, ino, deadline_ns))
+        return -ERR_TIMED_OUT;
     struct fuse_visit *visit = visit_new(front, ino, false);
     visit->may_cut = may_cut;
     return await_look(visit, deadline_ns);
