@@ -59,6 +59,7 @@ GROWING = {
     "fchmod": lambda fd, path: os.fchmod(fd, 0o600),
     "futimens": lambda fd, path: os.utime(fd),
     "link": lambda fd, path: os.link(path, path + ".link"),
+    "link of a set-uid file": lambda fd, path: os.link(path, path + ".link"),  # Linux asks for no rights first
     "a listing": lambda fd, path: [entry.stat() for entry in os.scandir(os.path.dirname(path))],
     "an open": lambda fd, path: os.close(os.open(path, os.O_RDWR | os.O_CREAT)),
     "fallocate": lambda fd, path: os.posix_fallocate(fd, 0, SIZE),
@@ -74,6 +75,8 @@ def write_back(fd):
 def keeps_the_tail(here, there, flags, way, syncs):
     """A writeback zeroes the page behind the kernel's size. These zeroes must not become a part of the file."""
     put(here, b"a" * 100)
+    if "set-uid" in way:
+        os.chmod(here, 0o4644)
     fd = os.open(here, os.O_RDWR | flags)
     with mmap.mmap(fd, 100) as mapped:
         write_at(there, b"b" * 100, 100)

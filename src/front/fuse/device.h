@@ -33,7 +33,12 @@ may_yield void fuse_notifier_visit_node(struct fuse_notifier *notifier, uint64_t
 struct fuse_aside;
 struct fuse_request;
 /* Has a call the lock of the inode whose attributes it asks for? */
-enum fuse_lock_state { FUSE_HAS_LOCK, FUSE_HAS_NO_LOCK, FUSE_MAY_HAVE_LOCK };
+enum fuse_lock_state {
+    FUSE_HAS_LOCK,
+    FUSE_HAS_NO_LOCK,
+    FUSE_HAS_DIR_LOCK, /* only that of a directory, which may be the root: it is link(2) */
+    FUSE_MAY_HAVE_LOCK,
+};
 
 /* Device access, so that tests can feed bytes and look at replies. */
 struct fuse_device {

@@ -64,15 +64,29 @@ static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bo
     return result;
 }
 
-static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file,
+/* T10 in tail.c */
+static may_yield int get_attr_for_link(struct fuse_request *request, struct wire_attr *ret_attr)
+{
+    const int result = ask_attr(request, false, ret_attr);
+    if (result < 0)
+        return result;
+    fuse_await_drops(request->front, ret_attr->ino);
+    if (fuse_tail_withholds(request->front, ret_attr))
+        fuse_forget_attr(request, ret_attr->ino); /* so the kernel drops the answer */
+    else
+        (void)fuse_tell_size(request, ret_attr); /* no visit can bring rights */
+    return 0;
+}
+
+static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file, bool new_rights,
                                       struct wire_attr *ret_attr)
 {
     struct fuse_guard guard;
     int result;
     do {
-        result = fuse_tail_guard(request, by_file, &guard);
+        result = fuse_tail_guard(request, by_file, new_rights, &guard);
         if (result < 0)
-            return result;
+            return result == -EDEADLK ? get_attr_for_link(request, ret_attr) : result;
         result = tell_guarded(request, by_file, guard.visit != NULL, ret_attr);
         fuse_tail_unguard(request, &guard);
     } while (result == 1);
@@ -88,14 +102,15 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
         *ret_attr = *remains;
         return 0;
     }
-    if (result == 0 && (fuse_tail_shrinks(request->front, ret_attr) ||
-                        (!by_file && fuse_rights_at_risk(request->front, ret_attr)) ||
-                        (fuse_tail_at_risk(request->front, ret_attr->ino) &&
-                         fuse_tail_grows(request->front, ret_attr))))
-        result = get_attr_guarded(request, by_file, ret_attr);
-    else if (result == 0)
-        tell_attr(request, by_file, ret_attr);
-    return result;
+    if (result < 0)
+        return result;
+    struct fuse_front *front = request->front;
+    const bool new_rights = !by_file && fuse_rights_at_risk(front, ret_attr);
+    if (new_rights || fuse_tail_shrinks(front, ret_attr) ||
+        (fuse_tail_at_risk(front, ret_attr->ino) && fuse_tail_grows(front, ret_attr)))
+        return get_attr_guarded(request, by_file, new_rights, ret_attr);
+    tell_attr(request, by_file, ret_attr);
+    return 0;
 }
 
 static may_yield int get_attr_by_file(struct fuse_request *request, struct wire_attr *ret_attr)

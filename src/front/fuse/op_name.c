@@ -248,5 +248,9 @@ int fuse_op_link(struct fuse_request *request)
         return result;
     fuse_use_once(&attr);
     fuse_name_changed(request, request->node, &place);
+    if (!request->replied && fuse_tail_withholds(request->front, &attr)) { /* T10 in tail.c */
+        fuse_tail_secure(request, &attr, 0);
+        fuse_note_size(request->front, &attr);
+    }
     return fuse_reply_entry(request, &attr);
 }

@@ -257,8 +257,7 @@ static bool is_among(long number, const long *calls, size_t count)
     return false;
 }
 
-/* Calls that ask for attributes by no open file, and have no lock of the inode then. link is left
- * out. It has the lock of the new name's directory, and in the root a visit would wait for that. */
+/* Calls that ask for attributes by no open file, and have no lock then. */
 static bool only_looks(long number)
 {
     static const long calls[] = {
@@ -280,7 +279,7 @@ static bool only_looks(long number)
     return is_among(number, calls, ARRAY_COUNT(calls));
 }
 
-/* Those that have it. chown and removexattr are left out: in 32-bit programs, their numbers are
+/* Those that have the inode's. chown and removexattr are left out: in 32-bit programs, their numbers are
  * those of truncate and fstat. */
 static bool looks_locked(long number)
 {
@@ -290,6 +289,17 @@ static bool looks_locked(long number)
 #endif
         SYS_fchmod,   SYS_fchmodat,  SYS_fchown,    SYS_fchownat,     SYS_utimensat,
         SYS_setxattr, SYS_lsetxattr, SYS_fsetxattr, SYS_lremovexattr, SYS_fremovexattr,
+    };
+    return is_among(number, calls, ARRAY_COUNT(calls));
+}
+
+static bool is_link(long number)
+{
+    static const long calls[] = {
+#ifdef SYS_link
+        SYS_link,
+#endif
+        SYS_linkat,
     };
     return is_among(number, calls, ARRAY_COUNT(calls));
 }
@@ -311,6 +321,7 @@ enum fuse_lock_state fuse_thread_has_lock(const struct fuse_request *request, bo
     if (!by_file)
         return only_looks(number)     ? FUSE_HAS_NO_LOCK
                : looks_locked(number) ? FUSE_HAS_LOCK
+               : is_link(number)      ? FUSE_HAS_DIR_LOCK
                                       : FUSE_MAY_HAVE_LOCK;
     if (number == SYS_lseek)
         return FUSE_HAS_LOCK;
@@ -323,17 +334,6 @@ enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool b
 {
     const struct fuse_device *device = request->device;
     return device->has_lock ? device->has_lock(request, by_file) : FUSE_MAY_HAVE_LOCK;
-}
-
-bool fuse_caller_links(const struct fuse_request *request)
-{
-    static const long calls[] = {
-#ifdef SYS_link
-        SYS_link,
-#endif
-        SYS_linkat,
-    };
-    return is_among(fuse_caller_call(request), calls, ARRAY_COUNT(calls));
 }
 
 int fuse_caller_rwf(const struct fuse_request *request, bool runs_on)

@@ -26,7 +26,6 @@ may_yield long fuse_caller_call(const struct fuse_request *request);
 /* Has that call the lock of the inode whose attributes it asks for? by_file: the kernel has named
  * an open file. */
 may_yield enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool by_file);
-may_yield bool fuse_caller_links(const struct fuse_request *request); /* is that call link(2)? */
 /* The flags of its pwritev2(2): RWF_APPEND, ... 0: it is in another call, or not known.
  * runs_on: perhaps the thread does not wait for the answer. */
 may_yield int fuse_caller_rwf(const struct fuse_request *request, bool runs_on);

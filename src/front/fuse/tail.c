@@ -41,6 +41,8 @@
  *     writes beside a mapping. A truncation cannot drop that page, so an FSYNC does.
  * T9. The kernel also writes back without an FSYNC. So if a truncation makes its size grow over
  *     such zeroes, the page is dropped after the answer. Until then writebacks leave them out.
+ * T10. link(2) asks only to check rights, and may have the lock of the root, which a visit needs.
+ *     If none comes, its question brings no size. Its LINK does, as in T3 and T7.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
  * T6 needs a visit. In T9 the kernel may have the new size before the answer, and drops nothing
@@ -104,8 +106,7 @@ static void note_late(struct fuse_front *front, uint64_t ino, uint64_t from)
         *late = (struct fuse_late){ino, late->ino == ino ? MIN(late->from, from) : from};
 }
 
-/* T5. While a WRITE is under way, the asker is not who has the lock. But link(2) may have that of
- * the root, which a visit needs. */
+/* T5. While a WRITE is under way, the asker is not who has the lock. */
 static may_yield int try_lock(struct fuse_request *request, struct fuse_visit **ret_visit)
 {
     const uint64_t ino = request->head.nodeid;
@@ -113,13 +114,13 @@ static may_yield int try_lock(struct fuse_request *request, struct fuse_visit **
         const bool wrote = fuse_through_writes(request->front, ino);
         const int result =
             fuse_visit_lock(request->front, ino, env_now_ns() + UNKNOWN_NS, ret_visit);
-        if (result != -ERR_TIMED_OUT || (!wrote && !fuse_through_writes(request->front, ino)) ||
-            fuse_caller_links(request))
+        if (result != -ERR_TIMED_OUT || (!wrote && !fuse_through_writes(request->front, ino)))
             return result;
     }
 }
 
-int fuse_tail_guard(struct fuse_request *request, bool by_file, struct fuse_guard *ret_guard)
+int fuse_tail_guard(struct fuse_request *request, bool by_file, bool new_rights,
+                    struct fuse_guard *ret_guard)
 {
     struct fuse_front *front = request->front;
     const uint64_t ino = request->head.nodeid;
@@ -130,8 +131,11 @@ int fuse_tail_guard(struct fuse_request *request, bool by_file, struct fuse_guar
         result = fuse_visit_lock(front, ino, request->patience.until_ns, &guard.visit);
     else if (state == FUSE_MAY_HAVE_LOCK)
         result = try_lock(request, &guard.visit);
-    if (result == -ERR_TIMED_OUT && state == FUSE_HAS_NO_LOCK)
-        return -EIO;
+    else if (state == FUSE_HAS_DIR_LOCK)
+        result = fuse_visit_lock(front, ino, env_now_ns() + (new_rights ? VISIT_NS : UNKNOWN_NS),
+                                 &guard.visit);
+    if (result == -ERR_TIMED_OUT && state != FUSE_MAY_HAVE_LOCK)
+        return state == FUSE_HAS_DIR_LOCK ? -EDEADLK : -EIO;
     if (result < 0)
         guard.late_from = fuse_kernel_size(front, ino);
     note_late(front, ino, guard.late_from);

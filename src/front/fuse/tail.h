@@ -21,13 +21,15 @@ bool fuse_tail_shrinks(struct fuse_front *front, const struct wire_attr *attr);
 /* Either: the kernel must not take these attributes from an answer about a name. */
 bool fuse_tail_withholds(struct fuse_front *front, const struct wire_attr *attr);
 /* These keep writers out around the answer to a GETATTR or STATX. by_file: as for
- * fuse_tell_size. The file may change meanwhile. -EIO: a writer has stood still for io_timeout. */
+ * fuse_tell_size. The file may change meanwhile. -EIO: a writer has stood still for io_timeout.
+ * -EDEADLK: the visit may wait for the asker, who needs no size (T10). It is given more time if the
+ * kernel may lack new rights. */
 struct fuse_guard {
     struct fuse_visit *visit; /* NULL: none has the lock */
     uint64_t late_from;       /* T5; UINT64_MAX: writers are kept out */
 };
 may_yield must_check int fuse_tail_guard(struct fuse_request *request, bool by_file,
-                                         struct fuse_guard *ret_guard);
+                                         bool new_rights, struct fuse_guard *ret_guard);
 may_yield void fuse_tail_unguard(struct fuse_request *request, const struct fuse_guard *guard);
 
 /* When a program's write through pages comes. Returns from where on the kernel may have zeroed true
