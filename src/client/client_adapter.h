@@ -67,6 +67,10 @@ bool client_pages_last(const struct client_inode *pages);
 /* Who recalls pages does not wait longer for a read. */
 #define CLIENT_PAGES_NS (900 * NS_PER_MS)
 void client_pages_give(struct client_inode *pages);
+/* A file for direct I/O has pages only if a program maps it. Call client_pages_read when a read is
+ * for pages. client_is_paged: may the inode have pages beside such files? */
+void client_pages_read(struct client_file *file);
+bool client_is_paged(const struct client_file *file);
 /* Latches, for a kernel that changes pages by itself after an answer. While a file has a latch,
  * no recall of its write lease is answered. The recall calls fn with the context of
  * client_on_forget, and the adapter then has to take the latch off in bounded time. Once fn is set,

@@ -26,6 +26,7 @@ struct client_held {
     bool pages;          /* what an adapter caches is true */
     bool grew;           /* we have made it longer without the write lease (K7, too) */
     bool shrank;         /* an adapter may take it for longer than it is (K7, too) */
+    bool paged;          /* client_pages_read */
     bool latched;        /* client_latch */
     uint32_t lent;       /* those of the users that are the adapter's */
     uint32_t sheds;      /* drops of pages that were good without the write lease */

@@ -104,10 +104,24 @@ static bool is_viewing(const struct client_file *file)
            (file->use == CLIENT_USE_DIRECT && !(file->access & META_WRITES));
 }
 
+void client_pages_read(struct client_file *file)
+{
+    if (file->use == CLIENT_USE_DIRECT)
+        file->inode->held.paged = true;
+}
+
+bool client_is_paged(const struct client_file *file)
+{
+    const struct client_inode *inode = file->inode;
+    return (inode->held.paged || inode->restored) && inode->mixed_files + inode->viewing_files > 0;
+}
+
 void client_file_use(struct client_file *file, enum client_use use)
 {
     assert(use < CLIENT_USES && file->use == CLIENT_USE_UNSAID);
     file->use = use;
+    if (file->inode->uses[CLIENT_USE_DIRECT] == 0)
+        file->inode->held.paged = false;
     file->inode->uses[use]++;
     file->inode->viewing_files += is_viewing(file);
     file->inode->mixed_files += is_mixed(file);

@@ -74,6 +74,26 @@ def overtake(paths, size, by_other, stores):
     os.unlink(paths[0])
 
 
+def overtake_direct(paths, flags):
+    """Linux has dropped the pages of a direct write. Its own descriptor is mapped, and brings them back."""
+    cluster.put(paths[0], b"a" * 200)
+    here = os.open(paths[0], os.O_RDWR | flags)
+    _memory, source, faults = stalling_source()
+    with mmap.mmap(here, 200) as mapped, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        write = pool.submit(libc.pwrite, here, ctypes.c_void_p(source), ctypes.c_size_t(2 * PART), ctypes.c_int64(100))
+        try:
+            os.read(faults, 32)
+            mapped[:1] = b"A"
+        finally:
+            os.close(faults)
+        check(write.result() == 2 * PART, f"flags {flags}: the write is short")
+        mapped.flush()
+    os.close(here)
+    got, before = cluster.read(paths[1]), 199 if flags == os.O_APPEND else 99
+    check(got == b"A" + b"a" * before + b"b" * PART + bytes(PART), f"flags {flags}: the other mount reads {got}")
+    os.unlink(paths[0])
+
+
 def root_is_locked(paths):
     """Linux has the name of an earlier visit. So a cut is brought while another program has the lock of the root (V5 in
     front/fuse/visit.c). That program is an unlink, and waits for a write whose bytes do not come."""
@@ -108,6 +128,8 @@ def test():
         overtake(paths, 3 * PAGE, by_other=True, stores=True)
         overtake(paths, 3 * PAGE, by_other=False, stores=True)
         overtake(paths, PAGE - PART, by_other=True, stores=True)
+        overtake_direct(paths, os.O_DIRECT)
+        overtake_direct(paths, os.O_APPEND)
         root_is_locked(paths)
 
 

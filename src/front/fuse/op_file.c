@@ -369,6 +369,8 @@ int fuse_op_read(struct fuse_request *request)
         return result;
     if (in.size > FUSE_IO_MAX)
         return -EINVAL;
+    if (!(in.read_flags & FUSE_READ_LOCKOWNER)) /* only a direct read names one */
+        client_pages_read(file);
     fuse_passage_begin(request, &passage, FUSE_PASS_READ, in.offset,
                        (struct slice){.bytes = in.size});
     result = client_pages_take(file, in.offset, in.size, &pages);
@@ -447,8 +449,9 @@ static bool is_sync(const struct fuse_request *request, const struct fuse_write_
  * before that (fuse_await_drops). */
 static bool leaves_pages(const struct client_file *file, const struct fuse_write_in *in)
 {
-    return is_direct(file, in) && (client_file_beside(file, CLIENT_USE_READ) ||
-                                   client_file_beside(file, CLIENT_USE_WRITE));
+    return is_direct(file, in) &&
+           (client_file_beside(file, CLIENT_USE_READ) ||
+            client_file_beside(file, CLIENT_USE_WRITE) || client_is_paged(file));
 }
 
 static may_yield void drop_pages(struct fuse_request *request, const struct client_file *file,
@@ -591,9 +594,11 @@ int fuse_op_write(struct fuse_request *request)
     if (!(in.write_flags & FUSE_WRITE_CACHE))
         fuse_latch_passed(request, request->head.nodeid);
     list_init(&passage.link);
-    if (!is_direct(file, &in) || (leaves_pages(file, &in) && !(in.flags & O_APPEND)))
+    if (!is_direct(file, &in) ||
+        ((leaves_pages(file, &in) || client_file_is_mixed(file)) && !(in.flags & O_APPEND)))
         fuse_passage_begin(request, &passage,
                            in.write_flags & FUSE_WRITE_CACHE ? FUSE_PASS_WRITEBACK
+                           : is_direct(file, &in)            ? FUSE_PASS_DIRECT
                                                              : FUSE_PASS_WRITE,
                            in.offset, slice_of(bytes, in.size));
     result = serve_write(request, file, in, bytes, &passage);

@@ -13,8 +13,9 @@
  * Way. No request tells of the copy. But writers of a file exclude each other, so the copy came
  * after our answer to the last WRITE. If a READ of the same bytes has come since then, the WRITE is
  * *overtaken*, and we put its bytes into the pages ourselves (FUSE_NOTIFY_STORE). A drop would not
- * do: it writes such a page back first. A direct write beside pages is overtaken in the same way.
- * Its pages are dropped anyway (op_file.c), so it needs O1 and O2 only.
+ * do: it writes such a page back first. A direct write beside pages always counts as overtaken:
+ * Linux drops them only once, before the first of its WRITEs. We drop them again (op_file.c), so it
+ * needs O1 and O2 only.
  *
  * Invariants.
  * O1. An overtaken WRITE goes to the client after the writebacks that came before it.
@@ -119,6 +120,8 @@ static struct doubt doubt_of(struct fuse_front *front, const struct fuse_span *w
 
 static bool is_overtaken(struct fuse_front *front, const struct fuse_passage *write)
 {
+    if (write->kind != FUSE_PASS_WRITE)
+        return write->kind == FUSE_PASS_DIRECT;
     const struct doubt doubt = doubt_of(front, &write->span);
     return doubt.from < doubt.to;
 }
@@ -157,8 +160,7 @@ static may_yield void patch_writeback(struct fuse_front *front, const struct fus
         const uint64_t from = MAX(write->span.from, back->span.from);
         const uint64_t count = MIN(write->span.to, back->span.to) - from;
         uint8_t *to = back->bytes + (from - back->span.from);
-        if (write->kind == FUSE_PASS_WRITE && !write->request->patience.dropped &&
-            is_overtaken(front, write))
+        if (is_overtaken(front, write) && !write->request->patience.dropped)
             memcpy(to, write->bytes + (from - write->span.from), count);
         else if (write->kind == FUSE_PASS_ZEROES)
             memset(to, 0, count);
@@ -181,7 +183,7 @@ void fuse_passage_begin(struct fuse_request *request, struct fuse_passage *passa
         note_fetch(&front->through, &passage->span);
     else if (kind == FUSE_PASS_WRITEBACK)
         patch_writeback(front, passage);
-    else if (kind == FUSE_PASS_WRITE && is_overtaken(front, passage))
+    else if (is_overtaken(front, passage))
         await_passages(&front->through, FUSE_PASS_WRITEBACK, &passage->span); /* O1 */
 }
 
@@ -230,7 +232,8 @@ void fuse_hole_mend(struct fuse_request *request, struct fuse_passage *hole)
 bool fuse_through_writes(const struct fuse_front *front, uint64_t ino)
 {
     const struct fuse_span all = {.ino = ino, .to = UINT64_MAX};
-    return is_under_way(&front->through, FUSE_PASS_WRITE, &all, UINT64_MAX);
+    return is_under_way(&front->through, FUSE_PASS_WRITE, &all, UINT64_MAX) ||
+           is_under_way(&front->through, FUSE_PASS_DIRECT, &all, UINT64_MAX);
 }
 
 void fuse_passage_end(struct fuse_front *front, struct fuse_passage *passage)

@@ -49,6 +49,7 @@ struct fuse_passage {
     enum fuse_passage_kind {
         FUSE_PASS_READ,
         FUSE_PASS_WRITE,
+        FUSE_PASS_DIRECT, /* a write that goes around the pages */
         FUSE_PASS_WRITEBACK,
         FUSE_PASS_HOLE,   /* the client makes it, */
         FUSE_PASS_ZEROES, /* and has made it */
