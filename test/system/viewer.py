@@ -10,9 +10,11 @@ import itertools
 import mmap
 import os
 import signal
+import threading
 
 import cluster
 from cluster import Cluster, check, put, read
+from forks import await_sleep, stopped
 
 SIZE = 3 * mmap.PAGESIZE
 
@@ -66,10 +68,10 @@ GROWING = {
 }
 
 
-def write_back(fd):
+def write_back(fd, waits=True):
     """As the kernel does by itself after some time: no FSYNC follows."""
-    wait_write_wait = 7
-    check(ctypes.CDLL(None).sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), wait_write_wait) == 0, "sync_file_range has failed")
+    flags = 7 if waits else 2  # SYNC_FILE_RANGE_WRITE, with both waits or without
+    check(ctypes.CDLL(None).sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), flags) == 0, "sync_file_range has failed")
 
 
 def keeps_the_tail(here, there, flags, way, syncs):
@@ -91,6 +93,25 @@ def keeps_the_tail(here, there, flags, way, syncs):
         mapped.flush()
     os.close(fd)
     check(read(there)[:200] == b"\3" + b"a" * 99 + b"b" * 100, f"{way}, flags {flags}, msync {syncs}: the other mount's bytes are gone")
+
+
+def writeback_in_truncation(demo, here, there):
+    """The daemon hears of this writeback only after its answer."""
+    put(here, b"a" * 100)
+    fd = os.open(here, os.O_RDWR)
+    with mmap.mmap(fd, 100) as mapped:
+        os.pwrite(fd, b"a", 0)  # the call does not ask for capabilities first
+        write_at(there, b"b" * 100, 100)
+        mapped[0] = 1
+        cutter = threading.Thread(target=os.ftruncate, args=(fd, 200))
+        with stopped(demo.mount_pid()):
+            cutter.start()
+            await_sleep(cutter.native_id)
+            write_back(fd, waits=False)
+        cutter.join()
+        mapped.flush()
+    os.close(fd)
+    check(read(there) == b"\1" + b"a" * 99 + b"b" * 100, "a writeback during ftruncate: the other mount's bytes are gone")
 
 
 def next_daemon_seeks(demo, other):
@@ -116,6 +137,7 @@ def test():
             writer_leaves(f"{demo.mnt}/{number}", f"{other}/{number}", mode)
         for number, case in enumerate(itertools.product((0, os.O_DIRECT), GROWING, (True, False))):
             keeps_the_tail(f"{demo.mnt}/tail{number}", f"{other}/tail{number}", *case)
+        writeback_in_truncation(demo, f"{demo.mnt}/during", f"{other}/during")
         next_daemon_seeks(demo, other)
 
 

@@ -47,8 +47,8 @@
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
  * T6 needs a visit. In T9 the kernel may have the new size before the answer, and drops nothing
  * then. A mapping shows the zeroes until our drop, and a zero that is stored among them is lost.
- * If the true size stays, a writeback that begins during the truncation is not known to have any,
- * and neither is one that an earlier daemon has served.
+ * If the true size stays, find_zeroes misses zeroes among which a program has stored. The next daemon
+ * does not know the kernel's size, so it spares no tail before it has dropped the pages.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
@@ -227,6 +227,16 @@ static void spare_tail(struct fuse_request *request, struct fuse_passage *tail, 
         *fuse_size_zeroed(request->front, request->head.nodeid) = from; /* it has a row: from > 0 */
 }
 
+/* Else the page shows it. The kernel's size has grown, so later writebacks zero nothing there. */
+static may_yield void find_zeroes(struct fuse_request *request, const struct fuse_span *tail)
+{
+    if (!fuse_has_zeroes(request, tail->from, (uint32_t)(tail->to - tail->from)))
+        return;
+    uint64_t *zeroed = fuse_size_zeroed(request->front, tail->ino);
+    if (zeroed)
+        *zeroed = tail->from;
+}
+
 /* Only a direct read names a lock owner. It brings no page. */
 void fuse_tail_read(struct fuse_request *request, const struct fuse_read_in *in)
 {
@@ -252,6 +262,8 @@ int fuse_tail_before_cut(struct fuse_request *request, uint64_t size, struct fus
     if (client_is_mixed(client, ino))
         spare_tail(request, tail, attr.size, size != attr.size);
     fuse_store_size(request, &attr, FUSE_STORE_CUTTING);
+    if (!list_empty(&tail->link) && size == attr.size)
+        find_zeroes(request, &tail->span);
     return 0;
 }
 
