@@ -43,7 +43,6 @@ ASKING = {
     "fstat": lambda fd, path, page: os.fstat(fd).st_size >= page + 200,
     "stat": lambda fd, path, page: os.stat(path).st_size >= page + 200,
     "an open": lambda fd, path, page: os.close(os.open(path, os.O_RDONLY)),
-    "link": lambda fd, path, page: os.link(path, f"{path}-link"),
 }
 
 

@@ -120,6 +120,27 @@ def root_is_locked(paths):
         os.close(fd)
 
 
+def link_beside_writer(paths):
+    """The other mount has cut the file. link has the lock of the root, and must not bring that size yet (T10 in front/fuse/tail.c)."""
+    here = os.open(paths[0], os.O_RDWR | os.O_CREAT)
+    os.pwrite(here, b"a" * (3 * PAGE), 0)
+    os.truncate(paths[1], 1)
+    _memory, source, faults = stalling_source()
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        pool.submit(libc.pwrite, here, ctypes.c_void_p(source + PART - PAGE), ctypes.c_size_t(PAGE + 1), ctypes.c_int64(0))
+        try:
+            os.read(faults, 32)
+            linker = threading.Thread(target=os.link, args=(paths[0], f"{paths[0]}-link"))
+            linker.start()
+            cluster.wait_for(lambda: state(linker.native_id) == "D", 30, "link to wait for the writer", step=0.001)
+        finally:
+            os.close(faults)
+    linker.join()
+    os.close(here)
+    got = cluster.read(f"{paths[1]}-link")
+    check(got == b"b" * PAGE + bytes(1), f"after link, the other mount reads {got[:10]}")
+
+
 def test():
     demo = Cluster(nodes=1, copies=1)
     with demo.second_mount() as other:
@@ -131,6 +152,7 @@ def test():
         overtake_direct(paths, os.O_DIRECT)
         overtake_direct(paths, os.O_APPEND)
         root_is_locked(paths)
+        link_beside_writer([f"{path}-cut" for path in paths])
 
 
 cluster.main(test)
