@@ -49,7 +49,7 @@
  *
  * Limits. That lseek may give the old end if its answer is dropped, and no visit has succeeded
  * within VISIT_NS or SEEK_TRIES (op_attr.c), or /proc does not show the call. A cut is missed if
- * the file had no row and was not open. Without a visit, one check of rights may go by the old ones.
+ * the file had no row and was not open. Without a visit, one check of rights may go by old ones.
  *
  * Not here. What the kernel zeroes in its pages because its size is old (tail.c). */
 #include "front/fuse/root.h"

@@ -279,8 +279,8 @@ static bool only_looks(long number)
     return is_among(number, calls, ARRAY_COUNT(calls));
 }
 
-/* Those that have the inode's. chown and removexattr are left out: in 32-bit programs, their numbers are
- * those of truncate and fstat. */
+/* Those that have the inode's. chown and removexattr are left out: in 32-bit programs, their
+ * numbers are those of truncate and fstat. */
 static bool looks_locked(long number)
 {
     static const long calls[] = {

@@ -38,8 +38,8 @@ bool fuse_rights_at_risk(struct fuse_front *front, const struct wire_attr *attr)
 /* Then, if it may have asked to check rights: it is told new ones in another way, too. */
 may_yield void fuse_tell_rights(struct fuse_request *request, const struct wire_attr *attr);
 /* Before the answer to a question by an open file. If an lseek asks, and the kernel may have missed
- * that the file was cut, it is told the size in another way. True: that has failed because the size has
- * changed meanwhile, so the caller asks anew. */
+ * that the file was cut, it is told the size in another way. True: that has failed because the
+ * size has changed meanwhile, so the caller asks anew. */
 may_yield must_check bool fuse_tell_cut(struct fuse_request *request);
 /* May the kernel take the file for longer than this? */
 bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr);

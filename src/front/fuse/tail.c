@@ -47,8 +47,8 @@
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
  * T6 needs a visit. In T9 the kernel may have the new size before the answer, and drops nothing
  * then. A mapping shows the zeroes until our drop, and a zero that is stored among them is lost.
- * If the true size stays, find_zeroes misses zeroes among which a program has stored. The next daemon
- * does not know the kernel's size, so it spares no tail before it has dropped the pages.
+ * If the true size stays, find_zeroes misses zeroes among which a program has stored. The next
+ * daemon does not know the kernel's size, so it spares no tail before it has dropped the pages.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
