@@ -35,6 +35,8 @@ uint64_t client_told_change(const struct client *client, uint64_t ino);
 /* Have other clients made this open file longer, since the adapter last called client_growth_told?
  * A file that was just opened counts as grown. */
 bool client_has_grown(struct client *client, uint64_t ino);
+/* May this open file have become shorter, since the adapter last called client_size_told? */
+bool client_has_shrunk(struct client *client, uint64_t ino);
 /* The adapter surely knows that the file has so many bytes, at least. */
 void client_growth_told(struct client *client, uint64_t ino, uint64_t size);
 /* The adapter takes this size, whatever it knew. A later answer may have overtaken it. */
@@ -65,6 +67,10 @@ bool client_pages_last(const struct client_inode *pages);
 /* Who recalls pages does not wait longer for a read. */
 #define CLIENT_PAGES_NS (900 * NS_PER_MS)
 void client_pages_give(struct client_inode *pages);
+/* A file for direct I/O has pages only if a program maps it. Call client_pages_read when a read is
+ * for pages. client_is_paged: may the inode have pages beside such files? */
+void client_pages_read(struct client_file *file);
+bool client_is_paged(const struct client_file *file);
 /* Latches, for a kernel that changes pages by itself after an answer. While a file has a latch,
  * no recall of its write lease is answered. The recall calls fn with the context of
  * client_on_forget, and the adapter then has to take the latch off in bounded time. Once fn is set,

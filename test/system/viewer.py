@@ -9,9 +9,12 @@ import ctypes
 import itertools
 import mmap
 import os
+import signal
+import threading
 
 import cluster
 from cluster import Cluster, check, put, read
+from forks import await_sleep, stopped
 
 SIZE = 3 * mmap.PAGESIZE
 
@@ -58,21 +61,24 @@ GROWING = {
     "fchmod": lambda fd, path: os.fchmod(fd, 0o600),
     "futimens": lambda fd, path: os.utime(fd),
     "link": lambda fd, path: os.link(path, path + ".link"),
+    "link of a set-uid file": lambda fd, path: os.link(path, path + ".link"),  # Linux asks for no rights first
     "a listing": lambda fd, path: [entry.stat() for entry in os.scandir(os.path.dirname(path))],
     "an open": lambda fd, path: os.close(os.open(path, os.O_RDWR | os.O_CREAT)),
     "fallocate": lambda fd, path: os.posix_fallocate(fd, 0, SIZE),
 }
 
 
-def write_back(fd):
+def write_back(fd, waits=True):
     """As the kernel does by itself after some time: no FSYNC follows."""
-    wait_write_wait = 7
-    check(ctypes.CDLL(None).sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), wait_write_wait) == 0, "sync_file_range has failed")
+    flags = 7 if waits else 2  # SYNC_FILE_RANGE_WRITE, with both waits or without
+    check(ctypes.CDLL(None).sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), flags) == 0, "sync_file_range has failed")
 
 
 def keeps_the_tail(here, there, flags, way, syncs):
     """A writeback zeroes the page behind the kernel's size. These zeroes must not become a part of the file."""
     put(here, b"a" * 100)
+    if "set-uid" in way:
+        os.chmod(here, 0o4644)
     fd = os.open(here, os.O_RDWR | flags)
     with mmap.mmap(fd, 100) as mapped:
         write_at(there, b"b" * 100, 100)
@@ -89,6 +95,41 @@ def keeps_the_tail(here, there, flags, way, syncs):
     check(read(there)[:200] == b"\3" + b"a" * 99 + b"b" * 100, f"{way}, flags {flags}, msync {syncs}: the other mount's bytes are gone")
 
 
+def writeback_in_truncation(demo, here, there):
+    """The daemon hears of this writeback only after its answer."""
+    put(here, b"a" * 100)
+    fd = os.open(here, os.O_RDWR)
+    with mmap.mmap(fd, 100) as mapped:
+        os.pwrite(fd, b"a", 0)  # the call does not ask for capabilities first
+        write_at(there, b"b" * 100, 100)
+        mapped[0] = 1
+        cutter = threading.Thread(target=os.ftruncate, args=(fd, 200))
+        with stopped(demo.mount_pid()):
+            cutter.start()
+            await_sleep(cutter.native_id)
+            write_back(fd, waits=False)
+        cutter.join()
+        mapped.flush()
+    os.close(fd)
+    check(read(there) == b"\1" + b"a" * 99 + b"b" * 100, "a writeback during ftruncate: the other mount's bytes are gone")
+
+
+def next_daemon_seeks(demo, other):
+    """The next daemon does not know which sizes the kernel has (front/fuse/notify.c)."""
+    files = {}
+    for mode, size in itertools.product((os.O_RDWR, os.O_RDONLY), (18, 0)):
+        name = f"cut-{mode}-{size}"
+        put(f"{other}/{name}", b"a" * 23)
+        files[mode, size] = os.open(f"{demo.mnt}/{name}", mode)
+        os.read(files[mode, size], 100)
+        os.truncate(f"{other}/{name}", size)
+    os.kill(demo.mount_pid(), signal.SIGKILL)
+    for (mode, size), fd in files.items():
+        found = os.lseek(fd, 0, os.SEEK_END)
+        check(found == size, f"mode {mode}: lseek gives {found} after a cut to {size}")
+        os.close(fd)
+
+
 def test():
     demo = Cluster(nodes=1, copies=1)
     with demo.second_mount() as other:
@@ -96,6 +137,8 @@ def test():
             writer_leaves(f"{demo.mnt}/{number}", f"{other}/{number}", mode)
         for number, case in enumerate(itertools.product((0, os.O_DIRECT), GROWING, (True, False))):
             keeps_the_tail(f"{demo.mnt}/tail{number}", f"{other}/tail{number}", *case)
+        writeback_in_truncation(demo, f"{demo.mnt}/during", f"{other}/during")
+        next_daemon_seeks(demo, other)
 
 
 cluster.main(test)

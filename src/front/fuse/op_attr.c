@@ -42,8 +42,8 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
 }
 
 /* T1 and T6 in tail.c. Who had the lock before may have changed the file, and others may cut it
- * again during a visit. 1: give the lock back, and begin anew. The visit needs the lock of the
- * root, and an unlink there may have that one and wait for ours. */
+ * again during a visit. 1: give the lock back, and begin anew. If the kernel has lost the name of
+ * V5 in visit.c, the visit may wait for an unlink in the root, and that for our lock. */
 static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bool may_give_way,
                                   struct wire_attr *ret_attr)
 {
@@ -64,22 +64,31 @@ static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bo
     return result;
 }
 
-/* The asker may have the lock of the root himself, as link(2) does. Then no visit can come, however
- * often we give way. So that is done only once, unless he is known to have no lock. */
-static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file,
+/* T10 in tail.c */
+static may_yield int get_attr_for_link(struct fuse_request *request, struct wire_attr *ret_attr)
+{
+    const int result = ask_attr(request, false, ret_attr);
+    if (result < 0)
+        return result;
+    fuse_await_drops(request->front, ret_attr->ino);
+    if (fuse_tail_withholds(request->front, ret_attr))
+        fuse_forget_attr(request, ret_attr->ino); /* so the kernel drops the answer */
+    else
+        (void)fuse_tell_size(request, ret_attr); /* no visit can bring rights */
+    return 0;
+}
+
+static may_yield int get_attr_guarded(struct fuse_request *request, bool by_file, bool new_rights,
                                       struct wire_attr *ret_attr)
 {
     struct fuse_guard guard;
-    bool is_first = true;
     int result;
     do {
-        result = fuse_tail_guard(request, by_file, &guard);
+        result = fuse_tail_guard(request, by_file, new_rights, &guard);
         if (result < 0)
-            return result;
-        const bool may_give_way = guard.visit && (is_first || guard.asker_is_free);
-        result = tell_guarded(request, by_file, may_give_way, ret_attr);
+            return result == -EDEADLK ? get_attr_for_link(request, ret_attr) : result;
+        result = tell_guarded(request, by_file, guard.visit != NULL, ret_attr);
         fuse_tail_unguard(request, &guard);
-        is_first = false;
     } while (result == 1);
     return result;
 }
@@ -93,15 +102,23 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
         *ret_attr = *remains;
         return 0;
     }
-    if (result == 0 && (fuse_tail_shrinks(request->front, ret_attr) ||
-                        (!by_file && fuse_rights_at_risk(request->front, ret_attr)) ||
-                        (fuse_tail_at_risk(request->front, ret_attr->ino) &&
-                         fuse_tail_grows(request->front, ret_attr))))
-        result = get_attr_guarded(request, by_file, ret_attr);
-    else if (result == 0)
-        tell_attr(request, by_file, ret_attr);
-    if (result == 0 && by_file)
-        fuse_tell_cut(request);
+    if (result < 0)
+        return result;
+    struct fuse_front *front = request->front;
+    const bool new_rights = !by_file && fuse_rights_at_risk(front, ret_attr);
+    if (new_rights || fuse_tail_shrinks(front, ret_attr) ||
+        (fuse_tail_at_risk(front, ret_attr->ino) && fuse_tail_grows(front, ret_attr)))
+        return get_attr_guarded(request, by_file, new_rights, ret_attr);
+    tell_attr(request, by_file, ret_attr);
+    return 0;
+}
+
+static may_yield int get_attr_by_file(struct fuse_request *request, struct wire_attr *ret_attr)
+{
+    enum { SEEK_TRIES = 8 }; /* another mount may append for ever */
+    int result = get_attr(request, true, ret_attr);
+    for (uint32_t tries = 0; result == 0 && tries < SEEK_TRIES && fuse_tell_cut(request); tries++)
+        result = get_attr(request, true, ret_attr);
     return result;
 }
 
@@ -121,7 +138,8 @@ int fuse_op_getattr(struct fuse_request *request)
     request->cred.echoes = needs_rights_only(request);
     int result = fuse_take(request, &in, sizeof in);
     if (result == 0)
-        result = get_attr(request, in.getattr_flags & FUSE_GETATTR_FH, &attr);
+        result = in.getattr_flags & FUSE_GETATTR_FH ? get_attr_by_file(request, &attr)
+                                                    : get_attr(request, false, &attr);
     if (result < 0)
         return result;
     fuse_attr_out_encode(request, &attr, &out);

@@ -41,12 +41,14 @@
  *     writes beside a mapping. A truncation cannot drop that page, so an FSYNC does.
  * T9. The kernel also writes back without an FSYNC. So if a truncation makes its size grow over
  *     such zeroes, the page is dropped after the answer. Until then writebacks leave them out.
+ * T10. link(2) asks only to check rights, and may have the lock of the root, which a visit needs.
+ *     If none comes, its question brings no size. Its LINK does, as in T3 and T7.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
  * T6 needs a visit. In T9 the kernel may have the new size before the answer, and drops nothing
  * then. A mapping shows the zeroes until our drop, and a zero that is stored among them is lost.
- * If the true size stays, a writeback that begins during the truncation is not known to have any,
- * and neither is one that an earlier daemon has served.
+ * If the true size stays, find_zeroes misses zeroes among which a program has stored. The next
+ * daemon does not know the kernel's size, so it spares no tail before it has dropped the pages.
  *
  * Not here. How the kernel is told a size (notify.c). */
 #include "front/fuse/tail.h"
@@ -104,8 +106,7 @@ static void note_late(struct fuse_front *front, uint64_t ino, uint64_t from)
         *late = (struct fuse_late){ino, late->ino == ino ? MIN(late->from, from) : from};
 }
 
-/* T5. While a WRITE is under way, the asker is not who has the lock. But link(2) may have that of
- * the root, which a visit needs. */
+/* T5. While a WRITE is under way, the asker is not who has the lock. */
 static may_yield int try_lock(struct fuse_request *request, struct fuse_visit **ret_visit)
 {
     const uint64_t ino = request->head.nodeid;
@@ -113,25 +114,28 @@ static may_yield int try_lock(struct fuse_request *request, struct fuse_visit **
         const bool wrote = fuse_through_writes(request->front, ino);
         const int result =
             fuse_visit_lock(request->front, ino, env_now_ns() + UNKNOWN_NS, ret_visit);
-        if (result != -ERR_TIMED_OUT || (!wrote && !fuse_through_writes(request->front, ino)) ||
-            fuse_caller_links(request))
+        if (result != -ERR_TIMED_OUT || (!wrote && !fuse_through_writes(request->front, ino)))
             return result;
     }
 }
 
-int fuse_tail_guard(struct fuse_request *request, bool by_file, struct fuse_guard *ret_guard)
+int fuse_tail_guard(struct fuse_request *request, bool by_file, bool new_rights,
+                    struct fuse_guard *ret_guard)
 {
     struct fuse_front *front = request->front;
     const uint64_t ino = request->head.nodeid;
     const enum fuse_lock_state state = fuse_caller_lock(request, by_file);
-    struct fuse_guard guard = {.late_from = NOWHERE, .asker_is_free = state == FUSE_HAS_NO_LOCK};
+    struct fuse_guard guard = {.late_from = NOWHERE};
     int result = 0;
     if (state == FUSE_HAS_NO_LOCK && !PLANT(FUSE_SIZE_UNGUARDED))
         result = fuse_visit_lock(front, ino, request->patience.until_ns, &guard.visit);
     else if (state == FUSE_MAY_HAVE_LOCK)
         result = try_lock(request, &guard.visit);
-    if (result == -ERR_TIMED_OUT && state == FUSE_HAS_NO_LOCK)
-        return -EIO;
+    else if (state == FUSE_HAS_DIR_LOCK)
+        result = fuse_visit_lock(front, ino, env_now_ns() + (new_rights ? VISIT_NS : UNKNOWN_NS),
+                                 &guard.visit);
+    if (result == -ERR_TIMED_OUT && state != FUSE_MAY_HAVE_LOCK)
+        return state == FUSE_HAS_DIR_LOCK ? -EDEADLK : -EIO;
     if (result < 0)
         guard.late_from = fuse_kernel_size(front, ino);
     note_late(front, ino, guard.late_from);
@@ -223,6 +227,16 @@ static void spare_tail(struct fuse_request *request, struct fuse_passage *tail, 
         *fuse_size_zeroed(request->front, request->head.nodeid) = from; /* it has a row: from > 0 */
 }
 
+/* Else the page shows it. The kernel's size has grown, so later writebacks zero nothing there. */
+static may_yield void find_zeroes(struct fuse_request *request, const struct fuse_span *tail)
+{
+    if (!fuse_has_zeroes(request, tail->from, (uint32_t)(tail->to - tail->from)))
+        return;
+    uint64_t *zeroed = fuse_size_zeroed(request->front, tail->ino);
+    if (zeroed)
+        *zeroed = tail->from;
+}
+
 /* Only a direct read names a lock owner. It brings no page. */
 void fuse_tail_read(struct fuse_request *request, const struct fuse_read_in *in)
 {
@@ -248,6 +262,8 @@ int fuse_tail_before_cut(struct fuse_request *request, uint64_t size, struct fus
     if (client_is_mixed(client, ino))
         spare_tail(request, tail, attr.size, size != attr.size);
     fuse_store_size(request, &attr, FUSE_STORE_CUTTING);
+    if (!list_empty(&tail->link) && size == attr.size)
+        find_zeroes(request, &tail->span);
     return 0;
 }
 
