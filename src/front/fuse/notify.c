@@ -61,6 +61,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "base/zero.h"
 #include "front/fuse/changed.h"
 #include "front/fuse/patience.h"
 #include "front/fuse/share.h"
@@ -626,8 +627,7 @@ int fuse_op_notify_reply(struct fuse_request *request)
             continue;
         const uint8_t *bytes = reader_take(&request->args, in.size);
         probe->has_page = in.size > 0;
-        probe->is_zero =
-            probe->has_page && bytes && bytes[0] == 0 && memcmp(bytes, bytes + 1, in.size - 1) == 0;
+        probe->is_zero = probe->has_page && bytes && is_all_zero(bytes, in.size);
         list_remove(&probe->link);
         waitq_wake_all(&probe->wait);
     }
