@@ -118,7 +118,7 @@ int disk_tree_node_check(const void *node, uint64_t store_id, uint32_t level, ui
             return -ERR_CORRUPT_DISK;
         const int plain =
             is_sparse ? sparse_plain_bytes(slice_of(bytes + value_at, stored)) : (int)stored;
-        if (plain < 0 || plain >= DISK_TREE_NODE_BYTES / 4)
+        if (plain < (int)stored || plain >= DISK_TREE_NODE_BYTES / 4)
             return -ERR_CORRUPT_DISK;
         if (level > 0 && lengths[1] != sizeof(struct disk_pointer))
             return -ERR_CORRUPT_DISK;
