@@ -19,13 +19,8 @@
 
 struct client_inode *client_inode_find(struct client *client, uint64_t ino)
 {
-    struct htable_node *node;
-    for (node = htable_first(&client->inodes, hash_u64(ino)); node; node = htable_next(node)) {
-        struct client_inode *inode = container_of(node, struct client_inode, node);
-        if (inode->ino == ino)
-            return inode;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&client->inodes, hash_u64(ino));
+    return node ? container_of(node, struct client_inode, node) : NULL;
 }
 
 struct client_inode *client_inode_take(struct client *client, uint64_t ino)

@@ -18,13 +18,8 @@
 
 struct inode *restore_find(const struct restore *restore, uint64_t ino)
 {
-    struct htable_node *node;
-    for (node = htable_first(&restore->table, hash_u64(ino)); node; node = htable_next(node)) {
-        struct inode *inode = container_of(node, struct inode, node);
-        if (inode->ino == ino)
-            return inode;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&restore->table, hash_u64(ino));
+    return node ? container_of(node, struct inode, node) : NULL;
 }
 
 struct inode *restore_learn(struct restore *restore, uint64_t ino, bool is_dir)

@@ -98,13 +98,8 @@ static uint64_t number_of(const struct tree *tree, uint64_t ino)
 
 static struct dir_place *find_place(const struct tree *tree, uint64_t ino)
 {
-    struct htable_node *node;
-    for (node = htable_first(&tree->places, hash_u64(ino)); node; node = htable_next(node)) {
-        struct dir_place *place = container_of(node, struct dir_place, node);
-        if (place->ino == ino)
-            return place;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&tree->places, hash_u64(ino));
+    return node ? container_of(node, struct dir_place, node) : NULL;
 }
 
 static void learn_place(struct tree *tree, uint64_t dir, const struct name *name)

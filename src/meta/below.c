@@ -125,13 +125,8 @@ struct due {
 
 static struct due *find(const struct dues *dues, uint64_t dir)
 {
-    struct htable_node *node;
-    for (node = htable_first(&dues->dirs, hash_u64(dir)); node; node = htable_next(node)) {
-        struct due *due = container_of(node, struct due, node);
-        if (due->news.dir == dir)
-            return due;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&dues->dirs, hash_u64(dir));
+    return node ? container_of(node, struct due, node) : NULL;
 }
 
 static void due_free(struct dues *dues, struct due *due)

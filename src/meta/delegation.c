@@ -94,16 +94,12 @@ struct delegation {
 static struct delegation *find(const struct meta_group *mg, uint64_t dir)
 {
     struct htable_node *node = htable_first(&mg->delegations.dirs, hash_u64(dir));
-    while (node && container_of(node, struct delegation, node)->dir != dir)
-        node = htable_next(node);
     return node ? container_of(node, struct delegation, node) : NULL;
 }
 
 static struct delegate *delegate_find(const struct meta_group *mg, uint64_t session)
 {
     struct htable_node *node = htable_first(&mg->delegations.delegates, hash_u64(session));
-    while (node && container_of(node, struct delegate, node)->session != session)
-        node = htable_next(node);
     return node ? container_of(node, struct delegate, node) : NULL;
 }
 

@@ -118,13 +118,8 @@ static void marks_fini(struct lease_marks *marks)
 
 static struct lease_mark *marks_find(const struct lease_marks *marks, uint64_t key)
 {
-    struct htable_node *node;
-    for (node = htable_first(&marks->rows, hash_u64(key)); node; node = htable_next(node)) {
-        struct lease_mark *mark = container_of(node, struct lease_mark, node);
-        if (mark->key == key)
-            return mark;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&marks->rows, hash_u64(key));
+    return node ? container_of(node, struct lease_mark, node) : NULL;
 }
 
 /* 0: there is no mark. */

@@ -32,13 +32,8 @@ struct meta_open {
 
 static struct meta_session *session_find(const struct meta_service *service, uint64_t id)
 {
-    struct htable_node *node;
-    for (node = htable_first(&service->sessions, hash_u64(id)); node; node = htable_next(node)) {
-        struct meta_session *session = container_of(node, struct meta_session, node);
-        if (session->id == id)
-            return session;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&service->sessions, hash_u64(id));
+    return node ? container_of(node, struct meta_session, node) : NULL;
 }
 
 static void session_free_unused(struct meta_session *session)

@@ -130,13 +130,8 @@ static void adopt(struct meta_group *mg, uint64_t ino, const struct disk_orphan 
 
 static struct meta_orphan *find(const struct meta_group *mg, uint64_t ino)
 {
-    struct htable_node *node;
-    for (node = htable_first(&mg->orphan_inodes, hash_u64(ino)); node; node = htable_next(node)) {
-        struct meta_orphan *orphan = container_of(node, struct meta_orphan, node);
-        if (orphan->ino == ino)
-            return orphan;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&mg->orphan_inodes, hash_u64(ino));
+    return node ? container_of(node, struct meta_orphan, node) : NULL;
 }
 
 /* The reaper sees for itself that one has a name which it is at (reap in reaper.c). */

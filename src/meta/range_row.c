@@ -173,13 +173,8 @@ struct absent {
 
 static struct absent *absent_find(const struct meta_group *mg, uint64_t session)
 {
-    struct htable_node *node;
-    for (node = htable_first(&mg->absent, hash_u64(session)); node; node = htable_next(node)) {
-        struct absent *absent = container_of(node, struct absent, node);
-        if (absent->session == session)
-            return absent;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&mg->absent, hash_u64(session));
+    return node ? container_of(node, struct absent, node) : NULL;
 }
 
 static void absent_free(struct meta_group *mg, struct absent *absent)

@@ -33,13 +33,8 @@ struct meta_lessee {
 
 static struct meta_lessee *lessee_find(const struct meta_group *mg, uint64_t session)
 {
-    struct htable_node *node;
-    for (node = htable_first(&mg->lessees, hash_u64(session)); node; node = htable_next(node)) {
-        struct meta_lessee *lessee = container_of(node, struct meta_lessee, node);
-        if (lessee->session == session)
-            return lessee;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&mg->lessees, hash_u64(session));
+    return node ? container_of(node, struct meta_lessee, node) : NULL;
 }
 
 static struct meta_lessee *lessee_take(struct meta_group *mg, uint64_t session)

@@ -86,13 +86,8 @@ struct writer_recall {
 
 static struct writer_recall *recall_find(const struct meta_group *mg, uint64_t ino)
 {
-    struct htable_node *node;
-    for (node = htable_first(&mg->writer_recalls, hash_u64(ino)); node; node = htable_next(node)) {
-        struct writer_recall *recall = container_of(node, struct writer_recall, node);
-        if (recall->ino == ino)
-            return recall;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&mg->writer_recalls, hash_u64(ino));
+    return node ? container_of(node, struct writer_recall, node) : NULL;
 }
 
 /* Has the session not answered yet? */
