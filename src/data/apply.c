@@ -109,14 +109,13 @@ static may_yield int change_range(struct data_effect *effect)
     struct data_key end = data_key_end(effect->group, head->file);
     struct store_iter *iter = data_iter_take(effect->service, effect->store);
     bool fills = head->kind == DISK_DATA_ALLOCATE;
-    struct slice key, value;
+    struct slice key;
+    struct data_row row;
     uint64_t at = head->first;
     int result;
     store_iter_seek(iter, data_key_slice(&from));
-    while ((result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
-        struct data_row row;
-        result = data_row_parse(key, value, &row);
-        if (result < 0 || row.first >= head->end)
+    while ((result = data_row_next(iter, &end, &key, &row)) == 1) {
+        if (row.first >= head->end)
             break;
         if (fills)
             promise(effect, head->file, at, row.first);

@@ -208,6 +208,17 @@ int data_row_parse(struct slice key, struct slice value, struct data_row *ret_ro
     return 0;
 }
 
+int data_row_next(struct store_iter *iter, const struct data_key *end, struct slice *ret_key,
+                  struct data_row *ret_row)
+{
+    struct slice value;
+    int result = store_iter_next(iter, data_key_slice(end), ret_key, &value);
+    if (result <= 0)
+        return result;
+    result = data_row_parse(*ret_key, value, ret_row);
+    return result < 0 ? result : 1;
+}
+
 struct data_row data_row_part(const struct data_row *row, uint64_t first, uint64_t end)
 {
     struct data_row part = *row;

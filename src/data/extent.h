@@ -101,6 +101,10 @@ static inline bool data_row_seen(const struct data_row *row, uint32_t snapshot)
 }
 /* 0, or -ERR_CORRUPT_DISK: not a well-formed row. ret_row untouched then. */
 must_check int data_row_parse(struct slice key, struct slice value, struct data_row *ret_row);
+/* The iterator's next row before end. Key and row are valid until the iterator moves. 1; 0: there
+ * is none; -ERR_CORRUPT_DISK, or an error of the store. */
+may_yield must_check int data_row_next(struct store_iter *iter, const struct data_key *end,
+                                       struct slice *ret_key, struct data_row *ret_row);
 static inline uint32_t data_row_crc(const struct data_row *row, uint32_t index)
 {
     uint32_t crc;

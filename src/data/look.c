@@ -110,17 +110,14 @@ static may_yield int range_walk(struct store_iter *iter, struct data_io *io, str
 {
     struct data_key from = data_key_make(io->group, file, begin);
     struct data_key end = data_key_end(io->group, file);
-    struct slice key, value;
+    struct slice key;
+    struct data_row row;
     uint64_t at = begin;
     bool has_holes = false;
     store_iter_seek(iter, data_key_slice(&from));
     while (at < stop) {
-        int result = store_iter_next(iter, data_key_slice(&end), &key, &value);
+        int result = data_row_next(iter, &end, &key, &row);
         if (result <= 0)
-            return result;
-        struct data_row row;
-        result = data_row_parse(key, value, &row);
-        if (result < 0)
             return result;
         if (row.first >= stop)
             return 0;
@@ -244,15 +241,12 @@ static may_yield int full_walk(struct store_iter *iter, const struct data_change
     struct data_key from = data_key_make(change->dg->id, change->file, first);
     struct data_key bound = data_key_end(change->dg->id, change->file);
     uint32_t newest = snapshots_newest(&change->dg->snapshots, change->file.volume);
-    struct slice key, value;
+    struct slice key;
+    struct data_row row;
     uint64_t at = first;
     int result;
     store_iter_seek(iter, data_key_slice(&from));
-    while (at < end &&
-           (result = store_iter_next(iter, data_key_slice(&bound), &key, &value)) != 0) {
-        struct data_row row;
-        if (result > 0)
-            result = data_row_parse(key, value, &row);
+    while (at < end && (result = data_row_next(iter, &bound, &key, &row)) != 0) {
         if (result < 0)
             return result;
         if (row.first > at || data_row_shared(&row) || (row.extent.block != 0 && row.born < newest))
@@ -283,20 +277,17 @@ static may_yield int cut_walk(struct store_iter *iter, const struct data_io *io,
 {
     struct data_key from = data_key_make(io->group, io->file, io->first);
     struct data_key bound = data_key_end(io->group, io->file);
-    struct slice key, value;
+    struct slice key;
     uint32_t rows = 0;
     *reached = end;
     store_iter_seek(iter, data_key_slice(&from));
     for (;;) {
         struct data_row row;
-        int result = store_iter_next(iter, data_key_slice(&bound), &key, &value);
+        int result = data_row_next(iter, &bound, &key, &row);
         if (result < 0)
             return result;
         if (result == 0)
             return (int)rows;
-        result = data_row_parse(key, value, &row);
-        if (result < 0)
-            return result;
         if (row.first >= end)
             return (int)rows;
         if (rows >= rows_max) {

@@ -184,14 +184,11 @@ static may_yield int fill_shared(struct data_effect *effect, struct store_iter *
     const struct file_id file = data_shared_file(frame.shared);
     const struct data_key from = data_key_make(effect->group, file, frame.first);
     const struct data_key end = data_key_end(effect->group, file);
-    struct slice key, value;
+    struct slice key;
     struct data_row row;
     int result;
     store_iter_seek(iter, data_key_slice(&from));
-    while ((result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
-        result = data_row_parse(key, value, &row);
-        if (result < 0)
-            return result;
+    while ((result = data_row_next(iter, &end, &key, &row)) == 1) {
         while (frame.shared == file.ino && frame_end(&frame) <= row.first) {
             if (++*index == count)
                 return 0;

@@ -67,13 +67,12 @@ static may_yield int walk_present(struct store_iter *iter, struct data_sight *si
 {
     struct data_key from = data_key_make(sight->group, sight->file, sight->first);
     struct data_key end = data_key_end(sight->group, sight->file);
-    struct slice key, value;
+    struct slice key;
     struct data_row row;
     int result;
     store_iter_seek(iter, data_key_slice(&from));
-    while ((result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
-        result = data_row_parse(key, value, &row);
-        if (result < 0 || row.first >= sight->first + sight->blocks)
+    while ((result = data_row_next(iter, &end, &key, &row)) == 1) {
+        if (row.first >= sight->first + sight->blocks)
             break;
         take_blocks(sight, &row);
     }
@@ -88,13 +87,11 @@ static may_yield int walk_past(struct store_iter *iter, struct data_sight *sight
     struct data_key from = data_past_key(sight->group, sight->file, sight->first, sight->snapshot);
     struct data_key end =
         data_past_key(sight->group, sight->file, object + DATA_OBJECT_BLOCKS - 1, UINT32_MAX);
-    struct slice key, value;
+    struct slice key;
     struct data_row row;
     store_iter_seek(iter, data_key_slice(&from));
     while (sight->missing > 0) {
-        int result = store_iter_next(iter, data_key_slice(&end), &key, &value);
-        if (result == 1)
-            result = data_row_parse(key, value, &row) < 0 ? -ERR_CORRUPT_DISK : 1;
+        int result = data_row_next(iter, &end, &key, &row);
         if (result <= 0)
             return result;
         if (row.end > sight->first && row.first < sight->first + sight->blocks) {

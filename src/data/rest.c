@@ -81,13 +81,12 @@ static may_yield int next_object(const struct rest_walk *walk, struct file_id fi
     const struct data_key from = data_key_make(walk->dg->id, file, data_position(*index, 0));
     const struct data_key end = data_key_end(walk->dg->id, file);
     struct store_iter *iter = data_iter_take(walk->service, walk->service->store);
-    struct slice key, value;
+    struct slice key;
     struct data_row row = {0};
     int result;
     store_iter_seek(iter, data_key_slice(&from));
-    while ((result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
-        result = data_row_parse(key, value, &row);
-        if (result < 0 || row.crcs)
+    while ((result = data_row_next(iter, &end, &key, &row)) == 1) {
+        if (row.crcs)
             break;
     }
     data_iter_give(walk->service, iter);

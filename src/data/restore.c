@@ -138,22 +138,20 @@ static may_yield int check_range(struct store *store, const struct range *range,
     const struct data_key from = data_key_make(range->group, range->file, range->first);
     const struct data_key end = data_key_end(range->group, range->file);
     struct store_iter *iter = store_iter_new(store);
-    struct slice key, value;
+    struct slice key;
     struct data_row row;
     struct range next;
     int result = 0;
     store_iter_seek(iter, data_key_slice(&from));
-    while (result == 0 &&
-           (result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
-        result = data_row_parse(key, value, &row);
-        if (result < 0 || row.first >= range->end)
+    while (result == 0 && (result = data_row_next(iter, &end, &key, &row)) == 1) {
+        if (row.first >= range->end)
             break;
         result = follow(store, range->group, &row, &next);
         if (result == 1)
             result = depth > 0 ? check_range(store, &next, depth - 1) : -ENODATA;
     }
     store_iter_free(iter);
-    return result;
+    return MIN(result, 0);
 }
 
 int data_restore_incomplete(struct store *store, uint32_t group,

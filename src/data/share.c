@@ -124,12 +124,11 @@ int data_use_settle(struct data_effect *effect)
         }
         struct data_key from = data_key_make(effect->group, file, first);
         struct data_key bound = data_key_end(effect->group, file);
-        struct slice key, value;
+        struct slice key;
         struct data_row row;
         store_iter_seek(iter, data_key_slice(&from));
-        while ((result = store_iter_next(iter, data_key_slice(&bound), &key, &value)) == 1) {
-            result = data_row_parse(key, value, &row);
-            if (result < 0 || row.first >= end)
+        while ((result = data_row_next(iter, &bound, &key, &row)) == 1) {
+            if (row.first >= end)
                 break;
             count_row(effect, key, &row, changes);
         }
@@ -207,13 +206,12 @@ static may_yield int share_run(const struct data_effect *effect, uint32_t index)
     struct data_key from, bound;
     object_keys(effect->group, file, run->first, run->ended, &from, &bound);
     struct store_iter *iter = data_iter_take(effect->service, effect->store);
-    struct slice key, value;
+    struct slice key;
     struct data_row row;
     int result;
     store_iter_seek(iter, data_key_slice(&from));
-    while ((result = store_iter_next(iter, data_key_slice(&bound), &key, &value)) == 1) {
-        result = data_row_parse(key, value, &row);
-        if (result < 0 || row.first >= end)
+    while ((result = data_row_next(iter, &bound, &key, &row)) == 1) {
+        if (row.first >= end)
             break;
         bool own = row.crcs != NULL; /* it has an extent of its own */
         if (own && !is_taken(effect, &row) && !is_met(effect, index, &row))
@@ -271,16 +269,14 @@ int data_freeze_apply(struct data_effect *effect)
 {
     const struct disk_data_record *head = &effect->record->head;
     struct data_key from, end;
-    struct slice key, value;
+    struct slice key;
     struct data_row row;
     object_keys(effect->group, head->file, head->first, head->ended, &from, &end);
     int result = drop_stale(effect);
     struct store_iter *iter = data_iter_take(effect->service, effect->store);
     store_iter_seek(iter, data_key_slice(&from));
-    while (result >= 0 &&
-           (result = store_iter_next(iter, data_key_slice(&end), &key, &value)) == 1) {
-        result = data_row_parse(key, value, &row);
-        if (result < 0 || row.first >= head->end)
+    while (result >= 0 && (result = data_row_next(iter, &end, &key, &row)) == 1) {
+        if (row.first >= head->end)
             break;
         if (row.crcs) /* it has an extent of its own */
             share_row(effect, key, &row, MAX(row.first, head->first), MIN(row.end, head->end), 1);
