@@ -296,7 +296,7 @@ struct data_service *data_service_new(void)
 static may_yield int data_serving(void *context, struct group *group)
 {
     struct data_group *dg = data_group_of(context, group_id(group));
-    snapshot_hold_end(&dg->hold, dg->hold.attempt); /* others may have served meanwhile */
+    (void)snapshot_hold_end(&dg->hold, dg->hold.attempt); /* others may have served meanwhile */
     int result = data_snapshots_load(context, dg);
     if (result == 0)
         result = data_packs_load(context, dg);

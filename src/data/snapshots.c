@@ -111,12 +111,13 @@ bool snapshot_held_by(const struct snapshot_hold *hold, uint64_t attempt)
     return snapshot_holds(hold) && hold->attempt == attempt;
 }
 
-void snapshot_hold_end(struct snapshot_hold *hold, uint64_t attempt)
+int snapshot_hold_end(struct snapshot_hold *hold, uint64_t attempt)
 {
     if (!snapshot_held_by(hold, attempt))
-        return;
+        return -ERR_CANCELED;
     hold->until_ns = 0;
     waitq_wake_all(&hold->over);
+    return 0;
 }
 
 void snapshot_hold_await(struct snapshot_hold *hold, uint64_t deadline_ns)

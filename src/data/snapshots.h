@@ -46,7 +46,8 @@ void snapshot_hold_init(struct snapshot_hold *hold);
  * holds it, it may call this again: it lasts longer then. */
 must_check bool snapshot_hold_begin(struct snapshot_hold *hold, uint64_t attempt, uint32_t ms);
 bool snapshot_held_by(const struct snapshot_hold *hold, uint64_t attempt);
-void snapshot_hold_end(struct snapshot_hold *hold, uint64_t attempt);
+/* 0; -ERR_CANCELED: the attempt does not hold it, and nothing changes. */
+int snapshot_hold_end(struct snapshot_hold *hold, uint64_t attempt);
 /* Wait until nobody holds it, or until the deadline; 0: none. */
 may_yield void snapshot_hold_await(struct snapshot_hold *hold, uint64_t deadline_ns);
 static inline bool snapshot_holds(const struct snapshot_hold *hold)

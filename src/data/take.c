@@ -104,9 +104,7 @@ static may_yield int take_step(struct data_service *service, const struct rpc_re
     case SNAPSHOT_MARK:
         return note(service, request, DISK_DATA_SNAPSHOT);
     case SNAPSHOT_RELEASE:
-        result = snapshot_held_by(&dg->hold, step->attempt) ? 0 : -ERR_CANCELED;
-        snapshot_hold_end(&dg->hold, step->attempt);
-        return result;
+        return snapshot_hold_end(&dg->hold, step->attempt);
     case SNAPSHOT_KEEP:
         return snapshots_have(&dg->snapshots, id) ? group_flush(group) : -ERR_CANCELED;
     case SNAPSHOT_FORGET:

@@ -91,9 +91,7 @@ static may_yield int take_step(struct meta_group *mg, const struct wire_snapshot
             return -ERR_CANCELED;
         return note(mg, id, true);
     case SNAPSHOT_RELEASE:
-        result = snapshot_held_by(&mg->hold, step->attempt) ? 0 : -ERR_CANCELED;
-        snapshot_hold_end(&mg->hold, step->attempt);
-        return result;
+        return snapshot_hold_end(&mg->hold, step->attempt);
     case SNAPSHOT_KEEP:
         return snapshots_have(&mg->snapshots, id) ? group_flush(mg->group) : -ERR_CANCELED;
     case SNAPSHOT_FORGET:
