@@ -427,6 +427,16 @@ int meta_call_attr(struct client *client, const struct client_cred *cred, struct
     return result;
 }
 
+int meta_call_change(struct client *client, const struct client_cred *cred, struct meta_call *meta)
+{
+    const uint64_t ino = meta->req.ino;
+    struct wire_attr attr;
+    known_change_begins(client, ino);
+    int result = meta_call_attr(client, cred, meta, &attr);
+    known_change_ends(client, ino);
+    return result;
+}
+
 int meta_call_plain(struct client *client, const struct client_cred *cred, struct meta_call *meta)
 {
     int result = meta_call(client, cred, meta);

@@ -40,6 +40,9 @@ bool attr_plausible(const struct wire_attr *attr);
 /* meta_call for a verb that answers with attributes (validated) and nothing else. */
 may_yield must_check int meta_call_attr(struct client *client, const struct client_cred *cred,
                                         struct meta_call *meta, struct wire_attr *ret_attr);
+/* The same for a verb that changes attributes of req.ino. None are kept while it is under way. */
+may_yield must_check int meta_call_change(struct client *client, const struct client_cred *cred,
+                                          struct meta_call *meta);
 /* meta_call for a verb that answers with nothing. */
 may_yield must_check int meta_call_plain(struct client *client, const struct client_cred *cred,
                                          struct meta_call *meta);

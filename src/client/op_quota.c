@@ -287,11 +287,7 @@ int client_set_project(struct client *client, const struct client_cred *cred, ui
                        uint32_t project)
 {
     struct meta_call meta = {.type = RPC_PROJECT, .req = {.ino = ino, .rdev = project}};
-    struct wire_attr attr;
-    known_change_begins(client, ino);
-    int result = meta_call_attr(client, cred, &meta, &attr);
-    known_change_ends(client, ino);
-    return result;
+    return meta_call_change(client, cred, &meta);
 }
 
 /* ---- df -------------------------------------------------------------------------------------- */

@@ -132,9 +132,5 @@ int client_protect(struct client *client, const struct client_cred *cred, uint64
                    uint32_t flags)
 {
     struct meta_call meta = {.type = RPC_PROTECT, .req = {.ino = ino, .mode = flags}};
-    struct wire_attr attr;
-    known_change_begins(client, ino);
-    int result = meta_call_attr(client, cred, &meta, &attr);
-    known_change_ends(client, ino);
-    return result;
+    return meta_call_change(client, cred, &meta);
 }

@@ -106,11 +106,7 @@ int client_set_volume(struct client *client, const struct client_cred *cred, uin
                       bool begins)
 {
     struct meta_call meta = {.type = RPC_VOLUME, .req = {.ino = ino, .mode = begins}};
-    struct wire_attr attr;
-    known_change_begins(client, ino);
-    int result = meta_call_attr(client, cred, &meta, &attr);
-    known_change_ends(client, ino);
-    return result;
+    return meta_call_change(client, cred, &meta);
 }
 
 #define WITHDRAW_NS (10 * NS_PER_S)
