@@ -288,42 +288,47 @@ void rpc_cut(struct rpc *rpc, const struct net_addr *addr)
     rpc_calls_fail(&peer->waiting, -ERR_CONN_LOST);
 }
 
-struct waiting_call {
-    struct rpc_async async;
-    struct waitq waitq;
-    bool done;
-};
-
-static void waiting_done(struct rpc_async *async)
+static void waiter_done(struct rpc_async *async)
 {
-    struct waiting_call *waiting = container_of(async, struct waiting_call, async);
-    waiting->done = true;
-    waitq_wake_all(&waiting->waitq);
+    struct rpc_waiter *waiter = container_of(async, struct rpc_waiter, async);
+    waiter->done = true;
+    waitq_wake_all(&waiter->ended);
 }
 
-static may_yield int wait_done(struct waiting_call *waiting, struct rpc_call *call)
+void rpc_waiter_init(struct rpc_waiter *waiter, const struct rpc_call *call)
 {
-    while (!waiting->done)
-        (void)waitq_wait(&waiting->waitq, 0); /* the call has a deadline of its own */
-    call->reply = waiting->async.call.reply;
-    call->status = waiting->async.call.status;
+    *waiter = (struct rpc_waiter){.async.call = *call, .async.done = waiter_done};
+    waitq_init(&waiter->ended);
+}
+
+int rpc_waiter_wait(struct rpc_waiter *waiter)
+{
+    while (!waiter->done)
+        (void)waitq_wait(&waiter->ended, 0); /* the call has a deadline of its own */
+    return waiter->async.call.status;
+}
+
+static may_yield int wait_done(struct rpc_waiter *waiter, struct rpc_call *call)
+{
+    call->status = rpc_waiter_wait(waiter);
+    call->reply = waiter->async.call.reply;
     return call->status;
 }
 
 int rpc_call(struct rpc *rpc, const struct net_addr *to, struct rpc_call *call)
 {
-    struct waiting_call waiting = {.async.call = *call, .async.done = waiting_done};
-    waitq_init(&waiting.waitq);
-    rpc_send(rpc, to, &waiting.async);
-    return wait_done(&waiting, call);
+    struct rpc_waiter waiter;
+    rpc_waiter_init(&waiter, call);
+    rpc_send(rpc, to, &waiter.async);
+    return wait_done(&waiter, call);
 }
 
 int rpc_call_session(struct rpc *rpc, uint64_t session, struct rpc_call *call)
 {
-    struct waiting_call waiting = {.async.call = *call, .async.done = waiting_done};
-    waitq_init(&waiting.waitq);
-    rpc_send_session(rpc, session, &waiting.async);
-    return wait_done(&waiting, call);
+    struct rpc_waiter waiter;
+    rpc_waiter_init(&waiter, call);
+    rpc_send_session(rpc, session, &waiter.async);
+    return wait_done(&waiter, call);
 }
 
 void rpc_call_fini(struct rpc_call *call)

@@ -30,49 +30,33 @@ enum {
 
 /* ---- the client ------------------------------------------------------------------------------ */
 
-struct step {
-    struct rpc_async async;
-    struct waitq ended;
-    bool done;
-};
-
-static void step_done(struct rpc_async *async)
-{
-    struct step *step = container_of(async, struct step, async);
-    step->done = true;
-    waitq_wake_all(&step->ended);
-}
-
 /* Over this very connection. */
-static void step_begin(struct rpc_conn *rconn, const struct wire_fabric_req *req, struct step *step)
+static void step_begin(struct rpc_conn *rconn, const struct wire_fabric_req *req,
+                       struct rpc_waiter *step)
 {
-    *step = (struct step){
-        .async.call = {.type = RPC_FABRIC,
-                       .body = req,
-                       .deadline_ns = env_now_ns() + STEP_NS,
-                       .status = -ERR_CONN_LOST},
-        .async.done = step_done,
-        .done = !rconn->conn,
-    };
-    waitq_init(&step->ended);
+    const struct rpc_call call = {.type = RPC_FABRIC,
+                                  .body = req,
+                                  .deadline_ns = env_now_ns() + STEP_NS,
+                                  .status = -ERR_CONN_LOST};
+    rpc_waiter_init(step, &call);
+    step->done = !rconn->conn;
     if (rconn->conn)
         rpc_send(rconn->rpc, &rconn->peer->addr, &step->async);
 }
 
-static may_yield int step_end(struct step *step, struct wire_fabric_rep *ret_rep)
+static may_yield int step_end(struct rpc_waiter *step, struct wire_fabric_rep *ret_rep)
 {
-    while (!step->done)
-        (void)waitq_wait(&step->ended, 0); /* the call has a deadline of its own */
+    const int status = rpc_waiter_wait(step);
     const bool whole = rpc_reply_body(&step->async.call, ret_rep, sizeof *ret_rep, NULL);
     rpc_call_fini(&step->async.call);
-    return step->async.call.status < 0 ? step->async.call.status : whole ? 0 : -ERR_CORRUPT_WIRE;
+    return status < 0 ? status : whole ? 0 : -ERR_CORRUPT_WIRE;
 }
 
 static may_yield int join(struct rpc_conn *rconn, const struct wire_fabric_terms *terms)
 {
     struct fabric_port *port = NULL;
     struct wire_fabric_rep rep;
-    struct step step;
+    struct rpc_waiter step;
     const int dialed = fabric_dial(terms, &port);
     const struct wire_fabric_req req = {.step = dialed < 0 ? FABRIC_QUIT : FABRIC_JOIN,
                                         .error = dialed};
@@ -94,7 +78,7 @@ static may_yield void ask_fiber(void *arg)
     struct wire_fabric_req wish;
     struct wire_fabric_rep rep;
     struct net_addr reached = rconn->peer_addr;
-    struct step step;
+    struct rpc_waiter step;
     char peer[NET_ADDR_TEXT_MAX];
     if (rconn->conn)
         conn_peer_addr(rconn->conn, &reached);

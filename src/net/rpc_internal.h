@@ -217,6 +217,14 @@ struct rpc_caller rpc_caller_of(const struct conn *conn);
 /* rpc_client.c: a reply came (owned by the callee); calls end without one */
 void rpc_call_answered(struct rpc_conn *rconn, struct msg *msg);
 void rpc_calls_fail(struct list *calls, int error);
+/* A call for which a fiber waits: init, send async, wait. The wait returns the call's status. */
+struct rpc_waiter {
+    struct rpc_async async;
+    struct waitq ended;
+    bool done;
+};
+void rpc_waiter_init(struct rpc_waiter *waiter, const struct rpc_call *call);
+may_yield int rpc_waiter_wait(struct rpc_waiter *waiter);
 /* Nobody is connected to the peer: try. */
 void rpc_peer_connect(struct rpc_peer *peer);
 /* Go on over conn, which is new. Calls under way end with -ERR_CONN_LOST. */
