@@ -70,6 +70,11 @@ bool server_leads(const struct map_server *server)
     return !server->failed && raft_leader_ready(server->raft) && !server_is_outdated(server);
 }
 
+uint64_t server_map_version(const struct map_server *server)
+{
+    return server->view ? server->view->header->version : 0;
+}
+
 bool map_server_is_leader(const struct map_server *server)
 {
     return server_leads(server);
@@ -475,7 +480,7 @@ int map_server_start(struct rpc *rpc, struct store *store, const struct map_serv
     int result = server_load(server);
     if (result < 0)
         return result;
-    server->history_from_version = server->view ? server->view->header->version : 0;
+    server->history_from_version = server_map_version(server);
     if (server->view)
         rpc_hear_level(rpc, server->view->header->level);
     raft_start(server->raft, env_now_ns());

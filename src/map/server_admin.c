@@ -243,7 +243,7 @@ static may_yield void handle_node_add(void *service, struct rpc_request *request
     }
     if (result == 0)
         result = make_keys(server, &keys);
-    reply.map_version = server->view ? server->view->header->version : 0;
+    reply.map_version = server_map_version(server);
     rpc_reply(request, result, &reply, slice_of(NULL, 0), keys);
     buf_put(keys.buf);
 }
@@ -280,7 +280,7 @@ static may_yield void handle_node_change(void *service, struct rpc_request *requ
     const struct wire_node_change_req *body = request->body;
     struct wire_node_change_rep reply = {0};
     int result = node_change(server, body);
-    reply.map_version = server->view ? server->view->header->version : 0;
+    reply.map_version = server_map_version(server);
     rpc_reply(request, result, &reply, slice_of(NULL, 0), (struct buf_slice){0});
 }
 
@@ -356,7 +356,7 @@ static may_yield void handle_key_add(void *service, struct rpc_request *request)
         result = key_add(server, &body->key, (char *)text->data);
     if (result == 0)
         payload = (struct buf_slice){text, 0, (uint32_t)strlen((const char *)text->data) + 1};
-    reply.map_version = server->view ? server->view->header->version : 0;
+    reply.map_version = server_map_version(server);
     rpc_reply(request, result, &reply, slice_of(NULL, 0), payload);
     buf_put(text);
 }
@@ -376,8 +376,7 @@ static may_yield int key_revoke(struct map_server *server, uint64_t number)
 
 void server_reply_changed(const struct map_server *server, struct rpc_request *request, int result)
 {
-    const struct wire_map_changed reply = {.map_version =
-                                               server->view ? server->view->header->version : 0};
+    const struct wire_map_changed reply = {.map_version = server_map_version(server)};
     rpc_reply(request, result, &reply, slice_of(NULL, 0), (struct buf_slice){0});
 }
 

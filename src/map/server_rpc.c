@@ -111,7 +111,7 @@ static may_yield void handle_map_get(void *service, struct rpc_request *request)
     }
     note_client(server, request, true);
     struct wire_map_get_rep reply = {
-        .version = server->view ? server->view->header->version : 0,
+        .version = server_map_version(server),
         .leader = server->failed ? 0 : raft_leader(server->raft),
         .key = request->caller.key,
     };
@@ -377,7 +377,7 @@ static may_yield void handle_group_change(void *service, struct rpc_request *req
     int result = group_change(server, body);
     if (result == 0)
         log_info("group-change", "group=%u op=%u node=%u", body->group, body->op, body->node);
-    reply.map_version = server->view ? server->view->header->version : 0;
+    reply.map_version = server_map_version(server);
     rpc_reply(request, result, &reply, slice_of(NULL, 0), (struct buf_slice){0});
 }
 
