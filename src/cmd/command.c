@@ -218,6 +218,14 @@ char *command_take_secret(const char *word)
     return secret;
 }
 
+int command_refuse_option(const char *name, const char *text, const char *fix)
+{
+    return report_error(EX_USAGE,
+                        &(struct report){.what = report_text("--%s cannot be '%s'", name, text),
+                                         .effect = "nothing was changed",
+                                         .fix = fix});
+}
+
 /* min and max: as the user would write them. */
 static bool refuse_value(const char *name, const char *text, const char *min, const char *max)
 {

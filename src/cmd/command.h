@@ -65,6 +65,8 @@ must_check bool command_number(const struct command_line *line, const char *name
                                uint64_t max, uint64_t *ret_value);
 must_check bool command_size(const struct command_line *line, const char *name, uint64_t min,
                              uint64_t max, uint64_t *ret_bytes);
+/* Tell the user that the option cannot have this value. Returns EX_USAGE. */
+int command_refuse_option(const char *name, const char *text, const char *fix);
 /* A number or a size that is no option's value. These say nothing. */
 must_check bool command_parse_number(const char *text, uint64_t min, uint64_t max,
                                      uint64_t *ret_value);

@@ -23,6 +23,17 @@ static int no_such_node(const struct demo *demo, const char *text)
                                                             demo->node_count, demo->node_count)});
 }
 
+/* Read the demo cluster, and find the server that the argument names. Returns an exit code. */
+static int named_node(const struct command_line *line, struct demo *demo,
+                      const struct demo_node **node)
+{
+    int exit_code = demo_dir_require(command_value(line, "dir"), demo);
+    if (exit_code != EX_OK)
+        return exit_code;
+    *node = demo_find_node(demo, line->arguments[0]);
+    return *node ? EX_OK : no_such_node(demo, line->arguments[0]);
+}
+
 static int signal_number(const char *name)
 {
     static const struct {
@@ -47,12 +58,10 @@ int command_demo_kill(const struct command_line *line)
                             &(struct report){.what = report_text("no such signal: %s", name),
                                              .fix = "use KILL, STOP, CONT or TERM"});
     struct demo demo;
-    int exit_code = demo_dir_require(command_value(line, "dir"), &demo);
+    const struct demo_node *node;
+    int exit_code = named_node(line, &demo, &node);
     if (exit_code != EX_OK)
         return exit_code;
-    const struct demo_node *node = demo_find_node(&demo, line->arguments[0]);
-    if (!node)
-        return no_such_node(&demo, line->arguments[0]);
     struct process process;
     demo_node_process(&demo, node->id, &process);
     int result = process_signal(&process, number);
@@ -77,12 +86,10 @@ int command_demo_kill(const struct command_line *line)
 int command_demo_start(const struct command_line *line)
 {
     struct demo demo;
-    int exit_code = demo_dir_require(command_value(line, "dir"), &demo);
+    const struct demo_node *node;
+    int exit_code = named_node(line, &demo, &node);
     if (exit_code != EX_OK)
         return exit_code;
-    const struct demo_node *node = demo_find_node(&demo, line->arguments[0]);
-    if (!node)
-        return no_such_node(&demo, line->arguments[0]);
     uint32_t started;
     exit_code = demo_nodes_start(&demo, node, &started);
     if (exit_code == EX_OK) {

@@ -103,11 +103,7 @@ int key_rights_parse(const struct command_line *line, struct map_rights *ret_rig
         const struct option_parser *parser = &parsers[i];
         const char *text = command_value(line, parser->name);
         if (text && !parser->parse(text, &rights))
-            return report_error(
-                EX_USAGE,
-                &(struct report){.what = report_text("--%s cannot be '%s'", parser->name, text),
-                                 .effect = "nothing was changed",
-                                 .fix = parser->fix});
+            return command_refuse_option(parser->name, text, parser->fix);
     }
     if (!map_rights_valid(&rights, KEY_MOUNT))
         return report_error(EX_USAGE,

@@ -329,11 +329,7 @@ static may_yield int act_set(struct file_job *job)
         const struct setting *row = &setting_rows[i];
         const char *text = command_value(job->line, row->name);
         if (text && !row->parse(text, &settings))
-            return report_error(
-                EX_USAGE,
-                &(struct report){.what = report_text("--%s cannot be '%s'", row->name, text),
-                                 .effect = "nothing was changed",
-                                 .fix = row->fix});
+            return command_refuse_option(row->name, text, row->fix);
     }
     int exit_code = addresses ? set_addresses(addresses, &settings) : EX_OK;
     if (exit_code != EX_OK)

@@ -171,18 +171,13 @@ static may_yield void fence_fiber(void *arg)
         else
             (void)waitq_wait(&node->beats, env_now_ns() + FENCE_CHECK_NS); /* look again */
     }
-    if (why == -ERR_FENCED)
+    if (why == -ERR_FENCED || why == -ERR_CORRUPT_DISK)
         log_error("node-fenced",
-                  "node=%u disk=%s why=\"its disk failed\" effect=\"the server stops; its groups "
+                  "node=%u disk=%s why=\"%s\" effect=\"the server stops; its groups "
                   "go on with their other members\" fix=\"claudefs device replace %s NEW\"",
-                  node->config.node, node->options.disk_path, node->options.disk_path);
-    else if (why == -ERR_CORRUPT_DISK)
-        log_error(
-            "node-fenced",
-            "node=%u disk=%s why=\"a part of its metadata cannot be read\" effect=\"the server "
-            "stops; its groups go on with their other members\" "
-            "fix=\"claudefs device replace %s NEW\"",
-            node->config.node, node->options.disk_path, node->options.disk_path);
+                  node->config.node, node->options.disk_path,
+                  why == -ERR_FENCED ? "its disk failed" : "a part of its metadata cannot be read",
+                  node->options.disk_path);
     else if (why == -ERR_WRONG_VERSION)
         log_error(
             "node-outdated",
