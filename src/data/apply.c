@@ -51,13 +51,12 @@ int data_rows_drop(const struct data_effect *effect, struct file_id file, uint64
 {
     struct store_iter *iter = data_iter_take(effect->service, effect->store);
     struct data_key from, bound;
-    struct slice key, value;
+    struct slice key;
     struct data_row row;
     int result;
     data_object_keys(effect->group, file, first, ended, &from, &bound);
     store_iter_seek(iter, data_key_slice(&from));
-    while ((result = store_iter_next(iter, data_key_slice(&bound), &key, &value)) == 1 &&
-           data_key_last(key) < end && (result = data_row_parse(key, value, &row)) == 0) {
+    while ((result = data_row_next(iter, &bound, &key, &row)) == 1 && data_key_last(key) < end) {
         data_row_free(effect->batch, &row);
         store_batch_del(effect->batch, key);
     }
