@@ -60,8 +60,6 @@
 struct image_inode *image_find(const struct delegated *all, uint64_t ino)
 {
     struct htable_node *node = htable_first(&all->inodes, hash_u64(ino));
-    while (node && container_of(node, struct image_inode, node)->attr.ino != ino)
-        node = htable_next(node);
     return node ? container_of(node, struct image_inode, node) : NULL;
 }
 

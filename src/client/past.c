@@ -51,13 +51,8 @@ void client_pasts_init(struct client_pasts *pasts)
 
 static struct past_row *find(const struct client_pasts *pasts, uint64_t number)
 {
-    struct htable_node *node;
-    for (node = htable_first(&pasts->rows, hash_u64(number)); node; node = htable_next(node)) {
-        struct past_row *row = container_of(node, struct past_row, node);
-        if (row->number == number)
-            return row;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&pasts->rows, hash_u64(number));
+    return node ? container_of(node, struct past_row, node) : NULL;
 }
 
 static void use(struct client_pasts *pasts, struct past_row *row)

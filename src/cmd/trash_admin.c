@@ -76,13 +76,8 @@ static bool is_at(const char *dir, struct slice name, const char *top)
 
 static const struct dir *known_dir(const struct search *search, uint64_t ino)
 {
-    struct htable_node *node;
-    for (node = htable_first(&search->dirs, hash_u64(ino)); node; node = htable_next(node)) {
-        const struct dir *dir = container_of(node, struct dir, node);
-        if (dir->ino == ino)
-            return dir;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&search->dirs, hash_u64(ino));
+    return node ? container_of(node, struct dir, node) : NULL;
 }
 
 static const struct dir *learn_dir(struct search *search, uint64_t ino, const char *path,

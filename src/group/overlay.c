@@ -8,8 +8,8 @@
  * O1. A node's key and value lie in its record, which the node references.
  * O2. For each key the node's seq is that of the newest prepared record that touches it. */
 #include "base/assert.h"
-#include "base/hash.h"
 #include "base/mem.h"
+#include "base/skip.h"
 #include "group/group_internal.h"
 
 void overlay_init(struct overlay *overlay)
@@ -41,17 +41,6 @@ struct overlay_node *overlay_find(const struct overlay *overlay, struct slice ke
     return node && slice_equal(node->key, key) ? node : NULL;
 }
 
-static uint32_t levels_draw(struct overlay *overlay)
-{
-    uint64_t bits = hash_u64(overlay->random++);
-    uint32_t levels = 1;
-    while (levels < GROUP_OVERLAY_LEVELS && (bits & 3) == 0) {
-        levels++;
-        bits >>= 2;
-    }
-    return levels;
-}
-
 static void set(struct overlay *overlay, struct slice key, struct slice value,
                 struct group_record *record)
 {
@@ -69,7 +58,8 @@ static void set(struct overlay *overlay, struct slice key, struct slice value,
         return;
     }
     node = mem_alloc(sizeof *node);
-    *node = (struct overlay_node){key, value, record->seq, record, levels_draw(overlay), {0}};
+    *node = (struct overlay_node){
+        key, value, record->seq, record, skip_height(&overlay->random, GROUP_OVERLAY_LEVELS), {0}};
     for (uint32_t level = 0; level < node->levels; level++) {
         node->next[level] = before[level]->next[level];
         before[level]->next[level] = node;

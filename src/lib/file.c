@@ -32,8 +32,6 @@ static atomic_uint opens; /* F1; nothing is ordered by it */
 static struct lib_file *find(const struct cfs *fs, int fd)
 {
     struct htable_node *node = htable_first(&fs->files, hash_u64((uint64_t)fd));
-    while (node && container_of(node, struct lib_file, node)->fd != fd)
-        node = htable_next(node);
     return node ? container_of(node, struct lib_file, node) : NULL;
 }
 

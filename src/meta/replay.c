@@ -43,12 +43,9 @@ _Static_assert(META_REPLAY_TTL_NS > MAP_ASK_MEMORY_NS + MAP_ASK_TRY_NS, "clients
 
 static struct meta_caller *caller_take(struct meta_group *mg, uint64_t session, uint64_t now_ns)
 {
-    struct htable_node *node;
-    for (node = htable_first(&mg->callers, hash_u64(session)); node; node = htable_next(node)) {
-        struct meta_caller *caller = container_of(node, struct meta_caller, node);
-        if (caller->session == session)
-            return caller;
-    }
+    struct htable_node *node = htable_first(&mg->callers, hash_u64(session));
+    if (node)
+        return container_of(node, struct meta_caller, node);
     struct meta_caller *caller = mem_zalloc(sizeof *caller);
     caller->session = session;
     caller->last_ns = now_ns;

@@ -499,12 +499,7 @@ static void enqueue(struct fetch *fetch, const struct offer *theirs)
 static struct fetch *find(const struct site *site, uint64_t ino)
 {
     struct htable_node *node = htable_first(&site->fetcher->all, hash_u64(ino));
-    for (; node; node = htable_next(node)) {
-        struct fetch *fetch = container_of(node, struct fetch, node);
-        if (fetch->head.ino == ino)
-            return fetch;
-    }
-    return NULL;
+    return node ? container_of(node, struct fetch, node) : NULL;
 }
 
 void fetch_drop(struct site *site, uint64_t ino)

@@ -66,14 +66,8 @@ void extents_fini(struct store *store)
 
 struct extent_fresh *fresh_find(struct store *store, struct store_extent extent)
 {
-    struct htable *table = &store->extents.fresh;
-    for (struct htable_node *link = htable_first(table, hash_u64(extent.block)); link;
-         link = htable_next(link)) {
-        struct extent_fresh *fresh = container_of(link, struct extent_fresh, hash);
-        if (fresh->block == extent.block)
-            return fresh;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&store->extents.fresh, hash_u64(extent.block));
+    return node ? container_of(node, struct extent_fresh, hash) : NULL;
 }
 
 static void fresh_add(struct store *store, struct store_extent extent, uint32_t crc, uint64_t seq)

@@ -24,6 +24,7 @@
 
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/skip.h"
 
 enum { CHUNK_BYTES = 256 << 10, ARENA_ALIGN = 8, LATE_BYTES = 64 << 10, TOGETHER = 16 };
 enum { CACHED_ROWS = 8192 }; /* so many fit into a core's cache: to warm them doubles the work */
@@ -94,17 +95,6 @@ static void *arena_take(struct memtable *table, uint32_t bytes)
 }
 
 /* One level in four rises: 1.33 pointers per row. */
-static uint16_t random_height(struct memtable *table)
-{
-    uint64_t bits = hash_u64(table->random++);
-    uint16_t height = 1;
-    while (height < MEMTABLE_HEIGHT && (bits & 3) == 0) {
-        height++;
-        bits >>= 2;
-    }
-    return height;
-}
-
 struct probe {
     struct slice key;
     uint64_t head[2];
@@ -190,7 +180,7 @@ static struct memtable_row *row_make(struct memtable *table, struct slice key)
     struct memtable_row *row = descend(table, &probe, path);
     if (row && slice_equal(memtable_key(row), key))
         return row;
-    uint16_t height = random_height(table);
+    uint16_t height = skip_height(&table->random, MEMTABLE_HEIGHT);
     row = arena_take(table, (uint32_t)(sizeof *row + height * sizeof(void *)) + key.bytes);
     *row = (struct memtable_row){
         .key_bytes = (uint16_t)key.bytes, .height = height, .head = {probe.head[0], probe.head[1]}};

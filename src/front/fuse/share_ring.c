@@ -69,14 +69,8 @@ struct ring {
 
 static struct ring *find(const struct fuse_share *share, uint64_t fh)
 {
-    struct htable_node *node =
-        share->rings.count ? htable_first(&share->rings, hash_u64(fh)) : NULL;
-    for (; node; node = htable_next(node)) {
-        struct ring *ring = container_of(node, struct ring, node);
-        if (ring->fh == fh)
-            return ring;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&share->rings, hash_u64(fh));
+    return node ? container_of(node, struct ring, node) : NULL;
 }
 
 /* R8 */

@@ -34,14 +34,8 @@ enum { PAGES_MIN = 2 * SHARE_FILL_MAX / SHARE_PAGE_BYTES, PAGES_MAX = 1 << 28, V
 
 struct window *window_find(const struct fuse_share *share, uint64_t ino)
 {
-    struct htable_node *node =
-        share->windows.count ? htable_first(&share->windows, hash_u64(ino)) : NULL;
-    for (; node; node = htable_next(node)) {
-        struct window *window = container_of(node, struct window, node);
-        if (window->ino == ino)
-            return window;
-    }
-    return NULL;
+    struct htable_node *node = htable_first(&share->windows, hash_u64(ino));
+    return node ? container_of(node, struct window, node) : NULL;
 }
 
 static uint64_t pages_max(const struct fuse_share *share)
