@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "front/fuse/keep.h"
+#include "front/fuse/request_test_util.h"
 #include "stage.h"
 
 enum { STEPS_MAX = 64, ARGUMENTS = 512 };
@@ -51,27 +52,11 @@ static int64_t device_writev(struct fuse_device *device, const struct iovec *par
 
 static void serve(uint32_t opcode, uint64_t ino, struct slice fixed, struct slice rest)
 {
-    struct fuse_request request = {
-        .front = &world.front, .device = &world.device, .begun_ns = env_now_ns()};
-    const struct fuse_in_header head = {.len = (uint32_t)(sizeof head + fixed.bytes + rest.bytes),
-                                        .opcode = opcode,
-                                        .unique = 2,
-                                        .nodeid = ino};
-    struct buf *buf = buf_new(head.len);
-    struct writer writer;
-    struct client_work work;
-    writer_init(&writer, buf->data, head.len);
-    writer_put(&writer, &head, sizeof head);
-    writer_put(&writer, fixed.data, fixed.bytes);
-    writer_put(&writer, rest.data, rest.bytes);
+    const struct fuse_in_header head = {.opcode = opcode, .unique = 2, .nodeid = ino};
+    struct fuse_request request = test_request(&world.front, &world.device);
     client_patience_init(&request.patience);
-    client_work_begin(&work, world.front.client, NULL);
-    const int result = fuse_request_begin(&request, buf, head.len);
-    assert(result == 0);
-    fuse_request_serve(&request);
-    client_work_end(&work);
-    assert(request.replied);
-    buf_put(buf);
+    const bool served = test_serve(&request, head, fixed, rest, NULL);
+    assert(served && request.replied);
 }
 
 static void open_handle(uint32_t index)

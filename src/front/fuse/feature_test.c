@@ -12,6 +12,7 @@
 
 #include "client/client_test_util.h"
 #include "front/fuse/keep.h"
+#include "front/fuse/request_test_util.h"
 
 #define LOCKED_NS (500 * NS_PER_MS)
 
@@ -54,19 +55,9 @@ static may_yield int64_t test_notify(struct fuse_device *self, const struct iove
 
 static may_yield void serve(uint32_t opcode, const void *in, uint32_t bytes)
 {
-    const struct fuse_in_header head = {
-        .len = (uint32_t)sizeof head + bytes, .opcode = opcode, .unique = 2, .nodeid = 1};
-    struct fuse_request request = {
-        .front = &test.front, .device = &test.device, .begun_ns = env_now_ns()};
-    struct client_work work;
-    struct buf *buf = buf_new(head.len);
-    memcpy(buf->data, &head, sizeof head);
-    memcpy(buf->data + sizeof head, in, bytes);
-    client_work_begin(&work, test.front.client, NULL);
-    CHECK(fuse_request_begin(&request, buf, head.len) == 0);
-    fuse_request_serve(&request);
-    client_work_end(&work);
-    buf_put(buf);
+    const struct fuse_in_header head = {.opcode = opcode, .unique = 2, .nodeid = 1};
+    struct fuse_request request = test_request(&test.front, &test.device);
+    CHECK(test_serve(&request, head, slice_of(in, bytes), (struct slice){0}, NULL));
 }
 
 static may_yield struct fuse_init_out init(uint32_t minor, uint32_t flags, uint32_t switched)

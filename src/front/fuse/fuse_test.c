@@ -17,6 +17,7 @@
 #include "base/random.h"
 #include "client/fake_server_test.h"
 #include "front/fuse/keep.h"
+#include "front/fuse/request_test_util.h"
 
 /* ---- a device that remembers what was written to it ---------------------------------------- */
 
@@ -78,18 +79,12 @@ struct call {
 
 static void serve_bytes(const void *bytes, uint32_t count)
 {
-    struct fuse_request request = {
-        .front = &front, .device = &device.device, .begun_ns = env_now_ns()};
+    struct fuse_request request = test_request(&front, &device.device);
     struct buf *buf = buf_new(count);
     memcpy(buf->data, bytes, count);
     device.replies = 0;
     device.reply_bytes = 0;
-    struct client_work work;
-    client_work_begin(&work, front.client, NULL);
-    if (fuse_request_begin(&request, buf, count) == 0)
-        fuse_request_serve(&request);
-    client_work_end(&work);
-    buf_put(buf);
+    (void)test_serve_buf(&request, buf, count, NULL); /* callers count the replies */
 }
 
 /* The error of the reply (0 or -errno); 1: no reply. */

@@ -15,6 +15,7 @@
 
 #include "client/client_test_util.h"
 #include "front/fuse/keep.h"
+#include "front/fuse/request_test_util.h"
 
 enum { THREAD = 1 << 30 };
 
@@ -55,26 +56,11 @@ static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, 
 
 static int serve(uint32_t opcode, uint64_t node, struct slice fixed, const char *name)
 {
-    struct fuse_request request = {
-        .front = &test.front, .device = &test.device, .begun_ns = env_now_ns()};
-    const size_t name_bytes = name ? strlen(name) + 1 : 0;
-    const struct fuse_in_header head = {.len = (uint32_t)(sizeof head + fixed.bytes + name_bytes),
-                                        .opcode = opcode,
-                                        .unique = test.unique += 2,
-                                        .nodeid = node,
-                                        .pid = THREAD};
-    struct buf *buf = buf_new(head.len);
-    struct writer writer;
-    struct client_work work;
-    writer_init(&writer, buf->data, head.len);
-    writer_put(&writer, &head, sizeof head);
-    writer_put(&writer, fixed.data, fixed.bytes);
-    writer_put(&writer, name ? name : "", name_bytes);
-    client_work_begin(&work, test.front.client, test.work);
-    CHECK(fuse_request_begin(&request, buf, head.len) == 0);
-    fuse_request_serve(&request);
-    client_work_end(&work);
-    buf_put(buf);
+    const struct fuse_in_header head = {
+        .opcode = opcode, .unique = test.unique += 2, .nodeid = node, .pid = THREAD};
+    struct fuse_request request = test_request(&test.front, &test.device);
+    CHECK(
+        test_serve(&request, head, fixed, slice_of(name, name ? strlen(name) + 1 : 0), test.work));
     return test.error;
 }
 

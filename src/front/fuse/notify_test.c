@@ -14,6 +14,7 @@
 
 #include "client/client_test_util.h"
 #include "front/fuse/keep.h"
+#include "front/fuse/request_test_util.h"
 
 enum { ASKER = 2, OTHERS = 4 }; /* numbers of requests: answers to the first are looked at */
 
@@ -95,12 +96,6 @@ static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts
     return head->len;
 }
 
-static struct fuse_request request_now(void)
-{
-    return (struct fuse_request){
-        .front = &test.front, .device = &test.device, .begun_ns = env_now_ns()};
-}
-
 /* Another file takes the place of ours in the table of sizes. */
 static void displace(void)
 {
@@ -109,20 +104,9 @@ static void displace(void)
 
 static void kernel_send_as(uint32_t opcode, uint64_t node, uint64_t unique, struct slice in)
 {
-    const struct fuse_in_header head = {.len = (uint32_t)(sizeof head + in.bytes),
-                                        .opcode = opcode,
-                                        .unique = unique,
-                                        .nodeid = node};
-    struct fuse_request request = request_now();
-    struct client_work work;
-    struct buf *buf = buf_new(head.len);
-    memcpy(buf->data, &head, sizeof head);
-    memcpy(buf->data + sizeof head, in.data, in.bytes);
-    client_work_begin(&work, test.front.client, NULL);
-    CHECK(fuse_request_begin(&request, buf, head.len) == 0);
-    fuse_request_serve(&request);
-    client_work_end(&work);
-    buf_put(buf);
+    const struct fuse_in_header head = {.opcode = opcode, .unique = unique, .nodeid = node};
+    struct fuse_request request = test_request(&test.front, &test.device);
+    CHECK(test_serve(&request, head, in, (struct slice){0}, NULL));
 }
 
 static void kernel_send(uint32_t opcode, uint64_t node, const void *in, uint32_t bytes)
@@ -195,7 +179,7 @@ static uint64_t kernel_ask(uint64_t size, enum moment moment)
     const uint64_t version = test.version;
     if (moment == BEFORE_READ)
         recall();
-    struct fuse_request request = request_now();
+    struct fuse_request request = test_request(&test.front, &test.device);
     if (moment == BEFORE_ANSWER)
         recall();
     (void)fuse_tell_size(&request, &attr);
@@ -243,7 +227,7 @@ static void body(void)
 
     kernel_create(100); /* a listing makes it longer */
     const struct wire_attr listed = {.ino = test.ino, .mode = S_IFREG, .size = 5000};
-    struct fuse_request request = request_now();
+    struct fuse_request request = test_request(&test.front, &test.device);
     struct fuse_entry_out entry;
     fuse_entry_encode(&request, &listed, &entry);
     test.size = entry.attr.size;
@@ -399,7 +383,7 @@ static void questions_wait(void)
 
 static void slow_writer(void *arg)
 {
-    struct fuse_request request = request_now();
+    struct fuse_request request = test_request(&test.front, &test.device);
     struct fuse_passage passage;
     request.head.nodeid = test.ino;
     lock();

@@ -18,6 +18,7 @@
 #include "client/client_test_util.h"
 #include "env/gather.h"
 #include "front/fuse/keep.h"
+#include "front/fuse/request_test_util.h"
 
 enum { PAGE = 4096, DROPS_MAX = 4 };
 
@@ -53,28 +54,13 @@ static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, 
 
 static void serve(uint32_t opcode, struct slice fixed, struct slice rest)
 {
-    struct fuse_request request = {
-        .front = &test.front, .device = &test.device, .begun_ns = env_now_ns()};
-    const struct fuse_in_header head = {.len = (uint32_t)(sizeof head + fixed.bytes + rest.bytes),
-                                        .opcode = opcode,
-                                        .unique = 2,
-                                        .pid = test.thread,
-                                        .nodeid = test.ino};
-    struct buf *buf = buf_new(head.len);
-    struct writer writer;
-    struct client_work work;
-    writer_init(&writer, buf->data, head.len);
-    writer_put(&writer, &head, sizeof head);
-    writer_put(&writer, fixed.data, fixed.bytes);
-    writer_put(&writer, rest.data, rest.bytes);
+    const struct fuse_in_header head = {
+        .opcode = opcode, .unique = 2, .nodeid = test.ino, .pid = test.thread};
+    struct fuse_request request = test_request(&test.front, &test.device);
     test.replied = false;
     test.drop_count = 0;
-    client_work_begin(&work, test.front.client, NULL);
-    CHECK(fuse_request_begin(&request, buf, head.len) == 0);
-    fuse_request_serve(&request);
-    client_work_end(&work);
+    CHECK(test_serve(&request, head, fixed, rest, NULL));
     CHECK(test.replied);
-    buf_put(buf);
 }
 
 /* With a file that is open for reading and writing. */

@@ -12,6 +12,7 @@
 
 #include "client/client_test_util.h"
 #include "front/fuse/keep.h"
+#include "front/fuse/request_test_util.h"
 #include "front/fuse/share.h"
 
 enum { FILE_BYTES = 256 << 10, BYTES = 100, USER = 1000, OPEN_MAX = 64 };
@@ -52,19 +53,9 @@ static int64_t test_notify(struct fuse_device *self, const struct iovec *parts, 
 
 static void serve(uint32_t opcode, const void *in, uint32_t bytes)
 {
-    struct fuse_request request = {
-        .front = &test.front, .device = &test.device, .begun_ns = env_now_ns()};
-    const struct fuse_in_header head = {
-        .len = (uint32_t)sizeof head + bytes, .opcode = opcode, .unique = 2, .nodeid = test.ino};
-    struct buf *buf = buf_new(head.len);
-    struct client_work work;
-    memcpy(buf->data, &head, sizeof head);
-    memcpy(buf->data + sizeof head, in, bytes);
-    client_work_begin(&work, test.front.client, NULL);
-    CHECK(fuse_request_begin(&request, buf, head.len) == 0);
-    fuse_request_serve(&request);
-    client_work_end(&work);
-    buf_put(buf);
+    const struct fuse_in_header head = {.opcode = opcode, .unique = 2, .nodeid = test.ino};
+    struct fuse_request request = test_request(&test.front, &test.device);
+    CHECK(test_serve(&request, head, slice_of(in, bytes), (struct slice){0}, NULL));
 }
 
 /* With a file of zeroes. The client knows that servers have room. */
