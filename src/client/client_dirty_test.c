@@ -51,13 +51,6 @@ static int sync_ino(struct client *client, uint64_t ino)
     return result;
 }
 
-static void run(void (*body)(void))
-{
-    fake_start(21);
-    fake_run(body);
-    fake_free();
-}
-
 /* ---- closed files ---------------------------------------------------------------------------- */
 
 static void closed_body(void)
@@ -84,7 +77,7 @@ static void closed_body(void)
 
 static void closed_file_remembers_what_was_lost(void **state)
 {
-    run(closed_body);
+    fake_play(21, closed_body);
 }
 
 static void flushed_body(void)
@@ -104,7 +97,7 @@ static void flushed_body(void)
 
 static void closed_file_that_was_flushed_is_forgotten(void **state)
 {
-    run(flushed_body);
+    fake_play(21, flushed_body);
 }
 
 /* Servers that are cut off start anew with all that they had flushed. */
@@ -132,7 +125,7 @@ static void came_back_body(void)
 
 static void what_came_back_is_not_lost(void **state)
 {
-    run(came_back_body);
+    fake_play(21, came_back_body);
 }
 
 static void open_flushed_body(void)
@@ -154,7 +147,7 @@ static void open_flushed_body(void)
 
 static void open_file_is_flushed_regularly(void **state)
 {
-    run(open_flushed_body);
+    fake_play(21, open_flushed_body);
 }
 
 /* Closed files wait for a silent group, as many as may: the next change goes on nevertheless, and
@@ -183,7 +176,7 @@ static void crowded_body(void)
 
 static void closed_files_of_a_silent_group_block_nobody(void **state)
 {
-    run(crowded_body);
+    fake_play(21, crowded_body);
 }
 
 static void late_flush_body(void)
@@ -203,7 +196,7 @@ static void late_flush_body(void)
 
 static void flush_in_a_later_life_proves_nothing(void **state)
 {
-    run(late_flush_body);
+    fake_play(21, late_flush_body);
 }
 
 static void cut_by_path_body(void)
@@ -221,7 +214,7 @@ static void cut_by_path_body(void)
 
 static void truncation_without_an_open_file_counts(void **state)
 {
-    run(cut_by_path_body);
+    fake_play(21, cut_by_path_body);
 }
 
 static void gone_back_body(void)
@@ -244,7 +237,7 @@ static void gone_back_body(void)
 
 static void open_file_goes_back_with_its_servers(void **state)
 {
-    run(gone_back_body);
+    fake_play(21, gone_back_body);
 }
 
 /* ---- directories ----------------------------------------------------------------------------- */
@@ -279,7 +272,7 @@ static void directories_body(void)
 
 static void each_directory_is_told_of_its_loss(void **state)
 {
-    run(directories_body);
+    fake_play(21, directories_body);
 }
 
 /* ---- several fsyncs -------------------------------------------------------------------------- */
@@ -321,7 +314,7 @@ static void beside_body(void)
 
 static void fsyncs_beside_each_other_all_wait(void **state)
 {
-    run(beside_body);
+    fake_play(21, beside_body);
 }
 
 static void failed_body(void)
@@ -346,7 +339,7 @@ static void failed_body(void)
 
 static void failed_fsync_has_told(void **state)
 {
-    run(failed_body);
+    fake_play(21, failed_body);
 }
 
 static void all_body(void)
@@ -369,7 +362,7 @@ static void all_body(void)
 
 static void sync_of_all_covers_each_inode(void **state)
 {
-    run(all_body);
+    fake_play(21, all_body);
 }
 
 int main(void)

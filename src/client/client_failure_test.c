@@ -35,9 +35,7 @@ static void exactly_once_body(void)
 
 static void exactly_once(void **state)
 {
-    fake_start(5);
-    fake_run(exactly_once_body);
-    fake_free();
+    fake_play(5, exactly_once_body);
 }
 
 static bool same_request(const struct wire_obj_req *a, const struct wire_obj_req *b)
@@ -83,9 +81,7 @@ static void object_once_body(void)
 
 static void object_once(void **state)
 {
-    fake_start(5);
-    fake_run(object_once_body);
-    fake_free();
+    fake_play(5, object_once_body);
 }
 
 static void deadline_body(void)
@@ -109,9 +105,7 @@ static void deadline_body(void)
 
 static void deadline(void **state)
 {
-    fake_start(6);
-    fake_run(deadline_body);
-    fake_free();
+    fake_play(6, deadline_body);
 }
 
 /* ---- patience ---------------------------------------------------------------------------- */
@@ -170,9 +164,7 @@ static void patience_body(void)
 
 static void patience(void **state)
 {
-    fake_start(6);
-    fake_run(patience_body);
-    fake_free();
+    fake_play(6, patience_body);
 }
 
 /* The server does it at once, but its answers are lost for a while. */
@@ -222,9 +214,7 @@ static void killed_body(void)
 
 static void killed(void **state)
 {
-    fake_start(6);
-    fake_run(killed_body);
-    fake_free();
+    fake_play(6, killed_body);
 }
 
 /* df has an answer though the root's server is silent, and at once if no server answers. */
@@ -263,9 +253,7 @@ static void silent_root_body(void)
 
 static void silent_root(void **state)
 {
-    fake_start(6);
-    fake_run(silent_root_body);
-    fake_free();
+    fake_play(6, silent_root_body);
 }
 
 /* More changes than there are slots, and a group that is silent: all end in time, not one after the
@@ -304,9 +292,7 @@ static void crowd_body(void)
 
 static void crowd_ends_in_time(void **state)
 {
-    fake_start(7);
-    fake_run(crowd_body);
-    fake_free();
+    fake_play(7, crowd_body);
 }
 
 /* Threads without an adapter's patience change one file, and wait for each other. */
@@ -360,9 +346,7 @@ static void queue_body(void)
 
 static void timeouts_do_not_add_up(void **state)
 {
-    fake_start(7);
-    fake_run(queue_body);
-    fake_free();
+    fake_play(7, queue_body);
 }
 
 static void damaged_reply_body(void)
@@ -392,9 +376,7 @@ static void damaged_reply_body(void)
 
 static void damaged_reply(void **state)
 {
-    fake_start(7);
-    fake_run(damaged_reply_body);
-    fake_free();
+    fake_play(7, damaged_reply_body);
 }
 
 static void take_over_fiber(void *arg)
@@ -428,9 +410,7 @@ static void failover_body(void)
 
 static void failover(void **state)
 {
-    fake_start(8);
-    fake_run(failover_body);
-    fake_free();
+    fake_play(8, failover_body);
 }
 
 /* The primary ceases to serve, and is named again before the client sees that nobody leads. */
@@ -449,9 +429,7 @@ static void named_again_body(void)
 
 static void named_again(void **state)
 {
-    fake_start(14);
-    fake_run(named_again_body);
-    fake_free();
+    fake_play(14, named_again_body);
 }
 
 static void silent_fiber(void *arg)
@@ -477,9 +455,7 @@ static void silence_body(void)
 
 static void silence(void **state)
 {
-    fake_start(9);
-    fake_run(silence_body);
-    fake_free();
+    fake_play(9, silence_body);
 }
 
 static void rejoin_fiber(void *arg)
@@ -509,9 +485,7 @@ static void close_in_silence_body(void)
 
 static void close_in_silence(void **state)
 {
-    fake_start(9);
-    fake_run(close_in_silence_body);
-    fake_free();
+    fake_play(9, close_in_silence_body);
 }
 
 /* More files are closed than the client collects (R2 in release.c), and their group is silent. */
@@ -538,9 +512,7 @@ static void many_closes_body(void)
 
 static void many_closes(void **state)
 {
-    fake_start(9);
-    fake_run(many_closes_body);
-    fake_free();
+    fake_play(9, many_closes_body);
 }
 
 /* ---- everything at once --------------------------------------------------------------------- */
@@ -707,9 +679,7 @@ static void end_body(void)
 
 static void end_waits_for_closed_files(void **state)
 {
-    fake_start(13);
-    fake_run(end_body);
-    fake_free();
+    fake_play(13, end_body);
 }
 
 /* ---- directory syncs ------------------------------------------------------------------------- */
@@ -763,9 +733,7 @@ static void dir_sync_body(void)
 
 static void directory_sync_tells_of_loss(void **state)
 {
-    fake_start(12);
-    fake_run(dir_sync_body);
-    fake_free();
+    fake_play(12, dir_sync_body);
 }
 
 int main(void)

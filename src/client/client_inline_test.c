@@ -120,9 +120,7 @@ static struct scene {
 static void play(void **state)
 {
     const struct scene *scene = *state;
-    fake_start(1);
-    fake_run(scene->body);
-    fake_free();
+    fake_play(1, scene->body);
 }
 
 int main(void)

@@ -88,9 +88,7 @@ static void small_file_body(void)
 
 static void small_file(void **state)
 {
-    fake_start(1);
-    fake_run(small_file_body);
-    fake_free();
+    fake_play(1, small_file_body);
 }
 
 static void spill_body(void)
@@ -119,9 +117,7 @@ static void spill_body(void)
 
 static void spill(void **state)
 {
-    fake_start(2);
-    fake_run(spill_body);
-    fake_free();
+    fake_play(2, spill_body);
 }
 
 static void append_body(void)
@@ -168,9 +164,7 @@ static void append_body(void)
 
 static void append(void **state)
 {
-    fake_start(13);
-    fake_run(append_body);
-    fake_free();
+    fake_play(13, append_body);
 }
 
 /* ---- a truncation between the parts of a write --------------------------------------------- */
@@ -228,16 +222,12 @@ static void cut_before_open_body(void)
 
 static void cut_before_open(void **state)
 {
-    fake_start(1);
-    fake_run(cut_before_open_body);
-    fake_free();
+    fake_play(1, cut_before_open_body);
 }
 
 static void overtaken(void **state)
 {
-    fake_start(14);
-    fake_run(overtaken_body);
-    fake_free();
+    fake_play(14, overtaken_body);
 }
 
 /* ---- holes -------------------------------------------------------------------------------- */
@@ -261,9 +251,7 @@ static void punch_body(void)
 
 static void punch(void **state)
 {
-    fake_start(18);
-    fake_run(punch_body);
-    fake_free();
+    fake_play(18, punch_body);
 }
 
 /* ---- copies ------------------------------------------------------------------------------- */
@@ -329,9 +317,7 @@ static void copy_body(void)
 
 static void copy(void **state)
 {
-    fake_start(19);
-    fake_run(copy_body);
-    fake_free();
+    fake_play(19, copy_body);
 }
 
 /* ---- who reads while it grows --------------------------------------------------------------- */
@@ -382,9 +368,7 @@ static void bytes_before_size_body(void)
 
 static void bytes_before_size(void **state)
 {
-    fake_start(17);
-    fake_run(bytes_before_size_body);
-    fake_free();
+    fake_play(17, bytes_before_size_body);
 }
 
 /* ---- large files ------------------------------------------------------------------------- */
@@ -434,9 +418,7 @@ static void large_file_body(void)
 
 static void large_file(void **state)
 {
-    fake_start(3);
-    fake_run(large_file_body);
-    fake_free();
+    fake_play(3, large_file_body);
 }
 
 /* Does a listing of the root have the attributes of its only name? */
@@ -489,9 +471,7 @@ static void lazy_mtime_body(void)
 
 static void lazy_mtime(void **state)
 {
-    fake_start(4);
-    fake_run(lazy_mtime_body);
-    fake_free();
+    fake_play(4, lazy_mtime_body);
 }
 
 static may_yield void release_fiber(void *arg)
@@ -532,9 +512,7 @@ static void closed_time_body(void)
 
 static void closed_time(void **state)
 {
-    fake_start(4);
-    fake_run(closed_time_body);
-    fake_free();
+    fake_play(4, closed_time_body);
 }
 
 /* Only a read that is news changes the time of access: it is shown at once, and told late, with
@@ -566,9 +544,7 @@ static void access_time_body(void)
 
 static void access_time(void **state)
 {
-    fake_start(13);
-    fake_run(access_time_body);
-    fake_free();
+    fake_play(13, access_time_body);
 }
 
 /* The answer to a change in a directory tells of the directory, too. */
@@ -598,9 +574,7 @@ static void dir_attr_body(void)
 
 static void dir_attr(void **state)
 {
-    fake_start(8);
-    fake_run(dir_attr_body);
-    fake_free();
+    fake_play(8, dir_attr_body);
 }
 
 /* ---- names ------------------------------------------------------------------------------- */
@@ -638,9 +612,7 @@ static void names_body(void)
 
 static void names(void **state)
 {
-    fake_start(10);
-    fake_run(names_body);
-    fake_free();
+    fake_play(10, names_body);
 }
 
 static void readdir_body(void)
@@ -673,9 +645,7 @@ static void readdir_body(void)
 
 static void readdir_pages(void **state)
 {
-    fake_start(11);
-    fake_run(readdir_body);
-    fake_free();
+    fake_play(11, readdir_body);
 }
 
 static void attributes_body(void)
@@ -713,9 +683,7 @@ static void attributes_body(void)
 
 static void attributes(void **state)
 {
-    fake_start(12);
-    fake_run(attributes_body);
-    fake_free();
+    fake_play(12, attributes_body);
 }
 
 /* ---- changes that servers have forgotten ---------------------------------------------------- */

@@ -762,3 +762,10 @@ void fake_run(void (*body)(void))
 {
     fake_run_with(body, NULL);
 }
+
+void fake_play(uint64_t seed, void (*body)(void))
+{
+    fake_start(seed);
+    fake_run(body);
+    fake_free();
+}

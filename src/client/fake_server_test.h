@@ -92,6 +92,8 @@ may_yield struct client *fake_client(const struct client_options *options);
 void fake_run(void (*body)(void));
 /* The same; step is called from outside all fibers each 5 ms of virtual time meanwhile. */
 void fake_run_with(void (*body)(void), void (*step)(void));
+/* Run body in a fresh world, and free that world. */
+void fake_play(uint64_t seed, void (*body)(void));
 
 /* In bodies: record a failure instead of unwinding through fibers; fake_run asserts
  * that there is none. */

@@ -145,9 +145,7 @@ static may_yield void body(void)
 
 static void features(void **state)
 {
-    fake_start(23);
-    fake_run(body);
-    fake_free();
+    fake_play(23, body);
 }
 
 int main(void)

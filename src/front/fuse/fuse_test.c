@@ -756,17 +756,10 @@ static void malformed_body(void)
     log_set_level(LOG_INFO);
 }
 
-static void run(void (*body)(void))
-{
-    fake_start(20);
-    fake_run(body);
-    fake_free();
-}
-
 #define TEST(name)                                                                                 \
     static void name(void **state)                                                                 \
     {                                                                                              \
-        run(name##_body);                                                                          \
+        fake_play(20, name##_body);                                                                \
     }
 TEST(attr_layout)
 TEST(init)

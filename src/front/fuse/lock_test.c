@@ -202,9 +202,7 @@ static void body(void)
 
 static void locks(void **state)
 {
-    fake_start(20);
-    fake_run(body);
-    fake_free();
+    fake_play(20, body);
 }
 
 /* ---- silent servers -------------------------------------------------------------------------- */
@@ -235,9 +233,7 @@ static void lock_again_body(void)
 
 static void lock_after_vain_close(void **state)
 {
-    fake_start(20);
-    fake_run(lock_again_body);
-    fake_free();
+    fake_play(20, lock_again_body);
 }
 
 /* One thread waits for a lock, and another one closes a descriptor. */
@@ -262,9 +258,7 @@ static void closed_beside_body(void)
 
 static void waiter_beside_vain_close(void **state)
 {
-    fake_start(20);
-    fake_run(closed_beside_body);
-    fake_free();
+    fake_play(20, closed_beside_body);
 }
 
 /* More programs wait for servers than are served at once. */
@@ -294,9 +288,7 @@ static void df_body(void)
 
 static void df_passes_a_crowd(void **state)
 {
-    fake_start(20);
-    fake_run(df_body);
-    fake_free();
+    fake_play(20, df_body);
 }
 
 static uint32_t ask_read(uint64_t fh)
@@ -335,9 +327,7 @@ static void held_back_body(void)
 
 static void reads_that_the_kernel_held_back(void **state)
 {
-    fake_start(20);
-    fake_run(held_back_body);
-    fake_free();
+    fake_play(20, held_back_body);
 }
 
 int main(void)

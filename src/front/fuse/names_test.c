@@ -509,64 +509,57 @@ static void idle_buffers_body(void)
     CHECK(keep->present_free == 2);
 }
 
-static void play(void (*body)(void))
-{
-    fake_start(21);
-    fake_run(body);
-    fake_free();
-}
-
 static void owners(void **state)
 {
-    play(owners_body);
-    play(acls_body);
+    fake_play(21, owners_body);
+    fake_play(21, acls_body);
 }
 
 static void moved_directories(void **state)
 {
-    play(moved_body);
+    fake_play(21, moved_body);
 }
 
 static void removed_directories(void **state)
 {
-    play(removed_body);
+    fake_play(21, removed_body);
 }
 
 static void replaced_directories(void **state)
 {
-    play(replaced_body);
+    fake_play(21, replaced_body);
 }
 
 static void second_tries(void **state)
 {
-    play(second_try_body);
-    play(no_replace_body);
-    play(forgotten_body);
+    fake_play(21, second_try_body);
+    fake_play(21, no_replace_body);
+    fake_play(21, forgotten_body);
 }
 
 static void kept_pasts(void **state)
 {
-    play(kept_pasts_body);
+    fake_play(21, kept_pasts_body);
 }
 
 static void idle_pasts(void **state)
 {
-    play(idle_pasts_body);
+    fake_play(21, idle_pasts_body);
 }
 
 static void idle_buffers(void **state)
 {
-    play(idle_buffers_body);
+    fake_play(21, idle_buffers_body);
 }
 
 static void next_daemons(void **state)
 {
-    play(kept_tries_body);
-    play(kept_rename_body);
-    play(kept_inodes_body);
-    play(unkept_inodes_body);
-    play(kept_stand_ins_body);
-    play(kept_targets_body);
+    fake_play(21, kept_tries_body);
+    fake_play(21, kept_rename_body);
+    fake_play(21, kept_inodes_body);
+    fake_play(21, unkept_inodes_body);
+    fake_play(21, kept_stand_ins_body);
+    fake_play(21, kept_targets_body);
 }
 
 int main(void)

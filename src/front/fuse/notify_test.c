@@ -241,9 +241,7 @@ static void body(void)
 
 static void sizes(void **state)
 {
-    fake_start(20);
-    fake_run(body);
-    fake_free();
+    fake_play(20, body);
 }
 
 /* ---- answers that are dropped because a program writes --------------------------------------- */
@@ -323,9 +321,7 @@ static void writes_body(void)
 
 static void writes(void **state)
 {
-    fake_start(21);
-    fake_run(writes_body);
-    fake_free();
+    fake_play(21, writes_body);
 }
 
 /* ---- writers that zero the last page by an old size ------------------------------------------ */
@@ -466,9 +462,7 @@ static void tails_body(void)
 
 static void tails(void **state)
 {
-    fake_start(22);
-    fake_run(tails_body);
-    fake_free();
+    fake_play(22, tails_body);
 }
 
 /* ---- lseek after a cut ----------------------------------------------------------------------- */
@@ -564,11 +558,8 @@ static void late_store_body(void)
 static void seeks(void **state)
 {
     void (*const bodies[])(void) = {no_row_body, old_answer_body, growth_body, late_store_body};
-    for (uint32_t i = 0; i < ARRAY_COUNT(bodies); i++) {
-        fake_start(23);
-        fake_run(bodies[i]);
-        fake_free();
-    }
+    for (uint32_t i = 0; i < ARRAY_COUNT(bodies); i++)
+        fake_play(23, bodies[i]);
 }
 
 int main(void)

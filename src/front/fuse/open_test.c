@@ -162,26 +162,19 @@ static void parts_body(void)
     client_data_fini(&data);
 }
 
-static void run(void (*body)(void))
-{
-    fake_start(20);
-    fake_run(body);
-    fake_free();
-}
-
 static void test_maps(void **state)
 {
-    run(maps_body);
+    fake_play(20, maps_body);
 }
 
 static void test_append(void **state)
 {
-    run(append_body);
+    fake_play(20, append_body);
 }
 
 static void test_parts(void **state)
 {
-    run(parts_body);
+    fake_play(20, parts_body);
 }
 
 int main(void)
