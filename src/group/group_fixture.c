@@ -78,6 +78,12 @@ uint64_t map_lease_wall_ns(const struct map_lease *lease)
     return env_wall_ns();
 }
 
+uint64_t map_lease_regained_ns(const struct map_lease *lease)
+{
+    (void)lease;
+    return 0;
+}
+
 /* The map of these tests knows by itself who is dead. */
 void map_client_suspect(struct map_client *client, uint32_t node, uint64_t incarnation)
 {

@@ -4,22 +4,6 @@
 #include "group/group_fixture.h"
 #include "map/map.h"
 
-uint64_t map_lease_free_bytes(const struct map_lease *lease, const struct map_node *node)
-{
-    (void)lease;
-    return node->size_bytes;
-}
-uint32_t map_lease_room(const struct map_lease *lease)
-{
-    (void)lease;
-    return 0;
-}
-
-uint64_t map_lease_regained_ns(const struct map_lease *lease)
-{
-    (void)lease;
-    return 0;
-}
 bool map_lease_valid(const struct map_lease *lease)
 {
     (void)lease;

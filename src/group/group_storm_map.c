@@ -38,22 +38,7 @@ struct map_view *map_client_view(struct map_client *client)
 {
     return &host_of(client)->view;
 }
-uint64_t map_lease_free_bytes(const struct map_lease *lease, const struct map_node *node)
-{
-    (void)lease;
-    return node->size_bytes;
-}
-uint32_t map_lease_room(const struct map_lease *lease)
-{
-    (void)lease;
-    return 0;
-}
 
-uint64_t map_lease_regained_ns(const struct map_lease *lease)
-{
-    (void)lease;
-    return 0;
-}
 bool map_lease_valid(const struct map_lease *lease)
 {
     return env_now_ns() < host_of(lease)->lease_until_ns;

@@ -44,16 +44,6 @@ void map_client_poke(struct map_client *client)
 {
     fail();
 }
-uint64_t map_lease_free_bytes(const struct map_lease *lease, const struct map_node *node)
-{
-    (void)lease;
-    return node->size_bytes;
-}
-uint32_t map_lease_room(const struct map_lease *lease)
-{
-    (void)lease;
-    return 0;
-}
 
 uint64_t map_lease_regained_ns(const struct map_lease *lease)
 {
