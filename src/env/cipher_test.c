@@ -14,6 +14,7 @@
 
 #include "base/mem.h"
 #include "env/disk_cipher.h"
+#include "env/disk_test_util.h"
 #include "env/linux.h"
 #include "env/sim.h"
 
@@ -26,23 +27,6 @@ enum { BLOCK = DISK_BLOCK_BYTES, DISK_BYTES = 4 << 20, ZONES = 6, ZONE_BYTES = 1
 #define MARK "what nobody else may read"
 static const struct format_uuid cluster = {{7}};
 
-struct world {
-    struct sim *sim;
-    struct sim_node *node;
-    struct disk *disk;
-    int opened; /* the result of disk_cipher_open */
-    fiber_fn body;
-    bool plain;
-    bool done;
-    int failed_line;
-};
-
-#define CHECK(world, condition)                                                                    \
-    do {                                                                                           \
-        if (!(condition) && (world)->failed_line == 0)                                             \
-            (world)->failed_line = __LINE__;                                                       \
-    } while (0)
-
 static void main_fiber(void *arg)
 {
     struct world *world = arg;
@@ -52,22 +36,6 @@ static void main_fiber(void *arg)
         world->body(world);
     disk_close(world->disk);
     world->done = true;
-}
-
-static bool finished(void *arg)
-{
-    return ((struct world *)arg)->done;
-}
-
-/* In a fiber, with the disk open. */
-static void run(struct world *world, fiber_fn body)
-{
-    world->body = body;
-    world->done = false;
-    reactor_spawn(sim_node_reactor(world->node), "test", main_fiber, world);
-    bool done = sim_run_until(world->sim, finished, world, sim_now_ns(world->sim) + 100 * NS_PER_S);
-    assert_true(done);
-    assert_int_equal(world->failed_line, 0);
 }
 
 static void encrypt(void *arg)

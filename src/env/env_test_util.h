@@ -76,4 +76,12 @@ static inline bool test_msg_ok(const struct msg *msg)
              test_pattern_is(msg->payload->data, msg->payload_bytes, header->request_id + 1)));
 }
 
+/* A handler that sends each message back. */
+static inline void test_send_back(struct conn *conn, void *context, struct msg *msg)
+{
+    struct buf_slice payload = {msg->payload, 0, msg->payload_bytes};
+    conn_send(conn, msg->header, (uint32_t)sizeof *msg->header + msg->body_bytes, payload);
+    msg_free(msg);
+}
+
 #endif

@@ -76,13 +76,6 @@ static void run_start(struct run *run, fiber_fn fn, int mode)
 
 /* ---- network ------------------------------------------------------------------------------ */
 
-static void server_message(struct conn *conn, void *context, struct msg *msg)
-{
-    struct buf_slice payload = {msg->payload, 0, msg->payload_bytes};
-    conn_send(conn, msg->header, (uint32_t)sizeof *msg->header + msg->body_bytes, payload);
-    msg_free(msg);
-}
-
 static void server_closed(struct conn *conn, void *context, int error)
 {
     struct run *run = context;
@@ -91,7 +84,7 @@ static void server_closed(struct conn *conn, void *context, int error)
     waitq_wake_all(&run->progress);
 }
 
-static const struct conn_ops server_ops = {.message = server_message, .closed = server_closed};
+static const struct conn_ops server_ops = {.message = test_send_back, .closed = server_closed};
 
 static void room_made(struct timer *timer)
 {
@@ -114,7 +107,7 @@ static int little_room(struct conn *conn, void *context, const struct wire_heade
 }
 
 static const struct conn_ops pausing_ops = {
-    .message = server_message, .closed = server_closed, .room = little_room};
+    .message = test_send_back, .closed = server_closed, .room = little_room};
 
 static void accepted(struct listener *listener, void *context, struct conn *conn)
 {
@@ -350,7 +343,7 @@ static void closing_message(struct conn *conn, void *context, struct msg *msg)
         conn_close(conn); /* with answers queued and more arriving */
         run->conns_closed++;
     } else {
-        server_message(conn, context, msg);
+        test_send_back(conn, context, msg);
         return;
     }
     msg_free(msg);

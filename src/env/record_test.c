@@ -142,19 +142,12 @@ static void test_not_agreed(void **state)
 
 /* ---- another hand ---------------------------------------------------------------------------- */
 
-static void echo(struct conn *conn, void *context, struct msg *msg)
-{
-    struct buf_slice payload = {msg->payload, 0, msg->payload_bytes};
-    conn_send(conn, msg->header, (uint32_t)sizeof *msg->header + msg->body_bytes, payload);
-    msg_free(msg);
-}
-
 static void gone(struct conn *conn, void *context, int error)
 {
     linux_reactor_stop(context);
 }
 
-static const struct conn_ops echo_ops = {.message = echo, .closed = gone};
+static const struct conn_ops echo_ops = {.message = test_send_back, .closed = gone};
 
 static void accepted(struct listener *listener, void *context, struct conn *conn)
 {

@@ -24,18 +24,11 @@ struct echo {
 
 static struct echo *echo_now;
 
-static void server_message(struct conn *conn, void *context, struct msg *msg)
-{
-    struct buf_slice payload = {msg->payload, 0, msg->payload_bytes};
-    conn_send(conn, msg->header, (uint32_t)sizeof *msg->header + msg->body_bytes, payload);
-    msg_free(msg);
-}
-
 static void server_closed(struct conn *conn, void *context, int error)
 {
 }
 
-static const struct conn_ops server_ops = {.message = server_message, .closed = server_closed};
+static const struct conn_ops server_ops = {.message = test_send_back, .closed = server_closed};
 
 static void accepted(struct listener *listener, void *context, struct conn *conn)
 {

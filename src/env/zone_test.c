@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "base/mem.h"
+#include "env/disk_test_util.h"
 #include "env/sim.h"
 
 #undef assert
@@ -20,42 +21,12 @@
 
 enum { ZONES = 8, ZONE_BYTES = 16 * DISK_BLOCK_BYTES, ACTIVE_MAX = 3, BURST = 40 };
 
-struct world {
-    struct sim *sim;
-    struct sim_node *node;
-    struct disk *disk;
-    fiber_fn body;
-    bool done;
-    int failed_line;
-};
-
-#define CHECK(world, condition)                                                                    \
-    do {                                                                                           \
-        if (!(condition) && (world)->failed_line == 0)                                             \
-            (world)->failed_line = __LINE__;                                                       \
-    } while (0)
-
 static void main_fiber(void *arg)
 {
     struct world *world = arg;
     CHECK(world, disk_open("disk", 0, 0, &world->disk) == 0);
     world->body(world);
     world->done = true;
-}
-
-static bool finished(void *arg)
-{
-    return ((struct world *)arg)->done;
-}
-
-static void run(struct world *world, fiber_fn body)
-{
-    world->body = body;
-    world->done = false;
-    reactor_spawn(sim_node_reactor(world->node), "test", main_fiber, world);
-    bool done = sim_run_until(world->sim, finished, world, sim_now_ns(world->sim) + 100 * NS_PER_S);
-    assert_true(done);
-    assert_int_equal(world->failed_line, 0);
 }
 
 static void setup(struct world *world, uint64_t seed)
