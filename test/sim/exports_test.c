@@ -232,12 +232,6 @@ static void step(struct run *run, struct sim_node *host, fiber_fn fn)
         IS(true, cluster_run_fiber(&run->cluster, host, fn, run, &run->done));
 }
 
-static void cut(struct run *run, struct sim_node *host, bool is_cut)
-{
-    for (uint32_t i = 0; i < NODES; i++)
-        sim_partition(host, run->cluster.members[i].sim_node, is_cut);
-}
-
 int main(void)
 {
     struct run *run = calloc(1, sizeof *run);
@@ -248,9 +242,9 @@ int main(void)
     struct sim_node *admin = sim_node_new(run->cluster.sim, "10.0.0.100");
     struct sim_node *gateway = sim_node_new(run->cluster.sim, "10.0.0.101");
     step(run, admin, admin_fiber);
-    cut(run, gateway, true);
+    cluster_cut_off(&run->cluster, gateway, true);
     step(run, gateway, cut_off_fiber);
-    cut(run, gateway, false);
+    cluster_cut_off(&run->cluster, gateway, false);
     step(run, gateway, gateway_fiber);
     step(run, admin, revoke_fiber);
     step(run, gateway, revoked_fiber);

@@ -262,11 +262,6 @@ static void expect_block(struct run *run, struct sim_node *host, uint8_t stamp, 
     }
 }
 
-static bool is_done(void *context)
-{
-    return ((struct run *)context)->done;
-}
-
 static void set_slow(const struct run *run, bool on)
 {
     struct sim_net_config config = *sim_net_config(run->cluster.sim);
@@ -282,16 +277,16 @@ static void fence(struct run *run, bool heals)
 {
     struct cluster *cluster = &run->cluster;
     struct cluster_member *asks = &cluster->members[NODES - run->primary - run->member];
-    uint64_t now_ns = sim_now_ns(cluster->sim);
+    const uint64_t end_ns = sim_now_ns(cluster->sim) + 60 * NS_PER_S;
     run->asks = asks->node->map;
     run->done = false;
     reactor_spawn(sim_node_reactor(asks->sim_node), "fence", fence_fiber, run);
-    if (!sim_run_until(cluster->sim, is_done, run, now_ns + NS_PER_S) && heals) {
+    if (!cluster_run_until_set(cluster->sim, &run->done, NS_PER_S) && heals) {
         sim_partition(cluster->members[run->primary].sim_node,
                       cluster->members[run->member].sim_node, false);
         set_slow(run, true);
     }
-    if (!sim_run_until(cluster->sim, is_done, run, now_ns + 60 * NS_PER_S))
+    if (!cluster_run_until_set(cluster->sim, &run->done, end_ns - sim_now_ns(cluster->sim)))
         CHECK(-ERR_TIMED_OUT);
 }
 

@@ -152,16 +152,10 @@ static void drain_fiber(void *arg)
     run->done = true;
 }
 
-static void isolate(struct run *run, struct sim_node *host, bool on)
-{
-    for (uint32_t i = 0; i < NODES; i++)
-        sim_partition(host, run->cluster.members[i].sim_node, on);
-}
-
 static void play_moved(struct run *run, struct sim_node *writer, struct sim_node *reader)
 {
     if (run->scene != BELIEVED) {
-        isolate(run, reader, true);
+        cluster_cut_off(&run->cluster, reader, true);
         reactor_spawn(sim_node_reactor(reader), "read", read_fiber, run);
     }
     if (run->scene != UNCUT)
@@ -169,7 +163,7 @@ static void play_moved(struct run *run, struct sim_node *writer, struct sim_node
     for (uint32_t i = 0; i < NODES; i++)
         (void)cluster_add_node(&run->cluster);
     RUN_ON(writer, drain_fiber);
-    isolate(run, reader, false);
+    cluster_cut_off(&run->cluster, reader, false);
     if (!run->failed && run->scene == BELIEVED)
         reactor_spawn(sim_node_reactor(reader), "read", read_fiber, run);
 }

@@ -46,11 +46,6 @@ uint32_t pair_below(struct pair *pair, uint32_t bound)
 
 /* ---- the world ------------------------------------------------------------------------------- */
 
-static bool is_done(void *context)
-{
-    return ((struct pair *)context)->done;
-}
-
 void pair_make_host(struct pair *pair)
 {
     pair->host = cluster_host(pair->all[0].cluster, 2);
@@ -77,7 +72,7 @@ static bool run(struct pair *pair, uint64_t seed, uint32_t site_count, bool mixe
         cluster_start_beside(pair->all[i].cluster, pair->sim, i, PAIR_NODES, 2, false);
     pair_make_host(pair);
     reactor_spawn(sim_node_reactor(pair->host), "test", fn, pair);
-    if (!sim_run_until(pair->sim, is_done, pair, UINT64_MAX / 2))
+    if (!cluster_run_until_set(pair->sim, &pair->done, UINT64_MAX / 2))
         pair_fail(pair, "the test hangs");
     sim_run_for(pair->sim, 2 * NS_PER_S);
     for (uint32_t i = 0; i < MIN(site_count, 2u) && !pair->failed; i++) {

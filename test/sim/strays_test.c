@@ -389,11 +389,6 @@ static void write_fiber(void *arg)
     mount->done = true;
 }
 
-static bool is_done(void *mount)
-{
-    return ((const struct mount *)mount)->done;
-}
-
 static void begin_write(struct run *run, uint32_t mount, uint64_t offset)
 {
     run->offset = offset;
@@ -403,9 +398,8 @@ static void begin_write(struct run *run, uint32_t mount, uint64_t offset)
 static void await_write(struct run *run, uint32_t mount)
 {
     struct sim *sim = run->cluster.sim;
-    const uint64_t end_ns = sim_now_ns(sim) + 60 * NS_PER_S;
     if (!run->failed && !run->lucky)
-        CHECK(sim_run_until(sim, is_done, &run->mounts[mount], end_ns) ? 0 : -ETIME);
+        CHECK(cluster_run_until_set(sim, &run->mounts[mount].done, 60 * NS_PER_S) ? 0 : -ETIME);
 }
 
 static void part(struct run *run, uint32_t mount, uint32_t node, bool on)
