@@ -21,6 +21,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "clock.h"
+
 enum {
     BLOCK_BYTES = 4096,
     MIB_BYTES = 1 << 20,
@@ -62,13 +64,6 @@ static char hot_path[PATH_BYTES];
 static char (*name_paths)[PATH_BYTES];
 static sem_t fabric_up;
 static uint8_t *memory; /* what memcpy reads */
-
-static uint64_t clock_ns(clockid_t clock)
-{
-    struct timespec now;
-    clock_gettime(clock, &now);
-    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
-}
 
 static int64_t must(int64_t result, const char *what)
 {

@@ -19,8 +19,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
+
+#include "clock.h"
 
 enum { THREADS_MAX = 64, MIB_BYTES = 1 << 20, RANDOM_BYTES = 4096 };
 
@@ -45,13 +46,6 @@ static uint64_t count;
 static uint64_t bytes;
 static pthread_barrier_t start_line;
 static const struct phase *phase;
-
-static uint64_t now_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
-}
 
 static _Noreturn void die(const char *what, const char *where)
 {

@@ -19,10 +19,11 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/time.h>
-#include <time.h>
 #include <unistd.h>
 
 #include <nfsc/libnfs.h> /* needs sys/time.h */
+
+#include "clock.h"
 
 enum {
     SMALL_BYTES = 3072, /* by NFS 4, libnfs 4.0.0 cannot encode a write of 4 KiB */
@@ -40,13 +41,6 @@ static void need(bool holds, const char *what)
     const char *why = nfs ? nfs_get_error(nfs) : strerror(errno);
     fprintf(stderr, "nfs_bench: cannot %s: %s\n", what, why ? why : "the result is wrong");
     exit(1);
-}
-
-static uint64_t now_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
 static void read_large(uint64_t count)
