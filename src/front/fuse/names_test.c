@@ -15,6 +15,7 @@
 
 #include "client/client_test_util.h"
 #include "front/fuse/keep.h"
+#include "front/fuse/request_test_util.h"
 
 enum { THREAD = 1 << 30 };
 
@@ -55,26 +56,11 @@ static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, 
 
 static int serve(uint32_t opcode, uint64_t node, struct slice fixed, const char *name)
 {
-    struct fuse_request request = {
-        .front = &test.front, .device = &test.device, .begun_ns = env_now_ns()};
-    const size_t name_bytes = name ? strlen(name) + 1 : 0;
-    const struct fuse_in_header head = {.len = (uint32_t)(sizeof head + fixed.bytes + name_bytes),
-                                        .opcode = opcode,
-                                        .unique = test.unique += 2,
-                                        .nodeid = node,
-                                        .pid = THREAD};
-    struct buf *buf = buf_new(head.len);
-    struct writer writer;
-    struct client_work work;
-    writer_init(&writer, buf->data, head.len);
-    writer_put(&writer, &head, sizeof head);
-    writer_put(&writer, fixed.data, fixed.bytes);
-    writer_put(&writer, name ? name : "", name_bytes);
-    client_work_begin(&work, test.front.client, test.work);
-    CHECK(fuse_request_begin(&request, buf, head.len) == 0);
-    fuse_request_serve(&request);
-    client_work_end(&work);
-    buf_put(buf);
+    const struct fuse_in_header head = {
+        .opcode = opcode, .unique = test.unique += 2, .nodeid = node, .pid = THREAD};
+    struct fuse_request request = test_request(&test.front, &test.device);
+    CHECK(
+        test_serve(&request, head, fixed, slice_of(name, name ? strlen(name) + 1 : 0), test.work));
     return test.error;
 }
 
@@ -523,64 +509,57 @@ static void idle_buffers_body(void)
     CHECK(keep->present_free == 2);
 }
 
-static void play(void (*body)(void))
-{
-    fake_start(21);
-    fake_run(body);
-    fake_free();
-}
-
 static void owners(void **state)
 {
-    play(owners_body);
-    play(acls_body);
+    fake_play(21, owners_body);
+    fake_play(21, acls_body);
 }
 
 static void moved_directories(void **state)
 {
-    play(moved_body);
+    fake_play(21, moved_body);
 }
 
 static void removed_directories(void **state)
 {
-    play(removed_body);
+    fake_play(21, removed_body);
 }
 
 static void replaced_directories(void **state)
 {
-    play(replaced_body);
+    fake_play(21, replaced_body);
 }
 
 static void second_tries(void **state)
 {
-    play(second_try_body);
-    play(no_replace_body);
-    play(forgotten_body);
+    fake_play(21, second_try_body);
+    fake_play(21, no_replace_body);
+    fake_play(21, forgotten_body);
 }
 
 static void kept_pasts(void **state)
 {
-    play(kept_pasts_body);
+    fake_play(21, kept_pasts_body);
 }
 
 static void idle_pasts(void **state)
 {
-    play(idle_pasts_body);
+    fake_play(21, idle_pasts_body);
 }
 
 static void idle_buffers(void **state)
 {
-    play(idle_buffers_body);
+    fake_play(21, idle_buffers_body);
 }
 
 static void next_daemons(void **state)
 {
-    play(kept_tries_body);
-    play(kept_rename_body);
-    play(kept_inodes_body);
-    play(unkept_inodes_body);
-    play(kept_stand_ins_body);
-    play(kept_targets_body);
+    fake_play(21, kept_tries_body);
+    fake_play(21, kept_rename_body);
+    fake_play(21, kept_inodes_body);
+    fake_play(21, unkept_inodes_body);
+    fake_play(21, kept_stand_ins_body);
+    fake_play(21, kept_targets_body);
 }
 
 int main(void)
