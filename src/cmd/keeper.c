@@ -11,8 +11,8 @@
  *        |<-- unmounted, or it could not mount: the keeper ends with the same exit code
  *        |<-- killed, crashed, or ended for another one (SIGUSR2): start the next
  *
- * The daemon leaves in the memory files what the next one needs: its work (front/fuse/keep.c), and
- * where the servers are (mount_servers.h).
+ * The daemon leaves in the memory files what the next one needs: its work (front/fuse/keep.c), its
+ * key, and where the servers are (mount_servers.h).
  *
  * Invariants.
  * U1. The next daemon starts when the last one has ended, threads included. So one process at a

@@ -209,6 +209,7 @@ static may_yield int serve_fiber(void *context)
     if (result < 0)
         return result;
     serving->client = client;
+    mount_servers_note_key(&serving->servers, &serving->kept->cluster);
     mount_servers_follow(&serving->servers, client_map(client));
     if (client_rights(client)->read_only)
         fuse_options.flags |= MS_RDONLY; /* programs hear of it at once, as of any such mount */

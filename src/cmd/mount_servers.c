@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "cmd/mount_servers.h"
 
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/peers.h"
@@ -9,7 +10,9 @@
 
 #define FIRST_NS (300 * NS_PER_MS) /* for the first address of the note */
 
-_Static_assert(PEERS_TEXT_MAX <= 4096, "a kill does not tear a write within one page");
+enum { KEY_OFFSET = 4096 };
+_Static_assert(PEERS_TEXT_MAX <= 4096 && sizeof(struct keys_held) == 4096,
+               "a kill does not tear a write within one page");
 
 int mount_servers_init(struct mount_servers *servers, int fd, const char *addresses,
                        const char **ret_why)
@@ -17,6 +20,8 @@ int mount_servers_init(struct mount_servers *servers, int fd, const char *addres
     char text[PEERS_TEXT_MAX] = "";
     const char *why;
     *servers = (struct mount_servers){.fd = fd};
+    (void)!pread(fd, &servers->key, sizeof servers->key, KEY_OFFSET); /* else there is none */
+    keys_hold(&servers->key);
     if (pread(fd, text, sizeof text - 1, 0) <= 0 ||
         session_parse_seeds(text, &servers->noted, &why) < 0)
         return session_parse_seeds(addresses, &servers->seeds, ret_why);
@@ -24,6 +29,13 @@ int mount_servers_init(struct mount_servers *servers, int fd, const char *addres
     servers->seeds =
         (struct session_seeds){.addrs = {servers->noted.addrs[0]}, .count = 1, .text = addresses};
     return 0;
+}
+
+void mount_servers_note_key(struct mount_servers *servers, const struct format_uuid *cluster)
+{
+    keys_settle(cluster);
+    if (fchmod(servers->fd, 0600) == 0) /* after a failure, the next daemon needs the file */
+        (void)!pwrite(servers->fd, &servers->key, sizeof servers->key, KEY_OFFSET);
 }
 
 static void keep_those_up(const struct map_view *view, struct session_seeds *seeds,

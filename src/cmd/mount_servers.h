@@ -4,8 +4,12 @@
 
 /* A mount's note of its servers. A mount may outlive the servers that it was given, and their name.
  * So each daemon writes addresses from its map into a memory file of the keeper, and the next
- * daemon begins with these. The note is a text, which all versions can read. */
+ * daemon begins with these. The note is a text, which all versions can read.
+ *
+ * A mount may also outlive the file of its key. So the second page of the memory file has that key.
+ * No process maps the file, so it is in no core dump. */
 
+#include "session/keys.h"
 #include "session/session.h"
 
 struct map_client;
@@ -15,12 +19,15 @@ struct mount_servers {
     struct session_seeds seeds; /* with which this daemon begins */
     struct session_seeds noted; /* by the last one; none for the first */
     struct map_client *map;
+    struct keys_held key;
 };
 
 /* Take the seeds from the note in fd, or else from the given addresses, which are borrowed.
- * 0, or -EINVAL and a reason. */
+ * The calling thread holds the noted key (keys_hold). 0, or -EINVAL and a reason. */
 must_check int mount_servers_init(struct mount_servers *servers, int fd, const char *addresses,
                                   const char **ret_why);
+/* Note the key by which session_client has reached this cluster. */
+void mount_servers_note_key(struct mount_servers *servers, const struct format_uuid *cluster);
 /* Renew the note with each map, for as long as the caller's reactor runs. */
 void mount_servers_follow(struct mount_servers *servers, struct map_client *map);
 /* Where to ask now, the most promising first. */

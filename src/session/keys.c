@@ -61,6 +61,8 @@ const char *keys_nfs_folder(void)
 static _Thread_local const char *unused; /* why not; NULL: nothing was left aside */
 static _Thread_local const char *chosen;
 static _Thread_local bool any_due; /* of the keys in use */
+static _Thread_local struct keys_held *holder;
+static _Thread_local struct found *unsettled; /* from keys_use to keys_settle */
 
 struct found {
     char texts[KEYS_MAX][KEY_TEXT_MAX];
@@ -137,12 +139,34 @@ void keys_choose(const char *path)
     chosen = path;
 }
 
+static bool is_of(const char *text, const struct format_uuid *cluster)
+{
+    struct key_owner owner;
+    return key_read(text, &owner) == 0 && memcmp(&owner.cluster, cluster, sizeof *cluster) == 0;
+}
+
+/* Other files are left aside: their keys may have other rights. */
+static void take_held(struct found *found, const struct format_uuid *cluster)
+{
+    struct stat file;
+    if (stat(holder->path, &file) == 0 && S_ISREG(file.st_mode)) /* a pipe might block */
+        take(found, holder->path);
+    if (found->count > 0 && is_of(found->rows[0], cluster))
+        return;
+    memset(found, 0, sizeof *found);
+    found->paths[0] = ""; /* no renewal is written over what the file has now */
+    found->rows[found->count++] = strcpy(found->texts[0], holder->text);
+}
+
 /* The caller frees it. */
 static struct found *find_keys(void)
 {
     const char *named = chosen ? chosen : secure_getenv("CLAUDEFS_KEY");
     struct found *found = mem_zalloc(sizeof *found);
-    if (named) {
+    struct key_owner held;
+    if (holder && holder->text[0] && key_read(holder->text, &held) == 0) {
+        take_held(found, &held.cluster);
+    } else if (named) {
         take(found, named);
         if (found->count == 0 && !unused)
             unused = text_format("%s is not the file of a key: name another one", named);
@@ -184,8 +208,31 @@ int keys_use(void)
                  : found->count > 0 ? net_use_keys(found->rows, found->count)
                                     : -ENOKEY;
     any_due = found->any_due;
-    mem_free(found);
+    if (holder && !unsettled)
+        unsettled = found;
+    else
+        mem_free(found);
     return result;
+}
+
+void keys_hold(struct keys_held *held)
+{
+    holder = held;
+}
+
+/* A connection shows the first key that fits (env/linux/linux_tls.c). */
+void keys_settle(const struct format_uuid *cluster)
+{
+    uint32_t i = 0;
+    while (i < unsettled->count && !is_of(unsettled->rows[i], cluster))
+        i++;
+    if (i < unsettled->count) {
+        if (!holder->text[0] && strlen(unsettled->paths[i]) < sizeof holder->path)
+            strcpy(holder->path, unsettled->paths[i]);
+        strcpy(holder->text, unsettled->rows[i]);
+    }
+    mem_free(unsettled);
+    unsettled = NULL;
 }
 
 /* A link stays a link. */

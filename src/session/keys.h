@@ -10,6 +10,7 @@
  * or only the file that CLAUDEFS_KEY names. Nobody else may read such a file. */
 
 #include "base/defs.h"
+#include "env/key.h"
 
 #define KEYS_SUFFIX      ".key"
 #define KEYS_MACHINE_TOP "/etc/claudefs"
@@ -42,5 +43,16 @@ void keys_cut_to_secret(char *text);
 uint64_t keys_secret(uint64_t purpose);
 /* What to tell somebody whose key is missing, or is refused. */
 const char *keys_advice(void);
+
+/* The key that a process hands to its successor, because the file may go. */
+struct keys_held {
+    char text[KEY_TEXT_MAX]; /* "": none yet */
+    char path[1024];         /* of its file; "": that is too long */
+};
+/* Call it before keys_use. If held has a key, the calling thread looks only at that key's file. It
+ * takes a key of the same cluster from there, or else the held one. held is borrowed for good. */
+void keys_hold(struct keys_held *held);
+/* Call it once after keys_use. It sets held to the key that connections to this cluster show. */
+void keys_settle(const struct format_uuid *cluster);
 
 #endif

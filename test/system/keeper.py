@@ -340,7 +340,7 @@ def upgrade(demo):
         # It cannot read the memory, lacks a library, crashes at once or later, hangs, or fails when it has opened the cache.
         crash = "ulimit -c 0; kill -SEGV $$"
         for failure in ("exit 78", "exit 127", crash, f"sleep 0.6; {crash}", "kill -STOP $$",
-                        f'CLAUDEFS_KEY=/none exec {CLAUDEFS} "$@"'):
+                        f'fds=$4; shift 6; CLAUDEFS_KEY=/none exec {CLAUDEFS} mount --foreground --keeper $fds "$@"'):
             with open(target + ".new", "w") as script:
                 script.write(f"#!/bin/sh\n{failure}\n")
             os.chmod(target + ".new", 0o755)
@@ -354,6 +354,27 @@ def upgrade(demo):
     os.kill(keeper, signal.SIGTERM)
     wait_for(lambda: start_ticks(keeper) is None, 5, "the keeper to end after SIGTERM")
     check(not os.path.ismount(mnt), "SIGTERM unmounts")
+
+
+def without_key_file(demo):
+    """The next daemon takes a new key from the same file. Without one, it goes on with the key that was in use."""
+    key = f"{demo.scratch}/mount.key"
+    demo.claudefs("key", "add", "first", key)
+    with demo.second_mount("io_timeout=20", key, "keyless") as mnt:
+        keeper = demo.keeper_pid("keyless")
+        with open(f"{mnt}/keyless", "wb", buffering=0) as file:
+            os.unlink(key)
+            file.write(b"not sent")
+            os.kill(cluster.child(keeper), signal.SIGKILL)
+            os.fsync(file.fileno())
+        demo.claudefs("key", "add", "second", key)
+        replaced(keeper)
+        os.mkdir(f"{mnt}/by-second")
+        demo.claudefs("key", "revoke", "first")
+        cluster.put(key, b"damaged")
+        replaced(keeper)
+        os.rmdir(f"{mnt}/by-second")
+        check(demo.claudefs("cat", "cfs:/keyless") == "not sent", "what was written before the kill")
 
 
 def without_first_server(demo):
@@ -420,6 +441,7 @@ def test():
     without_keeper(demo, "hangup", lambda keeper: os.killpg(keeper, signal.SIGHUP))
     run("umount", demo.mnt)
     upgrade(demo)
+    without_key_file(demo)
     without_first_server(demo)
 
 
