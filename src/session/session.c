@@ -109,6 +109,8 @@ int session_client(const struct session_seeds *seeds, const char *name, uint64_t
         return result;
     if (kept)
         kept->secret = rpc_identity(rpc)->secret;
+    if (kept && !timeout_ns) /* a seed may be of another cluster by now */
+        rpc_set_cluster(rpc, &kept->cluster);
     struct map_client *map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
     map_client_set_name(map, name);
     result = timeout_ns ? map_client_wait_newer(map, 0, env_now_ns() + timeout_ns) : 0;

@@ -43,7 +43,8 @@ struct rpc;
 must_check int session_rpc(uint64_t secret, struct rpc **ret_rpc);
 /* A client of the cluster on the running reactor, connected: the map is there. name: for status,
  * borrowed for as long as the client lives.
- * -ERR_TIMED_OUT: no node answered within timeout_ns. With 0 it does not wait: requests do. */
+ * -ERR_TIMED_OUT: no node answered within timeout_ns. With 0 it does not wait: requests do.
+ * It then speaks only to the cluster of options->kept. */
 may_yield must_check int session_client(const struct session_seeds *seeds, const char *name,
                                         uint64_t timeout_ns, const struct client_options *options,
                                         struct client **ret_client);
