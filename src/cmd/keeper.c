@@ -20,8 +20,9 @@
  * U2. The keeper knows nothing of what is in the memory, so it can run daemons of later versions.
  *     It starts the program that lies under its own path now. A new program is on trial until one
  *     of its daemons has lived for TRIAL_MS. It fails if it ends with an error, does not serve
- *     within START_MS, or crashes twice. The keeper then runs the last program that has passed. At
- *     first that is its own, which may later be too old for the servers.
+ *     within START_MS, stops answering pings, or crashes twice. The keeper then runs the last
+ *     program that has passed. At first that is its own, which may later be too old for the
+ *     servers.
  * U3. Signals that come while no daemon listens wait for the next one: they stay blocked in it
  *     until it takes them.
  *
@@ -31,7 +32,8 @@
  * serve, or within SHORT_LIFE_MS, one after the other: the keeper waits longer each time, and after
  * SHORT_LIVES_MAX of them unmounts, so that programs get errors and do not hang.
  *
- * Limits. A daemon that hangs after its start is not noticed; kill it. */
+ * Limits. A daemon that hangs is noticed only on trial, and only if its reactor stands still.
+ * Kill any other one. */
 #include "cmd/keeper.h"
 
 #include <errno.h>
@@ -59,6 +61,8 @@ enum {
     SHORT_LIFE_MS = 500,
     SHORT_LIVES_MAX = 12, /* in about ten seconds */
     START_MS = 5000,      /* a mount that is silent for twice as long loses its locks */
+    PING_MS = 1000,
+    PINGS_MAX = 7, /* without an answer; a count, because the keeper may be frozen, too */
     TRIAL_MS = 600000,
     PAUSE_MIN_MS = 10,
     PAUSE_MAX_MS = 2000,
@@ -86,6 +90,8 @@ struct life {
     bool is_to_end; /* a signal has asked for the unmount */
     bool served;    /* it has said that it is ready */
     bool hung;      /* the keeper has killed it */
+    bool answers;   /* it has answered a ping; older versions never do */
+    uint32_t pings; /* since its last answer */
     int status;     /* as of waitpid(2) */
     uint64_t ms;
 };
@@ -183,25 +189,48 @@ static int await_signal(const struct keeper *keeper, uint64_t ms)
     return sigtimedwait(&keeper->signals, NULL, &duration);
 }
 
+/* Call it each PING_MS of a trial. It kills a daemon that hangs. */
+static void ping(struct keeper *keeper, int pid, struct life *life)
+{
+    fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
+    life->hung = life->served ? life->answers && life->pings >= PINGS_MAX : life->ms >= START_MS;
+    life->pings++;
+    kill(pid, life->hung ? SIGKILL : MOUNT_PING_SIGNAL);
+}
+
+/* The last answer of a daemon must not count for the next one. */
+static void drop_answer(void)
+{
+    sigset_t answer;
+    sigemptyset(&answer);
+    sigaddset(&answer, MOUNT_PING_SIGNAL);
+    (void)sigtimedwait(&answer, NULL, &(struct timespec){0}); /* there may be none */
+}
+
 /* Until the daemon has ended. Signals are passed on. */
 static void watch(struct keeper *keeper, int pid, struct life *life)
 {
     const uint64_t begun_ms = process_now_ms();
-    for (bool starts = life->trial_fd >= 0;;) {
-        const int signo = starts ? await_signal(keeper, START_MS - life->ms)
-                                 : sigwaitinfo(&keeper->signals, NULL);
+    for (uint64_t ping_ms = 0;;) {
+        const bool on_trial = life->trial_fd >= 0 && !life->hung && life->ms < TRIAL_MS;
+        if (on_trial && life->ms >= ping_ms) {
+            ping(keeper, pid, life);
+            ping_ms = life->ms + PING_MS;
+        }
+        const int signo = on_trial ? await_signal(keeper, ping_ms - life->ms)
+                                   : sigwaitinfo(&keeper->signals, NULL);
         life->ms = process_now_ms() - begun_ms;
         if (waitpid(pid, &life->status, WNOHANG) == pid)
             break;
-        if (signo > 0 && signo != SIGCHLD)
+        if (signo == MOUNT_PING_SIGNAL) {
+            life->answers = true;
+            life->pings = 0;
+        } else if (signo > 0 && signo != SIGCHLD) {
             kill(pid, signo);
-        life->is_to_end |= signo == SIGTERM || signo == SIGINT;
-        if (starts && life->ms >= START_MS) {
-            starts = false;
-            fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
-            life->hung = !life->served && kill(pid, SIGKILL) == 0;
         }
+        life->is_to_end |= signo == SIGTERM || signo == SIGINT;
     }
+    drop_answer();
     fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
     keeper->ready |= life->served;
     if (life->hung && life->is_to_end)
@@ -240,7 +269,7 @@ static int trial_begin(const struct keeper *keeper)
 /* U2. Why the program has failed, or NULL. It takes life->trial_fd. */
 static const char *trial_end(struct keeper *keeper, const struct life *life)
 {
-    if (life->served && life->ms >= TRIAL_MS) {
+    if (life->served && !life->hung && life->ms >= TRIAL_MS) {
         close(keeper->proven_fd);
         keeper->proven_fd = life->trial_fd;
         keeper->trial_crashes = 0;
@@ -248,7 +277,7 @@ static const char *trial_end(struct keeper *keeper, const struct life *life)
     }
     close(life->trial_fd);
     if (life->hung)
-        return "it has not begun to serve in time";
+        return life->served ? "it has stood still" : "it has not begun to serve in time";
     if (WIFEXITED(life->status)) {
         const int code = WEXITSTATUS(life->status);
         return code == EX_OK || code == EX_TEMPFAIL ? NULL : "it has ended with an error";
@@ -313,6 +342,7 @@ static int keeper_open(struct keeper *keeper)
     sigaddset(&keeper->signals, SIGTERM);
     sigaddset(&keeper->signals, SIGINT);
     sigaddset(&keeper->signals, SIGUSR2);
+    sigaddset(&keeper->signals, MOUNT_PING_SIGNAL);
     return sigprocmask(SIG_BLOCK, &keeper->signals, NULL) < 0 ? -errno : 0; /* U3 */
 }
 

@@ -121,6 +121,12 @@ static void on_alone(void *context, int signo)
     serving->leaving = true;
 }
 
+static void on_ping(void *context, int signo)
+{
+    (void)context;
+    (void)kill(getppid(), signo); /* the keeper may have gone */
+}
+
 /* "HOST:PATH", for status. */
 static const char *mount_name(const char *path)
 {
@@ -199,6 +205,8 @@ static may_yield int serve_fiber(void *context)
         result = linux_reactor_on_signal(reactor_self(), SIGUSR2, on_replace, serving);
     if (result == 0)
         result = linux_reactor_on_signal(reactor_self(), MOUNT_ALONE_SIGNAL, on_alone, serving);
+    if (result == 0)
+        result = linux_reactor_on_signal(reactor_self(), MOUNT_PING_SIGNAL, on_ping, NULL);
     if (result == 0)
         result = session_client(&serving->servers.seeds, mount_name(serving->serve->path),
                                 timeout_ns, &client_options, &client);

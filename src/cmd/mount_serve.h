@@ -19,6 +19,8 @@ struct mount_serve {
 
 /* To the process that serves a mount: its keeper is no more. */
 #define MOUNT_ALONE_SIGNAL SIGHUP
+/* The keeper sends it, and the daemon's reactor sends it back. Older versions ignore it. */
+#define MOUNT_PING_SIGNAL SIGURG
 /* Serve until unmounted. Returns an exit code; EX_TEMPFAIL: another daemon is to go on; EX_CONFIG:
  * an earlier one has left something that this version does not know. */
 int mount_serve(const struct mount_serve *serve);

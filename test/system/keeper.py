@@ -337,6 +337,17 @@ def upgrade(demo):
             wait_for(lambda: start_ticks(daemon) is None, 20, "the daemon to end")
             os.fsync(file.fileno())
         check(program_of(cluster.child(keeper)) == program_of(keeper), "the version of the keeper goes on after two crashes")
+        replaced(keeper)
+        file.write("!")
+        file.truncate(len("still open"))  # the new version serves
+        os.kill(daemon := cluster.child(keeper), signal.SIGSTOP)
+        try:
+            wait_for(lambda: start_ticks(daemon) is None, 20, "the keeper to end a new version that stands still", step=0.2)
+        except cluster.Failure:
+            os.kill(daemon, signal.SIGCONT)  # else close would hang
+            raise
+        os.fsync(file.fileno())
+        check(program_of(cluster.child(keeper)) == program_of(keeper), "the version of the keeper goes on after a hang")
         # It cannot read the memory, lacks a library, crashes at once or later, hangs, or fails when it has opened the cache.
         crash = "ulimit -c 0; kill -SEGV $$"
         for failure in ("exit 78", "exit 127", crash, f"sleep 0.6; {crash}", "kill -STOP $$",
