@@ -29,6 +29,9 @@ const struct map_node *map_node_first(const struct map_node *nodes, uint32_t cou
 
 /* Ask at these addresses from now on, not at those that the client began with. */
 void map_client_set_seeds(struct map_client *client, const struct net_addr *seeds, uint32_t count);
+/* The last count seeds are spares: a new client asks them after the others, and in their order.
+ * Call it before the first yield after map_client_start. At least one seed is no spare. */
+void map_client_set_spares(struct map_client *client, uint32_t count);
 enum { MAP_SLICES_MAX = 16 }; /* of a device that joins */
 /* How many targets share the device whose first target this is. They follow it in the view. */
 struct map_view;

@@ -15,6 +15,8 @@ struct map_client {
     struct rpc *rpc;
     struct net_addr seeds[CLIENT_SEEDS_MAX];
     uint32_t seed_count;
+    uint32_t spare_count; /* the last of the seeds */
+    uint32_t seeking;     /* questions of seek that are under way */
     uint32_t next_candidate;
     char name[CLIENT_NAME_BYTES];
 

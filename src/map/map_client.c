@@ -17,13 +17,18 @@
  * not known, the fiber asks the seeds and the voters of the map in turn, with short pauses. So a
  * change arrives here one message after it was committed, and a quiet cluster costs one small
  * request a second. A second fiber hands each new map to the owner's callback, which may take its
- * time. */
+ * time.
+ *
+ * A new client does not wait for a silent seed: it asks one more each STAGGER_NS. So it has four
+ * questions under way at most, and only one if that is answered soon. It hurries for one round
+ * only. Thousands of clients may wait for a cluster that is down. */
 
 #define RETRY_FIRST_NS    (20 * NS_PER_MS)
 #define RETRY_MAX_NS      (300 * NS_PER_MS)
 #define REJECTIONS_MAX    32 /* in a row; then the key will hardly count again */
 #define REJECTED_NS       (10 * NS_PER_S)
 #define ASK_TIMEOUT_NS    (400 * NS_PER_MS)
+#define STAGGER_NS        (ASK_TIMEOUT_NS / 4)
 #define HEARSAY_NS        (700 * NS_PER_MS) /* more than an election takes */
 #define SEEK_TRIES        8
 #define SUSPECT_TRIES     8
@@ -218,17 +223,61 @@ static may_yield int ask(struct map_client *client, const struct net_addr *addr,
     return result;
 }
 
+static bool is_refusal(int result)
+{
+    return result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM ||
+           result == -ERR_WRONG_VERSION;
+}
+
+struct seeker {
+    struct map_client *client;
+    struct net_addr seed;
+};
+
+static may_yield void seeker_fiber(void *arg)
+{
+    struct seeker *seeker = arg;
+    struct map_client *client = seeker->client;
+    const int result = ask(client, &seeker->seed, 0);
+    if (is_refusal(result))
+        client->refusal = result;
+    client->seeking--;
+    waitq_wake_all(&client->newer);
+    mem_free(seeker);
+}
+
+/* The first round. It ends with the first map, or when all seeds have failed. */
+static may_yield void seek(struct map_client *client)
+{
+    const uint32_t others = client->seed_count - client->spare_count;
+    const uint32_t first = client->next_candidate;
+    for (uint32_t i = 0; i < client->seed_count && !client->view; i++) {
+        struct seeker *seeker = mem_alloc(sizeof *seeker);
+        *seeker = (struct seeker){client, client->seeds[i < others ? (first + i) % others : i]};
+        client->seeking++;
+        fiber_spawn("map-seek", seeker_fiber, seeker);
+        const uint64_t next_ns = i + 1 < client->seed_count ? env_now_ns() + STAGGER_NS : 0;
+        for (int late = 0; !late && !client->view && client->seeking > 0;)
+            late = waitq_wait(&client->newer, next_ns);
+    }
+    if (client->view || client->refusal == 0)
+        return;
+    client->failures = client->seed_count;
+    waitq_wake_all(&client->newer);
+}
+
 static may_yield void poll_fiber(void *arg)
 {
     struct map_client *client = arg;
+    if (client->seed_count > 1 && rpc_identity(client->rpc)->node == 0)
+        seek(client); /* not nodes: at a cold start, each would connect to all its seeds at once */
     for (;;) {
         bool to_leader = client->leader_known && client->view;
         struct net_addr addr = to_leader ? client->leader : candidate_next(client);
         int result = ask(client, &addr, to_leader ? MAP_POLL_WAIT_NS : 0);
         if (result < 0 && to_leader && memcmp(&addr, &client->leader, sizeof addr) == 0)
             client->leader_known = false;
-        bool refused = result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM ||
-                       result == -ERR_WRONG_VERSION;
+        bool refused = is_refusal(result);
         client->refusal = refused ? result : 0;
         client->rejections = result == -EKEYREJECTED ? client->rejections + 1 : 0;
         bool settled = result == 0 && client->leader_known && client->view;
@@ -322,6 +371,14 @@ void map_client_set_seeds(struct map_client *client, const struct net_addr *seed
     assert(count > 0);
     client->seed_count = MIN(count, (uint32_t)CLIENT_SEEDS_MAX);
     memcpy(client->seeds, seeds, client->seed_count * sizeof *seeds);
+    client->spare_count = 0;
+}
+
+void map_client_set_spares(struct map_client *client, uint32_t count)
+{
+    assert(count < client->seed_count);
+    client->spare_count = count;
+    client->next_candidate %= client->seed_count - count;
 }
 
 struct map_client *map_client_start(struct rpc *rpc, const struct net_addr *seeds,

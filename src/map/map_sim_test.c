@@ -448,6 +448,45 @@ static void test_former_primary(void **state)
     }
 }
 
+/* ---- a client's first map -------------------------------------------------------------------- */
+
+enum { ADDRS = 16 };
+
+struct newcomer {
+    struct net_addr seeds[ADDRS];
+    struct rpc_stats stats;
+    bool has_map;
+};
+
+static void newcomer_fiber(void *arg)
+{
+    struct newcomer *newcomer = arg;
+    struct rpc *rpc = rpc_new(&(struct rpc_identity){.incarnation = env_entropy_u64()});
+    struct map_client *map = map_client_start(rpc, newcomer->seeds, ADDRS, NULL, NULL);
+    map_client_set_spares(map, ADDRS - 1);
+    newcomer->has_map = map_client_wait_newer(map, 0, 0) == 0;
+    rpc_stats(rpc, &newcomer->stats);
+}
+
+/* Only one seed answers: the first one, and then the last one. */
+static void test_silent_seeds(void **state)
+{
+    (void)state;
+    struct world *world = world_formed(12, 3, 2);
+    struct sim_node *machine = sim_node_new(world->sim, "10.0.0.99");
+    sim_partition(machine, world->members[2].sim_node, true);
+    for (uint32_t good = 0; good < ADDRS; good += ADDRS - 1) {
+        struct newcomer newcomer = {0};
+        for (uint32_t i = 0; i < ADDRS; i++)
+            map_node_addr(&world->nodes[i == good ? 0 : 1], &newcomer.seeds[i]);
+        reactor_spawn(sim_node_reactor(machine), "newcomer", newcomer_fiber, &newcomer);
+        world_run(world, 2 * NS_PER_S);
+        assert_true(newcomer.has_map);
+        assert_in_range(newcomer.stats.calls, good + 1, good + 2); /* it may poll already */
+    }
+    world_free(world);
+}
+
 /* ---- an operator's words --------------------------------------------------------------------- */
 
 struct removal {
@@ -665,6 +704,7 @@ int main(void)
         cmocka_unit_test(test_snapshot),       cmocka_unit_test(test_leader_disk_fails),
         cmocka_unit_test(test_former_primary), cmocka_unit_test(test_removed_unanswered),
         cmocka_unit_test(test_fenced),         cmocka_unit_test(test_chaos),
+        cmocka_unit_test(test_silent_seeds),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

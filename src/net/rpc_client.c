@@ -138,16 +138,28 @@ static void connected(struct rpc_peer *peer, struct conn *conn)
     rpc_links_connected(peer);
 }
 
+/* A seed may turn out to be the second address of a process. Its HELLO would end the connection
+ * that goes by the name. */
+static bool is_connected_by_name(const struct rpc_peer *peer)
+{
+    struct net_addrs addrs;
+    rpc_addrs(peer->rpc, &peer->addr, &addrs);
+    const struct rpc_peer *named = peer_find(peer->rpc, &addrs.at[0]);
+    return named && named->conn;
+}
+
 static may_yield void connect_fiber(void *arg)
 {
     struct rpc_peer *peer = arg;
     struct conn *conn;
     int result = rpc_way_connect(peer, &conn);
     peer->connecting--;
-    if (result == 0 && peer->conn)
+    if (result == 0 && (peer->conn || is_connected_by_name(peer))) {
         conn_close(conn); /* another one was faster */
-    else if (result == 0)
+        rpc_calls_fail(&peer->waiting, -ERR_CONN_LOST);
+    } else if (result == 0) {
         connected(peer, conn);
+    }
     if (result == 0 || peer->connecting > 0 || peer->conn)
         return;
     rpc_report_lost(peer->rpc, &peer->addr, peer->peer_node,

@@ -39,6 +39,12 @@ static bool is_known(const struct format_uuid *cluster)
     return memcmp(cluster, &unknown, sizeof unknown) != 0;
 }
 
+static bool is_foreign(const struct rpc *rpc, const struct format_uuid *cluster)
+{
+    const struct format_uuid *ours = &rpc->identity.cluster;
+    return is_known(cluster) && is_known(ours) && memcmp(cluster, ours, sizeof *ours) != 0;
+}
+
 /* ---- sessions ------------------------------------------------------------------------------- */
 
 uint64_t rpc_session_of(uint64_t secret)
@@ -268,6 +274,8 @@ static int take_answer(struct rpc_conn *rconn, const struct msg *msg)
     int result = rpc_split_body(msg, &hello, sizeof hello, &tail);
     if (result < 0)
         return result;
+    if (is_foreign(rpc, &hello.cluster)) /* another server has answered since we asked */
+        return -ERR_WRONG_CLUSTER;
     rpc_hear_level(rpc, hello.cluster_level); /* it is a node: I3 in env/conn.c */
     if (status < 0 || hello.cluster_level < FORMAT_LEVEL_OLDEST) /* it, or we, are too new */
         return -ERR_WRONG_VERSION;
@@ -289,7 +297,6 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
     int result = rpc_split_body(msg, &hello, sizeof hello, &tail);
     if (result < 0)
         return result;
-    const struct format_uuid *ours = &rpc->identity.cluster;
     if (!rconn->relayed)
         rconn->caller = rpc_caller_of(rconn->conn);
     if (!is_proved(rconn, &hello)) {
@@ -305,8 +312,7 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
         return -ERR_BUSY;
     if (rconn->peer_level < (hello.node ? rpc->levels.cluster : (uint32_t)FORMAT_LEVEL_OLDEST))
         rconn->refusal = -ERR_WRONG_VERSION; /* V5 in map/level.c */
-    if (is_known(&hello.cluster) && is_known(ours) &&
-        memcmp(&hello.cluster, ours, sizeof *ours) != 0)
+    if (is_foreign(rpc, &hello.cluster))
         rconn->refusal = -ERR_WRONG_CLUSTER;
     int refused = admit_conn(rconn);
     if (refused < 0)
@@ -319,7 +325,7 @@ static int take_hello(struct rpc_conn *rconn, const struct msg *msg)
     else if (has_key)
         rpc_door_proved(rconn);
     struct wire_hello_rep reply = {
-        .cluster = *ours,
+        .cluster = rpc->identity.cluster,
         .node = rpc->identity.node,
         .level = (uint16_t)rpc->levels.program,
         .cluster_level = (uint16_t)rpc->levels.cluster,
