@@ -91,8 +91,7 @@ static const char *ask_cluster(struct doctor *doctor)
 {
     struct asking asking = {.doctor = doctor};
     const char *why = NULL;
-    if (!doctor->machine.addresses ||
-        session_parse_seeds(doctor->machine.addresses, &asking.seeds, &why) < 0)
+    if (!doctor->machine.addresses || machine_seeds(&doctor->machine, &asking.seeds, &why) < 0)
         return why;
     int result = session_run("doctor", ask_fiber, &asking);
     return result < 0 ? error_text(result) : NULL;

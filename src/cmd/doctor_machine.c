@@ -255,6 +255,15 @@ static bool is_removed(const struct doctor *doctor, const struct machine_server 
     return removed;
 }
 
+static const char *answering_address(const struct doctor *doctor)
+{
+    for (uint32_t i = 0; i < doctor->view->node_count; i++) {
+        if (strcmp(doctor->view->nodes[i].state, "up") == 0)
+            return doctor->view->nodes[i].addr;
+    }
+    return doctor->machine.addresses;
+}
+
 static void check_server(struct doctor *doctor, const struct machine_server *server)
 {
     struct stat disk;
@@ -262,7 +271,7 @@ static void check_server(struct doctor *doctor, const struct machine_server *ser
         doctor_find(
             doctor, STATUS_WARN, report_text("%s is not in the cluster", server->name),
             report_text("if it was removed, erase it: claudefs uninstall --dir %s --cluster %s",
-                        server->dir, doctor->machine.addresses));
+                        server->dir, answering_address(doctor)));
         return;
     }
     if (server->process.state == PROCESS_GONE)

@@ -101,12 +101,15 @@ static void find_cluster(struct visit *visit)
 {
     const char *path = report_text("%s/" KEYS_CLUSTER, visit->folder), *why = NULL;
     char text[CLUSTER_LINE_MAX];
-    if (command_value(visit->line, "cluster") || command_value(visit->line, "dir"))
+    if (command_value(visit->line, "cluster") || command_value(visit->line, "dir")) {
         visit->addresses = visit->doctor->machine.addresses;
-    else if (keys_read(path, text, sizeof text) == 0)
+        if (visit->addresses && machine_seeds(&visit->doctor->machine, &visit->seeds, &why) == 0)
+            return;
+    } else if (keys_read(path, text, sizeof text) == 0) {
         visit->addresses = report_text("%.*s", (int)strcspn(text, "\n"), text);
-    if (visit->addresses && session_parse_seeds(visit->addresses, &visit->seeds, &why) == 0)
-        return;
+        if (session_parse_seeds(visit->addresses, &visit->seeds, &why) == 0)
+            return;
+    }
     fail(visit,
          why ? report_text("the cluster cannot be %s: %s", report_safe(visit->addresses), why)
              : report_text("%s is missing, or cannot be used", path),

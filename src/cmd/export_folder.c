@@ -10,9 +10,9 @@
 #include "cmd/demo_nodes.h"
 #include "cmd/key_admin.h"
 #include "cmd/keys.h"
-#include "cmd/peers.h"
 #include "cmd/report.h"
 #include "env/key.h"
+#include "session/peers.h"
 
 const char *export_folder_of(const struct command_line *line)
 {

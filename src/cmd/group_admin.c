@@ -67,12 +67,11 @@ static may_yield int skip_fiber(void *context)
 {
     const struct skip *skip = context;
     struct rpc *rpc;
-    int result = session_rpc(0, &rpc);
+    int result = session_rpc(&skip->seeds, 0, &rpc);
     if (result < 0)
         return not_skipped(skip, result);
-    struct map_client *map =
-        map_client_start(rpc, skip->seeds.addrs, skip->seeds.count, NULL, NULL);
-    result = map_client_wait_newer(map, 0, env_now_ns() + CONNECT_TIMEOUT_NS);
+    struct map_client *map = NULL;
+    result = session_follow(&skip->seeds, rpc, "", CONNECT_TIMEOUT_NS, &map);
     uint64_t end_ns = env_now_ns() + SKIP_TIMEOUT_NS;
     while (result == 0) {
         result = skip_once(skip, rpc, map_client_view(map));

@@ -12,9 +12,9 @@
 
 #include "cmd/mount_point.h"
 #include "cmd/mount_show.h"
-#include "cmd/peers.h"
 #include "cmd/report.h"
 #include "cmd/serve.h"
+#include "session/peers.h"
 
 enum { COMMAND_BYTES = 4 * PATH_MAX };
 
@@ -163,9 +163,12 @@ int machine_find(const struct command_line *line, struct machine *ret_machine)
     }
     if (dir && machine->server_count == 0)
         return demo_dir_require(dir, &machine->demo); /* says what is wrong there */
-    if (!machine->addresses && machine->server_count > 0)
-        machine->addresses =
-            machine->demo.node_count ? demo_addresses(&machine->demo) : peers_locate(dir);
+    if (!machine->addresses && machine->demo.node_count > 0)
+        machine->addresses = demo_addresses(&machine->demo);
+    if (!machine->addresses && machine->server_count > 0) {
+        machine->addresses = serve_addresses(dir);
+        machine->server_dir = dir ? dir : serve_default_dir();
+    }
     if (!machine->addresses && mount_hear(".", &told) == 0)
         machine->addresses = told.addresses;
     for (uint32_t i = 0; i < machine->mount_count && !machine->addresses; i++) {
@@ -173,4 +176,13 @@ int machine_find(const struct command_line *line, struct machine *ret_machine)
             machine->addresses = told.addresses;
     }
     return EX_OK;
+}
+
+int machine_seeds(const struct machine *machine, struct session_seeds *ret_seeds,
+                  const char **ret_why)
+{
+    const int result = session_parse_seeds(machine->addresses, ret_seeds, ret_why);
+    if (result == 0 && machine->server_dir)
+        peers_of_server(machine->server_dir, ret_seeds);
+    return result;
 }

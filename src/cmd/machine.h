@@ -25,17 +25,22 @@ struct machine_server {
 };
 
 struct machine {
-    const char *addresses; /* of the cluster; NULL: none is known */
-    struct demo demo;      /* has no nodes if the cluster is no demo */
+    const char *addresses;  /* of the cluster; NULL: none is known */
+    const char *server_dir; /* if they are those of this machine's server, or NULL */
+    struct demo demo;       /* has no nodes if the cluster is no demo */
     struct machine_server servers[MACHINE_SERVERS_MAX];
     uint32_t server_count;
     const char *mounts[MOUNTS_MAX]; /* places, of any cluster */
     uint32_t mount_count;
 };
 
-/* Find the cluster as session_addresses does, or else by the first mount that answers. It is no
+/* Find the cluster as session_find does, or else by the first mount that answers. It is no
  * error that there is none, unless --dir names one. EX_OK, or an exit code after a report. */
 must_check int machine_find(const struct command_line *line, struct machine *ret_machine);
+/* Where to ask the cluster, which is known. Returns as session_parse_seeds. */
+struct session_seeds;
+must_check int machine_seeds(const struct machine *machine, struct session_seeds *ret_seeds,
+                             const char **ret_why);
 /* The user who has started a process, also if its program is set-uid. -1: it is gone. */
 uid_t machine_user_of(int pid);
 /* The command line of a process; "" if it is gone. */

@@ -11,7 +11,7 @@ cmd_lib = static_library('cmd', files(
   'conflict.c', 'conflict_restore.c', 'hook.c', 'site_admin.c', 'site_state.c', 'site_token.c', 'status_site.c',
   'import.c', 'import_bucket.c', 'import_file.c', 'import_local.c',
   'monitor.c', 'monitor_page.c', 'stats.c', 'status_page.c', 'top.c', 'trace.c', 'trace_paths.c', 'trace_print.c',
-  'mount_point.c', 'mount_serve.c', 'mount_servers.c', 'mount_show.c', 'node_admin.c', 'object_options.c', 'peers.c', 'process.c', 'quota_admin.c',
+  'mount_point.c', 'mount_serve.c', 'mount_servers.c', 'mount_show.c', 'node_admin.c', 'object_options.c', 'process.c', 'quota_admin.c',
   'program_log.c', 'report.c', 'restore_compare.c', 'restore_inode.c', 'serve.c', 'session.c', 'snapshot_admin.c', 'snapshot_clone.c',
   'snapshot_diff.c', 'snapshot_restore.c', 'status.c', 'status_ask.c', 'status_device.c', 'status_fabric.c', 'status_packs.c', 'status_print.c',
   'status_tier.c', 'targets.c', 'tier_admin.c', 'trash_admin.c', 'upgrade.c', 'volume_admin.c', 'volume_setting.c',

@@ -30,8 +30,6 @@
 #define CONNECT_TIMEOUT_NS (10 * NS_PER_S)
 #define STOP_NS            (2 * NS_PER_S)
 
-enum { SERVERS_TOLD = 6 }; /* a command gives up before it has tried more silent ones */
-
 struct serving {
     const struct mount_serve *serve;
     struct mount_options options;
@@ -59,7 +57,6 @@ static void describe(void *context, const struct fuse_load *load, char *text)
     const struct serving *serving = context;
     struct session_seeds known;
     mount_servers_now(&serving->servers, &known);
-    known.count = MIN(known.count, (uint32_t)SERVERS_TOLD);
     mount_describe(serving->serve, &known, serving->client, load, monitor_url(serving->monitor),
                    text);
     mount_describe_features(fuse_keep_features(serving->keep), text);

@@ -4,11 +4,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cmd/peers.h"
 #include "map/address.h"
 #include "map/map.h"
-
-#define FIRST_NS (300 * NS_PER_MS) /* for the first address of the note */
+#include "session/peers.h"
 
 enum { KEY_OFFSET = 4096 };
 _Static_assert(PEERS_TEXT_MAX <= 4096 && sizeof(struct keys_held) == 4096,
@@ -23,11 +21,10 @@ int mount_servers_init(struct mount_servers *servers, int fd, const char *addres
     (void)!pread(fd, &servers->key, sizeof servers->key, KEY_OFFSET); /* else there is none */
     keys_hold(&servers->key);
     if (pread(fd, text, sizeof text - 1, 0) <= 0 ||
-        session_parse_seeds(text, &servers->noted, &why) < 0)
+        session_parse_seeds(text, &servers->seeds, &why) < 0)
         return session_parse_seeds(addresses, &servers->seeds, ret_why);
-    /* A client asks its seeds from a random one on, and a firewall may hide most of the note. */
-    servers->seeds =
-        (struct session_seeds){.addrs = {servers->noted.addrs[0]}, .count = 1, .text = addresses};
+    servers->seeds.text = addresses;
+    servers->seeds.spare_count = servers->seeds.count - 1; /* the best ones are in front */
     return 0;
 }
 
@@ -49,13 +46,14 @@ static void keep_those_up(const struct map_view *view, struct session_seeds *see
             seeds->addrs[count++] = seeds->addrs[i];
     }
     seeds->count = count;
+    seeds->spare_count = 0;
 }
 
 /* The first seeds stay in front. A server that is down may be of another cluster by now. */
 void mount_servers_now(const struct mount_servers *servers, struct session_seeds *ret_seeds)
 {
     const struct map_view *view = map_client_view(servers->map);
-    *ret_seeds = servers->noted.count > 0 ? servers->noted : servers->seeds;
+    *ret_seeds = servers->seeds;
     if (!view)
         return;
     struct session_seeds up = *ret_seeds;
@@ -69,10 +67,6 @@ void mount_servers_now(const struct mount_servers *servers, struct session_seeds
 static may_yield void follow_fiber(void *arg)
 {
     const struct mount_servers *servers = arg;
-    if (servers->noted.count > 0) {
-        (void)!map_client_wait_newer(servers->map, 0, env_now_ns() + FIRST_NS); /* or try all */
-        map_client_set_seeds(servers->map, servers->noted.addrs, servers->noted.count);
-    }
     for (uint64_t version = 0; map_client_wait_newer(servers->map, version, 0) == 0;) {
         struct session_seeds seeds;
         char text[PEERS_TEXT_MAX] = "";

@@ -17,7 +17,6 @@ struct map_client;
 struct mount_servers {
     int fd;                     /* of the note, or -1 */
     struct session_seeds seeds; /* with which this daemon begins */
-    struct session_seeds noted; /* by the last one; none for the first */
     struct map_client *map;
     struct keys_held key;
 };

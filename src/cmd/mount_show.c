@@ -12,9 +12,9 @@
 #include "cmd/demo_dir.h"
 #include "cmd/key_rights.h"
 #include "cmd/mount_point.h"
-#include "cmd/peers.h"
 #include "cmd/report.h"
 #include "env/linux.h"
+#include "session/peers.h"
 
 /* Lines that commands read, too. */
 #define CLUSTER   "cluster"

@@ -12,12 +12,12 @@
 
 #include "base/errors.h"
 #include "cmd/demo_nodes.h"
-#include "cmd/peers.h"
 #include "cmd/report.h"
 #include "cmd/status.h"
 #include "cmd/volume_setting.h"
 #include "format/wire_map.h"
 #include "map/admin.h"
+#include "session/peers.h"
 
 #define ADMIN_KEY_FIX "on a server: claudefs key add NAME NAME.key --admin; use that key here"
 
@@ -592,10 +592,9 @@ int command_node_remove(const struct command_line *line)
                         .wait = true};
     int exit_code = talk_run(line, &talk);
     struct demo demo;
-    const char *addresses;
-    if (exit_code != EX_OK || talk.alone)
+    if (exit_code != EX_OK || talk.alone || command_value(line, "cluster"))
         return exit_code;
-    exit_code = session_addresses(line, &demo, &addresses);
+    exit_code = session_find(line, &demo, &talk.seeds);
     return exit_code == EX_OK && demo.node_count > 0 ? demo_node_forget(&demo, talk.host)
                                                      : exit_code;
 }
@@ -639,10 +638,13 @@ static may_yield int act_standing(struct talk *talk, struct map_client *map)
     return EX_OK;
 }
 
-int node_ask_standing(const char *addrs, uint32_t target, struct node_standing *ret_standing)
+int node_ask_standing(const char *addrs, const struct format_uuid *cluster, uint32_t target,
+                      struct node_standing *ret_standing)
 {
     struct talk talk = {.act = act_standing, .node = target};
     int exit_code = session_seeds_at(addrs, &talk.seeds);
+    if (cluster)
+        talk.seeds.cluster = *cluster;
     if (exit_code == EX_OK)
         exit_code = talk_go(&talk);
     if (exit_code == EX_OK)
@@ -650,13 +652,14 @@ int node_ask_standing(const char *addrs, uint32_t target, struct node_standing *
     return exit_code;
 }
 
-int node_remove(const char *addrs, uint32_t host)
+int node_remove(const char *addrs, const struct node_standing *standing)
 {
     struct talk talk = {.act = act_change,
-                        .node_text = report_text("%u", host),
+                        .node_text = report_text("%u", standing->host),
                         .intent = MAP_NODE_REMOVE,
                         .wait = true};
     int exit_code = session_seeds_at(addrs, &talk.seeds);
+    talk.seeds.cluster = standing->cluster;
     return exit_code == EX_OK ? talk_go(&talk) : exit_code;
 }
 

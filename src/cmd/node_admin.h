@@ -39,14 +39,14 @@ struct node_standing {
     bool needed;           /* it is not drained */
     const char *neighbour; /* the name of another one on this machine, or NULL */
 };
-/* Ask the cluster at addrs about a target. 0: the one that has the first of these addresses. The
- * exit code. */
-must_check int node_ask_standing(const char *addrs, uint32_t target,
-                                 struct node_standing *ret_standing);
+/* Ask the cluster at addrs about a target. 0: the one that has the first of these addresses.
+ * cluster: only its servers count; NULL: any. The exit code. */
+must_check int node_ask_standing(const char *addrs, const struct format_uuid *cluster,
+                                 uint32_t target, struct node_standing *ret_standing);
 /* As claudefs node drain --undo, for each node and device whose drain is not complete. The exit
  * code, and how many these were. */
 must_check int node_undo_drains(const struct command_line *line, uint32_t *ret_count);
 /* As claudefs node remove. The exit code. */
-must_check int node_remove(const char *addrs, uint32_t host);
+must_check int node_remove(const char *addrs, const struct node_standing *standing);
 
 #endif

@@ -18,12 +18,12 @@
 #include "cmd/join.h"
 #include "cmd/keys.h"
 #include "cmd/node_admin.h"
-#include "cmd/peers.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
 #include "cmd/service.h"
 #include "cmd/status.h"
 #include "env/linux.h"
+#include "session/peers.h"
 
 enum { READY_TIMEOUT_MS = 60000, GROW_TO = 64, SIZE_MIN = 1 << 30 };
 
@@ -317,14 +317,6 @@ static void note_store(const struct server *server)
         (void)unlink(report_text("%s/store-id", server->dir)); /* of the disk before */
 }
 
-bool serve_noted_store(const char *dir, struct format_uuid *ret_cluster,
-                       struct format_uuid *ret_store)
-{
-    const char *text = serve_noted(dir, "store-id"), *store = text ? strchr(text, ' ') : NULL;
-    return store && uuid_parse(report_text("%.*s", (int)(store - text), text), ret_cluster) == 0 &&
-           uuid_parse(store + 1, ret_store) == 0;
-}
-
 static int server_start(const struct server *server)
 {
     const char *disk = device_lasting_name("/dev/disk", server->disk);
@@ -473,7 +465,7 @@ int command_join(const struct command_line *line)
         exit_code = server_join(line, &server, &token, 0, &node);
     if (exit_code != EX_OK)
         return exit_code;
-    peers_note(server.dir, &token.seeds);
+    peers_note(server.dir, &token.seeds, PEERS_SERVER_MODE);
     printf("this machine is node%u of the cluster; its share of the data moves here\n", node);
     print_server(&server, &token.cluster);
     return EX_OK;
@@ -540,9 +532,13 @@ static int find_old(const struct command_line *line, struct net_addr *ret_addr,
                              .effect = "nothing was changed",
                              .fix = "name it by the HOST:PORT that claudefs status shows"});
     *ret_addr = addrs.at[0];
-    cluster = cluster ? cluster : peers_locate(dir);
-    if (cluster && strcmp(cluster, old.addrs) != 0)
-        return session_seeds_at(cluster, ret_seeds);
+    const char *addresses = cluster ? cluster : serve_addresses(dir);
+    if (addresses && session_seeds_at(addresses, ret_seeds) != EX_OK)
+        return EX_USAGE;
+    if (addresses && !cluster)
+        peers_of_server(dir, ret_seeds);
+    if (addresses && (strcmp(addresses, old.addrs) != 0 || ret_seeds->spare_count > 0))
+        return EX_OK;
     if (old.dir && refuse_running(old.dir, true) != EX_OK)
         return EX_TEMPFAIL;
     return report_error(EX_USAGE,

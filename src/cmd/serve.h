@@ -11,7 +11,7 @@
  *     DIR/address    where it serves
  *     DIR/path       of its device or file
  *     DIR/store-id   the ids of its cluster, and of the store on that device
- *     DIR/peers      addresses of other servers (peers.h)
+ *     DIR/peers      addresses of other servers (session/peers.h)
  *
  * DIR is /var/lib/claudefs for root, ~/.claudefs/server for others. They return the exit code. */
 
@@ -64,9 +64,5 @@ int command_device_replace(const struct command_line *line);
 bool serve_find_device(const char *dir, const char *name, struct serve_device *ret_device);
 /* The line for a shell that starts the server of DIR again, from any working directory. */
 const char *serve_start_command(const char *dir);
-/* What DIR/store-id says. False: there is no such note. */
-struct format_uuid;
-bool serve_noted_store(const char *dir, struct format_uuid *ret_cluster,
-                       struct format_uuid *ret_store);
 
 #endif

@@ -12,12 +12,12 @@
 #include "cmd/demo_dir.h"
 #include "cmd/keys.h"
 #include "cmd/mount_show.h"
-#include "cmd/peers.h"
 #include "cmd/report.h"
 #include "env/linux.h"
 #include "map/admin.h"
 #include "map/map.h"
 #include "net/rpc.h"
+#include "session/peers.h"
 
 enum { ANNOUNCED_MAX = 16 }; /* arguments */
 #define CONNECT_TIMEOUT_NS (5 * NS_PER_S)
@@ -44,41 +44,36 @@ int session_run(const char *name, may_yield int (*fn)(void *context), void *cont
     return result < 0 ? result : session_run_on(reactor, name, task_fiber, &task);
 }
 
-int session_addresses(const struct command_line *line, struct demo *ret_demo,
-                      const char **ret_addresses)
+int session_find(const struct command_line *line, struct demo *ret_demo,
+                 struct session_seeds *ret_seeds)
 {
-    const char *dir = command_value(line, "dir"), *why;
+    const char *dir = command_value(line, "dir"), *addresses = command_value(line, "cluster"), *why;
     *ret_demo = (struct demo){0};
-    *ret_addresses = command_value(line, "cluster");
-    if (*ret_addresses)
-        return EX_OK;
-    int result = session_locate(dir, ret_demo, ret_addresses, &why);
-    if (result == 0 && ret_demo->node_count == 0)
-        *ret_addresses = peers_locate(dir);
-    if (result == 0)
-        return EX_OK;
-    struct mount_told told;
-    if (result == -ENOENT && !dir && mount_hear(".", &told) == 0) {
-        *ret_addresses = told.addresses;
-        return EX_OK;
+    if (addresses)
+        return session_seeds_at(addresses, ret_seeds);
+    int result = session_locate(dir, ret_demo, &addresses, &why);
+    if (result == 0) {
+        const int exit_code = session_seeds_at(addresses, ret_seeds);
+        if (exit_code == EX_OK && ret_demo->node_count == 0)
+            peers_of_server(dir, ret_seeds);
+        return exit_code;
     }
+    struct mount_told told;
+    if (result == -ENOENT && !dir && mount_hear(".", &told) == 0)
+        return session_seeds_at(told.addresses, ret_seeds);
     if (result == -ENOENT && !dir)
         return report_error(EX_NOINPUT,
                             &(struct report){.what = "no cluster is named, and this user has none",
                                              .fix = "add --cluster HOST:PORT, or go to where it is "
                                                     "mounted; or try one out: claudefs demo up"});
     int exit_code = demo_dir_require(dir, ret_demo); /* it reports, unless the demo is new */
-    if (exit_code == EX_OK)
-        *ret_addresses = demo_addresses(ret_demo);
-    return exit_code;
+    return exit_code == EX_OK ? session_seeds_at(demo_addresses(ret_demo), ret_seeds) : exit_code;
 }
 
 int session_find_seeds(const struct command_line *line, struct session_seeds *ret_seeds)
 {
     struct demo demo;
-    const char *addresses;
-    int exit_code = session_addresses(line, &demo, &addresses);
-    return exit_code == EX_OK ? session_seeds_at(addresses, ret_seeds) : exit_code;
+    return session_find(line, &demo, ret_seeds);
 }
 
 int session_seeds_at(const char *addresses, struct session_seeds *ret_seeds)
@@ -113,11 +108,8 @@ struct order {
 static may_yield int map_start(const struct session_seeds *seeds, struct map_client **ret_map)
 {
     struct rpc *rpc;
-    const int result = session_rpc(0, &rpc);
-    if (result < 0)
-        return result;
-    *ret_map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
-    return map_client_wait_newer(*ret_map, 0, env_now_ns() + CONNECT_TIMEOUT_NS);
+    const int result = session_rpc(seeds, 0, &rpc);
+    return result < 0 ? result : session_follow(seeds, rpc, "", CONNECT_TIMEOUT_NS, ret_map);
 }
 
 static may_yield int order_fiber(void *context)

@@ -15,9 +15,9 @@ must_check int session_run(const char *name, may_yield int (*fn)(void *context),
  * else the demo of this user, or the server of this machine, or else that of the mount that the
  * working directory lies on. EX_OK or an exit code after a report.
  * ret_demo has no nodes if it is not a demo. */
-must_check int session_addresses(const struct command_line *line, struct demo *ret_demo,
-                                 const char **ret_addresses);
-/* The same, as addresses. */
+must_check int session_find(const struct command_line *line, struct demo *ret_demo,
+                            struct session_seeds *ret_seeds);
+/* The same, without the demo. */
 must_check int session_find_seeds(const struct command_line *line, struct session_seeds *ret_seeds);
 /* Those of a text that names them. */
 must_check int session_seeds_at(const char *addresses, struct session_seeds *ret_seeds);

@@ -101,8 +101,10 @@ static int take_view(const struct job *job, const struct status_view *view, uint
 static may_yield int take_servers(const struct job *job, uint8_t *bytes, struct figures *figures)
 {
     struct rpc *rpc;
-    struct status_answers answers = {
-        .seeds = &job->seeds, .samples = true, .patient = true, .refused = session_rpc(0, &rpc)};
+    struct status_answers answers = {.seeds = &job->seeds,
+                                     .samples = true,
+                                     .patient = true,
+                                     .refused = session_rpc(&job->seeds, 0, &rpc)};
     if (answers.refused == 0)
         status_ask(rpc, &answers);
     if (!answers.map)

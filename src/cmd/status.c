@@ -42,7 +42,7 @@ void status_add_reason(struct status_view *view, enum status_health health, cons
 
 static void nodes_from_seeds(struct status_view *view, const struct session_seeds *seeds)
 {
-    for (uint32_t i = 0; i < seeds->count && i < STATUS_NODES_MAX; i++) {
+    for (uint32_t i = 0; i < seeds->count - seeds->spare_count && i < STATUS_NODES_MAX; i++) {
         struct status_node *node = &view->nodes[view->node_count++];
         node->state = "silent";
         strcpy(node->name, "?"); /* only the map has names */
@@ -484,7 +484,7 @@ void status_gather(const struct session_seeds *seeds, struct client **client,
 {
     struct rpc *rpc;
     struct status_answers answers = {
-        .seeds = seeds, .patient = true, .client = client, .refused = session_rpc(0, &rpc)};
+        .seeds = seeds, .patient = true, .client = client, .refused = session_rpc(seeds, 0, &rpc)};
     if (answers.refused == 0) {
         status_ask(rpc, &answers);
         if (!client)
@@ -557,27 +557,17 @@ static may_yield int gather_fiber(void *context)
 }
 
 /* The view, or NULL after a report (the exit code is in ret_exit_code then). */
-static struct status_view *gather(const char *addresses, uint64_t timeout_ms,
+static struct status_view *gather(const struct session_seeds *seeds, uint64_t timeout_ms,
                                   bool (*is_ready)(const struct status_view *view),
                                   int *ret_exit_code)
 {
-    struct session_seeds seeds;
-    const char *why;
-    if (session_parse_seeds(addresses, &seeds, &why) < 0) {
-        *ret_exit_code = report_error(EX_USAGE, &(struct report){.what = "no servers are there",
-                                                                 .where = addresses,
-                                                                 .why = why,
-                                                                 .fix = SESSION_SEEDS_FIX});
-        return NULL;
-    }
-    struct status_job_context job = {&seeds, mem_zalloc(sizeof *job.view), timeout_ms, is_ready};
+    struct status_job_context job = {seeds, mem_zalloc(sizeof *job.view), timeout_ms, is_ready};
     int result = session_run("status", gather_fiber, &job);
-    job.view->addresses = addresses;
     if (result == 0)
         return job.view;
     *ret_exit_code =
         report_error(report_exit_code(result), &(struct report){.what = "cannot ask the nodes",
-                                                                .where = addresses,
+                                                                .where = seeds->text,
                                                                 .why = error_text(result)});
     mem_free(job.view);
     return NULL;
@@ -586,8 +576,10 @@ static struct status_view *gather(const char *addresses, uint64_t timeout_ms,
 static int wait_until(const char *addresses, uint64_t timeout_ms,
                       bool (*is_ready)(const struct status_view *view))
 {
-    int exit_code;
-    struct status_view *view = gather(addresses, timeout_ms, is_ready, &exit_code);
+    struct session_seeds seeds;
+    int exit_code = session_seeds_at(addresses, &seeds);
+    struct status_view *view =
+        exit_code == EX_OK ? gather(&seeds, timeout_ms, is_ready, &exit_code) : NULL;
     if (!view)
         return exit_code;
     exit_code = EX_OK;
@@ -614,8 +606,10 @@ int status_wait_led(const char *addresses, uint64_t timeout_ms)
 
 int status_show(const char *addresses, const struct demo *demo)
 {
-    int exit_code;
-    struct status_view *view = gather(addresses, 0, is_healthy, &exit_code);
+    struct session_seeds seeds;
+    int exit_code = session_seeds_at(addresses, &seeds);
+    struct status_view *view =
+        exit_code == EX_OK ? gather(&seeds, 0, is_healthy, &exit_code) : NULL;
     if (!view)
         return STATUS_ERROR;
     if (demo)
@@ -629,11 +623,11 @@ int status_show(const char *addresses, const struct demo *demo)
 int command_status(const struct command_line *line)
 {
     struct demo demo;
-    const char *addresses;
-    int exit_code = session_addresses(line, &demo, &addresses);
+    struct session_seeds seeds;
+    int exit_code = session_find(line, &demo, &seeds);
     if (exit_code != EX_OK)
         return STATUS_ERROR;
-    struct status_view *view = gather(addresses, 0, is_healthy, &exit_code);
+    struct status_view *view = gather(&seeds, 0, is_healthy, &exit_code);
     if (!view)
         return STATUS_ERROR;
     if (demo.node_count > 0)

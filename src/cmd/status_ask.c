@@ -18,6 +18,7 @@
 #include "map/map.h"
 #include "map/rights.h"
 #include "net/rpc.h"
+#include "session/peers.h"
 
 #define ASK_TIMEOUT_NS (800 * NS_PER_MS)
 #define ASK_LONGEST_NS (8 * ASK_TIMEOUT_NS) /* so all rounds take 12 to 15 s */
@@ -57,7 +58,8 @@ bool status_answer(const struct status_question *question, struct wire_status_re
     return true;
 }
 
-struct map_view *status_answer_map(const struct status_question *question,
+/* The caller puts the map. NULL: there is none. */
+static struct map_view *answer_map(const struct status_question *question,
                                    struct wire_map_get_rep *ret_reply)
 {
     const struct rpc_call *call = &question->call;
@@ -69,22 +71,25 @@ struct map_view *status_answer_map(const struct status_question *question,
     return map;
 }
 
-/* *late: set if a seed has not answered in time. */
+/* It asks either the spares or the other seeds. *late: set if one of the latter has not answered in
+ * time. A spare may have left the cluster, so its failure says nothing. */
 static may_yield struct map_view *gather_map(struct rpc *rpc, struct status_answers *answers,
-                                             uint64_t wait_ns, bool *late)
+                                             bool spares, uint64_t wait_ns, bool *late)
 {
     const struct session_seeds *seeds = answers->seeds;
+    const uint32_t given = seeds->count - seeds->spare_count;
+    const uint32_t first = spares ? given : 0, count = spares ? seeds->spare_count : given;
     struct wire_map_get_req request = {.version = 0};
     struct status_question questions[SESSION_SEEDS_MAX];
     struct map_view *newest = NULL;
-    for (uint32_t i = 0; i < seeds->count; i++)
+    for (uint32_t i = 0; i < count; i++)
         questions[i] = (struct status_question){
-            .addr = seeds->addrs[i],
+            .addr = seeds->addrs[first + i],
             .call = {.type = RPC_MAP_GET, .body = &request, .deadline_ns = env_now_ns() + wait_ns}};
-    status_ask_all(rpc, questions, seeds->count);
-    for (uint32_t i = 0; i < seeds->count; i++) {
+    status_ask_all(rpc, questions, count);
+    for (uint32_t i = 0; i < count; i++) {
         struct wire_map_get_rep reply;
-        struct map_view *map = status_answer_map(&questions[i], &reply);
+        struct map_view *map = answer_map(&questions[i], &reply);
         if (map) {
             if (reply.leader)
                 answers->leader = reply.leader;
@@ -96,7 +101,7 @@ static may_yield struct map_view *gather_map(struct rpc *rpc, struct status_answ
                 map_view_put(map);
             }
         }
-        int result = questions[i].result;
+        int result = spares ? 0 : questions[i].result;
         if (result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM)
             answers->refused = result;
         *late |= result == -ERR_TIMED_OUT;
@@ -136,7 +141,9 @@ void status_ask(struct rpc *rpc, struct status_answers *answers)
     uint64_t seed_ns = ASK_TIMEOUT_NS;
     for (uint64_t wait_ns = ASK_TIMEOUT_NS;; wait_ns *= 2) {
         bool seeds_late = false;
-        answers->map = gather_map(rpc, answers, seed_ns, &seeds_late);
+        answers->map = gather_map(rpc, answers, false, seed_ns, &seeds_late);
+        if (!answers->map && answers->seeds->spare_count > 0)
+            answers->map = gather_map(rpc, answers, true, ASK_TIMEOUT_NS, &seeds_late);
         const char *late = answers->map ? ask_targets(rpc, answers, wait_ns)
                            : seeds_late ? "the cluster"
                                         : NULL;
@@ -148,8 +155,10 @@ void status_ask(struct rpc *rpc, struct status_answers *answers)
         status_answers_fini(answers);
         answers->leader = 0;
     }
-    if (answers->map)
-        status_site_ask(rpc, answers);
+    if (!answers->map)
+        return;
+    peers_renew(answers->seeds, answers->map);
+    status_site_ask(rpc, answers);
 }
 
 void status_answers_fini(struct status_answers *answers)

@@ -35,7 +35,7 @@ void status_device_judge(struct status_view *view, struct status_node *node)
     node->fix = report_text("claudefs device replace %s NEW --cluster %s", worst->addr, seed->addr);
 }
 
-/* The note of other servers may be old, or missing (peers.c). */
+/* The note of other servers may be old, or missing (session/peers.c). */
 static void advise_other_server(struct status_view *view, const char *dir)
 {
     const char *own = serve_addresses(dir);

@@ -127,9 +127,6 @@ may_yield void status_ask_all(struct rpc *rpc, struct status_question *all, uint
 must_check bool status_answer(const struct status_question *question,
                               struct wire_status_rep *ret_reply, struct slice *ret_tail,
                               struct slice *ret_samples);
-/* The answer to a question of type MAP_GET. The caller puts the map. NULL: there is none. */
-struct map_view *status_answer_map(const struct status_question *question,
-                                   struct wire_map_get_rep *ret_reply);
 
 /* What a cluster has said, before anything is made of it. */
 struct status_answers {

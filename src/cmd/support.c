@@ -175,7 +175,7 @@ static may_yield int ask_cluster(void *context)
     struct session_seeds seeds;
     struct client *client;
     const char *why;
-    int result = session_parse_seeds(bundle->machine.addresses, &seeds, &why);
+    int result = machine_seeds(&bundle->machine, &seeds, &why);
     if (result == 0)
         result = session_client(&seeds, "claudefs", ASK_NS, &(struct client_options){.brief = true},
                                 &client);
@@ -319,7 +319,10 @@ static void start(struct bundle *bundle, const struct source *source,
         *end++ = source->words[i];
     if (source->scope == OF_BOTH && dir)
         *end++ = report_text("--dir=%s", dir);
-    if (source->scope == OF_CLUSTER || (source->scope == OF_BOTH && command_flag(line, "cluster")))
+    if (source->scope == OF_CLUSTER && bundle->machine.server_dir)
+        *end++ = report_text("--dir=%s", bundle->machine.server_dir);
+    else if (source->scope == OF_CLUSTER ||
+             (source->scope == OF_BOTH && command_flag(line, "cluster")))
         *end++ = report_text("--cluster=%s", addresses);
     const int error = spawn(source->scope == OF_SYSTEM ? argv[0] : SELF, argv, running);
     if (error != 0)

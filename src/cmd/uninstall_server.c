@@ -13,13 +13,13 @@
 #include "base/errors.h"
 #include "cmd/device_probe.h"
 #include "cmd/demo_dir.h"
-#include "cmd/peers.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
 #include "cmd/serve.h"
 #include "cmd/service.h"
 #include "env/disk_cipher.h"
 #include "node/node.h"
+#include "session/peers.h"
 
 enum { STOP_TIMEOUT_MS = 60000 };
 
@@ -106,19 +106,11 @@ static const char *ask_about(const struct leaver *leaver, uint32_t index, const 
         (runs(dir) ? device_probe_now : device_probe_patiently)(disk, probe);
     probe->ours = probe->ours && is_own(dir, probe);
     if (probe->result == -EBUSY && own)
-        return node_ask_standing(own, 0, standing) == EX_OK ? own : NULL;
-    const bool answers =
-        probe->ours && addresses &&
-        node_ask_standing(addresses, probe->identity.node, standing) == EX_OK &&
-        memcmp(&probe->identity.cluster, &standing->cluster, sizeof standing->cluster) == 0;
+        return node_ask_standing(own, NULL, 0, standing) == EX_OK ? own : NULL;
+    const bool answers = probe->ours && addresses &&
+                         node_ask_standing(addresses, &probe->identity.cluster,
+                                           probe->identity.node, standing) == EX_OK;
     return answers ? addresses : NULL;
-}
-
-/* Addresses of other servers, for one that does not run. NULL: none answers. */
-static const char *others_of(const char *dir)
-{
-    const char *found = peers_locate(dir), *own = serve_addresses(dir);
-    return found && own && strcmp(found, own) != 0 ? found : NULL;
 }
 
 static void ask(struct leaver *leaver, const char *addresses)
@@ -175,7 +167,7 @@ int leaver_look(const char *dir, const char *addresses, struct leaver *leaver)
         if (exit_code != EX_OK)
             return exit_code;
     }
-    ask(leaver, addresses || runs(dir) ? addresses : others_of(dir));
+    ask(leaver, addresses || runs(dir) ? addresses : serve_noted(dir, PEERS_FILE));
     if (leaver->addresses && leaver->standing.further)
         return report_error(
             EX_USAGE,
@@ -286,7 +278,7 @@ int leaver_remove(const struct leaver *leaver)
 {
     int exit_code = EX_OK;
     if (leaver->addresses && leaver->standing.host != 0 && !leaver->loss)
-        exit_code = node_remove(leaver->addresses, leaver->standing.host); /* X2 */
+        exit_code = node_remove(leaver->addresses, &leaver->standing); /* X2 */
     for (uint32_t i = 0; i < leaver->device_count && exit_code == EX_OK; i++)
         exit_code = stop(leaver->devices[i].dir);
     for (uint32_t i = leaver->device_count; i-- > 0 && exit_code == EX_OK;) {

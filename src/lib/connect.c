@@ -17,6 +17,7 @@
 #include "lib/lanes.h"
 #include "session/demo_dir.h"
 #include "session/keys.h"
+#include "session/peers.h"
 #include "session/session.h"
 #include "session/text.h"
 
@@ -83,9 +84,10 @@ void lib_thread_adopt(struct cfs *fs, const char *name)
 int lib_find_cluster(struct cfs *fs, struct session_seeds *ret_seeds)
 {
     const char *addresses = fs->cluster, *why = NULL;
+    bool is_server = false;
     lib_thread_adopt(fs, "claudefs");
     if (!fs->cluster || is_dir(fs->cluster)) {
-        struct demo demo;
+        struct demo demo = {0};
         int result = session_locate(fs->cluster, &demo, &addresses, &why);
         if (result == -ENOENT && !fs->cluster)
             return explain(fs, result,
@@ -100,10 +102,13 @@ int lib_find_cluster(struct cfs *fs, struct session_seeds *ret_seeds)
             return explain(fs, result, "cannot read the description of the cluster in %s: %s",
                            fs->cluster ? fs->cluster : "this user's directory",
                            why ? why : error_text(result));
+        is_server = demo.node_count == 0;
     }
     if (session_parse_seeds(addresses, ret_seeds, &why) < 0)
         return explain(fs, -EINVAL, "no servers are at %.200s: %s; " SESSION_SEEDS_FIX, addresses,
                        why);
+    if (is_server)
+        peers_of_server(fs->cluster, ret_seeds);
     return 0;
 }
 

@@ -26,6 +26,14 @@ const char *serve_noted(const char *dir, const char *name)
     return read ? text_format("%.*s", (int)strcspn(text, "\n"), text) : NULL;
 }
 
+bool serve_noted_store(const char *dir, struct format_uuid *ret_cluster,
+                       struct format_uuid *ret_store)
+{
+    const char *text = serve_noted(dir, "store-id"), *store = text ? strchr(text, ' ') : NULL;
+    return store && uuid_parse(text_format("%.*s", (int)(store - text), text), ret_cluster) == 0 &&
+           uuid_parse(store + 1, ret_store) == 0;
+}
+
 /* The directory of the further device with this number, or else the first free one. */
 static const char *further_dir(const char *dir, uint32_t number)
 {

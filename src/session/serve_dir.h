@@ -12,6 +12,10 @@ const char *serve_default_dir(void);
 const char *serve_address(const char *dir);
 /* The line in a file of the directory, or NULL. */
 const char *serve_noted(const char *dir, const char *name);
+/* What DIR/store-id says. False: there is no such note. */
+struct format_uuid;
+bool serve_noted_store(const char *dir, struct format_uuid *ret_cluster,
+                       struct format_uuid *ret_store);
 
 /* One of the devices of a server. The texts live as long as the program. */
 struct serve_device {

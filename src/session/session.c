@@ -11,6 +11,7 @@
 #include "map/rights.h"
 #include "session/demo_dir.h"
 #include "session/keys.h"
+#include "session/peers.h"
 #include "session/serve_dir.h"
 
 struct run {
@@ -53,13 +54,36 @@ int session_locate(const char *dir, struct demo *ret_demo, const char **ret_addr
     return 0;
 }
 
-int session_rpc(uint64_t secret, struct rpc **ret_rpc)
+int session_rpc(const struct session_seeds *seeds, uint64_t secret, struct rpc **ret_rpc)
 {
-    const struct rpc_identity identity = {.secret = secret ? secret : env_entropy_u64() | 1};
+    struct rpc_identity identity = {.secret = secret ? secret : env_entropy_u64() | 1};
+    if (seeds)
+        identity.cluster = seeds->cluster;
     int result = keys_use();
     if (result == 0)
         *ret_rpc = rpc_new(&identity);
     return result;
+}
+
+static struct map_client *map_start(struct rpc *rpc, const struct session_seeds *seeds)
+{
+    struct map_client *map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
+    map_client_set_spares(map, seeds->spare_count);
+    return map;
+}
+
+int session_follow(const struct session_seeds *seeds, struct rpc *rpc, const char *name,
+                   uint64_t timeout_ns, struct map_client **ret_map)
+{
+    struct map_client *map = map_start(rpc, seeds);
+    map_client_set_name(map, name);
+    const int result = timeout_ns ? map_client_wait_newer(map, 0, env_now_ns() + timeout_ns) : 0;
+    if (result < 0)
+        return result;
+    if (timeout_ns)
+        peers_renew(seeds, map_client_view(map));
+    *ret_map = map;
+    return 0;
 }
 
 bool session_lacks_key(int result)
@@ -104,16 +128,15 @@ int session_client(const struct session_seeds *seeds, const char *name, uint64_t
 {
     struct client_kept *kept = options->kept;
     struct rpc *rpc = NULL;
-    int result = session_rpc(kept ? kept->secret : 0, &rpc);
+    int result = session_rpc(seeds, kept ? kept->secret : 0, &rpc);
     if (result < 0)
         return result;
     if (kept)
         kept->secret = rpc_identity(rpc)->secret;
     if (kept && !timeout_ns) /* a seed may be of another cluster by now */
         rpc_set_cluster(rpc, &kept->cluster);
-    struct map_client *map = map_client_start(rpc, seeds->addrs, seeds->count, NULL, NULL);
-    map_client_set_name(map, name);
-    result = timeout_ns ? map_client_wait_newer(map, 0, env_now_ns() + timeout_ns) : 0;
+    struct map_client *map = NULL;
+    result = session_follow(seeds, rpc, name, timeout_ns, &map);
     keys_keep_renewed();
     if (result == 0 && kept && timeout_ns) {
         const struct format_uuid *cluster = &map_client_view(map)->header->cluster;
@@ -150,7 +173,7 @@ static struct attempt *attempt_take(struct net_key *key, const struct session_se
     attempt = mem_zalloc(sizeof *attempt);
     attempt->rpc =
         rpc_new(&(struct rpc_identity){.secret = env_entropy_u64() | 1, .dial.key = key});
-    attempt->map = map_client_start(attempt->rpc, seeds->addrs, seeds->count, NULL, NULL);
+    attempt->map = map_start(attempt->rpc, seeds);
     return attempt;
 }
 

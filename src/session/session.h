@@ -5,6 +5,7 @@
 /* From the name of a cluster to a client of it. */
 
 #include "env/env.h"
+#include "format/format.h"
 
 enum { SESSION_PORT_USUAL = 7400 }; /* the first that a server tries */
 
@@ -25,7 +26,10 @@ enum { SESSION_SEEDS_MAX = 32 };
 struct session_seeds {
     struct net_addr addrs[SESSION_SEEDS_MAX];
     uint32_t count;
-    const char *text; /* as given */
+    uint32_t spare_count;       /* the last ones, from a note (peers.h); they are asked last */
+    const char *text;           /* as given */
+    struct format_uuid cluster; /* only its servers count; all zero: any */
+    const char *server_dir;     /* whose note the first map renews, or NULL */
 };
 /* "HOST:PORT,NAME,https://HOST/PATH"; HOST is an address or a name. NAME alone has SRV records
  * _claudefs._tcp. At the https address is a list of HOST:PORT. Looking them up may block, for
@@ -37,10 +41,17 @@ must_check int session_parse_seeds(const char *text, struct session_seeds *ret_s
 
 struct client;
 struct client_options;
+struct map_client;
 struct rpc;
 /* For a client's connections from the running reactor, with the keys of this user. -ENOKEY: he has
- * none. secret: of the session that goes on; 0: a new one. */
-must_check int session_rpc(uint64_t secret, struct rpc **ret_rpc);
+ * none. secret: of the session that goes on; 0: a new one. seeds may be NULL. */
+must_check int session_rpc(const struct session_seeds *seeds, uint64_t secret,
+                           struct rpc **ret_rpc);
+/* Follow the map by such an rpc, and wait for the first one. name, timeout_ns and errors are those
+ * of session_client. */
+may_yield must_check int session_follow(const struct session_seeds *seeds, struct rpc *rpc,
+                                        const char *name, uint64_t timeout_ns,
+                                        struct map_client **ret_map);
 /* A client of the cluster on the running reactor, connected: the map is there. name: for status,
  * borrowed for as long as the client lives.
  * -ERR_TIMED_OUT: no node answered within timeout_ns. With 0 it does not wait: requests do.

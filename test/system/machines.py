@@ -133,6 +133,8 @@ def test():
             with open(os.path.join(mnt, "first")) as file:
                 check(file.read() == "of one server", "what was written first")
             check(second in cluster.read_text(f"{folders[0]}/peers"), "the first machine has learnt of later ones")
+            run("ip", "netns", "exec", names[1], sys.executable, "-Bc", f"import claudefs; claudefs.connect('{folders[1]}')",
+                env={**os.environ, "PYTHONPATH": ROOT + "/python", "LD_LIBRARY_PATH": cluster.BUILD + "/src/lib"})
             beside_dead_server(functools.partial(on, 1), folders[1])
             restart(names[1], folders[1], joined)
         finally:
