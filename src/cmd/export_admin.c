@@ -178,7 +178,7 @@ static int prepare(const struct file_job *job, const char *folder, const char *n
                          "name another one with --keys FOLDER; remove it if that cluster is gone");
     int result = export_folder_make(folder);
     if (result == 0)
-        result = export_folder_note_cluster(view, folder, job->seeds.text);
+        result = export_folder_note_cluster(view, folder, &job->seeds);
     return result == 0 ? EX_OK
                        : not_added(EX_CANTCREAT, folder, error_text(result),
                                    "name a folder that you can write to with --keys FOLDER");

@@ -97,15 +97,24 @@ int export_folder_make(const char *folder)
     return access(report_text("%s/.", folder), W_OK) < 0 ? -errno : 0;
 }
 
-int export_folder_note_cluster(const struct map_view *view, const char *folder, const char *given)
+static bool begins_with_name(const char *addresses)
 {
+    const char *first = report_text("%.*s", (int)strcspn(addresses, ","), addresses);
+    struct net_addr addr;
+    return net_addr_parse(first, &addr) < 0 &&
+           net_addr_parse(report_text("%s:%d", first, SESSION_PORT_USUAL), &addr) < 0;
+}
+
+int export_folder_note_cluster(const struct map_view *view, const char *folder,
+                               const struct session_seeds *found)
+{
+    const char *given = found->mounted_by ? found->mounted_by : found->text;
     const char *path = report_text("%s/" KEYS_CLUSTER, folder);
     char line[PEERS_TEXT_MAX];
-    struct net_addr addr;
     struct session_seeds seeds = {0};
     if (access(path, F_OK) == 0)
         return 0;
-    if (net_addr_parse(report_text("%.*s", (int)strcspn(given, ","), given), &addr) < 0)
+    if (begins_with_name(given))
         return export_folder_write(folder, path, report_text("%s\n", given));
     peers_add(view, 0, &seeds);
     peers_print(&seeds, line);

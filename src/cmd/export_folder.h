@@ -10,6 +10,7 @@
 #include "cmd/command.h"
 #include "map/map.h"
 #include "session/keys.h"
+#include "session/session.h"
 
 /* The name of the key in KEYS_GATEWAY, and the volume that it is limited to. */
 #define EXPORT_GATEWAYS_KEY    "nfs-gateways"
@@ -41,9 +42,9 @@ must_check int export_folder_write(const char *folder, const char *path, const c
 
 /* Make the folder if it is not there, and see that we can write to it. 0 or -errno. */
 must_check int export_folder_make(const char *folder);
-/* Write KEYS_CLUSTER, unless it is there. given: by what the caller has found the cluster. A name
+/* Write KEYS_CLUSTER, unless it is there. found: by what the caller has found the cluster. A name
  * is kept; else the file gets addresses of several servers. 0 or -errno. */
 must_check int export_folder_note_cluster(const struct map_view *view, const char *folder,
-                                          const char *given);
+                                          const struct session_seeds *found);
 
 #endif

@@ -59,8 +59,11 @@ int session_find(const struct command_line *line, struct demo *ret_demo,
         return exit_code;
     }
     struct mount_told told;
-    if (result == -ENOENT && !dir && mount_hear(".", &told) == 0)
-        return session_seeds_at(told.addresses, ret_seeds);
+    if (result == -ENOENT && !dir && mount_hear(".", &told) == 0) {
+        const int exit_code = session_seeds_at(told.addresses, ret_seeds);
+        ret_seeds->mounted_by = told.given[0] ? told.given : NULL;
+        return exit_code;
+    }
     if (result == -ENOENT && !dir)
         return report_error(EX_NOINPUT,
                             &(struct report){.what = "no cluster is named, and this user has none",

@@ -28,6 +28,7 @@ struct session_seeds {
     uint32_t count;
     uint32_t spare_count;       /* the last ones, from a note (peers.h); they are asked last */
     const char *text;           /* as given */
+    const char *mounted_by;     /* what the mount was given that has told them, or NULL */
     struct format_uuid cluster; /* only its servers count; all zero: any */
     const char *server_dir;     /* whose note the first map renews, or NULL */
 };

@@ -392,7 +392,8 @@ def without_first_server(demo):
     """The only server that a mount was given is down. Its next daemons, and commands in it, find the others."""
     mnt = os.path.join(demo.scratch, "single")
     os.mkdir(mnt)
-    run(CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], mnt, "-o", "io_timeout=20", "--pid-file", f"{demo.base}/single.pid",
+    name = "localhost:" + demo.status()["nodes"][0]["addr"].split(":")[-1]
+    run(CLAUDEFS, "mount", name, mnt, "-o", "io_timeout=20", "--pid-file", f"{demo.base}/single.pid",
         cwd=os.path.dirname(demo.key()), env={**os.environ, "CLAUDEFS_KEY": os.path.basename(demo.key())})
     try:
         demo.claudefs("demo", "kill", 1)
@@ -401,6 +402,8 @@ def without_first_server(demo):
         os.kill(cluster.child(keeper), signal.SIGKILL)
         os.mkdir(f"{mnt}/after-kill")
         check("after-kill" in run(CLAUDEFS, "info", f"{mnt}/after-kill"), "a command finds the cluster by the mount")
+        run(CLAUDEFS, "export", "add", "all", "--clients", "any", "--keys", f"{demo.scratch}/nfs", cwd=mnt)
+        check(cluster.read_text(f"{demo.scratch}/nfs/cluster").strip() == name, "a gateway gets the name that the mount was given")
     finally:
         run("umount", "-l", mnt)
 
