@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "cmd/complete.h"
+#include "cmd/export_folder.h"
 #include "cmd/monitor.h"
 #include "cmd/program_log.h"
 #include "cmd/report.h"
@@ -20,6 +21,7 @@
 #include "env/stream.h"
 #include "front/nfs/nfs.h"
 #include "session/keys.h"
+#include "session/peers.h"
 
 #define START_NS  (30 * NS_PER_S)
 #define EXPORT_NS (3 * NS_PER_S)
@@ -28,7 +30,7 @@ enum { PATH_BYTES = 4096, WHY_BYTES = 256 };
 struct program {
     const struct command_line *line;
     const char *folder;
-    struct session_seeds seeds;
+    struct peers_watch servers;
     struct net_addr listen;
     uint16_t portmap_port; /* 0: none */
     struct monitor_place metrics;
@@ -59,6 +61,8 @@ static may_yield void load_export(struct program *program, const char *name)
     char path[PATH_BYTES], text[KEY_TEXT_MAX];
     struct key_owner owner;
     struct client *client;
+    struct session_seeds seeds;
+    peers_now(&program->servers, &seeds);
     snprintf(path, sizeof path, "%s/%s", program->folder, name);
     int result = keys_read(path, text, sizeof text);
     if (result == 0)
@@ -67,8 +71,8 @@ static may_yield void load_export(struct program *program, const char *name)
         (nfs_has_export(program->gateway, owner.number) || !counts(program, owner.number)))
         return;
     if (result == 0)
-        result = session_client_as(&program->seeds, text, "claudefs-nfs", EXPORT_NS,
-                                   &waits_for_ever, &client);
+        result =
+            session_client_as(&seeds, text, "claudefs-nfs", EXPORT_NS, &waits_for_ever, &client);
     if (result < 0) {
         log_warn("nfs-export",
                  "file=%s why=\"%s\" effect=\"it is not served\" fix=\"claudefs doctor nfs\"", path,
@@ -94,6 +98,12 @@ static may_yield void find_exports(void *context)
         closedir(folder);
 }
 
+static void note_servers(void *context, const struct session_seeds *now)
+{
+    const struct program *program = context;
+    peers_note(export_folder_notes(program->folder), now, PEERS_GATEWAY_MODE);
+}
+
 static may_yield int join(struct program *program)
 {
     const char *path = report_text("%s/" KEYS_GATEWAY, program->folder);
@@ -108,10 +118,11 @@ static may_yield int join(struct program *program)
                 .why = why_not(result),
                 .effect = "nothing is served",
                 .fix = "claudefs export add makes it; on a further gateway, copy that folder"});
-    result = session_client_as(&program->seeds, text, "claudefs-nfs", START_NS, &waits_for_ever,
-                               &program->options.roster);
+    result = session_client_as(&program->servers.seeds, text, "claudefs-nfs", START_NS,
+                               &waits_for_ever, &program->options.roster);
     if (result < 0)
-        return session_refused(&program->seeds, result);
+        return session_refused(&program->servers.seeds, result);
+    peers_watch_start(&program->servers, client_map(program->options.roster));
     keys_cut_to_secret(text);
     program->options.secret = seal_derive(slice_of(text, strlen(text)), slice_of("nfs", 3));
     return EX_OK;
@@ -269,16 +280,20 @@ static int read_tls(const struct command_line *line, struct program *program)
 static int find_cluster(const struct command_line *line, struct program *program)
 {
     char *text = mem_alloc(PATH_BYTES);
+    const char *why;
     if (command_value(line, "cluster") || command_value(line, "dir") ||
         keys_read(report_text("%s/" KEYS_CLUSTER, program->folder), text, PATH_BYTES) < 0)
-        return session_find_seeds(line, &program->seeds);
+        return session_find_seeds(line, &program->servers.seeds);
     text[strcspn(text, "\n")] = 0;
-    return session_seeds_at(text, &program->seeds);
+    if (export_folder_seeds(program->folder, text, &program->servers.seeds, &why) == 0)
+        return EX_OK;
+    return session_seeds_at(text, &program->servers.seeds); /* it reports */
 }
 
 static int run(const struct command_line *line)
 {
     struct program program = {.line = line,
+                              .servers = {.note = note_servers, .context = &program},
                               .options = {.lease_ns = NFS_LEASE_NS,
                                           .find_exports = find_exports,
                                           .end_for_address = end_for_address}};
@@ -308,7 +323,7 @@ static int run(const struct command_line *line)
         (void)setrlimit(RLIMIT_NOFILE, &files); /* else there are fewer connections */
     }
     exit_code = session_run("nfs-main", serve, &program);
-    return exit_code < 0 ? session_refused(&program.seeds, exit_code) : exit_code;
+    return exit_code < 0 ? session_refused(&program.servers.seeds, exit_code) : exit_code;
 }
 
 static const struct command_option options[] = {

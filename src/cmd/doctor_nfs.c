@@ -107,7 +107,7 @@ static void find_cluster(struct visit *visit)
             return;
     } else if (keys_read(path, text, sizeof text) == 0) {
         visit->addresses = report_text("%.*s", (int)strcspn(text, "\n"), text);
-        if (session_parse_seeds(visit->addresses, &visit->seeds, &why) == 0)
+        if (export_folder_seeds(visit->folder, visit->addresses, &visit->seeds, &why) == 0)
             return;
     }
     fail(visit,

@@ -14,6 +14,8 @@
 #include "env/key.h"
 #include "session/peers.h"
 
+#define SERVICE_STATE "/var/lib/claudefs-nfs" /* StateDirectory in claudefs-nfs.service */
+
 const char *export_folder_of(const struct command_line *line)
 {
     const char *given = command_value(line, "keys");
@@ -60,13 +62,16 @@ const char *export_file_text(enum export_file file)
 
 void export_folder_list(const char *folder, glob_t *ret_found)
 {
-    static const char *const names[] = {KEYS_CLUSTER, KEYS_GATEWAY, ("*" KEYS_EXPORT_SUFFIX)};
+    static const char *const names[] = {KEYS_CLUSTER, KEYS_GATEWAY, PEERS_FILE,
+                                        ("*" KEYS_EXPORT_SUFFIX)};
     const char *plain = "";
     for (const char *at = folder; *at; at++)
         plain = report_text("%s%s%c", plain, strchr("*?[\\", *at) ? "\\" : "", *at);
     *ret_found = (glob_t){0};
     for (size_t i = 0; i < ARRAY_COUNT(names); i++) /* there may be none */
         (void)glob(report_text("%s/%s", plain, names[i]), i ? GLOB_APPEND : 0, NULL, ret_found);
+    if (export_folder_notes(folder) != folder)
+        (void)glob(SERVICE_STATE "/" PEERS_FILE, GLOB_APPEND, NULL, ret_found);
 }
 
 int export_folder_write(const char *folder, const char *path, const char *text)
@@ -119,4 +124,24 @@ int export_folder_note_cluster(const struct map_view *view, const char *folder,
     peers_add(view, 0, &seeds);
     peers_print(&seeds, line);
     return export_folder_write(folder, path, report_text("%s\n", seeds.count ? line : given));
+}
+
+const char *export_folder_notes(const char *folder)
+{
+    const bool is_service =
+        strcmp(folder, KEYS_NFS_MACHINE) == 0 && access(SERVICE_STATE, F_OK) == 0;
+    return is_service ? SERVICE_STATE : folder;
+}
+
+/* The gateway's key proves the cluster. The name of a server may have gone with that server. */
+int export_folder_seeds(const char *folder, const char *line, struct session_seeds *ret_seeds,
+                        const char **ret_why)
+{
+    struct session_seeds seeds = {.text = line};
+    const int result = session_parse_seeds(line, &seeds, ret_why);
+    peers_recall(export_folder_notes(folder), &seeds);
+    if (seeds.count == 0)
+        return result;
+    *ret_seeds = seeds;
+    return 0;
 }

@@ -56,7 +56,7 @@ static void describe(void *context, const struct fuse_load *load, char *text)
 {
     const struct serving *serving = context;
     struct session_seeds known;
-    mount_servers_now(&serving->servers, &known);
+    peers_now(&serving->servers.watch, &known);
     mount_describe(serving->serve, &known, serving->client, load, monitor_url(serving->monitor),
                    text);
     mount_describe_features(fuse_keep_features(serving->keep), text);
@@ -205,7 +205,7 @@ static may_yield int serve_fiber(void *context)
     if (result == 0)
         result = linux_reactor_on_signal(reactor_self(), MOUNT_PING_SIGNAL, on_ping, NULL);
     if (result == 0)
-        result = session_client(&serving->servers.seeds, mount_name(serving->serve->path),
+        result = session_client(&serving->servers.watch.seeds, mount_name(serving->serve->path),
                                 timeout_ns, &client_options, &client);
     if (result == 0 && !fuse_keep_serves(serving->keep))
         client_files_restored(client); /* of an earlier mount, none is open */
@@ -215,7 +215,7 @@ static may_yield int serve_fiber(void *context)
         return result;
     serving->client = client;
     mount_servers_note_key(&serving->servers, &serving->kept->cluster);
-    mount_servers_follow(&serving->servers, client_map(client));
+    peers_watch_start(&serving->servers.watch, client_map(client));
     if (client_rights(client)->read_only)
         fuse_options.flags |= MS_RDONLY; /* programs hear of it at once, as of any such mount */
     serving->monitor =

@@ -10,14 +10,11 @@
  * No process maps the file, so it is in no core dump. */
 
 #include "session/keys.h"
-#include "session/session.h"
-
-struct map_client;
+#include "session/peers.h"
 
 struct mount_servers {
-    int fd;                     /* of the note, or -1 */
-    struct session_seeds seeds; /* with which this daemon begins */
-    struct map_client *map;
+    int fd;                   /* of the note, or -1 */
+    struct peers_watch watch; /* the daemon starts it when it has a client */
     struct keys_held key;
 };
 
@@ -27,9 +24,5 @@ must_check int mount_servers_init(struct mount_servers *servers, int fd, const c
                                   const char **ret_why);
 /* Note the key by which session_client has reached this cluster. */
 void mount_servers_note_key(struct mount_servers *servers, const struct format_uuid *cluster);
-/* Renew the note with each map, for as long as the caller's reactor runs. */
-void mount_servers_follow(struct mount_servers *servers, struct map_client *map);
-/* Where to ask now, the most promising first. */
-void mount_servers_now(const struct mount_servers *servers, struct session_seeds *ret_seeds);
 
 #endif

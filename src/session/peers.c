@@ -8,13 +8,15 @@
  * command, and the library, asks them after the own server, and renews the note from its first map.
  * The server itself keeps no note: a service may not write to DIR.
  *
+ * A mount or a gateway may outlive all servers that it was given. It renews its note with each map.
+ *
  * Invariants.
  *  P1 A map counts only if it is of the cluster in DIR/store-id. A noted machine may have joined
  *     another cluster since, and the user may have a key for that one, too.
  *
- * Limits. The note is as old as the last command that the owner of DIR has run on this machine.
+ * Limits. A server's note is as old as the last command that the owner of DIR has run there.
  *
- * Not here: the note that a mount keeps (cmd/mount_servers.h). */
+ * Not here: where a mount keeps its note (cmd/mount_servers.h). */
 #include "session/peers.h"
 
 #include <fcntl.h>
@@ -79,6 +81,54 @@ void peers_print(const struct session_seeds *seeds, char text[PEERS_TEXT_MAX])
         net_addr_print(&seeds->addrs[i], text);
         text += strlen(text);
     }
+}
+
+/* ---- a process that lives long --------------------------------------------------------------- */
+
+static void keep_those_up(const struct map_view *view, struct session_seeds *seeds,
+                          uint32_t count_max)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < seeds->count && count < count_max; i++) {
+        const struct map_node *node =
+            map_node_at(view->nodes, view->header->node_count, &seeds->addrs[i]);
+        if (node && node->state == MAP_NODE_UP)
+            seeds->addrs[count++] = seeds->addrs[i];
+    }
+    seeds->count = count;
+    seeds->spare_count = 0;
+}
+
+/* The first seeds stay in front. A server that is down may be of another cluster by now. */
+void peers_now(const struct peers_watch *watch, struct session_seeds *ret_seeds)
+{
+    const struct map_view *view = map_client_view(watch->map);
+    *ret_seeds = watch->seeds;
+    if (!view)
+        return;
+    struct session_seeds up = *ret_seeds;
+    keep_those_up(view, &up, PEERS_MAX / 2);
+    peers_add(view, 0, &up);
+    keep_those_up(view, &up, PEERS_MAX);
+    if (up.count > 0)
+        *ret_seeds = up;
+}
+
+static may_yield void watch_fiber(void *arg)
+{
+    const struct peers_watch *watch = arg;
+    for (uint64_t version = 0; map_client_wait_newer(watch->map, version, 0) == 0;) {
+        struct session_seeds seeds;
+        version = map_client_view(watch->map)->header->version;
+        peers_now(watch, &seeds);
+        watch->note(watch->context, &seeds);
+    }
+}
+
+void peers_watch_start(struct peers_watch *watch, struct map_client *map)
+{
+    watch->map = map;
+    fiber_spawn("peers-watch", watch_fiber, watch);
 }
 
 /* ---- the note -------------------------------------------------------------------------------- */

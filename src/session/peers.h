@@ -16,9 +16,21 @@ void peers_add(const struct map_view *map, uint32_t but_host, struct session_see
 /* The first PEERS_MAX, with commas between them. */
 void peers_print(const struct session_seeds *seeds, char text[PEERS_TEXT_MAX]);
 
-/* The file in a directory that has such addresses, and its mode in that of a server. */
+/* Keeps the note of a process up to date. */
+struct peers_watch {
+    struct session_seeds seeds; /* with which the process begins */
+    void (*note)(void *context, const struct session_seeds *now);
+    void *context;
+    struct map_client *map; /* private */
+};
+/* Call note with each map, for as long as the caller's reactor runs. watch lives as long. */
+void peers_watch_start(struct peers_watch *watch, struct map_client *map);
+/* Where to ask now, the most promising first. */
+void peers_now(const struct peers_watch *watch, struct session_seeds *ret_seeds);
+
+/* The file in a directory that has such addresses, and its modes. */
 #define PEERS_FILE "peers"
-enum { PEERS_SERVER_MODE = 0644 };
+enum { PEERS_SERVER_MODE = 0644, PEERS_GATEWAY_MODE = 0600 };
 /* Write it. Nothing happens if dir is not the caller's, or if the note cannot be written. It blocks
  * the reactor. */
 void peers_note(const char *dir, const struct session_seeds *peers, uint32_t mode);

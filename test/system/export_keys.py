@@ -10,7 +10,7 @@ import subprocess
 import threading
 
 import cluster
-from cluster import CLAUDEFS, Cluster, check, run
+from cluster import CLAUDEFS, Cluster, check, run, wait_for
 
 USAGE, CANTCREAT = 64, 73
 PORTMAP, NFS, MOUNT, NLM, NSM = 100000, 100003, 100005, 100021, 100024
@@ -157,6 +157,24 @@ def doctor_of_ports(folder, port):
         doctor(folder, port, nobody, {"portmap": "nobody has port"})
 
 
+def without_listed_servers(demo, folder, port):
+    """A gateway that has run starts again, though the servers in its folder have gone."""
+    listed, log = cluster.read(f"{folder}/cluster"), f"{demo.base}/gateway.log"
+    for line in listed, b"127.0.0.1:1\n", b"no:address\n":
+        cluster.put(f"{folder}/cluster", line)
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            listen = f"127.0.0.1:{free.getsockname()[1]}"
+        with open(log, "wb") as file, subprocess.Popen([CLAUDEFS + "-nfs", "--keys", folder, "--listen", listen, "--portmap", "off"],
+                                                       stderr=file) as gateway:
+            try:
+                wait_for(lambda: "nfs-ready" in cluster.read_text(log), 20, f"a gateway with {line}")
+            finally:
+                gateway.kill()
+        check("not served" not in cluster.read_text(log), cluster.read_text(log))
+    doctor(folder, port, "off", {})
+    cluster.put(f"{folder}/cluster", listed)
+
+
 def of_a_service(demo, folder, port):
     """The folder belongs to the gateway's user."""
     os.chown(folder, 61001, 61001)
@@ -189,6 +207,7 @@ def test():
     with rpc_server([NFS, NLM]) as port:
         doctor_of_files(folder, other, port)
         doctor_of_ports(folder, port)
+        without_listed_servers(demo, folder, port)
         if os.getuid() == 0:
             of_a_service(demo, folder, port)
     removal(demo, folder, other)
