@@ -134,6 +134,8 @@ def first_device(servers, device, image):
     before = [(node["name"], node["addr"]) for node in servers.status()["nodes"]]
     replace(device, new, *options, ok=(75,))  # it is up
     replace(device, new, *options[:4], ok=(75,))
+    run(CLAUDEFS, "node", "list", "--dir", folder)  # it notes the other servers
+    replace(device, new, *options[:4], ok=(75,))
     replace("/dev/null", new, *options, ok=(64,))
     writer = Writer(f"{servers.mnt}/writer", files=8)
     writer.start()
