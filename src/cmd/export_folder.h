@@ -46,8 +46,8 @@ must_check int export_folder_make(const char *folder);
  * is kept; else the file gets addresses of several servers. 0 or -errno. */
 must_check int export_folder_note_cluster(const struct map_view *view, const char *folder,
                                           const struct session_seeds *found);
-/* The directory of the gateway's note of servers (session/peers.h). It is the folder, except for the
- * service, which may not write there. */
+/* The directory of the gateway's note of servers (session/peers.h). It is the folder, except for
+ * the service, which may not write there. */
 const char *export_folder_notes(const char *folder);
 /* The seeds of the line in KEYS_CLUSTER, and the noted ones. Returns as session_parse_seeds, but
  * the note alone is enough. */
