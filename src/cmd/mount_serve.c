@@ -30,8 +30,6 @@
 #define CONNECT_TIMEOUT_NS (10 * NS_PER_S)
 #define STOP_NS            (2 * NS_PER_S)
 
-enum { SERVERS_TOLD = 6 }; /* a command gives up before it has tried more silent ones */
-
 struct serving {
     const struct mount_serve *serve;
     struct mount_options options;
@@ -58,8 +56,7 @@ static void describe(void *context, const struct fuse_load *load, char *text)
 {
     const struct serving *serving = context;
     struct session_seeds known;
-    mount_servers_now(&serving->servers, &known);
-    known.count = MIN(known.count, (uint32_t)SERVERS_TOLD);
+    peers_now(&serving->servers.watch, &known);
     mount_describe(serving->serve, &known, serving->client, load, monitor_url(serving->monitor),
                    text);
     mount_describe_features(fuse_keep_features(serving->keep), text);
@@ -119,6 +116,12 @@ static void on_alone(void *context, int signo)
     if (!serving->leaving)
         reactor_spawn(serving->reactor, "mount-alone", alone_fiber, serving);
     serving->leaving = true;
+}
+
+static void on_ping(void *context, int signo)
+{
+    (void)context;
+    (void)kill(getppid(), signo); /* the keeper may have gone */
 }
 
 /* "HOST:PATH", for status. */
@@ -200,7 +203,9 @@ static may_yield int serve_fiber(void *context)
     if (result == 0)
         result = linux_reactor_on_signal(reactor_self(), MOUNT_ALONE_SIGNAL, on_alone, serving);
     if (result == 0)
-        result = session_client(&serving->servers.seeds, mount_name(serving->serve->path),
+        result = linux_reactor_on_signal(reactor_self(), MOUNT_PING_SIGNAL, on_ping, NULL);
+    if (result == 0)
+        result = session_client(&serving->servers.watch.seeds, mount_name(serving->serve->path),
                                 timeout_ns, &client_options, &client);
     if (result == 0 && !fuse_keep_serves(serving->keep))
         client_files_restored(client); /* of an earlier mount, none is open */
@@ -209,7 +214,8 @@ static may_yield int serve_fiber(void *context)
     if (result < 0)
         return result;
     serving->client = client;
-    mount_servers_follow(&serving->servers, client_map(client));
+    mount_servers_note_key(&serving->servers, &serving->kept->cluster);
+    peers_watch_start(&serving->servers.watch, client_map(client));
     if (client_rights(client)->read_only)
         fuse_options.flags |= MS_RDONLY; /* programs hear of it at once, as of any such mount */
     serving->monitor =

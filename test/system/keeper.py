@@ -337,10 +337,21 @@ def upgrade(demo):
             wait_for(lambda: start_ticks(daemon) is None, 20, "the daemon to end")
             os.fsync(file.fileno())
         check(program_of(cluster.child(keeper)) == program_of(keeper), "the version of the keeper goes on after two crashes")
+        replaced(keeper)
+        file.write("!")
+        file.truncate(len("still open"))  # the new version serves
+        os.kill(daemon := cluster.child(keeper), signal.SIGSTOP)
+        try:
+            wait_for(lambda: start_ticks(daemon) is None, 20, "the keeper to end a new version that stands still", step=0.2)
+        except cluster.Failure:
+            os.kill(daemon, signal.SIGCONT)  # else close would hang
+            raise
+        os.fsync(file.fileno())
+        check(program_of(cluster.child(keeper)) == program_of(keeper), "the version of the keeper goes on after a hang")
         # It cannot read the memory, lacks a library, crashes at once or later, hangs, or fails when it has opened the cache.
         crash = "ulimit -c 0; kill -SEGV $$"
         for failure in ("exit 78", "exit 127", crash, f"sleep 0.6; {crash}", "kill -STOP $$",
-                        f'CLAUDEFS_KEY=/none exec {CLAUDEFS} "$@"'):
+                        f'fds=$4; shift 6; CLAUDEFS_KEY=/none exec {CLAUDEFS} mount --foreground --keeper $fds "$@"'):
             with open(target + ".new", "w") as script:
                 script.write(f"#!/bin/sh\n{failure}\n")
             os.chmod(target + ".new", 0o755)
@@ -356,11 +367,33 @@ def upgrade(demo):
     check(not os.path.ismount(mnt), "SIGTERM unmounts")
 
 
+def without_key_file(demo):
+    """The next daemon takes a new key from the same file. Without one, it goes on with the key that was in use."""
+    key = f"{demo.scratch}/mount.key"
+    demo.claudefs("key", "add", "first", key)
+    with demo.second_mount("io_timeout=20", key, "keyless") as mnt:
+        keeper = demo.keeper_pid("keyless")
+        with open(f"{mnt}/keyless", "wb", buffering=0) as file:
+            os.unlink(key)
+            file.write(b"not sent")
+            os.kill(cluster.child(keeper), signal.SIGKILL)
+            os.fsync(file.fileno())
+        demo.claudefs("key", "add", "second", key)
+        replaced(keeper)
+        os.mkdir(f"{mnt}/by-second")
+        demo.claudefs("key", "revoke", "first")
+        cluster.put(key, b"damaged")
+        replaced(keeper)
+        os.rmdir(f"{mnt}/by-second")
+        check(demo.claudefs("cat", "cfs:/keyless") == "not sent", "what was written before the kill")
+
+
 def without_first_server(demo):
     """The only server that a mount was given is down. Its next daemons, and commands in it, find the others."""
     mnt = os.path.join(demo.scratch, "single")
     os.mkdir(mnt)
-    run(CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], mnt, "-o", "io_timeout=20", "--pid-file", f"{demo.base}/single.pid",
+    name = "localhost:" + demo.status()["nodes"][0]["addr"].split(":")[-1]
+    run(CLAUDEFS, "mount", name, mnt, "-o", "io_timeout=20", "--pid-file", f"{demo.base}/single.pid",
         cwd=os.path.dirname(demo.key()), env={**os.environ, "CLAUDEFS_KEY": os.path.basename(demo.key())})
     try:
         demo.claudefs("demo", "kill", 1)
@@ -369,6 +402,8 @@ def without_first_server(demo):
         os.kill(cluster.child(keeper), signal.SIGKILL)
         os.mkdir(f"{mnt}/after-kill")
         check("after-kill" in run(CLAUDEFS, "info", f"{mnt}/after-kill"), "a command finds the cluster by the mount")
+        run(CLAUDEFS, "export", "add", "all", "--clients", "any", "--keys", f"{demo.scratch}/nfs", cwd=mnt)
+        check(cluster.read_text(f"{demo.scratch}/nfs/cluster").strip() == name, "a gateway gets the name that the mount was given")
     finally:
         run("umount", "-l", mnt)
 
@@ -420,6 +455,7 @@ def test():
     without_keeper(demo, "hangup", lambda keeper: os.killpg(keeper, signal.SIGHUP))
     run("umount", demo.mnt)
     upgrade(demo)
+    without_key_file(demo)
     without_first_server(demo)
 
 
