@@ -192,6 +192,10 @@ static void work(void *arg)
 
     write_files(run, FILES_MORE);
     wait_until(run, all_packed, "files are packed though dense devices are full");
+    while (!run->failed && !dense_is_full(run) && run->made < 2 * FILES_MORE) {
+        write_files(run, FILES); /* places are drawn, so it may take more */
+        wait_until(run, all_packed, "further files are packed");
+    }
     if (!dense_is_full(run))
         tell(run);
     CHECK(dense_is_full(run) ? 0 : -ENOSPC);
