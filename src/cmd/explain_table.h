@@ -373,10 +373,11 @@ EVENT("server-version",
       "written it after a finalize, or this program is more than one format level ahead.",
       "The server does not start. The disk is unharmed.", FIX_VERSIONS)
 EVENT("target-run", "One of the server's reactors cannot start or go on.",
-      "The whole server stops.",
+      "The disk's whole process stops.",
       "Explain the error= value. claudefs doctor checks io_uring, ports and limits.")
 EVENT("target-lost", "One of the server's reactors has ended unexpectedly.",
-      "The whole server stops.", "Read the lines before this one. Then start the server again.")
+      "The disk's whole process stops.",
+      "Read the lines before this one. Then start the server again.")
 EVENT("audit", "The server cannot write its audit file.", "The act stands only in the log.",
       "Make room on that file system, or let the server write the file.")
 EVENT("site-conflict", "Both sites have changed the same thing before either heard of the other.",
@@ -537,7 +538,7 @@ EVENT("disk-header",
 EVENT("nvme-command-failed", "The NVMe disk has answered a command with an error.",
       "A failed read is served by another copy. A failed write stops the server.", FIX_REPLACE)
 EVENT("store-fenced", "The store could not make something durable on its disk.",
-      "The server stops, so that it acknowledges nothing that it cannot keep.", FIX_REPLACE)
+      "The disk's process stops, so that it acknowledges nothing that it cannot keep.", FIX_REPLACE)
 EVENT("store-checkpoint-failed", "The store could not write its recent changes into its tree.",
       "The journal still has them, but its room cannot be used again.",
       "Explain the error= value. If the disk is a file, check the room on its file system.")
@@ -651,8 +652,8 @@ ERROR(ERR_CONN_REFUSED, "The machine answers, but no process listens at that por
 ERROR(ERR_TIMED_OUT, "No answer came in time.",
       "The call fails with EIO. If it asked for a change, the change may still have been made.",
       FIX_START)
-ERROR(ERR_FENCED, "The server's disk has failed.", "The server stops. Other copies serve its data.",
-      FIX_REPLACE)
+ERROR(ERR_FENCED, "The server's disk has failed.",
+      "The disk's process stops. Other copies serve its data.", FIX_REPLACE)
 ERROR(ERR_CANCELED, "A signal or a shutdown has ended the call.", "Programs get EINTR.",
       "Repeat the call.")
 ERROR(ERR_NOT_INLINE, "A small file has grown, and its bytes have left the metadata.",

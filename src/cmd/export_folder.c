@@ -64,7 +64,7 @@ const char *export_file_text(enum export_file file)
 void export_folder_list(const char *folder, glob_t *ret_found)
 {
     static const char *const names[] = {KEYS_CLUSTER, KEYS_GATEWAY, PEERS_FILE,
-                                        ("*" KEYS_EXPORT_SUFFIX)};
+                                        (PEERS_FILE ".part"), ("*" KEYS_EXPORT_SUFFIX)};
     const char *plain = "";
     for (const char *at = folder; *at; at++)
         plain = report_text("%s%s%c", plain, strchr("*?[\\", *at) ? "\\" : "", *at);
@@ -72,7 +72,7 @@ void export_folder_list(const char *folder, glob_t *ret_found)
     for (size_t i = 0; i < ARRAY_COUNT(names); i++) /* there may be none */
         (void)glob(report_text("%s/%s", plain, names[i]), i ? GLOB_APPEND : 0, NULL, ret_found);
     if (export_folder_notes(folder) != folder)
-        (void)glob(SERVICE_STATE "/" PEERS_FILE, GLOB_APPEND, NULL, ret_found);
+        (void)glob(SERVICE_STATE "/" PEERS_FILE "*", GLOB_APPEND, NULL, ret_found);
 }
 
 int export_folder_write(const char *folder, const char *path, const char *text)

@@ -8,12 +8,20 @@ enum { KEY_OFFSET = 4096 };
 _Static_assert(PEERS_TEXT_MAX <= 4096 && sizeof(struct keys_held) == 4096,
                "a kill does not tear a write within one page");
 
+static void write_key(const struct mount_servers *servers)
+{
+    if (fchmod(servers->fd, 0600) == 0) /* after a failure, the next daemon needs the file */
+        (void)!pwrite(servers->fd, &servers->key, sizeof servers->key, KEY_OFFSET);
+}
+
+/* A map has come, so a server has accepted the key. */
 static void note(void *context, const struct session_seeds *now)
 {
     const struct mount_servers *servers = context;
     char text[PEERS_TEXT_MAX] = "";
     peers_print(now, text);
     (void)!pwrite(servers->fd, text, sizeof text, 0); /* else the older note stays */
+    write_key(servers);
 }
 
 int mount_servers_init(struct mount_servers *servers, int fd, const char *addresses,
@@ -34,7 +42,8 @@ int mount_servers_init(struct mount_servers *servers, int fd, const char *addres
 
 void mount_servers_note_key(struct mount_servers *servers, const struct format_uuid *cluster)
 {
+    const bool is_first = !servers->key.text[0];
     keys_settle(cluster);
-    if (fchmod(servers->fd, 0600) == 0) /* after a failure, the next daemon needs the file */
-        (void)!pwrite(servers->fd, &servers->key, sizeof servers->key, KEY_OFFSET);
+    if (is_first)
+        write_key(servers);
 }

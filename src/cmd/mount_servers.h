@@ -7,7 +7,7 @@
  * daemon begins with these. The note is a text, which all versions can read.
  *
  * A mount may also outlive the file of its key. So the second page of the memory file has that key.
- * No process maps the file, so it is in no core dump. */
+ * No process maps the file, so a core dump of the keeper lacks it. */
 
 #include "session/keys.h"
 #include "session/peers.h"
@@ -22,7 +22,8 @@ struct mount_servers {
  * The calling thread holds the noted key (keys_hold). 0, or -EINVAL and a reason. */
 must_check int mount_servers_init(struct mount_servers *servers, int fd, const char *addresses,
                                   const char **ret_why);
-/* Note the key by which session_client has reached this cluster. */
+/* Note the key by which session_client has reached this cluster. It replaces an earlier one only
+ * when the watch gets a map. */
 void mount_servers_note_key(struct mount_servers *servers, const struct format_uuid *cluster);
 
 #endif

@@ -543,7 +543,7 @@ static int find_old(const struct command_line *line, struct net_addr *ret_addr,
         return EX_TEMPFAIL;
     return report_error(EX_USAGE,
                         &(struct report){.what = "cannot tell where the cluster is",
-                                         .why = "no other server that this machine knows answers",
+                                         .why = "this machine knows no other server",
                                          .effect = "nothing was changed",
                                          .fix = "name a server that is up: --cluster HOST:PORT"});
 }

@@ -265,8 +265,9 @@ static int plan(const struct command_line *line, struct job *job)
     if (!command_number(line, "node", 1, MAP_NODES_MAX, &job->host))
         return EX_USAGE;
     if (line->count > 0 && job->host != 0)
-        return report_error(EX_USAGE, &(struct report){.what = "a mount has no servers",
-                                                       .fix = "leave out --node, or PATH"});
+        return report_error(EX_USAGE,
+                            &(struct report){.what = "--node does not go with the PATH of a mount",
+                                             .fix = "leave out --node, or PATH"});
     return line->count > 0 ? find_mount(line->arguments[0], &job->place)
                            : session_find_seeds(line, &job->seeds);
 }

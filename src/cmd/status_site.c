@@ -15,6 +15,7 @@
 #include "cmd/status_internal.h"
 #include "cmd/volume_setting.h"
 #include "format/metric.h"
+#include "map/address.h"
 #include "map/rights.h"
 #include "map/site.h"
 
@@ -29,6 +30,7 @@ static struct client *client_beside(struct rpc *rpc, const struct session_seeds 
                                           .secret = env_entropy_u64() | 1};
     struct rpc *own = rpc_new(&identity);
     struct map_client *map = map_client_start(own, seeds->addrs, seeds->count, NULL, NULL);
+    map_client_set_spares(map, seeds->spare_count);
     return client_new(own, map, &(struct client_options){.brief = true});
 }
 

@@ -121,7 +121,7 @@ static void target_main(void *arg)
     reactor_spawn(run.reactor, "target", target_fiber, &run);
     result = linux_reactor_run(run.reactor);
     if (result < 0)
-        log_error("target-run", "slice=%u error=%s effect=\"this server stops\"",
+        log_error("target-run", "slice=%u error=%s effect=\"this disk's process stops\"",
                   run.target->options.slice.index, error_name(result));
     close(run.target->own_fd); /* A2 */
 }
@@ -142,7 +142,7 @@ static may_yield void watch_fiber(void *arg)
         waitq_wake_all(&targets->news);
     }
     if (target->started && !target->stopped && targets->result == 0) {
-        log_error("target-lost", "slice=%u effect=\"this server stops\"",
+        log_error("target-lost", "slice=%u effect=\"this disk's process stops\"",
                   target->options.slice.index);
         _exit(EX_SOFTWARE); /* A2 */
     }

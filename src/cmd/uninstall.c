@@ -173,6 +173,8 @@ static void print_rest(const struct leaver *server, bool whole)
         printf("the cluster still waits for this server; on another one: claudefs node remove %s\n",
                server->addresses && server->standing.host ? report_text("%u", server->standing.host)
                                                           : "N");
+    if (whole)
+        (void)rmdir(export_folder_notes(keys_nfs_folder())); /* systemd has made it */
     if (whole && rmdir(keys_nfs_folder()) < 0 && errno != ENOENT)
         printf("%s stays: it has other files, such as a keytab\n", keys_nfs_folder());
     const char *kept = whole ? keys_remove_folders() : NULL;

@@ -266,8 +266,8 @@ static int erase(const char *dir, const char *disk)
 /* By name: other files stay. The address goes last, since it marks the directory as a server's. */
 static void remove_files(const char *dir)
 {
-    static const char *const names[] = {"device", "log",      "pid",   "audit",
-                                        "path",   "store-id", "peers", "address"};
+    static const char *const names[] = {"device",   "log",   "pid",        "audit",  "path",
+                                        "store-id", "peers", "peers.part", "address"};
     for (size_t i = 0; i < ARRAY_COUNT(names); i++)
         (void)unlink(report_text("%s/%s", dir, names[i])); /* not all are there */
     if (rmdir(dir) < 0 && errno != ENOENT)

@@ -229,6 +229,16 @@ static bool is_refusal(int result)
            result == -ERR_WRONG_VERSION;
 }
 
+/* A spare may be of another cluster by now. So its refusal does not end the search. */
+static bool is_spare(const struct map_client *client, const struct net_addr *addr)
+{
+    for (uint32_t i = 0; i < client->seed_count; i++) {
+        if (memcmp(addr, &client->seeds[i], sizeof *addr) == 0)
+            return i >= client->seed_count - client->spare_count;
+    }
+    return false;
+}
+
 struct seeker {
     struct map_client *client;
     struct net_addr seed;
@@ -239,7 +249,7 @@ static may_yield void seeker_fiber(void *arg)
     struct seeker *seeker = arg;
     struct map_client *client = seeker->client;
     const int result = ask(client, &seeker->seed, 0);
-    if (is_refusal(result))
+    if (is_refusal(result) && !is_spare(client, &seeker->seed))
         client->refusal = result;
     client->seeking--;
     waitq_wake_all(&client->newer);
@@ -278,7 +288,7 @@ static may_yield void poll_fiber(void *arg)
         if (result < 0 && to_leader && memcmp(&addr, &client->leader, sizeof addr) == 0)
             client->leader_known = false;
         bool refused = is_refusal(result);
-        client->refusal = refused ? result : 0;
+        client->refusal = refused && !is_spare(client, &addr) ? result : 0;
         client->rejections = result == -EKEYREJECTED ? client->rejections + 1 : 0;
         bool settled = result == 0 && client->leader_known && client->view;
         if (settled) {

@@ -173,7 +173,7 @@ static may_yield void fence_fiber(void *arg)
     }
     if (why == -ERR_FENCED || why == -ERR_CORRUPT_DISK)
         log_error("node-fenced",
-                  "node=%u disk=%s why=\"%s\" effect=\"the server stops; its groups "
+                  "node=%u disk=%s why=\"%s\" effect=\"this disk's process stops; its groups "
                   "go on with their other members\" fix=\"claudefs device replace %s NEW\"",
                   node->config.node, node->options.disk_path,
                   why == -ERR_FENCED ? "its disk failed" : "a part of its metadata cannot be read",

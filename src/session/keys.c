@@ -145,11 +145,18 @@ static bool is_of(const char *text, const struct format_uuid *cluster)
     return key_read(text, &owner) == 0 && memcmp(&owner.cluster, cluster, sizeof *cluster) == 0;
 }
 
+/* In a directory such as /tmp, anybody may take a name that has become free. */
+static bool is_trusted(const struct stat *file)
+{
+    return file->st_uid == 0 || file->st_uid == geteuid() || file->st_uid == holder->uid;
+}
+
 /* Other files are left aside: their keys may have other rights. */
 static void take_held(struct found *found, const struct format_uuid *cluster)
 {
     struct stat file;
-    if (stat(holder->path, &file) == 0 && S_ISREG(file.st_mode)) /* a pipe might block */
+    if (lstat(holder->path, &file) == 0 && is_trusted(&file) && stat(holder->path, &file) == 0 &&
+        is_trusted(&file) && S_ISREG(file.st_mode)) /* a pipe might block */
         take(found, holder->path);
     if (found->count > 0 && is_of(found->rows[0], cluster))
         return;
@@ -227,8 +234,11 @@ void keys_settle(const struct format_uuid *cluster)
     while (i < unsettled->count && !is_of(unsettled->rows[i], cluster))
         i++;
     if (i < unsettled->count) {
-        if (!holder->text[0] && strlen(unsettled->paths[i]) < sizeof holder->path)
+        struct stat file;
+        if (!holder->text[0] && strlen(unsettled->paths[i]) < sizeof holder->path) {
             strcpy(holder->path, unsettled->paths[i]);
+            holder->uid = stat(holder->path, &file) == 0 ? file.st_uid : 0;
+        }
         strcpy(holder->text, unsettled->rows[i]);
     }
     mem_free(unsettled);

@@ -47,10 +47,12 @@ const char *keys_advice(void);
 /* The key that a process hands to its successor, because the file may go. */
 struct keys_held {
     char text[KEY_TEXT_MAX]; /* "": none yet */
-    char path[1024];         /* of its file; "": that is too long */
+    char path[1020];         /* of its file; "": that is too long */
+    uint32_t uid;            /* who had that file at first */
 };
 /* Call it before keys_use. If held has a key, the calling thread looks only at that key's file. It
- * takes a key of the same cluster from there, or else the held one. held is borrowed for good. */
+ * takes a key of the same cluster from there, or else the held one. The file must be root's, the
+ * caller's or its first owner's. held is borrowed for good. */
 void keys_hold(struct keys_held *held);
 /* Call it once after keys_use. It sets held to the key that connections to this cluster show. */
 void keys_settle(const struct format_uuid *cluster);

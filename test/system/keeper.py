@@ -374,6 +374,7 @@ def without_key_file(demo):
     with demo.second_mount("io_timeout=20", key, "keyless") as mnt:
         keeper = demo.keeper_pid("keyless")
         with open(f"{mnt}/keyless", "wb", buffering=0) as file:
+            first = cluster.read(key)
             os.unlink(key)
             file.write(b"not sent")
             os.kill(cluster.child(keeper), signal.SIGKILL)
@@ -385,6 +386,14 @@ def without_key_file(demo):
         cluster.put(key, b"damaged")
         replaced(keeper)
         os.rmdir(f"{mnt}/by-second")
+        cluster.put(key, first)  # by mistake: it was revoked
+        replaced(keeper)
+        if os.geteuid() == 0:
+            os.chown(key, 4321, 4321)  # a stranger's file does not count
+        else:
+            os.unlink(key)
+        replaced(keeper)
+        os.mkdir(f"{mnt}/by-second-again")
         check(demo.claudefs("cat", "cfs:/keyless") == "not sent", "what was written before the kill")
 
 
