@@ -193,7 +193,7 @@ X(BACKUP_FLOOR_EARLY, "backup", 1, "the root before the newest one loses its blo
 X(BACKUP_REWRITE_UNSEEN, "backup", 1, "a cut is made while old data have no blob")
 X(BACKUP_CUT_RAGGED, "backup", 1, "a restore takes changes from after the cut")
 X(BACKUP_ROOT_KEPT, "backup", 1, "a coordinator that comes back writes its old root")
-X(BACKUP_UNVERIFIED, "backup", 1, "metadata in the bucket are not read back")
+X(BACKUP_UNVERIFIED, "backup", 4, "metadata in the bucket are not read back")
 X(DATA_PACK_GONE_READ, "cells", 1, "a pack that is freed under a reader counts as damage")
 X(DATA_PACK_INTENT_LOST, "cells", 1, "cells are written before the row of their pack is durable")
 X(DATA_PACK_REVIVES, "past", 1, "the reference to packed bytes of a snapshot brings them back")
