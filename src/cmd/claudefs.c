@@ -671,7 +671,7 @@ static const struct command commands[] = {
      "disk\n"
      "on which a server runs is refused. Checks each store, compares the copies of each group, "
      "and\n"
-     "checks the namespace: names, inodes, link counts, data. Members that lag are no error.\n"
+     "checks the namespace: names, inodes, link counts, data. Copies that lag are no error.\n"
      "The exit code is 0 (clean), 1 (problems) or 2 (something could not be checked).",
      "claudefs fsck /dev/nvme0n1 /dev/nvme1n1", fsck_options, 0, -1, command_fsck},
     {"mount", "ADDR[,ADDR...] PATH", "Mount a cluster",

@@ -337,7 +337,7 @@ static const struct command_option options[] = {
      "be the portmapper at port 111 or at PORT, or register with the one that is there (default: "
      "auto)"},
     {"node", 0, "N",
-     "be the data server of pNFS for this server (default: the one on this machine)"},
+     "be the data server of pNFS for the cluster's server N (default: the one on this machine)"},
     {"lease", 0, "TIME",
      "how long a silent client of NFS 4 keeps its locks, and a grace period lasts at most (default "
      "60s)"},

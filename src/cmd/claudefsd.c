@@ -86,7 +86,7 @@ static void fenced(void *context, int why)
     numa_unbind(&server->numa);
     int result = process_exec_self(server->argv);
     log_error("server-restart",
-              "error=\"%s\" effect=\"this server does not run\" "
+              "error=\"%s\" effect=\"this disk is not served\" "
               "fix=\"start claudefsd again\"",
               strerror(-result));
     _exit(EX_OSERR);
@@ -155,7 +155,7 @@ static int check_reactors(const struct server *server, uint32_t reactors)
     log_error(
         "server-start",
         "disk=%s why=\"it is formatted for %u reactors, not %u: each has its own part of it\" "
-        "effect=\"this server does not run\" fix=\"leave --reactors out\"",
+        "effect=\"this disk is not served\" fix=\"leave --reactors out\"",
         server->options.disk_path, reactors, server->reactors);
     return -EINVAL;
 }
@@ -180,7 +180,7 @@ static may_yield int open_device(struct server *server)
     if (identity.slice_count > there / MAX(identity.slice_bytes, 1ull) && identity.slice_bytes) {
         log_error("server-start",
                   "disk=%s why=\"it has %llu bytes, less than the %u parts of %llu bytes it was "
-                  "formatted for\" effect=\"this server does not run\" fix=\"the whole disk\"",
+                  "formatted for\" effect=\"this disk is not served\" fix=\"the whole disk\"",
                   server->options.disk_path, (unsigned long long)there, reactors,
                   (unsigned long long)identity.slice_bytes);
         return -EINVAL;
@@ -203,7 +203,7 @@ static may_yield int open_device(struct server *server)
         return 0;
     log_error("server-start",
               "disk=%s why=\"%u reactors need %llu MiB each\" "
-              "effect=\"this server does not run\" fix=\"a larger --memory\"",
+              "effect=\"this disk is not served\" fix=\"a larger --memory\"",
               server->options.disk_path, reactors, NODE_MEMORY_MIN / MIB);
     return -EINVAL;
 }
@@ -216,7 +216,7 @@ static may_yield int start_targets(struct server *server)
     if (result == 0)
         result = device_watch(server->options.disk_path, device_gone, server);
     if (result < 0) {
-        log_error("server-start", "disk=%s error=%s why=\"%s\" effect=\"this server does not run\"",
+        log_error("server-start", "disk=%s error=%s why=\"%s\" effect=\"this disk is not served\"",
                   server->options.disk_path, error_name(result), error_text(result));
         return result;
     }
@@ -467,7 +467,7 @@ static const struct command_option options[] = {
 static const struct command claudefsd = {
     .name = "",
     .arguments = "",
-    .summary = "Serve one disk as a server of a ClaudeFS cluster",
+    .summary = "Serve one disk of a server of a ClaudeFS cluster",
     .detail =
         "Runs in the foreground and logs to standard error (CFS_LOG=debug says more). SIGTERM\n"
         "hands its work over to other servers, flushes and ends. SIGINT only flushes and ends,\n"

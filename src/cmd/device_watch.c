@@ -35,10 +35,10 @@ static const char *why_gone(const struct watch *watch)
 {
     struct stat now;
     if (fstat(watch->fd, &now) == 0 && now.st_nlink == 0)
-        return S_ISREG(now.st_mode) ? "its file was deleted" : "its disk was removed";
+        return S_ISREG(now.st_mode) ? "its file was deleted" : "it was removed";
     const off_t bytes = lseek(watch->fd, 0, SEEK_END);
     if (bytes >= 0 && bytes < watch->bytes)
-        return bytes == 0 ? "its disk is gone: it has no bytes" : "its disk has shrunk";
+        return bytes == 0 ? "it is gone: it has no bytes" : "it has shrunk";
     return NULL;
 }
 

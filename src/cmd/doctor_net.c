@@ -263,7 +263,7 @@ static void check_mtu(struct doctor *doctor, struct probes *probes)
                         report_text("small packets reach %s at %s, but large ones get lost",
                                     probe->node, addr_text(&probe->addr)),
                         report_text("let all switches and tunnels on the way carry an MTU of %u, "
-                                    "or lower it on both machines: ip link set DEVICE mtu N",
+                                    "or lower it on both machines: ip link set INTERFACE mtu N",
                                     probe->mtu));
     }
     doctor_end(doctor, paths ? report_text("packets of full size arrive; paths: %u", paths)

@@ -334,20 +334,20 @@ EVENT("join-key", "The server has joined, but the administrator's key could not 
 /* ---- log events of servers: start and end ---- */
 
 EVENT("server-start", "claudefsd cannot start with this disk and these options.",
-      "This server does not run.",
+      "This disk is not served.",
       "Follow the line's fix=, or explain its error= value. claudefs doctor checks the machine.")
 EVENT("server-restart", "The server had to start anew, and could not run its own program.",
-      "This server does not run.", "Check that claudefsd is still installed, and start it.")
+      "This disk is not served.", "Check that claudefsd is still installed, and start it.")
 EVENT("server-stop", "The server could not flush everything before it stopped.",
       "At its next start, it takes the rest from the other servers.",
       "Look in dmesg for errors of the disk. Keep the other servers running until it is back.")
 EVENT("node-start",
       "A target cannot start: its store does not open, or the disk is another server's.",
-      "This server does not run.",
+      "This disk is not served.",
       "Check that --disk names the right disk: names in /dev can change at boot, those in "
       "/dev/disk/by-id do not. Else explain the error= value.")
 EVENT("node-slice", "A part of the disk holds another store than it was formatted with.",
-      "This server does not run.",
+      "This disk is not served.",
       "Put the disk back as it was. If it was overwritten: claudefs node remove, and join again.")
 EVENT("node-listen", "This machine lacks one of the server's two addresses.",
       "Others use the second address. The server has no spare link.",
@@ -358,12 +358,13 @@ EVENT("node-seeds", "The server cannot read the addresses at which it last found
 EVENT("node-fenced",
       "The server's disk has failed (level error), or the server was silent for longer than its "
       "lease (level warn).",
-      "Other copies serve its data. After a failed disk it stops. After a silence it starts anew "
+      "Other copies serve its data. The process of a failed disk stops. After a silence it starts "
+      "anew "
       "and catches up.",
       "After a silence, look for swapping, a paused virtual machine or a cut link. After a "
       "failure: " FIX_REPLACE)
-EVENT("node-removed", "An administrator has removed this server from the cluster.",
-      "It stops. The cluster needs nothing from its disk.",
+EVENT("node-removed", "An administrator has removed this disk or its server from the cluster.",
+      "The disk's process stops. The cluster needs nothing from the disk.",
       "Disable its service. To use the disk again: claudefs join --force, with a new token.")
 EVENT("node-outdated",
       "The cluster's upgrade has been finalized, and this server runs the old version.",
@@ -423,7 +424,7 @@ EVENT("lease-fenced",
       "The cluster has declared this process dead, because it missed its heartbeats.",
       "The server starts anew and catches up.",
       "If it recurs, look for swapping, a paused virtual machine or a cut link.")
-EVENT("lease-removed", "The map does not list this server any more.", "The server stops.",
+EVENT("lease-removed", "The map does not list this disk any more.", "The disk's process stops.",
       "To use the machine again: claudefs join --force, with a new token.")
 EVENT("lease-refused", "The map leader finds this server's heartbeat malformed.",
       "The server gets no lease, so it does not serve.", FIX_VERSIONS)
@@ -536,20 +537,21 @@ EVENT("disk-header",
       "A damaged copy is repaired from another one. An overwritten disk is not used.",
       "After an error, make sure that nobody else uses the disk. Only then follow the line's fix=.")
 EVENT("nvme-command-failed", "The NVMe disk has answered a command with an error.",
-      "A failed read is served by another copy. A failed write stops the server.", FIX_REPLACE)
+      "A failed read is served by another copy. A failed write stops the disk's process.",
+      FIX_REPLACE)
 EVENT("store-fenced", "The store could not make something durable on its disk.",
       "The disk's process stops, so that it acknowledges nothing that it cannot keep.", FIX_REPLACE)
 EVENT("store-checkpoint-failed", "The store could not write its recent changes into its tree.",
       "The journal still has them, but its room cannot be used again.",
       "Explain the error= value. If the disk is a file, check the room on its file system.")
-EVENT("store-open-failed", "The store on the disk cannot be opened.", "This server does not run.",
+EVENT("store-open-failed", "The store on the disk cannot be opened.", "This disk is not served.",
       "Explain the error= value. claudefs device check shows what is damaged.")
 EVENT("store-no-superblock", "The disk has no valid superblock of ClaudeFS.",
       "The disk is not opened.", "Check that it is the right disk: claudefs device list.")
 EVENT("store-device-small", "The disk is smaller than the store that was made on it.",
-      "This server does not run.", "Give the disk, partition or file its old size back.")
+      "This disk is not served.", "Give the disk, partition or file its old size back.")
 EVENT("store-device-zones", "The disk has other zones than when it was formatted.",
-      "This server does not run.",
+      "This disk is not served.",
       "Open it by the same kind of path as then (/dev/ng0n1 or /dev/nvme0n1). A store cannot be "
       "copied to a disk with other zones.")
 EVENT("store-journal-damaged",
@@ -558,7 +560,7 @@ EVENT("store-journal-damaged",
       "other servers have filled them anew. A scrub begins, unless its rate is 0.",
       FIX_REPLACE)
 EVENT("store-replay-failed", "An entry of the journal cannot be applied at start.",
-      "This server does not run.",
+      "This disk is not served.",
       "Explain the error= value. Keep the disk as it is, and report the case with a claudefs "
       "support bundle.")
 EVENT("store-node-copy-bad",
@@ -569,7 +571,8 @@ EVENT("store-node-repaired", "One of the two copies of a tree node was damaged."
       "If it recurs, the disk is failing: claudefs node drain.")
 EVENT("store-node-lost", "Both copies of a tree node on this disk are unreadable.",
       "This server cannot read a part of its metadata, and calls that need it fail. If that lasts, "
-      "it stops, so that other servers answer. It stays while they cannot do without it.",
+      "the disk's process stops, so that other servers answer. It stays while they cannot do "
+      "without it.",
       FIX_REPLACE)
 EVENT("store-scrub-repaired", "The scrub has found damage in what the server needs for a restart.",
       "A checkpoint has replaced it. Nothing is lost.",
@@ -579,7 +582,7 @@ EVENT(
     "The scrub has found damage in what the server needs for a restart, and could not replace it.",
     "A restart may lose this server's copies.",
     "Do not restart it. Move its data away first: claudefs node drain --wait.")
-EVENT("device-gone", "The disk of this server was pulled, or its file was deleted.",
+EVENT("device-gone", "A disk of this server was pulled, or its file was deleted.",
       "The process ends. Its groups go on with their other copies.",
       "If the disk comes back whole, start the server again. Else: claudefs device replace.")
 EVENT("monitor-listen", "The address for the page or for /metrics is taken, or not allowed.",

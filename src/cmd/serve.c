@@ -213,7 +213,7 @@ static int refuse_running(const char *dir, bool replacing)
     return report_error(
         replacing ? EX_TEMPFAIL : EX_UNAVAILABLE,
         &(struct report){
-            .what = replacing ? "the server of this disk runs" : "a server runs here already",
+            .what = replacing ? "the process of this disk runs" : "a server runs here already",
             .where = process.state == PROCESS_GONE
                          ? service_name(dir)
                          : report_text("%s, process %d", dir, process.pid),

@@ -207,7 +207,7 @@ static may_yield uint64_t beat(struct map_lease *lease, const struct net_addr *l
     rpc_call_fini(&call);
     buf_put(reports.buf);
     if (result == -ENOENT) {
-        log_warn("lease-removed", "node=%u why=\"the cluster has no such server any more\"",
+        log_warn("lease-removed", "node=%u why=\"the cluster has no such target any more\"",
                  lease->node);
         lease->removed = true;
         return env_now_ns();

@@ -187,7 +187,8 @@ static may_yield void fence_fiber(void *arg)
             node->config.node, node->unknown_level, env_level());
     else if (why == -ENOENT)
         log_warn("node-removed",
-                 "node=%u disk=%s why=\"the cluster has removed this server\" effect=\"it stops; "
+                 "node=%u disk=%s why=\"the cluster has removed this disk or its server\" "
+                 "effect=\"this process stops; "
                  "nothing on its disk is needed\" fix=\"to use it again: claudefs join --force, "
                  "with a new token\"",
                  node->config.node, node->options.disk_path);
@@ -413,7 +414,7 @@ static may_yield int open_disk(struct node *node, bool read_only,
         return 0;
     log_error("node-slice",
               "disk=%s slice=%u of=%u why=\"there is slice %u of %u, %llu bytes each\" "
-              "effect=\"this server does not run\" fix=\"put back the disk as it was formatted\"",
+              "effect=\"this disk is not served\" fix=\"put back the disk as it was formatted\"",
               path, slice->index, slice->count, ret_identity->slice, ret_identity->slice_count,
               (unsigned long long)ret_identity->slice_bytes);
     return -ERR_CORRUPT_DISK;
@@ -608,7 +609,7 @@ int node_start(const struct node_options *options, struct node **ret_node)
     waitq_init(&node->beats);
     int result = start_steps(node);
     if (result < 0) {
-        log_error("node-start", "disk=%s error=%s why=\"%s\" effect=\"this server does not run\"",
+        log_error("node-start", "disk=%s error=%s why=\"%s\" effect=\"this disk is not served\"",
                   options->disk_path, error_name(result), error_text(result));
         return result; /* the process ends: nothing is unwound */
     }
