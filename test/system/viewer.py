@@ -123,7 +123,14 @@ def next_daemon_seeks(demo, other):
         files[mode, size] = os.open(f"{demo.mnt}/{name}", mode)
         os.read(files[mode, size], 100)
         os.truncate(f"{other}/{name}", size)
+    put(f"{other}/copied", b"a" * 23)
+    copied = os.open(f"{demo.mnt}/copied", os.O_RDWR)
+    os.read(copied, 100)
+    os.truncate(f"{other}/copied", 2)
     os.kill(demo.mount_pid(), signal.SIGKILL)
+    found = os.fstat(copied).st_size, os.copy_file_range(copied, copied, 20, 0, 50)  # the copy goes by the kernel's size
+    check(found == (2, 2), f"fstat and a copy give {found} after a cut to 2")
+    os.close(copied)
     for (mode, size), fd in files.items():
         found = os.lseek(fd, 0, os.SEEK_END)
         check(found == size, f"mode {mode}: lseek gives {found} after a cut to {size}")

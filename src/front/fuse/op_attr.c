@@ -43,12 +43,15 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
 
 /* T1 and T6 in tail.c. Who had the lock before may have changed the file, and others may cut it
  * again during a visit. 1: give the lock back, and begin anew. If the kernel has lost the name of
- * V5 in visit.c, the visit may wait for an unlink in the root, and that for our lock. */
+ * V5 in visit.c, the visit may wait for an unlink in the root, and that for our lock.
+ * A visit brings no size that may be larger than the kernel's. A new daemon does not know that one.
+ * So the size is told as a growth first, and then as a cut. */
 static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bool may_give_way,
                                   struct wire_attr *ret_attr)
 {
     const uint64_t end_ns = request->patience.until_ns;
     int result = ask_attr(request, by_file, ret_attr);
+    bool has_grown = false;
     while (result == 0 && fuse_tail_shrinks(request->front, ret_attr)) {
         const int visited = fuse_bring_cut(request->front, ret_attr->ino);
         if (end_ns && env_now_ns() >= end_ns)
@@ -56,8 +59,14 @@ static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bo
         if (visited == -ERR_TIMED_OUT && may_give_way)
             return 1;
         result = ask_attr(request, by_file, ret_attr);
-        if (visited < 0 || (result == 0 && fuse_tail_grows(request->front, ret_attr)))
+        const bool grows = result == 0 && fuse_tail_grows(request->front, ret_attr);
+        if (visited < 0 || (grows && has_grown)) /* another mount may append for ever */
             break;
+        if (grows) {
+            has_grown = true;
+            fuse_await_drops(request->front, ret_attr->ino);
+            (void)fuse_tell_size(request, ret_attr); /* tell_attr sees to the rights */
+        }
     }
     if (result == 0)
         tell_attr(request, by_file, ret_attr);
