@@ -44,6 +44,7 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "cmd/mount_point.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
 #include "env/linux.h"
@@ -96,13 +97,10 @@ static const char *lock(int fd, const char *path)
 
 const char *mount_cache_claim(const char *path, const char *mountpoint)
 {
-    const size_t bytes = strlen(mountpoint);
-    char real[PATH_MAX];
     int dir = -1;
     if (mkdir(path, 0700) < 0 && errno != EEXIST)
         return report_text("cache_dir %s cannot be made: %s", path, strerror(errno));
-    if (realpath(path, real) && strncmp(real, mountpoint, bytes) == 0 &&
-        (real[bytes] == '/' || real[bytes] == 0))
+    if (mount_would_hide(mountpoint, path))
         return report_text("cache_dir %s would be hidden by the mount", path);
     const char *why = dir_open(path, &dir);
     return why ? why : lock(dir, path); /* D2 */

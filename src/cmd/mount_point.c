@@ -38,6 +38,17 @@ static bool names_other_user(const struct mount_row *row)
     return uid > 0 && uid != geteuid();
 }
 
+bool mount_would_hide(const char *place, const char *path)
+{
+    char real[PATH_MAX];
+    for (int end = 1; path[end - 1]; end++) {
+        if ((path[end] == '/' || path[end] == '\0') &&
+            realpath(report_text("%.*s", end, path), real) && path_lies_in(real, place))
+            return true;
+    }
+    return false;
+}
+
 bool mount_present(const char *path)
 {
     struct mount_table table;

@@ -16,6 +16,9 @@ enum mount_state {
 
 /* Is path that place, or below it? It compares only the texts. */
 bool path_lies_in(const char *path, const char *place);
+/* Would a mount at place hide path, or a directory that path names? Links are followed, so call it
+ * before the mount is made. */
+bool mount_would_hide(const char *place, const char *path);
 /* Is a ClaudeFS mounted there? Does not touch the mount itself. */
 bool mount_present(const char *path);
 /* Has an automounter started this process, to mount there? Until the process ends, autofs then

@@ -214,7 +214,8 @@ static may_yield int serve_fiber(void *context)
     if (result < 0)
         return result;
     serving->client = client;
-    mount_servers_note_key(&serving->servers, &serving->kept->cluster);
+    mount_servers_note_key(&serving->servers, &serving->kept->cluster,
+                           fuse_keep_serves(serving->keep) ? NULL : serving->serve->path);
     peers_watch_start(&serving->servers.watch, client_map(client));
     if (client_rights(client)->read_only)
         fuse_options.flags |= MS_RDONLY; /* programs hear of it at once, as of any such mount */
@@ -227,7 +228,7 @@ static may_yield int serve_fiber(void *context)
 static const char *why_not(int result)
 {
     if (result == -ERR_TIMED_OUT)
-        return "no server answers";
+        return "no server answers; claudefs doctor --cluster ADDR says why";
     if (result == -ENOKEY)
         return report_text("you have no key for it: %s", keys_advice());
     if (result == -EKEYREJECTED)

@@ -4,6 +4,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cmd/mount_point.h"
+
 enum { KEY_OFFSET = 4096 };
 _Static_assert(PEERS_TEXT_MAX <= 4096 && sizeof(struct keys_held) == 4096,
                "a kill does not tear a write within one page");
@@ -40,10 +42,13 @@ int mount_servers_init(struct mount_servers *servers, int fd, const char *addres
     return 0;
 }
 
-void mount_servers_note_key(struct mount_servers *servers, const struct format_uuid *cluster)
+void mount_servers_note_key(struct mount_servers *servers, const struct format_uuid *cluster,
+                            const char *place)
 {
     const bool is_first = !servers->key.text[0];
     keys_settle(cluster);
+    if (place && mount_would_hide(place, servers->key.path))
+        servers->key.path[0] = '\0';
     if (is_first)
         write_key(servers);
 }

@@ -23,7 +23,9 @@ struct mount_servers {
 must_check int mount_servers_init(struct mount_servers *servers, int fd, const char *addresses,
                                   const char **ret_why);
 /* Note the key by which session_client has reached this cluster. It replaces an earlier one only
- * when the watch gets a map. */
-void mount_servers_note_key(struct mount_servers *servers, const struct format_uuid *cluster);
+ * when the watch gets a map. If the mount at place is to hide the key's file, later daemons do not
+ * look for that: they would wait for themselves. place is NULL if the mount exists already. */
+void mount_servers_note_key(struct mount_servers *servers, const struct format_uuid *cluster,
+                            const char *place);
 
 #endif

@@ -83,7 +83,10 @@ void mount_describe(const struct mount_serve *serve, const struct session_seeds 
     add_options(text, client_options_of(client));
     add(text, "options", "%s", serve->options ? serve->options : "none were given");
     key_rights_print(client_rights(client), limits);
-    add(text, "key", "%s", limits[0] ? limits : "without limits");
+    add(text, "key", "%s",
+        !view       ? "no server has accepted it from this process"
+        : limits[0] ? limits
+                    : "without limits");
     add(text, PROCESS, "%d, kept by %d", getpid(), getppid());
     const char *why_epoll = linux_reactor_why_epoll(reactor_self());
     add(text, "engine", "%s%s", why_epoll ? "epoll: " : "io_uring", why_epoll ? why_epoll : "");

@@ -12,6 +12,7 @@ import random
 import resource
 import shutil
 import signal
+import subprocess
 import time
 
 import cluster
@@ -397,6 +398,21 @@ def without_key_file(demo):
         check(demo.claudefs("cat", "cfs:/keyless") == "not sent", "what was written before the kill")
 
 
+def with_hidden_key_file(demo):
+    """As with a mount on /home. A daemon that looked for the file would wait for itself."""
+    os.mkdir(f"{demo.base}/home")
+    os.symlink(demo.key(), f"{demo.base}/home/key")
+    os.symlink(f"{demo.base}/home", f"{demo.scratch}/way")
+    with demo.second_mount(key=f"{demo.scratch}/way/key", name="home") as mnt:
+        keeper = demo.keeper_pid("home")
+        os.kill(cluster.child(keeper), signal.SIGKILL)
+        if subprocess.call(["timeout", "-s", "KILL", "20", "mkdir", f"{mnt}/by-hidden"]) != 0:
+            for pid in (keeper, cluster.child(keeper)):
+                os.kill(pid, signal.SIGKILL)
+            check(False, "the next daemon does not serve")
+    os.unlink(f"{demo.base}/home/key")
+
+
 def without_first_server(demo):
     """The only server that a mount was given is down. Its next daemons, and commands in it, find the others."""
     mnt = os.path.join(demo.scratch, "single")
@@ -465,6 +481,7 @@ def test():
     run("umount", demo.mnt)
     upgrade(demo)
     without_key_file(demo)
+    with_hidden_key_file(demo)
     without_first_server(demo)
 
 
