@@ -262,19 +262,17 @@ static bool content_objects(const char *path, bool force, uint64_t size_bytes,
                       report_text("a store needs %s at least", report_bytes(DEVICE_BYTES_MIN)));
     if (force || probe.result < 0)
         return false;
-    if (probe.ours) {
+    if (probe.ours || probe.encrypted) {
         char cluster[37];
         uuid_print(&probe.identity.cluster, cluster);
-        return object(ret_report,
-                      report_text("it holds the store of node %u of cluster %s",
-                                  probe.identity.node, cluster),
-                      "if it is really to be overwritten, add --force");
-    }
-    if (probe.encrypted) {
-        char cluster[37];
-        uuid_print(&probe.identity.cluster, cluster);
-        return object(ret_report, report_text("it holds an encrypted store of cluster %s", cluster),
-                      "if it is really to be overwritten, add --force");
+        return object(
+            ret_report,
+            probe.ours ? report_text("it holds the store of node %u of cluster %s",
+                                     probe.identity.node, cluster)
+                       : report_text("it holds an encrypted store of cluster %s", cluster),
+            report_text("if that cluster still has the server, start it: claudefsd --disk %s; "
+                        "if it is really to be overwritten, add --force",
+                        path));
     }
     if (probe.signature[0])
         return object(ret_report, report_text("it holds something: %s", probe.signature),

@@ -53,6 +53,23 @@ def restart(name, folder, said):
             server.kill()
 
 
+def installed_anew(name, folder, token, is_whole, own, other):
+    """Only the data disk is left. join must not just advise to erase it. The steps are those of docs/trouble.md."""
+    for entry in set(os.listdir(folder)) - {"disk"}:
+        os.unlink(f"{folder}/{entry}")
+    said = complaint(65, "ip", "netns", "exec", name, CLAUDEFS, "join", token, f"{folder}/disk", "--dir", folder)
+    check(f"claudefsd --disk {folder}/disk" in said, said)
+    with subprocess.Popen(["ip", "netns", "exec", name, cluster.CLAUDEFSD, "--disk", f"{folder}/disk"],
+                          env={"XDG_STATE_HOME": folder}) as server:
+        try:
+            wait_for(is_whole, 60, "the server to be back")
+        finally:
+            server.terminate()
+    wait_for(lambda: " down " in inside(name, CLAUDEFS, "node", "list", "--cluster", other), 30, "it to be down")
+    inside(name, CLAUDEFS, "device", "replace", own, f"{folder}/disk", "--force", "--dir", folder, "--cluster", other)
+    wait_for(is_whole, 60, "the disk to be filled again")
+
+
 def beside_dead_server(here, folder):
     """Commands on its machine ask other servers, but only those of its cluster."""
     wait_for(lambda: here("status", "--dir", folder, ok=(1, 2)).split("\n")[0].count("WARN"), 30, "all groups to fail over")
@@ -137,6 +154,7 @@ def test():
                 env={**os.environ, "PYTHONPATH": ROOT + "/python", "LD_LIBRARY_PATH": cluster.BUILD + "/src/lib"})
             beside_dead_server(functools.partial(on, 1), folders[1])
             restart(names[1], folders[1], joined)
+            installed_anew(names[1], folders[1], token, whole, second, address)
         finally:
             cluster.remove_servers(base, folders, mnt)
 
