@@ -49,6 +49,18 @@ static int not_added(int exit_code, const char *where, const char *why, const ch
                                                     .fix = fix});
 }
 
+/* The map leader was asked. */
+static int not_listed(const char *name, int result)
+{
+    return report_error(
+        report_exit_code(result),
+        &(struct report){.what = "cannot use the bucket",
+                         .where = name,
+                         .why = result == -ENOSPC ? "the cluster has as many buckets as it can list"
+                                                  : tier_why(result),
+                         .effect = report_effect(result)});
+}
+
 static bool is_name(const char *name)
 {
     for (const char *at = name; *at; at++) {
@@ -143,10 +155,7 @@ static may_yield int act_add(void *context, struct map_client *map)
                          "this name stands for another endpoint or bucket",
                          "take another name; claudefs bucket ls shows all");
     if (result < 0)
-        return not_added(report_exit_code(result), order->name,
-                         result == -ENOSPC ? "the cluster has as many buckets as it can list"
-                                           : tier_why(result),
-                         NULL);
+        return not_listed(order->name, result);
     if (known)
         printf("%s has the new credentials and limits\n", order->name);
     else
@@ -231,7 +240,7 @@ static may_yield int act_claim(void *context, struct map_client *map)
         place.borrowed = 0;
         int result = map_client_add_bucket(map, &place, NULL, env_now_ns() + ORDER_TIMEOUT_NS);
         if (result < 0)
-            return not_added(report_exit_code(result), place.name, tier_why(result), NULL);
+            return not_listed(place.name, result);
         printf("this cluster uploads to %s, and deletes there\n", place.name);
     }
     return EX_OK;

@@ -200,7 +200,7 @@ static const struct command_option device_add_options[] = {SERVE_OPTIONS, CLASS_
 
 static const struct command_option device_replace_options[] = {
     {"dir", 0, "DIR", "what the server keeps (default /var/lib/claudefs, or ~/.claudefs/server)"},
-    {"cluster", 0, "ADDR,...", "servers that are up (default: the server's other disks)"},
+    {"cluster", 0, "ADDR,...", "servers that are up (default: those that this machine knows)"},
     {"size", 0, "SIZE", "make NEW a file of this size"},
     {"force", 0, NULL, "overwrite what is on NEW"},
     {"accept-loss", 0, NULL, "files of mirror:1 volumes with data on OLD give EIO from now on"},

@@ -17,7 +17,7 @@ static int not_raised(const struct map_view *view, uint32_t copies, int result)
 {
     struct report report = {.what = report_text("cannot raise the cluster's copies to %u", copies),
                             .why = error_text(result),
-                            .effect = result == -ERR_TIMED_OUT ? NULL : "nothing was changed",
+                            .effect = report_effect(result),
                             .fix = "see: claudefs status"};
     if (result == -EINVAL) {
         report.why = report_text("it has %u, and that cannot be lowered", view->header->copies);

@@ -45,7 +45,8 @@ PROBLEM("no-answer", "No server answers at the known addresses.",
 PROBLEM("no-majority",
         "More than half of the servers that keep the map must answer, and they do not.",
         "No server gets a lease, so all work stops. Nothing that fsync has confirmed is lost.",
-        "Start the servers that status names. Do not remove or format any of them.")
+        "Start the servers that status names. Do not remove or format any of them. If "
+        "their disks are lost, only claudefs restore from a bucket, or the other site, helps.")
 PROBLEM("no-leader", "Enough servers run, and they have not elected a map leader yet.",
         "Work pauses, usually for a second or two.",
         "Wait ten seconds. If it stays, the servers cannot reach each other: run claudefs doctor "
@@ -107,10 +108,12 @@ PROBLEM(
     "Reads compute the missing parts, which is slower. The files survive fewer further failures.",
     "Start the servers that are down, or wait: after 30 s the parts are made anew on others.")
 PROBLEM("packs-homeless",
-        "Parts of packed files are missing, and each server that is up has a part of the same pack "
-        "already.",
-        "The parts cannot be made anew. The files survive fewer further failures.",
-        "Start or add servers. Or remove the lost ones, and set a redundancy with fewer parts.")
+        "Parts of packed files are missing, or are on a server that drains. Each other server that "
+        "is up has a part of the same pack already.",
+        "A drain waits. Missing parts cannot be made anew, so the files survive fewer further "
+        "failures.",
+        "Start or add servers, or undo the drain. Or remove the lost ones, and set a redundancy "
+        "with fewer parts.")
 PROBLEM(
     "job-paused",
     "An administrator has paused a kind of background work. The pause survives restarts.",
@@ -636,7 +639,8 @@ ERROR(ERR_WRONG_CLUSTER, "A peer, a key or a disk belongs to another cluster.",
       "It is refused, and nothing is changed.",
       "Check the addresses and the disk's path. claudefs device info names a disk's cluster.")
 ERROR(ERR_NOT_FORMATTED, "The disk holds no store of ClaudeFS.", "No server starts on it.",
-      "Check the path: claudefs device list. A new disk needs claudefs init, join or device add.")
+      "Check the path: claudefs device list. A new disk needs claudefs init, join, device add or "
+      "device replace.")
 ERROR(ERR_NOT_PRIMARY, "A request has reached a server that does not lead its group any more.",
       EFFECT_REPEATED, FIX_NOTHING)
 ERROR(ERR_WRONG_EPOCH, "The members of a group have changed since the request was sent.",

@@ -136,7 +136,8 @@ static may_yield int give_key(struct file_job *job, const char *folder, const st
     struct key_owner owner;
     int result = map_client_add_key(map, key, env_now_ns() + ORDER_TIMEOUT_NS, text);
     if (result < 0)
-        return not_added(report_exit_code(result), key->name, key_why_not(result), NULL);
+        return not_added(report_exit_code(result), key->name, key_why_not(result),
+                         key_add_fix(key->name, result));
     result = export_folder_write(folder, path, text);
     if (result == 0)
         return EX_OK;
@@ -304,7 +305,7 @@ static may_yield int act_remove(struct file_job *job)
             &(struct report){.what = "cannot remove the export",
                              .where = report_safe(name),
                              .why = is_export ? key_why_not(result) : "no export has this name",
-                             .effect = "nothing was changed",
+                             .effect = report_effect(result),
                              .fix = "claudefs export ls shows all"});
     printf("%s is not exported any more: its key does not count. Its files stay\n", name);
     if (file != EXPORT_FILE_MISSING && file != EXPORT_FILE_FOREIGN && unlink(path) < 0)

@@ -53,7 +53,7 @@ static int not_skipped(const struct skip *skip, int result)
         .what = report_text("cannot skip record %llu of group %u", (unsigned long long)skip->record,
                             skip->group),
         .why = error_text(result),
-        .effect = "nothing was changed",
+        .effect = report_effect(result),
         .fix = "see: claudefs status",
     };
     if (result == -EINVAL)

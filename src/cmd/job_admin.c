@@ -185,7 +185,7 @@ static may_yield int act_order(void *context, struct map_client *map)
             &(struct report){
                 .what = report_text("cannot change the job %s", map_job_name(order->kind)),
                 .why = result == -EPERM ? "your key is not an admin's" : error_text(result),
-                .effect = result == -ERR_TIMED_OUT ? NULL : "nothing was changed",
+                .effect = report_effect(result),
                 .fix = result == -EPERM ? "run it as root on a server" : "see: claudefs status"});
     printf("%s %s\n", map_job_name(order->kind), done_text(order));
     return EX_OK;

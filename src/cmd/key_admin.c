@@ -56,6 +56,16 @@ const char *key_why_not(int result)
     return error_text(result);
 }
 
+const char *key_add_fix(const char *name, int result)
+{
+    if (result != -ERR_TIMED_OUT && result != -EEXIST)
+        return NULL;
+    return report_text("%s: claudefs key revoke %s",
+                       result == -EEXIST ? "take another name; or, if nobody uses that key"
+                                         : "see claudefs status. If the name is taken afterwards",
+                       name);
+}
+
 const struct map_key *key_named(const struct map_view *view, const char *name)
 {
     for (uint32_t i = 0; i < view->header->key_count; i++) {
@@ -123,7 +133,8 @@ static may_yield int act_add(void *context, struct map_client *map)
                             &(struct report){.what = "cannot add a key",
                                              .where = order->name,
                                              .why = key_why_not(result),
-                                             .effect = "no new key can be used"});
+                                             .effect = "no new key can be used",
+                                             .fix = key_add_fix(order->name, result)});
     printf("%s: a key to %s. Carry it to its owner, into ~/.claudefs/keys or /etc/claudefs/keys\n"
            "(mode 0600, a name that ends with .key). To take it back: claudefs key revoke %s\n",
            order->path, order->role == KEY_ADMIN ? "mount and administer the cluster" : "mount",
@@ -207,7 +218,7 @@ static may_yield int act_revoke(void *context, struct map_client *map)
                                              .where = order->name,
                                              .why = number ? key_why_not(result)
                                                            : "no key that counts has this name",
-                                             .effect = "nothing was changed",
+                                             .effect = report_effect(result),
                                              .fix = "claudefs key ls shows all"});
     printf("%s does not count any more: servers close its connections\n", order->name);
     if (number == map_client_own_key(map))

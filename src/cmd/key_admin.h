@@ -17,5 +17,7 @@ const struct map_key *key_named(const struct map_view *view, const char *name);
 bool key_has_ended(const struct map_key *key);
 /* Why the leader has not given out a key, or taken one back. */
 const char *key_why_not(int result);
+/* What to do after an error of map_client_add_key, or NULL. */
+const char *key_add_fix(const char *name, int result);
 
 #endif

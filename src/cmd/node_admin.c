@@ -158,6 +158,9 @@ static may_yield void print_host(const struct talk *talk, const struct map_view 
 static may_yield int act_list(struct talk *talk, struct map_client *map)
 {
     struct map_view *view = map_view_get(map_client_view(map));
+    struct net_addr leader;
+    if (!map_client_leader(map, &leader))
+        fprintf(stderr, "claudefs: no map leader, so states may be old: see claudefs status\n");
     printf("  ID  NAME             STATE     VOTER  COPIES  LEADS        SIZE  ADDR\n");
     for (uint32_t host = 1; host <= view->header->last_node; host++) {
         const struct map_node *first = map_node_first(view->nodes, view->header->node_count, host);
@@ -178,16 +181,19 @@ int command_node_list(const struct command_line *line)
 
 static may_yield int act_token(struct talk *talk, struct map_client *map)
 {
+    if (session_need_leader(map) != EX_OK)
+        return EX_TEMPFAIL;
     struct wire_node_invite_rep invitation;
     int result = map_client_invite(map, env_now_ns() + CHANGE_TIMEOUT_NS, &invitation);
     if (result < 0)
-        return report_error(report_exit_code(result),
-                            &(struct report){.what = "cannot invite a server",
-                                             .where = talk->seeds.text,
-                                             .why = result == -EPERM ? "your key is not an admin's"
-                                                                     : error_text(result),
-                                             .effect = "nothing was changed",
-                                             .fix = result == -EPERM ? ADMIN_KEY_FIX : NULL});
+        return report_error(
+            report_exit_code(result),
+            &(struct report){.what = "cannot invite a server",
+                             .where = talk->seeds.text,
+                             .why = result == -EPERM ? "your key is not an admin's"
+                                                     : error_text(result),
+                             .effect = "nothing was changed",
+                             .fix = result == -EPERM ? ADMIN_KEY_FIX : "see: claudefs status"});
     const struct map_view *view = map_client_view(map);
     talk->token = (struct join_token){
         .cluster = view->header->cluster, .number = invitation.number, .secret = invitation.secret};
@@ -289,7 +295,7 @@ static int not_changed(const struct talk *talk, int result)
                                                 talk->node_text),
                             .why = result == -EPERM ? "your key is not an admin's"
                                                     : error_text(result),
-                            .effect = "nothing was changed"};
+                            .effect = report_effect(result)};
     if (result == -EBUSY) {
         report.why = "it is up and holds copies, or is being removed already";
         report.fix = report_text("claudefs node drain %s --wait", talk->node_text);
@@ -300,7 +306,7 @@ static int not_changed(const struct talk *talk, int result)
         report.why = "a group without a primary waits for what only this server may hold";
         report.fix = "bring its disk back; or wait some seconds, if it died just now";
     } else if (result == -ERR_TIMED_OUT) {
-        report.why = "the map group has no leader";
+        report.why = "no map leader has answered";
         report.fix = "see: claudefs status";
     }
     bool later = result == -EBUSY || result == -ERR_NO_QUORUM;
@@ -493,6 +499,8 @@ static may_yield int check_packs(const struct talk *talk, const struct map_view 
 
 static may_yield int act_change(struct talk *talk, struct map_client *map)
 {
+    if (session_need_leader(map) != EX_OK)
+        return EX_TEMPFAIL;
     const struct map_node *node = find_node(map_client_view(map), talk->node_text);
     if (!node)
         return no_such_node(talk->node_text);
@@ -678,6 +686,8 @@ static int not_vacant(const struct talk *talk, int exit_code, const char *why, c
 
 static may_yield int act_vacancy(struct talk *talk, struct map_client *map)
 {
+    if (session_need_leader(map) != EX_OK)
+        return EX_TEMPFAIL;
     const struct map_view *view = map_client_view(map);
     const struct map_node *part = map_node_at(view->nodes, view->header->node_count, talk->dead);
     if (!part)

@@ -33,6 +33,13 @@ int report_error(int exit_code, const struct report *report)
     return exit_code;
 }
 
+const char *report_effect(int result)
+{
+    return result == -ERR_TIMED_OUT || result == -ERR_CONN_LOST
+               ? "it may still take effect: look again when the cluster answers"
+               : "nothing was changed";
+}
+
 int report_exit_code(int result)
 {
     switch (error_to_errno(result)) {

@@ -21,6 +21,9 @@ struct report {
 int report_error(int exit_code, const struct report *report);
 /* The exit code of sysexits.h that fits a result (negative errno or -ERR_*). */
 int report_exit_code(int result);
+/* The effect of an order to servers that has failed with this result. One that got no answer may
+ * wait in a server's log until a majority is back. */
+const char *report_effect(int result);
 
 /* A formatted text that lives as long as the program. */
 #define report_text text_format

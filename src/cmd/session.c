@@ -21,6 +21,8 @@
 
 enum { ANNOUNCED_MAX = 16 }; /* arguments */
 #define CONNECT_TIMEOUT_NS (5 * NS_PER_S)
+#define ELECTION_NS        (15 * NS_PER_S)
+#define LOOK_AGAIN_NS      (50 * NS_PER_MS)
 
 struct task {
     may_yield int (*fn)(void *context);
@@ -129,6 +131,22 @@ int session_map(const struct session_seeds *seeds,
     struct order order = {seeds, act, context};
     int exit_code = session_run("order", order_fiber, &order);
     return exit_code >= 0 ? exit_code : session_refused(seeds, exit_code);
+}
+
+int session_need_leader(struct map_client *map)
+{
+    struct net_addr leader;
+    for (const uint64_t end_ns = env_now_ns() + ELECTION_NS; env_now_ns() < end_ns;) {
+        if (map_client_leader(map, &leader))
+            return EX_OK;
+        map_client_poke(map);
+        fiber_sleep(LOOK_AGAIN_NS);
+    }
+    return report_error(EX_TEMPFAIL,
+                        &(struct report){.what = "the cluster takes no orders now",
+                                         .why = "it has no map leader",
+                                         .effect = "nothing was changed",
+                                         .fix = "start the servers that claudefs status names"});
 }
 
 static void warn_unannounced(int result)

@@ -38,6 +38,9 @@ struct map_client;
 must_check int session_map(const struct session_seeds *seeds,
                            may_yield int (*act)(void *context, struct map_client *map),
                            void *context);
+/* Wait for an election. Without a leader, the map has dead servers up. EX_OK, or EX_TEMPFAIL after
+ * a report. The client's view may change meanwhile. */
+may_yield must_check int session_need_leader(struct map_client *map);
 /* Put the command, its flags and its arguments into the audit log. It is for commands that servers
  * cannot tell from other work. It warns if that fails. */
 may_yield void session_announce(struct map_client *map, const struct command_line *line);

@@ -94,9 +94,7 @@ static int refuse(const char *what, const char *where, const struct refusal *own
                         &(struct report){.what = what,
                                          .where = where,
                                          .why = row ? row->why : error_text(result),
-                                         .effect = result == -ERR_TIMED_OUT
-                                                       ? "it may have happened all the same"
-                                                       : "all is as it was",
+                                         .effect = report_effect(result),
                                          .fix = row ? row->fix : NULL});
 }
 

@@ -24,6 +24,8 @@ void status_device_judge(struct status_view *view, struct status_node *node)
 {
     const struct status_target *worst = target_that_is(view, node->id, node->state);
     const struct status_target *seed = target_that_is(view, 0, "up");
+    if (!view->leader && strcmp(node->state, "joining") == 0)
+        return; /* it only waits for a leader, and that has a reason of its own */
     status_add_reason(
         view, STATUS_WARN, "node-down",
         target_that_is(view, node->id, "up")

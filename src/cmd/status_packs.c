@@ -49,15 +49,22 @@ void status_packs_add(struct status_view *view, const struct status_target *targ
 static const char *homeless_text(const struct status_view *view)
 {
     const struct status_packs *packs = &view->packs;
+    const struct status_node *draining = NULL;
     uint32_t up = 0;
-    for (uint32_t i = 0; i < view->node_count; i++)
+    for (uint32_t i = 0; i < view->node_count; i++) {
         up += view->nodes[i].answered && !view->nodes[i].leaving;
+        draining = strcmp(view->nodes[i].state, "drains") == 0 ? &view->nodes[i] : draining;
+    }
+    const uint32_t lacking = MAX(packs->hosts_needed, up + 1) - up;
+    if (draining && packs->missing == 0)
+        return report_text("a drain waits: packed files need %u servers, and %u would be left. "
+                           "Add %u, or run claudefs node drain %u --undo",
+                           packs->hosts_needed, up, lacking, draining->id);
     return report_text(
         "%llu parts of packed files are missing, with no server to make them on: %u are "
         "needed, %u are up. Start or add %u, or remove lost ones and set less "
         "redundancy",
-        (unsigned long long)packs->homeless, packs->hosts_needed, up,
-        MAX(packs->hosts_needed, up + 1) - up);
+        (unsigned long long)packs->homeless, packs->hosts_needed, up, lacking);
 }
 
 void status_packs_judge(struct status_view *view)

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import cluster
 from cluster import CLAUDEFS, ROOT, Cluster, check, run, wait_for
@@ -50,6 +51,22 @@ def reasons(demo):
     return dict(zip(status["codes"], status["reasons"]))
 
 
+def without_majority(demo):
+    """The last map has node3 up. No command may go by that, or blame the server that is left."""
+    status = demo.status()
+    check(not any("node1" in reason for reason in status["reasons"]), f"node1 is well: {status['reasons']}")
+    wait_for(lambda: "may be old" in cluster.complaint(0, CLAUDEFS, "node", "list", "--dir", demo.dir), 20, "a warning")
+    first, _, third = (node["addr"] for node in status["nodes"])
+    orders = {("node", "remove", "3"): "no map leader", ("node", "add"): "no map leader",
+              ("device", "replace", third, f"{demo.scratch}/new"): "no map leader",
+              ("job", "pause", "rebuild"): "may still take effect",
+              ("key", "revoke", "0123456789abcdef"): "may still take effect",
+              ("key", "add", "late", f"{demo.scratch}/late.key"): "claudefs key revoke late"}
+    with ThreadPoolExecutor(len(orders)) as pool:
+        for order, said in zip(orders, pool.map(lambda order: failure(*order, "--cluster", first), orders)):
+            check(orders[order] in said, f"{order}: {said}")
+
+
 def trouble_is_explained(demo):
     demo.kill(2)
     wait_for(lambda: "node2" in reasons(demo).get("node-down", ""), 60, "status to name node-down")
@@ -57,6 +74,8 @@ def trouble_is_explained(demo):
     demo.kill(3)
     wait_for(lambda: list(reasons(demo))[:1] == ["no-majority"], 60, "the cause to come first")
     check(all(explain(code)[0]["kind"] == "problem" for code in demo.status()["codes"]), "each is a problem")
+    wait_for(lambda: demo.status()["nodes"][0]["state"] != "up", 20, "the last lease to end")
+    without_majority(demo)
 
     blank = os.path.join(demo.scratch, "blank")
     with open(blank, "wb") as file:

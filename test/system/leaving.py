@@ -59,6 +59,7 @@ def needed_by_packs():
     check("5 servers are needed for 4+1" in refused(demo, 0, "node", "drain", "4"), "the drain warns")
     wait_for(lambda: demo.claudefs("node", "list").splitlines()[4].split()[4] == "0", 60, "its replicas to move")
     check("still has parts" in refused(demo, 75, "node", "remove", "4"), "it runs")
+    demo.wait_status(lambda status: "node drain 4 --undo" in str(status["reasons"]), 60, "status to blame the drain")
     demo.kill(5)
     wait_for(lambda: states(demo)[4] == "down", 30, "node 5 to be down")  # primaries now look only every 2 s
     demo.kill(4)
