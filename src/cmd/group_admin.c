@@ -72,14 +72,15 @@ static may_yield int skip_fiber(void *context)
         return not_skipped(skip, result);
     struct map_client *map = NULL;
     result = session_follow(&skip->seeds, rpc, "", CONNECT_TIMEOUT_NS, &map);
+    if (result < 0)
+        return session_refused(&skip->seeds, result);
     uint64_t end_ns = env_now_ns() + SKIP_TIMEOUT_NS;
-    while (result == 0) {
+    for (;;) {
         result = skip_once(skip, rpc, map_client_view(map));
         if (result == 0 || error_retry_class(result) == RETRY_NEVER || env_now_ns() >= end_ns)
             break;
         map_client_poke(map);
         fiber_sleep(RETRY_NS);
-        result = 0;
     }
     if (result < 0)
         return not_skipped(skip, result);
