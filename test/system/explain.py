@@ -57,8 +57,8 @@ def without_majority(demo):
     check(not any("node1" in reason for reason in status["reasons"]), f"node1 is well: {status['reasons']}")
     wait_for(lambda: "may be old" in cluster.complaint(0, CLAUDEFS, "node", "list", "--dir", demo.dir), 20, "a warning")
     first, _, third = (node["addr"] for node in status["nodes"])
-    orders = {("node", "remove", "3"): "no map leader", ("node", "add"): "no map leader",
-              ("device", "replace", third, f"{demo.scratch}/new"): "no map leader",
+    orders = {("node", "remove", "3"): "takes no orders", ("node", "add"): "takes no orders",
+              ("device", "replace", third, f"{demo.scratch}/new"): "takes no orders",
               ("job", "pause", "rebuild"): "may still take effect",
               ("key", "revoke", "0123456789abcdef"): "may still take effect",
               ("key", "add", "late", f"{demo.scratch}/late.key"): "claudefs key revoke late"}

@@ -389,6 +389,7 @@ def without_key_file(demo):
         os.rmdir(f"{mnt}/by-second")
         cluster.put(key, first)  # by mistake: it was revoked
         replaced(keeper)
+        wait_for(lambda: "no server has accepted" in run(CLAUDEFS, "mount", "--show", mnt, ok=None), 20, "--show to say so")
         if os.geteuid() == 0:
             os.chown(key, 4321, 4321)  # a stranger's file does not count
         else:
@@ -403,6 +404,8 @@ def with_hidden_key_file(demo):
     os.mkdir(f"{demo.base}/home")
     os.symlink(demo.key(), f"{demo.base}/home/key")
     os.symlink(f"{demo.base}/home", f"{demo.scratch}/way")
+    said = cluster.complaint(69, CLAUDEFS, "mount", "127.0.0.1:1", f"{demo.base}/home", "-o", f"cache_dir={demo.scratch}/way")
+    check("would be hidden" in said, f"a cache there is refused: {said}")
     with demo.second_mount(key=f"{demo.scratch}/way/key", name="home") as mnt:
         keeper = demo.keeper_pid("home")
         os.kill(cluster.child(keeper), signal.SIGKILL)
