@@ -402,7 +402,7 @@ struct conn *linux_conn_new(struct linux_reactor *linux_reactor, int fd,
     linux_send_init(conn, same_host);
     waitq_init(&conn->shake);
     conn->tls.readable = !connects && linux_reactor->base.readable_data;
-    conn->step = (struct tls_step){.tls = &conn->tls, .done = step_done};
+    conn->step = (struct tls_step){.tls = &conn->tls, .fd = fd, .done = step_done};
     /* A multishot receive takes megabytes before it can be paused, so a new connection starts as
      * bulk. */
     conn->bulk_count = RECV_BULK_MESSAGES;

@@ -170,9 +170,11 @@ must_check int linux_tls_init(struct linux_tls *tls, struct linux_ring *ring, bo
 void linux_tls_fini(struct linux_tls *tls);
 /* A step of the handshake, off the reactor: in and out belong to it until done is called, on the
  * reactor. result: 1: it is over, and *owner is who has the other end; 0: more input is needed;
- * -EKEYREJECTED, -ENOKEY, -ERR_CORRUPT_WIRE. */
+ * -EKEYREJECTED, -ENOKEY, -ERR_CORRUPT_WIRE; -ERR_CONN_LOST: its caller had left before it. */
 struct tls_step {
+    struct list link; /* private to the thread of handshakes */
     struct linux_tls *tls;
+    int fd; /* of the connection; open until done is called */
     void (*done)(struct tls_step *step);
     struct key_owner owner;
     int result;

@@ -11,6 +11,9 @@
  *
  *     reactor --step--> pipe --> thread: SSL_do_handshake --> pipe --> reactor: done
  *
+ * Callers give up after two seconds, and come again. A server that has just started gets all of
+ * them at once. If it served them in order, it could answer each one too late, and never catch up.
+ *
  * Invariants.
  * T1. An SSL is used by one thread at a time: the reactor touches it only when no step is under
  * way.
@@ -19,11 +22,15 @@
  * T3. File data travels readable only if the server has chosen that in the handshake (ALPN). What
  *     is said in it is signed by both ends, so nobody between them can choose.
  * T4. The reactor changes nothing of a ring but certificates. The thread reads these under a lock.
+ * T5. Handshakes that have begun go on first. Of the other callers the newest one is next, because
+ *     it has the most time left. One who has left costs no signature.
+ * T6. A turn of the reactor takes many steps that have ended. So long turns do not limit the rate.
  *
  * Not here. Tickets and early data: a connection lives for long, and a second way in would need the
  * same checks. */
 #include <fcntl.h>
 #include <openssl/err.h>
+#include <poll.h>
 #include <pthread.h>
 #include <signal.h>
 #include <string.h>
@@ -36,7 +43,8 @@
 
 enum {
     KEYS_MAX = 64,
-    STEPS_MAX = 4096, /* of handshakes at a time; more are refused */
+    STEPS_MAX = 4096,    /* of handshakes at a time; more are refused */
+    STEPS_AT_ONCE = 128, /* that are read from a pipe */
 };
 
 struct linux_ring {
@@ -57,7 +65,7 @@ struct linux_shaker {
     int to_thread[2];
     int to_reactor[2];
     struct linux_op op;
-    struct tls_step *ended; /* read from the pipe */
+    struct tls_step *ended[STEPS_AT_ONCE]; /* read from the pipe */
     uint32_t under_way;
 };
 
@@ -255,12 +263,64 @@ static int shake(struct linux_tls *tls, struct key_owner *ret_owner)
     return untrusted ? -EKEYREJECTED : -ERR_CORRUPT_WIRE;
 }
 
+/* Steps that the thread has taken from its pipe, the oldest first. */
+struct line {
+    struct list begun;
+    struct list callers; /* each has its first step to do */
+};
+
+static bool is_ready(int fd, short events)
+{
+    return poll(&(struct pollfd){.fd = fd, .events = events}, 1, 0) > 0;
+}
+
+/* Take all steps from the pipe. It waits if there is nothing to do. False: the pipe was closed. */
+static bool line_fill(struct line *line, int pipe)
+{
+    struct tls_step *steps[STEPS_AT_ONCE];
+    while ((list_empty(&line->begun) && list_empty(&line->callers)) || is_ready(pipe, POLLIN)) {
+        const ssize_t bytes = read(pipe, steps, sizeof steps);
+        if (bytes <= 0)
+            return false;
+        for (size_t i = 0; i < (size_t)bytes / sizeof(struct tls_step *); i++) {
+            const SSL *ssl = steps[i]->tls->ssl;
+            const bool calls = SSL_is_server(ssl) && SSL_in_before(ssl);
+            list_push_back(calls ? &line->callers : &line->begun, &steps[i]->link);
+        }
+    }
+    return true;
+}
+
+/* What is not TLS is still looked at: that is cheap, and the log is to name it. */
+static bool has_left(const struct tls_step *step)
+{
+    const struct linux_tls *tls = step->tls;
+    return tls->in_bytes > 0 && tls->in[0] == SSL3_RT_HANDSHAKE && is_ready(step->fd, POLLRDHUP);
+}
+
+/* T5. *ret_left: its caller has left. */
+static struct tls_step *line_next(struct line *line, bool *ret_left)
+{
+    const bool goes_on = !list_empty(&line->begun);
+    struct tls_step *step =
+        list_first(goes_on ? &line->begun : &line->callers, struct tls_step, link);
+    *ret_left = !goes_on && has_left(step);
+    if (!goes_on && !*ret_left)
+        step = list_last(&line->callers, struct tls_step, link);
+    list_remove(&step->link);
+    return step;
+}
+
 static void thread_main(void *arg)
 {
     const struct linux_shaker *shaker = arg;
-    struct tls_step *step;
-    while (read(shaker->to_thread[0], &step, sizeof step) == sizeof step) {
-        step->result = shake(step->tls, &step->owner);
+    struct line line;
+    list_init(&line.begun);
+    list_init(&line.callers);
+    while (line_fill(&line, shaker->to_thread[0])) {
+        bool left;
+        struct tls_step *step = line_next(&line, &left);
+        step->result = left ? -ERR_CONN_LOST : shake(step->tls, &step->owner);
         ERR_clear_error();
         if (write(shaker->to_reactor[1], &step, sizeof step) != sizeof step)
             return;
@@ -269,7 +329,7 @@ static void thread_main(void *arg)
 
 static void await_steps(struct linux_reactor *linux_reactor, struct linux_shaker *shaker)
 {
-    const struct iovec room = {&shaker->ended, sizeof shaker->ended};
+    const struct iovec room = {shaker->ended, sizeof shaker->ended};
     linux_reactor->engine->read(linux_reactor, &shaker->op, shaker->to_reactor[0], room);
 }
 
@@ -277,12 +337,17 @@ static void step_ended(struct linux_op *op, int result, uint32_t flags)
 {
     struct linux_shaker *shaker = container_of(op, struct linux_shaker, op);
     struct linux_reactor *linux_reactor = linux_of(reactor_self());
+    struct tls_step *steps[STEPS_AT_ONCE]; /* the next read has shaker->ended */
+    const uint32_t count = (uint32_t)((size_t)result / sizeof(struct tls_step *));
     (void)flags;
-    assert(result == sizeof shaker->ended && shaker->under_way > 0);
-    struct tls_step *step = shaker->ended;
-    if (--shaker->under_way > 0)
+    assert(result > 0 && count * sizeof(struct tls_step *) == (size_t)result);
+    assert(count <= shaker->under_way);
+    memcpy(steps, shaker->ended, (size_t)result);
+    shaker->under_way -= count;
+    if (shaker->under_way > 0)
         await_steps(linux_reactor, shaker);
-    step->done(step);
+    for (uint32_t i = 0; i < count; i++) /* T6 */
+        steps[i]->done(steps[i]);
 }
 
 bool linux_tls_step(struct linux_reactor *linux_reactor, struct tls_step *step)
