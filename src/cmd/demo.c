@@ -10,8 +10,10 @@
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "base/errors.h"
 #include "cmd/demo_nodes.h"
 #include "cmd/keys.h"
+#include "cmd/node_admin.h"
 #include "cmd/report.h"
 
 static int no_such_node(const struct demo *demo, const char *text)
@@ -145,5 +147,64 @@ int command_demo_down(const struct command_line *line)
         printf("demo cluster in %s is down%s\n", demo.dir,
                command_flag(line, "wipe") ? ", its files are removed"
                                           : "; its files are kept (--wipe removes them)");
+    return exit_code;
+}
+
+int command_demo_add(const struct command_line *line)
+{
+    struct demo demo;
+    struct session_seeds seeds = {0};
+    struct join_token token;
+    uint32_t next_node = 0;
+    int exit_code = demo_dir_require(command_value(line, "dir"), &demo);
+    const char *why;
+    if (exit_code == EX_OK && session_parse_seeds(demo_addresses(&demo), &seeds, &why) < 0)
+        exit_code = report_error(
+            EX_CONFIG,
+            &(struct report){.what = "cannot read its addresses", .where = demo.dir, .why = why});
+    if (exit_code == EX_OK)
+        exit_code = node_invite(&seeds, &token, &next_node);
+    if (exit_code != EX_OK)
+        return exit_code;
+    if (demo.node_count == DEMO_NODES_MAX)
+        return report_error(EX_USAGE, &(struct report){.what = "cannot add a server",
+                                                       .where = demo.dir,
+                                                       .why = "a demo has 16 at most"});
+    struct demo_node *node = &demo.nodes[demo.node_count];
+    exit_code = demo_node_plan(&demo, next_node, node);
+    if (exit_code != EX_OK)
+        return exit_code;
+    const struct join_disk disk = {
+        .path = demo_node_path(&demo, node->id, "disk"),
+        .size_bytes = demo.size_bytes,
+        .force = true, /* left over from an attempt that was interrupted: not in cluster.json */
+        .addrs = node->addr,
+        .name = node->name,
+        .rack = "",
+        .reactors = demo.reactors,
+    };
+    uint32_t id = 0;
+    exit_code = join_cluster(&token, &disk, &id);
+    if (exit_code != EX_OK) {
+        (void)rmdir(demo_node_path(&demo, node->id, "")); /* a disk in it stays for the next try */
+        return exit_code;
+    }
+    if (id != node->id)
+        return report_error(EX_TEMPFAIL,
+                            &(struct report){.what = "another server was added at the same time",
+                                             .effect = report_text("node %u never comes", id),
+                                             .fix = report_text("claudefs node remove %u, and "
+                                                                "try again",
+                                                                id)});
+    demo.node_count++;
+    int result = demo_dir_save(&demo);
+    if (result < 0)
+        return report_error(EX_CANTCREAT, &(struct report){.what = "cannot note the new server",
+                                                           .where = demo.dir,
+                                                           .why = error_text(result)});
+    exit_code = demo_nodes_start(&demo, node, NULL);
+    if (exit_code == EX_OK)
+        printf("%s joined at %s; its share of the copies moves there: %s\n", node->name, node->addr,
+               demo_command(&demo, "node list"));
     return exit_code;
 }

@@ -10,6 +10,7 @@ struct backup_restore;
 int demo_begin(const struct command_line *line, struct backup_restore *restore);
 int command_demo_kill(const struct command_line *line);
 int command_demo_start(const struct command_line *line);
+int command_demo_add(const struct command_line *line);
 int command_demo_down(const struct command_line *line);
 
 #endif

@@ -173,7 +173,8 @@ void device_probe(const char *path, struct device_probe *ret_probe)
     if (identified == 0)
         identified = store_identify(disk, &ret_probe->identity);
     ret_probe->ours = identified == 0;
-    if (identified == -ERR_WRONG_VERSION)
+    ret_probe->unread = identified == -ERR_WRONG_VERSION;
+    if (ret_probe->unread)
         snprintf(ret_probe->signature, PROBE_TEXT_MAX, "store of another version of ClaudeFS");
     disk_close(disk);
 }

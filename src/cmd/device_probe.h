@@ -16,6 +16,7 @@ struct device_probe {
     struct disk_info info;
     bool ours;      /* a ClaudeFS store, as identity says */
     bool encrypted; /* with a key of identity.cluster. ours: it is here */
+    bool unread;    /* a ClaudeFS store that this version cannot read */
     struct store_identity identity;
     char signature[PROBE_TEXT_MAX]; /* "ext4 file system", "partition table (gpt)"; "": unknown */
     char user[PROBE_TEXT_MAX];      /* "mounted at /", "in use by ..."; "": nobody */

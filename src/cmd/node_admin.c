@@ -480,9 +480,12 @@ static may_yield int check_packs(const struct talk *talk, const struct map_view 
         .what = report_text(talk->dead ? "cannot replace the disk at %s" : "cannot remove node %s",
                             talk->node_text),
         .effect = "nothing was changed"};
-    if (left.cells > 0) {
+    if (left.told) {
         report.why = "it still has parts of packed files";
         report.fix = report_text("claudefs node drain %s --wait", talk->node_text);
+    } else if (left.cells > 0) {
+        report.why = "servers have not said in time whether packed files need it";
+        report.fix = "try again; claudefs status names the servers that do not answer";
     } else if (left.silent && left.away_bytes > 0) {
         report.why = report_text("%s of packed files may need it: too many servers are away",
                                  report_bytes(left.away_bytes));
@@ -672,7 +675,7 @@ int node_remove(const char *addrs, const struct node_standing *standing)
     return exit_code == EX_OK ? talk_go(&talk) : exit_code;
 }
 
-/* ---- a successor for a dead device ----------------------------------------------------------- */
+/* ---- invitations: a successor for a dead device, and a new node ------------------------------ */
 
 static int not_vacant(const struct talk *talk, int exit_code, const char *why, const char *fix)
 {
@@ -738,59 +741,11 @@ int node_invite_successor(const struct session_seeds *seeds, const struct net_ad
     return exit_code;
 }
 
-/* ---- demo add -------------------------------------------------------------------------------- */
-
-int command_demo_add(const struct command_line *line)
+int node_invite(const struct session_seeds *seeds, struct join_token *ret_token, uint32_t *ret_node)
 {
-    struct demo demo;
-    struct talk talk = {.act = act_token};
-    int exit_code = demo_dir_require(command_value(line, "dir"), &demo);
-    const char *why;
-    if (exit_code == EX_OK && session_parse_seeds(demo_addresses(&demo), &talk.seeds, &why) < 0)
-        exit_code = report_error(
-            EX_CONFIG,
-            &(struct report){.what = "cannot read its addresses", .where = demo.dir, .why = why});
-    if (exit_code == EX_OK)
-        exit_code = talk_go(&talk);
-    if (exit_code != EX_OK)
-        return exit_code;
-    if (demo.node_count == DEMO_NODES_MAX)
-        return report_error(EX_USAGE, &(struct report){.what = "cannot add a server",
-                                                       .where = demo.dir,
-                                                       .why = "a demo has 16 at most"});
-    struct demo_node *node = &demo.nodes[demo.node_count];
-    exit_code = demo_node_plan(&demo, talk.next_node, node);
-    if (exit_code != EX_OK)
-        return exit_code;
-    const struct join_disk disk = {
-        .path = demo_node_path(&demo, node->id, "disk"),
-        .size_bytes = demo.size_bytes,
-        .force = true, /* left over from an attempt that was interrupted: not in cluster.json */
-        .addrs = node->addr,
-        .name = node->name,
-        .rack = "",
-        .reactors = demo.reactors,
-    };
-    uint32_t id = 0;
-    exit_code = join_cluster(&talk.token, &disk, &id);
-    if (exit_code != EX_OK)
-        return exit_code;
-    if (id != node->id)
-        return report_error(EX_TEMPFAIL,
-                            &(struct report){.what = "another server was added at the same time",
-                                             .effect = report_text("node %u never comes", id),
-                                             .fix = report_text("claudefs node remove %u, and "
-                                                                "try again",
-                                                                id)});
-    demo.node_count++;
-    int result = demo_dir_save(&demo);
-    if (result < 0)
-        return report_error(EX_CANTCREAT, &(struct report){.what = "cannot note the new server",
-                                                           .where = demo.dir,
-                                                           .why = error_text(result)});
-    exit_code = demo_nodes_start(&demo, node, NULL);
-    if (exit_code == EX_OK)
-        printf("%s joined at %s; its share of the copies moves there: %s\n", node->name, node->addr,
-               demo_command(&demo, "node list"));
+    struct talk talk = {.seeds = *seeds, .act = act_token};
+    const int exit_code = talk_go(&talk);
+    *ret_token = talk.token;
+    *ret_node = talk.next_node;
     return exit_code;
 }

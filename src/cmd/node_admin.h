@@ -2,7 +2,7 @@
 #ifndef CFS_CMD_NODE_ADMIN_H
 #define CFS_CMD_NODE_ADMIN_H
 
-/* claudefs node: nodes that come and go; claudefs demo add. */
+/* claudefs node: nodes that come and go. */
 
 #include "cmd/command.h"
 #include "cmd/join.h"
@@ -11,7 +11,11 @@ int command_node_list(const struct command_line *line);
 int command_node_add(const struct command_line *line);
 int command_node_drain(const struct command_line *line);
 int command_node_remove(const struct command_line *line);
-int command_demo_add(const struct command_line *line);
+
+/* A token for one new server. *ret_node: the number that it gets, unless another one joins first.
+ * The exit code, after a report. */
+must_check int node_invite(const struct session_seeds *seeds, struct join_token *ret_token,
+                           uint32_t *ret_node);
 
 /* The place of a dead device, or of a further one. */
 struct node_vacancy {

@@ -20,6 +20,7 @@ struct session_seeds;
 struct status_left {
     bool silent;    /* the node, or one of its devices, does not answer */
     uint64_t cells; /* parts of files that it has to give away, at least */
+    bool told;      /* it has said that it has some. Else cells counts missing and old answers */
     uint64_t maybe; /* if it is silent: the parts that all packs lack. It may have any of them */
     bool late;      /* it is silent, and there are packs. So `maybe` may still be too low */
     uint64_t

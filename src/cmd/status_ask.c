@@ -71,8 +71,8 @@ static struct map_view *answer_map(const struct status_question *question,
     return map;
 }
 
-/* It asks either the spares or the other seeds. *late: set if one of the latter has not answered in
- * time. A spare may have left the cluster, so its failure says nothing. */
+/* It asks either the spares or the other seeds. *late: set if one has not answered in time. A spare
+ * may have left the cluster. So its refusal says nothing, nor its silence if a seed has refused. */
 static may_yield struct map_view *gather_map(struct rpc *rpc, struct status_answers *answers,
                                              bool spares, uint64_t wait_ns, bool *late)
 {
@@ -101,10 +101,10 @@ static may_yield struct map_view *gather_map(struct rpc *rpc, struct status_answ
                 map_view_put(map);
             }
         }
-        int result = spares ? 0 : questions[i].result;
-        if (result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM)
+        const int result = questions[i].result;
+        if (!spares && (result == -ENOKEY || result == -EKEYREJECTED || result == -EPERM))
             answers->refused = result;
-        *late |= result == -ERR_TIMED_OUT;
+        *late |= result == -ERR_TIMED_OUT && !(spares && answers->refused < 0);
         rpc_call_fini(&questions[i].call);
     }
     return newest;
@@ -142,8 +142,9 @@ void status_ask(struct rpc *rpc, struct status_answers *answers)
     for (uint64_t wait_ns = ASK_TIMEOUT_NS;; wait_ns *= 2) {
         bool seeds_late = false;
         answers->map = gather_map(rpc, answers, false, seed_ns, &seeds_late);
+        const uint64_t spare_ns = seeds_late ? ASK_TIMEOUT_NS : seed_ns; /* one long wait a round */
         if (!answers->map && answers->seeds->spare_count > 0)
-            answers->map = gather_map(rpc, answers, true, ASK_TIMEOUT_NS, &seeds_late);
+            answers->map = gather_map(rpc, answers, true, spare_ns, &seeds_late);
         const char *late = answers->map ? ask_targets(rpc, answers, wait_ns)
                            : seeds_late ? "the cluster"
                                         : NULL;

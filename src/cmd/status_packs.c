@@ -164,6 +164,7 @@ void status_packs_left(const struct session_seeds *seeds, uint32_t host, uint32_
             continue;
         }
         ret_left->cells += target->reply.cells_left;
+        ret_left->told |= target->reply.cells_left > 0;
         ret_left->cells += target->reply.map_version < version; /* it may not know yet */
     }
     ret_left->maybe = ret_left->silent ? view->packs.missing + view->packs.uncounted : 0;

@@ -43,7 +43,7 @@ static bool is_of_server(const char *dir, const char *disk)
         return true;
     if (disk)
         device_probe_now(disk, &probe);
-    return probe.ours || probe.encrypted || probe.result == -EBUSY;
+    return probe.ours || probe.unread || probe.encrypted || probe.result == -EBUSY;
 }
 
 /* X3. store: NULL if the disk's key is missing. */
@@ -155,6 +155,24 @@ static void judge(struct leaver *leaver)
     }
 }
 
+/* It would pass for a foreign disk, and stay with the cluster's authority on it. EX_OK, or the exit
+ * code after a report. */
+static int refuse_other_version(const char *dir, const char *disk)
+{
+    struct device_probe probe = {0};
+    if (disk && !runs(dir))
+        device_probe_patiently(disk, &probe);
+    if (!probe.unread)
+        return EX_OK;
+    return report_error(EX_CONFIG,
+                        &(struct report){.what = "cannot uninstall this server",
+                                         .where = disk,
+                                         .why = "its disk has the formats of another version",
+                                         .effect = "nothing was changed",
+                                         .fix = "install the version that it ran last, and repeat "
+                                                "the command"});
+}
+
 int leaver_look(const char *dir, const char *addresses, struct leaver *leaver)
 {
     add_device(leaver, dir);
@@ -163,7 +181,9 @@ int leaver_look(const char *dir, const char *addresses, struct leaver *leaver)
     for (uint32_t name = 2; name <= SERVE_DEVICES_MAX; name++) /* also half-made ones */
         add_device(leaver, report_text("%s/device%u", dir, name));
     for (uint32_t i = 0; i < leaver->device_count; i++) { /* they name processes and disks */
-        const int exit_code = demo_dir_require_own(leaver->devices[i].dir);
+        int exit_code = demo_dir_require_own(leaver->devices[i].dir);
+        if (exit_code == EX_OK)
+            exit_code = refuse_other_version(leaver->devices[i].dir, leaver->devices[i].disk);
         if (exit_code != EX_OK)
             return exit_code;
     }

@@ -70,6 +70,21 @@ def installed_anew(name, folder, token, is_whole, own, other):
     wait_for(is_whole, 60, "the disk to be filled again")
 
 
+def status_of_slow_servers(name, folder, pids):
+    """The server in folder is dead. The others go on only when the command has said that it waits."""
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    with subprocess.Popen(["ip", "netns", "exec", name, CLAUDEFS, "status", "--dir", folder],
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as command:
+        try:
+            waits = any("slow to answer" in line for line in command.stderr)
+        finally:
+            for pid in pids:
+                os.kill(pid, signal.SIGCONT)
+        said = command.communicate(timeout=120)[0]
+    check(waits and "node3" in said, f"slow servers are taken for dead ones: {said}")
+
+
 def beside_dead_server(here, folder):
     """Commands on its machine ask other servers, but only those of its cluster."""
     wait_for(lambda: here("status", "--dir", folder, ok=(1, 2)).split("\n")[0].count("WARN"), 30, "all groups to fail over")
@@ -152,6 +167,7 @@ def test():
             check(second in cluster.read_text(f"{folders[0]}/peers"), "the first machine has learnt of later ones")
             run("ip", "netns", "exec", names[1], sys.executable, "-Bc", f"import claudefs; claudefs.connect('{folders[1]}')",
                 env={**os.environ, "PYTHONPATH": ROOT + "/python", "LD_LIBRARY_PATH": cluster.BUILD + "/src/lib"})
+            status_of_slow_servers(names[1], folders[1], [server_pid(folders[0]), server_pid(folders[2])])
             beside_dead_server(functools.partial(on, 1), folders[1])
             restart(names[1], folders[1], joined)
             installed_anew(names[1], folders[1], token, whole, second, address)

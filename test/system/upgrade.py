@@ -136,10 +136,15 @@ def upgrade(demo, clients):
     demo.start(2)
     with version(OLD):
         check("another version of ClaudeFS" in run(CLAUDEFS, "device", "info", demo.disk(1)), "the old version misjudges the disk")
+        said = complaint(os.EX_CONFIG, CLAUDEFS, "uninstall", "--dir", os.path.dirname(demo.disk(1)), "--yes", "--force")
+        check("another version" in said, f"the old version takes the disk for a foreign one: {said}")
     refused(before, "node-outdated")  # as one whose disk has missed the finalize
     os.unlink(before)
     start(demo, 1, NEW)
     clients.work()
+    with version(OLD):
+        said = complaint(os.EX_CONFIG, CLAUDEFS, "demo", "add", "--dir", demo.dir)
+    check(not os.path.exists(os.path.dirname(demo.disk(demo.count + 1))), f"a refused server has left its directory: {said}")
 
 
 def test():
