@@ -383,7 +383,7 @@ def test_sqlite(paths, rounds=20):
 
 
 def test_servers(demo, paths, meanwhile):
-    """Locks survive the death of each server, one after the other, and of all at once. meanwhile() uses a long wait."""
+    """Locks survive the death of each server, one after the other. meanwhile() uses a long wait."""
     one, two = programs(paths)
     same(one("lock", "f", WRITE), 0, "lock")
     for node in demo.nodes():
