@@ -23,7 +23,7 @@
  *     is said in it is signed by both ends, so nobody between them can choose.
  * T4. The reactor changes nothing of a ring but certificates. The thread reads these under a lock.
  * T5. Handshakes that have begun go on first. Of the other callers the newest one is next, because
- *     it has the most time left. One who has left costs no signature.
+ *     it has the most time left. The oldest ones are dropped without a signature if they have left.
  * T6. A turn of the reactor takes many steps that have ended. So long turns do not limit the rate.
  *
  * Not here. Tickets and early data: a connection lives for long, and a second way in would need the
@@ -337,7 +337,7 @@ static void step_ended(struct linux_op *op, int result, uint32_t flags)
 {
     struct linux_shaker *shaker = container_of(op, struct linux_shaker, op);
     struct linux_reactor *linux_reactor = linux_of(reactor_self());
-    struct tls_step *steps[STEPS_AT_ONCE]; /* the next read has shaker->ended */
+    struct tls_step *steps[STEPS_AT_ONCE]; /* the next read overwrites shaker->ended */
     const uint32_t count = (uint32_t)((size_t)result / sizeof(struct tls_step *));
     (void)flags;
     assert(result > 0 && count * sizeof(struct tls_step *) == (size_t)result);
