@@ -495,16 +495,6 @@ void status_gather(const struct session_seeds *seeds, struct client **client,
     status_answers_fini(&answers);
 }
 
-/* Others may have come by claudefs join. */
-static bool is_of_demo(const struct demo *demo, uint32_t id)
-{
-    for (uint32_t i = 0; i < demo->node_count; i++) {
-        if (demo->nodes[i].id == id)
-            return true;
-    }
-    return false;
-}
-
 void status_add_demo(struct status_view *view, const struct demo *demo)
 {
     for (uint32_t i = 0; i < view->node_count; i++) {
@@ -515,8 +505,8 @@ void status_add_demo(struct status_view *view, const struct demo *demo)
             snprintf(node->name, sizeof node->name, "%s", demo->nodes[i].name);
             node->reply.size_bytes = demo->size_bytes;
         }
-        if (!is_of_demo(demo, node->id))
-            continue;
+        if (!demo_find_node(demo, report_text("%u", node->id)))
+            continue; /* it has come by claudefs join */
         process_read(demo_node_path(demo, node->id, "pid"), &process);
         if (node->fix) /* its devices are files that the demo manages */
             node->note = node->fix = NULL;
