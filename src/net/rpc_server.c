@@ -235,9 +235,9 @@ static void refuse(struct rpc *rpc, struct rpc_conn *rconn, struct msg *msg, int
 {
     static const struct rpc_peer_event deaf = {"rpc-stalled", "it asks on, and reads no answers",
                                                NULL};
-    if (error == -ERR_UNKNOWN_RPC && rpc_row(msg->header->type)->name)
-        rpc->stats.refused++; /* no line: honest callers look for the map group like this */
-    else if (error != -ERR_BUSY)
+    /* An honest caller looks for the map group like this: not every server has that service. */
+    const bool is_elsewhere = error == -ERR_UNKNOWN_RPC && rpc_row(msg->header->type)->name;
+    if (error != -ERR_BUSY && !is_elsewhere)
         rpc_tell(rconn, msg->header->type, error, NULL);
     rpc_answer(rconn, msg->header, error, NULL, (struct slice){0}, (struct buf_slice){0});
     msg_free(msg);

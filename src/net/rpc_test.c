@@ -565,6 +565,27 @@ static void test_roles(void **state)
     assert_memory_equal(world.results, expected, sizeof expected);
 }
 
+/* Only some servers have the map group, and honest callers look for it. */
+static void searches(void *arg)
+{
+    struct world *world = arg;
+    struct rpc_stats stats;
+    use_key(SIM_AUTHORITY, KEY_ADMIN);
+    ask_as(world, 0, RPC_NODE_CHANGE);
+    ask_as(world, 0, RPC_RAFT);
+    rpc_stats(world->server_rpc, &stats);
+    world->results[world->result_count++] = (int)stats.refused;
+    world->done = true;
+}
+
+static void test_search_is_no_refusal(void **state)
+{
+    static const int expected[] = {-ERR_UNKNOWN_RPC, -EPERM, 1};
+    struct world world;
+    world_run(&world, searches);
+    assert_memory_equal(world.results, expected, sizeof expected);
+}
+
 /* The one who listens has a key for mounting. */
 static void meets_impostor(void *arg)
 {
@@ -715,6 +736,7 @@ int main(void)
                                        cmocka_unit_test(test_top),
                                        cmocka_unit_test(test_trace),
                                        cmocka_unit_test(test_roles),
+                                       cmocka_unit_test(test_search_is_no_refusal),
                                        cmocka_unit_test(test_impostor)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
