@@ -90,6 +90,7 @@ X(META_FORMER_OUTRANKS, "relocate", 2, "a former primary's requests outrank thos
 X(META_MOVED_LEFT, "relocate", 4, "the objects that a file has left are not deleted")
 X(META_SHARER_UNNAMED, "sharers", 1, "a new primary does not know who shares a write lease")
 X(META_SHARERS_AT_ONCE, "crowd", 1, "all who share a write lease go in one record")
+X(META_TAKER_UNNAMED, "crowd", 1, "no row names a sharer while it takes the write lease over")
 X(META_STRANGERS_IGNORED, "lease", 4, "a new primary does not wait for leases of the last one")
 X(META_LEASE_LEFT_BEHIND, "lease", 8, "a name that moves leaves its mover's lease behind")
 X(META_USAGE_FORGOTTEN, "quota", 4, "a file grows, and nobody counts it")

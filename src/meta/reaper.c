@@ -47,7 +47,7 @@ static may_yield int delete_rows(struct meta_txn *txn, struct txn_inode *inode)
                                              META_TABLE_SHALLOW};
     int result = inode->row.xattr_rows > 0 ? delete_xattrs(txn, inode) : 0;
     if (result == 0 && inode->row.writer == META_WRITERS)
-        result = sharers_remove(txn, inode);
+        result = sharers_remove(txn, inode, 0);
     if (result < 0)
         return result;
     for (uint32_t i = 0; i < ARRAY_COUNT(tables); i++) {

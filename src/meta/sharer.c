@@ -74,7 +74,12 @@ static may_yield int append_removed(struct meta_group *mg, struct store_batch *b
     return result;
 }
 
-int sharers_remove(struct meta_txn *txn, const struct txn_inode *inode)
+static bool is_row_of(struct slice key, struct slice value, uint64_t session)
+{
+    return session != 0 && meta_row_is_valid(key, value) && key_sharer_session(key) == session;
+}
+
+int sharers_remove(struct meta_txn *txn, const struct txn_inode *inode, uint64_t taker)
 {
     struct meta_group *mg = txn->mg;
     struct group_iter *iter = group_iter_new(mg->group);
@@ -88,7 +93,8 @@ int sharers_remove(struct meta_txn *txn, const struct txn_inode *inode)
     store_batch_init(&batch);
     group_iter_seek(iter, key_slice(&from));
     while ((result = group_iter_next(iter, key_slice(&end), &key, &value, &txn->seen_seq)) > 0) {
-        store_batch_del(&batch, key);
+        if (!is_row_of(key, value, taker) || PLANT(META_TAKER_UNNAMED))
+            store_batch_del(&batch, key);
         if (batch.count == REMOVED_MAX && !PLANT(META_SHARERS_AT_ONCE))
             result = append_removed(mg, &batch);
         if (result < 0)
@@ -98,5 +104,5 @@ int sharers_remove(struct meta_txn *txn, const struct txn_inode *inode)
         result = append_removed(mg, &batch);
     store_batch_fini(&batch);
     group_iter_free(iter);
-    return result;
+    return result == 0 && taker != 0 ? sharer_remove(txn, inode, taker) : result;
 }

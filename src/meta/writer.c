@@ -38,7 +38,8 @@
  *     (META_YIELDS), is refused with -ERR_CROSSED, and asks again as in L3.
  *
  * L5. Who shares a lease is named by a row of META_TABLE_SHARER (sharer.c) from before he hears of
- *     it until the lease is taken back, or he gives it up with his last close.
+ *     it until the lease is taken back, or he gives it up with his last close. Who takes it over
+ *     has not stopped. So his row goes with the record in which the inode's row names him.
  * L6. Those rows go after what silent sharers had written behind the end has been cut. If the
  *     primary dies before the inode's row says that nobody writes, the next one may find none of
  *     them, and cuts nothing.
@@ -132,7 +133,7 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
         if (result == 0 && over->silent)
             result = feed_mark_silent(&txn, inode);
         if (result == 0 && over->from == META_WRITERS)
-            result = sharers_remove(&txn, inode); /* L6 */
+            result = sharers_remove(&txn, inode, over->to); /* L5, L6 */
         if (result == 0)
             result = txn_commit(&txn);
     }

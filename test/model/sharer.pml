@@ -18,17 +18,12 @@
  *  P3 A row without a writer hides no strays.                                    (Primary)
  *  P4 If a mount has had the last grant, nobody else has written since.          (grant)
  *
- * The code breaks P1 to P3 today, as the line MOVES=1 shows. The taker's row goes with those of the other
- * sharers. If the primary dies then, the next one recalls nobody, and the taker writes on.
- * TAKER_STAYS_NAMED is the mend: that row goes with the record of the inode's row.
- *
  *  right: ASKS=5
- *  right: MOVES=1 NO_TAKER
- *  right: MOVES=2 TAKER_STAYS_NAMED
- *  wrong: MOVES=1
+ *  right: MOVES=2
+ *  wrong: BUG_TAKER_UNNAMED MOVES=1
  *  wrong: BUG_JOINS_DURING_RECALL
  *  wrong: BUG_SHARER_UNNAMED
- *  wrong: BUG_UNNAMED_BEFORE_CUT MOVES=1 TAKER_STAYS_NAMED
+ *  wrong: BUG_UNNAMED_BEFORE_CUT MOVES=1
  *  wrong: BUG_JOIN_LEAVES_PAGES
  *  wrong: BUG_TAKER_LEAVES_PAGES
  *  wrong: BUG_SHARED_GRANT_UNCOUNTED */
@@ -94,9 +89,7 @@ inline recall_ends() { recall = NONE; owed = 0; taker = NOBODY; silent = 0 }
 /* find_writers */
 inline recall_begins() {
     if
-#ifndef NO_TAKER
     :: writer == WRITERS && asked[_pid] == ALONE && NO_OTHER_KEEPS -> taker = _pid
-#endif
     :: skip /* as for a key that may not write */
     fi;
     owed = OTHERS((writer == WRITERS -> named : BIT(writer)), taker);
@@ -184,10 +177,10 @@ inline tick() { lapse(0); lapse(1); lapse(2) }
 /* A cut also removes the taker's strays. It hears of that, and writes again (Y2 in stray.c). */
 inline cut() { strays = (silent -> 0 : strays) }
 
-#ifdef TAKER_STAYS_NAMED
-inline unname() { named = named & BIT(taker) }
-#else
+#ifdef BUG_TAKER_UNNAMED
 inline unname() { named = 0 }
+#else
+inline unname() { named = named & BIT(taker) }
 #endif
 
 active proctype Primary()

@@ -2,7 +2,8 @@
 /* Goal: what a crowd of clients leaves on one file can be removed, although it does not fit into
  * one record: file locks, and shares of the write lease. Other files do not wait for it.
  * Method: the file's primary gets rows of clients that never were. Then it looks for locks that are
- * left, and takes the lease back. In the end, no row is there. Virtual time; arguments: seeds. */
+ * left, and hands the lease to one of them. In the end, no row is there. Virtual time; arguments:
+ * seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -12,7 +13,7 @@
 #include "meta/sharer.h"
 #include "node/node_internal.h"
 
-enum { NODES = 3, COPIES = 2, CROWD = 3000, PART = 500 };
+enum { NODES = 3, COPIES = 2, CROWD = 3000, PART = 500, TAKER = 1234 };
 #define SWEPT_NS (15 * NS_PER_S) /* sessions may come back for 10 s */
 
 struct run {
@@ -74,26 +75,6 @@ static may_yield void put_crowd(struct run *run, struct meta_group *mg)
     store_batch_fini(&batch);
 }
 
-/* Several share the write lease of the file, or nobody has it any more. */
-static may_yield void set_shared(struct run *run, struct meta_group *mg, bool on)
-{
-    struct meta_txn txn;
-    struct txn_inode *inode;
-    txn_begin(&txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
-    int result = txn_inode(&txn, run->ino, &inode);
-    if (result == 0) {
-        inode->row.writer = on ? META_WRITERS : 0;
-        inode->dirty = true;
-        result = on ? 0 : sharers_remove(&txn, inode);
-    }
-    if (result == 0)
-        result = txn_commit(&txn);
-    if (result == 0)
-        result = meta_wait(mg, txn.seen_seq);
-    txn_end(&txn);
-    CHECK(result);
-}
-
 static may_yield uint32_t count_rows(struct run *run, struct meta_group *mg, enum meta_table table)
 {
     struct group_iter *iter = group_iter_new(mg->group);
@@ -110,6 +91,29 @@ static may_yield uint32_t count_rows(struct run *run, struct meta_group *mg, enu
     group_iter_free(iter);
     CHECK(result);
     return count;
+}
+
+/* Several share the write lease of the file, or one of them takes it over. A next
+ * primary may find all but the last record of that, and has to know the taker then. */
+static may_yield void set_shared(struct run *run, struct meta_group *mg, bool on)
+{
+    struct meta_txn txn;
+    struct txn_inode *inode;
+    txn_begin(&txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
+    int result = txn_inode(&txn, run->ino, &inode);
+    if (result == 0) {
+        inode->row.writer = on ? META_WRITERS : TAKER;
+        inode->dirty = true;
+        result = on ? 0 : sharers_remove(&txn, inode, TAKER);
+    }
+    if (result == 0 && !on)
+        CHECK(count_rows(run, mg, META_TABLE_SHARER) == 1 ? 0 : -ENOENT);
+    if (result == 0)
+        result = txn_commit(&txn);
+    if (result == 0)
+        result = meta_wait(mg, txn.seen_seq);
+    txn_end(&txn);
+    CHECK(result);
 }
 
 /* On the primary. */
