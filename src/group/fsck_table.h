@@ -7,6 +7,8 @@
 #define FSCK_TABLE(X)                                                                              \
     X(DISK, CANNOT, "a disk cannot be opened", "what only it holds is not checked",                \
       "name the disks of all servers, with no server running")                                     \
+    X(NO_DISK, CANNOT, "a server's disk was not named", "its copies are not checked",              \
+      "name the disks of all servers")                                                             \
     X(NO_MAP, CANNOT, "no disk holds a usable cluster map", "the namespace is not checked",        \
       "name the disks of all servers")                                                             \
     X(NO_COPY, CANNOT, "no complete copy of a group on these disks", "the group is not checked",   \

@@ -7,7 +7,8 @@
  *           -> each group: newest member, compared with its equals    group/fsck.c
  *           -> the namespace over the newest members                  meta/fsck.c
  *
- * A disk that cannot be opened is reported, and the rest is checked as far as possible. */
+ * A disk that cannot be opened, or was not named, is reported. The rest is checked as far as
+ * possible. */
 #include "node/fsck.h"
 
 #include "base/assert.h"
@@ -118,12 +119,45 @@ static may_yield struct map_view *newest_map(struct look *look)
     return best.view;
 }
 
+static bool is_open(const struct look *look, uint32_t target)
+{
+    for (uint32_t i = 0; i < look->count; i++) {
+        if (node_id(look->nodes[i]) == target)
+            return true;
+    }
+    return false;
+}
+
+/* A target that is in service may have parts of packs, though it is in no group. */
+static bool holds_copies(const struct map_view *view, const struct map_node *target)
+{
+    for (uint32_t i = 0; i < view->header->group_count; i++) {
+        if (map_group_member_state(&view->groups[i], target->id) != 0)
+            return true;
+    }
+    return target->intent == MAP_NODE_KEEP && target->state != MAP_NODE_NEW;
+}
+
+/* A disk that did not open has been reported, and has not told which targets it has. */
+static void tell_absent(struct look *look, const struct map_view *view)
+{
+    if (look->fsck.counts.found[FSCK_DISK] + look->fsck.counts.found[FSCK_DISK_LOST] > 0)
+        return;
+    for (uint32_t i = 0; i < view->header->node_count; i++) {
+        const struct map_node *target = &view->nodes[i];
+        if (!is_open(look, target->id) && holds_copies(view, target))
+            fsck_tell(&look->fsck, FSCK_NO_DISK, "node %u (%.*s), target %u", target->host,
+                      MAP_NAME_BYTES, target->name, target->id);
+    }
+}
+
 static may_yield void check_cluster(struct look *look, struct map_view *view)
 {
     struct fsck *fsck = &look->fsck;
     uint32_t groups = view->header->group_count;
     fsck->view = view;
     fsck->stores = mem_zalloc(groups * sizeof(struct store *));
+    tell_absent(look, view);
     for (uint32_t i = 0; i < look->count; i++)
         data_fsck_store(fsck, look->nodes[i]->store, node_id(look->nodes[i]));
     for (uint32_t i = 0; i < groups; i++)

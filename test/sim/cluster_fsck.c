@@ -18,6 +18,8 @@ struct check {
 static void found(void *context, enum fsck_kind kind, const char *where)
 {
     struct check *check = context;
+    if (kind == FSCK_NO_DISK)
+        return; /* the map may still have a server that a test has destroyed */
     bool lags = kind == FSCK_LAGS || kind == FSCK_INCOMPLETE;
     bool wrong = fsck_level(kind) != FSCK_NOTE || kind == FSCK_DOUBT || (lags && check->whole);
     if (wrong && check->wrong++ < TOLD_MAX)

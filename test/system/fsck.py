@@ -112,6 +112,9 @@ def test():
     report = fsck(demo, ok=(2,))
     check("DISK" in found(report) and report["problems"] == 0, f"a disk is away: {report}")
     os.rename(demo.disk(2) + ".away", demo.disk(2))
+    report = fsck(demo, demo.disk(1), demo.disk(3), ok=(2,))
+    places = found(report).get("NO_DISK", {}).get("where", [])
+    check(len(places) == 1 and places[0].startswith("node 2 (") and report["problems"] == 0, f"a disk was not named: {report}")
     check(fsck(demo)["problems"] == 0, "clean at the end")
 
 
