@@ -22,12 +22,10 @@
 
 enum { KEYS_MAX = 64 };
 
-int keys_read(const char *path, char *text, size_t bytes)
+/* As keys_read. It closes fd. */
+static int read_secret(int fd, char *text, size_t bytes)
 {
     struct stat stat_now;
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return -errno;
     ssize_t count = fstat(fd, &stat_now) < 0 ? -1 : read(fd, text, bytes);
     int result = count < 0 ? -errno : 0;
     close(fd);
@@ -38,6 +36,12 @@ int keys_read(const char *path, char *text, size_t bytes)
     if (result == 0)
         text[count] = '\0';
     return result;
+}
+
+int keys_read(const char *path, char *text, size_t bytes)
+{
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    return fd < 0 ? -errno : read_secret(fd, text, bytes);
 }
 
 static const char *own_folder(const char *name)
@@ -94,11 +98,12 @@ static bool is_replaceable(const char *path)
            (file.st_mode & S_IWUSR) && file.st_nlink == 1;
 }
 
-static void take(struct found *found, const char *path)
+/* reads: keys_read, or one like it. */
+static void take(struct found *found, const char *path, int (*reads)(const char *, char *, size_t))
 {
     struct key_owner owner;
     char *text = found->texts[found->count];
-    int result = found->count < KEYS_MAX ? keys_read(path, text, KEY_TEXT_MAX) : -ENOSPC;
+    int result = found->count < KEYS_MAX ? reads(path, text, KEY_TEXT_MAX) : -ENOSPC;
     note_shortage(found, result);
     if (result == 0)
         result = key_read(text, &owner);
@@ -128,7 +133,7 @@ static void take_all(struct found *found, const char *path)
         size_t bytes = strlen(entry->d_name);
         if (bytes > strlen(KEYS_SUFFIX) &&
             strcmp(entry->d_name + bytes - strlen(KEYS_SUFFIX), KEYS_SUFFIX) == 0)
-            take(found, text_format("%s/%s", path, entry->d_name));
+            take(found, text_format("%s/%s", path, entry->d_name), keys_read);
     }
     if (dir)
         closedir(dir);
@@ -151,13 +156,32 @@ static bool is_trusted(const struct stat *file)
     return file->st_uid == 0 || file->st_uid == geteuid() || file->st_uid == holder->uid;
 }
 
+static bool is_trusted_file(const struct stat *file)
+{
+    return is_trusted(file) && S_ISREG(file->st_mode);
+}
+
+/* As keys_read. -ENOENT also for a file that is not trusted. The name may get another file between
+ * the look and the open, even a pipe. So the open does not wait, and its file is judged, too. */
+static int read_held(const char *path, char *text, size_t bytes)
+{
+    struct stat file;
+    if (lstat(path, &file) < 0 || !is_trusted(&file) || stat(path, &file) < 0 ||
+        !is_trusted_file(&file))
+        return -ENOENT;
+    const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
+    if (fd < 0)
+        return -errno;
+    if (fstat(fd, &file) == 0 && is_trusted_file(&file))
+        return read_secret(fd, text, bytes);
+    close(fd);
+    return -ENOENT;
+}
+
 /* Other files are left aside: their keys may have other rights. */
 static void take_held(struct found *found, const struct format_uuid *cluster)
 {
-    struct stat file;
-    if (lstat(holder->path, &file) == 0 && is_trusted(&file) && stat(holder->path, &file) == 0 &&
-        is_trusted(&file) && S_ISREG(file.st_mode)) /* a pipe might block */
-        take(found, holder->path);
+    take(found, holder->path, read_held);
     if (found->count > 0 && is_of(found->rows[0], cluster))
         return;
     memset(found, 0, sizeof *found);
@@ -174,7 +198,7 @@ static struct found *find_keys(void)
     if (holder && holder->text[0] && key_read(holder->text, &held) == 0) {
         take_held(found, &held.cluster);
     } else if (named) {
-        take(found, named);
+        take(found, named, keys_read);
         if (found->count == 0 && !unused)
             unused = text_format("%s is not the file of a key: name another one", named);
     } else {
