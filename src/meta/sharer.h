@@ -18,10 +18,10 @@ may_yield must_check int sharer_remove(struct meta_txn *txn, const struct txn_in
  * the caller in any case. */
 may_yield must_check int sharers_find(struct meta_txn *txn, const struct txn_inode *inode,
                                       uint64_t but, struct recall_asked *ret_asked);
-/* Nobody shares it any more: all have stopped, or cannot write any more. The transaction is about
- * to say so in the inode's row, and commits next. There may be more sharers than fit into its
- * record, so they go in records before that. Only the taker has not stopped: it gets the lease
- * alone, or is 0. Its row goes with the transaction (L5). Also errors of meta_append. */
+/* The sharing ends. The transaction is about to say so in the inode's row, and commits next.
+ * taker is the session that gets the lease alone, or 0. Its row goes with the transaction (L5).
+ * All other sharers have stopped, or cannot write any more. Their rows may not fit into one record,
+ * so they go in records before the transaction's. It also returns errors of meta_append. */
 may_yield must_check int sharers_remove(struct meta_txn *txn, const struct txn_inode *inode,
                                         uint64_t taker);
 

@@ -93,8 +93,8 @@ static may_yield uint32_t count_rows(struct run *run, struct meta_group *mg, enu
     return count;
 }
 
-/* Several share the write lease of the file, or one of them takes it over. A next
- * primary may find all but the last record of that, and has to know the taker then. */
+/* Several share the write lease of the file, or one of them takes it over. The primary may die
+ * before the commit, so the taker's row has to be there until then. */
 static may_yield void set_shared(struct run *run, struct meta_group *mg, bool on)
 {
     struct meta_txn txn;
