@@ -11,11 +11,13 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
+#include "base/hash.h"
 #include "base/htable.h"
 #include "base/list.h"
 #include "base/mem.h"
 #include "base/random.h"
 #include "base/siphash.h"
+#include "base/stock.h"
 
 static void crc_known_answers(void **state)
 {
@@ -170,6 +172,69 @@ static void siphash_known_answers(void **state)
     assert_true(siphash(&key, words, 3) == 0xb8ad50c6f649af94ull);
 }
 
+enum { STOCKED = 40 };
+
+struct stock_model {
+    bool taken[STOCKED];
+    uint32_t touched[STOCKED];
+    uint32_t idle_ages[STOCKED]; /* calls of stock_age since it became free */
+};
+
+static void model_release(void *arg, uint32_t first, uint32_t count)
+{
+    struct stock_model *model = arg;
+    for (uint32_t i = first; i < first + count; i++) {
+        assert_false(model->taken[i]);
+        model->touched[i] = 0;
+    }
+}
+
+static void model_age(struct stock *stock, struct stock_model *model)
+{
+    const struct stock_model before = *model;
+    stock_age(stock, model_release, model);
+    for (uint32_t i = 0; i < STOCKED; i++) {
+        const bool idle = !model->taken[i] && model->idle_ages[i]++ > 0;
+        assert_int_equal(model->touched[i], idle ? 0 : before.touched[i]);
+    }
+}
+
+static void stock_against_model(void **state)
+{
+    struct mem_heap *heap = mem_heap_new(true), *before = mem_heap_set(heap);
+    struct stock_model model = {0};
+    struct stock stock;
+    (void)state;
+    stock_init(&stock, STOCKED);
+    for (uint32_t i = 0; i < STOCKED; i++)
+        stock_put(&stock, i);
+    for (uint64_t step = 0; step < 100000; step++) {
+        const uint32_t dice = (uint32_t)hash_u64(step);
+        uint32_t number = dice % STOCKED, bytes = 1 + (dice >> 20) % 100, sum = 0;
+        if ((dice >> 16) % 16 == 0) {
+            model_age(&stock, &model);
+        } else if ((dice >> 16) % 16 == 1) {
+            stock_limit(&stock, 4 * bytes, model_release, &model);
+            assert_true(stock.bytes <= 4 * bytes);
+        } else if (model.taken[number]) {
+            stock_put(&stock, number);
+            model.taken[number] = false;
+            model.idle_ages[number] = 0;
+        } else if (step / 500 % 2 == 0) { /* bursts, and times in which all come back */
+            number = stock_take(&stock);
+            assert_false(model.taken[number]);
+            assert_int_equal(stock_touch(&stock, number, bytes), model.touched[number] >= bytes);
+            model.touched[number] = MAX(model.touched[number], bytes);
+            model.taken[number] = true;
+        }
+        for (uint32_t i = 0; i < STOCKED; i++)
+            sum += model.taken[i] ? 0 : model.touched[i];
+        assert_int_equal(stock.bytes, sum);
+    }
+    mem_heap_set(before);
+    mem_heap_destroy(heap);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -177,6 +242,7 @@ int main(void)
         cmocka_unit_test(errors_translate),          cmocka_unit_test(htable_against_array),
         cmocka_unit_test(cursors_are_sticky),        cmocka_unit_test(keys_compare_as_numbers),
         cmocka_unit_test(heap_counts_and_frees_all), cmocka_unit_test(bufs_are_aligned_and_reused),
+        cmocka_unit_test(stock_against_model),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

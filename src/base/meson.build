@@ -1,4 +1,4 @@
-base_files = files('assert.c', 'buf.c', 'crc32c.c', 'errors.c', 'hash.c', 'hex.c', 'histogram.c', 'htable.c', 'log.c', 'mem.c', 'siphash.c')
+base_files = files('assert.c', 'buf.c', 'crc32c.c', 'errors.c', 'hash.c', 'hex.c', 'histogram.c', 'htable.c', 'log.c', 'mem.c', 'siphash.c', 'stock.c')
 if get_option('plants')
   base_files += files('plant.c')
 endif

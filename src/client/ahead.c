@@ -70,7 +70,7 @@ struct way {
     uint64_t ino;
     uint64_t asked_ns; /* when it was followed last */
     uint32_t bytes;
-    char name[META_NAME_MAX];
+    char *name; /* its own; room for any name would make the table eight times as large */
 };
 
 struct client_ahead {
@@ -287,6 +287,10 @@ static void way_note(struct client_ahead *ahead, const struct client_place *plac
         way->asked_ns = env_now_ns();
     way->dir = place->dir;
     way->ino = attr->ino;
+    if (way->bytes != place->name.bytes) {
+        mem_free(way->name);
+        way->name = mem_alloc(place->name.bytes);
+    }
     way->bytes = place->name.bytes;
     memcpy(way->name, place->name.data, place->name.bytes);
     ahead->last_ways[hash_u64(place->dir) % WAYS] = index;
@@ -297,6 +301,7 @@ struct journey {
     const struct client_cred *cred;
     uint32_t count;
     struct way steps[WAY_STEPS_MAX];
+    char names[WAY_STEPS_MAX][META_NAME_MAX]; /* of steps: the ways may change meanwhile */
     uint64_t inos[WAY_STEPS_MAX];
     struct wire_attr attrs[WAY_STEPS_MAX];
     bool leads[WAY_STEPS_MAX]; /* the name does so still, and is leased */
@@ -336,6 +341,8 @@ static may_yield void way_follow(struct client *client, const struct client_cred
                                     asked_ns >= way->asked_ns + KNOWN_AHEAD_NS;) {
         way->asked_ns = asked_ns;
         journey->steps[journey->count] = *way;
+        journey->steps[journey->count].name =
+            memcpy(journey->names[journey->count], way->name, way->bytes);
         dir = journey->inos[journey->count++] = way->ino;
         way = &ahead->ways[ahead->last_ways[hash_u64(dir) % WAYS]];
     }

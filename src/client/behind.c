@@ -75,12 +75,26 @@ static uint32_t room_of(const struct behind_run *run)
     return is_large(run) ? KEPT_LARGE_BYTES : KEPT_SMALL_BYTES;
 }
 
+struct stock *client_runs_stock(struct client *client, bool large)
+{
+    return large ? &client->behind_room.large : &client->behind_room.small;
+}
+
+static struct stock *stock_of(const struct behind_run *run)
+{
+    return client_runs_stock(run->client, is_large(run));
+}
+
+/* In its stock. */
+static uint32_t number_of(const struct behind_run *run)
+{
+    return (uint32_t)(run - run->client->behind_room.runs) - (is_large(run) ? 0 : KEPT_LARGE_RUNS);
+}
+
 static void give_room(struct behind_run *run)
 {
-    struct behind_room *room = &run->client->behind_room;
-    list_push_front(is_large(run) ? &room->free_large : &room->free_small, &run->link);
-    room->large_count += is_large(run);
-    waitq_wake_all(&room->wait);
+    stock_put(stock_of(run), number_of(run));
+    waitq_wake_all(&run->client->behind_room.wait);
 }
 
 static void own_drop(struct buf *buf)
@@ -93,6 +107,8 @@ void behind_run_free(struct behind_run *run)
     bool own = run->buf == &run->own;
     __atomic_store_n(&run->kept->ino, 0, __ATOMIC_RELEASE);
     list_remove(&run->link);
+    (void)stock_touch(stock_of(run), number_of(run),
+                      (uint32_t)round_up(run->kept->bytes, BUF_ALIGN));
     buf_put(run->buf); /* a message may still have it */
     if (!own)
         give_room(run);
@@ -100,13 +116,8 @@ void behind_run_free(struct behind_run *run)
 
 static struct behind_run *take_room(struct client *client, bool large)
 {
-    struct behind_room *room = &client->behind_room;
-    struct list *free = large ? &room->free_large : &room->free_small;
-    if (list_empty(free))
-        return NULL;
-    struct behind_run *run = list_first(free, struct behind_run, link);
-    list_remove(&run->link);
-    room->large_count -= large;
+    const uint32_t number = stock_take(client_runs_stock(client, large));
+    struct behind_run *run = &client->behind_room.runs[number + (large ? 0 : KEPT_LARGE_RUNS)];
     if (run->own.data) {
         run->own.refs = 1;
         run->buf = &run->own;
@@ -142,8 +153,7 @@ static void run_put(struct behind_run *run, uint64_t offset, const uint8_t *data
 static struct behind_run *run_new(struct client_inode *inode, uint64_t offset, bool large)
 {
     struct client *client = inode->client;
-    struct behind_run *run = take_room(client, large);
-    assert(run); /* behind_take has waited for it */
+    struct behind_run *run = take_room(client, large); /* behind_take has waited for it */
     run->kept->offset = offset;
     run->kept->bytes = 0;
     run->since_ns = env_now_ns();
@@ -272,7 +282,7 @@ bool behind_await_room(struct client_inode *inode)
     struct client_behind *behind = &inode->behind;
     while (may_take(inode) && !client_patience_over(0)) {
         bool full = behind->count >= RUNS_MAX;
-        if (!full && room->large_count >= 2 && !list_empty(&room->free_small))
+        if (!full && room->large.count >= 2 && room->small.count > 0)
             return true;
         if (full || list_empty(&behind->batch)) /* else room is about to come back */
             behind_hurry(inode);
@@ -508,8 +518,8 @@ void behind_begin(struct client *client)
     struct behind_run *left[KEPT_RUNS];
     uint32_t count = 0;
     room->kept = memory ? memory->runs : mem_zalloc(KEPT_RUNS * sizeof room->kept[0]);
-    list_init(&room->free_large);
-    list_init(&room->free_small);
+    stock_init(&room->large, KEPT_LARGE_RUNS);
+    stock_init(&room->small, KEPT_SMALL_RUNS);
     waitq_init(&room->wait);
     for (uint32_t i = KEPT_RUNS; i-- > 0;) {
         struct behind_run *run = &room->runs[i];

@@ -5,6 +5,7 @@
 /* Write-behind: writes that a program was told are done, and that are on their way (theory in
  * behind.c). */
 
+#include "base/stock.h"
 #include "client/kept.h"
 #include "env/env.h"
 
@@ -16,7 +17,7 @@ struct client_inode;
 
 /* Bytes that follow each other in a file. */
 struct behind_run {
-    struct list link; /* in behind_room.free, client_behind.runs or .batch; or in no list */
+    struct list link; /* in client_behind.runs or .batch; or in no list */
     struct kept_run *kept;
     struct kept_call *commit; /* in kept_behind.commits; NULL: nothing outlives this process */
     struct buf *buf;
@@ -29,8 +30,7 @@ struct behind_run {
 struct behind_room {
     struct behind_run runs[KEPT_RUNS];
     struct kept_run *kept;
-    struct list free_large, free_small;
-    uint32_t large_count;      /* in free_large */
+    struct stock large, small;
     struct waitq wait;         /* for more */
     struct squeezer *squeezer; /* for streams; made on first use */
     uint64_t order;

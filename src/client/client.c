@@ -347,6 +347,11 @@ struct map_client *client_map(const struct client *client)
     return client->map;
 }
 
+const struct client_kept *client_kept(const struct client *client)
+{
+    return client->options.kept;
+}
+
 uint64_t client_secret(const struct client *client)
 {
     return rpc_identity(client->rpc)->secret;

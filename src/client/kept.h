@@ -15,6 +15,7 @@ struct client;
 struct client_file;
 struct client_inode;
 struct client_patience;
+struct stock;
 
 enum { KEPT_CALLS = 8 };
 
@@ -169,6 +170,11 @@ bool kept_has_unsent(const struct client_kept *kept);
 /* Another mount is to continue the session, perhaps after a restart of the machine. It calls
  * client_files_restored, without any file. */
 void kept_inherit(struct client_kept *kept);
+
+/* That of client_options; or NULL. */
+const struct client_kept *client_kept(const struct client *client);
+/* Which of kept_behind.large, or .small, are free. Their owner may take the pages of those. */
+struct stock *client_runs_stock(struct client *client, bool large);
 
 /* Work on one request of an adapter, in this process. */
 struct client_work {

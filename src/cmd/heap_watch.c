@@ -5,10 +5,11 @@
  * it, so the holes between them stay. A server with 56 MiB in use had 32 MiB of holes.
  *
  * Way. malloc_trim returns the pages of all holes. It locks one heap after the other, and that
- * heap's reactor may have to wait. So it is called only when the process has grown by a quarter
- * since the last call. A server whose memory is level pays nothing.
+ * heap's reactor may have to wait. So it is called at once only when the process has grown by a
+ * quarter since the last call. Otherwise it rests for so long that it takes a small share of the
+ * time. These calls find what was freed after a burst, and holes that add up slowly.
  *
- * Limits. What was in use at the last call may stay resident after it is freed. */
+ * Limits. A page stays while any block in it is in use. */
 #include "cmd/heap_watch.h"
 
 #include <malloc.h>
@@ -22,6 +23,8 @@
 
 #define LOOK_NS          (30 * NS_PER_S)
 #define GROWTH_BYTES_MIN (16 * MIB)
+#define REST_NS_MIN      (120 * NS_PER_S)
+enum { REST_FACTOR = 10000 }; /* times as long as the last call took */
 
 /* 0: it is not known. */
 static uint64_t resident_bytes(void)
@@ -40,20 +43,23 @@ static int64_t trim(void *arg)
 
 static may_yield void watch_fiber(void *arg)
 {
-    uint64_t kept_bytes = resident_bytes();
+    uint64_t kept_bytes = resident_bytes(), due_ns = env_now_ns() + REST_NS_MIN;
     for (;;) {
         struct blocking *thread;
         fiber_sleep(LOOK_NS);
         const uint64_t bytes = resident_bytes(), began_ns = env_now_ns();
-        if (bytes < kept_bytes + MAX(kept_bytes / 4, (uint64_t)GROWTH_BYTES_MIN) ||
-            blocking_new(1, 1, &thread) < 0)
+        const bool grown = bytes >= kept_bytes + MAX(kept_bytes / 4, (uint64_t)GROWTH_BYTES_MIN);
+        if ((!grown && began_ns < due_ns) || blocking_new(1, 1, &thread) < 0)
             continue;
         (void)blocking_call(thread, trim, NULL);
         blocking_free(thread);
+        const uint64_t took_ns = env_now_ns() - began_ns;
+        due_ns = began_ns + MAX(REST_NS_MIN, took_ns * REST_FACTOR);
         kept_bytes = resident_bytes();
-        log_info("server-trim", "before_mib=%llu after_mib=%llu took_ms=%llu",
-                 (unsigned long long)(bytes / MIB), (unsigned long long)(kept_bytes / MIB),
-                 (unsigned long long)((env_now_ns() - began_ns) / NS_PER_MS));
+        if (grown)
+            log_info("heap-trim", "before_mib=%llu after_mib=%llu took_ms=%llu",
+                     (unsigned long long)(bytes / MIB), (unsigned long long)(kept_bytes / MIB),
+                     (unsigned long long)(took_ns / NS_PER_MS));
     }
 }
 

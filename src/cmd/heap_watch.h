@@ -7,7 +7,7 @@
 #include "base/defs.h"
 
 /* Do so from now on, in a fiber of the running reactor, for all threads of the process. Without
- * /proc it does nothing. */
+ * /proc it does not notice growth, and goes by the time alone. */
 void heap_watch(void);
 
 #endif

@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "client/client.h"
 #include "client/kept.h"
+#include "cmd/heap_watch.h"
 #include "cmd/mount_cache.h"
 #include "cmd/mount_options.h"
 #include "cmd/mount_servers.h"
@@ -222,6 +223,7 @@ static may_yield int serve_fiber(void *context)
     serving->monitor =
         monitor_mount(serving->keep, serving->serve->path, &serving->options.metrics);
     fiber_spawn("mount-figures", figures_fiber, client);
+    heap_watch();
     return fuse_front_run(client, &fuse_options);
 }
 

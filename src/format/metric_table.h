@@ -21,7 +21,7 @@ METRIC(MEMORY, 1, "memory_bytes", GAUGE, BYTES, "",
 METRIC(SEND_QUEUE, 2, "send_queue_bytes", GAUGE, BYTES, "",
        "Messages that wait for the network.")
 METRIC(MEMORY_CACHE, 3, "memory_cache_bytes", GAUGE, BYTES, "kind",
-       "Memory that fills up to a bound: free buffers, logs of groups, and the store's tree.")
+       "Memory that fills up to a bound: free buffers, logs, trees. The kind kept is not heap.")
 METRIC(KERNEL_TLS, 4, "kernel_tls_bytes", COUNTER, BYTES, "",
        "What was sent, and encrypted by the kernel or a network card.")
 

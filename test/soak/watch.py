@@ -102,6 +102,7 @@ class Watch:
         figures["resident"] -= cached
         if metrics:
             figures["heap"] = int(metrics.sum("memory_bytes") + metrics.sum("registered_bytes")) - cached
+            figures["heap"] += int(metrics.sum("memory_cache_bytes", kind="kept"))  # that cache is not in the heap
             life.counters |= collections.Counter({what: int(metrics.sum(metric, **labels))
                                                   for what, (metric, labels) in COUNTERS.items()})
         for figure, value in figures.items():

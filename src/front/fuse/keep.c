@@ -52,8 +52,8 @@
  * A request may be what makes daemons crash. If it was under way in KEEP_CRASHES_MAX crashes, it is
  * answered with EIO, and the mount lives on.
  *
- * For later. Written data that servers do not have yet can stay in the same buffers, under a state
- * of its own: a buffer is free when it has no references, and its row says FREE.
+ * A buffer is free when it has no references, and its row says FREE. It keeps its pages for one to
+ * two minutes then (base/stock.c). So do the runs of written bytes.
  *
  * Limits. 512 requests above 8 KiB and 16384 others; beyond that, the kernel keeps them. Handles
  * above a million are lost with their daemon (EBADF). A page of a buffer that was swapped out just
@@ -71,13 +71,79 @@
 #include "base/hash.h"
 #include "base/mem.h"
 
-enum { PRESENT_FREE_MAX = 32 };   /* free large buffers that keep their memory */
-#define UNUSED_NS (60 * NS_PER_S) /* those that were not needed for so long give it back */
+#define LARGE_FREE_BYTES_MAX (32 * (uint64_t)FUSE_READ_BUFFER) /* that keep their pages */
 
 /* Writes before this are in memory when those after it are. */
 static inline void publish(uint32_t *word, uint32_t value)
 {
     __atomic_store_n(word, value, __ATOMIC_RELEASE);
+}
+
+/* ---- idle memory ------------------------------------------------------------------------- */
+
+/* Only whole pages: madvise would round the end up, into a neighbour. */
+static void pages_remove(void *memory, size_t bytes)
+{
+    const uintptr_t page = (uintptr_t)getpagesize(), at = (uintptr_t)memory;
+    const uintptr_t begin = round_up(at, page), end = round_down(at + bytes, page);
+    if (begin < end)
+        (void)!madvise((uint8_t *)memory + (begin - at), end - begin, MADV_REMOVE); /* may stay */
+}
+
+static void large_release(void *arg, uint32_t first, uint32_t count)
+{
+    struct keep_memory *memory = arg;
+    pages_remove(memory->large[first], count * sizeof memory->large[0]);
+    pages_remove(&memory->works[first], count * sizeof memory->works[0]);
+}
+
+static void small_release(void *arg, uint32_t first, uint32_t count)
+{
+    struct keep_memory *memory = arg;
+    pages_remove(memory->small[first], count * sizeof memory->small[0]);
+    pages_remove(&memory->works[KEEP_LARGE_COUNT + first], count * sizeof memory->works[0]);
+}
+
+static void large_runs_release(void *arg, uint32_t first, uint32_t count)
+{
+    struct kept_behind *behind = arg;
+    pages_remove(behind->large[first], count * sizeof behind->large[0]);
+}
+
+static void small_runs_release(void *arg, uint32_t first, uint32_t count)
+{
+    struct kept_behind *behind = arg;
+    pages_remove(behind->small[first], count * sizeof behind->small[0]);
+}
+
+/* With a cache_dir, the runs lie in a file. That must keep its blocks, and the kernel takes its
+ * pages when it needs them. */
+static bool has_runs(const struct fuse_keep *keep)
+{
+    return keep->front && client_kept(keep->front->client) == &keep->memory->client;
+}
+
+void fuse_keep_age(struct fuse_keep *keep)
+{
+    struct kept_behind *behind = &keep->memory->client.behind;
+    if (env_now_ns() < keep->aged_ns + KEEP_UNUSED_NS)
+        return;
+    keep->aged_ns = env_now_ns();
+    stock_age(&keep->large, large_release, keep->memory);
+    stock_age(&keep->small, small_release, keep->memory);
+    if (!has_runs(keep))
+        return;
+    stock_age(client_runs_stock(keep->front->client, true), large_runs_release, behind);
+    stock_age(client_runs_stock(keep->front->client, false), small_runs_release, behind);
+}
+
+uint64_t fuse_keep_free_bytes(const struct fuse_keep *keep)
+{
+    const uint64_t bytes = keep->large.bytes + keep->small.bytes;
+    if (!has_runs(keep))
+        return bytes;
+    return bytes + client_runs_stock(keep->front->client, true)->bytes +
+           client_runs_stock(keep->front->client, false)->bytes;
 }
 
 /* ---- buffers ----------------------------------------------------------------------------- */
@@ -100,65 +166,48 @@ struct kept_work *fuse_keep_work(const struct buf *buf)
     return &keep->memory->works[number_of(buf)];
 }
 
-static void large_give_back(struct fuse_keep *keep, uint32_t number)
+static void buffer_put(struct fuse_keep *keep, uint32_t number)
 {
-    keep->present[number] = false;
-    (void)!madvise(keep->memory->large[number], FUSE_READ_BUFFER, MADV_REMOVE); /* it may stay */
-}
-
-/* Otherwise a mount would keep for ever what its greatest burst has taken. */
-static void large_age(struct fuse_keep *keep)
-{
-    if (env_now_ns() < keep->aged_ns + UNUSED_NS)
-        return;
-    for (uint32_t i = 0; i < keep->large.unused; i++) {
-        if (keep->present[keep->large.numbers[i]]) {
-            large_give_back(keep, keep->large.numbers[i]);
-            keep->present_free--;
-        }
-    }
-    keep->large.unused = keep->large.count;
-    keep->aged_ns = env_now_ns();
+    if (number < KEEP_LARGE_COUNT)
+        stock_put(&keep->large, number);
+    else
+        stock_put(&keep->small, number - KEEP_LARGE_COUNT);
 }
 
 static void buffer_drop(struct buf *buf)
 {
     struct fuse_keep *keep = buf->owner;
-    uint32_t number = number_of(buf);
-    assert(keep->memory->requests[number].state == KEEP_FREE);
-    if (number >= KEEP_LARGE_COUNT) {
-        keep->small.numbers[keep->small.count++] = number;
-        return;
-    }
-    keep->large.numbers[keep->large.count++] = number;
-    if (keep->present[number] && keep->present_free < PRESENT_FREE_MAX)
-        keep->present_free++;
-    else
-        large_give_back(keep, number);
+    assert(fuse_keep_row(buf)->state == KEEP_FREE);
+    buffer_put(keep, number_of(buf));
+    stock_limit(&keep->large, LARGE_FREE_BYTES_MAX, large_release, keep->memory);
 }
 
-static struct buf *buffer_take(struct fuse_keep *keep, struct keep_pool *pool)
+static struct buf *buffer_hold(struct buf *buf)
 {
-    if (pool->count == 0)
-        return NULL;
-    struct buf *buf = &keep->bufs[pool->numbers[--pool->count]];
-    pool->unused = MIN(pool->unused, pool->count);
     assert(buf->refs == 0);
     buf->refs = 1;
     return buf;
 }
 
+/* NULL: the request stays in its large buffer. */
+static struct buf *small_take(struct fuse_keep *keep, uint32_t bytes)
+{
+    if (bytes > KEEP_SMALL_BYTES || keep->small.count == 0)
+        return NULL;
+    const uint32_t number = stock_take(&keep->small);
+    (void)stock_touch(&keep->small, number,
+                      (uint32_t)(round_up(bytes, BUF_ALIGN) + sizeof(struct kept_work)));
+    return buffer_hold(&keep->bufs[KEEP_LARGE_COUNT + number]);
+}
+
 struct buf *fuse_keep_expect(struct fuse_keep *keep, uint32_t channel)
 {
-    struct buf *buf = buffer_take(keep, &keep->large);
-    if (!buf)
+    if (keep->large.count == 0)
         return NULL;
-    bool *present = &keep->present[number_of(buf)];
-    if (*present)
-        keep->present_free--;
-    else if (madvise(buf->data, FUSE_READ_BUFFER, MADV_POPULATE_WRITE) < 0)
+    struct buf *buf = buffer_hold(&keep->bufs[stock_take(&keep->large)]);
+    if (!stock_touch(&keep->large, number_of(buf), FUSE_READ_BUFFER) &&
+        madvise(buf->data, FUSE_READ_BUFFER, MADV_POPULATE_WRITE) < 0)
         memset(buf->data, 0, FUSE_READ_BUFFER); /* M6 */
-    *present = true;
     struct keep_request *row = fuse_keep_row(buf);
     memset(buf->data, 0, sizeof(struct fuse_in_header)); /* M1 */
     row->channel = channel;
@@ -179,9 +228,9 @@ void fuse_keep_empty(struct buf *buf)
 
 struct buf *fuse_keep_take(struct fuse_keep *keep, struct buf **buf, uint32_t count)
 {
-    large_age(keep);
+    fuse_keep_age(keep);
     struct buf *large = *buf;
-    struct buf *small = count <= KEEP_SMALL_BYTES ? buffer_take(keep, &keep->small) : NULL;
+    struct buf *small = small_take(keep, count);
     struct buf *own = small ? small : large;
     struct keep_request *row = fuse_keep_row(own);
     if (small) {
@@ -311,31 +360,15 @@ static bool buffer_recover(struct keep_memory *memory, uint32_t number)
     return false;
 }
 
-/* Give back the memory of large buffers that the earlier daemon had ready. */
-static void large_trim(struct fuse_keep *keep)
-{
-    uint32_t begin = 0;
-    for (uint32_t number = 0; number <= KEEP_LARGE_COUNT; number++) {
-        if (number < KEEP_LARGE_COUNT && keep->bufs[number].refs == 0)
-            continue;
-        if (number > begin)
-            (void)!madvise(keep->memory->large[begin], (number - begin) * (size_t)FUSE_READ_BUFFER,
-                           MADV_REMOVE); /* it may stay */
-        begin = number + 1;
-    }
-}
-
 static void buffers_init(struct fuse_keep *keep)
 {
     struct keep_memory *memory = keep->memory;
     bool is_new = memory->client.life == 1;
     keep->bufs = mem_zalloc(KEEP_REQUESTS * sizeof keep->bufs[0]);
-    keep->present = mem_zalloc(KEEP_LARGE_COUNT * sizeof keep->present[0]);
-    keep->large.numbers = mem_alloc(KEEP_LARGE_COUNT * sizeof keep->large.numbers[0]);
-    keep->small.numbers = mem_alloc(KEEP_SMALL_COUNT * sizeof keep->small.numbers[0]);
+    stock_init(&keep->large, KEEP_LARGE_COUNT);
+    stock_init(&keep->small, KEEP_SMALL_COUNT);
     for (uint32_t number = KEEP_REQUESTS; number-- > 0;) { /* the first ones are taken first */
         bool is_large = number < KEEP_LARGE_COUNT;
-        struct keep_pool *pool = is_large ? &keep->large : &keep->small;
         uint32_t bytes = is_large ? FUSE_READ_BUFFER : KEEP_SMALL_BYTES;
         keep->bufs[number] = (struct buf){
             .data = is_large ? memory->large[number] : memory->small[number - KEEP_LARGE_COUNT],
@@ -347,10 +380,11 @@ static void buffers_init(struct fuse_keep *keep)
         if (!is_new && buffer_recover(memory, number))
             keep->bufs[number].refs = 1;
         else
-            pool->numbers[pool->count++] = number;
+            buffer_put(keep, number);
     }
-    if (!is_new)
-        large_trim(keep);
+    /* Twice: the large buffers that the earlier daemon had ready go at once. */
+    for (uint32_t i = 0; !is_new && i < 2; i++)
+        stock_age(&keep->large, large_release, memory);
 }
 
 /* The size alone would not do: the padding before pages hides a new field. */

@@ -4,6 +4,7 @@
 
 /* The memory that a daemon leaves to the next one (theory in keep.c). */
 
+#include "base/stock.h"
 #include "client/kept.h"
 #include "client/past.h"
 #include "front/fuse/fuse_internal.h"
@@ -79,20 +80,11 @@ struct keep_memory {
 /* A daemon goes on only with what one of the same layout has left. Never 0. */
 uint64_t keep_layout(void);
 
-/* Buffers of a size that are free. */
-struct keep_pool {
-    uint32_t *numbers;
-    uint32_t count;
-    uint32_t unused; /* so many of the first numbers were not taken since fuse_keep.aged_ns */
-};
-
 /* The memory as this process sees it. */
 struct fuse_keep {
     struct keep_memory *memory;
-    struct keep_pool large, small;
+    struct stock large, small;
     struct buf *bufs; /* by number: large ones first */
-    bool *present;    /* of large ones: all their pages are mapped */
-    uint32_t present_free;
     uint64_t aged_ns; /* when unused ones gave their memory back last */
     int file;         /* of the memory; or -1 */
     int keeper;       /* socket; -1: nobody listens */
@@ -118,6 +110,15 @@ void fuse_keep_answered(struct buf *buf);
 bool fuse_keep_holds(const struct keep_memory *memory, uint32_t number);
 struct keep_request *fuse_keep_row(const struct buf *buf);
 struct kept_work *fuse_keep_work(const struct buf *buf);
+
+/* ---- idle memory ----------------------------------------------------------------------------- */
+
+#define KEEP_UNUSED_NS (60 * NS_PER_S)
+/* Buffers of requests and of written bytes give their pages back, if they have been free since it
+ * last did so. It does so once in KEEP_UNUSED_NS at most. Each request calls it. */
+void fuse_keep_age(struct fuse_keep *keep);
+/* The pages that free buffers have. */
+uint64_t fuse_keep_free_bytes(const struct fuse_keep *keep);
 
 /* ---- files ----------------------------------------------------------------------------------- */
 

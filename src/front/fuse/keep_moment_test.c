@@ -5,6 +5,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
@@ -356,15 +357,68 @@ static void open_stays(void **state)
     end_with_one_open();
 }
 
+/* ---- idle memory ----------------------------------------------------------------------------- */
+
+static bool has_page(void *memory)
+{
+    unsigned char is_there;
+    assert_int_equal(mincore(memory, 1, &is_there), 0);
+    return is_there & 1;
+}
+
+static void age_twice(void)
+{
+    const struct fuse_getattr_in look = {0};
+    for (uint32_t i = 0; i < 2; i++) {
+        sim_run_for(fake.sim, KEEP_UNUSED_NS);
+        assert_int_equal(result_of(FUSE_GETATTR, PART(look), NONE), 0);
+    }
+}
+
+/* Free runs give their pages back, also those of an earlier daemon. */
+static void idle_runs(void **state)
+{
+    static uint8_t line[LONG_BYTES], word[10];
+    memset(line, 1, sizeof line);
+    const struct fuse_fsync_in sync = {.fh = start_with_file(1)};
+    const struct fuse_write_in large = {.fh = sync.fh, .size = sizeof line};
+    const struct fuse_write_in small = {.fh = sync.fh, .offset = 20, .size = sizeof word};
+    for (uint32_t kills = 0; kills < 2; kills++) {
+        assert_int_equal(result_of(FUSE_WRITE, PART(small), PART(word)), 0);
+        sim_run_for(fake.sim, SOON_NS); /* it hears that servers have room */
+        assert_int_equal(result_of(FUSE_WRITE, PART(small), PART(word)), 0);
+        assert_int_equal(result_of(FUSE_FSYNC, PART(sync), NONE), 0);
+        assert_int_equal(result_of(FUSE_WRITE, PART(large), PART(line)), 0);
+        assert_int_equal(result_of(FUSE_FSYNC, PART(sync), NONE), 0);
+        assert_memory_equal(fake.data[program->ino], line, sizeof line);
+        if (kills > 0)
+            kill_daemon();
+        sim_run_for(fake.sim, SOON_NS);
+        struct kept_behind *behind = &keep->memory->client.behind;
+        assert_true(has_page(behind->large[0]) && has_page(behind->small[0]));
+        age_twice();
+        age_twice();
+        assert_false(has_page(behind->large[0]) || has_page(behind->small[0]));
+    }
+    world_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(error_of_close),        cmocka_unit_test(append_by_flag),
-        cmocka_unit_test(torn_append),           cmocka_unit_test(rename_after_answer),
-        cmocka_unit_test(rename_at_second_name), cmocka_unit_test(hold_has_ended),
-        cmocka_unit_test(hold_is_displaced),     cmocka_unit_test(hold_is_begun),
-        cmocka_unit_test(open_has_failed),       cmocka_unit_test(open_is_interrupted),
-        cmocka_unit_test(handle_is_not_wanted),  cmocka_unit_test(open_stays),
+        cmocka_unit_test(error_of_close),
+        cmocka_unit_test(append_by_flag),
+        cmocka_unit_test(torn_append),
+        cmocka_unit_test(rename_after_answer),
+        cmocka_unit_test(rename_at_second_name),
+        cmocka_unit_test(hold_has_ended),
+        cmocka_unit_test(hold_is_displaced),
+        cmocka_unit_test(hold_is_begun),
+        cmocka_unit_test(open_has_failed),
+        cmocka_unit_test(open_is_interrupted),
+        cmocka_unit_test(handle_is_not_wanted),
+        cmocka_unit_test(open_stays),
+        cmocka_unit_test(idle_runs),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -107,6 +107,8 @@ static may_yield int64_t kernel_writev(struct fuse_device *self, const struct io
     uint8_t answer[512];
     struct writer writer;
     struct fuse_out_header head;
+    if (!parts[count - 1].iov_base && parts[count - 1].iov_len > 0)
+        return -EFAULT; /* a notice that only brings a size */
     writer_init(&writer, answer, sizeof answer);
     for (int i = 0; i < count; i++)
         writer_put(&writer, parts[i].iov_base, parts[i].iov_len);

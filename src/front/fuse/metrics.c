@@ -57,6 +57,7 @@ void fuse_metrics_for(const struct fuse_keep *keep, const struct fuse_request *a
     struct fuse_load load;
     metric_put(samples, METRIC_MEMORY, mem_heap_bytes(NULL));
     metric_put_labeled(samples, METRIC_MEMORY_CACHE, "buffers", buf_pool_bytes());
+    metric_put_labeled(samples, METRIC_MEMORY_CACHE, "kept", fuse_keep_free_bytes(keep));
     metric_put(samples, METRIC_SEND_QUEUE, net_backlog());
     if (!keep->front)
         return;

@@ -503,10 +503,10 @@ static void idle_buffers_body(void)
             fuse_keep_answered(bufs[i]);
             buf_put(bufs[i]);
         }
-        CHECK(minute > 0 || keep->present_free == count);
+        CHECK(minute > 0 || keep->large.bytes == count * FUSE_READ_BUFFER);
         fiber_sleep(60 * NS_PER_S);
     }
-    CHECK(keep->present_free == 2);
+    CHECK(keep->large.bytes == 2 * FUSE_READ_BUFFER);
 }
 
 static void owners(void **state)
