@@ -366,13 +366,12 @@ static bool has_page(void *memory)
     return is_there & 1;
 }
 
-static void age_twice(void)
+/* As if its time had passed: the kernel of this test polls, so minutes are costly. */
+static void age(void)
 {
     const struct fuse_getattr_in look = {0};
-    for (uint32_t i = 0; i < 2; i++) {
-        sim_run_for(fake.sim, KEEP_UNUSED_NS);
-        assert_int_equal(result_of(FUSE_GETATTR, PART(look), NONE), 0);
-    }
+    keep->aged_ns = sim_now_ns(fake.sim) - KEEP_UNUSED_NS;
+    assert_int_equal(result_of(FUSE_GETATTR, PART(look), NONE), 0);
 }
 
 /* Free runs give their pages back, also those of an earlier daemon. */
@@ -395,9 +394,9 @@ static void idle_runs(void **state)
             kill_daemon();
         sim_run_for(fake.sim, SOON_NS);
         struct kept_behind *behind = &keep->memory->client.behind;
+        age();
         assert_true(has_page(behind->large[0]) && has_page(behind->small[0]));
-        age_twice();
-        age_twice();
+        age();
         assert_false(has_page(behind->large[0]) || has_page(behind->small[0]));
     }
     world_end();
