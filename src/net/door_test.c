@@ -715,19 +715,27 @@ static void test_nonsense(void **state)
 
 static may_yield int write_beside(void *context, uint32_t index)
 {
-    struct world own = *(struct world *)context;
-    own.client = rpc_new(&(struct rpc_identity){.session = 10 + index});
-    return write_much(&own);
+    struct world *owns = context;
+    return write_much(&owns[index]);
 }
 
-/* D11. Together they have queued more than the server gives to all clients. */
+/* D11. Together they have queued more than the server gives to all clients. They connect first:
+ * on a busy machine, one would have sent all before the next one's handshake ends. */
 static void own_clients(void *arg)
 {
-    const uint32_t count = 2 * MEMORY / WIRE_PAYLOAD_MAX;
+    enum { COUNT = 2 * MEMORY / WIRE_PAYLOAD_MAX };
     struct world *world = arg;
+    struct world owns[COUNT];
     rpc_set_limits(world->server, &(struct rpc_limits){.memory_bytes = MEMORY});
-    assert_int_equal(gather_each(count, (struct gather_width){"own", count}, write_beside, arg), 0);
-    assert_int_equal(world->served, count);
+    for (uint32_t i = 0; i < COUNT; i++) {
+        owns[i] = *world;
+        owns[i].client = rpc_new(&(struct rpc_identity){.session = 10 + i});
+        assert_int_equal(ping(&owns[i]), 0);
+    }
+    const uint32_t pings = world->served;
+    const struct gather_width width = {"own", COUNT};
+    assert_int_equal(gather_each(COUNT, width, write_beside, owns), 0);
+    assert_int_equal(world->served - pings, COUNT);
 }
 
 static void test_own_clients(void **state)
