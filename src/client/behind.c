@@ -48,7 +48,10 @@
 #include "client/client_internal.h"
 #include "client/kept_calls.h"
 
-enum { RUNS_MAX = 64 }; /* of an inode, before it waits */
+enum {
+    RUNS_MAX = 64,      /* of an inode, before it waits */
+    WRITE_RUNS_MAX = 2, /* new ones for one write, of either size: it may cross limit_of */
+};
 #define SHIP_BYTES   KEPT_LARGE_BYTES
 #define ASK_ROOM_NS  (100 * NS_PER_MS)
 #define ROOM_OLD_NS  (10 * NS_PER_S)
@@ -282,7 +285,7 @@ bool behind_await_room(struct client_inode *inode)
     struct client_behind *behind = &inode->behind;
     while (may_take(inode) && !client_patience_over(0)) {
         bool full = behind->count >= RUNS_MAX;
-        if (!full && room->large.count >= 2 && room->small.count > 0)
+        if (!full && MIN(room->large.count, room->small.count) >= WRITE_RUNS_MAX)
             return true;
         if (full || list_empty(&behind->batch)) /* else room is about to come back */
             behind_hurry(inode);

@@ -515,10 +515,31 @@ static void killed_writer_does_not_wait_for_room(void **state)
     run(killed_body);
 }
 
+static void border_fiber(void *file)
+{
+    take(file, KEPT_LARGE_BYTES - 50, new, 100);
+}
+
+/* A write across the end of a large run needs two small ones, and only one is free. */
+static void crowd_border(struct client_file *file)
+{
+    struct stock *small = client_runs_stock(file->inode->client, false);
+    uint32_t others[KEPT_SMALL_RUNS], count = 0;
+    while (small->count > 1)
+        others[count++] = stock_take(small);
+    fiber_spawn("write", border_fiber, file);
+    fiber_sleep(BEHIND_SHIP_NS / 2);
+    while (count > 0)
+        stock_put(small, others[--count]);
+    fiber_sleep(SHIPPED_NS);
+    CHECK(memcmp(server_bytes(file) + KEPT_LARGE_BYTES - 50, new, 100) == 0);
+}
+
 static void room_body(void)
 {
     struct client *client = fake_client(&options);
     struct client_file *file = prepare(client, "room");
+    crowd_border(file);
     crowd(file, KEPT_SMALL_BYTES + 1, KEPT_LARGE_RUNS); /* the client's room, */
     crowd(file, 100, 128); /* and a file's: so many runs are sent, and as many follow */
     CHECK(client_release(file) == 0);
