@@ -683,7 +683,7 @@ int fuse_front_run(struct client *client, const struct fuse_options *options)
     front_start(front);
     while (!front->ended && !front->leaves && front->result == 0) { /* until the unmount */
         fuse_keep_age(options->keep);                               /* also without requests */
-        (void)waitq_wait(&front->idle, env_now_ns() + KEEP_UNUSED_NS);
+        (void)waitq_wait(&front->idle, options->keep->aged_ns + KEEP_UNUSED_NS);
     }
     if (front->result < 0)
         (void)!fuse_front_unmount(options->mountpoint);
