@@ -17,6 +17,7 @@
 #include "cmd/mount.h"
 #include "cmd/mount_point.h"
 #include "cmd/report.h"
+#include "cmd/serve.h"
 
 enum {
     PORT_FIRST = 20000, /* below the range from which outgoing connections are numbered */
@@ -138,15 +139,13 @@ int demo_node_forget(struct demo *demo, uint32_t id)
 static int spawn_server(const struct demo *demo, const struct demo_node *node,
                         struct process_ready *ready)
 {
-    char dir[DEMO_PATH_MAX];
-    int result = process_program_dir(dir, sizeof dir);
-    if (result == 0)
-        result = process_ready_open(ready);
+    const char *program = serve_program();
+    int result = program ? process_ready_open(ready) : -ENOENT;
     if (result < 0)
         return result;
     char cluster[37];
     uuid_print(&demo->cluster, cluster);
-    const char *argv[] = {report_text("%s/claudefsd", dir),
+    const char *argv[] = {program,
                           "--cluster",
                           cluster,
                           "--node",

@@ -258,7 +258,7 @@ int demo_begin(const struct command_line *line, struct backup_restore *restore)
 {
     struct demo demo;
     uint64_t begin_ms = process_now_ms();
-    int exit_code = serve_check_kernel();
+    int exit_code = serve_check_machine();
     if (exit_code == EX_OK)
         exit_code = load_or_create(line, &demo, restore);
     if (exit_code != EX_OK)

@@ -169,8 +169,7 @@ int serve_check_kernel(void)
     return EX_OK;
 }
 
-/* NULL: it is not installed. */
-static const char *server_program(void)
+const char *serve_program(void)
 {
     char dir[1024];
     if (process_program_dir(dir, sizeof dir) < 0)
@@ -179,6 +178,16 @@ static const char *server_program(void)
     if (access(path, X_OK) < 0) /* installed: bin and sbin */
         path = report_text("%s/../sbin/claudefsd", dir);
     return access(path, X_OK) == 0 ? path : NULL;
+}
+
+int serve_check_machine(void)
+{
+    if (serve_program())
+        return serve_check_kernel();
+    return report_error(EX_UNAVAILABLE,
+                        &(struct report){.what = "this machine has no claudefsd",
+                                         .effect = "nothing was changed",
+                                         .fix = "install the package claudefs-server"});
 }
 
 static const char *quoted(const char *text)
@@ -196,7 +205,7 @@ const char *serve_start_command(const char *dir)
     if (service_exists(dir))
         return report_text("systemctl start '%s'", service_name(dir));
     char whole[DEMO_PATH_MAX];
-    const char *program = server_program();
+    const char *program = serve_program();
     const char *at = quoted(demo_dir_resolve(dir, whole) == 0 ? whole : dir);
     return report_text("%s --disk %s/device --audit %s/audit --pid-file %s/pid",
                        program ? quoted(program) : "claudefsd", at, at, at);
@@ -231,19 +240,15 @@ static int server_plan(const struct command_line *line, const char *device,
     if (!command_size(line, "size", SIZE_MIN, 1024 * TIB, &server->size_bytes) ||
         !join_class(line, &server->dense))
         return EX_USAGE;
-    if (serve_check_kernel() != EX_OK)
-        return EX_OSERR;
-    if (!server_program())
-        return report_error(EX_UNAVAILABLE,
-                            &(struct report){.what = "this machine has no claudefsd",
-                                             .effect = "nothing was changed",
-                                             .fix = "install the package claudefs-server"});
+    int exit_code = serve_check_machine();
+    if (exit_code != EX_OK)
+        return exit_code;
     int result = demo_dir_resolve(place->dir, server->dir);
     if (result == 0)
         result = demo_make_dirs(server->dir);
     if (result < 0)
         return cannot("cannot use the directory of the server", place->dir, result);
-    int exit_code = demo_dir_require_own(server->dir);
+    exit_code = demo_dir_require_own(server->dir);
     if (exit_code == EX_OK)
         exit_code = refuse_running(server->dir, place->taken_over);
     if (exit_code != EX_OK)
@@ -281,7 +286,7 @@ static int server_spawn(const struct server *server, const char *disk)
     int result = process_ready_open(&ready);
     if (result < 0)
         return cannot("cannot start the server", server->disk, result);
-    const char *argv[] = {server_program(),
+    const char *argv[] = {serve_program(),
                           "--disk",
                           disk,
                           "--audit",

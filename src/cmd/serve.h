@@ -43,8 +43,13 @@
         "encrypt", 0, NULL, "encrypt all that the disk holds, also if the others do not"           \
     }
 
-/* EX_OK if a server can run here; else as serve_without_uring. Call it before changing a disk. */
+/* EX_OK if this kernel can run a server; else as serve_without_uring. */
 int serve_check_kernel(void);
+/* The path of claudefsd, which lives as long as the program. NULL: it is not installed. */
+const char *serve_program(void);
+/* EX_OK if a command can start a server here. Call it before changing a disk. It reports
+ * EX_UNAVAILABLE if there is no claudefsd, or what serve_check_kernel finds. */
+int serve_check_machine(void);
 /* Report an error of linux_reactor_new_uring. */
 int serve_without_uring(int result);
 int command_init(const struct command_line *line);

@@ -32,9 +32,9 @@ mount -t sysfs -o ro none $new/sys
 for name in null zero urandom fuse; do
     cp -a /dev/$name $new/dev/ && chmod 666 $new/dev/$name
 done
-for name in claudefs claudefsd claudefs-nfs; do
-    rm -f $new/usr/local/bin/$name && : >$new/usr/local/bin/$name
-    mount --bind "$BUILD/src/cmd/$name" $new/usr/local/bin/$name
+for name in bin/claudefs sbin/claudefsd sbin/claudefs-nfs; do # where an installation puts them
+    rm -f $new/usr/local/$name && : >$new/usr/local/$name
+    mount --bind "$BUILD/src/cmd/${name#*/}" $new/usr/local/$name
 done
 cd $new
 pivot_root . mnt

@@ -444,7 +444,7 @@ def reference_demo(world):
     world.tries(laptop, "demo down", "uninstall", "device list", "key authority")
     laptop("install -m 600 /dev/null /dev/ng0n1 && truncate -s 4G /dev/ng0n1")
     shows(world.tries(laptop, "device format", "device info"), "store of node 1")
-    laptop(f"umount /usr/local/bin/claudefs*; rm /usr/local/bin/claudefs*; cd {ROOT}")
+    laptop(f"umount /usr/local/*bin/claudefs*; rm /usr/local/*bin/claudefs*; cd {ROOT}")
     laptop(pages.in_text("docs/setup.md", "./dev build && sudo meson install -C build").replace("sudo ", ""))
     shows(laptop("cd; claudefs device info /dev/ng0n1"), "store of node 1")
     for name in ("claudefs", "libclaudefs"):
