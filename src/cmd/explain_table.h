@@ -124,7 +124,8 @@ PROBLEM("bucket-unclaimed", "This cluster was restored from a bucket, and only r
         "If the old cluster is gone for good: claudefs bucket claim.")
 PROBLEM("restore-incomplete", "Some data had not been uploaded when the old cluster was lost.",
         "Reads of the missing parts fail with EIO.",
-        "Replace or remove the files that claudefs restore has named.")
+        "Replace or remove the files that claudefs restore has named. They count for as long as a "
+        "snapshot, a clone or the trash has them.")
 PROBLEM("backup-overdue", "No backup of the metadata has reached the bucket for a while.",
         "A restore would bring back an older state. No blob is deleted meanwhile.",
         "Remove the cause that status names. Then run claudefs tier backup.")

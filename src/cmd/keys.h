@@ -30,6 +30,6 @@ extern const struct disk_keyring keys_of_disks;
  */
 const char *keys_disk_path(const struct format_uuid *cluster);
 #define KEYS_DISK_ADVICE "nobody can read it without %s. Keep a copy elsewhere"
-#define KEYS_REJECTED    "your key was revoked, or has expired"
+#define KEYS_REJECTED    "your key was revoked, has expired, or is from before a restore"
 
 #endif

@@ -304,7 +304,9 @@ static int not_changed(const struct talk *talk, int result)
         report.fix = "name the server, as in claudefs node list: all its disks go with it";
     } else if (result == -ERR_NO_QUORUM) {
         report.why = "a group without a primary waits for what only this server may hold";
-        report.fix = "bring its disk back; or wait some seconds, if it died just now";
+        report.fix =
+            "bring its disk back; or wait some seconds, if it died just now. If a volume "
+            "has had redundancy=mirror:1, and the disk is lost: claudefs device replace --help";
     } else if (result == -ERR_TIMED_OUT) {
         report.why = "no map leader has answered";
         report.fix = "see: claudefs status";

@@ -299,8 +299,9 @@ void status_print_text(const struct status_view *view)
         printf("  servers   %u of %u up   map leader %s   %u of %u voters up\n", totals.up,
                view->node_count, view->leader ? node_name(view, view->leader) : "none",
                view->voters_up, view->voters);
-        printf("  clients   %u%s%.50s\n", view->client_count, view->client_count ? "   " : "",
-               view->client_count ? view->clients[0].name : "");
+        printf("  clients   %u%s%.50s%s\n", view->client_count, view->client_count ? "   " : "",
+               view->client_count ? view->clients[0].name : "",
+               view->client_count > 1 ? ", ... (--json lists all)" : "");
         status_fabric_print(view);
         printf("  damage    found %" PRIu64 " data blocks, %" PRIu64
                " tree nodes; repaired %" PRIu64 ", %" PRIu64 "; lost %" PRIu64 "\n",

@@ -46,10 +46,11 @@ void status_tier_judge(struct status_view *view, const struct map_view *map)
                                           map->buckets[i].place.name));
     }
     if (view->tier.lost_bytes)
-        status_add_reason(view, STATUS_WARN, "restore-incomplete",
-                          report_text("%s of files did not come back with the restore: replace or "
-                                      "remove those that it has named",
-                                      report_bytes(view->tier.lost_bytes)));
+        status_add_reason(
+            view, STATUS_WARN, "restore-incomplete",
+            report_text("%s of files did not come back with the restore: replace or "
+                        "remove those that it has named. Snapshots and the trash count, too",
+                        report_bytes(view->tier.lost_bytes)));
     if (view->tier.backup_error)
         status_add_reason(view, STATUS_WARN, "backup-overdue",
                           report_text("the backup of metadata is overdue: %s",
