@@ -6,7 +6,7 @@
 #define FSCK_REPORT  "keep the disks as they are and report a bug with this output"
 #define FSCK_TABLE(X)                                                                              \
     X(DISK, CANNOT, "a disk cannot be opened", "what only it holds is not checked",                \
-      "name the disks of all servers, with no server running")                                     \
+      "name the disks of all servers, with no server running; use the version that they ran last") \
     X(NO_DISK, CANNOT, "a server's disk was not named", "its copies are not checked",              \
       "name the disks of all servers")                                                             \
     X(NO_MAP, CANNOT, "no disk holds a usable cluster map", "the namespace is not checked",        \
