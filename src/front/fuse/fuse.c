@@ -475,7 +475,9 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
                      const struct fuse_options *options)
 {
     assert(options->keep);
-    *front = (struct fuse_front){.client = client, .options = *options};
+    memset(front, 0, sizeof *front); /* without the optimizer, a literal would lie on the stack */
+    front->client = client;
+    front->options = *options;
     front->machine.pages_max = FUSE_PAGES_MAX;
     front->features.io_bytes = FUSE_IO_MAX;
     front->handles.keep = options->keep;
