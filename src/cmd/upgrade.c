@@ -40,7 +40,8 @@ struct server {
     bool holds_back;
 };
 
-/* STAGE_UNKNOWN: the map has no leader, so it may be old, and a finalize may wait in its log. */
+/* STAGE_UNKNOWN: the map has no leader, so it may be old, and a finalize may wait in its log. Or it
+ * is known to be old. */
 enum stage { STAGE_NONE, STAGE_MIXED, STAGE_READY, STAGE_UNKNOWN };
 static const char *const stage_names[] = {"none", "mixed", "ready", "unknown"};
 
@@ -85,13 +86,24 @@ static bool lacks_a_start(const struct status_view *view)
     return false;
 }
 
+/* A server has a newer map than ours, which may be finalized. The server that gave us ours may be
+ * cut off, and not know yet that it has lost its leader. */
+static bool is_overtaken(const struct status_view *view)
+{
+    for (uint32_t i = 0; i < view->target_count; i++) {
+        if (view->targets[i].answered && view->targets[i].reply.map_version > view->map.version)
+            return true;
+    }
+    return false;
+}
+
 /* False after a report. */
 static may_yield bool look(struct upgrade *upgrade)
 {
     const struct status_view *view = &upgrade->view;
     const uint64_t end_ns = env_now_ns() + START_MS * NS_PER_MS;
     status_gather(upgrade->seeds, NULL, &upgrade->view);
-    while (lacks_a_start(view) && env_now_ns() < end_ns) {
+    while ((lacks_a_start(view) || (view->leader && is_overtaken(view))) && env_now_ns() < end_ns) {
         fiber_sleep(LOOK_AGAIN_NS);
         status_gather(upgrade->seeds, NULL, &upgrade->view);
     }
@@ -109,10 +121,10 @@ static may_yield bool look(struct upgrade *upgrade)
         if (upgrade->servers[i].holds_back)
             upgrade->in_the_way = before ? report_text("%s, %s", before, name) : name;
     }
-    upgrade->stage = !view->leader         ? STAGE_UNKNOWN
-                     : !upgrade->any_ahead ? STAGE_NONE
-                     : upgrade->in_the_way ? STAGE_MIXED
-                                           : STAGE_READY;
+    upgrade->stage = !view->leader || is_overtaken(view) ? STAGE_UNKNOWN
+                     : !upgrade->any_ahead               ? STAGE_NONE
+                     : upgrade->in_the_way               ? STAGE_MIXED
+                                                         : STAGE_READY;
     return true;
 }
 
@@ -168,7 +180,8 @@ static void print_text(const struct upgrade *upgrade)
                server->level ? report_text("%u", server->level) : "?");
     }
     if (upgrade->stage == STAGE_UNKNOWN)
-        printf("\nThere is no map leader, so these levels may be old.\n"
+        printf("\nThe servers that were asked have no map leader, or an old map.\n"
+               "So these levels may be old.\n"
                "A finalize that has timed out may still take effect.\n"
                "Next: claudefs status\n");
     else if (upgrade->stage == STAGE_NONE)
