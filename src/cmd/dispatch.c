@@ -2,6 +2,7 @@
 /* The tool finds its subcommand, and hands over to it. */
 #include "cmd/dispatch.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <sysexits.h>
@@ -64,6 +65,20 @@ static int help(const struct table *table, int count, char **words)
     return EX_OK;
 }
 
+/* A script must not take a part of the output for all of it. That may be the key of a backup. */
+static int finish_output(void)
+{
+    const bool flushed = fflush(stdout) == 0;
+    if (flushed && !ferror(stdout))
+        return EX_OK;
+    return report_error(
+        EX_IOERR, &(struct report){.what = "cannot write the output",
+                                   .where = "standard output",
+                                   .why = flushed ? "a write has failed" : strerror(errno),
+                                   .effect = "the command has done its work, but output is missing",
+                                   .fix = "make room there, or send it elsewhere"});
+}
+
 int dispatch(const struct command *commands, size_t count, int argc, char **argv)
 {
     const struct table *table = &(struct table){commands, count};
@@ -88,5 +103,6 @@ int dispatch(const struct command *commands, size_t count, int argc, char **argv
         command_find(table->commands, table->count, argc - 1, argv + 1, &words);
     if (!command)
         return argc > 2 && asks_help(argv[2]) ? help(table, 1, argv + 1) : unknown(table, argv[1]);
-    return command_run("claudefs", command, argc - words, argv + words);
+    const int exit_code = command_run("claudefs", command, argc - words, argv + words);
+    return exit_code == EX_OK ? finish_output() : exit_code;
 }

@@ -212,7 +212,7 @@ int mount_show(const char *path)
         char *rest = text; /* another user's program may have written it */
         for (const char *line; (line = strsep(&rest, "\n"));)
             printf("%s%s", report_safe(line), rest ? "\n" : "");
-        return fflush(stdout) == 0 ? EX_OK : EX_IOERR;
+        return EX_OK;
     }
     if (is_silent(result))
         return mount_unheard(what, path, result);
