@@ -75,7 +75,8 @@ def test():
     demo.claudefs("volume", "create", "/rest")
     demo.claudefs("volume", "set", "/rest", "redundancy=2+1", "pack_after=1s", "compress=zstd", "dedup=on")
     found = pack(demo, ["one", "two"], 1.95 * large, seconds)  # they rest, and are packed, at the same time
-    share = found["disk_bytes"] * 2 / 3 / sum(sizes)
+    small = 2 * (sum(sizes) - large)  # they lie in the metadata as they are, for each copy of the tree
+    share = (found["disk_bytes"] * 2 / 3 + small) / sum(sizes)
     note(f"before redundancy, both copies take {share:.2f} of the size of one")
     check(found["equal_bytes"] > 0.8 * large, f"nearly all of the copy is found: {found}")
     check(share < 0.6, f"two copies take under 0.6 of one: {share}")

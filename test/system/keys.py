@@ -232,9 +232,11 @@ def test():
         os.fsync(file)
         code, text = with_key(admin, "key", "revoke", "lab", "--cluster", address)
         check(code == 0, text)
+        revoked = time.monotonic()
         for what, call in (("stat", lambda: os.stat(os.path.join(mnt, "file"))),
                            ("an open file", lambda: os.pwrite(file, b"x", 0) and os.fsync(file))):
-            seconds, error = until_refused(call)
+            _, error = until_refused(call)
+            seconds = time.monotonic() - revoked
             check(seconds < REVOKED_S, f"{what} worked for {seconds:.1f} s")
             note(f"{what}: {errno.errorcode[error]} after {seconds:.2f} s")
         os.close(file)

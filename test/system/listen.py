@@ -38,23 +38,28 @@ class Listener:
         return heard
 
 
-def heard_of(base, *options):
-    """What a listener hears of a file that is written in a new cluster."""
-    folder, mnt = os.path.join(base, "server"), os.path.join(base, "mnt")
+def heard_in(mnt):
+    """What a listener hears of a file that is written there."""
     data, name = f"data-{os.getpid()}".encode(), f"name-{os.getpid()}".encode()
+    listener = Listener()
+    with open(os.path.join(mnt.encode(), name), "wb") as file:
+        file.write(data * 200000)
+        file.flush()
+        os.fsync(file.fileno())  # close does not wait for the data
+    check(name in os.listdir(mnt.encode()), "the file")
+    return {word.split(b"-")[0] for word in listener.end(data, name)}
+
+
+def heard_of(base, *options):
+    """The same in a new cluster of one server."""
+    folder, mnt = os.path.join(base, "server"), os.path.join(base, "mnt")
     os.mkdir(mnt)
     with socket.create_server(("127.0.0.1", 0)) as free:
         address = f"127.0.0.1:{free.getsockname()[1]}"
     try:
         run(CLAUDEFS, "init", "--dir", folder, "--size", "2G", "--listen", address, *options)
         run(CLAUDEFS, "mount", address, mnt)
-        listener = Listener()
-        with open(os.path.join(mnt.encode(), name), "wb") as file:
-            file.write(data * 200000)
-            file.flush()
-            os.fsync(file.fileno())  # close does not wait for the data
-        check(name in os.listdir(mnt.encode()), "the file")
-        return {word.split(b"-")[0] for word in listener.end(data, name)}
+        return heard_in(mnt)
     finally:
         subprocess.run(["umount", "-l", mnt], capture_output=True, check=False)
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
@@ -76,6 +81,7 @@ def test():
         check(heard == {b"data"}, f"data alone is readable, and not {heard}")
     finally:
         os.rmdir(base)
+    check(heard_in(cluster.Cluster(nodes=3, copies=2).mnt) == set(), "something was readable between servers")
 
 
 cluster.main(test)
