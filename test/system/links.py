@@ -114,6 +114,15 @@ def connections(name):
     return {tuple(line.split()[2:4]) for line in network.inside(name, "ss", "-MHn", "state", "established").splitlines()}
 
 
+def await_second_paths(names, load):
+    try:
+        wait_for(lambda: 0 < len(connections(names[MOUNT])) <= len(on_second_link(names, MOUNT)) and load.calls > 200,
+                 30, "second paths")
+    except cluster.Failure as failure:
+        state = network.inside(names[MOUNT], "sh", "-c", "ss -tMn; ip neighbour; nstat -as 'MPTcp*'")
+        raise cluster.Failure(f"{failure}, with {load.calls} calls:\n{state}") from None
+
+
 def multipath(names, mount, mnt):
     if not os.path.exists("/proc/sys/net/mptcp/enabled"):
         note("this kernel has no MPTCP")
@@ -132,8 +141,7 @@ def multipath(names, mount, mnt):
     mount()
     load = Load(mnt)
     try:
-        wait_for(lambda: 0 < len(connections(names[MOUNT])) <= len(on_second_link(names, MOUNT)) and load.calls > 200,
-                 30, "second paths")
+        await_second_paths(names, load)
         before = connections(names[MOUNT])
         load.stall()
         with load.hurry():
