@@ -36,7 +36,8 @@
  *   newer map shares nothing for it, and writes no piece that ends with a zero (copy.c). The
  *   client checks the source again, and repeats the request (client/data_io.c).
  * - Until a truncation has ended, the inode's primary answers with ATTR_CUTTING. A reader then
- *   takes no piece that ends with a zero, and a copy goes through the client.
+ *   takes no piece that ends with a zero, and a copy goes through the client. Only this guards a
+ *   reader if the inode has changed between two attempts: its change number then looks new here.
  *
  * Limits. The inode's primary has that in memory, too. The next one knows of the truncation only
  * when the mount has asked again. */

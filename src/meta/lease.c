@@ -374,20 +374,20 @@ void lease_rest(struct leases *leases, uint64_t ino, uint64_t now_ns)
     marks_set(&leases->rests, ino, now_ns + LEASE_REST_NS);
 }
 
-static uint64_t cut_key(uint64_t ino, uint64_t change)
+static uint64_t cut_key(uint64_t ino, uint64_t last)
 {
-    return hash_u64(ino) + change;
+    return hash_u64(ino) + last;
 }
 
-void lease_cut_begins(struct leases *leases, uint64_t ino, uint64_t change, uint64_t now_ns)
+void lease_cut_begins(struct leases *leases, uint64_t ino, uint64_t last, uint64_t now_ns)
 {
     drop_ended(leases, now_ns);
-    marks_set(&leases->cuts, cut_key(ino, change), now_ns + CUT_NS);
+    marks_set(&leases->cuts, cut_key(ino, last), now_ns + CUT_NS);
 }
 
-bool lease_is_cutting(const struct leases *leases, uint64_t ino, uint64_t change, uint64_t now_ns)
+bool lease_is_cutting(const struct leases *leases, uint64_t ino, uint64_t last, uint64_t now_ns)
 {
-    return now_ns < marks_until_ns(&leases->cuts, cut_key(ino, change));
+    return now_ns < marks_until_ns(&leases->cuts, cut_key(ino, last));
 }
 
 void lease_leave(struct leases *leases, uint64_t session, uint64_t now_ns)

@@ -90,10 +90,11 @@ uint32_t lease_holders(const struct leases *leases, const struct lease_item *ite
 /* No new leases on the inode for a while: it is about to be changed while others look at it. */
 void lease_rest(struct leases *leases, uint64_t ino, uint64_t now_ns);
 bool lease_rests(const struct leases *leases, uint64_t ino, uint64_t now_ns);
-/* A truncation begins to cut the data of the inode, which has that change number until the
- * truncation ends. The note lasts longer than an attempt and the pause before the next one. */
-void lease_cut_begins(struct leases *leases, uint64_t ino, uint64_t change, uint64_t now_ns);
-bool lease_is_cutting(const struct leases *leases, uint64_t ino, uint64_t change, uint64_t now_ns);
+/* A truncation begins to cut the data of the inode. last: the field truncated of its row, which
+ * stays until a truncation ends, whatever else changes between two attempts. The note lasts longer
+ * than an attempt and the pause before the next one. */
+void lease_cut_begins(struct leases *leases, uint64_t ino, uint64_t last, uint64_t now_ns);
+bool lease_is_cutting(const struct leases *leases, uint64_t ino, uint64_t last, uint64_t now_ns);
 /* All holders but one that lease_holders named at began_ns have been told, or their leases have
  * ended. */
 void lease_told(struct leases *leases, const struct lease_item *item, uint64_t but,

@@ -384,7 +384,7 @@ void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *ro
         op->rep.attr.flags |= ATTR_WRITERS;
     else if (row->writer == op->req->session)
         op->rep.attr.flags |= ATTR_WRITER;
-    if (lease_is_cutting(&op->service->leases, ino, row->change, env_now_ns()))
+    if (lease_is_cutting(&op->service->leases, ino, row->truncated, env_now_ns()))
         op->rep.attr.flags |= ATTR_CUTTING;
     op->rep.ahead = S_ISREG(row->mode) ? row->ahead : 0;
     op->rep.grants = S_ISREG(row->mode) ? row->grants : 0;

@@ -133,12 +133,13 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
             .change = inode->row.change + 1, /* op_touch follows */
             .durable = true,
         };
+        const uint64_t last_cut = inode->row.truncated;
         inode->row.truncated = truncation.change;
         result = op_begin_to_show(op, txn, inode);
         if (result == 0)
             result = op_bind(op, txn);
         if (result == 0 && size < inode->row.size) {
-            lease_cut_begins(&service->leases, inode->ino, inode->row.change, env_now_ns());
+            lease_cut_begins(&service->leases, inode->ino, last_cut, env_now_ns());
             result = feed_mark_cut(txn, inode);
         }
         if (result < 0)
@@ -156,20 +157,46 @@ static bool has_lost_names(const struct disk_inode *row)
     return row->nlink == 0 && !(row->flags & DISK_INODE_NAMELESS);
 }
 
+static may_yield int check_truncate(struct meta_op *op, const struct txn_inode *inode)
+{
+    int result = op_check_file(&inode->row);
+    if (result == 0)
+        result = op_check_fixed(&inode->row, ATTR_FIXED);
+    if (result == 0 && (op->req->flags & META_WRITES) && has_lost_names(&inode->row))
+        result = -ESTALE; /* by a name that means another file by now */
+    return result < 0 ? result : op_check_open(op, inode->ino, &inode->row, CRED_WRITE);
+}
+
+/* The former primary may have cut the data for this request. So readers must hear of it now: the
+ * request may wait for a recall, and other changes may pass it meanwhile (data/cut.c). */
+static may_yield int note_inherited(struct meta_op *op, struct meta_txn *txn)
+{
+    struct txn_inode *inode;
+    if (env_now_ns() >= op->mg->since_ns + META_DATA_PATIENCE_NS)
+        return 0;
+    const int result = txn_inode(txn, op->req->ino, &inode);
+    if (result < 0)
+        return result;
+    const struct disk_inode *row = &inode->row;
+    const bool cuts = !(row->flags & ATTR_INLINE) && op->req->size < row->size;
+    const bool is_outdated = (op->req->flags & META_UNCHANGED) && op->req->change != row->change;
+    if (cuts && !is_outdated && check_truncate(op, inode) == 0) {
+        lease_rest(&op->service->leases, inode->ino, env_now_ns());
+        lease_cut_begins(&op->service->leases, inode->ino, row->truncated, env_now_ns());
+    }
+    return 0;
+}
+
 may_yield int op_truncate(struct meta_op *op, struct meta_txn *txn)
 {
     struct txn_inode *inode;
     int result = op_check_busy(op); /* nothing is locked yet */
     if (result >= 0)
+        result = note_inherited(op, txn);
+    if (result == 0)
         result = writer_lock(op, txn, &inode);
     if (result == 0)
-        result = op_check_file(&inode->row);
-    if (result == 0)
-        result = op_check_fixed(&inode->row, ATTR_FIXED);
-    if (result == 0 && (op->req->flags & META_WRITES) && has_lost_names(&inode->row))
-        result = -ESTALE; /* by a name that means another file by now */
-    if (result == 0)
-        result = op_check_open(op, inode->ino, &inode->row, CRED_WRITE);
+        result = check_truncate(op, inode);
     if (result == 0 && op->req->size > inode->row.size)
         result = strays_before_growth(op, txn, inode, op_needs_objects(&inode->row, op->req->size));
     if (result == 0 && op->req->size > inode->row.size)
