@@ -15,6 +15,7 @@ from cluster import CLAUDEFS, check, note, run, server_pid, wait_for
 SERVERS, MOUNT, PORT = 3, 3, 7400  # the machine behind the servers has the mount
 STALL_MAX, CUT = 1.0, 2.0
 BACK_MAX = 4.0  # until connections are on the first link again (net/reach.c)
+MPTCP_ENABLED = "/proc/sys/net/mptcp/enabled"  # each network namespace has its own
 LINK_UP = 1.5  # the kernel may take a second to use an interface again
 WARM, PAUSE = 0.1, 0.05  # of the load
 
@@ -124,7 +125,7 @@ def await_second_paths(names, load):
 
 
 def multipath(names, mount, mnt):
-    if not os.path.exists("/proc/sys/net/mptcp/enabled"):
+    if not os.path.exists(MPTCP_ENABLED):
         note("this kernel has no MPTCP")
         return
     check(not connections(names[MOUNT]), "MPTCP is not used where it is not set up")
@@ -166,6 +167,8 @@ def test():
 
         def listen(machine):
             return ",".join(f"{network.address(machine, link)}:{PORT}" for link in range(2))
+        for name in names if os.path.exists(MPTCP_ENABLED) else []:  # some kernels begin with 0
+            network.inside(name, "sh", "-c", f"echo 1 >{MPTCP_ENABLED}")
         try:
             on(0, "init", "--dir", folders[0], "--size", "4G", "--listen", listen(0))
             for machine in range(1, SERVERS):
