@@ -120,7 +120,7 @@ def await_second_paths(names, load):
         wait_for(lambda: 0 < len(connections(names[MOUNT])) <= len(on_second_link(names, MOUNT)) and load.calls > 200,
                  30, "second paths")
     except cluster.Failure as failure:
-        state = network.inside(names[MOUNT], "sh", "-c", "ss -tMn; ip neighbour; nstat -as 'MPTcp*'")
+        state = network.inside(names[MOUNT], "sh", "-c", "ss -tMn; ip neighbour")
         raise cluster.Failure(f"{failure}, with {load.calls} calls:\n{state}") from None
 
 

@@ -223,9 +223,8 @@ def one_copy(servers):
     servers.ask("snapshot", "create", "/scratch", "before")
     kill_servers([folder])
     wait_for(lambda: "fix" in servers.status()["nodes"][1], SECONDS, "status to have the fix", 0.1)
-    done = subprocess.run([CLAUDEFS, "node", "remove", servers.addresses[1], "--cluster", servers.all],
-                          capture_output=True, text=True, check=False)
-    check(done.returncode == os.EX_TEMPFAIL and "device replace" in done.stderr, f"the way on is named: {done.stderr}")
+    text = cluster.complaint(os.EX_TEMPFAIL, CLAUDEFS, "node", "remove", servers.addresses[1], "--cluster", servers.all)
+    check("device replace" in text, f"the refusal names the next step: {text}")
     folder = servers.folders[1] = f"{servers.base}/anew"  # as on a new machine
     argv = (servers.addresses[1], f"{servers.base}/new4", "--dir", folder, "--size", "2G", "--cluster", servers.all)
     done = subprocess.run([CLAUDEFS, "device", "replace", *argv], capture_output=True, text=True, check=False)
