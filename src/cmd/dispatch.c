@@ -65,7 +65,7 @@ static int help(const struct table *table, int count, char **words)
     return EX_OK;
 }
 
-/* A script must not take a part of the output for all of it. That may be the key of a backup. */
+/* A command fails if its output is incomplete. Scripts rely on that, such as one that saves a key. */
 static int finish_output(void)
 {
     const bool flushed = fflush(stdout) == 0;

@@ -242,8 +242,9 @@ static int not_joined(const struct join_token *token, const struct join_disk *di
         report.fix = "bring it back, or start the other servers that are down";
     } else if (result == -ERR_GIVEN_UP) {
         report.what = "cannot replace the disk without a loss";
-        report.why = "it has the only copy of a group for volumes with redundancy=mirror:1. Such "
-                     "groups outlast their volumes: claudefs volume ls shows whether any is left";
+        report.why =
+            "it has the only copy of a group for volumes with redundancy=mirror:1. Such "
+            "groups outlast their volumes: claudefs volume ls shows whether such a volume is left";
         report.fix = "bring it back; or add --accept-loss: then their files that had data there "
                      "give EIO for good. So do packed files that have no parity left";
         return report_error(EX_DATAERR, &report);

@@ -40,8 +40,8 @@ struct server {
     bool holds_back;
 };
 
-/* STAGE_UNKNOWN: the map has no leader, so it may be old, and a finalize may wait in its log. Or it
- * is known to be old. */
+/* STAGE_UNKNOWN: a server has a newer map than ours, or the map has no leader. A finalize may then
+ * have happened, or may wait in the map's log. */
 enum stage { STAGE_NONE, STAGE_MIXED, STAGE_READY, STAGE_UNKNOWN };
 static const char *const stage_names[] = {"none", "mixed", "ready", "unknown"};
 
@@ -243,7 +243,8 @@ static int not_finalized(const struct upgrade *upgrade, int result)
     } else if (result == -ERR_TIMED_OUT) {
         report.effect = "it may still take effect, so do not go back to the old version yet";
     } else if (upgrade->stage == STAGE_UNKNOWN) {
-        report.effect = "this command has changed nothing. The map has no leader, so an earlier "
+        report.effect = "this command has changed nothing. The map has no leader, or ours is old. "
+                        "So an earlier "
                         "finalize that has timed out may still take effect";
     }
     if (result != -ERR_WRONG_VERSION)
@@ -268,12 +269,13 @@ static may_yield int act_finalize(void *context, struct map_client *map)
         return EX_OK;
     }
     if (!upgrade->any_ahead)
-        return report_error(EX_TEMPFAIL,
-                            &(struct report){.what = "cannot finalize the upgrade",
-                                             .why = "the map has no leader, so it is not known "
-                                                    "which versions the servers run",
-                                             .effect = "nothing was changed",
-                                             .fix = "see: claudefs status"});
+        return report_error(
+            EX_TEMPFAIL,
+            &(struct report){.what = "cannot finalize the upgrade",
+                             .why = "the map has no leader, or ours is old. So it is not known "
+                                    "which versions the servers run",
+                             .effect = "nothing was changed",
+                             .fix = "see: claudefs status"});
     if (upgrade->in_the_way) /* the map may not know yet, and take the request later */
         return not_finalized(upgrade, -ERR_WRONG_VERSION);
     int result = map_client_finalize(map, level, env_now_ns() + FINALIZE_TIMEOUT_NS);
