@@ -65,7 +65,7 @@ static int help(const struct table *table, int count, char **words)
     return EX_OK;
 }
 
-/* A command fails if its output is incomplete. Scripts rely on that, such as one that saves a key. */
+/* A command fails if its output is incomplete. A script that saves a key relies on that. */
 static int finish_output(void)
 {
     const bool flushed = fflush(stdout) == 0;
