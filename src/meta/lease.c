@@ -60,6 +60,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/mem.h"
+#include "base/plant.h"
 #include "meta/meta_internal.h"
 
 #define CUT_NS (2 * META_DATA_PATIENCE_NS)
@@ -81,12 +82,13 @@ struct lease_told {
     uint64_t but_ns; /* when that one was told last; 0: never */
 };
 
-/* Something holds for a key until a time. In one table all marks last equally long. */
+/* Something holds for a key until a time. A mark is freed only after those that were set before. */
 struct lease_mark {
     struct htable_node node; /* in marks->rows */
     struct list link;        /* in marks->by_age */
     uint64_t key;
     uint64_t until_ns;
+    uint64_t size; /* of cuts: the least one that the file may have been cut to */
 };
 
 static void marks_init(struct lease_marks *marks)
@@ -129,7 +131,7 @@ static uint64_t marks_until_ns(const struct lease_marks *marks, uint64_t key)
     return mark ? mark->until_ns : 0;
 }
 
-static void marks_set(struct lease_marks *marks, uint64_t key, uint64_t until_ns)
+static struct lease_mark *marks_set(struct lease_marks *marks, uint64_t key, uint64_t until_ns)
 {
     struct lease_mark *mark = marks_find(marks, key);
     if (mark) {
@@ -141,6 +143,7 @@ static void marks_set(struct lease_marks *marks, uint64_t key, uint64_t until_ns
     }
     mark->until_ns = until_ns;
     list_push_back(&marks->by_age, &mark->link);
+    return mark;
 }
 
 void leases_init(struct leases *leases)
@@ -379,10 +382,31 @@ static uint64_t cut_key(uint64_t ino, uint64_t last)
     return hash_u64(ino) + last;
 }
 
-void lease_cut_begins(struct leases *leases, uint64_t ino, uint64_t last, uint64_t now_ns)
+/* The note of an unfinished truncation that cuts more than this one, or NULL. */
+static const struct lease_mark *deeper_cut(const struct leases *leases, const struct lease_cut *cut,
+                                           uint64_t now_ns)
+{
+    const struct lease_mark *mark = marks_find(&leases->cuts, cut_key(cut->ino, cut->last));
+    return mark && now_ns < mark->until_ns && mark->size < cut->size ? mark : NULL;
+}
+
+void lease_cut_begins(struct leases *leases, const struct lease_cut *cut, uint64_t now_ns)
 {
     drop_ended(leases, now_ns);
-    marks_set(&leases->cuts, cut_key(ino, last), now_ns + CUT_NS);
+    const struct lease_mark *deeper = deeper_cut(leases, cut, now_ns);
+    const uint64_t size = deeper ? deeper->size : cut->size;
+    marks_set(&leases->cuts, cut_key(cut->ino, cut->last), now_ns + CUT_NS)->size = size;
+}
+
+void lease_cut_may_end(struct leases *leases, const struct lease_cut *cut, uint64_t next,
+                       uint64_t now_ns)
+{
+    const struct lease_mark *deeper = deeper_cut(leases, cut, now_ns);
+    struct lease_mark *earlier = marks_find(&leases->cuts, cut_key(cut->ino, next));
+    if (deeper && !PLANT(META_CUT_FORGOTTEN))
+        marks_set(&leases->cuts, cut_key(cut->ino, next), deeper->until_ns)->size = deeper->size;
+    else if (earlier)
+        earlier->until_ns = 0; /* left by an attempt that did not end */
 }
 
 bool lease_is_cutting(const struct leases *leases, uint64_t ino, uint64_t last, uint64_t now_ns)

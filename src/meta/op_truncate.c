@@ -14,6 +14,7 @@
  * given up outlives the file, for a day at most (data/lost.c). */
 #include <sys/stat.h>
 
+#include "base/plant.h"
 #include "data/data.h"
 #include "meta/clone.h"
 #include "meta/feed.h"
@@ -133,13 +134,15 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
             .change = inode->row.change + 1, /* op_touch follows */
             .durable = true,
         };
-        const uint64_t last_cut = inode->row.truncated;
+        const struct lease_cut cut = {inode->ino, inode->row.truncated, size};
         inode->row.truncated = truncation.change;
         result = op_begin_to_show(op, txn, inode);
         if (result == 0)
             result = op_bind(op, txn);
+        if (result == 0)
+            lease_cut_may_end(&service->leases, &cut, truncation.change, env_now_ns());
         if (result == 0 && size < inode->row.size) {
-            lease_cut_begins(&service->leases, inode->ino, last_cut, env_now_ns());
+            lease_cut_begins(&service->leases, &cut, env_now_ns());
             result = feed_mark_cut(txn, inode);
         }
         if (result < 0)
@@ -168,11 +171,14 @@ static may_yield int check_truncate(struct meta_op *op, const struct txn_inode *
 }
 
 /* The former primary may have cut the data for this request. So readers must hear of it now: the
- * request may wait for a recall, and other changes may pass it meanwhile (data/cut.c). */
+ * request may wait for a recall, and other changes may pass it meanwhile (data/cut.c). A first
+ * attempt gets no such note. A recall may wait for a read, which waits for the note to end. */
 static may_yield int note_inherited(struct meta_op *op, struct meta_txn *txn)
 {
     struct txn_inode *inode;
-    if (env_now_ns() >= op->mg->since_ns + META_DATA_PATIENCE_NS)
+    const bool is_repeated = (op->req->flags & META_RETRY) || PLANT(META_CUT_SUSPECTED);
+    const bool is_young = env_now_ns() < op->mg->since_ns + META_DATA_PATIENCE_NS;
+    if (!is_repeated || !is_young || PLANT(META_CUT_UNINHERITED))
         return 0;
     const int result = txn_inode(txn, op->req->ino, &inode);
     if (result < 0)
@@ -181,8 +187,9 @@ static may_yield int note_inherited(struct meta_op *op, struct meta_txn *txn)
     const bool cuts = !(row->flags & ATTR_INLINE) && op->req->size < row->size;
     const bool is_outdated = (op->req->flags & META_UNCHANGED) && op->req->change != row->change;
     if (cuts && !is_outdated && check_truncate(op, inode) == 0) {
+        const struct lease_cut cut = {inode->ino, row->truncated, op->req->size};
         lease_rest(&op->service->leases, inode->ino, env_now_ns());
-        lease_cut_begins(&op->service->leases, inode->ino, row->truncated, env_now_ns());
+        lease_cut_begins(&op->service->leases, &cut, env_now_ns());
     }
     return 0;
 }
