@@ -79,11 +79,9 @@ static int finish_output(void)
                                    .fix = "make room there, or send it elsewhere"});
 }
 
-int dispatch(const struct command *commands, size_t count, int argc, char **argv)
+static int run(const struct table *table, int argc, char **argv)
 {
-    const struct table *table = &(struct table){commands, count};
     int words = 1;
-    log_set_level(LOG_WARN); /* what the layers below note is for logs; mount sets its own */
     const char *slash = argc > 0 ? strrchr(argv[0], '/') : NULL;
     if (argc > 0 && strncmp(slash ? slash + 1 : argv[0], "mount.", 6) == 0)
         return mount_helper(argc, argv);
@@ -103,6 +101,12 @@ int dispatch(const struct command *commands, size_t count, int argc, char **argv
         command_find(table->commands, table->count, argc - 1, argv + 1, &words);
     if (!command)
         return argc > 2 && asks_help(argv[2]) ? help(table, 1, argv + 1) : unknown(table, argv[1]);
-    const int exit_code = command_run("claudefs", command, argc - words, argv + words);
+    return command_run("claudefs", command, argc - words, argv + words);
+}
+
+int dispatch(const struct command *commands, size_t count, int argc, char **argv)
+{
+    log_set_level(LOG_WARN); /* what the layers below note is for logs; mount sets its own */
+    const int exit_code = run(&(struct table){commands, count}, argc, argv);
     return exit_code == EX_OK ? finish_output() : exit_code;
 }
