@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: readers hear of a truncation that may have cut data, until it has ended. They hear of no
  * other (meta/op_truncate.c).
- * Method: four scenes. In two, a truncation fails after its cut, and another change passes it. In
- * two, a young primary gets a truncation that waits for a recall.
- * Virtual time; arguments: seeds. */
+ * Method: five scenes. In two, a truncation fails after its cut, and another change passes it. In
+ * two, a young primary gets a truncation that waits for a recall. In one, it gets a truncation of
+ * a user who may not write. Virtual time; arguments: seeds. */
 #include <fcntl.h>
 #include <stdlib.h>
 
@@ -17,6 +17,7 @@
 #include "plain_file.h"
 
 enum { NODES = 3, BYTES = 80 * DATA_BLOCK_BYTES, MIDDLE = BYTES / 2, LEFT = 5000 };
+enum { STRANGER = 1000 };           /* a user, and his group */
 #define MOMENT_NS (200 * NS_PER_MS) /* far less than a lease */
 
 /* A client on a host of its own. */
@@ -169,7 +170,28 @@ static void scene_of_a_recall(struct run *run, uint32_t flags)
     EXPECT(!is_told(run));
 }
 
-enum scene { MODE_PASSES, SIZE_PASSES, REPEATED, FIRST, SCENES };
+/* Who may not write must not make readers wait. */
+static void stranger_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct forger forger = forger_new(run->writer.map);
+    const struct wire_meta_req req = {.ino = client_file_ino(run->writer.file),
+                                      .size = LEFT,
+                                      .uid = STRANGER,
+                                      .gid = STRANGER,
+                                      .flags = META_RETRY | META_WRITES};
+    forger.slot_seq = 1;
+    EXPECT(forger_say(&forger, RPC_TRUNCATE, req) == -EACCES);
+    run->done = true;
+}
+
+static void scene_of_a_stranger(struct run *run)
+{
+    RUN_ON(run->writer.host, stranger_fiber);
+    EXPECT(!is_told(run));
+}
+
+enum scene { MODE_PASSES, SIZE_PASSES, REPEATED, FIRST, REFUSED, SCENES };
 
 static bool play(uint64_t seed, enum scene scene)
 {
@@ -183,6 +205,8 @@ static bool play(uint64_t seed, enum scene scene)
         scene_of_a_failure(run, (struct client_setattr){.valid = META_SET_MODE, .mode = 0600});
     else if (!run->failed && scene == SIZE_PASSES)
         scene_of_a_failure(run, (struct client_setattr){.valid = META_SET_SIZE, .size = MIDDLE});
+    else if (!run->failed && scene == REFUSED)
+        scene_of_a_stranger(run);
     else if (!run->failed)
         scene_of_a_recall(run, scene == REPEATED ? META_RETRY : 0);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
