@@ -113,8 +113,7 @@ static may_yield int renew_source(struct client *client, const struct map_ask *c
     if (meta_call_attr(client, NULL, &meta, &attr) < 0)
         return -ERR_TRUNCATED;
     const struct file_id now = client_inode_object(from, 0);
-    if ((from->attr.flags & (ATTR_INLINE | ATTR_CUTTING)) ||
-        from->attr.size < req->from_offset + req->bytes ||
+    if ((from->attr.flags & ATTR_INLINE) || from->attr.size < req->from_offset + req->bytes ||
         from->attr.place.copies != from->attr.place.before || now.copies != req->from.copies ||
         now.spread != req->from.spread)
         return -ERR_TRUNCATED;

@@ -249,7 +249,7 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
     if (life != inode->attr_life || attr->change != inode->attr.change)
         client_passes_void(inode->client, inode->ino);
     inode->attr = *attr;
-    inode->attr.flags &= ATTR_LASTING | ATTR_LEASED | ATTR_CUTTING;
+    inode->attr.flags &= ATTR_LASTING | ATTR_LEASED;
     inode->unwritten = !(attr->flags & (ATTR_WRITER | ATTR_WRITERS));
     /* A server's grant says the place. A writer that asked for it would wait for its own recall. */
     if (meta->type == RPC_GROW && meta->call.answered_by_epoch != 0 && !PLANT(CLIENT_PLACE_ASKED))

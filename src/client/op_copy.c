@@ -144,8 +144,7 @@ static may_yield int copy_below(void *context, uint64_t end, uint64_t change)
         change == 0 || client_is_past(copy->from->ino) ? 0 : copy->from->client->map_version;
     if (copy->map != 0 && !known_size_in_map(copy->from))
         return -ERR_TRUNCATED;
-    if ((copy->from->attr.flags & ATTR_CUTTING) ||
-        (!is_in_one_class(copy->from) && !PLANT(CLIENT_COPY_HALF_MOVED)))
+    if (!is_in_one_class(copy->from) && !PLANT(CLIENT_COPY_HALF_MOVED))
         return copy_by_hand(copy);
     for (;;) {
         copy->cut = false;

@@ -164,8 +164,8 @@ int client_read_objects(void *objects, uint64_t end, uint64_t change)
     return result;
 }
 
-/* If another client has truncated the file since we learnt its size, we ask again. If a truncation
- * has begun and not ended, we wait for it, but not for ever: its client may have given it up. */
+/* If another client has truncated the file since we learnt its size, we ask again. A move to other
+ * copies cuts before its record (Q3 in meta/relocate.c). We wait for that, but not for ever. */
 int client_below_end(struct client_inode *inode, uint64_t offset, uint64_t end, client_below_fn fn,
                      void *context)
 {
@@ -195,27 +195,15 @@ static may_yield int read_own_piece(void *inode, const struct split_piece *piece
     return cache_read_piece(inode, piece, change, place, ret_payload);
 }
 
-/* A piece that a truncation has cut ends with a zero. */
-static bool may_be_cut(const struct client_data *data)
-{
-    for (uint32_t i = 0; i < data->part_count; i++) {
-        if (buf_slice_data(&data->parts[i])[data->parts[i].bytes - 1] == 0)
-            return true;
-    }
-    return false;
-}
-
 /* For client_below_end. Servers keep truncations only in memory (data/cut.c). If a map has come
  * since we learnt the size, the primary that answered may have missed one. Then the bytes count
- * only if the file is unchanged. A lease shows that, or else a new answer. A truncation
- * that has not ended leaves the file unchanged, but the attributes tell of it. */
+ * only if the file is unchanged. A lease shows that, or else a new answer. */
 static may_yield int read_below(void *objects, uint64_t end, uint64_t change)
 {
     const struct client_objects *read = objects;
     struct client_inode *inode = read->context;
     const struct client *client = inode->client;
     const uint64_t learnt_ns = inode->attr_at_ns;
-    const uint32_t flags = inode->attr.flags;
     int result = client_read_objects(objects, end, change);
     if (result < 0 || change == 0 || client_is_past(inode->ino))
         return result;
@@ -223,8 +211,6 @@ static may_yield int read_below(void *objects, uint64_t end, uint64_t change)
     if (new_map && (client->options.believe_ns || !known_size_now(inode)))
         result = client_inode_refresh(inode);
     if (result == 0 && new_map && inode->attr.change != change)
-        result = -ERR_TRUNCATED;
-    if (result == 0 && ((flags | inode->attr.flags) & ATTR_CUTTING) && may_be_cut(read->data))
         result = -ERR_TRUNCATED;
     if (result < 0)
         client_data_fini(read->data);

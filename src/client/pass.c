@@ -51,7 +51,7 @@ bool client_pass_make(struct client_file *file, struct client_pass *ret_pass)
     if (!view || client_inode_inline(inode) || !known_size(inode) ||               /* P1 */
         client_inode_is_written(inode) || inode->held.writer != CLIENT_READS_ONLY) /* P3 */
         return false;
-    if (!known_size_in_map(inode) || (inode->attr.flags & ATTR_CUTTING))
+    if (!known_size_in_map(inode))
         return false; /* a new primary may have missed a truncation (read_below in op_read.c) */
     inode->passed = true;
     *ret_pass = (struct client_pass){.until_ns = known_size_until_ns(inode),

@@ -19,28 +19,22 @@
  * Each kind is refused after a later one of the other kind. Else a former primary that moves a file
  * would clear the new place after the next one has filled it (Q4 in meta/relocate.c).
  *
- * A truncation cuts the data first, and only then the inode has its new size. Clients read without
+ * The inode has its new size before the data are cut (Y5 in meta/stray.c). But clients read without
  * asking the inode's primary, and nobody waits for reads that are under way. So a read that knows
  * the inode as it was before the truncation is refused: it would find zeroes where the file that
  * the client believes in had bytes. The records of a truncation say so to all members, so the next
  * primary knows. Writes are not looked at: who truncates has the write lease, or had it recalled
  * (I8 in client/client.c).
  *
- * The block at the new end may lie in a bucket that is away. So it is read before anything is cut,
- * and its group is asked before the others (route.c).
+ * The block at the new end may lie in a bucket that is away. So it comes last, and the room of the
+ * others is free in any case.
  *
  * All this is in memory: a member that has restarted or was copied since knows only the truncations
  * after that. It becomes primary only by a new map. So:
  * - A reader checks the inode again after a new map (client/op_read.c).
  * - A copy cannot be taken back. It names the map under which its size was true. A server with a
  *   newer map shares nothing for it, and writes no piece that ends with a zero (copy.c). The
- *   client checks the source again, and repeats the request (client/data_io.c).
- * - Until a truncation has ended, the inode's primary answers with ATTR_CUTTING. A reader then
- *   takes no piece that ends with a zero, and a copy goes through the client. Only this guards a
- *   reader if the inode has changed between two attempts: its change number then looks new here.
- *
- * Limits. The inode's primary has that in memory, too. The next one knows of the truncation only
- * when the mount has asked again. */
+ *   client checks the source again, and repeats the request (client/data_io.c). */
 #include "data/packed.h"
 
 #include "base/crc32c.h"
@@ -50,7 +44,6 @@
 
 enum { CUT_ROWS_MAX = 512, EDGE_ATTEMPTS = 20 };
 #define EDGE_PAUSE_NS  (20 * NS_PER_MS)
-#define EDGE_SLOW_NS   (2 * NS_PER_S)
 #define PUNCHED_BLOCKS DATA_POSITION_END
 #define PUNCHED_HEAD   (DATA_POSITION_END + 1)
 
@@ -233,27 +226,18 @@ static void cut_done(struct data_service *service, uint32_t group, const struct 
         cut_take(service, group, body->file)->order = body->order;
 }
 
-/* The block at a file's new end. 1; 0: it has no bytes that could ever show (restore.c). If it
- * comes from a bucket and that took long, the sender may have told its program of a failure. So
- * nothing is cut: the block goes to flash as it is, for a repetition. */
-static may_yield int read_end(struct data_change *change, struct data_io *io,
-                              const struct edge *edge, struct buf *block)
+/* The block at a file's new end. That of a lost pack has no bytes that could show (restore.c). */
+static may_yield int zero_end(struct data_change *change, struct data_io *io,
+                              const struct edge *edge)
 {
     struct disk_data_pack pack;
-    const int result = read_edge(change, io, edge, block);
-    if (result == 0 || (result < 0 && result != -ERR_CORRUPT_DATA))
+    const int result = zero_edge(change, io, edge);
+    if (result != -ERR_CORRUPT_DATA)
         return result;
     const uint64_t place = io->run_count > 0 ? io->runs[0].extent.block : 0;
     const bool packed = (place & DATA_PACKED) && data_pack_look(change->service, io->group,
                                                                 place & ~DATA_PACKED, &pack) == 1;
-    if (result < 0)
-        return packed && data_pack_is_lost(&pack) ? 0 : result;
-    if (env_now_ns() < change->came_ns + EDGE_SLOW_NS ||
-        map_client_view(change->service->asker.map)->header->bucket_count == 0)
-        return 1;
-    if (packed)
-        (void)write_edge(change, &(struct edge){.position = edge->position}, block); /* or again */
-    return -ERR_BUSY;
+    return packed && data_pack_is_lost(&pack) ? 0 : result;
 }
 
 static may_yield int truncate_object(struct data_service *service,
@@ -275,23 +259,18 @@ static may_yield int truncate_object(struct data_service *service,
         return result;
     }
     struct data_io *io = data_io_take(service);
-    struct buf *block = buf_new(DATA_BLOCK_BYTES);
     const struct edge rest = {first, edge, DATA_BLOCK_BYTES, DATA_PROGRESS_DONE};
     const uint64_t whole = first + (edge != 0), kept = MIN(body->room, DATA_POSITION_END);
-    const int has_edge = edge != 0 ? read_end(&change, io, &rest, block) : 0;
-    if (has_edge >= 0 && body->order != 0) {
+    if (body->order != 0) {
         data_cut_note(service, request->header->group, body->file, body->change);
         change.truncated = body->change;
     }
-    result = has_edge < 0
-                 ? has_edge
-                 : cut_blocks(&change, io, DISK_DATA_CLEAR, whole, kept, DATA_PROGRESS_DONE);
+    result = cut_blocks(&change, io, DISK_DATA_CLEAR, whole, kept, DATA_PROGRESS_DONE);
     if (result == 0)
         result = cut_blocks(&change, io, DISK_DATA_CUT, MAX(whole, kept), DATA_POSITION_END,
                             DATA_PROGRESS_DONE);
-    if (result == 0 && has_edge && !PLANT(DATA_EDGE_KEPT))
-        result = write_edge(&change, &rest, block);
-    buf_put(block);
+    if (result == 0 && edge != 0 && !PLANT(DATA_EDGE_KEPT))
+        result = zero_end(&change, io, &rest);
     data_io_give(service, io);
     if (result == 0) /* a replica that has lost the group may have found no rows to cut */
         result = group_find_serving(service->host, MAP_GROUP_DATA, request->header->group,

@@ -109,7 +109,6 @@ struct data_request {
     uint32_t offset;
     uint32_t bytes;
     struct file_id from;    /* OBJ_COPY: the same place of that file; holes stay holes, */
-    uint64_t from_change;   /* and its change number; 0: copy also what a truncation is cutting */
     uint32_t from_snapshot; /* as it sees them; 0: as they are */
     bool old;               /* OBJ_COPY: with OBJ_OLD */
     struct data_order order;
@@ -122,19 +121,13 @@ struct data_request {
  * before the object's slot went to this group. The caller's client has to ask again. */
 may_yield must_check int data_call(struct map_asker *asker, const struct data_request *request,
                                    struct buf_slice payload, uint64_t deadline_ns);
-/* A file, and its change number as the caller knows it: -ERR_TRUNCATED if a later truncation has
- * cut what is asked for. 0: that does not matter. */
-struct data_looked {
-    struct file_id id;
-    uint64_t change;
-};
 /* The blocks of one object from a block of the file on, promised ones too, as OBJ_MAP tells them
  * (there may be more behind OBJ_RUNS_MAX runs). Returns how many runs. Errors as data_call. */
-may_yield must_check int data_map_object(struct map_asker *asker, const struct data_looked *file,
+may_yield must_check int data_map_object(struct map_asker *asker, struct file_id file,
                                          uint64_t from, uint64_t deadline_ns,
                                          struct wire_obj_run runs[OBJ_RUNS_MAX]);
 /* The first object of the file, from index on, that has any blocks; UINT32_MAX: there is none. */
-may_yield must_check int data_next_object(struct map_asker *asker, const struct data_looked *file,
+may_yield must_check int data_next_object(struct map_asker *asker, struct file_id file,
                                           uint32_t index, uint64_t deadline_ns,
                                           uint32_t *ret_index);
 /* Remove the data of a file from from_offset on, in all data groups that hold some. size: its size

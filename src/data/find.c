@@ -10,7 +10,7 @@ enum { ASK_WIDTH = 32 };
 
 struct search {
     struct map_asker *asker;
-    struct data_looked file;
+    struct file_id file;
     uint64_t from; /* block of the file, */
     uint64_t stop; /* and the first that does not count; 0: all do */
     uint64_t deadline_ns;
@@ -23,11 +23,10 @@ static may_yield int ask_group(const struct search *search, uint32_t group,
                                struct wire_obj_run runs[OBJ_RUNS_MAX])
 {
     const struct wire_obj_req body = {
-        .file = search->file.id,
+        .file = search->file,
         .index = (uint32_t)(search->from / DATA_OBJECT_BLOCKS),
         .offset = (uint32_t)(search->from % DATA_OBJECT_BLOCKS) * DATA_BLOCK_BYTES,
         .flags = OBJ_ROOM,
-        .change = search->file.change,
         .room = search->stop,
     };
     struct map_ask ask = {
@@ -52,16 +51,16 @@ static may_yield int ask_group(const struct search *search, uint32_t group,
     return result;
 }
 
-int data_map_object(struct map_asker *asker, const struct data_looked *file, uint64_t from,
+int data_map_object(struct map_asker *asker, struct file_id file, uint64_t from,
                     uint64_t deadline_ns, struct wire_obj_run runs[OBJ_RUNS_MAX])
 {
     uint32_t group, index = (uint32_t)(from / DATA_OBJECT_BLOCKS);
     const struct search search = {.asker = asker,
-                                  .file = *file,
+                                  .file = file,
                                   .from = from,
                                   .stop = (index + 1ull) * DATA_OBJECT_BLOCKS,
                                   .deadline_ns = deadline_ns};
-    int result = map_wait_object(asker->map, file->id, index, deadline_ns, &group);
+    int result = map_wait_object(asker->map, file, index, deadline_ns, &group);
     return result < 0 ? result : ask_group(&search, group, runs);
 }
 
@@ -74,7 +73,7 @@ static may_yield int find_in_group(void *context, uint32_t index)
     return MIN(result, 0);
 }
 
-int data_next_object(struct map_asker *asker, const struct data_looked *file, uint32_t index,
+int data_next_object(struct map_asker *asker, struct file_id file, uint32_t index,
                      uint64_t deadline_ns, uint32_t *ret_index)
 {
     struct wire_obj_run runs[OBJ_RUNS_MAX];
@@ -84,9 +83,9 @@ int data_next_object(struct map_asker *asker, const struct data_looked *file, ui
     if (result != 0)
         return MIN(result, 0); /* there it is, as in most files */
     const struct map_view *view = map_client_view(asker->map);
-    const struct map_class class = *map_view_class(view, file->id.copies);
+    const struct map_class class = *map_view_class(view, file.copies);
     struct search search = {.asker = asker,
-                            .file = *file,
+                            .file = file,
                             .from = from,
                             .deadline_ns = deadline_ns,
                             .groups = mem_alloc(class.count * sizeof search.groups[0]),

@@ -74,7 +74,7 @@ static may_yield int call(const struct routed *routed)
     return durable ? call_durably(routed) : call_until_done(routed, &life);
 }
 
-/* A copy goes on where a bucket has held it up (fetch.c). Truncations do not use this: their mount
+/* A copy goes on where a bucket has held it up (fetch.c). Cuts do not use this: the next growth
  * repeats them, and the inode is not locked in between. */
 static may_yield int call_patiently(const struct routed *routed)
 {
@@ -104,7 +104,6 @@ int data_call(struct map_asker *asker, const struct data_request *request, struc
     };
     if (request->type == RPC_OBJ_COPY) {
         routed.body.from_offset = (uint64_t)request->index * OBJECT_BYTES + request->offset;
-        routed.body.from_change = request->from_change;
         routed.body.from_cap.snapshot = request->from_snapshot;
         routed.body.flags = OBJ_SPARSE | (request->old ? OBJ_OLD : 0);
     }
@@ -170,15 +169,18 @@ static bool are_served(const struct map_view *view, const uint32_t *groups, uint
 struct cuts {
     struct routed routed; /* of all, but for the group */
     const uint32_t *groups;
-    uint32_t done; /* one of them, or 0 */
+    int error; /* the first one */
 };
 
+/* The others free their room also if one fails. */
 static may_yield int cut_group(void *context, uint32_t index)
 {
-    const struct cuts *cuts = context;
+    struct cuts *cuts = context;
     struct routed routed = cuts->routed;
     routed.group = cuts->groups[index];
-    return routed.group == cuts->done ? 0 : call(&routed);
+    const int result = call(&routed);
+    cuts->error = cuts->error < 0 ? cuts->error : result;
+    return 0;
 }
 
 int data_truncate_file(struct map_asker *asker, const struct data_truncation *truncation,
@@ -206,10 +208,6 @@ int data_truncate_file(struct map_asker *asker, const struct data_truncation *tr
                         }};
     int result =
         map_wait_object(asker->map, truncation->file, first, deadline_ns, &cuts.routed.group);
-    if (result == 0 && from_offset % DATA_BLOCK_BYTES != 0) { /* its last block may fail (cut.c) */
-        cuts.done = cuts.routed.group;
-        result = call(&cuts.routed);
-    }
     if (result < 0)
         return result;
     uint32_t count;
@@ -222,5 +220,5 @@ int data_truncate_file(struct map_asker *asker, const struct data_truncation *tr
     else
         result = gather_each(count, width, cut_group, &cuts);
     mem_free(groups);
-    return result;
+    return result < 0 ? result : cuts.error;
 }

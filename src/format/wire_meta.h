@@ -54,7 +54,7 @@ enum wire_attr_flags {
     ATTR_APPEND_ONLY = 2048,
     ATTR_SPLIT = 4096, /* these are of one shard of a directory (meta/shard.c); place: all shards */
     ATTR_STRAYS = 8192,   /* objects may have bytes behind the end: send META_GAP (meta/stray.c) */
-    ATTR_CUTTING = 16384, /* of answers only: a truncation has begun, and not ended (data/cut.c) */
+    ATTR_CUTTING = 16384, /* no longer sent; level 2 has the number */
 };
 #define ATTR_FIXED (ATTR_IMMUTABLE | ATTR_APPEND_ONLY)
 /* What is true of the inode, whoever asks. */

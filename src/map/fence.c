@@ -35,8 +35,8 @@
  * that it is down, and its lease is over then; its next process serves only by a map that names it,
  * which has the fence. A server that is silent holds up a fence for as long as its lease.
  *
- * Limits. MAP_FENCES_MAX clients at a time. A client could lie about its version. A truncation that
- * a data group holds up (meta/op_truncate.c) holds up a fence, too, for some 9 s at most.
+ * Limits. MAP_FENCES_MAX clients at a time. A client could lie about its version. A cut that
+ * a data group holds up (meta/stray.c) holds up a fence, too, for some 9 s at most.
  *
  * Not here. What a client believes without asking a server ends by its own clock. Who grants waits
  * for that. test/model/fence.pml has explored all this. */

@@ -37,10 +37,6 @@
  *     changes something there, or reads what is not in the feed: objects, extended attributes, the
  *     heir of a name. To look, and to keep its books, it need not: a step that has not arrived is a
  *     change that a program makes afterwards. All marks of a batch have the same stamp.
- * F8. A truncation cuts the bytes durably before it changes the inode, and may end halfway. So it
- *     first has a mark in a record of its own on media. It keeps the lock until the cut has ended.
- *
- * Limits. A request of a failed cut may arrive after the other site has fetched the bytes.
  *
  * Not here. What travels, and who wins: site/. */
 #include "meta/feed.h"
@@ -261,25 +257,6 @@ void feed_mark(struct meta_txn *txn)
         if (txn->dentries[i].was != txn->dentries[i].row.ino)
             mark_name(txn, &txn->dentries[i]);
     }
-}
-
-int feed_mark_cut(struct meta_txn *txn, const struct txn_inode *inode)
-{
-    const struct disk_mark row = {.stamp = FEED_NOW, .volume = inode->row.volume};
-    struct store_batch batch;
-    struct meta_key key;
-    uint64_t seq;
-    if (!is_fed(txn, inode) || PLANT(SITE_CUT_UNMARKED))
-        return 0;
-    assert(txn->begun && inode->group == txn->mg->id);
-    key_feed(&key, inode->group, inode->ino, FEED_ROW_MARK + FEED_DATA);
-    store_batch_init(&batch);
-    store_batch_put(&batch, key_slice(&key), slice_of(&row, sizeof row));
-    int result = meta_append(txn->mg, &batch, &seq);
-    store_batch_fini(&batch);
-    if (result == 0)
-        result = meta_wait(txn->mg, seq);
-    return result < 0 ? result : group_flush(txn->mg->group);
 }
 
 int feed_lease_begins(struct meta_txn *txn, struct txn_inode *inode)

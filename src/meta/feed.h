@@ -24,9 +24,6 @@ bool feed_lease_is_doubtful(const struct meta_group *mg, const struct feed_rows 
 
 /* At the commit: add the marks for what the transaction changes. */
 void feed_mark(struct meta_txn *txn);
-/* A bound transaction is about to cut the inode's objects (F8). The mark stays if it is aborted.
- * Errors of meta_append, meta_wait and group_flush. */
-may_yield must_check int feed_mark_cut(struct meta_txn *txn, const struct txn_inode *inode);
 /* Nobody has the inode's write lease, and somebody gets it (F2). Errors of feed_read. */
 may_yield must_check int feed_lease_begins(struct meta_txn *txn, struct txn_inode *inode);
 /* Somebody joins a write lease or takes it over. The flush of its grant may be under way (F2). */

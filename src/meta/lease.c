@@ -54,7 +54,7 @@
  * waits until they have all ended before anybody else changes what they may cover (stranger.c).
  *
  * Limits. A lease costs 64 bytes for a second, so does what was told. A rest does for two,
- * a session that has left or lost its connection for one, and a truncation for CUT_NS. */
+ * and a session that has left or lost its connection for one. */
 #include "meta/lease.h"
 
 #include "base/assert.h"
@@ -62,8 +62,6 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "meta/meta_internal.h"
-
-#define CUT_NS (2 * META_DATA_PATIENCE_NS)
 
 struct lease {
     struct htable_node node; /* in leases->rows */
@@ -88,7 +86,6 @@ struct lease_mark {
     struct list link;        /* in marks->by_age */
     uint64_t key;
     uint64_t until_ns;
-    uint64_t size; /* of cuts: the least one that the file may have been cut to */
 };
 
 static void marks_init(struct lease_marks *marks)
@@ -131,7 +128,7 @@ static uint64_t marks_until_ns(const struct lease_marks *marks, uint64_t key)
     return mark ? mark->until_ns : 0;
 }
 
-static struct lease_mark *marks_set(struct lease_marks *marks, uint64_t key, uint64_t until_ns)
+static void marks_set(struct lease_marks *marks, uint64_t key, uint64_t until_ns)
 {
     struct lease_mark *mark = marks_find(marks, key);
     if (mark) {
@@ -143,7 +140,6 @@ static struct lease_mark *marks_set(struct lease_marks *marks, uint64_t key, uin
     }
     mark->until_ns = until_ns;
     list_push_back(&marks->by_age, &mark->link);
-    return mark;
 }
 
 void leases_init(struct leases *leases)
@@ -154,7 +150,6 @@ void leases_init(struct leases *leases)
     htable_init(&leases->told);
     list_init(&leases->told_by_age);
     marks_init(&leases->rests);
-    marks_init(&leases->cuts);
     marks_init(&leases->left);
     marks_init(&leases->away);
 }
@@ -180,7 +175,6 @@ void leases_fini(struct leases *leases)
     while (!list_empty(&leases->told_by_age))
         told_free(leases, list_first(&leases->told_by_age, struct lease_told, link));
     marks_fini(&leases->rests);
-    marks_fini(&leases->cuts);
     marks_fini(&leases->left);
     marks_fini(&leases->away);
     htable_fini(&leases->rows);
@@ -230,7 +224,6 @@ static void drop_ended(struct leases *leases, uint64_t now_ns)
     }
     for (uint32_t i = 0; i < 2; i++) {
         (void)marks_drop(&leases->rests, now_ns);
-        (void)marks_drop(&leases->cuts, now_ns);
         (void)marks_drop(&leases->left, now_ns);
         (void)marks_drop(&leases->away, now_ns);
     }
@@ -375,43 +368,6 @@ void lease_rest(struct leases *leases, uint64_t ino, uint64_t now_ns)
 {
     drop_ended(leases, now_ns);
     marks_set(&leases->rests, ino, now_ns + LEASE_REST_NS);
-}
-
-static uint64_t cut_key(uint64_t ino, uint64_t last)
-{
-    return hash_u64(ino) + last;
-}
-
-/* The note of an unfinished truncation that cuts more than this one, or NULL. */
-static const struct lease_mark *deeper_cut(const struct leases *leases, const struct lease_cut *cut,
-                                           uint64_t now_ns)
-{
-    const struct lease_mark *mark = marks_find(&leases->cuts, cut_key(cut->ino, cut->last));
-    return mark && now_ns < mark->until_ns && mark->size < cut->size ? mark : NULL;
-}
-
-void lease_cut_begins(struct leases *leases, const struct lease_cut *cut, uint64_t now_ns)
-{
-    drop_ended(leases, now_ns);
-    const struct lease_mark *deeper = deeper_cut(leases, cut, now_ns);
-    const uint64_t size = deeper ? deeper->size : cut->size;
-    marks_set(&leases->cuts, cut_key(cut->ino, cut->last), now_ns + CUT_NS)->size = size;
-}
-
-void lease_cut_may_end(struct leases *leases, const struct lease_cut *cut, uint64_t next,
-                       uint64_t now_ns)
-{
-    const struct lease_mark *deeper = deeper_cut(leases, cut, now_ns);
-    struct lease_mark *earlier = marks_find(&leases->cuts, cut_key(cut->ino, next));
-    if (deeper && !PLANT(META_CUT_FORGOTTEN))
-        marks_set(&leases->cuts, cut_key(cut->ino, next), deeper->until_ns)->size = deeper->size;
-    else if (earlier)
-        earlier->until_ns = 0; /* left by an attempt that did not end */
-}
-
-bool lease_is_cutting(const struct leases *leases, uint64_t ino, uint64_t last, uint64_t now_ns)
-{
-    return now_ns < marks_until_ns(&leases->cuts, cut_key(ino, last));
 }
 
 void lease_leave(struct leases *leases, uint64_t session, uint64_t now_ns)

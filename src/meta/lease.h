@@ -48,7 +48,6 @@ struct leases {
     struct htable told; /* struct lease_told, by item: whose holders know */
     struct list told_by_age;
     struct lease_marks rests; /* by inode */
-    struct lease_marks cuts;  /* by inode and its field truncated */
     struct lease_marks left;  /* by session: its leases that end by that time do not count */
     struct lease_marks away; /* by session: it has lost its connection, and no grant lasts longer */
 };
@@ -90,22 +89,6 @@ uint32_t lease_holders(const struct leases *leases, const struct lease_item *ite
 /* No new leases on the inode for a while: it is about to be changed while others look at it. */
 void lease_rest(struct leases *leases, uint64_t ino, uint64_t now_ns);
 bool lease_rests(const struct leases *leases, uint64_t ino, uint64_t now_ns);
-
-/* An attempt of a truncation. */
-struct lease_cut {
-    uint64_t ino;
-    uint64_t last; /* the field truncated of its row: only the end of a truncation changes that */
-    uint64_t size; /* the new one, in bytes */
-};
-
-/* It may cut data from now on. The note lasts longer than an attempt and the pause before the next
- * one. */
-void lease_cut_begins(struct leases *leases, const struct lease_cut *cut, uint64_t now_ns);
-/* If it ends, the field truncated becomes next. The note of an unfinished truncation that cuts more
- * then stays, for the rest of its time. Call this under the inode's lock, and first. */
-void lease_cut_may_end(struct leases *leases, const struct lease_cut *cut, uint64_t next,
-                       uint64_t now_ns);
-bool lease_is_cutting(const struct leases *leases, uint64_t ino, uint64_t last, uint64_t now_ns);
 /* All holders but one that lease_holders named at began_ns have been told, or their leases have
  * ended. */
 void lease_told(struct leases *leases, const struct lease_item *item, uint64_t but,

@@ -148,36 +148,13 @@ static void leaving(void **state)
     leases_fini(&leases);
 }
 
-/* Truncations that end do not prolong the note of one that has failed. */
-static void cuts(void **state)
-{
-    struct leases leases;
-    struct lease_cut cut = {.ino = 1, .size = 10};
-    uint64_t now_ns = NS_PER_S;
-    const uint64_t end_ns = now_ns + 2 * META_DATA_PATIENCE_NS;
-    leases_init(&leases);
-    lease_cut_begins(&leases, &cut, now_ns);
-    for (cut.size = 100; now_ns < end_ns + 5 * NS_PER_S; now_ns += NS_PER_S) {
-        lease_cut_may_end(&leases, &cut, cut.last + 1, now_ns);
-        lease_cut_begins(&leases, &cut, now_ns);
-        assert_true(lease_is_cutting(&leases, 1, cut.last, now_ns));
-        assert_int_equal(lease_is_cutting(&leases, 1, ++cut.last, now_ns), now_ns < end_ns);
-    }
-    /* Both fail, and the one that cuts more is repeated. */
-    const struct lease_cut deeper = {1, cut.last, 10};
-    lease_cut_begins(&leases, &deeper, now_ns);
-    lease_cut_may_end(&leases, &cut, cut.last + 1, now_ns);
-    lease_cut_begins(&leases, &cut, now_ns);
-    lease_cut_may_end(&leases, &deeper, cut.last + 1, now_ns);
-    assert_false(lease_is_cutting(&leases, 1, cut.last + 1, now_ns));
-    leases_fini(&leases);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(against_a_model), cmocka_unit_test(ends), cmocka_unit_test(rests),
-        cmocka_unit_test(leaving),         cmocka_unit_test(cuts),
+        cmocka_unit_test(against_a_model),
+        cmocka_unit_test(ends),
+        cmocka_unit_test(rests),
+        cmocka_unit_test(leaving),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -384,8 +384,6 @@ void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *ro
         op->rep.attr.flags |= ATTR_WRITERS;
     else if (row->writer == op->req->session)
         op->rep.attr.flags |= ATTR_WRITER;
-    if (lease_is_cutting(&op->service->leases, ino, row->truncated, env_now_ns()))
-        op->rep.attr.flags |= ATTR_CUTTING;
     op->rep.ahead = S_ISREG(row->mode) ? row->ahead : 0;
     op->rep.grants = S_ISREG(row->mode) ? row->grants : 0;
 }
@@ -462,6 +460,8 @@ static may_yield int reply_again(struct meta_op *op, const struct disk_request *
     uint64_t ino = done->attr.ino;
     if (meta_group_of_ino(op->service, ino, &group) < 0 || group != op->mg->id)
         return 0;
+    if (done->type == RPC_TRUNCATE)
+        strays_cut_again(op);
     const bool opens =
         done->type == RPC_CREATE || done->type == RPC_TMPFILE || done->type == RPC_FEED_STEP;
     const int result = opens && (op->req->flags & META_OPEN) ? open_again(op, ino) : 0;
@@ -492,6 +492,7 @@ static void undo_attempt(struct meta_op *op)
     op->rep = (struct wire_meta_rep){0};
     op->tail.bytes = 0;
     op->leased_count = 0;
+    op->cut.end = 0;
 }
 
 /* The verb's name is locked, and the answer tells what it means now. */
@@ -657,6 +658,8 @@ static may_yield int change_once(struct meta_op *op, const struct meta_verb *ver
         result = ancestors_check(op, verb);
     if (result == 0)
         result = change(op, verb);
+    if (result == 0 && op->cut.end != 0)
+        strays_cut_left(op);
     int waited = await_change(op); /* M4: failures, too */
     meta_replay_end(replay);
     if (waited < 0 && result == 0)

@@ -20,6 +20,13 @@ struct op_past {
     bool foreign;   /* another volume begins there */
 };
 
+/* What a truncation leaves behind the file's new end (stray.c). */
+struct op_cut {
+    uint64_t end;     /* its bytes reach so far; 0: there are none */
+    uint32_t life;    /* of the row before, */
+    bool was_cutting; /* and its DISK_INODE_CUTTING */
+};
+
 struct meta_op {
     struct meta_service *service;
     struct meta_group *mg;
@@ -41,6 +48,7 @@ struct meta_op {
     struct file_time now; /* wall clock: the times that this attempt sets */
     struct wire_meta_rep rep;
     struct op_past past; /* if the request names a snapshot */
+    struct op_cut cut;
     struct peer_bytes tail;
     uint64_t leased[OP_LEASES_MAX]; /* inodes on which the answer grants a lease */
     uint32_t leased_count;
@@ -256,32 +264,6 @@ may_yield must_check int op_inherit_acl(struct meta_op *op, struct meta_txn *txn
 /* The inode has a new mode: its list, too. */
 may_yield must_check int op_acl_mode(struct meta_op *op, struct meta_txn *txn,
                                      struct txn_inode *inode);
-/* The data are changed before the inode's row. So everybody else has to forget the old one first,
- * and nobody gets a lease until the change has happened. -ERR_LEASED: begin anew. */
-must_check int op_begin_to_show(struct meta_op *op, struct meta_txn *txn,
-                                const struct txn_inode *inode);
-/* Change the size, with data and times (op_truncate.c). */
-may_yield must_check int op_resize(struct meta_op *op, struct meta_txn *txn,
-                                   struct txn_inode *inode, uint64_t size);
-/* Would the file's bytes be in objects if it had this size? */
-static inline bool op_needs_objects(const struct disk_inode *row, uint64_t size)
-{
-    return !(row->flags & ATTR_INLINE) || size > META_INLINE_MAX;
-}
-/* 0, -EISDIR, -EINVAL: no regular file. */
-must_check int op_check_file(const struct disk_inode *row);
-/* A client will write to the objects of an empty file: remove what a move of inline data that was
- * given up may have left there. */
-may_yield must_check int op_clean_objects(struct meta_op *op, struct txn_inode *inode);
-/* Move inline data to object 0 (op_truncate.c); size stays. */
-may_yield must_check int op_spill(struct meta_op *op, struct meta_txn *txn,
-                                  struct txn_inode *inode);
-/* Read the inode's inline data, under its lock, into data, which has META_INLINE_MAX bytes. The
- * rest is zeroed. */
-may_yield must_check int op_inline_load(struct meta_txn *txn, const struct txn_inode *inode,
-                                        uint8_t *data);
-void op_inline_store(struct meta_txn *txn, const struct txn_inode *inode, const uint8_t *data,
-                     uint32_t bytes);
 
 /* The functions of all verbs (format/verb_table.h). */
 #define VERB_READ(name) may_yield int op_##name(struct meta_op *op)

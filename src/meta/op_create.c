@@ -4,7 +4,7 @@
 
 #include "base/plant.h"
 #include "meta/clone.h"
-#include "meta/op.h"
+#include "meta/op_file.h"
 #include "meta/orphan.h"
 #include "meta/quota.h"
 #include "meta/writer.h"

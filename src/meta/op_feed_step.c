@@ -21,6 +21,7 @@
 #include "meta/relocate.h"
 #include "meta/trash.h"
 #include "meta/writer.h"
+#include "meta/op_file.h"
 
 struct note {
     struct wire_feed_note head;

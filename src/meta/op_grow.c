@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* GROW: a file's new size, once its bytes are in the objects; where these are; and write leases
  * (writer.c). */
-#include "meta/op.h"
+#include "meta/op_file.h"
 #include "meta/quota.h"
 #include "meta/stray.h"
 #include "meta/writer.h"

@@ -6,19 +6,19 @@
  * the flag and deletes the inline row. If that record never comes, the object is overwritten by the
  * next move: the whole of META_INLINE_MAX is written each time, so nothing old shows. Bytes that
  * were fsynced while the file was inline must survive the death of all nodes, and the client does
- * not know that the data group has them now. So the object is durable before the record is made. A
- * truncation does the same: if the new size survived the death of all nodes and the cut of the data
- * did not, the old bytes would show when the file grows.
+ * not know that the data group has them now. So the object is durable before the record is made.
+ *
+ * A truncation is one record, which has the new size. The bytes behind that are strays from then
+ * on, and are cut before the answer (Y5 in stray.c).
  *
  * Limits. The deletion of an inline file asks no group of data. So the block of a move that was
  * given up outlives the file, for a day at most (data/lost.c). */
 #include <sys/stat.h>
 
-#include "base/plant.h"
 #include "data/data.h"
 #include "meta/clone.h"
 #include "meta/feed.h"
-#include "meta/op.h"
+#include "meta/op_file.h"
 #include "meta/recall.h"
 #include "meta/relocate.h"
 #include "meta/stray.h"
@@ -111,7 +111,6 @@ int op_begin_to_show(struct meta_op *op, struct meta_txn *txn, const struct txn_
 
 int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode, uint64_t size)
 {
-    struct meta_service *service = op->service;
     int result = 0;
     writer_changes(inode);
     inode->marks |= size != inode->row.size ? FEED_BIT(FEED_DATA) : 0;
@@ -127,32 +126,12 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
         return size == inode->row.size ? 0 : resize_inline(txn, inode, size);
     uint64_t end = MAX(inode->row.size, inode->row.promised);
     if (size <= inode->row.size && size < end) { /* also room behind the end goes, as elsewhere */
-        const struct data_truncation truncation = {
-            .from_offset = size,
-            .size = end,
-            .order = meta_data_order(op->mg),
-            .change = inode->row.change + 1, /* op_touch follows */
-            .durable = true,
-        };
-        const struct lease_cut cut = {inode->ino, inode->row.truncated, size};
-        inode->row.truncated = truncation.change;
-        result = op_begin_to_show(op, txn, inode);
-        if (result == 0)
-            result = op_bind(op, txn);
-        if (result == 0)
-            lease_cut_may_end(&service->leases, &cut, truncation.change, env_now_ns());
-        if (result == 0 && size < inode->row.size) {
-            lease_cut_begins(&service->leases, &cut, env_now_ns());
-            result = feed_mark_cut(txn, inode);
-        }
-        if (result < 0)
-            return result;
+        inode->row.truncated = inode->row.change + 1; /* op_touch follows */
         inode->row.promised = 0;
-        result = relocate_truncate(service, inode, &truncation);
+        strays_leave(op, inode, end);
     }
-    if (result == 0)
-        inode->row.size = size;
-    return result;
+    inode->row.size = size;
+    return 0;
 }
 
 static bool has_lost_names(const struct disk_inode *row)
@@ -170,37 +149,11 @@ static may_yield int check_truncate(struct meta_op *op, const struct txn_inode *
     return result < 0 ? result : op_check_open(op, inode->ino, &inode->row, CRED_WRITE);
 }
 
-/* The former primary may have cut the data for this request. So readers must hear of it now: the
- * request may wait for a recall, and other changes may pass it meanwhile (data/cut.c). A first
- * attempt gets no such note. A recall may wait for a read, which waits for the note to end. */
-static may_yield int note_inherited(struct meta_op *op, struct meta_txn *txn)
-{
-    struct txn_inode *inode;
-    const bool is_repeated = (op->req->flags & META_RETRY) || PLANT(META_CUT_SUSPECTED);
-    const bool is_young = env_now_ns() < op->mg->since_ns + META_DATA_PATIENCE_NS;
-    if (!is_repeated || !is_young || PLANT(META_CUT_UNINHERITED))
-        return 0;
-    const int result = txn_inode(txn, op->req->ino, &inode);
-    if (result < 0)
-        return result;
-    const struct disk_inode *row = &inode->row;
-    const bool cuts = !(row->flags & ATTR_INLINE) && op->req->size < row->size;
-    const bool is_outdated = (op->req->flags & META_UNCHANGED) && op->req->change != row->change;
-    if (cuts && !is_outdated && check_truncate(op, inode) == 0) {
-        const struct lease_cut cut = {inode->ino, row->truncated, op->req->size};
-        lease_rest(&op->service->leases, inode->ino, env_now_ns());
-        lease_cut_begins(&op->service->leases, &cut, env_now_ns());
-    }
-    return 0;
-}
-
 may_yield int op_truncate(struct meta_op *op, struct meta_txn *txn)
 {
     struct txn_inode *inode;
     int result = op_check_busy(op); /* nothing is locked yet */
     if (result >= 0)
-        result = note_inherited(op, txn);
-    if (result == 0)
         result = writer_lock(op, txn, &inode);
     if (result == 0)
         result = check_truncate(op, inode);

@@ -25,10 +25,7 @@
  *     truncations are, and servers of data refuse the older one (data/cut.c).
  * Q5. Objects are made only where the row says that some may be. So the row changes first, in a
  *     transaction of its own, and is on media before the first step.
- * Q6. A truncation cuts the data before the inode has its new size, and may have been given up in
- *     between. Until it is repeated, servers of data refuse to read what it has cut (data/cut.c).
- *     Nobody would refuse that of a copy, so the file moves later.
- * Q7. The row says on media that all has moved, before the old objects go. Else a cold start could
+ * Q6. The row says on media that all has moved, before the old objects go. Else a cold start could
  *     bring back a row that names them.
  *
  * Crash cases. A step is done again, since the row did not change. So is the cleaning.
@@ -42,7 +39,7 @@
 #include "base/plant.h"
 #include "group/job.h"
 #include "meta/clone.h"
-#include "meta/op.h"
+#include "meta/op_file.h"
 #include "meta/orphan.h"
 #include "meta/writer.h"
 
@@ -114,22 +111,15 @@ int relocate_delete(struct meta_service *service, struct file_id file,
     return result;
 }
 
-/* Q6 */
-static uint64_t known_change(const struct meta_op *op, const struct txn_inode *inode)
-{
-    return op->waits ? inode->row.change : 0;
-}
-
 /* What was promised in the old object is promised in the new one. */
 static may_yield int keep_room(struct meta_op *op, const struct data_request *copy)
 {
     uint64_t deadline_ns = env_now_ns() + META_DATA_PATIENCE_NS;
-    const struct data_looked old = {copy->from, copy->from_change};
     uint64_t at = (uint64_t)copy->index * OBJECT_BLOCKS;
     struct wire_obj_run runs[OBJ_RUNS_MAX];
     int count = OBJ_RUNS_MAX, result = 0;
     while (result == 0 && count == OBJ_RUNS_MAX) {
-        count = data_map_object(&op->service->asker, &old, at, deadline_ns, runs);
+        count = data_map_object(&op->service->asker, copy->from, at, deadline_ns, runs);
         result = MIN(count, 0);
         for (int i = 0; i < count && result == 0; i++) {
             const struct data_request room = {
@@ -161,7 +151,6 @@ static may_yield int copy_object(struct meta_op *op, const struct txn_inode *ino
         .order = meta_data_order(op->mg), /* Q4 */
     };
     request.from = old_place(inode);
-    request.from_change = known_change(op, inode);
     int result = data_call(&op->service->asker, &request, nothing, deadline_ns);
     if (result == 0 && inode->row.promised > (uint64_t)index * OBJECT_BYTES)
         result = keep_room(op, &request);
@@ -191,7 +180,6 @@ static may_yield int clear_ahead(struct meta_op *op, const struct txn_inode *ino
 static may_yield int move_some(struct meta_op *op, struct txn_inode *inode)
 {
     struct disk_inode *row = &inode->row;
-    const struct data_looked old = {.id = old_place(inode), .change = known_change(op, inode)};
     uint64_t end = div_up(MAX(row->size, row->promised), (uint64_t)OBJECT_BYTES);
     uint32_t at = row->place.moved;
     int result = at == 0 ? group_flush(op->mg->group) : 0; /* Q5 */
@@ -199,7 +187,8 @@ static may_yield int move_some(struct meta_op *op, struct txn_inode *inode)
         uint64_t deadline_ns = env_now_ns() + META_DATA_PATIENCE_NS;
         uint32_t next = at;
         if (at < end)
-            result = data_next_object(&op->service->asker, &old, at, deadline_ns, &next);
+            result =
+                data_next_object(&op->service->asker, old_place(inode), at, deadline_ns, &next);
         if (result == 0 && next != at && !PLANT(META_MOVED_ONTO_OLD))
             result = clear_ahead(op, inode, at, end);
         at = next;
@@ -213,14 +202,15 @@ static may_yield int move_some(struct meta_op *op, struct txn_inode *inode)
             at = UINT32_MAX;
     }
     row->place.moved = at;
-    return result == -ERR_TRUNCATED ? -ERR_BUSY : result;
+    return result;
 }
 
 /* All has moved. */
 static may_yield int clean(struct meta_op *op, struct txn_inode *inode)
 {
     struct file_place *place = &inode->row.place;
-    uint64_t end = MAX(inode->row.size, inode->row.promised);
+    const uint64_t end = orphan_has_strays(&inode->row) ? META_FILE_SIZE_MAX
+                                                        : MAX(inode->row.size, inode->row.promised);
     const struct data_truncation truncation = {
         .file = old_place(inode),
         .size = MAX(end, (uint64_t)META_INLINE_MAX),
@@ -228,7 +218,7 @@ static may_yield int clean(struct meta_op *op, struct txn_inode *inode)
         .change = inode->row.change + 1, /* Q3 */
         .durable = true,
     };
-    const int result = PLANT(META_MOVED_UNFLUSHED) ? 0 : group_flush(op->mg->group); /* Q7 */
+    const int result = PLANT(META_MOVED_UNFLUSHED) ? 0 : group_flush(op->mg->group); /* Q6 */
     place_settle(place);
     if (result < 0 || PLANT(META_MOVED_LEFT))
         return result;

@@ -14,6 +14,7 @@
  * before he writes (META_GAP).
  *
  *     clean --cold start--> may have strays --gap--> DISK_INODE_CUTTING --all have cut--> clean
+ *     clean --truncation---------------------------> DISK_INODE_CUTTING --those have cut--> clean
  *
  * Invariants.
  * Y1. A file does not grow with a gap unless it was made or cut in the present life of its group.
@@ -24,40 +25,51 @@
  *     That one has a higher order in every group of data (data/cut.c).
  * Y4. A write that began in an earlier life knows a size and a change number that may be lost. So
  *     it neither makes the file grow, nor counts after a cut.
+ * Y5. No byte is cut while a row that has it below its size could come back. So a truncation first
+ *     has its record on media, which makes strays of the bytes behind the new size. It has happened
+ *     then, whatever becomes of the cut. It knows how far these reach, and asks only their groups.
  *
  * Crash cases. A cut is durable before its record is made. If the record is lost, the file is cut
  * again. A clone's inode has the life of its origin's row, and is in the same group.
  *
  * Limits. Strays take room until the first gap, or until the file is deleted (data/lost.c). The
  * first gap needs all groups of data, and room for the file's last block. So does any growth after
- * a writer was silent, until the cut that began then has ended. */
+ * a writer was silent, or after a truncation whose cut has failed, until a cut has ended. */
 #include "meta/stray.h"
 
+#include "base/log.h"
 #include "base/plant.h"
 #include "data/data.h"
 #include "meta/clone.h"
 #include "meta/relocate.h"
 
-static may_yield int cut(struct meta_op *op, struct txn_inode *inode)
+/* end: how far they may reach. */
+static may_yield int cut_to(struct meta_op *op, struct txn_inode *inode, uint64_t end)
 {
     struct disk_inode *row = &inode->row;
     const uint32_t life = meta_life(op->service, inode->ino);
     const struct data_truncation truncation = {
         .from_offset = row->flags & ATTR_INLINE ? 0 : row->size,
-        .size = META_FILE_SIZE_MAX,
+        .size = end,
         .order = meta_data_order(op->mg),
-        .change = row->change + 1,
+        .change = row->change, /* who knows this row reads nothing that is cut */
         .room = row->promised,
         .durable = true,
     };
-    row->swept = truncation.change; /* Y2 */
-    row->change++;
+    row->swept = ++row->change; /* Y2 */
     inode->dirty = true;
-    const int result = relocate_truncate(op->service, inode, &truncation);
+    int result = PLANT(META_CUT_UNFLUSHED) ? 0 : group_flush(op->mg->group); /* Y5 */
+    if (result == 0)
+        result = relocate_truncate(op->service, inode, &truncation);
     row->life = result == 0 ? life : DISK_INODE_NO_LIFE;
     if (result == 0)
         row->flags &= ~DISK_INODE_CUTTING;
     return result;
+}
+
+static may_yield int cut(struct meta_op *op, struct txn_inode *inode)
+{
+    return cut_to(op, inode, META_FILE_SIZE_MAX);
 }
 
 bool strays_announce(struct txn_inode *inode)
@@ -110,6 +122,71 @@ int strays_before_growth(struct meta_op *op, struct meta_txn *txn, struct txn_in
     const bool begun = inode->row.flags & DISK_INODE_CUTTING;
     const bool shows = gap && strays_possible(op->service, inode->ino, &inode->row);
     return begun || shows ? commit_step(op, txn, inode) : 0;
+}
+
+/* ---- truncations (Y5) ------------------------------------------------------------------------ */
+
+void strays_leave(struct meta_op *op, struct txn_inode *inode, uint64_t end)
+{
+    op->cut = (struct op_cut){end, inode->row.life, inode->row.flags & DISK_INODE_CUTTING};
+    if (!PLANT(META_CUT_UNANNOUNCED))
+        (void)strays_announce(inode);
+}
+
+/* Strays from before the truncation may reach further. */
+static may_yield int cut_left(struct meta_op *op, struct txn_inode *inode)
+{
+    const int result = cut_to(op, inode, op->cut.end);
+    if (result < 0 || PLANT(META_CUT_CLEANS_ALL))
+        return result;
+    inode->row.life = op->cut.life;
+    inode->row.flags |= op->cut.was_cutting ? DISK_INODE_CUTTING : 0;
+    return 0;
+}
+
+/* Nobody sees this change, so it recalls nothing. */
+static may_yield int cut_in(struct meta_op *op, struct meta_txn *txn, bool knows_end)
+{
+    struct txn_inode *inode;
+    int result = txn_inode(txn, op->req->ino, &inode);
+    if (result < 0)
+        return result;
+    const struct disk_inode *row = &inode->row;
+    if (knows_end && row->change == op->rep.attr.change)
+        result = cut_left(op, inode);
+    else if (S_ISREG(row->mode) && (row->flags & DISK_INODE_CUTTING) && !inode->shallow)
+        result = cut(op, inode);
+    else
+        return 0;
+    if (result == 0)
+        result = txn_commit(txn);
+    if (result == 0)
+        op_reply_attr(op, inode->ino, row);
+    return result;
+}
+
+static may_yield void end_truncation(struct meta_op *op, bool knows_end)
+{
+    struct meta_txn txn;
+    txn_begin(&txn, op->mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
+    txn.asker = (struct delegation_asker){op->req->session, op->req->ino, true};
+    const int result = cut_in(op, &txn, knows_end);
+    op->seen_seq = MAX(op->seen_seq, txn.seen_seq);
+    txn_end(&txn);
+    if (result < 0)
+        log_debug("meta-cut", "ino=%llx error=%s", (unsigned long long)op->req->ino,
+                  error_name(result));
+}
+
+void strays_cut_left(struct meta_op *op)
+{
+    end_truncation(op, true);
+}
+
+void strays_cut_again(struct meta_op *op)
+{
+    if (!(op->req->flags & META_ASK) && !PLANT(META_CUT_NOT_RESUMED)) /* that one is in a hurry */
+        end_truncation(op, false);
 }
 
 bool strays_refuse(const struct meta_op *op, const struct txn_inode *inode)

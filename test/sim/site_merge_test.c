@@ -520,8 +520,8 @@ static may_yield void shorten_fiber(void *arg)
     it->result = client_setattr(it->client, &pair_root, it->ino, &set, &attr);
 }
 
-/* F8 of meta/feed.c. All power goes during a truncation, and stays away until the mount has given
- * up. In some round the bytes are cut, and the size is the old one. */
+/* Y5 of meta/stray.c. All power goes during a truncation, and stays away until the mount has given
+ * up. In some round the size is the new one, and the cut has not ended. */
 static may_yield void a_truncation_ends_halfway(struct pair *pair)
 {
     const struct sim_disk_config usual =
@@ -529,7 +529,7 @@ static may_yield void a_truncation_ends_halfway(struct pair *pair)
     struct map_client *map;
     struct client *soft = cluster_client(pair->sites[0]->cluster, &map);
     bool was_halfway = false;
-    for (uint64_t ms = 75; ms < 500 && !was_halfway && !pair->failed; ms += 15) {
+    for (uint64_t ms = 30; ms < 500 && !was_halfway && !pair->failed; ms += 15) {
         struct shortening it = {soft, put(pair, 0, "halfway", 0, 64 * KIB), 1};
         uint64_t bytes = 0;
         pair_hold(pair, 5 * NS_PER_S); /* the write lease ends */
@@ -546,7 +546,8 @@ static may_yield void a_truncation_ends_halfway(struct pair *pair)
         pair_settle(pair);
         pair_compare(pair);
         char *data = pair_read(mount_of(pair, 0), it.ino, &bytes);
-        was_halfway = data && bytes == 64 * KIB && memcmp(data + 48 * KIB, "\0\0\0\0", 4) == 0;
+        PAIR_EXPECT(pair, data && memcmp(data + bytes - 4, "\0\0\0\0", 4) != 0);
+        was_halfway = it.result < 0 && bytes == 32 * KIB;
         free(data);
     }
     PAIR_EXPECT(pair, was_halfway);

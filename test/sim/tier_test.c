@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "base/zero.h"
 #include "data/data.h"
 #include "format/wire_tier.h"
 #include "map/admin.h"
@@ -158,14 +159,29 @@ static void readers_outwait_an_outage(struct run *run)
     CHECK(check_chunks(run, 0, 0, 1));
 }
 
-/* The block at the new end is in the bucket. */
-static void a_failed_truncation_cuts_nothing(struct run *run)
+/* The block at the new end is in the bucket. It is zeroed when the file grows. */
+static void a_truncation_needs_no_bucket(struct run *run)
 {
+    enum { LEFT = 5000, GROWN = 8000 };
+    struct client_file *open = NULL;
+    struct client_data data = {0};
+    char bytes[GROWN] = {0};
     FAULTS(.away = true);
-    EXPECT(cut_file(run, 0, 5000) == -EIO);
+    CHECK(cut_file(run, 0, LEFT));
+    EXPECT(cut_file(run, 0, GROWN) == -EIO);
     fiber_sleep(PATIENCE_NS); /* the inode's server gives up too */
     FAULTS(0);
-    CHECK(check_chunks(run, 0, 0, CHUNKS));
+    CHECK(cut_file(run, 0, GROWN));
+    CHECK(open_file(run, 0, &open));
+    if (!open)
+        return;
+    CHECK(client_read(open, 0, GROWN, &data));
+    client_data_copy(&data, bytes);
+    EXPECT(!is_all_zero(bytes + LEFT - 8, 8) && is_all_zero(bytes + LEFT, GROWN - LEFT));
+    client_data_fini(&data);
+    CHECK(client_release(open));
+    CHECK(write_chunks(run, 0, 0, CHUNKS));
+    AWAIT(sums(run).flash_bytes == 0);
 }
 
 static void damaged_uploads_do_not_count(struct run *run)
@@ -435,7 +451,7 @@ static void play_all(struct run *run)
     PLAY(lost_blobs_are_sent_again);
     PLAY(hot_packs_come_back);
     PLAY(readers_outwait_an_outage);
-    PLAY(a_failed_truncation_cuts_nothing);
+    PLAY(a_truncation_needs_no_bucket);
     PLAY(damaged_uploads_do_not_count);
     PLAY(garbage_is_collected);
     PLAY(late_puts_damage_nothing);

@@ -1,24 +1,31 @@
 /* SPDX-License-Identifier: MIT */
-/* Goal: readers hear of a truncation that may have cut data, until it has ended. They hear of no
- * other (meta/op_truncate.c).
- * Method: five scenes. In two, a truncation fails after its cut, and another change passes it. In
- * two, a young primary gets a truncation that waits for a recall. In one, it gets a truncation of
- * a user who may not write. Virtual time; arguments: seeds. */
+/* Goal: a truncation happens as a whole or not at all, whoever dies in the middle of it (Y5 in
+ * meta/stray.c). A reader never gets zeroes for it, and no old byte shows when the file grows.
+ * Method: flushes are slow. A file's data are on other nodes than its inode. Each round has a fault
+ * at a later moment of the truncation, while another mount reads. Virtual time; arguments:
+ * seeds. */
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "client/client_internal.h"
 #include "client/client_posix.h"
 #include "cluster.h"
-#include "data/data.h"
-#include "forger.h"
-#include "meta/meta_internal.h"
-#include "node/node_internal.h"
-#include "plain_file.h"
 
-enum { NODES = 3, BYTES = 80 * DATA_BLOCK_BYTES, MIDDLE = BYTES / 2, LEFT = 5000 };
-enum { STRANGER = 1000 };           /* a user, and his group */
-#define MOMENT_NS (200 * NS_PER_MS) /* far less than a lease */
+enum {
+    NODES = 7,
+    COPIES = 2,
+    TRIES = 1000,
+    PIECE = 3 * DATA_BLOCK_BYTES,
+    LEFT = 5000,
+    LESS = 4500
+};
+#define FAR      (2ull * OBJECT_BYTES) /* the file has a piece at 0, and one here */
+#define FLUSH_NS (20 * NS_PER_MS)
+#define STEP_NS  (15 * NS_PER_MS)
+#define LAST_NS  (90 * NS_PER_MS)
+
+enum fault { PRIMARY_DIES, MOUNT_DIES_TOO, POWER_GOES, FAULTS };
 
 /* A client on a host of its own. */
 struct side {
@@ -32,11 +39,14 @@ struct run {
     struct cluster cluster;
     struct side writer;
     struct side reader;
-    struct meta_service *primary; /* of the file */
-    struct client_setattr set;    /* the writer's next change */
-    uint32_t flags;               /* of the truncation that waits */
-    bool is_told;                 /* the last answer had ATTR_CUTTING */
-    bool has_ended;               /* the read or the truncation that runs beside the scene */
+    uint32_t made;       /* files */
+    uint32_t hosts;      /* of clients */
+    uint32_t primary;    /* of the file's inode; from 0 */
+    uint32_t unfinished; /* rounds after which the file was short, and its cut had not ended */
+    enum fault fault;
+    bool reads; /* the reader is to go on */
+    bool has_read;
+    bool has_truncated;
     const char *failed;
     int error;
     bool done;
@@ -44,171 +54,181 @@ struct run {
 
 static const struct client_cred root = {.checked = true};
 
+static may_yield int put(struct client_file *file, uint64_t offset)
+{
+    const struct buf_slice data = {buf_new(PIECE), 0, PIECE};
+    memset(data.buf->data, 'x', PIECE);
+    const int result = client_write(file, offset, data);
+    buf_put(data.buf);
+    return result;
+}
+
+/* Read a piece. Returns its length, if the first bytes up to `filled` are the file's and all others
+ * are zeroes. */
+static may_yield int get(struct client_file *file, uint64_t offset, uint32_t filled)
+{
+    struct client_data data;
+    char bytes[PIECE];
+    int result = client_read(file, offset, PIECE, &data);
+    if (result < 0)
+        return result;
+    client_data_copy(&data, bytes);
+    result = (int)data.bytes;
+    for (uint32_t i = 0; i < data.bytes; i++)
+        result = bytes[i] == (i < filled ? 'x' : 0) ? result : -EBADMSG;
+    client_data_fini(&data);
+    return result;
+}
+
+static may_yield int resize(const struct side *side, uint64_t size)
+{
+    const struct client_setattr set = {.valid = META_SET_SIZE, .size = size};
+    struct wire_attr attr;
+    return client_setattr(side->client, &root, client_file_ino(side->file), &set, &attr);
+}
+
+/* A flush of the data makes no record of the inode durable, and the pieces are in two groups. */
+static bool is_apart(const struct side *side)
+{
+    const struct client_inode *inode = side->file->inode;
+    const struct map_view *view = map_client_view(side->map);
+    const struct map_group *near = map_view_of_object(view, client_inode_object(inode, 0), 0);
+    const struct map_group *far =
+        map_view_of_object(view, client_inode_object(inode, 0), FAR / OBJECT_BYTES);
+    for (uint32_t i = 0; i < COPIES; i++) {
+        const struct map_group *home = client_inode_home(inode);
+        if (map_group_member_state(home, near->members[i].node) == MAP_MEMBER_IN_SYNC ||
+            map_group_member_state(home, far->members[i].node) == MAP_MEMBER_IN_SYNC)
+            return false;
+    }
+    return near != far;
+}
+
 static void make_fiber(void *arg)
 {
     struct run *run = arg;
-    struct side *side = &run->writer;
-    side->client = cluster_client(&run->cluster, &side->map);
-    CHECK(plain_file_make(side->client, 0, BYTES));
-    CHECK(client_open_path(side->client, &root, "/file0", O_RDWR, 0, &side->file));
+    struct side *side = &run->reader;
+    if (!side->client)
+        side->client = cluster_client(&run->cluster, &side->map);
+    while (!cluster_is_whole(&run->cluster, side->map))
+        fiber_sleep(50 * NS_PER_MS);
+    for (side->file = NULL; !side->file && !run->failed;) {
+        char path[32];
+        snprintf(path, sizeof path, "/%u", ++run->made);
+        EXPECT(run->made < TRIES);
+        CHECK(client_open_path(side->client, &root, path, O_RDWR | O_CREAT, 0600, &side->file));
+        if (!run->failed && !is_apart(side)) {
+            CHECK(client_release(side->file));
+            side->file = NULL;
+        }
+    }
+    if (!run->failed) {
+        CHECK(put(side->file, 0));
+        CHECK(put(side->file, FAR));
+        CHECK(client_fsync(side->file));
+        run->primary =
+            cluster_index_of(&run->cluster, client_inode_home(side->file->inode)->primary);
+    }
     run->done = true;
 }
 
 static void open_fiber(void *arg)
 {
     struct run *run = arg;
-    struct side *side = &run->reader;
+    struct side *side = &run->writer;
     side->client = cluster_client(&run->cluster, &side->map);
-    CHECK(client_open_path(side->client, &root, "/file0", O_RDONLY, 0, &side->file));
-    CHECK(plain_file_check(side->client, 0, BYTES));
+    CHECK(client_open(side->client, &root, client_file_ino(run->reader.file), &side->file));
+    fiber_sleep(5 * NS_PER_S); /* the write lease ends, and all is flushed */
     run->done = true;
 }
 
-static void look_fiber(void *arg)
+static void truncate_fiber(void *arg)
 {
     struct run *run = arg;
-    struct forger forger = forger_new(run->writer.map);
-    const struct wire_meta_req req = {.ino = client_file_ino(run->writer.file)};
-    CHECK(forger_say(&forger, RPC_GETATTR, req));
-    run->is_told = forger.rep.attr.flags & ATTR_CUTTING;
-    run->done = true;
-}
-
-static bool is_told(struct run *run)
-{
-    RUN_ON(run->writer.host, look_fiber);
-    return run->is_told;
-}
-
-static bool ends_in(struct run *run, uint64_t limit_ns)
-{
-    return cluster_run_until_set(run->cluster.sim, &run->has_ended, limit_ns);
-}
-
-/* ---- a change passes a truncation that has failed -------------------------------------------- */
-
-/* All that op_resize does before the record. */
-static void fail_fiber(void *arg)
-{
-    struct run *run = arg;
-    const struct client_inode *inode = run->reader.file->inode;
-    const struct data_truncation truncation = {
-        .file = client_inode_object(inode, 0), .from_offset = LEFT, .size = BYTES};
-    const struct lease_cut cut = {inode->ino, run->writer.file->inode->attr.change, LEFT};
-    lease_cut_begins(&run->primary->leases, &cut, env_now_ns());
-    CHECK(data_truncate_file(&run->primary->asker, &truncation, env_now_ns() + NS_PER_S));
-    run->done = true;
-}
-
-static void set_fiber(void *arg)
-{
-    struct run *run = arg;
-    struct wire_attr attr;
-    CHECK(client_setattr(run->writer.client, &root, client_file_ino(run->writer.file), &run->set,
-                         &attr));
-    run->done = true;
-}
-
-static void set(struct run *run, struct client_setattr change)
-{
-    run->set = change;
-    RUN_ON(run->writer.host, set_fiber);
+    CHECK(resize(&run->writer, LEFT));
+    run->has_truncated = true;
 }
 
 static void read_fiber(void *arg)
 {
     struct run *run = arg;
-    struct client_data data = {0};
-    CHECK(client_read(run->reader.file, 0, BYTES, &data));
-    EXPECT(data.bytes == LEFT);
-    client_data_fini(&data);
-    run->has_ended = true;
+    while (run->reads && !run->failed) {
+        const int near = get(run->reader.file, 0, PIECE), far = get(run->reader.file, FAR, PIECE);
+        CHECK(near);
+        CHECK(far);
+        EXPECT(far == 0 || near == PIECE);
+        fiber_sleep(5 * NS_PER_MS);
+    }
+    run->has_read = true;
 }
 
-static void scene_of_a_failure(struct run *run, struct client_setattr passing)
-{
-    const uint32_t node = client_inode_home(run->reader.file->inode)->primary;
-    const struct cluster_member *member =
-        &run->cluster.members[cluster_index_of(&run->cluster, node)];
-    run->primary = member->node->meta;
-    /* The field truncated is the change number after this. */
-    set(run, (struct client_setattr){.valid = META_SET_SIZE, .size = BYTES - 1});
-    EXPECT(!is_told(run));
-    RUN_ON(member->sim_node, fail_fiber);
-    EXPECT(is_told(run));
-    set(run, passing);
-    reactor_spawn(sim_node_reactor(run->reader.host), "read", read_fiber, run);
-    EXPECT(!ends_in(run, NS_PER_S));
-    set(run, (struct client_setattr){.valid = META_SET_SIZE, .size = LEFT});
-    EXPECT(ends_in(run, 2 * NS_PER_S));
-    EXPECT(!is_told(run));
-}
-
-/* ---- a young primary ------------------------------------------------------------------------- */
-
-static void truncate_fiber(void *arg)
+/* Another truncation comes before the growth. It knows nothing of the far piece. */
+static void judge_fiber(void *arg)
 {
     struct run *run = arg;
-    struct forger forger = forger_new(run->writer.map);
-    const struct wire_meta_req req = {
-        .ino = client_file_ino(run->writer.file), .size = LEFT, .flags = run->flags};
-    forger.slot_seq = 1;
-    CHECK(forger_say(&forger, RPC_TRUNCATE, req));
-    run->has_ended = true;
-}
-
-/* The reader has a lease, and does not answer. */
-static void scene_of_a_recall(struct run *run, uint32_t flags)
-{
-    run->flags = flags;
-    cluster_cut_off(&run->cluster, run->reader.host, true);
-    reactor_spawn(sim_node_reactor(run->writer.host), "truncate", truncate_fiber, run);
-    EXPECT(!ends_in(run, MOMENT_NS));
-    EXPECT(is_told(run) == (flags == META_RETRY));
-    EXPECT(!run->has_ended);
-    EXPECT(ends_in(run, 5 * NS_PER_S));
-    EXPECT(!is_told(run));
-}
-
-/* Who may not write must not make readers wait. */
-static void stranger_fiber(void *arg)
-{
-    struct run *run = arg;
-    struct forger forger = forger_new(run->writer.map);
-    const struct wire_meta_req req = {.ino = client_file_ino(run->writer.file),
-                                      .size = LEFT,
-                                      .uid = STRANGER,
-                                      .gid = STRANGER,
-                                      .flags = META_RETRY | META_WRITES};
-    forger.slot_seq = 1;
-    EXPECT(forger_say(&forger, RPC_TRUNCATE, req) == -EACCES);
+    const struct side *side = &run->reader;
+    struct wire_attr attr = {0};
+    CHECK(client_getattr(side->client, &root, client_file_ino(side->file), &attr));
+    EXPECT(attr.size == LEFT || attr.size == FAR + PIECE);
+    EXPECT(get(side->file, 0, PIECE) == (attr.size == LEFT ? LEFT : PIECE));
+    EXPECT(get(side->file, FAR, PIECE) == (attr.size == LEFT ? 0 : PIECE));
+    if (run->fault == PRIMARY_DIES) /* the room is free, too */
+        EXPECT(attr.size == LEFT && !(attr.flags & ATTR_STRAYS));
+    run->unfinished += run->fault == MOUNT_DIES_TOO && (attr.flags & ATTR_STRAYS);
+    CHECK(resize(side, LESS));
+    CHECK(resize(side, FAR + PIECE));
+    EXPECT(get(side->file, 0, LESS) == PIECE && get(side->file, FAR, 0) == PIECE);
+    CHECK(client_release(side->file));
     run->done = true;
 }
 
-static void scene_of_a_stranger(struct run *run)
+static void wait_for(struct run *run, bool *flag)
 {
-    RUN_ON(run->writer.host, stranger_fiber);
-    EXPECT(!is_told(run));
+    EXPECT(cluster_run_until_set(run->cluster.sim, flag, 60 * NS_PER_S));
 }
 
-enum scene { MODE_PASSES, SIZE_PASSES, REPEATED, FIRST, REFUSED, SCENES };
+static void play_round(struct run *run, uint64_t delay_ns)
+{
+    struct cluster *cluster = &run->cluster;
+    bool never = false;
+    run->writer.host = cluster_host(cluster, ++run->hosts);
+    RUN_ON(run->reader.host, make_fiber);
+    RUN_ON(run->writer.host, open_fiber);
+    if (run->failed)
+        return;
+    run->reads = true;
+    run->has_read = run->has_truncated = false;
+    reactor_spawn(sim_node_reactor(run->reader.host), "read", read_fiber, run);
+    reactor_spawn(sim_node_reactor(run->writer.host), "truncate", truncate_fiber, run);
+    (void)cluster_run_until_set(cluster->sim, &never, delay_ns);
+    if (run->fault == POWER_GOES)
+        cluster_power_cycle(cluster);
+    else
+        cluster_crash(cluster, run->primary);
+    if (run->fault == PRIMARY_DIES)
+        wait_for(run, &run->has_truncated);
+    else
+        sim_node_crash(run->writer.host);
+    (void)cluster_run_until_set(cluster->sim, &never, 4 * NS_PER_S);
+    run->reads = false;
+    wait_for(run, &run->has_read);
+    RUN_ON(run->reader.host, judge_fiber);
+    if (run->fault == PRIMARY_DIES)
+        sim_node_crash(run->writer.host);
+    if (run->fault != POWER_GOES)
+        cluster_restart(cluster, run->primary);
+}
 
-static bool play(uint64_t seed, enum scene scene)
+static bool play(uint64_t seed, enum fault fault)
 {
     struct run *run = calloc(1, sizeof *run);
-    cluster_start(&run->cluster, seed, NODES, 2);
-    run->writer.host = cluster_host(&run->cluster, 1);
-    run->reader.host = cluster_host(&run->cluster, 2);
-    RUN_ON(run->writer.host, make_fiber);
-    RUN_ON(run->reader.host, open_fiber);
-    if (!run->failed && scene == MODE_PASSES)
-        scene_of_a_failure(run, (struct client_setattr){.valid = META_SET_MODE, .mode = 0600});
-    else if (!run->failed && scene == SIZE_PASSES)
-        scene_of_a_failure(run, (struct client_setattr){.valid = META_SET_SIZE, .size = MIDDLE});
-    else if (!run->failed && scene == REFUSED)
-        scene_of_a_stranger(run);
-    else if (!run->failed)
-        scene_of_a_recall(run, scene == REPEATED ? META_RETRY : 0);
+    cluster_start(&run->cluster, seed, NODES, COPIES);
+    cluster_set_flushes(&run->cluster, FLUSH_NS);
+    run->fault = fault;
+    run->reader.host = cluster_host(&run->cluster, ++run->hosts);
+    for (uint64_t delay_ns = seed % STEP_NS; delay_ns < LAST_NS; delay_ns += STEP_NS)
+        play_round(run, delay_ns);
+    EXPECT(fault != MOUNT_DIES_TOO || run->unfinished > 0);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;
@@ -217,8 +237,8 @@ static bool play(uint64_t seed, enum scene scene)
 static bool run_seed(uint64_t seed, bool asked)
 {
     bool passed = true;
-    for (enum scene scene = 0; scene < SCENES; scene++)
-        passed = play(seed, scene) && passed;
+    for (enum fault fault = 0; fault < FAULTS; fault++)
+        passed = play(seed, fault) && passed;
     return passed;
 }
 
