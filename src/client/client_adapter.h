@@ -47,7 +47,7 @@ may_yield must_check int client_write_alone(struct client_file *file, uint64_t o
                                             struct buf_slice data);
 /* Is it known, without asking, that the inode has none of what this flag says: ATTR_ACL,
  * ATTR_ACL_NEW, ATTR_CAPABLE, ATTR_LABELS? */
-bool client_lacks(const struct client *client, uint64_t ino, uint32_t flag);
+bool client_lacks(struct client *client, uint64_t ino, uint32_t flag);
 /* For an adapter that takes a new modification time for a sign that its pages are old: if all
  * changes since it was told the last one were this client's, tell that one again. */
 void client_hide_own_writes(const struct client *client, struct wire_attr *attr);

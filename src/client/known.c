@@ -577,8 +577,12 @@ bool known_told(const struct client_inode *inode)
     return known_size(inode) && row->ino == inode->ino && row->change == inode->attr.change;
 }
 
-bool client_lacks(const struct client *client, uint64_t ino, uint32_t flag)
+/* The adapter may not keep what it is told of a file that is being written (K3). But we may. */
+bool client_lacks(struct client *client, uint64_t ino, uint32_t flag)
 {
+    const struct client_inode *inode = client_inode_find(client, ino);
+    if (inode && S_ISREG(inode->attr.mode) && known_size(inode))
+        return !(inode->attr.flags & flag);
     const struct client_state *row = &client->told[hash_u64(ino) % CLIENT_STATES];
     return row->ino == ino && !(row->flags & flag) &&
            env_now_ns() < until_ns(client, ino, row->flags & ATTR_LEASED, row->asked_ns, WHOLE);

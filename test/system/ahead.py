@@ -2,6 +2,7 @@
 """What a mount has read ahead is never old, through the real kernel.
 
 A second mount changes files between the pages of a listing, and between lookups that were read ahead.
+And a writer's kernel gets its answers from what the mount knows.
 """
 import ctypes
 import os
@@ -26,6 +27,24 @@ def pages(path):
         yield names
     os.close(folder)
     check(count == 0, "the listing has ended")
+
+
+def extend_like_a_database(demo, mnt):
+    """Each lseek has Linux ask for the file's capability before the next write. That costs no request, and is never old."""
+    pages = 2000
+    fd = os.open(f"{mnt}/table", os.O_RDWR | os.O_CREAT)
+    before = Metrics(mount_url(mnt)).sum("mount_calls_total")
+    for _ in range(pages):
+        os.pwrite(fd, b"x" * 8192, os.lseek(fd, 0, os.SEEK_END))
+    requests = Metrics(mount_url(mnt)).sum("mount_calls_total") - before
+    check(requests < pages / 4, f"{requests:.0f} requests for {pages} pages")
+    for place in (mnt, demo.mnt) if os.geteuid() == 0 else ():
+        capability = struct.pack("<5I", 0x02000000, 1, 0, 0, 0)
+        os.setxattr(f"{place}/table", "security.capability", capability)
+        check(os.getxattr(fd, "security.capability") == capability, f"a capability from {place}")
+        os.pwrite(fd, b"x", os.lseek(fd, 0, os.SEEK_END))
+        check(os.listxattr(fd) == [], "a write takes it away")
+    os.close(fd)
 
 
 def test():
@@ -59,6 +78,7 @@ def test():
             else:
                 check(os.stat(os.path.join(mnt, "unlisted", name)).st_mode & 0o777 == 0o700, f"the mode of {name}")
         note(f"{Metrics(mount_url(mnt)).sum('mount_calls_total') - before:.0f} requests for {len(names)} names")
+        extend_like_a_database(demo, mnt)
 
 
 cluster.main(test)
