@@ -245,7 +245,7 @@ static void visit_fiber(void *arg)
     reactor_spawn(sim_node_reactor(message->device->daemon), "fuse-visited", end_fiber, message);
 }
 
-static void device_visit(struct fuse_device *base, const char *name, const char *attribute)
+static void visit_name(struct fuse_device *base, const char *name, const char *attribute)
 {
     struct kernel_device *device = container_of(base, struct kernel_device, base);
     struct message *message = message_new(device);
@@ -266,7 +266,7 @@ static void visit_node_fiber(void *arg)
     reactor_spawn(sim_node_reactor(message->device->daemon), "fuse-visited", end_fiber, message);
 }
 
-static void device_visit_node(struct fuse_device *base, uint64_t node)
+static void visit_node(struct fuse_device *base, uint64_t node)
 {
     struct kernel_device *device = container_of(base, struct kernel_device, base);
     struct message *message = message_new(device);
@@ -274,6 +274,15 @@ static void device_visit_node(struct fuse_device *base, uint64_t node)
     reactor_spawn(sim_node_reactor(device->programs), "fuse-visitor", visit_node_fiber, message);
     await_end(message);
     message_free(message);
+}
+
+/* Files are found by their names, as without CAP_DAC_READ_SEARCH. */
+static void device_visit(struct fuse_device *base, const struct fuse_errand *errand)
+{
+    if (errand->name)
+        visit_name(base, errand->name, errand->attribute);
+    else
+        visit_node(base, errand->handle);
 }
 
 /* No call here asks for attributes while it has the lock. */
@@ -304,7 +313,6 @@ void kernel_device_init(struct kernel_device *device, struct sim_node *programs,
                                               .changes_name = device_renames,
                                               .has_lock = device_has_lock,
                                               .visit = device_visit,
-                                              .visit_node = device_visit_node,
                                               .fd = -1},
                                      .programs = programs,
                                      .daemon = daemon};

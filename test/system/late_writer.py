@@ -167,7 +167,7 @@ def other_askers(paths):
 
 
 def link_after_cut(paths):
-    """link has the lock of the root. Visits come without it, since Linux has the name of an earlier one."""
+    """link has the lock of the root. Visits come without it: by a handle, or since Linux has the name of an earlier one."""
     here, there = (os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC) for path in paths)
     os.pwrite(there, b"b" * 100, 0)
     check(os.fstat(here).st_size == 100, "the size that a visit guards")
@@ -177,6 +177,29 @@ def link_after_cut(paths):
     end(linker, "link")
     found = os.fstat(here)
     check((found.st_size, found.st_nlink, os.pread(here, 100, 0)) == (1, 2, b"b"), f"after link: {found}")
+
+
+def link_after_chmod(paths):
+    """No earlier visit has left a name. So only a handle gets past the lock of the root."""
+    here = os.open(paths[0], os.O_RDWR | os.O_CREAT)
+    os.pwrite(here, b"a", 0)
+    os.chown(paths[1], 1, 1)
+    began = time.monotonic()
+    os.link(paths[0], f"{paths[0]}-link")
+    check(time.monotonic() - began < 0.95, "link has waited for a visit in vain")
+    os.close(here)
+
+
+def by_name(demo, there):
+    """A mount that may not open handles."""
+    place = f"{demo.base}/plain"
+    os.mkdir(place)
+    run("setpriv", "--bounding-set", "-dac_read_search", cluster.CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], place,
+        env=demo.env)
+    try:
+        link_after_cut([f"{place}/tail-named", f"{there}-named"])
+    finally:
+        run("umount", "-l", place)
 
 
 def elsewhere(demo, core, there):
@@ -209,6 +232,9 @@ def test():
                 late_adder(demo, core, [f"{path}-added" for path in paths], add, leased)
         other_askers([f"{path}-asked" for path in paths])
         link_after_cut([f"{path}-cut" for path in paths])
+        if os.geteuid() == 0:
+            link_after_chmod([f"{path}-owned" for path in paths])
+            by_name(demo, paths[1])
         elsewhere(demo, core, paths[1])
 
 

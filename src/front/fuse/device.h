@@ -11,6 +11,14 @@
 
 enum { FUSE_STORE_BYTES = 4096 }; /* of a file, in one notification */
 
+/* What the notifier does for a visit (visit.c). */
+struct fuse_errand {
+    uint64_t node;         /* of the file or directory */
+    uint64_t handle;       /* a node that does not exist: its "." leads there */
+    const char *name;      /* so does this name in the root of the mount; NULL: it is a directory */
+    const char *attribute; /* to be removed; NULL: a lookup is all */
+};
+
 /* The way to a process that writes notifications (notifier.c). */
 struct fuse_notifier {
     int socket;
@@ -25,10 +33,8 @@ void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int device);
 may_yield int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *parts,
                                       int count);
 /* struct fuse_device.visit. */
-may_yield void fuse_notifier_visit(struct fuse_notifier *notifier, const char *name,
-                                   const char *attribute);
-/* struct fuse_device.visit_node. */
-may_yield void fuse_notifier_visit_node(struct fuse_notifier *notifier, uint64_t node);
+may_yield void fuse_notifier_visit(struct fuse_notifier *notifier,
+                                   const struct fuse_errand *errand);
 
 struct fuse_aside;
 struct fuse_request;
@@ -58,11 +64,8 @@ struct fuse_device {
     may_yield bool (*adds_name)(const struct fuse_request *request);
     /* by_file: the kernel has named an open file. May be NULL: nobody knows. */
     may_yield enum fuse_lock_state (*has_lock)(const struct fuse_request *request, bool by_file);
-    /* Look up a name in the root of the mount, and remove that attribute unless it is NULL, as a
-     * program does. Returns when that has ended in any way. May be NULL: nobody can. */
-    may_yield void (*visit)(struct fuse_device *device, const char *name, const char *attribute);
-    /* The same; open the file handle of this node. */
-    may_yield void (*visit_node)(struct fuse_device *device, uint64_t node);
+    /* Do that as a program does. Returns when it has ended in any way. May be NULL: nobody can. */
+    may_yield void (*visit)(struct fuse_device *device, const struct fuse_errand *errand);
     /* Is the calling thread one that makes visits? True also if nobody knows. May be NULL: visits
      * ask for no attributes. */
     bool (*may_be_visitor)(const struct fuse_request *request);

@@ -542,15 +542,9 @@ static may_yield int64_t device_notify(struct fuse_device *device, const struct 
     return fuse_notifier_write(device->notifier, parts, count);
 }
 
-static may_yield void device_visit(struct fuse_device *device, const char *name,
-                                   const char *attribute)
+static may_yield void device_visit(struct fuse_device *device, const struct fuse_errand *errand)
 {
-    fuse_notifier_visit(device->notifier, name, attribute);
-}
-
-static may_yield void device_visit_node(struct fuse_device *device, uint64_t node)
-{
-    fuse_notifier_visit_node(device->notifier, node);
+    fuse_notifier_visit(device->notifier, errand);
 }
 
 static may_yield bool device_gone(struct fuse_device *device)
@@ -573,7 +567,6 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
         .changes_name = fuse_thread_changes_name,
         .adds_name = fuse_thread_adds_name,
         .visit = device_visit,
-        .visit_node = device_visit_node,
         .may_be_visitor = fuse_thread_may_be_visitor,
         .fd = fd,
         .channel = channel,

@@ -39,9 +39,16 @@ enum {
 };
 
 enum deed {
-    WRITES,      /* data, to the device */
-    VISITS_NAME, /* data has a name and an attribute, each ended by a zero */
-    VISITS_NODE, /* data has a node */
+    WRITES, /* data, to the device */
+    VISITS, /* data has a struct errand */
+};
+
+/* struct fuse_errand. An empty text stands for NULL. */
+struct errand {
+    uint64_t node;
+    uint64_t handle;
+    char name[NAME_MAX + 1];
+    char attribute[NAME_MAX + 1];
 };
 
 struct message {
@@ -64,53 +71,79 @@ struct job {
     struct message message;
 };
 
+struct visitor {
+    struct errand errand;
+    uint32_t device_number;
+};
+
 /* True: the mount is there. We refuse the attribute with EOPNOTSUPP. */
-static bool visit_name_at(void *context, const char *place)
+static bool visit_name(const char *place, const struct errand *errand)
 {
-    const struct job *job = context;
-    const char *name = (const char *)job->message.data, *attribute = name + strlen(name) + 1;
     char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/%.*s", place, NAME_MAX, name);
-    if (*attribute)
-        return lremovexattr(path, attribute) == 0 || errno == EOPNOTSUPP;
+    snprintf(path, sizeof path, "%s/%s", place, errand->name);
+    if (*errand->attribute)
+        return lremovexattr(path, errand->attribute) == 0 || errno == EOPNOTSUPP;
     const int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     return fd >= 0 && close(fd) == 0;
 }
 
-/* The same. Another file system must not get the handle: it might take the node for an address. */
-static bool visit_node_at(void *context, const char *place)
+/* As open(2). */
+static int open_node(int root, uint64_t node)
 {
     enum { FILEID_INO64_GEN = 0x81 }; /* fuse_encode_fh of Linux */
-    const struct job *job = context;
     _Alignas(struct file_handle) uint8_t room[sizeof(struct file_handle) + 3 * sizeof(uint32_t)];
-    struct statx root;
-    uint64_t node;
-    memcpy(&node, job->message.data, sizeof node);
     const uint32_t words[3] = {(uint32_t)(node >> 32), (uint32_t)node, 0};
     const struct file_handle head = {.handle_bytes = sizeof words, .handle_type = FILEID_INO64_GEN};
     memcpy(room, &head, sizeof head);
     memcpy(room + sizeof head, words, sizeof words);
-    const int fd = open(place, O_RDONLY | O_DIRECTORY | O_CLOEXEC); /* O_PATH would not do */
+    return open_by_handle_at(root, (void *)room, O_PATH | O_CLOEXEC);
+}
+
+/* False: we lack the right, or /proc. */
+static bool visit_node(int root, const struct errand *errand)
+{
+    char path[64];
+    const int fd = open_node(root, *errand->attribute ? errand->node : errand->handle);
     if (fd < 0)
-        return false;
-    const bool is_ours = statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &root) == 0 &&
-                         root.stx_dev_major == 0 &&
-                         root.stx_dev_minor == job->message.device_number;
-    const int opened =
-        is_ours ? open_by_handle_at(fd, (void *)room, O_PATH | O_DIRECTORY | O_CLOEXEC) : -1;
-    if (opened >= 0)
-        close(opened);
+        return errno == ESTALE && !*errand->attribute;
+    snprintf(path, sizeof path, "/proc/self/fd/%d", fd); /* O_PATH does not do for the call */
+    const bool done =
+        !*errand->attribute || removexattr(path, errand->attribute) == 0 || errno == EOPNOTSUPP;
     close(fd);
-    return is_ours;
+    return done;
+}
+
+/* The root of the mount, or -1. Another file system must not get a handle: it might take the node
+ * for an address. */
+static int open_root(const char *place, uint32_t device_number)
+{
+    struct statx root;
+    const int fd = open(place, O_RDONLY | O_DIRECTORY | O_CLOEXEC); /* O_PATH would not do */
+    if (fd < 0 || (statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &root) == 0 &&
+                   root.stx_dev_major == 0 && root.stx_dev_minor == device_number))
+        return fd;
+    close(fd);
+    return -1;
+}
+
+/* True: the mount is there. */
+static bool visit_at(void *context, const char *place)
+{
+    const struct visitor *visitor = context;
+    const int root = open_root(place, visitor->device_number);
+    const bool done = root >= 0 && visit_node(root, &visitor->errand);
+    if (root >= 0)
+        close(root);
+    return done || (*visitor->errand.name ? visit_name(place, &visitor->errand) : root >= 0);
 }
 
 static int64_t do_visit(void *arg)
 {
-    struct job *job = arg;
-    bool (*visit_at)(void *, const char *) =
-        job->message.deed == VISITS_NODE ? visit_node_at : visit_name_at;
-    if (!visit_at(job, job->mountpoint)) /* it was moved or covered */
-        fuse_each_place(job->message.device_number, visit_at, job);
+    const struct job *job = arg;
+    struct visitor visitor = {.device_number = job->message.device_number};
+    memcpy(&visitor.errand, job->message.data, sizeof visitor.errand);
+    if (!visit_at(&visitor, job->mountpoint)) /* it was moved or covered */
+        fuse_each_place(visitor.device_number, visit_at, &visitor);
     return 0;
 }
 
@@ -265,16 +298,12 @@ int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *
     return ask(notifier, WRITES, parts, count);
 }
 
-void fuse_notifier_visit(struct fuse_notifier *notifier, const char *name, const char *attribute)
+void fuse_notifier_visit(struct fuse_notifier *notifier, const struct fuse_errand *errand)
 {
-    const struct iovec parts[2] = {
-        {(void *)(uintptr_t)name, strlen(name) + 1},
-        {(void *)(uintptr_t)attribute, attribute ? strlen(attribute) + 1 : 0},
-    };
-    (void)ask(notifier, VISITS_NAME, parts, 2); /* its requests tell how far it has come */
-}
-
-void fuse_notifier_visit_node(struct fuse_notifier *notifier, uint64_t node)
-{
-    (void)ask(notifier, VISITS_NODE, &(struct iovec){&node, sizeof node}, 1);
+    struct errand sent = {.node = errand->node, .handle = errand->handle};
+    snprintf(sent.name, sizeof sent.name, "%s", errand->name ? errand->name : "");
+    snprintf(sent.attribute, sizeof sent.attribute, "%s",
+             errand->attribute ? errand->attribute : "");
+    /* Its requests tell how far it has come. */
+    (void)ask(notifier, VISITS, &(struct iovec){&sent, sizeof sent}, 1);
 }

@@ -128,8 +128,9 @@ static void unlock(void)
     waitq_wake_all(&test.unlocked);
 }
 
-static void kernel_visit(struct fuse_device *self, const char *name, const char *attribute)
+static void kernel_visit(struct fuse_device *self, const struct fuse_errand *errand)
 {
+    const char *name = errand->name, *attribute = errand->attribute;
     test.visits++;
     kernel_send_as(FUSE_LOOKUP, 1, OTHERS, slice_of(name, strlen(name) + 1));
     if (!attribute)
@@ -468,13 +469,13 @@ static void tails(void **state)
 /* ---- lseek after a cut ----------------------------------------------------------------------- */
 
 /* Its thread takes the answer, and ends a while later. */
-static void kernel_look(struct fuse_device *self, const char *name, const char *attribute)
+static void kernel_look(struct fuse_device *self, const struct fuse_errand *errand)
 {
     const uint64_t version = test.version;
     if (test.in_look)
         test.in_look();
     test.in_look = NULL;
-    kernel_visit(self, name, attribute);
+    kernel_visit(self, errand);
     if (test.version == version)
         test.size = test.looked;
     fiber_sleep(10 * NS_PER_MS);
@@ -499,10 +500,10 @@ static void file_grows_again(void)
     CHECK(client_setattr(test.front.client, &fake_cred, test.ino, &set, &attr) == 0);
 }
 
-static void file_grows_twice(struct fuse_device *self, const char *name, const char *attribute)
+static void file_grows_twice(struct fuse_device *self, const struct fuse_errand *errand)
 {
     test.in_look = test.visits < 2 ? file_grows_again : NULL;
-    kernel_look(self, name, attribute);
+    kernel_look(self, errand);
 }
 
 static void seeks_begin(uint32_t flags)

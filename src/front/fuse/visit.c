@@ -4,16 +4,19 @@
  * Problem. No notification keeps writers out of a file (tail.c), and none tells the kernel a
  * smaller size (notify.c). A program can do both.
  *
- * Way. The notifier is that program. It finds the file by a secret name in the root of the mount.
- * Then it removes an extended attribute whose name is secret, too. Linux has the lock of the inode
- * until we answer, and we refuse when the lock has served.
+ * Way. The notifier is that program. It opens the file's handle. Then it removes an extended
+ * attribute whose name is secret. Linux has the lock of the inode until we answer, and we refuse
+ * when the lock has served.
  *
- *     a request -> notifier: removexattr(MOUNT/NAME) -> LOOKUP -> lock -> REMOVEXATTR
- *         `-- waits ----------------------------------------------------------'-> works -> answer
+ *     a request -> notifier: removexattr(FILE) -> lock -> REMOVEXATTR
+ *         `-- waits ------------------------------------------'-> works -> answer
  *
- * The kernel would move a directory to that name. So the notifier opens a file handle instead, of a
- * node that does not exist. Linux looks up "." there, and we answer with the directory. It takes
- * the attributes before it sees that this is another node (fuse_get_dentry), and gives up.
+ * To bring attributes, it opens the handle of a node that does not exist. Linux looks up "." there,
+ * and we answer with the file or directory. It takes the attributes before it sees that this is
+ * another node (fuse_get_dentry), and gives up.
+ *
+ * Handles need CAP_DAC_READ_SEARCH. Without it, the notifier finds a file by a secret name in the
+ * root of the mount. It cannot find a directory so: the kernel would move it to that name.
  *
  * Invariants.
  * V1. A secret name means something only while a visit of its inode is under way. No listing has
@@ -29,8 +32,7 @@
  * Crash. The next daemon has another secret, so it refuses both requests, and the lock is free.
  *
  * Limits. The notifier goes by a path. It does not get to the file if all mounts of the root are
- * covered or detached, or if its user may not search the root. It gets to a directory only with
- * CAP_DAC_READ_SEARCH. */
+ * covered or detached, or if its user may not search the root. */
 #include "front/fuse/visit.h"
 #include "front/fuse/root.h"
 #include "front/fuse/tail.h"
@@ -51,7 +53,7 @@ struct fuse_visit {
     struct fuse_front *front;
     uint64_t ino;
     uint64_t dir;    /* the node of a directory; 0: it is a file */
-    uint64_t handle; /* then the node that does not exist */
+    uint64_t handle; /* the node that does not exist */
     uint32_t number; /* in its name (V5) */
     uint32_t refs;
     uint32_t users; /* requests that want the lock, or use it */
@@ -81,10 +83,14 @@ static may_yield void call_fiber(void *arg)
 {
     struct fuse_visit *visit = arg;
     struct fuse_device *device = visit->front->devices[0];
-    if (visit->dir && device->visit_node)
-        device->visit_node(device, visit->handle);
-    else if (!visit->dir && device->visit)
-        device->visit(device, name_of(visit), visit->locks ? visit->attribute : NULL);
+    const struct fuse_errand errand = {
+        .node = visit->dir ? visit->dir : visit->ino,
+        .handle = visit->handle,
+        .name = visit->dir ? NULL : name_of(visit),
+        .attribute = visit->locks ? visit->attribute : NULL,
+    };
+    if (device->visit)
+        device->visit(device, &errand);
     list_remove(&visit->link);
     visit->ended = true;
     put(visit);
@@ -130,6 +136,7 @@ static struct fuse_visit *visit_new(struct fuse_front *front, uint64_t ino, bool
     struct fuse_visit *visit = mem_alloc(sizeof *visit);
     *visit = (struct fuse_visit){.front = front, .ino = ino, .refs = 2, .locks = locks};
     visit->number = number_for(front, ino, locks);
+    visit->handle = env_entropy_u64() | 1ull << 63; /* among the hashes of snapshots */
     while (front->secret[0] == 0) {
         front->secret[0] = env_entropy_u64();
         front->secret[1] = env_entropy_u64();
@@ -235,7 +242,6 @@ int fuse_visit_dir(struct fuse_front *front, uint64_t node, uint64_t deadline_ns
 {
     struct fuse_visit *visit = visit_new(front, fuse_ino_of(front, node), false);
     visit->dir = node;
-    visit->handle = env_entropy_u64() | 1ull << 63; /* among the hashes of snapshots */
     return await_look(visit, deadline_ns);
 }
 
@@ -254,17 +260,24 @@ void fuse_visit_await(struct fuse_front *front, uint64_t ino)
 
 /* ---- its requests ---------------------------------------------------------------------------- */
 
+static bool is_of(const struct fuse_visit *visit, const struct fuse_request *request,
+                  struct slice name)
+{
+    const uint64_t node = request->head.nodeid;
+    const char *own = visit->attribute;
+    if (request->head.opcode != FUSE_LOOKUP)
+        return node == visit->ino && slice_equal(name, slice_of(own, strlen(own)));
+    own = node == visit->handle ? "." : name_of(visit);
+    return (node == visit->handle ||
+            (!visit->dir && node == client_root(request->front->client))) &&
+           slice_equal(name, slice_of(own, strlen(own)));
+}
+
 struct fuse_visit *fuse_visit_of(const struct fuse_request *request, struct slice name)
 {
-    const bool looks = request->head.opcode == FUSE_LOOKUP;
     struct fuse_visit *visit;
     list_for_each (visit, &request->front->visits, link) {
-        const char *own = !looks ? visit->attribute : visit->dir ? "." : name_of(visit);
-        const uint64_t node = !looks       ? visit->ino
-                              : visit->dir ? visit->handle
-                                           : client_root(request->front->client);
-        if (!visit->arrived && node == request->head.nodeid &&
-            slice_equal(name, slice_of(own, strlen(own))))
+        if (!visit->arrived && is_of(visit, request, name))
             return visit;
     }
     return NULL;
